@@ -71,7 +71,9 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 	}
 	found := b.topicNamed(name, all)
 	if i := slices.IndexFunc(tables, func(t Table) bool { return t.Name == found }); i >= 0 {
-		return b.table(tables[i], name)
+		n, r := b.table(tables[i], name)
+		noteViewKey(n, tables[i], r.outputs)
+		return n, r
 	}
 	s := newScan(b.base(name.Span), found)
 	return s, relation{name: name.Text, scan: s, outputs: []output{{col: s.field(nil), star: true}}}

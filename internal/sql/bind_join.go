@@ -21,7 +21,6 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		}
 		return filtered(u, on), s
 	}
-	// The join takes its ID between its two inputs; join.side depends on that.
 	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
 	right, more := b.from(t.Right, visible)
 	j.inputs = [2]node{left, right}

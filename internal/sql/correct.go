@@ -95,7 +95,7 @@ func (s *sort) correct(keep int64) bool {
 
 func (j *join) correct(keep int64) (retracts bool) {
 	outer := j.outer != [2]bool{}
-	if !j.windowed && (outer || !j.unbounded) {
+	if !j.windowed && !j.unbounded {
 		return false
 	}
 	for side, input := range j.inputs {
@@ -107,6 +107,7 @@ func (j *join) correct(keep int64) (retracts bool) {
 	if j.windowed {
 		j.correction = engine.Correction{Keep: keep, Counted: !retracts}
 	}
+	j.updating = j.updating || j.unbounded && retracts
 	return retracts || outer // a late partner replaces an unmatched row
 }
 

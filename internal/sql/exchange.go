@@ -20,6 +20,7 @@ type exchange struct {
 	keys       []*expr
 	stars      []bool
 	layout     []*column
+	rounds     bool // it carries the notices of rounds; see round.go
 }
 
 func (x *exchange) prune(needed []*column) []*column {
@@ -30,7 +31,9 @@ func (x *exchange) prune(needed []*column) []*column {
 
 func (x *exchange) describe(q *Query) (string, []node) {
 	text := "Repartition"
-	if len(x.keys) > 0 {
+	if len(x.keys) > 0 && x.keys[0].span.End == 0 { // chooseKey has derived the keys
+		text += " by the key of the view"
+	} else if len(x.keys) > 0 {
 		text += " by " + q.text(", ", x.keys)
 	}
 	partitions := human.Count(x.partitions, "partition", "partitions")
@@ -269,5 +272,6 @@ func (x *exchange) stored() (string, fields) {
 		"keys":       &x.keys,
 		"stars":      &x.stars,
 		"layout":     &x.layout,
+		"rounds":     &x.rounds,
 	}
 }

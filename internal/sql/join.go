@@ -30,23 +30,40 @@ type join struct {
 	times        [2]*expr   // nil without a time bound
 	lower, upper int64      // of times[right] − times[left]
 	windowed     bool       // the times are bounds of windows
-	unbounded    bool       // in a persistent query, rows are kept until they are retracted
+	unbounded    bool       // in a live query, rows are kept until they are retracted
+	updating     bool       // the result changes with the inputs; see engine.UpdatingJoin
 	retracts     [2]bool    // the side has retractions
 	lags         [2]int64   // the results of bound for the times; added to each side's watermark
 	from         [2][]*column
+	leftOwners   map[int]bool // the IDs of the nodes of the left side, once side has needed them
 }
 
-// on returns a test for expressions that use only the columns of one side. The nodes of the left
-// side were created before the join, and those of the right side after it.
+// on returns a test for expressions that use only the columns of one side.
 func (j *join) on(side int) func(*expr) bool {
 	return func(e *expr) bool { return e.only(func(c *column) bool { return j.side(c) == side }) }
 }
 
 func (j *join) side(c *column) int {
-	if c.owner < j.id {
+	if j.leftOwners == nil {
+		j.leftOwners = ownersIn(j.inputs[left])
+	}
+	if j.leftOwners[c.owner] {
 		return left
 	}
 	return right
+}
+
+func (b *base) nodeID() int { return b.id }
+
+// ownersIn returns the IDs of n and of the nodes below it.
+func ownersIn(n node) map[int]bool {
+	owners := map[int]bool{}
+	walk(n, func(n node) {
+		if owner, ok := n.(interface{ nodeID() int }); ok {
+			owners[owner.nodeID()] = true
+		}
+	})
+	return owners
 }
 
 // sideOf returns the side whose columns e uses, or false if it uses both or none.
@@ -172,22 +189,8 @@ func (j *join) findInterval() {
 
 func (j *join) follow(b *binder) bool {
 	j.retracts = [2]bool{j.inputs[left].follow(b), j.inputs[right].follow(b)}
-	// State on disk allows an inner join on a key to keep its rows.
-	mayKeep := b.persistent && j.outer == [2]bool{} && len(j.equalities) > 0
-	switch {
-	case j.retracts == [2]bool{}:
-	case mayKeep:
-		j.times = [2]*expr{}
-		j.lower = engine.Start
-		j.upper = engine.End
-		j.unbounded = true
-		return true
-	case b.persistent:
-		b.failLive(j.span, "a join of results that change must be an inner join with an equality")
-	default:
-		b.failLive(j.span,
-			"a join of results that change is not supported; group by a window in each of them, "+
-				"or create a materialized view")
+	if j.retracts != [2]bool{} {
+		return j.keepRows()
 	}
 
 	bounded := func(times [2]*expr, claim bool) (ok bool) {
@@ -206,12 +209,36 @@ func (j *join) follow(b *binder) bool {
 			return false
 		}
 	}
-	j.unbounded = mayKeep && j.times[left] == nil
-	if !j.unbounded && (j.times[left] == nil || !bounded(j.times, true)) {
-		b.failLive(j.span, "this join needs a time bound, or its state would grow forever: join on window_end, "+
-			"or add a condition such as b._timestamp BETWEEN a._timestamp AND a._timestamp + INTERVAL '5 minutes'")
+	if j.times[left] != nil && bounded(j.times, true) {
+		return false
 	}
-	return false
+	// A runner keeps the rows on its disk. A client does that only if the query keeps a row for each group anyway.
+	if !b.persistent && !keepsGroups(j.inputs[left]) && !keepsGroups(j.inputs[right]) {
+		b.failLive(j.span, "this join needs a time bound, or its state would grow forever: join on window_end, "+
+			"add a condition such as b._timestamp BETWEEN a._timestamp AND a._timestamp + INTERVAL '5 minutes', "+
+			"or create a materialized view")
+	}
+	return j.keepRows()
+}
+
+// keepRows makes a live join keep its rows without a time bound, and reports whether its result changes.
+func (j *join) keepRows() bool {
+	j.times = [2]*expr{}
+	j.lags = [2]int64{}
+	j.lower = engine.Start
+	j.upper = engine.End
+	j.unbounded = true
+	j.updating = j.retracts != [2]bool{} || j.outer != [2]bool{}
+	return j.updating
+}
+
+// keepsGroups reports whether n or a node below it has groups that never close.
+func keepsGroups(n node) (found bool) {
+	walk(n, func(n node) {
+		a, ok := n.(*aggregate)
+		found = found || ok && a.updating
+	})
+	return found
 }
 
 func (j *join) bound(e *expr, claim bool) (int64, bool) {
@@ -269,7 +296,9 @@ func (j *join) start(r *run, out sink) {
 
 	var row value.Row // reused until a pair matches
 	operator := engine.Join[value.Row, value.Row, value.Row]
-	if j.correction.Keep > 0 {
+	if j.updating {
+		operator = engine.UpdatingJoin
+	} else if j.correction.Keep > 0 {
 		operator = j.correctedOperator
 	}
 	leftSink, rightSink := operator(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
@@ -362,6 +391,7 @@ func (j *join) stored() (string, fields) {
 	f := fields{
 		"store": &j.store, "conditions": &j.conds, "equalities": &j.equalities, "lower": &j.lower, "upper": &j.upper,
 		"correction": &j.correction,
+		"updating":   &j.updating,
 	}
 	for side, name := range [2]string{"left", "right"} {
 		maps.Copy(f, fields{

@@ -25,6 +25,8 @@ type latest struct {
 	// history makes the result all versions of the rows, without retractions. In one that ends a row, deleted is
 	// true, and the pseudo-columns are those of the record that ends it. The node must be ordered.
 	history bool
+
+	viewKey []*column // of a view that has its whole key among its columns
 }
 
 // push passes on only the conditions on the key. Any other could remove the latest row of a key, and so bring

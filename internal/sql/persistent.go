@@ -38,6 +38,13 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 		}
 	}
 
+	declared := b.declaredKey(s, outputs)
+	q.Retracts = q.Retracts || declared != nil // a declared key makes a table even of rows that do not change
+	var ordered, known bool
+	if q.Retracts {
+		keys, ordered, known = chooseKey(q.root, declared, outputs)
+	}
+
 	d := distributor{b, int64(q.Settings.Partitions)}
 	d.visit(q.root)
 	switch {
@@ -54,7 +61,6 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 	for _, o := range outputs {
 		selected = append(selected, o.col)
 	}
-	keys, known := identity(q.root, selected)
 	if !known {
 		o := &occurrence{base: b.base(s.Name.Span), keys: itemsOf(outputs, s.Name.Span).exprs()}
 		o.input = d.by(q.root, o.keys)
@@ -62,6 +68,8 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 		o.store = fmt.Sprint("counts-", o.id)
 		q.root = o
 		keys = append(slices.Clone(o.keys), ref(o.number, o.span))
+	} else if !ordered || splitsUpdates(q.root) {
+		q.root = d.ownKey(q.root, keys, ordered)
 	}
 	for i, key := range keys {
 		name := fmt.Sprint("_", i+1) // for a part of the key that the query does not select
@@ -94,6 +102,12 @@ func (q *Query) Table() Table {
 	t := Table{Name: q.Target, Topic: q.Target, Keyed: q.Retracts}
 	for _, c := range q.Columns {
 		t.Columns = append(t.Columns, TableColumn{Name: c.Name, Star: c.Star, Result: c.Type.String()})
+	}
+	hidden := func(name string) bool {
+		return !slices.ContainsFunc(q.Columns, func(c Column) bool { return c.Name == name })
+	}
+	if !slices.ContainsFunc(q.keyNames, hidden) {
+		t.ViewKey = q.keyNames
 	}
 	return t
 }

@@ -76,6 +76,7 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 		"grace":              duration(&s.Grace, 0),
 		"idle":               duration(&s.Idle, 0),
 		"corrections":        duration(&s.corrections, 0),
+		keyOption:            func(syntax.Name) {}, // see declaredKey
 		"retention":          duration(&s.Retention, 1),
 	})
 	return s

@@ -32,6 +32,9 @@ type Table struct {
 
 	// Unsupported is the part of the stored definition that this release does not know, or "".
 	Unsupported string `json:"-"`
+
+	// ViewKey names the members of the record keys of a Keyed view, if they all are columns.
+	ViewKey []string `json:"view_key,omitempty"`
 }
 
 // FormatDebezium is the format of a table whose topic a change data capture connector writes.

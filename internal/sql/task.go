@@ -21,13 +21,14 @@ type task struct {
 	plan     *Plan
 	stage    *stage
 	run      *run
-	scans    []*taskScan       // all read the stage's one topic; a task has either scans or readers
-	readers  []*exchangeReader // parallel to stage.inputs
-	records  []kgo.Record      // reused by convert
-	pointers []*kgo.Record     // to the elements of records
-	heard    int64             // the wall time of the last record
-	warned   bool              // Tick has reported the likely mistakes
-	late     bool              // a row has been late since the task was opened
+	scans    []*taskScan              // all read the stage's one topic; a task has either scans or readers
+	readers  []*exchangeReader        // parallel to stage.inputs
+	records  []kgo.Record             // reused by convert
+	pointers []*kgo.Record            // to the elements of records
+	heard    int64                    // the wall time of the last record
+	warned   bool                     // Tick has reported the likely mistakes
+	noticed  func(engine.Round) error // takes the notices of the readers; may be nil
+	late     bool                     // a row has been late since the task was opened
 }
 
 // taskScan is a scan in a task.
@@ -96,7 +97,7 @@ func (t *task) readTopic(s *scan, out sink) {
 func (t *task) readExchange(x *exchange, out sink) {
 	for i, input := range t.stage.inputs {
 		if input == x {
-			t.readers[i] = &exchangeReader{out: out, width: len(x.layout), timed: timed(x)}
+			t.readers[i] = &exchangeReader{task: t, out: out, width: len(x.layout), timed: timed(x)}
 		}
 	}
 }

@@ -23,6 +23,7 @@ const (
 const (
 	rowAdded     = 1
 	rowRetracted = 2
+	roundNotice  = 3 // in place of a row; see round.go
 )
 
 // exchangeWriter packs rows into the records of a repartition topic.
@@ -33,6 +34,8 @@ type exchangeWriter struct {
 	pending [][]byte                       // for each partition
 	limit   int                            // of the bytes in each
 	buf     []byte
+	rounds  *roundWriter // nil if the exchange has none
+	targets []int        // the partition of each row of the batch
 }
 
 func newExchangeWriter(t *task, output int, x *exchange) sink {
@@ -54,7 +57,16 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 			key:   make(value.Row, len(x.keys)),
 		}).appendKey
 	}
+	if x.rounds {
+		w.rounds = &roundWriter{writer: w, topic: x.topic, index: map[string]int{}}
+		if len(t.stage.inputs) > 0 { // then the stage has no other exchange to write
+			t.noticed = w.rounds.relay
+		}
+	}
 	t.run.env.OnFlush(func() (err error) {
+		if w.rounds != nil {
+			err = w.rounds.end()
+		}
 		for p := 0; p < len(w.pending) && err == nil; p++ {
 			err = w.send(p)
 		}
@@ -63,13 +75,36 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 	return w
 }
 
-func (w *exchangeWriter) Push(batch []Change) error {
+// route finds the partitions of a batch, and opens a round if a retraction goes without its replacement.
+func (w *exchangeWriter) route(batch []Change) error {
+	w.targets = w.targets[:0]
 	for _, c := range batch {
 		p := int(w.task.ctx.Partition()) % len(w.pending)
 		if w.key != nil {
 			w.buf = w.key(w.buf[:0], c.Value)
 			p = int(xxh3.Hash(w.buf) % uint64(len(w.pending)))
 		}
+		w.targets = append(w.targets, p)
+	}
+	for i := 0; w.rounds != nil && i < len(batch); i++ {
+		if batch[i].Retract && !w.isReplaced(batch, i) {
+			return w.rounds.open()
+		}
+	}
+	return nil
+}
+
+// isReplaced reports whether a row of the routed batch is a retraction that an addition follows to its partition.
+func (w *exchangeWriter) isReplaced(batch []Change, i int) bool {
+	return batch[i].Retract && i+1 < len(batch) && !batch[i+1].Retract && w.targets[i+1] == w.targets[i]
+}
+
+func (w *exchangeWriter) Push(batch []Change) error {
+	if err := w.route(batch); err != nil {
+		return err
+	}
+	for i, c := range batch {
+		p := w.targets[i]
 		kind := byte(rowAdded)
 		before := len(w.pending[p])
 		if c.Retract {
@@ -81,7 +116,7 @@ func (w *exchangeWriter) Push(batch []Change) error {
 			w.pending[p] = slices.Clone(w.pending[p][:before])
 			w.task.ctx.Bad(fmt.Errorf("row too large to repartition: %d bytes; the limit is %d, so it was skipped",
 				size, maxRowBytes))
-		} else if len(w.pending[p]) >= w.limit {
+		} else if len(w.pending[p]) >= w.limit && !w.isReplaced(batch, i) { // a reader may commit after any record
 			if err := w.send(p); err != nil {
 				return err
 			}
@@ -106,6 +141,7 @@ func (w *exchangeWriter) Advance(watermark int64) error {
 
 // exchangeReader unpacks the records of a repartition topic.
 type exchangeReader struct {
+	task   *task
 	out    sink
 	width  int
 	timed  bool // a scan upstream has a time, so the watermarks mean something
@@ -120,6 +156,13 @@ func (r *exchangeReader) read(records []topology.Record) error {
 		for data := view(records[i].Value); data != ""; {
 			kind := data[0]
 			data = data[1:]
+			if kind == roundNotice {
+				var err error
+				if data, err = r.readNotice(data); err != nil {
+					return err
+				}
+				continue
+			}
 			if kind != rowAdded && kind != rowRetracted {
 				return errors.New("corrupt record in a repartition topic")
 			}

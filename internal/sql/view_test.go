@@ -124,6 +124,8 @@ func (v view) materialize(tb testing.TB, data topics, r *rand.Rand) []*kgo.Recor
 		case 3:
 			must(tb, d.Process())
 			must(tb, d.Restart())
+		case 4, 5, 6:
+			must(tb, d.CommitSome(func() bool { return r.IntN(2) == 0 }))
 		}
 	}
 	must(tb, d.End())
@@ -298,7 +300,6 @@ func TestQueriesThatCannotBePersistent(t *testing.T) {
 		`CREATE MATERIALIZED VIEW v AS SELECT id + 1 FROM t`:                                                 "column 1 has no name",
 		`CREATE MATERIALIZED VIEW v AS SELECT id, id FROM t`:                                                 "duplicate column",
 		`CREATE MATERIALIZED VIEW v AS SELECT * FROM t a JOIN t b ON a.id = b.id`:                            "only one table",
-		`CREATE MATERIALIZED VIEW v AS SELECT a.id FROM t a LEFT JOIN t b ON a.id = b.id`:                    "needs a time bound",
 		`CREATE MATERIALIZED VIEW v WITH (partition = 1) AS SELECT id FROM t`:                                "unknown option",
 		`CREATE MATERIALIZED VIEW v WITH (partitions = 0) AS SELECT id FROM t`:                               "invalid number",
 		`CREATE MATERIALIZED VIEW v WITH (grace = 5) AS SELECT id FROM t`:                                    "invalid interval",

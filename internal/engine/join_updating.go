@@ -1,0 +1,252 @@
+package engine
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// UpdatingJoin returns the two inputs of a join whose result is always that of the current records of both sides.
+// Either side may retract records, and either may be outer: an unmatched record is emitted at once, retracted when
+// it gets a partner, and emitted again when it loses the last one. Times and their bounds are ignored, and records
+// are kept until they are retracted.
+//
+// A retraction that is followed by an addition with the same join key is one update. Its old and new results are
+// emitted next to each other, and its partners do not become unmatched in between.
+func UpdatingJoin[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink[L], Sink[R]) {
+	e := newEmitter(env, out)
+	left := &updatingInput[L, R, Out]{
+		JoinSide:  spec.Left,
+		out:       &e,
+		combine:   spec.Combine,
+		records:   env.Open(),
+		watermark: Start,
+	}
+	right := &updatingInput[R, L, Out]{
+		JoinSide:  spec.Right,
+		out:       &e,
+		combine:   func(r *R, l *L) (Out, bool) { return spec.Combine(l, r) },
+		records:   env.Open(),
+		watermark: Start,
+		other:     left,
+	}
+	left.other = right
+	return left, right
+}
+
+// errNotAdded means that a step before the operator, or its state, is at fault.
+var errNotAdded = errors.New("internal error: a row was retracted that had not been added")
+
+// updatingInput is one side of an UpdatingJoin.
+type updatingInput[T, Other, Out any] struct {
+	JoinSide[T]
+	out       *emitter[Out]
+	other     *updatingInput[Other, T, Out]
+	combine   func(*T, *Other) (Out, bool)
+	records   Store // join key, record → tally
+	watermark int64
+	buf       []byte
+	changes   []joinChange[T]
+}
+
+// tally is what an UpdatingJoin stores with a record.
+type tally struct {
+	copies   uint64 // of the record
+	partners uint64 // the records of the other side that match it; counted only on an outer side
+}
+
+func (t tally) encode() string {
+	return string(binary.AppendUvarint(binary.AppendUvarint(nil, t.copies), t.partners))
+}
+
+func decodeTally(data string) (t tally) {
+	t.copies, data = uvarint(data)
+	t.partners, _ = uvarint(data)
+	return t
+}
+
+// joinChange is a change with its encoded record.
+type joinChange[T any] struct {
+	value    *T
+	retract  bool
+	joinable bool   // false if it matches nothing, as with a NULL key
+	key      string // the join key
+	stored   string // the join key and the record
+}
+
+func (j *updatingInput[T, Other, Out]) Push(batch []Change[T]) error {
+	changes := j.netChanges(batch)
+	defer clear(changes)
+	for rest := changes; len(rest) > 0; {
+		first := &rest[0]
+		rest = rest[1:]
+		var err error
+		switch {
+		case !first.joinable:
+			err = j.emitAlone(first.value, first.retract, 1)
+		case !first.retract:
+			err = j.replace(first.key, nil, first)
+		case len(rest) > 0 && !rest[0].retract && rest[0].joinable && rest[0].key == first.key:
+			err = j.replace(first.key, first, &rest[0])
+			rest = rest[1:]
+		default:
+			err = j.replace(first.key, first, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return j.out.flush()
+}
+
+// netChanges encodes a batch, without the neighbors that cancel each other. So a series of updates of one record,
+// which is what an aggregate emits, costs one pass over its partners.
+func (j *updatingInput[T, Other, Out]) netChanges(batch []Change[T]) []joinChange[T] {
+	j.changes = j.changes[:0]
+	for i := range batch {
+		c := joinChange[T]{value: &batch[i].Value, retract: batch[i].Retract}
+		j.buf, _, c.joinable = j.Key(j.buf[:0], *c.value)
+		keySize := len(j.buf)
+		j.buf = j.Codec.Append(j.buf, *c.value)
+		c.stored = string(j.buf)
+		c.key = c.stored[:keySize]
+
+		last := len(j.changes) - 1
+		if last >= 0 && j.changes[last].retract != c.retract && j.changes[last].stored == c.stored {
+			j.changes = j.changes[:last]
+		} else {
+			j.changes = append(j.changes, c)
+		}
+	}
+	return j.changes
+}
+
+// replace removes one record of a join key and adds another. Either may be nil.
+func (j *updatingInput[T, Other, Out]) replace(key string, removed, added *joinChange[T]) error {
+	if removed != nil {
+		if err := j.remove(removed); err != nil {
+			return err
+		}
+	}
+
+	var partners uint64 // of the added record
+	err := j.other.records.Scan(key, after(key), func(stored, data string) (bool, error) {
+		partner, err := j.other.Codec.Decode(stored[len(key):])
+		if err != nil {
+			return false, err
+		}
+		before := decodeTally(data)
+		now := before
+		var lost, gained *Out
+		if removed != nil {
+			if result, ok := j.combine(removed.value, &partner); ok {
+				lost = &result
+				now.partners--
+			}
+		}
+		if added != nil {
+			if result, ok := j.combine(added.value, &partner); ok {
+				gained = &result
+				now.partners++
+				partners += before.copies
+			}
+		}
+
+		if j.other.Outer && now != before {
+			if err := j.other.records.Put(stored, now.encode()); err != nil {
+				return false, err
+			}
+			// The partner's row alone is what the first pair replaces, and what replaces the last pair.
+			if before.partners == 0 {
+				lost = j.other.alone(&partner)
+			} else if now.partners == 0 {
+				gained = j.other.alone(&partner)
+			}
+		}
+		return true, j.emitUpdate(lost, gained, before.copies, len(stored))
+	})
+	if err != nil || added == nil {
+		return err
+	}
+	return j.store(added, partners)
+}
+
+// remove deletes one copy of a record, and retracts it if it was unmatched.
+func (j *updatingInput[T, Other, Out]) remove(c *joinChange[T]) error {
+	data, found, err := j.records.Get(c.stored)
+	if err != nil {
+		return err
+	}
+	if !found {
+		return errNotAdded
+	}
+	t := decodeTally(data)
+	t.copies--
+	if t.copies == 0 {
+		err = j.records.Delete(c.stored)
+	} else {
+		err = j.records.Put(c.stored, t.encode())
+	}
+	if err != nil || t.partners > 0 {
+		return err
+	}
+	return j.emitAlone(c.value, true, len(c.stored))
+}
+
+// store adds one copy of a record, and emits it if it is unmatched.
+func (j *updatingInput[T, Other, Out]) store(c *joinChange[T], partners uint64) error {
+	data, _, err := j.records.Get(c.stored)
+	if err != nil {
+		return err
+	}
+	t := decodeTally(data)
+	t.copies++
+	if j.Outer {
+		t.partners = partners
+	}
+	if err := j.records.Put(c.stored, t.encode()); err != nil || partners > 0 {
+		return err
+	}
+	return j.emitAlone(c.value, false, len(c.stored))
+}
+
+// alone returns the result for an unmatched record.
+func (j *updatingInput[T, Other, Out]) alone(v *T) *Out {
+	result, _ := j.combine(v, nil)
+	return &result
+}
+
+// emitAlone emits or retracts an unmatched record, if its side is outer.
+func (j *updatingInput[T, Other, Out]) emitAlone(v *T, retract bool, size int) error {
+	if !j.Outer {
+		return nil
+	}
+	return j.out.add(*j.alone(v), retract, size)
+}
+
+// emitUpdate retracts one result and adds another, once for each copy of the partner. Either may be nil.
+func (j *updatingInput[T, Other, Out]) emitUpdate(lost, gained *Out, copies uint64, size int) error {
+	for range copies {
+		if lost != nil {
+			if err := j.out.add(*lost, true, size); err != nil {
+				return err
+			}
+		}
+		if gained != nil {
+			if err := j.out.add(*gained, false, size); err != nil {
+				return err
+			}
+		}
+		// The emitter ends no batch at a retraction, and a deleted record may have any number of partners.
+		if gained == nil && len(j.out.batch) > j.out.limit {
+			if err := j.out.flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (j *updatingInput[T, Other, Out]) Advance(watermark int64) error {
+	j.watermark = watermark
+	return j.out.advance(min(watermark, j.other.watermark))
+}

@@ -1,0 +1,280 @@
+package engine
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// Uniqueness describes a result that should have at most one record for each key.
+type Uniqueness[T any] struct {
+	Key   func(dst []byte, v T) []byte
+	Codec Codec[T]
+	// Duplicate is called with one of the records of a key that has several although no round is open.
+	Duplicate func(v T, records uint64)
+}
+
+// Unique turns changes that arrive in any order into upserts: an addition replaces the record of its key, and a
+// retraction deletes the key. Only a record's own retraction must follow it.
+//
+// The two halves of an update may take different ways, so for a while a key may have no record, or several. Such a
+// key keeps what it showed. It is settled at the first Flush at which the rounds have ended that were open at its
+// last change. A round is a group of changes that belong together; see Round.
+type Unique[T any] struct {
+	spec    Uniqueness[T]
+	out     emitter[T]
+	shown   Store    // key → shownRecord
+	others  Store    // key, record → copies
+	waiting schedule // number of a round, key → nothing; the keys to settle once that round has ended
+	rounds  Store    // ID → number, ends; the stored form of open
+	open    map[string]openRound
+	last    int64 // the number of the latest round
+	buf     []byte
+}
+
+// shownRecord is the state of a key.
+type shownRecord struct {
+	record    string // as last emitted
+	retracted bool   // the input no longer has it
+	others    uint64 // the number of the key's other records
+	round     int64  // the latest round at the key's last change, if that left it unsettled
+}
+
+func (s shownRecord) records() uint64 {
+	if s.retracted {
+		return s.others
+	}
+	return s.others + 1
+}
+
+func (s shownRecord) append(dst []byte) []byte {
+	var retracted uint64
+	if s.retracted {
+		retracted = 1
+	}
+	for _, n := range [...]uint64{retracted, s.others, uint64(s.round)} {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	return append(dst, s.record...)
+}
+
+func decodeShown(data string) shownRecord {
+	retracted, data := uvarint(data)
+	others, data := uvarint(data)
+	round, data := uvarint(data)
+	return shownRecord{record: data, retracted: retracted == 1, others: others, round: int64(round)}
+}
+
+// Round is a notice of a group of changes. One without Ends precedes each of the changes on its way. One with Ends
+// follows them, on every way that they could have taken.
+type Round struct {
+	ID   string
+	Ends uint64 // the number of ways on which the round has ended since the previous notice
+	Ways uint64
+}
+
+type openRound struct {
+	number int64 // in the order of opening
+	ends   uint64
+}
+
+// NewUnique returns the operator. Its caller must call Flush on env regularly.
+func NewUnique[T any](env *Env, spec Uniqueness[T], out Sink[T]) *Unique[T] {
+	u := &Unique[T]{spec: spec, out: newEmitter(env, out), open: map[string]openRound{}}
+	u.shown = env.Open()
+	u.others = env.Open()
+	u.waiting = newSchedule(env)
+	u.rounds = env.Open()
+	env.persist(&u.last)
+	err := u.rounds.Scan("", "", func(id, data string) (bool, error) {
+		number, data := uvarint(data)
+		ends, _ := uvarint(data)
+		u.open[id] = openRound{number: int64(number), ends: ends}
+		return true, nil
+	})
+	if err != nil {
+		env.failure = err
+	}
+	env.OnFlush(u.settleDue)
+	return u
+}
+
+// Notice opens a round, or counts its ends. It keeps the ID.
+func (u *Unique[T]) Notice(notice Round) error {
+	round, known := u.open[notice.ID]
+	if !known {
+		u.last++
+		round.number = u.last
+	}
+	// With the remainder, two rounds that happen to have one ID still leave nothing open.
+	round.ends = (round.ends + notice.Ends) % notice.Ways
+	if notice.Ends > 0 && round.ends == 0 {
+		delete(u.open, notice.ID)
+		return u.rounds.Delete(notice.ID)
+	}
+	u.open[notice.ID] = round
+	u.buf = binary.AppendUvarint(u.buf[:0], uint64(round.number))
+	u.buf = binary.AppendUvarint(u.buf, round.ends)
+	return u.rounds.Put(notice.ID, string(u.buf))
+}
+
+func (u *Unique[T]) Push(batch []Change[T]) error {
+	for len(batch) > 0 {
+		u.buf = u.spec.Key(u.buf[:0], batch[0].Value)
+		key := string(u.buf)
+		n := 1
+		for ; n < len(batch); n++ {
+			u.buf = u.spec.Key(u.buf[:0], batch[n].Value)
+			if string(u.buf) != key {
+				break
+			}
+		}
+		if err := u.change(key, batch[:n]); err != nil {
+			return err
+		}
+		batch = batch[n:]
+	}
+	return u.out.flush()
+}
+
+// change applies changes of one key.
+func (u *Unique[T]) change(key string, changes []Change[T]) error {
+	data, found, err := u.shown.Get(key)
+	if err != nil {
+		return err
+	}
+	s := shownRecord{retracted: true}
+	if found {
+		s = decodeShown(data)
+	}
+	for _, c := range changes {
+		u.buf = u.spec.Codec.Append(u.buf[:0], c.Value)
+		record := string(u.buf)
+		switch {
+		case !c.Retract && s.records() == 0:
+			s = shownRecord{record: record}
+			err = u.out.add(c.Value, false, len(record))
+		case c.Retract && !s.retracted && record == s.record:
+			s.retracted = true
+		default:
+			err = u.countOther(key+record, &s, c.Retract)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	switch {
+	case s.records() != 1:
+		s.round = u.last
+		u.waiting.expect(s.round)
+		err = u.waiting.Put(timeKey("", s.round)+key, "")
+	case s.retracted:
+		err = u.showOther(key, &s)
+	}
+	if err != nil {
+		return err
+	}
+	return u.save(key, s)
+}
+
+func (u *Unique[T]) save(key string, s shownRecord) error {
+	u.buf = s.append(u.buf[:0])
+	return u.shown.Put(key, string(u.buf))
+}
+
+// countOther adds or removes a copy of a record that is not shown.
+func (u *Unique[T]) countOther(stored string, s *shownRecord, retract bool) error {
+	data, found, err := u.others.Get(stored)
+	if err != nil {
+		return err
+	}
+	copies, _ := uvarint(data)
+	switch {
+	case !retract:
+		copies++
+		s.others++
+	case !found:
+		return errNotAdded
+	default:
+		copies--
+		s.others--
+	}
+	if copies == 0 {
+		return u.others.Delete(stored)
+	}
+	return u.others.Put(stored, string(binary.AppendUvarint(nil, copies)))
+}
+
+// showOther emits the first of the key's other records in place of the retracted one.
+func (u *Unique[T]) showOther(key string, s *shownRecord) error {
+	err := u.others.Scan(key, after(key), func(stored, _ string) (bool, error) {
+		s.record = stored[len(key):]
+		return false, nil
+	})
+	if err != nil {
+		return err
+	}
+	s.retracted = false
+	if err := u.countOther(key+s.record, s, true); err != nil {
+		return err
+	}
+	return u.emit(s.record, false)
+}
+
+func (u *Unique[T]) emit(record string, retract bool) error {
+	v, err := u.spec.Codec.Decode(record)
+	if err != nil {
+		return err
+	}
+	if err := u.out.add(v, retract, len(record)); err != nil || len(u.out.batch) < u.out.limit {
+		return err
+	}
+	return u.out.flush() // no replacement follows a retraction here
+}
+
+// settleDue settles the keys that wait for no open round.
+func (u *Unique[T]) settleDue() error {
+	oldest := int64(math.MaxInt64)
+	for _, round := range u.open {
+		oldest = min(oldest, round.number)
+	}
+	err := u.waiting.drain(min(oldest-1, u.last), func(entry, _ string) error {
+		return u.settle(entry[timeSize:], readTime(entry))
+	})
+	if err != nil {
+		return err
+	}
+	return u.out.flush()
+}
+
+// settle deletes a key without records and reports one with several, unless it has changed since the round.
+func (u *Unique[T]) settle(key string, round int64) error {
+	data, found, err := u.shown.Get(key)
+	if err != nil || !found {
+		return err
+	}
+	s := decodeShown(data)
+	if s.round != round || s.records() == 1 {
+		return nil
+	}
+	if s.records() == 0 {
+		if err := u.shown.Delete(key); err != nil {
+			return err
+		}
+		return u.emit(s.record, true)
+	}
+
+	if s.retracted {
+		if err := u.showOther(key, &s); err != nil {
+			return err
+		}
+	}
+	v, err := u.spec.Codec.Decode(s.record)
+	if err != nil {
+		return err
+	}
+	u.spec.Duplicate(v, s.records())
+	return u.save(key, s)
+}
+
+func (u *Unique[T]) Advance(watermark int64) error { return u.out.advance(watermark) }

@@ -1,0 +1,157 @@
+package sql
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// keyOption is the option that declares the key of a view.
+const keyOption = "key"
+
+// declaredKey returns the columns that the statement declares as the key of the view, if any.
+func (b *binder) declaredKey(s syntax.Statement, outputs []output) (key []*column) {
+	names := s.Key
+	for _, o := range s.Options {
+		if !strings.EqualFold(o.Name.Text, keyOption) {
+			continue
+		}
+		if len(s.Key) > 0 {
+			b.fail(o.Name.Span, "the key is declared twice: use either PRIMARY KEY or the option key")
+		}
+		for text := range strings.SplitSeq(o.Value.Text, ",") {
+			text = strings.TrimSpace(text)
+			unquoted := strings.Trim(text, `"`)
+			names = append(names, syntax.Name{Text: unquoted, Quoted: unquoted != text, Span: o.Value.Span})
+		}
+	}
+	for _, name := range names {
+		found := named(outputs, name, func(o output) string { return o.name })
+		switch {
+		case len(found) != 1 || found[0].star:
+			b.fail(name.Span, "unknown column %q in the key: the query must select it by name", name.Text)
+		case slices.Contains(key, found[0].col):
+			b.fail(name.Span, "duplicate column %q in the key", name.Text)
+		default:
+			key = append(key, found[0].col)
+		}
+	}
+	return key
+}
+
+// chooseKey returns the key of a view whose rows change, or false if it has none. It must precede distribution.
+// ordered means that the last step with state emits the changes of each key in their order.
+func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, ordered, known bool) {
+	var selected []*column
+	for _, o := range outputs {
+		if !o.star {
+			selected = append(selected, o.col)
+		}
+	}
+	own, ordered := identity(root, selected)
+	ownColumns, plain := plainColumns(own)
+	key := declared
+	if key == nil {
+		f := factsOf(root)
+		if !f.keyed {
+			return own, ordered, ordered
+		}
+		if ordered && plain { // only a part of that key, or one that the view shows, is better
+			f.identify(root, ownColumns)
+		}
+		key = f.smallestKey(selected)
+		shown := len(intersection(key, selected)) == len(key)
+		if ordered && !shown && (!plain || len(key) >= len(own)) {
+			return own, true, true
+		}
+	}
+	if ordered && len(key) == len(own) && len(intersection(key, ownColumns)) == len(key) {
+		return own, true, true
+	}
+	return each(key, func(c *column) *expr { return ref(c, syntax.Span{}) }), false, true
+}
+
+// splitsUpdates reports whether a step may get the retraction of a row long before its replacement.
+func splitsUpdates(root node) (found bool) {
+	walk(root, func(n node) {
+		j, ok := n.(*join)
+		found = found || ok && j.updating
+	})
+	return found
+}
+
+// keyOwner is the last step of a view whose rows may arrive out of order. It has all rows of a key.
+type keyOwner struct {
+	planned
+	base
+	input node
+	keys  []*expr
+	from  []*column
+}
+
+// ownKey adds a keyOwner to a distributed plan, and lets the exchanges tell it of rounds.
+func (d distributor) ownKey(root node, keys []*expr, ordered bool) node {
+	o := &keyOwner{base: d.base(d.whole), input: root, keys: keys}
+	o.store = fmt.Sprint("keys-", o.id)
+	if !ordered {
+		o.input = d.by(root, keys)
+	}
+	walk(o, func(n node) {
+		if x, ok := n.(*exchange); ok {
+			x.rounds = true
+		}
+	})
+	return o
+}
+
+func (o *keyOwner) prune(needed []*column) []*column {
+	o.input = exact(o.input)
+	o.from = o.input.prune(withColumns(needed, o.keys...))
+	return o.from
+}
+
+func (o *keyOwner) describe(q *Query) (string, []node) {
+	return "Order the changes of each key" + q.state("one row for each key", "", false), []node{o.input}
+}
+
+func (o *keyOwner) start(r *run, out sink) {
+	c := compiler{layout: o.from}
+	keys := c.all(o.keys)
+	unique := engine.NewUnique(r.stateOf(&o.base), engine.Uniqueness[value.Row]{
+		Key:   c.key(o.keys),
+		Codec: value.RowCodec{Width: len(o.from)},
+		Duplicate: func(row value.Row, rows uint64) {
+			values := each(keys, func(key eval) string { return key(row).Describe() })
+			r.task.ctx.Bad(fmt.Errorf("duplicate key: %d rows have the key (%s), and the view shows only one of them; "+
+				"correct the input, or create the view with another key",
+				rows, syntax.Printable(strings.Join(values, ", "))))
+		},
+	}, out)
+	r.task.noticed = unique.Notice
+	o.input.start(r, unique)
+}
+
+func (o *keyOwner) stored() (string, fields) {
+	return "key", fields{"input": &o.input, "store": &o.store, "keys": &o.keys, "from": &o.from}
+}
+
+// noteViewKey tells the step that reads a view which of its columns are its key.
+func noteViewKey(n node, t Table, outputs []output) {
+	l, ok := n.(*latest)
+	if !ok || t.ViewKey == nil {
+		return
+	}
+	key := []*column{}
+	for _, name := range t.ViewKey {
+		i := slices.IndexFunc(outputs, func(o output) bool { return o.name == name && !o.star })
+		if i < 0 {
+			return
+		}
+		key = append(key, outputs[i].col)
+	}
+	l.viewKey = key
+}

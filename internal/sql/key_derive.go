@@ -1,0 +1,334 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// dependency says that rows with equal values in some columns have equal values in others. NULL equals NULL here.
+type dependency struct {
+	from   []*column
+	to     []*column
+	owners map[int]bool // the IDs of nodes, all of whose columns are determined too
+}
+
+// facts are what is known about the rows of a node once its inputs are at rest.
+type facts struct {
+	keyed        bool
+	key          []*column // identifies a row, if keyed; empty if there is at most one
+	neverNull    []*column
+	dependencies []dependency
+	// merged has the two operands of each equality of a full join, if their coalesced values identify a row.
+	merged [][2]*column
+}
+
+// determine reports whether some columns determine others.
+func (f facts) determine(given, wanted []*column) bool {
+	columns := map[*column]bool{}
+	owners := map[int]bool{}
+	for _, c := range given {
+		columns[c] = true
+	}
+	unknown := func(c *column) bool { return !columns[c] && !owners[c.owner] }
+	applied := make([]bool, len(f.dependencies))
+	for grown := true; grown; {
+		grown = false
+		for i, d := range f.dependencies {
+			if applied[i] || slices.ContainsFunc(d.from, unknown) {
+				continue
+			}
+			applied[i] = true
+			grown = true
+			for _, c := range d.to {
+				columns[c] = true
+			}
+			for id := range d.owners {
+				owners[id] = true
+			}
+		}
+	}
+	return !slices.ContainsFunc(wanted, unknown)
+}
+
+func (f facts) identifiedBy(columns []*column) bool { return f.keyed && f.determine(columns, f.key) }
+
+// smallestKey returns a key that has no spare column. It prefers columns that are selected, and then those of the
+// known key, and then early ones.
+func (f facts) smallestKey(selected []*column) []*column {
+	var key []*column
+	for _, group := range [][]*column{intersection(f.key, selected), selected, f.key} {
+		for _, c := range group {
+			if !slices.Contains(key, c) && !f.identifiedBy(key) {
+				key = append(key, c)
+			}
+		}
+	}
+	for i := len(key) - 1; i >= 0; i-- {
+		if rest := slices.Delete(slices.Clone(key), i, i+1); f.identifiedBy(rest) {
+			key = rest
+		}
+	}
+	return key
+}
+
+func intersection(a, b []*column) []*column {
+	return slices.DeleteFunc(slices.Clone(a), func(c *column) bool { return !slices.Contains(b, c) })
+}
+
+// depends adds a dependency.
+func (f *facts) depends(from []*column, to ...*column) {
+	f.dependencies = append(f.dependencies, dependency{from: from, to: to})
+}
+
+// identify sets the key of the rows of n.
+func (f *facts) identify(n node, key []*column) {
+	f.keyed = true
+	f.key = key
+	f.dependencies = append(f.dependencies, dependency{from: key, owners: ownersIn(n)})
+}
+
+// plainColumns returns the columns that the expressions are, or false if one of them is computed.
+func plainColumns(exprs []*expr) (columns []*column, ok bool) {
+	columns = each(exprs, func(e *expr) *column { return e.col })
+	return columns, !slices.Contains(columns, nil)
+}
+
+// factsOf derives the facts of a node before the plan is distributed. It may add columns to the plan, which cost
+// nothing unless a key uses them.
+func factsOf(n node) (f facts) {
+	switch n := n.(type) {
+	case *scan:
+		f.identify(n, []*column{n.pseudoColumn("_partition"), n.pseudoColumn("_offset")})
+		f.neverNull = f.key
+	case *latest:
+		return latestFacts(n)
+	case *filter:
+		return factsOf(n.input)
+	case *project:
+		return projectFacts(n)
+	case *aggregate:
+		return aggregateFacts(n)
+	case *sort:
+		return sortFacts(n)
+	case *join:
+		return joinFacts(n)
+	case *union:
+		return unionFacts(n)
+	}
+	return f
+}
+
+func latestFacts(l *latest) (f facts) {
+	if l.viewKey != nil {
+		f.identify(l, l.viewKey)
+	} else if key, ok := plainColumns(l.keys); ok {
+		f.identify(l, key)
+		f.neverNull = key
+	}
+	return f
+}
+
+func projectFacts(p *project) facts {
+	f := factsOf(p.input)
+	for i, e := range p.exprs {
+		f.depends(withColumns(nil, e), p.columns[i])
+	}
+
+	var merged []*column
+	for _, pair := range f.merged {
+		i := slices.IndexFunc(p.exprs, func(e *expr) bool {
+			operands, _ := plainColumns(e.args)
+			return e.op == "coalesce" && len(operands) == len(pair) && len(intersection(pair[:], operands)) == len(pair)
+		})
+		if i >= 0 {
+			merged = append(merged, p.columns[i])
+		}
+	}
+	if len(merged) > 0 && len(merged) == len(f.merged) {
+		f.identify(p, merged)
+	}
+	return f
+}
+
+// aggregateFacts keeps the dependencies of the input, by which one grouping column may determine another.
+func aggregateFacts(a *aggregate) (f facts) {
+	if slices.Contains(a.stars, true) {
+		return f
+	}
+	input := factsOf(a.input)
+	f.dependencies = input.dependencies
+	for i, e := range a.keys {
+		f.depends(withColumns(nil, e), a.columns[i])
+		if e.col != nil {
+			f.depends(a.columns[i:i+1], e.col)
+		}
+		if slices.Contains(input.neverNull, e.col) {
+			f.neverNull = append(f.neverNull, a.columns[i])
+		}
+	}
+	f.identify(a, a.columns[:len(a.keys)])
+	return f
+}
+
+func sortFacts(s *sort) facts {
+	f := factsOf(s.input)
+	if f.keyed {
+		f.identify(s, f.key)
+	}
+	partition, plain := plainColumns(s.partition)
+	switch {
+	case !plain || s.ranking != engine.RowNumber:
+	case s.limit-s.offset == 1:
+		f.identify(s, partition)
+	case s.rank != nil && f.keyed:
+		f.depends(append(partition, s.rank), f.key...)
+	case s.rank != nil:
+		f.identify(s, append(partition, s.rank))
+	}
+	return f
+}
+
+func joinFacts(j *join) (f facts) {
+	sides := [2]facts{factsOf(j.inputs[left]), factsOf(j.inputs[right])}
+	for side, own := range sides {
+		other := 1 - side
+		// The columns of a side that can be padded follow their dependencies only in the rows of one row of the
+		// other side, which are either all pairs, or one padded row.
+		var given []*column
+		if j.outer[other] {
+			if !sides[other].keyed || j.outer[side] {
+				continue
+			}
+			given = sides[other].key
+		} else {
+			f.neverNull = append(f.neverNull, own.neverNull...)
+		}
+		for _, d := range own.dependencies {
+			d.from = slices.Concat(given, d.from)
+			f.dependencies = append(f.dependencies, d)
+		}
+		var compared []*column
+		for i, e := range j.keys[side] {
+			if e.col != nil && !j.outer[side] { // an unmatched row equals nothing of the other side
+				compared = append(compared, e.col)
+				f.depends(withColumns(given, j.keys[other][i]), e.col)
+			}
+		}
+		if len(j.conds) == 0 && !j.outer[side] && own.identifiedBy(compared) { // a lookup by the side's whole key
+			lookup := dependency{from: withColumns(nil, j.keys[other]...), owners: ownersIn(j.inputs[side])}
+			f.dependencies = append(f.dependencies, lookup)
+		}
+	}
+	if !sides[left].keyed || !sides[right].keyed {
+		return f
+	}
+
+	key := slices.Concat(sides[left].key, sides[right].key)
+	if j.outer[right] && !j.outer[left] {
+		key = slices.Concat(sides[right].key, sides[left].key)
+	}
+	if j.outer[left] && j.outer[right] {
+		if len(intersection(key, slices.Concat(sides[left].neverNull, sides[right].neverNull))) == 0 {
+			key = append(key, j.markRight())
+		}
+		f.merged = mergedKey(j, sides)
+	}
+	f.identify(j, key)
+	f.key = f.smallestKey(nil)
+	return f
+}
+
+// markRight adds a column that is NULL only in the rows without a right side. It separates an unmatched left row
+// from an unmatched right row if the keys of both are NULL.
+func (j *join) markRight() *column {
+	marker := &project{base: base{id: j.id, span: j.span}, input: j.inputs[right]}
+	j.inputs[right] = marker
+	return marker.compute(constant(value.Bool(true), j.span))
+}
+
+// mergedKey returns facts.merged for a full join. Two unmatched rows have the same coalesced values if a further
+// condition kept them apart, or if both have a NULL.
+func mergedKey(j *join, sides [2]facts) (pairs [][2]*column) {
+	var compared [2][]*column
+	complete := false
+	for side, f := range sides {
+		var plain bool
+		compared[side], plain = plainColumns(j.keys[side])
+		if !plain || len(j.conds) > 0 || !f.identifiedBy(compared[side]) {
+			return nil
+		}
+		complete = complete || len(intersection(compared[side], f.neverNull)) == len(compared[side])
+	}
+	for i := 0; complete && i < len(j.equalities); i++ {
+		pairs = append(pairs, [2]*column{compared[left][i], compared[right][i]})
+	}
+	return pairs
+}
+
+// unionFacts identifies a row by the number of its input, and by its key there.
+func unionFacts(u *union) (f facts) {
+	keys := make([][]*column, len(u.inputs))
+	width := 0
+	for i, input := range u.inputs {
+		below := factsOf(input)
+		if !below.keyed {
+			return f
+		}
+		selected, _ := plainColumns(u.exprs[i])
+		keys[i] = below.smallestKey(slices.DeleteFunc(selected, func(c *column) bool { return c == nil }))
+		width = max(width, len(keys[i]))
+	}
+
+	key := []*column{u.columnOf(func(i int) *expr { return constant(value.Int(int64(i+1)), u.span) })}
+	for part := range width {
+		key = append(key, u.columnOf(func(i int) *expr {
+			if part < len(keys[i]) {
+				return ref(keys[i][part], u.span)
+			}
+			return constant(value.Value{}, u.span)
+		}))
+	}
+	for at, c := range u.columns {
+		if u.isLabel(at) {
+			f.depends([]*column{c}, key[0])
+		}
+	}
+	f.neverNull = key[:1]
+	f.identify(u, key)
+	return f
+}
+
+// columnOf returns the column that has the value of an expression of each input, and adds it if there is none.
+func (u *union) columnOf(of func(input int) *expr) *column {
+	for at, c := range u.columns {
+		same := true
+		for i := range u.inputs {
+			same = same && u.exprs[i][at].equal(of(i))
+		}
+		if same {
+			return c
+		}
+	}
+	for i := range u.inputs {
+		u.exprs[i] = append(u.exprs[i], of(i))
+	}
+	u.columns = append(u.columns, u.newColumn())
+	return u.columns[len(u.columns)-1]
+}
+
+// isLabel reports whether a column is another constant in each input.
+func (u *union) isLabel(at int) bool {
+	labels := map[string]bool{}
+	for i, input := range u.inputs {
+		p, ok := input.(*project)
+		if !ok {
+			return false
+		}
+		if e := u.exprs[i][at].substitute(p.columns, p.exprs); e.op == opConst {
+			labels[string(value.AppendKey(nil, e.val))] = true
+		}
+	}
+	return len(labels) == len(u.inputs)
+}
