@@ -12,6 +12,9 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	if t == nil || b.err != nil {
 		return &single{}, nil
 	}
+	if t.AsOf != nil {
+		b.fail(t.AsOf.Span, "FOR SYSTEM_TIME AS OF is supported only for a table on the right side of a join")
+	}
 	var n node
 	var r relation
 	switch t.Kind {

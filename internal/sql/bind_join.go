@@ -16,19 +16,41 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 			on = conjuncts(b.scalar(s, t.On, "ON"))
 		}
 		u.outer = t.KeepLeft
+		if t.Natural || len(t.Using) > 0 {
+			b.fail(t.Span, "USING and NATURAL are not supported with unnest; write the condition with ON")
+		}
 		if t.KeepRight || t.KeepLeft && len(on) > 0 {
 			b.fail(t.Span, "this outer join with unnest is not supported; only LEFT JOIN unnest(…) ON true is")
 		}
 		return filtered(u, on), s
 	}
 	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
-	right, more := b.from(t.Right, visible)
+	table := *t.Right
+	table.AsOf = nil // temporal binds it
+	right, more := b.from(&table, visible)
 	j.inputs = [2]node{left, right}
+	sides := [2]scope{s, more}
 	s = b.extend(s, more, t.Right.Span)
 	if t.On != nil {
 		j.conds = conjuncts(b.scalar(s, t.On, "ON"))
 	}
-	return j, s
+
+	merged := &project{base: j.base} // its columns count as those of the join
+	if names := b.usingNames(t, sides); len(names) > 0 {
+		joined := relation{outputs: b.using(j, names, sides, merged), joined: true}
+		for i := range s {
+			s[i].covered = true
+		}
+		s = append(s, joined)
+	}
+	merged.input = j
+	if t.Right.AsOf != nil && b.err == nil {
+		merged.input = b.temporal(j, t, sides[0], more[0])
+	}
+	if len(merged.exprs) == 0 {
+		return merged.input, s
+	}
+	return merged, s
 }
 
 func (b *binder) extend(s, more scope, at syntax.Span) scope {
@@ -42,6 +64,9 @@ func (b *binder) extend(s, more scope, at syntax.Span) scope {
 
 // unnest names the element by the alias or, if there is a column name too, by that.
 func (b *binder) unnest(input node, s scope, t *syntax.Table) (*unnest, scope) {
+	if t.Ordinality {
+		b.fail(t.Span, "WITH ORDINALITY is not supported")
+	}
 	u := &unnest{base: b.base(t.Span), input: input, array: asJSON(b.scalar(s, t.Args[0], "unnest"))}
 	u.element = u.newColumn()
 	u.element.typ = u.array.typ.Element()

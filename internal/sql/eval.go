@@ -58,6 +58,8 @@ func (c compiler) compile(e *expr) eval {
 		return c.in(e)
 	case "+", "-", "*", "/", "%":
 		return c.arithmetic(e)
+	case opWithoutField:
+		return c.withoutField(e)
 	case "case":
 		return c.choice(e)
 	case "coalesce":
@@ -331,6 +333,6 @@ func isOperation(op string) bool {
 	return isFunction(op) || conversionOf(op) != nil || slices.Contains([]string{
 		"and", "or", "not", "is true", "is false", "is null",
 		"=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
-		"+", "-", "*", "/", "%", "case", "coalesce",
+		"+", "-", "*", "/", "%", "case", "coalesce", opWithoutField,
 	}, op)
 }

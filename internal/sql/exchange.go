@@ -101,11 +101,9 @@ func (d distributor) visit(n node) {
 			n.input = d.by(n.input, n.keys)
 		}
 	case *join:
-		// Both sides are always repartitioned: a stage reads either one user topic or only exchanges.
-		for side, input := range n.inputs {
-			n.inputs[side] = d.exchange(input, n.keys[side], nil)
-		}
-		n.store = fmt.Sprint("join-", n.id)
+		d.join(n)
+	case *temporalJoin:
+		d.join(&n.join)
 	case *union:
 		// The exchanges only bring the inputs into one stage, so they need no keys.
 		for i, input := range n.inputs {
@@ -118,6 +116,14 @@ func (d distributor) visit(n node) {
 	case *single:
 		d.fail(d.whole, "a persistent query needs a topic in the FROM of each SELECT")
 	}
+}
+
+// join always repartitions both sides: a stage reads either one user topic or only exchanges.
+func (d distributor) join(j *join) {
+	for side, input := range j.inputs {
+		j.inputs[side] = d.exchange(input, j.keys[side], nil)
+	}
+	j.store = fmt.Sprint("join-", j.id)
 }
 
 // aggregate distributes an aggregation. Where it can, it aggregates partially before the exchange: in panes

@@ -288,13 +288,9 @@ func (j *join) describe(q *Query) (string, []node) {
 }
 
 func (j *join) start(r *run, out sink) {
-	split := len(j.from[left])
-	width := len(j.from[left]) + len(j.from[right])
-	matches := r.compiler(slices.Concat(j.from[left], j.from[right])).condition(j.conds...)
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
 
-	var row value.Row // reused until a pair matches
 	operator := engine.Join[value.Row, value.Row, value.Row]
 	if j.updating {
 		operator = engine.UpdatingJoin
@@ -302,30 +298,39 @@ func (j *join) start(r *run, out sink) {
 		operator = j.correctedOperator
 	}
 	leftSink, rightSink := operator(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
-		Left:  j.describeSide(r, left, classes[left]),
-		Right: j.describeSide(r, right, classes[right]),
-		Lower: j.lower,
-		Upper: j.upper,
-		Combine: func(a, b *value.Row) (result value.Row, ok bool) {
-			if row == nil || a == nil || b == nil { // the missing side must be NULL, so take a new row
-				row = make(value.Row, width)
-			}
-			if a != nil {
-				copy(row, *a)
-			}
-			if b != nil {
-				copy(row[split:], *b)
-			}
-			if a != nil && b != nil && !matches(row) {
-				return nil, false
-			}
-			result = row
-			row = nil
-			return result, true
-		},
+		Left:    j.describeSide(r, left, classes[left]),
+		Right:   j.describeSide(r, right, classes[right]),
+		Lower:   j.lower,
+		Upper:   j.upper,
+		Combine: j.combiner(r),
 	}, out)
 	j.inputs[left].start(r, engine.Shift(j.lags[left], leftSink))
 	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
+}
+
+// combiner returns engine.Joining.Combine.
+func (j *join) combiner(r *run) func(a, b *value.Row) (value.Row, bool) {
+	split := len(j.from[left])
+	width := len(j.from[left]) + len(j.from[right])
+	matches := r.compiler(slices.Concat(j.from[left], j.from[right])).condition(j.conds...)
+	var row value.Row // reused until a pair matches
+	return func(a, b *value.Row) (result value.Row, ok bool) {
+		if row == nil || a == nil || b == nil { // the missing side must be NULL, so take a new row
+			row = make(value.Row, width)
+		}
+		if a != nil {
+			copy(row, *a)
+		}
+		if b != nil {
+			copy(row[split:], *b)
+		}
+		if a != nil && b != nil && !matches(row) {
+			return nil, false
+		}
+		result = row
+		row = nil
+		return result, true
+	}
 }
 
 // describeSide also collects, in classes, a bit for each kind that a key has had.

@@ -83,8 +83,8 @@ func randomJoinTree(r *rand.Rand, depth int) string {
 	), from)
 }
 
-// viewRows runs a query as a view, and returns the rows of its topic.
-func viewRows(t *testing.T, data topics, tables []sql.Table, text string, r *rand.Rand) ([]string, view) {
+// rowsOfView runs a query as a view, and returns the rows of its topic.
+func rowsOfView(t *testing.T, data topics, tables []sql.Table, text string, r *rand.Rand) ([]string, view) {
 	t.Helper()
 	create := fmt.Sprintf("CREATE MATERIALIZED VIEW w WITH (partitions = %d) AS %s", 1+r.IntN(3), text)
 	v, err := planView(t, data, tables, create)
@@ -103,7 +103,7 @@ func TestJoinTreesOverChangingTables(t *testing.T) {
 		for range 40 {
 			text := randomJoinTree(r, 1+r.IntN(3))
 			want := setup{tables: tables}.must(t, data, text).rows(t, false)
-			if got, v := viewRows(t, data, tables, text, r); !slices.Equal(got, want) {
+			if got, v := rowsOfView(t, data, tables, text, r); !slices.Equal(got, want) {
 				t.Errorf("seed %d, as a view: %s\n%s\n%s", s, text, v.explain, difference(got, want))
 			}
 

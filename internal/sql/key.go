@@ -75,11 +75,15 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 	return each(key, func(c *column) *expr { return ref(c, syntax.Span{}) }), false, true
 }
 
-// splitsUpdates reports whether a step may get the retraction of a row long before its replacement.
+// splitsUpdates reports whether a step may separate the retraction of a row from its replacement.
 func splitsUpdates(root node) (found bool) {
 	walk(root, func(n node) {
-		j, ok := n.(*join)
-		found = found || ok && j.updating
+		switch n := n.(type) {
+		case *join:
+			found = found || n.updating
+		case *sort: // it applies a retraction in an open window only after it has emitted the replacement
+			found = found || n.retracts && n.correction.Keep > 0
+		}
 	})
 	return found
 }

@@ -114,6 +114,10 @@ func factsOf(n node) (f facts) {
 		return sortFacts(n)
 	case *join:
 		return joinFacts(n)
+	case *temporalJoin: // a left row has at most one result
+		if f = factsOf(n.inputs[left]); f.keyed {
+			f.identify(n, f.key)
+		}
 	case *union:
 		return unionFacts(n)
 	}

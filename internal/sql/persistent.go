@@ -128,6 +128,9 @@ func (q *Query) HasUnboundedJoin() (found bool) {
 	walk(q.root, func(n node) {
 		j, ok := n.(*join)
 		found = found || ok && j.unbounded && !(j.retracts[left] && j.retracts[right])
+		if temporal, ok := n.(*temporalJoin); ok && temporal.unbounded {
+			found = true
+		}
 	})
 	return found
 }

@@ -28,7 +28,7 @@ type fields map[string]any
 func newNode(kind string) node {
 	for _, n := range []node{
 		new(scan), new(filter), new(project), new(unnest), new(union), new(window), new(combine), new(aggregate),
-		new(sort), new(join), new(latest), new(occurrence), new(exchange), new(keyOwner),
+		new(sort), new(join), new(latest), new(occurrence), new(exchange), new(keyOwner), new(temporalJoin),
 	} {
 		if k, _ := n.stored(); k == kind {
 			return n

@@ -20,6 +20,10 @@ type relation struct {
 	name    string // "" if it has none
 	outputs []output
 	scan    *scan // nil unless it has pseudo-columns
+
+	// A join with USING is a relation without a name, which has the columns that a query sees without qualification.
+	// The relations in it are covered: their columns need their names.
+	joined, covered bool
 }
 
 // scope is what the names in a clause can refer to.
@@ -42,7 +46,11 @@ func named[T any](all []T, name syntax.Name, nameOf func(T) string) (found []T) 
 }
 
 func (s scope) table(name syntax.Name) scope {
-	return named(s, name, func(r relation) string { return r.name })
+	found := named(s, name, func(r relation) string { return r.name })
+	for i := range found {
+		found[i].covered = false
+	}
+	return found
 }
 
 // aliasOf returns the alias of a topic in a join of topics, where its name cannot be a field, or "".
@@ -68,7 +76,9 @@ func (s scope) qualified(name syntax.Name) string {
 
 func (s scope) outputs() (all []output) {
 	for _, r := range s {
-		all = append(all, r.outputs...)
+		if !r.covered {
+			all = append(all, r.outputs...)
+		}
 	}
 	return all
 }
@@ -93,7 +103,7 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 				found = append(found, ref(r.scan.pseudoColumn(pseudo[0]), at))
 			}
 			for _, o := range r.outputs {
-				if len(pseudo) == 0 && o.star {
+				if len(pseudo) == 0 && o.star && !r.joined { // the relations in the join have the same fields
 					found = append(found, b.member(ref(o.col, at), name, at))
 				}
 			}

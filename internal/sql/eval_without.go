@@ -1,0 +1,40 @@
+package sql
+
+import (
+	"strings"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// opWithoutField removes a field from a record. Its arguments are the record, the name, and whether its case counts.
+const opWithoutField = "without field"
+
+func withoutField(record *expr, name syntax.Name) *expr {
+	text := constant(value.String(name.Text), name.Span)
+	return apply(opWithoutField, record.span, record, text, constant(value.Bool(name.Quoted), name.Span))
+}
+
+func (c compiler) withoutField(e *expr) eval {
+	record := c.compile(e.args[0])
+	name := e.args[1].val.S
+	exact := e.args[2].val.IsTrue()
+	return func(row value.Row) value.Value {
+		v := record(row)
+		if v.Kind != value.Object {
+			return v
+		}
+		text := []byte{'{'}
+		for it := v.Items(); it.Next(); {
+			if it.Name() == name || !exact && strings.EqualFold(it.Name(), name) {
+				continue
+			}
+			if len(text) > 1 {
+				text = append(text, ',')
+			}
+			text = append(value.AppendQuoted(text, it.Name()), ':')
+			text = value.AppendTyped(text, it.Value())
+		}
+		return value.Value{Kind: value.Object, S: string(append(text, '}'))}
+	}
+}

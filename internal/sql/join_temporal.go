@@ -1,0 +1,184 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// versionsKept is engine.Versioning.Keep.
+const versionsKept = value.Day
+
+// temporalJoin is JOIN … FOR SYSTEM_TIME AS OF. Its right input has all versions of a table's rows. keys has the
+// table's whole key and what the left side compares with it, and times has the time of a left row and of a version.
+// All other conditions are tested for the version that was found.
+type temporalJoin struct {
+	join
+	deleted *expr
+}
+
+// temporal turns a bound join into a temporal one. before is the scope of its left side, and table its right side.
+func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation) node {
+	at := t.Right.AsOf.Span
+	l, keyed := j.inputs[right].(*latest)
+	switch {
+	case b.err != nil:
+		return j
+	case t.KeepRight:
+		b.fail(at, "FOR SYSTEM_TIME AS OF is not supported in a RIGHT or FULL JOIN; use JOIN or LEFT JOIN")
+		return j
+	case !keyed || table.scan == nil || l.local && l.viewKey == nil:
+		b.fail(at, "FOR SYSTEM_TIME AS OF needs a table with a primary key, or a view whose key is among its columns")
+		return j
+	}
+
+	n := &temporalJoin{join: *j, deleted: l.deleted}
+	n.inputs[right] = l.versions()
+	n.times[left] = b.scalar(before, t.Right.AsOf, "FOR SYSTEM_TIME AS OF")
+	n.times[right] = ref(table.scan.pseudoColumn("_timestamp"), t.Right.Name.Span)
+	key := l.viewKey
+	if !l.local {
+		key, _ = plainColumns(l.keys)
+	}
+	for _, c := range key {
+		name := table.nameOf(c)
+		operand := n.comparedWith(c)
+		if operand == nil {
+			b.fail(
+				at,
+				"a temporal join must compare the whole key of %s with the left side, but ON has no equality for %s",
+				syntax.Quote(table.name),
+				syntax.Quote(name),
+			)
+			return j
+		}
+		own := ref(c, operand.span)
+		if l.local { // a tombstone of a view has only the record's key
+			recordKey := ref(table.scan.pseudoColumn("_key"), at)
+			part := b.member(recordKey, syntax.Name{Text: name, Quoted: true}, at)
+			if c.typ.Known() {
+				part = b.castTo(part, c.typ)
+			}
+			own = apply("coalesce", operand.span, own, part)
+		}
+		n.keys[left] = append(n.keys[left], operand)
+		n.keys[right] = append(n.keys[right], own)
+	}
+	return n
+}
+
+// versions returns the rows that the step reads, with those that delete a key.
+func (l *latest) versions() node {
+	return l.input
+}
+
+func (r relation) nameOf(c *column) string {
+	if i := slices.IndexFunc(r.outputs, func(o output) bool { return o.col == c }); i >= 0 {
+		return r.outputs[i].name
+	}
+	return "a column of the key"
+}
+
+// comparedWith moves an equality of a right column and the left side to the equalities, and returns its other
+// operand, or nil.
+func (j *temporalJoin) comparedWith(c *column) *expr {
+	for i, e := range j.conds {
+		for at := 0; e.op == "=" && at < len(e.args); at++ {
+			if other := e.args[1-at]; c != nil && e.args[at].col == c && j.on(left)(other) {
+				j.conds = slices.Delete(j.conds, i, i+1)
+				j.equalities = append(j.equalities, e)
+				return other
+			}
+		}
+	}
+	return nil
+}
+
+// push passes nothing to the right side: without a version, an older one would be found.
+func (j *temporalJoin) push(above []*expr) node {
+	below, above := split(above, j.on(left))
+	j.inputs[left] = j.inputs[left].push(below)
+	j.inputs[right] = j.inputs[right].push(nil)
+	return filtered(j, above)
+}
+
+func (j *temporalJoin) follow(b *binder) bool {
+	j.retracts[left] = j.inputs[left].follow(b)
+	j.inputs[right].follow(b)
+	var timed bool
+	if j.lags[right], timed = j.inputs[right].bound(j.times[right], true); !timed {
+		b.failLive(j.span, "this table is not supported in a temporal join, because it has no watermark")
+	}
+	j.unbounded = true
+	if !j.retracts[left] {
+		lag, expires := j.inputs[left].bound(j.times[left], true)
+		j.unbounded = !expires
+		j.lags[left] = lag
+	}
+	return j.retracts[left]
+}
+
+func (j *temporalJoin) bound(e *expr, claim bool) (int64, bool) {
+	return 0, claim && !j.unbounded && e.equal(j.times[left])
+}
+
+func (j *temporalJoin) prune(needed []*column) []*column {
+	return j.join.prune(withColumns(needed, slices.Concat(j.times[:], j.keys[right], []*expr{j.deleted})...))
+}
+
+func (j *temporalJoin) describe(q *Query) (string, []node) {
+	text := "Temporal join"
+	if j.outer[left] {
+		text = "Temporal left join"
+	}
+	text += " as of " + q.text("", j.times[:1])
+	if conds := slices.Concat(j.equalities, j.conds); len(conds) > 0 {
+		text += " on " + q.text(" AND ", conds)
+	}
+	return text + q.state("all versions", "versions for "+interval(versionsKept), !j.unbounded), j.inputs[:]
+}
+
+func (j *temporalJoin) start(r *run, out sink) {
+	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
+	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
+	spec := engine.Versioning[value.Row, value.Row, value.Row]{
+		Left:    j.versionedSide(r, left, classes[left]),
+		Right:   j.versionedSide(r, right, classes[right]),
+		Deleted: r.compiler(j.from[right]).condition(j.deleted),
+		Combine: j.combiner(r),
+	}
+	if r.Follow && !j.unbounded {
+		spec.Keep = versionsKept
+	}
+	leftSink, rightSink := engine.TemporalJoin(r.stateOf(&j.base), spec, out)
+	j.inputs[left].start(r, engine.Shift(j.lags[left], leftSink))
+	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
+}
+
+// versionedSide is describeSide with a time as windows take it, which may be text.
+func (j *temporalJoin) versionedSide(r *run, side int, classes []uint16) engine.JoinSide[value.Row] {
+	untimed := j.join
+	untimed.times = [2]*expr{}
+	described := untimed.describeSide(r, side, classes)
+	keyOf := described.Key
+	timeOf := r.compiler(j.from[side]).compile(j.times[side])
+	described.Key = func(dst []byte, row value.Row) ([]byte, int64, bool) {
+		dst, _, joinable := keyOf(dst, row)
+		v := timeOf(row)
+		t, timed := value.EventMillis(v)
+		if !timed && !v.IsNull() {
+			r.problems.report(j.times[side], errNoTime, "the row matched nothing", v)
+		}
+		return dst, t, joinable && timed
+	}
+	return described
+}
+
+func (j *temporalJoin) stored() (string, fields) {
+	_, f := j.join.stored()
+	f["deleted"] = &j.deleted
+	f["unbounded"] = &j.unbounded
+	return "temporal join", f
+}

@@ -1,0 +1,114 @@
+package sql_test
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/seed"
+)
+
+func numbered(records ...*kgo.Record) []*kgo.Record {
+	for i, r := range records {
+		r.Offset = int64(i)
+	}
+	return records
+}
+
+const salesAtTheirPrices = `SELECT s.id, b.v FROM sales s LEFT JOIN b FOR SYSTEM_TIME AS OF s._timestamp ON b.id = s.k`
+
+func TestTemporalJoin(t *testing.T) {
+	data := topics{
+		"b": numbered(
+			keyedRow(1, `"v":10`, 10), keyedRow(1, `"v":19`, 20), keyedRow(1, `"v":20`, 20), keyedRow(1, ``, 30),
+			keyedRow(1, `"v":40`, 40),
+		),
+		"sales": numbered(
+			keyedRow(1, `"k":1`, 9), keyedRow(2, `"k":1`, 10), keyedRow(3, `"k":1`, 25), keyedRow(4, `"k":1`, 30),
+			keyedRow(5, `"k":1`, 50), keyedRow(6, `"k":null`, 50),
+		),
+	}
+	for text, want := range map[string]string{
+		salesAtTheirPrices:                   "1 null; 2 10; 3 20; 4 null; 5 40; 6 null",
+		salesAtTheirPrices + " AND b.v < 20": "1 null; 2 10; 3 null; 4 null; 5 null; 6 null",
+		strings.Replace(salesAtTheirPrices, "LEFT", "", 1) + " WHERE b.v <> 20": "2 10; 5 40",
+	} {
+		if got := (setup{tables: keyedTables(t, "b")}).must(t, data, text+" ORDER BY 1"); got.String() != want {
+			t.Errorf("%s\n got %s\nwant %s", text, got, want)
+		}
+	}
+}
+
+func TestTemporalJoinsAreTheSameInAllModes(t *testing.T) {
+	for _, s := range seed.Each(3) {
+		r := rand.New(rand.NewPCG(s, 0))
+		data := topics{"a": randomChanges(r, 40), "b": randomChanges(r, 40), "sales": randomChanges(r, 40)}
+		tables := keyedTables(t, "a", "b")
+		for _, text := range []string{
+			salesAtTheirPrices,
+			`SELECT a.id, b.v FROM a JOIN b FOR SYSTEM_TIME AS OF a._timestamp - INTERVAL '3 s' ON b.id = a.k`,
+			`SELECT b.k, count(*) AS n FROM sales s JOIN b FOR SYSTEM_TIME AS OF s._timestamp USING (id) GROUP BY 1`,
+		} {
+			want := setup{tables: tables}.must(t, data, text).rows(t, false)
+			asView, _ := rowsOfView(t, data, tables, text, r)
+			live := setup{tables: tables, follow: true, history: len(data["b"])}.must(t, data, text).rows(t, false)
+			if !slices.Equal(asView, want) || !slices.Equal(live, want) {
+				t.Errorf("seed %d: %s\nview: %s\nlive: %s", s, text, difference(asView, want), difference(live, want))
+			}
+		}
+	}
+}
+
+func TestQuietTableDoesNotHoldBackATemporalJoin(t *testing.T) {
+	const idle = 10_000
+	v, err := planView(t, topics{"b": nil, "sales": nil}, keyedTables(t, "b"),
+		"CREATE MATERIALIZED VIEW w AS "+salesAtTheirPrices)
+	must(t, err)
+	d := v.start(t, driver.Config{Idle: idle})
+	now := int(wallClock.Unix())
+	write(t, d, "b", keyedRow(1, `"v":10`, now-100))
+	write(t, d, "sales", keyedRow(2, `"k":1`, now))
+	for range 3 {
+		must(t, d.AdvanceWallClock(idle))
+	}
+	if got := show(read(d, "w")); got != `={"id":2,"v":10}` {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestUsing(t *testing.T) {
+	data := topics{
+		"a":     numbered(keyedRow(1, `"k":1,"v":2`, 0), keyedRow(2, `"k":3,"v":4`, 0)),
+		"b":     numbered(keyedRow(2, `"k":3,"v":4`, 0), keyedRow(3, `"k":5,"v":6`, 0)),
+		"other": numbered(keyedRow(2, `"x":7`, 0)),
+	}
+	s := setup{tables: keyedTables(t, "a", "b")}
+	for text, want := range map[string]string{
+		`SELECT * FROM a JOIN b USING (v, id)`:                            "4 2 3 3",
+		`SELECT * FROM a NATURAL JOIN b`:                                  "2 3 4",
+		`SELECT id, a.id, b.id FROM a FULL JOIN b USING (id) ORDER BY id`: "1 1 null; 2 2 2; 3 null 3",
+		`SELECT id, a.* FROM a RIGHT JOIN b USING (id) ORDER BY id`:       "2 2 3 4; 3 null null null",
+		`SELECT id, x FROM a JOIN b USING (id) JOIN other USING (id)`:     "2 7",
+		`SELECT * FROM a JOIN other USING (id)`:                           `2 3 4 {"x":7}`,
+	} {
+		if got := s.must(t, data, text).String(); got != want {
+			t.Errorf("%s\n got %s\nwant %s", text, got, want)
+		}
+	}
+	for text, want := range map[string]string{
+		`SELECT 1 FROM a JOIN b USING (x)`:                                               `unknown column "x"`,
+		`SELECT 1 FROM a NATURAL JOIN other`:                                             "without declared columns",
+		`SELECT 1 FROM b FOR SYSTEM_TIME AS OF now()`:                                    "right side of a join",
+		`SELECT 1 FROM a JOIN b FOR SYSTEM_TIME AS OF a._timestamp ON a.k = b.k`:         "no equality for id",
+		`SELECT 1 FROM a JOIN other FOR SYSTEM_TIME AS OF a._timestamp ON a.k = other.k`: "a primary key",
+		`SELECT 1 FROM other, unnest(other.x) WITH ORDINALITY`:                           "not supported",
+	} {
+		if _, err := s.run(t, data, text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s\ngot %v\nwant %s", text, err, want)
+		}
+	}
+}
