@@ -22,8 +22,8 @@
 //	state        store.go, run.go, durable.go             event_store.go, event_layout.go
 //	aggregation  aggregate.go, merging.go, combine.go     event_table.go, event_suppress.go
 //	windows      window.go, pane.go, session_fold.go      event_window.go, event_sliding.go
-//	joins        join.go                                  event_join.go, event_foreign.go
-//	ordering     sort.go, top.go, latest.go
+//	joins        join*.go                                 event_join.go, event_foreign.go
+//	ordering     sort.go, top.go, latest.go, unique.go
 //	corrections  late*.go
 //	tables       table*.go
 //

@@ -22,7 +22,8 @@
 //	entry        query.go, persistent.go
 //	binding      bind*.go, scope.go, expr.go
 //	tables       table*.go, latest.go
-//	nodes        node.go, scan.go, window.go, aggregate.go, combine.go, join.go, sort.go, exchange.go
+//	nodes        node.go, scan.go, window.go, aggregate.go, combine.go, join*.go, sort.go, exchange.go
+//	keys         key*.go, round.go
 //	late rows    correct.go, late.go
 //	expressions  eval.go, function*.go, problem.go
 //	in a client  run.go, input.go, watermark.go, source.go
