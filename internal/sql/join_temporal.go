@@ -69,9 +69,13 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 	return n
 }
 
-// versions returns the rows that the step reads, with those that delete a key.
+// versions returns a node with all versions of the table's rows, and with the deletions.
 func (l *latest) versions() node {
-	return l.input
+	if l.local { // each record of a view is a whole version
+		return l.input
+	}
+	l.history = true
+	return l
 }
 
 func (r relation) nameOf(c *column) string {
