@@ -203,6 +203,7 @@ const (
 var correctedQueries = []string{
 	`SELECT k, window_end, count(*), min(x) FROM ` + tumbling + ` GROUP BY 1, 2 HAVING count(*) % 3 <> 0`,
 	`SELECT window_end, count(DISTINCT x) FROM ` + tumbling + ` GROUP BY 1`,
+	`SELECT window_end, string_agg(x::text, ',' ORDER BY x), avg(x) FROM ` + tumbling + ` GROUP BY 1`,
 	`SELECT DISTINCT k, window_end FROM ` + hopping,
 	`SELECT k, window_start, count(*), max(x) FROM ` + hopping + ` GROUP BY 1, 2`,
 	`SELECT window_end, count(DISTINCT k) FROM ` + hopping + ` GROUP BY 1`,
