@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -56,6 +57,20 @@ func (r *review) createInsertsSQL() string {
 	name := quote(r.insertPublication())
 	return "DROP PUBLICATION IF EXISTS " + name + "; CREATE PUBLICATION " + name + " FOR ALL TABLES" +
 		r.publicationOptions("publish = 'insert, truncate'") + ";"
+}
+
+// unlistRoots leaves out the partitioned tables whose partitions are all captured. An entry for such
+// a table would publish each new partition, with or without a replica identity, and would end for
+// a partition while it is detached.
+func (r *review) unlistRoots() {
+	r.unlistedRoots = map[uint32]bool{}
+	descendants := r.server.published().descendants
+	isLeftOut := func(leaf tableInfo) bool { return !r.captures(leaf.id) }
+	for _, t := range r.server.tables {
+		if t.partitioned && !slices.ContainsFunc(descendants[t.oid], isLeftOut) {
+			r.unlistedRoots[t.oid] = true
+		}
+	}
 }
 
 // publicationNames returns the publications that the stream subscribes to.

@@ -56,6 +56,7 @@ func TestMigrations(t *testing.T) {
 		"later_row_filter":   laterRowFilter,
 		"families":           familiesInSnapshot,
 		"reports":            reportedColumns,
+		"later_partitions":   laterPartitions,
 		"renamed_key":        renamedKey,
 		"changed_key":        changedKey,
 		"unknown_key":        unknownKey,
@@ -316,6 +317,20 @@ func laterTables(d *database) {
 	d.awaitWarning(`updates and deletes are not sent; exclude them, or run: ALTER TABLE "public"."keyless"`)
 	d.exec("DELETE FROM keyless", "DELETE FROM inserted")
 	d.expect(s, "inserted d [1]")
+}
+
+// A partition is published by an entry of its own, so that none is published without a replica identity,
+// and none misses changes while it is detached.
+func laterPartitions(d *database) {
+	d.exec(`CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE t_1 PARTITION OF t FOR VALUES IN (1);
+		ALTER TABLE t_1 REPLICA IDENTITY FULL; INSERT INTO t VALUES (1)`)
+	offsets := d.oneByOne(nil, "t_1 r [1] last")
+	d.exec("CREATE TABLE t_2 PARTITION OF t FOR VALUES IN (2); DELETE FROM t_2",
+		"ALTER TABLE t_2 REPLICA IDENTITY FULL; INSERT INTO t VALUES (2)")
+	s := d.start(offsets)
+	d.expect(s, "t_2 c [2]")
+	d.exec("ALTER TABLE t DETACH PARTITION t_2; DELETE FROM t_2; ALTER TABLE t ATTACH PARTITION t_2 FOR VALUES IN (2)")
+	d.expect(s, "t_2 d [2]")
 }
 
 // The insert publication does not override a row filter of the named one.

@@ -11,7 +11,9 @@ func (s *settings) managesTables(srv *server) bool {
 }
 
 // wanted reports whether a table belongs in the publication.
-func (r *review) wanted(t tableInfo) bool { return r.captures(t.id) && !t.unlogged }
+func (r *review) wanted(t tableInfo) bool {
+	return r.captures(t.id) && !t.unlogged && !r.unlistedRoots[t.oid]
+}
 
 // publishedName returns how a publication's statement names a table without those that inherit from it.
 func publishedName(t tableInfo) string { return when(t.inherited, "ONLY ") + quoteTable(t.id) }
@@ -38,6 +40,9 @@ func (r *review) publish() *publication {
 			return when(r.captures(t.id) && t.unlogged, "ALTER TABLE "+quoteTable(t.id)+" SET LOGGED;")
 		},
 	)
+	if srv.paired && !srv.viaRoot {
+		r.unlistRoots()
+	}
 	switch {
 	case !srv.publication:
 		return r.createPublication()
@@ -93,6 +98,9 @@ func (r *review) createPublication() *publication {
 	)
 	// The superuser of a hosted service may publish all tables, but can list only those that it owns.
 	paired := !manual && !r.cfg.IsSet(autocreateProperty)
+	if paired && !r.cfg.Bool("publish.via.partition.root") {
+		r.unlistRoots()
+	}
 	if foreign := r.tableNames(func(t tableInfo) bool { return r.wanted(t) && !t.owned }); paired && foreign != "" {
 		r.fail(autocreateProperty, "role %s does not own %s, so it cannot list them in publication %s; grant it the "+
 			"owner's role, or set %s=all_tables, with which UPDATE and DELETE fail on new tables that have no key",

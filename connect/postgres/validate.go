@@ -84,6 +84,8 @@ type review struct {
 	setup    []string
 	affected []tableInfo // the tables whose writes setup could make fail
 	problems []connect.Problem
+
+	unlistedRoots map[uint32]bool // the partitioned tables whose partitions are listed in their place
 }
 
 func (r *review) fail(property, format string, args ...any) {
