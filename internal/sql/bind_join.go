@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
@@ -19,8 +20,12 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		if t.Natural || len(t.Using) > 0 {
 			b.fail(t.Span, "USING and NATURAL are not supported with unnest; write the condition with ON")
 		}
-		if t.KeepRight || t.KeepLeft && len(on) > 0 {
-			b.fail(t.Span, "this outer join with unnest is not supported; only LEFT JOIN unnest(…) ON true is")
+		if t.KeepRight {
+			b.fail(t.Span, "a RIGHT or FULL JOIN with unnest is not supported; use JOIN or LEFT JOIN")
+		}
+		if u.outer {
+			u.conds = on
+			return u, s
 		}
 		return filtered(u, on), s
 	}
@@ -64,14 +69,17 @@ func (b *binder) extend(s, more scope, at syntax.Span) scope {
 
 // unnest names the element by the alias or, if there is a column name too, by that.
 func (b *binder) unnest(input node, s scope, t *syntax.Table) (*unnest, scope) {
-	if t.Ordinality {
-		b.fail(t.Span, "WITH ORDINALITY is not supported")
-	}
 	u := &unnest{base: b.base(t.Span), input: input, array: asJSON(b.scalar(s, t.Args[0], "unnest"))}
 	u.element = u.newColumn()
 	u.element.typ = u.array.typ.Element()
-	r := relation{outputs: b.rename([]output{{name: cmp.Or(t.Alias.Text, "unnest"), col: u.element}}, t.Columns)}
-	if len(t.Columns) > 0 {
+	u.ordinal = u.newColumn()
+	u.ordinal.typ = value.TypeBigint()
+	outputs := []output{{name: cmp.Or(t.Alias.Text, "unnest"), col: u.element}}
+	if t.Ordinality {
+		outputs = append(outputs, output{name: "ordinality", col: u.ordinal})
+	}
+	r := relation{outputs: b.rename(outputs, t.Columns)}
+	if len(t.Columns) > 0 || t.Ordinality {
 		r.name = t.Alias.Text
 	}
 	return u, b.extend(s, scope{r}, t.Span)

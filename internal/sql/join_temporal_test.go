@@ -105,10 +105,75 @@ func TestUsing(t *testing.T) {
 		`SELECT 1 FROM b FOR SYSTEM_TIME AS OF now()`:                                    "right side of a join",
 		`SELECT 1 FROM a JOIN b FOR SYSTEM_TIME AS OF a._timestamp ON a.k = b.k`:         "no equality for id",
 		`SELECT 1 FROM a JOIN other FOR SYSTEM_TIME AS OF a._timestamp ON a.k = other.k`: "a primary key",
-		`SELECT 1 FROM other, unnest(other.x) WITH ORDINALITY`:                           "not supported",
 	} {
 		if _, err := s.run(t, data, text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s\ngot %v\nwant %s", text, err, want)
+		}
+	}
+}
+
+func TestUnnestWithOrdinality(t *testing.T) {
+	const text = `SELECT t.id, e.x, e.n FROM t LEFT JOIN unnest(t.a) WITH ORDINALITY AS e(x, n) ON e.x > 5`
+	data := topics{"t": jsonTopic(`{"id":1,"a":[7,2,7]}`, `{"id":2,"a":[1]}`, `{"id":3}`)}
+	result := setup{}.must(t, data, text)
+	if want := "1 7 1; 1 7 3; 2 null null; 3 null null"; result.String() != want {
+		t.Errorf("got %s, want %s", result, want)
+	}
+	got, _ := rowsOfView(t, data, nil, text, rand.New(rand.NewPCG(1, 1)))
+	if want := result.rows(t, false); !slices.Equal(got, want) {
+		t.Errorf("as a view: %s", difference(got, want))
+	}
+}
+
+func TestTemporalJoinWithAView(t *testing.T) {
+	tables := keyedTables(t, "b")
+	prices, err := planView(t, topics{"b": nil}, tables, "CREATE MATERIALIZED VIEW prices AS SELECT id, v FROM b")
+	must(t, err)
+	versions := numbered(keyedRow(1, `"v":10`, 10), keyedRow(1, ``, 20), keyedRow(1, `"v":30`, 30))
+	for _, r := range versions {
+		r.Key = []byte(`{"id":1}`)
+	}
+	data := topics{
+		"prices": versions,
+		"sales":  numbered(keyedRow(1, `"k":1`, 15), keyedRow(2, `"k":1`, 25), keyedRow(3, `"k":1`, 35)),
+	}
+	const text = `SELECT s.id, p.v FROM sales s JOIN prices FOR SYSTEM_TIME AS OF s._timestamp p ON p.id = s.k`
+	tables = append(tables, prices.table)
+	once := setup{tables: tables}.must(t, data, text).rows(t, false)
+	asView, _ := rowsOfView(t, data, tables, text, rand.New(rand.NewPCG(1, 1)))
+	if want := []string{"1 | 10", "3 | 30"}; !slices.Equal(once, want) || !slices.Equal(asView, want) {
+		t.Errorf("got %q, and as a view %q; want %q", once, asView, want)
+	}
+}
+
+// A replaced version serves rows that are out of order for a day, and then expires. The current one stays.
+func TestOldVersionsExpire(t *testing.T) {
+	const hour = 3_600_000
+	v, err := planView(t, topics{"b": nil, "sales": nil}, keyedTables(t, "b"),
+		"CREATE MATERIALIZED VIEW w AS "+salesAtTheirPrices)
+	must(t, err)
+	d := v.start(t, driver.Config{Idle: 10_000})
+	now := int(wallClock.Unix())
+	write(t, d, "b", keyedRow(1, `"v":10`, now-100))
+	write(t, d, "b", keyedRow(1, `"v":20`, now-50))
+	write(t, d, "sales", keyedRow(1, `"k":1`, now))
+	for _, step := range []struct {
+		hours, age int
+		want       string
+		late       int64
+	}{
+		{hours: 2, age: 0, want: `={"id":1,"v":20} ={"id":2,"v":20}`},
+		{hours: 2, age: 70, want: `={"id":2,"v":10}`},
+		{hours: 24, age: 70, late: 1},
+		{hours: 2, age: 10, want: `={"id":2,"v":20}`, late: 1},
+	} {
+		for range step.hours {
+			must(t, d.AdvanceWallClock(hour))
+		}
+		write(t, d, "sales", keyedRow(2, `"k":1`, now-step.age))
+		must(t, d.Commit())
+		if got := show(read(d, "w")); got != step.want || d.Counts().Late != step.late {
+			t.Errorf("got %s and %+v, want %+v", got, d.Counts(), step)
 		}
 	}
 }

@@ -118,6 +118,11 @@ func factsOf(n node) (f facts) {
 		if f = factsOf(n.inputs[left]); f.keyed {
 			f.identify(n, f.key)
 		}
+	case *unnest:
+		if f = factsOf(n.input); f.keyed {
+			f.merged = nil
+			f.identify(n, append(slices.Clone(f.key), n.ordinal))
+		}
 	case *union:
 		return unionFacts(n)
 	}

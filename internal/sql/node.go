@@ -253,7 +253,9 @@ type unnest struct {
 	input   node
 	array   *expr
 	element *column
-	outer   bool // a row without elements stays, with NULL
+	ordinal *column // the element's position, from 1; nil if nothing needs it
+	outer   bool    // a row without elements stays, with NULL
+	conds   []*expr // of an outer join: the elements that count
 	from    []*column
 }
 
@@ -273,8 +275,20 @@ func (u *unnest) bound(e *expr, claim bool) (int64, bool) {
 }
 
 func (u *unnest) prune(needed []*column) []*column {
+	needed = withColumns(needed, u.conds...)
+	if !slices.Contains(needed, u.ordinal) {
+		u.ordinal = nil
+	}
 	u.from = u.input.prune(withColumns(u.inherited(needed), u.array))
-	return append(slices.Clone(u.from), u.element)
+	return u.layout()
+}
+
+func (u *unnest) layout() []*column {
+	layout := append(slices.Clone(u.from), u.element)
+	if u.ordinal != nil {
+		layout = append(layout, u.ordinal)
+	}
+	return layout
 }
 
 func (u *unnest) describe(q *Query) (string, []node) {
@@ -283,16 +297,30 @@ func (u *unnest) describe(q *Query) (string, []node) {
 
 func (u *unnest) start(r *run, out sink) {
 	array := r.compiler(u.from).compile(u.array)
+	matches := r.compiler(u.layout()).condition(u.conds...)
 	var rows arena
+	extend := func(row value.Row, element, ordinal value.Value) value.Row {
+		if u.ordinal == nil {
+			return rows.extend(row, element)
+		}
+		return rows.extend(row, element, ordinal)
+	}
 	u.input.start(r, engine.FlatMap(r.env, func(row value.Row, emit func(value.Row) error) error {
 		empty := true
 		if v := array(row); v.Kind == value.Array {
-			for it := v.Items(); it.Next(); empty = false {
+			var position int64
+			for it := v.Items(); it.Next(); {
+				position++
 				element := it.Value()
 				if r.version1 {
 					element = value.DoubleV1(element)
 				}
-				if err := emit(rows.extend(row, element)); err != nil {
+				extended := extend(row, element, value.Int(position))
+				if !matches(extended) {
+					continue
+				}
+				empty = false
+				if err := emit(extended); err != nil {
 					return err
 				}
 			}
@@ -300,7 +328,7 @@ func (u *unnest) start(r *run, out sink) {
 			r.problems.report(u.array, errKind, isSkipped, v)
 		}
 		if empty && u.outer {
-			return emit(rows.extend(row, value.Value{}))
+			return emit(extend(row, value.Value{}, value.Value{}))
 		}
 		return nil
 	}, r.interruptible(out)))
@@ -422,7 +450,15 @@ func (p *project) stored() (string, fields) {
 }
 
 func (u *unnest) stored() (string, fields) {
-	return "unnest", fields{"input": &u.input, "array": &u.array, "outer": &u.outer, "from": &u.from}
+	return "unnest", fields{
+		"input":      &u.input,
+		"array":      &u.array,
+		"element":    &u.element,
+		"ordinal":    &u.ordinal,
+		"outer":      &u.outer,
+		"conditions": &u.conds,
+		"from":       &u.from,
+	}
 }
 
 func (u *union) stored() (string, fields) {

@@ -182,7 +182,8 @@ func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
 
 	sample := "the last " + human.Count(records, "record", "records")
 	if newest.isEvent && t.Format != FormatDebezium {
-		o.Warn(fmt.Sprintf("topic %s has change events; to read their rows, use the option format = 'debezium'", t.Topic))
+		o.Warn(fmt.Sprintf("topic %s has change events; to read their rows, use the option format = 'debezium'",
+			t.Topic))
 	} else if broken > 0 {
 		o.Warn(fmt.Sprintf("the table does not fit %d of %s, for example %s", broken, sample, example))
 	}

@@ -21,16 +21,17 @@ func payments() topics {
 
 func TestTypedResults(t *testing.T) {
 	for query, want := range map[string]string{
-		`SELECT 0.1 + 0.2, 3 / 2.0, 1.50, 10 / 3.0, 2.5::int, 1.5::numeric(10,2) * 3`:                           `0.3 1.5 1.5 3.3333333333333333 3 4.50`,
-		`SELECT 0.1::real, 0.1::real::float8, 'abcd'::varchar(2), '{1.5,NULL}'::numeric(4,2)[]`:                 `0.1 0.10000000149011612 "ab" [1.50,null]`,
-		`SELECT DATE '2026-01-31' + '1 month', TIME '10:00' - '00:30', 'a'::bytea`:                              `"2026-02-28T00:00:00.000Z" "09:30:00" "\\x61"`,
-		`SELECT TIMESTAMP '2026-03-29 02:30' AT TIME ZONE 'Europe/Oslo'`:                                        `"2026-03-29T01:30:00.000Z"`,
-		`SELECT TIMESTAMP '2026-10-25 02:30' AT TIME ZONE 'Europe/Oslo'`:                                        `"2026-10-25T01:30:00.000Z"`,
-		`SELECT amount::numeric, "in".fee::numeric, ("in"->>'fee')::numeric FROM p WHERE id = '1'`:              `12345678901234567.891 0.12345678901234567891 0.12345678901234567891`,
-		`SELECT a::numeric FROM (SELECT max(amount) AS a FROM p GROUP BY id) q ORDER BY 1`:                      `3; 12345678901234567.891`,
-		`SELECT id FROM p WHERE price = 0.1 AND price IN (0.10, 7) AND id IN ('1', '5')`:                        `1`,
-		`SELECT id FROM p WHERE day::date BETWEEN '2024-01-01' AND '2024-02-29'`:                                `2`,
-		`SELECT id, at::timestamp FROM p ORDER BY 2`:                                                            `2 "2026-03-29T00:30:00.000001Z"; 1 "2026-03-29T00:30:00.000002Z"`,
+		`SELECT 0.1 + 0.2, 3 / 2.0, 1.50, 10 / 3.0, 2.5::int, 1.5::numeric(10,2) * 3`:              `0.3 1.5 1.5 3.3333333333333333 3 4.50`,
+		`SELECT 0.1::real, 0.1::real::float8, 'abcd'::varchar(2), '{1.5,NULL}'::numeric(4,2)[]`:    `0.1 0.10000000149011612 "ab" [1.50,null]`,
+		`SELECT DATE '2026-01-31' + '1 month', TIME '10:00' - '00:30', 'a'::bytea`:                 `"2026-02-28T00:00:00.000Z" "09:30:00" "\\x61"`,
+		`SELECT TIMESTAMP '2026-03-29 02:30' AT TIME ZONE 'Europe/Oslo'`:                           `"2026-03-29T01:30:00.000Z"`,
+		`SELECT TIMESTAMP '2026-10-25 02:30' AT TIME ZONE 'Europe/Oslo'`:                           `"2026-10-25T01:30:00.000Z"`,
+		`SELECT amount::numeric, "in".fee::numeric, ("in"->>'fee')::numeric FROM p WHERE id = '1'`: `12345678901234567.891 0.12345678901234567891 0.12345678901234567891`,
+		`SELECT a::numeric FROM (SELECT max(amount) AS a FROM p GROUP BY id) q ORDER BY 1`:         `3; 12345678901234567.891`,
+		`SELECT id FROM p WHERE price = 0.1 AND price IN (0.10, 7) AND id IN ('1', '5')`:           `1`,
+		`SELECT id FROM p WHERE day::date BETWEEN '2024-01-01' AND '2024-02-29'`:                   `2`,
+		`SELECT id, at::timestamp FROM p ORDER BY 2`: `2 ` +
+			`"2026-03-29T00:30:00.000001Z"; 1 "2026-03-29T00:30:00.000002Z"`,
 		`SELECT a.id FROM p a JOIN p b ON a.price = b.amount::numeric(30,2)`:                                    `2`,
 		`SELECT count(*) FROM p a JOIN p b ON a.day::date = b.day::timestamp`:                                   `2`,
 		`SELECT '2026-01-01' AS d UNION SELECT DATE '2026-01-01'`:                                               `"2026-01-01"`,
