@@ -88,12 +88,12 @@ func TestUsing(t *testing.T) {
 	}
 	s := setup{tables: keyedTables(t, "a", "b")}
 	for text, want := range map[string]string{
-		`SELECT * FROM a JOIN b USING (v, id)`:                            "4 2 3 3",
-		`SELECT * FROM a NATURAL JOIN b`:                                  "2 3 4",
-		`SELECT id, a.id, b.id FROM a FULL JOIN b USING (id) ORDER BY id`: "1 1 null; 2 2 2; 3 null 3",
-		`SELECT id, a.* FROM a RIGHT JOIN b USING (id) ORDER BY 1`:        "2 2 3 4; 3 null null null",
-		`SELECT id, x FROM a JOIN b USING (id) JOIN other USING (id)`:     "2 7",
-		`SELECT * FROM a JOIN other USING (id)`:                           `2 3 4 {"x":7}`,
+		`SELECT * FROM a JOIN b USING (v, id)`:                           "4 2 3 3",
+		`SELECT * FROM a NATURAL JOIN b`:                                 "2 3 4",
+		`SELECT id, a.id, b.id FROM a FULL JOIN b USING (id) ORDER BY 1`: "1 1 null; 2 2 2; 3 null 3",
+		`SELECT id, a.* FROM a RIGHT JOIN b USING (id) ORDER BY 1`:       "2 2 3 4; 3 null null null",
+		`SELECT id, x FROM a JOIN b USING (id) JOIN other USING (id)`:    "2 7",
+		`SELECT * FROM a JOIN other USING (id)`:                          `2 3 4 {"x":7}`,
 	} {
 		if got := s.must(t, data, text).String(); got != want {
 			t.Errorf("%s\n got %s\nwant %s", text, got, want)
