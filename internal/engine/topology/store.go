@@ -89,6 +89,16 @@ func (s *Strings) Scan(from, to string, f func(key, value string) (more bool, er
 	})
 }
 
+// ReverseScan is Scan in descending order.
+func (s *Strings) ReverseScan(from, to string, f func(key, value string) (more bool, err error)) error {
+	if s.err != nil {
+		return s.err
+	}
+	return s.Store.ReverseScan([]byte(from), []byte(to), func(key, value []byte, _ int64) (bool, error) {
+		return f(string(key), string(value))
+	})
+}
+
 // Clear removes all entries. If that fails, the store reports the error to its runtime, and all
 // later calls return it.
 func (s *Strings) Clear() {
