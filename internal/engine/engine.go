@@ -24,6 +24,8 @@
 //	windows      window.go, pane.go, session_fold.go      event_window.go, event_sliding.go
 //	joins        join*.go                                 event_join.go, event_foreign.go
 //	ordering     sort.go, top.go, latest.go, unique.go
+//	other rows   over*.go, repeat.go
+//	wall time    wallclock.go
 //	corrections  late*.go
 //	tables       table*.go
 //

@@ -2,6 +2,7 @@ package engine_test
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -64,6 +65,16 @@ func TestStoreBehavesAsAMap(t *testing.T) {
 					if m >= k && (to == "" || m < to) {
 						want = append(want, m, model[m])
 					}
+				}
+				var reversed []string
+				check(t, store.ReverseScan(k, cmp.Or(to, "\xff\xff"), func(k, v string) (bool, error) {
+					reversed = append(reversed, v, k)
+					return true, nil
+				}))
+				slices.Reverse(reversed)
+				if !slices.Equal(reversed, want) {
+					t.Fatalf("seed %d: ReverseScan(%q, %q) has %d entries, want %d",
+						s, k, to, len(reversed)/2, len(want)/2)
 				}
 				check(t, store.Scan(k, to, func(k, v string) (bool, error) {
 					got = append(got, k, v)

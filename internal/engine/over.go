@@ -116,20 +116,7 @@ func (f *framed[T]) append(dst []byte) []byte {
 	return append(dst, f.prefixes...)
 }
 
-func appendSized(dst []byte, s string) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
-}
-
 var errCorruptFrame = errors.New("corrupt record in the state of a window function")
-
-// cutSized splits data after a string that appendSized wrote.
-func cutSized(data string) (s, rest string, err error) {
-	size, data := uvarint(data)
-	if size > uint64(len(data)) {
-		return "", "", errCorruptFrame
-	}
-	return data[:size], data[size:], nil
-}
 
 func (o *over[T]) decode(key, data string) (f framed[T], err error) {
 	partitionEnd, data := uvarint(data)

@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -31,6 +32,15 @@ type binder struct {
 	nodes      int // the number of nodes so far, which is also the last ID
 	terms      int // the size of all expressions so far
 	err        error
+
+	live       bool         // the query continues after the history
+	clock      *column      // the value of now() in a live query, until followClock replaces it
+	warnings   []string     // for the start of a live query
+	block      block        // the current SELECT
+	outer      *correlation // of the subquery that is being bound, or nil
+	subqueries []*subquery  // see opSubquery
+	framed     []framedCall // see opOver
+	inWindow   bool         // the arguments of an aggregate with OVER are being bound
 }
 
 // fail records the first error. It returns NULL, so that a caller can go on with a valid expression.
@@ -78,7 +88,8 @@ func (b *binder) base(at syntax.Span) base {
 // with is a query in WITH, and those that it can see.
 type with struct {
 	syntax.Named
-	outer *with
+	outer       *with
+	correlation *correlation // binder.outer where it was defined
 }
 
 // plan is a node and the columns that the language sees.
@@ -99,7 +110,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		if b.err != nil {
 			break
 		}
-		visible = &with{n, visible}
+		visible = &with{n, visible, b.outer}
 	}
 
 	var p plan
@@ -235,6 +246,11 @@ func defaultName(e *syntax.Expr) string {
 			return name
 		}
 		return strings.ToLower(e.Name.Text)
+	case e.Kind == syntax.Exists:
+		return "exists"
+	case e.Kind == syntax.ScalarQuery && e.Query.Select != nil && len(e.Query.Select.Items) > 0:
+		first := e.Query.Select.Items[0]
+		return cmp.Or(first.Alias.Text, defaultName(first.Expr))
 	case e.Kind == syntax.Operator && e.Text == "[]":
 		return defaultName(e.Args[0])
 	case e.Kind == syntax.Operator && strings.HasPrefix(e.Text, "case"):
@@ -294,15 +310,21 @@ func (b *binder) key(s scope, e *syntax.Expr, list items, clause string) *expr {
 func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*expr) {
 	sel := q.Select
 	b.limitColumns(q.Span, max(len(sel.GroupBy), len(q.OrderBy)))
+	defer func(enclosing block) { b.block = enclosing }(b.block)
+	b.block = block{sel.From, visible, requiredBy(sel.Where)}
 	n, s := b.from(sel.From, visible)
 	if sel.Where != nil {
-		n = filtered(n, conjuncts(b.predicate(b.scalar(s, sel.Where, "WHERE"))))
+		n = b.where(n, b.predicate(b.scalar(s, sel.Where, "WHERE")))
 	}
 
 	list := b.selectList(s, sel.Items)
-	exprs := list.exprs() // followed by those of ORDER BY
+	exprs := list.exprs() // followed by those of ORDER BY and DISTINCT ON
 	for _, o := range q.OrderBy {
 		exprs = append(exprs, b.key(s, o.Expr, list, "ORDER BY"))
+	}
+	ordered := len(exprs)
+	for _, e := range sel.DistinctOn {
+		exprs = append(exprs, b.key(s, e, list, "DISTINCT ON"))
 	}
 
 	aggregated := slices.ContainsFunc(exprs, func(e *expr) bool { return e.find((*expr).isAggregate) != nil })
@@ -321,11 +343,19 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		if sel.Having != nil {
 			having := b.without(b.expr(s, sel.Having), (*expr).isRanking, "HAVING")
 			having = b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]
-			n = filtered(n, conjuncts(having))
+			n = b.where(n, having)
 		}
+		b.joinSubqueriesBelow(g)
 	}
 
-	n, exprs = b.rankings(n, exprs)
+	n, exprs = b.joinSubqueries(b.rankings(b.joinSubqueries(n, exprs)))
+	if len(sel.DistinctOn) > 0 {
+		n = b.distinctOn(n, q, exprs[ordered:], exprs[len(list):ordered])
+		if b.live && q.Limit == nil && q.Offset == nil { // the order only selects the rows
+			ordered = len(list)
+		}
+		exprs = exprs[:ordered]
+	}
 	if sel.Distinct {
 		g := b.grouping(n, q.Span, exprs[:len(list)])
 		g.stars = list.stars()
@@ -333,9 +363,14 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		exprs = b.grouped(g, "must appear in the select list to order a SELECT DISTINCT", exprs...)
 	}
 
+	return b.projection(n, q, list, exprs)
+}
+
+// projection computes the expressions of a select list, and returns the further ones in terms of its node.
+func (b *binder) projection(n node, q *syntax.Query, list items, exprs []*expr) (plan, []*expr) {
 	p := &project{base: b.base(q.Span), input: n}
 	for i, e := range exprs {
-		if e.col == nil {
+		if e.col == nil || e.col.owner == noOwner {
 			exprs[i] = ref(p.compute(e), e.span)
 		} else {
 			e.col.literal = nil // it comes from a subquery, which has fixed its type and may be padded with NULL
@@ -364,7 +399,7 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 			i = slices.IndexFunc(g.keys, e.similar)
 		}
 		switch {
-		case e.op == opConst, b.err != nil:
+		case e.op == opConst, e.col != nil && e.col.owner == noOwner, b.err != nil:
 			return e
 		case i >= 0:
 			return ref(g.columns[i], e.span)

@@ -11,8 +11,16 @@ import (
 
 // scalar binds an expression of a clause that allows neither aggregates nor rankings.
 func (b *binder) scalar(s scope, e *syntax.Expr, clause string) *expr {
+	inWindow := b.inWindow
+	b.inWindow = false
 	bound := b.expr(s, e)
-	bound = b.without(bound, (*expr).isAggregate, clause)
+	b.inWindow = inWindow
+	if !inWindow { // sum(count(*)) OVER () is valid
+		bound = b.without(bound, (*expr).isAggregate, clause)
+	}
+	if found := bound.find((*expr).isSubquery); found != nil && !allowsSubqueries(clause) {
+		return b.fail(found.span, "a subquery is not supported in %s; move it to WHERE or the select list", clause)
+	}
 	return b.without(bound, (*expr).isRanking, clause)
 }
 
@@ -42,6 +50,9 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	b.countTerms(e.Span, 1)
 	if b.err != nil {
 		return constant(value.Value{}, e.Span)
+	}
+	if bound := b.analytic(s, e); bound != nil {
+		return bound
 	}
 	switch e.Kind {
 	case syntax.Number:

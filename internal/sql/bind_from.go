@@ -19,6 +19,9 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	var r relation
 	switch t.Kind {
 	case syntax.Join:
+		if t.Right.Lateral && t.Right.Kind == syntax.Subquery {
+			return b.lateral(t, visible)
+		}
 		return b.join(t, visible)
 	case syntax.Unnest:
 		return b.unnest(&single{}, nil, t)
@@ -55,7 +58,10 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		queries = append(queries, w)
 	}
 	if found := named(queries, name, func(w *with) string { return w.Name.Text }); len(found) > 0 {
+		user := b.outer
+		b.outer = found[0].correlation
 		p := b.query(found[0].Query, found[0].outer)
+		b.outer = user
 		return p.node, relation{name: name.Text, outputs: b.rename(p.outputs, found[0].Columns)}
 	}
 

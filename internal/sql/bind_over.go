@@ -23,15 +23,26 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 	return result.with(args)
 }
 
-// rankings adds a node for each ranking in the expressions, and rewrites them to use its column.
+// rankings adds a node for each ranking and window in the expressions, and rewrites them to use its column.
 func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 	var calls, results []*expr
+	var overs []*over
 	exprs = replaceAll(exprs, func(e *expr) *expr {
 		if !e.isRanking() {
 			return nil
 		}
 		if i := slices.IndexFunc(calls, e.equal); i >= 0 {
 			return results[i]
+		}
+		if e.op == opOver {
+			o, result := b.addFramed(n, overs, e)
+			if !slices.Contains(overs, o) {
+				overs = append(overs, o)
+				n = o
+			}
+			calls = append(calls, e)
+			results = append(results, result)
+			return result
 		}
 		keys := len(e.args) - len(e.directions)
 		s := &sort{
@@ -55,4 +66,21 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 		return results[len(results)-1]
 	})
 	return n, exprs
+}
+
+// distinctOn keeps the first row of each key of DISTINCT ON. The keys must come first in the order, if there is one.
+func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr) node {
+	s := &sort{base: b.base(q.Select.DistinctOn[0].Span), input: n, partition: keys, limit: 1}
+	s.rank = s.newColumn()
+	for i, e := range order {
+		if slices.ContainsFunc(keys, e.similar) {
+			continue
+		}
+		if slices.ContainsFunc(keys, func(key *expr) bool { return !slices.ContainsFunc(order[:i], key.similar) }) {
+			b.fail(e.span, "ORDER BY must start with the expressions of DISTINCT ON")
+		}
+		s.order = append(s.order, e)
+		s.directions = append(s.directions, direction{q.OrderBy[i].Descending, q.OrderBy[i].NullsFirst})
+	}
+	return s
 }

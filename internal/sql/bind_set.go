@@ -7,6 +7,9 @@ import (
 )
 
 func (b *binder) union(q *syntax.Query, visible *with) plan {
+	if q.Values != nil {
+		return b.values(q)
+	}
 	if len(q.Parts) == 1 {
 		return b.query(q.Parts[0], visible)
 	}
@@ -24,12 +27,16 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 			}
 		}
 		if !slices.EqualFunc(outputs, p.outputs, func(a, b output) bool { return a.star == b.star }) {
-			b.fail(part.Span, "each part of a UNION must have the same number of columns, and * in the same places")
+			b.fail(part.Span, "each part of a %s must have the same number of columns, and * in the same places",
+				q.Operation)
 		}
 		u.inputs = append(u.inputs, p.node)
 		u.exprs = append(u.exprs, exprs)
 	}
 	b.unifyColumns(u.columns, u.exprs)
+	if q.Operation != syntax.Union && b.err == nil {
+		return b.intersect(q, u, outputs)
+	}
 	if !q.Distinct {
 		return plan{u, outputs}
 	}

@@ -25,6 +25,7 @@
 //	nodes        node.go, scan.go, window.go, aggregate.go, combine.go, join*.go, sort.go, exchange.go
 //	keys         key*.go, round.go
 //	late rows    correct.go, late.go
+//	analytic     correlate.go, intersect.go, over*.go, aging.go
 //	expressions  eval.go, function*.go, problem.go
 //	in a client  run.go, input.go, watermark.go, source.go
 //	in a runner  plan.go, topology.go, task.go, task_output.go

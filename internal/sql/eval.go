@@ -60,6 +60,10 @@ func (c compiler) compile(e *expr) eval {
 		return c.arithmetic(e)
 	case opWithoutField:
 		return c.withoutField(e)
+	case opOnlyValue:
+		return c.onlyValue(e)
+	case opExactKey:
+		return c.exactKey(e)
 	case "case":
 		return c.choice(e)
 	case "coalesce":

@@ -93,6 +93,11 @@ func (d distributor) visit(n node) {
 		}
 		n.input = d.by(n.input, n.partition)
 		n.store = fmt.Sprint("ranks-", n.id)
+	case *over:
+		n.input = d.by(n.input, n.partition)
+		n.store = fmt.Sprint("frames-", n.id)
+	case *aging:
+		n.store = fmt.Sprint("aging-", n.id)
 	case *latest:
 		n.store = fmt.Sprint("latest-", n.id)
 		if n.together {
@@ -196,7 +201,7 @@ func partitioning(n node) (keys []*expr, known bool) {
 	case *join:
 		keys, known = partitioning(n.inputs[left])
 		return keys, known && (len(keys) == 0 || !n.outer[right]) // a right row without a match has NULL for them
-	case *filter, *project, *unnest, *window, *sort, *latest, *union:
+	case *filter, *project, *unnest, *window, *sort, *latest, *union, *over, *aging, *repeat:
 		return partitioning(*inputsOf(n)[0])
 	}
 	return nil, false
@@ -235,7 +240,11 @@ func identity(n node, selected []*column) (keys []*expr, known bool) {
 		keys, known = identity(n.input, selected)
 		_, more := split(n.partition, func(e *expr) bool { return slices.ContainsFunc(keys, e.equal) })
 		return slices.Concat(keys, more), known
-	case *filter, *project, *exchange:
+	case *over:
+		keys, known = identity(n.input, selected)
+		_, more := split(n.partition, func(e *expr) bool { return slices.ContainsFunc(keys, e.equal) })
+		return slices.Concat(keys, more), known
+	case *filter, *project, *exchange, *aging:
 		return identity(*inputsOf(n)[0], selected)
 	}
 	return nil, false

@@ -87,7 +87,7 @@ func (e *expr) with(args []*expr) *expr {
 func (e *expr) isAggregate() bool { return function.Lookup(e.op).IsAggregate() }
 
 func (e *expr) isRanking() bool {
-	return e.op == "row_number" || e.op == "rank" || e.op == "dense_rank"
+	return e.op == "row_number" || e.op == "rank" || e.op == "dense_rank" || e.op == opOver
 }
 
 // find returns the first part of e for which f is true, or nil.

@@ -125,6 +125,17 @@ func factsOf(n node) (f facts) {
 		}
 	case *union:
 		return unionFacts(n)
+	case *over, *aging: // they only add columns to each row
+		f = factsOf(*inputsOf(n)[0])
+		if f.keyed {
+			f.identify(n, f.key)
+		}
+	case *repeat:
+		f = factsOf(n.input)
+		if f.keyed && !n.distinct {
+			f = facts{}
+			f.identify(n, append(withColumns(nil, n.keys...), n.number))
+		}
 	}
 	return f
 }
@@ -176,6 +187,9 @@ func aggregateFacts(a *aggregate) (f facts) {
 		if slices.Contains(input.neverNull, e.col) {
 			f.neverNull = append(f.neverNull, a.columns[i])
 		}
+	}
+	if len(a.keys) > 0 && a.keys[0].op == opExactKey { // it is made of the other keys; see joinDomain
+		f.depends(a.columns[:1], a.columns[:len(a.keys)]...)
 	}
 	f.identify(a, a.columns[:len(a.keys)])
 	return f

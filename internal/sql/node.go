@@ -349,7 +349,9 @@ func (u *union) push(conds []*expr) node {
 	for i, input := range u.inputs {
 		u.inputs[i] = input.push(replaceAll(conds, func(e *expr) *expr {
 			if k := slices.Index(u.columns, e.col); k >= 0 {
-				return ref(u.exprs[i][k].col, e.span)
+				mapped := *u.exprs[i][k] // a column, or its cast to the common type
+				mapped.span = e.span
+				return &mapped
 			}
 			return nil
 		}))

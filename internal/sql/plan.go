@@ -29,6 +29,7 @@ func newNode(kind string) node {
 	for _, n := range []node{
 		new(scan), new(filter), new(project), new(unnest), new(union), new(window), new(combine), new(aggregate),
 		new(sort), new(join), new(latest), new(occurrence), new(exchange), new(keyOwner), new(temporalJoin),
+		new(over), new(repeat), new(aging),
 	} {
 		if k, _ := n.stored(); k == kind {
 			return n
@@ -371,7 +372,7 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 		}
 	case s.Op == opColumn && s.Column != nil:
 		e.col = d.column(*s.Column)
-	case !e.isAggregate() && !isOperation(s.Op):
+	case !e.isAggregate() && !isOperation(s.Op) && !isPlannerOperation(s.Op):
 		d.fail("unknown operation %q", s.Op)
 	}
 	return e

@@ -65,6 +65,7 @@ type Query struct {
 	source    string
 	root      node
 	scans     []*scan
+	warnings  []string // of planning
 }
 
 // Prepare plans a statement that has a query, and fixes the end of the history that it reads. The
@@ -78,6 +79,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 	}
 	q.options.Follow = o.Follow || q.Persistent
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
+	b.live = q.options.Follow
 	b.topics = sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })
 	b.tables = sync.OnceValues(func() ([]Table, error) {
 		topics, err := b.topics()
@@ -147,9 +149,12 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if l, ok := last.(*limit); ok {
 		l.last = true
 	}
+	b.followClock(&p.node)
+	q.warnings = b.warnings
 	q.root = p.node.push(nil)
 	if q.options.Follow {
 		q.Retracts = q.root.follow(b)
+		frameUnlimitedRankings(&q.root)
 	}
 	if q.Persistent && b.err == nil {
 		q.planCorrections(b, s, p.outputs)

@@ -59,6 +59,7 @@ type run struct {
 	task      *task             // nil unless the query is persistent
 	version1  bool              // see compiler.version1
 	summaries []func() []string // return the warnings of operators
+	tickers   []func() error    // of the operators that follow the wall clock
 
 	shown        time.Time       // when Progress was last called
 	lateWarned   time.Time       // when late rows were last reported
@@ -77,6 +78,7 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 	defer r.scratch.Close()
 	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
 
+	r.summaries = append(r.summaries, func() []string { return q.warnings })
 	q.root.start(r, r)
 	err := r.readAll()
 	if errors.Is(err, errComplete) {
@@ -229,7 +231,13 @@ func (r *run) process(f polled) error {
 		r.Warn(w)
 	}
 	r.problems.built = 0
+	if f.Time.After(r.Now) {
+		r.Now = f.Time
+	}
 	err := f.from.process(f.Fetch)
+	if err == nil {
+		err = r.tick()
+	}
 	if errors.Is(err, engine.ErrSatisfied) {
 		f.from.finished = true
 		err = nil

@@ -57,13 +57,8 @@ func (s *sort) follow(b *binder) bool {
 		}
 	}
 	s.updating = len(s.closing) == 0
-	switch {
-	case !s.updating || s.limit != engine.End:
-	case s.rank == nil:
+	if s.updating && s.limit == engine.End && s.rank == nil { // for a ranking, see frameUnlimitedRankings
 		b.failLive(s.span, "ORDER BY needs a LIMIT, or window_end as its first key, because the rows never end")
-	default:
-		b.failLive(s.span,
-			"a ranking needs window_end in PARTITION BY, or an outer query that limits it, as in WHERE rank <= 10")
 	}
 	return s.updating
 }

@@ -157,7 +157,6 @@ func TestErrorsMarkTheOffendingWord(t *testing.T) {
 		{`SELECT * FROM t GROUP BY id`, "*", "must appear in GROUP BY"},
 		{`SELECT 1 FROM t WHERE count(*) > 1`, "count(*)", "use HAVING"},
 		{`SELECT sum(max(id)) FROM t`, "max(id)", "not allowed in an aggregate"},
-		{`SELECT sum(id) OVER () FROM t`, "sum", "not supported"},
 		{`SELECT DISTINCT id FROM t ORDER BY n`, "n", "SELECT DISTINCT"},
 		{`SELECT id FROM t ORDER BY 2`, "2", "not in the select list"},
 		{`SELECT * FROM t ORDER BY 1`, "1", "name the column"},
@@ -187,7 +186,6 @@ func TestErrorsMarkTheOffendingWord(t *testing.T) {
 
 		{`live SELECT id FROM t ORDER BY id`, "id", "ORDER BY needs a LIMIT"},
 		{`live SELECT 1 FROM t a JOIN t b ON a.id = b.id`, "JOIN", "needs a time bound"},
-		{`live SELECT rank() OVER (ORDER BY id) FROM t`, "rank() OVER (ORDER BY id)", "a ranking needs"},
 		{`live SELECT 1 FROM TUMBLE((SELECT max(id) AS m FROM t), m, INTERVAL '1 s')`, "m", "no watermark"},
 	} {
 		query, live := strings.CutPrefix(c.query, "live ")

@@ -192,6 +192,9 @@ func (t *task) Advance(input int, watermark int64) (err error) {
 // Tick reports likely mistakes in the query once, when the task first pauses.
 func (t *task) Tick(now int64) (err error) {
 	defer recoverAsError(&err)
+	if err := t.run.tick(); err != nil {
+		return err
+	}
 	const pause = 1000 // milliseconds without a record
 	if t.warned || t.heard == 0 || now-t.heard < pause {
 		return nil

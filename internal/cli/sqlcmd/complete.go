@@ -103,7 +103,7 @@ func (c *completer) candidates(line, before string) (all []string) {
 		}
 		all = append(all, c.fields[word]...)
 	}
-	return slices.Concat(all, strings.Fields(keywords), sql.Functions(), sql.PseudoColumns())
+	return slices.Concat(all, strings.Fields(keywords), sql.Functions(), sql.WindowFunctions(), sql.PseudoColumns())
 }
 
 // sample returns the names of the fields in some records of a topic.

@@ -1,0 +1,168 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// aging adds the results of comparisons with now() to each row, and updates the row when one of them changes.
+type aging struct {
+	base
+	input   node
+	now     *column // stands for the wall time in the tests
+	tests   []*expr
+	columns []*column // of the tests
+	uneven  unevenness
+	from    []*column
+}
+
+// unevenness lists the reasons why a time that is computed from now() can briefly move backwards.
+type unevenness struct {
+	Months bool `json:"months,omitempty"` // a month before March 30 and 31 is the same day
+	Zones  bool `json:"zones,omitempty"`  // clocks are set back
+}
+
+// limits returns the length of the aligned steps within which such a time is even, and for how long it can be behind.
+func (u unevenness) limits() (step, lag int64) {
+	const quarterHour = value.Hour / 4
+	switch {
+	case u.Months && u.Zones:
+		return quarterHour, 4 * value.Day
+	case u.Months:
+		return value.Day, 4 * value.Day
+	case u.Zones:
+		return quarterHour, 3 * value.Hour
+	}
+	return 0, 0
+}
+
+func (a *aging) add(test *expr) *expr {
+	result := a.columnFor(test)
+	a.tests = append(a.tests, test)
+	a.columns = append(a.columns, result)
+	return ref(result, test.span)
+}
+
+func (a *aging) push(conds []*expr) node {
+	below, above := split(conds, a.below)
+	a.input = a.input.push(below)
+	return filtered(a, above)
+}
+
+func (a *aging) follow(b *binder) bool {
+	a.input.follow(b)
+	return true
+}
+
+func (*aging) bound(*expr, bool) (int64, bool) { return 0, false }
+
+func (a *aging) prune(needed []*column) []*column {
+	needed = slices.DeleteFunc(withColumns(a.inherited(needed), a.tests...), func(c *column) bool { return c == a.now })
+	a.input = exact(a.input)
+	a.from = a.input.prune(needed)
+	return slices.Concat(a.from, a.columns)
+}
+
+func (a *aging) describe(q *Query) (string, []node) {
+	return "Follow the clock for " + q.text(", ", a.tests) + "; state: the rows for which that will change",
+		[]node{a.input}
+}
+
+func (a *aging) start(r *run, out sink) {
+	layout := append(slices.Clone(a.from), a.now)
+	tests := r.compiler(layout).all(a.tests)
+	probes := compiler{layout: layout}.all(a.tests) // their problems are not those of a result
+	timed := make(value.Row, len(layout))
+	at := func(test eval, row value.Row, now int64) value.Value {
+		timed[copy(timed, row)] = value.Time(now)
+		return test(timed)
+	}
+	var rows arena
+	in, tick := engine.Age(r.stateOf(&a.base), engine.Aging[value.Row]{
+		Now:   r.wallTime,
+		Codec: value.RowCodec{Width: len(a.from)},
+		Equal: slices.Equal[value.Row],
+		At: func(row value.Row, now int64) value.Row {
+			result := rows.new(len(row) + len(tests))
+			copy(result, row)
+			for i, test := range tests {
+				result[len(row)+i] = at(test, row, now)
+			}
+			return result
+		},
+		Next: func(row value.Row, now int64) int64 {
+			next := engine.End
+			for _, test := range probes {
+				current := at(test, row, now)
+				changed := func(t int64) bool { return at(test, row, t) != current }
+				next = min(next, a.uneven.nextCheck(now, changed))
+			}
+			return next
+		},
+	}, out)
+	r.tickers = append(r.tickers, tick)
+	a.input.start(r, in)
+}
+
+// lastWallTime is in the year 2248. What changes only after it is taken never to change.
+const lastWallTime = 1 << 43
+
+// nextCheck returns a time after now before which changed is false, or engine.End.
+func (u unevenness) nextCheck(now int64, changed func(int64) bool) int64 {
+	next := firstChange(now, lastWallTime, changed)
+	step, lag := u.limits()
+	if step == 0 {
+		return next
+	}
+	if engine.Add(next, -lag) > now && !changed(now-lag) {
+		return engine.Add(next, -lag)
+	}
+	// Near its change, the test may change several times, so check it in each step.
+	stepEnd := now - now%step + step
+	return min(firstChange(now, stepEnd-1, changed), stepEnd)
+}
+
+// firstChange returns the first time in (from, to] from which changed is true, or engine.End.
+func firstChange(from, to int64, changed func(int64) bool) int64 {
+	if from >= to || !changed(to) {
+		return engine.End
+	}
+	for to-from > 1 {
+		if middle := from + (to-from)/2; changed(middle) {
+			to = middle
+		} else {
+			from = middle
+		}
+	}
+	return to
+}
+
+func (a *aging) stored() (string, fields) {
+	return "aging", fields{
+		"input":  &a.input,
+		"store":  &a.store,
+		"now":    &a.now,
+		"tests":  &a.tests,
+		"uneven": &a.uneven,
+		"from":   &a.from,
+	}
+}
+
+func (r *run) wallTime() int64 {
+	if r.task != nil {
+		return r.task.ctx.Now()
+	}
+	return r.Now.UnixMilli()
+}
+
+// tick updates the rows that have changed with the wall time.
+func (r *run) tick() error {
+	for _, tick := range r.tickers {
+		if err := tick(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,199 @@
+package sql
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// currentTime returns the value of now(). It is a constant unless the query is live.
+func (b *binder) currentTime(at syntax.Span) *expr {
+	if !b.live {
+		return b.startTime(at)
+	}
+	if b.clock == nil {
+		b.clock = &column{owner: noOwner, typ: value.TypeRecordTime()}
+	}
+	return ref(b.clock, at)
+}
+
+func (b *binder) startTime(at syntax.Span) *expr {
+	start := constant(value.Time(b.now), at)
+	start.typ = value.TypeRecordTime()
+	return start
+}
+
+// movingTime binds now() and current_date in a live query. It returns nil for other calls.
+func (b *binder) movingTime(e *syntax.Expr) *expr {
+	if !b.live || len(e.Args) > 0 || e.Over != nil || e.Filter != nil {
+		return nil
+	}
+	switch strings.ToLower(e.Name.Text) {
+	case "now":
+		return b.currentTime(e.Span)
+	case "current_date":
+		return b.castTo(b.currentTime(e.Span), value.TypeDate())
+	}
+	return nil
+}
+
+func (b *binder) readsClock(e *expr) bool {
+	return !e.only(func(c *column) bool { return c != b.clock })
+}
+
+// followClock moves each comparison with now() into an aging node below the node that uses it.
+func (b *binder) followClock(place *node) {
+	if b.clock == nil {
+		return
+	}
+	if j, ok := (*place).(*join); ok && j.outer == [2]bool{} {
+		var moving []*expr
+		moving, j.conds = split(j.conds, b.readsClock)
+		*place = filtered(j, moving)
+	}
+	n := *place
+	for _, input := range inputsOf(n) {
+		b.followClock(input)
+	}
+	if f, ok := n.(*filter); ok && !b.persistent {
+		f.input = filtered(f.input, b.lowerBounds(f.conds))
+	}
+	for _, e := range exprsOf(n) {
+		*e = b.withoutClock((*e).replace(func(part *expr) *expr { return b.clockTest(n, part) }))
+	}
+}
+
+// lowerBounds returns the conditions of the form column > now() - x as of the start. Rows that fail them then will
+// never pass, so they need not be fetched.
+func (b *binder) lowerBounds(conds []*expr) (bounds []*expr) {
+	for _, e := range conds {
+		if e.op != ">" && e.op != ">=" || e.args[0].col == nil || b.readsClock(e.args[0]) {
+			continue
+		}
+		limit := e.args[1]
+		if limit.op == "-" && limit.args[1].op == opConst && !hasMonths(limit.args[1].val) {
+			limit = limit.args[0]
+		}
+		if limit.col == b.clock {
+			bounds = append(bounds, b.frozen(e))
+		}
+	}
+	return bounds
+}
+
+// withoutClock handles the uses of now() whose results would change all the time.
+func (b *binder) withoutClock(e *expr) *expr {
+	found := e.find(func(e *expr) bool { return e.col == b.clock })
+	switch {
+	case found == nil:
+		return e
+	case !b.persistent:
+		b.warnings = append(b.warnings, fmt.Sprintf(
+			"the current time in %s stays that of the start of the query; only comparisons with it follow the clock",
+			excerpt(b.source, e.span)))
+		return b.frozen(e)
+	}
+	return b.fail(found.span, "in a persistent query, this use of the current time is not supported, because every "+
+		"row could change at any moment; compare with it, as in at > now() - INTERVAL '1 hour', "+
+		"use _timestamp for the time of a record, or compute it in the query that reads the result")
+}
+
+// frozen returns e as of the start of the query.
+func (b *binder) frozen(e *expr) *expr {
+	switch {
+	case e.col == b.clock:
+		return b.startTime(e.span)
+	case !b.readsClock(e):
+		return e
+	}
+	e = e.with(each(e.args, b.frozen))
+	if isOperation(e.op) {
+		return b.applyTyped(e.op, e.typ, e.span, e.args...)
+	}
+	return e
+}
+
+// clockTest returns the replacement of a comparison with now() in node n, or nil for other expressions.
+func (b *binder) clockTest(n node, e *expr) *expr {
+	if !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.op) {
+		return nil
+	}
+	moving, _ := split(e.args, b.readsClock)
+	var found unevenness
+	if len(moving) != 1 || !b.isMonotonic(moving[0], &found) {
+		return nil
+	}
+	input := inputWith(n, slices.DeleteFunc(withColumns(nil, e), func(c *column) bool { return c == b.clock }))
+	if input == nil {
+		return nil
+	}
+	a, ok := (*input).(*aging)
+	if !ok {
+		a = &aging{base: b.base(e.span), input: *input, now: b.clock}
+		*input = a
+	}
+	a.uneven.Months = a.uneven.Months || found.Months
+	a.uneven.Zones = a.uneven.Zones || found.Zones
+	test := func(op string) *expr { return a.add(b.applyTyped(op, e.typ, e.span, e.args...)) }
+	switch e.op { // each test must change at most once
+	case "=":
+		return b.apply("and", e.span, test("<="), test(">="))
+	case "<>":
+		return b.apply("or", e.span, test("<"), test(">"))
+	}
+	return test(e.op)
+}
+
+// inputWith returns the input of n that has all the columns and may change with the clock, or nil.
+func inputWith(n node, columns []*column) *node {
+	switch n := n.(type) {
+	case *filter, *project, *aggregate, *sort, *over, *unnest:
+		return inputsOf(n)[0]
+	case *join:
+		for side := range n.inputs {
+			if !slices.ContainsFunc(columns, func(c *column) bool { return n.side(c) != side }) {
+				return &n.inputs[side]
+			}
+		}
+	}
+	return nil
+}
+
+// isMonotonic reports whether e only rises or only falls as time passes, apart from what it notes in found.
+func (b *binder) isMonotonic(e *expr, found *unevenness) bool {
+	if e.col == b.clock {
+		return true
+	}
+	moving, fixed := split(e.args, b.readsClock)
+	if len(moving) != 1 || !b.isMonotonic(moving[0], found) {
+		return false
+	}
+	arg := moving[0]
+	switch e.op {
+	case "+", "-":
+		for _, other := range fixed {
+			varies := other.op != opConst && other.typ.Kind == value.Interval
+			found.Months = found.Months || varies || hasMonths(other.val)
+		}
+		return true
+	case "*":
+		return true
+	case "/", "floor", "ceil", "round":
+		return e.args[0] == arg
+	case "date_trunc", "date_bin":
+		return e.args[1] == arg
+	case opToZone, opFromZone:
+		found.Zones = true
+		return true
+	case opCast:
+		return e.typ.Kind.Class() == value.Timestamp || e.typ.IsNumber()
+	case "date_part", "extract":
+		field := strings.ToLower(e.args[0].val.S)
+		isDifference := arg.op == "-" && arg.typ.Kind == value.Interval // it has days, and no months
+		return field == "epoch" || field == "year" || isDifference && (field == "day" || field == "days")
+	}
+	return false
+}

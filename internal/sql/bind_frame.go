@@ -1,0 +1,278 @@
+package sql
+
+import (
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// opOver stands for a function over a frame until rankings replaces it. Its value is an index of binder.framed. Its
+// arguments are those of PARTITION BY and ORDER BY, and then those of the function, so that a grouping rewrites them.
+const opOver = "OVER"
+
+// framedCall is what an expression with opOver does not say in its arguments.
+type framedCall struct {
+	call       *expr
+	partitions int // the number of expressions in PARTITION BY
+	frameBounds
+}
+
+// frameBounds is a frame with its offsets, which are NULL where the kind of bound has none.
+type frameBounds struct {
+	frame
+	offsets [2]value.Value
+}
+
+// WindowFunctions returns the names of the functions that exist only with OVER, apart from the rankings.
+func WindowFunctions() []string {
+	return []string{"cume_dist", "first_value", "lag", "last_value", "lead", "nth_value", "ntile", "percent_rank"}
+}
+
+// windowFunction binds a call that has or needs OVER and is no ranking. It returns nil for other calls.
+func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
+	name := strings.ToLower(e.Name.Text)
+	needsOver := slices.Contains(WindowFunctions(), name)
+	switch {
+	case e.Over == nil && needsOver:
+		return b.failAs(sqlstate.WindowingError, e.Name.Span, "%s needs OVER (PARTITION BY … ORDER BY …)", e.Name.Text)
+	case e.Over == nil, (&expr{op: name}).isRanking():
+		return nil
+	case e.Distinct || len(e.OrderBy) > 0:
+		return b.fail(e.Span, "DISTINCT and ORDER BY in the arguments of a function with OVER are not supported")
+	case needsOver && e.Filter != nil:
+		return b.fail(e.Name.Span, "%s is not an aggregate, so it does not take FILTER", e.Name.Text)
+	}
+	w := windowBinder{binder: b, at: e.Span, window: b.ranking(s, e, &expr{op: opOver, span: e.Span})}
+	w.bounds = b.frame(e.Over)
+	if b.err != nil {
+		return null(e.Span)
+	}
+	if needsOver {
+		return w.positional(name, b.exprs(s, e.Args))
+	}
+	plain := *e
+	plain.Over = nil
+	b.inWindow = true
+	call := b.call(s, &plain)
+	b.inWindow = false
+	if !call.isAggregate() {
+		return b.fail(e.Name.Span, "%s is neither an aggregate nor a window function, so it does not take OVER",
+			e.Name.Text)
+	}
+	return w.over(call, w.bounds)
+}
+
+// frame binds the frame of a window. The default ends with the last row that ties with the current one.
+func (b *binder) frame(over *syntax.Over) frameBounds {
+	bounds := frameBounds{frame: frame{Range: true, Kinds: [2]syntax.BoundKind{1: syntax.CurrentRow}}}
+	if f := over.Frame; f != nil {
+		bounds.Range = f.Range
+		for i, bound := range [2]syntax.Bound{f.Start, f.End} {
+			bounds.Kinds[i] = bound.Kind
+			if bound.Offset != nil {
+				bounds.offsets[i] = b.frameOffset(over, bound.Offset)
+			}
+		}
+	}
+	if bounds.Range && len(over.OrderBy) == 0 { // all rows tie
+		return wholePartition()
+	}
+	return bounds
+}
+
+func wholePartition() frameBounds {
+	return frameBounds{frame: frame{Kinds: [2]syntax.BoundKind{1: syntax.UnboundedFollowing}}}
+}
+
+func (b *binder) frameOffset(over *syntax.Over, e *syntax.Expr) value.Value {
+	v := b.scalar(nil, e, "a frame").val
+	if !over.Frame.Range {
+		if v.Kind != value.Bigint || v.N < 0 {
+			b.failAs(
+				sqlstate.WindowingError, e.Span, "invalid offset of ROWS: expected a constant integer of at least 0",
+			)
+		}
+		return v
+	}
+	if v.Kind == value.Text {
+		v, _ = value.Cast(v, value.Interval)
+	}
+	switch {
+	case len(over.OrderBy) != 1:
+		b.failAs(sqlstate.WindowingError, e.Span, "RANGE with an offset needs exactly one expression in ORDER BY")
+	case v.IsNumber() && v.Float() >= 0:
+	case v.Kind != value.Interval || v.N < 0:
+		b.failAs(
+			sqlstate.WindowingError,
+			e.Span,
+			"invalid offset of RANGE: expected a constant number or interval of at least 0",
+		)
+	case hasMonths(v):
+		b.fail(e.Span, "an offset of RANGE in months or years is not supported; use days")
+	}
+	return v
+}
+
+func hasMonths(v value.Value) bool {
+	if v.Kind != value.Interval {
+		return false
+	}
+	months, _, _ := v.Parts()
+	return months != 0
+}
+
+// windowBinder binds the functions over one window.
+type windowBinder struct {
+	*binder
+	at     syntax.Span
+	window *expr // has the arguments and the directions of PARTITION BY and ORDER BY
+	bounds frameBounds
+}
+
+// over returns a call over a frame of the window.
+func (w windowBinder) over(call *expr, bounds frameBounds) *expr {
+	for _, a := range call.args {
+		w.without(a, (*expr).isRanking, "a window function")
+	}
+	framed := framedCall{call, len(w.window.args) - len(w.window.directions), bounds}
+	i := slices.IndexFunc(w.framed, func(o framedCall) bool {
+		return o.call.equal(call) && o.partitions == framed.partitions && o.frameBounds == bounds
+	})
+	if i < 0 {
+		i = len(w.framed)
+		w.framed = append(w.framed, framed)
+	}
+	result := w.window.with(slices.Concat(w.window.args, call.args))
+	result.val = value.Int(int64(i))
+	result.typ = call.typ
+	return result
+}
+
+func (w windowBinder) count(bounds frameBounds) *expr {
+	return w.over(aggregateOf("count", boolean(true, w.at), w.at), bounds)
+}
+
+// constantArgument returns the integer that a function takes as a setting.
+func (w windowBinder) constantArgument(name string, e *expr, least int64) int64 {
+	const limit = 1 << 31 // of PostgreSQL's integer
+	if e.op != opConst {
+		w.fail(e.span, "an argument of %s that differs from row to row is not supported here; use a constant", name)
+	} else if e.val.Kind != value.Bigint || e.val.N < max(least, -limit) || e.val.N >= limit {
+		w.failAs(sqlstate.InvalidParameterValue, e.span, "invalid argument of %s: %s", name, excerpt(w.source, e.span))
+	}
+	return e.val.N
+}
+
+// positional binds a function that is not an aggregate. Most are expressions of simpler ones.
+func (w windowBinder) positional(name string, args []*expr) *expr {
+	arity := map[string][2]int{
+		"lag": {1, 3}, "lead": {1, 3}, "first_value": {1, 1}, "last_value": {1, 1}, "nth_value": {2, 2},
+		"ntile": {1, 1},
+	}[name]
+	if len(args) < arity[0] || len(args) > arity[1] {
+		return w.failAs(sqlstate.UndefinedFunction, w.at, "wrong number of arguments of %s: %d", name, len(args))
+	}
+	double := func(e *expr) *expr { return w.apply("*", w.at, e, constant(value.Float(1), w.at)) }
+	switch name {
+	case "lag", "lead":
+		return w.shifted(name, args)
+	case "first_value":
+		return w.nth(args[0], 1, w.bounds)
+	case "nth_value":
+		return w.nth(args[0], w.constantArgument(name, args[1], 1), w.bounds)
+	case "last_value":
+		return w.over(typed(apply(opLastValue, w.at, args[0]), args[0].typ), w.bounds)
+	case "ntile":
+		return w.tile(integer(w.constantArgument(name, args[0], 1), w.at))
+	case "cume_dist":
+		peers := frameBounds{frame: frame{Range: true, Kinds: [2]syntax.BoundKind{1: syntax.CurrentRow}}}
+		return w.apply("/", w.at, double(w.count(peers)), w.count(wholePartition()))
+	}
+	rank := w.over(typed(apply("rank", w.at), value.TypeBigint()), precedingRows())
+	before := w.apply("-", w.at, rank, integer(1, w.at))
+	others := w.apply("-", w.at, w.count(wholePartition()), integer(1, w.at))
+	share := w.apply("/", w.at, double(before), w.apply("nullif", w.at, others, integer(0, w.at)))
+	return w.apply("coalesce", w.at, share, constant(value.Float(0), w.at))
+}
+
+// precedingRows is the frame of the rankings: the rows up to the current one.
+func precedingRows() frameBounds {
+	return frameBounds{frame: frame{Kinds: [2]syntax.BoundKind{1: syntax.CurrentRow}}}
+}
+
+func (w windowBinder) nth(v *expr, n int64, bounds frameBounds) *expr {
+	return w.over(typed(apply(opNthValue, w.at, v, integer(n, w.at)), v.typ), bounds)
+}
+
+// shifted binds lag and lead, which ignore the window's frame and have one of a single row.
+func (w windowBinder) shifted(name string, args []*expr) *expr {
+	distance := int64(1)
+	if len(args) > 1 {
+		const anyDistance = -1 << 63
+		distance = w.constantArgument(name, args[1], anyDistance)
+	}
+	kind := syntax.Following
+	if (name == "lag") == (distance >= 0) {
+		kind = syntax.Preceding
+	}
+	offset := value.Int(max(distance, -distance))
+	bounds := frameBounds{frame{Kinds: [2]syntax.BoundKind{kind, kind}}, [2]value.Value{offset, offset}}
+	result := w.nth(args[0], 1, bounds)
+	if len(args) < 3 {
+		return result
+	}
+	return w.apply("case", w.at, w.apply("=", w.at, w.count(bounds), integer(0, w.at)), args[2], result)
+}
+
+// tile binds ntile. The rows that remain after an even division go to the first tiles, one to each.
+func (w windowBinder) tile(tiles *expr) *expr {
+	op := func(op string, x, y *expr) *expr { return w.apply(op, w.at, x, y) }
+	one := integer(1, w.at)
+	index := op("-", w.count(precedingRows()), one)
+	size := op("/", w.count(wholePartition()), tiles)
+	larger := op("%", w.count(wholePartition()), tiles)
+	inLarger := op("<", index, op("*", larger, op("+", size, one)))
+	tile := w.apply("case", w.at, inLarger, op("/", index, op("+", size, one)), op("/", op("-", index, larger), size))
+	return op("+", tile, one)
+}
+
+// addFramed returns the node that computes an expression with opOver, and the result. The node is one of those so far
+// if that has the same window, and otherwise a new one above n.
+func (b *binder) addFramed(n node, sofar []*over, e *expr) (*over, *expr) {
+	framed := b.framed[e.val.N]
+	window := framed.partitions + len(e.directions)
+	o := &over{
+		input:      n,
+		partition:  e.args[:framed.partitions],
+		order:      e.args[framed.partitions:window],
+		directions: e.directions,
+	}
+	if i := slices.IndexFunc(sofar, o.hasSameWindow); i >= 0 {
+		o = sofar[i]
+	} else {
+		o.base = b.base(e.span)
+	}
+	for i, offset := range framed.offsets {
+		o.edges = append(o.edges, b.frameEdge(o, framed.frame, framed.Kinds[i], constant(offset, e.span)))
+	}
+	result := o.columnFor(e)
+	o.frames = append(o.frames, framed.frame)
+	o.calls = append(o.calls, framed.call.with(e.args[window:]))
+	o.columns = append(o.columns, result)
+	b.limitColumns(e.span, len(o.columns))
+	return o, ref(result, e.span)
+}
+
+// frameEdge returns the offset of ROWS, or the value of ORDER BY at which a bound of RANGE lies.
+func (b *binder) frameEdge(o *over, f frame, kind syntax.BoundKind, offset *expr) *expr {
+	switch {
+	case !f.Range || offset.val.IsNull():
+		return offset
+	case (kind == syntax.Preceding) == o.directions[0].descending:
+		return b.apply("+", offset.span, o.order[0], offset)
+	}
+	return b.apply("-", offset.span, o.order[0], offset)
+}

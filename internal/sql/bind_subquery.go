@@ -1,0 +1,335 @@
+package sql
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// opSubquery stands for a subquery until joinSubqueries replaces it. Its value is an index of binder.subqueries, and
+// its arguments are the values of the parameters, so that a grouping rewrites them like any others.
+const opSubquery = "subquery"
+
+// subquery is a subquery in an expression, as joins that each find at most one row for an outer row.
+type subquery struct {
+	*correlation
+	joins  []*join // without their left inputs
+	result *expr
+	joined bool
+}
+
+func (e *expr) isSubquery() bool { return e.op == opSubquery }
+
+// block is the SELECT whose expressions are being bound.
+type block struct {
+	from    *syntax.Table
+	visible *with
+	// required are the conjuncts of WHERE. A row for which one of them is not true can be dropped at once.
+	required []*syntax.Expr
+}
+
+func requiredBy(e *syntax.Expr) (all []*syntax.Expr) {
+	if e == nil {
+		return nil
+	}
+	if e.Kind != syntax.Operator || e.Text != "and" {
+		return []*syntax.Expr{e}
+	}
+	for _, a := range e.Args {
+		all = append(all, requiredBy(a)...)
+	}
+	return all
+}
+
+func hasSubquery(e *syntax.Expr) bool {
+	return e.Query != nil || slices.ContainsFunc(e.Args, hasSubquery)
+}
+
+// subquery binds EXISTS, a scalar subquery, or a comparison with ANY or ALL.
+func (b *binder) subquery(s scope, e *syntax.Expr) *expr {
+	sub := &subquery{correlation: &correlation{scope: s, block: b.block, parent: b.outer}}
+	required := slices.Contains(b.block.required, e)
+	switch {
+	case e.Kind == syntax.Exists:
+		sub.result = b.exists(sub, b.correlated(sub.correlation, e.Query, true), required, e.Span)
+	case e.Kind == syntax.ScalarQuery:
+		sub.result = b.onlyValue(sub, b.valuesOf(sub, e, 1), e.Span)
+	default:
+		sub.result = b.quantifiedQuery(sub, e, required)
+	}
+	if b.err != nil {
+		return null(e.Span)
+	}
+	result := typed(apply(opSubquery, e.Span, sub.values...), sub.result.typ)
+	result.val = value.Int(int64(len(b.subqueries)))
+	b.subqueries = append(b.subqueries, sub)
+	return result
+}
+
+func null(at syntax.Span) *expr { return constant(value.Value{}, at) }
+
+func boolean(v bool, at syntax.Span) *expr { return constant(value.Bool(v), at) }
+
+func integer(n int64, at syntax.Span) *expr { return constant(value.Int(n), at) }
+
+func (b *binder) isNotNull(e *expr) *expr {
+	return b.apply("not", e.span, b.apply("is null", e.span, e))
+}
+
+// aggregateOf returns a call of count, min or max without a filter.
+func aggregateOf(op string, arg *expr, at syntax.Span) *expr {
+	if op == "count" {
+		return typed(apply(op, at, arg, boolean(true, at)), value.TypeBigint())
+	}
+	return typed(apply(op, at, arg, boolean(true, at)), arg.typ)
+}
+
+// typed sets the type of a new expression.
+func typed(e *expr, t value.Type) *expr {
+	e.typ = t
+	return e
+}
+
+// valuesOf binds a subquery that must have a number of columns.
+func (b *binder) valuesOf(sub *subquery, e *syntax.Expr, width int) *keyedRows {
+	rows := b.correlated(sub.correlation, e.Query, false)
+	switch {
+	case slices.ContainsFunc(rows.outputs, func(o output) bool { return o.star }):
+		b.fail(
+			e.Query.Span, "this subquery cannot select *, whose fields differ from record to record; name the columns",
+		)
+	case len(rows.values) != width:
+		b.fail(e.Query.Span, "wrong number of columns in the subquery: expected %d, found %d", width, len(rows.values))
+	}
+	if b.err != nil {
+		return &keyedRows{node: &single{}, values: slices.Repeat([]*expr{null(e.Span)}, width)}
+	}
+	return rows
+}
+
+// lookUp adds a join with the rows. Unless they are required, an outer row without a match gets NULL.
+func (b *binder) lookUp(sub *subquery, rows *keyedRows, required bool, at syntax.Span) {
+	sub.joins = append(sub.joins, b.joinKeyed(nil, rows, !required, at))
+}
+
+// summarize adds a join with one row for each key, and returns the results of aggregates over the rows of the key.
+func (b *binder) summarize(sub *subquery, rows *keyedRows, at syntax.Span, calls ...*expr) []*expr {
+	g := b.grouping(rows.node, at, rows.keys)
+	results := b.grouped(g, "", calls...)
+	alwaysMatches := len(rows.keys) == 0
+	b.lookUp(sub, &keyedRows{node: g, keys: g.keyColumns(), outerKeys: rows.outerKeys}, alwaysMatches, at)
+	return results
+}
+
+func (a *aggregate) keyColumns() (keys []*expr) {
+	for i, key := range a.keys {
+		keys = append(keys, ref(a.columns[i], key.span))
+	}
+	return keys
+}
+
+func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax.Span) *expr {
+	if rows.present != nil {
+		b.lookUp(sub, rows, len(rows.keys) == 0, at)
+		return rows.present
+	}
+	keys := rows.keys
+	if len(keys) == 0 { // a grouping without keys would have a row even for an empty input
+		keys = []*expr{boolean(true, at)}
+	}
+	g := b.grouping(rows.node, at, keys)
+	distinct := g.keyColumns()
+	b.lookUp(sub, &keyedRows{node: g, keys: distinct[:len(rows.keys)], outerKeys: rows.outerKeys}, required, at)
+	if required {
+		return boolean(true, at)
+	}
+	return b.isNotNull(distinct[0])
+}
+
+// onlyValue returns the value of a scalar subquery.
+func (b *binder) onlyValue(sub *subquery, rows *keyedRows, at syntax.Span) *expr {
+	v := rows.values[0]
+	switch {
+	case rows.present != nil:
+		b.lookUp(sub, rows, len(rows.keys) == 0, at)
+		return b.apply("case", at, rows.present, v, null(at))
+	case rows.limitedToOne:
+		b.lookUp(sub, rows, false, at)
+		return v
+	}
+	results := b.summarize(sub, rows, at, aggregateOf("count", boolean(true, at), at), aggregateOf("min", v, at))
+	return typed(apply(opOnlyValue, at, results...), v.typ)
+}
+
+// quantifiedQuery binds x op ANY (…) and x op ALL (…), which is NOT (x negated-op ANY (…)).
+func (b *binder) quantifiedQuery(sub *subquery, e *syntax.Expr, required bool) *expr {
+	negations := map[string]string{"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
+	if negations[e.Text] == "" {
+		return b.fail(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
+	}
+	var operands []*expr
+	for _, operand := range b.exprs(sub.scope, fieldsOf(e.Args[0])) {
+		operands = append(operands, sub.parameter(operand, nil))
+	}
+	if e.All {
+		return b.apply("not", e.Span, b.compareWithAny(sub, e, negations[e.Text], operands, false))
+	}
+	return b.compareWithAny(sub, e, e.Text, operands, required)
+}
+
+// compareWithAny returns true if a comparison is true for any row, else NULL if it is NULL for any, else false.
+func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operands []*expr, required bool) *expr {
+	at := e.Span
+	rows := b.valuesOf(sub, e, len(operands))
+	if len(operands) > 1 && (op != "=" || !required && rows.present == nil) {
+		return b.fail(at, "this comparison of several columns with a subquery is not supported; "+
+			"only IN as a condition of WHERE is, so use EXISTS or NOT EXISTS")
+	}
+	if rows.present != nil {
+		b.lookUp(sub, rows, len(rows.keys) == 0, at)
+		return b.apply("and", at, rows.present, b.compareRows(op, at, operands, rows.values))
+	}
+
+	x := operands[0]
+	var matches, hasNull *expr
+	// nullFlag is 1 if a value is NULL, 0 if none is, and NULL without rows. Unlike a count it seldom changes.
+	nullFlag := func(v *expr) *expr {
+		return aggregateOf("max", b.apply("case", at, b.apply("is null", at, v), integer(1, at), integer(0, at)), at)
+	}
+	if op == "=" {
+		for i, operand := range operands {
+			rows.addKey(b.apply("=", at, rows.values[i], operand), 0)
+		}
+		matches = b.exists(sub, rows, required, at)
+		if required {
+			return matches
+		}
+		rows = b.valuesOf(sub, e, 1) // a plan is a tree, so the second use needs its own copy
+		hasNull = b.summarize(sub, rows, at, nullFlag(rows.values[0]))[0]
+	} else {
+		v := rows.values[0]
+		results := b.summarize(sub, rows, at, nullFlag(v), aggregateOf("min", v, at), aggregateOf("max", v, at))
+		hasNull = results[0]
+		matches = b.apply("or", at, b.apply(op, at, x, results[1]), b.apply(op, at, x, results[2]))
+	}
+	unknown := b.apply("or", at, b.apply("is null", at, x), b.apply("=", at, hasNull, integer(1, at)))
+	return b.apply("case", at,
+		b.apply("is null", at, hasNull), boolean(false, at),
+		matches, boolean(true, at),
+		unknown, null(at),
+		boolean(false, at),
+	)
+}
+
+// joinSubqueries joins n with the subqueries in the expressions, and rewrites those to use the results. It leaves a
+// subquery whose parameters still have to be computed by a window function.
+func (b *binder) joinSubqueries(n node, exprs []*expr) (node, []*expr) {
+	var replace func(e *expr) *expr
+	replace = func(e *expr) *expr {
+		if !e.isSubquery() || e.find((*expr).isRanking) != nil {
+			return nil
+		}
+		sub := b.subqueries[e.val.N]
+		if sub.joined {
+			return sub.result
+		}
+		args := replaceAll(e.args, replace)
+		for _, j := range sub.joins {
+			j.inputs[left] = n
+			j.conds = substituteAll(j.conds, sub.parameters, args)
+			n = j
+		}
+		sub.joined = true
+		sub.result = sub.result.substitute(sub.parameters, args)
+		b.countTerms(e.span, sub.result.size)
+		return sub.result
+	}
+	exprs = replaceAll(exprs, replace)
+	return n, exprs
+}
+
+func substituteAll(exprs []*expr, columns []*column, with []*expr) []*expr {
+	return each(exprs, func(e *expr) *expr { return e.substitute(columns, with) })
+}
+
+// where filters n by a condition that may have subqueries. The other conjuncts come first, so that fewer rows are
+// joined, and so that they can become the keys of the joins in FROM.
+func (b *binder) where(n node, condition *expr) node {
+	later, first := split(conjuncts(condition), func(e *expr) bool { return e.find((*expr).isSubquery) != nil })
+	n, later = b.joinSubqueries(filtered(n, first), later)
+	return filtered(n, slices.DeleteFunc(later, func(e *expr) bool { return e.op == opConst && e.val.IsTrue() }))
+}
+
+// joinSubqueriesBelow joins the subqueries in the keys and the aggregates of a grouping.
+func (b *binder) joinSubqueriesBelow(g *aggregate) {
+	g.input, g.keys = b.joinSubqueries(g.input, g.keys)
+	g.input, g.calls = b.joinSubqueries(g.input, g.calls)
+}
+
+// lateral binds a join whose right side refers to its left side.
+func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
+	if t.KeepRight || t.Natural || len(t.Using) > 0 || t.Right.AsOf != nil {
+		b.fail(
+			t.Span,
+			"this join with LATERAL is not supported; only a comma, CROSS JOIN, and JOIN or LEFT JOIN with ON are",
+		)
+	}
+	n, s := b.from(t.Left, visible)
+	c := &correlation{scope: s, block: block{from: t.Left, visible: visible}, parent: b.outer}
+	rows := b.correlated(c, t.Right.Query, false)
+	if b.err != nil {
+		return n, s
+	}
+	j := b.joinKeyed(n, rows, t.KeepLeft || rows.present != nil, t.Span)
+	j.conds = substituteAll(j.conds, c.parameters, c.values)
+	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
+	on := func() []*expr {
+		if t.On == nil {
+			return nil
+		}
+		return conjuncts(b.predicate(b.scalar(slices.Concat(s, scope{r}), t.On, "ON")))
+	}
+	if rows.present == nil {
+		j.conds = append(j.conds, on()...)
+		return j, b.extend(s, scope{r}, t.Right.Span)
+	}
+
+	// The one row of an aggregate is computed after the join, because it exists even without a match.
+	computed := &project{base: b.base(t.Span), input: j}
+	for i, v := range rows.values {
+		r.outputs[i].col = computed.compute(v.substitute(c.parameters, c.values))
+	}
+	conds := append(on(), rows.present.substitute(c.parameters, c.values))
+	if !t.KeepLeft {
+		return filtered(computed, conds), b.extend(s, scope{r}, t.Right.Span)
+	}
+	padded := &project{base: b.base(t.Span), input: computed}
+	matches := b.apply("and", t.Span, conds...)
+	for i, o := range r.outputs {
+		r.outputs[i].col = padded.compute(b.apply("case", t.Span, matches, ref(o.col, t.Span), null(t.Span)))
+	}
+	return padded, b.extend(s, scope{r}, t.Right.Span)
+}
+
+// allowsSubqueries reports whether the subqueries in a clause of binder.scalar get joined.
+func allowsSubqueries(clause string) bool {
+	return clause == "WHERE" || clause == "FILTER" || clause == "an aggregate"
+}
+
+// analytic binds the expressions that involve other rows, an outer query or the clock, and comparisons of rows. It returns nil
+// for all others.
+func (b *binder) analytic(s scope, e *syntax.Expr) *expr {
+	switch {
+	case e.Query != nil:
+		return b.subquery(s, e)
+	case e.Kind == syntax.Call:
+		return cmp.Or(b.movingTime(e), b.windowFunction(s, e))
+	case e.Kind == syntax.Operator && len(e.Args) > 0 && e.Args[0].Kind == syntax.Row:
+		return b.rowOperator(s, e)
+	case e.Kind == syntax.Row:
+		return b.fail(e.Span, "a row of values is not supported here; it can only be compared with another")
+	}
+	return b.outerReference(s, e)
+}

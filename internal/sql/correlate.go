@@ -1,0 +1,391 @@
+package sql
+
+import (
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// correlation connects a subquery to the query around it. Each reference to that query becomes a parameter.
+type correlation struct {
+	scope  scope
+	block  block
+	parent *correlation
+
+	parameters []*column
+	values     []*expr        // of the parameters, in the outer query
+	references []*syntax.Expr // from which the values were bound; nil for the operand of a comparison
+}
+
+// noOwner is the owner of a column that no node produces: a parameter, or the wall clock.
+const noOwner = 0
+
+func (c *correlation) parameter(v *expr, reference *syntax.Expr) *expr {
+	if v.op == opConst {
+		return v
+	}
+	i := slices.IndexFunc(c.values, v.equal)
+	if i < 0 {
+		i = len(c.values)
+		c.parameters = append(c.parameters, &column{owner: noOwner, typ: v.typ})
+		c.values = append(c.values, v)
+		c.references = append(c.references, nil)
+	}
+	if reference != nil {
+		c.references[i] = reference
+	}
+	return ref(c.parameters[i], v.span)
+}
+
+func (c *correlation) has(col *column) bool { return slices.Contains(c.parameters, col) }
+
+func (c *correlation) usedIn(e *expr) bool {
+	return !e.only(func(col *column) bool { return !c.has(col) })
+}
+
+func (c *correlation) usedBy(n node) bool {
+	return slices.ContainsFunc(exprsOf(n), func(e **expr) bool { return c.usedIn(*e) })
+}
+
+// exprsOf returns the places of a node's expressions.
+func exprsOf(n node) (places []**expr) {
+	addAll := func(exprs []*expr) {
+		for i := range exprs {
+			places = append(places, &exprs[i])
+		}
+	}
+	_, f := n.stored()
+	for _, name := range slices.Sorted(maps.Keys(f)) {
+		switch p := f[name].(type) {
+		case **expr:
+			places = append(places, p)
+		case *[]*expr:
+			*p = slices.Clone(*p) // the slice may be shared
+			addAll(*p)
+		}
+	}
+	return slices.DeleteFunc(places, func(e **expr) bool { return *e == nil })
+}
+
+// outerReference binds a name, or a path of members, that belongs to an enclosing query. It returns nil for others.
+func (b *binder) outerReference(s scope, e *syntax.Expr) *expr {
+	if b.outer == nil {
+		return nil
+	}
+	root := e
+	qualified := false
+	for isPathStep(root) {
+		qualified = root.Kind == syntax.Member
+		root = root.Args[0]
+	}
+	if root.Kind != syntax.Column {
+		return nil
+	}
+	scopes := []scope{s}
+	for c := b.outer; c != nil; c = c.parent {
+		scopes = append(scopes, c.scope)
+	}
+	level := -1
+	if qualified { // a table of any level comes before a field that the innermost topic might have
+		level = slices.IndexFunc(scopes, func(s scope) bool { return len(s.table(root.Name)) > 0 })
+	}
+	if level < 0 {
+		level = slices.IndexFunc(scopes, func(s scope) bool { return s.mayHave(root.Name) })
+	}
+	if level <= 0 {
+		return nil
+	}
+	c := b.outer
+	b.outer = c.parent
+	v := b.expr(c.scope, e)
+	b.outer = c
+	return c.parameter(v, e)
+}
+
+// isPathStep reports whether e reads a fixed part of its first argument. The outer query must do that, because
+// only there are _key and _value read as JSON.
+func isPathStep(e *syntax.Expr) bool {
+	if e.Kind == syntax.Operator && (e.Text == "->" || e.Text == "->>" || e.Text == "[]") {
+		return e.Args[1].Kind == syntax.String || e.Args[1].Kind == syntax.Number
+	}
+	return e.Kind == syntax.Member
+}
+
+// mayHave reports whether an unqualified name belongs to the scope. A topic may have any field.
+func (s scope) mayHave(name syntax.Name) bool {
+	outputs := s.outputs()
+	if len(named(outputs, name, func(o output) string { return o.name })) > 0 {
+		return true
+	}
+	if len(named(PseudoColumns(), name, func(n string) string { return n })) > 0 {
+		return slices.ContainsFunc(s, func(r relation) bool { return r.scan != nil })
+	}
+	return slices.ContainsFunc(outputs, func(o output) bool { return o.star })
+}
+
+// keyedRows are the rows of a subquery for all values of its parameters. Those of an outer row are the ones whose
+// keys equal its outerKeys, which are expressions of the parameters.
+type keyedRows struct {
+	node            node
+	keys, outerKeys []*expr
+	outputs         []output
+	values          []*expr // of the outputs
+	limitedToOne    bool    // there is at most one row for each key
+
+	// present is set for an aggregate without GROUP BY, which has a row even for a key without input. It tells
+	// whether HAVING keeps that row. It and the values are valid only after a left join with the node.
+	present *expr
+}
+
+// addKey adds an equality, of which the argument at an index belongs to the subquery.
+func (k *keyedRows) addKey(equality *expr, inner int) {
+	if equality.op != "=" { // it was folded
+		k.keys = append(k.keys, equality)
+		k.outerKeys = append(k.outerKeys, boolean(true, equality.span))
+		return
+	}
+	k.keys = append(k.keys, equality.args[inner])
+	k.outerKeys = append(k.outerKeys, equality.args[1-inner])
+}
+
+func (b *binder) joinKeyed(outerRows node, rows *keyedRows, keepUnmatched bool, at syntax.Span) *join {
+	j := &join{base: b.base(at), inputs: [2]node{outerRows, rows.node}, outer: [2]bool{left: keepUnmatched}}
+	for i, key := range rows.keys {
+		j.conds = append(j.conds, apply("=", key.span, rows.outerKeys[i], key))
+	}
+	return j
+}
+
+// correlated binds a subquery and removes its parameters. With existence, only the presence of a row matters.
+func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *keyedRows {
+	b.outer = c
+	p := b.query(q, c.block.visible)
+	b.outer = c.parent
+	rows := &keyedRows{node: p.node, outputs: p.outputs, values: itemsOf(p.outputs, q.Span).exprs()}
+	if b.err != nil {
+		return rows
+	}
+	rows.simplify(existence)
+	total := b.liftOverTotal(rows, q.Span)
+	b.decorrelate(c, rows, total, q.Span)
+	if total == nil || len(rows.keys) == 0 || b.err != nil {
+		return rows
+	}
+
+	// A key without rows has no match, which makes all results NULL. That is wrong only for counts.
+	var counts []*column
+	var zeros []*expr
+	for i, call := range total.calls {
+		if call.op == "count" || call.op == "regr_count" {
+			count := total.columns[len(total.keys)+i]
+			counts = append(counts, count)
+			zeros = append(zeros, b.apply("coalesce", call.span, ref(count, call.span), integer(0, call.span)))
+		}
+	}
+	rows.values = substituteAll(rows.values, counts, zeros)
+	rows.present = rows.present.substitute(counts, zeros)
+	return rows
+}
+
+// simplify removes an order, a limit and a select list that cannot matter.
+func (k *keyedRows) simplify(existence bool) {
+	if s, ok := k.node.(*sort); ok && s.rank == nil {
+		k.limitedToOne = s.limit-s.offset <= 1
+		if s.offset == 0 && (s.limit == engine.End || existence && s.limit > 0) {
+			k.node = s.input
+		}
+	}
+	p, ok := k.node.(*project)
+	if !ok {
+		return
+	}
+	if l, ok := p.input.(*limit); ok {
+		k.limitedToOne = l.count <= 1
+		if existence && l.offset == 0 && l.count > 0 {
+			p.input = l.input
+		}
+	}
+	if existence {
+		k.node = p.input
+		k.values = nil
+	}
+}
+
+// liftOverTotal handles a subquery that is an aggregate without GROUP BY, and returns that node, or nil. The steps
+// above it become the expressions of the rows.
+func (b *binder) liftOverTotal(rows *keyedRows, at syntax.Span) *aggregate {
+	values := rows.values
+	conds := []*expr{boolean(true, at)}
+	for n := rows.node; b.err == nil; n = *inputsOf(n)[0] {
+		switch n := n.(type) {
+		case *project:
+			values = substituteAll(values, n.columns, n.exprs)
+			conds = substituteAll(conds, n.columns, n.exprs)
+			for _, e := range slices.Concat(values, conds) {
+				b.countTerms(at, e.size)
+			}
+		case *filter:
+			conds = append(conds, n.conds...)
+		case *limit:
+			conds = append(conds, boolean(n.offset == 0 && n.count > 0, at))
+		case *aggregate:
+			if len(n.keys) > 0 {
+				return nil
+			}
+			rows.node = n
+			rows.values = values
+			rows.present = b.apply("is true", at, b.apply("and", at, conds...))
+			return n
+		default:
+			return nil
+		}
+	}
+	return nil
+}
+
+// spine returns the places of the nodes through which keys can be carried to the top, from the lowest that has
+// parameters. It reports false if there are parameters elsewhere.
+func (c *correlation) spine(top *node) (places []*node, ok bool) {
+	uses := 0
+	walk(*top, func(n node) {
+		if c.usedBy(n) {
+			uses++
+		}
+	})
+	for place := top; uses > 0; place = inputsOf(*place)[0] {
+		switch n := (*place).(type) {
+		case *filter, *project, *aggregate, *sort, *limit, *over, *unnest:
+		case *join:
+			if n.outer[right] {
+				return nil, false
+			}
+		default:
+			return nil, false
+		}
+		if c.usedBy(*place) {
+			uses--
+		}
+		places = append(places, place)
+	}
+	slices.Reverse(places)
+	return places, true
+}
+
+// innerSide returns the index of the subquery's argument in an equality with the outer query, or -1.
+func (c *correlation) innerSide(e *expr) int {
+	for i := 0; e.op == "=" && i < len(e.args); i++ {
+		if !c.usedIn(e.args[i]) && e.args[1-i].only(c.has) {
+			return i
+		}
+	}
+	return -1
+}
+
+// onlyInEqualities reports whether a node has no parameters but those in equalities of a filter.
+func (c *correlation) onlyInEqualities(n node) bool {
+	if f, ok := n.(*filter); ok {
+		return !slices.ContainsFunc(f.conds, func(e *expr) bool { return c.usedIn(e) && c.innerSide(e) < 0 })
+	}
+	return !c.usedBy(n)
+}
+
+// decorrelate makes the node of the rows independent of the parameters. If these occur only in equalities, their
+// other sides become the keys. Otherwise the subquery is joined with all values that the parameters can have.
+func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, at syntax.Span) {
+	spine, ok := c.spine(&rows.node)
+	if !ok {
+		b.fail(at, "a reference to the outer query is not supported inside a set operation, a window, "+
+			"or the right side of a join; move the condition to the subquery's own WHERE")
+		return
+	}
+	var parameters []*column // they follow the first key, in this order
+	if slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) }) {
+		parameters = b.joinDomain(c, rows, inputsOf(*spine[0])[0], at)
+	}
+	for _, place := range spine {
+		if len(parameters) > 0 {
+			b.bindParameters(*place, parameters, rows.keys[1:])
+		} else if f, ok := (*place).(*filter); ok {
+			var equalities []*expr
+			equalities, f.conds = split(f.conds, c.usedIn)
+			for _, e := range equalities {
+				rows.addKey(e, c.innerSide(e))
+			}
+		}
+		b.carryKeys(place, rows, total)
+	}
+	rows.keys = rows.keys[:len(rows.outerKeys)]
+}
+
+func (b *binder) bindParameters(n node, parameters []*column, values []*expr) {
+	if a, ok := n.(*aggregate); ok {
+		for _, call := range a.calls {
+			onlyOuter := call.only(func(c *column) bool { return slices.Contains(parameters, c) })
+			if onlyOuter && len(withColumns(nil, call)) > 0 {
+				b.fail(call.span, "an aggregate of the outer query is not supported inside a subquery")
+			}
+		}
+	}
+	for _, e := range exprsOf(n) {
+		*e = (*e).substitute(parameters, values)
+	}
+}
+
+// joinDomain joins an input with the distinct values of the parameters, from a second copy of the outer FROM. The
+// keys of the rows become one that identifies these values, followed by the values of the returned parameters.
+func (b *binder) joinDomain(c *correlation, rows *keyedRows, input *node, at syntax.Span) (parameters []*column) {
+	n, s := b.from(c.block.from, c.block.visible)
+	// The conditions of the outer query save work, and may be all that keeps its joins from pairing all rows.
+	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
+		if cond := b.predicate(b.expr(s, conjunct)); c.parent == nil || !c.parent.usedIn(cond) {
+			n = filtered(n, conjuncts(cond))
+		}
+	}
+	var values, outer []*expr
+	for i, reference := range c.references {
+		if reference != nil {
+			parameters = append(parameters, c.parameters[i])
+			values = append(values, b.expr(s, reference))
+			outer = append(outer, ref(c.parameters[i], at))
+		}
+	}
+	domain := b.grouping(n, at, append([]*expr{apply(opExactKey, at, values...)}, values...))
+	*input = &join{base: b.base(at), inputs: [2]node{*input, domain}}
+	rows.keys = domain.keyColumns()
+	rows.outerKeys = []*expr{apply(opExactKey, at, outer...)}
+	return parameters
+}
+
+// carryKeys makes a node treat the rows of each key separately.
+func (b *binder) carryKeys(place *node, rows *keyedRows, total *aggregate) {
+	switch n := (*place).(type) {
+	case *aggregate:
+		if len(n.keys) == 0 && n != total {
+			b.fail(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
+		}
+		for i, key := range rows.keys {
+			col := n.columnFor(key)
+			n.columns = slices.Insert(n.columns, len(n.keys), col)
+			n.keys = append(n.keys, key)
+			rows.keys[i] = ref(col, key.span)
+		}
+	case *limit:
+		*place = &sort{
+			base:      n.base,
+			input:     n.input,
+			partition: slices.Clone(rows.keys),
+			rank:      n.newColumn(),
+			offset:    n.offset,
+			limit:     engine.Add(n.count, n.offset),
+		}
+	case *sort:
+		n.partition = slices.Concat(n.partition, rows.keys)
+		if n.rank == nil {
+			n.rank = n.newColumn()
+		}
+	case *over:
+		n.partition = slices.Concat(n.partition, rows.keys)
+	}
+}

@@ -1,0 +1,101 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// intersect turns the union of two inputs into their INTERSECT or EXCEPT. It counts each row's occurrences in either
+// input, and repeats the row as often as the operation leaves it.
+func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
+	at := q.Span
+	fromFirst := u.newColumn()
+	u.columns = append(u.columns, fromFirst)
+	for i, input := range u.inputs {
+		p := &project{base: b.base(at), input: input}
+		u.inputs[i] = p
+		u.exprs[i] = append(u.exprs[i], ref(p.compute(boolean(i == 0, at)), at))
+	}
+	list := itemsOf(outputs, at)
+	g := b.grouping(u, at, list.exprs())
+	g.stars = list.stars()
+	for i := range outputs {
+		outputs[i].col = g.columns[i]
+	}
+	counts := b.grouped(g, "",
+		apply("count", at, boolean(true, at), ref(fromFirst, at)),
+		apply("count", at, boolean(true, at), b.apply("not", at, ref(fromFirst, at))),
+	)
+
+	least := func(x, y *expr) *expr { return b.apply("case", at, b.apply("<", at, x, y), x, y) }
+	first := counts[0]
+	if q.Distinct {
+		first = least(first, integer(1, at))
+	}
+	r := &repeat{base: b.base(at), input: g, keys: g.keyColumns(), distinct: q.Distinct}
+	r.number = r.newColumn()
+	if q.Operation == syntax.Intersect {
+		r.count = least(first, counts[1])
+	} else {
+		r.count = b.apply("-", at, first, counts[1])
+	}
+	return plan{r, outputs}
+}
+
+// repeat emits the keys of each group a number of times. When a group is updated, it emits only the difference.
+type repeat struct {
+	base
+	input    node
+	keys     []*expr
+	count    *expr
+	distinct bool    // the count is at most 1
+	number   *column // of the copy, from 1
+	from     []*column
+}
+
+func (r *repeat) push(conds []*expr) node {
+	r.input = r.input.push(nil)
+	return filtered(r, conds)
+}
+
+func (r *repeat) follow(b *binder) bool { return r.input.follow(b) }
+
+func (r *repeat) bound(e *expr, claim bool) (int64, bool) { return r.input.bound(e, claim) }
+
+func (r *repeat) prune([]*column) []*column {
+	keys := withColumns(nil, r.keys...)
+	r.from = r.input.prune(withColumns(keys, r.count))
+	return append(keys, r.number)
+}
+
+func (r *repeat) describe(*Query) (string, []node) {
+	return "Keep the rows that the set operation leaves", []node{r.input}
+}
+
+func (r *repeat) start(run *run, out sink) {
+	c := run.compiler(r.from)
+	keys := c.all(r.keys)
+	count := c.compile(r.count)
+	var rows arena
+	r.input.start(run, engine.Repeat(run.env, engine.Repetition[value.Row]{
+		Count: func(row value.Row) int64 { return count(row).N },
+		Same: func(a, b value.Row) bool {
+			return !slices.ContainsFunc(keys, func(key eval) bool { return key(a) != key(b) })
+		},
+		Copy: func(row value.Row, number int64) value.Row {
+			result := rows.new(len(keys) + 1)
+			for i, key := range keys {
+				result[i] = key(row)
+			}
+			result[len(keys)] = value.Int(number)
+			return result
+		},
+	}, run.interruptible(out)))
+}
+
+func (r *repeat) stored() (string, fields) {
+	return "repeat", fields{"input": &r.input, "keys": &r.keys, "count": &r.count, "from": &r.from}
+}

@@ -1,0 +1,201 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// over computes the functions that share a PARTITION BY and an ORDER BY, each over its frame.
+type over struct {
+	base
+	input            node
+	partition, order []*expr
+	directions       []direction
+	ties             []*expr // order the rows that tie, so that a view and its SELECT agree
+
+	calls   []*expr
+	frames  []frame   // of the calls
+	edges   []*expr   // for the start and the end of each frame; see frameEdge
+	columns []*column // of the calls
+	from    []*column
+}
+
+// frame has the kinds of a frame's start and end.
+type frame struct {
+	Range bool                `json:"range,omitempty"`
+	Kinds [2]syntax.BoundKind `json:"kinds"`
+}
+
+func (o *over) hasSameWindow(other *over) bool {
+	return slices.EqualFunc(o.partition, other.partition, (*expr).equal) &&
+		slices.EqualFunc(o.order, other.order, (*expr).equal) &&
+		slices.Equal(o.directions, other.directions)
+}
+
+func (o *over) push(conds []*expr) node {
+	o.input = o.input.push(nil) // a condition below would change the frames
+	return filtered(o, conds)
+}
+
+// follow reports retractions for every input, because a row that is out of order changes the results of others.
+func (o *over) follow(b *binder) bool {
+	o.input.follow(b)
+	return true
+}
+
+func (*over) bound(*expr, bool) (int64, bool) { return 0, false }
+
+func (o *over) prune(needed []*column) []*column {
+	o.ties = naturalOrder(o.input)
+	if len(o.ties) == 0 {
+		o.ties = each(withColumns(nil, o.calls...), func(c *column) *expr { return ref(c, o.span) })
+	}
+	o.input = exact(o.input)
+	o.from = o.input.prune(withColumns(o.inherited(needed), slices.Concat(o.partition, o.order, o.ties, o.calls)...))
+	return slices.Concat(o.from, o.columns)
+}
+
+// naturalOrder returns expressions that tell the rows of n apart in every way of running it, if it knows any.
+func naturalOrder(n node) []*expr {
+	switch n := n.(type) {
+	case *scan:
+		return []*expr{ref(n.pseudoColumn("_partition"), n.span), ref(n.pseudoColumn("_offset"), n.span)}
+	case *latest:
+		return n.keys
+	case *aggregate:
+		return n.keyColumns()
+	case *join:
+		return slices.Concat(naturalOrder(n.inputs[left]), naturalOrder(n.inputs[right]))
+	case *sort, *filter, *project, *exchange, *over, *aging:
+		return naturalOrder(*inputsOf(n)[0])
+	}
+	return nil
+}
+
+func (o *over) describe(q *Query) (string, []node) {
+	return "Window functions " + q.text(", ", o.calls) + q.state("all rows", "", false), []node{o.input}
+}
+
+func (o *over) start(r *run, out sink) {
+	c := r.compiler(o.from)
+	order := c.orderKey(o.order, o.directions)
+	codec := value.RowCodec{Width: len(o.from) + len(o.calls)}
+	spec := engine.Framing[value.Row]{
+		Partition: c.key(o.partition),
+		Order:     order,
+		Tie:       c.orderKey(o.ties, make([]direction, len(o.ties))),
+		Codec:     value.RowCodec{Width: len(o.from)},
+		Combine:   func(record, results string) (value.Row, error) { return codec.Decode(record + results) },
+	}
+	for i, call := range o.calls {
+		f := o.frames[i]
+		spec.Calls = append(spec.Calls, engine.FrameCall[value.Row]{
+			Start: o.compileBound(c, f, f.Kinds[0], o.edges[2*i]),
+			End:   o.compileBound(c, f, f.Kinds[1], o.edges[2*i+1]),
+			New: func() frameState {
+				if state := newPositional(call.op, c.all(call.args), order); state != nil {
+					return state
+				}
+				return frameAggregate{r.newRunningAggregate(o.from, call, f.Kinds[0] != syntax.UnboundedPreceding)}
+			},
+		})
+	}
+	o.input.start(r, engine.Over(r.stateOf(&o.base), spec, r.interruptible(out)))
+}
+
+// orderKey returns a function that appends the values of the expressions as a key in their order.
+func (c compiler) orderKey(exprs []*expr, directions []direction) func([]byte, value.Row) []byte {
+	all := c.all(exprs)
+	return func(dst []byte, row value.Row) []byte {
+		for i, f := range all {
+			dst = value.AppendSortKey(dst, f(row), directions[i].descending, directions[i].nullsFirst)
+		}
+		return dst
+	}
+}
+
+// Sort keys that lie beyond those of all numbers and times, but not beyond those of NULL.
+const (
+	belowAllValues = "\x00\x00"
+	aboveAllValues = "\xfe"
+)
+
+func (o *over) compileBound(c compiler, f frame, kind syntax.BoundKind, edge *expr) engine.FrameBound[value.Row] {
+	switch {
+	case kind == syntax.UnboundedPreceding, kind == syntax.UnboundedFollowing:
+		return engine.FrameBound[value.Row]{Unbounded: true}
+	case !f.Range && kind == syntax.Preceding:
+		return engine.FrameBound[value.Row]{Rows: -edge.val.N}
+	case !f.Range:
+		return engine.FrameBound[value.Row]{Rows: edge.val.N}
+	case kind == syntax.CurrentRow:
+		return engine.FrameBound[value.Row]{Order: c.orderKey(o.order, o.directions)}
+	}
+	current := c.compile(o.order[0])
+	shifted := compiler{layout: c.layout}.compile(edge) // an overflow is no problem here
+	d := o.directions[0]
+	byInterval := edge.find(func(e *expr) bool { return e.val.Kind == value.Interval }) != nil
+	return engine.FrameBound[value.Row]{Order: func(dst []byte, row value.Row) []byte {
+		if v := shifted(row); !v.IsNull() {
+			return value.AppendSortKey(dst, v, d.descending, d.nullsFirst)
+		}
+		v := current(row)
+		overflowed := v.IsNumber() && !byInterval || v.Class() == value.Timestamp && byInterval
+		switch {
+		case overflowed && kind == syntax.Preceding:
+			return append(dst, belowAllValues...)
+		case overflowed:
+			return append(dst, aboveAllValues...)
+		case !v.IsNull():
+			c.problems.report(edge, errKind, "the frame had only the rows with an equal value", v)
+		}
+		return value.AppendSortKey(dst, v, d.descending, d.nullsFirst)
+	}}
+}
+
+func (o *over) stored() (string, fields) {
+	return "over", fields{
+		"input":      &o.input,
+		"store":      &o.store,
+		"partition":  &o.partition,
+		"order":      &o.order,
+		"directions": &o.directions,
+		"ties":       &o.ties,
+		"calls":      &o.calls,
+		"frames":     &o.frames,
+		"edges":      &o.edges,
+		"from":       &o.from,
+	}
+}
+
+// frameUnlimitedRankings replaces the rankings of a live query that have neither a limit nor a window to wait for.
+func frameUnlimitedRankings(place *node) {
+	for _, input := range inputsOf(*place) {
+		frameUnlimitedRankings(input)
+	}
+	s, ok := (*place).(*sort)
+	if !ok || s.rank == nil || !s.updating || s.limit != engine.End {
+		return
+	}
+	name := [...]string{engine.RowNumber: "row_number", engine.Rank: "rank", engine.DenseRank: "dense_rank"}[s.ranking]
+	*place = &over{
+		base:       s.base,
+		input:      s.input,
+		partition:  s.partition,
+		order:      s.order,
+		directions: s.directions,
+		calls:      []*expr{apply(name, s.span)},
+		frames:     []frame{precedingRows().frame},
+		edges:      []*expr{null(s.span), null(s.span)},
+		columns:    []*column{s.rank},
+	}
+	if s.offset > 0 {
+		*place = &filter{
+			input: *place,
+			conds: []*expr{apply(">", s.span, ref(s.rank, s.span), integer(s.offset, s.span))},
+		}
+	}
+}
