@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -54,9 +55,9 @@ func (b *binder) fail(at syntax.Span, format string, a ...any) *expr {
 // failLive rejects what only a query over history can do.
 func (b *binder) failLive(at syntax.Span, format string, a ...any) {
 	if b.persistent {
-		b.fail(at, "in a persistent query, "+format, a...)
+		b.failAs(sqlstate.FeatureNotSupported, at, "in a persistent query, "+format, a...)
 	} else {
-		b.fail(at, "with --follow, "+format, a...)
+		b.failAs(sqlstate.FeatureNotSupported, at, "with --follow, "+format, a...)
 	}
 }
 
@@ -65,13 +66,13 @@ func (b *binder) failLive(at syntax.Span, format string, a ...any) {
 func (b *binder) countTerms(at syntax.Span, terms int) {
 	b.terms += terms
 	if b.terms > maxExprSize {
-		b.fail(at, "query too large: the limit is %d terms", maxExprSize)
+		b.failAs(sqlstate.StatementTooComplex, at, "query too large: the limit is %d terms", maxExprSize)
 	}
 }
 
 func (b *binder) limitColumns(at syntax.Span, n int) {
 	if n > maxColumns {
-		b.fail(at, "too many columns: the limit is %d", maxColumns)
+		b.failAs(sqlstate.TooManyColumns, at, "too many columns: the limit is %d", maxColumns)
 	}
 }
 
@@ -80,7 +81,7 @@ func (b *binder) limitColumns(at syntax.Span, n int) {
 func (b *binder) base(at syntax.Span) base {
 	b.nodes++
 	if b.nodes > maxNodes {
-		b.fail(at, "query too large: the limit is %d steps", maxNodes)
+		b.failAs(sqlstate.StatementTooComplex, at, "query too large: the limit is %d steps", maxNodes)
 	}
 	return base{id: b.nodes, span: at}
 }
@@ -104,7 +105,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 	}
 	for i, n := range q.With {
 		if slices.ContainsFunc(q.With[:i], func(o syntax.Named) bool { return o.Name.Text == n.Name.Text }) {
-			b.fail(n.Name.Span, "duplicate name %q in WITH", n.Name.Text)
+			b.failAs(sqlstate.DuplicateAlias, n.Name.Span, "duplicate name %q in WITH", n.Name.Text)
 		}
 		b.query(n.Query, visible) // only for its errors, even if it is not used; each use binds it again
 		if b.err != nil {
@@ -167,7 +168,8 @@ func (b *binder) count(e *syntax.Expr, clause string, absent int64) int64 {
 	}
 	n, ok := function.Integer.Convert(bound.val)
 	if !ok || n.IsNull() || n.N < 0 {
-		b.fail(e.Span, "invalid %s %s: expected an integer of at least 0", clause, excerpt(b.source, e.Span))
+		b.failAs(sqlstate.InvalidParameterValue, e.Span,
+			"invalid %s %s: expected an integer of at least 0", clause, excerpt(b.source, e.Span))
 	}
 	return n.N
 }
@@ -222,7 +224,7 @@ func (b *binder) selectList(s scope, list []syntax.Item) (all items) {
 		case e.Name.Text == "":
 			all = append(all, itemsOf(s.outputs(), e.Span)...)
 		case len(s.table(e.Name)) == 0:
-			b.fail(e.Name.Span,
+			b.failAs(sqlstate.UndefinedTable, e.Name.Span,
 				"unknown table %q: only a table can precede .*; name the members of an object one by one", e.Name.Text)
 		default:
 			all = append(all, itemsOf(s.table(e.Name).outputs(), e.Span)...)
@@ -267,12 +269,13 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 		// A position at or after * cannot be counted, because * has no fixed number of columns.
 		if n.Kind == value.Bigint && n.N > 0 &&
 			slices.ContainsFunc(list[:min(n.N, int64(len(list)))], func(it item) bool { return it.star }) {
-			return b.fail(e.Span,
+			return b.failAs(sqlstate.UndefinedColumn, e.Span,
 				"%s position %s is unknown, because the fields of * differ from record to record; name the column",
 				clause, e.Text)
 		}
 		if n.Kind != value.Bigint || n.N < 1 || n.N > int64(len(list)) {
-			return b.fail(e.Span, "%s position %s is not in the select list", clause, e.Text)
+			return b.failAs(sqlstate.InvalidColumnReference, e.Span,
+				"%s position %s is not in the select list", clause, e.Text)
 		}
 		return list[n.N-1].expr
 	case syntax.String:
@@ -283,7 +286,8 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 		}
 		found := named(list, e.Name, func(it item) string { return it.name })
 		if slices.ContainsFunc(found, func(it item) bool { return !it.expr.similar(found[0].expr) }) {
-			return b.fail(e.Span, "ambiguous %s %q: the select list has several columns of that name",
+			return b.failAs(sqlstate.AmbiguousColumn, e.Span,
+				"ambiguous %s %q: the select list has several columns of that name",
 				clause, e.Name.Text)
 		}
 		if len(found) > 0 {
@@ -427,6 +431,6 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 				return result
 			}
 		}
-		return b.fail(e.span, "%s %s", excerpt(b.source, e.span), rule)
+		return b.failAs(sqlstate.GroupingError, e.span, "%s %s", excerpt(b.source, e.span), rule)
 	})
 }

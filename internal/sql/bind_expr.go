@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -30,11 +31,13 @@ func (b *binder) without(e *expr, f func(*expr) bool, clause string) *expr {
 	case found == nil:
 		return e
 	case found.isRanking():
-		return b.fail(found.span, "%s is not allowed in %s; compute it in a subquery", found.op, clause)
+		return b.failAs(sqlstate.WindowingError, found.span,
+			"%s is not allowed in %s; compute it in a subquery", found.op, clause)
 	case clause == "WHERE":
-		return b.fail(found.span, "the aggregate %s is not allowed in WHERE; use HAVING", found.op)
+		return b.failAs(sqlstate.GroupingError, found.span,
+			"the aggregate %s is not allowed in WHERE; use HAVING", found.op)
 	default:
-		return b.fail(found.span, "the aggregate %s is not allowed in %s", found.op, clause)
+		return b.failAs(sqlstate.GroupingError, found.span, "the aggregate %s is not allowed in %s", found.op, clause)
 	}
 }
 
@@ -73,7 +76,8 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 				return b.resolve(table, e.Name, e.Span)
 			}
 			if alias := s.aliasOf(first.Name); alias != "" {
-				return b.fail(first.Span, "unknown table %q: use its alias, %s", first.Name.Text, syntax.Quote(alias))
+				return b.failAs(sqlstate.UndefinedTable, first.Span,
+					"unknown table %q: use its alias, %s", first.Name.Text, syntax.Quote(alias))
 			}
 		}
 		return b.member(b.expr(s, e.Args[0]), e.Name, e.Span)
@@ -103,7 +107,7 @@ func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args .
 	e := apply(op, at, args...)
 	e.typ = result
 	if e.size > maxExprSize {
-		return b.fail(at, "expression too large: the limit is %d terms", maxExprSize)
+		return b.failAs(sqlstate.StatementTooComplex, at, "expression too large: the limit is %d terms", maxExprSize)
 	}
 	if b.err != nil { // the arguments may not suit the operation
 		return constant(value.Value{}, at)

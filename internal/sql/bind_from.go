@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -13,7 +14,8 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 		return &single{}, nil
 	}
 	if t.AsOf != nil {
-		b.fail(t.AsOf.Span, "FOR SYSTEM_TIME AS OF is supported only for a table on the right side of a join")
+		b.failAs(sqlstate.FeatureNotSupported, t.AsOf.Span,
+			"FOR SYSTEM_TIME AS OF is supported only for a table on the right side of a join")
 	}
 	var n node
 	var r relation
@@ -42,7 +44,7 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 func (b *binder) rename(outputs []output, names []syntax.Name) []output {
 	for i, name := range names {
 		if i >= len(outputs) || outputs[i].star {
-			b.fail(name.Span, "column name %q has no column to rename", name.Text)
+			b.failAs(sqlstate.InvalidColumnReference, name.Span, "column name %q has no column to rename", name.Text)
 			break
 		}
 		outputs[i].name = name.Text
@@ -92,12 +94,14 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 func (b *binder) topicNamed(name syntax.Name, all []string) string {
 	switch found := named(all, name, func(topic string) string { return topic }); len(found) {
 	case 0:
-		b.fail(name.Span, "unknown topic %q: it does not exist, or you are not authorized to describe it%s",
+		b.failAs(sqlstate.UndefinedTable, name.Span,
+			"unknown topic %q: it does not exist, or you are not authorized to describe it%s",
 			name.Text, suggest(name.Text, all))
 	case 1:
 		return found[0]
 	default:
-		b.fail(name.Span, "ambiguous topic %q: write one of %s", name.Text, strings.Join(found, ", "))
+		b.failAs(sqlstate.AmbiguousAlias, name.Span,
+			"ambiguous topic %q: write one of %s", name.Text, strings.Join(found, ", "))
 	}
 	return ""
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -61,7 +62,7 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 func (b *binder) extend(s, more scope, at syntax.Span) scope {
 	for _, r := range more {
 		if r.name != "" && slices.ContainsFunc(s, func(o relation) bool { return o.name == r.name }) {
-			b.fail(at, "table name %q is used twice; give each table its own alias", r.name)
+			b.failAs(sqlstate.DuplicateAlias, at, "table name %q is used twice; give each table its own alias", r.name)
 		}
 	}
 	return slices.Concat(s, more)

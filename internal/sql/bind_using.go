@@ -3,6 +3,7 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -32,7 +33,7 @@ func (o output) nameOf() string { return o.name }
 func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *project) (outputs []output) {
 	for i, name := range names {
 		if len(named(names[:i], name, func(n syntax.Name) string { return n.Text })) > 0 {
-			b.fail(name.Span, "duplicate column %q in USING", name.Text)
+			b.failAs(sqlstate.DuplicateColumn, name.Span, "duplicate column %q in USING", name.Text)
 		}
 		operands := []*expr{b.resolve(sides[left], name, name.Span), b.resolve(sides[right], name, name.Span)}
 		if b.err != nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -19,8 +20,9 @@ func (q *Query) planCorrections(b *binder, s syntax.Statement, outputs []output)
 	keep := q.Settings.corrections
 	switch {
 	case keep > 0 && appends:
-		b.fail(s.Name.Span, "the option corrections needs a view that is keyed by its rows: "+
-			"remove the option retention, and the columns _key and _timestamp")
+		b.failAs(sqlstate.InvalidParameterValue, s.Name.Span,
+			"the option corrections needs a view that is keyed by its rows: "+
+				"remove the option retention, and the columns _key and _timestamp")
 		return
 	case keep == 0 || appends:
 		return

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -27,10 +28,12 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 	case b.err != nil:
 		return j
 	case t.KeepRight:
-		b.fail(at, "FOR SYSTEM_TIME AS OF is not supported in a RIGHT or FULL JOIN; use JOIN or LEFT JOIN")
+		b.failAs(sqlstate.FeatureNotSupported, at,
+			"FOR SYSTEM_TIME AS OF is not supported in a RIGHT or FULL JOIN; use JOIN or LEFT JOIN")
 		return j
 	case !keyed || table.scan == nil || l.local && l.viewKey == nil:
-		b.fail(at, "FOR SYSTEM_TIME AS OF needs a table with a primary key, or a view whose key is among its columns")
+		b.failAs(sqlstate.FeatureNotSupported, at,
+			"FOR SYSTEM_TIME AS OF needs a table with a primary key, or a view whose key is among its columns")
 		return j
 	}
 
@@ -46,8 +49,8 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 		name := table.nameOf(c)
 		operand := n.comparedWith(c)
 		if operand == nil {
-			b.fail(
-				at,
+			b.failAs(
+				sqlstate.FeatureNotSupported, at,
 				"a temporal join must compare the whole key of %s with the left side, but ON has no equality for %s",
 				syntax.Quote(table.name),
 				syntax.Quote(name),

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -21,7 +22,8 @@ func (b *binder) declaredKey(s syntax.Statement, outputs []output) (key []*colum
 			continue
 		}
 		if len(s.Key) > 0 {
-			b.fail(o.Name.Span, "the key is declared twice: use either PRIMARY KEY or the option key")
+			b.failAs(sqlstate.InvalidTableDefinition, o.Name.Span,
+				"the key is declared twice: use either PRIMARY KEY or the option key")
 		}
 		for text := range strings.SplitSeq(o.Value.Text, ",") {
 			text = strings.TrimSpace(text)
@@ -33,9 +35,10 @@ func (b *binder) declaredKey(s syntax.Statement, outputs []output) (key []*colum
 		found := named(outputs, name, func(o output) string { return o.name })
 		switch {
 		case len(found) != 1 || found[0].star:
-			b.fail(name.Span, "unknown column %q in the key: the query must select it by name", name.Text)
+			b.failAs(sqlstate.UndefinedColumn, name.Span,
+				"unknown column %q in the key: the query must select it by name", name.Text)
 		case slices.Contains(key, found[0].col):
-			b.fail(name.Span, "duplicate column %q in the key", name.Text)
+			b.failAs(sqlstate.DuplicateColumn, name.Span, "duplicate column %q in the key", name.Text)
 		default:
 			key = append(key, found[0].col)
 		}

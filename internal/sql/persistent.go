@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -16,13 +17,15 @@ func (b *binder) checkWritable(s syntax.Statement, outputs []output) {
 		case o.star:
 			stars++
 		case o.name == unnamed:
-			b.fail(s.Name.Span, "column %d has no name; give it an alias with AS", i+1)
+			b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+				"column %d has no name; give it an alias with AS", i+1)
 		case slices.ContainsFunc(outputs[:i], func(other output) bool { return other.name == o.name }):
-			b.fail(s.Name.Span, "duplicate column %q; give each column its own alias with AS", o.name)
+			b.failAs(sqlstate.DuplicateColumn, s.Name.Span,
+				"duplicate column %q; give each column its own alias with AS", o.name)
 		}
 	}
 	if stars > 1 {
-		b.fail(s.Name.Span,
+		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span,
 			"* can be written to a topic from only one table, "+
 				"because fields of several could have the same name; name the columns")
 	}
@@ -51,9 +54,11 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 	case !q.Retracts:
 		return nil
 	case s.Kind == syntax.Insert:
-		b.fail(s.Name.Span, "with --follow, INSERT INTO cannot write rows that change; use CREATE MATERIALIZED VIEW, or group by a window")
+		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span,
+			"with --follow, INSERT INTO cannot write rows that change; use CREATE MATERIALIZED VIEW, or group by a window")
 	case q.Settings.Retention > 0:
-		b.fail(s.Name.Span, "the option retention applies only to a view whose rows do not change")
+		b.failAs(sqlstate.InvalidParameterValue, s.Name.Span,
+			"the option retention applies only to a view whose rows do not change")
 	}
 
 	// The rows change, so each needs a key under which the compacted topic keeps its latest version.

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -101,7 +102,8 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 	})
 	if len(q.scans) > maxScans {
-		return nil, syntax.Errorf(s.Source, q.scans[maxScans].span, "query too large: the limit is %d scans of topics",
+		return nil, syntax.CodedErrorf(sqlstate.StatementTooComplex, s.Source, q.scans[maxScans].span,
+			"query too large: the limit is %d scans of topics",
 			maxScans)
 	}
 	// The readers are opened before finish, which needs the partition counts of the topics.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -113,22 +114,25 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 	case len(found) == 1:
 		return found[0]
 	case len(found) > 1 && len(s) > 1 && s[0].name != "":
-		return b.fail(name.Span, "ambiguous column %q: qualify it with its table, as in %s",
+		return b.failAs(sqlstate.AmbiguousColumn, name.Span, "ambiguous column %q: qualify it with its table, as in %s",
 			name.Text, s.qualified(name))
 	case len(found) > 1:
-		return b.fail(name.Span, "ambiguous column %q: give each candidate its own alias", name.Text)
+		return b.failAs(sqlstate.AmbiguousColumn, name.Span,
+			"ambiguous column %q: give each candidate its own alias", name.Text)
 	case len(s) == 0:
-		return b.fail(name.Span, "unknown column %q: there is no table here; text is written in single quotes",
+		return b.failAs(sqlstate.UndefinedColumn, name.Span,
+			"unknown column %q: there is no table here; text is written in single quotes",
 			name.Text)
 	case len(pseudo) > 0:
-		return b.fail(name.Span, "unknown column %q: a subquery has a pseudo-column only if it selects it by name",
+		return b.failAs(sqlstate.UndefinedColumn, name.Span,
+			"unknown column %q: a subquery has a pseudo-column only if it selects it by name",
 			name.Text)
 	}
 	var names []string
 	for _, o := range s.outputs() {
 		names = append(names, syntax.Quote(o.name))
 	}
-	return b.fail(name.Span, "unknown column %q: the columns are %s",
+	return b.failAs(sqlstate.UndefinedColumn, name.Span, "unknown column %q: the columns are %s",
 		name.Text, strings.Join(slices.Compact(names), ", "))
 }
 

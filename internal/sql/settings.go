@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -34,7 +35,7 @@ func (b *binder) options(given []syntax.Option, known map[string]func(syntax.Nam
 	for _, o := range given {
 		switch name := strings.ToLower(o.Name.Text); {
 		case known[name] == nil:
-			b.fail(o.Name.Span, "unknown option %q: expected one of %s",
+			b.failAs(sqlstate.InvalidParameterValue, o.Name.Span, "unknown option %q: expected one of %s",
 				o.Name.Text, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		case seen[name]:
 			b.fail(o.Name.Span, "duplicate option %q", o.Name.Text)
@@ -50,7 +51,8 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 	count := func(v syntax.Name, most int) int {
 		n, err := strconv.Atoi(v.Text)
 		if err != nil || n < 1 || n > most {
-			b.fail(v.Span, "invalid number %q: expected an integer from 1 to %d", v.Text, most)
+			b.failAs(sqlstate.InvalidParameterValue, v.Span,
+				"invalid number %q: expected an integer from 1 to %d", v.Text, most)
 		}
 		return n
 	}
@@ -66,7 +68,8 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 			lacksUnit := err == nil                                  // the cast would read it as seconds
 			overflows := d.N > math.MaxInt64/int64(time.Millisecond) // as a time.Duration
 			if !ok || d.N < least || lacksUnit || overflows {
-				b.fail(v.Span, "invalid interval %q: expected a time such as '5 seconds'", v.Text)
+				b.failAs(sqlstate.InvalidParameterValue, v.Span,
+					"invalid interval %q: expected a time such as '5 seconds'", v.Text)
 			}
 		}
 	}

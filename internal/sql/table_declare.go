@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -30,7 +31,8 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 				t.Format = FormatDebezium
 			case "json", "avro", "protobuf": // each record shows its format
 			default:
-				b.fail(v.Span, "unknown format %q: expected debezium, json, avro or protobuf", v.Text)
+				b.failAs(sqlstate.InvalidParameterValue, v.Span,
+					"unknown format %q: expected debezium, json, avro or protobuf", v.Text)
 			}
 		},
 		"unavailable_value_placeholder": func(v syntax.Name) { t.Placeholder = v.Text },
@@ -39,7 +41,7 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 	b.limitColumns(s.Name.Span, len(s.Columns))
 	for i, name := range s.Columns {
 		if slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Name == name.Text }) {
-			b.fail(name.Span, "duplicate column %q", name.Text)
+			b.failAs(sqlstate.DuplicateColumn, name.Span, "duplicate column %q", name.Text)
 		}
 		typ := b.declaredType(s.Types[i])
 		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: typ.String(), Quoted: name.Quoted})
@@ -56,9 +58,9 @@ func (b *binder) keyColumns(t Table, key []syntax.Name) (names []string) {
 		found := named(t.Columns, name, func(c TableColumn) string { return c.Name })
 		switch {
 		case len(found) == 0:
-			b.fail(name.Span, "unknown column %q in PRIMARY KEY", name.Text)
+			b.failAs(sqlstate.UndefinedColumn, name.Span, "unknown column %q in PRIMARY KEY", name.Text)
 		case slices.Contains(names, found[0].Name):
-			b.fail(name.Span, "duplicate column %q in PRIMARY KEY", name.Text)
+			b.failAs(sqlstate.DuplicateColumn, name.Span, "duplicate column %q in PRIMARY KEY", name.Text)
 		default:
 			names = append(names, found[0].Name)
 		}
@@ -101,12 +103,15 @@ func (b *binder) inferColumns(s syntax.Statement, t Table, newest shape, found b
 	columns := newest.columns()
 	switch {
 	case !found:
-		b.fail(s.Name.Span, "cannot infer the columns: topic %q has no rows, and the schema registry has no schema "+
-			"for it or is unavailable; wait for the first record, or %s", t.Topic, declare)
+		b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+			"cannot infer the columns: topic %q has no rows, and the schema registry has no schema "+
+				"for it or is unavailable; wait for the first record, or %s", t.Topic, declare)
 	case newest.isEvent && t.Format != FormatDebezium:
-		b.fail(s.Name.Span, "topic %q has change events; add the option format = 'debezium'", t.Topic)
+		b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+			"topic %q has change events; add the option format = 'debezium'", t.Topic)
 	case len(columns) == 0:
-		b.fail(s.Name.Span, "cannot infer the columns: the records of topic %q have no schema; %s", t.Topic, declare)
+		b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+			"cannot infer the columns: the records of topic %q have no schema; %s", t.Topic, declare)
 	}
 	b.limitColumns(s.Name.Span, len(columns))
 	return columns
@@ -115,19 +120,23 @@ func (b *binder) inferColumns(s syntax.Statement, t Table, newest shape, found b
 func (b *binder) inferKey(s syntax.Statement, t Table, newest shape, found bool) (names []string) {
 	switch {
 	case !found:
-		b.fail(s.Name.Span, "cannot infer the key: topic %q has no rows; declare a PRIMARY KEY", t.Topic)
+		b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+			"cannot infer the key: topic %q has no rows; declare a PRIMARY KEY", t.Topic)
 	case !newest.hasKey:
-		b.fail(s.Name.Span, "cannot infer the key: the records of topic %q have none, as for a source table without "+
-			"a primary key; declare columns that are unique, as in CREATE TABLE name (PRIMARY KEY (id)) WITH (…), "+
-			"and in PostgreSQL give the source table REPLICA IDENTITY FULL", t.Topic)
+		b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+			"cannot infer the key: the records of topic %q have none, as for a source table without "+
+				"a primary key; declare columns that are unique, as in CREATE TABLE name (PRIMARY KEY (id)) WITH (…), "+
+				"and in PostgreSQL give the source table REPLICA IDENTITY FULL", t.Topic)
 	case len(newest.key) == 0:
-		b.fail(s.Name.Span, "cannot infer the key: the keys of topic %q have no fields; declare a PRIMARY KEY", t.Topic)
+		b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+			"cannot infer the key: the keys of topic %q have no fields; declare a PRIMARY KEY", t.Topic)
 	}
 	for _, field := range newest.key {
 		columns := named(t.Columns, syntax.Name{Text: field}, func(c TableColumn) string { return c.Name })
 		if len(columns) == 0 {
-			b.fail(s.Name.Span, "the keys of topic %q have the field %q, which is not a column; "+
-				"declare that column, or a PRIMARY KEY", t.Topic, field)
+			b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
+				"the keys of topic %q have the field %q, which is not a column; "+
+					"declare that column, or a PRIMARY KEY", t.Topic, field)
 			return nil
 		}
 		names = append(names, columns[0].Name)
@@ -145,8 +154,9 @@ func (b *binder) checkKey(s syntax.Statement, t Table, newest shape) {
 		return !slices.ContainsFunc(t.PrimaryKey, func(name string) bool { return strings.EqualFold(name, field) })
 	}
 	if len(fields) > 0 && (len(fields) != len(t.PrimaryKey) || slices.ContainsFunc(fields, undeclared)) {
-		b.fail(s.Key[0].Span, "the PRIMARY KEY must be that of the records of topic %q, which is (%s), because a "+
-			"delete may have no other columns; the connector's message.key.columns sets another",
+		b.failAs(sqlstate.InvalidTableDefinition, s.Key[0].Span,
+			"the PRIMARY KEY must be that of the records of topic %q, which is (%s), because a "+
+				"delete may have no other columns; the connector's message.key.columns sets another",
 			t.Topic, strings.Join(fields, ", "))
 	}
 }

@@ -92,6 +92,9 @@ func TestErrorsHaveStates(t *testing.T) {
 	for query, want := range map[string]sqlstate.Code{
 		`SELECT FROM FROM`:                   sqlstate.SyntaxError,
 		`SELECT nope()`:                      sqlstate.UndefinedFunction,
+		`SELECT * FROM nope`:                 sqlstate.UndefinedTable,
+		`SELECT nope`:                        sqlstate.UndefinedColumn,
+		`SELECT id, count(*) FROM p`:         sqlstate.GroupingError,
 		`SELECT 1::money`:                    sqlstate.UndefinedObject,
 		`SELECT DATE '2026-02-30'`:           sqlstate.DatetimeFieldOverflow,
 		`SELECT DATE 'soon'`:                 sqlstate.InvalidDatetimeFormat,

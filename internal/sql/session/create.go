@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -42,11 +43,13 @@ func (c *call) newEntry(kind catalog.Kind, s syntax.Statement, t sql.Table) cata
 func checkName(s syntax.Statement, name string) error {
 	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 	if len(name) > maxName || strings.Trim(name, legal) != "" {
-		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: use up to %d letters, digits, '.', '_' and '-'",
+		return syntax.CodedErrorf(sqlstate.InvalidName, s.Source, s.Name.Span,
+			"invalid name %q: use up to %d letters, digits, '.', '_' and '-'",
 			name, maxName)
 	}
 	if strings.HasPrefix(name, catalog.Topic) {
-		return syntax.Errorf(s.Source, s.Name.Span, "invalid name %q: names that start with %s are reserved",
+		return syntax.CodedErrorf(sqlstate.InvalidName, s.Source, s.Name.Span,
+			"invalid name %q: names that start with %s are reserved",
 			name, catalog.Topic)
 	}
 	return nil
@@ -62,12 +65,14 @@ func exists(s syntax.Statement, e catalog.Entry) (string, error) {
 	drop := "DROP " + strings.ToUpper(noun(e.Kind)) + " " + syntax.Quote(e.Name)
 	switch {
 	case e.Dropping:
-		return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q is being dropped; %s finishes that",
+		return "", syntax.CodedErrorf(sqlstate.ObjectNotInPrerequisiteState, s.Source, s.Name.Span,
+			"%s %q is being dropped; %s finishes that",
 			noun(e.Kind), e.Name, drop)
 	case s.Conditional:
 		return fmt.Sprintf("The %s %s already exists.", noun(e.Kind), e.Name), nil
 	}
-	return "", syntax.Errorf(s.Source, s.Name.Span, "%s %q already exists; to change it, first run %s",
+	return "", syntax.CodedErrorf(sqlstate.DuplicateTable, s.Source, s.Name.Span,
+		"%s %q already exists; to change it, first run %s",
 		noun(e.Kind), e.Name, drop)
 }
 
@@ -95,11 +100,13 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 		return exists(s, e)
 	}
 	if e, found := find(entries, t.Topic); found && e.Kind == catalog.View {
-		return "", syntax.Errorf(s.Source, s.Name.Span, "topic %q is a materialized view, which already is a table",
+		return "", syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span,
+			"topic %q is a materialized view, which already is a table",
 			t.Topic)
 	}
 	if t.Topic != t.Name && slices.Contains(topics, t.Name) {
-		return "", syntax.Errorf(s.Source, s.Name.Span, "the table would hide the topic %q; choose another name",
+		return "", syntax.CodedErrorf(sqlstate.DuplicateTable, s.Source, s.Name.Span,
+			"the table would hide the topic %q; choose another name",
 			t.Name)
 	}
 	if t, err = c.inspectTable(ctx, s, t); err != nil {
@@ -145,7 +152,8 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 		return "", err
 	}
 	if size := len(e.Plan) + 2*len(e.Text); size > sql.MaxRecordBytes*9/10 {
-		return "", fmt.Errorf("query too large to store: its plan has %d bytes; the limit is %d",
+		return "", sqlstate.Errorf(sqlstate.ProgramLimitExceeded,
+			"query too large to store: its plan has %d bytes; the limit is %d",
 			size, sql.MaxRecordBytes*9/10)
 	}
 	entries, err := c.administer(ctx)
@@ -201,7 +209,8 @@ func checkTarget(s syntax.Statement, e catalog.Entry, entries []catalog.Entry) e
 	}
 	for upstream, i := slices.Clone(e.Inputs), 0; i < len(upstream); i++ {
 		if upstream[i] == target && e.Kind == catalog.Insert {
-			return syntax.Errorf(s.Source, s.Name.Span, "the query would read its own output, %q, without end", target)
+			return syntax.CodedErrorf(sqlstate.InvalidTableDefinition, s.Source, s.Name.Span,
+				"the query would read its own output, %q, without end", target)
 		}
 		for _, other := range entries {
 			for _, input := range other.Inputs {
@@ -314,7 +323,8 @@ func (c *call) register(ctx context.Context, e catalog.Entry) error {
 	}
 	if first, _ := find(found.Entries(), e.Name); first.ID != e.ID {
 		_, err := c.write(ctx, e, true)
-		return errors.Join(fmt.Errorf("%q already exists: another client has just created it", e.Name), err)
+		return errors.Join(sqlstate.Errorf(sqlstate.DuplicateTable,
+			"%q already exists: another client has just created it", e.Name), err)
 	}
 	return nil
 }

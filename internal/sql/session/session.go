@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/kafka"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -70,7 +71,8 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 	c.options.Memory = cmp.Or(o.Memory, defaultMemory)
 	if o.TempFile == nil {
 		c.options.TempFile = func() (engine.File, error) {
-			return nil, fmt.Errorf("the state of the query exceeds its memory limit of %d bytes", c.options.Memory)
+			return nil, sqlstate.Errorf(sqlstate.OutOfMemory,
+				"the state of the query exceeds its memory limit of %d bytes", c.options.Memory)
 		}
 	}
 	return c, nil

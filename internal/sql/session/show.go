@@ -3,13 +3,13 @@ package session
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
@@ -39,8 +39,9 @@ func (c *call) queries(ctx context.Context) (all []Query, _ error) {
 	case err != nil:
 		return nil, err
 	case !a.read:
-		return nil, errors.New(
-			"permission denied: listing persistent queries needs Read on the topics " + catalog.Topic + " and " +
+		return nil, sqlstate.Errorf(
+			sqlstate.InsufficientPrivilege,
+			"permission denied: listing persistent queries needs Read on the topics "+catalog.Topic+" and "+
 				catalog.ReportTopic,
 		)
 	case !a.exists:
