@@ -69,8 +69,11 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 	pg.Exec("postgres", script("setup.sql"))
 	for _, s := range []side{java, ours} {
 		for mode, extra := range modes() {
-			// These are Debezium's defaults.
-			settings := map[string]string{"skipped.operations": "t", autocreateProperty: "all_tables"}
+			settings := map[string]string{}
+			if s.name == ours.name { // these are Debezium's defaults
+				settings["skipped.operations"] = "t"
+				settings[autocreateProperty] = "all_tables"
+			}
 			maps.Copy(settings, extra)
 			s.Do("PUT", "/connectors/"+mode+"/config", configFor(pg, "postgres", mode, s.name+"_"+mode, settings), nil)
 		}
