@@ -46,7 +46,19 @@ func NewForSubjects(registry Registry, key, value string) *Decoder {
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) } //nolint:gosec // see above
 
 // Value decodes the value of a record. The record's bytes must not change while the result is in use.
-func (d *Decoder) Value(r *kgo.Record) (Payload, error) { return d.decode(r, ValuePart) }
+func (d *Decoder) Value(r *kgo.Record) (Payload, error) {
+	// Plain JSON is the hot path of SQL, so it skips the general steps.
+	if text := view(r.Value); len(r.Headers) == 0 && startsAsPlainJSON(text) {
+		return Payload{Format: Plain, Text: text}, nil
+	}
+	return d.decode(r, ValuePart)
+}
+
+// startsAsPlainJSON reports whether text starts with a member that an envelope does not have.
+func startsAsPlainJSON(text string) bool {
+	return strings.HasPrefix(text, `{"`) && !strings.HasPrefix(text, `{"schema"`) &&
+		!strings.HasPrefix(text, `{"payload"`)
+}
 
 func (d *Decoder) decode(r *kgo.Record, part Part) (Payload, error) {
 	data := part.Of(r)
