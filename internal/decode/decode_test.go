@@ -62,7 +62,7 @@ func registry(ctx context.Context, requests *int) decode.Registry {
 		*requests++
 		path, _, _ := strings.Cut(url, "?")
 		if strings.HasPrefix(path+"/", "/schemas/ids/5/") {
-			return decode.Unavailable(errors.New("connection refused"))
+			return decode.Unavailable(errors.New("refused"))
 		}
 		if responses[path] == nil {
 			return errors.New("not found")
@@ -197,7 +197,7 @@ func TestKeys(t *testing.T) {
 		// The same bytes are a long, and an Avro int with schema 1.
 		{"t", value.Bigint, "\x00\x00\x00\x00\x01\x80\x80\x01", "25198593"},
 		{"avro", value.Bigint, "\x00\x00\x00\x00\x01\x80\x80\x01", "8192"},
-		{"t", value.Bigint, "\x00\x00\x00\x00\x05\x00\x00\x00", "error (temporary: true): schema 5: connection refused"},
+		{"t", value.Bigint, "\x00\x00\x00\x00\x05\x00\x00\x00", "error (temporary: true): schema 5: refused"},
 		{"t", value.Null, "\x00\x00\x00\x00\x09\x00", "error (temporary: false): schema 9: not found"},
 	} {
 		d := decode.New(registry(t.Context(), new(int)), c.topic)
