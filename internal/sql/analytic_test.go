@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/engine/driver"
 	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // changing has the columns of t, and rows that are updated and deleted as records arrive.
@@ -280,5 +281,35 @@ func BenchmarkWindowFunctionView(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestAnalyticViewsOverADeclaredTable(t *testing.T) {
+	statements, err := syntax.Parse(`CREATE TABLE a (id bigint PRIMARY KEY, seller bigint, price numeric(8,2), day date)
+		WITH (topic = 'raw')`)
+	must(t, err)
+	table, err := sql.DeclareTable(statements[0], []string{"raw"})
+	must(t, err)
+	tables := []sql.Table{table}
+	r := rand.New(rand.NewPCG(1, 1))
+	var values []string
+	for range 80 {
+		values = append(values, fmt.Sprintf(`{"id": %d, "seller": %d, "price": "%d.10", "day": "2026-01-%02d"}`,
+			r.IntN(25), r.IntN(3), r.IntN(20), 1+r.IntN(12)))
+	}
+	data := topics{"raw": jsonTopic(values...)}
+	for _, text := range []string{
+		`SELECT id, avg(price) OVER (PARTITION BY seller ORDER BY day ROWS 9 PRECEDING) AS mean FROM a`, // with ties
+		`SELECT id, sum(price) OVER (ORDER BY day RANGE INTERVAL '2 days' PRECEDING) AS recent FROM a`,
+		`SELECT id FROM a x WHERE price > (SELECT avg(price) FROM a WHERE seller = x.seller AND day <= x.day)`,
+	} {
+		v, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW v WITH (partitions = 3) AS "+text)
+		must(t, err)
+		written := topics{"v": v.materialize(t, data, r)}
+		got := setup{tables: []sql.Table{v.table}}.must(t, written, "SELECT * FROM v").rows(t, false)
+		want := setup{tables: tables}.must(t, data, text).rows(t, false)
+		if len(want) == 0 || !slices.Equal(got, want) {
+			t.Errorf("%s\n%s\n%s", text, v.explain, difference(got, want))
+		}
 	}
 }
