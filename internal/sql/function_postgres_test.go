@@ -29,6 +29,7 @@ func edgeValues() map[string][]string {
 		"$a": {"ARRAY[1, NULL, 3]", "ARRAY[3]", "'{}'::int[]", "NULL::int[]"},
 		"$j": {`'{"a": [1, {"b": "x"}], "c": 2}'::jsonb`, `'["a", 1]'::jsonb`, `'{"c": 2}'::jsonb`, `'"a"'::jsonb`},
 		"$p": {"'a'", "'a*'", "'(a)|Z'", "'^.'", "''"},
+		"$l": {"'9,999.99'", "'FM9,990.00'", "'0999'", "'FM99.99'", "'99G999D9'", "'FM000'", "'999'"},
 		"$c": {"i", "n", "n::numeric(10,3)", "i::bigint"},
 	}
 }
@@ -55,7 +56,7 @@ $i = ANY($a); $i <> ALL($a); $i >= ALL($a); $i = ANY('{1,3}'); array_length($a, 
 array_to_string(array_append($a, $i), ',', '*'); array_to_string(array_cat($a, $a), ','); $a && $a; $a @> '{3}'
 array_to_string(array_remove($a, NULL), ','); $j @> $j; $j ? 'a'; $j ?& ARRAY['a', 'c']; $j #>> '{a,-1,b}'
 array_to_string($a || $a || $i || '{4}', ','); array_to_string($s::text || ARRAY['a'], ',', '*'); 'a'::bytea || 'b'
-jsonb_typeof($j); jsonb_array_length($j); jsonb_extract_path_text($j, 'c'); json_build_object($s, $n)->>'a'
+to_char($n, $l); to_char($i, $l); jsonb_typeof($j); jsonb_array_length($j); jsonb_extract_path_text($j, 'c'); json_build_object($s, $n)->>'a'
 sum($c); avg($c); sum($c) / 4; stddev($c); var_pop($c); stddev_pop(DISTINCT $c); variance($c) FILTER (WHERE i = 5)
 sum(i * $v); avg(i * $v); bit_and(i); bit_xor(i); bool_and(n > 0); corr(i, n); covar_samp(i, n); regr_intercept(i, n)
 string_agg(s, s ORDER BY n DESC); array_to_string(array_agg(s ORDER BY i, n), ',', '*'); mode() WITHIN GROUP (ORDER BY s)

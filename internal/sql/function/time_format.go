@@ -14,6 +14,11 @@ import (
 func timeFormatFunctions() []Signature {
 	return []Signature{
 		{
+			Name: "to_char", Params: params{Number, Setting}, Returns: "text", New: numberToChar,
+			Doc:     "Formats a number with `9`, `0`, `,`, `G`, `.`, `D` and the prefix `FM`",
+			Example: "to_char(-1234.5, 'FM999,990.00')", Result: "-1,234.50",
+		},
+		{
 			Name: "to_char", Params: params{Moment, Setting}, Returns: "text", New: toChar,
 			Doc:     "Formats a time with `" + formatPatterns + "`, the prefix `FM` and quoted text",
 			Example: "to_char(DATE '2026-11-01', 'DD Mon YYYY')", Result: "01 Nov 2026",
@@ -186,7 +191,8 @@ func parseFormat(format string) (parts []formatPart, err error) {
 	}
 	if !slices.ContainsFunc(parts, func(p formatPart) bool { return p.pattern != "" }) {
 		return nil, argumentErrorf(
-			"unsupported format %.20q: expected a format of a time, such as YYYY-MM-DD HH24:MI:SS", format,
+			"unsupported format %.20q: expected a format of a time, such as YYYY-MM-DD HH24:MI:SS, or FM990.00 for a number",
+			format,
 		)
 	}
 	return parts, nil
