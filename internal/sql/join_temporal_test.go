@@ -177,3 +177,23 @@ func TestOldVersionsExpire(t *testing.T) {
 		}
 	}
 }
+
+// A record's time is its position here, in seconds. Delete and truncate events end versions.
+func TestTemporalJoinWithChangeEvents(t *testing.T) {
+	data := topics{
+		"b": keyedTopic(
+			event(1, "c", "null", `{"id":1,"v":10}`),
+			event(1, "d", `{"id":1}`, "null"),
+			event(1, "c", "null", `{"id":1,"v":20}`),
+			`NULL|{"op":"t","source":{}}`,
+			event(1, "c", "null", `{"id":1,"v":30}`),
+		),
+		"sales": jsonTopic(`{"id":0,"k":1}`, `{"id":1,"k":1}`, `{"id":2,"k":1}`, `{"id":3,"k":1}`, `{"id":4,"k":1}`),
+	}
+	table, _, err := createTable(t, data, "CREATE TABLE b (id bigint PRIMARY KEY, v bigint) WITH (format = 'debezium')")
+	must(t, err)
+	got, _ := tableRows(t, data, table, salesAtTheirPrices, rand.New(rand.NewPCG(1, 1)))
+	if want := "0 10; 1 null; 2 20; 3 null; 4 30"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
