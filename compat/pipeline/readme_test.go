@@ -20,14 +20,16 @@ import (
 )
 
 // The README's commands run as written. Only the node's ports are replaced.
-func TestReadmeImportAndExport(t *testing.T) {
+func TestReadmeFromTablesToFileAndView(t *testing.T) {
 	exe := testbed.BuildOttla(t)
 	pg := testbed.StartPostgres(t)
 	pg.Exec("postgres", "CREATE DATABASE shop")
 	pg.Exec(
 		"shop",
-		"CREATE TABLE orders (id int PRIMARY KEY, item text, price numeric(6,2), paid timestamptz DEFAULT now())",
-		"INSERT INTO orders VALUES (1, 'tea', 12.5, NULL), (2, 'Käse', 3, NULL)",
+		"CREATE TABLE orders (id int PRIMARY KEY, item text, price numeric(6,2), paid timestamptz DEFAULT now(), customer int)",
+		"INSERT INTO orders VALUES (1, 'tea', 12.5, NULL, 7), (2, 'Käse', 0.1, NULL, 7)",
+		"CREATE TABLE customers (id int PRIMARY KEY, name text)",
+		"INSERT INTO customers VALUES (7, 'Ann')",
 		"CREATE TABLE keyless AS SELECT 1 AS n",
 	)
 
@@ -38,16 +40,18 @@ func TestReadmeImportAndExport(t *testing.T) {
 	}
 	dir := t.TempDir()
 	rest := testbed.FreeAddr(t)
+	broker := testbed.FreeAddr(t)
 	shell := func(script string) *exec.Cmd {
 		cmd := exec.Command("sh", "-ec", script)
 		cmd.Dir = dir
 		cmd.Env = []string{
 			"PATH=" + filepath.Dir(exe) + ":" + os.Getenv("PATH"), "HOME=" + dir, "OTTLA_CONNECT_URL=http://" + rest,
 			"PGPORT=" + pg.Port, "PGUSER=" + testbed.PostgresUser, "PGPASSWORD=" + testbed.Password,
+			"OTTLA_BOOTSTRAP_SERVER=" + broker,
 		}
 		return cmd
 	}
-	flags := append(testbed.NodeFlags(t, testbed.FreeAddr(t)), "--set", "ottla.connect.listener="+rest)
+	flags := append(testbed.NodeFlags(t, broker), "--set", "ottla.connect.listener="+rest)
 	node := testbed.Start(t, shell(strings.Replace(
 		blocks[0], "ottla serve", "exec ottla serve "+strings.Join(flags, " "), 1,
 	)))
@@ -64,14 +68,29 @@ func TestReadmeImportAndExport(t *testing.T) {
 	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), `"price":"12.50","paid":null`) {
 		t.Errorf("the file lacks a readable decimal and a null: %s (%v)", text, err)
 	}
+	awaitSpent := func(want string) {
+		testbed.Eventually(t, "the view", func() error {
+			got, err := shell(`ottla sql "SELECT * FROM spent"`).Output()
+			if err == nil && string(got) != want {
+				err = fmt.Errorf("got %q, want %q", got, want)
+			}
+			return err
+		})
+	}
+	testbed.Consume(t, broker, "shop.public.customers", 1)
+	testbed.Run(t, shell(readmeBlocks(t, "Process")[1]))
+	awaitSpent("Ann\t12.60\n")
+
 	pg.Exec("shop", "UPDATE keyless SET n = 2") // fails if the table is published
 	pg.Exec(
 		"shop",
-		"INSERT INTO orders VALUES (3, 'rice')",
+		"INSERT INTO orders VALUES (3, 'rice', 0.2, NULL, 7)",
+		"UPDATE customers SET name = 'Anna'",
 		"UPDATE orders SET item = 'coffee' WHERE id = 1",
 		"DELETE FROM orders WHERE id = 2",
 	)
 	awaitEvents(t, file, "r 1 tea", "r 2 Käse", "c 3 rice", "u 1 coffee", "d 2 ", "tombstone")
+	awaitSpent("Anna\t12.70\n")
 	if status := testbed.Run(t, shell("ottla connect status")); strings.Count(status, "RUNNING") < 2 {
 		t.Errorf("ottla connect status printed:\n%s", status)
 	}
@@ -88,7 +107,7 @@ func TestReadmeQuery(t *testing.T) {
 			Timestamp: minute.Add(second * time.Second),
 		})
 	}
-	query := exec.Command("sh", "-ec", strings.Join(readmeBlocks(t, "Process"), ""))
+	query := exec.Command("sh", "-ec", readmeBlocks(t, "Process")[0])
 	query.Env = []string{"PATH=" + filepath.Dir(exe), "HOME=" + t.TempDir(), "OTTLA_BOOTSTRAP_SERVER=" + broker.Addr}
 	query.Stderr = t.Output() // has a warning, because the values are not JSON
 	rows, err := query.Output()

@@ -33,6 +33,61 @@ var nexmark = map[string]string{
 		GROUP BY bidder, window_start, window_end`,
 }
 
+// priceBands returns an aggregate for all bids and for three ranges of prices.
+func priceBands(name, aggregate string) string {
+	return fmt.Sprintf(`%[2]s AS %[1]s, %[2]s FILTER (WHERE price < 10000) AS cheap_%[1]s,
+		%[2]s FILTER (WHERE price >= 10000 AND price < 500000) AS middle_%[1]s,
+		%[2]s FILTER (WHERE price >= 500000) AS dear_%[1]s`, name, aggregate)
+}
+
+var bidStatistics = priceBands("bids", "count(*)") + ", " + priceBands("bidders", "count(DISTINCT bidder)") + ", " +
+	priceBands("auctions", "count(DISTINCT auction)")
+
+// validBids are those that were made while their auction was open.
+const validBids = `FROM auction a JOIN bid b ON b.auction = a.id AND b.dateTime BETWEEN a.dateTime AND a.expires`
+
+// moreNexmark has the other queries from q0 to q22, which BenchmarkNexmark leaves out. A record's timestamp stands
+// for the processing time.
+var moreNexmark = map[string]string{
+	"q1": `SELECT auction, bidder, price * 0.908 AS euros, dateTime, extra FROM bid`,
+	"q2": `SELECT auction, price FROM bid WHERE mod(auction, 3) = 0`,
+	"q4": `SELECT category, avg(winning) AS average
+		FROM (SELECT a.category, max(b.price) AS winning ` + validBids +
+		` GROUP BY a.id, a.category) w GROUP BY category`,
+	"q6": `SELECT seller, avg(price) OVER (PARTITION BY seller ORDER BY at ROWS 10 PRECEDING) AS average FROM (
+		SELECT a.seller, b.price, b.dateTime AS at, row_number() OVER (PARTITION BY a.id ORDER BY b.price DESC) AS place
+		` + validBids + `) w WHERE place = 1`,
+	"q7": `SELECT b.auction, b.bidder, b.price, b.dateTime FROM bid b JOIN (
+		SELECT window_end, max(price) AS highest FROM TUMBLE(bid, _timestamp, INTERVAL '10 seconds') GROUP BY window_end) w
+		ON b.price = w.highest AND b._timestamp BETWEEN w.window_end - INTERVAL '10 seconds' AND w.window_end`,
+	"q9": `SELECT id, seller, bidder, price FROM (SELECT a.id, a.seller, b.bidder, b.price,
+		row_number() OVER (PARTITION BY a.id ORDER BY b.price DESC, b.dateTime) AS place ` + validBids + `) w WHERE place = 1`,
+	"q10": `SELECT auction, bidder, price, to_char(_timestamp, 'YYYY-MM-DD') AS day, to_char(_timestamp, 'HH24:MI') AS minute
+		FROM bid`,
+	"q12": `SELECT bidder, window_start, window_end, count(*) AS bids FROM TUMBLE(bid, _timestamp, INTERVAL '10 seconds')
+		GROUP BY bidder, window_start, window_end`,
+	"q13": `SELECT b.auction, b.price, s.label FROM bid b
+		JOIN labels FOR SYSTEM_TIME AS OF b._timestamp s ON s.id = mod(b.auction, 10)`,
+	"q14": `SELECT auction, price * 0.908 AS euros, length(extra) - length(replace(extra, '7', '')) AS sevens,
+		CASE WHEN extract(hour FROM _timestamp) BETWEEN 8 AND 18 THEN 'day' ELSE 'night' END AS period
+		FROM bid WHERE price * 0.908 BETWEEN 100000 AND 500000`,
+	"q15": `SELECT _timestamp::date AS day, ` + bidStatistics + ` FROM bid GROUP BY day`,
+	"q16": `SELECT channel, _timestamp::date AS day, max(to_char(_timestamp, 'HH24:MI')) AS minute, ` + bidStatistics +
+		`
+		FROM bid GROUP BY channel, day`,
+	"q17": `SELECT auction, _timestamp::date AS day, ` + priceBands("bids", "count(*)") + `,
+		min(price) AS lowest, max(price) AS highest, avg(price) AS average, sum(price) AS total FROM bid GROUP BY auction, day`,
+	"q18": `SELECT auction, bidder, price FROM (
+		SELECT *, row_number() OVER (PARTITION BY bidder, auction ORDER BY dateTime DESC) AS age FROM bid) b WHERE age = 1`,
+	"q19": `SELECT auction, price, place FROM (
+		SELECT *, row_number() OVER (PARTITION BY auction ORDER BY price DESC) AS place FROM bid) b WHERE place <= 10`,
+	"q20": `SELECT b.auction, b.bidder, b.price, a.seller, a.expires FROM bid b JOIN auction a ON a.id = b.auction
+		WHERE a.category = 10`,
+	"q21": `SELECT auction, CASE channel WHEN 'channel-1' THEN '0' ELSE (regexp_match(url, '[?&]channel_id=([^&]*)'))[1] END AS id
+		FROM bid WHERE channel = 'channel-1' OR url ~ '[?&]channel_id='`,
+	"q22": `SELECT auction, split_part(url, '/', 4) AS first, split_part(url, '/', 5) AS second FROM bid`,
+}
+
 // nexmarkEvents returns n events, one in each step of time. Bids refer to recent auctions and people.
 func nexmarkEvents(n int, step time.Duration) topics {
 	r := rand.New(rand.NewPCG(1, 2))
@@ -44,13 +99,17 @@ func nexmarkEvents(n int, step time.Duration) topics {
 		topic := "bid"
 		fields := fmt.Sprintf(`"auction":%d,"bidder":%d,"price":%d,"channel":"channel-%d"`,
 			auction, person, r.IntN(1e6), r.IntN(100))
+		if i%100 == 99 {
+			fields += fmt.Sprintf(`,"url":"https://shop.example/items/%d?channel_id=%d"`, auction, i)
+		}
 		if i%50 == 0 {
 			topic = "person"
 			fields = fmt.Sprintf(`"id":%d,"name":"name %d","city":"city","state":%q`,
 				i/50, i, []string{"OR", "WA", "CA"}[r.IntN(3)])
 		} else if i%50 <= 3 {
 			topic = "auction"
-			fields = fmt.Sprintf(`"id":%d,"seller":%d,"category":%d`, i/50*3+i%50, person, 10+r.IntN(5))
+			fields = fmt.Sprintf(`"id":%d,"seller":%d,"category":%d,"expires":%d`,
+				i/50*3+i%50, person, 10+r.IntN(5), at.Add(300*step).UnixMilli())
 		}
 		data[topic] = append(data[topic], &kgo.Record{
 			Partition: int32(len(data[topic]) % 3), Offset: int64(len(data[topic]) / 3), Timestamp: at,
@@ -62,10 +121,11 @@ func nexmarkEvents(n int, step time.Duration) topics {
 
 func TestNexmarkViewsMatchHistory(t *testing.T) {
 	data := nexmarkEvents(600, 100*time.Millisecond)
-	for name, text := range nexmark {
-		got, plan, ok := asView(t, data, text, rand.New(rand.NewPCG(1, 1)))
-		if want := (setup{}).must(t, data, text).rows(t, false); !ok || len(want) == 0 || !slices.Equal(got, want) {
-			t.Errorf("%s\n%s\n%s", name, plan, difference(got, want))
+	data["labels"] = jsonTopic(`{"id":0,"label":"zero"}`, `{"id":3,"label":"three"}`)
+	tables := declareAll(t, data, `CREATE TABLE labels (id bigint PRIMARY KEY, label text)`)
+	for _, queries := range []map[string]string{nexmark, moreNexmark} {
+		for name, text := range queries {
+			t.Run(name, func(t *testing.T) { checkViewMatchesQuery(t, data, tables, text) })
 		}
 	}
 }
