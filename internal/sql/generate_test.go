@@ -57,7 +57,7 @@ var grammar = map[string]string{
 		({bool} AND {bool}) ## ({bool} OR {bool} AND NOT {bool}) ## ({any} IS {not} NULL) ## ({bool} IS {not} TRUE) ## ({bool} IS {not} FALSE)
 		({int} IS {not} DISTINCT FROM {float}) ## ({int} {not} BETWEEN {int} AND {int}) ## ({int} {not} IN (1, 2, {int})) ## ({int} {not} IN (0, NULL))
 		({text} {not} IN ('a', 'Zoë')) ## ({text} {not} LIKE {pattern}) ## ({text} {not} ILIKE {pattern}) ## ({text} ~ {regexp}) ## ({text} !~* {regexp})
-		«(@m > 2)¦(@m_number > 2)» ## «(@m = '3')¦(@m_text = '3')» ## «(@m + 1 < 5)¦(@m_number + 1 < 5)» ## (@m IS NULL)`,
+		«(@m > 2)¦(@m_number > 2)» ## «(@m = '3')¦coalesce(@m_number = 3, @m_text = '3')» ## «(@m + 1 < 5)¦(@m_number + 1 < 5)» ## (@m IS NULL)`,
 	"any": `{int} ## {float} ## {text} ## {bool} ## {time}`,
 	"key": `@i ## @s ## @b ## @d ## @m ## @j ## @addr ## @tags ## {any}`,
 	"agg": `count(*) ## count({any}) ## count(DISTINCT {key}) ## sum({int}) ## sum({float}) ## sum(DISTINCT {int}) ## avg({int}) ## avg(DISTINCT {float})
