@@ -33,7 +33,7 @@ var queryRules = map[string][]string{
 	},
 	"money": {
 		"@money", "@money", "({money} + {money})", "({money} - 0.10)", "(@money * @int)", "(@money * 1.19)",
-		"round({money}, 1)", "(@money / 3)::numeric(14,3)", "round(@money / nullif(@money, 0), 6)", "abs({money})",
+		"round({money}, 1)", "(@money / 3)::numeric(24,3)", "round(@money / nullif(@money, 0), 6)", "abs({money})",
 		"least({money}, 50)", "coalesce({money}, 0)", "trunc({money})", "(@money % 7)", "(-{money})",
 	},
 	"date": {

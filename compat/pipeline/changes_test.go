@@ -122,7 +122,7 @@ func (p *platform) changeThroughFaults() {
 	}
 	for _, s := range p.shops { // so that the faults strike views that have state
 		if err := s.awaitView(0); err != nil {
-			p.Fatalf("%s: before the faults: %v", s, err)
+			p.Errorf("%s, before the faults: %s\n%v", s, s.queries[0], err)
 		}
 	}
 	for _, process := range []struct{ kill, start func() }{
@@ -190,6 +190,9 @@ func (p *platform) capture(seed uint64) *capturedShop {
 			config[part] = converter.class
 			config[part+".schema.registry.url"] = p.registry
 		}
+	}
+	if converter.name == "Protobuf" { // otherwise its records do not distinguish NULL from zero
+		config["value.converter.optional.for.nullables"] = "true"
 	}
 	p.worker.Put(s.name, config)
 	return s
@@ -284,7 +287,7 @@ func (s *capturedShop) check(statement string, want []string) error {
 
 // await repeats check until the rows are equal. After a first failure of the test, it waits only briefly.
 func (s *capturedShop) await(statement string, want []string) error {
-	patience := testbed.Timeout / 3
+	patience := testbed.Timeout / 5
 	if s.Failed() {
 		patience = time.Second
 	}
