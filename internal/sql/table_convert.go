@@ -20,6 +20,7 @@ func isUnavailable(v value.Value) bool {
 type encoding struct {
 	debezium  bool   // the defaults of Debezium's connectors apply
 	hasSchema bool   // the decoder has already applied the logical types
+	protobuf  bool   // its converter writes Debezium's logical types as plain numbers and text
 	connector string // such as "mysql"; "" if unknown
 }
 
@@ -108,7 +109,7 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 	case kind == value.Bytea && v.Kind == value.Text:
 		data, err := base64.StdEncoding.DecodeString(v.S)
 		return value.Binary(view(data)), err
-	case kind == value.Null && v.Kind == value.Text && !enc.hasSchema:
+	case kind == value.Null && v.Kind == value.Text && (!enc.hasSchema || enc.protobuf):
 		if parsed, ok := value.ParseJSON(v.S); ok {
 			return parsed, nil
 		}

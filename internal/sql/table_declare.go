@@ -95,6 +95,15 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 	if b.err != nil {
 		return t, b.err
 	}
+	if isDebezium && t.InferredColumns && newest.format == decode.Protobuf {
+		o.Warn(fmt.Sprintf("topic %s has Protobuf, whose converter leaves out Debezium's logical types: dates and "+
+			"times are integers, and timestamptz, uuid and json are text, unless you declare the columns", t.Topic))
+	}
+	if isDebezium && newest.losesNulls {
+		o.Warn(fmt.Sprintf("topic %s has Protobuf without optional fields, so each NULL of the source table reads as "+
+			"0 or ''; set value.converter.optional.for.nullables=true in the connector, and take a new snapshot",
+			t.Topic))
+	}
 	return t, checkRecords(ctx, t, newest, o)
 }
 

@@ -122,7 +122,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	if err != nil {
 		return e, err
 	}
-	t.enc = encoding{debezium: t.Debezium, hasSchema: p.Schema != nil}
+	t.enc = encoding{debezium: t.Debezium, hasSchema: p.Schema != nil, protobuf: p.Format == decode.Protobuf}
 	if p.IsNull() {
 		e.Kind = engine.Tombstone
 		if r.Key == nil && t.Debezium { // it follows the delete event of a table without a key

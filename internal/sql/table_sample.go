@@ -52,9 +52,12 @@ func readTail(ctx context.Context, source Source, topic string, offsets int64, f
 // shape is what a record, or a registry, shows of a table.
 type shape struct {
 	isEvent bool
+	format  decode.Format
 	row     *decode.Schema // nil if the record has no schema
 	key     []string       // the fields of the record's key
 	hasKey  bool           // the record has a key, with or without fields
+	// losesNulls means that the converter writes a zero value for NULL.
+	losesNulls bool
 
 	emitted, timestamp int64
 }
@@ -82,6 +85,8 @@ func shapeOf(d *decode.Decoder, r *kgo.Record) (s shape, ok bool, err error) {
 	}
 	e, isEvent := readChangeEvent(p.Fields())
 	s = shape{isEvent: isEvent, row: p.Schema, hasKey: r.Key != nil, timestamp: r.Timestamp.UnixMilli()}
+	s.format = p.Format
+	s.losesNulls = losesNulls(p.Format, p.Schema)
 	if isEvent {
 		s.row = p.Schema.Field("after")
 		s.emitted = e.emitted
@@ -99,6 +104,18 @@ func shapeOf(d *decode.Decoder, r *kgo.Record) (s shape, ok bool, err error) {
 		}
 	}
 	return s, !isEvent || e.op != "t", nil
+}
+
+// losesNulls reports whether ProtobufConverter has written a value without presence for its nullable fields. In a
+// change event, ts_ms is such a field.
+func losesNulls(format decode.Format, s *decode.Schema) bool {
+	if format != decode.Protobuf || s == nil {
+		return false
+	}
+	return !slices.ContainsFunc(s.Fields, func(f decode.Field) bool {
+		kind := f.Schema.Kind
+		return f.Schema.Optional && (kind == value.Bigint || kind == value.Text)
+	})
 }
 
 func fieldNames(s *decode.Schema) []string {
@@ -147,6 +164,8 @@ func registeredShape(topic string, registry decode.Registry) (s shape, found boo
 	if err != nil || codec.Schema == nil {
 		return s, false
 	}
+	s.format = codec.Format
+	s.losesNulls = losesNulls(codec.Format, codec.Schema)
 	s.row = codec.Schema
 	if after := s.row.Field("after"); after != nil && s.row.Field("op") != nil {
 		s.isEvent = true

@@ -1,6 +1,7 @@
 package sql_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -11,8 +12,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // keyedTopic returns one partition with a record for each line KEY|VALUE. NULL is a missing key or value.
@@ -380,5 +383,52 @@ func TestUnknownDefinitionIsRefused(t *testing.T) {
 	must(t, err)
 	if !strings.Contains(string(stored), `"columns":[{"type":"change table"},`) {
 		t.Errorf("an earlier release would read %s", stored)
+	}
+}
+
+func TestProtobufTableNeedsDeclaredTypes(t *testing.T) {
+	row := decode.NewObject("Value", nil)
+	row.Fields = []decode.Field{
+		{Name: "id", Schema: decode.NewSchema(value.TypeInteger(), "", nil)},
+		{Name: "day", Schema: decode.NewSchema(value.TypeInteger(), "", nil)},
+		{Name: "j", Schema: decode.NewSchema(value.TypeText(), "", nil)},
+	}
+	envelope := decode.NewObject("Envelope", nil)
+	envelope.Fields = []decode.Field{{Name: "after", Schema: row}}
+	codec := &decode.Codec{
+		Format: decode.Protobuf,
+		Decode: func(data []byte) ([]byte, *decode.Schema, error) { return data, envelope, nil },
+	}
+	const prefix = "\x00\x00\x00\x00\x01"
+	data := topics{"t": keyedTopic(`{"id":1}|` + prefix + `{"op":"c","after":{"id":1,"day":1,"j":"[1]"}}`)}
+
+	var table sql.Table
+	var warnings string
+	options := sql.Options{
+		Source:   &memorySource{topics: data},
+		Registry: func(decode.Lookup) (*decode.Codec, error) { return codec, nil },
+		Tables:   func(context.Context, []string) ([]sql.Table, error) { return []sql.Table{table}, nil },
+		Warn:     func(text string) { warnings += text },
+		Memory:   1 << 20,
+	}
+	for columns, want := range map[string]string{"": `1 1 "[1]"`, "(id int, day date, j jsonb)": `1 "1970-01-02" [1]`} {
+		warnings = ""
+		statements, err := syntax.Parse("CREATE TABLE t " + columns + " WITH (format = 'debezium'); SELECT * FROM t")
+		must(t, err)
+		table, err = sql.DeclareTable(statements[0], []string{"t"})
+		must(t, err)
+		table, err = sql.InspectTable(t.Context(), statements[0], table, options)
+		must(t, err)
+		q, err := sql.Prepare(t.Context(), statements[1], options)
+		must(t, err)
+		var got result
+		must(t, q.Run(t.Context(), &got))
+		q.Close()
+		if got.String() != want || strings.Contains(warnings, "declare the columns") != (columns == "") {
+			t.Errorf("with the columns %q: got %s and the warnings %q", columns, &got, warnings)
+		}
+		if !strings.Contains(warnings, "optional.for.nullables=true") {
+			t.Errorf("with the columns %q: no warning about NULL in %q", columns, warnings)
+		}
 	}
 }
