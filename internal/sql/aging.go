@@ -81,7 +81,7 @@ func (a *aging) start(r *run, out sink) {
 	}
 	var rows arena
 	in, tick := engine.Age(r.stateOf(&a.base), engine.Aging[value.Row]{
-		Now:   r.wallTime,
+		Now:   r.task.ctx.Now,
 		Codec: value.RowCodec{Width: len(a.from)},
 		Equal: slices.Equal[value.Row],
 		At: func(row value.Row, now int64) value.Row {
@@ -148,13 +148,6 @@ func (a *aging) stored() (string, fields) {
 		"uneven": &a.uneven,
 		"from":   &a.from,
 	}
-}
-
-func (r *run) wallTime() int64 {
-	if r.task != nil {
-		return r.task.ctx.Now()
-	}
-	return r.Now.UnixMilli()
 }
 
 // tick updates the rows that have changed with the wall time.

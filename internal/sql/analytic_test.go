@@ -252,13 +252,13 @@ func TestViewsFollowTheClock(t *testing.T) {
 	}
 }
 
-func TestLiveQueryFollowsTheClock(t *testing.T) {
+func TestNowOfALiveQueryIsItsStart(t *testing.T) {
 	data := topics{"t": jsonTopic(`{}`, `{}`, `{}`)}
 	for i, age := range []time.Duration{2 * time.Hour, time.Minute, -30 * time.Minute} {
 		data["t"][i].Timestamp = wallClock.Add(-age)
 	}
 	const text = `SELECT _offset FROM t WHERE _timestamp > now() - INTERVAL '1 hour' AND _timestamp <= now()`
-	if got := (setup{follow: true}).must(t, data, text).String(); got != "1; 2; - 1" { // an hour passes
+	if got := (setup{follow: true}).must(t, data, text).String(); got != "1" { // an hour passes
 		t.Errorf("got %s", got)
 	}
 }

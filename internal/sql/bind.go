@@ -35,8 +35,7 @@ type binder struct {
 	err        error
 
 	live       bool         // the query continues after the history
-	clock      *column      // the value of now() in a live query, until followClock replaces it
-	warnings   []string     // for the start of a live query
+	clock      *column      // the value of now() in a persistent query, until followClock replaces it
 	block      block        // the current SELECT
 	outer      *correlation // of the subquery that is being bound, or nil
 	subqueries []*subquery  // see opSubquery

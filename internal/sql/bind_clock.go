@@ -1,17 +1,17 @@
 package sql
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
-// currentTime returns the value of now(). It is a constant unless the query is live.
+// currentTime returns the value of now(). It is a constant unless the query is persistent.
 func (b *binder) currentTime(at syntax.Span) *expr {
-	if !b.live {
+	if !b.persistent {
 		return b.startTime(at)
 	}
 	if b.clock == nil {
@@ -26,9 +26,9 @@ func (b *binder) startTime(at syntax.Span) *expr {
 	return start
 }
 
-// movingTime binds now() and current_date in a live query. It returns nil for other calls.
+// movingTime binds now() and current_date in a persistent query. It returns nil for other calls.
 func (b *binder) movingTime(e *syntax.Expr) *expr {
-	if !b.live || len(e.Args) > 0 || e.Over != nil || e.Filter != nil {
+	if !b.persistent || len(e.Args) > 0 || e.Over != nil || e.Filter != nil {
 		return nil
 	}
 	switch strings.ToLower(e.Name.Text) {
@@ -58,62 +58,21 @@ func (b *binder) followClock(place *node) {
 	for _, input := range inputsOf(n) {
 		b.followClock(input)
 	}
-	if f, ok := n.(*filter); ok && !b.persistent {
-		f.input = filtered(f.input, b.lowerBounds(f.conds))
-	}
 	for _, e := range exprsOf(n) {
 		*e = b.withoutClock((*e).replace(func(part *expr) *expr { return b.clockTest(n, part) }))
 	}
 }
 
-// lowerBounds returns the conditions of the form column > now() - x as of the start. Rows that fail them then will
-// never pass, so they need not be fetched.
-func (b *binder) lowerBounds(conds []*expr) (bounds []*expr) {
-	for _, e := range conds {
-		if e.op != ">" && e.op != ">=" || e.args[0].col == nil || b.readsClock(e.args[0]) {
-			continue
-		}
-		limit := e.args[1]
-		if limit.op == "-" && limit.args[1].op == opConst && !hasMonths(limit.args[1].val) {
-			limit = limit.args[0]
-		}
-		if limit.col == b.clock {
-			bounds = append(bounds, b.frozen(e))
-		}
-	}
-	return bounds
-}
-
-// withoutClock handles the uses of now() whose results would change all the time.
+// withoutClock rejects the uses of now() whose results would change all the time.
 func (b *binder) withoutClock(e *expr) *expr {
 	found := e.find(func(e *expr) bool { return e.col == b.clock })
-	switch {
-	case found == nil:
-		return e
-	case !b.persistent:
-		b.warnings = append(b.warnings, fmt.Sprintf(
-			"the current time in %s stays that of the start of the query; only comparisons with it follow the clock",
-			excerpt(b.source, e.span)))
-		return b.frozen(e)
-	}
-	return b.fail(found.span, "in a persistent query, this use of the current time is not supported, because every "+
-		"row could change at any moment; compare with it, as in at > now() - INTERVAL '1 hour', "+
-		"use _timestamp for the time of a record, or compute it in the query that reads the result")
-}
-
-// frozen returns e as of the start of the query.
-func (b *binder) frozen(e *expr) *expr {
-	switch {
-	case e.col == b.clock:
-		return b.startTime(e.span)
-	case !b.readsClock(e):
+	if found == nil {
 		return e
 	}
-	e = e.with(each(e.args, b.frozen))
-	if isOperation(e.op) {
-		return b.applyTyped(e.op, e.typ, e.span, e.args...)
-	}
-	return e
+	return b.failAs(sqlstate.FeatureNotSupported, found.span,
+		"in a persistent query, this use of the current time is not supported, because every "+
+			"row could change at any moment; compare with it, as in at > now() - INTERVAL '1 hour', "+
+			"use _timestamp for the time of a record, or compute it in the query that reads the result")
 }
 
 // clockTest returns the replacement of a comparison with now() in node n, or nil for other expressions.

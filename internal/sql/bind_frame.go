@@ -43,7 +43,8 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	case e.Distinct || len(e.OrderBy) > 0:
 		return b.fail(e.Span, "DISTINCT and ORDER BY in the arguments of a function with OVER are not supported")
 	case needsOver && e.Filter != nil:
-		return b.fail(e.Name.Span, "%s is not an aggregate, so it does not take FILTER", e.Name.Text)
+		return b.failAs(sqlstate.WrongObjectType, e.Name.Span,
+			"%s is not an aggregate, so it does not take FILTER", e.Name.Text)
 	}
 	w := windowBinder{binder: b, at: e.Span, window: b.ranking(s, e, &expr{op: opOver, span: e.Span})}
 	w.bounds = b.frame(e.Over)

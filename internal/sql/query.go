@@ -66,7 +66,6 @@ type Query struct {
 	source    string
 	root      node
 	scans     []*scan
-	warnings  []string // of planning
 }
 
 // Prepare plans a statement that has a query, and fixes the end of the history that it reads. The
@@ -152,7 +151,6 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 		l.last = true
 	}
 	b.followClock(&p.node)
-	q.warnings = b.warnings
 	q.root = p.node.push(nil)
 	if q.options.Follow {
 		q.Retracts = q.root.follow(b)

@@ -78,7 +78,6 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 	defer r.scratch.Close()
 	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
 
-	r.summaries = append(r.summaries, func() []string { return q.warnings })
 	q.root.start(r, r)
 	err := r.readAll()
 	if errors.Is(err, errComplete) {
@@ -231,13 +230,7 @@ func (r *run) process(f polled) error {
 		r.Warn(w)
 	}
 	r.problems.built = 0
-	if f.Time.After(r.Now) {
-		r.Now = f.Time
-	}
 	err := f.from.process(f.Fetch)
-	if err == nil {
-		err = r.tick()
-	}
 	if errors.Is(err, engine.ErrSatisfied) {
 		f.from.finished = true
 		err = nil

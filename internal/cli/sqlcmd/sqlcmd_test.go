@@ -167,7 +167,13 @@ func TestPageIsTrue(t *testing.T) {
 			}
 		}
 	}
-	commands := regexp.MustCompile("(?m)^\\$ (.*\n(?:> .*\n)*)((?:[^$`].*\n)*)").FindAllStringSubmatch(string(page), -1)
+	pages := string(page)
+	for _, name := range []string{"sql-types.md", "sql-queries.md"} {
+		more, err := os.ReadFile("../../../docs/users/" + name)
+		check(t, err)
+		pages += string(more)
+	}
+	commands := regexp.MustCompile("(?m)^\\$ (.*\n(?:> .*\n)*)((?:[^$`].*\n)*)").FindAllStringSubmatch(pages, -1)
 	for _, m := range commands {
 		expect(m[2], "sh", "-c", strings.ReplaceAll(m[1], "\n> ", "\n"))
 	}
@@ -178,7 +184,7 @@ func TestPageIsTrue(t *testing.T) {
 		results = append(results, m[2])
 	}
 	expect(strings.Join(results, "\t")+"\n", "ottla", "sql", "SELECT "+strings.Join(examples, ", "))
-	if len(commands) != strings.Count(string(page), "\n$ ") || len(examples) < 12 {
+	if len(commands) != strings.Count(pages, "\n$ ") || len(examples) < 12 {
 		t.Errorf("found only %d commands and %d examples", len(commands), len(examples))
 	}
 }

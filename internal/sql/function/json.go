@@ -69,6 +69,12 @@ func jsonFunctions() []Signature {
 			Example: "json_build_object('a', 1, 'b', NULL)", Result: `{"a":1,"b":null}`,
 		},
 		{
+			Name: "json_object", Aliases: []string{"jsonb_object"}, Params: params{Array, Array}, Optional: 1,
+			Returns: "jsonb", Run: objectOfArrays,
+			Doc:     "An object of alternating names and values, or of an array of names and an array of values",
+			Example: "json_object(ARRAY['a', 'x', 'b', 'y'])", Result: `{"a":"x","b":"y"}`,
+		},
+		{
 			Name: "json_build_array", Aliases: []string{"jsonb_build_array"}, Params: params{Any}, Optional: 1,
 			Variadic: true, Returns: "jsonb", TakesNull: true, Run: makeArray,
 			Doc: "An array of any kinds", Example: "json_build_array(1, 'a')", Result: `[1,"a"]`,
@@ -254,6 +260,22 @@ func buildObject(a []value.Value) (value.Value, error) {
 		}
 	}
 	return b.object()
+}
+
+func objectOfArrays(a []value.Value) (value.Value, error) {
+	if len(a) == 1 {
+		return buildObject(elements(a[0]))
+	}
+	names := elements(a[0])
+	values := elements(a[1])
+	if len(names) != len(values) {
+		return invalid("the arrays of names and values differ in length")
+	}
+	var pairs []value.Value
+	for i, name := range names {
+		pairs = append(pairs, name, values[i])
+	}
+	return buildObject(pairs)
 }
 
 func mergeObjects(a []value.Value) (value.Value, error) {
