@@ -41,7 +41,8 @@ var sourceTables = []sourceTable{
 			"numeric(20,2)",
 			func(r *rand.Rand) string { return pick(r, money(r), money(r), "4000000000000002.01") },
 		},
-		{"rate", "numeric", oneOf("1", "0.5", "1.075", "0.000001", "12.30")},
+		// Debezium's format has no trailing zeros in a numeric without a scale.
+		{"rate", "numeric", oneOf("1", "0.5", "1.075", "0.000001", "12.3")},
 		{"placed", "timestamptz", instant},
 		{"due", "date", day},
 		{"status", "text", oneOf("'new'", "'paid'", "'sent'")},

@@ -25,11 +25,12 @@ const queriesPerSeed = 10
 var converters = []struct {
 	name, class string
 	schemaless  bool
+	declared    bool // the records do not tell a date from an integer
 }{
 	{name: "default"},
 	{name: "Avro", class: "io.confluent.connect.avro.AvroConverter"},
-	{name: "JSON without schemas", class: "org.apache.kafka.connect.json.JsonConverter", schemaless: true},
-	{name: "Protobuf", class: "io.confluent.connect.protobuf.ProtobufConverter"},
+	{name: "JSON without schemas", class: "org.apache.kafka.connect.json.JsonConverter", schemaless: true, declared: true},
+	{name: "Protobuf", class: "io.confluent.connect.protobuf.ProtobufConverter", declared: true},
 	{name: "JSON Schema", class: "io.confluent.connect.json.JsonSchemaConverter"},
 }
 
@@ -238,7 +239,7 @@ func (s *capturedShop) createViews() {
 		topic := s.name + ".public." + table.name
 		s.broker.AwaitOffsets(topic, 1)
 		columns := ""
-		if converters[s.converter()].schemaless {
+		if converters[s.converter()].declared {
 			columns = table.definition()
 		}
 		statements = append(statements, fmt.Sprintf("CREATE TABLE %s_%s %s WITH (topic = '%s', format = 'debezium')",

@@ -31,9 +31,16 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 		}
 		return out.String()
 	})
+	// A decimal literal is a numeric, as in PostgreSQL. The released program took it for a double, and so rounded
+	// 2.5 down.
+	corrected := strings.NewReplacer(
+		`"round":2,`, `"round":3,`,
+		`{"a":12,"b":2,`, `{"a":12,"b":3,`,
+		`\"half\":\"double\"`, `\"half\":\"numeric~16\"`,
+	)
 	want := splitQueries(t)
 	for i := range want {
-		if got[i] != want[i] {
+		if got[i] != corrected.Replace(want[i]) {
 			t.Errorf("the result has changed from\n%sto\n%s", want[i], got[i])
 		}
 	}
