@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,11 +39,17 @@ var converters = []struct {
 // and as a view, must have PostgreSQL's answer, although the runner, the worker and the broker are killed on the way.
 func TestChangeViewsMatchPostgres(t *testing.T) {
 	exe := testbed.BuildOttla(t)
-	compared := 0
-	withRows := 0
+	var compared, withRows atomic.Int64
+	t.Cleanup(func() {
+		t.Logf("compared %d queries, of which %d have rows", compared.Load(), withRows.Load())
+		if withRows.Load() < compared.Load()*3/4 {
+			t.Error("too few queries have rows")
+		}
+	})
 	// The seeds of a group share the processes and their faults.
 	for group := range slices.Chunk(seed.Each(len(converters)), len(converters)) {
 		t.Run(fmt.Sprint("from seed ", group[0]), func(t *testing.T) {
+			t.Parallel()
 			p := startPlatform(t, exe)
 			for _, s := range group {
 				p.shops = append(p.shops, p.capture(s))
@@ -52,14 +59,10 @@ func TestChangeViewsMatchPostgres(t *testing.T) {
 			}
 			p.changeThroughFaults()
 			for _, s := range p.shops {
-				compared += len(s.queries)
-				withRows += s.compare()
+				compared.Add(int64(len(s.queries)))
+				withRows.Add(int64(s.compare()))
 			}
 		})
-	}
-	t.Logf("compared %d queries, of which %d have rows", compared, withRows)
-	if withRows < compared*3/4 {
-		t.Errorf("only %d of %d queries have rows", withRows, compared)
 	}
 }
 
