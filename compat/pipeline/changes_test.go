@@ -30,7 +30,12 @@ var converters = []struct {
 }{
 	{name: "default"},
 	{name: "Avro", class: "io.confluent.connect.avro.AvroConverter"},
-	{name: "JSON without schemas", class: "org.apache.kafka.connect.json.JsonConverter", schemaless: true, declared: true},
+	{
+		name:       "JSON without schemas",
+		class:      "org.apache.kafka.connect.json.JsonConverter",
+		schemaless: true,
+		declared:   true,
+	},
 	{name: "Protobuf", class: "io.confluent.connect.protobuf.ProtobufConverter", declared: true},
 	{name: "JSON Schema", class: "io.confluent.connect.json.JsonSchemaConverter"},
 }

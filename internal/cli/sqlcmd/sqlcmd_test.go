@@ -104,7 +104,7 @@ func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	vars := append(environment(t, ottlatest.NewCluster(t).Bootstrap()[0], startRegistry(t)), "UNUSED="+unusedAddr(t))
 	testscript.Run(t, testscript.Params{
-		Dir:  "testdata",
+		Dir: "testdata",
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"until":    until,
 			"scrape":   scrape,
