@@ -43,6 +43,7 @@ func parseConnectSchema(object value.Value) (*Schema, bool) {
 	s, ok := parseConnectType(object)
 	if ok {
 		s.Optional = member(object, "optional").IsTrue()
+		s.HasDefault = !member(object, "default").IsNull()
 	}
 	return s, ok
 }

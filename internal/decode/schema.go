@@ -15,6 +15,8 @@ type Schema struct {
 	// cannot hold, such as the date "infinity", is text.
 	Kind     value.Kind
 	Optional bool
+	// HasDefault means that the schema in an envelope has a default, which JsonConverter may write in place of null.
+	HasDefault bool
 	// Name is Connect's name of the schema, or else the full name or logical type in Avro or Protobuf.
 	Name       string
 	Parameters map[string]string

@@ -151,8 +151,10 @@ func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, 
 		b.failAs(sqlstate.UndefinedFunction, at, "there is no operator %s %c %s; cast an operand", x.typ, op, y.typ)
 	case x.typ.Kind == value.Date && y.typ.Kind == value.Date:
 		return args, value.TypeInteger()
-	case result.Kind == value.Bigint: // all integers are computed with 64 bits
+	case result.Kind == value.Bigint && (x.typ == value.TypeBigint() || y.typ == value.TypeBigint()):
 		return args, value.TypeBigint()
+	case result.Kind == value.Bigint: // all integers are computed with 64 bits
+		return args, value.TypeWidenedInteger()
 	case result.Kind != value.Timestamp:
 	case x.typ.Kind == value.Timestamp:
 		return args, x.typ.Unsized()

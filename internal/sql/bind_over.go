@@ -12,6 +12,9 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 	if e.Over == nil {
 		return b.fail(e.Name.Span, "%s needs OVER (PARTITION BY … ORDER BY …)", e.Name.Text)
 	}
+	if result.op != opOver {
+		b.frame(e.Over) // a ranking ignores its frame, which must still be valid
+	}
 	args := b.exprs(s, e.Over.PartitionBy)
 	for _, o := range e.Over.OrderBy {
 		args = append(args, b.expr(s, o.Expr))

@@ -47,8 +47,8 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 		arg = b.coerce(arg, to)
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
-	case to.Kind == value.Bigint && !arg.hasTypedInputs():
-		to = value.TypeBigint() // a field without a schema has no range that integer could state
+	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.hasTypedInputs():
+		to = value.TypeWidenedInteger() // a field without a schema has no range that integer could state
 	}
 	return b.castAt(arg, to, e.Span)
 }

@@ -47,6 +47,8 @@ type TableColumn struct {
 	Type   string `json:"type,omitempty"`   // of a declared table
 	Result string `json:"result,omitempty"` // the type of a view's column, if it is known
 	Quoted bool   `json:"quoted,omitempty"` // the name of a declared column matches only as written
+
+	widened bool // it was declared as a smaller integer than its Type; see RecallIntegers
 }
 
 // guardType is the type of a column that is only stored. Earlier releases ignore the fields of a definition that

@@ -87,6 +87,9 @@ func viewColumn(s *scan, t Table, c TableColumn) *column {
 // declaredColumn returns the value of a column of a declared table, in terms of its scan.
 func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
 	typ, _ := value.ParseType(c.Type) // checkSupported has accepted it
+	if c.widened {
+		typ = value.TypeWidenedInteger()
+	}
 	if t.isPseudo(c) {
 		return b.castTo(ref(s.pseudoColumn(c.Name), s.span), typ)
 	}

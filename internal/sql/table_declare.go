@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // DeclareTable checks a CREATE TABLE, and returns the table as far as the statement defines it. InspectTable
@@ -104,7 +105,53 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 			"0 or ''; set value.converter.optional.for.nullables=true in the connector, and take a new snapshot",
 			t.Topic))
 	}
+	if isDebezium {
+		warnOfLossyEncodings(t.Topic, newest.row, o.Warn)
+	}
 	return t, checkRecords(ctx, t, newest, o)
+}
+
+// RecallIntegers finds the columns that the table's statement declares as integer or smallint, and that an earlier
+// release has stored as bigint. They keep their range, and their sums stay integers.
+func (t *Table) RecallIntegers(statement string) {
+	parsed, err := syntax.Parse(statement)
+	if err != nil || len(parsed) != 1 || len(parsed[0].Types) != len(t.Columns) {
+		return
+	}
+	for i, written := range parsed[0].Types {
+		declared, _ := parseType(written) // an unknown type is no integer
+		isSmaller := declared == value.TypeInteger() || declared == value.TypeSmallint()
+		t.Columns[i].widened = isSmaller && t.Columns[i].Type == value.TypeBigint().String()
+	}
+}
+
+// microDuration is the schema of an interval that the connector has converted to microseconds.
+const microDuration = "io.debezium.time.MicroDuration"
+
+// warnOfLossyEncodings names the columns whose values the connector's defaults change in ways that no record shows.
+func warnOfLossyEncodings(topic string, row *decode.Schema, warn func(string)) {
+	if row == nil {
+		return
+	}
+	var defaulted, intervals []string
+	for _, f := range row.Fields {
+		name := syntax.Printable(syntax.Quote(f.Name))
+		if f.Schema.Optional && f.Schema.HasDefault {
+			defaulted = append(defaulted, name)
+		}
+		if f.Schema.Name == microDuration {
+			intervals = append(intervals, name)
+		}
+	}
+	if len(defaulted) > 0 {
+		warn(fmt.Sprintf("topic %s: a NULL in %s reads as the column's default, unless the connector has had "+
+			"value.converter.replace.null.with.default=false since its snapshot", topic, strings.Join(defaulted, ", ")))
+	}
+	if len(intervals) > 0 {
+		warn(fmt.Sprintf("topic %s: a month in %s reads as 30.4375 days; to keep PostgreSQL's months, set "+
+			"interval.handling.mode=string in the connector, and take a new snapshot",
+			topic, strings.Join(intervals, ", ")))
+	}
 }
 
 func (b *binder) inferColumns(s syntax.Statement, t Table, newest shape, found bool) []TableColumn {

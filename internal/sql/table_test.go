@@ -289,10 +289,16 @@ func TestCreateTableChecksRecords(t *testing.T) {
 	keyless := strings.Replace(
 		eventWithSchema(1, `{"field":"n","type":"int32"}`, "c", `{"id":1,"n":1}`), idKey(1), "NULL", 1,
 	)
+	withField := func(schema string) string {
+		return eventWithSchema(1, `{"field":"n","type":"int64",`+schema+`}`, "c", `{"id":1,"n":1}`)
+	}
 	for _, c := range []struct {
 		create, line string
 		fails, warns string
 	}{
+		{create: `t` + debezium, line: withField(`"optional":true,"default":0`), warns: "a NULL in n reads as"},
+		{create: `t` + debezium, line: withField(`"optional":false,"default":0`)},
+		{create: `t` + debezium, line: withField(`"name":"io.debezium.time.MicroDuration"`), warns: "a month in n"},
 		{create: `t` + debezium, fails: "has no rows"},
 		{create: `t` + debezium, line: schemaless, fails: "have no schema; declare them"},
 		{create: `t` + debezium, line: keyless, fails: "cannot infer the key"},
@@ -314,6 +320,19 @@ func TestCreateTableChecksRecords(t *testing.T) {
 		wrongError := (err == nil) != (c.fails == "") || !strings.Contains(fmt.Sprint(err), c.fails)
 		if wrongError || (warnings == "") != (c.warns == "") || !strings.Contains(warnings, c.warns) {
 			t.Errorf("%s: got the error %v and the warnings %q", c.create, err, warnings)
+		}
+	}
+}
+
+func TestIntegerOfAnEarlierReleaseHasAnIntegerSum(t *testing.T) {
+	data := topics{"t": keyedTopic(`1|{"id":1,"n":3000000001}`)}
+	for _, key := range []string{"", " PRIMARY KEY"} {
+		table, _, err := createTable(t, data, "CREATE TABLE t (id bigint"+key+", n bigint)")
+		must(t, err)
+		table.RecallIntegers("CREATE TABLE t (id bigint" + key + ", n int)")
+		got := setup{tables: []sql.Table{table}}.must(t, data, "SELECT sum(id) / 2, sum(n) / 2 FROM t")
+		if want := "0.5 1500000000"; got.String() != want {
+			t.Errorf("with the key %q: got %s, want %s", key, got, want)
 		}
 	}
 }

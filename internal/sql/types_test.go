@@ -46,6 +46,37 @@ func TestTypedResults(t *testing.T) {
 	}
 }
 
+// As in PostgreSQL, only the sum of a bigint is a numeric, although all integers are computed with 64 bits.
+func TestDivisionOfASumOfIntegers(t *testing.T) {
+	const integers = `(VALUES (1), (2)) v(n)`
+	for query, want := range map[string]string{
+		`SELECT sum(id::int) / 2, sum(id::smallint + 2) / 2, sum(id::bigint) / 2 FROM p`:     `1 3 1.5`,
+		`SELECT sum(n * (1 + 2)) / 2, sum(n * 3::bigint) / 2 FROM ` + integers:               `4 4.5`,
+		`SELECT sum(x) / 2 FROM (SELECT n * 3 AS x FROM ` + integers + `) q`:                 `4`,
+		`SELECT sum(x) / 2 FROM (SELECT abs(n * 3) AS x FROM ` + integers + `) q`:            `4`,
+		`SELECT sum(x) / 2 FROM (SELECT mod(n, 5) AS x FROM ` + integers + `) q`:             `1`,
+		`SELECT sum(x) / 2 FROM (SELECT n + 1 AS x FROM ` + integers + ` UNION SELECT 4) q`:  `4`,
+		`SELECT sum(x) / 2 FROM (SELECT sum(n + 2) AS x FROM ` + integers + ` GROUP BY n) q`: `3.5`,
+		`SELECT sum(x) / 2 FROM (SELECT max(n + 2) AS x FROM ` + integers + ` GROUP BY n) q`: `3`,
+	} {
+		if got := (setup{strict: true}).must(t, payments(), query).String(); got != want {
+			t.Errorf("%s: got %s, want %s", query, got, want)
+		}
+	}
+}
+
+func TestClausesWithoutEffectAreChecked(t *testing.T) {
+	for query, want := range map[string]string{
+		`SELECT rank() OVER (ORDER BY id ROWS -1 PRECEDING) FROM p`: "PRECEDING",
+		`SELECT * FROM p a NATURAL CROSS JOIN p b`:                  "cannot be NATURAL",
+	} {
+		_, err := setup{}.run(t, payments(), query)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got the error %v, want one with %q", query, err, want)
+		}
+	}
+}
+
 func TestTypesOfColumns(t *testing.T) {
 	statements, err := syntax.Parse(`SELECT id, n, n * 2, d + 1, d - d, d + INTERVAL '1 h', s, s = 'a', NULL::jsonb,
 		window_end AT TIME ZONE 'UTC', CASE WHEN id > 1 THEN 1 ELSE 2.5 END, _partition, r * r

@@ -42,11 +42,12 @@ func newColumns(selected []sql.Column) *columns {
 		c.taken[s.Name] = !s.Star
 	}
 	for i, s := range selected {
+		sameName := func(other sql.Column) bool { return !other.Star && other.Name == s.Name }
 		switch {
 		case s.Star:
 			c.fields[i] = map[string]int{}
 			c.stars = c.stars + 1
-		case slices.Index(selected, s) == i:
+		case slices.IndexFunc(selected, sameName) == i:
 			c.indexes[i] = len(c.all)
 			c.all = append(c.all, heading{s.Name, i})
 		default:

@@ -97,6 +97,9 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 			r.Offset, Topic, cmp.Or(err, fmt.Errorf("its key is not %q", e.Key())))
 	}
 	e.Table.Name = e.Name
+	if e.Kind == Table {
+		e.Table.RecallIntegers(e.Text)
+	}
 	if e.Version > Version {
 		e.Table.Unsupported = fmt.Sprintf("unknown version %d", e.Version)
 	}

@@ -43,6 +43,9 @@ func (p *parser) joins(left *Table) *Table {
 				return t
 			}
 		}
+		if kind == "cross" && j.Natural {
+			p.fail(j.Span, "a CROSS JOIN cannot be NATURAL")
+		}
 		p.expect("join")
 		p.descend()
 		j.Right = p.table()

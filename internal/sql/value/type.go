@@ -22,6 +22,8 @@ type Type struct {
 	Precision, Scale int
 	// recordTime marks TypeRecordTime.
 	recordTime bool
+	// widened marks TypeWidenedInteger.
+	widened bool
 }
 
 const (
@@ -42,6 +44,10 @@ func TypeInteger() Type { return Type{Kind: Bigint, Name: integerName} }
 
 // TypeBigint returns bigint.
 func TypeBigint() Type { return Type{Kind: Bigint, Name: "bigint"} }
+
+// TypeWidenedInteger returns the type of a result that has 64 bits here, but is an integer in PostgreSQL. It is
+// bigint, but its sum is no numeric, so a division of that sum has no fraction.
+func TypeWidenedInteger() Type { return Type{Kind: Bigint, Name: "bigint", widened: true} }
 
 // TypeNumeric returns numeric without a precision.
 func TypeNumeric() Type { return Type{Kind: Numeric, Name: "numeric"} }
@@ -128,7 +134,9 @@ func (t Type) IsNumber() bool { return t.Kind.Class() == Bigint }
 func (t Type) IsZoned() bool { return t.Name == timestamptzName }
 
 // Unsized returns t without its modifiers.
-func (t Type) Unsized() Type { return Type{Kind: t.Kind, Name: t.Name, recordTime: t.recordTime} }
+func (t Type) Unsized() Type {
+	return Type{Kind: t.Kind, Name: t.Name, recordTime: t.recordTime, widened: t.widened}
+}
 
 // String returns the text that ParseType reads, such as numeric(10,2), or "" for the unknown type.
 func (t Type) String() string {
@@ -304,7 +312,7 @@ func CommonType(a, b Type) (Type, bool) {
 	}
 	// In each family, a type converts implicitly to the later ones.
 	for _, family := range [][]Type{
-		{TypeSmallint(), TypeInteger(), TypeBigint(), TypeNumeric(), TypeReal(), TypeDouble()},
+		{TypeSmallint(), TypeInteger(), TypeWidenedInteger(), TypeBigint(), TypeNumeric(), TypeReal(), TypeDouble()},
 		{TypeVarchar(), TypeText()},
 		{TypeDate(), TypeTimestamp(), TypeRecordTime(), TypeTimestamptz()},
 		{TypeJSON(), TypeJSONB()},

@@ -1,0 +1,24 @@
+package sqlcmd
+
+import (
+	"slices"
+	"testing"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+func TestRepeatedNameGetsASuffixWhateverItsType(t *testing.T) {
+	c := newColumns([]sql.Column{
+		{Name: "sum", Type: value.TypeBigint()},
+		{Name: "sum", Type: value.TypeNumeric()},
+		{Name: "sum"},
+	})
+	var got []string
+	for _, h := range c.all {
+		got = append(got, h.name)
+	}
+	if want := []string{"sum", "sum_2", "sum_3"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
