@@ -15,10 +15,9 @@ import (
 
 // The reasons why an expression has no value.
 var (
-	errKind     = value.ErrKind
-	errCast     = value.ErrCast
-	errOverflow = value.ErrOverflow
-	errNoTime   = sqlstate.Errorf(sqlstate.InvalidDatetimeFormat, "invalid time")
+	errKind   = value.ErrKind
+	errCast   = value.ErrCast
+	errNoTime = sqlstate.Errorf(sqlstate.InvalidDatetimeFormat, "invalid time")
 
 	// These are not errors even in a strict query.
 	errIncomparable = errors.New("comparison of different kinds")

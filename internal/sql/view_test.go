@@ -410,9 +410,12 @@ type storedRecord struct {
 }
 
 // The plans of the test data must keep running, and must keep writing the same state, repartition
-// records and results. A change to any of these needs a new plan version, and a second file.
-func TestStoredPlansOfVersion1(t *testing.T) {
-	const path = "testdata/plans1.json"
+// records and results. A change to any of these needs a new plan version, and another file.
+func TestStoredPlansOfVersion1(t *testing.T) { checkStoredPlans(t, 1) }
+func TestStoredPlansOfVersion2(t *testing.T) { checkStoredPlans(t, 2) }
+
+func checkStoredPlans(t *testing.T, version int) {
+	path := fmt.Sprintf("testdata/plans%d.json", version)
 	data := topics{"t": nil}
 	for i := range 12 {
 		data["t"] = append(data["t"], &kgo.Record{
@@ -486,10 +489,10 @@ func TestStoredPlansOfVersion1(t *testing.T) {
 			}
 		}
 		for from, to := range map[string]string{
-			`"version":1`:   `"version":3`,
-			`"kind":"scan"`: `"kind":"other"`,
-			`"layout"`:      `"other"`,
-			`"op":"column"`: `"op":"other"`,
+			fmt.Sprint(`"version":`, version): fmt.Sprint(`"version":`, sql.PlanVersion+1),
+			`"kind":"scan"`:                   `"kind":"other"`,
+			`"layout"`:                        `"other"`,
+			`"op":"column"`:                   `"op":"other"`,
 		} {
 			if _, err := sql.DecodePlan([]byte(strings.Replace(
 				string(want.Plan), from, to, 1,
@@ -510,4 +513,9 @@ var storedQueries = []string{
 	`SELECT x FROM (SELECT x FROM t UNION ALL SELECT -x FROM t) q ORDER BY x LIMIT 2`,
 	`SELECT t.x, g.n FROM t JOIN (SELECT k, count(*) AS n FROM t GROUP BY k) g ON t.k = g.k`,
 	`SELECT k, count(*) AS n, max(x) AS m FROM SESSION(t, _timestamp, INTERVAL '1 s', k) GROUP BY k, window_start`,
+	`SELECT k, sum(x::numeric(6,2)) AS s, stddev(x) AS d, array_agg(x ORDER BY x) AS a, max(_timestamp::date) AS day FROM t GROUP BY k`,
+	`SELECT x, sum(x) OVER (PARTITION BY k ORDER BY x ROWS 1 PRECEDING) AS s, lag(x) OVER (ORDER BY x) AS l FROM t`,
+	`SELECT a.k, b.n FROM (SELECT k, max(x) AS m FROM t GROUP BY k) a FULL JOIN ` +
+		`(SELECT k, count(*) AS n FROM t GROUP BY k) b ON a.k = b.n - 2`,
+	`SELECT k FROM t WHERE _timestamp < now() EXCEPT ALL SELECT k FROM t WHERE x > 6`,
 }

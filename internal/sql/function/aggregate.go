@@ -55,7 +55,7 @@ func extend[T any, P interface {
 	if s.more == nil {
 		s.more = P(new(T))
 	}
-	return s.more.(P) //nolint:errcheck // a fold uses only one type
+	return s.more.(P) // a fold uses only one type
 }
 
 // Size estimates the bytes that a state has allocated.
