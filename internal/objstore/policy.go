@@ -1,0 +1,150 @@
+package objstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+// A Policy says how long to wait for a store, and how to retry.
+type Policy struct {
+	// Timeout is how long an attempt may make no progress. It must be positive.
+	Timeout time.Duration
+	// Retries is the number of attempts after the first.
+	Retries int
+	// Backoff is the longest wait before the first retry. It doubles with each retry, up to a minute.
+	Backoff time.Duration
+	// Jitter chooses a wait of at most limit. If it is nil, the wait is random.
+	Jitter func(limit time.Duration) time.Duration
+}
+
+const maxBackoff = time.Minute
+
+// DefaultPolicy returns the policy of the stores that Open returns. It outlasts a few seconds of
+// throttling. Longer outages are for the caller to report and to retry.
+func DefaultPolicy() Policy {
+	return Policy{Timeout: 20 * time.Second, Retries: 4, Backoff: 200 * time.Millisecond}
+}
+
+type permanentError struct{ error }
+
+func (e permanentError) Unwrap() error { return e.error }
+
+// Permanent marks an error that a retry cannot cure. It returns nil for nil.
+func Permanent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return permanentError{err}
+}
+
+func isPermanent(err error) bool {
+	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrRange) || errors.As(err, new(permanentError))
+}
+
+// Wait sleeps before the retry that follows the given number of failures, or until ctx ends.
+func (p Policy) Wait(ctx context.Context, failures int) error {
+	limit := min(p.Backoff, maxBackoff)
+	for ; failures > 1 && 0 < limit && limit < maxBackoff; failures-- {
+		limit = min(2*limit, maxBackoff)
+	}
+	wait := rand.N(limit + 1) //nolint:gosec // jitter
+	if p.Jitter != nil {
+		wait = p.Jitter(limit)
+	}
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-timer.C:
+		return nil
+	}
+}
+
+// Retry calls attempt until it succeeds, fails permanently or has used up the retries. An attempt that does
+// not call [Progress] for the timeout is canceled. Retry does not wait for a canceled attempt, which may
+// hang in a system call, so an attempt must hand over its results only by returning them.
+func Retry[T any](ctx context.Context, p Policy, attempt func(context.Context) (T, error)) (T, error) {
+	return retry(ctx, p, func() (T, error) {
+		limited, cancel := context.WithCancel(ctx)
+		defer cancel()
+		return watch(limited, p.Timeout, attempt)
+	})
+}
+
+func retry[T any](ctx context.Context, p Policy, attempt func() (T, error)) (T, error) {
+	for failures := 1; ; failures++ {
+		result, err := attempt()
+		if err == nil {
+			return result, nil
+		}
+		if err := p.afterFailure(ctx, failures, err); err != nil {
+			return result, err
+		}
+	}
+}
+
+// afterFailure waits and returns nil if there is to be another attempt. Otherwise it returns the call's error.
+func (p Policy) afterFailure(ctx context.Context, failures int, err error) error {
+	if ctx.Err() == nil && (isPermanent(err) || failures > p.Retries) {
+		return err
+	}
+	if ctx.Err() == nil && p.Wait(ctx, failures) == nil {
+		return nil
+	}
+	if errors.Is(err, ctx.Err()) {
+		return err
+	}
+	return fmt.Errorf("%w, after: %w", ctx.Err(), err)
+}
+
+type progressKey struct{}
+
+// Progress restarts the timeout of the attempt that ctx belongs to.
+func Progress(ctx context.Context) {
+	if report, ok := ctx.Value(progressKey{}).(func()); ok {
+		report()
+	}
+}
+
+// watch runs call in a goroutine, and abandons it if it stalls or ctx ends. The caller then cancels ctx.
+func watch[T any](ctx context.Context, timeout time.Duration, call func(context.Context) (T, error)) (T, error) {
+	var none T
+	if err := ctx.Err(); err != nil {
+		return none, err
+	}
+	type outcome struct {
+		result T
+		err    error
+	}
+	done := make(chan outcome, 1)
+	progressed := make(chan struct{}, 1)
+	report := func() {
+		Progress(ctx) // of an enclosing attempt
+		select {
+		case progressed <- struct{}{}:
+		default:
+		}
+	}
+	go func() {
+		result, err := call(context.WithValue(ctx, progressKey{}, report))
+		done <- outcome{result, err}
+	}()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	for {
+		select {
+		case o := <-done:
+			return o.result, o.err
+		case <-progressed:
+			timer.Reset(timeout)
+		case <-timer.C:
+			return none, fmt.Errorf("%w for %v", ErrStalled, timeout)
+		case <-ctx.Done():
+			return none, ctx.Err()
+		}
+	}
+}
