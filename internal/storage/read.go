@@ -21,11 +21,27 @@ import (
 type Chunk struct {
 	h    *handle
 	s    *segment
+	src  Source // replaces h and s in a chunk that is not from a log
 	off  int64
 	n    int64
 	next model.Offset // an offset after the chunk's last batch, at most the base offset of the next batch
 	gen  uint32       // the log's generation at the time of the read
 	more bool         // a larger maxBytes would have returned more data; see More
+}
+
+// Source holds the bytes of a chunk that does not come from a Log.
+type Source interface {
+	io.ReaderAt
+	// OSFile returns the file to pass to sendfile, or nil if there is none.
+	OSFile() *os.File
+	// Release is called once, when the chunk is closed.
+	Release()
+}
+
+// NewChunk returns a chunk of the n bytes of src at off, which must be complete batches. It must not
+// be passed to a Log. src may be nil if n is 0.
+func NewChunk(src Source, off, n int64, more bool) Chunk {
+	return Chunk{src: src, off: off, n: n, more: more}
 }
 
 // Len returns the size of the chunk in bytes.
@@ -44,7 +60,13 @@ func (c *Chunk) ReadAt(p []byte, off int64) (int, error) {
 	if short {
 		p = p[:c.n-off]
 	}
-	n, err := c.h.f.ReadAt(p, c.off+off)
+	var n int
+	var err error
+	if c.h != nil {
+		n, err = c.h.f.ReadAt(p, c.off+off)
+	} else {
+		n, err = c.src.ReadAt(p, c.off+off)
+	}
 	if err == nil && short {
 		err = io.EOF
 	}
@@ -54,18 +76,26 @@ func (c *Chunk) ReadAt(p []byte, off int64) (int, error) {
 // File returns the file and position to pass to sendfile. f is nil if the chunk is empty or is not
 // backed by an OS file. It must not be used after Close.
 func (c *Chunk) File() (f *os.File, off int64) {
-	if c.h == nil {
-		return nil, 0
+	switch {
+	case c.h != nil:
+		return c.h.f.OSFile(), c.off
+	case c.src != nil:
+		return c.src.OSFile(), c.off
 	}
-	return c.h.f.OSFile(), c.off
+	return nil, 0
 }
 
 // Close releases the file. It is a no-op on a closed or zero Chunk.
 func (c *Chunk) Close() {
-	if c.h != nil {
+	switch {
+	case c.h != nil:
 		c.h.unpin()
-		*c = Chunk{}
+	case c.src != nil:
+		c.src.Release()
+	default:
+		return
 	}
+	*c = Chunk{}
 }
 
 // hint caches a file position: the batch with this offset, or the first batch after it, starts at
