@@ -34,7 +34,7 @@ internal/decode
 internal/clock internal/vfs internal/memnet internal/socket internal/loopback internal/leak internal/seed internal/metric internal/schema/...
 internal/batch internal/record/... internal/objstore/...
 internal/security/... internal/quota
-internal/image
+internal/image internal/operation
 internal/storage/format
 internal/storage/producer
 internal/storage
@@ -42,7 +42,7 @@ internal/storage/check
 internal/wire
 internal/controller
 internal/coord internal/coord/group/assign
-internal/coord/group internal/coord/txn internal/coord/share
+internal/coord/group internal/coord/txn internal/coord/share internal/tier/chain
 internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
 internal/replication
 internal/quorum
@@ -63,7 +63,7 @@ connect/...
 internal/worker/...
 internal/load internal/console/... internal/cli/kafkatool
 internal/node
-internal/cli
+internal/cli internal/tier/tiertest
 internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd
 internal/sim
 .
@@ -78,7 +78,7 @@ compat bench/... release
 const pure = `
 internal/model internal/config internal/feature internal/condition
 internal/batch internal/record internal/image internal/quota
-internal/controller internal/replication
+internal/controller internal/replication internal/tier/chain
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
 internal/security/acl internal/security/token internal/plot internal/human
 internal/engine internal/sql/syntax internal/sql/sqlstate internal/sql/value internal/connectstatus internal/sql/exact internal/sql/function
@@ -99,7 +99,7 @@ const kafkaClients = "internal/admin internal/client internal/httpauth internal/
 	"internal/client/fetch internal/client/follower internal/engine/runtime " +
 	"internal/sql/catalog internal/sql/session internal/sql/runner " +
 	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +
-	"connect/... compat bench/..."
+	"internal/tier/tiertest connect/... compat bench/..."
 
 var fences = []fence{
 	{
@@ -109,8 +109,8 @@ var fences = []fence{
 	{
 		"github.com/twmb/franz-go/pkg/kmsg",
 		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link " +
-			"internal/audit internal/broker internal/tier internal/queue internal/api/... " +
-			"internal/dump internal/node ottlatest " + kafkaClients,
+			"internal/audit internal/broker internal/tier/... internal/queue internal/api/... " +
+			"internal/operation internal/dump internal/node ottlatest " + kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},
 	{
@@ -165,7 +165,7 @@ var fences = []fence{
 	{
 		"testing/...",
 		"internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest " +
-			"connect/connecttest ottlatest streams/streamstest",
+			"internal/tier/tiertest connect/connecttest ottlatest streams/streamstest",
 		"production code must not import the testing packages",
 	},
 	{module + "/internal/leak", "", "only tests may import it"},

@@ -26,6 +26,7 @@ const (
 	SQLReportsTopic
 	SQLChangelogTopic
 	SQLRepartitionTopic
+	TierTopic
 )
 
 // roleFacts are the texts of a role, as parts of sentences.
@@ -106,6 +107,11 @@ func (r TopicRole) facts() roleFacts {
 			resize: "keys map to tasks that do not have their state, and the query fails or has wrong results",
 			plain:  true,
 		},
+		TierTopic: {
+			holds:  "the lists of the remote segments of all tiered topics",
+			loss:   "tiered topics lose the records that are only in remote storage",
+			resize: "most tiered partitions lose the records that are only in remote storage",
+		},
 	}[r]
 }
 
@@ -125,6 +131,8 @@ func RoleByName(name string, exists func(topic string) bool) TopicRole {
 		return TransactionStateTopic
 	case model.ShareStateTopic:
 		return ShareStateTopic
+	case model.TierTopic:
+		return TierTopic
 	case "_schemas":
 		return SchemasTopic
 	case "connect-configs":

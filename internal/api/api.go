@@ -31,6 +31,7 @@ import (
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/operation"
 	"ottla.dev/ottla/internal/queue"
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/quota"
@@ -84,6 +85,9 @@ type Config struct {
 	// MetadataQuarantine returns the directory with this node's corrupt metadata files, or "".
 	// It may be nil.
 	MetadataQuarantine func() string
+
+	// Operations holds the handlers of feature.OperationTag. It is nil on a controller listener.
+	Operations *operation.Table
 
 	// Conditions provides the node's problems. It may be nil.
 	Conditions Conditions

@@ -24,6 +24,9 @@ func (c call) describeCluster() {
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.ControllerID = -1
 	resp.ClusterAuthorizedOperations = opsOmitted
+	if c.serveOperation(req, resp) {
+		return
+	}
 	wantsReport := c.s.cfg.OnController && tagged(&req.UnknownTags, feature.ConditionsTag, feature.OfNode)
 	if wantsReport && c.mayCluster(acl.ClusterAction) {
 		c.addConditions(&req.UnknownTags, &resp.UnknownTags)

@@ -314,6 +314,13 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 	_ = s.cfg.Controller.WaitCaughtUp(ctx) // on timeout the client retries, as it always must with Kafka
 }
 
+// The layout of model.TierTopic. Its segments are small because the active one is never compacted,
+// and a coordinator reads all of it when it loads.
+const (
+	tierPartitions   = 8
+	tierSegmentBytes = 8 << 20
+)
+
 // internalTopic applies this node's settings for Kafka's internal topics to a creation request.
 func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 	var configs [][2]string
@@ -345,6 +352,17 @@ func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 			{"min.insync.replicas", itoa(c.Int(config.ShareCoordinatorStateTopicMinISR))},
 			{"retention.ms", "-1"},
 			{"segment.bytes", itoa(c.Int(config.ShareCoordinatorStateTopicSegmentBytes))},
+		}
+	case model.TierTopic:
+		replicas := c.Int(config.OffsetsTopicReplicationFactor)
+		t.NumPartitions = tierPartitions
+		t.ReplicationFactor = int16(replicas)
+		configs = [][2]string{
+			{"cleanup.policy", "compact"},
+			{"compression.type", "producer"},
+			{"min.insync.replicas", itoa(replicas/2 + 1)},
+			{"segment.bytes", itoa(tierSegmentBytes)},
+			{"unclean.leader.election.enable", "false"},
 		}
 	}
 	for _, kv := range configs {

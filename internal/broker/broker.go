@@ -67,6 +67,9 @@ type Config struct {
 	// that did not keep tombstones for other replicas.
 	FirstRun bool
 
+	// Operations serves the operations that this broker sends to itself; see Peer.
+	Operations kmsg.Requestor
+
 	// Machines maps each internal topic that stores coordinator state to the constructor of its
 	// state machine.
 	Machines map[string]func() coord.Machine

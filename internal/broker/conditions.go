@@ -183,6 +183,8 @@ func coordinatorName(topic string) string {
 		return "transaction coordinator"
 	case model.ShareStateTopic:
 		return "share coordinator"
+	case model.TierTopic:
+		return "catalog of remote segments"
 	}
 	return ""
 }

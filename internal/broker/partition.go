@@ -110,6 +110,9 @@ type Partition struct {
 	outcomes outcomes
 	history  writeHistory
 
+	// remote describes the part of a tiered partition that is in the object store (tier.go).
+	remote remote
+
 	// durable is the fetcher, if any, that waits for replicated records to be synced.
 	durable durable
 }

@@ -28,6 +28,8 @@ type peers struct {
 	markers *wire.Conns
 	// shares does the same for the requests of share groups.
 	shares *wire.Conns
+	// operations does the same for the requests of package operation.
+	operations *wire.Conns
 
 	negotiator *wire.Negotiator // shared with the replica fetchers
 }
@@ -39,6 +41,7 @@ func newPeers(b *Broker) peers {
 		p.conns = wire.NewConns(b.cfg.Dial, cfg)
 		p.markers = wire.NewConns(b.cfg.Dial, cfg)
 		p.shares = wire.NewConns(b.cfg.Dial, cfg)
+		p.operations = wire.NewConns(b.cfg.Dial, cfg)
 	}
 	return p
 }
@@ -121,6 +124,7 @@ func (p *peers) changed(d *image.Delta) {
 			p.conns.Forget(ep.Address())
 			p.markers.Forget(ep.Address())
 			p.shares.Forget(ep.Address())
+			p.operations.Forget(ep.Address())
 		}
 	}
 }
@@ -147,5 +151,6 @@ func (p *peers) close() {
 		p.conns.Close()
 		p.markers.Close()
 		p.shares.Close()
+		p.operations.Close()
 	}
 }

@@ -25,6 +25,10 @@ const (
 	WritesFailing         Kind = "writes_failing"
 	ClockJumped           Kind = "clock_jumped"
 	TombstonesHeld        Kind = "tombstones_held"
+	UploadsStalled        Kind = "uploads_stalled"
+	RemoteReadsFailing    Kind = "remote_reads_failing"
+	RemoteDataLost        Kind = "remote_data_lost"
+	BackupFailing         Kind = "backup_failing"
 )
 
 // Definition holds what all conditions of one kind have in common.
@@ -103,6 +107,28 @@ func Definitions() []Definition {
 			Kind:  TombstonesHeld,
 			Level: Warn,
 			Fix:   "start the absent brokers, or move their replicas with `ottla cluster reassign`",
+		},
+		{
+			Kind:  UploadsStalled,
+			Level: Warn,
+			Fix: "check the object store and its credentials with `ottla doctor`; until uploads resume, " +
+				"the segments stay on the local disk",
+		},
+		{
+			Kind:  RemoteReadsFailing,
+			Level: Warn,
+			Fix:   "check the object store and its credentials with `ottla doctor`; consumers of remote data wait meanwhile",
+		},
+		{
+			Kind:  RemoteDataLost,
+			Level: Bad,
+			Fix: "put the object back, and remove any lifecycle rule of the bucket that deletes objects; " +
+				"to give the records up, delete them with `ottla topic delete-records`",
+		},
+		{
+			Kind:  BackupFailing,
+			Level: Warn,
+			Fix:   "run `ottla cluster backup` to see the cause; a restore loses what was written since the last point",
 		},
 	}
 }

@@ -98,6 +98,7 @@ func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, e
 		l.network()
 	}
 	l.limits()
+	l.objectStore()
 	slices.SortFunc(l.warnings, func(a, b Warning) int { return strings.Compare(a.Key, b.Key) })
 	if len(l.errs) > 0 {
 		return nil, l.warnings, errors.Join(l.errs...)

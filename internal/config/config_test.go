@@ -188,7 +188,7 @@ func TestWarnings(t *testing.T) {
 		{"ottla.http.listener", ":8080", false, "anyone who can reach :8080 may read the metrics"},
 		{"broker.heartbeat.interval.ms", "9000", false, "will be fenced repeatedly"},
 		{"leader.replication.throttled.rate", "5", false, "set it as a dynamic config"},
-		{"rsm.config.bucket", "x", true, "tiered storage is not supported"},
+		{"rsm.config.bucket", "x", true, "loads no plugin"},
 		{"listener.name.plaintext.num.network.threads", "4", true, "has no effect"},
 	} {
 		_, warnings, err := Load(profile(c.key, c.val))

@@ -187,7 +187,7 @@ func (c *Config) localRetention() error {
 		{"log.local.retention.ms", t.LocalRetentionMs, t.RetentionMs},
 		{"log.local.retention.bytes", t.LocalRetentionBytes, t.RetentionBytes},
 	} {
-		if x.local != -2 && x.all != -1 && (x.local == -1 || x.local > x.all) {
+		if exceedsTotal(x.local, x.all) {
 			return &ValueError{
 				Key:   x.key,
 				Value: fmt.Sprint(x.local),

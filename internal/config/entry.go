@@ -33,7 +33,7 @@ func (c *Config) TopicEntries(overrides map[string]string) []Entry {
 	entries := make([]Entry, 0, len(rows))
 	for _, p := range rows {
 		given, ok := overrides[p.Name]
-		if p.Internal && !ok {
+		if (p.Internal || p.Undefined) && !ok {
 			continue
 		}
 		e := Entry{Name: p.Name, Type: p.Type, Doc: p.Doc, Sensitive: p.Sensitive()}

@@ -58,6 +58,7 @@ type TopicRetention struct {
 	LocalRetentionBytes int64 // -2 means the same as RetentionBytes
 	RemoteCopyLagMs     int64
 	RemoteCopyLagBytes  int64
+	Backup              bool // restore points include the records
 }
 
 // TopicReplica holds the replication configs.
@@ -107,6 +108,7 @@ var topicFields = map[string]func(*Topic, value){
 	"local.retention.bytes":        func(t *Topic, v value) { t.LocalRetentionBytes = v.num },
 	"remote.copy.lag.ms":           func(t *Topic, v value) { t.RemoteCopyLagMs = v.num },
 	"remote.copy.lag.bytes":        func(t *Topic, v value) { t.RemoteCopyLagBytes = v.num },
+	"ottla.backup.enable":          func(t *Topic, v value) { t.Backup = v.num != 0 },
 
 	"min.insync.replicas":                     func(t *Topic, v value) { t.MinInsync = int32(v.num) },
 	"unclean.leader.election.enable":          func(t *Topic, v value) { t.UncleanElection = v.num != 0 },

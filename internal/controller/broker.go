@@ -110,6 +110,9 @@ func (c *Controller) checkRegistration(env Env, req *kmsg.BrokerRegistrationRequ
 			return e
 		}
 	}
+	if e := checkTieringSupport(env.Image, req.Features); e != nil {
+		return e
+	}
 	return checkFeatures(env.Image, req.Features)
 }
 

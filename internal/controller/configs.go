@@ -334,6 +334,11 @@ func (c *Controller) configChanges(
 		}
 		out = append(out, r)
 	}
+	if res.Type == image.TopicConfig {
+		if e := c.checkTiering(img, res.Name, old, next); e != nil {
+			return recs, e
+		}
+	}
 	if check := c.cfg.Configs.CheckGroupTimings; res.Type == image.GroupConfig && check != nil {
 		if err := check(next); err != nil {
 			return recs, reject(kerr.InvalidConfig, "%s", reply(err))

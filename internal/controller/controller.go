@@ -95,6 +95,8 @@ type Configs struct {
 	CheckBroker func(name, key, value string) error
 	CheckGroup  func(key, value string) error
 	CheckClient func(key, value string) error
+	// CheckTiering validates the change of a topic's overrides against the rules of tiered storage.
+	CheckTiering func(img *image.Image, old, next map[string]string) error
 	// CheckGroupTimings validates all overrides of a group together.
 	CheckGroupTimings func(overrides map[string]string) error
 	// List reports whether a key of a resource type has the list type, which APPEND and SUBTRACT

@@ -301,6 +301,9 @@ func (c *Controller) newTopicConfigs(
 		}
 		configs[k.Name] = *k.Value
 	}
+	if e := c.checkTiering(img, want.Topic, nil, configs); e != nil {
+		return nil, nil, e
+	}
 	res := image.ConfigResource{Type: image.TopicConfig, Name: want.Topic}
 	var recs []record.Metadata
 	for _, k := range keys {

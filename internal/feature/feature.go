@@ -24,6 +24,12 @@ const (
 	// Compaction is an Ottla feature that brokers register but that is never finalized. Such a broker
 	// supports CleanedOffsetTag, and keeps tombstones until the other replicas no longer need them.
 	Compaction = "ottla.compaction"
+	// Tiering is an Ottla feature that is never finalized. A broker registers it if it has
+	// remote.log.storage.system.enable=true. Topics can be tiered only while all brokers have it.
+	Tiering = "ottla.tiering"
+	// Operations is an Ottla feature that is never finalized. A broker that registers it serves
+	// OperationTag, and keeps deleted topics for ottla.topic.undelete.ms.
+	Operations = "ottla.operations"
 )
 
 // DiskFullTag is an Ottla tagged field in BrokerHeartbeat, with no value. It means that the broker
@@ -169,3 +175,7 @@ func Requires(name string, level int16) int16 {
 		return 0
 	}
 }
+
+// OperationTag is an Ottla tagged field of DescribeCluster requests and responses. It carries the
+// requests that Kafka's protocol lacks; see package operation.
+const OperationTag = 10_070

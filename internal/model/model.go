@@ -79,12 +79,16 @@ const (
 	ShareStateTopic = "__share_group_state"
 )
 
+// TierTopic names the internal topic that lists the remote segments of tiered partitions.
+const TierTopic = "__ottla_tier"
+
 // RegistryIDsPrefix, followed by the name of a schema registry's topic, names the topic in which that
 // registry records the highest schema IDs that it has assigned. MirrorMaker does not copy a topic that
 // starts with two underscores; a copy would make the other cluster's registry report a loss.
 const RegistryIDsPrefix = "__ottla_registry_ids-"
 
-// InternalTopic reports whether Kafka marks the topic as internal in Metadata responses.
+// InternalTopic reports whether a topic belongs to a coordinator, and is marked as internal in Metadata
+// responses.
 func InternalTopic(name string) bool {
-	return name == OffsetsTopic || name == TxnTopic || name == ShareStateTopic
+	return name == OffsetsTopic || name == TxnTopic || name == ShareStateTopic || name == TierTopic
 }

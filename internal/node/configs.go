@@ -35,6 +35,9 @@ func (n *Node) configs() controller.Configs {
 		List:        config.ListDefault,
 
 		CheckGroupTimings: s.ValidateGroupTimings,
+		CheckTiering: func(img *image.Image, old, next map[string]string) error {
+			return n.dynamic.settings(s, img).ValidateTiering(old, next)
+		},
 		Topic: func(img *image.Image, overrides map[string]string) []kmsg.CreateTopicsResponseTopicConfig {
 			var out []kmsg.CreateTopicsResponseTopicConfig
 			for _, e := range n.dynamic.settings(s, img).TopicEntries(overrides) {

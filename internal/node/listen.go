@@ -248,7 +248,7 @@ func (n *Node) registration() *kmsg.BrokerRegistrationRequest {
 		l.SecurityProtocol = ep.Protocol
 		req.Listeners = append(req.Listeners, l)
 	}
-	for _, f := range append(features(), image.FeatureRange{Name: feature.Compaction, Max: 1}) {
+	for _, f := range append(features(), n.ownFeatures()...) {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
 		rf.Name = f.Name
 		rf.MinSupportedVersion = f.Min
@@ -262,6 +262,15 @@ func (n *Node) registration() *kmsg.BrokerRegistrationRequest {
 		req.PreviousBrokerEpoch = int64(epoch)
 	}
 	return req
+}
+
+// ownFeatures returns the features of Ottla that a broker registers.
+func (n *Node) ownFeatures() []image.FeatureRange {
+	own := []image.FeatureRange{{Name: feature.Compaction, Max: 1}, {Name: feature.Operations, Max: 1}}
+	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {
+		own = append(own, image.FeatureRange{Name: feature.Tiering, Max: 1})
+	}
+	return own
 }
 
 // previousEpoch returns whether all log directories still have every record that the previous

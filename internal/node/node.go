@@ -36,12 +36,16 @@ import (
 	"ottla.dev/ottla/internal/link"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/operation"
 	"ottla.dev/ottla/internal/queue"
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/quota"
 	"ottla.dev/ottla/internal/security/kerberos"
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier"
+	"ottla.dev/ottla/internal/tier/chain"
 	"ottla.dev/ottla/internal/vfs"
 	"ottla.dev/ottla/internal/wire"
 )
@@ -66,6 +70,8 @@ type Config struct {
 	Memory   config.Memory // 0 means Go's memory limit at startup
 	// Seed makes IDs and random choices reproducible in tests. 0 means a random seed.
 	Seed uint64
+	// S3 opens an s3:// URL in ottla.tier.url. It is nil in a program without the S3 client.
+	S3 objstore.Opener
 	// Progress, if not nil, is called during startup with the number of logs opened so far.
 	Progress func(open, total int)
 	// WallClock returns the time of day, which may jump; nil means time.Now. Tests set it to give a node
@@ -122,7 +128,13 @@ type Node struct {
 	auditWriter    *audit.Writer   // writes the audit log to its topic; nil if there is none
 	authority      *api.Authorizer // authorizer of the broker listeners; nil if none is configured
 	broker         *broker.Broker
-	queue          *queue.Service // runs share groups; set together with broker
+	queue          *queue.Service  // runs share groups; set together with broker
+	operations     operation.Table // the broker's handlers; complete before clients are served
+
+	// These are nil unless the node is a broker with ottla.tier.url.
+	store   objstore.Store
+	catalog *tier.Catalog
+	tier    *tier.Service
 
 	replays      kerberos.ReplayCache
 	resolved     sync.Once // sets canonical
@@ -181,6 +193,7 @@ func (n *Node) steps() []func(context.Context) error {
 	steps := []func(context.Context) error{
 		n.findMetadata,    // locates the metadata log
 		n.loadSecurity,    // fails early on a wrong password or certificate
+		n.openStore,       // fails early on a malformed URL
 		n.openAuditTopic,  // before any request can be audited
 		n.bind,            // fails early on a port in use, the most common error
 		n.findCluster,     // determines the cluster ID
@@ -283,6 +296,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 		Offline:    n.offline,
 		Codecs:     n.codecs,
 		Controller: n,
+		Operations: &n.operations,
 		Dial:       n.dialBrokers(),
 		Rand:       n.source(),
 		Metrics:    n.metrics,
@@ -290,7 +304,10 @@ func (n *Node) startBroker(ctx context.Context) error {
 		Clock:      n.clock,
 		FirstRun:   !n.clockResumed, // earlier versions wrote no clock file
 		Machines: map[string]func() coord.Machine{
-			model.OffsetsTopic: n.groups(), model.TxnTopic: n.transactions(), model.ShareStateTopic: n.shareStates(),
+			model.OffsetsTopic:    n.groups(),
+			model.TxnTopic:        n.transactions(),
+			model.ShareStateTopic: n.shareStates(),
+			model.TierTopic:       chain.NewMachine,
 		},
 		Effect: func(
 			tp model.TopicPartition, epoch model.Epoch, e any,
@@ -303,6 +320,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 		Progress:     n.cfg.Progress,
 	})
 	n.queue = n.newQueue()
+	n.newTier()
 	n.link = link.New(link.Config{
 		Registration:    n.registration(),
 		LogDirs:         n.broker,
@@ -329,6 +347,9 @@ func (n *Node) startBroker(ctx context.Context) error {
 	}
 	n.broker.WatchWrites()
 	n.resumeClockFromCluster()
+	if err := n.startTier(run); err != nil {
+		return err
+	}
 	n.run(run, "follower lag monitor", n.broker.WatchFollowers)
 	for _, f := range n.logDirs {
 		n.run(run, "retention and checkpoints in "+f.Path(), func(ctx context.Context) error {
@@ -370,6 +391,7 @@ func (n *Node) serve(context.Context) error {
 			Authorizer:         n.authority,
 			Broker:             n.broker,
 			Queue:              n.queue,
+			Operations:         &n.operations,
 			Telemetry:          receiver(),
 			Controller:         n.link,
 			ControllerVersions: n.controllerVersions,

@@ -256,16 +256,9 @@ func (f *kafkaLog) supported() error {
 			return fmt.Errorf("%w: %w", ErrUnsupported, err)
 		}
 	}
-	var tiered []string
-	for res, configs := range f.img.Configs() {
-		if res.Type == image.TopicConfig && controller.IsTrue(configs["remote.storage.enable"]) {
-			tiered = append(tiered, res.Name)
-		}
-	}
-	if len(tiered) > 0 {
-		slices.Sort(tiered)
+	if tiered := controller.TieredTopics(f.img); len(tiered) > 0 {
 		return fmt.Errorf(
-			"%w: tiered storage is not supported, and topics %q have remote.storage.enable=true, "+
+			"%w: Kafka's tiered storage cannot be read, and topics %q have remote.storage.enable=true, "+
 				"so their older records are not stored locally; disable it with remote.log.delete.on.disable, "+
 				"or copy the topics over the network",
 			ErrUnsupported,

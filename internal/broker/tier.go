@@ -1,0 +1,65 @@
+package broker
+
+import (
+	"iter"
+	"sync/atomic"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// remote is what a replica knows about the part of its log that is in the object store. The log in
+// package storage has only the local part: its start offset is the local start.
+type remote struct {
+	// chain is the latest committed chain that this replica has seen, or nil.
+	chain atomic.Pointer[chain.Chain]
+	// leaderStart is, on a follower, the highest log start offset that a leader has reported.
+	leaderStart atomic.Int64
+}
+
+// Partitions yields all partitions that have a replica on this node.
+func (b *Broker) Partitions() iter.Seq[*Partition] { return b.partitions }
+
+// ID returns the partition's topic ID and index.
+func (p *Partition) ID() model.TopicIDPartition { return p.id() }
+
+// Tiered reports whether the partition's topic has remote.storage.enable=true.
+func (p *Partition) Tiered() bool { return p.Topic.Settings().RemoteStorage }
+
+// Chain returns the committed chain as it was last loaded, or nil. It must not be modified.
+func (p *Partition) Chain() *chain.Chain { return p.remote.chain.Load() }
+
+// SetChain publishes a committed chain, unless a later version is known.
+func (p *Partition) SetChain(c chain.Chain) {
+	for {
+		old := p.remote.chain.Load()
+		if old != nil && old.Version > c.Version || p.remote.chain.CompareAndSwap(old, &c) {
+			return
+		}
+	}
+}
+
+// StartKnown reports whether StartOffset is exact. A leader of a tiered partition knows it once it has
+// committed the chain in its own epoch, and a follower once it has loaded a chain.
+func (p *Partition) StartKnown() bool {
+	if !p.Tiered() {
+		return true
+	}
+	c := p.Chain()
+	role := p.Role()
+	return c != nil && c.Version > 0 && (!role.Leading || c.LeaderEpoch == role.Epoch)
+}
+
+// StartOffset returns the log start offset, which for a tiered partition may be in the object store.
+// Unless StartKnown, it may be too low, which makes no replica delete and no consumer skip records.
+func (p *Partition) StartOffset() model.Offset {
+	local := p.Log().StartOffset()
+	if !p.Tiered() {
+		return local
+	}
+	start := model.Offset(p.remote.leaderStart.Load())
+	if c := p.Chain(); c != nil {
+		start = max(start, c.Start)
+	}
+	return min(start, local)
+}

@@ -1,0 +1,72 @@
+package controller
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/feature"
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+)
+
+const remoteStorageKey = "remote.storage.enable"
+
+// checkTiering validates the change of a topic's configs from old to next.
+func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[string]string) *apiError {
+	if check := c.cfg.Configs.CheckTiering; check != nil {
+		if err := check(img, old, next); err != nil {
+			return reject(kerr.InvalidConfig, "%s", reply(err))
+		}
+	}
+	if !IsTrue(next[remoteStorageKey]) || IsTrue(old[remoteStorageKey]) {
+		return nil
+	}
+	if model.InternalTopic(topic) {
+		return reject(kerr.InvalidConfig, "The internal topic %s cannot use tiered storage.", topic)
+	}
+	if ids := brokersWithout(img, feature.Tiering); len(ids) > 0 {
+		return reject(kerr.InvalidConfig, "Tiered storage is disabled on brokers %v. Every registered broker must "+
+			"run Ottla with remote.log.storage.system.enable=true and ottla.tier.url.", ids)
+	}
+	return nil
+}
+
+// checkTieringSupport keeps Apache Kafka and earlier releases out of a cluster that has tiered topics.
+// A current release that is not configured for them stops by itself, with a message that names the remedy.
+func checkTieringSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
+	current := slices.ContainsFunc(have, func(f kmsg.BrokerRegistrationRequestFeature) bool {
+		return f.Name == feature.Operations
+	})
+	if current || len(TieredTopics(img)) == 0 {
+		return nil
+	}
+	return kerr.UnsupportedVersion
+}
+
+// ForeignBrokers returns the registered brokers that run Apache Kafka.
+func ForeignBrokers(img *image.Image) []model.NodeID { return brokersWithout(img, feature.Liveness) }
+
+// brokersWithout returns the registered brokers that lack a feature.
+func brokersWithout(img *image.Image, name string) []model.NodeID {
+	var ids []model.NodeID
+	for b := range img.Brokers() {
+		if !slices.ContainsFunc(b.Features, func(f image.FeatureRange) bool { return f.Name == name }) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// TieredTopics returns the sorted names of the topics that have remote.storage.enable=true.
+func TieredTopics(img *image.Image) []string {
+	var names []string
+	for res, configs := range img.Configs() {
+		if res.Type == image.TopicConfig && IsTrue(configs[remoteStorageKey]) {
+			names = append(names, res.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

@@ -1,0 +1,57 @@
+// Package tier keeps the older segments of tiered topics in an object store (KIP-405).
+//
+// Each broker with a store has one Service. For the partitions that it leads, it uploads closed segments
+// and applies retention; for all its replicas, it deletes local segments that are uploaded. What is in the
+// store is described by a chain for each partition (package chain), which the Catalog keeps in an internal
+// topic. docs/internals/tier.md has the design.
+//
+// Nothing here is on the path of a write or of a local read, so a store that is down delays only uploads
+// and remote reads.
+package tier
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	Broker    *broker.Broker
+	Store     objstore.Store
+	Catalog   *Catalog
+	ClusterID model.ClusterID
+	Codecs    *batch.Codecs
+	FS        vfs.FS
+	// Operations is the table to which New adds the service's handlers.
+	Operations *operation.Table
+	// Held returns which of the objects a restore point needs. If it is nil, none does.
+	Held    func(ctx context.Context, keys []string) (map[string]bool, error)
+	Rand    *rand.Rand // for the exclusive use of the Service
+	Metrics *metric.Registry
+	Log     *slog.Logger
+}
+
+// Service is a broker's part of tiered storage.
+type Service struct {
+	cfg Config
+}
+
+// New returns a Service. It does no I/O.
+func New(cfg Config) *Service {
+	return &Service{cfg: cfg}
+}
+
+// Run does the service's background work until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
