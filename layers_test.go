@@ -28,7 +28,7 @@ const module = "ottla.dev/ottla"
 const layers = `
 internal/model internal/iolock internal/logwriter internal/textfile internal/human internal/java internal/connectstatus
 internal/config internal/feature internal/condition
-internal/sql/sqlstate
+internal/sql/sqlstate internal/tier/status
 internal/sql/value
 internal/decode
 internal/clock internal/vfs internal/memnet internal/socket internal/loopback internal/leak internal/seed internal/metric internal/schema/...
@@ -43,7 +43,7 @@ internal/wire
 internal/controller
 internal/coord internal/coord/group/assign
 internal/coord/group internal/coord/txn internal/coord/share internal/tier/chain
-internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
+internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry internal/tier/segment
 internal/replication
 internal/quorum
 internal/link internal/audit

@@ -1,0 +1,137 @@
+package segment
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// EncodeIndex returns the contents of an .index object that lists consecutive entries.
+func EncodeIndex(listed []chain.Entry) []byte {
+	text, _ := json.Marshal(listed) // cannot fail: entries have only numbers and strings
+	e := newEncoder(indexMagic)
+	e.bytes(text)
+	return e.finish()
+}
+
+// ParseIndex decodes an .index object. The result is not empty, and has no gap or overlap.
+func ParseIndex(object []byte) ([]chain.Entry, error) {
+	d, err := newDecoder(indexMagic, object)
+	if err != nil {
+		return nil, err
+	}
+	text := d.bytes()
+	if err := d.finish(); err != nil {
+		return nil, err
+	}
+	var listed []chain.Entry
+	if err := json.Unmarshal(text, &listed); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	if len(listed) == 0 {
+		return nil, fmt.Errorf("%w: the index lists nothing", ErrCorrupt)
+	}
+	whole := chain.Chain{Start: listed[0].Start, End: listed[len(listed)-1].End, Entries: listed}
+	if err := whole.Check(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	return listed, nil
+}
+
+// ReadMeta reads the Meta of a segment entry.
+func ReadMeta(ctx context.Context, store objstore.Store, e chain.Entry) (*Meta, error) {
+	object, err := objstore.GetBytes(ctx, store, e.Key+MetaSuffix)
+	if err != nil {
+		return nil, err
+	}
+	m, err := ParseMeta(object)
+	if err != nil {
+		return nil, fmt.Errorf("%s%s: %w", e.Key, MetaSuffix, err)
+	}
+	return m, nil
+}
+
+// ReadIndex returns all that the object of an index entry lists, including what the entry's range
+// excludes. The result depends only on the key.
+func ReadIndex(ctx context.Context, store objstore.Store, index chain.Entry) ([]chain.Entry, error) {
+	object, err := objstore.GetBytes(ctx, store, index.Key+IndexSuffix)
+	if err != nil {
+		return nil, err
+	}
+	listed, err := ParseIndex(object)
+	if err == nil {
+		err = checkListed(index, listed)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s%s: %w", index.Key, IndexSuffix, err)
+	}
+	return listed, nil
+}
+
+// checkListed returns an error unless the entries fit their index. Descending levels end every walk.
+func checkListed(index chain.Entry, listed []chain.Entry) error {
+	whole := chain.Summarize(index.Key, listed)
+	if whole.Level > index.Level || whole.Start > index.Start || whole.End < index.End {
+		return fmt.Errorf("%w: it has level %d and the offsets %d to %d, expected level %d and %d to %d",
+			ErrCorrupt, whole.Level, whole.Start, whole.End, index.Level, index.Start, index.End)
+	}
+	return nil
+}
+
+// Within returns the part of ReadIndex's result that an index entry uses, clamped to its range.
+func Within(index chain.Entry, listed []chain.Entry) []chain.Entry {
+	var used []chain.Entry
+	for _, e := range listed {
+		if e.End > index.Start && e.Start < index.End {
+			used = append(used, e.Clamp(index.Start, index.End))
+		}
+	}
+	return used
+}
+
+// Resolve returns the entries one level below an index entry, clamped to its range.
+func Resolve(ctx context.Context, store objstore.Store, index chain.Entry) ([]chain.Entry, error) {
+	listed, err := ReadIndex(ctx, store, index)
+	return Within(index, listed), err
+}
+
+// Find returns the segment entry that has an offset. ok is false if the chain does not have the offset.
+func Find(
+	ctx context.Context, store objstore.Store, c chain.Chain, offset model.Offset,
+) (e chain.Entry, ok bool, err error) {
+	e, ok = c.Find(offset)
+	for ok && e.Level > 0 {
+		below, err := Resolve(ctx, store, e)
+		if err != nil {
+			return chain.Entry{}, false, err
+		}
+		e, ok = chain.Find(below, offset)
+	}
+	return e, ok, nil
+}
+
+// Walk yields the entries and all below them, depth first and by offset: an index entry precedes what it
+// lists. If an index object cannot be read, Walk yields its entry with the error instead, and goes on
+// after it unless the caller stops. It holds one index object for each level in memory.
+func Walk(ctx context.Context, store objstore.Store, entries []chain.Entry) iter.Seq2[chain.Entry, error] {
+	return func(yield func(chain.Entry, error) bool) { walk(ctx, store, entries, yield) }
+}
+
+func walk(ctx context.Context, store objstore.Store, entries []chain.Entry, yield func(chain.Entry, error) bool) bool {
+	for _, e := range entries {
+		var below []chain.Entry
+		var err error
+		if e.Level > 0 {
+			below, err = Resolve(ctx, store, e)
+		}
+		if !yield(e, err) || !walk(ctx, store, below, yield) {
+			return false
+		}
+	}
+	return true
+}
