@@ -35,6 +35,7 @@ internal/clock internal/vfs internal/memnet internal/socket internal/loopback in
 internal/batch internal/record/... internal/objstore/...
 internal/security/... internal/quota
 internal/image internal/operation
+internal/trash
 internal/storage/format
 internal/storage/producer
 internal/storage
@@ -78,7 +79,7 @@ compat bench/... release
 const pure = `
 internal/model internal/config internal/feature internal/condition
 internal/batch internal/record internal/image internal/quota
-internal/controller internal/replication internal/tier/chain
+internal/controller internal/replication internal/tier/chain internal/trash
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
 internal/security/acl internal/security/token internal/plot internal/human
 internal/engine internal/sql/syntax internal/sql/sqlstate internal/sql/value internal/connectstatus internal/sql/exact internal/sql/function
