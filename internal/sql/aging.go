@@ -102,7 +102,7 @@ func (a *aging) start(r *run, out sink) {
 			return next
 		},
 	}, out)
-	r.tickers = append(r.tickers, tick)
+	r.task.tickers = append(r.task.tickers, tick)
 	a.input.start(r, in)
 }
 
@@ -148,14 +148,4 @@ func (a *aging) stored() (string, fields) {
 		"uneven": &a.uneven,
 		"from":   &a.from,
 	}
-}
-
-// tick updates the rows that have changed with the wall time.
-func (r *run) tick() error {
-	for _, tick := range r.tickers {
-		if err := tick(); err != nil {
-			return err
-		}
-	}
-	return nil
 }

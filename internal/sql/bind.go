@@ -132,13 +132,17 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 	offset := b.count(q.Offset, "OFFSET", 0)
 	count := b.count(q.Limit, "LIMIT", engine.End)
 	limited := &p.node
-	if projection, ok := p.node.(*project); ok { // rows beyond the limit are not computed, and so cannot fail
-		limited = &projection.input
+	selected := itemsOf(p.outputs, q.Span).exprs()
+	if projection, ok := p.node.(*project); ok && len(order) == 0 {
+		limited = &projection.input // rows beyond the limit are not computed, and so cannot fail
+		selected = substituteAll(selected, projection.columns, projection.exprs)
 	}
+	among := choiceAmong(selected...)
 	switch {
 	case len(order) > 0:
 		n := &sort{
 			base:   b.base(q.OrderBy[0].Expr.Span),
+			choice: among,
 			input:  p.node,
 			order:  order,
 			offset: offset,
@@ -149,9 +153,9 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		}
 		p.node = n
 	case offset > 0:
-		*limited = &limit{base: b.base(q.Offset.Span), input: *limited, offset: offset, count: count}
+		*limited = &limit{base: b.base(q.Offset.Span), choice: among, input: *limited, offset: offset, count: count}
 	case count != engine.End:
-		*limited = &limit{base: b.base(q.Limit.Span), input: *limited, count: count}
+		*limited = &limit{base: b.base(q.Limit.Span), choice: among, input: *limited, count: count}
 	}
 	return p
 }
@@ -353,7 +357,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 
 	n, exprs = b.joinSubqueries(b.rankings(b.joinSubqueries(n, exprs)))
 	if len(sel.DistinctOn) > 0 {
-		n = b.distinctOn(n, q, exprs[ordered:], exprs[len(list):ordered])
+		n = b.distinctOn(n, q, exprs[ordered:], exprs[len(list):ordered], choiceAmong(exprs...))
 		if b.live && q.Limit == nil && q.Offset == nil { // the order only selects the rows
 			ordered = len(list)
 		}
@@ -361,7 +365,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	}
 	if sel.Distinct {
 		g := b.grouping(n, q.Span, exprs[:len(list)])
-		g.stars = list.stars()
+		b.distinctRows(g, list)
 		n = g
 		exprs = b.grouped(g, "must appear in the select list to order a SELECT DISTINCT", exprs...)
 	}
@@ -419,8 +423,8 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		}
 		// The column is no key, but it may be a member of one: a.b is allowed with GROUP BY a.
 		for i, key := range g.keys {
-			if e.col.isTypedKeyOf(key.col) {
-				return ref(g.columns[i], e.span)
+			if e.col.isTypedKeyOf(key.col) { // the text of _key lacks the kinds and the envelope
+				return b.grouped(g, rule, aggregateOf("min", e, e.span))[0]
 			}
 			if key.col != nil && key.col.contains(e.col) {
 				result := ref(g.columns[i], e.span)

@@ -30,6 +30,8 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 	var calls, results []*expr
 	var overs []*over
+	above := exprs
+	among := func() choice { return choiceAmong(slices.Concat(above, results)...) }
 	exprs = replaceAll(exprs, func(e *expr) *expr {
 		if !e.isRanking() {
 			return nil
@@ -40,6 +42,7 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 		if e.op == opOver {
 			o, result := b.addFramed(n, overs, e)
 			if !slices.Contains(overs, o) {
+				o.choice = among()
 				overs = append(overs, o)
 				n = o
 			}
@@ -50,6 +53,7 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 		keys := len(e.args) - len(e.directions)
 		s := &sort{
 			base:       b.base(e.span),
+			choice:     among(),
 			input:      n,
 			partition:  e.args[:keys],
 			order:      e.args[keys:],
@@ -72,8 +76,8 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 }
 
 // distinctOn keeps the first row of each key of DISTINCT ON. The keys must come first in the order, if there is one.
-func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr) node {
-	s := &sort{base: b.base(q.Select.DistinctOn[0].Span), input: n, partition: keys, limit: 1}
+func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr, among choice) node {
+	s := &sort{base: b.base(q.Select.DistinctOn[0].Span), choice: among, input: n, partition: keys, limit: 1}
 	s.rank = s.newColumn()
 	for i, e := range order {
 		if slices.ContainsFunc(keys, e.similar) {

@@ -34,6 +34,7 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 		u.exprs = append(u.exprs, exprs)
 	}
 	b.unifyColumns(u.columns, u.exprs)
+	b.passEnvelopes(u, outputs)
 	if q.Operation != syntax.Union && b.err == nil {
 		return b.intersect(q, u, outputs)
 	}
@@ -42,7 +43,7 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 	}
 	list := itemsOf(outputs, q.Span)
 	g := b.grouping(u, q.Span, list.exprs())
-	g.stars = list.stars()
+	b.distinctRows(g, list)
 	for i := range outputs {
 		outputs[i].col = g.columns[i]
 	}

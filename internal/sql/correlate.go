@@ -374,6 +374,7 @@ func (b *binder) carryKeys(place *node, rows *keyedRows, total *aggregate) {
 	case *limit:
 		*place = &sort{
 			base:      n.base,
+			choice:    n.choice,
 			input:     n.input,
 			partition: slices.Clone(rows.keys),
 			rank:      n.newColumn(),

@@ -21,6 +21,7 @@ type decoder struct {
 	parses   bool  // false if the query only wants the value as text
 	payloads *decode.Decoder
 	legacy   bool          // see scan.decodes
+	nested   bool          // KindsHeader must be applied to the whole record, because the query reads * or members
 	upserts  bool          // a tombstone deletes a row, and is no fault
 	table    *tableDecoder // nil unless the scan is that of a declared table with a key
 
@@ -84,6 +85,7 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 		d.table = newTableDecoder(s.table, s.topic, d.payloads)
 	}
 	for i, c := range layout {
+		d.nested = d.nested || s.nestedKinds && c.isField() && len(c.path) != 1
 		if len(c.path) > 0 {
 			d.fields = append(d.fields, fieldSlot{
 				index: i,
@@ -175,21 +177,33 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 		isObject = d.setFields(r, &p, row)
 	}
 
+	var restored value.Value // the record with its kinds, if the query needs that
 	for i := range r.Headers {
-		if h := &r.Headers[i]; h.Key == KindsHeader && isObject {
+		switch h := &r.Headers[i]; {
+		case h.Key == KindsHeader && isObject && d.nested:
+			restored = d.restoreNestedKinds(view(h.Value), wholeRecord(&p), row)
+		case h.Key == KindsHeader && isObject:
 			d.restoreKinds(view(h.Value), row)
-		} else if h.Key == viewHeader && !d.upserts {
+		case h.Key == viewHeader && !d.upserts:
 			d.note(viewChange, r, nil)
 		}
 	}
 
 	for _, i := range d.others {
-		if name := d.layout[i].pseudo; name == "" && isObject {
-			row[i] = value.Value{Kind: value.Object, S: p.Text[strings.IndexByte(p.Text, '{'):]}
-		} else {
+		switch name := d.layout[i].pseudo; {
+		case name != "" || !isObject:
 			row[i] = d.pseudoValue(name, r, &p)
+		case restored.IsNull():
+			row[i] = wholeRecord(&p)
+		default:
+			row[i] = restored
 		}
 	}
+}
+
+// wholeRecord returns a payload that is known to be a valid object.
+func wholeRecord(p *decode.Payload) value.Value {
+	return value.Value{Kind: value.Object, S: p.Text[strings.IndexByte(p.Text, '{'):]}
 }
 
 // pseudoValue returns a pseudo-column of a record whose value is p.

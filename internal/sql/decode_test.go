@@ -26,6 +26,13 @@ func TestEnvelopesAreDecoded(t *testing.T) {
 		`SELECT _key FROM t`:                                 `"{\"id\":7,\"day\":\"1970-01-02\"}"`,
 		`SELECT _key.id, count(*) FROM t GROUP BY _key`:      `7 1`,
 		`SELECT _key.id FROM (SELECT _key FROM t LIMIT 1) s`: `7`,
+
+		`SELECT (_key::json)->'payload'->'day', _key::jsonb #>> '{payload,id}' FROM t`:  `1 "7"`,
+		`SELECT _key.payload.day, _key.day + 1 FROM t GROUP BY _key`:                    `1 "1970-01-03"`,
+		`SELECT payload.id, id FROM (SELECT * FROM t UNION ALL SELECT * FROM t) u`:      `7 7; 7 7`,
+		`SELECT payload.id, schema.name FROM (SELECT * FROM t UNION SELECT * FROM t) u`: `7 "Row"`,
+		`SELECT u.payload->'id' FROM (SELECT DISTINCT * FROM t) u`:                      `7`,
+		`SELECT payload.id FROM (SELECT * FROM t INTERSECT SELECT DISTINCT * FROM t) u`: `7`,
 	} {
 		r := setup{}.must(t, topics{"t": records}, query)
 		if r.String() != want || len(r.warnings) > 0 {

@@ -32,12 +32,14 @@ type Encoder struct {
 	key, stamp int             // the indexes of _key and _timestamp, or -1
 	taken      map[string]bool // the names of the columns other than *
 	keyBuf     []byte          // never nil, so that an empty key does not become a null one
+	nested     bool            // KindsHeader also covers the fields of *, and the values in objects
 	last       Encoded
 }
 
 // NewEncoder returns an encoder for rows that are appended to a topic.
 func NewEncoder(columns []Column) *Encoder {
 	e := newEncoder(columns)
+	e.nested = true
 	e.key = slices.IndexFunc(columns, func(c Column) bool { return c.Name == "_key" })
 	e.stamp = slices.IndexFunc(columns, func(c Column) bool { return c.Name == "_timestamp" })
 	return e
@@ -70,13 +72,13 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 		case i == e.key, i == e.stamp:
 		case !c.Star:
 			r.Value = value.AppendRecordJSON(append(nextMember(r.Value), e.names[i]...), v)
-			r.Kinds = appendKind(r.Kinds, e.names[i], v)
-		case v.Kind == value.Object:
-			for it := v.Items(); it.Next(); {
-				if name := it.Name(); !e.taken[name] {
-					r.Value = it.AppendJSON(append(value.AppendQuoted(nextMember(r.Value), name), ':'))
-				}
+			if e.nested && (v.Kind == value.Object || v.Kind == value.Array) {
+				r.Kinds = value.AppendMemberKinds(r.Kinds, 0, c.Name, v)
+			} else {
+				r.Kinds = appendKind(r.Kinds, e.names[i], v)
 			}
+		case v.Kind == value.Object:
+			e.addFields(&r, v)
 		}
 	}
 	if len(r.Value) == 0 {
@@ -88,6 +90,20 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 	}
 	e.last = r
 	return &e.last
+}
+
+// addFields adds the fields of * to a record.
+func (e *Encoder) addFields(r *Encoded, fields value.Value) {
+	for it := fields.Items(); it.Next(); {
+		name := it.Name()
+		if e.taken[name] {
+			continue
+		}
+		r.Value = it.AppendJSON(append(value.AppendQuoted(nextMember(r.Value), name), ':'))
+		if e.nested && it.MayLoseKinds() {
+			r.Kinds = value.AppendMemberKinds(r.Kinds, 0, name, it.Value())
+		}
+	}
 }
 
 // nextMember appends what precedes a member of a JSON object: the opening brace, or a comma.
@@ -105,6 +121,13 @@ func appendKind(kinds []byte, quotedName string, v value.Value) []byte {
 	}
 	kinds = append(nextMember(kinds), quotedName...)
 	return append(value.AppendKindName(append(kinds, '"'), v), '"')
+}
+
+// restoreNestedKinds applies the value of KindsHeader to a whole record, and sets the fields of the row from it.
+func (d *decoder) restoreNestedKinds(kinds string, record value.Value, row value.Row) value.Value {
+	record = value.RestoreKind(record, kinds)
+	d.extract(record.Items(), row)
+	return record
 }
 
 // restoreKinds applies the value of KindsHeader to the fields of a row.

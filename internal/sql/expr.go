@@ -14,9 +14,11 @@ type column struct {
 	owner int    // the ID of that node
 	label string // its name in a late row, unless it is the column of a scan
 
-	// These two are for planning, and not part of stored plans.
+	// These three are for planning, and not part of stored plans.
 	typ     value.Type
 	literal *expr // the literal that the column selects, whose type a UNION may still decide
+	// envelope is set for a * that is not the column of a scan, if it can read the members of envelopes.
+	envelope envelopeReader
 
 	// The following are set for the columns of a scan.
 	scan     *scan

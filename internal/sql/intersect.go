@@ -21,7 +21,7 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 	}
 	list := itemsOf(outputs, at)
 	g := b.grouping(u, at, list.exprs())
-	g.stars = list.stars()
+	b.distinctRows(g, list)
 	for i := range outputs {
 		outputs[i].col = g.columns[i]
 	}
@@ -35,7 +35,7 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 	if q.Distinct {
 		first = least(first, integer(1, at))
 	}
-	r := &repeat{base: b.base(at), input: g, keys: g.keyColumns(), distinct: q.Distinct}
+	r := &repeat{base: b.base(at), input: g, group: g, distinct: q.Distinct}
 	r.number = r.newColumn()
 	if q.Operation == syntax.Intersect {
 		r.count = least(first, counts[1])
@@ -49,6 +49,7 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 type repeat struct {
 	base
 	input    node
+	group    *aggregate // the input, as it was bound
 	keys     []*expr
 	count    *expr
 	distinct bool    // the count is at most 1
@@ -57,6 +58,7 @@ type repeat struct {
 }
 
 func (r *repeat) push(conds []*expr) node {
+	r.keys = r.group.keyColumns() // only now are they complete; see distinctRows
 	r.input = r.input.push(nil)
 	return filtered(r, conds)
 }

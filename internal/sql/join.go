@@ -29,6 +29,7 @@ type join struct {
 	keys         [2][]*expr // for each side, its operand of each equality
 	times        [2]*expr   // nil without a time bound
 	lower, upper int64      // of times[right] − times[left]
+	untyped      bool       // lower and upper are integers, and the times may be dates; see inDays
 	windowed     bool       // the times are bounds of windows
 	unbounded    bool       // in a live query, rows are kept until they are retracted
 	updating     bool       // the result changes with the inputs; see engine.UpdatingJoin
@@ -117,6 +118,7 @@ type difference struct {
 	signs    [2]int64
 	constant int64
 	numeric  bool // a constant was a number, so the terms may be doubles
+	interval bool // a constant was an interval
 	shifted  bool // there was a constant
 }
 
@@ -128,6 +130,7 @@ func (d *difference) add(j *join, e *expr, sign int64) bool {
 		d.constant = d.constant + sign*e.val.N
 		d.shifted = true
 		d.numeric = d.numeric || e.val.Kind == value.Bigint
+		d.interval = d.interval || e.val.Kind == value.Interval
 		_, fixed := e.val.FixedMillis()
 		return (fixed || e.val.Kind == value.Bigint) && value.ValidInterval(e.val.N)
 	case (e.op == "+" || e.op == "-") && (!oneSided || e.args[0].op == opConst || e.args[1].op == opConst):
@@ -159,9 +162,6 @@ func (j *join) findInterval() {
 		if !d.add(j, e.args[0], sign) || !d.add(j, e.args[1], -sign) || d.signs[left]*d.signs[right] != -1 {
 			continue
 		}
-		if d.numeric && d.terms[left].typ.Kind == value.Date { // the constant is days, not milliseconds
-			continue
-		}
 		if d.numeric {
 			d.constant-- // for the rounding of doubles
 		}
@@ -177,8 +177,10 @@ func (j *join) findInterval() {
 	for _, l := range lowers {
 		for _, u := range uppers {
 			// Without a constant, the terms could be of any kind.
-			if (l.shifted || u.shifted) && l.terms[left].equal(u.terms[left]) && l.terms[right].equal(u.terms[right]) {
+			same := l.terms[left].equal(u.terms[left]) && l.terms[right].equal(u.terms[right])
+			if (l.shifted || u.shifted) && same && !countsDays(l, u) {
 				j.times = l.terms
+				j.untyped = (l.numeric || u.numeric) && !l.terms[left].typ.IsNumber() && !l.terms[right].typ.IsNumber()
 				j.lower = l.constant
 				j.upper = -u.constant
 				return
@@ -206,6 +208,7 @@ func (j *join) follow(b *binder) bool {
 			j.lower = 0
 			j.upper = 0
 			j.windowed = true
+			j.untyped = false
 			return false
 		}
 	}
@@ -227,6 +230,7 @@ func (j *join) keepRows() bool {
 	j.lags = [2]int64{}
 	j.lower = engine.Start
 	j.upper = engine.End
+	j.untyped = false
 	j.unbounded = true
 	j.updating = j.retracts != [2]bool{} || j.outer != [2]bool{}
 	return j.updating
@@ -341,6 +345,9 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 	if j.times[side] != nil {
 		time = c.compile(j.times[side])
 	}
+	if j.untyped {
+		time = j.inDays(r, side, time)
+	}
 	return engine.JoinSide[value.Row]{
 		Codec:    value.RowCodec{Width: len(j.from[side])},
 		Outer:    j.outer[side],
@@ -397,6 +404,7 @@ func (j *join) stored() (string, fields) {
 		"store": &j.store, "conditions": &j.conds, "equalities": &j.equalities, "lower": &j.lower, "upper": &j.upper,
 		"correction": &j.correction,
 		"updating":   &j.updating,
+		"untyped":    &j.untyped,
 	}
 	for side, name := range [2]string{"left", "right"} {
 		maps.Copy(f, fields{

@@ -404,6 +404,7 @@ func (u *union) start(r *run, out sink) {
 // limit is LIMIT and OFFSET without ORDER BY.
 type limit struct {
 	base
+	choice
 	input         node
 	offset, count int64
 	last          bool // it is the last step of the query, apart from a projection

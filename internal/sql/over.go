@@ -11,10 +11,12 @@ import (
 // over computes the functions that share a PARTITION BY and an ORDER BY, each over its frame.
 type over struct {
 	base
+	choice
 	input            node
 	partition, order []*expr
 	directions       []direction
 	ties             []*expr // order the rows that tie, so that a view and its SELECT agree
+	settled          []*expr // the ties that settleTies has chosen, if any
 
 	calls   []*expr
 	frames  []frame   // of the calls
@@ -49,7 +51,10 @@ func (o *over) follow(b *binder) bool {
 func (*over) bound(*expr, bool) (int64, bool) { return 0, false }
 
 func (o *over) prune(needed []*column) []*column {
-	o.ties = naturalOrder(o.input)
+	o.ties = o.settled
+	if len(o.ties) == 0 {
+		o.ties = naturalOrder(o.input)
+	}
 	if len(o.ties) == 0 {
 		o.ties = each(withColumns(nil, o.calls...), func(c *column) *expr { return ref(c, o.span) })
 	}

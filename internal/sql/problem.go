@@ -42,12 +42,19 @@ const (
 type problems struct {
 	source  string
 	strict  bool
-	err     error // the first error of a strict query
+	err     error // the first error that ends the query
 	all     []*problem
 	byKey   map[problemKey]*problem
 	members []*memberUse
 
 	built, maxBuilt int64 // see Options.MaxBuilt
+}
+
+// fail ends the query, even if it is not strict.
+func (p *problems) fail(err error) {
+	if p != nil && p.err == nil {
+		p.err = err
+	}
 }
 
 // limitBuilt returns the result of a function, or NULL if it exceeds Options.MaxBuilt, which ends the query.

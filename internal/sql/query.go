@@ -150,6 +150,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if l, ok := last.(*limit); ok {
 		l.last = true
 	}
+	b.settleTies(&p.node)
 	b.followClock(&p.node)
 	q.root = p.node.push(nil)
 	if q.options.Follow {

@@ -59,7 +59,6 @@ type run struct {
 	task      *task             // nil unless the query is persistent
 	version1  bool              // see compiler.version1
 	summaries []func() []string // return the warnings of operators
-	tickers   []func() error    // of the operators that follow the wall clock
 
 	shown        time.Time       // when Progress was last called
 	lateWarned   time.Time       // when late rows were last reported

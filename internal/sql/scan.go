@@ -26,18 +26,21 @@ type scan struct {
 	upserts                 bool // tombstones delete rows
 	// decodes means that keys, envelopes and logical types are decoded. Stored plans of version 1 lack it.
 	decodes bool
-	table   *rowFormat // of a declared table with a key; otherwise nil
-	reader  Reader
+	// nestedKinds means that the query reads and writes the kinds of the values in objects and in *.
+	nestedKinds bool
+	table       *rowFormat // of a declared table with a key; otherwise nil
+	reader      Reader
 }
 
 func newScan(b base, topic string) *scan {
 	return &scan{
-		base:       b,
-		topic:      topic,
-		columns:    map[string]*column{},
-		lastOffset: math.MaxInt64,
-		since:      -1,
-		decodes:    true,
+		base:        b,
+		topic:       topic,
+		columns:     map[string]*column{},
+		lastOffset:  math.MaxInt64,
+		since:       -1,
+		decodes:     true,
+		nestedKinds: true,
 	}
 }
 
@@ -207,11 +210,12 @@ func (s *scan) start(r *run, out sink) {
 
 func (s *scan) stored() (string, fields) {
 	return "scan", fields{
-		"topic":   &s.topic,
-		"layout":  &s.layout,
-		"time":    &s.time,
-		"upserts": &s.upserts,
-		"decodes": &s.decodes,
-		"table":   &s.table,
+		"topic":        &s.topic,
+		"layout":       &s.layout,
+		"time":         &s.time,
+		"upserts":      &s.upserts,
+		"decodes":      &s.decodes,
+		"table":        &s.table,
+		"nested_kinds": &s.nestedKinds,
 	}
 }

@@ -142,6 +142,9 @@ func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 		b.limitColumns(c.scan.span, len(c.scan.columns))
 		return ref(c.scan.field(append(slices.Clone(c.path), name)), at)
 	}
+	if c := object.col; c != nil && c.envelope != nil && isEnvelopeMember(name) && b.err == nil {
+		return c.envelope(name, at)
+	}
 	op := "."
 	if name.Quoted {
 		op = `."`
@@ -151,6 +154,9 @@ func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 
 // asJSON parses _key and _value, which are text, so that a query can look into them.
 func asJSON(e *expr) *expr {
+	if e.op == "::json" && e.args[0].col != nil && e.args[0].col.pseudo == "_key" {
+		return asJSON(e.args[0])
+	}
 	if e.col != nil && e.col.pseudo == "_key" {
 		return apply("::json", e.span, ref(e.col.scan.pseudoColumn(typedKeyColumn), e.span))
 	}

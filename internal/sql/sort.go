@@ -12,12 +12,15 @@ import (
 // sort is ORDER BY, or a ranking function. It keeps the rows with a rank in (offset, limit].
 type sort struct {
 	base
+	choice
 	input            node
 	partition, order []*expr
 	directions       []direction
 	ranking          engine.Ranking
 	rank             *column // nil for ORDER BY
 	offset, limit    int64
+
+	settled int // the number of expressions at the end of order that only break ties
 
 	closing  closing
 	updating bool // the output has retractions
@@ -90,8 +93,8 @@ func (s *sort) describe(q *Query) (string, []node) {
 			}
 		}
 	}
-	if len(s.order) > 0 {
-		text += " by " + q.text(", ", s.order)
+	if written := s.order[:len(s.order)-s.settled]; len(written) > 0 {
+		text += " by " + q.text(", ", written)
 	}
 	if len(s.partition) > 0 {
 		text += " for each " + q.text(", ", s.partition)

@@ -28,6 +28,7 @@ type task struct {
 	heard    int64                    // the wall time of the last record
 	warned   bool                     // Tick has reported the likely mistakes
 	noticed  func(engine.Round) error // takes the notices of the readers; may be nil
+	tickers  []func() error           // of the operators that follow the wall clock
 	late     bool                     // a row has been late since the task was opened
 }
 
@@ -189,11 +190,14 @@ func (t *task) Advance(input int, watermark int64) (err error) {
 	return err
 }
 
-// Tick reports likely mistakes in the query once, when the task first pauses.
+// Tick updates the rows that have changed with the wall time. It reports likely mistakes in the query once, when the
+// task first pauses.
 func (t *task) Tick(now int64) (err error) {
 	defer recoverAsError(&err)
-	if err := t.run.tick(); err != nil {
-		return err
+	for _, tick := range t.tickers {
+		if err := tick(); err != nil {
+			return err
+		}
 	}
 	const pause = 1000 // milliseconds without a record
 	if t.warned || t.heard == 0 || now-t.heard < pause {
@@ -219,7 +223,7 @@ func (t *task) Tick(now int64) (err error) {
 func (t *task) Flush() (err error) {
 	defer recoverAsError(&err)
 	env := t.run.env
-	err = env.Flush()
+	err = cmp.Or(env.Flush(), t.run.problems.err) // rows that were computed since that error may be wrong
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
 	t.ctx.Corrected(env.Corrected)

@@ -223,7 +223,18 @@ func newResultWriter(t *task, output int, p *Plan) sink {
 		w.keys = newEncoder(each(p.keyNames, func(name string) Column { return Column{Name: name} }))
 		t.run.env.OnFlush(w.flush)
 	}
+	w.values.nested = p.keepsNestedKinds()
 	return w
+}
+
+// keepsNestedKinds returns scan.nestedKinds, which is the same for all scans of a plan.
+func (p *Plan) keepsNestedKinds() (keeps bool) {
+	walk(p.root, func(n node) {
+		if s, ok := n.(*scan); ok {
+			keeps = s.nestedKinds
+		}
+	})
+	return keeps
 }
 
 func (*resultWriter) Advance(int64) error { return nil }

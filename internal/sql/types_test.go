@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -143,5 +145,38 @@ func TestErrorsHaveStates(t *testing.T) {
 		if _, err := (setup{strict: true}).run(t, payments(), query); sql.StateOf(err) != want {
 			t.Errorf("%s\n got %s: %v\nwant %s", query, sql.StateOf(err), err, want)
 		}
+	}
+}
+
+func TestViewsKeepTypedValuesInObjectsAndRecords(t *testing.T) {
+	const day = `{"field":"day","type":"int32","name":"io.debezium.time.Date"}`
+	fields := day + "," + decimalField("total", 10, 2) + `,{"field":"o","type":"struct","fields":[` + day + `]},` +
+		`{"field":"list","type":"array","items":{"type":"struct","fields":[` + day + `]}}`
+	data := topics{"t": jsonTopic(
+		withSchema(fields, `{"mail":"a@b","day":1,"total":"BOI=","o":{"day":2},"list":[null,{"day":3}]}`),
+	)}
+	const reading = `SELECT day + 1, total * 2, o.day + 1, (o->'day') + 1, list[2].day + 1 FROM `
+	const want = `"1970-01-03" 25.00 "1970-01-04" "1970-01-04" "1970-01-05"`
+	for _, text := range []string{`SELECT * FROM t`, `SELECT day, total, o, list FROM t`, `SELECT DISTINCT * FROM t`} {
+		v, err := planView(t, data, nil, "CREATE MATERIALIZED VIEW v AS "+text)
+		must(t, err)
+		written := topics{"v": v.materialize(t, data, rand.New(rand.NewPCG(1, 1)))}
+		for _, from := range []string{"v", "(SELECT DISTINCT * FROM v) d"} {
+			got := setup{tables: []sql.Table{v.table}}.must(t, written, reading+from)
+			if got.String() != want || len(got.warnings) > 0 {
+				t.Errorf("%s, from %s\n got %s %q\nwant %s", text, from, got, got.warnings, want)
+			}
+		}
+	}
+}
+
+func TestRecordWithKindsIsPrintedAsItWasWritten(t *testing.T) {
+	const written = `{"d":3,"n":1.50,"at":"2026-11-01T10:00:00.000Z","o":{"i":"1 day"}}`
+	records := jsonTopic(written)
+	kinds := `{"d":"double","n":"numeric:2","at":"timestamp","o":{"i":"interval"}}`
+	records[0].Headers = []kgo.RecordHeader{{Key: sql.KindsHeader, Value: []byte(kinds)}}
+	got := setup{}.must(t, topics{"t": records}, `SELECT *, d / 2 FROM (SELECT DISTINCT * FROM t) s`)
+	if got.String() != written+" 1.5" {
+		t.Errorf("got %s", got)
 	}
 }

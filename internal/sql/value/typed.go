@@ -14,6 +14,7 @@ const (
 	tagPadded    = 'n'
 	tagTrimmed   = 'm'
 	tagReal      = 'r'
+	tagDouble    = 'f'
 	tagTimestamp = 's'
 	tagDate      = 'd'
 	tagTimeOfDay = 't'
@@ -80,6 +81,8 @@ func fromTagged(raw string) Value {
 		kind = Numeric
 	case tagReal:
 		return RestoreKind(text, realName)
+	case tagDouble:
+		kind = Double
 	case tagTimestamp:
 		kind = Timestamp
 	case tagDate:
@@ -154,13 +157,15 @@ func AppendKindName(dst []byte, v Value) []byte {
 	return append(dst, v.Kind.String()...)
 }
 
-// RestoreKind converts a value that was read from plain JSON to the kind that AppendKindName wrote. It returns v
-// if the name is unknown or does not fit.
+// RestoreKind converts a value that was read from plain JSON to the kind that AppendKindName wrote, or
+// applies an object of AppendKinds. It returns v if the name is unknown or does not fit.
 func RestoreKind(v Value, name string) Value {
 	var restored Value
 	err := ErrCast
 	switch {
 	case v.IsNull():
+	case (v.Kind == Object || v.Kind == Array) && strings.HasPrefix(name, "{"):
+		return restoreItems(v, name)
 	case v.Kind == Array && strings.HasPrefix(name, elementsPrefix):
 		return restoreElements(v, name[len(elementsPrefix):])
 	case name == realName:

@@ -1,0 +1,109 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// A plan is a tree, so a part of a query is bound once for each use: a query in WITH, the outer FROM of a correlated
+// subquery, and the subquery of IN. SQL lets a step choose among rows that tie, but all its copies must make the same
+// choice. This file gives them an order without ties.
+
+// choice is a part of the steps whose result can depend on the order in which rows arrive. It is for planning.
+type choice struct {
+	// visible are the columns of the input that the rest of the query can see. Rows that are identical in all of
+	// them are interchangeable.
+	visible []*column
+}
+
+// choiceAmong returns the choice of a step above which the expressions are computed.
+func choiceAmong(exprs ...*expr) choice {
+	return choice{slices.DeleteFunc(withColumns(nil, exprs...), func(c *column) bool { return c.owner == noOwner })}
+}
+
+// tieBreakers returns expressions that order all rows of the input that differ. The natural order comes first,
+// because the rows of one partition arrive in it.
+func (c choice) tieBreakers(input node, at syntax.Span) []*expr {
+	values := each(c.visible, func(col *column) *expr { return ref(col, at) })
+	return append(slices.Clone(naturalOrder(input)), apply(opExactKey, at, values...))
+}
+
+// settleTies makes the copies of each step agree. It must precede push.
+func (b *binder) settleTies(root *node) {
+	copies := map[syntax.Span][]*node{}
+	var inOrder []syntax.Span // of the steps with several copies
+	var visit func(place *node)
+	visit = func(place *node) {
+		for _, input := range inputsOf(*place) {
+			visit(input)
+		}
+		if at, chooses := choiceSpan(*place); chooses {
+			copies[at] = append(copies[at], place)
+			if len(copies[at]) == 2 {
+				inOrder = append(inOrder, at)
+			}
+		}
+	}
+	visit(root)
+
+	// Inputs come first, because a replaced limit no longer has the place of its input.
+	for _, at := range inOrder {
+		for _, place := range copies[at] {
+			b.settle(place)
+		}
+	}
+}
+
+// choiceSpan returns the text of a step that has a choice. All copies of the step have the same.
+func choiceSpan(n node) (at syntax.Span, chooses bool) {
+	switch n := n.(type) {
+	case *sort:
+		return n.span, n.ranking == engine.RowNumber // the others give the same rank to rows that tie
+	case *over:
+		return n.span, true
+	case *limit:
+		return n.span, true
+	}
+	return at, false
+}
+
+func (b *binder) settle(place *node) {
+	switch n := (*place).(type) {
+	case *sort:
+		n.settle()
+	case *over:
+		n.settled = n.tieBreakers(n.input, n.span)
+	case *limit:
+		if b.persistent || isSorted(n.input) { // a persistent query rejects it, and the sort is settled itself
+			return
+		}
+		if b.live && n.count == engine.End {
+			b.failLive(n.span, "OFFSET needs a LIMIT in a part of the query that is read twice")
+		}
+		s := &sort{base: n.base, choice: n.choice, input: n.input}
+		s.offset = n.offset
+		s.limit = engine.Add(n.count, n.offset)
+		s.settle()
+		*place = s
+	}
+}
+
+func (s *sort) settle() {
+	more := s.tieBreakers(s.input, s.span)
+	s.order = slices.Concat(s.order, more)
+	s.directions = slices.Concat(s.directions, make([]direction, len(more)))
+	s.settled = len(more)
+}
+
+// isSorted reports whether the rows of n arrive in the order of an ORDER BY.
+func isSorted(n node) bool {
+	switch n := n.(type) {
+	case *sort:
+		return n.rank == nil
+	case *filter, *project, *limit:
+		return isSorted(*inputsOf(n)[0])
+	}
+	return false
+}
