@@ -25,7 +25,10 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 	logs := make(map[*storage.LogDir][]*storage.Log)
 	at := make(map[*Deletion]*storage.LogDir)
 	for _, d := range list {
-		if d.Low, d.Err = d.Partition.raiseStart(d.To); d.Err != nil {
+		if d.Err = d.Partition.AwaitUnpinned(ctx); d.Err == nil {
+			d.Low, d.Err = d.Partition.raiseStart(d.To)
+		}
+		if d.Err != nil {
 			d.Low = model.NoOffset
 			continue
 		}

@@ -115,7 +115,7 @@ func (b *Broker) retain(f *storage.LogDir) error {
 // log start offset. A follower that deleted more, because of its clock or its segment boundaries,
 // would make all replicas delete the same once it leads.
 func (p *Partition) expirable() model.Offset {
-	if p.Role().Leading {
+	if p.Role().Leading && !p.Pinned() {
 		return p.High()
 	}
 	return min(p.High(), p.Log().StartOffset())
@@ -202,7 +202,8 @@ func (b *Broker) cleanRound(ctx context.Context, f *storage.LogDir, c *storage.C
 				continue
 			}
 			x := storage.Candidate{Log: p.Log(), Cleanup: s.cleanup, Stable: p.Stable(), Replicas: otherReplicas{b, p}}
-			if !yield(x) {
+			// The pin is read after the stable offset, so that offset is never above the cut of a backup.
+			if !p.Pinned() && !yield(x) {
 				return
 			}
 		}

@@ -94,6 +94,9 @@ type Partition struct {
 	// repairing is set while a goroutine repairs the replica (repair.go).
 	repairing atomic.Bool
 
+	// pin is set while a backup needs the replica's records (freeze.go).
+	pin atomic.Pointer[Pin]
+
 	// heldTombstones is the number of expired tombstones and markers that the last compaction kept for
 	// other replicas (tombstones.go).
 	heldTombstones atomic.Int64
@@ -218,7 +221,7 @@ func (p *Partition) settle(moved bool) {
 	}
 	var done writes
 	p.onHigh.popTo(p.lead.High(), &done)
-	p.onFlush.popTo(p.Log().FlushedOffset(), &done)
+	p.onFlush.popTo(p.acknowledgedLocked(), &done)
 	enough := p.lead.EnoughISR()
 	p.mu.Unlock()
 

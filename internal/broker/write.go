@@ -171,7 +171,7 @@ func (w *Write) written(*storage.Append) {
 			p.mu.Unlock()
 			return
 		}
-	case w.Acks != AcksAll && p.Log().FlushedOffset() < w.End:
+	case w.Acks != AcksAll && p.acknowledgedLocked() < w.End:
 		if err = w.late; err == nil {
 			p.onFlush.push(w)
 			p.mu.Unlock()

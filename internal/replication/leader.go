@@ -60,6 +60,8 @@ type Leader struct {
 	proposed []model.NodeID
 
 	high model.Offset
+	// paused is set while the high watermark must stay where it is.
+	paused bool
 }
 
 // follower is the leader's state for another replica.
@@ -106,6 +108,18 @@ func (p *Leader) High() model.Offset { return p.high }
 // Settled reports whether the high watermark has reached the start of this epoch. Until then it may
 // be lower than one that the previous leader gave to consumers.
 func (p *Leader) Settled() bool { return p.high >= p.epochStart }
+
+// Pause stops the high watermark until Resume.
+func (p *Leader) Pause() { p.paused = true }
+
+// Paused reports whether Pause is in effect.
+func (p *Leader) Paused() bool { return p.paused }
+
+// Resume ends a pause. It reports whether the high watermark moved.
+func (p *Leader) Resume() bool {
+	p.paused = false
+	return p.advance()
+}
 
 // Grown updates the local log's end offset and flushed offset. It reports whether the high
 // watermark moved.
@@ -358,7 +372,7 @@ func (p *Leader) mayJoin(f *follower) bool {
 // advance moves the high watermark to the lowest durable offset of the leader and all member and
 // joining followers. It does not move while the ISR is smaller than min.insync.replicas (KIP-966).
 func (p *Leader) advance() bool {
-	if !p.EnoughISR() || !slices.Contains(p.state.ISR, p.self) {
+	if p.paused || !p.EnoughISR() || !slices.Contains(p.state.ISR, p.self) {
 		return false
 	}
 	high := p.local.Flushed

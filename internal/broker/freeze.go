@@ -1,0 +1,97 @@
+package broker
+
+import (
+	"context"
+	"sync/atomic"
+
+	"ottla.dev/ottla/internal/model"
+)
+
+// A restore point needs two things of a partition. It is frozen for one round trip, during which no
+// client learns of new records, so that the log ends of all partitions form one consistent cut. And it is
+// pinned until its records below the cut are copied.
+
+// Cut is the end of a leader's log at the moment of Freeze. Every record that has been acknowledged or
+// consumed is below End.
+type Cut struct {
+	End         model.Offset
+	LeaderEpoch model.Epoch
+}
+
+// Freeze stops the high watermark and the acknowledgements until Thaw or the end of the leader epoch.
+// Appends and replication go on. ok is false if this node is not the leader.
+func (p *Partition) Freeze() (_ Cut, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lead == nil {
+		return Cut{}, false
+	}
+	p.lead.Pause()
+	return Cut{End: p.Log().EndOffset(), LeaderEpoch: p.Role().Epoch}, true
+}
+
+// Thaw undoes Freeze. It reports whether the partition has been frozen ever since.
+func (p *Partition) Thaw() bool {
+	p.mu.Lock()
+	if p.lead == nil || !p.lead.Paused() {
+		p.mu.Unlock()
+		return false
+	}
+	p.settle(p.lead.Resume())
+	return true
+}
+
+// acknowledgedLocked returns the offset up to which a leader may acknowledge writes with acks=1.
+func (p *Partition) acknowledgedLocked() model.Offset {
+	if p.lead.Paused() {
+		return p.lead.High()
+	}
+	return p.Log().FlushedOffset()
+}
+
+// Pin keeps compaction, retention and DeleteRecords from removing a replica's records.
+type Pin struct {
+	p        *Partition
+	released chan struct{}
+	awaited  atomic.Bool
+}
+
+// Pin pins the replica, and releases an earlier pin. A removal that has already begun goes on, but it was
+// decided before any later cut.
+func (p *Partition) Pin() *Pin {
+	pin := &Pin{p: p, released: make(chan struct{})}
+	if old := p.pin.Swap(pin); old != nil {
+		close(old.released)
+	}
+	return pin
+}
+
+// Release ends the pin. It may be called more than once.
+func (pin *Pin) Release() {
+	if pin.p.pin.CompareAndSwap(pin, nil) {
+		close(pin.released)
+	}
+}
+
+// Awaited reports whether a request waits for Release.
+func (pin *Pin) Awaited() bool { return pin.awaited.Load() }
+
+// Pinned reports whether compaction and retention must leave the replica alone. A full disk overrides a
+// pin, because producers come before a backup.
+func (p *Partition) Pinned() bool { return p.pin.Load() != nil && !p.Log().LogDir().Full() }
+
+// AwaitUnpinned waits for the release of the current pin, if there is one. It returns ErrTimeout if ctx
+// ends first.
+func (p *Partition) AwaitUnpinned(ctx context.Context) error {
+	pin := p.pin.Load()
+	if pin == nil || !p.Pinned() {
+		return nil
+	}
+	pin.awaited.Store(true)
+	select {
+	case <-pin.released:
+		return nil
+	case <-ctx.Done():
+		return ErrTimeout
+	}
+}

@@ -1,0 +1,150 @@
+package point
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/batch"
+)
+
+// LeftOut begins the text that replaces a connector's secret. The rest is random, so that a restored
+// connector that checks its own clients does not accept an empty or a well-known secret.
+const LeftOut = "left-out-of-backup-"
+
+// Keys of the records with secrets in Connect's config topic.
+const (
+	connectorKey = "connector-"
+	sessionKey   = "session-key" // with which Java workers sign their requests; they replace a missing one
+)
+
+// Redactor removes the secrets from Connect's config topic. A broker knows neither that topic's name nor
+// the connectors' config definitions, so it recognizes records by their form, and secrets by their names.
+// It is safe for concurrent use.
+type Redactor struct {
+	codecs *batch.Codecs
+
+	taskKey   *regexp.Regexp
+	named     *regexp.Regexp // the name of a property whose whole value is secret
+	within    *regexp.Regexp // a secret in a URL or a JAAS config; it is the only group that matches
+	reference *regexp.Regexp // a reference to a config provider, which is no secret
+}
+
+// NewRedactor returns a Redactor.
+func NewRedactor(codecs *batch.Codecs) *Redactor {
+	return &Redactor{
+		codecs:  codecs,
+		taskKey: regexp.MustCompile(`^task-(.+)-\d+$`),
+		named: regexp.MustCompile(`(?i)(password|passwd|passphrase|secret|token|credentials?|credentials\.json|` +
+			`keyfile|external\.id|jaas\.config|user\.info|query\.masked|authorization|` +
+			`(secret|secret\.access|keystore|api|private|master|account|sse\.customer)[._-]?key)$`),
+		within: regexp.MustCompile(`(?i)://[^/:@\s]*:([^\s/]+)@|` +
+			`(?:password|pwd|secret|token|api[_-]?key)\s*=\s*(?:"([^"]+)"|'([^']+)'|([^&;\s"']+))|` +
+			`(?:authorization|cookie|token|secret|api[_-]?key)"?\s*:\s*"?([^,|"\s/][^,|"]*)`),
+		reference: regexp.MustCompile(`^\$\{[^}:]+:[^}]*\}$`),
+	}
+}
+
+// Redact returns a batch without secrets, and their names. If there are none, it returns b itself.
+func (r *Redactor) Redact(b batch.Batch) (_ batch.Batch, names []string, _ error) {
+	if b.Control() {
+		return b, nil, nil
+	}
+	values := make(map[int64][]byte) // by offset; nil removes the record
+	for rec, err := range r.codecs.Records(b, 0) {
+		if err != nil {
+			return nil, nil, err
+		}
+		if value, found := r.record(rec.Key, rec.Value); len(found) > 0 {
+			values[int64(rec.Offset)] = value
+			names = append(names, found...)
+		}
+	}
+	if len(values) == 0 {
+		return b, nil, nil
+	}
+	builder := r.codecs.NewBuilder(batch.Like(b))
+	for rec, err := range r.codecs.Records(b, 0) {
+		if err != nil {
+			return nil, nil, err
+		}
+		value, changed := values[int64(rec.Offset)]
+		if !changed {
+			value = rec.Value
+		}
+		if !changed || value != nil {
+			builder.AddAt(rec.Offset, rec.Timestamp, rec.Key, value, rec.Headers...)
+		}
+	}
+	if b.LogAppendTime() || builder.Len() == 0 {
+		builder.SetMaxTimestamp(b.MaxTimestamp())
+	}
+	builder.SetLastOffset(b.LastOffset())
+	redacted, err := builder.Build()
+	slices.Sort(names)
+	return redacted, slices.Compact(names), err
+}
+
+// record returns a record's value without secrets, and their names. The value is nil if nothing remains.
+func (r *Redactor) record(key, value []byte) (redacted []byte, names []string) {
+	if string(key) == sessionKey && bytes.Contains(value, []byte(`"creation-timestamp"`)) {
+		return nil, []string{"Java workers: " + sessionKey}
+	}
+	connector, isConnector := bytes.CutPrefix(key, []byte(connectorKey))
+	if !isConnector {
+		match := r.taskKey.FindSubmatch(key)
+		if match == nil {
+			return nil, nil
+		}
+		connector = match[1]
+	}
+	var config struct {
+		Properties map[string]*string `json:"properties"`
+	}
+	decoder := json.NewDecoder(bytes.NewReader(value))
+	decoder.DisallowUnknownFields()
+	if decoder.Decode(&config) != nil || isConnector && config.Properties["connector.class"] == nil {
+		return nil, nil
+	}
+	for name, value := range config.Properties {
+		if value == nil {
+			continue
+		}
+		if text := r.property(name, *value); text != *value {
+			*value = text
+			names = append(names, string(connector)+": "+name)
+		}
+	}
+	redacted, _ = json.Marshal(config) // cannot fail for strings
+	return redacted, names
+}
+
+// property returns a property's value without secrets.
+func (r *Redactor) property(name, value string) string {
+	if r.named.MatchString(name) {
+		return r.replacement(value)
+	}
+	var text strings.Builder
+	done := 0
+	for _, match := range r.within.FindAllStringSubmatchIndex(value, -1) {
+		for group := range slices.Chunk(match[2:], 2) {
+			if start, end := group[0], group[1]; start >= 0 {
+				text.WriteString(value[done:start])
+				text.WriteString(r.replacement(value[start:end]))
+				done = end
+			}
+		}
+	}
+	return text.String() + value[done:]
+}
+
+// replacement returns the text that takes the place of what may be a secret.
+func (r *Redactor) replacement(value string) string {
+	if value == "" || value == "true" || value == "false" || r.reference.MatchString(value) {
+		return value
+	}
+	return LeftOut + rand.Text()
+}

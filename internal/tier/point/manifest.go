@@ -1,0 +1,133 @@
+package point
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+)
+
+// envelope is the stored form of a Point. CRC covers the bytes of Point.
+type envelope struct {
+	Version int             `json:"version"`
+	CRC     uint32          `json:"crc"`
+	Point   json.RawMessage `json:"point"`
+}
+
+// Commit stores a manifest, which makes the point exist. All objects that it names must be stored.
+func Commit(ctx context.Context, store objstore.Store, p *Point) error {
+	body, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	data, err := json.Marshal(envelope{Version: Version, CRC: Checksum(body), Point: body})
+	if err != nil {
+		return err
+	}
+	if err := objstore.PutBytes(ctx, store, clustersPrefix+string(p.Cluster), []byte(p.Cluster)); err != nil {
+		return err
+	}
+	return objstore.PutBytes(ctx, store, ManifestKey(p.Cluster, p.ID), data)
+}
+
+// Load reads a manifest. The error wraps objstore.ErrNotFound if the point does not exist.
+func Load(ctx context.Context, store objstore.Store, cluster model.ClusterID, id ID) (*Point, error) {
+	key := ManifestKey(cluster, id)
+	data, err := objstore.GetBytes(ctx, store, key)
+	if err != nil {
+		return nil, fmt.Errorf("reading restore point %s: %w", id, err)
+	}
+	var stored envelope
+	if err := json.Unmarshal(data, &stored); err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, key, err)
+	}
+	if stored.Version > Version {
+		return nil, fmt.Errorf("%w: %s has version %d, and this release reads up to %d; use a later release",
+			ErrVersion, key, stored.Version, Version)
+	}
+	p := new(Point)
+	if Checksum(stored.Point) != stored.CRC || json.Unmarshal(stored.Point, p) != nil {
+		return nil, fmt.Errorf("%w: %s has the wrong checksum", ErrCorrupt, key)
+	}
+	if p.Cluster != cluster || p.ID != id {
+		return nil, fmt.Errorf("%w: %s describes point %s of cluster %s", ErrCorrupt, key, p.ID, p.Cluster)
+	}
+	return p, nil
+}
+
+// Unreadable reports whether an error of Load is the manifest's fault, so that trying again is useless.
+func Unreadable(err error) bool { return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrVersion) }
+
+// IDs returns the IDs of a cluster's points, oldest first. It reads no manifest.
+func IDs(ctx context.Context, store objstore.Store, cluster model.ClusterID) ([]ID, error) {
+	return listIDs(ctx, store, manifestPrefix(cluster), manifestSuffix)
+}
+
+// Begun returns the IDs of the points that are being written, or whose writer has died, oldest first.
+func Begun(ctx context.Context, store objstore.Store, cluster model.ClusterID) ([]ID, error) {
+	return listIDs(ctx, store, BegunPrefix(cluster), "")
+}
+
+func listIDs(ctx context.Context, store objstore.Store, prefix, suffix string) (ids []ID, _ error) {
+	for object, err := range store.List(ctx, prefix) {
+		if err != nil {
+			return nil, fmt.Errorf("listing restore points: %w", err)
+		}
+		name, ok := strings.CutSuffix(strings.TrimPrefix(object.Key, prefix), suffix)
+		if ok && ID(name).Sequence() > 0 {
+			ids = append(ids, ID(name))
+		}
+	}
+	slices.SortFunc(ids, func(a, b ID) int {
+		return cmp.Or(cmp.Compare(a.Sequence(), b.Sequence()), cmp.Compare(a, b))
+	})
+	return ids, nil
+}
+
+// Clusters returns the clusters that have written points to a store.
+func Clusters(ctx context.Context, store objstore.Store) (clusters []model.ClusterID, _ error) {
+	for object, err := range store.List(ctx, clustersPrefix) {
+		if err != nil {
+			return nil, fmt.Errorf("listing the clusters with restore points: %w", err)
+		}
+		clusters = append(clusters, model.ClusterID(strings.TrimPrefix(object.Key, clustersPrefix)))
+	}
+	return clusters, nil
+}
+
+// List returns the points of the given clusters, or of all clusters in the store if none is given. The
+// points of a cluster are adjacent, newest first. If some manifests are unreadable, List returns the
+// others together with an error for which Unreadable is true.
+func List(ctx context.Context, store objstore.Store, clusters ...model.ClusterID) (points []*Point, err error) {
+	if len(clusters) == 0 {
+		if clusters, err = Clusters(ctx, store); err != nil {
+			return nil, err
+		}
+	}
+	var unreadable error
+	for _, cluster := range clusters {
+		ids, err := IDs(ctx, store, cluster)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range slices.Backward(ids) {
+			p, err := Load(ctx, store, cluster, id)
+			switch {
+			case err == nil:
+				points = append(points, p)
+			case errors.Is(err, objstore.ErrNotFound): // it has just expired
+			case Unreadable(err):
+				unreadable = errors.Join(unreadable, err)
+			default:
+				return nil, err
+			}
+		}
+	}
+	return points, unreadable
+}

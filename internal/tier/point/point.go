@@ -1,0 +1,174 @@
+// Package point is the format of a restore point: the state that a cluster had at one instant, kept in
+// an object store. docs/formats/backup.md describes the objects.
+//
+// A [Point] is a small manifest, which is written last, so a point is complete or it does not exist. It
+// names the cluster's metadata and some parts. A part lists [Partition]s, and a partition lists the
+// [Piece]s that hold its record batches. Later points share the pieces of earlier ones. Objects never
+// change, and every reference carries a checksum.
+//
+//	points, err := point.List(ctx, store)
+//	r, err := point.NewReader(store, points[0], passphrase)
+//	for p, err := range r.Partitions(ctx) {
+//		for b, err := range r.Batches(ctx, p) { … }
+//	}
+//
+// Secrets are stored only in sealed (encrypted) objects. A reader without the key gets everything else.
+package point
+
+import (
+	"errors"
+	"hash/crc32"
+	"time"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// Version is the version of the format that this release writes, and the highest that it reads.
+const Version = 1
+
+var (
+	// ErrCorrupt means that an object of a restore point does not have the content that was written.
+	ErrCorrupt = errors.New("corrupt restore point")
+	// ErrVersion means that a later release wrote the restore point.
+	ErrVersion = errors.New("unsupported version of a restore point")
+	// ErrWrongKey means that the secrets of a restore point were encrypted with another key.
+	ErrWrongKey = errors.New("ottla.backup.key is not the key that encrypted the secrets of the restore point")
+)
+
+// Point is the manifest of a restore point.
+type Point struct {
+	Cluster model.ClusterID `json:"cluster"`
+	ID      ID              `json:"id"`
+	// Base is the point whose pieces this one may share, or "".
+	Base ID `json:"base,omitempty"`
+	// Time is the instant of the cut.
+	Time time.Time `json:"time"`
+
+	Totals
+	Topics int `json:"topics"`
+	// Excluded lists the topics whose records are left out because of ottla.backup.enable=false.
+	Excluded []string `json:"excluded,omitempty"`
+
+	// Metadata holds the metadata records without secrets, as of MetadataOffset in the metadata log.
+	Metadata       Extent       `json:"metadata"`
+	MetadataOffset model.Offset `json:"metadata_offset"`
+	Parts          []Extent     `json:"parts"`
+	Secrets        Secrets      `json:"secrets"`
+}
+
+// Totals sums up partitions.
+type Totals struct {
+	Partitions       int   `json:"partitions"`
+	TieredPartitions int   `json:"tiered_partitions"` // the partitions whose chain has entries
+	Bytes            int64 `json:"bytes"`             // the size of all pieces
+	TieredBytes      int64 `json:"tiered_bytes"`      // the size of all chains
+	NewBytes         int64 `json:"new_bytes"`         // the size of the pieces that were written for this point
+}
+
+// Add adds other to t.
+func (t *Totals) Add(other Totals) {
+	t.Partitions += other.Partitions
+	t.TieredPartitions += other.TieredPartitions
+	t.Bytes += other.Bytes
+	t.TieredBytes += other.TieredBytes
+	t.NewBytes += other.NewBytes
+}
+
+// Secrets describes the secrets that the cluster had. If Key is nil, they are left out.
+type Secrets struct {
+	Key *KeyInfo `json:"key,omitempty"`
+	// Metadata holds the sealed metadata records. It is nil without a key.
+	Metadata *Extent `json:"metadata,omitempty"`
+
+	Credentials int `json:"credentials"` // the number of SCRAM credentials
+	Tokens      int `json:"tokens"`      // the number of delegation tokens
+	// Configs names the secret configs, such as "broker 1: ssl.key.password".
+	Configs []string `json:"configs,omitempty"`
+	// Connectors names the secret properties in Connect's config topics, such as "orders: database.password".
+	Connectors []string `json:"connectors,omitempty"`
+}
+
+// Count returns the number of secrets.
+func (s Secrets) Count() int { return s.Credentials + s.Tokens + len(s.Configs) + len(s.Connectors) }
+
+// Partition is one partition at the cut. It has the records in [Start, End): those of Chain, followed by
+// those of Pieces. Transactions may be open at End.
+type Partition struct {
+	Topic   string       `json:"topic"`
+	TopicID model.UUID   `json:"-"`
+	Index   int32        `json:"partition"`
+	Start   model.Offset `json:"start"`
+	End     model.Offset `json:"end"`
+	// LeaderEpoch is the leader's epoch at the cut. LastEpoch is the epoch in which offset End-1 was
+	// written, or model.NoEpoch if the leader's log was empty.
+	LeaderEpoch model.Epoch `json:"leader_epoch"`
+	LastEpoch   model.Epoch `json:"last_epoch"`
+
+	// Excluded is set if the topic has opted out. Start then equals End. Such a partition is missing from
+	// the point if it had no leader.
+	Excluded bool `json:"excluded,omitempty"`
+	// Chain is the remote part of a tiered partition as committed before the cut, or nil.
+	Chain *chain.Chain `json:"chain,omitempty"`
+	// Pieces cover [CopyStart(), End) without gap or overlap. The first may begin earlier.
+	Pieces []Piece `json:"pieces,omitempty"`
+}
+
+// ID returns the partition's topic ID and index.
+func (p Partition) ID() model.TopicIDPartition {
+	return model.TopicIDPartition{ID: p.TopicID, Partition: p.Index}
+}
+
+// Name returns the partition's topic name and index.
+func (p Partition) Name() model.TopicPartition {
+	return model.TopicPartition{Topic: p.Topic, Partition: p.Index}
+}
+
+// CopyStart returns the first offset that the pieces must provide.
+func (p Partition) CopyStart() model.Offset {
+	if p.Chain == nil {
+		return p.Start
+	}
+	return max(p.Start, p.Chain.End)
+}
+
+// Bytes returns the size of the pieces.
+func (p Partition) Bytes() (size int64) {
+	for _, piece := range p.Pieces {
+		size += piece.Size
+	}
+	return size
+}
+
+// TieredBytes returns the size of the chain.
+func (p Partition) TieredBytes() int64 {
+	if p.Chain == nil {
+		return 0
+	}
+	return p.Chain.Bytes()
+}
+
+// Piece holds the batches of a log in [Start, End), in the format of a segment file. Compaction leaves
+// gaps, so a piece may even be empty; it then has no object.
+type Piece struct {
+	Start model.Offset `json:"start"`
+	End   model.Offset `json:"end"`
+	Extent
+
+	// Redacted names the secrets that were blanked in the batches, which are from Connect's config topic.
+	// Sealed then holds the original batches if the point has a key.
+	Redacted []string `json:"redacted,omitempty"`
+	Sealed   *Extent  `json:"sealed,omitempty"`
+}
+
+// Extent is a range of bytes in an object.
+type Extent struct {
+	Object     Object `json:"object,omitempty"`
+	ObjectSize int64  `json:"object_size,omitempty"`
+	Position   int64  `json:"position,omitempty"`
+	Size       int64  `json:"size"`
+	CRC        uint32 `json:"crc"`
+}
+
+// Checksum returns the value of Extent.CRC for data.
+func Checksum(data []byte) uint32 { return crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)) }

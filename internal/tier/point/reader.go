@@ -1,0 +1,175 @@
+package point
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/record"
+)
+
+// Reader reads the content of a point. It is safe for concurrent use.
+type Reader struct {
+	Point *Point
+
+	store objstore.Store
+	key   *Key // nil if the secrets are left out
+}
+
+// NewReader returns a reader for a point. passphrase is the value of ottla.backup.key. If it is empty, or
+// the point has no key, the reader leaves out the secrets. The error is ErrWrongKey for another key.
+func NewReader(store objstore.Store, p *Point, passphrase string) (*Reader, error) {
+	r := &Reader{Point: p, store: store}
+	if passphrase == "" || p.Secrets.Key == nil {
+		return r, nil
+	}
+	key, err := NewKey(passphrase, p.Cluster, p.Secrets.Key.Iterations)
+	if err != nil {
+		return nil, err
+	}
+	if key.Info != *p.Secrets.Key {
+		return nil, ErrWrongKey
+	}
+	r.key = key
+	return r, nil
+}
+
+// Unsealed reports whether the reader provides the secrets that Point.Secrets describes.
+func (r *Reader) Unsealed() bool { return r.key != nil }
+
+// Metadata returns the records of the cluster's metadata image, in an order that image.Load accepts.
+func (r *Reader) Metadata(ctx context.Context) ([]record.Metadata, error) {
+	data, err := r.read(ctx, r.Point.Metadata)
+	if err != nil {
+		return nil, err
+	}
+	if sealed := r.Point.Secrets.Metadata; sealed != nil && r.key != nil {
+		secret, err := r.readSealed(ctx, *sealed)
+		if err != nil {
+			return nil, err
+		}
+		data = append(data, secret...)
+	}
+	return decodeMetadata(data)
+}
+
+// Partitions yields the point's partitions in no particular order. An error ends the sequence.
+func (r *Reader) Partitions(ctx context.Context) iter.Seq2[Partition, error] {
+	return Partitions(ctx, r.store, r.Point)
+}
+
+// Batches yields the batches of a partition's pieces in offset order, with verified checksums. The first
+// batch contains p.CopyStart() or follows it. The caller may keep and modify the batches, but one batch
+// keeps its whole piece in memory. An error ends the sequence.
+func (r *Reader) Batches(ctx context.Context, p Partition) iter.Seq2[batch.Batch, error] {
+	return func(yield func(batch.Batch, error) bool) {
+		start := p.CopyStart()
+		next := model.Offset(0)
+		for _, piece := range p.Pieces {
+			for b, err := range r.piece(ctx, piece) {
+				if err == nil && (b.BaseOffset() < next || b.NextOffset() > piece.End) {
+					err = fmt.Errorf("%w: the batch at offset %d is out of order", ErrCorrupt, b.BaseOffset())
+				}
+				if err != nil {
+					yield(nil, fmt.Errorf("%s, offsets %d to %d: %w", p.Name(), piece.Start, piece.End-1, err))
+					return
+				}
+				next = b.NextOffset()
+				if next > start && !yield(b, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// piece yields the batches of one piece.
+func (r *Reader) piece(ctx context.Context, piece Piece) iter.Seq2[batch.Batch, error] {
+	var data []byte
+	var err error
+	if piece.Sealed != nil && r.key != nil {
+		data, err = r.readSealed(ctx, *piece.Sealed)
+	} else {
+		data, err = r.read(ctx, piece.Extent)
+	}
+	if err != nil {
+		return func(yield func(batch.Batch, error) bool) { yield(nil, err) }
+	}
+	return Split(data)
+}
+
+// Split yields the batches in data, and verifies their checksums. An error ends the sequence.
+func Split(data []byte) iter.Seq2[batch.Batch, error] {
+	return func(yield func(batch.Batch, error) bool) {
+		for rest := data; len(rest) > 0; {
+			size, err := batch.Peek(rest)
+			if err == nil && size > len(rest) {
+				err = fmt.Errorf("%w: the last batch is cut short", batch.ErrCorrupt)
+			}
+			if err == nil {
+				err = batch.Batch(rest[:size]).Check()
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if !yield(batch.Batch(rest[:size:size]), nil) {
+				return
+			}
+			rest = rest[size:]
+		}
+	}
+}
+
+func (r *Reader) read(ctx context.Context, e Extent) ([]byte, error) {
+	return Read(ctx, r.store, r.Point.Cluster, e)
+}
+
+func (r *Reader) readSealed(ctx context.Context, e Extent) ([]byte, error) {
+	sealed, err := r.read(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	return r.key.open(sealed)
+}
+
+// maxExtent is above the size of any batch. It keeps a corrupt size from exhausting the memory.
+const maxExtent = 1 << 32
+
+// Read returns the bytes of an extent of a cluster's point, and verifies their checksum.
+func Read(ctx context.Context, store objstore.Store, cluster model.ClusterID, e Extent) ([]byte, error) {
+	key := e.Object.Key(cluster)
+	if e.Size < 0 || e.Size > maxExtent || e.Position < 0 {
+		return nil, fmt.Errorf("%w: it names %d bytes at position %d of %s", ErrCorrupt, e.Size, e.Position, key)
+	}
+	if e.Size == 0 {
+		return nil, nil
+	}
+	data := make([]byte, e.Size)
+	err := objstore.ReadAt(ctx, store, key, data, e.Position)
+	switch {
+	case errors.Is(err, objstore.ErrNotFound):
+		return nil, fmt.Errorf("%w: the object %s is missing", ErrCorrupt, key)
+	case errors.Is(err, objstore.ErrRange):
+		return nil, fmt.Errorf("%w: the object %s is cut short", ErrCorrupt, key)
+	case err != nil:
+		return nil, fmt.Errorf("reading %s: %w", key, err)
+	case Checksum(data) != e.CRC:
+		return nil, fmt.Errorf("%w: %d bytes at position %d of %s have the wrong checksum",
+			ErrCorrupt, e.Size, e.Position, key)
+	}
+	return data, nil
+}
+
+// Write stores data as a whole object of a cluster's point.
+func Write(
+	ctx context.Context, store objstore.Store, cluster model.ClusterID, object Object, data []byte,
+) (Extent, error) {
+	size := int64(len(data))
+	e := Extent{Object: object, ObjectSize: size, Size: size, CRC: Checksum(data)}
+	return e, objstore.PutBytes(ctx, store, object.Key(cluster), data)
+}
