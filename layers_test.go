@@ -45,7 +45,7 @@ internal/controller
 internal/coord internal/coord/group/assign
 internal/coord/group internal/coord/txn internal/coord/share internal/tier/chain
 internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry internal/tier/segment
-internal/replication
+internal/replication internal/tier/point
 internal/quorum
 internal/link internal/audit
 internal/broker

@@ -131,7 +131,9 @@ func (r *Redactor) property(name, value string) string {
 	done := 0
 	for _, match := range r.within.FindAllStringSubmatchIndex(value, -1) {
 		for group := range slices.Chunk(match[2:], 2) {
-			if start, end := group[0], group[1]; start >= 0 {
+			start := group[0]
+			end := group[1]
+			if start >= 0 {
 				text.WriteString(value[done:start])
 				text.WriteString(r.replacement(value[start:end]))
 				done = end
