@@ -7,10 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -22,6 +20,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/tags"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/objstore"
+	s3client "ottla.dev/ottla/internal/objstore/s3"
 )
 
 // bucket is the client of the store. It is safe for concurrent use.
@@ -45,16 +45,6 @@ type bucket struct {
 	tagsRejected      atomic.Bool
 }
 
-func awsHost(service, region string) string {
-	if strings.HasPrefix(region, "cn-") {
-		return service + "." + region + ".amazonaws.com.cn"
-	}
-	if strings.HasPrefix(region, "eusc-") { // the European Sovereign Cloud
-		return service + "." + region + ".amazonaws.eu"
-	}
-	return service + "." + region + ".amazonaws.com"
-}
-
 func newBucket(env connect.Env) (b *bucket, err error) {
 	cfg := env.Config
 	b = &bucket{
@@ -69,7 +59,7 @@ func newBucket(env connect.Env) (b *bucket, err error) {
 		storageClass: cfg.String("ottla.s3.storage.class"),
 		tagsOptional: cfg.String("s3.object.behavior.on.tagging.error") == "ignore",
 	}
-	b.keys = credentials.New(&provider{cfg: cfg, host: env.Host, timeout: &b.timeout})
+	b.keys = s3client.NewCredentials(newProvider(env).retrieve, func() time.Duration { return b.timeout })
 	switch {
 	case s3utils.CheckValidBucketName(b.name) != nil:
 		return nil, problem(
@@ -91,13 +81,12 @@ func newBucket(env connect.Env) (b *bucket, err error) {
 }
 
 func (b *bucket) connect(cfg connect.Config) error {
-	address := cmp.Or(cfg.String("store.url"), awsHost("s3", cfg.String("s3.region")))
+	address := cmp.Or(cfg.String("store.url"), s3client.Host("s3", cfg.String("s3.region")))
 	if !strings.Contains(address, "://") {
 		address = "https://" + address
 	}
-	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.Trim(u.Path, "/") != "" ||
-		u.RawQuery != "" {
+	u, err := objstore.ParseEndpoint(address)
+	if err != nil {
 		return problem(
 			"store.url", "invalid URL: use http://host:port or https://host:port, without credentials or a path",
 		)
@@ -124,71 +113,24 @@ func (b *bucket) connect(cfg connect.Config) error {
 	if options.Region == "" {
 		return problem("s3.region", "the region is empty; for a store without regions, use us-east-1")
 	}
-	newHost, err := checkRegion(u, options.Region)
-	if err != nil {
-		return err
-	}
 	if cfg.Bool("s3.path.style.access.enabled") && !cfg.Bool("s3.wan.mode") {
 		options.BucketLookup = minio.BucketLookupPath
 	}
-	if b.client, err = minio.NewCore(u.Host, options); err != nil {
+	b.client, b.unknownRegion, err = s3client.NewClient(u, b.name, options, "store.url")
+	if errors.As(err, new(s3client.RegionError)) {
+		return problem("s3.region", err.Error())
+	}
+	if err != nil {
 		return problem("store.url", "invalid URL: "+err.Error())
 	}
-	b.client.SetS3EnableDualstack(strings.Contains(u.Host, ".dualstack."))
 	if cfg.Bool("s3.wan.mode") {
 		if cfg.String("store.url") != "" {
 			return problem("s3.wan.mode", "Transfer Acceleration cannot be combined with store.url")
 		}
 		b.client.SetS3TransferAccelerate("s3-accelerate.amazonaws.com")
-	} else if newHost != "" {
-		// This is the library's only way to fix the host, and does nothing else. It excludes names with dots.
-		b.client.SetS3TransferAccelerate(newHost)
-		b.unknownRegion = true
-		if strings.Contains(b.name, ".") {
-			return problem("s3.region", fmt.Sprintf("unknown region %q; if it is a new one, "+
-				"use a bucket without dots in its name, or set store.url to a PrivateLink endpoint", options.Region))
-		}
+		b.unknownRegion = false
 	}
 	return nil
-}
-
-// checkRegion returns the host of a region whose requests minio-go would send to another one, and ""
-// for other regions. For Amazon S3, the library replaces the host with that of the region, and with
-// that of us-east-1 if it does not know the region.
-func checkRegion(endpoint *url.URL, region string) (newHost string, _ error) {
-	if !s3utils.IsAmazonEndpoint(*endpoint) {
-		return "", nil
-	}
-	// A presigned URL is the only way to see that host. With a region and a key, it needs no request.
-	probe, err := minio.New(endpoint.Host, &minio.Options{
-		Creds:  credentials.NewStaticV4("probe", "probe", ""),
-		Region: region,
-	})
-	if err != nil {
-		return "", problem("store.url", "invalid URL: "+err.Error())
-	}
-	target, err := probe.PresignedGetObject(context.Background(), "probe", "probe", time.Minute, nil)
-	if err != nil {
-		return "", problem("store.url", "invalid URL: "+err.Error())
-	}
-	// What the library takes for the host's region can also be "accelerate", or start with "fips-".
-	named := strings.TrimPrefix(s3utils.GetRegionFromURL(*endpoint), "fips-")
-	if named != region && strings.ContainsAny(named, "0123456789") {
-		message := fmt.Sprintf("the region is %s, but store.url is in %s; correct one", region, named)
-		return "", problem("s3.region", message)
-	}
-	wellFormed := regexp.MustCompile(`^[a-z]+(-[a-z]+)+-[0-9]+$`).MatchString(region)
-	switch {
-	case strings.Contains(target.Host, "."+region+".") || strings.HasSuffix(target.Host, endpoint.Host):
-		return "", nil
-	case !wellFormed:
-		return "", problem("s3.region", fmt.Sprintf(
-			"unknown region %q of Amazon S3; correct it, or set store.url if the store is not under amazonaws.com",
-			region))
-	case named == region:
-		return endpoint.Host, nil
-	}
-	return awsHost("s3", region), nil
 }
 
 func encryption(cfg connect.Config) (encrypt.ServerSide, error) {
@@ -241,58 +183,24 @@ func fixedTags(cfg connect.Config) (map[string]string, error) {
 	return all, nil
 }
 
-// response returns the store's error response, or the zero value for another error.
-func response(err error) (r minio.ErrorResponse) {
-	errors.As(err, &r)
-	return r
-}
-
-func retriable(err error) bool {
-	r := response(err)
-	switch r.Code {
-	case "RequestTimeout", "SlowDown", "InternalError", "ExpiredToken", "BadDigest", "IncompleteBody":
-		return true
-	case "PreconditionFailed", "ConditionalRequestConflict": // S3 requires a new upload
-		return false
+// request calls send until it succeeds or may not be retried; see objstore.Retry.
+func request[T any](ctx context.Context, b *bucket, retries int, send func(context.Context) (T, error)) (T, error) {
+	policy := objstore.Policy{
+		Timeout: b.timeout,
+		Retries: retries,
+		Backoff: b.backoff,
+		OnRetry: func(err error) { b.log.Warn("S3 request failed; retrying", "error", explain(err)) },
 	}
-	// A status of 200 is a completion that failed after its response had started.
-	return r.StatusCode <= http.StatusOK || r.StatusCode == http.StatusRequestTimeout ||
-		r.StatusCode == http.StatusTooManyRequests ||
-		r.StatusCode >= http.StatusInternalServerError && r.StatusCode != http.StatusNotImplemented
-}
-
-// request calls send until it succeeds or may not be retried. An attempt is canceled when it has
-// not called progress for the duration of the timeout.
-func (b *bucket) request(
-	ctx context.Context, retries int, send func(ctx context.Context, progress func()) error,
-) error {
-	for attempt, wait := 0, min(b.backoff, time.Minute); ; attempt, wait = attempt+1, min(2*wait, time.Minute) {
-		limited, cancel := context.WithCancel(ctx)
-		watchdog := time.AfterFunc(b.timeout, cancel)
-		err := send(limited, func() { watchdog.Reset(b.timeout) })
-		if err != nil && limited.Err() != nil && ctx.Err() == nil && !errors.As(err, new(credentialsError)) {
-			err = fmt.Errorf("timeout: the store made no progress for %v (ottla.s3.timeout.ms)", b.timeout)
-		}
-		watchdog.Stop()
-		cancel()
-		if err == nil || ctx.Err() != nil || attempt >= retries || !retriable(err) {
-			return err
-		}
-		if response(err).Code == "ExpiredToken" {
-			b.keys.Expire()
-		}
-		b.log.Warn("S3 request failed; retrying", "error", explain(err))
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(rand.N(wait + 1)): //nolint:gosec // jitter
-		}
+	result, err := s3client.Request(ctx, policy, b.keys, send)
+	if errors.Is(err, objstore.ErrStalled) {
+		err = fmt.Errorf("timeout: %w (ottla.s3.timeout.ms)", err)
 	}
+	return result, err
 }
 
 // explain adds the code of an error response, and the remedy if there is a likely one.
 func explain(err error) error {
-	r := response(err)
+	r := s3client.Response(err)
 	remedy := ""
 	switch r.Code {
 	case "":
@@ -316,18 +224,18 @@ func explain(err error) error {
 // check tests the address, credentials and bucket by reading an object that does not exist. Unlike
 // the response to HEAD, that to GET names the cause of a failure.
 func (b *bucket) check(ctx context.Context, prefix string, retries int) []connect.Problem {
-	err := b.request(ctx, retries, func(ctx context.Context, _ func()) error {
+	_, err := request(ctx, b, retries, func(ctx context.Context) (any, error) {
 		body, _, _, err := b.client.GetObject(ctx, b.name, prefix+"ottla-access-check", minio.GetObjectOptions{})
 		if err != nil {
-			return err
+			return nil, err
 		}
-		return body.Close()
+		return nil, body.Close()
 	})
 	p := connect.Problem{Property: "s3.bucket.name"}
-	switch code := response(err).Code; {
+	switch code := s3client.Response(err).Code; {
 	case err == nil, code == "NoSuchKey", code == "AccessDenied" && !b.conditional: // which needs only to write
 		return nil
-	case errors.As(err, new(credentialsError)), code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch":
+	case errors.As(err, new(s3client.CredentialsError)), code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch":
 		p.Property = "aws.access.key.id"
 	case code == "PermanentRedirect", code == "AuthorizationHeaderMalformed":
 		p.Property = "s3.region"

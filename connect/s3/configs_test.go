@@ -49,7 +49,7 @@ func TestRegionIsNotReplaced(t *testing.T) {
 		{"", "eu-west-9", "a.b", "without dots"},
 		{"", "east-1", "abc", "unknown region"},
 		{"s3.amazonaws.com", "EU-WEST-1", "abc", "unknown region"},
-		{awsHost("s3", "eu-west-1"), "us-west-2", "abc", "store.url is in eu-west-1"},
+		{"s3.eu-west-1.amazonaws.com", "us-west-2", "abc", "store.url is in eu-west-1"},
 	} {
 		b, err := newBucket(connecttest.Env(t, Plugins().Connectors[0].Config, map[string]string{
 			"store.url":             c.store,

@@ -13,12 +13,13 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/objstore"
+	s3client "ottla.dev/ottla/internal/objstore/s3"
 )
 
 const (
@@ -48,14 +49,12 @@ type stored struct {
 }
 
 func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) {
-	var info minio.ObjectInfo
-	err := b.request(ctx, b.retries, func(ctx context.Context, _ func()) (err error) {
-		info, err = b.client.StatObject(
+	info, err := request(ctx, b, b.retries, func(ctx context.Context) (minio.ObjectInfo, error) {
+		return b.client.StatObject(
 			ctx, b.name, name, minio.StatObjectOptions{ServerSideEncryption: b.customerKey()},
 		)
-		return err
 	})
-	if response(err).StatusCode == http.StatusNotFound {
+	if s3client.Response(err).StatusCode == http.StatusNotFound {
 		return found, nil
 	} else if err != nil {
 		return found, fmt.Errorf("cannot check for the object %s in bucket %s: %w", name, b.name, explain(err))
@@ -86,7 +85,7 @@ func (b *bucket) put(ctx context.Context, o object) error {
 	tagged := b.tags != nil && !b.tagsRejected.Load()
 	for attempt := 0; ; attempt++ {
 		err := b.upload(ctx, o, found.etag, tagged)
-		r := response(err)
+		r := s3client.Response(err)
 		conflict := r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict ||
 			slices.Contains(
 				[]string{"PreconditionFailed", "ConditionalRequestConflict", "NoSuchUpload", "NoSuchKey"}, r.Code,
@@ -154,7 +153,7 @@ func (b *bucket) upload(ctx context.Context, o object, replace string, tagged bo
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(b.timeout, 2*time.Second))
 		defer cancel()
 		if err := b.client.AbortMultipartUpload(ctx, b.name, o.name, u.id); err != nil &&
-			response(err).StatusCode != http.StatusNotFound {
+			s3client.Response(err).StatusCode != http.StatusNotFound {
 			b.log.Warn("cannot abort a multipart upload; its parts remain until a lifecycle rule removes them",
 				"object", o.name, "error", explain(err))
 		}
@@ -198,29 +197,28 @@ func (u *upload) Write(p []byte) (written int, _ error) {
 
 func (u *upload) sendPart() error {
 	if u.id == "" {
-		err := u.request(u.ctx, u.retries, func(ctx context.Context, _ func()) (err error) {
-			u.id, err = u.client.NewMultipartUpload(ctx, u.name, u.object, u.options)
-			return err
+		id, err := request(u.ctx, u.bucket, u.retries, func(ctx context.Context) (string, error) {
+			return u.client.NewMultipartUpload(ctx, u.name, u.object, u.options)
 		})
 		if err != nil {
 			return err
 		}
+		u.id = id
 	}
-	err := u.send(func(ctx context.Context, body io.Reader, md5, sha string) error {
+	number := len(u.parts) + 1
+	etag, err := u.send(func(ctx context.Context, c content) (string, error) {
 		options := minio.PutObjectPartOptions{
-			Md5Base64:            md5,
-			Sha256Hex:            sha,
+			Md5Base64:            c.md5,
+			Sha256Hex:            c.sha,
 			SSE:                  u.customerKey(),
 			DisableContentSha256: true,
 		}
-		part, err := u.client.PutObjectPart(
-			ctx, u.name, u.object, u.id, len(u.parts)+1, body, int64(len(u.part)), options,
-		)
-		if err == nil {
-			u.parts = append(u.parts, minio.CompletePart{PartNumber: len(u.parts) + 1, ETag: part.ETag})
-		}
-		return err
+		part, err := u.client.PutObjectPart(ctx, u.name, u.object, u.id, number, c.body, c.size, options)
+		return part.ETag, err
 	})
+	if err == nil {
+		u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: etag})
+	}
 	u.part = u.part[:0]
 	return err
 }
@@ -237,55 +235,42 @@ func (u *upload) finish(exclusive bool, replace string) error {
 		options.SetMatchETagExcept("*")
 	}
 	if u.id == "" {
-		return u.send(func(ctx context.Context, body io.Reader, md5, sha string) error {
-			_, err := u.client.PutObject(ctx, u.name, u.object, body, int64(len(u.part)), md5, sha, options)
-			return err
+		_, err := u.send(func(ctx context.Context, c content) (string, error) {
+			info, err := u.client.PutObject(ctx, u.name, u.object, c.body, c.size, c.md5, c.sha, options)
+			return info.ETag, err
 		})
+		return err
 	}
 	if err := u.sendPart(); err != nil {
 		return err
 	}
-	return u.request(u.ctx, u.retries, func(ctx context.Context, _ func()) error {
-		_, err := u.client.CompleteMultipartUpload(ctx, u.name, u.object, u.id, u.parts, options)
-		return err
+	_, err := request(u.ctx, u.bucket, u.retries, func(ctx context.Context) (minio.UploadInfo, error) {
+		return u.client.CompleteMultipartUpload(ctx, u.name, u.object, u.id, u.parts, options)
 	})
+	return err
 }
 
-// send makes a request whose body is the current part.
-func (u *upload) send(request func(ctx context.Context, body io.Reader, md5, sha string) error) error {
+// content is the body of one attempt, with its checksums.
+type content struct {
+	body     io.Reader
+	size     int64
+	md5, sha string
+}
+
+// send makes a request whose body is the current part, and returns the ETag.
+func (u *upload) send(attempt func(context.Context, content) (string, error)) (string, error) {
 	digest := md5.Sum(u.part) //nolint:gosec // S3's checksum
-	sha := ""
+	part := content{size: int64(len(u.part)), md5: base64.StdEncoding.EncodeToString(digest[:])}
 	if u.client.EndpointURL().Scheme == "http" { // without TLS, only the signature protects the body
 		sum := sha256.Sum256(u.part)
-		sha = hex.EncodeToString(sum[:])
+		part.sha = hex.EncodeToString(sum[:])
 	}
-	return u.request(u.ctx, u.retries, func(ctx context.Context, progress func()) error {
-		body := &body{data: bytes.NewReader(u.part), progress: progress}
-		defer body.detach()
-		return request(ctx, body, base64.StdEncoding.EncodeToString(digest[:]), sha)
+	// net/http may read a body even after the request has returned, when the part's buffer is in use again.
+	data, detach := objstore.Lend(bytes.NewReader(u.part))
+	defer detach()
+	return request(u.ctx, u.bucket, u.retries, func(ctx context.Context) (string, error) {
+		c := part
+		c.body = s3client.Body(ctx, data, 0, c.size)
+		return attempt(ctx, c)
 	})
-}
-
-// A body reports the progress of a request. net/http may read it even after the request has
-// returned, when the part's buffer is in use again.
-type body struct {
-	mu       sync.Mutex
-	data     io.Reader // nil once detached
-	progress func()
-}
-
-func (b *body) Read(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.data == nil {
-		return 0, io.ErrClosedPipe
-	}
-	b.progress()
-	return b.data.Read(p)
-}
-
-func (b *body) detach() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.data = nil
 }

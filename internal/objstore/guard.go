@@ -64,8 +64,8 @@ func (g *guard) Put(ctx context.Context, key string, body io.ReaderAt, size int6
 	if size < 0 {
 		return fmt.Errorf("cannot write %s: the size %d is negative", key, size)
 	}
-	source := &source{body: body}
-	defer source.detach()
+	source, detach := Lend(body)
+	defer detach()
 	err := g.policy.Do(ctx, func(ctx context.Context) error { return g.backend.Put(ctx, key, source, size) })
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", key, err)
@@ -73,13 +73,18 @@ func (g *guard) Put(ctx context.Context, key string, body io.ReaderAt, size int6
 	return nil
 }
 
-// A source is the body of a Put. It keeps abandoned attempts from reading the body after Put has returned.
+// Lend returns a view of body that fails once detach has returned, so that an abandoned attempt cannot read
+// memory that is in use again. Reading beyond the end of body is a permanent error.
+func Lend(body io.ReaderAt) (view io.ReaderAt, detach func()) {
+	s := &source{body: body}
+	return s, s.detach
+}
+
 type source struct {
 	mu   sync.RWMutex
 	body io.ReaderAt // nil once detached
 }
 
-// ReadAt fills p or fails: back ends read only within the size that the caller stated.
 func (s *source) ReadAt(p []byte, offset int64) (int, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -18,6 +18,8 @@ type Policy struct {
 	Backoff time.Duration
 	// Jitter chooses a wait of at most limit. If it is nil, the wait is random.
 	Jitter func(limit time.Duration) time.Duration
+	// OnRetry, if not nil, is told of each failure that is going to be retried.
+	OnRetry func(error)
 }
 
 const maxBackoff = time.Minute
@@ -91,6 +93,9 @@ func retry[T any](ctx context.Context, p Policy, attempt func() (T, error)) (T, 
 func (p Policy) afterFailure(ctx context.Context, failures int, err error) error {
 	if ctx.Err() == nil && (isPermanent(err) || failures > p.Retries) {
 		return err
+	}
+	if ctx.Err() == nil && p.OnRetry != nil {
+		p.OnRetry(err)
 	}
 	if ctx.Err() == nil && p.Wait(ctx, failures) == nil {
 		return nil

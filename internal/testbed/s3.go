@@ -12,6 +12,24 @@ import (
 type S3 struct {
 	URL                          string
 	Region, AccessKey, SecretKey string
+	Dir                          string // has a directory for each bucket, and in it a file for each object
+}
+
+// MakeBucket creates a bucket.
+func (s S3) MakeBucket(tb testing.TB, name string) {
+	tb.Helper()
+	check(tb, os.Mkdir(filepath.Join(s.Dir, name), 0o750))
+}
+
+// Env returns the environment variables that give a client the server's key, and keep it from looking for
+// an instance role.
+func (s S3) Env() map[string]string {
+	return map[string]string{
+		"AWS_ACCESS_KEY_ID":         s.AccessKey,
+		"AWS_SECRET_ACCESS_KEY":     s.SecretKey,
+		"AWS_SESSION_TOKEN":         "",
+		"AWS_EC2_METADATA_DISABLED": "true",
+	}
 }
 
 // StartS3 starts a server without buckets. Its temporary directory must support extended attributes.
@@ -27,8 +45,9 @@ func StartS3(tb testing.TB) S3 {
 	})
 	addr := FreeAddr(tb)
 	s := S3{URL: "http://" + addr, Region: "us-east-1", AccessKey: "testbed", SecretKey: "testbed-password"}
+	s.Dir = tb.TempDir()
 	cmd := exec.Command(
-		filepath.Join(dir, "versitygw"), "--port", addr, "--region", s.Region, "--quiet", "posix", tb.TempDir(),
+		filepath.Join(dir, "versitygw"), "--port", addr, "--region", s.Region, "--quiet", "posix", s.Dir,
 	)
 	cmd.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKey, "ROOT_SECRET_KEY=" + s.SecretKey}
 	Start(tb, cmd).Await(tb, "versitygw to listen", func() error {

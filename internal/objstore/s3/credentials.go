@@ -1,0 +1,238 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+const renewalMargin = 5 * time.Minute
+
+// ErrNoSecretKey means that the environment has the ID of a key, but not its secret.
+var ErrNoSecretKey = errors.New("AWS_SECRET_ACCESS_KEY is not set")
+
+// A Source finds credentials. It returns credentials without an ID if it is not set up.
+type Source func(*credentials.CredContext) (credentials.Value, error)
+
+// First returns the answer of the first source that is set up.
+func First(cc *credentials.CredContext, sources ...Source) (credentials.Value, error) {
+	for _, source := range sources {
+		if v, err := source(cc); err != nil || v.AccessKeyID != "" {
+			return v, err
+		}
+	}
+	return credentials.Value{}, nil
+}
+
+// A CredentialsError is a failure to get credentials, as opposed to a failure of the store.
+type CredentialsError struct{ error }
+
+func (e CredentialsError) Unwrap() error { return e.error }
+
+// NewCredentials returns credentials that come from find and are renewed before they expire.
+// timeout returns the timeout of a request to the store.
+func NewCredentials(find Source, timeout func() time.Duration) *credentials.Credentials {
+	return credentials.New(&provider{find: find, timeout: timeout})
+}
+
+// A provider needs no lock, because minio-go serializes its calls.
+type provider struct {
+	find    Source
+	timeout func() time.Duration
+	renew   time.Time
+}
+
+func (p *provider) IsExpired() bool { return !time.Now().Before(p.renew) }
+
+func (p *provider) Retrieve() (credentials.Value, error) {
+	return credentials.Value{}, errors.New("credentials were requested outside a request")
+}
+
+func (p *provider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	// minio-go removes the request's deadline, and all later requests wait for this call. It ends
+	// before the request does, so that the error names the service that is silent.
+	ctx, cancel := context.WithTimeout(cc.Context, p.timeout()/2)
+	defer cancel()
+	v, err := p.find(&credentials.CredContext{Client: cc.Client, Context: ctx})
+	if err != nil {
+		return v, CredentialsError{err}
+	}
+	valid := renewalMargin // after which a file is read again
+	if !v.Expiration.IsZero() {
+		valid = max(time.Until(v.Expiration)-renewalMargin, time.Until(v.Expiration)/2)
+	}
+	p.renew = time.Now().Add(valid)
+	v.SignerType = credentials.SignatureV4
+	return v, nil
+}
+
+// A Machine is where credentials are looked for. Its sources replace minio-go's providers, which read any
+// variable and any file; a connector may see only those that its worker allows.
+type Machine struct {
+	Getenv   func(name string) string
+	ReadFile func(name string) ([]byte, error)
+	Region   string // of the Security Token Service
+}
+
+// Variables is the Source of the key in the environment.
+func (m Machine) Variables(*credentials.CredContext) (credentials.Value, error) {
+	v := credentials.Value{
+		AccessKeyID:     cmp.Or(m.Getenv("AWS_ACCESS_KEY_ID"), m.Getenv("AWS_ACCESS_KEY")),
+		SecretAccessKey: cmp.Or(m.Getenv("AWS_SECRET_ACCESS_KEY"), m.Getenv("AWS_SECRET_KEY")),
+		SessionToken:    m.Getenv("AWS_SESSION_TOKEN"),
+	}
+	if v.AccessKeyID != "" && v.SecretAccessKey == "" {
+		return v, ErrNoSecretKey
+	}
+	return v, nil
+}
+
+// Profile is the Source of the key in the shared credentials file.
+func (m Machine) Profile(*credentials.CredContext) (v credentials.Value, _ error) {
+	name := m.Getenv("AWS_SHARED_CREDENTIALS_FILE")
+	profile := m.Getenv("AWS_PROFILE")
+	explicit := name != "" || profile != ""
+	if home := m.Getenv("HOME"); name == "" && home != "" {
+		name = filepath.Join(home, ".aws", "credentials")
+	}
+	if name == "" {
+		return v, nil
+	}
+	text, err := m.ReadFile(name)
+	if err != nil && explicit {
+		return v, fmt.Errorf("cannot read the AWS credentials file: %w", err)
+	}
+	profile = cmp.Or(profile, "default")
+	section := ""
+	found := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "["); ok {
+			section, _, _ = strings.Cut(rest, "]")
+		} else if key, value, ok := strings.Cut(line, "="); ok && strings.TrimSpace(section) == profile {
+			found[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
+		}
+	}
+	v = credentials.Value{
+		AccessKeyID:     found["aws_access_key_id"],
+		SecretAccessKey: found["aws_secret_access_key"],
+		SessionToken:    found["aws_session_token"],
+	}
+	if (explicit || len(found) > 0) && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
+		return v, fmt.Errorf(
+			"profile %s in %s has no aws_access_key_id and aws_secret_access_key; other kinds of profile are not supported",
+			profile,
+			name,
+		)
+	}
+	return v, nil
+}
+
+// STSEndpoint returns the URL of the Security Token Service. It is never taken from a connector's properties,
+// which could otherwise send the worker's token anywhere.
+func (m Machine) STSEndpoint() string {
+	return cmp.Or(m.Getenv("AWS_ENDPOINT_URL_STS"), "https://"+Host("sts", m.Region))
+}
+
+// WebIdentity is the Source of the role that a token file gives access to, as on EKS.
+func (m Machine) WebIdentity(cc *credentials.CredContext) (v credentials.Value, _ error) {
+	name := m.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")
+	if name == "" {
+		return v, nil
+	}
+	token, err := m.ReadFile(name)
+	if err != nil {
+		return v, fmt.Errorf("cannot read the web identity token: %w", err)
+	}
+	sts := credentials.STSWebIdentity{
+		STSEndpoint: m.STSEndpoint(), RoleARN: m.Getenv("AWS_ROLE_ARN"),
+		GetWebIDTokenExpiry: func() (*credentials.WebIdentityToken, error) {
+			return &credentials.WebIdentityToken{Token: strings.TrimSpace(string(token))}, nil
+		},
+	}
+	if v, err = sts.RetrieveWithCredContext(cc); err != nil {
+		return v, fmt.Errorf("cannot assume the role %q of AWS_ROLE_ARN with the web identity token: %w",
+			sts.RoleARN, err)
+	}
+	return v, nil
+}
+
+// InstanceRole is the Source of the role of the container or the EC2 instance. It contacts a metadata service.
+func (m Machine) InstanceRole(cc *credentials.CredContext) (v credentials.Value, _ error) {
+	text, err := m.roleDocument(cc.Context)
+	if err != nil {
+		return v, fmt.Errorf("cannot get the credentials of the instance role: %w", err)
+	}
+	var role struct {
+		AccessKeyID, SecretAccessKey, Token string
+		Expiration                          time.Time
+	}
+	if json.Unmarshal([]byte(text), &role) != nil || role.AccessKeyID == "" {
+		return v, errors.New("cannot get the credentials of the instance role: the response has no access key")
+	}
+	return credentials.Value{
+		AccessKeyID:     role.AccessKeyID,
+		SecretAccessKey: role.SecretAccessKey,
+		SessionToken:    role.Token,
+		Expiration:      role.Expiration,
+	}, nil
+}
+
+func (m Machine) roleDocument(ctx context.Context) (string, error) {
+	address := m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+	if path := m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); path != "" {
+		address = "http://169.254.170.2" + path
+	}
+	if address != "" {
+		token := m.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN")
+		if name := m.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"); name != "" {
+			text, err := m.ReadFile(name)
+			if err != nil {
+				return "", err
+			}
+			token = strings.TrimSpace(string(text))
+		}
+		return metadata(ctx, http.MethodGet, address, "Authorization", token)
+	}
+	address = strings.TrimSuffix(cmp.Or(m.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "http://169.254.169.254"), "/")
+	token, err := metadata(ctx, http.MethodPut, address+"/latest/api/token", "X-Aws-Ec2-Metadata-Token-Ttl-Seconds",
+		"60")
+	if err != nil {
+		return "", err
+	}
+	address += "/latest/meta-data/iam/security-credentials/"
+	role, err := metadata(ctx, http.MethodGet, address, "X-Aws-Ec2-Metadata-Token", token)
+	if err != nil {
+		return "", err
+	}
+	return metadata(ctx, http.MethodGet, address+role, "X-Aws-Ec2-Metadata-Token", token)
+}
+
+// metadata sends a request to a metadata service, without a proxy and without following redirects.
+func metadata(ctx context.Context, method, address, header, value string) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, method, address, nil)
+	if err != nil {
+		return "", err
+	}
+	if value != "" {
+		req.Header.Set(header, value)
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("%s %s: %s", method, req.URL.Host, resp.Status)
+	}
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
+	return strings.TrimSpace(string(text)), err
+}
