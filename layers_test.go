@@ -68,7 +68,7 @@ internal/cli internal/tier/tiertest
 internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd
 internal/sim
 .
-ottlatest
+ottlatest ottlas3
 streams/... connect/connectmain/...
 cmd/... examples/...
 compat bench/... release
@@ -141,6 +141,12 @@ var fences = []fence{
 			"streams/formats",
 		"its libraries are too large for the core build",
 	},
+	{"github.com/minio/...", "internal/objstore/s3 connect/s3", "only the S3 back end and the S3 sink use the S3 client"},
+	{
+		module + "/internal/objstore/s3", "cmd/... connect/s3 connect/connectmain ottlas3",
+		"a program that embeds a node must not link the S3 client unless it asks for it",
+	},
+	{module + "/ottlas3", "examples/...", "it links the S3 client"},
 	{"go.mongodb.org/...", "connect/... internal/testbed", "it is too large for the core build"},
 	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},

@@ -21,6 +21,7 @@ import (
 
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/vfs"
 )
 
@@ -34,7 +35,13 @@ type Config struct {
 
 	// Log receives the node's log output. If it is nil, the output is discarded.
 	Log *slog.Logger
+
+	// S3 is needed if ottla.tier.url is an s3:// URL. Set it to ottlas3.Client().
+	S3 S3Client
 }
+
+// S3Client is a node's client for S3. It comes from package ottlas3, so that only the programs that use it link it.
+type S3Client objstore.Opener
 
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct{ n *node.Node }
@@ -66,7 +73,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 			cfg.Log.Warn(w.String())
 		}
 	}
-	n, err := node.Open(ctx, node.Config{Settings: s, Log: cfg.Log})
+	n, err := node.Open(ctx, node.Config{Settings: s, Log: cfg.Log, S3: objstore.Opener(cfg.S3)})
 	if err != nil {
 		return nil, err
 	}

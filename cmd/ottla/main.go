@@ -11,6 +11,7 @@ import (
 	"os"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/objstore/s3"
 )
 
 func main() {
@@ -24,5 +25,6 @@ func main() {
 		Services: newServices(),
 		SQL:      sqlCommand(),
 		Streams:  streamsCommand(),
+		S3:       s3.Open,
 	}))
 }

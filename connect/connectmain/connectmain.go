@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/cli/streamscmd"
+	"ottla.dev/ottla/internal/objstore/s3"
 	"ottla.dev/ottla/internal/schema"
 )
 
@@ -41,5 +42,6 @@ func host(plugins connect.Plugins, args []string, stdin io.Reader, stdout, stder
 		Services: services.New(func() connect.Plugins { return builtin.Plugins().With(plugins) }),
 		SQL:      sqlcmd.New,
 		Streams:  streamscmd.New,
+		S3:       s3.Open,
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/objstore"
 )
 
 // Host is the environment that a command runs in.
@@ -42,6 +43,8 @@ type Host struct {
 	SQL func(Host) *cobra.Command
 	// Streams returns the command streams. It is nil in the core build.
 	Streams func(Host) *cobra.Command
+	// S3 opens s3:// stores. It is nil in a program without the S3 client.
+	S3 objstore.Opener
 }
 
 // ottla returns the program name to show in suggested commands.

@@ -101,7 +101,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 	began := time.Now()
 	s := self.Settings
 	log := self.Log
-	n, err := node.Open(ctx, node.Config{Settings: s, Log: log, Progress: recoveryProgress(h.Err, began)})
+	n, err := node.Open(ctx, node.Config{Settings: s, Log: log, S3: h.S3, Progress: recoveryProgress(h.Err, began)})
 	if err != nil && ctx.Err() != nil {
 		log.Info("stopped before startup completed", "cause", err)
 		return nil

@@ -92,7 +92,11 @@ func (b *bucket) List(ctx context.Context, prefix, token string) (objstore.Page,
 		if objstore.CheckKey(info.Key) != nil {
 			continue // such as the marker of a folder, which web consoles create
 		}
-		page.Objects = append(page.Objects, objstore.Object{Key: info.Key, Size: info.Size, Modified: info.LastModified})
+		page.Objects = append(page.Objects, objstore.Object{
+			Key:      info.Key,
+			Size:     info.Size,
+			Modified: info.LastModified,
+		})
 		if len(page.Objects) == objstore.PageSize {
 			page.Next = info.Key
 			break
@@ -167,7 +171,9 @@ func (b *bucket) AbortUploads(ctx context.Context, prefix string, before time.Ti
 		}
 		if next.IsTruncated && next.NextKeyMarker == page.NextKeyMarker &&
 			next.NextUploadIDMarker == page.NextUploadIDMarker {
-			return objstore.Permanent(errors.New("the store repeats the page after " + strconv.Quote(page.NextKeyMarker)))
+			return objstore.Permanent(errors.New(
+				"the store repeats the page after " + strconv.Quote(page.NextKeyMarker),
+			))
 		}
 		page = next
 		for _, upload := range page.Uploads {
