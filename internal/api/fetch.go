@@ -53,6 +53,7 @@ type fetch struct {
 	named   map[partKey]int // indexes into items; used only within direct, and empty otherwise
 	byteCap int64           // MaxBytes, capped by the broker
 
+	waiting  int // number of items whose read waits for the object store; see fetch_remote.go
 	deadline time.Time
 	timer    *time.Timer // armed while parked
 	files    []wire.FilePart
@@ -86,6 +87,17 @@ type fetchItem struct {
 // ofTopic reports whether two items belong to the same topic.
 func (it *fetchItem) ofTopic(other *fetchItem) bool {
 	return it.key.id == other.key.id && it.name == other.name
+}
+
+// fail replaces the item's result, which must have no records, with an error.
+func (it *fetchItem) fail(err error) {
+	it.slice = broker.Slice{
+		High:    model.NoOffset,
+		Stable:  model.NoOffset,
+		Start:   model.NoOffset,
+		Nearest: model.NoNode,
+		Err:     err,
+	}
 }
 
 func newFetch(s *Server) *fetch { return &fetch{s: s} }
@@ -200,8 +212,13 @@ func (f *fetch) tryComplete() {
 	for {
 		bytes, urgent := f.read()
 		wait := time.Until(f.deadline)
-		if urgent || bytes >= min(int64(f.req.minBytes), f.byteCap) || wait <= 0 || len(f.items) == 0 ||
-			f.s.ctx.Err() != nil || f.abandoned() {
+		enough := bytes >= min(int64(f.req.minBytes), f.byteCap)
+		if f.waiting > 0 {
+			wait = f.remoteWait(wait, bytes)
+			enough = enough && bytes > 0
+		}
+		if urgent || enough || wait <= 0 || len(f.items) == 0 || f.s.ctx.Err() != nil || f.abandoned() {
+			f.reportFailedDownloads(bytes == 0)
 			f.respond()
 			return
 		}
@@ -232,17 +249,13 @@ func (f *fetch) abandoned() bool {
 func (f *fetch) read() (bytes int64, urgent bool) {
 	left := f.byteCap
 	first := true
+	downloads := 0
+	f.waiting = 0
 	for i := range f.items {
 		it := &f.items[i]
 		it.got = 0
 		if it.err != nil {
-			it.slice = broker.Slice{
-				High:    model.NoOffset,
-				Stable:  model.NoOffset,
-				Start:   model.NoOffset,
-				Nearest: model.NoNode,
-				Err:     it.err,
-			}
+			it.fail(it.err)
 			urgent = true
 			continue
 		}
@@ -252,8 +265,16 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 		}
 		it.want.MaxBytes = max(0, min(it.max, left))
 		it.want.MinOne = first
+		it.want.CachedOnly = downloads >= maxDownloads
 		it.slice = it.local.Read(it.want)
 		it.want.Again = true
+		if pending := it.slice.Pending; pending != nil {
+			f.waiting++
+			if pending.Downloading() {
+				downloads++
+			}
+			continue
+		}
 		if it.slice.Err != nil || it.slice.Diverges || it.slice.Nearest != model.NoNode {
 			urgent = true
 			continue
@@ -270,7 +291,7 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 		if it.got > 0 {
 			first = false
 			left -= it.got
-			urgent = urgent || !it.local.Log().OnActive(it.want.Offset)
+			urgent = urgent || it.slice.Remote || !it.local.Log().OnActive(it.want.Offset)
 		}
 	}
 	return bytes, urgent

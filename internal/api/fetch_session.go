@@ -314,7 +314,7 @@ func (s *session) choose(items []fetchItem, incremental bool) {
 		p.idle = nil
 		at := p.read.Offset
 		if at == it.want.Offset && at == sl.End && at == sl.High && at == sl.Stable && sl.Err == nil && !sl.Diverges &&
-			sl.Nearest == model.NoNode {
+			sl.Nearest == model.NoNode && sl.Pending == nil {
 			p.idle = sl.Role
 		}
 		if sl.Err != nil {

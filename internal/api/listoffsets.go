@@ -1,10 +1,16 @@
 package api
 
 import (
+	"context"
+	"math"
+	"sync"
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/security/acl"
@@ -31,6 +37,17 @@ var specialSince = map[int64]int16{
 	tsEarliestPending: 11,
 }
 
+// timeoutSince is the first request version with a timeout (KIP-1075).
+const timeoutSince = 10
+
+// offsetQuery is the lookup of one partition.
+type offsetQuery struct {
+	partition *broker.Partition
+	timestamp int64
+	limit     model.Offset // the end of the log for this client
+	out       *kmsg.ListOffsetsResponseTopicPartition
+}
+
 // listOffsets handles ListOffsets (key 2, versions 1 to 11), which looks up an offset by timestamp
 // or special value. v2 adds the isolation level, v4 leader epochs, and v7 to v11 more special
 // values.
@@ -44,6 +61,7 @@ func (c call) listOffsets() {
 			seen[model.TopicPartition{Topic: rt.Topic, Partition: rp.Partition}]++
 		}
 	}
+	var remote []offsetQuery
 	for _, rt := range req.Topics {
 		if len(rt.Partitions) == 0 {
 			continue
@@ -51,8 +69,9 @@ func (c call) listOffsets() {
 		t := kmsg.NewListOffsetsResponseTopic()
 		t.Topic = rt.Topic
 		may := c.may(acl.Describe, acl.Topic, rt.Topic)
-		for _, rp := range rt.Partitions {
-			p := kmsg.NewListOffsetsResponseTopicPartition()
+		t.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(rt.Partitions))
+		for i, rp := range rt.Partitions {
+			p := &t.Partitions[i]
 			p.Partition = rp.Partition
 			p.Timestamp = -1
 			p.Offset = -1
@@ -63,23 +82,31 @@ func (c call) listOffsets() {
 			} else if seen[model.TopicPartition{Topic: rt.Topic, Partition: rp.Partition}] > 1 {
 				err = kerr.InvalidRequest
 			} else {
-				err = c.offset(img, rt.Topic, rp, req, &p)
+				err = c.offset(img, rt.Topic, rp, req, p, &remote)
 			}
-			p.ErrorCode = code(err)
-			t.Partitions = append(t.Partitions, p)
+			p.ErrorCode = c.listOffsetsCode(err)
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
-	c.reply(resp)
+	if len(remote) == 0 {
+		c.reply(resp)
+		return
+	}
+	go func() { // the connection's later requests start meanwhile
+		c.searchRemote(remote, req.TimeoutMillis)
+		c.reply(resp)
+	}()
 }
 
-// offset looks up the offset of one partition.
+// offset looks up the offset of one partition. If that may wait for the object store, it appends the
+// query to remote instead.
 func (c call) offset(
 	img *image.Image,
 	topic string,
 	rp kmsg.ListOffsetsRequestTopicPartition,
 	req *kmsg.ListOffsetsRequest,
 	out *kmsg.ListOffsetsResponseTopicPartition,
+	remote *[]offsetQuery,
 ) error {
 	if rp.Timestamp < 0 {
 		if since, ok := specialSince[rp.Timestamp]; !ok || c.Version < since {
@@ -93,11 +120,9 @@ func (c call) offset(
 	if _, err := p.Lead(model.Epoch(rp.CurrentLeaderEpoch)); err != nil {
 		return err
 	}
-	if req.ReplicaID < 0 && !p.Settled() && (rp.Timestamp == tsLatest || rp.Timestamp == tsMax || rp.Timestamp >= 0) {
+	byTime := rp.Timestamp == tsMax || rp.Timestamp >= 0
+	if req.ReplicaID < 0 && !p.Settled() && (rp.Timestamp == tsLatest || byTime) {
 		// The end offset that consumers see must not decrease after a leader change (KIP-207).
-		if c.Version < 5 {
-			return kerr.LeaderNotAvailable
-		}
 		return kerr.OffsetNotAvailable
 	}
 	limit := p.High() // must be read after the Settled check
@@ -107,40 +132,113 @@ func (c call) offset(
 	case req.IsolationLevel == 1:
 		limit = p.Stable()
 	}
-	return find(p, rp.Timestamp, limit, out)
+	q := offsetQuery{partition: p, timestamp: rp.Timestamp, limit: limit, out: out}
+	switch {
+	case !byTime:
+		return q.locate()
+	case p.Tiered():
+		*remote = append(*remote, q)
+		return nil
+	}
+	return q.search(c.s.ctx)
 }
 
-func find(p *broker.Partition, ts int64, limit model.Offset, out *kmsg.ListOffsetsResponseTopicPartition) error {
-	log := p.Log()
-	set := func(o model.Offset) {
-		out.Offset = int64(o)
-		if e, ok := log.EpochOf(o); ok {
-			out.LeaderEpoch = int32(e)
-		}
-	}
-	switch ts {
+// locate looks up a special value that is not a search by time. The results are those of Kafka's
+// UnifiedLog.fetchOffsetByTimestamp.
+func (q *offsetQuery) locate() error {
+	p := q.partition
+	switch q.timestamp {
 	case tsLatest:
-		out.Offset = int64(limit)
-		out.LeaderEpoch = int32(p.Role().Epoch)
-	case tsEarliest, tsEarliestLocal:
-		set(log.StartOffset())
+		q.out.Offset = int64(q.limit)
+		q.out.LeaderEpoch = int32(p.Role().Epoch)
+	case tsEarliest:
+		start, err := p.ExactStart()
+		if err != nil {
+			return err
+		}
+		q.set(start)
+	case tsEarliestLocal:
+		q.set(p.Log().StartOffset())
 	case tsLatestTiered, tsEarliestPending:
-		// Tiered storage is not supported, so the offset stays -1.
-	default:
-		var at storage.OffsetTime
-		var ok bool
-		var err error
-		if ts == tsMax {
-			at, ok, err = log.MaxTimestamp(limit)
-		} else {
-			at, ok, err = log.OffsetForTime(ts, limit)
+		if !p.Tiered() {
+			return nil
 		}
-		if err != nil || !ok {
-			return p.ReadError(p.Role(), err)
+		end, some, err := p.Uploaded()
+		if err != nil {
+			return err
 		}
-		out.Offset = int64(at.Offset)
-		out.Timestamp = at.Timestamp
-		out.LeaderEpoch = int32(at.Epoch)
+		if q.timestamp == tsEarliestPending {
+			q.set(end)
+		} else if some {
+			q.set(end - 1)
+		}
 	}
 	return nil
+}
+
+func (q *offsetQuery) set(offset model.Offset) {
+	q.out.Offset = int64(offset)
+	q.out.LeaderEpoch = int32(q.partition.EpochOf(offset))
+}
+
+// search looks up a timestamp, or the largest one. Unlike Kafka, it looks for the largest in the remote
+// segments too.
+func (q *offsetQuery) search(ctx context.Context) error {
+	p := q.partition
+	var at storage.OffsetTime
+	var ok bool
+	var err error
+	if q.timestamp == tsMax {
+		at, ok, err = p.MaxTimestamp(ctx, q.limit)
+	} else {
+		at, ok, err = p.OffsetForTime(ctx, q.timestamp, q.limit)
+	}
+	if err != nil || !ok {
+		return p.ReadError(p.Role(), err)
+	}
+	q.out.Offset = int64(at.Offset)
+	q.out.Timestamp = at.Timestamp
+	q.out.LeaderEpoch = int32(at.Epoch)
+	return nil
+}
+
+// maxRemoteSearches limits the partitions of one request that are searched at the same time.
+const maxRemoteSearches = 16
+
+// searchRemote runs the searches that may wait for the object store. Those that do not end within the
+// request's timeout get REQUEST_TIMED_OUT.
+func (c call) searchRemote(queries []offsetQuery, timeoutMillis int32) {
+	timeout := int64(timeoutMillis)
+	if c.Version < timeoutSince || timeout <= 0 {
+		timeout = min(c.s.cfg.Broker.Settings().Long(config.RemoteListOffsetsRequestTimeoutMs), math.MaxInt32)
+	}
+	ctx, cancel := context.WithTimeout(c.s.ctx, time.Duration(timeout)*time.Millisecond)
+	defer cancel()
+	go func() {
+		select {
+		case <-c.Conn().Done():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	slots := make(chan struct{}, maxRemoteSearches)
+	var searches sync.WaitGroup
+	for _, q := range queries {
+		slots <- struct{}{}
+		searches.Go(func() {
+			q.out.ErrorCode = c.listOffsetsCode(q.search(ctx))
+			<-slots
+		})
+	}
+	searches.Wait()
+}
+
+// listOffsetsCode returns the error code of a partition in the request's version.
+func (c call) listOffsetsCode(err error) int16 {
+	const offsetNotAvailableSince = 5
+	errCode := code(err)
+	if errCode == kerr.OffsetNotAvailable.Code && c.Version < offsetNotAvailableSince {
+		return kerr.LeaderNotAvailable.Code
+	}
+	return errCode
 }

@@ -51,7 +51,7 @@ func TestEndOffsetIsMonotonicAcrossLeaderChange(t *testing.T) {
 			fetched <- s.Err
 		}()
 		var got kmsg.ListOffsetsResponseTopicPartition
-		for c.offset(w.img, "t", rp, req, &got) != nil { // retry until the follower has fetched
+		for c.offset(w.img, "t", rp, req, &got, nil) != nil { // retry until the follower has fetched
 		}
 		if got.Offset != int64(end) {
 			t.Errorf("the log ends at %d, not at %d any more", got.Offset, end)

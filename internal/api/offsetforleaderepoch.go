@@ -36,13 +36,7 @@ func (c call) offsetForLeaderEpoch() {
 				_, err = p.Lead(model.Epoch(rp.CurrentLeaderEpoch))
 			}
 			if err == nil {
-				epoch, end := p.Log().EpochEnd(model.Epoch(rp.LeaderEpoch))
-				if p.HistoryInDoubt() {
-					err = broker.ErrNotLeader
-				} else {
-					out.LeaderEpoch = int32(epoch)
-					out.EndOffset = int64(end)
-				}
+				err = epochEnd(p, model.Epoch(rp.LeaderEpoch), &out)
 			}
 			out.ErrorCode = code(err)
 			t.Partitions = append(t.Partitions, out)
@@ -50,4 +44,15 @@ func (c call) offsetForLeaderEpoch() {
 		resp.Topics = append(resp.Topics, t)
 	}
 	c.reply(resp)
+}
+
+// epochEnd looks up one partition. While its history is uncertain, the error makes clients try again.
+func epochEnd(p *broker.Partition, asked model.Epoch, out *kmsg.OffsetForLeaderEpochResponseTopicPartition) error {
+	epoch, end, err := p.EpochEnd(asked)
+	if err != nil || p.HistoryInDoubt() {
+		return broker.ErrNotLeader
+	}
+	out.LeaderEpoch = int32(epoch)
+	out.EndOffset = int64(end)
+	return nil
 }

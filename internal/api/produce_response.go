@@ -69,7 +69,7 @@ func (part *producePart) startAfterError(errCode int16) model.Offset {
 	case kerr.InvalidRecord.Code, kerr.InvalidTimestamp.Code, kerr.OutOfOrderSequenceNumber.Code,
 		kerr.InvalidProducerEpoch.Code, kerr.InvalidTxnState.Code:
 		if part.sent {
-			return part.local.Log().StartOffset()
+			return part.local.StartOffset()
 		}
 	}
 	return model.NoOffset
@@ -86,6 +86,8 @@ func (p *produce) encodePart(w *codec.Writer, t *produceTopic, part *producePart
 		appended = -1
 		start = part.startAfterError(errCode)
 		p.failed(part, errCode)
+	} else if part.local != nil && part.local.Tiered() { // the append has reported the local start
+		start = part.local.StartOffset()
 	}
 	w.Int32(part.index)
 	w.Int16(errCode)

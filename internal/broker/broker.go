@@ -135,6 +135,8 @@ type Broker struct {
 	// limits the bytes fetched for the balancer's reassignments.
 	outbound, inbound, balanced *quota
 
+	remoteLogs RemoteLogs // nil without tiered storage
+
 	assigns assigner
 	moves   moves
 

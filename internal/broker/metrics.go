@@ -321,7 +321,7 @@ func (b *Broker) registerTopicMetrics(t *metric.Collector) {
 			if p == nil || p.Log() == nil { // deleted meanwhile
 				continue
 			}
-			start(s, float64(p.Log().StartOffset()), labels...)
+			start(s, float64(p.StartOffset()), labels...)
 			end(s, float64(p.Log().EndOffset()), labels...)
 		}
 	})

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -27,6 +28,9 @@ type Read struct {
 	Epoch     model.Epoch       // the reader's current leader epoch, -1 = none
 	LastEpoch model.Epoch       // epoch of the reader's last record, -1 = none (KIP-595)
 
+	// CachedOnly means that the read must start no download from the object store.
+	CachedOnly bool
+
 	// At is the consumer's rack. It is nil if the consumer sent none or replica selection is
 	// disabled.
 	At *Place
@@ -46,6 +50,8 @@ type Slice struct {
 	End      model.Offset        // log end offset, for followers
 	Aborted  []format.AbortedTxn // aborted transactions, for read_committed
 	Diverges bool                // the reader must truncate its log; see DivergeEpoch and DivergeEnd
+	Remote   bool                // the read is below the local start
+	Pending  *Pending            // if not nil, the chunk is empty because the read has to wait
 	Role     *Role
 	Nearest  model.NodeID // preferred read replica, or NoNode; if set, there is no chunk
 
@@ -72,7 +78,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 	}
 	high := p.High()
 	stable := p.Stable()
-	start := p.Log().StartOffset()
+	start := p.StartOffset()
 	end := p.Log().EndOffset()
 	if r.At != nil && s.Role.Leading {
 		if s.Nearest = p.nearest(r); s.Nearest != model.NoNode {
@@ -85,7 +91,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 		if s.Err != nil {
 			return s
 		}
-		if s.Diverges {
+		if s.Diverges || s.Pending != nil {
 			s.setOffsets(start, stable, high)
 			return s
 		}
@@ -102,6 +108,13 @@ func (p *Partition) Read(r Read) (s Slice) {
 		s.Err = ErrNotLeader
 		return s
 	}
+	if r.Offset > end && r.Replica < 0 {
+		if seen := p.Chain(); p.mayGrowTo(r.Offset) {
+			s.Pending = p.awaitChain(seen)
+			s.setOffsets(start, stable, high)
+			return s
+		}
+	}
 	if r.Offset < start || r.Offset > end {
 		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
 		return s
@@ -110,14 +123,18 @@ func (p *Partition) Read(r Read) (s Slice) {
 		s.Err = ErrNotLeader
 		return s
 	}
-	if r.Offset < limit && !(follows && p.throttlesFollower(s.Role, r.Replica)) {
+	switch {
+	case r.Offset >= limit:
+	case r.Offset < p.Log().StartOffset() && p.Tiered():
+		p.fetchRemote(&r, limit, &s)
+	case !follows || !p.throttlesFollower(s.Role, r.Replica):
 		p.readLog(&r, limit, &s)
-		if s.Err != nil {
-			return s
-		}
 	}
-	s.setOffsets(start, stable, high)
-	if follows && !r.Again {
+	if s.Err != nil && !errors.Is(s.Err, ErrMovedToTier) {
+		return s
+	}
+	s.setOffsets(start, stable, high) // as in Kafka, also with ErrMovedToTier
+	if follows && !r.Again && s.Err == nil {
 		p.fetched(r, s.Role)
 		s.High = p.High() // this fetch may just have advanced it
 	}
@@ -131,13 +148,19 @@ func (s *Slice) setOffsets(start, stable, high model.Offset) {
 }
 
 // checkHistory compares the epoch of the reader's last record with the log, which spans start to end.
-// If they disagree, it sets the error or the divergence of s.
+// If they disagree, it sets the error or the divergence of s. If only the chain can tell and is not
+// loaded, a consumer's read is pending.
 func (p *Partition) checkHistory(r *Read, start, end model.Offset, s *Slice) {
 	latest, _ := p.Log().LatestEpoch()
-	epoch, stop := p.Log().EpochEnd(r.LastEpoch)
+	seen := p.Chain()
+	epoch, stop, err := p.EpochEnd(r.LastEpoch)
 	unknown := r.LastEpoch > latest || epoch == model.NoEpoch
 	diverges := epoch < r.LastEpoch || stop < r.Offset
 	switch {
+	case err != nil && r.Replica >= 0:
+		s.Err = ErrNotLeader // the follower tries again
+	case err != nil:
+		s.Pending = p.awaitChain(seen)
 	case (unknown || diverges) && r.Broker != restoring && p.HistoryInDoubt():
 		s.Err = ErrNotLeader
 	case unknown:
@@ -160,9 +183,15 @@ func (p *Partition) readLog(r *Read, limit model.Offset, s *Slice) {
 	if s.Chunk.Len() > 0 && (log.Cold(r.Offset) || r.Broker == restoring) {
 		p.checkRead(log, r, s)
 	}
-	if s.Err != nil {
-		s.Err = p.ReadError(s.Role, s.Err)
+	if s.Err == nil {
+		return
 	}
+	// A replica gets the error of a corrupt segment, which makes it ask another replica.
+	if p.storeHas(r.Offset, s.Err) && (r.Replica < 0 || errors.Is(s.Err, storage.ErrOutOfRange)) {
+		p.fetchRemote(r, limit, s)
+		return
+	}
+	s.Err = p.ReadError(s.Role, s.Err)
 }
 
 // Unchanged reports whether a read was at the end of a fully stable log and would return the same
@@ -173,8 +202,7 @@ func (p *Partition) Unchanged(r *Read, saw *Slice) bool {
 		p.ProbablyDeposed() {
 		return false
 	}
-	l := p.Log()
-	return p.High() == saw.High && l.EndOffset() == saw.End && l.StartOffset() == saw.Start
+	return saw.Pending == nil && p.High() == saw.High && p.Log().EndOffset() == saw.End && p.StartOffset() == saw.Start
 }
 
 // serve returns the role, and an error unless this replica may serve the read.
@@ -217,14 +245,20 @@ type Poll struct {
 
 	fired atomic.Bool
 	next  *Poll // list link while firing; owned by the goroutine that set fired
+
+	// stops ends the waits for downloads. It belongs to the caller of Park and Unpark.
+	stops []func() bool
 }
 
 // Park makes the poll wait until the partition's role or high watermark (for a follower, the log
 // end offset) differs from what the caller's Read returned. If it already differs, the poll fires
-// immediately.
+// immediately. After a pending read, it also waits for the download or the chain.
 func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
+	if saw.Pending != nil && saw.Pending.retry != nil {
+		poll.stops = append(poll.stops, context.AfterFunc(saw.Pending.retry, poll.fire))
+	}
 	p.mu.Lock()
-	changed := p.role.Load() != saw.Role
+	changed := p.role.Load() != saw.Role || saw.Pending != nil && saw.Pending.chain != p.Chain()
 	set := &p.polls
 	if follower {
 		set = &p.tails
@@ -294,6 +328,10 @@ func (p *Partition) Unpark(poll *Poll) {
 	delete(p.tails, poll)
 	delete(p.drops, poll)
 	p.mu.Unlock()
+	for _, stop := range poll.stops {
+		stop()
+	}
+	poll.stops = nil
 }
 
 func (poll *Poll) fire() {

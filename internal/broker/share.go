@@ -14,8 +14,8 @@ import (
 // This file has what package queue, which runs share groups, needs from the broker.
 
 // ReadBatches reads from the log for a share group. The caller must have checked the role, and
-// r.Limit must not exceed the high watermark.
-func (p *Partition) ReadBatches(r storage.BatchRead) (storage.Chunk, []storage.BatchSummary, error) {
+// r.Limit must not exceed the high watermark. It sets Chunk, Pending and Err of the slice.
+func (p *Partition) ReadBatches(r storage.BatchRead) (Slice, []storage.BatchSummary) {
 	log := p.Log()
 	var s Slice
 	var batches []storage.BatchSummary
@@ -23,10 +23,14 @@ func (p *Partition) ReadBatches(r storage.BatchRead) (storage.Chunk, []storage.B
 	if s.Chunk.Len() > 0 && log.Cold(r.From) {
 		p.checkRead(log, &Read{Offset: r.From, Replica: model.NoNode}, &s)
 	}
-	if s.Err != nil {
-		return storage.Chunk{}, nil, p.ReadError(p.Role(), s.Err)
+	if s.Err == nil {
+		return s, batches
 	}
-	return s.Chunk, batches, nil
+	if p.storeHas(r.From, s.Err) {
+		got, pending := p.readRemote(RemoteRead{BatchRead: r, Summarize: true})
+		return Slice{Chunk: got.Chunk, Pending: pending}, got.Batches
+	}
+	return Slice{Err: p.ReadError(p.Role(), s.Err)}, nil
 }
 
 // Send sends a request that waits for replication to another broker. done is called once, from
@@ -72,7 +76,7 @@ func (b *Broker) EpochEnds(
 	img := b.Image()
 	for tp, epoch := range epochs {
 		if p := b.partition(tp); p != nil && p.Role().Leading {
-			if _, end := p.Log().EpochEnd(epoch); end >= 0 {
+			if _, end, err := p.EpochEnd(epoch); err == nil && end >= 0 {
 				ends[tp] = end
 			}
 		} else if t, ok := img.Topic(tp.Topic); ok {

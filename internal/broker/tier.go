@@ -33,7 +33,11 @@ func (p *Partition) Chain() *chain.Chain { return p.remote.chain.Load() }
 func (p *Partition) SetChain(c chain.Chain) {
 	for {
 		old := p.remote.chain.Load()
-		if old != nil && old.Version > c.Version || p.remote.chain.CompareAndSwap(old, &c) {
+		if old != nil && old.Version > c.Version {
+			return
+		}
+		if p.remote.chain.CompareAndSwap(old, &c) {
+			p.wakeConsumers()
 			return
 		}
 	}

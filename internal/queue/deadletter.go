@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,9 @@ import (
 // errUndeliverable marks a failure that no retry resolves. As in Kafka, the records are then archived
 // without dead letters, so that a wrong config does not stop the group.
 var errUndeliverable = errors.New("the dead-letter topic cannot be used")
+
+// errDownloading makes the writer of dead letters try again after a pause.
+var errDownloading = errors.New("the original records are being read from the object store")
 
 // letterBytes limits a batch of dead letters, unless it has only one, and a read of their originals.
 const letterBytes = 1 << 20
@@ -241,26 +245,29 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
 	if err := p.leads(); err != nil {
 		return nil, 0, err
 	}
-	if start := p.local.Log().StartOffset(); from < start {
+	if start := p.local.StartOffset(); from < start {
 		return nil, start, nil
 	}
 	high := p.local.High()
 	if from >= high && !p.local.Settled() {
 		return nil, 0, errUnsettled
 	}
-	chunk, batches, err := p.local.ReadBatches(storage.BatchRead{
+	got, batches := p.local.ReadBatches(storage.BatchRead{
 		From:     min(from, high),
 		Through:  through,
 		Limit:    high,
 		MaxBytes: letterBytes,
 		MinOne:   true,
 	})
-	if err != nil || len(batches) == 0 {
-		return nil, through + 1, err
+	if got.Pending != nil {
+		return nil, 0, cmp.Or(got.Pending.Err, errDownloading)
 	}
-	defer chunk.Close()
-	data := make([]byte, chunk.Len())
-	if _, err := chunk.ReadAt(data, 0); err != nil {
+	if got.Err != nil || len(batches) == 0 {
+		return nil, through + 1, got.Err
+	}
+	defer got.Chunk.Close()
+	data := make([]byte, got.Chunk.Len())
+	if _, err := got.Chunk.ReadAt(data, 0); err != nil {
 		return nil, 0, err
 	}
 	found = map[model.Offset]batch.Record{}

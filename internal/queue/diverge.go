@@ -19,10 +19,16 @@ func (p *partition) history() share.History {
 		return share.History{}
 	}
 	var epochs []share.EpochStart
-	for _, e := range log.EpochStarts(math.MaxInt) {
-		if epoch := model.Epoch(e[0]); epoch < p.epoch {
-			epochs = append(epochs, share.EpochStart{Epoch: epoch, Start: model.Offset(e[1])})
+	add := func(epoch model.Epoch, start model.Offset) {
+		if epoch < p.epoch && (len(epochs) == 0 || epoch > epochs[len(epochs)-1].Epoch) {
+			epochs = append(epochs, share.EpochStart{Epoch: epoch, Start: start})
 		}
+	}
+	for _, e := range p.local.RemoteEpochs() {
+		add(e.Epoch, e.Start)
+	}
+	for _, e := range log.EpochStarts(math.MaxInt) {
+		add(model.Epoch(e[0]), model.Offset(e[1]))
 	}
 	// The current epoch is listed even if it has no records yet.
 	if _, start := log.EpochEnd(p.epoch - 1); start >= 0 {

@@ -55,6 +55,18 @@ func (x *Exchange) fetch(ctx context.Context, results []Result, deadline time.Ti
 	if timeout != nil {
 		timeout.Stop()
 	}
+	reportFailedDownloads(results)
+}
+
+// reportFailedDownloads sets the errors of the partitions whose records the object store has not
+// delivered. They are reported only after the wait, because clients fetch again at once.
+func reportFailedDownloads(results []Result) {
+	idle := !slices.ContainsFunc(results, func(r Result) bool { return len(r.Acquired) > 0 })
+	each(results, func(r *Result) {
+		if r.Err = r.saw.Pending.Failure(idle); r.Err != nil {
+			r.Local.ReadFailed()
+		}
+	})
 }
 
 // each calls f for the results without an error.
@@ -72,6 +84,7 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 	p := r.p
 	r.saw.Role = r.Local.Role()
 	r.saw.High = r.Local.High()
+	r.saw.Pending = nil
 	if r.Err = p.err(); r.Err == nil {
 		r.Err = p.leads()
 	}
@@ -87,7 +100,7 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 	if read.Committed {
 		read.Limit = r.Local.Log().LastStable(read.Limit)
 	}
-	start := r.Local.Log().StartOffset()
+	start := r.Local.StartOffset()
 	p.mu.Lock()
 	r.changes = p.changes
 	if p.state == nil || p.verified < r.check {
@@ -151,14 +164,15 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	}
 	read.MaxBytes = bytes
 	read.MinOne = first
-	chunk, summaries, err := r.Local.ReadBatches(read)
-	if errors.Is(err, storage.ErrOutOfRange) && read.From < r.Local.Log().StartOffset() {
+	got, summaries := r.Local.ReadBatches(read)
+	r.saw.Pending = got.Pending
+	if errors.Is(got.Err, storage.ErrOutOfRange) && read.From < r.Local.StartOffset() {
 		x.wake.send() // retention has just advanced the log start offset
 		return
 	}
-	if err != nil {
+	if got.Err != nil {
 		r.Local.ReadFailed()
-		r.Err = err
+		r.Err = got.Err
 		x.urgent = true
 		return
 	}
@@ -180,10 +194,10 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	}
 	p.commitLocked()
 	if len(r.Acquired) == 0 {
-		chunk.Close()
+		got.Chunk.Close()
 		return
 	}
-	r.Chunk = chunk
+	r.Chunk = got.Chunk
 	if !x.req.Strict && x.req.BatchSize > 0 {
 		r.Acquired = divide(r.Acquired, batches, x.req.BatchSize)
 	}

@@ -189,7 +189,7 @@ func (p *partition) load() {
 	for failures := 0; initial < 0; failures++ {
 		var err error
 		initial, err = p.initial(settings.Share.Reset)
-		if errors.Is(err, errUnsettled) && p.alive() && pause(p.s.ctx, backoff(failures)) {
+		if isTemporary(err) && p.alive() && pause(p.s.ctx, backoff(failures)) {
 			continue
 		}
 		if err != nil {
@@ -207,13 +207,18 @@ func (p *partition) load() {
 // errUnsettled means that a new leader's high watermark may still be below that of its predecessor.
 var errUnsettled = kerr.OffsetNotAvailable
 
+// isTemporary reports whether an error of initial is likely to end without anyone's help.
+func isTemporary(err error) bool {
+	return errors.Is(err, errUnsettled) || errors.Is(err, broker.ErrChainUnknown) || errors.Is(err, broker.ErrRemote)
+}
+
 // initial returns the start offset that share.auto.offset.reset selects.
 func (p *partition) initial(reset config.OffsetReset) (model.Offset, error) {
 	if err := p.leads(); err != nil {
 		return model.NoOffset, err
 	}
 	if reset.Earliest {
-		return p.local.Log().StartOffset(), nil
+		return p.local.ExactStart()
 	}
 	if !p.local.Settled() {
 		return model.NoOffset, errUnsettled
@@ -222,7 +227,7 @@ func (p *partition) initial(reset config.OffsetReset) (model.Offset, error) {
 	if !reset.ByTime {
 		return high, nil
 	}
-	at, ok, err := p.local.Log().OffsetForTime(max(0, time.Now().Add(-reset.Back).UnixMilli()), high)
+	at, ok, err := p.local.OffsetForTime(p.s.ctx, max(0, time.Now().Add(-reset.Back).UnixMilli()), high)
 	if err != nil || !ok {
 		return high, err
 	}

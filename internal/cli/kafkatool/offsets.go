@@ -71,7 +71,7 @@ func (c *call) offsets(ctx context.Context) error {
 		return err
 	}
 	timestamp := -1 - int64(slices.Index(
-		[]string{"latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered"},
+		[]string{"latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload"},
 		cmp.Or(c.get("time"), "latest"),
 	))
 	if timestamp == 0 {

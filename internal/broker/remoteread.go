@@ -1,0 +1,180 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// This file serves the offsets of a tiered partition that are below the local start.
+
+// Errors of reads below the local start.
+var (
+	// ErrMovedToTier is the response to a replica, which does not copy what is in the object store.
+	ErrMovedToTier = errors.New("the offset has moved to tiered storage")
+	// ErrRemote means that a later attempt may succeed.
+	ErrRemote = errors.New("the records cannot be read from the object store now")
+	// ErrRemoteLost means that the store has responded, but an object is missing or corrupt.
+	ErrRemoteLost = errors.New("records are missing or corrupt in the object store")
+	// ErrChainUnknown means that the replica has yet to load the chain that a response depends on.
+	ErrChainUnknown = errors.New("the list of the partition's remote segments is not loaded yet")
+)
+
+// RemoteLogs reads the segments of chains. Its errors wrap ErrRemote or ErrRemoteLost, or are those of
+// the context. Package tier/remote implements it.
+type RemoteLogs interface {
+	// Read returns cached batches, and never waits for the store.
+	Read(c *chain.Chain, r RemoteRead) RemoteSlice
+	// OffsetForTime finds the first record below limit whose timestamp is ts or later.
+	OffsetForTime(ctx context.Context, c *chain.Chain, ts int64, limit model.Offset) (storage.OffsetTime, bool, error)
+	// MaxTimestamp finds the first record below limit with the largest timestamp, if that is least or later.
+	MaxTimestamp(ctx context.Context, c *chain.Chain, least int64, limit model.Offset) (storage.OffsetTime, bool, error)
+}
+
+// RemoteRead selects batches of a chain, which must have the offset From.
+type RemoteRead struct {
+	storage.BatchRead
+	Partition  model.TopicPartition
+	Summarize  bool // set RemoteSlice.Batches
+	CachedOnly bool // start no download
+}
+
+// RemoteSlice is the result of a RemoteRead.
+type RemoteSlice struct {
+	Chunk   storage.Chunk
+	Aborted []format.AbortedTxn // set if the read is Committed
+	Batches []storage.BatchSummary
+	// Retry is nil unless the batches are not cached. It is done when the read is worth repeating.
+	Retry context.Context
+	// Err is why the last download failed. It is set only together with Retry.
+	Err error
+}
+
+// Pending describes a consumer's read that has to wait for the object store or for the chain. Park
+// waits for both. A reader that responds at once, even with Err, makes its client spin.
+type Pending struct {
+	// Err is the cause of the wait, or nil if nothing has failed so far.
+	Err error
+
+	chain *chain.Chain    // as of the read
+	retry context.Context // nil if only another chain can help
+}
+
+// Downloading reports whether the read waits for a download that has not failed before.
+func (p *Pending) Downloading() bool { return p.retry != nil && p.Err == nil }
+
+// Failure returns the error to report when the wait is over, or nil. idle means that the response has no
+// records. Otherwise a store that is merely down is not reported, since clients react to an error by
+// pausing or by refreshing their metadata. p may be nil.
+func (p *Pending) Failure(idle bool) error {
+	if p == nil || !idle && errors.Is(p.Err, ErrRemote) {
+		return nil
+	}
+	return p.Err
+}
+
+// SetRemoteLogs enables reads from the object store. It must be called before clients are served.
+func (b *Broker) SetRemoteLogs(r RemoteLogs) { b.remoteLogs = r }
+
+// LogDirs returns the log directories that were opened at startup.
+func (b *Broker) LogDirs() []*storage.LogDir { return b.cfg.LogDirs }
+
+// errNoStore is for a broker that has a replica of a tiered topic but no store.
+var errNoStore = fmt.Errorf("%w: this broker needs remote.log.storage.system.enable and ottla.tier.url", ErrRemote)
+
+// exactChain returns the chain, or nil unless it is known to have the current log start offset.
+func (p *Partition) exactChain() *chain.Chain {
+	if !p.Tiered() || !p.StartKnown() {
+		return nil
+	}
+	return p.Chain()
+}
+
+// awaitChain returns the state of a read that the given chain, which may be nil, cannot serve.
+func (p *Partition) awaitChain(seen *chain.Chain) *Pending {
+	if p.isrs.b.remoteLogs == nil {
+		return &Pending{chain: seen, Err: errNoStore}
+	}
+	return &Pending{chain: seen}
+}
+
+// readRemote reads from the chain. The slice is empty if the read is pending.
+func (p *Partition) readRemote(r RemoteRead) (RemoteSlice, *Pending) {
+	logs := p.isrs.b.remoteLogs
+	seen := p.Chain()
+	c := p.exactChain()
+	if logs == nil || c == nil || r.From < c.Start || r.From >= c.End {
+		return RemoteSlice{}, p.awaitChain(seen)
+	}
+	r.Partition = p.Name()
+	got := logs.Read(c, r)
+	if got.Retry == nil {
+		return got, nil
+	}
+	pending := &Pending{Err: got.Err, chain: seen, retry: got.Retry}
+	if errors.Is(got.Err, ErrRemoteLost) && (!p.Role().Leading || p.ProbablyDeposed()) {
+		// This replica's chain may be outdated, and retention may have deleted the object.
+		pending.Err = ErrNotLeader
+	}
+	return RemoteSlice{}, pending
+}
+
+// fetchRemote fills in the records of a fetch that the local log cannot serve.
+func (p *Partition) fetchRemote(r *Read, limit model.Offset, s *Slice) {
+	if r.Replica >= 0 {
+		s.Err = ErrMovedToTier
+		return
+	}
+	var got RemoteSlice
+	got, s.Pending = p.readRemote(RemoteRead{
+		BatchRead: storage.BatchRead{
+			From:      r.Offset,
+			Through:   noEnd,
+			Limit:     limit,
+			MaxBytes:  r.MaxBytes,
+			MinOne:    r.MinOne,
+			Committed: r.Committed,
+		},
+		CachedOnly: r.CachedOnly,
+	})
+	s.Err = nil
+	s.Chunk = got.Chunk
+	s.Aborted = got.Aborted
+	s.Remote = true
+}
+
+// storeHas reports whether the store has an offset that the local log has failed to read, because
+// local retention has just deleted it or because its segment is corrupt.
+func (p *Partition) storeHas(offset model.Offset, localErr error) bool {
+	if !p.Tiered() || offset < p.StartOffset() {
+		return false
+	}
+	if errors.Is(localErr, storage.ErrOutOfRange) {
+		return offset < p.Log().StartOffset()
+	}
+	c := p.exactChain()
+	return errors.Is(localErr, storage.ErrCorrupt) && c != nil && offset < c.End
+}
+
+// mayGrowTo reports whether a leader may yet move its log end to offset. A leader that has less than its
+// chain, after an unclean election or the loss of its disk, continues at the end of the chain.
+func (p *Partition) mayGrowTo(offset model.Offset) bool {
+	if !p.Tiered() || !p.Role().Leading {
+		return false
+	}
+	c := p.exactChain()
+	return c == nil || offset <= c.End
+}
+
+// wakeConsumers wakes the parked fetches of consumers, which may be waiting for a chain.
+func (p *Partition) wakeConsumers() {
+	p.mu.Lock()
+	polls := take(p.polls)
+	p.mu.Unlock()
+	firePolls(polls)
+}

@@ -1,0 +1,160 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// This file has the lookups by leader epoch and by time that cover the whole log. For a partition that
+// is not tiered, they equal those of its storage.Log.
+
+// ExactStart returns the log start offset, or ErrChainUnknown if only a lower bound is known.
+func (p *Partition) ExactStart() (model.Offset, error) {
+	known := p.StartKnown()
+	start := p.StartOffset()
+	if !known && start < p.Log().StartOffset() {
+		return model.NoOffset, ErrChainUnknown
+	}
+	return start, nil
+}
+
+// EpochOf returns the leader epoch in which an offset was written, or NoEpoch.
+func (p *Partition) EpochOf(offset model.Offset) model.Epoch {
+	if epoch, ok := p.Log().EpochOf(offset); ok {
+		return epoch
+	}
+	if c := p.exactChain(); c != nil {
+		for _, e := range slices.Backward(c.Epochs()) {
+			if e.Start <= offset {
+				return e.Epoch
+			}
+		}
+	}
+	return model.NoEpoch
+}
+
+// EpochEnd is storage.Log.EpochEnd for the whole log. The error is ErrChainUnknown.
+func (p *Partition) EpochEnd(asked model.Epoch) (model.Epoch, model.Offset, error) {
+	log := p.Log()
+	epoch, end := log.EpochEnd(asked)
+	if !p.Tiered() || asked == model.NoEpoch {
+		return epoch, end, nil
+	}
+	// The local history begins at the local start, so it is right for any epoch that reaches beyond it.
+	local := log.StartOffset()
+	first, ok := log.EpochOf(local)
+	if ok && asked >= first || p.StartOffset() == local {
+		return epoch, end, nil
+	}
+	c := p.exactChain()
+	if c == nil || c.End < local {
+		return model.NoEpoch, model.NoOffset, ErrChainUnknown
+	}
+	epoch, end = remoteEpochEnd(c.Epochs(), asked, epoch, end)
+	return epoch, end, nil
+}
+
+// remoteEpochEnd corrects the result of the local log for an epoch that precedes its history.
+func remoteEpochEnd(
+	remote []chain.EpochStart, asked, epoch model.Epoch, end model.Offset,
+) (model.Epoch, model.Offset) {
+	next := slices.IndexFunc(remote, func(e chain.EpochStart) bool { return e.Epoch > asked })
+	switch {
+	case next == 0:
+		return asked, remote[0].Start
+	case next > 0:
+		return remote[next-1].Epoch, remote[next].Start
+	case len(remote) > 0 && end != model.NoOffset:
+		return remote[len(remote)-1].Epoch, end
+	}
+	return epoch, end
+}
+
+// RemoteEpochs returns the leader epochs of the uploaded offsets, as far as they are known.
+func (p *Partition) RemoteEpochs() []chain.EpochStart {
+	if c := p.exactChain(); c != nil {
+		return c.Epochs()
+	}
+	return nil
+}
+
+// Uploaded returns the first offset that is not in the object store, and whether any is there. The
+// partition must be tiered. The error is ErrChainUnknown.
+func (p *Partition) Uploaded() (end model.Offset, some bool, _ error) {
+	c := p.exactChain()
+	if c == nil {
+		return model.NoOffset, false, ErrChainUnknown
+	}
+	return max(c.End, p.StartOffset()), c.End > c.Start, nil
+}
+
+// OffsetForTime is storage.Log.OffsetForTime for the whole log. It may wait for the object store.
+func (p *Partition) OffsetForTime(ctx context.Context, ts int64, limit model.Offset) (storage.OffsetTime, bool, error) {
+	for {
+		local := p.Log().StartOffset()
+		c, err := p.chainBelow(local)
+		if err != nil {
+			return storage.OffsetTime{}, false, err
+		}
+		if c != nil {
+			found, ok, err := p.isrs.b.remoteLogs.OffsetForTime(ctx, c, ts, min(local, limit))
+			if ok || err != nil {
+				return found, ok, err
+			}
+		}
+		found, ok, err := p.Log().OffsetForTime(ts, limit)
+		if !p.movedToStore(local) {
+			return found, ok, err
+		}
+	}
+}
+
+// MaxTimestamp is storage.Log.MaxTimestamp for the whole log. It may wait for the object store.
+func (p *Partition) MaxTimestamp(ctx context.Context, limit model.Offset) (storage.OffsetTime, bool, error) {
+	local := p.Log().StartOffset()
+	found, ok, err := p.Log().MaxTimestamp(limit)
+	if p.movedToStore(local) {
+		return p.MaxTimestamp(ctx, limit)
+	}
+	if err != nil {
+		return found, ok, err
+	}
+	c, err := p.chainBelow(local)
+	if c == nil {
+		return found, ok && err == nil, err
+	}
+	var least int64
+	if ok {
+		least = found.Timestamp
+	}
+	earlier, better, err := p.isrs.b.remoteLogs.MaxTimestamp(ctx, c, least, min(local, limit))
+	if better || err != nil {
+		return earlier, better, err
+	}
+	return found, ok, nil
+}
+
+// movedToStore reports whether local retention has deleted records since the local start was local, so
+// that a search of both parts of the log may have missed them.
+func (p *Partition) movedToStore(local model.Offset) bool {
+	return p.Tiered() && p.Log().StartOffset() != local
+}
+
+// chainBelow returns the chain that has the log's offsets below local, or nil if there are none.
+func (p *Partition) chainBelow(local model.Offset) (*chain.Chain, error) {
+	if !p.Tiered() || p.StartOffset() >= local {
+		return nil, nil
+	}
+	if p.isrs.b.remoteLogs == nil {
+		return nil, errNoStore
+	}
+	c := p.exactChain()
+	if c == nil || c.End < local {
+		return nil, ErrChainUnknown
+	}
+	return c, nil
+}
