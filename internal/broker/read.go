@@ -104,19 +104,10 @@ func (p *Partition) Read(r Read) (s Slice) {
 	case r.Committed:
 		limit = stable
 	}
-	if r.Offset > end && r.Broker != restoring && p.HistoryInDoubt() {
-		s.Err = ErrNotLeader
-		return s
-	}
-	if r.Offset > end && r.Replica < 0 {
-		if seen := p.Chain(); p.mayGrowTo(r.Offset) {
-			s.Pending = p.awaitChain(seen)
-			s.setOffsets(start, stable, high)
-			return s
-		}
-	}
 	if r.Offset < start || r.Offset > end {
-		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
+		if s.Pending, s.Err = p.outOfRange(&r, start, end); s.Err == nil {
+			s.setOffsets(start, stable, high)
+		}
 		return s
 	}
 	if r.Offset >= limit && r.Replica < 0 && p.ProbablyDeposed() {
@@ -139,6 +130,19 @@ func (p *Partition) Read(r Read) (s Slice) {
 		s.High = p.High() // this fetch may just have advanced it
 	}
 	return s
+}
+
+// outOfRange returns the error of a read outside the log, which spans start to end, or else what it must
+// wait for. Consumers reset their position after a RangeError, so it is returned only if it is certain.
+func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, error) {
+	seen := p.Chain()
+	switch {
+	case r.Offset > end && r.Broker != restoring && p.HistoryInDoubt():
+		return nil, ErrNotLeader
+	case r.Offset > end && r.Replica < 0 && p.mayGrowTo(r.Offset):
+		return p.awaitChain(seen), nil
+	}
+	return nil, &storage.RangeError{Offset: r.Offset, Start: start, End: end}
 }
 
 func (s *Slice) setOffsets(start, stable, high model.Offset) {

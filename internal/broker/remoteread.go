@@ -40,8 +40,9 @@ type RemoteLogs interface {
 type RemoteRead struct {
 	storage.BatchRead
 	Partition  model.TopicPartition
-	Summarize  bool // set RemoteSlice.Batches
-	CachedOnly bool // start no download
+	LocalStart model.Offset // read-ahead ends here
+	Summarize  bool         // set RemoteSlice.Batches
+	CachedOnly bool         // start no download
 }
 
 // RemoteSlice is the result of a RemoteRead.
@@ -49,6 +50,8 @@ type RemoteSlice struct {
 	Chunk   storage.Chunk
 	Aborted []format.AbortedTxn // set if the read is Committed
 	Batches []storage.BatchSummary
+	// ContinueAt is the chain's end if the chain has no batch from the requested offset on, and otherwise 0.
+	ContinueAt model.Offset
 	// Retry is nil unless the batches are not cached. It is done when the read is worth repeating.
 	Retry context.Context
 	// Err is why the last download failed. It is set only together with Retry.
@@ -112,6 +115,7 @@ func (p *Partition) readRemote(r RemoteRead) (RemoteSlice, *Pending) {
 		return RemoteSlice{}, p.awaitChain(seen)
 	}
 	r.Partition = p.Name()
+	r.LocalStart = p.Log().StartOffset()
 	got := logs.Read(c, r)
 	if got.Retry == nil {
 		return got, nil
@@ -146,6 +150,11 @@ func (p *Partition) fetchRemote(r *Read, limit model.Offset, s *Slice) {
 	s.Chunk = got.Chunk
 	s.Aborted = got.Aborted
 	s.Remote = true
+	if got.ContinueAt > 0 && got.ContinueAt < limit {
+		later := *r
+		later.Offset = got.ContinueAt
+		p.readLog(&later, limit, s)
+	}
 }
 
 // storeHas reports whether the store has an offset that the local log has failed to read, because

@@ -28,6 +28,10 @@ func (p *Partition) ReadBatches(r storage.BatchRead) (Slice, []storage.BatchSumm
 	}
 	if p.storeHas(r.From, s.Err) {
 		got, pending := p.readRemote(RemoteRead{BatchRead: r, Summarize: true})
+		if got.ContinueAt > 0 && got.ContinueAt < r.Limit {
+			r.From = got.ContinueAt
+			return p.ReadBatches(r)
+		}
 		return Slice{Chunk: got.Chunk, Pending: pending}, got.Batches
 	}
 	return Slice{Err: p.ReadError(p.Role(), s.Err)}, nil
