@@ -15,6 +15,10 @@ type Connector struct {
 	Doc     string   // the introduction of the reference page, in Markdown
 	Config  ConfigDef
 
+	// PluginDefaults replaces the defaults of these properties in the connector's converters and
+	// transforms, including the worker's converters. A value that is configured takes precedence.
+	PluginDefaults map[string]string
+
 	// Source runs a source task until ctx ends or the task fails. If it returns nil earlier, the
 	// task has finished: the worker commits its offsets and does not restart it.
 	Source func(ctx context.Context, env Env, task SourceTask) error
@@ -44,4 +48,11 @@ type Connector struct {
 	// Leftovers, if set, names what remains in the other system when the connector is deleted,
 	// such as a replication slot, and how to remove it.
 	Leftovers func(cfg Config) string
+}
+
+// KeepNulls returns the [Connector.PluginDefaults] with which a null in an optional field stays null
+// although the field has a default. A connector that moves rows needs them, because a column with a
+// default can still be NULL.
+func KeepNulls() map[string]string {
+	return map[string]string{"replace.null.with.default": "false", "ignore.default.for.nullables": "true"}
 }

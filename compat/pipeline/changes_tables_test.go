@@ -62,6 +62,21 @@ var sourceTables = []sourceTable{
 	}},
 }
 
+// columnDefaults are those of nullable columns, which must not replace their NULLs.
+var columnDefaults = map[string][]string{
+	"customers": {"region SET DEFAULT 'eu'", "credit SET DEFAULT 100", "seen SET DEFAULT now()", "vip SET DEFAULT true"},
+	"orders":    {"status SET DEFAULT 'new'", "due SET DEFAULT '2026-01-01'", "weight SET DEFAULT 1"},
+	"lines":     {"quantity SET DEFAULT 1", "price SET DEFAULT 9.99"},
+}
+
+// migrations change the schemas of the records, one before each fault. The columns are dropped again at the end,
+// because a view keeps the columns that it had when it was created.
+var migrations = []string{
+	"ALTER TABLE orders ADD COLUMN picked date DEFAULT '2026-01-01'",
+	"ALTER TABLE orders ADD COLUMN remark text",
+	"ALTER TABLE orders DROP COLUMN picked, DROP COLUMN remark",
+}
+
 func upTo(n int) func(*rand.Rand) string {
 	return func(r *rand.Rand) string { return fmt.Sprint(r.IntN(n)) }
 }

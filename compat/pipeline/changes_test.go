@@ -134,12 +134,13 @@ func (p *platform) changeThroughFaults() {
 			p.Errorf("%s, before the faults: %s\n%v", s, s.queries[0], err)
 		}
 	}
-	for _, process := range []struct{ kill, start func() }{
+	for i, process := range []struct{ kill, start func() }{
 		{p.runner.Kill, p.startRunner},
 		{p.broker.Kill, p.broker.Start},
 		{p.worker.Kill, p.worker.Start},
 	} {
 		for _, s := range p.shops {
+			s.exec(migrations[i])
 			s.change()
 			s.awaitCapture()
 		}
@@ -179,6 +180,9 @@ func (p *platform) capture(seed uint64) *capturedShop {
 	s.exec("CREATE TABLE marks (n serial PRIMARY KEY)")
 	for _, table := range sourceTables {
 		s.exec("CREATE TABLE " + table.name + " " + table.definition())
+		for _, column := range columnDefaults[table.name] {
+			s.exec("ALTER TABLE " + table.name + " ALTER " + column)
+		}
 		for range 30 {
 			s.exec(table.insert(s.random))
 		}
@@ -199,9 +203,6 @@ func (p *platform) capture(seed uint64) *capturedShop {
 			config[part] = converter.class
 			config[part+".schema.registry.url"] = p.registry
 		}
-	}
-	if converter.name == "Protobuf" { // otherwise its records do not distinguish NULL from zero
-		config["value.converter.optional.for.nullables"] = "true"
 	}
 	p.worker.Put(s.name, config)
 	return s
@@ -296,11 +297,11 @@ func (s *capturedShop) check(statement string, want []string) error {
 
 // await repeats check until the rows are equal. After a first failure of the test, it waits only briefly.
 func (s *capturedShop) await(statement string, want []string) error {
-	patience := testbed.Timeout / 5
+	timeout := testbed.Timeout / 5
 	if s.Failed() {
-		patience = time.Second
+		timeout = time.Second
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for {
 		err := s.check(statement, want)
 		if err == nil || time.Now().After(deadline) {

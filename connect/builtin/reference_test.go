@@ -2,6 +2,7 @@ package builtin_test
 
 import (
 	"cmp"
+	_ "embed"
 	"flag"
 	"fmt"
 	"os"
@@ -22,6 +23,9 @@ const (
 	referenceDir = "../../docs/users/connectors"
 	generated    = "<!-- Generated from the plugins by \"go generate ./connect/builtin\". Do not edit. -->\n\n"
 )
+
+//go:embed testdata/defaults.md
+var rowDefaults string
 
 func TestReferencePagesAreCurrent(t *testing.T) {
 	pages := referencePages(t, builtin.Plugins())
@@ -49,7 +53,7 @@ func TestReferencePagesAreCurrent(t *testing.T) {
 func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 	t.Helper()
 	pages := map[string]string{
-		"converters.md": pluginPage("Converters", all.Converters),
+		"converters.md": pluginPage("Converters", all.Converters) + rowDefaults,
 		"transforms.md": pluginPage("Transforms", all.Transforms),
 		"predicates.md": pluginPage("Predicates", all.Predicates),
 		"common.md": "# Properties of all connectors\n\n## Sources\n\n" + propertyTables(spec.Common(false), "###") +

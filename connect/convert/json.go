@@ -88,6 +88,9 @@ func newJSON(env connect.Env) (connect.Converter, error) {
 	c := &jsonConverter{envelope: env.Config.Bool("schemas.enable")}
 	c.encoder.NumericDecimals = env.Config.String("decimal.format") == "NUMERIC"
 	c.encoder.KeepNulls = !env.Config.Bool("replace.null.with.default")
+	// Kafka's converter then ignores defaults altogether. If it is only the connector's default, a field that is
+	// absent or required still gets its own.
+	c.encoder.strict = c.encoder.KeepNulls && env.Config.IsSet("replace.null.with.default")
 	if text := env.Config.String("schema.content"); text != "" && c.envelope {
 		var err error
 		if c.content, err = parseSchema([]byte(text), c.encoder.KeepNulls, 0); err != nil {
@@ -134,7 +137,11 @@ func (c *jsonConverter) Decode(_ context.Context, _ connect.Target, data []byte)
 	if data == nil {
 		return nil, nil, nil
 	}
-	r := reader{data: bytes.TrimPrefix(data, []byte("\xef\xbb\xbf")), keepNulls: c.encoder.KeepNulls}
+	r := reader{
+		data:      bytes.TrimPrefix(data, []byte("\xef\xbb\xbf")),
+		keepNulls: c.encoder.KeepNulls,
+		strict:    c.encoder.strict,
+	}
 	switch {
 	case c.envelope && c.content == nil:
 		schema, value, err := c.decodeEnvelope(&r)
@@ -200,7 +207,7 @@ func (c *jsonConverter) decodeEnvelope(r *reader) (schema *connect.Schema, value
 	case !hasSchema || !hasPayload:
 		err = errEnvelope()
 	case early != nil:
-		value, err = (&reader{data: early, keepNulls: r.keepNulls}).value(schema)
+		value, err = (&reader{data: early, keepNulls: r.keepNulls, strict: r.strict}).value(schema)
 	}
 	return schema, value, err
 }

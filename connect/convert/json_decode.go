@@ -120,7 +120,7 @@ func (r *reader) value(s *connect.Schema) (any, error) {
 
 func (r *reader) null(s *connect.Schema) (any, error) {
 	switch {
-	case s.Default != nil && !r.keepNulls:
+	case s.Default != nil && (!r.keepNulls || !s.Optional && !r.strict):
 		return s.Default, nil
 	case s.Optional:
 		return nil, nil
@@ -157,17 +157,33 @@ func (r *reader) structValue(s *connect.Schema) (any, error) {
 		if v.Values[i], err = r.value(s.Fields[i].Schema); err != nil {
 			return inField(s.Fields[i].Name, err)
 		}
+		if v.Values[i] == nil {
+			v.Values[i] = writtenNull{}
+		}
 		next = i + 1
 		return nil
 	})
 	for i := 0; err == nil && i < len(s.Fields); i++ {
-		if v.Values[i] == nil {
-			if v.Values[i], err = r.null(s.Fields[i].Schema); err != nil {
+		switch v.Values[i].(type) {
+		case writtenNull:
+			v.Values[i] = nil
+		case nil:
+			if v.Values[i], err = r.absent(s.Fields[i].Schema); err != nil {
 				err = inField(s.Fields[i].Name, err)
 			}
 		}
 	}
 	return v, err
+}
+
+// writtenNull tells a member that is null from one that is absent, while a struct is read.
+type writtenNull struct{}
+
+func (r *reader) absent(s *connect.Schema) (any, error) {
+	if s.Default != nil && !r.strict {
+		return s.Default, nil
+	}
+	return r.null(s)
 }
 
 func (r *reader) mapValue(s *connect.Schema) (_ any, err error) {

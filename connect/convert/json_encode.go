@@ -26,7 +26,9 @@ const (
 // names of structs, and is not safe for concurrent use. The zero value has the converter's defaults.
 type JSONEncoder struct {
 	NumericDecimals bool // decimal.format=NUMERIC
-	KeepNulls       bool // replace.null.with.default=false
+	KeepNulls       bool // a null in an optional field is not replaced by its default
+
+	strict bool // nor is one in a required field, which is then an error
 
 	names        cache.Cache[*connect.Schema, []string]
 	defaultBytes int // in the current value
@@ -54,7 +56,7 @@ func (e *JSONEncoder) append(dst []byte, s *connect.Schema, value any, depth int
 	switch v := value.(type) {
 	case nil:
 		switch {
-		case s != nil && s.Default != nil && !e.KeepNulls:
+		case s != nil && s.Default != nil && (!e.KeepNulls || !s.Optional && !e.strict):
 			return e.appendDefault(dst, s, depth+1)
 		case s != nil && !s.Optional:
 			return nil, errNull(s)

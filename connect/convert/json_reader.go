@@ -24,7 +24,8 @@ type reader struct {
 	pos       int
 	depth     int
 	fields    int  // in all structs so far
-	keepNulls bool // replace.null.with.default=false
+	keepNulls bool // a null in an optional field is not replaced by its default
+	strict    bool // nor does a field that is required or absent get its default
 }
 
 func (r *reader) expected(what string) error {

@@ -48,7 +48,7 @@ func extractNewDocumentState() plugin {
 	}
 	for _, p := range extractNewRecordState().Config {
 		if !strings.HasPrefix(p.Name, "drop.fields.") && p.Name != "route.by.field" &&
-			p.Name != "replace.null.with.default" {
+			p.Name != replaceNull {
 			def = append(def, p)
 		}
 	}

@@ -100,6 +100,7 @@ func eventRouter() plugin {
 				Default: "false",
 				Doc:     "Whether a null or blank payload gives a tombstone.",
 			},
+			replaceNullProperty("Whether a null column that has a default is replaced by that default."),
 			{Name: "tracing.*", Ignored: true, Doc: "There is no tracing."},
 		},
 		New: newOutbox,
@@ -164,7 +165,7 @@ type outboxRow struct {
 func (r *outboxRow) column(property string, defaults bool) (*connect.Schema, any) {
 	i := r.Schema.Index(r.cfg.String(property))
 	if i >= 0 {
-		return r.Schema.Fields[i].Schema, reshape.Field(r.Struct, i, defaults)
+		return r.Schema.Fields[i].Schema, reshape.Field(r.Struct, i, defaults && r.cfg.Bool(replaceNull))
 	}
 	if r.err == nil {
 		r.err = fmt.Errorf(
@@ -267,7 +268,7 @@ func (t *outbox) place(out *connect.Record, row *connect.Struct) error {
 			reshape.AddHeader(out, connect.Header{
 				Name:   p.name,
 				Schema: row.Schema.Fields[i].Schema,
-				Value:  reshape.Field(row, i, true),
+				Value:  reshape.Field(row, i, t.cfg.Bool(replaceNull)),
 			})
 		case p.place == "partition" && row.Schema.Fields[i].Schema.Type != connect.TypeInt32:
 			return fmt.Errorf("column %q must be an INT32 to be the partition", p.column)
@@ -312,7 +313,7 @@ func (t *outbox) setValue(out *connect.Record, row *outboxRow, route string) err
 	if err != nil {
 		return err
 	}
-	v := plan.Apply(row.Struct, true)
+	v := plan.Apply(row.Struct, t.cfg.Bool(replaceNull))
 	v.Values[0] = out.Value
 	out.ValueSchema = plan.Schema
 	out.Value = v

@@ -52,3 +52,9 @@ func avroName(name string, allowDots bool) string {
 	}
 	return out.String()
 }
+
+const replaceNull = "replace.null.with.default"
+
+func replaceNullProperty(doc string) connect.Property {
+	return connect.Property{Name: replaceNull, Type: connect.PropertyBoolean, Default: "true", Doc: doc}
+}

@@ -44,12 +44,7 @@ func extractNewRecordState() plugin {
 				Name: "route.by.field",
 				Doc:  "A string field of the row that, unless it is null or blank, names the record's topic.",
 			},
-			{
-				Name:    "replace.null.with.default",
-				Type:    connect.PropertyBoolean,
-				Default: "true",
-				Doc:     "Whether the rewrite modes replace a null field with its default.",
-			},
+			replaceNullProperty("Whether the rewrite modes and `drop.fields.*` replace a null field with its default."),
 			{Name: "drop.fields.header.name", Doc: "A header with an array of the names of fields to remove."},
 			{
 				Name:    "drop.fields.from.key",
@@ -202,7 +197,7 @@ func newUnwrapper(env connect.Env) (connect.Transform, error) {
 		t.deletes = strings.Replace(cfg.String("delete.handling.mode"), "none", "tombstone", 1)
 		t.keepTombstones = !cfg.Bool("drop.tombstones")
 	}
-	t.defaults = t.deletes == "rewrite" && cfg.Bool("replace.null.with.default")
+	t.defaults = cfg.Bool(replaceNull)
 	var fieldsErr, headersErr error
 	t.fields, fieldsErr = parseReferences(cfg.String("add.fields.prefix"), cfg.List("add.fields"))
 	t.headers, headersErr = parseReferences(cfg.String("add.headers.prefix"), cfg.List("add.headers"))
@@ -303,7 +298,7 @@ func (t *unwrapper) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 func (t *unwrapper) newRow(
 	plan *reshape.Plan, fields []located, event, row *connect.Struct, deleted bool,
 ) *connect.Struct {
-	out := plan.Apply(row, t.defaults)
+	out := plan.Apply(row, t.defaults && t.deletes == "rewrite")
 	if t.deletes == "rewrite" {
 		out.Values[len(row.Values)] = "false"
 		if deleted {
@@ -359,7 +354,7 @@ func (t *unwrapper) dropFields(r *connect.Record) error {
 		)
 		if len(plan.From) < len(v.Values) || t.dropRequired && len(names) > 0 {
 			*schema = plan.Schema
-			*value = plan.Apply(v, true)
+			*value = plan.Apply(v, t.defaults)
 		}
 	}
 	drop(&r.ValueSchema, &r.Value)

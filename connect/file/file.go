@@ -68,8 +68,9 @@ func Plugins() connect.Plugins {
 					"if the worker allows the path `/dev/stdout`.",
 			},
 		},
-		Sink:     openSink,
-		Validate: validateSink,
+		Sink:           openSink,
+		PluginDefaults: connect.KeepNulls(),
+		Validate:       validateSink,
 	}}}
 }
 

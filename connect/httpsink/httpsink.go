@@ -45,8 +45,9 @@ func Plugins() connect.Plugins {
 			}),
 			keystore.ClientProperties("https."),
 		),
-		Validate: func(_ context.Context, env connect.Env) []connect.Problem { return readSettings(env).problems },
-		Sink:     openSink,
+		Validate:       func(_ context.Context, env connect.Env) []connect.Problem { return readSettings(env).problems },
+		Sink:           openSink,
+		PluginDefaults: connect.KeepNulls(),
 	}}}
 }
 

@@ -33,6 +33,7 @@ type sink struct {
 
 func openSink(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
 	s := &sink{settings: readSettings(env), env: env, bad: badrecord.New(env, task)}
+	s.encoder.KeepNulls = true
 	s.encoder.NumericDecimals = s.cfg.String("json.decimal.format") == "NUMERIC"
 	err := connect.Errors(s.problems)
 	if err != nil {

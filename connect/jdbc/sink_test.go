@@ -136,10 +136,10 @@ func evolution(d *db) {
 		{Name: "score", Schema: &connect.Schema{Type: connect.TypeInt64, Optional: true, Default: int64(7)}},
 	}
 	w.put(people("t").row(1, "a"), newTopic("t", added...).row(2, 30, "n", nil), people("t").row(3, "c"))
-	d.want("SELECT * FROM t ORDER BY id", "1|a|NULL|"+text+"|7 2|NULL|30|n|7 3|c|NULL|"+text+"|7")
-	d.sink(confluentSink, upserts(), props{"replace.null.with.default": "false"}).
+	d.want("SELECT * FROM t ORDER BY id", "1|a|NULL|"+text+"|7 2|NULL|30|n|NULL 3|c|NULL|"+text+"|7")
+	d.sink(confluentSink, upserts(), props{"replace.null.with.default": "true"}).
 		put(newTopic("t", added...).row(2, 30, "n", nil))
-	d.want("SELECT score FROM t WHERE id = 2", "NULL")
+	d.want("SELECT score FROM t WHERE id = 2", "7")
 
 	required := newTopic("t", added[0], connect.Field{Name: "must", Schema: &connect.Schema{Type: connect.TypeInt64}})
 	d.wantError(w.try(required.row(4, 1)), `cannot add column "must"`, "t-0 at offset 3")

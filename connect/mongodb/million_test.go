@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	"ottla.dev/ottla/internal/connectstatus"
 	"ottla.dev/ottla/internal/testbed"
 )
 
@@ -36,8 +37,16 @@ func TestAMillionDocuments(t *testing.T) {
 
 	workers := map[string]*testbed.Worker{}
 	for topic, config := range map[string]properties{
-		"p.db.c": d.captureConfig(properties{"connector.class": captureClass, "cursor.max.await.time.ms": "0"}),
-		"db.c":   d.sourceConfig(properties{"connector.class": sourceClass, "startup.mode": "copy_existing"}),
+		"p.db.c": d.captureConfig(properties{
+			"connector.class":                     captureClass,
+			"cursor.max.await.time.ms":            "0",
+			"mongodb.server.selection.timeout.ms": "2000",
+		}),
+		"db.c": d.sourceConfig(properties{
+			"connector.class": sourceClass,
+			"startup.mode":    "copy_existing",
+			"connection.uri":  d.server.URI + "&serverSelectionTimeoutMS=2000",
+		}),
 	} {
 		workers[topic] = testbed.StartWorker(
 			t,
@@ -47,6 +56,7 @@ func TestAMillionDocuments(t *testing.T) {
 				"value.converter.schemas.enable": "false",
 				"session.timeout.ms":             "4000",
 				"heartbeat.interval.ms":          "500",
+				"ottla.restart.backoff.max.ms":   "2000",
 			}),
 		)
 		workers[topic].Put("source", config)
@@ -70,9 +80,20 @@ func TestAMillionDocuments(t *testing.T) {
 	await(total/10, true)
 	d.fill(total/2, total*8/10)
 	await(total*6/10, true)
+	before := map[string]int64{}
+	for topic, worker := range workers {
+		awaitTask(worker, "streams", func(s connectstatus.State) bool { return s.Details.Activity == "streaming" })
+		before[topic] = broker.AwaitOffsets(topic, 1)
+	}
 	d.fill(total*8/10, total*9/10)
-	await(total*7/10, false)
+	for topic := range workers {
+		reached := broker.AwaitOffsets(topic, before[topic]+1000)
+		t.Logf("%s: streaming at about %d records when the server is killed", topic, reached)
+	}
 	d.server.Stop()
+	for _, worker := range workers { // so that the outage is longer than the driver's own retries
+		awaitTask(worker, "fails", func(s connectstatus.State) bool { return s.Details.Failures > 0 })
+	}
 	d.server.Start()
 	d.fill(total*9/10, total)
 	for topic := range workers {
@@ -85,6 +106,22 @@ func TestAMillionDocuments(t *testing.T) {
 			t.Errorf("%s: want at most %d MiB", topic, maxPeakMiB)
 		}
 	}
+}
+
+// awaitTask waits until the status of the worker's task meets a condition.
+func awaitTask(worker *testbed.Worker, what string, condition func(connectstatus.State) bool) {
+	start := time.Now()
+	testbed.Eventually(worker.TB, "the task "+what, func() error {
+		var status connectstatus.Status
+		if err := worker.Try("GET", "/connectors/source/status", nil, &status); err != nil {
+			return err
+		}
+		if len(status.Tasks) == 0 || !condition(status.Tasks[0].State) {
+			return fmt.Errorf("the status is %+v", status)
+		}
+		return nil
+	})
+	worker.TB.Logf("the task %s after %v", what, time.Since(start).Round(time.Millisecond))
 }
 
 // fill inserts documents of about 200 bytes, whose IDs start at from and end before to.

@@ -9,6 +9,7 @@ import (
 	_ "embed"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mongodb/internal/capture"
 	"ottla.dev/ottla/connect/mongodb/internal/sink"
 	"ottla.dev/ottla/connect/mongodb/internal/source"
@@ -27,13 +28,14 @@ var sinkDoc string
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{
 		{
-			Class:       "io.debezium.connector.mongodb.MongoDbConnector",
-			Title:       "MongoDB change capture",
-			Doc:         captureDoc,
-			Config:      capture.Properties(),
-			Source:      capture.Run,
-			Validate:    capture.Validate,
-			CheckOffset: capture.CheckOffset,
+			Class:          "io.debezium.connector.mongodb.MongoDbConnector",
+			Title:          "MongoDB change capture",
+			Doc:            captureDoc,
+			Config:         capture.Properties(),
+			Source:         capture.Run,
+			Validate:       capture.Validate,
+			CheckOffset:    capture.CheckOffset,
+			PluginDefaults: cdc.PluginDefaults(),
 		},
 		{
 			Class:       "com.mongodb.kafka.connect.MongoSourceConnector",
@@ -45,12 +47,13 @@ func Plugins() connect.Plugins {
 			CheckOffset: source.CheckOffset,
 		},
 		{
-			Class:    "com.mongodb.kafka.connect.MongoSinkConnector",
-			Title:    "MongoDB sink",
-			Doc:      sinkDoc,
-			Config:   sink.Properties(),
-			Sink:     sink.Open,
-			Validate: sink.Validate,
+			Class:          "com.mongodb.kafka.connect.MongoSinkConnector",
+			Title:          "MongoDB sink",
+			Doc:            sinkDoc,
+			Config:         sink.Properties(),
+			Sink:           sink.Open,
+			PluginDefaults: connect.KeepNulls(),
+			Validate:       sink.Validate,
 		},
 	}}
 }

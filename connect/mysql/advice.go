@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect/internal/cdc"
-	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
 // maxListed bounds the names in one warning.
@@ -18,70 +17,6 @@ func enumerate(names []string) string {
 		return strings.Join(names[:maxListed], ", ") + " and more"
 	}
 	return strings.Join(names, ", ")
-}
-
-// defaultedColumns returns the captured columns of a table whose fields are optional and have a default.
-func (s *settings) defaultedColumns(t *ddl.Table) (names []string) {
-	for i := range t.Columns {
-		c := &t.Columns[i]
-		if !c.Optional || c.Default == nil || !s.IncludesColumn(t.ID, c.Name) {
-			continue
-		}
-		if s.types.newField(c).schema.Default != nil {
-			names = append(names, t.ID.String()+"."+c.Name)
-		}
-	}
-	return names
-}
-
-// checkNulls warns about the columns whose nulls the converter replaces.
-func (in *inspection) checkNulls() {
-	if cdc.NullsRemedy(in.cfg) == "" {
-		return
-	}
-	// MariaDB lists a missing default as the word NULL.
-	rows, _ := in.conn.query("SELECT DISTINCT table_schema, table_name FROM information_schema.columns " +
-		"WHERE is_nullable = 'YES' AND column_default <> 'NULL' ORDER BY 1, 2") // checkTables reports a failure
-	var names []string
-	for _, row := range rows {
-		id := cdc.TableID{Namespace: row[0], Name: row[1]}
-		if !in.captures(id) || len(names) > maxListed {
-			continue
-		}
-		create, err := in.conn.showCreate(id)
-		if err != nil { // checkReadable reports it
-			continue
-		}
-		if changes, failure := ddl.NewCatalog(0, "").Apply(create); failure == nil && changes[0].Table != nil {
-			names = append(names, in.defaultedColumns(changes[0].Table)...)
-		}
-	}
-	if names != nil {
-		in.warn("value.converter", "%s", cdc.NullsWarning(in.cfg, enumerate(names)))
-	}
-}
-
-// reviewNulls brings the warning of checkNulls up to date after a statement.
-func (t *task) reviewNulls(changes []ddl.Change) {
-	concerns := func(table *ddl.Table) bool {
-		return table != nil && t.captures(table.ID) && t.defaultedColumns(table) != nil
-	}
-	matters := slices.ContainsFunc(changes, func(c ddl.Change) bool { return concerns(c.Old) || concerns(c.Table) })
-	if !matters || cdc.NullsRemedy(t.cfg) == "" {
-		return
-	}
-	var names []string
-	for table := range t.catalog.Tables() {
-		if t.captures(table.ID) {
-			names = append(names, t.defaultedColumns(table)...)
-		}
-	}
-	slices.Sort(names)
-	outdated := func(warning string) bool { return strings.HasSuffix(warning, cdc.NullsRemedy(t.cfg)) }
-	t.warnings = slices.DeleteFunc(t.warnings, outdated)
-	if names != nil {
-		t.warn(cdc.NullsWarning(t.cfg, enumerate(names)))
-	}
 }
 
 // checkCascades warns about the tables whose rows a foreign key changes. The storage engine does that

@@ -30,7 +30,7 @@ func TestFidelity(t *testing.T) {
 		run("renamed", readsRenamedTable)
 		run("labels", resolvesLabels)
 		run("stored_labels", looksUpLabelsInRows)
-		run("advice", warnsOfNullsAndCascades)
+		run("advice", warnsOfCascades)
 		if !s.mariaDB { // it has no functional indexes
 			run("behind", keepsKeysWhileBehind)
 		}
@@ -225,25 +225,11 @@ func looksUpLabelsInRows(d *database) {
 	d.expect("votes c [4 it's 😀 ]")
 }
 
-func warnsOfNullsAndCascades(d *database) {
-	d.config["value.converter"] = "JsonConverter"
-	d.config["column.exclude.list"] = "advice.t.hidden"
-	d.exec("CREATE TABLE t (id int PRIMARY KEY, n int DEFAULT 7, r int NOT NULL DEFAULT 1, x int DEFAULT (1 + 1), hidden int DEFAULT 1)",
-		"CREATE TABLE child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE)",
-		"INSERT INTO t (id) VALUES (1)")
-	const fix = "; to keep NULL, set value.converter.replace.null.with.default=false"
+func warnsOfCascades(d *database) {
+	d.exec("CREATE TABLE t (id int PRIMARY KEY)",
+		"CREATE TABLE child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE)")
 	problems := fmt.Sprint(validate(d.Context(), d.env()))
-	if !strings.Contains(problems, "in advice.t.n"+fix) ||
-		!strings.Contains(problems, "makes to advice.child are not") {
-		d.Errorf("got the problems %s", problems)
-	}
-	source := d.start()
-	source.Next()
-	d.exec("ALTER TABLE t ADD s char(1) DEFAULT 'x', DROP n")
-	d.awaitWarning("in advice.t.s" + fix)
-	source.Stop()
-	d.config["value.converter.replace.null.with.default"] = "false"
-	if problems := fmt.Sprint(validate(d.Context(), d.env())); strings.Contains(problems, "to keep NULL") {
+	if !strings.Contains(problems, "makes to advice.child are not") {
 		d.Errorf("got the problems %s", problems)
 	}
 }

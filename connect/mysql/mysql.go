@@ -17,6 +17,7 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 )
 
 //go:embed doc.md
@@ -46,7 +47,8 @@ func newConnector(class, title, manual string, def connect.ConfigDef) connect.Co
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == "" &&
 				cfg.String("snapshot.locking.mode") != "none"
 		},
-		CheckOffset: checkOffset,
+		CheckOffset:    checkOffset,
+		PluginDefaults: cdc.PluginDefaults(),
 		Leftovers: func(cfg connect.Config) string {
 			topic := cfg.String(historyPrefix + "kafka.topic")
 			return fmt.Sprintf(

@@ -61,7 +61,6 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	for _, warning := range note.Warnings {
 		s.warn(warning)
 	}
-	s.reviewNulls(changes)
 	for _, change := range changes {
 		s.rewind(change)
 	}

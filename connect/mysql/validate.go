@@ -79,7 +79,6 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 		in.checkPrivileges(v)
 		in.checkSignals(v)
 		in.checkTables()
-		in.checkNulls()
 		in.checkCascades()
 	}
 	return v, in.problems

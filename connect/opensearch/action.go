@@ -196,6 +196,7 @@ func (b *builder) encode(r *connect.SinkRecord, t topicSettings) (_ []byte, err 
 		}
 		schema = nil
 	}
+	b.encoder.KeepNulls = true
 	switch b.source, err = b.encoder.Append(b.source[:0], schema, value); {
 	case err != nil:
 		return nil, err

@@ -75,7 +75,7 @@ func scalarMapping(s *connect.Schema) object {
 		kind = "double"
 	}
 	mapping := object{"type": kind}
-	if s.Default != nil && kind != "binary" {
+	if s.Default != nil && !s.Optional && kind != "binary" { // a search must not find a null as its default
 		// Without a schema, a time is its milliseconds and a decimal is a number. Only NaN and infinity are quoted.
 		if text, err := convert.AppendJSON(nil, nil, s.Default); err == nil && text[0] != '"' {
 			mapping["null_value"] = json.RawMessage(text)
@@ -84,7 +84,7 @@ func scalarMapping(s *connect.Schema) object {
 	return mapping
 }
 
-// value returns v without a schema: with defaults for nulls, decimals as doubles, and maps in the
+// value returns v without a schema: with defaults for required nulls, decimals as doubles, and maps in the
 // form that their mapping has.
 func (m *mapper) value(s *connect.Schema, v any, depth int, isDefault bool) (any, error) {
 	if isDefault {
@@ -100,7 +100,7 @@ func (m *mapper) value(s *connect.Schema, v any, depth int, isDefault bool) (any
 		return nil, errors.New("the value is nested too deeply, or the defaults of its null fields are too large")
 	case s == nil:
 		return v, nil
-	case v == nil && s.Default != nil:
+	case v == nil && !s.Optional && s.Default != nil:
 		return m.value(s, s.Default, depth+1, true)
 	case v == nil && !s.Optional:
 		return nil, errors.New("null value for a required field that has no default")

@@ -39,6 +39,7 @@ func Plugins() connect.Plugins {
 }
 
 func withSettings(read func(connect.Env) *settings, c connect.Connector) connect.Connector {
+	c.PluginDefaults = connect.KeepNulls()
 	c.Validate = func(ctx context.Context, env connect.Env) []connect.Problem {
 		s := read(env)
 		if connect.Errors(s.problems) == nil {

@@ -48,25 +48,6 @@ func keylessTables(d *database) {
 	d.problem(true, "removes public.audit from publication")
 }
 
-func nullDefaults(d *database) {
-	d.exec(`CREATE TABLE t (id serial PRIMARY KEY, at timestamptz DEFAULT now(), n int DEFAULT 7, required int NOT NULL DEFAULT 1, plain int, hidden int DEFAULT 1,
-		list int[] DEFAULT '{}'); CREATE TABLE other (id int PRIMARY KEY, n int DEFAULT 1)`)
-	d.config["table.include.list"] = "public.t"
-	d.config["column.exclude.list"] = "public.t.hidden"
-	d.config["value.converter"] = "JsonConverter"
-	const want = "in public.t.at, public.t.n; to keep NULL, set value.converter.replace.null.with.default=false"
-	d.problem(true, want)
-	s := d.start(nil)
-	d.awaitWarning(want)
-	awaitStreaming(d.T, d.pg, d.name)
-	d.stop(s)
-	d.exec(dropSlotSQL(d.name))
-	d.config["value.converter.replace.null.with.default"] = "false"
-	if d.problems() != nil {
-		d.Errorf("got the problems %+v", d.problems())
-	}
-}
-
 func staleWarnings(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE gone (n int, q tsquery); INSERT INTO gone VALUES (1)",
 		"CREATE PUBLICATION stale_warnings FOR TABLE t, gone")

@@ -38,7 +38,7 @@ func TestOperation(t *testing.T) {
 		"driver":              driverParameters,
 		"options":             options,
 		"bad_value":           badValue,
-		"keyless":             keylessTables, "null_defaults": nullDefaults, "stale_warnings": staleWarnings,
+		"keyless":             keylessTables, "stale_warnings": staleWarnings,
 		"crash": serverCrash, "exactly_once": exactlyOnce,
 		"partitions":           partitions,
 		"new_partition":        newPartition,

@@ -20,6 +20,7 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 )
 
 //go:embed doc.md
@@ -38,8 +39,9 @@ func Plugins() connect.Plugins {
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == ""
 		},
-		CheckOffset: checkOffset,
-		Leftovers:   leftovers,
+		CheckOffset:    checkOffset,
+		PluginDefaults: cdc.PluginDefaults(),
+		Leftovers:      leftovers,
 	}}}
 }
 

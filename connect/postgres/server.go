@@ -19,7 +19,6 @@ type server struct {
 	slot                slotState
 	tables              []tableInfo
 	definitions         map[uint32]relation // of the captured tables, without defaults
-	defaulted           []string            // the captured columns whose nulls a converter may replace
 
 	publication    bool // it exists
 	publicationOID uint32

@@ -38,9 +38,6 @@ func inspect(ctx context.Context, s *settings, c *catalog, running bool) *review
 	if err == nil && srv.version >= oldestVersion {
 		srv.slot, err = c.readSlot(ctx)
 	}
-	if err == nil && cdc.NullsRemedy(s.cfg) != "" {
-		srv.defaulted, err = c.defaultedColumns(ctx, s, srv.tables)
-	}
 	if err != nil {
 		return &review{problems: []connect.Problem{connectionProblem(s, err)}}
 	}
@@ -185,7 +182,6 @@ func (r *review) run() {
 		}
 	}
 	r.problems = append(r.problems, cdc.CheckGuardrail(r.cfg, len(r.server.definitions))...)
-	r.nulls()
 	if r.streams() {
 		r.replication()
 		p := r.publish()

@@ -97,11 +97,11 @@ func newProjection(from, to *connect.Schema) projection {
 		return nil
 	}
 	return func(v any) any {
-		if v == nil {
+		if v == nil && !from.Optional {
 			v = from.Default
 		}
 		if v == nil {
-			return nil // the format applies the default of to
+			return nil // if to is required, the format applies its default
 		}
 		return project(v)
 	}
@@ -171,6 +171,8 @@ func structProjection(from, to *connect.Schema) projection {
 		for i, source := range sources {
 			if source >= 0 {
 				out.Values[i] = fields[i](st.Values[source])
+			} else {
+				out.Values[i] = to.Fields[i].Schema.Default
 			}
 		}
 		return out

@@ -70,6 +70,7 @@ func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 		case "JsonFormat":
 			f.extension = f.extension + ".json"
 			f.separator = []byte{'\n'}
+			f.json.KeepNulls = true
 			f.json.NumericDecimals = cfg.String("json.decimal.format") == "NUMERIC"
 		default:
 			var err error

@@ -29,11 +29,12 @@ var doc string
 // Plugins returns the connector.
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{{
-		Class:    "io.confluent.connect.s3.S3SinkConnector",
-		Title:    "S3 sink",
-		Doc:      doc,
-		Config:   configDef(),
-		Validate: validate,
+		Class:          "io.confluent.connect.s3.S3SinkConnector",
+		Title:          "S3 sink",
+		Doc:            doc,
+		Config:         configDef(),
+		Validate:       validate,
+		PluginDefaults: connect.KeepNulls(),
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
 			s, err := newSink(env, task)
 			if err != nil {

@@ -101,12 +101,17 @@ func registryError(action string, err error) error {
 	}
 	err = fmt.Errorf("schema registry: %s: HTTP %d, error code %d: %.1000s",
 		action, e.StatusCode, e.ErrorCode, e.Error())
-	if e.ErrorCode/100 == http.StatusNotFound || e.StatusCode == http.StatusConflict ||
-		e.StatusCode == http.StatusUnprocessableEntity {
+	switch {
+	case e.StatusCode == http.StatusConflict:
+		return fmt.Errorf("%w; if the topic's consumers can read the new schema, set the subject's compatibility "+
+			"level to NONE until it is registered", err)
+	case e.ErrorCode/100 == http.StatusNotFound, e.StatusCode == http.StatusUnprocessableEntity:
 		return err
 	}
 	return connect.Retriable{Err: err}
 }
+
+func isRetriable(err error) bool { return errors.As(err, new(connect.Retriable)) }
 
 // schemaAt returns the schema with an ID or GUID, and the subject that the registry has found it under. Each
 // context has its own IDs and references, and the subject, which may be empty, selects the context.

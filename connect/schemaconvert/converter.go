@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net/http"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/sr"
@@ -18,6 +20,7 @@ import (
 
 type converter struct {
 	config     connect.Config
+	log        *slog.Logger
 	client     *sr.Client
 	schemaType string
 	codec      codec.Codec
@@ -135,22 +138,66 @@ func (c *converter) resolve(ctx context.Context, key writerKey) (registered, err
 	if r, ok := c.ids.Entries[[2]string{subject, text}]; ok || err != nil {
 		return r, err
 	}
+	candidates := []string{text}
+	if c.codec.DependsOnSubject() {
+		state, err := c.readSubject(ctx, subject, key.role)
+		if err != nil {
+			return registered{}, err
+		}
+		candidates = c.codec.Candidates(key.schema, state)
+	}
+	r, err := c.registerFirst(ctx, subject, candidates)
+	if err == nil {
+		c.ids.Put([2]string{subject, text}, r, r.size+len(text))
+	}
+	return r, err
+}
+
+// readSubject returns what decides the form of a subject's next schema.
+func (c *converter) readSubject(ctx context.Context, name string, role connect.Role) (codec.Subject, error) {
+	subject := codec.Subject{IsKey: role == connect.RoleKey}
+	latest, err := c.client.SchemaByVersion(ctx, name, -1)
+	if e, ok := errors.AsType[*sr.ResponseError](err); ok && e.ErrorCode/100 == http.StatusNotFound {
+		// A client that may not read the level gets the form for the default level, BACKWARD.
+		level := c.client.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), name)[0].Level
+		subject.Forward = level == sr.CompatForward || level == sr.CompatForwardTransitive
+		return subject, nil
+	}
+	if err != nil {
+		return subject, registryError("reading the latest version of subject "+name, err)
+	}
+	subject.Text = latest.Schema.Schema
+	if subject.Latest, _, err = c.parse(ctx, latest); isRetriable(err) {
+		return subject, err
+	}
+	return subject, nil // a version that this converter cannot use says nothing about the form
+}
+
+// registerFirst returns the first of the schemas that the registry accepts, or else the error of the first.
+func (c *converter) registerFirst(ctx context.Context, subject string, texts []string) (_ registered, first error) {
+	for _, text := range texts {
+		r, err := c.register(ctx, subject, text)
+		if err == nil && first != nil && c.schemaType == format.TypeProtobuf {
+			c.log.Warn("nulls are written as zero or empty, because the subject has no schema with optional fields; "+
+				"register one, or set optional.for.nullables=false to accept that", "subject", subject, "error", first)
+		}
+		if err == nil || isRetriable(err) {
+			return r, err
+		}
+		first = cmp.Or(first, err)
+	}
+	return registered{}, first
+}
+
+func (c *converter) register(ctx context.Context, subject, text string) (r registered, _ error) {
 	own, err := format.Parse(c.schemaType, text, nil)
 	if err != nil {
-		return registered{}, fmt.Errorf(
+		return r, fmt.Errorf(
 			"the record's schema is not valid as %s (for invalid names, set scrub.invalid.names=true): %w",
 			c.schemaType,
 			err,
 		)
 	}
-	r, err := c.register(ctx, subject, text, own)
-	if err == nil {
-		c.ids.Put([2]string{subject, text}, r, r.size)
-	}
-	return r, err
-}
-
-func (c *converter) register(ctx context.Context, subject, text string, own format.Schema) (r registered, err error) {
 	request := sr.Schema{Schema: text}
 	if err := request.Type.UnmarshalText([]byte(c.schemaType)); err != nil {
 		return r, err

@@ -57,6 +57,7 @@ func plugin(
 			}
 			return &converter{
 				config:     env.Config,
+				log:        env.Log,
 				client:     client,
 				schemaType: schemaType,
 				codec:      newCodec(env.Config),
@@ -103,6 +104,8 @@ func Protobuf() connect.Plugin[connect.Converter] {
 			),
 			flag("wrapper.for.raw.primitives", "true", "Read a wrapper message at the top level as a primitive."),
 			flag("generate.index.for.unions", "true", "Append the index of a oneof to the name of its field."),
+			flag("ottla.logical.type.names", "false",
+				"Write Debezium's logical types, such as dates, as `connect.name` and parameters in `confluent.field_meta`."),
 			flag("int.for.enums", "false", "Read enums as numbers instead of names."),
 			unsupported("generalized.sum.type.support",
 				"false", "Use the representation of unions that all formats share."),

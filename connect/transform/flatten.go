@@ -11,14 +11,18 @@ import (
 func flatten() []plugin {
 	const doc = "Replaces nested structs, or nested maps without a schema, with fields whose names are their paths. " +
 		"Arrays are kept. A map with a schema is an error."
-	def := connect.ConfigDef{{Name: "delimiter", Default: ".", Doc: "The text between the names in a path."}}
+	def := connect.ConfigDef{
+		{Name: "delimiter", Default: ".", Doc: "The text between the names in a path."},
+		replaceNullProperty(),
+	}
 	return keyAndValue("Flatten", doc, def, func(cfg connect.Config) (edit, error) {
-		return (&flattener{delimiter: cfg.String("delimiter")}).apply, nil
+		return (&flattener{delimiter: cfg.String("delimiter"), defaults: cfg.Bool(replaceNull)}).apply, nil
 	})
 }
 
 type flattener struct {
 	delimiter string
+	defaults  bool
 	plans     reshape.Plans
 }
 
@@ -50,10 +54,8 @@ func (t *flattener) apply(d datum, _ *connect.Record, _ *connect.Origin) (datum,
 	if err != nil {
 		return d, err
 	}
-	return datum{
-		plan.Schema,
-		&connect.Struct{Schema: plan.Schema, Values: appendLeaves(make([]any, 0, len(plan.From)), d.schema, v)},
-	}, nil
+	leaves := t.appendLeaves(make([]any, 0, len(plan.From)), d.schema, v)
+	return datum{plan.Schema, &connect.Struct{Schema: plan.Schema, Values: leaves}}, nil
 }
 
 func (t *flattener) addEntries(b *convert.MapBuilder, prefix string, m connect.Map) {
@@ -96,15 +98,15 @@ func (t *flattener) addFields(
 }
 
 // appendLeaves appends the leaves of v, which are all null if v is nil.
-func appendLeaves(leaves []any, s *connect.Schema, v *connect.Struct) []any {
+func (t *flattener) appendLeaves(leaves []any, s *connect.Schema, v *connect.Struct) []any {
 	for i, f := range s.Fields {
 		var value any
 		if v != nil {
-			value = reshape.Field(v, i, f.Schema.Type != connect.TypeStruct)
+			value = reshape.Field(v, i, t.defaults && f.Schema.Type != connect.TypeStruct)
 		}
 		if f.Schema.Type == connect.TypeStruct {
 			nested, _ := value.(*connect.Struct)
-			leaves = appendLeaves(leaves, f.Schema, nested)
+			leaves = t.appendLeaves(leaves, f.Schema, nested)
 		} else {
 			leaves = append(leaves, value)
 		}

@@ -27,10 +27,18 @@ type codec interface {
 }
 
 // options are the settings that all formats share.
-type options struct{ scrub, keepNulls, noLeadingUnderscore bool }
+type options struct {
+	scrub, keepNulls, noLeadingUnderscore bool
+	// fillAbsent gives a property that a JSON object lacks its default, despite keepNulls.
+	fillAbsent bool
+}
 
 func optionsOf(c connect.Config) options {
-	return options{scrub: c.Bool("scrub.invalid.names"), keepNulls: c.Bool("ignore.default.for.nullables")}
+	return options{
+		scrub:      c.Bool("scrub.invalid.names"),
+		keepNulls:  c.Bool("ignore.default.for.nullables"),
+		fillAbsent: !c.IsSet("ignore.default.for.nullables"),
+	}
 }
 
 type (
@@ -64,30 +72,36 @@ func Protobuf(c connect.Config) Codec {
 	o := optionsOf(c)
 	o.noLeadingUnderscore = true
 	return Codec{protoCodec{
-		o,
-		c.Bool("enhanced.protobuf.schema.support"),
-		c.Bool("optional.for.nullables"),
-		c.Bool("wrapper.for.nullables"),
-		c.Bool("wrapper.for.raw.primitives"), c.Bool("generate.index.for.unions"), c.Bool("int.for.enums"),
+		options:       o,
+		enhanced:      c.Bool("enhanced.protobuf.schema.support"),
+		optionals:     c.Bool("optional.for.nullables"),
+		wrappers:      c.Bool("wrapper.for.nullables"),
+		rawPrimitives: c.Bool("wrapper.for.raw.primitives"),
+		unionIndex:    c.Bool("generate.index.for.unions"),
+		intEnums:      c.Bool("int.for.enums"),
+		typeNames:     c.Bool("ottla.logical.type.names"),
+
+		impliedOptionals: c.Bool("optional.for.nullables") && !c.IsSet("optional.for.nullables"),
+		impliedTypeNames: c.Bool("ottla.logical.type.names") && !c.IsSet("ottla.logical.type.names"),
 	}}
 }
 
 // JSONSchema returns the codec for the properties of the JSON Schema converter.
 func JSONSchema(c connect.Config) Codec {
-	return Codec{
-		jsonCodec{
-			optionsOf(c),
-			c.String("decimal.format") == "NUMERIC",
-			c.Bool("object.additional.properties"),
-			c.Bool("json.fail.invalid.schema"),
-		},
-	}
+	open := c.Bool("object.additional.properties")
+	return Codec{jsonCodec{
+		options:       optionsOf(c),
+		numeric:       c.String("decimal.format") == "NUMERIC",
+		open:          open,
+		validate:      c.Bool("json.fail.invalid.schema"),
+		impliedClosed: !open && !c.IsSet("object.additional.properties"),
+	}}
 }
 
 // AvroFile returns the schema that the Avro converter would register for s, and an encoder for the
 // records of a container file. Unlike in a message, bytes at the top level have a length.
 func AvroFile(s *connect.Schema, metadata, enhanced, scrub bool) (*format.Avro, Encoder, error) {
-	c := avroCodec{options: options{scrub: scrub}, metadata: metadata, enhanced: enhanced}
+	c := avroCodec{options: options{scrub: scrub, keepNulls: true}, metadata: metadata, enhanced: enhanced}
 	text, _, err := c.describe(s)
 	if err != nil {
 		return nil, nil, err

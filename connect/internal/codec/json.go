@@ -17,6 +17,7 @@ import (
 type jsonCodec struct {
 	options
 	numeric, open, validate bool
+	impliedClosed           bool // objects are closed only by the connector's default
 }
 
 func (c jsonCodec) trees() treeCodec { return treeCodec{options: c.options, numeric: c.numeric} }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -229,9 +230,16 @@ func (r *protoReader) field(f pr.FieldDescriptor) (*connect.Schema, protoValueRe
 	if f.IsMap() {
 		return r.mapField(f)
 	}
-	s, read, err := r.element(f, r.source.FieldParameters(f))
+	params := r.source.FieldParameters(f)
+	s, read, err := r.element(f, params)
+	if err != nil {
+		return nil, nil, err
+	}
+	if isWrapped := s.Type == connect.TypeStruct && isWrapper(f.Message()); !isWrapped {
+		restoreDebeziumType(s, params)
+	}
 	if !f.IsList() {
-		return s, read, err
+		return s, read, nil
 	}
 	return &connect.Schema{Type: connect.TypeArray, Value: s}, func(v pr.Value) (_ any, err error) {
 		list := make([]any, v.List().Len())
@@ -239,7 +247,19 @@ func (r *protoReader) field(f pr.FieldDescriptor) (*connect.Schema, protoValueRe
 			list[i], err = read(v.List().Get(i))
 		}
 		return list, err
-	}, err
+	}, nil
+}
+
+// restoreDebeziumType sets what fieldMeta has written for ottla.logical.type.names.
+func restoreDebeziumType(s *connect.Schema, params map[string]string) {
+	if name := params[typeNameParameter]; isDebeziumType(name) {
+		s.Name = name
+	}
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		if isDebeziumParameter(name) {
+			setParameter(s, name, params[name])
+		}
+	}
 }
 
 func (r *protoReader) mapField(f pr.FieldDescriptor) (*connect.Schema, protoValueReader, error) {

@@ -29,7 +29,28 @@ const (
 
 type protoCodec struct {
 	options
-	enhanced, optionals, wrappers, rawPrimitives, unionIndex, intEnums bool
+	enhanced, optionals, wrappers, rawPrimitives, unionIndex, intEnums, typeNames bool
+
+	// These are set if optionals and typeNames come only from the connector's defaults.
+	impliedOptionals, impliedTypeNames bool
+	// These fields keep the form that they have in the subject.
+	withoutPresence, withoutTypeName map[protoField]bool
+}
+
+// protoField identifies a field by its simple name and that of its message.
+type protoField struct{ message, name string }
+
+// typeNameParameter is the parameter of the option confluent.field_meta that has a logical type's name.
+const typeNameParameter = "connect.name"
+
+// isDebeziumType reports whether name is that of one of Debezium's logical types.
+func isDebeziumType(name string) bool {
+	return strings.HasPrefix(name, "io.debezium.time.") || strings.HasPrefix(name, "io.debezium.data.")
+}
+
+// isDebeziumParameter reports whether a parameter belongs to such a type, or describes a source column.
+func isDebeziumParameter(name string) bool {
+	return name == "allowed" || name == "length" || strings.HasPrefix(name, "__debezium.")
 }
 
 // protoDescriber makes a proto3 file from a Connect schema.
@@ -79,16 +100,17 @@ func (d *protoDescriber) messageName(s *connect.Schema) string {
 
 // A protoScope collects the nested messages and field numbers of a message.
 type protoScope struct {
-	indent string
-	nested string
-	bodies map[string]string
-	tag    int
+	message string
+	indent  string
+	nested  string
+	bodies  map[string]string
+	tag     int
 }
 
 func isProtoUnion(s *connect.Schema) bool { return strings.HasPrefix(s.Name, protoUnion) }
 
 func (d *protoDescriber) message(s *connect.Schema, name, indent string) (string, error) {
-	scope := &protoScope{indent: indent + "  ", bodies: map[string]string{}}
+	scope := &protoScope{message: name, indent: indent + "  ", bodies: map[string]string{}}
 	var text strings.Builder
 	for _, f := range s.Fields {
 		members := []connect.Field{f}
@@ -119,6 +141,7 @@ func (d *protoDescriber) field(scope *protoScope, f connect.Field, inOneof bool)
 	if s.Type == connect.TypeArray || s.Type == connect.TypeMap {
 		element = s.Value
 	}
+	id := protoField{scope.message, d.name(f.Name)}
 	typ, err := d.typeName(scope, element)
 	switch scalar := !strings.Contains(typ, ".") && element.Type != connect.TypeStruct; {
 	case err != nil:
@@ -136,15 +159,15 @@ func (d *protoDescriber) field(scope *protoScope, f connect.Field, inOneof bool)
 		_, wrapper := protoScalar(s.Type)
 		typ = ".google.protobuf." + wrapper
 		d.imports["google/protobuf/wrappers.proto"] = true
-	case d.optionals:
+	case d.optionals && !d.withoutPresence[id]:
 		typ = "optional " + typ
 	}
 	scope.tag++
 	tag, _ := strconv.Atoi(s.Parameter(protoTag))
-	return fmt.Sprintf("%s %s = %d%s;", typ, d.name(f.Name), cmp.Or(tag, scope.tag), d.fieldMeta(element)), nil
+	return fmt.Sprintf("%s %s = %d%s;", typ, id.name, cmp.Or(tag, scope.tag), d.fieldMeta(id, element)), nil
 }
 
-func (d *protoDescriber) fieldMeta(s *connect.Schema) string {
+func (d *protoDescriber) fieldMeta(id protoField, s *connect.Schema) string {
 	var params []string
 	add := func(key, value string) {
 		if value != "" {
@@ -156,6 +179,16 @@ func (d *protoDescriber) fieldMeta(s *connect.Schema) string {
 	} else if s.Name == connect.DecimalName {
 		add("precision", s.Parameter(precisionName))
 		add("scale", s.Parameter("scale"))
+	}
+	if d.typeNames && !d.withoutTypeName[id] {
+		if isDebeziumType(s.Name) {
+			add(typeNameParameter, s.Name)
+		}
+		for _, p := range s.Parameters {
+			if isDebeziumParameter(p.Name) {
+				add(p.Name, p.Value)
+			}
+		}
 	}
 	if params == nil {
 		return ""

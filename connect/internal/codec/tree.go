@@ -253,12 +253,15 @@ func (c treeCodec) structValue(s *connect.Schema, object format.Object) (_ any, 
 	st := connect.NewStruct(s)
 	for i, f := range s.Fields {
 		var tree any
-		if i < len(object) && object[i].Name == f.Name {
+		present := i < len(object) && object[i].Name == f.Name
+		if present {
 			tree = object[i].Value
 		} else {
-			tree = object.Get(f.Name)
+			tree, present = object.Lookup(f.Name)
 		}
-		if st.Values[i], err = c.value(f.Schema, tree); err != nil {
+		if !present && c.fillAbsent && f.Schema.Default != nil {
+			st.Values[i] = f.Schema.Default
+		} else if st.Values[i], err = c.value(f.Schema, tree); err != nil {
 			return nil, inField(f.Name, err)
 		}
 	}

@@ -142,12 +142,12 @@ func (s step) appendSelected(dst []any, v, root any) []any {
 	return dst
 }
 
-// Member returns a field of a struct, with its default instead of null, or an entry of a map.
+// Member returns a field of a struct or an entry of a map.
 func Member(v any, name string) (_ any, found bool) {
 	switch v := v.(type) {
 	case *connect.Struct:
 		if i := v.Schema.Index(name); i >= 0 {
-			return reshape.Field(v, i, true), true
+			return reshape.Field(v, i, false), true
 		}
 	case connect.Map:
 		return v.Get(name)
@@ -170,7 +170,7 @@ func children(v any) (values []any) {
 		return v
 	case *connect.Struct:
 		for i := range v.Values {
-			values = append(values, reshape.Field(v, i, true))
+			values = append(values, reshape.Field(v, i, false))
 		}
 	case connect.Map:
 		for _, e := range v {

@@ -67,9 +67,10 @@ func (p *Plan) Apply(v *connect.Struct, defaults bool) *connect.Struct {
 	return out
 }
 
-// Field returns the value of field i. With defaults, null is replaced by the field's default.
+// Field returns the value of field i. A null is replaced by the field's default if the field is
+// required, and with defaults also if it is optional.
 func Field(v *connect.Struct, i int, defaults bool) any {
-	if v.Values[i] == nil && defaults {
+	if v.Values[i] == nil && (defaults || !v.Schema.Fields[i].Schema.Optional) {
 		return v.Schema.Fields[i].Schema.Default
 	}
 	return v.Values[i]

@@ -126,7 +126,13 @@ func instance[T any](
 		}
 		return Instance[T]{}
 	}
-	return Instance[T]{plugin, property, s.parse(prefix, plugin.Config, props)}
+	def := slices.Clone(plugin.Config)
+	for i, p := range def {
+		if value, ok := s.Connector.PluginDefaults[p.Name]; ok {
+			def[i].Default = value
+		}
+	}
+	return Instance[T]{plugin, property, s.parse(prefix, def, props)}
 }
 
 // converter returns the connector's converter, or else the worker's. As in Kafka Connect, their

@@ -109,7 +109,7 @@ func ConfluentProperties() connect.ConfigDef {
 		{
 			Name:    "replace.null.with.default",
 			Type:    connect.PropertyBoolean,
-			Default: "true",
+			Default: "false",
 			Group:   writes,
 			Doc:     "Whether a null field is written as the default of its schema.",
 		},

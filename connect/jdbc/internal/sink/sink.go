@@ -30,7 +30,8 @@ func Debezium() connect.Connector { return connector(DebeziumProperties(), debez
 
 func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []connect.Problem)) connect.Connector {
 	return connect.Connector{
-		Config: def,
+		Config:         def,
+		PluginDefaults: connect.KeepNulls(),
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
 			cfg, problems := parse(env.Config)
 			if err := connect.Errors(problems); err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -21,7 +22,8 @@ import (
 func Connector() connect.Connector {
 	return connect.Connector{
 		Config: properties(), Source: run, Validate: validate, Tasks: tasks, CheckOffset: checkOffset,
-		TasksInterval: func(cfg connect.Config) time.Duration { return cfg.Millis("table.poll.interval.ms") },
+		PluginDefaults: cdc.PluginDefaults(),
+		TasksInterval:  func(cfg connect.Config) time.Duration { return cfg.Millis("table.poll.interval.ms") },
 		// A timestamp alone does not identify a row.
 		ExactlyOnce: func(cfg connect.Config) bool { return strings.HasSuffix(cfg.String("mode"), "incrementing") },
 	}
