@@ -18,7 +18,8 @@ const documentDoc = `Replaces a change event of [MongoDB](mongodb-change-capture
 with a struct whose field ` + "`id`" + ` has the type of the document's ID. Each record gets a schema that is inferred from its document.
 Object IDs and decimals become strings, dates and timestamps become Timestamp, and a null is an optional string.
 
-An update without the whole document becomes the ID and the changed fields. Deletes and tombstones are treated as by ExtractNewRecordState,
+An update without the whole document is applied to the document before it, if the event has that, and otherwise becomes the ID and the changed
+fields. Deletes and tombstones are treated as by ExtractNewRecordState,
 but ` + "`__deleted`" + ` is a boolean, and truncate events are dropped. The documents in an array get the union of their fields.
 This transform follows Debezium's source code, and has not been compared with a running Debezium.`
 
@@ -187,6 +188,10 @@ func (t *documentUnwrapper) document(event *connect.Struct, id any, deleted bool
 		text = "{}"
 	}
 	doc, err := bsondoc.Parse(text)
+	if text, ok := event.Get("before").(string); ok && err == nil {
+		before, err := bsondoc.Parse(text)
+		return bsondoc.Set(applyUpdate(before, doc, description), "_id", id), err
+	}
 	if t.flatten != nil {
 		for i := range doc {
 			doc[i].Key = strings.ReplaceAll(doc[i].Key, ".", t.delimiter)

@@ -82,7 +82,7 @@ func (c documentConverter) schema(name string, value any) (*connect.Schema, erro
 	switch v := value.(type) {
 	case nil, bson.Undefined:
 		return nil, nil
-	case string, bson.JavaScript, bson.Symbol, bson.ObjectID, bson.Decimal128:
+	case string, bson.JavaScript, bson.Symbol, bson.ObjectID, bson.Decimal128, bson.MinKey, bson.MaxKey:
 		return optionalSchema(connect.TypeString), nil
 	case int32:
 		return optionalSchema(connect.TypeInt32), nil
@@ -201,6 +201,10 @@ func (c documentConverter) value(s *connect.Schema, value any) any {
 		return string(v)
 	case bson.Symbol:
 		return string(v)
+	case bson.MinKey:
+		return "MinKey"
+	case bson.MaxKey:
+		return "MaxKey"
 	case bson.ObjectID:
 		return v.Hex()
 	case bson.Decimal128:
