@@ -64,7 +64,7 @@ var sourceTables = []sourceTable{
 
 // columnDefaults are those of nullable columns, which must not replace their NULLs.
 var columnDefaults = map[string][]string{
-	"customers": {"region SET DEFAULT 'eu'", "credit SET DEFAULT 100", "seen SET DEFAULT now()", "vip SET DEFAULT true"},
+	"customers": {"region SET DEFAULT 'eu'", "credit SET DEFAULT 9", "seen SET DEFAULT now()", "vip SET DEFAULT true"},
 	"orders":    {"status SET DEFAULT 'new'", "due SET DEFAULT '2026-01-01'", "weight SET DEFAULT 1"},
 	"lines":     {"quantity SET DEFAULT 1", "price SET DEFAULT 9.99"},
 }

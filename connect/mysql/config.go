@@ -306,8 +306,8 @@ func recordProperties() connect.ConfigDef {
 		{
 			Name:    "enable.time.adjuster",
 			Type:    connect.PropertyBoolean,
-			Default: "true",
-			Doc:     "Whether the years 0 to 69 become 2000 to 2069, and 70 to 99 become 1970 to 1999.",
+			Default: "false",
+			Doc:     "Whether the years 0 to 69 become 2000 to 2069, and 70 to 99 become 1970 to 1999, as by Debezium's default.",
 		},
 		{
 			Name: "unavailable.value.placeholder", Default: "__debezium_unavailable_value",

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -63,6 +64,15 @@ func compareRecords(t *testing.T, s *server, java, ours side, modes map[string]m
 			config := s.config(side.bootstrap, mode, extra)
 			if config["skipped.operations"] == "" {
 				config["skipped.operations"] = "t" // Debezium's default
+			}
+			for name, value := range map[string]string{ // more of Debezium's defaults
+				"enable.time.adjuster":                      "true",
+				"bigint.unsigned.handling.mode":             "long",
+				"event.converting.failure.handling.mode":    "warn",
+				"value.converter":                           "org.apache.kafka.connect.json.JsonConverter",
+				"value.converter.replace.null.with.default": "true",
+			} {
+				config[name] = cmp.Or(config[name], value)
 			}
 			config[divergenceProperty] = "ignore" // the changes replace keys and tables
 			side.Do("PUT", "/connectors/"+mode+"/config", config, nil)

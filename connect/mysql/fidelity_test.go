@@ -30,6 +30,7 @@ func TestFidelity(t *testing.T) {
 		run("renamed", readsRenamedTable)
 		run("labels", resolvesLabels)
 		run("stored_labels", looksUpLabelsInRows)
+		run("inexact", reportsInexactValues)
 		run("advice", warnsOfCascades)
 		if !s.mariaDB { // it has no functional indexes
 			run("behind", keepsKeysWhileBehind)
@@ -223,6 +224,24 @@ func looksUpLabelsInRows(d *database) {
 	grant, _, _ := strings.Cut(remedy, ";")
 	d.exec(grant)
 	d.expect("votes c [4 it's 😀 ]")
+}
+
+// Debezium's defaults move early years, wrap large numbers and replace zero dates, all without a word.
+func reportsInexactValues(d *database) {
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, n bigint unsigned, day date, y year)",
+		"INSERT INTO t VALUES (1, 1, '0001-01-01', 0)")
+	d.expect("t r [1 1 -719162 0] last")
+	d.exec("INSERT INTO t VALUES (2, 1, '0001-01-01', 0)")
+	d.expect("t c [2 1 -719162 0]")
+
+	d.exec("SET sql_mode = ''", "INSERT INTO t VALUES (3, 18446744073709551615, '0000-00-00', NULL)")
+	d.expectFailure("column n: a BIGINT UNSIGNED from 2^63 on", "bigint.unsigned.handling.mode=precise")
+	d.config["bigint.unsigned.handling.mode"] = "precise"
+	source := d.start()
+	if got := summary(source.Next()); !strings.Contains(got, "18446744073709551615") {
+		d.Errorf("got %s", got)
+	}
+	d.awaitWarning("column inexact.t.day: a date with a zero month or day")
 }
 
 func warnsOfCascades(d *database) {

@@ -150,6 +150,7 @@ func resumesAfterEachKey(d *database) {
 		"timestamp(3)":              "'2020-01-01 00:00:00', '2020-01-01 00:00:00.120', '2020-01-01 00:00:10'",
 		"time(1)":                   "'-100:00:00', '-00:00:00.5', '20:00:00'",
 	}
+	d.config["bigint.unsigned.handling.mode"] = "long"
 	var tables []string
 	for columnType, values := range keys {
 		name := fmt.Sprint("t", len(tables))

@@ -70,7 +70,7 @@ func TestStoredValues(t *testing.T) {
 	}{
 		{"mediumint", mysql.MYSQL_TYPE_INT24, "", "000080", "int32 -8388608"},
 		{"int unsigned", mysql.MYSQL_TYPE_LONG, "", "ffffffff", "int64 4294967295"},
-		{"bigint unsigned", mysql.MYSQL_TYPE_LONGLONG, "", "ffffffffffffffff", "int64 -1"},
+		{"bigint unsigned", mysql.MYSQL_TYPE_LONGLONG, "", "ffffffffffffff7f", "int64 9223372036854775807"},
 		{"boolean", mysql.MYSQL_TYPE_TINY, "", "05", "bool true"},
 		{"decimal(14,4)", mysql.MYSQL_TYPE_NEWDECIMAL, "0e04", "7ef204c72dfb2d", "connect.Decimal -1234567890.1234"},
 		{"bit(9)", mysql.MYSQL_TYPE_BIT, "0101", "0103", "[]uint8 [3 1]"},

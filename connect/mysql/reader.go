@@ -232,7 +232,7 @@ func (f *field) queried(v *mysql.FieldValue) (any, error) {
 		}
 		return f.float(v.AsFloat64()), nil
 	case v.Type != mysql.FieldValueTypeFloat && f.kind <= kindBits:
-		return f.integer(v.AsInt64()), nil
+		return f.rowInteger(v.AsInt64())
 	}
 	return f.text([]byte(textOf(v))) // an expression in snapshot.select.statement.overrides has another type
 }

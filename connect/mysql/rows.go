@@ -213,11 +213,15 @@ func (f *field) stored(s storage, data []byte) (any, error) {
 	switch f.kind {
 	case kindInteger:
 		if f.unsigned {
-			return f.integer(int64(b.uint(s.size))), nil
+			return f.rowInteger(int64(b.uint(s.size)))
 		}
 		return f.integer(b.int(s.size)), nil
 	case kindYear:
-		return int32(1900 + b.uint(1)), nil
+		since1900 := b.uint(1)
+		if since1900 == 0 && !f.adjust { // the zero year, as in a snapshot
+			return int32(0), nil
+		}
+		return int32(1900 + since1900), nil
 	case kindBits:
 		return f.integer(b.big(s.size)), nil
 	case kindFloat:

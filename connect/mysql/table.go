@@ -24,6 +24,7 @@ func (t *task) newTable(definition *ddl.Table, source *connect.Schema) (*table, 
 		return nil, err
 	}
 	for _, f := range table.fields {
+		f.warn = func(problem string) { t.warn(fmt.Sprintf("column %s.%s: %s", table.ID, f.column.Name, problem)) }
 		switch {
 		case !f.used:
 		case f.kind == kindText:

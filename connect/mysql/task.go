@@ -269,9 +269,12 @@ func (t *task) warn(message string) {
 
 // unconvertible handles a value that cannot be converted. It returns nil if the value becomes null.
 func (t *task) unconvertible(table *table, f *field, cause error) error {
-	mode := t.cfg.String("event.converting.failure.handling.mode")
-	if mode == "fail" || !f.schema.Optional {
+	mode := cdc.ConvertingMode(t.cfg)
+	if !f.schema.Optional || errors.Is(cause, errWrapped) {
 		return fmt.Errorf("column %s: %w", f.column.Name, cause)
+	}
+	if mode == "fail" {
+		return fmt.Errorf("column %s: %w", f.column.Name, cdc.NullInstead(cause))
 	}
 	if mode == "warn" {
 		t.warn(fmt.Sprintf("a value of %s.%s became null: %v", table.ID, f.column.Name, cause))

@@ -113,6 +113,10 @@ func (f *field) year(y int) int {
 
 // civil converts a DATE, DATETIME or TIMESTAMP. A zero date is null, or else the default or 1970.
 func (f *field) civil(c civil) (any, error) {
+	if c.isZero() {
+		f.inexact("a date with a zero month or day does not exist, so it is written as null, or in a NOT NULL " +
+			"column as the default or 1970; update such rows")
+	}
 	switch {
 	case !c.isZero():
 		c.year = f.year(c.year)

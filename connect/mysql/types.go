@@ -46,6 +46,8 @@ type typeMapper struct {
 	decimals, binaries, times string
 	preciseUnsigned, adjust   bool
 	placeholder               []byte
+	// These are set if the user has not accepted that BIGINT UNSIGNED wraps around.
+	rejectsWrapped, warnsOfWrapped bool
 }
 
 func newTypeMapper(cfg connect.Config) (m typeMapper, err error) {
@@ -57,6 +59,10 @@ func newTypeMapper(cfg connect.Config) (m typeMapper, err error) {
 		preciseUnsigned: cfg.String("bigint.unsigned.handling.mode") == "precise",
 		adjust:          cfg.Bool("enable.time.adjuster"),
 		placeholder:     []byte(placeholder),
+	}
+	if !cfg.IsSet("bigint.unsigned.handling.mode") {
+		m.rejectsWrapped = cdc.ConvertingMode(cfg) == "fail"
+		m.warnsOfWrapped = cdc.ConvertingMode(cfg) == "warn"
 	}
 	if digits, ok := strings.CutPrefix(placeholder, "hex:"); ok {
 		if m.placeholder, err = hex.DecodeString(digits); err != nil {
@@ -78,6 +84,14 @@ type field struct {
 	labels   []string                  // of an ENUM or SET
 	lookUp   func(int) (string, error) // returns a doubtful label; nil if there is none
 	decode   decoder                   // of text in the column's character set
+	warn     func(problem string)      // reports a value that a record does not hold exactly; nil without a task
+}
+
+// inexact reports a value that is changed.
+func (f *field) inexact(problem string) {
+	if f.warn != nil {
+		f.warn(problem)
+	}
 }
 
 func (m *typeMapper) newField(c *ddl.Column) *field {
@@ -224,6 +238,22 @@ func (f *field) readLabels() string {
 		allowed = append(allowed, escape.Replace(literal))
 	}
 	return strings.Join(allowed, ",")
+}
+
+var errWrapped = errors.New("a BIGINT UNSIGNED from 2^63 on is negative as an int64; set " +
+	"bigint.unsigned.handling.mode=precise to keep it, or long to accept that")
+
+// rowInteger is integer for a value of a row.
+func (f *field) rowInteger(n int64) (any, error) {
+	if n < 0 && f.unsigned && f.kind == kindInteger && f.schema.Type == connect.TypeInt64 {
+		if f.rejectsWrapped {
+			return nil, errWrapped
+		}
+		if f.warnsOfWrapped {
+			f.inexact(errWrapped.Error())
+		}
+	}
+	return f.integer(n), nil
 }
 
 // integer converts an integer, a year or bits. An unsigned 64-bit value arrives wrapped.

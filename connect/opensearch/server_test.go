@@ -111,7 +111,7 @@ func mappings(s server) {
 		s.T,
 		s.get("/typed/_mapping"),
 		`{"typed":{"mappings":{"properties":{"b":{"type":"binary"},"day":{"type":"date"},"dec":{"type":"double"},"f32":{"type":"float"},`+
-			`"i16":{"type":"short","null_value":5},"i8":{"type":"byte"},"ids":{"properties":{"key":{"type":"integer"},`+
+			`"i16":{"type":"short"},"i8":{"type":"byte"},"ids":{"properties":{"key":{"type":"integer"},`+
 			`"value":{"type":"double"}}},"list":{"type":"boolean"},`+
 			`"names":{"properties":{"k":{"type":"long"}}},"s":{"type":"text","fields":{"keyword":{"type":"keyword",`+
 			`"ignore_above":256}}},"ts":{"type":"date"}}}}}`,

@@ -385,7 +385,7 @@ func typed(topic string) connect.Record {
 	}
 }
 
-const typedDocument = `{"i8":1,"i16":5,"f32":1.5,"s":"x","b":"aGk=","dec":12.5,"ts":1700000000000,"day":19000,` +
+const typedDocument = `{"i8":1,"i16":null,"f32":1.5,"s":"x","b":"aGk=","dec":12.5,"ts":1700000000000,"day":19000,` +
 	`"list":[true],"names":{"k":1},"ids":[{"key":2,"value":0.5}]}`
 
 func TestValues(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/internal/worker/workertest"
 	"ottla.dev/ottla/ottlatest"
@@ -123,4 +124,19 @@ func cpu() time.Duration {
 	var usage syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // cannot fail with these arguments
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// BenchmarkRowHash measures what a checksum adds to a row of ten columns of 16 bytes.
+func BenchmarkRowHash(b *testing.B) {
+	t := &table{Table: &cdc.Table{KeyColumns: []int{0}}}
+	var row tuple
+	for i := range 10 {
+		t.relation.columns = append(t.relation.columns, attribute{name: fmt.Sprint("column_", i)})
+		t.columns = append(t.columns, column{decode: typeMapper{}.text(nil).decode})
+		row.values = append(row.values, fmt.Appendf(nil, "%016d", i))
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		t.hash(&row)
+	}
 }

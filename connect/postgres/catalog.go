@@ -17,6 +17,9 @@ const firstUserOID = 16384
 
 // catalog is a connection for queries, which is opened when it is needed.
 type catalog struct {
+	// wasWritable has the listed tables that had a usable replica identity in an earlier review.
+	wasWritable map[uint32]bool
+
 	env         connect.Env
 	initialized bool // database.initial.statements run on the connection
 	conn        *pgx.Conn

@@ -57,7 +57,8 @@ func parseChecksums(text string) (c checksums, err error) {
 	return c, nil
 }
 
-// hash returns the hash of a row's records: of its key's columns, and its names and values.
+// hash returns the hash of a row's records: of its key's columns, and its names and values. Offsets
+// store sums of these hashes, so the function, XXH64, cannot change.
 func (t *table) hash(row *tuple) uint64 {
 	var h xxhash.Digest
 	h.Reset()

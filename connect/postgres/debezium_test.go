@@ -73,6 +73,10 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 			if s.name == ours.name { // these are Debezium's defaults
 				settings["skipped.operations"] = "t"
 				settings[autocreateProperty] = "all_tables"
+				settings["interval.handling.mode"] = "numeric"
+				settings["event.converting.failure.handling.mode"] = "warn"
+				settings["value.converter"] = "org.apache.kafka.connect.json.JsonConverter"
+				settings["value.converter.replace.null.with.default"] = "true"
 			}
 			maps.Copy(settings, extra)
 			s.Do("PUT", "/connectors/"+mode+"/config", configFor(pg, "postgres", mode, s.name+"_"+mode, settings), nil)

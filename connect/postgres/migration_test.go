@@ -52,6 +52,10 @@ func TestMigrations(t *testing.T) {
 		"replaced_table":     replacedTable,
 		"exact_copy":         exactCopy,
 		"later_tables":       laterTables,
+		"lost_key":           lostKey,
+		"lost_key_filtered":  lostKeyFiltered,
+		"keyless_partition":  keylessPartition,
+		"autoset_partition":  autosetPartition,
 		"removed_partition":  removedPartition,
 		"later_row_filter":   laterRowFilter,
 		"families":           familiesInSnapshot,
@@ -395,7 +399,7 @@ func unknownKey(d *database) {
 	)
 	offsets := d.oneByOne(nil, "t r [1, 1] last")
 	d.exec("ALTER TABLE t RENAME id TO code", "INSERT INTO t VALUES (2, 2)", "DROP TABLE t")
-	d.fails(offsets, "which of the columns (code, n) are its key (id); name them in message.key.columns")
+	offsets = d.fails(offsets, "which of the columns (code, n) are its key (id); name them in message.key.columns")
 	d.config["message.key.columns"] = "public.t:code"
 	d.expectKeys(d.start(offsets), "code?=2")
 }
@@ -405,7 +409,7 @@ func renamedOverride(d *database) {
 	d.config["message.key.columns"] = "public.t:a,b"
 	offsets := d.oneByOne(nil, "t r [1, 1] last")
 	d.exec("ALTER TABLE t RENAME b TO c", "INSERT INTO t VALUES (1, 2)")
-	d.fails(offsets, "a key column of public.t was renamed or dropped")
+	offsets = d.fails(offsets, "a key column of public.t was renamed or dropped")
 	d.config["message.key.columns"] = "public.t:a,b,c"
 	d.expectKeys(d.start(offsets), "a=1,c=2")
 }

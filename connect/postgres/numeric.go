@@ -2,12 +2,15 @@ package postgres
 
 import (
 	"bytes"
+	"errors"
 	"math/big"
 	"strconv"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 )
+
+var errNotFinite = errors.New("NaN and infinity have no decimal value; set decimal.handling.mode to string or double")
 
 // numericSize decodes the modifier of numeric(precision, scale). The scale may be negative.
 func numericSize(typmod int) (precision, scale int) {
@@ -56,7 +59,7 @@ func (m typeMapper) decimal(scale int) codec {
 	}
 	return codec{schema: connect.DecimalSchema(scale), zero: zero, decode: func(text []byte) (any, error) {
 		if special(text) != "" {
-			return nil, nil
+			return nil, errNotFinite
 		}
 		d, err := parseDecimal(text)
 		if err != nil {
@@ -114,7 +117,7 @@ func variableScale() codec {
 	schema.Doc = "Variable scaled decimal"
 	return structured(schema, "0", func(text []byte) ([]any, error) {
 		if special(text) != "" {
-			return nil, nil
+			return nil, errNotFinite
 		}
 		if bytes.IndexByte(text, '.') >= 0 {
 			text = bytes.TrimSuffix(bytes.TrimRight(text, "0"), []byte("."))

@@ -37,6 +37,8 @@ func TestOperation(t *testing.T) {
 		"late_catalog":        lateCatalog,
 		"driver":              driverParameters,
 		"options":             options,
+		"inexact_values":      inexactValues,
+		"unsent_value":        unsentValue,
 		"bad_value":           badValue,
 		"keyless":             keylessTables, "stale_warnings": staleWarnings,
 		"crash": serverCrash, "exactly_once": exactlyOnce,
@@ -126,11 +128,15 @@ func (d *database) oneByOne(offsets connecttest.Offsets, want ...string) connect
 	return offsets
 }
 
-func (d *database) fails(from connecttest.Offsets, want string) {
+// fails returns the offsets with which a worker would restart the task. The task may have advanced them, and the
+// slot, before it failed.
+func (d *database) fails(from connecttest.Offsets, want string) connecttest.Offsets {
 	d.Helper()
-	if records, err := d.start(from).Wait(); len(records) > 0 || err == nil || !strings.Contains(err.Error(), want) {
+	s := d.start(from)
+	if records, err := s.Wait(); len(records) > 0 || err == nil || !strings.Contains(err.Error(), want) {
 		d.Fatalf("got %d records and the error %v, want only an error with %q", len(records), err, want)
 	}
+	return s.Offsets()
 }
 
 func (d *database) awaitWarning(want string) {
@@ -386,9 +392,47 @@ func serverCrash(d *database) {
 
 func badValue(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, a int[]); INSERT INTO t VALUES (1, '{{1},{2}}')")
-	d.config["event.converting.failure.handling.mode"] = "fail"
 	d.fails(nil, "row 1 of the snapshot of public.t: column a: arrays with more than one dimension")
-	delete(d.config, "event.converting.failure.handling.mode")
+	d.config["event.converting.failure.handling.mode"] = "warn"
 	d.expect(d.start(nil), "t r [1, null] last")
 	d.awaitWarning("values of column public.t.a are replaced with null")
+}
+
+// Debezium's defaults write null for NaN, and 30.4375 days for a month.
+func inexactValues(d *database) {
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, n numeric(5,2), free numeric[], span interval)",
+		"INSERT INTO t VALUES (1, NULL, NULL, '45 days')")
+	offsets := d.oneByOne(nil, "t r [1, null, null, 3888000000000] last")
+	d.exec("INSERT INTO t VALUES (2, NULL, NULL, '1 month')")
+	offsets = d.fails(offsets, "column span: an interval with months has no exact length")
+	d.config["interval.handling.mode"] = "string"
+	offsets = d.oneByOne(offsets, "t c [2, null, null, P0Y1M0DT0H0M0S]")
+
+	d.exec("INSERT INTO t VALUES (3, 'NaN', NULL, NULL)")
+	offsets = d.fails(offsets, "column n: NaN and infinity have no decimal value; set decimal.handling.mode")
+	d.config["decimal.handling.mode"] = "string"
+	offsets = d.oneByOne(offsets, "t c [3, NAN, null, null]")
+
+	delete(d.config, "decimal.handling.mode")
+	delete(d.config, "interval.handling.mode")
+	d.exec("INSERT INTO t VALUES (4, NULL, '{Infinity}', '1 month')")
+	offsets = d.fails(offsets, "column free: NaN and infinity")
+	d.config["errors.tolerance"] = "all" // which must not lose the whole row
+	d.expect(d.start(offsets), "t c [4, null, null, 2629800000000]")
+	d.awaitWarning("public.t.span are replaced with approximations")
+	d.awaitWarning("public.t.free are replaced with null")
+}
+
+// Debezium writes null for a large value that an update has not changed, if it is no text or bytes.
+func unsentValue(d *database) {
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, n int, v float8[]); ALTER TABLE t ALTER v SET STORAGE EXTERNAL",
+		"INSERT INTO t VALUES (1, 1, array_fill(0.5, '{1000}'))")
+	s := d.start(nil)
+	s.Next()
+	offsets := d.stop(s)
+	d.exec("UPDATE t SET n = 2")
+	offsets = d.fails(offsets, "column v: an update has left out a large unchanged value")
+	d.config["event.converting.failure.handling.mode"] = "warn"
+	d.expect(d.start(offsets), "t u [1, 2, null]")
+	d.awaitWarning("REPLICA IDENTITY FULL")
 }

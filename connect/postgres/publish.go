@@ -60,7 +60,10 @@ func (r *review) alterPublication() *publication {
 	// A running task removes nothing, or two connectors that share a publication would never agree.
 	removes := !r.running && !srv.paired
 	removed := func(t tableInfo) bool { return removes && !r.wanted(t) && srv.listed[t.oid].oid != 0 }
-	kept := newPublication(srv.tables, func(t tableInfo) bool { return srv.hasMember(t) && !removed(t) }, srv.viaRoot)
+	withdrawn := r.withdraw()
+	kept := newPublication(srv.tables, func(t tableInfo) bool {
+		return srv.hasMember(t) && !removed(t) && !withdrawn[t.oid]
+	}, srv.viaRoot)
 	added := func(t tableInfo) bool {
 		if _, sent := kept.sentAs(t); sent || !r.wanted(t) {
 			return false
@@ -78,6 +81,9 @@ func (r *review) alterPublication() *publication {
 			r.tableNames(removed),
 			quote(r.publication),
 		)
+	}
+	if list := r.tableList(func(t tableInfo) bool { return withdrawn[t.oid] }); list != "" {
+		r.setup = append(r.setup, alter+" DROP TABLE "+list+";")
 	}
 	if list := r.tableList(added); list != "" {
 		r.setup = append(r.setup, alter+" ADD TABLE "+list+";")

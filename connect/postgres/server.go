@@ -37,6 +37,7 @@ type server struct {
 type listing struct {
 	oid        uint32
 	hasColumns bool
+	hasFilter  bool
 }
 
 // hasMember reports whether the publication has a table, other than through an ancestor.
@@ -109,9 +110,9 @@ func (srv *server) readEntries(ctx context.Context, conn *pgx.Conn) error {
 	srv.schemas = map[string]uint32{}
 	var table uint32
 	var entry listing
-	rows, _ := conn.Query(ctx, `SELECT prrelid, r.oid, to_json(r)->>'prattrs' IS NOT NULL
-		FROM pg_publication_rel r WHERE prpubid = $1`, srv.publicationOID) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&table, &entry.oid, &entry.hasColumns}, func() error {
+	rows, _ := conn.Query(ctx, `SELECT prrelid, r.oid, to_json(r)->>'prattrs' IS NOT NULL,
+		to_json(r)->>'prqual' IS NOT NULL FROM pg_publication_rel r WHERE prpubid = $1`, srv.publicationOID) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&table, &entry.oid, &entry.hasColumns, &entry.hasFilter}, func() error {
 		srv.listed[table] = entry
 		return nil
 	})

@@ -71,6 +71,8 @@ func (s settlement) compare(old *ledger, unpublished bool) *ledger {
 		}
 		feeds, sent := s.feedsTopic(t)
 		_, tracked := l.names[t.oid]
+		// The topic of a root that was withdrawn from the publication still has its rows.
+		feeds = feeds || tracked && !sent && t.partitioned && s.server.viaRoot && s.captures(t.id)
 		seen := sighting{name: t.id.String(), oid: t.oid}
 		if seen.captured = feeds && (sent || tracked || unpublished); seen.captured {
 			seen.key = s.keyToRecord(t, l.key(t.oid))

@@ -18,8 +18,8 @@ type table struct {
 	namespace, name any  // for the source block
 	keyInIdentity   bool // an old key in the stream has all columns of the record's key
 
-	// tolerate reports whether a value of an optional column may become null after an error.
-	tolerate func(column string, err error) bool
+	// tolerate reports whether a value that has an error may be replaced, with null or an approximation.
+	tolerate func(column, replacement string, err error) bool
 }
 
 type column struct {
@@ -28,7 +28,12 @@ type column struct {
 	missing     any             // stands for a required value that an old key lacks
 	unavailable any             // stands for a TOASTed value that was not sent
 	labels      map[string]bool // of an enum
+
+	lacksPlaceholder bool // unavailable is null or zero, which a reader takes for the value
 }
+
+var errUnsent = errors.New("an update has left out a large unchanged value, and its type has no placeholder; " +
+	"give the table REPLICA IDENTITY FULL, with which later updates include it")
 
 // snapshotTable is newTable for a snapshot. It fails if the stream could not give the same key.
 func (t *task) snapshotTable(ctx context.Context, rel relation) (*table, error) {
@@ -106,15 +111,10 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		))
 	}
 	t.setConditions(rel.oid, conditions)
-	mode := t.cfg.String("event.converting.failure.handling.mode")
-	result.tolerate = func(column string, err error) bool {
+	mode := cdc.ConvertingMode(t.cfg)
+	result.tolerate = func(column, replacement string, err error) bool {
 		if mode == "warn" {
-			t.warn(fmt.Sprintf(
-				"values of column %s.%s are replaced with null: %v; to stop instead, set event.converting.failure.handling.mode=fail",
-				rel.id,
-				column,
-				err,
-			))
+			t.warn(fmt.Sprintf("values of column %s.%s are replaced with %s: %v", rel.id, column, replacement, err))
 		}
 		return mode != "fail"
 	}
@@ -131,21 +131,39 @@ func (t *table) decode(text *tuple) ([]any, error) {
 			row[i] = c.missing
 			continue
 		}
-		v, err := c.decode(value)
-		if err == nil && v == nil && c.required {
-			err = errors.New("NaN and infinity have no decimal value; set decimal.handling.mode to string or double")
+		var err error
+		if row[i], err = c.decode(value); err == nil {
+			continue
 		}
-		if err == nil {
-			row[i] = v
-		} else if name := t.relation.columns[i].name; c.required || slices.Contains(t.KeyColumns, i) ||
-			!t.tolerate(name, err) {
-			return nil, fmt.Errorf("column %s: %w", name, err)
+		if row[i], err = t.replacement(i, row[i], err); err != nil {
+			return nil, fmt.Errorf("column %s: %w", t.relation.columns[i].name, err)
 		}
 	}
 	for _, i := range text.unchanged {
-		row[i] = t.columns[i].unavailable
+		c := &t.columns[i]
+		row[i] = c.unavailable
+		if name := t.relation.columns[i].name; c.lacksPlaceholder && !t.tolerate(name, "null or zero", errUnsent) {
+			return nil, fmt.Errorf("column %s: %w", name, cdc.NullInstead(errUnsent))
+		}
 	}
 	return row, nil
+}
+
+// replacement returns what stands for a value that was decoded with an error, if anything may.
+func (t *table) replacement(column int, decoded any, cause error) (any, error) {
+	name := t.relation.columns[column].name
+	switch {
+	case errors.Is(cause, errMonths):
+		if t.tolerate(name, "approximations", cause) {
+			return decoded, nil
+		}
+		return nil, cause
+	case t.columns[column].required || slices.Contains(t.KeyColumns, column):
+		return nil, cause
+	case t.tolerate(name, "null", cause):
+		return nil, nil
+	}
+	return nil, cdc.NullInstead(cause)
 }
 
 // contradicted returns a corrected definition if a whole row has a null in a required column, or a

@@ -273,6 +273,10 @@ func appendClock(dst []byte, t time.Time, digits int) []byte {
 	return append(bytes.TrimSuffix(dst, []byte(".")), 'Z')
 }
 
+// errMonths comes with the approximate value.
+var errMonths = errors.New("an interval with months has no exact length in microseconds; set " +
+	"interval.handling.mode=string to keep its months, or numeric to count a month as 30.4375 days")
+
 type interval struct{ years, months, days, micros int64 }
 
 // parseInterval reads an interval such as "1 year 2 mons -3 days +04:05:06.789".
@@ -329,6 +333,8 @@ func (m typeMapper) interval() codec {
 			seconds := (v.years*12+v.months)*secondsPerMonth + v.days*secondsPerDay
 			if math.Abs(float64(seconds)*1e6+float64(v.micros)) >= math.MaxInt64 {
 				err = errors.New("the interval is out of range for 64 bits; set interval.handling.mode=string")
+			} else if err == nil && m.keepsMonths && v.years*12+v.months != 0 {
+				err = errMonths
 			}
 			return seconds*1e6 + v.micros, err
 		},

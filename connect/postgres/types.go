@@ -33,6 +33,7 @@ type codec struct {
 type typeMapper struct {
 	decimals, binaries, times         string
 	hstoreMap, intervalText, unknowns bool
+	keepsMonths                       bool // the user has not chosen to approximate them
 	moneyScale                        int
 	placeholder                       string
 	function, literal                 *regexp.Regexp // in default expressions
@@ -45,6 +46,7 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 		times:        cfg.String("time.precision.mode"),
 		hstoreMap:    cfg.String("hstore.handling.mode") == "map",
 		intervalText: cfg.String("interval.handling.mode") == "string",
+		keepsMonths:  !cfg.IsSet("interval.handling.mode"),
 		unknowns:     cfg.Bool("include.unknown.datatypes"),
 		moneyScale:   int(cfg.Int("money.fraction.digits")),
 		placeholder:  cfg.String("unavailable.value.placeholder"),
@@ -93,6 +95,7 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 	d.Schema.Optional = !a.notNull
 	d.Schema.Default = m.defaultValue(a.expression, declared, c)
 	result := column{decode: c.decode, required: a.notNull, unavailable: c.unavailable}
+	result.lacksPlaceholder = c.unavailable == nil
 	if a.notNull {
 		if result.missing = d.Schema.Default; result.missing == nil {
 			result.missing = c.zero
@@ -311,7 +314,7 @@ func (m typeMapper) defaultValue(expression string, typ *dataType, c codec) any 
 		expression = strings.ReplaceAll(match[1], "''", "'")
 	}
 	value, err := c.decode([]byte(expression))
-	if err != nil {
+	if err != nil && !errors.Is(err, errMonths) {
 		return nil
 	}
 	return value

@@ -49,7 +49,6 @@ func TestValues(t *testing.T) {
 		{"float8", -1, "1e+21", `1.0E21`, nil},
 		{"float4", -1, "NaN", `"NaN"`, nil},
 		{"numeric", numeric12x2, "12345.67", `"EtaH"`, nil},
-		{"numeric", numeric12x2, "NaN", `null`, nil},
 		{"numeric", 30<<16 + 4, "123456789012345678901234567890", `"AY7pD/bDc+DuTj8K0g=="`, nil},
 		{"numeric", -1, "1.2500", `{"scale":2,"value":"fQ=="}`, nil},
 		{"numeric", -1, "0.000", `{"scale":0,"value":"AA=="}`, nil},
@@ -89,7 +88,10 @@ func TestValues(t *testing.T) {
 		{"timestamptz", -1, "2024-02-29 11:14:15.12+00", `"2024-02-29T11:14:15.120000Z"`, nil},
 		{"timestamptz", 0, "20000-01-01 00:00:00+00", `"+20000-01-01T00:00:00Z"`, nil},
 		{"timestamptz", -1, "0044-03-15 12:00:00+00 BC", `"-0043-03-15T12:00:00.000000Z"`, nil},
-		{"interval", -1, "1 year 2 mons 3 days 04:05:06.789", `37091106789000`, nil},
+		{
+			"interval", -1, "1 year 2 mons 3 days 04:05:06.789", `37091106789000`,
+			[]string{"interval.handling.mode", "numeric"},
+		},
 		{
 			"interval", -1, "-1 mons -2 days -00:00:01.5", `"P0Y-1M-2DT0H0M-1.5S"`,
 			[]string{"interval.handling.mode", "string"},
@@ -128,6 +130,7 @@ func TestDefaults(t *testing.T) {
 		{"uuid", "gen_random_uuid()", "00000000-0000-0000-0000-000000000000"},
 		{"timestamptz", "CURRENT_TIMESTAMP", "1970-01-01T00:00:00.000000Z"},
 		{"interval", "'01:00:00'::interval", int64(3600000000)},
+		{"interval", "'1 mon'::interval", int64(secondsPerMonth * 1e6)},
 		{"numeric", "2.5", nil},
 		{"bytea", `'\x01'::bytea`, nil},
 	} {

@@ -44,6 +44,10 @@ func inspect(ctx context.Context, s *settings, c *catalog, running bool) *review
 	c.version = srv.version
 	c.standby = srv.standby
 	r := &review{settings: s, server: srv, running: running, user: quote(s.cfg.String("database.user"))}
+	if c.wasWritable == nil {
+		c.wasWritable = map[uint32]bool{}
+	}
+	r.wasWritable = c.wasWritable
 	r.run()
 	return r
 }
@@ -82,7 +86,9 @@ type review struct {
 	affected []tableInfo // the tables whose writes setup could make fail
 	problems []connect.Problem
 
-	unlistedRoots map[uint32]bool // the partitioned tables whose partitions are listed in their place
+	unlistedRoots     map[uint32]bool // the partitioned tables whose partitions are listed in their place
+	underCapturedRoot map[uint32]bool // see findCapturedPartitions
+	wasWritable       map[uint32]bool // the catalog's, which the review extends
 }
 
 func (r *review) fail(property, format string, args ...any) {
@@ -184,6 +190,7 @@ func (r *review) run() {
 	r.problems = append(r.problems, cdc.CheckGuardrail(r.cfg, len(r.server.definitions))...)
 	if r.streams() {
 		r.replication()
+		r.findCapturedPartitions()
 		p := r.publish()
 		r.coverage(p)
 		r.families(p)

@@ -107,10 +107,46 @@ func (r *review) remedies(p *publication, t tableInfo) (statements string, compl
 	return strings.Join(list, " "), complete
 }
 
+// withdraw returns the tables that must leave the publication, because they or one of their partitions
+// have lost the replica identity. Like any captured table, each is added and read again once it has one.
+func (r *review) withdraw() map[uint32]bool {
+	srv := &r.server
+	p := srv.published()
+	tables := map[uint32]bool{}
+	for _, t := range srv.tables {
+		entry, listed := srv.listed[t.oid]
+		// The entry could not be restored with its column list or row filter.
+		if !listed || !r.captures(t.id) || entry.hasColumns || entry.hasFilter || srv.schemas[t.id.Namespace] != 0 {
+			continue
+		}
+		if remedies, _ := r.remedies(p, t); remedies == "" {
+			r.wasWritable[t.oid] = true
+		} else if srv.sendsInserts || r.wasWritable[t.oid] {
+			// Any other may be a table that only gets inserts, which would end with its entry.
+			tables[t.oid] = true
+		}
+	}
+	return tables
+}
+
+// findCapturedPartitions notes the partitions whose changes are captured under the name of an ancestor, and
+// that have no replica identity. replica.identity.autoset.values applies to them although the filters omit them.
+func (r *review) findCapturedPartitions() {
+	r.underCapturedRoot = map[uint32]bool{}
+	if len(r.identities) == 0 {
+		return
+	}
+	p := r.server.published()
+	for _, t := range r.server.tables {
+		isCaptured := func(ancestor tableInfo) bool { return r.captures(ancestor.id) }
+		r.underCapturedRoot[t.oid] = t.partition && !t.identified && slices.ContainsFunc(p.ancestors(t), isCaptured)
+	}
+}
+
 // newIdentity returns the entry of replica.identity.autoset.values that changes a table, if any.
 func (r *review) newIdentity(t tableInfo) (rule identityRule, changes bool) {
 	for _, rule := range r.identities {
-		if r.captures(t.id) && rule.tables.Match(t.id.String()) {
+		if (r.captures(t.id) || r.underCapturedRoot[t.oid]) && rule.tables.Match(t.id.String()) {
 			return rule, rule.code != t.identity || rule.code == "i" && rule.index != t.index
 		}
 	}
@@ -125,10 +161,12 @@ func (r *review) identity(p *publication) {
 	for _, t := range r.server.tables {
 		rule, changes := r.newIdentity(t)
 		added := p.covers(t) && !before.covers(t)
-		if changes && (added || !r.running) {
+		isBroken := before.covers(t) && r.obstacleOf(t, t.identified, t.identityGenerated) != noObstacle
+		changes = changes && (added || !r.running || isBroken && r.obstacle(t) == noObstacle)
+		if changes {
 			first = append(first, "ALTER TABLE "+quoteTable(t.id)+" REPLICA IDENTITY "+rule.clause+";")
 		}
-		if !t.partitioned && (added || changes && !r.running) {
+		if !t.partitioned && (added || changes) {
 			r.affected = append(r.affected, t)
 		}
 	}
@@ -158,6 +196,7 @@ func (t *task) setUp(ctx context.Context, r *review) error {
 	if r.setup == nil {
 		return nil
 	}
+	t.env.Log.Info("changing the publication or replica identities", "statements", strings.Join(r.setup, " "))
 	return t.with(ctx, func(conn *pgx.Conn) error {
 		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 			before, err := rejectedWrites(ctx, tx, r.affected)

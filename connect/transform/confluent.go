@@ -138,6 +138,7 @@ func extractTopic() []plugin {
 			Default: "false",
 			Doc:     "Whether a record without the field, or with null in it, keeps its topic. Otherwise it is an error.",
 		},
+		replaceNullProperty(),
 	}
 	const doc = "Takes the topic from a string in the key, the value or a header." + confluentNote
 	return forSides("ExtractTopic", doc, def, newExtractTopic, keySide, valueSide, headerSide)
@@ -194,13 +195,50 @@ func topicFinder(cfg connect.Config, s side) (func(*connect.Record) (any, error)
 			return selected
 		}
 	}
+	view := viewFor(cfg)
 	return func(r *connect.Record) (any, error) {
 		_, value := s.of(r)
 		if name == "" || *value == nil {
 			return *value, nil
 		}
-		return read(*value), checkHasFields(*value)
+		return read(view(*value)), checkHasFields(*value)
 	}, nil
+}
+
+// viewFor returns the function that applies replace.null.with.default to a value that is only read.
+func viewFor(cfg connect.Config) func(any) any {
+	if cfg.Bool(replaceNull) {
+		return withDefaults
+	}
+	return func(v any) any { return v }
+}
+
+// withDefaults returns a copy of a value in which each null field has its default.
+func withDefaults(value any) any {
+	switch v := value.(type) {
+	case *connect.Struct:
+		if v == nil {
+			break
+		}
+		out := connect.NewStruct(v.Schema)
+		for i := range out.Values {
+			out.Values[i] = withDefaults(reshape.Field(v, i, true))
+		}
+		return out
+	case []any:
+		out := make([]any, len(v))
+		for i, element := range v {
+			out[i] = withDefaults(element)
+		}
+		return out
+	case connect.Map:
+		out := slices.Clone(v)
+		for i, entry := range v {
+			out[i].Value = withDefaults(entry.Value)
+		}
+		return out
+	}
+	return value
 }
 
 func lastHeader(r *connect.Record, name string) any {
@@ -254,6 +292,7 @@ func confluentFilter() []plugin {
 			Values:  []string{"fail", "include", "exclude"},
 			Doc:     "What happens to a record in which a field of the path, outside its filters, is missing or null.",
 		},
+		replaceNullProperty(),
 	}
 	return forSides("Filter", filterDoc, def, newFilter, keySide, valueSide)
 }
@@ -262,6 +301,7 @@ func newFilter(cfg connect.Config, s side) (connect.Transform, error) {
 	path, err := jsonpath.Compile(cfg.String("filter.condition"))
 	include := cfg.String("filter.type") == "include"
 	onMissing := cfg.String("missing.or.null.behavior")
+	view := viewFor(cfg)
 	return selection(func(r *connect.Record, _ *connect.Origin) (bool, error) {
 		_, value := s.of(r)
 		if *value == nil {
@@ -270,7 +310,7 @@ func newFilter(cfg connect.Config, s side) (connect.Transform, error) {
 		if err := checkHasFields(*value); err != nil {
 			return false, err
 		}
-		selected, err := path.Read(*value)
+		selected, err := path.Read(view(*value))
 		switch {
 		case err != nil && !errors.Is(err, jsonpath.ErrMissing):
 			return false, fmt.Errorf("filter.condition: %w", err)

@@ -157,9 +157,10 @@ func recordProperties() connect.ConfigDef {
 				"or is logged and skipped.",
 		},
 		{
-			Name: "event.converting.failure.handling.mode", Default: "warn", Values: []string{"fail", "warn", "skip"},
+			Name: convertingProperty, Default: "fail", Values: []string{"fail", "warn", "skip"},
 			Doc: "Whether a value of an optional column that cannot be converted is an error of its row, " +
-				"or becomes null with or without a warning.",
+				"or becomes null with or without a warning. The default is `warn` if such a row would be skipped, " +
+				"as with `errors.tolerance=all`.",
 		},
 	}
 }
