@@ -146,6 +146,9 @@ type Broker struct {
 	checks   readChecks
 	scrubbed sync.Map
 
+	// deleteRemote is nil on a broker without an object store.
+	deleteRemote RemoteDeleter
+
 	totals totals
 	events events
 

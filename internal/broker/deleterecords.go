@@ -26,7 +26,7 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 	at := make(map[*Deletion]*storage.LogDir)
 	for _, d := range list {
 		if d.Err = d.Partition.AwaitUnpinned(ctx); d.Err == nil {
-			d.Low, d.Err = d.Partition.raiseStart(d.To)
+			d.Low, d.Err = b.raiseStart(ctx, d.Partition, d.To)
 		}
 		if d.Err != nil {
 			d.Low = model.NoOffset
@@ -60,8 +60,9 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 	}
 }
 
-func (p *Partition) raiseStart(to model.Offset) (low model.Offset, err error) {
-	if _, err := p.Lead(model.NoEpoch); err != nil {
+func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) (low model.Offset, err error) {
+	role, err := p.Lead(model.NoEpoch)
+	if err != nil {
 		return 0, err
 	}
 	if s := p.Topic.Settings(); s.Compact && !s.Delete {
@@ -72,7 +73,11 @@ func (p *Partition) raiseStart(to model.Offset) (low model.Offset, err error) {
 		to = high
 	}
 	if to < 0 || to > high {
-		return 0, &storage.RangeError{Offset: to, Start: p.Log().StartOffset(), End: high}
+		return 0, &storage.RangeError{Offset: to, Start: p.StartOffset(), End: high}
+	}
+	if p.Tiered() && b.deleteRemote != nil {
+		err := b.deleteRemote(ctx, p, role.Epoch, to)
+		return p.StartOffset(), err
 	}
 	if to > p.Log().StartOffset() {
 		if err := p.Log().RaiseStart(to); err != nil {
@@ -93,7 +98,7 @@ func (p *Partition) awaitLowWatermark(ctx context.Context, to model.Offset) (low
 			p.mu.Unlock()
 			return model.NoOffset, err
 		}
-		if low = p.lead.Low(p.Log().StartOffset(), p.isrs.live); low >= to {
+		if low = p.lead.Low(p.StartOffset(), p.isrs.live); low >= to {
 			p.mu.Unlock()
 			return low, nil
 		}

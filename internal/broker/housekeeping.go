@@ -103,7 +103,7 @@ func (b *Broker) retain(f *storage.LogDir) error {
 	now := b.cfg.Clock.Earliest()
 	var errs error
 	for p := range b.hosted(f) {
-		err := p.Log().Expire(p.Topic.Settings().cleanup, now, p.expirable())
+		err := p.expire(now)
 		if err != nil && !errors.Is(err, storage.ErrClosed) {
 			errs = errors.Join(errs, err)
 		}

@@ -63,7 +63,7 @@ func (b *Broker) Prune(ctx context.Context, tp model.TopicPartition, epoch model
 	if !b.Coordinates(tp, epoch) {
 		return ErrNotLeader
 	}
-	if _, err := p.raiseStart(e.Before); err != nil {
+	if _, err := b.raiseStart(ctx, p, e.Before); err != nil {
 		return err
 	}
 	log := p.Log()

@@ -53,6 +53,9 @@ func (n *Node) conditions() (found []condition.Condition) {
 			d.Round(time.Second))))
 	}
 	found = append(found, n.broker.LinkConditions()...)
+	if n.tier != nil {
+		found = append(found, n.tier.Conditions()...)
+	}
 	return append(found, n.broker.Conditions()...)
 }
 

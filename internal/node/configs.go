@@ -86,6 +86,9 @@ func (n *Node) applied(img *image.Image, d *image.Delta) {
 	if d != nil {
 		n.queue.Changed(d)
 	}
+	if n.tier != nil {
+		n.tier.MetadataChanged()
+	}
 }
 
 func decompressionLimits(s *config.Config) batch.Limits {

@@ -86,6 +86,16 @@ func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
 	if err := pace.take(ctx, scrubSegmentCost); err != nil {
 		return err
 	}
+	f, err := l.disk.fs.Open(l.name(v.s.base, format.LogSuffix))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return l.verifyFile(ctx, v, f, pace, func(batch.Batch) {})
+}
+
+// verifyFile verifies a segment's open file and its indexes, and calls visit with each valid batch.
+func (l *Log) verifyFile(ctx context.Context, v view, f vfs.File, pace *Throttle, visit func(batch.Batch)) error {
 	l.mu.Lock()
 	want := l.expectLocked()
 	closed := v.s != l.active() && v.size == v.s.size
@@ -96,11 +106,6 @@ func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
 		counts:  [...]int32{v.s.index.count, v.s.times.count, v.s.txns.count},
 	}
 	l.mu.Unlock()
-	f, err := l.disk.fs.Open(l.name(v.s.base, format.LogSuffix))
-	if err != nil {
-		return err
-	}
-	defer f.Close()
 	if size, err := f.Size(); err != nil {
 		return err
 	} else if size < v.size || closed && size > v.size {
@@ -124,6 +129,7 @@ func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
 		if err := c.take(l, b, pos); err != nil {
 			return err
 		}
+		visit(b)
 		if r.pos-paid >= scrubWindow || r.pos == v.size {
 			l.disk.scrubbed.Add(float64(r.pos - paid))
 			if err := pace.take(ctx, r.pos-paid); err != nil {

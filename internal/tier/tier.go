@@ -16,10 +16,13 @@ import (
 
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/condition"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/tier/status"
 	"ottla.dev/ottla/internal/vfs"
 )
 
@@ -42,16 +45,29 @@ type Config struct {
 
 // Service is a broker's part of tiered storage.
 type Service struct {
-	cfg Config
+	cfg      Config
+	work     scheduler
+	counters uploadCounters
 }
 
 // New returns a Service. It does no I/O.
 func New(cfg Config) *Service {
-	return &Service{cfg: cfg}
+	s := &Service{cfg: cfg}
+	s.work.init(cfg.Broker)
+	s.registerUploadMetrics()
+	cfg.Broker.SetRemoteDeleter(s.deleteRecords)
+	operation.Handle(cfg.Operations, status.Describe, operation.CheckedByHandler, s.serveStatus)
+	operation.Handle(cfg.Operations, status.Check, acl.Describe, s.serveCheck)
+	return s
 }
 
 // Run does the service's background work until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
-	<-ctx.Done()
+	s.schedule(ctx)
 	return nil
+}
+
+// Conditions returns the problems of tiered storage on this broker. It does no I/O.
+func (s *Service) Conditions() []condition.Condition {
+	return s.leaderConditions()
 }

@@ -76,7 +76,7 @@ func (m *Meta) BlockEnd(i int) int64 {
 func (m *Meta) CheckBlock(i int, data []byte) error {
 	block := m.Blocks[i]
 	if int64(len(data)) != m.BlockEnd(i)-block.Position || checksum(0, data) != block.CRC {
-		return fmt.Errorf("%w: CRC mismatch in the block at offset %d, byte %d", ErrCorrupt, block.Offset, block.Position)
+		return fmt.Errorf("%w: CRC mismatch in the block at offset %d", ErrCorrupt, block.Offset)
 	}
 	return nil
 }

@@ -20,7 +20,9 @@ import (
 func sample(t *testing.T) ([]byte, *Meta) {
 	var log []byte
 	m := &Meta{
-		Aborted:   []format.AbortedTxn{{Producer: 7, First: 40, Last: 52, Stable: 53}, {Producer: 8, First: 58, Last: 70}},
+		Aborted: []format.AbortedTxn{
+			{Producer: 7, First: 40, Last: 52, Stable: 53}, {Producer: 8, First: 58, Last: 70},
+		},
 		Producers: []format.ProducerEntry{{Producer: model.Producer{ID: 8, Epoch: 1}, LastOffset: 58, TxnStart: 58}},
 	}
 	for i := range 10 {
@@ -39,7 +41,8 @@ func sample(t *testing.T) ([]byte, *Meta) {
 func TestMetaDescribesItsBatches(t *testing.T) {
 	log, m := sample(t)
 	epochs := []format.EpochStart{{Epoch: 3, Start: 50}, {Epoch: 4, Start: 58}}
-	if m.Start != 50 || m.End != 60 || m.Size != int64(len(log)) || m.MaxTime != 1000 || !slices.Equal(m.Epochs, epochs) {
+	if m.Start != 50 || m.End != 60 || m.Size != int64(len(log)) || m.MaxTime != 1000 ||
+		!slices.Equal(m.Epochs, epochs) {
 		t.Fatalf("got %+v", m)
 	}
 	for offset, want := range map[model.Offset]int{0: 0, 52: 0, 53: 1, 58: 2, 59: 3, 99: 3} {

@@ -1,0 +1,262 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/storage/producer"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// SegmentInfo describes one segment of a log.
+type SegmentInfo struct {
+	Base, End model.Offset // End is the next segment's base offset, or the log end offset
+	Size      int64
+}
+
+// Segments returns the segments from the log start offset on. The last one is the active segment.
+// It does no I/O.
+func (l *Log) Segments() []SegmentInfo {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	segments := l.segments[l.findLocked(l.StartOffset()):]
+	infos := make([]SegmentInfo, len(segments))
+	end := l.EndOffset()
+	for i, s := range slices.Backward(segments) {
+		infos[i] = SegmentInfo{Base: s.base, End: end, Size: s.size}
+		end = s.base
+	}
+	return infos
+}
+
+// viewOf returns a view of the segment with the given base offset.
+func (l *Log) viewOf(base model.Offset) (view, error) {
+	for range maxRetries {
+		l.mu.Lock()
+		gen := l.gen
+		i := l.findLocked(base)
+		l.mu.Unlock()
+		if v, ok := l.viewAt(gen, i); ok && v.s.base == base {
+			return v, l.usable()
+		}
+	}
+	return view{}, fmt.Errorf("segment %d of %s: %w", base, l.dir, errMoved)
+}
+
+// SegmentTime returns the largest timestamp of a segment in milliseconds, or the modification time of
+// its file if its records have no timestamps.
+func (l *Log) SegmentTime(base model.Offset) (int64, error) {
+	v, err := l.viewOf(base)
+	if err != nil {
+		return 0, err
+	}
+	return l.newest(v.s)
+}
+
+// SegmentModified returns the time of the last write to a segment's file.
+func (l *Log) SegmentModified(base model.Offset) (time.Time, error) {
+	info, err := l.disk.fs.Stat(l.name(base, format.LogSuffix))
+	if err != nil {
+		return time.Time{}, err
+	}
+	return info.ModTime(), nil
+}
+
+// Expired returns the log start offset that Expire would set, or NoOffset if it would set none.
+func (l *Log) Expired(c Cleanup, now time.Time, high model.Offset) (model.Offset, error) {
+	if !c.Delete || c.RetentionMs < 0 && c.RetentionBytes < 0 {
+		return model.NoOffset, nil
+	}
+	if err := l.usable(); err != nil {
+		return model.NoOffset, err
+	}
+	p, err := l.expired(c, now, high)
+	return p.to, err
+}
+
+// Roll closes the active segment, if that still has the given base offset and is not empty.
+func (l *Log) Roll(base model.Offset) error {
+	return l.doHere(func() error {
+		if err := l.usable(); err != nil {
+			return err
+		}
+		if s := l.active(); s.base != base || s.size == 0 {
+			return nil
+		}
+		if err := l.roll(l.EndOffset(), l.EndOffset()); err != nil {
+			return l.writeError(err)
+		}
+		return nil
+	})
+}
+
+// ClosedSegment is the verified tail of a closed segment, with the state that a copy of it needs.
+// It stays readable until Close, even if the segment is deleted.
+type ClosedSegment struct {
+	*io.SectionReader // the batches
+
+	Aborted   []format.AbortedTxn    // those that overlap the batches
+	Producers []format.ProducerEntry // as of the end of the segment
+
+	file vfs.File
+}
+
+// Close releases the segment's file.
+func (c *ClosedSegment) Close() error { return c.file.Close() }
+
+// OpenClosed verifies the closed segment with the given base offset as Scrub does, and returns its
+// batches from the one that contains from, calling visit with each of them. The segment must end at
+// or below the last stable offset, or the list of aborted transactions may be incomplete.
+//
+// It returns ErrCorrupt if the segment is corrupt or has lost records.
+func (l *Log) OpenClosed(
+	ctx context.Context, base, from model.Offset, visit func(batch.Batch),
+) (_ *ClosedSegment, err error) {
+	v, err := l.viewOf(base)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.lostIn(from, v.next); err != nil {
+		return nil, err
+	}
+	file, err := l.disk.fs.Open(l.name(base, format.LogSuffix))
+	if err != nil {
+		return nil, l.confirmCorruption(ctx, v, err)
+	}
+	defer func() {
+		if err != nil {
+			_ = file.Close()
+		}
+	}()
+	var skipped int64
+	err = l.verifyFile(ctx, v, file, nil, func(b batch.Batch) {
+		if b.NextOffset() <= from {
+			skipped += int64(len(b))
+			return
+		}
+		visit(b)
+	})
+	if err != nil {
+		return nil, l.confirmCorruption(ctx, v, err)
+	}
+	c := &ClosedSegment{SectionReader: io.NewSectionReader(file, skipped, v.size-skipped), file: file}
+	if c.Aborted, err = l.Aborted(from, v.next); err != nil {
+		return nil, err
+	}
+	if c.Producers, err = l.producersAt(v.next); err != nil {
+		return nil, fmt.Errorf("reading the producer state at offset %d of %s: %w", v.next, l.dir, err)
+	}
+	// A repair or a deletion in the meantime may have replaced what was read.
+	if now, err := l.viewOf(base); err != nil || now.s != v.s || now.size != v.size {
+		return nil, fmt.Errorf("segment %d of %s: %w", base, l.dir, errMoved)
+	}
+	return c, l.lostIn(from, v.next)
+}
+
+// lostIn returns ErrCorrupt if records in [from, to) are lost.
+func (l *Log) lostIn(from, to model.Offset) error {
+	x := l.Loss()
+	if x == nil {
+		return nil
+	}
+	limit, err := x.readable(from, to)
+	if err == nil && limit < to {
+		_, err = x.readable(limit, to)
+	}
+	return err
+}
+
+// confirmCorruption returns the error for a segment that failed its verification with cause. If the
+// segment is corrupt, it is recorded for repair.
+func (l *Log) confirmCorruption(ctx context.Context, v view, cause error) error {
+	if err := l.scrubSegment(ctx, v, nil); err != nil {
+		return err
+	}
+	return fmt.Errorf("reading segment %d of %s: %w", v.s.base, l.dir, cause)
+}
+
+// producersAt returns the producer state at a segment boundary. A roll leaves a snapshot there. If
+// that is missing or corrupt, the log is replayed from an earlier one.
+func (l *Log) producersAt(end model.Offset) ([]format.ProducerEntry, error) {
+	if entries, ok, err := l.readSnapshot(end); ok || err != nil {
+		return entries, err
+	}
+	all, err := l.snapshots()
+	if err != nil {
+		return nil, err
+	}
+	var state producer.State
+	var from model.Offset
+	for _, at := range slices.Backward(all) {
+		if at >= end {
+			continue
+		}
+		entries, ok, err := l.readSnapshot(at)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			state.Restore(entries)
+			from = at
+			break
+		}
+	}
+	for _, s := range l.Segments() {
+		if s.End <= from || s.Base >= end {
+			continue
+		}
+		if err := l.replayInto(&state, s.Base, from); err != nil {
+			return nil, err
+		}
+	}
+	return state.Snapshot(), nil
+}
+
+// readSnapshot reads a producer snapshot. ok is false if it is missing or corrupt.
+func (l *Log) readSnapshot(at model.Offset) (entries []format.ProducerEntry, ok bool, err error) {
+	data, err := vfs.ReadFile(l.disk.fs, l.name(at, format.SnapshotSuffix), format.MaxSnapshot)
+	if err == nil {
+		entries, err = format.ParseSnapshot(data)
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, format.ErrCorrupt) || errors.Is(err, vfs.ErrTooLarge) {
+		return nil, false, nil
+	}
+	return entries, err == nil, err
+}
+
+// replayInto applies a segment's batches at or above from to a producer state other than the log's own.
+func (l *Log) replayInto(state *producer.State, base, from model.Offset) error {
+	v, err := l.viewOf(base)
+	if err != nil {
+		return err
+	}
+	h, err := l.acquire(&v.s.file, base, format.LogSuffix, 0)
+	if err != nil {
+		return err
+	}
+	defer h.unpin()
+	for r := (batches{f: h.f, size: v.size}); r.pos < v.size; {
+		b, err := r.next()
+		if err != nil {
+			return err
+		}
+		if b.BaseOffset() < from || b.Producer().ID < 0 {
+			continue
+		}
+		state.Begin()
+		if !b.Control() {
+			state.Apply(b)
+		} else if kind, epoch, ok := l.marker(b); ok && kind <= batch.Commit {
+			state.ApplyMarker(b, epoch)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,185 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// maintain applies retention to the claimed chain of a tiered partition, and rolls its active segment if
+// that is due. The broker's housekeeping applies local retention.
+func (s *Service) maintain(t *term) error {
+	if err := s.reachLocalStart(t); err != nil {
+		return err
+	}
+	// A log that cannot expire, say for a corrupt index, must still be uploaded and reported.
+	return errors.Join(s.expire(t), s.watchPending(t))
+}
+
+// reachLocalStart extends a chain that ends below the local log start offset. That is normal for an empty
+// chain, since the log may have been untiered for a while. Otherwise the records in between are lost, and
+// an entry without objects stands for them: consumers get an error instead of skipping them, the older
+// records stay readable, and uploads go on.
+func (s *Service) reachLocalStart(t *term) error {
+	// Read before the chain: the local start follows the chain's end.
+	local := t.p.Log().StartOffset()
+	var lost chain.Entry
+	err := s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) {
+		if c.End >= local {
+			return c, errUnchanged
+		}
+		if len(c.Entries) == 0 {
+			return c.Advance(local, s.nowMs()), nil
+		}
+		lost = chain.Entry{Key: s.newKey(t, c, c.End), Start: c.End, End: local, MaxTime: -1, Uploaded: s.nowMs()}
+		return c.Append(lost)
+	})
+	if err == nil && lost.Key != "" {
+		s.cfg.Log.Error("records are neither in the local log nor in the object store",
+			"partition", t.p.Name().String(), "from", int64(lost.Start), "to", int64(lost.End-1))
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.missing.add(t.p, lost, lost.Key)
+	}
+	return err
+}
+
+// expire applies retention.ms and retention.bytes to the whole log. It does not wait for uploads, or the
+// disk would fill with expired records while the store is down.
+func (s *Service) expire(t *term) error {
+	settings := t.p.Topic.Settings()
+	if !settings.Delete || t.p.Pinned() {
+		return nil
+	}
+	log := t.p.Log()
+	c := *t.p.Chain()
+	now := s.cfg.Broker.Clock().Earliest()
+	start := remoteExpired(c, log.Segments(), settings, now.UnixMilli())
+	var localErr error
+	if start == c.End {
+		var local model.Offset
+		local, localErr = t.p.ExpiredLocally(now)
+		start = max(start, local)
+	}
+	return errors.Join(localErr, s.advance(t.ctx, t.p, t.epoch, start))
+}
+
+// advance raises the log start offset: first in the chain, and then in the local log.
+func (s *Service) advance(ctx context.Context, p *broker.Partition, epoch model.Epoch, start model.Offset) error {
+	err := s.commit(ctx, p, epoch, func(c chain.Chain) (chain.Chain, error) {
+		if start <= c.Start {
+			return c, errUnchanged
+		}
+		return c.Advance(start, s.nowMs()), nil
+	})
+	if err != nil {
+		return err
+	}
+	if start = p.Chain().Start; start <= p.Log().StartOffset() {
+		return nil
+	}
+	return p.Log().RaiseStart(start)
+}
+
+// deleteRecords raises the log start offset of a tiered partition for a DeleteRecords request. It retries
+// until ctx ends, because the catalog is briefly unavailable whenever one of its leaders changes.
+func (s *Service) deleteRecords(ctx context.Context, p *broker.Partition, epoch model.Epoch, to model.Offset) error {
+	for {
+		if _, err := p.Lead(epoch); err != nil {
+			return broker.ErrNotLeader
+		}
+		if c := p.Chain(); c != nil && c.LeaderEpoch == epoch {
+			if s.advance(ctx, p, epoch, to) == nil {
+				return nil
+			}
+		}
+		select {
+		case <-time.After(retryInterval):
+		case <-ctx.Done():
+			return broker.ErrTimeout
+		}
+	}
+}
+
+// watchPending notes since when records wait for their upload, and rolls the active segment once its
+// records have waited for ottla.tier.roll.ms or have outlived local.retention.ms.
+func (s *Service) watchPending(t *term) error {
+	log := t.p.Log()
+	segments := log.Segments()
+	written, err := t.noteWritten(pendingSegments(segments, t.p.Chain().End))
+	if err != nil {
+		return err
+	}
+	_, due, err := s.nextUpload(t)
+	if err != nil {
+		return err
+	}
+	t.noteDue(due)
+	settings := t.p.Topic.Settings()
+	active := segments[len(segments)-1].Base
+	since, pending := written[active]
+	if !pending || settings.RemoteCopyDisable {
+		return nil
+	}
+	age, err := s.segmentAge(log, active)
+	if err != nil {
+		return err
+	}
+	localMs := settings.LocalCleanup().RetentionMs
+	outlived := localMs >= 0 && age.Milliseconds() > localMs
+	if !outlived && time.Since(since).Milliseconds() < s.cfg.Broker.Settings().Long(config.OttlaTierRollMs) {
+		return nil
+	}
+	if err := log.Roll(active); err != nil {
+		return fmt.Errorf("rolling the active segment: %w", err)
+	}
+	return nil
+}
+
+// segmentAge returns the age of a segment's newest record.
+func (s *Service) segmentAge(log *storage.Log, base model.Offset) (time.Duration, error) {
+	newest, err := log.SegmentTime(base)
+	return s.cfg.Broker.Clock().Earliest().Sub(time.UnixMilli(newest)), err
+}
+
+// noteWritten replaces t.written for the given segments, and returns it. It takes the times of new ones from
+// their files, which survive a restart. Timestamps would not do, since producers may choose any.
+func (t *term) noteWritten(pending []storage.SegmentInfo) (map[model.Offset]time.Time, error) {
+	t.mu.Lock()
+	known := t.written // replaced, never modified
+	t.mu.Unlock()
+	written := make(map[model.Offset]time.Time, len(pending))
+	for _, s := range pending {
+		at, ok := known[s.Base]
+		if !ok {
+			modified, err := t.p.Log().SegmentModified(s.Base)
+			if err != nil {
+				return nil, err
+			}
+			at = time.Now().Add(-max(0, time.Since(modified))) // with a monotonic reading
+		}
+		written[s.Base] = at
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.written = written
+	return written, nil
+}
+
+// noteDue records whether an upload is due.
+func (t *term) noteDue(due bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !due {
+		t.dueSince = time.Time{}
+	} else if t.dueSince.IsZero() {
+		t.dueSince = time.Now()
+	}
+}

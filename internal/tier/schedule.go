@@ -1,0 +1,238 @@
+package tier
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/model"
+)
+
+const (
+	// retryInterval is the time between passes while a replica waits for its chain.
+	retryInterval = 250 * time.Millisecond
+	// scanInterval is the longest time between passes on a broker with tiered partitions. A role can change
+	// without new metadata, when a slow disk completes an operation.
+	scanInterval = 2 * time.Second
+	// minTaskInterval bounds remote.log.manager.task.interval.ms from below.
+	minTaskInterval = 10 * time.Millisecond
+	// controlWorkers limits the partitions that are claimed or expired at the same time.
+	controlWorkers = 32
+)
+
+// scheduler holds the state of the background work. One goroutine makes passes over the partitions, and
+// derives the jobs from their state. It does no I/O itself.
+type scheduler struct {
+	wake chan struct{}
+	jobs sync.WaitGroup
+
+	// controls runs the jobs that need only the catalog, so that they never wait for the store, and
+	// transfers runs those that use the store.
+	controls, transfers workQueue
+	quota               copyQuota
+
+	// polling and purging are set while the job of that name runs.
+	polling, purging atomic.Bool
+	// purgeAfter has the time of the next attempt for each deleted partition. It belongs to the purging job.
+	purgeAfter map[model.TopicIDPartition]time.Time
+
+	mu    sync.Mutex
+	terms map[*broker.Partition]*term
+}
+
+func (w *scheduler) init(b *broker.Broker) {
+	w.wake = make(chan struct{}, 1)
+	w.terms = make(map[*broker.Partition]*term)
+	w.controls.group = &w.jobs
+	w.controls.limit = func() int { return controlWorkers }
+	w.transfers.group = &w.jobs
+	w.transfers.limit = func() int { return int(b.Settings().Int(config.RemoteLogManagerCopierThreadPoolSize)) }
+	w.quota.rate = func() int64 { return b.Settings().Long(config.RemoteLogManagerCopyMaxBytesPerSecond) }
+}
+
+// MetadataChanged makes the service look at the partitions' roles and configs soon. It does not block.
+func (s *Service) MetadataChanged() {
+	select {
+	case s.work.wake <- struct{}{}:
+	default:
+	}
+}
+
+// schedule makes passes until ctx ends, and then waits for the jobs, which end with ctx.
+func (s *Service) schedule(ctx context.Context) {
+	defer s.work.jobs.Wait()
+	interval := config.Span(s.cfg.Broker.Settings().Long(config.RemoteLogManagerTaskIntervalMs), time.Millisecond)
+	interval = max(interval, minTaskInterval)
+	due := time.Now()
+	for ctx.Err() == nil {
+		periodic := !time.Now().Before(due)
+		if periodic {
+			due = time.Now().Add(interval)
+		}
+		tiered, waiting := s.pass(ctx, periodic)
+		pause := time.Until(due)
+		if waiting {
+			pause = min(pause, retryInterval)
+		} else if tiered {
+			pause = min(pause, scanInterval)
+		}
+		select {
+		case <-time.After(pause):
+		case <-s.work.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// pass starts the jobs that are due. A pass that is not periodic only loads chains. It reports whether the
+// broker has tiered partitions, and whether any of them waits for its chain.
+func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool) {
+	_, hasCatalog := s.cfg.Broker.Image().Topic(model.TierTopic)
+	var followed []*broker.Partition
+	s.endTerms()
+	for p := range s.cfg.Broker.Partitions() {
+		// A topic that was switched off may still have a chain.
+		switchedOff := hasCatalog && (p.Topic.Settings().RemoteDelete || p.Chain() != nil)
+		role := p.Role()
+		if !p.Tiered() && !switchedOff || role.Dead != nil || p.Log() == nil {
+			continue
+		}
+		tiered = true
+		if role.Leading {
+			t := s.termOf(ctx, p, role.Epoch)
+			settled := t.settled()
+			waiting = waiting || !settled
+			if periodic || !settled && t.mayRetry() {
+				s.startControl(t)
+			}
+			continue
+		}
+		c := p.Chain()
+		outdated := role.Leader != model.NoNode && (c == nil || c.LeaderEpoch < role.Epoch)
+		if p.Tiered() && hasCatalog && (periodic || outdated) {
+			followed = append(followed, p)
+			waiting = waiting || outdated
+		}
+	}
+	if len(followed) > 0 {
+		s.startOnce(&s.work.polling, func() { s.pollChains(ctx, followed) })
+	}
+	if periodic && hasCatalog {
+		s.startOnce(&s.work.purging, func() { s.purgeDeleted(ctx) })
+	}
+	return tiered, waiting
+}
+
+// startOnce runs a job in the background, unless the previous one with the same flag is still running.
+func (s *Service) startOnce(running *atomic.Bool, job func()) {
+	if running.Swap(true) {
+		return
+	}
+	s.work.jobs.Go(func() {
+		defer running.Store(false)
+		job()
+	})
+}
+
+// pollChains loads the chains of partitions that this broker follows.
+func (s *Service) pollChains(ctx context.Context, partitions []*broker.Partition) {
+	ids := make([]model.TopicIDPartition, len(partitions))
+	for i, p := range partitions {
+		ids[i] = p.ID()
+	}
+	chains, err := s.cfg.Catalog.Get(ctx, ids...)
+	if err != nil { // the leaders report a catalog that is unavailable
+		s.cfg.Log.Debug("cannot load the remote state of followed partitions", "error", err)
+	}
+	for _, p := range partitions {
+		if c := chains[p.ID()]; c.Version > 0 {
+			p.SetChain(c)
+		}
+	}
+}
+
+// termOf returns the term of a partition that this broker leads, and begins it if necessary.
+func (s *Service) termOf(ctx context.Context, p *broker.Partition, epoch model.Epoch) *term {
+	s.work.mu.Lock()
+	defer s.work.mu.Unlock()
+	t := s.work.terms[p]
+	if t != nil && t.epoch == epoch {
+		return t
+	}
+	if t != nil {
+		t.cancel()
+	}
+	t = &term{p: p, epoch: epoch}
+	t.ctx, t.cancel = context.WithCancel(ctx)
+	t.sweepAt = time.Now().Add(firstSweep/2 + time.Duration(s.cfg.Rand.Int64N(int64(firstSweep/2))))
+	s.work.terms[p] = t
+	return t
+}
+
+// endTerms cancels the work for the partitions that this broker no longer leads.
+func (s *Service) endTerms() {
+	s.work.mu.Lock()
+	defer s.work.mu.Unlock()
+	for p, t := range s.work.terms {
+		if t.leads() != nil {
+			t.cancel()
+			delete(s.work.terms, p)
+		}
+	}
+}
+
+// currentTerms returns the terms of the partitions that this broker leads, by topic name and partition.
+func (s *Service) currentTerms() []*term {
+	s.work.mu.Lock()
+	terms := slices.Collect(maps.Values(s.work.terms))
+	s.work.mu.Unlock()
+	terms = slices.DeleteFunc(terms, func(t *term) bool { return t.leads() != nil })
+	slices.SortFunc(terms, (*term).compare)
+	return terms
+}
+
+// startControl queues a partition's control job, which queues its transfer job.
+func (s *Service) startControl(t *term) {
+	if t.controlling.Swap(true) {
+		return
+	}
+	s.work.controls.add(func() {
+		defer t.controlling.Store(false)
+		if t.ctx.Err() != nil {
+			return
+		}
+		s.record(t, stepControl, s.control(t))
+		if t.claimed() && !t.transferring.Swap(true) {
+			s.queueTransfer(t)
+		}
+	})
+}
+
+// queueTransfer queues a partition's transfer job. While it has more to do, it goes to the back of the
+// queue after each segment, so that a partition with a backlog does not delay the others.
+func (s *Service) queueTransfer(t *term) {
+	s.work.transfers.add(func() {
+		if t.ctx.Err() == nil && s.transfer(t) {
+			s.queueTransfer(t)
+			return
+		}
+		t.transferring.Store(false)
+	})
+}
+
+// transfer does one round of a partition's work with the store, and reports whether more is due. A step
+// that fails does not stop the others.
+func (s *Service) transfer(t *term) (more bool) {
+	uploaded, err := s.uploadNext(t)
+	s.record(t, stepUpload, err)
+	reshaped, err := s.reshape(t)
+	s.record(t, stepIndex, err)
+	s.record(t, stepDelete, s.collect(t))
+	s.sweepIfDue(t)
+	return uploaded || reshaped
+}

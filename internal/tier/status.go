@@ -1,0 +1,184 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/condition"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/tier/status"
+)
+
+const (
+	// checkTimeout bounds the operation status.Check.
+	checkTimeout = 15 * time.Second
+	// checkWorkers is the number of partitions that it checks at the same time.
+	checkWorkers = 8
+)
+
+// describe returns the state of the term's partition. It does no I/O.
+func (t *term) describe() status.Partition {
+	log := t.p.Log()
+	segments := log.Segments()
+	d := status.Partition{
+		Topic:        t.p.Topic.Name,
+		Partition:    t.p.Index,
+		Loaded:       t.claimed(),
+		LocalStart:   int64(log.StartOffset()),
+		End:          int64(log.EndOffset()),
+		LocalBytes:   log.Size(),
+		CopyDisabled: t.p.Topic.Settings().RemoteCopyDisable,
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	d.Stalled, d.Error = t.troubleLocked()
+	if !d.Loaded {
+		return d
+	}
+	c := t.p.Chain()
+	d.Start = int64(c.Start)
+	d.RemoteEnd = int64(c.End)
+	d.RemoteBytes = c.Bytes()
+	d.RemoteSegments = c.Segments()
+	for _, s := range pendingSegments(segments, c.End) {
+		d.PendingBytes += s.Size
+		if at, ok := t.written[s.Base]; ok {
+			d.PendingAgeMs = max(d.PendingAgeMs, time.Since(at).Milliseconds())
+		}
+	}
+	return d
+}
+
+// troubleLocked reports whether the partition's uploads are stalled, and the most important current error.
+func (t *term) troubleLocked() (stalled bool, cause string) {
+	for _, at := range []step{stepControl, stepUpload, stepIndex} {
+		if f, failing := t.failures[at]; failing && time.Since(f.since) >= failingLimit {
+			return true, f.err.Error()
+		}
+	}
+	if !t.dueSince.IsZero() && time.Since(t.dueSince) >= waitingLimit {
+		return true, fmt.Sprintf("no upload has completed for %v; the store may be slow, or the upload quota too low",
+			time.Since(t.dueSince).Round(time.Second))
+	}
+	for _, at := range []step{stepControl, stepUpload, stepIndex, stepDelete, stepSweep} {
+		if f, failing := t.failures[at]; failing {
+			return false, f.err.Error()
+		}
+	}
+	return false, ""
+}
+
+// missingNow returns the missing objects that were last found, unless their records were deleted since.
+func (t *term) missingNow() missingObjects {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.p.Chain(); c == nil || len(c.Entries) == 0 || t.missing.end <= c.Start {
+		return missingObjects{}
+	}
+	return t.missing
+}
+
+// tieredTerms returns the terms of the tiered partitions that this broker leads.
+func (s *Service) tieredTerms() []*term {
+	return slices.DeleteFunc(s.currentTerms(), func(t *term) bool { return !t.p.Tiered() })
+}
+
+// leaderConditions returns the problems of the tiered partitions that this broker leads. It does no I/O.
+func (s *Service) leaderConditions() []condition.Condition {
+	var stalled, lost int
+	var firstStalled, firstLost string
+	for _, t := range s.tieredTerms() {
+		t.mu.Lock()
+		isStalled, cause := t.troubleLocked()
+		t.mu.Unlock()
+		if isStalled {
+			stalled++
+			firstStalled = cmp.Or(firstStalled, fmt.Sprintf("(first: %s): %s", t.p.Name(), cause))
+		}
+		if missing := t.missingNow(); missing.count > 0 {
+			lost++
+			m := missing.first[0]
+			firstLost = cmp.Or(firstLost,
+				fmt.Sprintf("(first: %s, offsets %d to %d): %s", t.p.Name(), m.Start, m.End-1, m.Key))
+		}
+	}
+	var found []condition.Condition
+	if stalled > 0 {
+		found = append(found, condition.New(condition.UploadsStalled, fmt.Sprintf(
+			"uploads to the object store are stalled on %s %s",
+			human.Count(stalled, "partition", "partitions"), firstStalled)))
+	}
+	if lost > 0 {
+		found = append(found, condition.New(condition.RemoteDataLost, fmt.Sprintf(
+			"the object store lacks objects of %s %s", human.Count(lost, "partition", "partitions"), firstLost)))
+	}
+	return found
+}
+
+// selected returns the terms of the partitions that a request names and its caller may describe.
+func (s *Service) selected(caller operation.Caller, req status.Request) []*term {
+	return slices.DeleteFunc(s.tieredTerms(), func(t *term) bool {
+		name := t.p.Topic.Name
+		named := len(req.Topics) == 0 || slices.Contains(req.Topics, name)
+		return !named || !caller.MaySee(acl.Describe, acl.Topic, name)
+	})
+}
+
+// serveStatus is the handler of status.Describe.
+func (s *Service) serveStatus(_ context.Context, caller operation.Caller, req status.Request) (status.Response, error) {
+	resp := status.Response{Partitions: []status.Partition{}}
+	for _, t := range s.selected(caller, req) {
+		d := t.describe()
+		// Errors name the store's address.
+		if d.Error != "" && !caller.MaySee(acl.Describe, acl.Cluster, acl.ClusterName) {
+			d.Error = "the cause is shown to users who may describe the cluster"
+		}
+		resp.Partitions = append(resp.Partitions, d)
+	}
+	return resp, nil
+}
+
+// serveCheck is the handler of status.Check.
+func (s *Service) serveCheck(
+	ctx context.Context, caller operation.Caller, req status.Request,
+) (resp status.CheckResponse, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if err := objstore.Probe(ctx, s.cfg.Store); err != nil {
+		resp.ProbeError = err.Error()
+	}
+	terms := s.selected(caller, req)
+	errs := make([]error, len(terms))
+	var checks sync.WaitGroup
+	queue := workQueue{limit: func() int { return checkWorkers }, group: &checks}
+	for i, t := range terms {
+		queue.add(func() {
+			if !t.claimed() {
+				errs[i] = fmt.Errorf("the remote state of %s is not loaded", t.p.Name())
+				return
+			}
+			_, errs[i] = s.audit(ctx, t, *t.p.Chain())
+		})
+	}
+	checks.Wait()
+	for i, t := range terms {
+		if errs[i] != nil {
+			resp.Unchecked++
+			resp.Error = cmp.Or(resp.Error, errs[i].Error())
+			continue
+		}
+		resp.Checked++
+		missing := t.missingNow()
+		resp.MissingCount += missing.count
+		resp.Missing = append(resp.Missing, missing.first...)
+		resp.Missing = resp.Missing[:min(len(resp.Missing), missingShown)]
+	}
+	return resp, nil
+}

@@ -1,0 +1,155 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"path"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/segment"
+	"ottla.dev/ottla/internal/tier/status"
+)
+
+const (
+	// firstSweep bounds the time from an election or a failed upload to the next sweep.
+	firstSweep    = time.Hour
+	sweepInterval = 24 * time.Hour
+	// missingShown is the number of missing objects that are described, for a partition and in a response.
+	missingShown = 20
+)
+
+// sweepSoon brings the next sweep forward, because unused objects may have been left behind.
+func (t *term) sweepSoon() {
+	if time.Until(t.sweepAt) > firstSweep {
+		t.sweepAt = time.Now().Add(firstSweep)
+	}
+}
+
+func (s *Service) sweepIfDue(t *term) {
+	if time.Now().Before(t.sweepAt) {
+		return
+	}
+	t.sweepAt = time.Now().Add(sweepInterval)
+	err := s.sweep(t)
+	if err != nil {
+		t.sweepSoon()
+	}
+	s.record(t, stepSweep, err)
+}
+
+// sweep deletes the objects of a partition that neither its chain nor a restore point names.
+//
+// It needs no clock to be safe. It is part of the transfer job, so no upload of this term is under way.
+// It first commits the chain, after which no commit that was sent earlier can succeed. And it keeps the
+// objects of later leaders.
+func (s *Service) sweep(t *term) error {
+	if err := s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) { return c, nil }); err != nil {
+		return err
+	}
+	c := *t.p.Chain()
+	used, err := s.audit(t.ctx, t, c)
+	if err != nil {
+		return err
+	}
+	// If objects are missing, an unused one may be the only copy of their records.
+	if used == nil {
+		t.sweepSoon()
+		return nil
+	}
+	for _, d := range c.Dropped {
+		used[d.Key] = true
+	}
+	_, _, err = s.deleteListed(t.ctx, t.p.ID(), func(object objstore.Object) bool {
+		key, _ := segment.EntryKey(object.Key)
+		name, ours := segment.ParseKey(key)
+		// An object older than the chain belongs to a chain that was lost with the catalog.
+		return ours && !used[key] && name.Epoch >= c.FirstEpoch && name.Epoch <= t.epoch
+	})
+	if err != nil {
+		return err
+	}
+	prefix := segment.PartitionPrefix(s.cfg.ClusterID, t.p.ID())
+	return s.cfg.Store.AbortUploads(t.ctx, prefix, time.Now().Add(-sweepInterval))
+}
+
+// audit looks for the objects that a chain names, and records the missing ones in the term. If none is
+// missing, it returns the keys of all entries.
+func (s *Service) audit(ctx context.Context, t *term, c chain.Chain) (used map[string]bool, err error) {
+	used = make(map[string]bool)
+	sizes := make(map[string]int64)
+	listed := make(map[string]bool)
+	var missing missingObjects
+	complete := true
+	for e, err := range segment.Walk(ctx, s.cfg.Store, c.Entries) {
+		used[e.Key] = true
+		if errors.Is(err, objstore.ErrNotFound) || errors.Is(err, segment.ErrCorrupt) {
+			complete = false
+			missing.addIfNeeded(t.p, c, e, e.Key+segment.IndexSuffix)
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		if e.Level > 0 {
+			continue
+		}
+		// The chain of a restored partition has objects in several directories.
+		if dir := path.Dir(e.Key) + "/"; !listed[dir] {
+			listed[dir] = true
+			if err := s.listSizes(ctx, dir, sizes); err != nil {
+				return nil, err
+			}
+		}
+		if sizes[e.Key+segment.LogSuffix] < max(e.Bytes, 1) {
+			missing.addIfNeeded(t.p, c, e, e.Key+segment.LogSuffix)
+		}
+		if sizes[e.Key+segment.MetaSuffix] == 0 {
+			missing.addIfNeeded(t.p, c, e, e.Key+segment.MetaSuffix)
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.missing = missing
+	if !complete || missing.count > 0 {
+		return nil, nil
+	}
+	return used, nil
+}
+
+func (s *Service) listSizes(ctx context.Context, prefix string, sizes map[string]int64) error {
+	for object, err := range s.cfg.Store.List(ctx, prefix) {
+		if err != nil {
+			return err
+		}
+		sizes[object.Key] = object.Size
+	}
+	return nil
+}
+
+// addIfNeeded adds an object of an entry of the chain c, unless the partition's current chain has dropped
+// it, in which case it may have been deleted during the search.
+func (m *missingObjects) addIfNeeded(p *broker.Partition, c chain.Chain, e chain.Entry, object string) {
+	now := p.Chain()
+	// Only an index object at the start of the chain is ever replaced by what it lists.
+	unspilled := e.Level > 0 && e.Start <= now.Start && !hasEntry(*now, e.Key)
+	if now.Generation == c.Generation && e.End > now.Start && !unspilled {
+		m.add(p, e, object)
+	}
+}
+
+func (m *missingObjects) add(p *broker.Partition, e chain.Entry, object string) {
+	m.count++
+	m.end = max(m.end, e.End)
+	if len(m.first) < missingShown {
+		m.first = append(m.first, status.Missing{
+			Topic:     p.Topic.Name,
+			Partition: p.Index,
+			Key:       object,
+			Start:     int64(e.Start),
+			End:       int64(e.End),
+		})
+	}
+}

@@ -1,0 +1,139 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/status"
+)
+
+// A step is a kind of work for a partition. The names are the label values of a metric.
+type step string
+
+const (
+	stepControl step = "catalog"
+	stepUpload  step = "upload"
+	stepIndex   step = "index"
+	stepDelete  step = "delete"
+	stepSweep   step = "sweep"
+)
+
+const (
+	// failingLimit is how long a step may fail before it is logged and reported.
+	failingLimit = time.Minute
+	// waitingLimit is how long an upload may be due without an error before it is reported.
+	waitingLimit = 15 * time.Minute
+	// maxClaimBackoff bounds the time between attempts to claim a chain.
+	maxClaimBackoff = 5 * time.Second
+)
+
+// term is the time for which this broker leads a partition in one leader epoch. It holds only what
+// reporting and pacing need: the work itself follows from the log and the chain.
+type term struct {
+	p      *broker.Partition
+	epoch  model.Epoch
+	ctx    context.Context // ends with the term
+	cancel context.CancelFunc
+
+	// controlling and transferring are set while the job of that kind is queued or running.
+	controlling, transferring atomic.Bool
+	// sweepAt is the time of the next sweep. It belongs to the transfer job.
+	sweepAt time.Time
+	// emptyUpTo is the end of a segment that turned out to have no batches at or above the end of the chain.
+	emptyUpTo atomic.Int64
+
+	mu sync.Mutex
+	// controlled means that a control job has succeeded, and tiered is the config that it saw.
+	controlled, tiered bool
+	failures           map[step]failure
+	// written has, for each local segment that is not uploaded, a time by which it had records.
+	written map[model.Offset]time.Time
+	// dueSince is the time since which an upload is due without any having completed, or zero.
+	dueSince time.Time
+	// missing is the result of the last search for missing objects.
+	missing missingObjects
+}
+
+// failure describes the consecutive failures of a step.
+type failure struct {
+	err         error
+	since, last time.Time
+	logged      bool
+}
+
+// missingObjects counts the missing objects of a partition, and describes the first ones.
+type missingObjects struct {
+	count int
+	end   model.Offset // of the last entry that is affected
+	first []status.Missing
+}
+
+func (t *term) compare(other *term) int {
+	return cmp.Or(cmp.Compare(t.p.Topic.Name, other.p.Topic.Name), cmp.Compare(t.p.Index, other.p.Index))
+}
+
+// leads returns an error if the term is over.
+func (t *term) leads() error {
+	_, err := t.p.Lead(t.epoch)
+	return err
+}
+
+// claimed reports whether the chain was committed in this term, which fences all earlier leaders.
+func (t *term) claimed() bool {
+	c := t.p.Chain()
+	return c != nil && c.Version > 0 && c.LeaderEpoch == t.epoch
+}
+
+// settled reports whether the chain has been brought into line with this term and remote.storage.enable.
+func (t *term) settled() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.controlled && t.tiered == t.p.Tiered()
+}
+
+// mayRetry reports whether the back-off after a failed control job is over. It grows with the outage.
+func (t *term) mayRetry() bool {
+	const share = 4
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f, failing := t.failures[stepControl]
+	return !failing || time.Since(f.last) >= min(f.last.Sub(f.since)/share, maxClaimBackoff)
+}
+
+// record notes the outcome of a step. It logs a failure once it has lasted, and the recovery after that.
+func (s *Service) record(t *term, at step, err error) {
+	if t.ctx.Err() != nil || t.leads() != nil || errors.Is(err, errOvertaken) {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f, failing := t.failures[at]
+	if err == nil {
+		if f.logged {
+			s.cfg.Log.Info("tiered storage has recovered", "partition", t.p.Name().String(), "step", string(at))
+		}
+		delete(t.failures, at)
+		return
+	}
+	s.counters.errors.WithLabelValues(string(at)).Inc()
+	f.err = err
+	f.last = time.Now()
+	if !failing {
+		f.since = f.last
+	}
+	if !f.logged && f.last.Sub(f.since) >= failingLimit {
+		f.logged = true
+		s.cfg.Log.Warn("tiered storage keeps failing; retrying",
+			"partition", t.p.Name().String(), "step", string(at), "error", err)
+	}
+	if t.failures == nil {
+		t.failures = make(map[step]failure)
+	}
+	t.failures[at] = f
+}

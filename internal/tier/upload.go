@@ -1,0 +1,171 @@
+package tier
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/segment"
+)
+
+// nextUpload returns the oldest segment that is not uploaded, and whether its upload is due. It must be
+// closed and below the last stable offset, so that all its transactions are decided.
+func (s *Service) nextUpload(t *term) (next storage.SegmentInfo, due bool, err error) {
+	settings := t.p.Topic.Settings()
+	log := t.p.Log()
+	stable := t.p.Stable()
+	segments := log.Segments()
+	end := t.p.Chain().End
+	if !settings.RemoteStorage || settings.RemoteCopyDisable || end < log.StartOffset() {
+		return next, false, nil
+	}
+	pending := pendingSegments(segments, max(end, model.Offset(t.emptyUpTo.Load())))
+	if len(pending) == 0 {
+		return next, false, nil
+	}
+	next = pending[0]
+	if next.Base == segments[len(segments)-1].Base || next.End > stable {
+		return next, false, nil
+	}
+	var newer int64
+	for _, later := range pending[1:] {
+		newer += later.Size
+	}
+	age, err := s.segmentAge(log, next.Base)
+	return next, err == nil && copyLagReached(settings, age, newer), err
+}
+
+// uploadNext uploads and commits one segment if one is due, and reports whether it did.
+func (s *Service) uploadNext(t *term) (uploaded bool, err error) {
+	next, due, err := s.nextUpload(t)
+	if err != nil || !due {
+		return false, err
+	}
+	if err := s.work.quota.take(t.ctx, next.Size); err != nil {
+		return false, err
+	}
+	base := *t.p.Chain()
+	if base.End >= next.End { // it has expired during the wait
+		return true, nil
+	}
+	meta := new(segment.Meta)
+	closed, err := t.p.Log().OpenClosed(t.ctx, next.Base, base.End, meta.Add)
+	if err != nil {
+		return false, err
+	}
+	defer closed.Close()
+	if meta.Size == 0 { // an earlier compaction has removed the end of the segment
+		t.emptyUpTo.Store(int64(next.End))
+		return true, nil
+	}
+	meta.Aborted = closed.Aborted
+	meta.Producers = closed.Producers
+	key := s.newKey(t, base, meta.Start)
+	if err := s.cfg.Store.Put(t.ctx, key+segment.LogSuffix, closed, meta.Size); err != nil {
+		return false, err
+	}
+	if err := objstore.PutBytes(t.ctx, s.cfg.Store, key+segment.MetaSuffix, meta.Encode()); err != nil {
+		t.sweepSoon()
+		return false, err
+	}
+	if err := s.commit(t.ctx, t.p, t.epoch, appending(entryOf(key, meta, base.End, s.nowMs()), base)); err != nil {
+		// The commit may still take effect, so only a sweep can tell whether the objects are unused.
+		t.sweepSoon()
+		return false, err
+	}
+	t.noteDue(false)
+	s.counters.segments.Inc()
+	s.counters.bytes.Add(float64(meta.Size))
+	return true, nil
+}
+
+// entryOf returns the entry of an uploaded segment, for a chain that ends at start. The segment's first
+// batch may begin before start, or after a gap that compaction has left.
+func entryOf(key string, meta *segment.Meta, start model.Offset, now int64) chain.Entry {
+	e := chain.Entry{Key: key, Start: start, End: meta.End, Bytes: meta.Size, MaxTime: meta.MaxTime, Uploaded: now}
+	for _, epoch := range meta.Epochs {
+		e.Epochs = append(e.Epochs, chain.EpochStart{Epoch: epoch.Epoch, Start: epoch.Start})
+	}
+	e.Epochs[0].Start = start
+	return e
+}
+
+// appending returns the change that appends an entry which was made for the chain base.
+func appending(e chain.Entry, base chain.Chain) change {
+	return func(c chain.Chain) (chain.Chain, error) {
+		switch {
+		case hasEntry(c, e.Key):
+			return c, errUnchanged
+		case c.Generation != base.Generation || c.End >= e.End:
+			return c, errOvertaken
+		}
+		// The log start offset may have moved into the segment meanwhile.
+		return c.Append(e.Clamp(c.End, e.End))
+	}
+}
+
+func hasEntry(c chain.Chain, key string) bool {
+	return slices.ContainsFunc(c.Entries, func(e chain.Entry) bool { return e.Key == key })
+}
+
+// newKey returns a key that has never been used.
+func (s *Service) newKey(t *term, c chain.Chain, start model.Offset) string {
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // never fails
+	return segment.Name{
+		Cluster:    s.cfg.ClusterID,
+		Partition:  t.p.ID(),
+		Generation: c.Generation,
+		Start:      start,
+		Epoch:      t.epoch,
+		Random:     binary.BigEndian.Uint64(random[:]),
+	}.Key()
+}
+
+// copyQuota limits the average rate of a broker's uploads. It delays whole segments, because a transfer
+// that was slowed down could be mistaken for a stalled one.
+type copyQuota struct {
+	rate func() int64 // bytes per second
+
+	mu   sync.Mutex
+	debt float64 // bytes that the rate has not covered yet
+	at   time.Time
+}
+
+// take waits until the earlier uploads are covered by the rate, and charges n bytes.
+func (q *copyQuota) take(ctx context.Context, n int64) error {
+	for {
+		wait := q.try(n)
+		if wait == 0 {
+			return nil
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return fmt.Errorf("waiting for the upload quota: %w", ctx.Err())
+		}
+	}
+}
+
+// try charges n bytes and returns 0, or returns how long to wait. That is at most a second, because the
+// rate may be raised.
+func (q *copyQuota) try(n int64) time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	rate := float64(q.rate())
+	q.debt = max(0, q.debt-rate*time.Since(q.at).Seconds())
+	q.at = time.Now()
+	if wait := time.Duration(min(q.debt/rate, 1) * float64(time.Second)); wait >= time.Millisecond {
+		return wait
+	}
+	q.debt += float64(n)
+	return 0
+}
