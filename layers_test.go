@@ -49,6 +49,7 @@ internal/replication internal/tier/point
 internal/quorum
 internal/link internal/audit
 internal/broker
+internal/tier/remote
 internal/tier internal/queue
 internal/api/codec
 internal/api

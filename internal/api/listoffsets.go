@@ -214,9 +214,10 @@ func (c call) searchRemote(queries []offsetQuery, timeoutMillis int32) {
 	}
 	ctx, cancel := context.WithTimeout(c.s.ctx, time.Duration(timeout)*time.Millisecond)
 	defer cancel()
+	closed := c.Conn().Done() // the goroutine may outlive the request
 	go func() {
 		select {
-		case <-c.Conn().Done():
+		case <-closed:
 			cancel()
 		case <-ctx.Done():
 		}

@@ -55,6 +55,7 @@ func (n *Node) conditions() (found []condition.Condition) {
 	found = append(found, n.broker.LinkConditions()...)
 	if n.tier != nil {
 		found = append(found, n.tier.Conditions()...)
+		found = append(found, n.reader.Conditions()...)
 	}
 	return append(found, n.broker.Conditions()...)
 }

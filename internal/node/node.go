@@ -45,6 +45,7 @@ import (
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/tier"
+	"ottla.dev/ottla/internal/tier/remote"
 	"ottla.dev/ottla/internal/tier/chain"
 	"ottla.dev/ottla/internal/vfs"
 	"ottla.dev/ottla/internal/wire"
@@ -135,6 +136,7 @@ type Node struct {
 	store   objstore.Store
 	catalog *tier.Catalog
 	tier    *tier.Service
+	reader  *remote.Reader
 
 	replays      kerberos.ReplayCache
 	resolved     sync.Once // sets canonical

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/tier"
+	"ottla.dev/ottla/internal/tier/remote"
 )
 
 // openStore opens the object store of a broker that has one. It does no I/O, so a store that is down
@@ -43,6 +44,8 @@ func (n *Node) newTier() {
 		topic := kmsg.CreateTopicsRequestTopic{Topic: model.TierTopic}
 		return api.EnsureTopic(ctx, n.link, n.Image(), n.cfg.Settings, topic)
 	})
+	n.reader = n.newRemote()
+	n.broker.SetRemoteLogs(n.reader)
 	n.tier = tier.New(tier.Config{
 		Broker:     n.broker,
 		Store:      n.store,
@@ -54,6 +57,24 @@ func (n *Node) newTier() {
 		Rand:       n.source(),
 		Metrics:    n.metrics,
 		Log:        n.log(brokerLogger),
+	})
+}
+
+// newRemote builds the reader of remote segments.
+func (n *Node) newRemote() *remote.Reader {
+	var dirs []remote.LogDir
+	for _, dir := range n.broker.LogDirs() {
+		dirs = append(dirs, dir)
+	}
+	return remote.New(remote.Config{
+		Store:    n.store,
+		Settings: n.broker.Settings,
+		Memory:   n.cfg.Memory,
+		FS:       n.cfg.FS,
+		Dirs:     dirs,
+		Codecs:   n.codecs,
+		Metrics:  n.metrics,
+		Log:      n.log(brokerLogger),
 	})
 }
 
@@ -75,6 +96,7 @@ func (n *Node) startTier(run context.Context) error {
 	}
 	if n.tier != nil {
 		n.run(run, "tiered storage", n.tier.Run)
+		n.run(run, "remote reads", n.reader.Run)
 	}
 	return nil
 }

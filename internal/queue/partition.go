@@ -228,8 +228,11 @@ func (p *partition) initial(reset config.OffsetReset) (model.Offset, error) {
 		return high, nil
 	}
 	at, ok, err := p.local.OffsetForTime(p.s.ctx, max(0, time.Now().Add(-reset.Back).UnixMilli()), high)
-	if err != nil || !ok {
-		return high, err
+	if err != nil {
+		return model.NoOffset, err
+	}
+	if !ok {
+		return high, nil
 	}
 	return at.Offset, nil
 }

@@ -1,0 +1,266 @@
+package remote
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"time"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/segment"
+)
+
+// key identifies an item of the cache.
+type key struct {
+	entry  string // chain.Entry.Key
+	suffix string // of the object
+	blocks span   // of a .log object
+}
+
+// span is the blocks of a segment from first up to, but not including, end.
+type span struct{ first, end int }
+
+type state int8
+
+const (
+	idle    state = iota // not loaded; the next request starts a load
+	loading              // also while it waits for a slot
+	pausing              // after a failed load
+	ready
+)
+
+// content is what a load returns. The field that is set depends on the key's suffix.
+type content struct {
+	meta   *segment.Meta
+	listed []chain.Entry
+	chunk  *chunk
+}
+
+// item is an object or a chunk that is cached or wanted. Its fields are guarded by Reader.mu.
+type item struct {
+	key     key
+	owner   model.TopicPartition // for messages; zero if only a search has asked
+	state   state
+	content content
+
+	// changed ends when the item leaves the state loading or pausing.
+	changed context.Context
+	signal  context.CancelFunc
+
+	err      error // of the last load; it stays set during the next
+	failures int   // consecutive
+
+	used  time.Time // of the last request, or of the end of the load
+	ahead bool      // only read-ahead has asked for it
+	spent bool      // the last read has reached its end
+	run   int       // how many chunks a reader has read in sequence before it
+	pins  int       // responses that refer to it
+
+	pool *pool // nil unless it holds space
+	size int64
+	elem *list.Element // in pool.order, once it is ready
+}
+
+// request asks for an item.
+type request struct {
+	key        key
+	owner      model.TopicPartition
+	load       func(ctx context.Context, it *item) (content, error)
+	cachedOnly bool
+	ahead      bool
+	run        int
+}
+
+// result is the state of an item. If retry is nil, the item is ready.
+type result struct {
+	content
+	item    *item
+	retry   context.Context
+	err     error
+	pausing bool
+	run     int
+}
+
+// get returns an item's content, or starts to load it. A chunk that is ready is pinned for a reader,
+// which must unpin it.
+func (r *Reader) get(q request) result {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	it := r.items[q.key]
+	mayLoad := !q.cachedOnly && r.ctx.Err() == nil && (!q.ahead || r.active < r.threads())
+	if it == nil && mayLoad {
+		it = r.addLocked(q)
+	}
+	if it == nil {
+		return result{retry: context.Background()} // no load has started that could signal
+	}
+	it.used = time.Now()
+	it.ahead = it.ahead && q.ahead
+	it.spent = false
+	it.run = max(it.run, q.run)
+	if q.owner.Topic != "" {
+		it.owner = q.owner
+	}
+	if it.state == idle && mayLoad {
+		r.startLocked(it, q.load)
+	}
+	got := result{item: it, retry: it.changed, err: it.err, pausing: it.state == pausing, run: it.run}
+	switch it.state {
+	case idle:
+		got.retry = context.Background()
+	case ready:
+		got.content = it.content
+		it.pool.order.MoveToBack(it.elem)
+		if it.content.chunk != nil && !q.ahead {
+			it.pins++
+		}
+	}
+	return got
+}
+
+// await is like get, but waits for the load. It must not be used for chunks.
+func (r *Reader) await(ctx context.Context, q request) (content, error) {
+	for {
+		got := r.get(q)
+		switch {
+		case got.retry == nil:
+			return got.content, nil
+		case got.pausing && got.err != nil:
+			return content{}, got.err
+		}
+		select {
+		case <-got.retry.Done():
+		case <-ctx.Done():
+			return content{}, ctx.Err()
+		case <-r.ctx.Done():
+			return content{}, r.ctx.Err()
+		}
+	}
+}
+
+func (r *Reader) threads() int { return int(r.cfg.Settings().Int(config.RemoteLogReaderThreads)) }
+
+func (r *Reader) addLocked(q request) *item {
+	it := &item{key: q.key, ahead: q.ahead}
+	r.items[q.key] = it
+	select {
+	case r.filled <- struct{}{}:
+	default:
+	}
+	return it
+}
+
+// enter changes the state, and wakes those who wait for the previous one to end.
+func (it *item) enter(next state) {
+	if it.signal != nil {
+		it.signal()
+	}
+	it.state = next
+	it.changed = nil
+	it.signal = nil
+	if next == loading || next == pausing {
+		it.changed, it.signal = context.WithCancel(context.Background())
+	}
+}
+
+func (r *Reader) startLocked(it *item, load func(context.Context, *item) (content, error)) {
+	it.enter(loading)
+	r.active++
+	r.loads.Go(func() {
+		loaded, err := r.loadInSlot(it, load)
+		if err == nil {
+			r.finish(it, loaded)
+			return
+		}
+		pause(r.ctx, r.fail(it, err))
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		it.enter(idle)
+	})
+}
+
+// Reasons for which a load is given up without a failure of the store.
+var (
+	errNoSpace  = errors.New("the cache has no space")
+	errUnwanted = errors.New("no reader waits any more")
+)
+
+// wantedFor is how long after its last request an item that waits for a slot is still loaded.
+const wantedFor = 30 * time.Second
+
+func (r *Reader) loadInSlot(it *item, load func(context.Context, *item) (content, error)) (content, error) {
+	release, err := r.acquireSlot(r.ctx)
+	if err != nil {
+		return content{}, err
+	}
+	defer release()
+	r.mu.Lock()
+	wanted := time.Since(it.used) < wantedFor
+	r.mu.Unlock()
+	if !wanted {
+		return content{}, errUnwanted
+	}
+	return load(r.ctx, it)
+}
+
+// acquireSlot waits until fewer than remote.log.reader.threads requests are in progress.
+func (r *Reader) acquireSlot(ctx context.Context) (release func(), _ error) {
+	r.mu.Lock()
+	if n := r.threads(); cap(r.slots) != n {
+		r.slots = make(chan struct{}, n)
+	}
+	slots := r.slots
+	r.mu.Unlock()
+	select {
+	case slots <- struct{}{}:
+		return func() { <-slots }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// finish makes a loaded item ready. A chunk has reserved its space before the download.
+func (r *Reader) finish(it *item, loaded content) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if loaded.chunk == nil {
+		size := metadataSize(loaded)
+		r.evictLocked(&r.metadata, size, func(*item) bool { return true })
+		r.metadata.charge(it, size)
+	}
+	r.active--
+	it.content = loaded
+	it.err = nil
+	it.failures = 0
+	it.used = time.Now()
+	it.elem = it.pool.order.PushBack(it)
+	it.enter(ready)
+}
+
+// The pause after a failed load doubles up to maxPause. The store has already retried the request.
+const (
+	spacePause = 50 * time.Millisecond
+	firstPause = 250 * time.Millisecond
+	maxPause   = 4 * time.Second
+)
+
+// fail records the end of a load that has no result, and returns the pause before the next.
+func (r *Reader) fail(it *item, err error) time.Duration {
+	r.mu.Lock()
+	r.active--
+	it.uncharge()
+	it.enter(pausing)
+	if errors.Is(err, errNoSpace) || errors.Is(err, errUnwanted) || r.ctx.Err() != nil {
+		r.mu.Unlock()
+		return spacePause
+	}
+	it.err = classify(err)
+	it.failures++
+	failed := *it
+	r.mu.Unlock()
+	r.reportFailure(&failed)
+	const maxDoublings = 8
+	return min(firstPause<<min(failed.failures-1, maxDoublings), maxPause)
+}

@@ -1,0 +1,192 @@
+package remote
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// LogDir is a log directory in which the cache may keep files. *storage.LogDir implements it.
+type LogDir interface {
+	Path() string
+	Space() (total, usable int64, err error)
+	InReserve(total, usable int64) bool
+	Stalled() time.Duration
+	Failed() error
+}
+
+// The cache's files are in the one subdirectory of a log directory that Apache Kafka does not take for a
+// partition. They are never synced, and none is used after a restart.
+const (
+	cacheDir   = "remote-log-index-cache"
+	filePrefix = "ottla-"
+	fileSuffix = ".tmp"
+)
+
+// The cache leaves this much of a disk free beyond its reserve, so that it gives way before producers are
+// rejected. On a small disk it leaves the given share.
+const (
+	headroom      = 1 << 30
+	headroomShare = 10
+)
+
+// diskPause is how long a directory is avoided after a failed read or write of the cache.
+const diskPause = time.Minute
+
+// disks manages the cache's files.
+type disks struct {
+	fs    vfs.FS
+	dirs  []*dir
+	files atomic.Uint64 // numbers the files
+}
+
+// dir is the cache's directory in one log directory.
+type dir struct {
+	LogDir
+	path     string
+	cleaned  sync.Once
+	failedAt atomic.Pointer[time.Time]
+}
+
+func newDisks(fsys vfs.FS, logDirs []LogDir) *disks {
+	d := &disks{fs: fsys}
+	for _, l := range logDirs {
+		d.dirs = append(d.dirs, &dir{LogDir: l, path: filepath.Join(l.Path(), cacheDir)})
+	}
+	return d
+}
+
+// responds reports whether I/O in the directory can be expected to return.
+func (d *dir) responds() bool { return d.Stalled() == 0 && d.Failed() == nil }
+
+func (d *dir) markFailed() { d.failedAt.Store(new(time.Now())) }
+
+// spare returns the directory's free bytes, and whether the cache may write size more of them.
+func (d *dir) spare(size int64) (free int64, ok bool) {
+	total, usable, err := d.Space()
+	return usable, err == nil && !d.InReserve(total, usable-size-min(headroom, total/headroomShare))
+}
+
+// removeLeftovers removes the files of an earlier process.
+func (d *disks) removeLeftovers() {
+	for _, dir := range d.dirs {
+		if dir.responds() {
+			d.clean(dir)
+		}
+	}
+}
+
+// clean removes a directory's leftovers, once. Errors show when a file is created.
+func (d *disks) clean(dir *dir) {
+	dir.cleaned.Do(func() {
+		entries, _ := d.fs.ReadDir(dir.path)
+		for _, e := range entries {
+			if strings.HasPrefix(e.Name(), filePrefix) {
+				_ = d.fs.Remove(filepath.Join(dir.path, e.Name()))
+			}
+		}
+	})
+}
+
+// choose returns the usable directory with the most free space, or nil if none has space for size bytes.
+func (d *disks) choose(size int64) (best *dir) {
+	var most int64
+	for _, dir := range d.dirs {
+		if at := dir.failedAt.Load(); at != nil && time.Since(*at) < diskPause || !dir.responds() {
+			continue
+		}
+		if free, ok := dir.spare(size); ok && (best == nil || free > most) {
+			best = dir
+			most = free
+		}
+	}
+	return best
+}
+
+// tight returns the directories that the cache must leave.
+func (d *disks) tight() map[*dir]bool {
+	found := map[*dir]bool{}
+	for _, dir := range d.dirs {
+		if dir.responds() {
+			_, ok := dir.spare(0)
+			found[dir] = !ok
+		}
+	}
+	return found
+}
+
+// create returns an empty chunk in a directory, and its open file.
+func (d *disks) create(dir *dir) (*chunk, vfs.File, error) {
+	d.clean(dir)
+	if err := d.fs.Mkdir(dir.path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, nil, err
+	}
+	name := filePrefix + strconv.FormatUint(d.files.Add(1), 10) + fileSuffix
+	c := &chunk{dir: dir, path: filepath.Join(dir.path, name)}
+	file, err := d.fs.OpenFile(c.path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
+	return c, file, err
+}
+
+// remove removes the files of chunks. One that stays is removed at the next start.
+func (d *disks) remove(chunks []*chunk) {
+	for _, c := range chunks {
+		if c.dir != nil && c.dir.responds() {
+			_ = d.fs.Remove(c.path)
+		}
+	}
+}
+
+// chunk holds verified blocks of a segment, in a file or in memory. It is immutable.
+type chunk struct {
+	dir  *dir // nil in memory
+	path string
+	data []byte
+}
+
+// source is an open, pinned chunk. It implements storage.Source.
+type source struct {
+	io.ReaderAt
+	file  vfs.File // nil in memory
+	unpin func()
+}
+
+var errDiskUnusable = errors.New("the log directory is stalled or offline")
+
+// open opens a chunk. The source calls unpin when it is released.
+func (d *disks) open(c *chunk, unpin func()) (*source, error) {
+	if c.dir == nil {
+		return &source{ReaderAt: bytes.NewReader(c.data), unpin: unpin}, nil
+	}
+	if !c.dir.responds() {
+		return nil, errDiskUnusable
+	}
+	file, err := d.fs.Open(c.path)
+	if err != nil {
+		return nil, err
+	}
+	return &source{ReaderAt: file, file: file, unpin: unpin}, nil
+}
+
+func (s *source) OSFile() *os.File {
+	if s.file == nil {
+		return nil
+	}
+	return s.file.OSFile()
+}
+
+func (s *source) Release() {
+	if s.file != nil {
+		_ = s.file.Close() // it was only read
+	}
+	s.unpin()
+}

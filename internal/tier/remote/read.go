@@ -1,0 +1,168 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/segment"
+)
+
+// place is where a chain has an offset, as far as the cache knows.
+type place struct {
+	result // of the last lookup: the chunk, or the metadata that is not ready
+
+	entry  chain.Entry // clamped to the chain
+	meta   *segment.Meta
+	blocks span
+	// next is the first offset after the chunk, or after the entry whose metadata is not ready.
+	next model.Offset
+}
+
+// offsetOf returns the first offset of a block, or the segment's end for the block after the last.
+func offsetOf(m *segment.Meta, block int) model.Offset {
+	if block == len(m.Blocks) {
+		return m.End
+	}
+	return m.Blocks[block].Offset
+}
+
+// locate looks up the chunk that has an offset of the chain. how has the options of its requests.
+func (r *Reader) locate(c *chain.Chain, offset model.Offset, how request) place {
+	get := func(q request) result {
+		how.key = q.key
+		how.load = q.load
+		return r.get(how)
+	}
+	var at place
+	at.entry, _ = c.Find(offset)
+	for {
+		at.next = at.entry.End
+		at.result = get(r.metadataRequest(at.entry))
+		if at.retry != nil {
+			return at
+		}
+		if at.entry.Level == 0 {
+			break
+		}
+		below, _ := chain.Find(at.listed, offset) // ReadIndex has checked that it covers the entry
+		at.entry = below.Clamp(at.entry.Start, at.entry.End)
+	}
+	at.meta = at.content.meta
+	block := at.meta.BlockOf(offset)
+	q := r.chunkRequest(at.entry, at.meta, block)
+	if q.key.blocks.first == 0 { // read-ahead may have got only as far as the metadata
+		how.run = max(how.run, at.run)
+	}
+	at.blocks = q.key.blocks
+	at.result = get(q)
+	if at.blocks.end < len(at.meta.Blocks) {
+		at.next = min(at.next, offsetOf(at.meta, at.blocks.end))
+	}
+	return at
+}
+
+// keepSplit reports whether a chunk is read block by block, and keeps that knowledge from expiring.
+func (r *Reader) keepSplit(k key) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	it := r.items[k]
+	if it == nil || !it.split() {
+		return false
+	}
+	it.used = time.Now()
+	return true
+}
+
+// split reports whether the item is a chunk of several blocks that has failed its checks.
+func (it *item) split() bool { return it.key.blocks.end-it.key.blocks.first > 1 && isCorrupt(it.err) }
+
+// Read implements broker.RemoteLogs. The batches come from one chunk.
+func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
+	if !q.MinOne && q.MaxBytes <= 0 {
+		return broker.RemoteSlice{Chunk: storage.NewChunk(nil, 0, 0, true)}
+	}
+	how := request{owner: q.Partition, cachedOnly: q.CachedOnly}
+	for from := q.From; from < min(c.End, q.Limit); {
+		at := r.locate(c, from, how)
+		if at.retry != nil {
+			if at.run > 0 && at.err == nil {
+				r.readAhead(c, &at, q.LocalStart, how)
+			}
+			return broker.RemoteSlice{Retry: at.retry, Err: at.err}
+		}
+		got, found, err := r.readChunk(&at, from, &q)
+		if err != nil {
+			return r.discard(&at, err)
+		}
+		if found.atEnd {
+			r.markSpent(at.item)
+		}
+		if found.size > 0 && (at.run > 0 || found.pastMiddle) {
+			r.readAhead(c, &at, q.LocalStart, how)
+		}
+		if found.size > 0 || !found.atEnd {
+			return got
+		}
+		from = at.next // a topic that was once compacted has gaps
+	}
+	return broker.RemoteSlice{ContinueAt: c.End}
+}
+
+// readChunk selects batches from a pinned chunk. The pin ends with the result's Chunk.
+func (r *Reader) readChunk(at *place, from model.Offset, q *broker.RemoteRead) (broker.RemoteSlice, selection, error) {
+	it := at.item
+	src, err := r.disks.open(at.chunk, func() { r.unpin(it) })
+	if err != nil {
+		r.unpin(it)
+		return broker.RemoteSlice{}, selection{}, err
+	}
+	found, err := selectBatches(src, at, from, q)
+	if err != nil || found.size == 0 {
+		src.Release()
+		return broker.RemoteSlice{Chunk: storage.NewChunk(nil, 0, 0, found.more)}, found, err
+	}
+	got := broker.RemoteSlice{Chunk: storage.NewChunk(src, found.position, found.size, found.more)}
+	if q.Committed {
+		got.Aborted = at.meta.AbortedIn(from, found.next)
+	}
+	got.Batches = summarize(found.batches, got.Aborted)
+	return got, found, nil
+}
+
+// discard removes a chunk that cannot be read from the cache, so that it is downloaded again.
+func (r *Reader) discard(at *place, err error) broker.RemoteSlice {
+	if at.chunk.dir == nil { // the blocks match their CRCs, so they were uploaded like this
+		return broker.RemoteSlice{Retry: context.Background(), Err: classify(errors.Join(segment.ErrCorrupt, err))}
+	}
+	if !errors.Is(err, fs.ErrNotExist) { // a missing file was removed to free space
+		r.reportDisk(at.chunk.dir, err)
+	}
+	r.removeIf(func(it *item) bool { return it == at.item })
+	now, cancel := context.WithCancel(context.Background())
+	cancel()
+	return broker.RemoteSlice{Retry: now}
+}
+
+// maxAheadDoublings bounds the read-ahead, which doubles with each chunk read in sequence, at 8 chunks.
+const maxAheadDoublings = 3
+
+// readAhead starts to download the chunks after the one that is being read.
+func (r *Reader) readAhead(c *chain.Chain, at *place, localStart model.Offset, how request) {
+	how.ahead = true
+	how.run = min(at.run+1, maxAheadDoublings)
+	next := at.next
+	// Downloads end in any order. In a small cache, a later chunk would take the place of the next.
+	halfCache := max(r.disk.limit, r.memory.limit) / 2
+	for range min(1<<min(at.run, maxAheadDoublings), max(1, halfCache/chunkBytes)) {
+		if next >= min(c.End, localStart) {
+			return
+		}
+		next = r.locate(c, next, how).next
+	}
+}

@@ -1,0 +1,139 @@
+// Package remote reads the segments of tiered partitions from the object store.
+//
+// A segment is downloaded in chunks of about 4 MiB, each with one request however many readers wait for
+// it. Every block of a chunk is checked against its CRC, and the chunk is then kept in a file of a log
+// directory, from which responses are sent like those of a local segment. Small chunks, and those for
+// which the disks have no space, are kept in memory. A reader that goes on reading gets the next chunks
+// downloaded ahead of it.
+//
+// [Reader.Read] never waits for the store. It starts a download that outlives the call, and tells the
+// caller when to try again. A download that fails is repeated after a pause, and only while a reader
+// still wants it. The searches by time and [Batches] block, and bypass the cache of chunks.
+//
+// Objects never change and keys are never reused, so nothing in the cache is ever invalid. All methods
+// are safe for concurrent use. The cache has one lock, which is never held across I/O.
+package remote
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// Config holds the dependencies of a Reader. Dirs, Memory and Metrics are optional.
+type Config struct {
+	Store objstore.Store
+	// Settings returns the broker's configuration, with its dynamic configs.
+	Settings func() *config.Config
+	Memory   config.Memory
+	FS       vfs.FS
+	Dirs     []LogDir
+	Codecs   *batch.Codecs
+	Metrics  *metric.Registry
+	Log      *slog.Logger
+}
+
+// Reader implements broker.RemoteLogs.
+type Reader struct {
+	cfg    Config
+	disks  *disks
+	quota  *rate.Limiter // of downloaded bytes
+	blocks sync.Pool     // of *[]byte, for one block each
+
+	// ctx ends with Run, which then waits for the goroutines in loads.
+	ctx    context.Context
+	cancel context.CancelFunc
+	loads  sync.WaitGroup
+
+	downloaded, failures atomic.Int64
+	failureLog, diskLog  rate.Sometimes
+
+	// filled tells Run that the cache is no longer empty.
+	filled chan struct{}
+
+	mu     sync.Mutex
+	items  map[key]*item
+	active int           // items that are loading
+	slots  chan struct{} // semaphore of requests to the store
+
+	disk, memory, metadata pool
+}
+
+// The cache's memory is a share of the process's limit, within these bounds. Chunks get two thirds.
+const (
+	memoryShare = 8
+	minMemory   = 12 << 20
+	maxMemory   = 96 << 20
+)
+
+// New returns a Reader. It does no I/O. The caller must call Run.
+func New(cfg Config) *Reader {
+	r := &Reader{
+		cfg:    cfg,
+		disks:  newDisks(cfg.FS, cfg.Dirs),
+		quota:  rate.NewLimiter(rate.Inf, quotaBurst),
+		filled: make(chan struct{}, 1),
+		items:  map[key]*item{},
+	}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.blocks.New = func() any { return new([]byte) }
+	r.failureLog.Interval = time.Minute
+	r.diskLog.Interval = time.Minute
+	memory := int64(maxMemory)
+	if cfg.Memory > 0 {
+		memory = min(max(int64(cfg.Memory)/memoryShare, minMemory), maxMemory)
+	}
+	r.metadata.limit = memory / 3
+	r.memory.limit = memory - r.metadata.limit
+	r.disk.limit = cfg.Settings().Long(config.OttlaTierCacheBytes)
+	r.registerMetrics()
+	return r
+}
+
+// sweepInterval is how often a cache that is not empty looks for unused items and for full disks.
+const sweepInterval = time.Second
+
+// Run maintains the cache until ctx ends. It then stops all downloads and empties the cache.
+func (r *Reader) Run(ctx context.Context) error {
+	defer r.close()
+	r.disks.removeLeftovers()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.filled:
+		}
+		for pause(ctx, sweepInterval) && r.sweep() {
+		}
+	}
+}
+
+func (r *Reader) close() {
+	r.mu.Lock()
+	r.cancel() // under mu, so that no load starts after it
+	r.mu.Unlock()
+	r.loads.Wait()
+	r.removeIf(func(*item) bool { return true })
+}
+
+// pause waits for d, and reports false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,142 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/segment"
+)
+
+// search looks for a record by its timestamp. The largest timestamp of an entry or a block is only an
+// upper bound, since the record that has it may be outside the range that the chain uses.
+type search struct {
+	r            *Reader
+	start, limit model.Offset
+	least        int64 // no earlier timestamp qualifies
+	largest      bool  // find the largest timestamp instead of the first that qualifies
+
+	found storage.OffsetTime
+	ok    bool
+}
+
+// OffsetForTime implements broker.RemoteLogs.
+func (r *Reader) OffsetForTime(
+	ctx context.Context, c *chain.Chain, ts int64, limit model.Offset,
+) (storage.OffsetTime, bool, error) {
+	s := search{r: r, start: c.Start, limit: limit, least: ts}
+	err := s.entries(ctx, c.Entries)
+	return s.found, s.ok && err == nil, err
+}
+
+// MaxTimestamp implements broker.RemoteLogs.
+func (r *Reader) MaxTimestamp(
+	ctx context.Context, c *chain.Chain, least int64, limit model.Offset,
+) (storage.OffsetTime, bool, error) {
+	s := search{r: r, start: c.Start, limit: limit, least: least, largest: true}
+	err := s.entries(ctx, c.Entries)
+	return s.found, s.ok && err == nil, err
+}
+
+// part is an entry, a block, a batch or a record.
+type part struct {
+	index      int // in its parent
+	start, end model.Offset
+	maxTime    int64
+}
+
+// promising reports whether a part may have a better record than the one found so far.
+func (s *search) promising(p part) bool {
+	switch {
+	case p.maxTime < s.least || p.end <= s.start || p.start >= s.limit || p.start >= p.end:
+		return false
+	case !s.ok:
+		return true
+	case s.largest && p.maxTime != s.found.Timestamp:
+		return p.maxTime > s.found.Timestamp
+	}
+	return p.start < s.found.Offset
+}
+
+// visit calls look for each part that is promising, the most promising first.
+func (s *search) visit(parts []part, look func(part) error) error {
+	if s.largest {
+		slices.SortStableFunc(parts, func(a, b part) int { return cmp.Compare(b.maxTime, a.maxTime) })
+	}
+	for _, p := range parts {
+		if !s.promising(p) {
+			continue
+		}
+		if err := look(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *search) entries(ctx context.Context, entries []chain.Entry) error {
+	parts := make([]part, len(entries))
+	for i, e := range entries {
+		parts[i] = part{index: i, start: e.Start, end: e.End, maxTime: e.MaxTime}
+	}
+	return s.visit(parts, func(p part) error {
+		e := entries[p.index]
+		got, err := s.r.await(ctx, s.r.metadataRequest(e))
+		if err != nil {
+			return err
+		}
+		if e.Level > 0 {
+			return s.entries(ctx, segment.Within(e, got.listed))
+		}
+		return s.blocks(ctx, e, got.meta)
+	})
+}
+
+func (s *search) blocks(ctx context.Context, e chain.Entry, m *segment.Meta) error {
+	parts := make([]part, len(m.Blocks))
+	for i, b := range m.Blocks {
+		parts[i] = part{index: i, start: max(b.Offset, e.Start), end: min(offsetOf(m, i+1), e.End), maxTime: b.MaxTime}
+	}
+	return s.visit(parts, func(p part) error {
+		release, err := s.r.acquireSlot(ctx)
+		if err != nil {
+			return err
+		}
+		defer release()
+		err = s.r.download(ctx, e.Key, m, span{first: p.index, end: p.index + 1}, func(block []byte) error {
+			return eachBatch(block, p.start, p.end, s.records)
+		})
+		if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+			return cmp.Or(ctx.Err(), err)
+		}
+		failed := item{key: key{entry: e.Key, suffix: segment.LogSuffix}, err: classify(err)}
+		s.r.reportFailure(&failed)
+		return failed.err
+	})
+}
+
+func (s *search) records(b batch.Batch) error {
+	if !s.promising(part{start: b.BaseOffset(), end: b.NextOffset(), maxTime: b.MaxTimestamp()}) {
+		return nil
+	}
+	for record, err := range s.r.cfg.Codecs.Skim(b) {
+		if err != nil {
+			return fmt.Errorf("%w: the batch at offset %d: %w", segment.ErrCorrupt, b.BaseOffset(), err)
+		}
+		timestamp := record.Timestamp
+		if b.LogAppendTime() {
+			timestamp = b.MaxTimestamp()
+		}
+		if s.promising(part{start: record.Offset, end: record.Offset + 1, maxTime: timestamp}) {
+			s.found = storage.OffsetTime{Offset: record.Offset, Timestamp: timestamp, Epoch: b.LeaderEpoch()}
+			s.ok = true
+		}
+	}
+	return nil
+}
