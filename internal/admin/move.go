@@ -15,6 +15,8 @@ type Move struct {
 	Partition int32   `json:"partition"`
 	From      []int32 `json:"replicas"`
 	To        []int32 `json:"then"`
+	// CopyBytes is what the new replicas copy. MeasureMoves sets it.
+	CopyBytes int64 `json:"copy_bytes,omitempty" show:"wide"`
 }
 
 func toMoves(moves []controller.Move) (out []Move) {

@@ -85,7 +85,7 @@ func (plan *Reassignment) add(p *Partition, to []int32) {
 		plan.want[p.TopicPartition] = to
 	}
 	if from := p.target(); !slices.Equal(from, to) {
-		plan.Moves = append(plan.Moves, Move{p.Topic, p.Partition, from, to})
+		plan.Moves = append(plan.Moves, Move{Topic: p.Topic, Partition: p.Partition, From: from, To: to})
 		plan.want[p.TopicPartition] = to
 	}
 }

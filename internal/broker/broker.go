@@ -136,6 +136,7 @@ type Broker struct {
 	outbound, inbound, balanced *quota
 
 	remoteLogs RemoteLogs // nil without tiered storage
+	chains     Chains     // nil without tiered storage
 
 	assigns assigner
 	moves   moves

@@ -71,6 +71,7 @@ type followed struct {
 	fetchOffset model.Offset
 
 	err    error // first append error of the current round
+	seeded bool  // the leader has named the offset at which this replica starts (seed.go)
 	behind bool  // the leader's high watermark is above the local log end offset, or is unknown
 }
 

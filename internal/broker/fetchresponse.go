@@ -88,6 +88,8 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 		f.followOffsets(it, rp) // only a higher log start offset lets retention free space on a follower
 	case errors.Is(err, errMissedTombstones):
 		err = f.startOver(it, model.Offset(rp.LogStartOffset))
+	case errors.Is(err, ErrMovedToTier), errors.Is(err, kerr.OffsetMovedToTieredStorage):
+		err = f.seed(it)
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		err = f.realign(it)
 		var e *kerr.Error

@@ -221,7 +221,8 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 	}
 	ready := false
 	err := error(nil)
-	if r.Leader != b.cfg.NodeID || p.leadsIn(r) || !p.ineligible(part) { // an incomplete replica must not start to lead, or followers would truncate to its log
+	// An incomplete replica must not start to lead, or followers would truncate to its log.
+	if r.Leader != b.cfg.NodeID || p.leadsIn(r) || !p.ineligible(part) && !b.awaitsChain(p, r) {
 		ready, err = b.fence(p, r)
 	}
 	if err != nil {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"ottla.dev/ottla/internal/feature"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
@@ -152,13 +154,22 @@ func (r *repair) step() (progress bool, err error) {
 		return true, nil
 	}
 	r.lost = true
+	progress, uploaded, storeErr := r.fromStore(log, part)
+	if progress {
+		return true, storeErr
+	}
 	led := part.Leader != model.NoNode && part.Leader != p.self
 	switch {
 	case p.sole(part) && loss.Refill > 0: // the other replicas were removed, so the records still to be refetched are lost
 		return true, b.recoverLog(p, part)
 	case led:
 		r.since = time.Now()
-		return r.fromLeader(log, part)
+		progress, err = r.fromLeader(log, part)
+		if errors.Is(err, kerr.OffsetMovedToTieredStorage) {
+			err = r.skipUploaded(log)
+			progress = err == nil
+		}
+		return progress, err
 	case p.sole(part):
 	case p.Role().Leading && b.reportsDirs(): // the controller is about to move the leadership
 		return false, nil
@@ -166,6 +177,9 @@ func (r *repair) step() (progress bool, err error) {
 		if progress, err = r.fromPeers(log, part); progress {
 			return true, err
 		}
+	}
+	if uploaded {
+		return false, storeErr
 	}
 	if p.Topic.Settings().UncleanElection && (p.sole(part) || time.Since(r.since) >= uncleanGrace) {
 		return true, b.acceptLoss(p, "unclean.leader.election.enable=true")
@@ -193,6 +207,9 @@ func (r *repair) explain(err error) {
 	switch x := p.Log().Loss(); {
 	case x == nil || errors.Is(err, storage.ErrFull):
 		log.Error("corrupt replica cannot be repaired yet; retrying", "error", err)
+	case errors.Is(err, ErrRemote):
+		log.Error("lost records are in the object store, which cannot be read now; retrying",
+			"lost_offsets", describeLoss(x), "error", err)
 	case p.sole(part):
 		log.Error(
 			"records are lost on the only replica, and reading them fails; "+

@@ -47,6 +47,10 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				it.err = errMissedTombstones
 				continue
 			}
+			if rp.ErrorCode == 0 && it.wantsSeed(model.Offset(rp.HighWatermark)) {
+				it.err = errNeedsSeed
+				continue
+			}
 			if rp.ErrorCode == 0 && len(rp.RecordBatches) > 0 {
 				free = free[it.append(rp.RecordBatches, free, &written, true):]
 			}
@@ -150,6 +154,7 @@ func (p *Partition) follow(epoch model.Epoch, high, start model.Offset) (advance
 		p.mu.Unlock()
 		return false
 	}
+	p.remote.leaderStart.Store(int64(start))
 	var polls *Poll
 	if high = min(high, end); high > p.High() {
 		p.high.Store(int64(high))

@@ -182,6 +182,18 @@ func (r *repair) patchable(id model.NodeID) bool {
 // the error for the first lost range; ErrMisfit means that the source replica will never be able to
 // supply that range.
 func (r *repair) patch(log *storage.Log, part *image.Partition, source model.NodeID) (progress bool, first error) {
+	return r.patchFrom(log, part, source, func(from model.Offset, epoch model.Epoch) ([]byte, error) {
+		return r.fetch(source, from, epoch)
+	})
+}
+
+// batchSource reads batches from an offset on, provided that it has records of the given epoch.
+type batchSource func(from model.Offset, epoch model.Epoch) ([]byte, error)
+
+// patchFrom implements patch for any source, which the log line calls by the given name.
+func (r *repair) patchFrom(
+	log *storage.Log, part *image.Partition, name any, source batchSource,
+) (progress bool, first error) {
 	loss := log.Loss()
 	if loss == nil {
 		return false, nil
@@ -193,7 +205,7 @@ func (r *repair) patch(log *storage.Log, part *image.Partition, source model.Nod
 		if i == 0 {
 			first = err
 		}
-		if patch.Full() || errors.Is(err, ErrPeer) {
+		if patch.Full() || errors.Is(err, ErrPeer) || errors.Is(err, ErrRemote) {
 			break
 		}
 	}
@@ -204,20 +216,20 @@ func (r *repair) patch(log *storage.Log, part *image.Partition, source model.Nod
 		return false, err
 	}
 	r.b.events.restored.Add(patch.Len())
-	r.b.cfg.Log.Info("restored lost records from another replica",
-		"partition", r.p.Name().String(), "source", source, "bytes", patch.Len())
+	r.b.cfg.Log.Info("restored lost records from another copy",
+		"partition", r.p.Name().String(), "source", name, "bytes", patch.Len())
 	r.b.replaced(r.p)
 	return true, nil
 }
 
-// fetchHole fetches the batches of a range of lost offsets from the source replica, starting at the
+// fetchHole fetches the batches of a range of lost offsets from the source, starting at the
 // given offset, and stages them in the patch.
-func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offset, source model.NodeID) error {
+func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offset, source batchSource) error {
 	if h.Epoch == model.NoEpoch {
 		return storage.ErrMisfit
 	}
 	for from < h.To && !patch.Full() {
-		data, err := r.fetch(source, from, h.Epoch)
+		data, err := source(from, h.Epoch)
 		if err != nil {
 			return err
 		}

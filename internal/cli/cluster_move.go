@@ -95,7 +95,7 @@ func newTask(h Host, c *cluster, task admin.Task, cmd *cobra.Command) *cobra.Com
 // rebalance prints a plan and, with --execute, applies it.
 func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *admin.Rebalance) error {
 	if len(plan.Moves) > 0 || plan.Stuck == 0 && (plan.Orphans == nil || !f.IsText()) {
-		if err := printMoves(h, f.form, plan.Moves); err != nil {
+		if err := printMoves(ctx, h, a, f.form, plan.Moves); err != nil {
 			return err
 		}
 	}
@@ -135,13 +135,26 @@ func cannotMove(replicas int) string {
 	)
 }
 
-// printMoves prints the moves of a plan.
-func printMoves(h Host, f form, moves []admin.Move) error {
+// printMoves prints the moves of a plan, and how much they copy.
+func printMoves(ctx context.Context, h Host, a *admin.Client, f form, moves []admin.Move) error {
 	if len(moves) == 0 && f.IsText() {
 		fmt.Fprintln(h.Err, "no replicas need to move")
 		return nil
 	}
-	return f.Print(h.Out, moves)
+	size, sizeErr := a.MeasureMoves(ctx, moves)
+	if err := f.Print(h.Out, moves); err != nil {
+		return err
+	}
+	switch {
+	case sizeErr != nil:
+		warning(h.Err, "the size of the moves is unknown: %v", sizeErr)
+	case size.Remote > 0:
+		fmt.Fprintf(h.Err, "the new replicas copy %s, and leave %s in the object store\n",
+			output.Bytes(size.Copied), output.Bytes(size.Remote))
+	case size.Copied > 0:
+		fmt.Fprintf(h.Err, "the new replicas copy %s\n", output.Bytes(size.Copied))
+	}
+	return nil
 }
 
 // showMoves returns a progress callback that updates bar.

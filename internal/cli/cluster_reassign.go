@@ -121,7 +121,7 @@ func reassign(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *a
 	if len(plan.Moves) == 0 && plan.Running > 0 {
 		fmt.Fprintf(h.Err, "the reassignment of %s is already running\n",
 			human.Count(plan.Running, "partition", "partitions"))
-	} else if err := printMoves(h, f.form, plan.Moves); err != nil {
+	} else if err := printMoves(ctx, h, a, f.form, plan.Moves); err != nil {
 		return err
 	}
 	if !f.execute {

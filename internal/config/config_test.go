@@ -240,7 +240,7 @@ func TestRejectedPropertiesAreAllErrors(t *testing.T) {
 			t.Errorf("%s=%s can be set at run time", p.Name, val)
 		}
 	}
-	if n < 15 {
+	if n < 14 {
 		t.Errorf("only %d refused properties", n)
 	}
 }

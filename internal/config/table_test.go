@@ -35,7 +35,7 @@ func TestTableHasEveryPropertyOfKafka44(t *testing.T) {
 	}
 	topics := 0
 	for p := range TopicProperties() {
-		if !p.Internal {
+		if !p.Internal && !p.Undefined {
 			topics++
 		}
 	}

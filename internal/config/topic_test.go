@@ -75,6 +75,7 @@ func TestTopicDefaultsAreKafkasExceptForDurability(t *testing.T) {
 			LocalRetentionMs:    -2,
 			LocalRetentionBytes: -2,
 			RemoteCopyLagBytes:  -1,
+			Backup:              true,
 		},
 		TopicReplica{MinInsync: 1},
 	}
@@ -96,7 +97,7 @@ func TestValidateTopicMatchesKafka(t *testing.T) {
 		{"segment.bytes", "x", "must be an integer"},
 		{"segment.bytes", "5", "must be 1048576 or more"},
 		{"segment.bytes", " 2000000 ", ""},
-		{"remote.storage.enable", "true", "tiered storage is not supported"},
+		{"remote.storage.enable", "true", ""},
 		{"remote.storage.enable", "false", ""},
 		{"remote.log.copy.disable", "true", ""},
 		{"cleanup.policy", "", ""},

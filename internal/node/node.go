@@ -45,8 +45,8 @@ import (
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/tier"
-	"ottla.dev/ottla/internal/tier/remote"
 	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/remote"
 	"ottla.dev/ottla/internal/vfs"
 	"ottla.dev/ottla/internal/wire"
 )

@@ -46,6 +46,8 @@ func (n *Node) newTier() {
 	})
 	n.reader = n.newRemote()
 	n.broker.SetRemoteLogs(n.reader)
+	n.broker.SetChains(n.catalog)
+	n.broker.ServeSeeds(&n.operations)
 	n.tier = tier.New(tier.Config{
 		Broker:     n.broker,
 		Store:      n.store,

@@ -47,6 +47,7 @@ func (t *term) describe() status.Partition {
 	d.RemoteEnd = int64(c.End)
 	d.RemoteBytes = c.Bytes()
 	d.RemoteSegments = c.Segments()
+	d.NewReplicaBytes = t.p.NewReplicaBytes()
 	for _, s := range pendingSegments(segments, c.End) {
 		d.PendingBytes += s.Size
 		if at, ok := t.written[s.Base]; ok {

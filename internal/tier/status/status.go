@@ -42,6 +42,8 @@ type Partition struct {
 	// including the active one. PendingAgeMs is the age of the oldest such record, or 0.
 	PendingBytes int64 `json:"pending_bytes"`
 	PendingAgeMs int64 `json:"pending_age_ms"`
+	// NewReplicaBytes is what a new replica would copy from the leader.
+	NewReplicaBytes int64 `json:"new_replica_bytes"`
 
 	CopyDisabled bool `json:"copy_disabled,omitempty"` // remote.log.copy.disable
 	// Stalled means that an upload is due, and has been failing or making no progress for a while.

@@ -1,0 +1,93 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// A leader that was elected uncleanly, or whose disk was replaced, may have less than the object store.
+// If it accepted writes, they would take the offsets of uploaded records, and those would be dropped. So
+// such a replica first compares its log with the chain, and continues at the chain's end if that is later.
+
+// Chains reads the committed chains of partitions. Package tier implements it.
+type Chains interface {
+	Get(ctx context.Context, ids ...model.TopicIDPartition) (map[model.TopicIDPartition]chain.Chain, error)
+}
+
+// SetChains gives the broker the catalog of remote segments. It must be called before Load.
+func (b *Broker) SetChains(c Chains) { b.chains = c }
+
+// adoptLogInterval is the time between two warnings about a leader that waits for its chain.
+const adoptLogInterval = 30 * time.Second
+
+// awaitsChain reports whether a replica must not start to lead in a role yet. It then starts the
+// comparison, which applies the role again. The caller holds b.applying.
+func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
+	if b.chains == nil || !p.Tiered() || r.Epoch == 0 || p.remote.compared == r.Epoch {
+		return false
+	}
+	if !r.Recovering && p.Log().EndOffset() > 0 {
+		return false
+	}
+	if p.remote.comparing != r.Epoch && b.ctx.Err() == nil {
+		p.remote.comparing = r.Epoch
+		b.tasks.Go(func() { b.adoptChain(p, r.Epoch) })
+	}
+	return true
+}
+
+// adoptChain retries continueChain until it succeeds or the epoch is over.
+func (b *Broker) adoptChain(p *Partition, epoch model.Epoch) {
+	logged := time.Now()
+	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
+		// The image is published after the roles in it are applied.
+		if !sleepUntil(b.ctx, time.Now().Add(pause)) || p.Role().Dead != nil {
+			return
+		}
+		part, ok := b.current(p)
+		if !ok || part.LeaderEpoch < epoch {
+			continue
+		}
+		if part.LeaderEpoch > epoch {
+			return
+		}
+		err := b.continueChain(p, epoch)
+		if err == nil {
+			break
+		}
+		if time.Since(logged) >= adoptLogInterval {
+			logged = time.Now()
+			b.cfg.Log.Warn("the partition is offline until its log can be compared with its remote segments",
+				"partition", p.Name().String(), "error", err)
+		}
+	}
+	b.applying.Lock()
+	p.remote.compared = max(p.remote.compared, epoch)
+	b.applying.Unlock()
+	b.reassess(p)
+}
+
+// continueChain restarts the log at the end of its chain, if it ends before that.
+func (b *Broker) continueChain(p *Partition, epoch model.Epoch) error {
+	c, err := b.loadChain(p)
+	if err != nil || c.End <= p.Log().EndOffset() {
+		return err
+	}
+	b.cfg.Log.Warn("the log ends before the records in the object store; continuing after those",
+		"partition", p.Name().String(), "end", p.Log().EndOffset(), "remote_end", c.End)
+	// The transactions that are open at that offset had ended before the upload. Their markers are lost,
+	// so restoring the producer state would leave them open for ever.
+	return p.restartWith(epoch, c.End, nil)
+}
+
+// loadChain reads the committed chain of a partition. It is empty if there is none.
+func (b *Broker) loadChain(p *Partition) (chain.Chain, error) {
+	if _, used := b.Image().Topic(model.TierTopic); !used {
+		return chain.Chain{}, nil
+	}
+	chains, err := b.chains.Get(b.ctx, p.id())
+	return chains[p.id()], err
+}

@@ -1,0 +1,107 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier/chain"
+)
+
+// storeReadTimeout bounds one read of a repair, so that a store that is down does not keep the other
+// replicas from being asked.
+const storeReadTimeout = 10 * time.Second
+
+// fromStore makes one attempt to restore a tiered partition's lost records from the object store. pending
+// means that the store has lost records of this log, or may have, so their loss must not be accepted.
+func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, pending bool, err error) {
+	if r.b.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
+		return false, false, nil
+	}
+	c, err := r.b.loadChain(r.p)
+	if err != nil {
+		return false, true, err
+	}
+	if r.uploadedLoss(log, c) == model.NoOffset {
+		return false, false, nil
+	}
+	progress, err = r.patchFrom(log, part, "object store", func(from model.Offset, _ model.Epoch) ([]byte, error) {
+		return r.readChain(&c, from)
+	})
+	switch {
+	case errors.Is(err, storage.ErrMisfit):
+		err = r.skipUploaded(log)
+		return err == nil, true, err
+	case errors.Is(err, ErrRemoteLost):
+		return false, false, err
+	}
+	return progress, true, err
+}
+
+// uploadedLoss returns the end of the part of the log's first hole that a chain covers, or NoOffset if it
+// covers none.
+func (r *repair) uploadedLoss(log *storage.Log, c chain.Chain) model.Offset {
+	loss := log.Loss()
+	if loss == nil || len(loss.Holes) == 0 {
+		return model.NoOffset
+	}
+	first := loss.Holes[0]
+	if max(first.From, log.StartOffset()) >= c.End {
+		return model.NoOffset
+	}
+	return min(first.To, c.End, log.EndOffset())
+}
+
+// skipUploaded raises the local start past the uploaded part of the first hole, which is then read from
+// the store. It is for a hole that cannot be filled, because its bounds cannot be verified or the leader
+// too has its records only in the store.
+func (r *repair) skipUploaded(log *storage.Log) error {
+	c, err := r.b.loadChain(r.p)
+	if err != nil {
+		return err
+	}
+	start := r.uploadedLoss(log, c)
+	if start <= log.StartOffset() {
+		return storage.ErrMisfit
+	}
+	r.b.cfg.Log.Warn("removing corrupt local records that are in the object store",
+		"partition", r.p.Name().String(), "local_start", start)
+	if err := log.AdvanceStart(start); err != nil {
+		return err
+	}
+	r.b.reassess(r.p)
+	return nil
+}
+
+// readChain reads batches from the object store, starting with the one that has the given offset.
+func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
+	if _, ok := c.Find(from); !ok {
+		return nil, storage.ErrMisfit
+	}
+	if r.b.remoteLogs == nil {
+		return nil, errNoStore
+	}
+	ctx, cancel := context.WithTimeout(r.b.ctx, storeReadTimeout)
+	defer cancel()
+	read := RemoteRead{Partition: r.p.Name()}
+	read.BatchRead = storage.BatchRead{From: from, Through: c.End, Limit: c.End, MaxBytes: restoreBytes, MinOne: true}
+	for {
+		got := r.b.remoteLogs.Read(c, read)
+		if got.Err != nil {
+			return nil, got.Err
+		}
+		if got.Retry == nil {
+			defer got.Chunk.Close()
+			return io.ReadAll(io.NewSectionReader(&got.Chunk, 0, got.Chunk.Len()))
+		}
+		select {
+		case <-got.Retry.Done():
+		case <-ctx.Done():
+			return nil, errors.Join(ErrRemote, ctx.Err())
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package tier_test
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/tiertest"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+const replicaDir = tiertest.DataDir + "/t-0/"
+
+// segmentFiles returns the sorted paths and the total size of a node's segments of t-0.
+func segmentFiles(t *testing.T, n *tiertest.Node) (paths []string, size int64) {
+	t.Helper()
+	names, err := vfs.Names(n.Disk, replicaDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		info, err := n.Disk.Stat(replicaDir + name)
+		if err == nil && strings.HasSuffix(name, ".log") {
+			paths = append(paths, replicaDir+name)
+			size += info.Size()
+		}
+	}
+	slices.Sort(paths)
+	return paths, size
+}
+
+// keptLocally returns the configs of a tiered topic that deletes nothing from the disk.
+func keptLocally() tiertest.Props {
+	configs := tiertest.Tiered()
+	delete(configs, "local.retention.bytes")
+	return configs
+}
+
+// awaitUploadsTo waits until the records of t-0 are uploaded at least up to an offset, and returns the
+// first one that is not.
+func awaitUploadsTo(c *tiertest.Cluster, offset int64) int64 {
+	c.Await("the uploads", func() bool { return c.Offset("t", 0, tiertest.LatestTiered) >= offset })
+	return c.Offset("t", 0, tiertest.LatestTiered) + 1
+}
+
+// moveTo makes a node the only replica of t-0.
+func moveTo(c *tiertest.Cluster, n *tiertest.Node) {
+	var req kadm.AlterPartitionAssignmentsReq
+	req.Assign("t", 0, []int32{n.ID})
+	resp, err := c.Admin().AlterPartitionAssignments(c.Context(), req)
+	if err != nil || resp.Error() != nil {
+		c.T.Fatal(err, resp.Error())
+	}
+	c.Await("the move", func() bool {
+		topic, _ := n.Image().Topic("t")
+		p, _ := topic.Partition(0)
+		return slices.Equal(p.Replicas, []model.NodeID{model.NodeID(n.ID)}) && int32(p.Leader) == n.ID
+	})
+}
+
+func TestANewReplicaCopiesOnlyTheTail(t *testing.T) {
+	const records = 400
+	for name, configs := range map[string]tiertest.Props{"remote": tiertest.Tiered(), "also local": keptLocally()} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := tiertest.Start(t, 1, tiertest.Props{"ottla.rebalance.enable": "false"})
+				c.CreateTopic("t", 1, configs)
+				c.Produce("t", 0, 0, records)
+				awaitUploadsTo(c, records*95/100)
+				joined := c.Join()
+				up := c.Store.Down() // a replica needs only its leader
+				moveTo(c, joined)
+				if _, size := segmentFiles(t, joined); size > int64(records*len(tiertest.Value(0))/10) {
+					t.Errorf("the new replica has copied %d bytes, over a tenth of the partition", size)
+				}
+				up()
+				c.Produce("t", 0, records, 2*records)
+				awaitUploadsTo(c, records+1)
+				c.Expect("t", 0, 0, 2*records)
+			})
+		})
+	}
+}
+
+// The producer's last batch is in the store, so the new leader knows the producer only from its seed.
+func TestANewReplicaKnowsTheProducers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tiertest.Start(t, 1, tiertest.Props{"ottla.rebalance.enable": "false"})
+		c.CreateTopic("t", 1, tiertest.Tiered())
+		early := c.Client()
+		if err := early.ProduceSync(c.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		id, _, _ := early.ProducerID(c.Context())
+		c.Produce("t", 0, 1, 100)
+		awaitUploadsTo(c, 50)
+		joined := c.Join()
+		moveTo(c, joined)
+		joined.Kill()
+		c.Start(joined)
+		c.Leader("t", 0)
+		described, err := c.Admin().DescribeProducers(c.Context(), kadm.TopicsSet{"t": {0: {}}})
+		if _, known := described["t"].Partitions[0].ActiveProducers[id]; err != nil || !known {
+			t.Errorf("the new leader does not know producer %d: %v, %+v", id, err, described)
+		}
+	})
+}
+
+func TestAFollowerThatWasAwaySkipsWhatIsRemote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tiertest.Start(t, 3, nil)
+		c.CreateTopic("t", 1, tiertest.Tiered())
+		c.Produce("t", 0, 0, 5)
+		away := c.Nodes[c.Leader("t", 0).ID%3]
+		c.Stop(away)
+		c.Produce("t", 0, 5, 200)
+		c.Await("local retention", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 100 })
+		c.Start(away)
+		moveTo(c, away)
+		c.Expect("t", 0, 0, 200)
+	})
+}
+
+// With one replica and a new disk, the leader's log is empty. The uploaded records must not be replaced.
+func TestALeaderWithANewDiskContinuesAfterTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tiertest.Start(t, 1, tiertest.Props{"ottla.rebalance.enable": "false"})
+		configs := tiertest.Tiered()
+		configs["unclean.leader.election.enable"] = "true"
+		c.CreateTopic("t", 1, configs)
+		c.Produce("t", 0, 0, 100)
+		awaitUploadsTo(c, 50)
+		only := c.Join()
+		moveTo(c, only)
+		uploaded := int(awaitUploadsTo(c, 85))
+		only.Kill()
+		only.Disk = vfs.NewMem()
+		c.Start(only)
+		c.Produce("t", 0, uploaded, uploaded+50)
+		c.Expect("t", 0, 0, uploaded+50)
+	})
+}
+
+func TestACorruptSegmentIsRepairedFromTheStore(t *testing.T) {
+	damages := map[string]func(disk *vfs.Mem, path string) error{
+		"changed bytes": func(disk *vfs.Mem, path string) error {
+			f, err := disk.OpenFile(path, os.O_RDWR, 0)
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			_, err = f.WriteAt([]byte("corrupt"), 5000)
+			return err
+		},
+		"deleted file": func(disk *vfs.Mem, path string) error { return disk.Remove(path) },
+	}
+	for name, damage := range damages {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testRepair(t, damage) })
+		})
+	}
+}
+
+func testRepair(t *testing.T, damage func(disk *vfs.Mem, path string) error) {
+	c := tiertest.Start(t, 1, nil)
+	configs := keptLocally()
+	configs["unclean.leader.election.enable"] = "true" // would accept the loss at once
+	c.CreateTopic("t", 1, configs)
+	c.Produce("t", 0, 0, 100)
+	awaitUploadsTo(c, 80)
+	n := c.Nodes[0]
+	c.Stop(n)
+	paths, _ := segmentFiles(t, n)
+	read := func() string {
+		data, err := vfs.ReadFile(n.Disk, paths[1], 1<<20)
+		return fmt.Sprint(data, err)
+	}
+	intact := read()
+	if err := damage(n.Disk, paths[1]); err != nil {
+		t.Fatal(err)
+	}
+	c.Start(n)
+	c.Expect("t", 0, 0, 100)
+	c.Await("the repair", func() bool { return read() == intact })
+	defer c.Store.Down()()
+	c.Expect("t", 0, 0, 100)
+}
