@@ -36,7 +36,7 @@ internal/batch internal/record/... internal/objstore/...
 internal/security/... internal/quota
 internal/image internal/operation
 internal/trash
-internal/storage/format
+internal/storage/format internal/tier/backupop
 internal/storage/producer
 internal/storage
 internal/storage/check
@@ -50,7 +50,7 @@ internal/quorum
 internal/link internal/audit
 internal/broker
 internal/tier/remote
-internal/tier internal/queue
+internal/tier internal/tier/backup internal/queue
 internal/api/codec
 internal/api
 internal/client/fetch

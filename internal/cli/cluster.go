@@ -22,7 +22,7 @@ func newCluster(h Host) *cobra.Command {
 		newClusterStatus(h, c), newClusterHealth(h, c), newClusterAdd(h, c), newClusterDrain(h, c),
 		newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c),
 	)
-	cmd.AddCommand(newClusterElect(h, c), newClusterFeature(h, c), newClusterVoter(h, c))
+	cmd.AddCommand(newClusterElect(h, c), newClusterFeature(h, c), newClusterVoter(h, c), newClusterBackup(h, c))
 	return cmd
 }
 

@@ -52,6 +52,9 @@ func (n *Node) conditions() (found []condition.Condition) {
 			"no active controller has accepted a heartbeat for %v, so leaders and ISRs cannot change",
 			d.Round(time.Second))))
 	}
+	if n.backup != nil {
+		found = append(found, n.backup.Conditions()...)
+	}
 	found = append(found, n.broker.LinkConditions()...)
 	if n.tier != nil {
 		found = append(found, n.tier.Conditions()...)

@@ -45,6 +45,7 @@ import (
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/tier"
+	"ottla.dev/ottla/internal/tier/backup"
 	"ottla.dev/ottla/internal/tier/chain"
 	"ottla.dev/ottla/internal/tier/remote"
 	"ottla.dev/ottla/internal/vfs"
@@ -137,6 +138,7 @@ type Node struct {
 	catalog *tier.Catalog
 	tier    *tier.Service
 	reader  *remote.Reader
+	backup  *backup.Service
 
 	replays      kerberos.ReplayCache
 	resolved     sync.Once // sets canonical

@@ -48,6 +48,7 @@ func (n *Node) newTier() {
 	n.broker.SetRemoteLogs(n.reader)
 	n.broker.SetChains(n.catalog)
 	n.broker.ServeSeeds(&n.operations)
+	n.backup = n.newBackup()
 	n.tier = tier.New(tier.Config{
 		Broker:     n.broker,
 		Store:      n.store,
@@ -56,6 +57,7 @@ func (n *Node) newTier() {
 		Codecs:     n.codecs,
 		FS:         n.cfg.FS,
 		Operations: &n.operations,
+		Held:       n.backup.Held,
 		Rand:       n.source(),
 		Metrics:    n.metrics,
 		Log:        n.log(brokerLogger),
@@ -99,6 +101,7 @@ func (n *Node) startTier(run context.Context) error {
 	if n.tier != nil {
 		n.run(run, "tiered storage", n.tier.Run)
 		n.run(run, "remote reads", n.reader.Run)
+		n.run(run, "backups", n.backup.Run)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/feature"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // EncodeMetadata encodes the records of an image in two lists: those that anybody with access to the store
@@ -16,6 +17,9 @@ import (
 func EncodeMetadata(img *image.Image) (public, secret []byte, found Secrets) {
 	level := img.Feature(feature.MetadataVersion)
 	for r := range img.Records() {
+		if ofDeletedTopic(r) {
+			continue
+		}
 		list := &public
 		if found.note(r) {
 			list = &secret
@@ -25,6 +29,15 @@ func EncodeMetadata(img *image.Image) (public, secret []byte, found Secrets) {
 		*list = append(*list, framed...)
 	}
 	return public, secret, found
+}
+
+// ofDeletedTopic reports whether a record keeps a deleted topic for undelete. A point lacks its records.
+func ofDeletedTopic(r record.Metadata) bool {
+	c, ok := r.(*record.ConfigRecord)
+	if ok {
+		_, ok = trash.IDOf(image.ConfigResource{Type: c.ResourceType, Name: c.ResourceName})
+	}
+	return ok
 }
 
 // note reports whether a record is secret, and if so adds it to s.

@@ -1,0 +1,147 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/tier/backupop"
+)
+
+func newClusterBackup(h Host, c *cluster) *cobra.Command {
+	var f form
+	var list bool
+	cmd := &cobra.Command{
+		Use:   "backup",
+		Short: "Write a restore point to the object store, or list the restore points",
+		Long: `Writes a restore point with everything that is committed so far to the brokers' object store
+(ottla.tier.url), and returns when it is stored. Only records that the previous point lacks are
+copied. Producers wait for one round trip between the brokers; open transactions delay nothing.
+
+A point is complete or it does not exist: if a partition has no leader or the store fails, the
+command fails. An interrupted command does not stop the backup. --timeout applies to each
+request, not to the backup.
+
+With ottla.backup.interval.ms the cluster writes points by itself. ottla storage restore reads them.`,
+		Example: "  ottla cluster backup\n  ottla cluster backup --list -o json",
+		Args:    arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			client, err := c.client()
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			to := timedRequestor{client: client, timeout: c.timeout}
+			if list {
+				return c.explain(listPoints(cmd.Context(), h, f, to))
+			}
+			return c.explain(writePoint(cmd.Context(), h, f, to))
+		},
+	}
+	cmd.Flags().BoolVar(&list, "list", false, "list the restore points, newest first, instead of writing one")
+	f.flag(cmd)
+	return cmd
+}
+
+// timedRequestor applies a timeout to each request.
+type timedRequestor struct {
+	client  *kgo.Client
+	timeout time.Duration
+}
+
+func (r timedRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	return r.client.Request(ctx, req)
+}
+
+// backupRow is a restore point as it is printed.
+type backupRow struct {
+	ID          string       `json:"id"`
+	Time        time.Time    `json:"time"`
+	Cluster     string       `json:"cluster" show:"wide"`
+	Topics      int          `json:"topics"`
+	Excluded    int          `json:"excluded_topics" head:"excluded" show:"wide"`
+	Partitions  int          `json:"partitions"`
+	Bytes       output.Bytes `json:"bytes" head:"size"`
+	NewBytes    output.Bytes `json:"new_bytes" head:"new"`
+	TieredBytes output.Bytes `json:"tiered_bytes" head:"tiered"`
+	Secrets     string       `json:"secrets"`
+}
+
+func printBackups(h Host, f form, points ...backupop.Point) error {
+	rows := make([]backupRow, len(points))
+	for i, p := range points {
+		rows[i] = backupRow{
+			ID:          p.ID,
+			Time:        p.Time,
+			Cluster:     p.Cluster,
+			Topics:      p.Topics,
+			Excluded:    p.Excluded,
+			Partitions:  p.Partitions,
+			Bytes:       output.Bytes(p.Bytes),
+			NewBytes:    output.Bytes(p.NewBytes),
+			TieredBytes: output.Bytes(p.TieredBytes),
+			Secrets:     p.Secrets,
+		}
+	}
+	return f.Print(h.Out, rows)
+}
+
+func listPoints(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
+	all, err := backupop.Points(ctx, to)
+	if err != nil {
+		return err
+	}
+	for _, problem := range all.Unreadable {
+		warning(h.Err, "%s", problem)
+	}
+	if len(all.Points) == 0 && f.IsText() {
+		fmt.Fprintln(h.Err, "the cluster has no restore points")
+		return nil
+	}
+	return printBackups(h, f, all.Points...)
+}
+
+func writePoint(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
+	bar := output.NewBar(h.Err)
+	var shown backupop.Progress
+	p, err := backupop.Run(ctx, to, func(now backupop.Progress) {
+		if now.Queued && !shown.Queued {
+			fmt.Fprintln(h.Err, "waiting for an earlier backup to end")
+		}
+		if now.Retry != shown.Retry {
+			bar.End()
+			fmt.Fprintln(h.Err, "trying again:", now.Retry)
+		}
+		if now.Partitions > 0 {
+			bar.Show(now.Copied, now.Partitions, fmt.Sprintf(
+				"%d of %d partitions, %v copied", now.Copied, now.Partitions, output.Bytes(now.Bytes)))
+		}
+		shown = now
+	})
+	if err == nil && shown.Partitions > 0 {
+		bar.Show(p.Partitions, p.Partitions, fmt.Sprintf(
+			"%d of %d partitions, %v copied", p.Partitions, p.Partitions, output.Bytes(p.NewBytes)))
+	}
+	bar.End()
+	if err != nil {
+		return err
+	}
+	if p.Excluded > 0 {
+		warning(h.Err, "the point lacks the records of %s with ottla.backup.enable=false",
+			human.Count(p.Excluded, "topic", "topics"))
+	}
+	if p.Secrets == backupop.SecretsLeftOut {
+		warning(h.Err, "the point leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
+			"connectors); set ottla.backup.key on all brokers to store secrets encrypted",
+			human.Count(p.SecretCount, "secret", "secrets"))
+	}
+	return printBackups(h, f, p)
+}

@@ -1,0 +1,223 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+const (
+	firstPoll = 5 * time.Millisecond
+	lastPoll  = 250 * time.Millisecond
+	// prepareTimeout and copyTimeout are how long a broker may go without progress in these steps.
+	prepareTimeout = time.Minute
+	copyTimeout    = 5 * time.Minute
+)
+
+// attempt leads the brokers through one cut and its copy.
+type attempt struct {
+	*Service
+	step   step
+	report reporter
+
+	nodes  []model.NodeID
+	states []state // the last responses of nodes
+	time   time.Time
+	image  *image.Image // the metadata at the cut
+}
+
+func (a *attempt) run(ctx context.Context) error {
+	a.nodes = a.brokers()
+	if !a.coordinates() {
+		return errDeposed
+	}
+	if err := a.checkLeaders(a.cfg.Broker.Image()); err != nil {
+		return err
+	}
+	// Brokers that this does not reach end their sessions by themselves.
+	defer func() { _ = a.broadcast(ctx, endStep, callTimeout) }()
+
+	if err := a.await(ctx, prepareStep, prepareTimeout, func(s state) bool { return s.Ready }); err != nil {
+		return err
+	}
+	if err := a.broadcast(ctx, freezeStep, freezeLease); err != nil {
+		return err
+	}
+	a.time = a.cfg.Broker.Clock().Latest()
+	if err := a.broadcast(ctx, thawStep, callTimeout); err != nil {
+		return err
+	}
+	if err := a.checkCut(ctx); err != nil {
+		return err
+	}
+	return a.await(ctx, copyStep, copyTimeout, func(s state) bool { return s.Part != nil })
+}
+
+// broadcast runs a step on all brokers at once.
+func (a *attempt) broadcast(ctx context.Context, name string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	states := make([]state, len(a.nodes))
+	errs := make([]error, len(a.nodes))
+	var calls sync.WaitGroup
+	for i, node := range a.nodes {
+		calls.Go(func() { states[i], errs[i] = a.call(ctx, node, name) })
+	}
+	calls.Wait()
+	if name != endStep {
+		a.states = states
+	}
+	var first error
+	for _, err := range errs {
+		if err != nil && !errors.As(err, new(retriable)) {
+			return err
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return first
+}
+
+func (a *attempt) call(ctx context.Context, node model.NodeID, name string) (state, error) {
+	s, err := operation.Call[state](ctx, a.cfg.Broker.Peer(node), name, a.step)
+	switch {
+	case errors.Is(err, operation.ErrUnsupported):
+		return s, fmt.Errorf("broker %d has no ottla.tier.url, or runs Apache Kafka or an earlier release", node)
+	case errors.Is(err, broker.ErrPeer) || errors.Is(err, context.DeadlineExceeded):
+		return s, retryf("broker %d does not respond: %w", node, err)
+	case err != nil:
+		return s, fmt.Errorf("broker %d: %w", node, err)
+	case s.Error != "" && s.Retry:
+		return s, retryf("broker %d: %s", node, s.Error)
+	case s.Error != "":
+		return s, fmt.Errorf("broker %d: %s", node, s.Error)
+	}
+	return s, nil
+}
+
+// await repeats a step until it is done on all brokers.
+func (a *attempt) await(ctx context.Context, name string, timeout time.Duration, done func(state) bool) error {
+	var last backupop.Progress
+	changed := time.Now()
+	for wait := firstPoll; ; wait = min(2*wait, lastPoll) {
+		if err := a.broadcast(ctx, name, callTimeout); err != nil {
+			return err
+		}
+		if now := a.progress(); now != last {
+			last = now
+			changed = time.Now()
+			a.report(func(p *backupop.Progress) {
+				now.Retry = p.Retry
+				*p = now
+			})
+		}
+		busy := slices.IndexFunc(a.states, func(s state) bool { return !done(s) })
+		switch {
+		case busy < 0:
+			return nil
+		case !a.coordinates():
+			return errDeposed
+		case time.Since(changed) > timeout:
+			return fmt.Errorf("broker %d has made no progress for %v; check its disks and its connection to the "+
+				"object store", a.nodes[busy], timeout)
+		}
+		if err := sleep(ctx, wait); err != nil {
+			return err
+		}
+	}
+}
+
+func (a *attempt) progress() (sum backupop.Progress) {
+	for _, s := range a.states {
+		sum.Partitions += s.Partitions
+		sum.Copied += s.Copied
+		sum.Bytes += s.Bytes
+	}
+	return sum
+}
+
+// excluded reports whether a topic has opted out. Restoring other topics needs the internal ones.
+func (s *Service) excluded(img *image.Image, topic string) bool {
+	overrides := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})
+	return len(overrides) > 0 && !model.InternalTopic(topic) && !s.cfg.Broker.Settings().Topic(overrides).Backup
+}
+
+// checkLeaders returns an error if a partition that the point needs has no leader.
+func (a *attempt) checkLeaders(img *image.Image) error {
+	var first model.TopicPartition
+	count := 0
+	for t := range img.Topics() {
+		for index, p := range t.Partitions() {
+			if p.Leader != model.NoNode || !point.Covers(t.Name) || a.excluded(img, t.Name) {
+				continue
+			}
+			if count == 0 {
+				first = model.TopicPartition{Topic: t.Name, Partition: index}
+			}
+			count++
+		}
+	}
+	const remedy = "start the brokers with its replicas, or leave the topic out with ottla.backup.enable=false"
+	switch count {
+	case 0:
+		return nil
+	case 1:
+		return retryf("partition %s has no leader; %s", first, remedy)
+	}
+	return retryf("partition %s and %d more have no leader; %s", first, count-1, remedy)
+}
+
+// checkCut takes the metadata of the point, and returns an error unless the brokers have frozen exactly
+// its partitions, each as its leader. The metadata is at least as new as any broker's at its thaw, so it
+// shows every leader that could have accepted writes during the freeze.
+func (a *attempt) checkCut(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for _, s := range a.states {
+		for a.cfg.Broker.Image().Offset() < s.MetadataOffset {
+			if sleep(ctx, firstPoll) != nil {
+				return retryf("the metadata of broker %d is behind", a.cfg.Broker.NodeID())
+			}
+		}
+	}
+	a.image = a.cfg.Broker.Image()
+	cut := make(map[model.TopicIDPartition]bool)
+	for i, s := range a.states {
+		for _, c := range s.Cuts {
+			t, ok := a.image.TopicByID(c.ID.ID)
+			if !ok {
+				return retryf("a topic was deleted during the cut")
+			}
+			p, ok := t.Partition(c.ID.Partition)
+			if !ok || p.Leader != a.nodes[i] || p.LeaderEpoch != c.LeaderEpoch {
+				return retryf("the leader of %s-%d changed during the cut", t.Name, c.ID.Partition)
+			}
+			if c.Excluded != a.excluded(a.image, t.Name) {
+				return retryf("ottla.backup.enable of %s changed during the cut", t.Name)
+			}
+			cut[c.ID] = true
+		}
+	}
+	for t := range a.image.Topics() {
+		if !point.Covers(t.Name) || a.excluded(a.image, t.Name) {
+			continue
+		}
+		for index := range t.Partitions() {
+			if !cut[model.TopicIDPartition{ID: t.ID, Partition: index}] {
+				return retryf("partition %s-%d had no working leader during the cut", t.Name, index)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+// Package backup writes restore points (package point) and expires them.
+//
+// Every broker with an object store has a Service. The unfenced broker with the lowest ID coordinates: it
+// keeps the schedule, and leads all brokers through the steps of a point.
+//
+//  1. It stores a marker. While a marker exists, nobody deletes objects.
+//  2. Prepare: each broker pins the partitions that it leads, and reads the chains of the tiered ones.
+//  3. Freeze and thaw: each broker stops acknowledgements and high watermarks, and notes the log ends. Once
+//     all have stopped, all go on. Whatever a client knew at that instant is below those ends, and nothing
+//     below them depends on anything above, so they are a state that a power failure could have left.
+//  4. Copy: each broker stores the records that the previous point lacks, and a part that lists them.
+//  5. The coordinator stores the metadata and the manifest, and removes the marker.
+//
+// If a leader changes or a lease runs out, steps 2 to 4 are repeated. The store holds all lasting state,
+// and two coordinators at once write two valid points or none.
+package backup
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/condition"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	Broker    *broker.Broker
+	Store     objstore.Store
+	ClusterID model.ClusterID
+	Codecs    *batch.Codecs
+	// Chains returns the committed chains of partitions.
+	Chains func(context.Context, ...model.TopicIDPartition) (map[model.TopicIDPartition]chain.Chain, error)
+	// Operations is the table to which New adds the service's handlers.
+	Operations *operation.Table
+	Rand       *rand.Rand // for the exclusive use of the Service
+	Metrics    *metric.Registry
+	Log        *slog.Logger
+}
+
+// Service is a broker's part of backups.
+type Service struct {
+	cfg Config
+	// key returns nil without ottla.backup.key. The derivation is slow by design, so it waits for a backup.
+	key func() (*point.Key, error)
+
+	worker      worker
+	coordinator coordinator
+	history     history
+	holds       holds
+}
+
+// New returns a Service. It does no I/O.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg}
+	s.key = sync.OnceValues(func() (*point.Key, error) {
+		passphrase := cfg.Broker.Settings().String(config.OttlaBackupKey)
+		if passphrase == "" {
+			return nil, nil
+		}
+		return point.NewKey(passphrase, cfg.ClusterID, point.KeyIterations)
+	})
+	s.worker.Service = s
+	s.coordinator.Service = s
+	s.coordinator.wake = make(chan struct{}, 1)
+	s.history.store = cfg.Store
+	s.history.cluster = cfg.ClusterID
+	s.holds.turn = make(chan struct{}, 1)
+	s.handleSteps()
+	s.handleClients()
+	s.registerMetrics()
+	return s
+}
+
+// Run does the service's background work until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	s.coordinator.run(ctx)
+	s.worker.close()
+	return nil
+}
+
+// Conditions returns the problems of scheduled backups. It does not block.
+func (s *Service) Conditions() []condition.Condition {
+	status := s.coordinator.status()
+	if status.IntervalMs == 0 {
+		return nil
+	}
+	if !s.coordinates() {
+		return s.scheduleConditions()
+	}
+	if status.Error == "" {
+		return nil
+	}
+	what := "scheduled backups are failing: " + status.Error
+	if status.Last != nil {
+		age := time.Duration(status.AgeMs) * time.Millisecond
+		what += fmt.Sprintf("; the last restore point is %v old", age.Round(time.Second))
+	}
+	return []condition.Condition{condition.New(condition.BackupFailing, what)}
+}
+
+// scheduleConditions returns the conditions of a broker that has an interval and does not coordinate.
+func (s *Service) scheduleConditions() []condition.Condition {
+	s.coordinator.mu.Lock()
+	defer s.coordinator.mu.Unlock()
+	if !s.coordinator.unscheduled {
+		return nil
+	}
+	what := fmt.Sprintf("scheduled backups do not run: broker %d coordinates them, and lacks %s or %s",
+		s.coordinatorID(), config.OttlaTierURL, config.OttlaBackupIntervalMs)
+	return []condition.Condition{condition.New(condition.BackupFailing, what)}
+}
+
+func (s *Service) registerMetrics() {
+	c := s.cfg.Metrics.NewCollector()
+	age := c.Gauge("ottla_backup_last_point_age_seconds",
+		"Age of the newest restore point. Only the broker that coordinates backups reports it.")
+	size := c.Gauge("ottla_backup_last_point_bytes",
+		"Size of the records in the newest restore point, without the remote segments of tiered topics.")
+	backups := c.Counter("ottla_backups_total",
+		"Number of backups that this broker has coordinated, by result: done or failed.", "result")
+	copied := c.Counter("ottla_backup_copied_bytes_total", "Record bytes that this broker has copied for backups.")
+	c.Register(func(scrape metric.Scrape) {
+		if status := s.coordinator.status(); status.Last != nil && s.coordinates() {
+			age(scrape, (time.Duration(status.AgeMs) * time.Millisecond).Seconds())
+			size(scrape, float64(status.Last.Bytes))
+		}
+		backups(scrape, float64(s.coordinator.done.Load()), "done")
+		backups(scrape, float64(s.coordinator.failed.Load()), "failed")
+		copied(scrape, float64(s.worker.copied.Load()))
+	})
+}
+
+// brokers returns the unfenced brokers in ascending order. The first is the coordinator.
+func (s *Service) brokers() (ids []model.NodeID) {
+	for b := range s.cfg.Broker.Image().Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// coordinatorID returns the broker that coordinates backups, or model.NoNode.
+func (s *Service) coordinatorID() model.NodeID {
+	if ids := s.brokers(); len(ids) > 0 {
+		return ids[0]
+	}
+	return model.NoNode
+}
+
+func (s *Service) coordinates() bool { return s.coordinatorID() == s.cfg.Broker.NodeID() }
+
+// retriable marks an error after which another attempt may succeed soon.
+type retriable struct{ error }
+
+func (e retriable) Unwrap() error { return e.error }
+
+func retryf(format string, args ...any) error { return retriable{fmt.Errorf(format, args...)} }
+
+// sleep waits for d, and returns the cause if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// keyInfo returns the description of a key, which may be nil.
+func keyInfo(key *point.Key) point.KeyInfo {
+	if key == nil {
+		return point.KeyInfo{}
+	}
+	return key.Info
+}

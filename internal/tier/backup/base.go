@@ -1,0 +1,176 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+const (
+	// mergeCount is the number of small pieces at the end of a partition that are copied again as one.
+	mergeCount = 8
+	// mergeRatio is how much larger than all later pieces a piece may be to join a merge. So a record is
+	// copied a logarithmic number of times.
+	mergeRatio = 2
+	// garbageRatio is how much larger than a compacted log its pieces may be before they are replaced.
+	garbageRatio = 2
+	// sparseRatio is how much larger than its used pieces an object may be before these are moved.
+	sparseRatio = 4
+)
+
+// base is what earlier backups have stored of the partitions that a broker leads.
+type base struct {
+	partitions map[model.TopicIDPartition]point.Partition
+	// sizes has the size of each object that these partitions name, or 0 if it is missing.
+	sizes map[point.Object]int64
+	// used has the bytes of each shared object that the base point needs, for any broker's partitions.
+	used map[point.Object]int64
+}
+
+// extents yields the extents of pieces that are not empty.
+func extents(pieces []point.Piece) iter.Seq[*point.Extent] {
+	return func(yield func(*point.Extent) bool) {
+		for i := range pieces {
+			p := &pieces[i]
+			if p.Size > 0 && !yield(&p.Extent) || p.Sealed != nil && !yield(p.Sealed) {
+				return
+			}
+		}
+	}
+}
+
+// loadBase reads the base of the members. stored is what earlier attempts have copied.
+func (s *session) loadBase(
+	ctx context.Context, members []*member, stored map[model.TopicIDPartition]point.Partition,
+) (*base, error) {
+	cfg := s.worker.cfg
+	b := &base{
+		partitions: make(map[model.TopicIDPartition]point.Partition),
+		sizes:      make(map[point.Object]int64),
+		used:       make(map[point.Object]int64),
+	}
+	err := s.readBasePoint(ctx, members, b)
+	if errors.Is(err, point.ErrCorrupt) || errors.Is(err, objstore.ErrNotFound) {
+		cfg.Log.Warn("the previous restore point is unreadable; copying its records again", "error", err)
+	} else if err != nil {
+		return nil, err
+	}
+	maps.Copy(b.partitions, stored)
+	for _, p := range b.partitions {
+		for e := range extents(p.Pieces) {
+			b.sizes[e.Object] = 0
+		}
+	}
+	if len(b.sizes) == 0 {
+		return b, nil
+	}
+	// Without this listing, an object that somebody has deleted would be missing from all later points.
+	root := point.DataPrefix(cfg.ClusterID)
+	for object, err := range cfg.Store.List(ctx, root) {
+		if err != nil {
+			return nil, err
+		}
+		name := point.Object(strings.TrimPrefix(object.Key, root))
+		if _, named := b.sizes[name]; named {
+			b.sizes[name] = object.Size
+		}
+	}
+	return b, nil
+}
+
+func (s *session) readBasePoint(ctx context.Context, members []*member, b *base) error {
+	if s.step.Base == "" {
+		return nil
+	}
+	previous, err := s.worker.history.load(ctx, s.step.Base)
+	if err != nil {
+		return err
+	}
+	var key point.KeyInfo
+	if previous.Secrets.Key != nil {
+		key = *previous.Secrets.Key
+	}
+	led := make(map[model.TopicIDPartition]bool, len(members))
+	for _, m := range members {
+		led[m.ID()] = true
+	}
+	for p, err := range point.Partitions(ctx, s.worker.cfg.Store, previous) {
+		if err != nil {
+			return err
+		}
+		for e := range extents(p.Pieces) {
+			if e.Size < e.ObjectSize {
+				b.used[e.Object] += e.Size
+			}
+		}
+		hasSecrets := slices.ContainsFunc(p.Pieces, func(x point.Piece) bool { return len(x.Redacted) > 0 })
+		if led[p.ID()] && (!hasSecrets || key == s.step.Key) {
+			p.Chain = nil
+			b.partitions[p.ID()] = p
+		}
+	}
+	return nil
+}
+
+// intact returns the pieces before the first one whose object is missing or cut short.
+func (b *base) intact(pieces []point.Piece) []point.Piece {
+	for i := range pieces {
+		for e := range extents(pieces[i : i+1]) {
+			if b.sizes[e.Object] < e.Position+e.Size {
+				return pieces[:i]
+			}
+		}
+	}
+	return pieces
+}
+
+// sparse reports whether a piece keeps an object alive of which little is used.
+func (b *base) sparse(p point.Piece) bool {
+	used, shared := b.used[p.Object]
+	return shared && p.Sealed == nil && used*sparseRatio < p.ObjectSize
+}
+
+// logState is what reusable needs to know of a log.
+type logState struct {
+	start, end model.Offset // the range to copy
+	compacted  bool
+	cleaned    model.Offset // records below it may be missing from a compacted log
+	size       int64
+}
+
+// reusable returns the pieces of an earlier point that the next point takes over. They begin at or before
+// the start of the range. The rest of the range is to be copied from the log.
+func reusable(pieces []point.Piece, log logState) []point.Piece {
+	for len(pieces) > 0 && pieces[0].End <= log.start {
+		pieces = pieces[1:]
+	}
+	if len(pieces) == 0 || pieces[0].Start > log.start {
+		return nil
+	}
+	if log.compacted && (point.Partition{Pieces: pieces}).Bytes() > garbageRatio*log.size {
+		return nil
+	}
+	if pieces[len(pieces)-1].End == log.end {
+		return pieces
+	}
+	first := len(pieces) // of those to merge
+	for sum := int64(0); first > 0; first-- {
+		p := pieces[first-1]
+		tooLarge := sum+p.Size > pieceBytes || sum > 0 && p.Size > mergeRatio*sum
+		if tooLarge || log.compacted && p.Start < log.cleaned {
+			break
+		}
+		sum += p.Size
+	}
+	if len(pieces)-first >= mergeCount {
+		return pieces[:first]
+	}
+	return pieces
+}

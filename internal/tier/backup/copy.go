@@ -1,0 +1,272 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+const (
+	// maxMoves bounds the requests that one backup spends on moving pieces out of sparse objects.
+	maxMoves = 500
+	// urgentInterval is the time between two searches for partitions for which DeleteRecords waits.
+	urgentInterval = 50 * time.Millisecond
+)
+
+// errGap means that records are missing from a range of a log.
+var errGap = errors.New("the log has a gap")
+
+// copier copies the members of a session.
+type copier struct {
+	*session
+	key      *point.Key
+	base     *base
+	packer   *packer
+	redactor *point.Redactor
+	moves    int
+}
+
+// copy stores the members' records and the part that lists them.
+func (s *session) copy(ctx context.Context, key *point.Key) error {
+	cfg := s.worker.cfg
+	var members []*member
+	var stored map[model.TopicIDPartition]point.Partition
+	s.update(func() {
+		members = slices.Clone(s.members)
+		stored = maps.Clone(s.stored)
+	})
+	base, err := s.loadBase(ctx, members, stored)
+	if err != nil {
+		return retryf("the object store failed: %w", err)
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	prefix := fmt.Sprintf("%s/%d-%d.", s.step.Point, cfg.Broker.NodeID(), s.step.Attempt)
+	c := &copier{session: s, key: key, base: base, redactor: point.NewRedactor(cfg.Codecs), packer: &packer{
+		store:   cfg.Store,
+		cluster: cfg.ClusterID,
+		prefix:  prefix,
+		fail:    fail,
+		sizes:   base.sizes,
+		slots:   make(chan struct{}, uploads),
+	}}
+	if err := c.copyAll(ctx, members); err != nil {
+		fail(err)
+	}
+	if err := c.packer.finish(ctx); err != nil {
+		return err
+	}
+	return c.storePart(ctx, point.Object(prefix+"part"), members)
+}
+
+func (c *copier) copyAll(ctx context.Context, members []*member) error {
+	var searched time.Time
+	for i := range members {
+		if time.Since(searched) >= urgentInterval {
+			searched = time.Now()
+			moveUrgentFirst(members[i:])
+		}
+		m := members[i]
+		if err := c.copyMember(ctx, m); err != nil {
+			return err
+		}
+		m.release()
+		c.update(func() {
+			if c.stored == nil {
+				c.stored = make(map[model.TopicIDPartition]point.Partition)
+			}
+			c.stored[m.ID()] = m.Partition
+			c.state.Copied++
+		})
+	}
+	return nil
+}
+
+// moveUrgentFirst reorders members so that those come first whose pin delays a request.
+func moveUrgentFirst(members []*member) {
+	urgent := 0
+	for i, m := range members {
+		if m.pin != nil && m.pin.Awaited() {
+			members[urgent], members[i] = members[i], members[urgent]
+			urgent++
+		}
+	}
+}
+
+// copyMember sets a member's pieces.
+func (c *copier) copyMember(ctx context.Context, m *member) error {
+	if m.CopyStart() == m.End {
+		return nil
+	}
+	pieces, err := c.takeOver(ctx, m)
+	if err != nil {
+		return err
+	}
+	m.Pieces = pieces
+	err = c.copyRest(ctx, m)
+	if err == errGap {
+		// Compaction has removed records since the pieces were stored. Among them may be the tombstone of a
+		// key, or the marker of a transaction, that the pieces have.
+		m.Pieces = nil
+		err = c.copyRest(ctx, m)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case !m.continues(m.End, m.LastEpoch), errors.Is(err, storage.ErrClosed), errors.As(err, new(*storage.RangeError)):
+		return retryf("%s was truncated, moved or deleted before it was copied", m.Name())
+	case err != nil:
+		// A repair, or another leader, may help.
+		return retryf("reading %s: %w", m.Name(), err)
+	}
+	return nil
+}
+
+// continues reports whether the log still has the records below end, the last of which had the given epoch.
+func (m *member) continues(end model.Offset, epoch model.Epoch) bool {
+	log := m.replica.Log()
+	found, _ := log.EpochOf(end - 1)
+	return end <= log.EndOffset() && found == epoch
+}
+
+// takeOver returns the pieces of the base that the member keeps.
+func (c *copier) takeOver(ctx context.Context, m *member) ([]point.Piece, error) {
+	old, ok := c.base.partitions[m.ID()]
+	if !ok || old.End > m.End || !m.continues(old.End, old.LastEpoch) {
+		return nil, nil
+	}
+	log := m.replica.Log()
+	pieces := slices.Clone(reusable(c.base.intact(old.Pieces), logState{
+		start:     m.CopyStart(),
+		end:       m.End,
+		compacted: m.replica.Topic.Settings().Compact,
+		cleaned:   log.CleanedOffset(),
+		size:      log.Size(),
+	}))
+	for i, p := range pieces {
+		if p.Sealed != nil { // storePart changes it
+			pieces[i].Sealed = new(*p.Sealed)
+		}
+		if c.moves == maxMoves || !c.base.sparse(p) {
+			continue
+		}
+		c.moves++
+		data, err := point.Read(ctx, c.packer.store, c.packer.cluster, p.Extent)
+		if errors.Is(err, point.ErrCorrupt) {
+			return pieces[:i], nil
+		}
+		if err != nil {
+			return nil, retryf("the object store failed: %w", err)
+		}
+		pieces[i].Extent = c.packer.add(ctx, data)
+	}
+	return pieces, nil
+}
+
+// copyRest adds the pieces from the end of the member's last piece to the cut. If it has a piece, the log
+// must have every offset from there on, or the error is errGap.
+func (c *copier) copyRest(ctx context.Context, m *member) error {
+	r := logReader{replica: m.replica, next: m.CopyStart(), end: m.End}
+	if len(m.Pieces) > 0 {
+		r.next = m.Pieces[len(m.Pieces)-1].End
+		r.dense = true
+	}
+	for r.next < r.end && ctx.Err() == nil {
+		piece := point.Piece{Start: r.next}
+		data, err := r.read()
+		if err != nil {
+			return err
+		}
+		piece.End = r.next
+		c.worker.copied.Add(int64(len(data)))
+		c.update(func() { c.state.Bytes += int64(len(data)) })
+		if c.mayConfigureConnect(m) {
+			if data, err = c.protect(ctx, &piece, data); err != nil {
+				return err
+			}
+		}
+		piece.Extent = c.packer.add(ctx, data)
+		m.Pieces = append(m.Pieces, piece)
+	}
+	return nil
+}
+
+// mayConfigureConnect reports whether a member has the form that Connect requires of its config topic.
+func (c *copier) mayConfigureConnect(m *member) bool {
+	if m.Index > 0 || !m.replica.Topic.Settings().Compact || model.InternalTopic(m.Topic) {
+		return false
+	}
+	t, ok := c.worker.cfg.Broker.Image().TopicByID(m.TopicID)
+	return !ok || t.NumPartitions() == 1
+}
+
+// protect returns the batches of a piece without secrets. With a key, it stores the originals sealed.
+func (c *copier) protect(ctx context.Context, piece *point.Piece, data []byte) ([]byte, error) {
+	public := make([]byte, 0, len(data))
+	for b, err := range point.Split(data) {
+		if err != nil {
+			return nil, err
+		}
+		redacted, names, err := c.redactor.Redact(b)
+		if err != nil {
+			return nil, err
+		}
+		public = append(public, redacted...)
+		piece.Redacted = append(piece.Redacted, names...)
+	}
+	piece.Redacted = secretNames(piece.Redacted)
+	if len(piece.Redacted) > 0 && c.key != nil {
+		piece.Sealed = new(c.packer.add(ctx, c.key.Seal(data)))
+	}
+	return public, nil
+}
+
+// storePart stores the list of the members, whose pieces are all stored, and publishes the result.
+func (c *copier) storePart(ctx context.Context, name point.Object, members []*member) error {
+	totals := point.Totals{Partitions: len(members)}
+	var secrets []string
+	partitions := make([]point.Partition, 0, len(members))
+	// The session shares the pieces with the next attempt, so they change only under its lock.
+	c.update(func() {
+		for _, m := range members {
+			for e := range extents(m.Pieces) {
+				e.ObjectSize = c.packer.sizes[e.Object]
+			}
+		}
+	})
+	for _, m := range members {
+		for _, p := range m.Pieces {
+			secrets = append(secrets, p.Redacted...)
+			if p.Object.Point() == c.step.Point {
+				totals.NewBytes += p.Size
+			}
+		}
+		if m.Chain != nil {
+			totals.TieredPartitions++
+		}
+		totals.Bytes += m.Bytes()
+		totals.TieredBytes += m.TieredBytes()
+		partitions = append(partitions, m.Partition)
+	}
+	data, err := point.EncodePart(partitions)
+	if err != nil {
+		return err
+	}
+	part, err := point.Write(ctx, c.packer.store, c.packer.cluster, name, data)
+	if err != nil {
+		return retryf("the object store failed: %w", err)
+	}
+	c.update(func() {
+		c.state.Part = &part
+		c.state.Totals = totals
+		c.state.Secrets = secretNames(secrets)
+	})
+	return nil
+}

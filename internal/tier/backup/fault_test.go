@@ -1,0 +1,192 @@
+package backup_test
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/tier/point"
+	"ottla.dev/ottla/internal/tier/tiertest"
+)
+
+// The test plays a coordinator that dies after it has frozen a broker.
+func TestLeasesEndTheFreezeAndThePins(t *testing.T) {
+	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
+		c.CreateTopic("a", 1, nil)
+		c.write("a", "k", "v")
+		id := point.NewID(1, 1)
+		marker := point.BegunPrefix(c.Running().ClusterID()) + string(id)
+		c.Store.Set(marker, nil)
+		step := func(name string) map[string]any {
+			return must(operation.Call[map[string]any](c.Context(), c.client, name, map[string]any{"point": id}))
+		}
+		c.Await("the pins", func() bool { return step("backup.prepare")["ready"] == true })
+		step("backup.freeze")
+		frozen := time.Now()
+		var writers sync.WaitGroup
+		for _, acks := range []kgo.Acks{kgo.LeaderAck(), kgo.AllISRAcks()} {
+			producer := c.Client(kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite())
+			writers.Go(func() {
+				err := producer.ProduceSync(c.Context(), &kgo.Record{Topic: "a"}).FirstErr()
+				if took := time.Since(frozen); err != nil || took < time.Second || took > 1100*time.Millisecond {
+					t.Errorf("acks %v: %v after %v, want the lease of 1s", acks, err, took)
+				}
+			})
+		}
+		writers.Wait()
+		if state := step("backup.thaw"); state["retry"] != true {
+			t.Errorf("a thaw after the lease: %v", state)
+		}
+
+		id = point.NewID(1, 2)
+		c.Store.Set(point.BegunPrefix(c.Running().ClusterID())+string(id), nil)
+		c.Await("the pins", func() bool { return step("backup.prepare")["ready"] == true })
+		var offsets kadm.Offsets
+		offsets.AddOffset("a", 0, 1, -1)
+		wait(10 * time.Second)
+		if err := must(c.Admin().DeleteRecords(c.Context(), offsets)).Error(); err != nil {
+			t.Error(err)
+		}
+		if !testing.Short() {
+			wait(16 * time.Minute)
+			if markers := c.keysWith("/begun/"); len(markers) > 0 {
+				t.Errorf("dead markers remain: %v", markers)
+			}
+		}
+	})
+}
+
+func TestAttemptsSurviveADeathAndAnOutageDuringTheCopy(t *testing.T) {
+	long(t)
+	inCluster(t, 3, nil, func(t *testing.T, c cluster) {
+		c.CreateTopic("a", 3, nil)
+		for partition := range int32(3) {
+			c.Produce("a", partition, 0, 10)
+		}
+		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: "/3-1.", Stall: true})
+		done := make(chan error)
+		go func() {
+			_, err := c.try()
+			done <- err
+		}()
+		wait(time.Second)
+		c.Nodes[2].Kill()
+		heal := c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: ".batches", Err: objstore.ErrDown})
+		wait(15 * time.Second)
+		heal()
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		found := c.read(c.points()[0], "")
+		for partition := range 3 {
+			found[fmt.Sprint("a-", partition)].expect(t, 0, 10)
+		}
+		if again := c.keysWith(".batches"); len(again) != 3 {
+			t.Errorf("%v: want one object for each partition, none copied twice", again)
+		}
+	})
+}
+
+func TestIncrementAfterAnUncleanElection(t *testing.T) {
+	long(t)
+	inCluster(t, 3, props{"min.insync.replicas": "1"}, func(t *testing.T, c cluster) {
+		fourth := c.Join()
+		fifth := c.Join()
+		request := kadm.AlterPartitionAssignmentsReq{}
+		request.Assign("a", 0, []int32{fourth.ID, fifth.ID})
+		c.CreateTopic("a", 1, props{"unclean.leader.election.enable": "true"})
+		must(c.Admin().AlterPartitionAssignments(c.Context(), request))
+		wait(5 * time.Second)
+		c.Produce("a", 0, 0, 5)
+		c.Stop(fifth)
+		c.write("a", "", "lost")
+		c.backup()
+		fourth.Kill()
+		c.Start(fifth)
+		c.Await("the election", func() bool { return c.Leader("a", 0) == fifth })
+		c.Produce("a", 0, 5, 8)
+		c.read(c.backup(), "")["a-0"].expect(t, 0, 8)
+	})
+}
+
+func TestLargePartitionIsCopiedInPieces(t *testing.T) {
+	long(t)
+	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
+		const records = 40
+		c.CreateTopic("a", 1, props{"segment.bytes": "3000000"})
+		producer := c.Client(kgo.ProducerBatchMaxBytes(1 << 20))
+		value := bytes.Repeat([]byte("x"), 500_000)
+		for range records {
+			must(producer.ProduceSync(c.Context(), &kgo.Record{Topic: "a", Value: value}).First())
+		}
+		found := c.read(c.backup(), "")["a-0"]
+		if len(found.records) != records || len(found.Pieces) != 3 {
+			t.Errorf("%d records in %+v", len(found.records), found.Pieces)
+		}
+	})
+}
+
+func TestPointsHoldRemoteSegments(t *testing.T) {
+	long(t)
+	inCluster(t, 1, props{"ottla.backup.retention.ms": "0"}, func(t *testing.T, c cluster) {
+		const records = 1500 // enough segments for an index object
+		c.CreateTopic("a", 1, tiertest.Tiered())
+		c.Produce("a", 0, 0, records)
+		c.Await("the uploads", func() bool { return c.Offset("a", 0, tiertest.EarliestLocal) > records-30 })
+		p := c.backup()
+		found := c.read(p, "")["a-0"]
+		if found.Start != 0 || found.Chain == nil || p.Bytes > p.TieredBytes/20 || len(c.keysWith(".index")) == 0 {
+			t.Fatalf("%+v, %v", p, c.keysWith(".index"))
+		}
+		found.expect(t, int(found.Chain.End), records)
+
+		var offsets kadm.Offsets
+		offsets.AddOffset("a", 0, records, -1)
+		must(c.Admin().DeleteRecords(c.Context(), offsets))
+		wait(10 * time.Minute)
+		c.read(p, "")
+	})
+}
+
+func TestRequestDuringABackupGetsALaterCut(t *testing.T) {
+	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
+		c.CreateTopic("a", 1, nil)
+		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: "/metadata", Times: 1, Delay: 5 * time.Second})
+		var first sync.WaitGroup
+		first.Go(func() { must(c.try()) })
+		wait(time.Second)
+		c.Produce("a", 0, 0, 1)
+		c.read(c.backup(), "")["a-0"].expect(t, 0, 1)
+		first.Wait()
+	})
+}
+
+func TestSilentStoreFailsTheBackupAndNoProducer(t *testing.T) {
+	long(t)
+	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
+		c.CreateTopic("a", 1, nil)
+		c.backup()
+		c.Store.Inject(objstore.Rule{Stall: true})
+		var backup sync.WaitGroup
+		backup.Go(func() {
+			if _, err := c.try(); !strings.Contains(fmt.Sprint(err), "the object store failed") {
+				t.Error(err)
+			}
+		})
+		wait(time.Second)
+		began := time.Now()
+		c.Produce("a", 0, 0, 1)
+		if took := time.Since(began); took > 500*time.Millisecond {
+			t.Errorf("a write took %v", took)
+		}
+		backup.Wait()
+	})
+}

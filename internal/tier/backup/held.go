@@ -1,0 +1,166 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"path"
+
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/point"
+	"ottla.dev/ottla/internal/tier/segment"
+)
+
+// holds caches which chain entries the retained points name. It has only the top level of each chain, so
+// its size does not grow with the number of remote segments.
+type holds struct {
+	turn chan struct{} // a lock that may be held across calls to the store
+
+	read map[point.ID]bool
+	// entries is keyed by the directory of an entry's key, which stands for a generation of a partition,
+	// and then by the key.
+	entries map[string]map[string]hold
+}
+
+type hold struct {
+	entry    chain.Entry // with the union of the ranges that the points use
+	sequence int64       // of the newest point that names it
+}
+
+// Held returns which of the given keys of remote segments and index objects a restore point needs. A key
+// is that of an object or of a chain entry. The keys must have left their chains before the call.
+func (s *Service) Held(ctx context.Context, keys []string) (map[string]bool, error) {
+	select {
+	case s.holds.turn <- struct{}{}:
+		defer func() { <-s.holds.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	found, err := s.history.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	held := make(map[string]bool)
+	if found.unfinished() {
+		for _, key := range keys {
+			held[key] = true
+		}
+		return held, nil
+	}
+	if err := s.refreshHolds(ctx, found.points); err != nil {
+		return nil, err
+	}
+	byDirectory := make(map[string]map[string][]string)
+	for _, key := range keys {
+		entry, ok := segment.EntryKey(key)
+		if !ok {
+			entry = key
+		}
+		directory := path.Dir(entry)
+		if byDirectory[directory] == nil {
+			byDirectory[directory] = make(map[string][]string)
+		}
+		byDirectory[directory][entry] = append(byDirectory[directory][entry], key)
+	}
+	for directory, asked := range byDirectory {
+		err := s.walkHolds(ctx, directory, func(e chain.Entry) {
+			for _, key := range asked[e.Key] {
+				held[key] = true
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return held, nil
+}
+
+// walkHolds visits the held entries of a directory, including those that index objects list.
+func (s *Service) walkHolds(ctx context.Context, directory string, visit func(chain.Entry)) error {
+	var entries []chain.Entry
+	for _, h := range s.holds.entries[directory] {
+		entries = append(entries, h.entry)
+	}
+	for e, err := range segment.Walk(ctx, s.cfg.Store, entries) {
+		if err != nil {
+			return err
+		}
+		visit(e)
+	}
+	return nil
+}
+
+// refreshHolds reads the points that are new, and forgets the entries that only expired points name.
+func (s *Service) refreshHolds(ctx context.Context, ids []point.ID) error {
+	h := &s.holds
+	if len(ids) == 0 || h.read == nil {
+		h.read = make(map[point.ID]bool)
+		h.entries = make(map[string]map[string]hold)
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	oldest := ids[0].Sequence()
+	before := len(h.read)
+	maps.DeleteFunc(h.read, func(id point.ID, _ bool) bool { return id.Sequence() < oldest })
+	if len(h.read) < before {
+		h.forgetBefore(oldest)
+	}
+	for _, id := range ids {
+		if h.read[id] {
+			continue
+		}
+		if err := s.readHolds(ctx, id); err != nil {
+			return err
+		}
+		h.read[id] = true
+	}
+	return nil
+}
+
+func (h *holds) forgetBefore(sequence int64) {
+	for directory, entries := range h.entries {
+		maps.DeleteFunc(entries, func(_ string, x hold) bool { return x.sequence < sequence })
+		if len(entries) == 0 {
+			delete(h.entries, directory)
+		}
+	}
+}
+
+// readHolds adds the entries that a point names.
+func (s *Service) readHolds(ctx context.Context, id point.ID) error {
+	p, err := s.history.load(ctx, id)
+	if errors.Is(err, objstore.ErrNotFound) || errors.Is(err, point.ErrCorrupt) {
+		return nil // it has just expired, or cannot be restored
+	}
+	if err != nil || p.TieredPartitions == 0 {
+		return err
+	}
+	for partition, err := range point.Partitions(ctx, s.cfg.Store, p) {
+		if err != nil {
+			return err
+		}
+		if partition.Chain == nil {
+			continue
+		}
+		for _, e := range partition.Chain.Entries {
+			s.holds.add(e, id.Sequence())
+		}
+	}
+	return nil
+}
+
+func (h *holds) add(e chain.Entry, sequence int64) {
+	directory := path.Dir(e.Key)
+	if h.entries[directory] == nil {
+		h.entries[directory] = make(map[string]hold)
+	}
+	e.Epochs = nil // not needed, and large
+	if old, ok := h.entries[directory][e.Key]; ok {
+		e.Start = min(e.Start, old.entry.Start)
+		e.End = max(e.End, old.entry.End)
+		sequence = max(sequence, old.sequence)
+	}
+	h.entries[directory][e.Key] = hold{entry: e, sequence: sequence}
+}

@@ -1,0 +1,65 @@
+package backup
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/point"
+	"ottla.dev/ottla/internal/tier/segment"
+)
+
+func TestHeldFollowsMarkersAndPoints(t *testing.T) {
+	const cluster = "c"
+	ctx := t.Context()
+	store := objstore.NewMemory()
+	s := &Service{cfg: Config{Store: store}}
+	s.history.store = store
+	s.history.cluster = cluster
+	s.holds.turn = make(chan struct{}, 1)
+	commit := func(sequence int64, e chain.Entry) point.ID {
+		p := &point.Point{Cluster: cluster, ID: point.NewID(sequence, 0), Totals: point.Totals{TieredPartitions: 1}}
+		c := &chain.Chain{Start: e.Start, End: e.End, Entries: []chain.Entry{e}}
+		data, err := point.EncodePart([]point.Partition{{Topic: "t", Start: e.Start, End: e.End, Chain: c}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		part, err := point.Write(ctx, store, cluster, point.Object(p.ID+"/part"), data)
+		p.Parts = append(p.Parts, part)
+		if err != nil || point.Commit(ctx, store, p) != nil {
+			t.Fatal("cannot store a point")
+		}
+		return p.ID
+	}
+	all := []string{"p/0.log", "p/1.meta", "p/2", "p/i.index"}
+	expect := func(when string, want ...string) {
+		t.Helper()
+		held, err := s.Held(ctx, all)
+		if got := slices.Sorted(maps.Keys(held)); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: %v, %v; want %v", when, got, err, want)
+		}
+	}
+	entry := func(key string, start model.Offset) chain.Entry {
+		return chain.Entry{Key: key, Start: start, End: start + 1}
+	}
+	listed := []chain.Entry{entry("p/0", 0), entry("p/1", 1)}
+	store.Set("p/i.index", segment.EncodeIndex(listed))
+
+	expect("without points")
+	store.Set(point.BegunPrefix(cluster)+string(point.NewID(1, 0)), nil)
+	expect("during a backup", all...)
+	first := commit(1, chain.Summarize("p/i", listed))
+	expect("after it", "p/0.log", "p/1.meta", "p/i.index")
+	store.Drop(store.Keys(point.BegunPrefix(cluster))...)
+	commit(2, listed[1])
+	store.Drop(point.ManifestKey(cluster, first))
+	expect("after its expiry", "p/1.meta")
+
+	store.Inject(objstore.Rule{Err: objstore.Permanent(objstore.ErrDown)})
+	if _, err := s.Held(ctx, all); err == nil {
+		t.Error("no error while the store is down")
+	}
+}

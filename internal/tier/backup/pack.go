@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+const (
+	// pieceBytes is the size at which a piece ends. A broker has at most uploads+1 pieces in memory.
+	pieceBytes = 8 << 20
+	uploads    = 4
+	// Pieces below smallBytes share objects of about packBytes, so that many quiet partitions need few
+	// requests.
+	smallBytes = 1 << 20
+	packBytes  = 4 << 20
+)
+
+// packer stores pieces in the background. It is for one goroutine.
+type packer struct {
+	store   objstore.Store
+	cluster model.ClusterID
+	prefix  string // of the objects' names
+	// fail cancels the context of the copy.
+	fail context.CancelCauseFunc
+
+	count   int
+	pack    []byte
+	packAs  point.Object
+	sizes   map[point.Object]int64 // of the objects whose upload has begun
+	slots   chan struct{}
+	pending sync.WaitGroup
+}
+
+// add stores data, which the caller must not modify afterwards. The extent lacks the object's size.
+func (p *packer) add(ctx context.Context, data []byte) point.Extent {
+	if len(data) == 0 {
+		return point.Extent{}
+	}
+	e := point.Extent{Size: int64(len(data)), CRC: point.Checksum(data)}
+	if len(data) >= smallBytes {
+		e.Object = p.nextName()
+		p.upload(ctx, e.Object, data)
+		return e
+	}
+	if p.pack == nil {
+		p.packAs = p.nextName()
+	}
+	e.Object = p.packAs
+	e.Position = int64(len(p.pack))
+	p.pack = append(p.pack, data...)
+	if len(p.pack) >= packBytes {
+		p.flush(ctx)
+	}
+	return e
+}
+
+func (p *packer) nextName() point.Object {
+	p.count++
+	return point.Object(fmt.Sprintf("%s%d.batches", p.prefix, p.count))
+}
+
+func (p *packer) flush(ctx context.Context) {
+	if p.pack != nil {
+		p.upload(ctx, p.packAs, p.pack)
+		p.pack = nil
+	}
+}
+
+// upload waits for a free slot, and begins an upload.
+func (p *packer) upload(ctx context.Context, name point.Object, data []byte) {
+	select {
+	case p.slots <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	p.sizes[name] = int64(len(data))
+	p.pending.Go(func() {
+		defer func() { <-p.slots }()
+		if err := objstore.PutBytes(ctx, p.store, name.Key(p.cluster), data); err != nil {
+			p.fail(retryf("the object store failed: %w", err))
+		}
+	})
+}
+
+// finish returns when everything is stored, or an upload has failed.
+func (p *packer) finish(ctx context.Context) error {
+	p.flush(ctx)
+	p.pending.Wait()
+	return context.Cause(ctx)
+}

@@ -1,0 +1,85 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+// logReader reads a range of a replica's log, one piece at a time.
+type logReader struct {
+	replica   *broker.Partition
+	next, end model.Offset
+	// dense makes a missing offset an error, errGap.
+	dense bool
+}
+
+// read returns the verified batches of the next piece, and advances next to its end.
+func (r *logReader) read() (data []byte, _ error) {
+	for r.next < r.end && len(data) < pieceBytes {
+		known := len(data)
+		var full bool
+		var err error
+		if data, full, err = r.appendChunk(data); err != nil {
+			return nil, err
+		}
+		if err := r.check(data[known:]); err != nil {
+			return nil, err
+		}
+		if full {
+			break
+		}
+		if len(data) == known { // compaction has removed the rest of the range
+			if r.dense {
+				return nil, errGap
+			}
+			r.next = r.end
+		}
+	}
+	return data, nil
+}
+
+// appendChunk appends batches from one segment. full means that the next batch does not fit into the piece.
+func (r *logReader) appendChunk(data []byte) (_ []byte, full bool, _ error) {
+	log := r.replica.Log()
+	chunk, err := log.Read(r.next, r.end, int64(pieceBytes-len(data)), len(data) == 0)
+	if err != nil {
+		return nil, false, err
+	}
+	defer chunk.Close()
+	size := int(chunk.Len())
+	if size == 0 {
+		return data, chunk.More(), nil
+	}
+	// Unlike the checksums, this finds corrupt offsets too, and has the replica repaired.
+	if err := log.VerifyChunk(&chunk, r.next); err != nil {
+		return nil, false, err
+	}
+	known := len(data)
+	data = slices.Grow(data, size)[:known+size]
+	if _, err := chunk.ReadAt(data[known:], 0); err != nil {
+		return nil, false, err
+	}
+	return data, chunk.More(), nil
+}
+
+// check verifies the batches that were just read, and advances next past them.
+func (r *logReader) check(data []byte) error {
+	for b, err := range point.Split(data) {
+		if err != nil {
+			return err
+		}
+		if b.NextOffset() <= r.next || b.NextOffset() > r.end {
+			return fmt.Errorf("%w: a batch at offset %d follows offset %d", batch.ErrCorrupt, b.BaseOffset(), r.next-1)
+		}
+		if r.dense && (b.BaseOffset() != r.next || b.Count() != b.LastOffsetDelta()+1) {
+			return errGap
+		}
+		r.next = b.NextOffset()
+	}
+	return nil
+}

@@ -1,0 +1,277 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+const (
+	// tickInterval is how soon a broker notices a due backup, a changed interval, or its new role.
+	tickInterval = time.Second
+	// retryInterval is the longest wait after a failed scheduled backup, or a failed listing.
+	retryInterval = 30 * time.Second
+	// tidyInterval is the time between two passes of expiry while no backup runs.
+	tidyInterval = 5 * time.Minute
+	// restShare divides the interval into the least time between the end of a scheduled backup and the next
+	// one. Tiered storage can delete objects only then.
+	restShare = 4
+	// jobsKept is the number of backups whose results clients can poll.
+	jobsKept = 64
+)
+
+var errDeposed = errors.New("another broker has become the coordinator of backups; run the backup again")
+
+// coordinator runs backups and expiry, one at a time, while this broker has that role.
+type coordinator struct {
+	*Service
+
+	wake         chan struct{}
+	done, failed atomic.Int64
+
+	// These belong to the goroutine of run.
+	ended     time.Time // of the last backup
+	nextTidy  time.Time
+	nextCheck time.Time
+	// markerSeen has, for each marker of another run, the time when it was first listed.
+	markerSeen map[point.ID]time.Time
+	collected  point.ID // garbage was last collected when this was the newest point; "" after an expiry
+
+	mu      sync.Mutex // also guards cfg.Rand and the jobs
+	jobs    []*job     // oldest first
+	pending *job       // requested, but not started
+	running bool
+	loaded  bool
+	last    *backupop.Point
+	lastAt  time.Time // the cut of last, on the monotonic clock
+	err     error
+	// unscheduled is set if this broker has an interval, and the coordinator has none.
+	unscheduled bool
+}
+
+// job is one backup.
+type job struct {
+	token    string
+	progress backupop.Progress
+}
+
+// request queues a backup. Requests share one that has not started, since its cut follows them all.
+func (c *coordinator) request() (backupop.Ticket, error) {
+	self := c.cfg.Broker.NodeID()
+	if !c.coordinates() {
+		return backupop.Ticket{}, operation.Errorf(
+			kerr.CoordinatorNotAvailable, "broker %d does not coordinate backups", self)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pending == nil {
+		c.pending = &job{token: fmt.Sprintf("%016x", c.cfg.Rand.Uint64())}
+		c.pending.progress.Queued = c.running
+		c.jobs = append(c.jobs[max(0, len(c.jobs)-jobsKept):], c.pending)
+	}
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+	return backupop.Ticket{Coordinator: int32(self), Token: c.pending.token}, nil
+}
+
+func (c *coordinator) poll(t backupop.Ticket) (backupop.Progress, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at := slices.IndexFunc(c.jobs, func(j *job) bool { return j.token == t.Token })
+	if at < 0 {
+		return backupop.Progress{}, operation.Errorf(kerr.InvalidRequest,
+			"broker %d, which coordinated the backup, has restarted", c.cfg.Broker.NodeID())
+	}
+	return c.jobs[at].progress, nil
+}
+
+func (c *coordinator) status() backupop.Status {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	status := backupop.Status{
+		Coordinator: int32(c.cfg.Broker.NodeID()),
+		IntervalMs:  c.cfg.Broker.Settings().Long(config.OttlaBackupIntervalMs),
+		Running:     c.running,
+		Loaded:      c.loaded,
+		Last:        c.last,
+	}
+	if c.last != nil {
+		status.AgeMs = time.Since(c.lastAt).Milliseconds()
+	}
+	if c.err != nil {
+		status.Error = c.err.Error()
+	}
+	return status
+}
+
+// update changes the state that mu guards.
+func (c *coordinator) update(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+}
+
+func (c *coordinator) run(ctx context.Context) {
+	ticker := time.NewTicker(tickInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		case <-c.wake:
+		}
+		if !c.coordinates() {
+			c.resign()
+			c.checkSchedule(ctx)
+			continue
+		}
+		if j := c.nextJob(); j != nil {
+			c.runJob(ctx, j)
+			c.nextTidy = time.Time{}
+		}
+		if !time.Now().Before(c.nextTidy) {
+			c.runTidy(ctx)
+		}
+	}
+}
+
+// resign forgets what another coordinator may change.
+func (c *coordinator) resign() {
+	c.nextTidy = time.Time{}
+	c.ended = time.Time{}
+	c.markerSeen = nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pending != nil {
+		c.pending.progress.Error = errDeposed.Error()
+		c.pending = nil
+	}
+	c.loaded = false
+	c.last = nil
+	c.err = nil
+}
+
+// checkSchedule finds out whether the coordinator lacks the interval that this broker has. No backup would
+// fail then, because none would start.
+func (c *coordinator) checkSchedule(ctx context.Context) {
+	if time.Now().Before(c.nextCheck) {
+		return
+	}
+	c.nextCheck = time.Now().Add(retryInterval)
+	unscheduled := false
+	if c.status().IntervalMs > 0 {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		peer := c.cfg.Broker.Peer(c.coordinatorID())
+		other, err := operation.Call[backupop.Status](ctx, peer, backupop.Describe+forwardedSuffix, struct{}{})
+		unscheduled = errors.Is(err, operation.ErrUnsupported) || err == nil && other.IntervalMs == 0
+	}
+	c.update(func() { c.unscheduled = unscheduled })
+}
+
+// nextJob returns the backup to run now, or nil.
+func (c *coordinator) nextJob() *job {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	j := c.pending
+	c.pending = nil
+	if j == nil && c.dueLocked() {
+		j = new(job)
+	}
+	if j != nil {
+		j.progress.Queued = false
+		c.running = true
+	}
+	return j
+}
+
+// dueLocked reports whether a scheduled backup is due.
+func (c *coordinator) dueLocked() bool {
+	interval := config.Span(c.cfg.Broker.Settings().Long(config.OttlaBackupIntervalMs), time.Millisecond)
+	switch {
+	case interval == 0 || !c.loaded:
+		return false
+	case c.err != nil:
+		return time.Since(c.ended) >= min(interval, retryInterval)
+	}
+	return c.last == nil || time.Since(c.lastAt) >= interval && time.Since(c.ended) >= interval/restShare
+}
+
+func (c *coordinator) runJob(ctx context.Context, j *job) {
+	p, err := c.write(ctx, func(change func(*backupop.Progress)) {
+		c.update(func() { change(&j.progress) })
+	})
+	c.ended = time.Now()
+	c.update(func() {
+		c.running = false
+		c.err = err
+		if err != nil {
+			j.progress.Error = err.Error()
+			return
+		}
+		c.setLastLocked(p)
+		j.progress.Point = c.last
+	})
+	if err != nil {
+		c.failed.Add(1)
+		c.cfg.Log.Warn("backup failed", "error", err)
+		return
+	}
+	c.done.Add(1)
+	c.cfg.Log.Info("restore point stored", "id", p.ID, "partitions", p.Partitions, "bytes", p.Bytes,
+		"new_bytes", p.NewBytes, "secrets", summarize(p).Secrets)
+}
+
+// setLastLocked notes the newest point, which may be nil.
+func (c *coordinator) setLastLocked(p *point.Point) {
+	c.loaded = true
+	if p == nil {
+		c.last = nil
+		return
+	}
+	if c.last == nil || c.last.ID != string(p.ID) {
+		// A point from a clock that was ahead must not postpone the next backup.
+		age := max(0, c.cfg.Broker.Clock().Latest().Sub(p.Time))
+		c.last = new(summarize(p).Point)
+		c.lastAt = time.Now().Add(-age)
+	}
+}
+
+// runTidy looks for the newest point, and deletes what has expired.
+func (c *coordinator) runTidy(ctx context.Context) {
+	c.nextTidy = time.Now().Add(retryInterval)
+	var newest *point.Point
+	found, err := c.history.list(ctx)
+	if err == nil {
+		newest, err = c.history.newest(ctx, found.points)
+	}
+	c.update(func() {
+		if !c.loaded { // the schedule waits for this listing, so its failure is that of the backups
+			c.err = err
+		}
+		if err == nil {
+			c.setLastLocked(newest)
+		}
+	})
+	if err != nil {
+		return
+	}
+	c.nextTidy = time.Now().Add(tidyInterval)
+	if err := c.tidy(ctx, found, newest); err != nil && ctx.Err() == nil {
+		c.cfg.Log.Warn("cannot delete expired restore points", "error", err)
+	}
+}

@@ -1,0 +1,335 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/tier/point"
+)
+
+// session is a broker's part of one attempt.
+type session struct {
+	worker  *worker
+	step    step
+	cancel  context.CancelFunc
+	lease   *time.Timer
+	copying chan struct{} // closed when the copy may begin
+
+	mu      sync.Mutex
+	phase   phase
+	state   state
+	members []*member
+	frozen  *time.Timer // the lease of the freeze
+	// stored has the partitions that this attempt and earlier ones of the same point have copied. Their
+	// objects may not all have been stored.
+	stored map[model.TopicIDPartition]point.Partition
+}
+
+type phase int
+
+const (
+	preparing phase = iota
+	ready
+	frozen
+	thawed
+	copying
+	stopped
+)
+
+// member is a partition that this broker leads.
+type member struct {
+	replica *broker.Partition
+	pin     *broker.Pin // nil if the topic has opted out
+	tiered  bool
+	// Partition is what the point will have. The freeze sets its offsets, and the copy its pieces.
+	point.Partition
+}
+
+func (s *session) run(ctx context.Context) error {
+	key, err := s.checkSetup(ctx)
+	if err != nil {
+		return err
+	}
+	members := s.pin()
+	if err := s.loadChains(ctx, members); err != nil {
+		return err
+	}
+	s.update(func() {
+		s.phase = ready
+		s.state.Ready = true
+		s.state.Partitions = len(members)
+	})
+	select {
+	case <-s.copying:
+		return s.copy(ctx, key)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// update changes the session unless it has stopped.
+func (s *session) update(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.phase != stopped {
+		change()
+	}
+}
+
+func (s *session) snapshot() state {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state
+}
+
+// checkSetup returns the key, or an error if this broker's store or key is not the coordinator's.
+func (s *session) checkSetup(ctx context.Context) (*point.Key, error) {
+	key, err := s.worker.key()
+	if err != nil {
+		return nil, err
+	}
+	if keyInfo(key) != s.step.Key {
+		return nil, errors.New("its ottla.backup.key differs from the coordinator's; all brokers need the same key")
+	}
+	const remedy = "ottla.tier.url must name the same store on all brokers, and a directory must be shared"
+	_, err = s.worker.cfg.Store.Stat(ctx, s.worker.markerKey(s.step.Point))
+	if errors.Is(err, objstore.ErrNotFound) {
+		return nil, errors.New("it does not see what the coordinator has stored; " + remedy)
+	}
+	if err != nil && s.step.Attempt > 1 { // an outage of some seconds should not undo a long copy
+		return nil, retryf("the object store failed: %w", err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the object store failed: %w; %s", err, remedy)
+	}
+	return key, nil
+}
+
+// led yields the partitions that this broker leads, and that points list.
+func (s *session) led(yield func(*broker.Partition) bool) {
+	for p := range s.worker.cfg.Broker.Partitions() {
+		if p.Role().Leading && point.Covers(p.Topic.Name) && !yield(p) {
+			return
+		}
+	}
+}
+
+// pin pins the partitions that this broker leads.
+func (s *session) pin() (members []*member) {
+	s.update(func() {
+		for p := range s.led {
+			members = append(members, newMember(p))
+		}
+		s.members = members
+	})
+	return members
+}
+
+func newMember(p *broker.Partition) *member {
+	m := &member{replica: p, Partition: point.Partition{
+		Topic:       p.Topic.Name,
+		TopicID:     p.Topic.ID,
+		Index:       p.Index,
+		LeaderEpoch: p.Role().Epoch,
+		Excluded:    !p.Topic.Settings().Backup && !model.InternalTopic(p.Topic.Name),
+	}}
+	if !m.Excluded {
+		m.pin = p.Pin()
+		m.tiered = p.Tiered()
+	}
+	return m
+}
+
+// loadChains reads the chains of the tiered members. Read before the cut, they end below its last stable
+// offset; read after the pin, they reach the local log.
+func (s *session) loadChains(ctx context.Context, members []*member) error {
+	var ids []model.TopicIDPartition
+	for _, m := range members {
+		if m.tiered {
+			ids = append(ids, m.ID())
+		}
+	}
+	chains, err := s.worker.cfg.Chains(ctx, ids...)
+	if err != nil {
+		return retryf("reading the list of remote segments: %w", err)
+	}
+	for _, m := range members {
+		if err := m.setChain(chains[m.ID()]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *member) setChain(c chain.Chain) error {
+	if c.Version == 0 {
+		return nil
+	}
+	if c.LeaderEpoch != m.LeaderEpoch { // after an unclean election, the chain may diverge from the log
+		return retryf("the leader of %s has not yet taken over its remote segments", m.Name())
+	}
+	m.Start = c.Start
+	if len(c.Entries) > 0 {
+		c.Dropped = nil
+		m.Chain = &c
+	}
+	return nil
+}
+
+// freeze is the handler of freezeStep.
+func (s *session) freeze() state {
+	return s.advance(ready, frozen, func() error {
+		s.frozen = time.AfterFunc(freezeLease, func() {
+			s.advance(frozen, stopped, func() error {
+				return retryf("the other brokers did not stop within %v", freezeLease)
+			})
+		})
+		s.addLateMembers()
+		for _, m := range s.members {
+			if err := m.freeze(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// addLateMembers adds the partitions that this broker has come to lead since it prepared, so that a cluster
+// whose topics change all the time gets a point too. A tiered one needs its chain, unless nothing has left
+// its disk.
+func (s *session) addLateMembers() {
+	known := s.replicas()
+	for p := range s.led {
+		if !known[p] && (!p.Tiered() || p.Log().StartOffset() == 0) {
+			s.members = append(s.members, newMember(p))
+		}
+	}
+	s.state.Partitions = len(s.members)
+}
+
+func (s *session) replicas() map[*broker.Partition]bool {
+	replicas := make(map[*broker.Partition]bool, len(s.members))
+	for _, m := range s.members {
+		replicas[m.replica] = true
+	}
+	return replicas
+}
+
+func (m *member) freeze() error {
+	if m.Excluded { // its producers need not wait
+		m.End = m.replica.Log().EndOffset()
+		m.Start = m.End
+		m.LastEpoch = model.NoEpoch
+		return nil
+	}
+	at, ok := m.replica.Freeze()
+	if !ok || at.LeaderEpoch != m.LeaderEpoch {
+		return retryf("the leader of %s changed before the cut", m.Name())
+	}
+	log := m.replica.Log()
+	m.End = at.End
+	m.LastEpoch, _ = log.EpochOf(at.End - 1)
+	if m.Chain == nil {
+		m.Start = max(m.Start, log.StartOffset())
+	}
+	if m.CopyStart() > m.End {
+		return retryf("the leader of %s has fewer records than the object store", m.Name())
+	}
+	return nil
+}
+
+// thaw is the handler of thawStep.
+func (s *session) thaw() state {
+	var cuts []cut
+	result := s.advance(frozen, thawed, func() error {
+		s.frozen.Stop()
+		var err error
+		for _, m := range s.members {
+			if !m.Excluded && !m.replica.Thaw() {
+				err = retryf("the leader of %s changed during the cut", m.Name())
+			}
+			cuts = append(cuts, cut{ID: m.ID(), LeaderEpoch: m.LeaderEpoch, Excluded: m.Excluded})
+		}
+		// The metadata may not show such a partition yet, because roles change before it is published.
+		known := s.replicas()
+		for p := range s.led {
+			if !known[p] {
+				return retryf("it became the leader of %s during the cut", p.Name())
+			}
+		}
+		return err
+	})
+	result.Cuts = cuts
+	result.MetadataOffset = s.worker.cfg.Broker.Image().Offset()
+	return result
+}
+
+// startCopy is the handler of copyStep.
+func (s *session) startCopy() state {
+	s.advance(thawed, copying, func() error {
+		close(s.copying)
+		return nil
+	})
+	return s.snapshot()
+}
+
+// advance runs do with mu held if the session is in the phase from. If do fails, the session stops.
+func (s *session) advance(from, to phase, do func() error) state {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch s.phase {
+	case from:
+		if err := do(); err != nil {
+			s.stopLocked(err)
+		} else {
+			s.phase = to
+		}
+		return s.state
+	case stopped:
+		return s.state
+	}
+	return failure(retryf("it received the steps of the backup out of order"))
+}
+
+// stop ends the session. It does not wait for the copy, which a disk may block.
+func (s *session) stop(why error) {
+	s.update(func() { s.stopLocked(why) })
+}
+
+func (s *session) stopLocked(why error) {
+	s.cancel()
+	if s.frozen != nil {
+		s.frozen.Stop()
+	}
+	for _, m := range s.members {
+		m.replica.Thaw()
+		m.release()
+	}
+	s.members = nil
+	s.phase = stopped
+	s.state = failure(why)
+}
+
+func (m *member) release() {
+	if m.pin != nil {
+		m.pin.Release()
+	}
+}
+
+// storedFor returns what the session has copied, if it belongs to the given point.
+func (s *session) storedFor(id point.ID) map[model.TopicIDPartition]point.Partition {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.step.Point != id {
+		return nil
+	}
+	return maps.Clone(s.stored)
+}
