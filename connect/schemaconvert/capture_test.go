@@ -72,6 +72,10 @@ func TestCaptureKeepsNullsAndTypesThroughMigrations(t *testing.T) {
 			}
 		}
 	}
+	latest, err := r.client.SchemaByVersion(t.Context(), "protobuf-value", -1)
+	if err != nil || !strings.Contains(latest.Schema.Schema, "connect.default") {
+		t.Errorf("the Protobuf schema does not mark the defaults: %s (%v)", latest.Schema.Schema, err)
+	}
 }
 
 func TestCaptureContinuesExistingSubjects(t *testing.T) {

@@ -35,6 +35,8 @@ type protoCodec struct {
 	impliedOptionals, impliedTypeNames bool
 	// These fields keep the form that they have in the subject.
 	withoutPresence, withoutTypeName map[protoField]bool
+	// marksDefaults tells readers which fields have a default, and so are not null in older records.
+	marksDefaults bool
 }
 
 // protoField identifies a field by its simple name and that of its message.
@@ -189,6 +191,9 @@ func (d *protoDescriber) fieldMeta(id protoField, s *connect.Schema) string {
 				add(p.Name, p.Value)
 			}
 		}
+	}
+	if d.marksDefaults && s.Default != nil {
+		add("connect.default", "true")
 	}
 	if params == nil {
 		return ""

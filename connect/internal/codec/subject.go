@@ -61,6 +61,7 @@ func (c protoCodec) candidates(s *connect.Schema, subject Subject) []string {
 	plain.optionals = c.optionals && !c.impliedOptionals
 	plain.typeNames = c.typeNames && !c.impliedTypeNames
 
+	c.marksDefaults = c.typeNames && !subject.IsKey
 	if latest, ok := subject.Latest.(*format.Protobuf); ok {
 		c.withoutPresence = map[protoField]bool{}
 		c.withoutTypeName = map[protoField]bool{}
