@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
@@ -78,6 +80,11 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 				typ.name,
 			))
 		}
+		if t.IncludesColumn(rel.id, a.name) && t.losesNull(described[i].Schema) {
+			conditions = append(conditions, fmt.Sprintf(
+				"NULL in column %s.%s is written as empty, because a Protobuf array or map cannot be null; "+
+					"make the column NOT NULL, exclude it, or use another value.converter", rel.id, a.name))
+		}
 	}
 	var err error
 	if result.Table, err = t.NewTable(rel.id, described, rel.key, t.sourceSchema); err != nil {
@@ -119,6 +126,14 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		return mode != "fail"
 	}
 	return result, nil
+}
+
+// losesNull reports whether the connector's converter writes null in a field like an empty value.
+func (s *settings) losesNull(field *connect.Schema) bool {
+	if field == nil || !field.Optional || field.Type != connect.TypeArray && field.Type != connect.TypeMap {
+		return false
+	}
+	return strings.Contains(strings.ToLower(s.cfg.Original()["value.converter"]), "protobuf")
 }
 
 // decode converts a row. Its errors do not contain values.
