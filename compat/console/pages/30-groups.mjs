@@ -5,7 +5,7 @@ export default {
     await t.page.getByLabel("Filter groups").fill("bill");
     await t.page.getByRole("link", { name: "reports" }).waitFor({ state: "detached" });
     await t.click("billing");
-    await t.see("has committed nothing", "Time behind");
+    await t.see("behind the end, at the committed offset 40", "Time behind");
     await t.check("group");
     await t.click("Members");
     await t.see("billing-1");
