@@ -15,7 +15,7 @@ type Schema struct {
 	// cannot hold, such as the date "infinity", is text.
 	Kind     value.Kind
 	Optional bool
-	// HasDefault means that the schema in an envelope has a default, which JsonConverter may write in place of null.
+	// HasDefault means that the schema has a default other than null.
 	HasDefault bool
 	// Name is Connect's name of the schema, or else the full name or logical type in Avro or Protobuf.
 	Name       string
@@ -46,6 +46,9 @@ const (
 func NewSchema(stored value.Type, name string, parameters map[string]string) *Schema {
 	s := &Schema{Type: stored, Kind: stored.Kind, Name: name, Parameters: parameters, stored: stored.Kind}
 	s.applyLogicalType(name)
+	if s.Type == value.TypeText() && s.convert == nil {
+		s.Type = s.textType()
+	}
 	return s
 }
 

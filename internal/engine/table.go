@@ -14,6 +14,8 @@ type TableSpec[V any] struct {
 	Unavailable func(V) bool
 	// Present replaces the values that are still unavailable in a row that is about to be emitted.
 	Present func(row []V, retract bool)
+	// Doubt, if set, is told whether any row may have inherited an outdated value; see doubts.
+	Doubt func(doubtful bool)
 	// Ended, if set, makes the result the history of the table, which has no retractions. It has each version
 	// of a row, and what Ended returns for a row and the event that removes it.
 	Ended func(row, event []V) []V
@@ -28,6 +30,7 @@ func CurrentRows[V any](env *Env, spec TableSpec[V], out Sink[[]V]) Sink[[]V] {
 	t.rows = env.Open()
 	t.moves = env.Open()
 	t.truncations = env.Open()
+	t.doubts = newDoubts(env, spec.Doubt)
 	return t
 }
 
@@ -38,6 +41,7 @@ type currentRows[V any] struct {
 	rows        Store // key → keyState
 	moves       Store // position of a key change → moveState
 	truncations Store // Position.Table → the version of its newest Truncate
+	doubts      *doubts
 	buf         []byte
 
 	// The entry of truncations that was read last.
@@ -67,6 +71,14 @@ func (t *currentRows[V]) load(key string) (s keyState[V], found bool, err error)
 	}
 	s, err = t.decode(data)
 	return s, true, err
+}
+
+// loadFor is load for an event of the key.
+func (t *currentRows[V]) loadFor(key string, event Version) (s keyState[V], found bool, err error) {
+	if s, found, err = t.load(key); found && err == nil {
+		err = t.doubts.compare(s.version, event)
+	}
+	return s, found, err
 }
 
 func (t *currentRows[V]) decode(data string) (s keyState[V], err error) {
@@ -148,14 +160,25 @@ func succeeding(v, previous Version) Version {
 }
 
 func (t *currentRows[V]) upsert(key string, e TableEvent, row []V) error {
-	old, found, err := t.load(key)
+	old, found, err := t.loadFor(key, e.Version)
+	if err != nil {
+		return err
+	}
+	superseded := found && !e.Version.after(old.version)
+	incomplete := slices.ContainsFunc(row, t.Unavailable)
+	switch inherits := len(old.inherited) > 0; {
+	case incomplete && e.Kind == MoveTo && (inherits || !superseded):
+		err = t.doubts.add(key)
+	case !incomplete && inherits && !superseded:
+		err = t.doubts.remove(key)
+	}
 	if err != nil {
 		return err
 	}
 	if old.tombstoneIn == e.Version.Partition {
 		old.tombstoneIn = noPartition
 	}
-	if found && !e.Version.after(old.version) {
+	if superseded {
 		return t.complete(key, old, e.Version, row)
 	}
 
@@ -170,7 +193,7 @@ func (t *currentRows[V]) upsert(key string, e TableEvent, row []V) error {
 		if err := t.arrive(key, &next); err != nil {
 			return err
 		}
-	} else if slices.ContainsFunc(row, t.Unavailable) {
+	} else if incomplete {
 		t.inherit(&next, old)
 	}
 	return t.replace(key, old, next)
@@ -186,12 +209,14 @@ func (t *currentRows[V]) replace(key string, old, next keyState[V]) error {
 		if err := t.emit(old.row, true, size); err != nil {
 			return err
 		}
+	} else if old.live {
+		t.Present(old.row, true) // it is no longer current, although the history keeps it
 	}
 	return t.emit(next.row, false, size)
 }
 
 func (t *currentRows[V]) remove(key string, e TableEvent, row []V) error {
-	old, found, err := t.load(key)
+	old, found, err := t.loadFor(key, e.Version)
 	if err != nil {
 		return err
 	}
@@ -208,6 +233,9 @@ func (t *currentRows[V]) remove(key string, e TableEvent, row []V) error {
 		next.tombstoneIn = e.Version.Partition
 	}
 	if err := t.save(key, next); err != nil || !applies || !old.live {
+		return err
+	}
+	if err := t.doubts.remove(key); err != nil {
 		return err
 	}
 	if e.Kind == MoveFrom {
@@ -281,6 +309,9 @@ func (t *currentRows[V]) truncate(e TableEvent, event []V) error {
 			return true, err
 		}
 		if err := t.rows.Delete(key); err != nil || !s.live {
+			return true, err
+		}
+		if err := t.doubts.remove(key); err != nil {
 			return true, err
 		}
 		return true, t.end(s.row, event, len(data))

@@ -101,6 +101,7 @@ func avroScalar(a *format.Avro, name string) *decode.Schema {
 	}
 	s := decode.NewSchema(stored, name, parameters)
 	s.UseLogicalType(logical)
+	s.HasDefault = a.Props.Get("connect.default") != nil
 	s.Name = cmp.Or(s.Name, a.Props.String("logicalType"))
 	return s
 }

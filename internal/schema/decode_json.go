@@ -96,6 +96,7 @@ func (r jsonSchemas) typed(j *jsonschema.Schema) *decode.Schema {
 		s = decode.NewSchema(stored, raw.String("title"), connectParameters(raw))
 	}
 	s.Optional = nullable
+	s.HasDefault = raw.Get("default") != nil
 	return s
 }
 

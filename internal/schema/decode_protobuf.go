@@ -16,6 +16,12 @@ import (
 	"ottla.dev/ottla/internal/sql/value"
 )
 
+// The parameters of a field that have the name and the default of its Connect schema.
+const (
+	nameParameter    = "connect.name"
+	defaultParameter = "connect.default"
+)
+
 // protoDecoder converts the messages of a registered file to typed JSON.
 type protoDecoder struct {
 	protoCodec
@@ -97,7 +103,9 @@ func (d *protoDecoder) fieldSchema(f protoreflect.FieldDescriptor) *decode.Schem
 	case f.IsList():
 		return decode.NewArray(d.elementSchema(f, parameters))
 	case f.HasPresence():
-		return d.elementSchema(f, parameters).AsOptional()
+		s := d.elementSchema(f, parameters).AsOptional()
+		_, s.HasDefault = parameters[defaultParameter]
+		return s
 	}
 	return d.elementSchema(f, parameters)
 }
@@ -109,7 +117,10 @@ func (d *protoDecoder) elementSchema(f protoreflect.FieldDescriptor, parameters 
 		if annotated, ok := decode.ConnectType(parameters["connect.type"]); ok && annotated.Kind == stored.Kind {
 			stored = annotated
 		}
-		return decode.NewSchema(stored, "", parameters)
+		return decode.NewSchema(stored, parameters[nameParameter], parameters)
+	}
+	if wrapped := wrappedField(m); wrapped != nil {
+		return d.elementSchema(wrapped, parameters)
 	}
 	s := d.messageSchema(m)
 	if m.FullName() != decode.ProtobufDecimal || len(parameters) == 0 {
@@ -237,7 +248,7 @@ func (d *protoDecoder) appendElement(
 	case bool:
 		return strconv.AppendBool(dst, x), nil
 	case int32, int64:
-		return strconv.AppendInt(dst, v.Int(), 10), nil
+		return s.Append(dst, value.Int(v.Int()))
 	case uint32, uint64:
 		return strconv.AppendUint(dst, v.Uint(), 10), nil
 	case float32:

@@ -144,7 +144,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 			base:   b.base(q.OrderBy[0].Expr.Span),
 			choice: among,
 			input:  p.node,
-			order:  order,
+			order:  each(order, b.sortable),
 			offset: offset,
 			limit:  engine.Add(count, offset),
 		}
@@ -391,7 +391,7 @@ func (b *binder) projection(n node, q *syntax.Query, list items, exprs []*expr) 
 }
 
 func (b *binder) grouping(input node, at syntax.Span, keys []*expr) *aggregate {
-	g := &aggregate{base: b.base(at), input: input, keys: slices.Clone(keys)}
+	g := &aggregate{base: b.base(at), input: input, keys: each(keys, b.groupable)}
 	for _, key := range keys {
 		g.columns = append(g.columns, g.columnFor(key))
 	}
@@ -401,9 +401,10 @@ func (b *binder) grouping(input node, at syntax.Span, keys []*expr) *aggregate {
 // grouped rewrites expressions in terms of the keys and aggregates of g, and adds those aggregates.
 func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 	return replaceAll(exprs, func(e *expr) *expr {
-		i := slices.IndexFunc(g.keys, e.equal)
+		asKey := b.groupable(e)
+		i := slices.IndexFunc(g.keys, asKey.equal)
 		if i < 0 {
-			i = slices.IndexFunc(g.keys, e.similar)
+			i = slices.IndexFunc(g.keys, asKey.similar)
 		}
 		switch {
 		case e.op == opConst, e.col != nil && e.col.owner == noOwner, b.err != nil:

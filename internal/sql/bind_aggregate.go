@@ -51,7 +51,14 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	if result.op == "sum" && isDeclaredBigint(args[0]) {
 		result.op = function.SumOfBigint
 	}
-	return b.typedAggregate(result, args, keys, filter)
+	if result.distinct && !f[0].TakesNull {
+		args = each(args, b.groupable)
+	}
+	call := func(args []*expr) *expr { return b.typedAggregate(result, args, each(keys, b.sortable), filter) }
+	if result.op == "min" || result.op == "max" {
+		return b.byPosition(args, call)
+	}
+	return call(args)
 }
 
 // isDeclaredBigint reports whether PostgreSQL would give e the type bigint. Here all integer arithmetic has it.
@@ -72,8 +79,13 @@ func (b *binder) typedAggregate(call *expr, args, keys []*expr, filter *expr) *e
 // orderedSet binds an aggregate with WITHIN GROUP, whose key becomes its last argument.
 func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
 	keys := []*expr{key}
+	with := func(args ...*expr) *expr {
+		return b.byPosition(keys, func(keys []*expr) *expr {
+			return b.typedAggregate(call, slices.Concat(args, keys), keys, filter)
+		})
+	}
 	if len(args) == 0 {
-		return b.typedAggregate(call, keys, keys, filter)
+		return with()
 	}
 	at := func(fraction *expr) *expr {
 		v := fraction.val
@@ -81,7 +93,7 @@ func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
 			return b.failAs(sqlstate.InvalidParameterValue, fraction.span,
 				"invalid fraction of %s: expected a constant from 0 to 1", call.op)
 		}
-		return b.typedAggregate(call, []*expr{fraction, key}, keys, filter)
+		return with(fraction)
 	}
 	fractions := b.coerce(args[0], value.TypeDouble())
 	if fractions.val.Kind != value.Array {

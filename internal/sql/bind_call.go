@@ -41,6 +41,8 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 		return b.ranking(s, e, result)
 	case name == "now":
 		return now
+	case name == "greatest", name == "least":
+		return b.byPosition(b.exprs(s, e.Args), func(args []*expr) *expr { return b.apply(name, e.Span, args...) })
 	}
 	return b.apply(name, e.Span, b.exprs(s, e.Args)...)
 }
@@ -95,6 +97,7 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 		return args, value.Type{}
 	}
 	args = b.relateArguments(op, at, slices.Clone(args))
+	b.textArguments(op, f, at, args)
 	if f[0].Params != nil && f[0].Params[0] == function.JSON && len(args) > 0 {
 		args[0] = asJSON(args[0])
 	}

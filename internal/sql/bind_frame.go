@@ -59,6 +59,9 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	b.inWindow = true
 	call := b.call(s, &plain)
 	b.inWindow = false
+	if call.op == opEnumLabel && call.args[0].isAggregate() { // see byPosition
+		return call.with([]*expr{w.over(call.args[0], w.bounds), call.args[1]})
+	}
 	if !call.isAggregate() {
 		return b.fail(e.Name.Span, "%s is neither an aggregate nor a window function, so it does not take OVER",
 			e.Name.Text)

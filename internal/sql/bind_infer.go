@@ -19,12 +19,14 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 		return each(args, b.predicate), value.TypeBoolean()
 	case "is null":
 		return args, value.TypeBoolean()
-	case "=", "<>", "<", "<=", ">", ">=", "in":
-		return b.compared(at, args, true), value.TypeBoolean()
+	case "=", "<>", "in":
+		return b.equatable(b.compared(at, args, true)), value.TypeBoolean()
+	case "<", "<=", ">", ">=":
+		return b.orderable(b.compared(at, args, true)), value.TypeBoolean()
 	case "is distinct":
-		return b.compared(at, args, false), value.TypeBoolean()
+		return b.equatable(b.compared(at, args, false)), value.TypeBoolean()
 	case "nullif":
-		args = b.compared(at, args, false)
+		args = b.equatable(b.compared(at, args, false))
 		return args, args[0].typ
 	case "+", "-", "*", "/", "%":
 		return b.inferArithmetic(op[0], at, args[0], args[1])
@@ -99,6 +101,9 @@ func commonType(exprs []*expr) value.Type {
 		if _, err := readLiteral(e.val, common); err != nil {
 			return value.Type{}
 		}
+		if common.IsEnum() && !slices.Contains(common.Labels(), e.val.S) {
+			common = value.TypeText()
+		}
 	}
 	return common
 }
@@ -106,6 +111,9 @@ func commonType(exprs []*expr) value.Type {
 // widen converts e to a type that holds all its values.
 func (b *binder) widen(e *expr, to value.Type) *expr {
 	e = b.coerce(e, to)
+	if to.Known() && !to.IsChar() {
+		e = b.unpadded(e)
+	}
 	if e.typ.Kind == to.Kind && (to.Kind != value.Double || e.typ == to) {
 		return e
 	}

@@ -15,9 +15,9 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 	if result.op != opOver {
 		b.frame(e.Over) // a ranking ignores its frame, which must still be valid
 	}
-	args := b.exprs(s, e.Over.PartitionBy)
+	args := each(b.exprs(s, e.Over.PartitionBy), b.groupable)
 	for _, o := range e.Over.OrderBy {
-		args = append(args, b.expr(s, o.Expr))
+		args = append(args, b.sortable(b.expr(s, o.Expr)))
 		result.directions = append(result.directions, direction{o.Descending, o.NullsFirst})
 	}
 	for i, a := range args {
@@ -77,7 +77,8 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 
 // distinctOn keeps the first row of each key of DISTINCT ON. The keys must come first in the order, if there is one.
 func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr, among choice) node {
-	s := &sort{base: b.base(q.Select.DistinctOn[0].Span), choice: among, input: n, partition: keys, limit: 1}
+	s := &sort{base: b.base(q.Select.DistinctOn[0].Span), choice: among, input: n, limit: 1}
+	s.partition = each(keys, b.groupable)
 	s.rank = s.newColumn()
 	for i, e := range order {
 		if slices.ContainsFunc(keys, e.similar) {
@@ -86,7 +87,7 @@ func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr, among 
 		if slices.ContainsFunc(keys, func(key *expr) bool { return !slices.ContainsFunc(order[:i], key.similar) }) {
 			b.fail(e.span, "ORDER BY must start with the expressions of DISTINCT ON")
 		}
-		s.order = append(s.order, e)
+		s.order = append(s.order, b.sortable(e))
 		s.directions = append(s.directions, direction{q.OrderBy[i].Descending, q.OrderBy[i].NullsFirst})
 	}
 	return s

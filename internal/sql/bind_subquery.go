@@ -210,6 +210,11 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 		hasNull = b.summarize(sub, rows, at, nullFlag(rows.values[0]))[0]
 	} else {
 		v := rows.values[0]
+		if v.typ.IsEnum() && op != "<>" { // so that min and max follow its order
+			operands := b.orderable(b.compared(at, []*expr{x, v}, true))
+			x = operands[0]
+			v = operands[1]
+		}
 		results := b.summarize(sub, rows, at, nullFlag(v), aggregateOf("min", v, at), aggregateOf("max", v, at))
 		hasNull = results[0]
 		matches = b.apply("or", at, b.apply(op, at, x, results[1]), b.apply(op, at, x, results[2]))

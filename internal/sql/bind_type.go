@@ -15,6 +15,9 @@ func parseType(written syntax.Type) (value.Type, error) {
 	if len(written.Modifiers) > 0 {
 		text += "(" + strings.Join(each(written.Modifiers, strconv.Itoa), ",") + ")"
 	}
+	if len(written.Labels) > 0 {
+		text = value.EnumType(written.Labels).String()
+	}
 	if written.Array {
 		text += "[]"
 	}
@@ -69,6 +72,8 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	}
 	isLocal := to.Kind == value.Timestamp && !to.IsZoned()
 	switch from := e.typ; {
+	case from.IsChar() && !to.IsChar():
+		e = b.unpadded(e)
 	case from == value.TypeDouble() && to.Kind == value.Numeric:
 		// A double that a view has written as JSON must not count as a number with exact digits.
 		e = b.castAt(e, from, at)

@@ -1,6 +1,8 @@
 package sql
 
 import (
+	"errors"
+	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/sql/sqlstate"
@@ -31,6 +33,12 @@ func conversionOf(op string) conversion {
 		}
 	case opLocalTime:
 		return func(v, _ value.Value) (value.Value, error) { return value.ParseLocalTime(v.S) }
+	case opEnumPosition:
+		return newEnumPosition()
+	case opEnumLabel:
+		return newEnumLabel()
+	case opPadded:
+		return pad
 	case opToZone:
 		return newZoneShift(value.ToZone)
 	case opFromZone:
@@ -64,6 +72,8 @@ func (c compiler) conversion(e *expr, convert conversion) eval {
 		switch {
 		case err == nil:
 			return c.problems.limitBuilt(e, v)
+		case errors.Is(err, errLabel):
+			c.problems.fail(fmt.Errorf("%w: %s; %s", err, first.Describe(), labelAdvice))
 		case e.op == opToZone, e.op == opFromZone:
 			return c.problems.report(e, err, becomesNull, first, last)
 		}

@@ -25,6 +25,8 @@ type latest struct {
 	// history makes the result all versions of the rows, without retractions. In one that ends a row, deleted is
 	// true, and the pseudo-columns are those of the record that ends it. The node must be ordered.
 	history bool
+	// complete means that a value which the topic does not show is an error, and not NULL; see gaps.
+	complete bool
 
 	viewKey []*column // of a view that has its whole key among its columns
 }
@@ -67,6 +69,10 @@ func (l *latest) describe(q *Query) (string, []node) {
 }
 
 func (l *latest) start(r *run, out sink) {
+	if l.complete {
+		l.startComplete(r, out)
+		return
+	}
 	if l.ordered {
 		l.input.start(r, engine.CurrentRows(r.stateOf(&l.base), l.tableSpec(r), out))
 		return
@@ -135,13 +141,14 @@ func (l *latest) ended(row, event value.Row) value.Row {
 
 func (l *latest) stored() (string, fields) {
 	return "latest", fields{
-		"input":   &l.input,
-		"store":   &l.store,
-		"keys":    &l.keys,
-		"deleted": &l.deleted,
-		"from":    &l.from,
-		"ordered": &l.ordered,
-		"event":   &l.event,
-		"history": &l.history,
+		"input":    &l.input,
+		"store":    &l.store,
+		"keys":     &l.keys,
+		"deleted":  &l.deleted,
+		"from":     &l.from,
+		"ordered":  &l.ordered,
+		"event":    &l.event,
+		"history":  &l.history,
+		"complete": &l.complete,
 	}
 }

@@ -59,6 +59,7 @@ type run struct {
 	task      *task             // nil unless the query is persistent
 	version1  bool              // see compiler.version1
 	summaries []func() []string // return the warnings of operators
+	gaps      []*gaps           // of the change tables
 
 	shown        time.Time       // when Progress was last called
 	lateWarned   time.Time       // when late rows were last reported
@@ -86,6 +87,9 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 	if err == nil || r.Follow && ctx.Err() != nil { // cancellation is the normal end of a live query
 		r.ended = true
 		r.report(time.Now())
+		if gap := r.firstGap(); gap != nil && r.Follow { // it has not lasted yet
+			return gap
+		}
 	}
 	return err
 }
@@ -237,6 +241,7 @@ func (r *run) process(f polled) error {
 	}
 	if err == nil && r.Follow {
 		r.report(f.Time)
+		err = r.checkGaps(f.Time)
 	}
 	return err
 }

@@ -35,6 +35,8 @@ type Table struct {
 
 	// ViewKey names the members of the record keys of a Keyed view, if they all are columns.
 	ViewKey []string `json:"view_key,omitempty"`
+
+	filled []string // see rowFormat.Filled; Current sets it
 }
 
 // FormatDebezium is the format of a table whose topic a change data capture connector writes.
@@ -109,5 +111,7 @@ func (t Table) rowFormat() *rowFormat {
 		OnlyEvents:  t.OnlyEvents,
 		Inferred:    t.InferredColumns,
 		Placeholder: t.Placeholder,
+		Exact:       t.Format == FormatDebezium,
+		Filled:      t.filled,
 	}
 }

@@ -62,6 +62,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 		deleted:  ref(s.pseudoColumn(deletedColumn), name.Span),
 		local:    t.Keyed,
 		together: t.Format == FormatDebezium,
+		complete: t.Format == FormatDebezium,
 	}
 	// A view that reads a view needs no repartition, and stops if that one gets more partitions.
 	l.ordered = !t.Keyed || !b.persistent

@@ -20,7 +20,9 @@ func isUnavailable(v value.Value) bool {
 type encoding struct {
 	debezium  bool   // the defaults of Debezium's connectors apply
 	hasSchema bool   // the decoder has already applied the logical types
-	protobuf  bool   // its converter writes Debezium's logical types as plain numbers and text
+	protobuf  bool   // its converter may write Debezium's logical types as plain numbers and text
+	exact     bool   // see rowFormat.Exact
+	logical   string // the name of the value's schema, if it has one
 	connector string // such as "mysql"; "" if unknown
 }
 
@@ -43,6 +45,10 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 	if err != nil && severityOf(err) == ambiguousValue {
 		return value.Value{}, err
 	}
+	outOfRange := enc.exact && written.Kind == value.Bigint && v.Kind == value.Text // see package decode
+	if outOfRange {
+		written = v
+	}
 	if err == nil && !v.IsNull() {
 		v, err = c.cast(v)
 	}
@@ -51,7 +57,7 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 	}
 
 	level := invalidValue
-	if enc.debezium && (enc.hasSchema || isNotFinite(written)) {
+	if enc.debezium && (enc.hasSchema || isNotFinite(written) || outOfRange) {
 		level = lostValue
 	}
 	return value.Value{}, faultf(level, "column %s is %s, and cannot have the %s%s",
@@ -76,6 +82,11 @@ func (c *typedColumn) cast(v value.Value) (value.Value, error) {
 // advice returns a clause on the likely reason why a value does not fit the column, or "".
 func (c *typedColumn) advice(v value.Value, enc encoding) string {
 	switch {
+	case enc.exact && (isNotFinite(v) || c.typ.Kind.Class() == value.Timestamp && v.Kind == value.Text):
+		return "; SQL has no NaN or infinity, and only the years 1 to 9999: change the value, leave the column out " +
+			"of the query, or declare it as text"
+	case enc.exact && enc.hasSchema:
+		return "; if its type has changed, " + snapshotAdvice + ", and create the view or the declared table again"
 	case isNotFinite(v):
 		return ""
 	case enc.hasSchema:
@@ -109,7 +120,7 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 	case kind == value.Bytea && v.Kind == value.Text:
 		data, err := base64.StdEncoding.DecodeString(v.S)
 		return value.Binary(view(data)), err
-	case kind == value.Null && v.Kind == value.Text && (!enc.hasSchema || enc.protobuf):
+	case kind == value.Null && v.Kind == value.Text && (!enc.hasSchema || enc.protobuf && enc.logical == ""):
 		if parsed, ok := value.ParseJSON(v.S); ok {
 			return parsed, nil
 		}

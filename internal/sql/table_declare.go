@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -96,7 +97,7 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 	if b.err != nil {
 		return t, b.err
 	}
-	if isDebezium && t.InferredColumns && newest.format == decode.Protobuf {
+	if isDebezium && t.InferredColumns && newest.losesTypes {
 		o.Warn(fmt.Sprintf("topic %s has Protobuf, whose converter leaves out Debezium's logical types: dates and "+
 			"times are integers, and timestamptz, uuid and json are text, unless you declare the columns", t.Topic))
 	}
@@ -106,7 +107,7 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 			t.Topic))
 	}
 	if isDebezium {
-		warnOfLossyEncodings(t.Topic, newest.row, o.Warn)
+		warnOfIntervals(t.Topic, newest.row, o.Warn)
 	}
 	return t, checkRecords(ctx, t, newest, o)
 }
@@ -128,28 +129,20 @@ func (t *Table) RecallIntegers(statement string) {
 // microDuration is the schema of an interval that the connector has converted to microseconds.
 const microDuration = "io.debezium.time.MicroDuration"
 
-// warnOfLossyEncodings names the columns whose values the connector's defaults change in ways that no record shows.
-func warnOfLossyEncodings(topic string, row *decode.Schema, warn func(string)) {
+// warnOfIntervals names the columns whose intervals cannot have months.
+func warnOfIntervals(topic string, row *decode.Schema, warn func(string)) {
 	if row == nil {
 		return
 	}
-	var defaulted, intervals []string
+	var intervals []string
 	for _, f := range row.Fields {
-		name := syntax.Printable(syntax.Quote(f.Name))
-		if f.Schema.Optional && f.Schema.HasDefault {
-			defaulted = append(defaulted, name)
-		}
 		if f.Schema.Name == microDuration {
-			intervals = append(intervals, name)
+			intervals = append(intervals, syntax.Printable(syntax.Quote(f.Name)))
 		}
-	}
-	if len(defaulted) > 0 {
-		warn(fmt.Sprintf("topic %s: a NULL in %s reads as the column's default, unless the connector has had "+
-			"value.converter.replace.null.with.default=false since its snapshot", topic, strings.Join(defaulted, ", ")))
 	}
 	if len(intervals) > 0 {
-		warn(fmt.Sprintf("topic %s: a month in %s reads as 30.4375 days; to keep PostgreSQL's months, set "+
-			"interval.handling.mode=string in the connector, and take a new snapshot",
+		warn(fmt.Sprintf("topic %s: a month in %s stops the connector or, with interval.handling.mode=numeric, reads "+
+			"as 30.4375 days; to keep months, set interval.handling.mode=string in the connector, and take a new snapshot",
 			topic, strings.Join(intervals, ", ")))
 	}
 }
@@ -223,12 +216,16 @@ func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
 	d := newTableDecoder(t.rowFormat(), t.Topic, decode.New(o.Registry, t.Topic))
 	var records, broken int64
 	var example string
+	lengths := make([]textLengths, len(d.columns))
 	err := readTail(ctx, o.Source, t.Topic, longTail, func(r *kgo.Record) error {
 		if r.Value == nil && len(t.PrimaryKey) == 0 {
 			return nil
 		}
 		records++
 		_, err := d.read(r)
+		for i, v := range d.cells {
+			lengths[i].add(v)
+		}
 		if err == nil || severityOf(err) == harmless {
 			return nil
 		}
@@ -258,8 +255,33 @@ func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
 			o.Warn(fmt.Sprintf("topic %s: no record has the column %s, so it is NULL (%s read)",
 				t.Topic, syntax.Printable(syntax.Quote(c.Name)), sample))
 		}
+		if l := lengths[i]; d.Debezium && l.padded && !l.vary && !c.typ.IsChar() {
+			o.Warn(fmt.Sprintf("topic %s: the column %s looks like a char(%d), but is text, whose trailing spaces "+
+				"count; declare its type, or set the connector's datatype.propagate.source.type=.+[.]BPCHAR",
+				t.Topic, syntax.Printable(syntax.Quote(c.Name)), l.first))
+		}
 	}
 	return nil
+}
+
+// textLengths finds a column whose values are padded to one length.
+type textLengths struct {
+	first        int
+	seen         bool
+	vary, padded bool
+}
+
+func (l *textLengths) add(v value.Value) {
+	if v.Kind != value.Text {
+		return
+	}
+	length := utf8.RuneCountInString(v.S)
+	if !l.seen {
+		l.seen = true
+		l.first = length
+	}
+	l.vary = l.vary || length != l.first
+	l.padded = l.padded || strings.HasSuffix(v.S, " ")
 }
 
 // Named returns the one of all that a name in a statement means: a topic, a view or a declared table.

@@ -26,6 +26,10 @@ type rowFormat struct {
 	// Inferred means that the types are those of the records at one time, and not limits that a user has set.
 	Inferred    bool   `json:"inferred,omitempty"`
 	Placeholder string `json:"placeholder,omitempty"`
+	// Exact means that a value which the table cannot show becomes a gap, and not NULL.
+	Exact bool `json:"exact,omitempty"`
+	// Filled names the columns that are gaps in a record whose schema lacks them.
+	Filled []string `json:"filled,omitempty"`
 }
 
 // UnmarshalJSON rejects what this release does not know.
@@ -58,6 +62,8 @@ type tableDecoder struct {
 	byName   map[string]int // indexes of columns
 	keys     []int          // indexes of columns
 	seen     []bool         // for each column, whether a record had it
+	schema   *decode.Schema // of the last row
+	written  []written      // for each column, in that schema
 
 	// The state of the current record.
 	payload decode.Payload
@@ -79,6 +85,7 @@ func newTableDecoder(f *rowFormat, topic string, payloads *decode.Decoder) *tabl
 		t.columns = append(t.columns, typedColumn{TableColumn: c, typ: typ, inferred: f.Inferred})
 	}
 	t.seen = make([]bool, len(t.columns))
+	t.written = make([]written, len(t.columns))
 	t.cells = make(value.Row, len(t.columns))
 	t.exact = make([]bool, len(t.columns))
 	return t
@@ -122,7 +129,8 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	if err != nil {
 		return e, err
 	}
-	t.enc = encoding{debezium: t.Debezium, hasSchema: p.Schema != nil, protobuf: p.Format == decode.Protobuf}
+	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, hasSchema: p.Schema != nil}
+	t.enc.protobuf = p.Format == decode.Protobuf
 	if p.IsNull() {
 		e.Kind = engine.Tombstone
 		if r.Key == nil && t.Debezium { // it follows the delete event of a table without a key
@@ -142,6 +150,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	case t.OnlyEvents:
 		return e, faultf(malformed, "the value is not a change event")
 	}
+	t.useSchema(p.Schema)
 	t.restoreKinds(r)
 	if err := t.readKey(r); err != nil {
 		return e, err
@@ -158,6 +167,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 
 func (t *tableDecoder) readEvent(r *kgo.Record, change changeEvent) (e engine.TableEvent, err error) {
 	e = plainEvent(r)
+	t.useSchema(t.payload.Schema.Field("after"))
 	e.Version.Emitted = change.emitted
 	t.enc.connector, e.Version.Source = change.origin()
 	if e.Kind, err = change.kind(r); err != nil {
@@ -197,6 +207,22 @@ func (t *tableDecoder) reset() {
 	t.marked = false
 }
 
+// columnNamed returns the index of the column of a field, or -1, and whether their names have the same case.
+func (t *tableDecoder) columnNamed(name string) (index int, exact bool) {
+	if i, found := t.byName[name]; found {
+		return i, true
+	}
+	matches := func(c typedColumn) bool { return !c.Quoted && strings.EqualFold(c.Name, name) }
+	return slices.IndexFunc(t.columns, matches), false
+}
+
+// convert returns the value of a cell, which is not NULL, as one of its column.
+func (t *tableDecoder) convert(column int) (value.Value, error) {
+	enc := t.enc
+	enc.logical = t.written[column].name
+	return t.columns[column].convert(t.cells[column], enc)
+}
+
 // extract sets the cells to the members of an object as they are, and reports whether that was valid.
 func (t *tableDecoder) extract(members value.Items) bool {
 	for members.Next() {
@@ -205,12 +231,7 @@ func (t *tableDecoder) extract(members value.Items) bool {
 			v := members.Value()
 			t.marked = v.IsTrue() || v.Kind == value.Text && v.S == "true"
 		}
-		i, exact := t.byName[name]
-		if !exact {
-			i = slices.IndexFunc(t.columns, func(c typedColumn) bool {
-				return !c.Quoted && strings.EqualFold(c.Name, name)
-			})
-		}
+		i, exact := t.columnNamed(name)
 		if i < 0 || !exact && t.exact[i] {
 			continue
 		}
@@ -240,7 +261,13 @@ func (t *tableDecoder) restoreKinds(r *kgo.Record) {
 func (t *tableDecoder) convertValues() (fault error) {
 	placeholder := cmp.Or(t.Placeholder, decode.DefaultPlaceholder)
 	for i, v := range t.cells {
-		if v.IsNull() || slices.Contains(t.keys, i) {
+		if slices.Contains(t.keys, i) {
+			continue
+		}
+		if v.IsNull() {
+			if lack := t.written[i].lack; lack != nil {
+				t.cells[i] = lost(lack)
+			}
 			continue
 		}
 		if decode.IsUnavailable(v, placeholder) {
@@ -248,7 +275,10 @@ func (t *tableDecoder) convertValues() (fault error) {
 			continue
 		}
 		var err error
-		t.cells[i], err = t.columns[i].convert(v, t.enc)
+		t.cells[i], err = t.convert(i)
+		if err != nil && t.Exact && severityOf(err) == lostValue {
+			t.cells[i] = lost(err)
+		}
 		if err != nil && (fault == nil || severityOf(err) > severityOf(fault)) {
 			fault = err
 		}
@@ -281,13 +311,16 @@ func (t *tableDecoder) readKey(r *kgo.Record) error {
 			continue
 		}
 		var err error
-		if t.cells[i], err = t.columns[i].convert(t.cells[i], t.enc); err == nil {
+		if t.cells[i], err = t.convert(i); err == nil {
 			continue
 		}
-		if severityOf(err) == lostValue { // without its key, the change cannot be applied
-			return faultf(invalidValue, "%v", err)
+		switch {
+		case severityOf(err) != lostValue:
+			return err
+		case t.Exact: // without its key, the change cannot be applied
+			return faultf(ambiguousValue, "%v", err)
 		}
-		return err
+		return faultf(invalidValue, "%v", err)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ const (
 	// malformed is a record that is no row. It is skipped.
 	malformed
 	// lostValue is a valid change with a value that its column cannot have. Skipping it would keep an outdated
-	// row, so the value is NULL. It fails a strict query.
+	// row, so the value is a gap. Without rowFormat.Exact it is NULL, and fails a strict query.
 	lostValue
 	// invalidValue is a row with a value that its column cannot have. It is skipped, and fails a strict query.
 	invalidValue
@@ -73,21 +73,22 @@ func faultValue(err error, topic string, r *kgo.Record) value.Value {
 // that are to be skipped.
 func (s *scan) reportFaults(r *run, out sink) sink {
 	at := slices.IndexFunc(s.layout, func(c *column) bool { return c.pseudo == faultColumn })
-	return &faultFilter{sink: out, problems: r.problems, span: s.span, fault: at}
+	return &faultFilter{sink: out, problems: r.problems, span: s.span, fault: at, exact: s.table.Exact}
 }
 
 type faultFilter struct {
 	sink
 	problems *problems
 	span     syntax.Span
-	fault    int // the index of faultColumn
+	fault    int  // the index of faultColumn
+	exact    bool // see rowFormat.Exact
 }
 
 func (f *faultFilter) Push(batch []Change) error {
 	kept := batch[:0]
 	for _, c := range batch {
 		fault := c.Value[f.fault]
-		if fault.IsNull() {
+		if fault.IsNull() || f.exact && severity(fault.S[0]) == lostValue {
 			kept = append(kept, c)
 			continue
 		}

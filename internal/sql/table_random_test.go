@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/sql"
 )
 
 // capturedChange is a change in the log of a simulated database.
@@ -37,6 +38,7 @@ type capture struct {
 	partitions      [][]*kgo.Record
 	inUse           int  // the number of partitions that the topic has so far
 	grows           bool // it gets more
+	movesValues     bool // a key change leaves the large value out
 	tombstones      bool // a delete has one
 	copiesTruncates bool // to each partition, as Ottla's connector does
 	clock           int  // in microseconds
@@ -79,10 +81,10 @@ func (c *capture) change(step int) {
 		delete(c.rows, id)
 		c.rows[other] = capturedRow{step, row.text}
 		add("d", id, "", "__debezium.newkey")
-		if c.grows { // a value is not followed across both a key change and added partitions
-			add("c", other, row.text, "__debezium.oldkey")
-		} else {
+		if c.movesValues {
 			add("c", other, unchanged, "__debezium.oldkey")
+		} else {
+			add("c", other, row.text, "__debezium.oldkey")
 		}
 	case choice < 34:
 		c.rows[id] = capturedRow{step, row.text}
@@ -127,6 +129,23 @@ func (c *capture) emit(change capturedChange) {
 	}
 }
 
+// snapshot emits the current rows.
+func (c *capture) snapshot(step int) {
+	for _, id := range slices.Sorted(maps.Keys(c.rows)) {
+		after := fmt.Sprintf(`{"id":%d,"n":%d,"text":%q}`, id, c.rows[id].n, c.rows[id].text)
+		c.emit(capturedChange{op: "r", id: id, after: after, lsn: 100 + step, commit: step})
+	}
+}
+
+// expectRowsOrAdvice lets a query fail if it cannot follow a large value across a key change and added partitions.
+func expectRowsOrAdvice(t *testing.T, data topics, table sql.Table, want string) {
+	t.Helper()
+	got, err := setup{tables: []sql.Table{table}}.run(t, data, `SELECT * FROM t ORDER BY id`)
+	if err == nil && got.String() != want || err != nil && !strings.Contains(err.Error(), "incremental snapshot") {
+		t.Errorf("got %v and %v\nwant %s", got, err, want)
+	}
+}
+
 // records returns the topic in an order in which a consumer may read it.
 func (c *capture) records() (all []*kgo.Record) {
 	left := slices.Clone(c.partitions)
@@ -152,6 +171,7 @@ func TestChangeTableEqualsItsSource(t *testing.T) {
 		c.copiesTruncates = c.IntN(2) == 0
 		restarts := c.IntN(2) == 0
 		c.grows = c.IntN(2) == 0
+		c.movesValues = !c.grows || s%4 > 0
 		for step := range steps {
 			c.change(step)
 		}
@@ -172,6 +192,11 @@ func TestChangeTableEqualsItsSource(t *testing.T) {
 		data := topics{"t": c.records()}
 		table, _, err := createTable(t, data, `CREATE TABLE t (id int, n int, text text) WITH (format = 'debezium')`)
 		must(t, err)
+		if c.grows && c.movesValues {
+			expectRowsOrAdvice(t, data, table, strings.Join(want, "; "))
+			c.snapshot(steps)
+			data["t"] = c.records()
+		}
 		if got, _ := tableRows(t, data, table, `SELECT * FROM t`, c.Rand); got != strings.Join(want, "; ") {
 			t.Errorf("seed %d (restarts %t, grows %t, copies %t):\n got %s\nwant %s",
 				s, restarts, c.grows, c.copiesTruncates, got, strings.Join(want, "; "))

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -52,12 +53,13 @@ func readTail(ctx context.Context, source Source, topic string, offsets int64, f
 // shape is what a record, or a registry, shows of a table.
 type shape struct {
 	isEvent bool
-	format  decode.Format
 	row     *decode.Schema // nil if the record has no schema
 	key     []string       // the fields of the record's key
 	hasKey  bool           // the record has a key, with or without fields
 	// losesNulls means that the converter writes a zero value for NULL.
 	losesNulls bool
+	// losesTypes means that it leaves out Debezium's logical types.
+	losesTypes bool
 
 	emitted, timestamp int64
 }
@@ -85,8 +87,8 @@ func shapeOf(d *decode.Decoder, r *kgo.Record) (s shape, ok bool, err error) {
 	}
 	e, isEvent := readChangeEvent(p.Fields())
 	s = shape{isEvent: isEvent, row: p.Schema, hasKey: r.Key != nil, timestamp: r.Timestamp.UnixMilli()}
-	s.format = p.Format
 	s.losesNulls = losesNulls(p.Format, p.Schema)
+	s.losesTypes = losesTypes(p.Format, p.Schema)
 	if isEvent {
 		s.row = p.Schema.Field("after")
 		s.emitted = e.emitted
@@ -116,6 +118,17 @@ func losesNulls(format decode.Format, s *decode.Schema) bool {
 		kind := f.Schema.Kind
 		return f.Schema.Optional && (kind == value.Bigint || kind == value.Text)
 	})
+}
+
+// losesTypes reports whether ProtobufConverter has named no logical type in a value, its row or its source.
+func losesTypes(format decode.Format, s *decode.Schema) bool {
+	namesType := func(s *decode.Schema) bool {
+		return s != nil && slices.ContainsFunc(s.Fields, func(f decode.Field) bool {
+			isMessage := f.Schema.Fields != nil // its name is no logical type
+			return !isMessage && strings.HasPrefix(f.Schema.Name, "io.debezium.")
+		})
+	}
+	return format == decode.Protobuf && !namesType(s) && !namesType(s.Field("after")) && !namesType(s.Field("source"))
 }
 
 func fieldNames(s *decode.Schema) []string {
@@ -164,8 +177,8 @@ func registeredShape(topic string, registry decode.Registry) (s shape, found boo
 	if err != nil || codec.Schema == nil {
 		return s, false
 	}
-	s.format = codec.Format
 	s.losesNulls = losesNulls(codec.Format, codec.Schema)
+	s.losesTypes = losesTypes(codec.Format, codec.Schema)
 	s.row = codec.Schema
 	if after := s.row.Field("after"); after != nil && s.row.Field("op") != nil {
 		s.isEvent = true
@@ -194,14 +207,19 @@ func (s shape) columns() (all []TableColumn) {
 
 // Current returns the table as a query that starts now sees it: what is inferred comes from its newest record.
 func (t Table) Current(ctx context.Context, o Options) (Table, error) {
-	if err := t.checkSupported(); err != nil || !t.InferredColumns {
+	if err := t.checkSupported(); err != nil || !t.InferredColumns && !t.OnlyEvents {
 		return t, err
 	}
 	s, found, err := newestShape(ctx, t.Topic, o)
 	if err != nil || !found || len(s.columns()) == 0 {
 		return t, err
 	}
-	t.Columns = s.columns()
+	if t.InferredColumns {
+		t.Columns = s.columns()
+	}
+	if s.isEvent {
+		t.filled = s.filled(t.Columns)
+	}
 	if t.InferredKey && len(s.key) > 0 {
 		t.PrimaryKey = s.key
 	}

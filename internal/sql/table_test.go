@@ -230,10 +230,8 @@ func TestTables(t *testing.T) {
 				event(1, "c", "null", `{"id":1,"n":1,"s":"long","b":"AQ==","j":"[1]"}`),
 				event(1, "u", "null", `{"id":1,"n":2,"s":"__debezium_unavailable_value",`+
 					`"b":"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==","j":"__debezium_unavailable_value"}`),
-				event(2, "u", "null", `{"id":2,"n":2,"s":"__debezium_unavailable_value"}`),
 			},
-			rows:  `1 2 "long" "\\x01" [1]; 2 2 null null null`,
-			warns: "REPLICA IDENTITY FULL",
+			rows: `1 2 "long" "\\x01" [1]`,
 		},
 		{
 			name:   "a source table without a key",
@@ -286,6 +284,7 @@ func TestTables(t *testing.T) {
 func TestCreateTableChecksRecords(t *testing.T) {
 	const debezium = ` WITH (format = 'debezium')`
 	schemaless := event(1, "c", "null", `{"id":1,"total":"BOI=","at":1700000000000}`)
+	padded := event(1, "c", "null", `{"id":1,"c":"a  "}`)
 	keyless := strings.Replace(
 		eventWithSchema(1, `{"field":"n","type":"int32"}`, "c", `{"id":1,"n":1}`), idKey(1), "NULL", 1,
 	)
@@ -296,8 +295,9 @@ func TestCreateTableChecksRecords(t *testing.T) {
 		create, line string
 		fails, warns string
 	}{
-		{create: `t` + debezium, line: withField(`"optional":true,"default":0`), warns: "a NULL in n reads as"},
-		{create: `t` + debezium, line: withField(`"optional":false,"default":0`)},
+		{create: `t` + debezium, line: withField(`"optional":true,"default":0`)},
+		{create: `t (id int, c text)` + debezium, line: padded, warns: "looks like a char(3)"},
+		{create: `t (id int, c char(3))` + debezium, line: padded},
 		{create: `t` + debezium, line: withField(`"name":"io.debezium.time.MicroDuration"`), warns: "a month in n"},
 		{create: `t` + debezium, fails: "has no rows"},
 		{create: `t` + debezium, line: schemaless, fails: "have no schema; declare them"},

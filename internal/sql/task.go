@@ -21,15 +21,17 @@ type task struct {
 	plan     *Plan
 	stage    *stage
 	run      *run
-	scans    []*taskScan              // all read the stage's one topic; a task has either scans or readers
-	readers  []*exchangeReader        // parallel to stage.inputs
-	records  []kgo.Record             // reused by convert
-	pointers []*kgo.Record            // to the elements of records
-	heard    int64                    // the wall time of the last record
-	warned   bool                     // Tick has reported the likely mistakes
-	noticed  func(engine.Round) error // takes the notices of the readers; may be nil
-	tickers  []func() error           // of the operators that follow the wall clock
-	late     bool                     // a row has been late since the task was opened
+	scans    []*taskScan                  // all read the stage's one topic; a task has either scans or readers
+	readers  []*exchangeReader            // parallel to stage.inputs
+	records  []kgo.Record                 // reused by convert
+	pointers []*kgo.Record                // to the elements of records
+	heard    int64                        // the wall time of the last record
+	warned   bool                         // Tick has reported the likely mistakes
+	noticed  func(engine.Round) error     // takes the notices of the readers; may be nil
+	tickers  []func() error               // of the operators that follow the wall clock
+	onGap    func(task any, cause string) // see TaskOptions.Gap
+	gap      string                       // the cause that it got last
+	late     bool                         // a row has been late since the task was opened
 }
 
 // taskScan is a scan in a task.
@@ -43,6 +45,7 @@ type taskScan struct {
 func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topology.Task, err error) {
 	defer recoverAsError(&err)
 	t := &task{ctx: ctx, plan: p, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
+	t.onGap = o.Gap
 	t.run = &run{
 		Options:  Options{Follow: true, Registry: o.Registry, Warn: o.Warn},
 		ctx:      context.Background(),
@@ -66,7 +69,11 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 			return nil, err
 		}
 	}
-	return t, t.run.env.Err()
+	if err := t.run.env.Err(); err != nil {
+		return nil, err
+	}
+	t.reportGap(t.run.firstGap())
+	return t, nil
 }
 
 // recoverAsError turns a panic into an error. A runner may be inside a broker, and runs stored plans.
@@ -226,6 +233,7 @@ func (t *task) Flush() (err error) {
 	err = cmp.Or(env.Flush(), t.run.problems.err) // rows that were computed since that error may be wrong
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
+	t.reportGap(t.run.firstGap())
 	t.ctx.Corrected(env.Corrected)
 	env.Corrected = 0
 	if env.Late > 0 {
@@ -270,4 +278,15 @@ func (t *task) countBad(n int64, cause string) {
 	}
 }
 
-func (*task) Close() {}
+func (t *task) reportGap(gap error) {
+	cause := ""
+	if gap != nil {
+		cause = gap.Error()
+	}
+	if cause != t.gap && t.onGap != nil {
+		t.gap = cause
+		t.onGap(t, cause)
+	}
+}
+
+func (t *task) Close() { t.reportGap(nil) }

@@ -13,6 +13,9 @@ type TaskOptions struct {
 	Registry decode.Registry
 	// Warn gets problems that are not those of a record. Tasks call it concurrently.
 	Warn func(string)
+	// Gap gets the reason why the results of a task are incomplete, or "" when they no longer are. The first argument
+	// identifies the task. Tasks call it concurrently, and keep running. It may be nil.
+	Gap func(task any, cause string)
 }
 
 // stage is a sub-topology: the steps between topics.

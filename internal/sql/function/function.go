@@ -110,6 +110,14 @@ func (f Function) IsAggregate() bool { return len(f) > 0 && f[0].fold != nil }
 // IsScalar reports whether Compile implements f.
 func (f Function) IsScalar() bool { return len(f) > 0 && (f[0].Run != nil || f[0].New != nil) }
 
+// TakesText reports whether a signature takes text as the argument at an index.
+func (f Function) TakesText(index int) bool {
+	return slices.ContainsFunc(f, func(s Signature) bool {
+		exists := index < len(s.Params) || s.Variadic
+		return exists && (s.param(index) == Text || s.param(index) == Setting)
+	})
+}
+
 // Unlimited is the most arguments of a variadic function.
 const Unlimited = math.MaxInt
 

@@ -43,6 +43,7 @@ type query struct {
 	recovered bool  // the current attempt was seen running
 	stopping  bool  // the current attempt has lost a topic
 	totals    totals
+	gaps      gaps
 }
 
 // totals are the counts of all attempts.
@@ -237,6 +238,7 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 		Grace:    q.Settings.Grace,
 		Registry: cfg.Registry,
 		Warn:     func(text string) { q.log.Warn(text) },
+		Gap:      q.gaps.set,
 	})
 	t.ResetAdvice = fmt.Sprintf("drop the query %s, and create it again", q.Name) // a reset would write its rows a second time
 	if q.Kind == catalog.View {
@@ -286,6 +288,10 @@ func (q *query) progress() (catalog.Progress, totals) {
 	p.StateBytes = s.StateBytes
 	p.LastBad = shortened(s.LastBad)
 	p.LastError = shortened(cmp.Or(s.LastError, p.LastError))
+	if cause := q.gaps.failure(s.Lag, time.Now()); cause != "" && p.State == catalog.Running {
+		p.State = catalog.Failed
+		p.LastError = shortened(cause)
+	}
 	if q.stopping {
 		p.State = catalog.Failed
 		p.LastError = shortened(q.failure.Error())

@@ -222,7 +222,8 @@ type Expr struct {
 // or timetz.
 type Type struct {
 	Name
-	Modifiers []int // a length, a precision, or a precision and a scale
+	Modifiers []int    // a length, a precision, or a precision and a scale
+	Labels    []string // of an enum
 	Array     bool
 }
 

@@ -24,7 +24,10 @@ func (p *parser) typeName() Type {
 		}
 	}
 
-	if p.accept("(") {
+	if word == "enum" && p.accept("(") {
+		t.Labels = list(p, p.enumLabel)
+		p.expect(")")
+	} else if p.accept("(") {
 		t.Modifiers = list(p, p.modifier)
 		p.expect(")")
 	}
@@ -40,6 +43,13 @@ func (p *parser) typeName() Type {
 	}
 	t.Span = p.since(t.Start)
 	return t
+}
+
+func (p *parser) enumLabel() string {
+	if p.peek().kind != stringToken {
+		p.unexpected("a label in single quotes")
+	}
+	return p.primary().Text
 }
 
 // modifier reads a length, a precision or a scale. A scale may be negative.

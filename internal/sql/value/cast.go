@@ -71,6 +71,8 @@ func CastTo(v Value, to Type) (Value, error) {
 		return v, nil
 	case to.Kind == Numeric:
 		return fitNumeric(v, to.Precision, to.Scale)
+	case to.IsChar():
+		return String(Padded(firstCharacters(v.S, to.Precision), to.Precision)), nil
 	case to.Kind == Text:
 		return String(firstCharacters(v.S, to.Precision)), nil
 	}

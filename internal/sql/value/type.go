@@ -24,6 +24,8 @@ type Type struct {
 	recordTime bool
 	// widened marks TypeWidenedInteger.
 	widened bool
+	// labels are those of an enum, or of the elements of an array.
+	labels string
 }
 
 const (
@@ -121,6 +123,9 @@ func (t Type) Element() Type {
 	}
 	t.Name = strings.TrimSuffix(t.Name, arraySuffix)
 	t.Kind = typeNamed(t.Name).Kind
+	if t.IsEnum() {
+		t.Kind = Text
+	}
 	return t
 }
 
@@ -135,7 +140,7 @@ func (t Type) IsZoned() bool { return t.Name == timestamptzName }
 
 // Unsized returns t without its modifiers.
 func (t Type) Unsized() Type {
-	return Type{Kind: t.Kind, Name: t.Name, recordTime: t.recordTime, widened: t.widened}
+	return Type{Kind: t.Kind, Name: t.Name, recordTime: t.recordTime, widened: t.widened, labels: t.labels}
 }
 
 // String returns the text that ParseType reads, such as numeric(10,2), or "" for the unknown type.
@@ -143,8 +148,12 @@ func (t Type) String() string {
 	switch {
 	case t.Kind == Array:
 		return t.Element().String() + arraySuffix
+	case t.IsEnum():
+		return enumString(t.Labels())
 	case !t.Sized:
 		return t.Name
+	case t.IsChar():
+		return fmt.Sprintf("char(%d)", t.Precision)
 	case t.Kind == Numeric:
 		return fmt.Sprintf("%s(%d,%d)", t.Name, t.Precision, t.Scale)
 	}
@@ -185,6 +194,10 @@ func typeNamed(name string) Type {
 		return TypeText()
 	case "varchar", "character varying", "char varying":
 		return TypeVarchar()
+	case "char", "character":
+		return CharType(1)
+	case charName:
+		return CharType(0)
 	case "boolean", "bool":
 		return TypeBoolean()
 	case "date":
@@ -215,6 +228,9 @@ func ParseType(text string) (Type, error) {
 		t, err := ParseType(element)
 		return ArrayOf(t), err
 	}
+	if text == enumName || strings.HasPrefix(text, enumName+"(") {
+		return parseEnum(text)
+	}
 	before, rest, sized := strings.Cut(text, "(")
 	list, after, _ := strings.Cut(rest, ")")
 	name := strings.Join(strings.Fields(strings.ToLower(before+" "+after)), " ")
@@ -244,13 +260,9 @@ func ParseType(text string) (Type, error) {
 }
 
 func unknownType(name, text string) error {
-	switch name {
-	case "timetz", "time with time zone":
+	if name == "timetz" || name == "time with time zone" {
 		return sqlstate.Errorf(sqlstate.FeatureNotSupported,
 			"the type %s is not supported; use time or timestamptz", name)
-	case "char", "character", "bpchar":
-		return sqlstate.Errorf(sqlstate.FeatureNotSupported,
-			"the type %s is not supported; use text or varchar", name)
 	}
 	return sqlstate.Errorf(sqlstate.UndefinedObject,
 		"unknown type %.60q: expected bigint, integer, numeric, double precision, real, text, boolean, date, time, "+
@@ -276,7 +288,7 @@ func withModifiers(t Type, name string, modifiers []int) (_ Type, expected strin
 		return TypeDouble(), ""
 	case name == "float":
 		return t, fmt.Sprintf("a precision from 1 to %d", doubleBits)
-	case t == TypeVarchar():
+	case t == TypeVarchar(), t.IsChar():
 		if !oneWithin(1, maxVarchar) {
 			return t, fmt.Sprintf("a length from 1 to %d", maxVarchar)
 		}
@@ -310,10 +322,12 @@ func CommonType(a, b Type) (Type, bool) {
 	if a == b {
 		return a, true
 	}
+	if a.Kind == Text && b.Kind == Text {
+		return commonText(a, b), true
+	}
 	// In each family, a type converts implicitly to the later ones.
 	for _, family := range [][]Type{
 		{TypeSmallint(), TypeInteger(), TypeWidenedInteger(), TypeBigint(), TypeNumeric(), TypeReal(), TypeDouble()},
-		{TypeVarchar(), TypeText()},
 		{TypeDate(), TypeTimestamp(), TypeRecordTime(), TypeTimestamptz()},
 		{TypeJSON(), TypeJSONB()},
 	} {

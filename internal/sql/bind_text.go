@@ -1,0 +1,134 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// The values of enums and of char(n) are text; those of char(n) have their trailing spaces. This file converts them
+// where PostgreSQL would not treat them as text.
+
+// unpadded returns a char as text, without its trailing spaces. It returns other expressions as they are.
+func (b *binder) unpadded(e *expr) *expr {
+	if !e.typ.IsChar() {
+		return e
+	}
+	return b.applyTyped("rtrim", value.TypeText(), e.span, e)
+}
+
+// padded returns text in the form in which a char with a length has it, if it is not too long for that.
+func (b *binder) padded(e *expr, to value.Type) *expr {
+	if !to.IsChar() || !to.Sized || e.typ == to || e.typ.Kind != value.Text {
+		return e
+	}
+	return b.applyTyped(opPadded, to, e.span, e, integer(int64(to.Precision), e.span))
+}
+
+// groupable returns an expression whose values are identical if those of e are equal.
+func (b *binder) groupable(e *expr) *expr {
+	if e.typ.Sized { // all values have the same length
+		return e
+	}
+	return b.unpadded(e)
+}
+
+// sortable returns an expression whose values sort as PostgreSQL sorts those of e.
+func (b *binder) sortable(e *expr) *expr {
+	if e.typ.Element().IsEnum() {
+		return b.failAs(sqlstate.FeatureNotSupported, e.span, "an array of enums cannot be ordered; cast it to text[]")
+	}
+	if e.typ.IsEnum() {
+		return b.position(e, e.typ)
+	}
+	return b.unpadded(e)
+}
+
+// position returns the place of a label in an enum.
+func (b *binder) position(e *expr, enum value.Type) *expr {
+	if e.op == opConst && !e.val.IsNull() && !slices.Contains(enum.Labels(), e.val.S) {
+		return b.failAs(sqlstate.InvalidTextRepresentation, e.span,
+			"%q is not a label of %s; cast the other operand to text to compare as text", e.val.S, enum)
+	}
+	return b.applyTyped(opEnumPosition, value.TypeInteger(), e.span, e, constant(value.String(enum.String()), e.span))
+}
+
+// byPosition applies a function that selects one of its values by their order, such as max. It gets positions in
+// place of the labels of an enum.
+func (b *binder) byPosition(values []*expr, choose func([]*expr) *expr) *expr {
+	enum := commonType(values)
+	if !enum.IsEnum() {
+		return choose(values)
+	}
+	chosen := choose(each(values, func(e *expr) *expr { return b.position(e, enum) }))
+	return b.applyTyped(opEnumLabel, enum, chosen.span, chosen, constant(value.String(enum.String()), chosen.span))
+}
+
+// equatable prepares the result of compared for a test of equality. It leaves a column as it is where it can, so
+// that a join knows its keys.
+func (b *binder) equatable(args []*expr) []*expr {
+	first := args[0].typ
+	differs := func(e *expr) bool { return e.typ != first && e.op != opConst }
+	if first.IsChar() && first.Sized && !slices.ContainsFunc(args, differs) {
+		return each(args, func(e *expr) *expr { return b.padded(e, first) })
+	}
+	return b.withoutPadding(args)
+}
+
+// withoutPadding removes the trailing spaces of each char, and those of a varchar that is compared with one.
+func (b *binder) withoutPadding(args []*expr) []*expr {
+	if !slices.ContainsFunc(args, func(e *expr) bool { return e.typ.IsChar() }) {
+		return args
+	}
+	return each(args, func(e *expr) *expr {
+		if e.typ.Unsized() == value.TypeVarchar() {
+			return b.applyTyped("rtrim", value.TypeText(), e.span, e)
+		}
+		return b.unpadded(e)
+	})
+}
+
+// orderable prepares the result of compared for a test of order.
+func (b *binder) orderable(args []*expr) []*expr {
+	switch common, _ := value.CommonType(args[0].typ, args[1].typ); {
+	case common.IsEnum():
+		return each(args, func(e *expr) *expr { return b.position(e, common) })
+	case common.Element().IsEnum():
+		return each(args, b.sortable)
+	}
+	return b.withoutPadding(args)
+}
+
+// textArguments casts each char that a function takes as text. Patterns and octet_length see the spaces.
+func (b *binder) textArguments(op string, f function.Function, at syntax.Span, args []*expr) {
+	switch op {
+	case "array_position", "array_remove":
+		args[1] = b.padded(args[1], args[0].typ.Element())
+	case function.Quantified:
+		b.quantifiedText(at, args)
+	}
+	seesSpaces := slices.Contains([]string{"like", "ilike", "~", "~*", "!~", "!~*", "octet_length"}, op)
+	for i, e := range args {
+		if f.TakesText(i) && (i > 0 || !seesSpaces) {
+			args[i] = b.unpadded(e)
+		}
+	}
+}
+
+// quantifiedText prepares the arguments of ANY or ALL over an array: the operand, the array and the operator.
+func (b *binder) quantifiedText(at syntax.Span, args []*expr) {
+	element := args[1].typ.Element()
+	isOrder := args[2].val.S != "=" && args[2].val.S != "<>"
+	switch {
+	case isOrder && args[0].typ.IsEnum():
+		b.failAs(sqlstate.FeatureNotSupported, at,
+			"comparing the order of an enum with an array is not supported; compare with each element")
+	case element.IsChar() && element.Sized:
+		args[0] = b.padded(args[0], element)
+	default:
+		args[0] = b.unpadded(args[0])
+	}
+}

@@ -1,0 +1,48 @@
+package runner
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/sql"
+)
+
+// gaps holds the reasons why the results of a query's tasks are incomplete. Such a query counts as failed, but keeps
+// running, because only later records can complete it.
+type gaps struct {
+	mu     sync.Mutex
+	causes map[any]string // by task
+	since  time.Time      // when failure first saw a cause
+}
+
+// set is sql.TaskOptions.Gap.
+func (g *gaps) set(task any, cause string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.causes == nil {
+		g.causes = map[any]string{}
+	}
+	g.causes[task] = cause
+	if cause == "" {
+		delete(g.causes, task)
+	}
+}
+
+// failure returns a cause, or "" if there is none, or if the records that the query is behind may soon remove it.
+func (g *gaps) failure(lag int64, now time.Time) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.causes) == 0 {
+		g.since = time.Time{}
+		return ""
+	}
+	if g.since.IsZero() {
+		g.since = now
+	}
+	if lag > 0 && now.Sub(g.since) < sql.GapTimeout {
+		return ""
+	}
+	return slices.Min(slices.Collect(maps.Values(g.causes)))
+}

@@ -1,0 +1,169 @@
+package sql
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// A gap is a value of a change table that the topic does not show, or that SQL cannot hold. It matters only in a
+// column that the query reads, and only while its row is current: a later change may fill it. So a query over history
+// fails at its end, a live query fails if a gap lasts, and a view reports that it has failed, but keeps reading.
+
+// GapTimeout is how long a live query or a view that is behind may have a gap. The halves of a key change lie in
+// different partitions, and leave one until both are read.
+const GapTimeout = 5 * time.Second
+
+// lostPrefix starts a gap between the scan of a table and its latest step. The cause follows.
+const lostPrefix = "\xff__ottla_lost_value\x00"
+
+func lost(cause error) value.Value { return value.Binary(lostPrefix + cause.Error()) }
+
+const (
+	snapshotAdvice = "take an incremental snapshot of the table"
+	toastAdvice    = snapshotAdvice + ", and give it REPLICA IDENTITY FULL, which makes each update complete"
+)
+
+// gaps tracks the gaps in the rows that a latest step emits, and is the sink of those rows.
+type gaps struct {
+	sink
+	layout   []*column
+	keys     []*expr
+	keyOf    []eval
+	history  bool         // replaced versions stay in use
+	final    bool         // only current rows are emitted
+	store    engine.Store // has the description of each gap as a key
+	first    string       // the lowest key of the store, or ""
+	doubtful bool         // see engine.TableSpec.Doubt
+	err      error        // of the store
+	since    time.Time    // when a live query first saw that there are gaps
+}
+
+// startComplete is start for a table whose gaps are errors.
+func (l *latest) startComplete(r *run, out sink) {
+	g := &gaps{sink: out, layout: l.from, keys: l.keys, history: l.history, final: !r.Follow && !l.history}
+	g.keyOf = r.compiler(l.from).all(l.keys)
+	spec := l.tableSpec(r)
+	spec.Present = g.present
+	spec.Doubt = func(doubtful bool) { g.doubtful = doubtful }
+	env := r.stateOf(&l.base)
+	rows := engine.CurrentRows(env, spec, g)
+	g.store = env.Open()
+	g.refresh()
+	r.gaps = append(r.gaps, g)
+	l.input.start(r, rows)
+}
+
+// present replaces the gaps of a row with NULL, and notes them.
+func (g *gaps) present(row value.Row, retract bool) {
+	for i, v := range row {
+		if v.Kind != value.Bytea {
+			continue
+		}
+		cause, isLost := strings.CutPrefix(v.S, lostPrefix)
+		if isUnavailable(v) {
+			cause = fmt.Sprintf("an update left the large (TOAST) value of column %s unchanged, and the topic "+
+				"has no version with that value; %s", g.layout[i].name(), toastAdvice)
+		} else if !isLost {
+			continue
+		}
+		row[i] = value.Value{}
+		if retract && isLost && g.history {
+			continue
+		}
+		description := fmt.Sprintf("topic %s, row (%s): %s", g.topic(), g.describeKey(row), cause)
+		if retract {
+			g.err = cmp.Or(g.err, g.store.Delete(description))
+		} else {
+			g.err = cmp.Or(g.err, g.store.Put(description, "1"))
+		}
+		g.refresh()
+	}
+}
+
+func (g *gaps) topic() string {
+	return g.layout[slices.IndexFunc(g.layout, func(c *column) bool { return c.scan != nil })].scan.topic
+}
+
+func (g *gaps) describeKey(row value.Row) string {
+	parts := each(g.keyOf, func(key eval) string { return string(value.AppendJSON(nil, key(row))) })
+	return strings.Join(parts, ", ")
+}
+
+func (g *gaps) refresh() {
+	g.first = ""
+	err := g.store.Scan("", "", func(description, _ string) (bool, error) {
+		g.first = strings.Clone(description)
+		return false, nil
+	})
+	g.err = cmp.Or(g.err, err)
+}
+
+// failure describes one of the gaps, or is nil.
+func (g *gaps) failure() error {
+	switch {
+	case g.doubtful:
+		return sqlstate.Errorf(sqlstate.DataException,
+			"topic %s: a row changed its key while a large (TOAST) value was unchanged, and the topic has got more "+
+				"partitions, so the value may be outdated; %s", g.topic(), toastAdvice)
+	case g.first != "":
+		return sqlstate.Errorf(sqlstate.DataException, "%s", syntax.Printable(g.first))
+	}
+	return nil
+}
+
+func (g *gaps) Push(batch []Change) error {
+	if g.err == nil && g.final {
+		g.err = g.failure()
+	}
+	if g.err != nil {
+		return g.err
+	}
+	return g.sink.Push(batch)
+}
+
+func (g *gaps) Advance(watermark int64) error {
+	if g.err == nil && watermark == engine.End {
+		g.err = g.failure()
+	}
+	if g.err != nil {
+		return g.err
+	}
+	return g.sink.Advance(watermark)
+}
+
+// checkGaps fails a live query whose gaps have lasted, once it has read the history.
+func (r *run) checkGaps(now time.Time) error {
+	if slices.ContainsFunc(r.inputs, func(in *input) bool { return !in.caughtUp }) {
+		return nil
+	}
+	for _, g := range r.gaps {
+		err := g.failure()
+		switch {
+		case err == nil:
+			g.since = time.Time{}
+		case g.since.IsZero():
+			g.since = now
+		case now.Sub(g.since) >= GapTimeout:
+			return err
+		}
+	}
+	return nil
+}
+
+// firstGap returns the failure of the first table that has gaps.
+func (r *run) firstGap() error {
+	for _, g := range r.gaps {
+		if err := g.failure(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package sql_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/sql"
+)
+
+// A gap fails what reads its column, and only until a later record fills it.
+func TestGapsOfAChangeTable(t *testing.T) {
+	const (
+		double   = `{"field":"x","type":"double","optional":true}`
+		day      = `{"field":"x","type":"int32","optional":true,"name":"io.debezium.time.Date"}`
+		text     = `{"field":"x","type":"string","optional":true}`
+		other    = `{"field":"y","type":"double","optional":true}`
+		filled   = other + `,{"field":"x","type":"int32","optional":true,"default":5}`
+		required = other + `,{"field":"x","type":"int32"}`
+	)
+	row := func(id int, fields, members string) string {
+		return eventWithSchema(id, fields, "u", fmt.Sprintf(`{"id":%d,%s}`, id, members))
+	}
+	schemaless := func(id, x int) string { return event(id, "u", "null", fmt.Sprintf(`{"id":%d,"x":%d}`, id, x)) }
+	for _, c := range []struct {
+		name, columns string
+		gap           string
+		fields        string // of the later records
+		advice        string
+	}{
+		{name: "NaN", gap: row(1, double, `"x":"NaN"`), fields: double, advice: "declare it as text"},
+		{name: "infinity", gap: row(1, day, `"x":2146033979`), fields: day, advice: "declare it as text"},
+		{name: "BC", gap: row(1, day, `"x":-735160`), fields: day, advice: "years 1 to 9999"},
+		{name: "BC without a schema", columns: "(id int, x date)", gap: schemaless(1, -735160), advice: "1 to 9999"},
+		{name: "another type", gap: row(1, text, `"x":"a"`), fields: double, advice: "if its type has changed"},
+		{name: "added with a default", gap: row(1, other, `"y":1`), fields: filled, advice: "incremental snapshot"},
+		{name: "added as NOT NULL", gap: row(1, other, `"y":1`), fields: required, advice: "incremental snapshot"},
+		{name: "declared", columns: "(id int, x int)", gap: row(1, other, `"y":1`), fields: filled, advice: "default"},
+		{name: "renamed", gap: row(1, other, `"y":1`), fields: double, advice: "renamed"},
+		{name: "TOAST", gap: row(1, text, `"x":"__debezium_unavailable_value"`), fields: text, advice: "IDENTITY FULL"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			lines := []string{c.gap, row(2, c.fields, `"x":7`), row(1, c.fields, `"x":7`)}
+			if c.fields == "" {
+				lines = []string{c.gap, schemaless(2, 7), schemaless(1, 7)}
+			}
+			all := keyedTopic(lines...)
+			data := topics{"t": all[:2]}
+			table, _, err := createTable(t, data, "CREATE TABLE t "+c.columns+" WITH (format = 'debezium')")
+			must(t, err)
+			tables := []sql.Table{table}
+			names := func(cause any) bool {
+				text := fmt.Sprint(cause)
+				return strings.Contains(text, "topic t, row (1)") && strings.Contains(text, c.advice)
+			}
+			const counted = `SELECT count(x) AS n FROM t`
+			for _, s := range []setup{{tables: tables}, {tables: tables, follow: true, history: 2}} {
+				if got, err := s.run(t, data, counted); !names(err) {
+					t.Errorf("with --follow %t: got %v and %v", s.follow, got, err)
+				}
+			}
+			r := rand.New(rand.NewPCG(1, 1))
+			if rows, warnings := tableRows(t, data, table, `SELECT id FROM t`, r); rows != "1; 2" || warnings != "" {
+				t.Errorf("without the column: got %s and %s", rows, warnings)
+			}
+			if rows, warnings := tableRows(t, topics{"t": all}, table, counted, r); rows != "2" || warnings != "" {
+				t.Errorf("after an update: got %s and %s", rows, warnings)
+			}
+
+			v, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW v AS "+counted)
+			must(t, err)
+			plan, err := sql.DecodePlan(v.Plan)
+			must(t, err)
+			var gap string
+			options := sql.TaskOptions{Warn: func(string) {}, Gap: func(_ any, cause string) { gap = cause }}
+			d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1})
+			must(t, err)
+			defer d.Close()
+			for i, record := range all {
+				write(t, d, "t", record)
+				must(t, d.Commit())
+				must(t, d.Restart())
+				if isFilled := i == len(all)-1; isFilled && gap != "" || !isFilled && !names(gap) {
+					t.Errorf("after record %d, the view reports %q", i, gap)
+				}
+			}
+		})
+	}
+}
+
+func TestTextColumnShowsWhatSQLCannotHold(t *testing.T) {
+	const fields = `{"field":"x","type":"double"},{"field":"day","type":"int32","name":"io.debezium.time.Date"}`
+	data := topics{"t": keyedTopic(
+		eventWithSchema(1, fields, "c", `{"id":1,"x":"NaN","day":2146033979}`),
+		eventWithSchema(2, fields, "c", `{"id":2,"x":0.5,"day":1}`),
+	)}
+	table, _, err := createTable(t, data, `CREATE TABLE t (id int, x text, day text) WITH (format = 'debezium')`)
+	must(t, err)
+	const text = `SELECT x, day, nullif(day, 'infinity')::date + 1 AS next FROM t`
+	const want = `"0.5" "1970-01-02" "1970-01-03"; "NaN" "infinity" null`
+	if rows, _ := tableRows(t, data, table, text, rand.New(rand.NewPCG(1, 1))); rows != want {
+		t.Errorf("got %s", rows)
+	}
+}

@@ -1,0 +1,80 @@
+package sql
+
+import (
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/decode"
+)
+
+// written is what the schema of a record shows of a column.
+type written struct {
+	name string // of the field's schema; "" if it has none
+	// lack is the reason why the column is unknown, and not NULL, in a record of this schema.
+	lack error
+}
+
+// useSchema sets t.written for the rows of a schema, which may be nil.
+func (t *tableDecoder) useSchema(row *decode.Schema) {
+	if row == t.schema {
+		return
+	}
+	t.schema = row
+	clear(t.written)
+	if row == nil {
+		return
+	}
+	fields := make([]int, len(row.Fields)) // the column of each field, or -1
+	for i, f := range row.Fields {
+		if fields[i], _ = t.columnNamed(f.Name); fields[i] >= 0 {
+			t.written[fields[i]].name = f.Schema.Name
+		}
+	}
+	for i, c := range t.columns {
+		if !t.Exact || slices.Contains(fields, i) {
+			continue
+		}
+		if other := t.renamedFrom(i, fields); other != "" {
+			t.written[i].lack = faultf(lostValue, "the row's last record has the column %s in place of %s, which "+
+				"may have been renamed; %s, and create older views again", other, c.Name, snapshotAdvice)
+		} else if slices.Contains(t.Filled, c.Name) {
+			t.written[i].lack = faultf(lostValue, "the row's last record lacks the column %s, which has a default "+
+				"or is NOT NULL, and the database writes no events for that; if the column was added, %s",
+				c.Name, snapshotAdvice)
+		}
+	}
+}
+
+// renamedFrom returns the field of t.schema that has the place and the type of a column that it lacks, or "".
+func (t *tableDecoder) renamedFrom(column int, fields []int) string {
+	previous := -1 // the last column that the fields so far have
+	for i, f := range t.schema.Fields {
+		if fields[i] >= 0 {
+			previous = fields[i]
+			continue
+		}
+		between := func(other int) bool { return previous < other && other < column }
+		samePlace := previous < column && !slices.ContainsFunc(fields, between)
+		if t.Inferred && samePlace && f.Schema.Type == t.columns[column].typ && !strings.HasPrefix(f.Name, "__") {
+			return f.Name
+		}
+	}
+	return ""
+}
+
+// filled returns the columns that a row cannot be taken to have as NULL if it is older than they are.
+func (s shape) filled(columns []TableColumn) (names []string) {
+	if s.row == nil {
+		return nil
+	}
+	for _, c := range columns {
+		isFilled := func(f decode.Field) bool {
+			named := f.Name == c.Name || !c.Quoted && strings.EqualFold(f.Name, c.Name)
+			return named && (f.Schema.HasDefault || !f.Schema.Optional)
+		}
+		if slices.ContainsFunc(s.row.Fields, isFilled) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
