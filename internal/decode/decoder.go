@@ -47,17 +47,21 @@ func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Value decodes the value of a record. The record's bytes must not change while the result is in use.
 func (d *Decoder) Value(r *kgo.Record) (Payload, error) {
-	// Plain JSON is the hot path of SQL, so it skips the general steps.
-	if text := view(r.Value); len(r.Headers) == 0 && startsAsPlainJSON(text) {
-		return Payload{Format: Plain, Text: text}, nil
+	if IsPlainJSON(r) {
+		return Payload{Format: Plain, Text: view(r.Value)}, nil
 	}
 	return d.decode(r, ValuePart)
 }
 
-// startsAsPlainJSON reports whether text starts with a member that an envelope does not have.
-func startsAsPlainJSON(text string) bool {
-	return strings.HasPrefix(text, `{"`) && !strings.HasPrefix(text, `{"schema"`) &&
-		!strings.HasPrefix(text, `{"payload"`)
+// IsPlainJSON reports whether the first bytes of a value show that it needs no decoding: they start a member that an
+// envelope does not have. That is the hot path of SQL. A value for which it is false may be plain too.
+func IsPlainJSON(r *kgo.Record) bool {
+	const length = len(`{"sc`)
+	if len(r.Value) < length || len(r.Headers) > 0 {
+		return false
+	}
+	start := string(r.Value[:length])
+	return start[:2] == `{"` && start != `{"sc` && start != `{"pa`
 }
 
 func (d *Decoder) decode(r *kgo.Record, part Part) (Payload, error) {

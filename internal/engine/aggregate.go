@@ -36,8 +36,8 @@ type Aggregation[In, Acc, Out any] struct {
 // a write-back cache. A record whose group has closed is late: it corrects the result, or is dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
 	// Merging sorted runs avoids a lookup for each record, but keeps its table only in memory, so it cannot
-	// serve a query that must resume from its stores.
-	if spec.Merge != nil && spec.Closes != nil && !env.Durable {
+	// serve a query that must resume from its stores, or correct a group.
+	if spec.Merge != nil && spec.Closes != nil && !env.Durable && spec.Correction.Keep == 0 {
 		return newMerging(env, spec, out)
 	}
 	a := &aggregate[In, Acc, Out]{

@@ -3,7 +3,7 @@ package engine
 import "errors"
 
 // Correction describes how an operator treats the records of windows that have closed. With the zero value its
-// results are final, and it drops such records. Otherwise the stores must be durable.
+// results are final, and it drops such records. Otherwise Env.Now must be set.
 type Correction struct {
 	// Keep is for how many milliseconds of wall time the state of a closed window stays. Until then a late record
 	// retracts the window's result, and emits the new one.

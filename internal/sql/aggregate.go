@@ -77,7 +77,7 @@ func (a *aggregate) describe(q *Query) (string, []node) {
 func (a *aggregate) needsSet(e *expr) bool {
 	call := compiler{}.describeCall(e)
 	call.Retracts = a.retracts
-	return function.NewAggregate(call).NeedsSets()
+	return e.aggregate.NewAggregate(call).NeedsSets()
 }
 
 func (a *aggregate) start(r *run, out sink) {
@@ -109,7 +109,7 @@ func (a *aggregate) start(r *run, out sink) {
 		}
 	}
 	if !a.updating {
-		spec.Closes = a.closing.compile(a.from)
+		spec.Closes = a.closing.compile(r, a.from)
 		spec.Correction = a.correction
 		r.env.OnLate = r.lateRows("aggregate", a.from, a.state, a.calls)
 	}

@@ -22,7 +22,7 @@ func (r *run) newRunningAggregate(layout []*column, e *expr, retracts bool) *run
 	call.Retracts = retracts
 	call.InSequence = true
 	a := &runningAggregate{problems: r.problems}
-	a.call = aggregateCall{expr: e, fold: function.NewAggregate(call)}
+	a.call = aggregateCall{expr: e, fold: e.aggregate.NewAggregate(call)}
 	a.call.compile(c)
 	return a
 }

@@ -125,7 +125,7 @@ func newMerger(r *run, calls []*expr, needsSet func(*expr) bool) *aggregator {
 	for _, e := range calls {
 		call := r.compiler(nil).describeCall(e)
 		call.Retracts = needsSet != nil && needsSet(e) // which matters only to calls that then need a set
-		fold := function.NewAggregate(call)
+		fold := e.aggregate.NewAggregate(call)
 		f.calls = append(f.calls, aggregateCall{expr: e, fold: fold})
 		f.folds = append(f.folds, fold)
 	}

@@ -73,7 +73,7 @@ func (a *aging) describe(q *Query) (string, []node) {
 func (a *aging) start(r *run, out sink) {
 	layout := append(slices.Clone(a.from), a.now)
 	tests := r.compiler(layout).all(a.tests)
-	probes := compiler{layout: layout}.all(a.tests) // their problems are not those of a result
+	probes := r.quietCompiler(layout).all(a.tests) // their problems are not those of a result
 	timed := make(value.Row, len(layout))
 	at := func(test eval, row value.Row, now int64) value.Value {
 		timed[copy(timed, row)] = value.Time(now)

@@ -21,10 +21,11 @@ const (
 
 // binder builds the plan of a statement. It keeps the first error, and then builds no more.
 type binder struct {
-	source string
-	now    int64 // the value of now(), which is constant for the whole query
-	topics func() ([]string, error)
-	tables func() ([]Table, error)
+	source    string
+	functions function.Index
+	now       int64 // the value of now(), which is constant for the whole query
+	topics    func() ([]string, error)
+	tables    func() ([]Table, error)
 	// current returns a table with the columns that its records have now.
 	current func(Table) (Table, error)
 	whole   syntax.Span // of the query
@@ -425,7 +426,7 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		// The column is no key, but it may be a member of one: a.b is allowed with GROUP BY a.
 		for i, key := range g.keys {
 			if e.col.isTypedKeyOf(key.col) { // the text of _key lacks the kinds and the envelope
-				return b.grouped(g, rule, aggregateOf("min", e, e.span))[0]
+				return b.grouped(g, rule, b.aggregateOf("min", e, e.span))[0]
 			}
 			if key.col != nil && key.col.contains(e.col) {
 				result := ref(g.columns[i], e.span)

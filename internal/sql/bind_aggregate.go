@@ -15,7 +15,7 @@ const filterArgument = 1
 
 // aggregate binds a call of an aggregate. count(*) counts a constant that is never NULL.
 func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
-	f := function.Lookup(result.op)
+	f := result.aggregate
 	result.op = f[0].Name
 	bind := func(arg *syntax.Expr) *expr { return b.scalar(s, arg, "an aggregate") }
 	args := []*expr{constant(value.Bool(true), e.Span)}
@@ -49,7 +49,8 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	// DISTINCT cannot change an extreme.
 	result.distinct = e.Distinct && !slices.Contains([]string{"min", "max", "any_value"}, result.op)
 	if result.op == "sum" && isDeclaredBigint(args[0]) {
-		result.op = function.SumOfBigint
+		result = operation(b.functions, function.SumOfBigint, e.Span)
+		result.distinct = e.Distinct
 	}
 	if result.distinct && !f[0].TakesNull {
 		args = each(args, b.groupable)
@@ -104,7 +105,7 @@ func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
 	for it := fractions.val.Items(); it.Next(); {
 		all = append(all, at(constant(it.Value(), fractions.span)))
 	}
-	count := b.typedAggregate(&expr{op: "count", span: call.span}, keys, nil, filter)
+	count := b.typedAggregate(operation(b.functions, "count", call.span), keys, nil, filter)
 	hasValues := b.apply(">", call.span, count, constant(value.Int(0), call.span))
 	return b.apply("case", call.span, hasValues, b.apply("array", call.span, all...), literal(value.Value{}, call.span))
 }

@@ -15,7 +15,7 @@ import (
 
 func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	name := strings.ToLower(e.Name.Text)
-	result := &expr{op: name, span: e.Span}
+	result := operation(b.functions, name, e.Span)
 	now := constant(value.Time(b.now), e.Span)
 	now.typ = value.TypeRecordTime()
 	switch {
@@ -24,7 +24,7 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case name == "random", name == "gen_random_uuid", name == "clock_timestamp":
 		return b.fail(e.Name.Span, "%s is not supported, because a view must compute the same row again to retract "+
 			"it; for a sample or an ID, use md5 of the row's key", e.Name.Text)
-	case !function.IsCallable(name) && !result.isRanking():
+	case !b.functions.IsCallable(name) && !result.isRanking():
 		return b.failAs(sqlstate.UndefinedFunction,
 			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())))
 	case e.Over != nil && !result.isRanking():
@@ -33,7 +33,7 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 		return b.failAs(sqlstate.WrongObjectType, e.Name.Span,
 			"%s is not an aggregate, so it takes neither DISTINCT nor FILTER nor ORDER BY",
 			e.Name.Text)
-	case !b.hasArity(e, function.Lookup(name)):
+	case !b.hasArity(e, b.functions[name]):
 		return constant(value.Value{}, e.Span)
 	case result.isAggregate():
 		return b.aggregate(s, e, result)
@@ -92,7 +92,7 @@ func (b *binder) hasArity(e *syntax.Expr, f function.Function) bool {
 // inferCall returns the arguments of a function, operator or aggregate of the table with the types of their
 // literals, and the type of the result.
 func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, value.Type) {
-	f := function.Lookup(op)
+	f := b.functions[op]
 	if len(f) == 0 || b.err != nil {
 		return args, value.Type{}
 	}

@@ -118,7 +118,7 @@ func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args .
 
 	// Fold the constants.
 	p := &problems{source: b.source, byKey: map[problemKey]*problem{}}
-	v := compiler{problems: p}.compile(e)(nil)
+	v := compiler{functions: b.functions, problems: p}.compile(e)(nil)
 	if len(p.all) > 0 { // it is reported if a row needs it
 		return e
 	}
@@ -146,7 +146,7 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 	case "->", "->>", "[]":
 		args[0] = asJSON(args[0])
 	}
-	if !isOperation(e.Text) {
+	if !isOperation(b.functions, e.Text) {
 		return b.fail(e.Span, "the operator %s is not supported", e.Text)
 	}
 	return b.apply(e.Text, e.Span, args...)

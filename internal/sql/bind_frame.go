@@ -156,7 +156,7 @@ func (w windowBinder) over(call *expr, bounds frameBounds) *expr {
 }
 
 func (w windowBinder) count(bounds frameBounds) *expr {
-	return w.over(aggregateOf("count", boolean(true, w.at), w.at), bounds)
+	return w.over(w.aggregateOf("count", boolean(true, w.at), w.at), bounds)
 }
 
 // constantArgument returns the integer that a function takes as a setting.

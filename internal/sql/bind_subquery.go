@@ -79,11 +79,12 @@ func (b *binder) isNotNull(e *expr) *expr {
 }
 
 // aggregateOf returns a call of count, min or max without a filter.
-func aggregateOf(op string, arg *expr, at syntax.Span) *expr {
+func (b *binder) aggregateOf(op string, arg *expr, at syntax.Span) *expr {
+	call := operation(b.functions, op, at).with([]*expr{arg, boolean(true, at)})
 	if op == "count" {
-		return typed(apply(op, at, arg, boolean(true, at)), value.TypeBigint())
+		return typed(call, value.TypeBigint())
 	}
-	return typed(apply(op, at, arg, boolean(true, at)), arg.typ)
+	return typed(call, arg.typ)
 }
 
 // typed sets the type of a new expression.
@@ -159,7 +160,7 @@ func (b *binder) onlyValue(sub *subquery, rows *keyedRows, at syntax.Span) *expr
 		b.lookUp(sub, rows, false, at)
 		return v
 	}
-	results := b.summarize(sub, rows, at, aggregateOf("count", boolean(true, at), at), aggregateOf("min", v, at))
+	results := b.summarize(sub, rows, at, b.aggregateOf("count", boolean(true, at), at), b.aggregateOf("min", v, at))
 	return typed(apply(opOnlyValue, at, results...), v.typ)
 }
 
@@ -196,7 +197,7 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 	var matches, hasNull *expr
 	// nullFlag is 1 if a value is NULL, 0 if none is, and NULL without rows. Unlike a count it seldom changes.
 	nullFlag := func(v *expr) *expr {
-		return aggregateOf("max", b.apply("case", at, b.apply("is null", at, v), integer(1, at), integer(0, at)), at)
+		return b.aggregateOf("max", b.apply("case", at, b.apply("is null", at, v), integer(1, at), integer(0, at)), at)
 	}
 	if op == "=" {
 		for i, operand := range operands {
@@ -215,7 +216,7 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 			x = operands[0]
 			v = operands[1]
 		}
-		results := b.summarize(sub, rows, at, nullFlag(v), aggregateOf("min", v, at), aggregateOf("max", v, at))
+		results := b.summarize(sub, rows, at, nullFlag(v), b.aggregateOf("min", v, at), b.aggregateOf("max", v, at))
 		hasNull = results[0]
 		matches = b.apply("or", at, b.apply(op, at, x, results[1]), b.apply(op, at, x, results[2]))
 	}

@@ -170,7 +170,7 @@ func (c *combine) start(r *run, out sink) {
 		Emit: c.emitter(f),
 	}
 	if len(c.closing) > 0 {
-		spec.Due = c.closing.compile(c.from)
+		spec.Due = c.closing.compile(r, c.from)
 	}
 	if c.time != nil {
 		timeOf := windowTime(r, c.from, c.time)

@@ -19,6 +19,10 @@ func (q *Query) planCorrections(b *binder, s syntax.Statement, outputs []output)
 	appends := s.Kind != syntax.CreateView || !q.Retracts && (q.Settings.Retention > 0 || setsRecord)
 	keep := q.Settings.corrections
 	switch {
+	case q.options.Corrections > 0:
+		b.failAs(sqlstate.InvalidParameterValue, s.Name.Span,
+			"--corrections applies only to SELECT; a materialized view has the option corrections")
+		return
 	case keep > 0 && appends:
 		b.failAs(sqlstate.InvalidParameterValue, s.Name.Span,
 			"the option corrections needs a view that is keyed by its rows: "+
@@ -32,6 +36,18 @@ func (q *Query) planCorrections(b *binder, s syntax.Statement, outputs []output)
 	if correct(q.root, keep) {
 		q.Retracts = true
 	}
+}
+
+func (q *Query) correctsLiveRows() bool { return q.options.Follow && q.options.Corrections > 0 }
+
+// planLiveCorrections is planCorrections for a SELECT with --follow.
+func (q *Query) planLiveCorrections() {
+	q.Retracts = correct(q.root, q.options.Corrections.Milliseconds()) || q.Retracts
+	walk(q.root, func(n node) {
+		if a, ok := n.(*aggregate); ok && a.groupsBySession() { // only runners fold these sessions
+			a.retracts = true
+		}
+	})
 }
 
 // correct enables corrections in n and below it, and reports whether they make n retract rows. It does not

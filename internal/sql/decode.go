@@ -167,7 +167,14 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 		d.table.decodeRow(d, r, row)
 		return
 	}
-	p, ok := d.value(r)
+	var p decode.Payload
+	ok := decode.IsPlainJSON(r)
+	if ok { // the call would copy the large payload twice
+		p.Format = decode.Plain
+		p.Text = view(r.Value)
+	} else {
+		p, ok = d.value(r)
+	}
 	isObject := false
 	switch {
 	case !ok, !d.parses, r.Value == nil && d.upserts:

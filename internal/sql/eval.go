@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
@@ -12,8 +13,9 @@ type eval func(value.Row) value.Value
 
 // compiler turns expressions into functions of rows with one layout.
 type compiler struct {
-	layout   []*column
-	problems *problems
+	functions function.Index
+	layout    []*column
+	problems  *problems
 	// version1 means that the plan has version 1. Its state has the older sort keys, and its intervals are whole
 	// milliseconds.
 	version1 bool
@@ -333,8 +335,8 @@ func (c compiler) arithmetic(e *expr) eval {
 }
 
 // isOperation reports whether compile knows an operator or function.
-func isOperation(op string) bool {
-	return isFunction(op) || conversionOf(op) != nil || slices.Contains([]string{
+func isOperation(functions function.Index, op string) bool {
+	return isFunction(functions, op) || conversionOf(op) != nil || slices.Contains([]string{
 		"and", "or", "not", "is true", "is false", "is null",
 		"=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
 		"+", "-", "*", "/", "%", "case", "coalesce", opWithoutField,

@@ -272,7 +272,8 @@ func (o *occurrence) describe(q *Query) (string, []node) {
 func (o *occurrence) start(r *run, out sink) {
 	var rows arena
 	number := func(row value.Row, n int64) value.Row { return rows.extend(row, value.Int(n)) }
-	o.input.start(r, engine.Occurrences(r.stateOf(&o.base), compiler{layout: o.from}.key(o.keys), number, out))
+	key := r.quietCompiler(o.from).key(o.keys)
+	o.input.start(r, engine.Occurrences(r.stateOf(&o.base), key, number, out))
 }
 
 func (o *occurrence) stored() (string, fields) {

@@ -42,8 +42,9 @@ type expr struct {
 	typ     value.Type
 	literal bool // see isLiteral
 
-	// The args of an aggregate are described at filterArgument.
-	distinct bool
+	// aggregate is nil unless op is one. Its args are described at filterArgument.
+	aggregate function.Function
+	distinct  bool
 	// The args of a ranking are those of PARTITION BY, then one for each direction.
 	directions []direction
 }
@@ -86,7 +87,16 @@ func (e *expr) with(args []*expr) *expr {
 	return &c
 }
 
-func (e *expr) isAggregate() bool { return function.Lookup(e.op).IsAggregate() }
+func (e *expr) isAggregate() bool { return e.aggregate != nil }
+
+// operation returns an operation without arguments, which may be an aggregate.
+func operation(functions function.Index, op string, at syntax.Span) *expr {
+	e := apply(op, at)
+	if functions[op].IsAggregate() {
+		e.aggregate = functions[op]
+	}
+	return e
+}
 
 func (e *expr) isRanking() bool {
 	return e.op == "row_number" || e.op == "rank" || e.op == "dense_rank" || e.op == opOver

@@ -19,18 +19,20 @@ const opKeyPart = "key part"
 
 // Functions returns the names of all functions, for completion.
 func Functions() []string {
-	return slices.Sorted(slices.Values(append(function.Names(), "dense_rank", "rank", "row_number")))
+	return slices.Sorted(slices.Values(append(function.NewIndex().Names(), "dense_rank", "rank", "row_number")))
 }
 
 // isFunction reports whether call can compile an operation.
-func isFunction(op string) bool { return op == opKeyPart || function.Lookup(op).IsScalar() }
+func isFunction(functions function.Index, op string) bool {
+	return op == opKeyPart || functions[op].IsScalar()
+}
 
 // implementationOf returns a new instance of a function, which may cache its last setting.
 func (c compiler) implementationOf(e *expr) (run implementation, takesNull bool) {
 	if e.op == opKeyPart {
 		return keyPart, false
 	}
-	scalar := function.Lookup(e.op).Compile(len(e.args))
+	scalar := c.functions[e.op].Compile(len(e.args))
 	if c.version1 {
 		return asVersion1(e.op, scalar.Call), scalar.TakesNull
 	}

@@ -160,7 +160,8 @@ func TestStoredSumExtendsThatOfVersion1(t *testing.T) {
 		row := value.Row{value.Int(count), value.Int(count), value.Int(0), value.Int(0), value.Int(0)}
 		return string(value.RowCodec{}.Append(nil, append(row, value.Int(value.Float(sum).N))))
 	}
-	calls := []*function.Aggregate{function.NewAggregate(function.Call{Name: "sum", Args: 1, Version1: true})}
+	sum := function.NewIndex()["sum"]
+	calls := []*function.Aggregate{sum.NewAggregate(function.Call{Name: "sum", Args: 1, Version1: true})}
 	states := make([]function.State, 1)
 	must(t, function.DecodeStates(stored(1, 0.1), calls, states))
 	calls[0].Update(&states[0], value.Row{value.Float(1e17)}, false, nil)

@@ -43,10 +43,11 @@ type setup struct {
 
 	// A live query gets the records after the first few (history) as new ones. Then all partitions
 	// become idle, unless stayBusy is set, and the query is canceled.
-	follow   bool
-	history  int
-	grace    time.Duration
-	stayBusy bool
+	follow      bool
+	history     int
+	grace       time.Duration
+	stayBusy    bool
+	corrections time.Duration
 }
 
 // memorySource applies the bounds of a request as a cluster does, so a wrong one loses rows.
@@ -215,8 +216,9 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 	q, err := sql.Prepare(ctx, statements[0], sql.Options{
 		Source: &memorySource{setup: s, topics: data, cancel: cancel}, Now: wallClock, Strict: s.strict,
 		Follow: s.follow, Grace: s.grace, Idle: time.Minute, Memory: s.memory, Batch: s.batch,
-		Warn:   func(w string) { r.warnings = append(r.warnings, w) },
-		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
+		Corrections: s.corrections,
+		Warn:        func(w string) { r.warnings = append(r.warnings, w) },
+		Tables:      func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 		TempFile: func() (engine.File, error) {
 			r.files = r.files + 1
 			open = open + 1

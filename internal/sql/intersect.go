@@ -25,10 +25,10 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 	for i := range outputs {
 		outputs[i].col = g.columns[i]
 	}
-	counts := b.grouped(g, "",
-		apply("count", at, boolean(true, at), ref(fromFirst, at)),
-		apply("count", at, boolean(true, at), b.apply("not", at, ref(fromFirst, at))),
-	)
+	countIf := func(filter *expr) *expr {
+		return operation(b.functions, "count", at).with([]*expr{boolean(true, at), filter})
+	}
+	counts := b.grouped(g, "", countIf(ref(fromFirst, at)), countIf(b.apply("not", at, ref(fromFirst, at))))
 
 	least := func(x, y *expr) *expr { return b.apply("case", at, b.apply("<", at, x, y), x, y) }
 	first := counts[0]

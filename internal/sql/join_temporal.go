@@ -23,29 +23,34 @@ type temporalJoin struct {
 // temporal turns a bound join into a temporal one. before is the scope of its left side, and table its right side.
 func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation) node {
 	at := t.Right.AsOf.Span
-	l, keyed := j.inputs[right].(*latest)
-	switch {
-	case b.err != nil:
+	if b.err != nil {
 		return j
-	case t.KeepRight:
+	}
+	if t.KeepRight {
 		b.failAs(sqlstate.FeatureNotSupported, at,
 			"FOR SYSTEM_TIME AS OF is not supported in a RIGHT or FULL JOIN; use JOIN or LEFT JOIN")
 		return j
-	case !keyed || table.scan == nil || l.local && l.viewKey == nil:
+	}
+	var v versioned
+	var ok bool
+	l, keyed := j.inputs[right].(*latest)
+	if keyed && table.scan != nil {
+		v, ok = l.versioned(ref(table.scan.pseudoColumn("_timestamp"), t.Right.Name.Span))
+	} else {
+		v, ok = b.deduplicated(j.inputs[right], at)
+	}
+	if !ok {
 		b.failAs(sqlstate.FeatureNotSupported, at,
-			"FOR SYSTEM_TIME AS OF needs a table with a primary key, or a view whose key is among its columns")
+			"FOR SYSTEM_TIME AS OF needs a table with a primary key, a view whose key is among its columns, or a "+
+				"subquery that keeps one row with PARTITION BY or DISTINCT ON columns and ORDER BY one time DESC")
 		return j
 	}
 
-	n := &temporalJoin{join: *j, deleted: l.deleted}
-	n.inputs[right] = l.versions()
+	n := &temporalJoin{join: *j, deleted: v.deleted}
+	n.inputs[right] = v.node
 	n.times[left] = b.scalar(before, t.Right.AsOf, "FOR SYSTEM_TIME AS OF")
-	n.times[right] = ref(table.scan.pseudoColumn("_timestamp"), t.Right.Name.Span)
-	key := l.viewKey
-	if !l.local {
-		key, _ = plainColumns(l.keys)
-	}
-	for _, c := range key {
+	n.times[right] = v.time
+	for _, c := range v.key {
 		name := table.nameOf(c)
 		operand := n.comparedWith(c)
 		if operand == nil {
@@ -58,7 +63,7 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 			return j
 		}
 		own := ref(c, operand.span)
-		if l.local { // a tombstone of a view has only the record's key
+		if keyed && l.local { // a tombstone of a view has only the record's key
 			recordKey := ref(table.scan.pseudoColumn("_key"), at)
 			part := b.member(recordKey, syntax.Name{Text: name, Quoted: true}, at)
 			if c.typ.Known() {
@@ -72,13 +77,17 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 	return n
 }
 
-// versions returns a node with all versions of the table's rows, and with the deletions.
-func (l *latest) versions() node {
+// versioned returns all versions of the table's rows, with the deletions. It reports false if their key is unknown.
+func (l *latest) versioned(time *expr) (v versioned, ok bool) {
+	v = versioned{node: l, time: time, deleted: l.deleted}
 	if l.local { // each record of a view is a whole version
-		return l.input
+		v.node = l.input
+		v.key = l.viewKey
+		return v, v.key != nil
 	}
 	l.history = true
-	return l
+	v.key, _ = plainColumns(l.keys)
+	return v, true
 }
 
 func (r relation) nameOf(c *column) string {
@@ -113,7 +122,9 @@ func (j *temporalJoin) push(above []*expr) node {
 
 func (j *temporalJoin) follow(b *binder) bool {
 	j.retracts[left] = j.inputs[left].follow(b)
-	j.inputs[right].follow(b)
+	if j.inputs[right].follow(b) {
+		b.failLive(j.span, "the subquery of a temporal join cannot deduplicate rows that change; join their table")
+	}
 	var timed bool
 	if j.lags[right], timed = j.inputs[right].bound(j.times[right], true); !timed {
 		b.failLive(j.span, "this table is not supported in a temporal join, because it has no watermark")
@@ -177,6 +188,9 @@ func (j *temporalJoin) versionedSide(r *run, side int, classes []uint16) engine.
 		t, timed := value.EventMillis(v)
 		if !timed && !v.IsNull() {
 			r.problems.report(j.times[side], errNoTime, "the row matched nothing", v)
+		}
+		if timed && side == right && v.Kind != value.Bigint {
+			j.checkVersionTime(r, v)
 		}
 		return dst, t, joinable && timed
 	}

@@ -197,3 +197,44 @@ func TestTemporalJoinWithChangeEvents(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestTemporalJoinWithADeduplicatingSubquery(t *testing.T) {
+	data := topics{
+		"rates": jsonTopic(
+			`{"k":1,"v":20,"at":20000}`, `{"k":1,"v":10,"at":10000}`,
+			`{"k":1,"v":-1,"at":30000}`, `{"k":2,"v":5,"at":0}`,
+		),
+		"sales": numbered(
+			keyedRow(1, `"k":1`, 9), keyedRow(2, `"k":1`, 10), keyedRow(3, `"k":1`, 25), keyedRow(4, `"k":1`, 35),
+		),
+		"fine": jsonTopic(`{"k":1,"v":1,"at":"2026-01-01T00:00:00.000001Z"}`),
+	}
+	joined := func(subquery string) string {
+		return `WITH r AS (` + subquery + `) SELECT s.id, r.v FROM sales s ` +
+			`LEFT JOIN r FOR SYSTEM_TIME AS OF s._timestamp ON r.k = s.k`
+	}
+	const ranked = `SELECT * FROM (SELECT *, row_number() OVER (PARTITION BY k ORDER BY at DESC) AS n FROM rates) x WHERE `
+	for subquery, want := range map[string]string{
+		ranked + `n = 1`:            "1 null; 2 10; 3 20; 4 -1",
+		ranked + `n <= 1 AND v > 0`: "1 null; 2 10; 3 20; 4 null",
+		`SELECT DISTINCT ON (k) k, v * 2 AS v FROM rates ORDER BY k, at DESC`: "1 null; 2 20; 3 40; 4 -2",
+	} {
+		text := joined(subquery)
+		once := setup{}.must(t, data, text+" ORDER BY 1")
+		live := setup{follow: true, history: 4}.must(t, data, text)
+		if once.String() != want || !slices.Equal(live.rows(t, false), once.rows(t, false)) {
+			t.Errorf("%s\n got %s, and with --follow %s\nwant %s", text, once, live, want)
+		}
+		checkViewMatchesQuery(t, data, nil, text)
+	}
+	for subquery, want := range map[string]string{
+		ranked + `n <= 2`: "keeps one row",
+		`SELECT DISTINCT ON (k) k, v FROM rates ORDER BY k, at`:      "keeps one row",
+		`SELECT DISTINCT ON (v) k, v FROM rates ORDER BY v, at DESC`: "no equality for v",
+		`SELECT DISTINCT ON (k) k, v FROM fine ORDER BY k, at DESC`:  "date_trunc",
+	} {
+		if _, err := (setup{}).run(t, data, joined(subquery)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s\ngot %v, want %s", subquery, err, want)
+		}
+	}
+}

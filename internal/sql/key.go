@@ -126,7 +126,7 @@ func (o *keyOwner) describe(q *Query) (string, []node) {
 }
 
 func (o *keyOwner) start(r *run, out sink) {
-	c := compiler{layout: o.from}
+	c := r.quietCompiler(o.from)
 	keys := c.all(o.keys)
 	unique := engine.NewUnique(r.stateOf(&o.base), engine.Uniqueness[value.Row]{
 		Key:   c.key(o.keys),

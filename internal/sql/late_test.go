@@ -255,6 +255,22 @@ func TestViewsWithLateRowsMatchHistory(t *testing.T) {
 	}
 }
 
+func TestLiveQueriesWithCorrectionsMatchHistory(t *testing.T) {
+	for _, s := range seed.Each(1, 8) {
+		r := rand.New(rand.NewPCG(s, 0))
+		data := topics{"t": disordered(r)}
+		for _, text := range correctedQueries {
+			live := setup{follow: true, history: r.IntN(30), batch: 1 + r.IntN(7), corrections: 2 * time.Hour}
+			live.memory = []int64{20_000, 1 << 20}[r.IntN(2)]
+			got := live.must(t, data, text)
+			want := setup{}.must(t, data, text).rows(t, false)
+			if rows := got.rows(t, false); !slices.Equal(rows, want) {
+				t.Errorf("seed %d: %s\n%s\n%q", s, text, difference(rows, want), got.warnings)
+			}
+		}
+	}
+}
+
 func TestWindowsOverACorrectedView(t *testing.T) {
 	const text = `SELECT window_end, sum(s) AS s, min(s) AS m FROM TUMBLE(v, e, INTERVAL '6 s') GROUP BY 1`
 	for _, s := range seed.Each(3) {

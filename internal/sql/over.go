@@ -140,7 +140,7 @@ func (o *over) compileBound(c compiler, f frame, kind syntax.BoundKind, edge *ex
 		return engine.FrameBound[value.Row]{Order: c.orderKey(o.order, o.directions)}
 	}
 	current := c.compile(o.order[0])
-	shifted := compiler{layout: c.layout}.compile(edge) // an overflow is no problem here
+	shifted := compiler{functions: c.functions, layout: c.layout}.compile(edge) // an overflow is no problem here
 	d := o.directions[0]
 	byInterval := edge.find(func(e *expr) bool { return e.val.Kind == value.Interval }) != nil
 	return engine.FrameBound[value.Row]{Order: func(dst []byte, row value.Row) []byte {

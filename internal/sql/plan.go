@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -210,11 +211,12 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 
 // A Plan is a persistent query as a runner sees it.
 type Plan struct {
-	source   string
-	root     node
-	output   Table
-	keyNames []string
-	version  int
+	source    string
+	root      node
+	output    Table
+	keyNames  []string
+	version   int
+	functions function.Index
 }
 
 // DecodePlan reads what Encode has returned. It rejects a plan with anything that it does not know.
@@ -227,7 +229,7 @@ func DecodePlan(data []byte) (*Plan, error) {
 			version.Version, oldestPlanVersion, PlanVersion)
 	}
 
-	d := new(planDecoder)
+	d := &planDecoder{functions: function.NewIndex()}
 	d.err = json.Unmarshal(data, &d.plan)
 	for _, c := range d.plan.Columns {
 		path := each(c.Path, func(c TableColumn) syntax.Name { return syntax.Name{Text: c.Name, Quoted: c.Quoted} })
@@ -240,14 +242,15 @@ func DecodePlan(data []byte) (*Plan, error) {
 	if d.err != nil {
 		return nil, fmt.Errorf("invalid plan: %w; if a newer release wrote it, upgrade this runner", d.err)
 	}
-	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key, d.plan.Version}, nil
+	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key, d.plan.Version, d.functions}, nil
 }
 
 type planDecoder struct {
-	plan    storedPlan
-	columns []*column
-	nodes   []node // nil once a later step has taken one
-	err     error
+	functions function.Index
+	plan      storedPlan
+	columns   []*column
+	nodes     []node // nil once a later step has taken one
+	err       error
 }
 
 func (d *planDecoder) fail(format string, a ...any) {
@@ -361,7 +364,7 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 		d.fail("invalid expression")
 		return constant(value.Value{}, syntax.Span{})
 	}
-	e := apply(s.Op, syntax.Span{Start: s.At[0], End: s.At[1]}, each(s.Args, d.expr)...)
+	e := operation(d.functions, s.Op, syntax.Span{Start: s.At[0], End: s.At[1]}).with(each(s.Args, d.expr))
 	var err error
 	e.distinct = s.Distinct
 	e.directions = each(s.Order, func(b [2]bool) direction { return direction{b[0], b[1]} })
@@ -372,7 +375,7 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 		}
 	case s.Op == opColumn && s.Column != nil:
 		e.col = d.column(*s.Column)
-	case !e.isAggregate() && !isOperation(s.Op) && !isPlannerOperation(s.Op):
+	case !e.isAggregate() && !isOperation(d.functions, s.Op) && !isPlannerOperation(s.Op):
 		d.fail("unknown operation %q", s.Op)
 	}
 	return e

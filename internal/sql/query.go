@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
@@ -26,6 +27,8 @@ type Options struct {
 
 	Follow      bool
 	Grace, Idle time.Duration // as for engine.Clock
+	// Corrections is for how long late rows correct the closed windows of a live query. With 0 they are dropped.
+	Corrections time.Duration
 
 	Memory   int64 // the budget for state, in bytes
 	TempFile func() (engine.File, error)
@@ -63,6 +66,7 @@ type Query struct {
 	statement syntax.Span
 	keyNames  []string // of the values that follow the columns in the rows of a view that changes
 	options   Options
+	functions function.Index
 	source    string
 	root      node
 	scans     []*scan
@@ -73,12 +77,14 @@ type Query struct {
 func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error) {
 	q := &Query{
 		options:    o,
+		functions:  function.NewIndex(),
 		source:     s.Source,
 		statement:  s.Span,
 		Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow,
 	}
 	q.options.Follow = o.Follow || q.Persistent
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
+	b.functions = q.functions
 	b.live = q.options.Follow
 	b.topics = sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })
 	b.tables = sync.OnceValues(func() ([]Table, error) {
@@ -110,7 +116,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		if q.Persistent {
 			s.readAll()
 		}
-		reader, err := o.Source.Open(ctx, s.request(q.source, q.options.Follow))
+		reader, err := o.Source.Open(ctx, s.request(q))
 		if err != nil {
 			q.Close()
 			return nil, err
@@ -159,6 +165,8 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	}
 	if q.Persistent && b.err == nil {
 		q.planCorrections(b, s, p.outputs)
+	} else if q.correctsLiveRows() && b.err == nil {
+		q.planLiveCorrections()
 	}
 	return p.outputs
 }
@@ -172,7 +180,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	}
 	if q.Persistent {
 		exprs = append(exprs, q.distribute(b, s, outputs)...)
-	} else {
+	} else if !q.correctsLiveRows() {
 		walk(q.root, func(n node) {
 			if a, ok := n.(*aggregate); ok && !a.updating {
 				// Without an exchange, panes pay only where rows would be stored (sessions) or copied

@@ -61,6 +61,7 @@ type run struct {
 	summaries []func() []string // return the warnings of operators
 	gaps      []*gaps           // of the change tables
 
+	fetched      time.Time       // the time of the last fetch
 	shown        time.Time       // when Progress was last called
 	lateWarned   time.Time       // when late rows were last reported
 	lateReported int64           // their number at that time
@@ -71,12 +72,13 @@ type run struct {
 // Run writes the result to out, and then reports the records and values that it could not use. It
 // returns the error of ctx if that ends the query.
 func (q *Query) Run(ctx context.Context, out Output) error {
-	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}}
+	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
 	r.problems = &problems{source: q.source, strict: r.Strict, maxBuilt: r.MaxBuilt, byKey: map[problemKey]*problem{}}
 	budget := engine.NewBudget(r.Memory)
 	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
 	defer r.scratch.Close()
 	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
+	r.env.Now = func() int64 { return r.fetched.UnixMilli() }
 
 	q.root.start(r, r)
 	err := r.readAll()
@@ -95,7 +97,12 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 }
 
 func (r *run) compiler(layout []*column) compiler {
-	return compiler{layout: layout, problems: r.problems, version1: r.version1}
+	return compiler{functions: r.query.functions, layout: layout, problems: r.problems, version1: r.version1}
+}
+
+// quietCompiler returns a compiler for expressions whose problems are reported elsewhere, or do not matter.
+func (r *run) quietCompiler(layout []*column) compiler {
+	return compiler{functions: r.query.functions, layout: layout}
 }
 
 // stateOf returns the environment for the operator of a step with state, which must be built next.
@@ -233,6 +240,7 @@ func (r *run) process(f polled) error {
 		r.Warn(w)
 	}
 	r.problems.built = 0
+	r.fetched = f.Time
 	err := f.from.process(f.Fetch)
 	if errors.Is(err, engine.ErrSatisfied) {
 		f.from.finished = true
@@ -291,7 +299,8 @@ func (r *run) report(now time.Time) {
 			watermarks = append(watermarks, in.describeWatermark())
 		}
 		r.Warn(fmt.Sprintf(
-			"%s late so far, and may be missing from the result%s; --grace sets how long to wait (now %v)",
+			"%s late so far, and may be missing from the result%s; --grace sets how long to wait (now %v), "+
+				"and with --corrections late rows correct their windows",
 			human.Count(r.env.Late, "row was", "rows were"),
 			strings.Join(slices.Compact(watermarks), ""),
 			r.Grace,

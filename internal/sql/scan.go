@@ -143,10 +143,10 @@ func (s *scan) readAll() {
 	s.since = -1
 }
 
-func (s *scan) request(source string, follow bool) Request {
+func (s *scan) request(q *Query) Request {
 	// A partition for which a condition has a problem is read, so that the filter reports it.
-	found := &problems{source: source, byKey: map[problemKey]*problem{}}
-	matches := compiler{layout: []*column{s.columns["_partition"]}, problems: found}.
+	found := &problems{source: q.source, byKey: map[problemKey]*problem{}}
+	matches := compiler{functions: q.functions, layout: []*column{s.columns["_partition"]}, problems: found}.
 		condition(s.partitionConds...)
 	selected := func(p int32) bool {
 		clear(found.byKey)
@@ -159,7 +159,7 @@ func (s *scan) request(source string, follow bool) Request {
 		FirstOffset: s.firstOffset,
 		LastOffset:  s.lastOffset,
 		Since:       s.since,
-		Follow:      follow,
+		Follow:      q.options.Follow,
 		Whole:       s.table != nil && s.table.Debezium,
 	}
 }

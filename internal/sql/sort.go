@@ -128,7 +128,7 @@ func (s *sort) start(r *run, out sink) {
 	}
 	r.env.OnLate = r.lateRows("rank", s.from, nil, nil)
 	if s.correction.Keep > 0 {
-		closes := s.closing.compile(s.from)
+		closes := s.closing.compile(r, s.from)
 		s.input.start(r, engine.CorrectedSort(r.stateOf(&s.base), spec, closes, s.retracts, s.correction, out))
 		return
 	}
@@ -136,7 +136,7 @@ func (s *sort) start(r *run, out sink) {
 		spec.Offset = 0
 		out = engine.Limit(s.offset, engine.Add(s.limit, -s.offset), out)
 	}
-	s.input.start(r, engine.Sort(r.stateOf(&s.base), spec, s.closing.compile(s.from), out))
+	s.input.start(r, engine.Sort(r.stateOf(&s.base), spec, s.closing.compile(r, s.from), out))
 }
 
 func (s *sort) stored() (string, fields) {

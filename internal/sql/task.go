@@ -51,7 +51,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		ctx:      context.Background(),
 		task:     t,
 		version1: p.version == 1,
-		query:    &Query{source: p.source},
+		query:    &Query{source: p.source, functions: p.functions},
 		problems: &problems{source: p.source, byKey: map[problemKey]*problem{}},
 		// Caches get half of a budget, and durable stores use none of it.
 		env: &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
@@ -97,7 +97,7 @@ func (t *task) readTopic(s *scan, out sink) {
 	in := &taskScan{input: input{scan: s, run: t.run, out: out, decoders: []*decoder{newDecoder(s, t.run.Registry)}}}
 	in.highest = latestRecord{time: engine.Start}
 	if s.time != nil {
-		in.timeOf = compiler{layout: s.layout}.compile(s.time)
+		in.timeOf = t.run.quietCompiler(s.layout).compile(s.time)
 	}
 	t.scans = append(t.scans, in)
 }

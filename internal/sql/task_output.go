@@ -52,7 +52,7 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 	if len(x.keys) > 0 {
 		// Hash the same bytes by which an aggregate groups, so that a group's rows reach one partition.
 		w.key = (&aggregator{
-			keys:  compiler{layout: x.layout}.all(x.keys),
+			keys:  t.run.quietCompiler(x.layout).all(x.keys),
 			stars: x.stars,
 			key:   make(value.Row, len(x.keys)),
 		}).appendKey

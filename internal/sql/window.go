@@ -277,10 +277,10 @@ func (c closing) bound(e *expr) (int64, bool) {
 }
 
 // compile returns the function for the watermark at which a row's group is final.
-func (c closing) compile(layout []*column) func(value.Row) int64 {
+func (c closing) compile(r *run, layout []*column) func(value.Row) int64 {
 	keys := make([]eval, len(c))
 	for i, k := range c {
-		keys[i] = compiler{layout: layout}.compile(k.expr)
+		keys[i] = r.quietCompiler(layout).compile(k.expr)
 	}
 	return func(row value.Row) int64 {
 		closes := engine.End

@@ -94,13 +94,14 @@ func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.O
 	defer fail(nil)
 	_, state := memoryLimits(c.memory.bytes)
 	err := f(ctx, sql.Options{
-		Registry: c.registryDecoder(ctx, fail),
-		Strict:   c.strict,
-		Follow:   c.follow,
-		Grace:    c.grace,
-		Idle:     c.idle,
-		Memory:   state,
-		TempFile: tempFile,
+		Registry:    c.registryDecoder(ctx, fail),
+		Strict:      c.strict,
+		Follow:      c.follow,
+		Grace:       c.grace,
+		Idle:        c.idle,
+		Corrections: c.corrections,
+		Memory:      state,
+		TempFile:    tempFile,
 	})
 	if cause := context.Cause(ctx); errors.Is(err, context.Canceled) && !errors.Is(cause, context.Canceled) {
 		return cmp.Or(cause, err)

@@ -54,6 +54,7 @@ type command struct {
 	follow      bool
 	strict      bool
 	grace, idle time.Duration
+	corrections time.Duration
 	memory      size
 	registry    string
 }
@@ -65,7 +66,8 @@ func New(h cli.Host) *cobra.Command {
 		Use: "sql [QUERY]", Short: "Query topics with SQL", Long: long, Example: examples,
 		Args: cli.Arguments(0, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			for name, d := range map[string]time.Duration{"grace": c.grace, "idle": c.idle} {
+			durations := map[string]time.Duration{"grace": c.grace, "idle": c.idle, "corrections": c.corrections}
+			for name, d := range durations {
 				if d < 0 || d > 0 && d < time.Millisecond {
 					return cli.UsageErrorf("invalid --%s %v: expected 0 or at least 1ms", name, d)
 				}
@@ -105,6 +107,12 @@ func New(h cli.Host) *cobra.Command {
 		&c.idle,
 		"idle",
 		"with --follow, the `time` after which a silent partition stops holding back windows; 0 for never",
+	)
+	cli.DurationFlag(
+		cmd,
+		&c.corrections,
+		"corrections",
+		"with --follow, the `time` for which late rows correct a closed window; rows then have the column _op",
 	)
 	if h.Services != nil {
 		cmd.AddCommand(h.Services.SQLServe(h))

@@ -168,7 +168,7 @@ func TestPageIsTrue(t *testing.T) {
 		}
 	}
 	pages := string(page)
-	for _, name := range []string{"sql-types.md", "sql-queries.md"} {
+	for _, name := range []string{"sql-types.md", "sql-queries.md", "sql-tables.md"} {
 		more, err := os.ReadFile("../../../docs/users/" + name)
 		check(t, err)
 		pages += string(more)

@@ -3,7 +3,6 @@ package catalog
 import (
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 	"time"
 
@@ -27,6 +26,9 @@ type Report struct {
 	Applied int64 `json:"applied"`
 	// Queries has the queries that the runner has not finished stopping, by Entry.Key.
 	Queries map[string]Progress `json:"queries,omitempty"`
+
+	// Overdue means that the runner has missed reports while another has written its own. ReadReports sets it.
+	Overdue bool `json:"-"`
 }
 
 // Progress is a runner's share of a query.
@@ -65,21 +67,48 @@ const (
 	Running     = "running"
 )
 
-// ReadReports returns the latest report of each runner that is running.
+// ReadReports returns the latest report of each runner that is running, the oldest first.
 func ReadReports(ctx context.Context, source sql.Source, now time.Time) ([]Report, error) {
 	req := Request(ReportTopic)
-	byRunner := map[string]Report{}
 	req.Since = now.Add(-ReportLife).UnixMilli()
-	err := readAll(ctx, source, req, func(r *kgo.Record) {
-		var report Report
-		delete(byRunner, string(r.Key))
-		if json.Unmarshal(r.Value, &report) == nil {
-			byRunner[string(r.Key)] = report
+	var reports Reports
+	err := readAll(ctx, source, req, reports.Apply)
+	return reports.Latest(), err
+}
+
+// Reports collects the records of ReportTopic.
+type Reports struct{ latest []lastReport }
+
+type lastReport struct {
+	Report
+	runner string
+	// followed has the time of the first later report of each other runner. Only times of one runner are
+	// compared, because their clocks may differ.
+	followed map[string]time.Time
+}
+
+// Apply adds the next record.
+func (all *Reports) Apply(r *kgo.Record) {
+	runner := string(r.Key)
+	all.latest = slices.DeleteFunc(all.latest, func(last lastReport) bool { return last.runner == runner })
+	for i := range all.latest {
+		last := &all.latest[i]
+		if first, found := last.followed[runner]; !found {
+			last.followed[runner] = r.Timestamp
+		} else if r.Timestamp.Sub(first) >= 2*ReportInterval {
+			last.Overdue = true
 		}
-	})
-	var all []Report
-	for _, runner := range slices.Sorted(maps.Keys(byRunner)) {
-		all = append(all, byRunner[runner])
 	}
-	return all, err
+	var report Report
+	if json.Unmarshal(r.Value, &report) == nil {
+		all.latest = append(all.latest, lastReport{Report: report, runner: runner, followed: map[string]time.Time{}})
+	}
+}
+
+// Latest returns the last report of each runner that has not stopped, the oldest first.
+func (all *Reports) Latest() (reports []Report) {
+	for _, last := range all.latest {
+		reports = append(reports, last.Report)
+	}
+	return reports
 }

@@ -9,6 +9,8 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
+
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Decimal is an integer divided by a power of ten. It is immutable, and the zero value is 0.
@@ -20,7 +22,7 @@ type Decimal struct {
 // New returns unscaled / 10^scale. The caller must not change unscaled afterwards.
 func New(unscaled *big.Int, scale int) Decimal {
 	if scale < 0 {
-		return Decimal{unscaled: new(big.Int).Mul(unscaled, powerOfTen(-scale))}
+		return Decimal{unscaled: new(big.Int).Mul(unscaled, value.Pow10(-scale))}
 	}
 	return Decimal{unscaled, scale}
 }
@@ -68,8 +70,6 @@ func power(base int64, exponent int) *big.Int {
 	return new(big.Int).Exp(big.NewInt(base), big.NewInt(int64(exponent)), nil)
 }
 
-func powerOfTen(exponent int) *big.Int { return power(10, exponent) }
-
 // Unscaled returns the digits of d as an integer, which the caller must not change.
 func (d Decimal) Unscaled() *big.Int {
 	if d.unscaled == nil {
@@ -106,7 +106,7 @@ func (d Decimal) at(scale int) *big.Int {
 	if scale == d.scale {
 		return d.Unscaled()
 	}
-	return new(big.Int).Mul(d.Unscaled(), powerOfTen(scale-d.scale))
+	return new(big.Int).Mul(d.Unscaled(), value.Pow10(scale-d.scale))
 }
 
 // Add returns d + e, with the larger scale.
@@ -132,45 +132,20 @@ func (d Decimal) Abs() Decimal { return Decimal{new(big.Int).Abs(d.Unscaled()), 
 // Cmp returns the sign of d - e.
 func (d Decimal) Cmp(e Decimal) int { return d.Sub(e).Sign() }
 
-// Rounding selects what happens to the digits that do not fit.
-type Rounding uint8
-
-// The ways to round.
-const (
-	HalfAway Rounding = iota // to the nearest; a half goes away from zero
-	ToZero
-	Floor
-	Ceiling
-)
-
 // Quo returns d / e, rounded to a scale. A negative scale rounds to tens, hundreds and so on. e must not be 0.
-func (d Decimal) Quo(e Decimal, scale int, mode Rounding) Decimal {
+func (d Decimal) Quo(e Decimal, scale int, mode value.Rounding) Decimal {
 	dividend := d.Unscaled()
 	divisor := e.Unscaled()
 	if shift := scale + e.scale - d.scale; shift >= 0 {
-		dividend = new(big.Int).Mul(dividend, powerOfTen(shift))
+		dividend = new(big.Int).Mul(dividend, value.Pow10(shift))
 	} else {
-		divisor = new(big.Int).Mul(divisor, powerOfTen(-shift))
+		divisor = new(big.Int).Mul(divisor, value.Pow10(-shift))
 	}
-	quotient, remainder := new(big.Int).QuoRem(dividend, divisor, new(big.Int))
-	sign := remainder.Sign() * divisor.Sign() // of the part that was cut off
-	away := false
-	switch mode {
-	case HalfAway:
-		away = remainder.Lsh(remainder, 1).CmpAbs(divisor) >= 0
-	case Floor:
-		away = sign < 0
-	case Ceiling:
-		away = sign > 0
-	}
-	if away {
-		quotient.Add(quotient, big.NewInt(int64(sign)))
-	}
-	return New(quotient, scale)
+	return New(value.RoundedQuotient(dividend, divisor, mode), scale)
 }
 
 // Round returns d at another scale.
-func (d Decimal) Round(scale int, mode Rounding) Decimal {
+func (d Decimal) Round(scale int, mode value.Rounding) Decimal {
 	if scale >= d.scale {
 		return Decimal{d.at(scale), scale}
 	}
@@ -184,7 +159,7 @@ func (d Decimal) Trim() Decimal {
 	}
 	digits := d.unscaled.String()
 	zeros := len(digits) - len(strings.TrimRight(digits, "0"))
-	return d.Round(max(d.scale-zeros, 0), ToZero)
+	return d.Round(max(d.scale-zeros, 0), value.TowardZero)
 }
 
 // Int64 returns d as an integer, and reports whether it is one that fits.

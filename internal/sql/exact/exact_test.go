@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql/exact"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // randomTerm returns an amount of money or, if wild is set, sometimes any finite double.
@@ -77,7 +78,7 @@ func TestDigitsOfResults(t *testing.T) {
 		return d
 	}
 	quo := func(a, b string) exact.Decimal {
-		return number(a).Quo(number(b), number(a).QuoScale(number(b)), exact.HalfAway)
+		return number(a).Quo(number(b), number(a).QuoScale(number(b)), value.HalfAwayFromZero)
 	}
 	first := func(d exact.Decimal, _ bool) exact.Decimal { return d }
 	for want, got := range map[string]exact.Decimal{
@@ -90,8 +91,8 @@ func TestDigitsOfResults(t *testing.T) {
 		"3.0000000000000000":     number("1e3").Log(number("10")),
 		"1.1576250000000000":     first(number("1.05").Pow(number("3"))),
 		"1.4142135623730950":     first(number("2").Pow(number("0.5"))),
-		"-1300":                  number("-1250").Round(-2, exact.HalfAway),
-		"-2":                     number("-1.01").Round(0, exact.Floor),
+		"-1300":                  number("-1250").Round(-2, value.HalfAwayFromZero),
+		"-2":                     number("-1.01").Round(0, value.Down),
 		"0.375":                  exact.FromFloat(0.375),
 		"10":                     number("10.00").Trim(),
 	} {

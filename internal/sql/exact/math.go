@@ -3,8 +3,8 @@ package exact
 import (
 	"math"
 	"math/big"
-	"strconv"
-	"strings"
+
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // PostgreSQL chooses the scale of a result that cannot be exact from an estimate of its size, so that it has about
@@ -29,29 +29,15 @@ func (d Decimal) exponent() int {
 	return len(d.Abs().unscaled.String()) - 1 - d.scale
 }
 
-// firstGroup returns the position of the first group of digits that is not 0, and its value.
-func (d Decimal) firstGroup() (position, group int) {
-	exponent := d.exponent()
-	position = int(math.Floor(float64(exponent) / groupDigits))
-	digits := d.Abs().unscaled.String() + strings.Repeat("0", groupDigits)
-	group, _ = strconv.Atoi(digits[:exponent-position*groupDigits+1]) // they are digits
-	return position, group
-}
+// size returns what PostgreSQL's estimates use of d.
+func (d Decimal) size() value.Size { return value.SizeOf(d.Abs().unscaled.String(), d.scale) }
 
 // QuoScale returns PostgreSQL's scale of d / e.
-func (d Decimal) QuoScale(e Decimal) int {
-	dividendPosition, dividendGroup := d.firstGroup()
-	divisorPosition, divisorGroup := e.firstGroup()
-	position := dividendPosition - divisorPosition
-	if dividendGroup <= divisorGroup {
-		position--
-	}
-	return max(significantDigits-position*groupDigits, d.scale, e.scale)
-}
+func (d Decimal) QuoScale(e Decimal) int { return value.QuotientScale(d.size(), e.size()) }
 
 // Sqrt returns the square root of d, which must not be negative, at PostgreSQL's scale.
 func (d Decimal) Sqrt() Decimal {
-	position, _ := d.firstGroup()
+	position := d.size().Place
 	wholeDigits := position*groupDigits/2 + 1
 	return d.SqrtAt(max(significantDigits-wholeDigits, d.scale))
 }
@@ -59,8 +45,8 @@ func (d Decimal) Sqrt() Decimal {
 // SqrtAt returns the square root of d, which must not be negative, rounded to a scale.
 func (d Decimal) SqrtAt(scale int) Decimal {
 	// One more digit, rounded down, decides the rounding.
-	square := d.Round(2*(scale+1), ToZero)
-	return New(new(big.Int).Sqrt(square.Unscaled()), scale+1).Round(scale, HalfAway)
+	square := d.Round(2*(scale+1), value.TowardZero)
+	return New(new(big.Int).Sqrt(square.Unscaled()), scale+1).Round(scale, value.HalfAwayFromZero)
 }
 
 // Exp returns e^d. It reports false if the result is too large.
@@ -102,11 +88,11 @@ func (d Decimal) Pow(e Decimal) (Decimal, bool) {
 		count := max(n, -n)
 		product := Decimal{new(big.Int).Exp(d.Unscaled(), big.NewInt(count), nil), d.scale * int(count)}
 		if n < 0 {
-			return FromInt(1).Quo(product, scale, HalfAway), true
+			return FromInt(1).Quo(product, scale, value.HalfAwayFromZero), true
 		}
-		return product.Round(scale, HalfAway), true
+		return product.Round(scale, value.HalfAwayFromZero), true
 	case d.Sign() == 0:
-		return d.Round(significantDigits, ToZero), true
+		return d.Round(significantDigits, value.TowardZero), true
 	}
 
 	logarithm := newFloat().Mul(ln(d.Abs().bigFloat()), e.bigFloat())
@@ -123,12 +109,12 @@ func (d Decimal) Pow(e Decimal) (Decimal, bool) {
 func newFloat() *big.Float { return new(big.Float).SetPrec(precision) }
 
 func (d Decimal) bigFloat() *big.Float {
-	return newFloat().Quo(newFloat().SetInt(d.Unscaled()), newFloat().SetInt(powerOfTen(d.scale)))
+	return newFloat().Quo(newFloat().SetInt(d.Unscaled()), newFloat().SetInt(value.Pow10(d.scale)))
 }
 
 func fromBigFloat(f *big.Float, scale int) Decimal {
 	fraction, _ := f.Rat(nil)
-	return New(fraction.Num(), 0).Quo(New(fraction.Denom(), 0), scale, HalfAway)
+	return New(fraction.Num(), 0).Quo(New(fraction.Denom(), 0), scale, value.HalfAwayFromZero)
 }
 
 // expScale returns the scale at which e^x has enough significant digits.

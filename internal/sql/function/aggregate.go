@@ -94,9 +94,8 @@ type Aggregate struct {
 	reader          reader // for DecodeStates, which would otherwise allocate one
 }
 
-// NewAggregate compiles a call of an aggregate that the table has.
-func NewAggregate(call Call) *Aggregate {
-	f := Lookup(call.Name)
+// NewAggregate compiles a call of f, for which IsAggregate is true.
+func (f Function) NewAggregate(call Call) *Aggregate {
 	a := &Aggregate{call: call, signatures: f.taking(call.Args), fold: f[0].fold(call)}
 	a.merger, _ = a.fold.(merger)
 	_, a.counts = a.fold.(counter)

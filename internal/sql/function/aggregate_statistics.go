@@ -202,9 +202,9 @@ func (f variance) result(s *State, _ Sets) (value.Value, error) {
 	for scale := range m.scales {
 		largest = max(largest, scale)
 	}
-	dividend = dividend.Round(2*largest, exact.ToZero)
+	dividend = dividend.Round(2*largest, value.TowardZero)
 	scale := dividend.QuoScale(divisor)
-	result := dividend.Quo(divisor, scale, exact.HalfAway)
+	result := dividend.Quo(divisor, scale, value.HalfAwayFromZero)
 	if f.root {
 		result = result.SqrtAt(scale)
 	}

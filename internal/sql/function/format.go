@@ -175,5 +175,5 @@ func toNumber(a []value.Value) (value.Value, error) {
 	if !ok || strings.ContainsAny(text, "eE") || len(whole) > strings.Count(wholeLayout, "9") {
 		return value.Value{}, value.ErrCast
 	}
-	return numeric(d.Round(min(d.Scale(), strings.Count(fractionLayout, "9")), exact.ToZero), true)
+	return numeric(d.Round(min(d.Scale(), strings.Count(fractionLayout, "9")), value.TowardZero), true)
 }

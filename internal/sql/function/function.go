@@ -14,7 +14,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync"
 
 	"ottla.dev/ottla/internal/sql/value"
 )
@@ -76,32 +75,36 @@ func Table() []Section {
 // Function is the signatures of a name. It is empty for an unknown name, and must not be changed.
 type Function []Signature
 
-// index is built when the first query needs it, and never changes.
-var index = sync.OnceValue(func() map[string]Function {
-	byName := map[string]Function{}
+// Index has the function, operator or aggregate of each name in lower case. It must not be changed.
+type Index map[string]Function
+
+// NewIndex indexes the table. A statement or a stored plan needs it once.
+func NewIndex() Index {
+	x := Index{}
 	for _, section := range Table() {
-		for _, s := range section.Signatures {
+		for i, s := range section.Signatures {
 			for _, name := range append([]string{s.Name}, s.Aliases...) {
-				byName[name] = append(byName[name], s)
+				if x[name] == nil { // most names have one signature, which need not be copied
+					x[name] = section.Signatures[i : i+1 : i+1]
+				} else {
+					x[name] = append(x[name], s)
+				}
 			}
 		}
 	}
-	return byName
-})
-
-// Lookup returns the function, operator or aggregate of a name in lower case.
-func Lookup(name string) Function { return index()[name] }
+	return x
+}
 
 // Names returns the sorted names that a query can call.
-func Names() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(index())), func(name string) bool { return !IsCallable(name) })
+func (x Index) Names() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(x)), func(name string) bool { return !x.IsCallable(name) })
 }
 
 // IsCallable reports whether a query can call a name. The others are operators, or internal to plans.
-func IsCallable(name string) bool {
+func (x Index) IsCallable(name string) bool {
 	internal := []string{"negate", "plus", "like", "ilike"}
 	isWord := strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == "" && !strings.Contains(name, " ")
-	return isWord && len(Lookup(name)) > 0 && !slices.Contains(internal, name)
+	return isWord && len(x[name]) > 0 && !slices.Contains(internal, name)
 }
 
 // IsAggregate reports whether f is an aggregate.

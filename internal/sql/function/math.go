@@ -194,7 +194,7 @@ func wholeQuotient(a []value.Value) (value.Value, error) {
 	if a[1].Sign() == 0 {
 		return value.Value{}, value.ErrDivisionByZero
 	}
-	return numeric(asDecimal(a[0]).Quo(asDecimal(a[1]), 0, exact.ToZero), false)
+	return numeric(asDecimal(a[0]).Quo(asDecimal(a[1]), 0, value.TowardZero), false)
 }
 
 func widthBucket(a []value.Value) (value.Value, error) {
@@ -204,7 +204,7 @@ func widthBucket(a []value.Value) (value.Value, error) {
 	if count <= 0 || count > math.MaxInt32 || width.Sign() == 0 {
 		return invalid("invalid buckets: expected different bounds and a positive count")
 	}
-	before := asDecimal(a[0]).Sub(low).Mul(exact.FromInt(count)).Quo(width, 0, exact.Floor)
+	before := asDecimal(a[0]).Sub(low).Mul(exact.FromInt(count)).Quo(width, 0, value.Down)
 	if before.Sign() < 0 {
 		return value.Int(0), nil
 	}

@@ -31,7 +31,7 @@ func numberToChar() Implementation {
 // formatNumber fills the places of a layout before and after the point. A 9 is a digit that may be left out, and a 0
 // one that is always there. compact removes the padding.
 func formatNumber(d exact.Decimal, wholeLayout, fractionLayout string, compact bool) string {
-	d = d.Round(len(fractionLayout), exact.HalfAway)
+	d = d.Round(len(fractionLayout), value.HalfAwayFromZero)
 	whole, fraction, _ := strings.Cut(d.Abs().String(), ".")
 	places := strings.ReplaceAll(wholeLayout, ",", "")
 	if whole == "0" && fraction != "" {

@@ -38,7 +38,7 @@ func (s *Signature) form() string {
 	form := code(s.Name + "(" + strings.Join(names, ", ") + ")")
 	last := len(names) - 1
 	switch {
-	case !IsCallable(s.Name):
+	case !Index{s.Name: {*s}}.IsCallable(s.Name):
 		form = code(names[0] + " " + s.Name + " " + names[1])
 	case s.WithinGroup:
 		form = code(s.Name + "(" + strings.Join(names[:last], ", ") + ") WITHIN GROUP (ORDER BY " + names[last] + ")")
@@ -82,7 +82,7 @@ func TestTableIsConsistent(t *testing.T) {
 	rules := []string{
 		"", likeFirst, likeLast, likeAll, likeMoment, likeJoined, likeSum, otherZoning, arrayOfFirst, elementOfList,
 	}
-	for name, f := range index() {
+	for name, f := range NewIndex() {
 		for _, s := range f {
 			if _, err := value.ParseType(s.Returns); err != nil && !slices.Contains(rules, s.Returns) {
 				t.Errorf("%s: %v", name, err)

@@ -32,35 +32,35 @@ func roundingFunctions() []Signature {
 	}
 	all = append(all, unary(
 		Signature{Name: "floor", Doc: "Rounds down", Example: "floor(-1.5)", Result: "-2"},
-		toScale(exact.Floor), integral(math.Floor))...)
+		toScale(value.Down), integral(math.Floor))...)
 	all = append(all, unary(
 		Signature{Name: "ceil", Aliases: []string{"ceiling"}, Doc: "Rounds up", Example: "ceil(1.2)", Result: "2"},
-		toScale(exact.Ceiling), integral(math.Ceil))...)
+		toScale(value.Up), integral(math.Ceil))...)
 	all = append(all, unary(
 		Signature{
 			Name: "round", Doc: "Rounds a half away from zero, but that of a double to even",
 			Example: "round(2.5)", Result: "3",
 		},
-		toScale(exact.HalfAway), integral(math.RoundToEven))...)
+		toScale(value.HalfAwayFromZero), integral(math.RoundToEven))...)
 	all = append(all, unary(
 		Signature{Name: "trunc", Doc: "Rounds toward zero", Example: "trunc(-1.7)", Result: "-1"},
-		toScale(exact.ToZero), integral(math.Trunc))...)
+		toScale(value.TowardZero), integral(math.Trunc))...)
 	all = append(all, unary(
 		Signature{Name: "sign", Doc: "-1, 0 or 1", Example: "sign(-0.2)", Result: "-1"},
 		func(a []value.Value) (value.Value, error) { return value.Decimal(int64(a[0].Sign()), 0), nil },
 		func(a []value.Value) (value.Value, error) { return value.Float(float64(a[0].Sign())), nil })...)
 	return append(all, []Signature{
 		{
-			Name: "round", Params: params{Exact, Integer}, Returns: "numeric", Run: toScale(exact.HalfAway),
+			Name: "round", Params: params{Exact, Integer}, Returns: "numeric", Run: toScale(value.HalfAwayFromZero),
 			Doc:     "Rounds to a number of decimals, which may be negative; a double for a double",
 			Example: "round(2.675, 2)", Result: "2.68",
 		},
-		{Name: "round", Params: params{Number, Integer}, Returns: double, Run: doubleToScale(exact.HalfAway)},
+		{Name: "round", Params: params{Number, Integer}, Returns: double, Run: doubleToScale(value.HalfAwayFromZero)},
 		{
-			Name: "trunc", Params: params{Exact, Integer}, Returns: "numeric", Run: toScale(exact.ToZero),
+			Name: "trunc", Params: params{Exact, Integer}, Returns: "numeric", Run: toScale(value.TowardZero),
 			Doc: "Cuts off further decimals; a double for a double", Example: "trunc(2.679, 2)", Result: "2.67",
 		},
-		{Name: "trunc", Params: params{Number, Integer}, Returns: double, Run: doubleToScale(exact.ToZero)},
+		{Name: "trunc", Params: params{Number, Integer}, Returns: double, Run: doubleToScale(value.TowardZero)},
 		{
 			Name: "scale", Params: params{Exact}, Returns: "integer",
 			Run: func(a []value.Value) (value.Value, error) { return value.Int(int64(a[0].Scale())), nil },
@@ -104,14 +104,14 @@ func scaleArgument(a []value.Value) int {
 	return int(max(-limit, min(optional(a, 1, value.Int(0)).N, limit)))
 }
 
-func toScale(mode exact.Rounding) Implementation {
+func toScale(mode value.Rounding) Implementation {
 	return func(a []value.Value) (value.Value, error) {
 		return numeric(decimalOf(a[0]).Round(scaleArgument(a), mode), a[0].IsPadded())
 	}
 }
 
 // doubleToScale first converts the double to 15 significant digits, as PostgreSQL's cast to numeric does.
-func doubleToScale(mode exact.Rounding) Implementation {
+func doubleToScale(mode value.Rounding) Implementation {
 	return func(a []value.Value) (value.Value, error) {
 		d, _ := exact.Parse(strconv.FormatFloat(a[0].Float(), 'e', 14, 64))
 		return finite(d.Round(scaleArgument(a), mode).Float())

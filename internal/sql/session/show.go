@@ -82,13 +82,15 @@ func summarize(e catalog.Entry, reports []catalog.Report) Query {
 	q := Query{Entry: e}
 	timed := true
 	counted := map[string]catalog.Counts{}
-	for _, r := range reports {
+	for i, r := range reports {
 		p, found := r.Queries[e.Key()]
 		if !found {
 			continue
 		}
 		q.Runners++
-		if q.State == "" || slices.Index(order, p.State) < slices.Index(order, q.State) {
+		if isSuperseded(e, r, reports[i+1:]) {
+			p.Lag = 0
+		} else if q.State == "" || slices.Index(order, p.State) < slices.Index(order, q.State) {
 			q.State = p.State
 			q.LastError = cmp.Or(p.LastError, q.LastError)
 		}
@@ -132,6 +134,15 @@ func summarize(e catalog.Entry, reports []catalog.Report) Query {
 		q.State = catalog.Starting
 	}
 	return q
+}
+
+// isSuperseded reports whether the state of a query in a report is outdated by later ones. A crashed runner's last
+// report stays for a while, and a runner that is only starting takes nothing from one that has tasks.
+func isSuperseded(e catalog.Entry, r catalog.Report, later []catalog.Report) bool {
+	return slices.ContainsFunc(later, func(other catalog.Report) bool {
+		p, found := other.Queries[e.Key()]
+		return found && (r.Overdue || r.Queries[e.Key()].State == catalog.Starting && p.Tasks > 0)
+	})
 }
 
 func (c *call) show(ctx context.Context, open Opener) error {

@@ -1,7 +1,11 @@
 package session
 
 import (
+	"encoding/json"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/sql/catalog"
 )
@@ -20,5 +24,38 @@ func TestATaskInTwoReportsCountsOnce(t *testing.T) {
 	})
 	if q.Late != 3 || q.Bad != 5 {
 		t.Errorf("got %d late and %d bad records, want 3 and 5", q.Late, q.Bad)
+	}
+}
+
+func TestACrashedRunnerDoesNotHideTheStateOfItsSuccessor(t *testing.T) {
+	e := catalog.Entry{Name: "v"}
+	running := catalog.Progress{State: catalog.Running, Tasks: 1}
+	starting := catalog.Progress{State: catalog.Starting}
+	restoring := catalog.Progress{State: catalog.Restoring, Tasks: 1, Lag: 9}
+	for _, c := range []struct {
+		first, second catalog.Progress
+		reports       int // of the second runner, since the last of the first
+		want          catalog.Progress
+	}{
+		{starting, running, 1, running},
+		{running, starting, 1, starting},
+		{restoring, running, 2, restoring},
+		{restoring, running, 3, running},
+	} {
+		var reports catalog.Reports
+		add := func(runner string, p catalog.Progress, at time.Time) {
+			data, err := json.Marshal(catalog.Report{Queries: map[string]catalog.Progress{e.Key(): p}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			reports.Apply(&kgo.Record{Key: []byte(runner), Value: data, Timestamp: at})
+		}
+		add("first", c.first, time.Unix(0, 0))
+		for i := range c.reports { // its clock is an hour ahead
+			add("second", c.second, time.Unix(3600, 0).Add(time.Duration(i)*catalog.ReportInterval))
+		}
+		if q := summarize(e, reports.Latest()); q.State != c.want.State || q.Lag != c.want.Lag {
+			t.Errorf("%+v: got %s with a lag of %d", c, q.State, q.Lag)
+		}
 	}
 }

@@ -50,11 +50,12 @@ func Round(v Value, scale int, mode Rounding) (Value, error) {
 		n := v.N/unit + mode.step(cmp.Compare(rest, 0), 2*magnitude(rest) >= uint64(unit))
 		return Decimal(n, scale).WithPadding(v.IsPadded()), nil
 	}
-	result, err := BigDecimal(roundedQuotient(v.Unscaled(), Pow10(dropped), mode), scale)
+	result, err := BigDecimal(RoundedQuotient(v.Unscaled(), Pow10(dropped), mode), scale)
 	return result.WithPadding(v.IsPadded()), err
 }
 
-func roundedQuotient(a, b *big.Int, mode Rounding) *big.Int {
+// RoundedQuotient returns a / b as an integer. b must not be 0.
+func RoundedQuotient(a, b *big.Int, mode Rounding) *big.Int {
 	quotient, rest := new(big.Int).QuoRem(a, b, new(big.Int))
 	sign := rest.Sign() * b.Sign()
 	half := rest.Lsh(rest, 1).CmpAbs(b) >= 0
@@ -105,7 +106,7 @@ func decimalArithmetic(op byte, a, b Value) (Value, error) {
 		return Value{}, ErrDivisionByZero
 	case op == '/':
 		scale := quotientScale(a, b)
-		return BigDecimal(roundedQuotient(a.bigAt(scale+b.Scale()), b.Unscaled(), HalfAwayFromZero), scale)
+		return BigDecimal(RoundedQuotient(a.bigAt(scale+b.Scale()), b.Unscaled(), HalfAwayFromZero), scale)
 	}
 
 	scale := max(a.Scale(), b.Scale())
@@ -140,29 +141,37 @@ func decimalProduct(a, b Value) (Value, error) {
 // groupDigits is the size of the groups of digits in which PostgreSQL stores a numeric.
 const groupDigits = 4
 
-// quotientScale returns the scale that PostgreSQL chooses for a quotient: at least that of each operand, and
-// enough for 16 significant digits by an estimate from the operands' first groups.
-func quotientScale(a, b Value) int {
-	const significant = 16
-	aPlace, aGroup := firstGroup(a)
-	bPlace, bGroup := firstGroup(b)
-	place := aPlace - bPlace
-	if aGroup <= bGroup {
-		place--
-	}
-	return min(max(significant-place*groupDigits, a.Scale(), b.Scale()), MaxDigits)
+// Size is what PostgreSQL uses of a number to estimate the size of a result.
+type Size struct {
+	// Group is the first group of digits that is not 0. Its Place is 0 if it is the one before the point.
+	Place, Group int
+	Scale        int
 }
 
-// firstGroup returns the first group of digits that is not 0, and its place: 0 for the group before the point.
-func firstGroup(v Value) (place, group int) {
-	if v.N == 0 {
-		return 0, 0
+// SizeOf returns the size of a number, given its digits without a sign, a point and leading zeros.
+func SizeOf(digits string, scale int) Size {
+	if digits == "0" {
+		return Size{Scale: scale}
 	}
-	digits := v.digits()
-	exponent := int64(len(digits) - v.Scale() - 1) // of the first digit
+	exponent := int64(len(digits) - scale - 1) // of the first digit
 	groups, within := floorDivide(exponent, groupDigits)
-	group, _ = strconv.Atoi((digits + "000")[:within+1])
-	return int(groups), group
+	group, _ := strconv.Atoi((digits + "000")[:within+1])
+	return Size{Place: int(groups), Group: group, Scale: scale}
+}
+
+// QuotientScale returns the scale that PostgreSQL chooses for a quotient: at least that of each operand, and
+// enough for 16 significant digits by an estimate from the operands' first groups.
+func QuotientScale(a, b Size) int {
+	const significant = 16
+	place := a.Place - b.Place
+	if a.Group <= b.Group {
+		place--
+	}
+	return max(significant-place*groupDigits, a.Scale, b.Scale)
+}
+
+func quotientScale(a, b Value) int {
+	return min(QuotientScale(SizeOf(a.digits(), a.Scale()), SizeOf(b.digits(), b.Scale())), MaxDigits)
 }
 
 // floorDivide returns a quotient that is rounded down, and the remainder, for a positive divisor.

@@ -1,0 +1,74 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// A subquery that keeps the latest row of each key is a table with versions: the rows before the deduplication. Their
+// times are the values by which it orders them.
+
+// versioned is the right side of a temporal join.
+type versioned struct {
+	node    node // has all versions
+	key     []*column
+	time    *expr
+	deleted *expr
+}
+
+// deduplicated rewrites a subquery with DISTINCT ON or row_number() = 1 so that it has all versions. It reports
+// false for any other.
+func (b *binder) deduplicated(top node, at syntax.Span) (v versioned, ok bool) {
+	var conds []*expr
+	v.node = top
+	for place := &v.node; ; {
+		switch n := (*place).(type) {
+		case *project:
+			place = &n.input
+		case *filter: // a version that fails it hides the older ones, as a deletion does
+			conds = append(conds, n.conds...)
+			*place = n.input
+		case *sort:
+			if n.rank == nil && n.offset == 0 && n.limit == engine.End { // the ORDER BY of DISTINCT ON
+				*place = n.input
+				continue
+			}
+			if v.key, ok = plainColumns(n.partition); !ok || !keepsLatest(n, conds) {
+				return v, false
+			}
+			*place = &project{base: n.base, input: n.input, columns: []*column{n.rank}, exprs: []*expr{integer(1, at)}}
+			v.time = n.order[0]
+			kept := b.apply("and", at, append(conds, boolean(true, at))...)
+			v.deleted = b.apply("not", at, b.apply("is true", at, kept))
+			return v, true
+		default:
+			return v, false
+		}
+	}
+}
+
+// keepsLatest reports whether a ranking and the conditions above it keep the row with the highest of one value.
+func keepsLatest(s *sort, conds []*expr) bool {
+	if s.rank == nil || s.ranking != engine.RowNumber || s.offset > 0 || len(s.order) != 1 {
+		return false
+	}
+	onlyFirst := func(e *expr) bool {
+		op, n, ok := e.comparedWith(s.rank)
+		return ok && (n == value.Int(1) && (op == "=" || op == "<=") || n == value.Int(2) && op == "<")
+	}
+	return s.directions[0].descending && (s.limit == 1 || slices.ContainsFunc(conds, onlyFirst))
+}
+
+// checkVersionTime fails at a version whose time is finer than those that the join compares.
+func (j *temporalJoin) checkVersionTime(r *run, v value.Value) {
+	if t, ok := value.Cast(v, value.Timestamp); !ok || t == value.Time(t.N) {
+		return
+	}
+	r.problems.fail(sqlstate.Errorf(sqlstate.FeatureNotSupported,
+		"a temporal join counts milliseconds, but a version has the time %s; order by date_trunc('milliseconds', %s)",
+		v.Describe(), excerpt(r.query.source, j.times[right].span)))
+}
