@@ -356,7 +356,7 @@ func TestViewKeepsItsColumnsAndLaterDigits(t *testing.T) {
 	v, err := planView(t, before, []sql.Table{table}, `CREATE MATERIALIZED VIEW v AS SELECT * FROM t`)
 	must(t, err)
 
-	widened := decimalField("total", 12, 4) + `,{"field":"note","type":"string"}`
+	widened := decimalField("total", 12, 4) + `,{"field":"note","type":"string","optional":true}`
 	after := topics{"t": keyedTopic(first, eventWithSchema(2, widened, "c", `{"id":2,"total":"AQ==","note":"x"}`))}
 	records := v.materialize(t, after, rand.New(rand.NewPCG(1, 1)))
 	got := setup{tables: []sql.Table{v.table}}.must(t, topics{"v": records}, `SELECT * FROM v ORDER BY id`)
