@@ -50,7 +50,7 @@ internal/quorum
 internal/link internal/audit
 internal/broker
 internal/tier/remote
-internal/tier internal/tier/backup internal/queue
+internal/tier internal/tier/backup internal/queue internal/undelete
 internal/api/codec
 internal/api
 internal/client/fetch

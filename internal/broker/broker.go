@@ -137,6 +137,7 @@ type Broker struct {
 
 	remoteLogs RemoteLogs // nil without tiered storage
 	chains     Chains     // nil without tiered storage
+	deleted    deletedTopics
 
 	assigns assigner
 	moves   moves

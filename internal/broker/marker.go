@@ -22,11 +22,25 @@ func (b *Broker) WriteMarker(tp model.TopicPartition, m coord.Marker, done func(
 		s.EndTxn(m, done)
 		return
 	}
-	if p := b.partition(tp); p != nil {
+	p := b.partition(tp)
+	if p == nil {
+		done(ErrNotLeader)
+		return
+	}
+	// The coordinator may not know yet that this partition has replaced a deleted one of the same name. The
+	// image is at least as recent as the partition.
+	ids := b.awaitingOutcome(b.deleted.latest.Load(), []model.TopicPartition{tp}, m.Producer.ID, b.cfg.Clock.Earliest())
+	if len(ids) == 0 {
 		p.writeMarker(m, done)
 		return
 	}
-	done(ErrNotLeader)
+	go func() {
+		if err := b.recordOutcome(ids, m); err != nil {
+			done(err)
+			return
+		}
+		p.writeMarker(m, done)
+	}()
 }
 
 // writeOwnMarker is WriteMarker for a coordinator on this node. With several log directories, the

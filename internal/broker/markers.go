@@ -105,6 +105,14 @@ func (m *markers) write(e *ending, list []model.TopicPartition) {
 		CoordinatorEpoch: int32(e.epoch),
 		Version:          e.txn.Version,
 	}
+	if ids := m.b.awaitingOutcome(img, list, marker.Producer.ID, time.UnixMilli(e.txn.Started)); len(ids) > 0 {
+		if err := m.b.recordOutcome(ids, marker); err != nil {
+			for _, tp := range list {
+				m.written(e, tp, err)
+			}
+			return
+		}
+	}
 	elsewhere := make(map[model.NodeID][]model.TopicPartition)
 	for _, tp := range list {
 		var part *image.Partition

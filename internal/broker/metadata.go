@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // openersPerScan is the number of logs opened concurrently for each recovery thread.
@@ -27,19 +28,8 @@ func (b *Broker) Load(img *image.Image) error {
 	b.image.Store(img)
 	b.reconfigured(img)
 	t := new(table)
-	type job struct {
-		topic *image.Topic
-		index int32
-		part  *image.Partition
-	}
-	var jobs []job
-	for topic := range img.Topics() {
-		for index, part := range topic.Partitions() {
-			if slices.Contains(part.Replicas, b.cfg.NodeID) {
-				jobs = append(jobs, job{topic, index, part})
-			}
-		}
-	}
+	jobs := b.assignedIn(img)
+	b.deleted.load(img)
 	b.markStrays(img)
 	parts := make([]*Partition, len(jobs))
 	topics := make([]*Topic, len(jobs))
@@ -83,10 +73,30 @@ func (b *Broker) Load(img *image.Image) error {
 	}
 	b.topics.Store(t)
 	b.forgetMissing()
+	b.reviewKept(img)
 	b.moves.resume(img)
 	b.coordinateDue()
 	b.applied(img, nil)
 	return nil
+}
+
+// assignedPartition is a partition that an image assigns to this broker.
+type assignedPartition struct {
+	topic *image.Topic
+	index int32
+	part  *image.Partition
+}
+
+// assignedIn returns the partitions that have a replica on this broker, by topic.
+func (b *Broker) assignedIn(img *image.Image) (all []assignedPartition) {
+	for topic := range img.Topics() {
+		for index, part := range topic.Partitions() {
+			if slices.Contains(part.Replicas, b.cfg.NodeID) {
+				all = append(all, assignedPartition{topic, index, part})
+			}
+		}
+	}
+	return all
 }
 
 // Apply applies the next metadata image. The metadata goroutine calls it in order. It does not wait
@@ -95,9 +105,11 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	b.applying.Lock()
 	defer b.applying.Unlock()
 	t := b.topics.Load().clone()
+	entries := b.deleted.apply(img, d)
 	for id, change := range d.Topics { // deletions first: a new topic may reuse the name
-		if change.Deleted {
-			b.drop(t, id)
+		// A delta can span a deletion and an undeletion under another name.
+		if hosted, ok := t.byID.Get(string(id[:])); ok && (change.Deleted || hosted.Name != change.Name) {
+			b.drop(t, hosted, !trash.Gone(img, id))
 		}
 	}
 	for id, change := range d.Topics {
@@ -126,6 +138,8 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	}
 	b.topics.Store(t)
 	b.image.Store(img)
+	b.endLateTxns(entries)
+	b.eraseUnneeded(img, entries)
 	b.coordinateDue()
 	b.notifyCoordinators(d)
 	b.fetchers.changed(d)
@@ -185,7 +199,8 @@ func (b *Broker) change(t *table, img *image.Image, topic *image.Topic, index in
 	if !slices.Contains(part.Replicas, b.cfg.NodeID) {
 		if p != nil {
 			hosted.setPartition(index, nil)
-			b.remove(p, ErrNotLeader) // reassigned to other brokers
+			b.stop(p, ErrNotLeader) // reassigned to other brokers
+			b.deleteLog(p)
 		}
 		return
 	}
@@ -230,6 +245,9 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 			"partition", p.Name().String(), "leader", part.Leader, "epoch", part.LeaderEpoch, "error", err)
 		p.retire(fmt.Errorf("%w: %w", ErrLogDir, err))
 	} else {
+		if ready && r.Leader == b.cfg.NodeID && !p.leadsIn(r) {
+			b.endDeletedTxns(p, r.Epoch)
+		}
 		p.setRole(r, int(p.Topic.Settings().MinInsync), ready)
 	}
 	if r.Leading && r.Recovering {
@@ -246,30 +264,30 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 	b.coord.due = append(b.coord.due, p)
 }
 
-// drop removes a deleted topic and deletes its logs.
-func (b *Broker) drop(t *table, id model.UUID) {
-	topic, ok := t.byID.Get(string(id[:]))
-	if !ok {
-		return
-	}
+// drop removes a deleted topic, and keeps or deletes its logs.
+func (b *Broker) drop(t *table, topic *Topic, keep bool) {
 	t.remove(topic)
-	for _, p := range *topic.parts.Load() {
-		if p != nil {
-			b.remove(p, ErrTopicDeleted)
+	parts := slices.DeleteFunc(slices.Clone(*topic.parts.Load()), func(p *Partition) bool { return p == nil })
+	for _, p := range parts {
+		b.stop(p, ErrTopicDeleted)
+		if !keep {
+			b.deleteLog(p)
 		}
+	}
+	if keep {
+		b.keepLogs(parts)
 	}
 	b.totals.close(topic)
 }
 
-// remove stops a local replica and deletes its log. Waiting requests fail with the given error.
-func (b *Broker) remove(p *Partition, why error) {
+// stop stops a local replica. Waiting requests fail with the given error.
+func (b *Broker) stop(p *Partition, why error) {
 	p.retire(why)
 	b.totals.flush(p)
 	b.fetchers.unfollow(p)
 	b.assigns.forget(p)
 	b.coordinate(p)
 	b.moves.cancel(p)
-	b.deleteLog(p)
 }
 
 // markStrays renames the logs that the image does not assign to this broker. It deletes nothing, so
@@ -280,7 +298,7 @@ func (b *Broker) markStrays(img *image.Image) {
 			if d.Stray || strings.HasPrefix(d.TopicPartition.Topic, model.MetadataTopic) {
 				continue
 			}
-			if b.ours(img, d) || b.reidentify(img, f, d) {
+			if b.ours(img, d) || b.reidentify(img, f, d) || b.keepFound(img, f, d) {
 				continue
 			}
 			b.cfg.Log.Warn("found the log of a partition that is not assigned to this broker; keeping it as a stray",

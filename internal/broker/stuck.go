@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // A disk may hang without returning an error. Metadata must still be applied to the other log
@@ -138,6 +139,9 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 			}
 			b.assume(p, part)
 			b.assigns.check(p, part)
+		case log != nil && trash.Kept(b.Image(), p.Topic.ID):
+			p.log.Store(log)
+			b.keepLogs([]*Partition{p})
 		case log != nil: // deleted meanwhile
 			p.log.Store(log)
 			b.deleteLog(p)
@@ -185,17 +189,16 @@ func (b *Broker) deleteLog(p *Partition) {
 				b.cfg.Log.Error("cannot delete the log", "partition", name.String(), "error", err)
 			}
 		}
-	}, func() {
-		topic := b.Topic(name.Topic)
-		if topic == nil {
-			return
-		}
-		again := topic.Partition(name.Partition)
-		if again == nil || again.Log() != nil {
-			return
-		}
-		if part, ok := b.current(again); ok {
-			b.openAgain(again, part)
-		}
-	})
+	}, func() { b.openBlocked(name) })
+}
+
+// openBlocked opens a partition that could not open while an earlier log had its name.
+func (b *Broker) openBlocked(name model.TopicPartition) {
+	again := b.partition(name)
+	if again == nil || again.Log() != nil {
+		return
+	}
+	if part, ok := b.current(again); ok {
+		b.openAgain(again, part)
+	}
 }

@@ -464,6 +464,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 		resp.ErrorCode = e.Code
 		return Result{Response: resp}
 	}
+	if change := trashChange(req); change != nil {
+		return c.changeTrash(env, change)
+	}
 	var recs []record.Metadata
 	done := map[model.TopicIDPartition]bool{}
 	for _, d := range req.Directories {

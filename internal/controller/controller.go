@@ -57,6 +57,9 @@ type Config struct {
 	UncleanElection   bool  // static unclean.leader.election.enable
 	TopicDeletionOff  bool  // delete.topic.enable=false
 
+	// Undelete returns ottla.topic.undelete.ms: how long a deleted topic can come back. nil means not at all.
+	Undelete func(*image.Image) time.Duration
+
 	// Rebalance is the interval between automatic preferred leader elections:
 	// leader.imbalance.check.interval.seconds if auto.leader.rebalance.enable is set. 0 disables
 	// them.
@@ -185,6 +188,8 @@ type Controller struct {
 	// tokenIndex finds delegation tokens by HMAC. sweepAt is when expired tokens are next removed.
 	tokenIndex tokenIndex
 	sweepAt    time.Time
+	// trashAt is when the entries of deleted topics are next checked for expiry; zero if there are none.
+	trashAt time.Time
 	// mutations enforces the controller mutation quotas.
 	mutations mutations
 }
@@ -220,6 +225,7 @@ func (c *Controller) Activate(env Env) Result {
 	c.uncleanAt = env.Now.Add(c.cfg.UncleanEvery)
 	c.sweepAt = env.Now.Add(c.cfg.Tokens.Sweep)
 	c.balancer.activate(env)
+	c.watchTrash(env)
 	for b := range env.Image.Brokers() {
 		if !b.Fenced {
 			c.inherit(env, b)

@@ -150,6 +150,9 @@ func (c *Controller) Next() time.Time {
 	if c.sweeps() {
 		next = sooner(next, c.sweepAt)
 	}
+	if !c.trashAt.IsZero() {
+		next = sooner(next, c.trashAt)
+	}
 	if c.balancer.tasks {
 		next = sooner(next, c.balancer.at)
 	}
@@ -177,9 +180,9 @@ func sooner(a, b time.Time) time.Time {
 }
 
 // Tick runs the periodic tasks that are due: fencing brokers with expired sessions, balancing
-// replicas, unclean elections, removing expired tokens, and preferred leader elections. Every
-// result is computed from env, so Tick returns at most one. Call it again while Next is not after
-// now.
+// replicas, unclean elections, removing expired tokens and deleted topics, and preferred leader
+// elections. Every result is computed from env, so Tick returns at most one. Call it again while Next
+// is not after now.
 func (c *Controller) Tick(env Env) []Result {
 	if r := c.expire(env); r != nil {
 		return r
@@ -191,6 +194,9 @@ func (c *Controller) Tick(env Env) []Result {
 		return r
 	}
 	if r := c.sweepTokens(env); r != nil {
+		return r
+	}
+	if r := c.sweepTrash(env); r != nil {
 		return r
 	}
 	return c.rebalance(env)

@@ -352,6 +352,7 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 		default:
 			r := record.NewRemoveTopicRecord()
 			r.TopicID = t.ID
+			recs = append(recs, c.keepDeleted(env, t)...) // first, so that no node sees the deletion without it
 			recs = append(recs, r)
 			rt.Topic = &t.Name
 			rt.TopicID = t.ID

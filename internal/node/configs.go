@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/quota"
 	"ottla.dev/ottla/internal/vfs"
 	"ottla.dev/ottla/internal/wire"
@@ -183,6 +184,7 @@ func (n *Node) groups() func() coord.Machine {
 		Migration:        migration(s.String(config.GroupConsumerMigrationPolicy)),
 		RegexRefresh:     millis(s.Int(config.GroupConsumerRegexRefreshIntervalMs)),
 		Settings:         n.groupSettings,
+		Undeleting:       func(topic model.UUID) bool { return n.broker.Undeleting(topic) },
 		Kinds:            []group.Kind{n.shareGroups(), n.streamsGroups()},
 		OffsetsRetention: config.Span(int64(s.Int(config.OffsetsRetentionMinutes)), time.Minute),
 		OffsetsCheck:     config.Span(s.Long(config.OffsetsRetentionCheckIntervalMs), time.Millisecond),

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/socket"
+	"ottla.dev/ottla/internal/trash"
 	"ottla.dev/ottla/internal/wire"
 )
 
@@ -266,7 +267,11 @@ func (n *Node) registration() *kmsg.BrokerRegistrationRequest {
 
 // ownFeatures returns the features of Ottla that a broker registers.
 func (n *Node) ownFeatures() []image.FeatureRange {
-	own := []image.FeatureRange{{Name: feature.Compaction, Max: 1}, {Name: feature.Operations, Max: 1}}
+	own := []image.FeatureRange{
+		{Name: feature.Compaction, Max: 1},
+		{Name: feature.Operations, Max: 1},
+		{Name: trash.Feature, Max: 1},
+	}
 	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {
 		own = append(own, image.FeatureRange{Name: feature.Tiering, Max: 1})
 	}

@@ -48,6 +48,7 @@ import (
 	"ottla.dev/ottla/internal/tier/backup"
 	"ottla.dev/ottla/internal/tier/chain"
 	"ottla.dev/ottla/internal/tier/remote"
+	"ottla.dev/ottla/internal/undelete"
 	"ottla.dev/ottla/internal/vfs"
 	"ottla.dev/ottla/internal/wire"
 )
@@ -338,6 +339,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 		FailureTimeout:  config.Span(s.Long(config.LogDirFailureTimeoutMs), time.Millisecond),
 		Log:             n.log(linkLogger),
 	})
+	undelete.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
 	run, cancel := context.WithCancel(context.Background())
 	stopQuorum := n.stop
 	n.stop = func() {

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/link"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/quorum"
@@ -52,6 +53,9 @@ func (n *Node) startQuorum(context.Context) error {
 			Size:    seconds(s.Int(config.ControllerQuotaWindowSizeSeconds)),
 		},
 		Configs: n.configs(),
+		Undelete: func(img *image.Image) time.Duration {
+			return config.Span(n.dynamic.settings(s, img).Long(config.OttlaTopicUndeleteMs), time.Millisecond)
+		},
 	})
 	q, err := quorum.Open(n.quorumConfig(ctl))
 	if err != nil {

@@ -95,7 +95,11 @@ func (f *LogDir) closeUnused(l *Log) {
 // asideName returns a directory path of the form topic-partition.HEX-suffix. The topic name is
 // truncated to fit the file name limit.
 func (f *LogDir) asideName(tp model.TopicPartition, suffix string) string {
-	id := f.newID()
+	return f.nameWith(tp, f.newID(), suffix)
+}
+
+// nameWith is asideName with a given ID as HEX.
+func (f *LogDir) nameWith(tp model.TopicPartition, id model.UUID, suffix string) string {
 	tail := fmt.Sprintf("-%d.%s%s", tp.Partition, hex.EncodeToString(id[:]), suffix)
 	topic := tp.Topic[:min(len(tp.Topic), maxName-len(tail))]
 	return filepath.Join(f.path, topic+tail)
@@ -104,8 +108,13 @@ func (f *LogDir) asideName(tp model.TopicPartition, suffix string) string {
 // setAside renames a partition directory to a name from asideName.
 func (f *LogDir) setAside(tp model.TopicPartition, path, suffix string) (string, error) {
 	to := f.asideName(tp, suffix)
+	return to, f.moveAside(tp, path, to)
+}
+
+// moveAside renames a partition directory, after which the log directory no longer has the partition.
+func (f *LogDir) moveAside(tp model.TopicPartition, path, to string) error {
 	if err := f.disk.fs.Rename(path, to); err != nil {
-		return "", err
+		return err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -115,7 +124,7 @@ func (f *LogDir) setAside(tp model.TopicPartition, path, suffix string) (string,
 	f.disk.changed.Store(true)
 	// The checkpoints keep their entries for the partition until they are next written. Creating a
 	// new log with the same name rewrites them first (invariant D7).
-	return to, nil
+	return nil
 }
 
 // maxName is the longest file name that file systems accept.

@@ -70,6 +70,7 @@ type LogDir struct {
 	path  string
 	meta  format.Meta
 	newID func() model.UUID
+	now   func() time.Time
 	lock  io.Closer
 	watch *vfs.Watch // nil if stalls are not detected
 
@@ -101,6 +102,7 @@ type LogDir struct {
 	written map[string][sha256.Size]byte // hash of each checkpoint file, by name; guarded by writing
 
 	extents
+	trash
 }
 
 // PartitionDir describes a partition directory in a LogDir.
@@ -111,6 +113,7 @@ type PartitionDir struct {
 	Stray          bool // renamed because the metadata does not assign it here
 
 	summary *logSummary // nil if the log must be opened from its files
+	closed  bool        // the log was closed cleanly, whatever happened to the log directory (trash.go)
 }
 
 // Lock locks a log directory against other processes until the result is closed. It returns
@@ -146,7 +149,7 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 		c.Now = time.Now
 	}
 	f := &LogDir{
-		path: c.Path, newID: c.NewID, lock: lock, boot: c.Boot, summarizeFrom: summarizeFrom,
+		path: c.Path, newID: c.NewID, now: c.Now, lock: lock, boot: c.Boot, summarizeFrom: summarizeFrom,
 		written: make(map[string][sha256.Size]byte),
 		copies:  make(map[model.TopicPartition]*Log), found: make(map[model.TopicPartition]PartitionDir),
 	}
@@ -164,6 +167,8 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 	for _, name := range f.obsolete {
 		f.disk.unlinkDir(0, name)
 	}
+	f.disk.reclaim = f.reclaim
+	f.watchSpace()
 	return f, nil
 }
 
@@ -239,7 +244,9 @@ func (f *LogDir) note(fsys vfs.FS, name string) {
 		stem = name[:i]
 		stray = true
 	} else if strings.HasSuffix(name, format.DeleteSuffix) && i >= 0 {
-		f.obsolete = append(f.obsolete, path)
+		if !f.noteKept(fsys, path) {
+			f.obsolete = append(f.obsolete, path)
+		}
 		return
 	}
 	tp, ok := format.ParsePartition(stem)
@@ -421,6 +428,7 @@ func (f *LogDir) completeOptionsLocked(
 	}
 	if d != nil {
 		o.found = d.TopicID
+		o.Clean = o.Clean || d.closed
 		o.summary = d.summary
 		d.summary = nil
 		o.RecoveryPoint = f.points.recovery[tp]

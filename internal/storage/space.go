@@ -25,6 +25,9 @@ type diskSpace struct {
 	full    atomic.Bool  // set by markFull, and cleared by recheckSpace
 	needed  atomic.Int64 // size of the last write that did not fit; 0 if the file system rejected it
 	probing atomic.Bool  // probe is using its file
+
+	// reclaim, if not nil, frees space at the expense of deleted topics, and reports whether it may have.
+	reclaim func() bool
 }
 
 // Full reports whether the disk is rejecting writes for lack of space. It does no I/O. It becomes
@@ -51,6 +54,9 @@ func (s *Syncer) admit(n int64, vital bool) error {
 	}
 	reserve := s.reserveOf(total)
 	free := usable - reserve
+	if free < n && s.reclaim != nil && s.reclaim() {
+		return s.admit(n, vital)
+	}
 	if free < n {
 		s.markFull(n)
 		if vital && usable-reserve/2 >= n {

@@ -113,6 +113,7 @@ func (m *Machine) delete(env coord.Env, t coord.Token, req *kmsg.DeleteGroupsReq
 		for _, topic := range g.offsets.names() {
 			op.dropOffsets(topic)
 		}
+		op.dropKept(id)
 		op.tombstoneGroup()
 	}
 	op.Response = DeleteResponse(id, code)

@@ -170,7 +170,11 @@ func (m *Machine) fetch(env coord.Env, req *kmsg.OffsetFetchRequest) coord.Resul
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group = ask.Group
 	g := m.get(ask.Group)
-	if err := g.mayFetch(ask); err != nil {
+	err := g.mayFetch(ask)
+	if err == nil && m.restoring(env.Image, ask.Group) {
+		err = kerr.CoordinatorLoadInProgress
+	}
+	if err != nil {
 		out.ErrorCode = err.Code
 		ask = &kmsg.OffsetFetchRequestGroup{Topics: []kmsg.OffsetFetchRequestGroupTopic{}}
 	}
@@ -198,6 +202,9 @@ func (m *Machine) fetch(env coord.Env, req *kmsg.OffsetFetchRequest) coord.Resul
 			t.Partitions = append(t.Partitions, tp)
 		}
 		out.Topics = append(out.Topics, t)
+	}
+	if req.RequireStable {
+		m.markUnstable(env.Image, &out)
 	}
 	r := kmsg.NewPtrOffsetFetchResponse()
 	r.Groups = append(r.Groups, out)

@@ -40,9 +40,11 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/trash"
 )
 
-// Config is the static configuration of a Machine. All fields except CanDescribe and Kinds are required.
+// Config is the static configuration of a Machine. All fields except CanDescribe, Undeleting and Kinds are
+// required.
 type Config struct {
 	InitialDelay     time.Duration // group.initial.rebalance.delay.ms
 	MinSession       time.Duration // group.min.session.timeout.ms
@@ -64,6 +66,9 @@ type Config struct {
 	// subscriptions match only such topics. If it is nil, all topics are allowed.
 	CanDescribe func(sender coord.Client, topic string) bool
 
+	// Undeleting reports whether a deleted topic may be back although the image does not show it yet.
+	Undeleting func(topic model.UUID) bool
+
 	// Kinds lists the types of group besides classic and consumer groups.
 	Kinds []Kind
 }
@@ -76,6 +81,9 @@ type Machine struct {
 	// pending maps a producer ID to the groups for which its open transaction has committed
 	// offsets. A list may contain duplicates and groups that no longer have pending offsets.
 	pending map[int64][]*group
+
+	// kept holds the offsets of deleted topics that can come back.
+	kept keptOffsets
 
 	// live is set by Loaded. From then on, Replay sees only records that this state machine
 	// produced.
@@ -214,6 +222,8 @@ type operation struct {
 	// when a classic group is upgraded before its assignment is complete and delivered to all members.
 	unfinished bool
 
+	settling bool // the operation has set keptTimer
+
 	bytes int // total size of Records
 }
 
@@ -293,6 +303,9 @@ func (m *Machine) Loaded(env coord.Env) coord.Result {
 	op := m.begin(env, nil)
 	op.Divisible = true
 	op.timer(expiryTimer, m.cfg.OffsetsCheck)
+	if len(m.kept.groups) > 0 {
+		op.settleSoon()
+	}
 	for _, g := range m.groups {
 		op.g = g
 		for _, member := range g.classic.members {
@@ -322,15 +335,22 @@ func (m *Machine) Changed(env coord.Env, delta *image.Delta) coord.Result {
 	op.Divisible = true
 	var deleted []string
 	clear(m.hashes)
-	for _, t := range delta.Topics {
+	for id, t := range delta.Topics {
 		if t.Created {
 			m.topicsAt = env.Image.Offset()
 		}
 		if t.Deleted {
 			deleted = append(deleted, t.Name)
+		} else if name, ok := formerName(delta, id); ok {
+			m.topicsAt = env.Image.Offset()
+			deleted = append(deleted, name)
 		}
 	}
-	if len(delta.Topics) > 0 || len(delta.Brokers) > 0 {
+	trashChanged := trash.Changed(delta)
+	if trashChanged && len(m.kept.groups) > 0 {
+		op.settleSoon()
+	}
+	if len(delta.Topics) > 0 || len(delta.Brokers) > 0 || trashChanged {
 		var others []string
 		for id, g := range m.groups {
 			if g.consumer != nil {
@@ -382,6 +402,8 @@ func (m *Machine) Replay(offset model.Offset, _ int64, by model.Producer, r coor
 		m.replayCurrent(r)
 	case patternType:
 		m.replayPattern(r)
+	case keptType:
+		m.kept.replay(offset, r)
 	default:
 		m.replayOther(r)
 	}
@@ -393,6 +415,7 @@ func (m *Machine) EndTxn(by model.Producer, commit bool) {
 		g.offsets.endTxn(by.ID, commit)
 	}
 	delete(m.pending, by.ID)
+	m.kept.endTxn(by.ID, commit)
 }
 
 // Timeout implements coord.Machine.
@@ -400,6 +423,9 @@ func (m *Machine) Timeout(env coord.Env, key string) coord.Result {
 	kind, id, member := splitTimer(key)
 	if kind == expiryTimer {
 		return m.expireOffsets(env)
+	}
+	if kind == keptTimer {
+		return m.settleKept(env)
 	}
 	g := m.get(id)
 	if g == nil {

@@ -146,24 +146,9 @@ func (m *Machine) replayOffset(at model.Offset, by model.Producer, r coord.Recor
 		}
 		return
 	}
-	v := kmsg.NewOffsetCommitValue()
-	if v.ReadFrom(r.Value) != nil {
+	o, ok := decodeOffset(r.Value, at)
+	if !ok {
 		return
-	}
-	o := offset{
-		offset:   v.Offset,
-		epoch:    -1,
-		metadata: v.Metadata,
-		at:       v.CommitTimestamp,
-		expires:  -1,
-		topicID:  v.TopicID,
-		record:   at,
-	}
-	if v.Version >= 3 {
-		o.epoch = v.LeaderEpoch
-	}
-	if v.Version == retentionVersion {
-		o.expires = v.ExpireTimestamp
 	}
 	g := m.make(key.Group)
 	if by.ID < 0 {
@@ -181,8 +166,37 @@ func (m *Machine) replayOffset(at model.Offset, by model.Producer, r coord.Recor
 	g.offsets.pending[by.ID] = topics
 }
 
+// decodeOffset decodes the value of the OffsetCommit record at an offset of the log.
+func decodeOffset(value []byte, at model.Offset) (offset, bool) {
+	v := kmsg.NewOffsetCommitValue()
+	if v.ReadFrom(value) != nil {
+		return offset{}, false
+	}
+	o := offset{
+		offset:   v.Offset,
+		epoch:    -1,
+		metadata: v.Metadata,
+		at:       v.CommitTimestamp,
+		expires:  -1,
+		topicID:  v.TopicID,
+		record:   at,
+	}
+	if v.Version >= 3 {
+		o.epoch = v.LeaderEpoch
+	}
+	if v.Version == retentionVersion {
+		o.expires = v.ExpireTimestamp
+	}
+	return o, true
+}
+
 // writeOffset writes an OffsetCommit record. Replaying it creates the group if necessary.
 func (op *operation) writeOffset(group, topic string, partition int32, o offset) {
+	op.record(offsetKey(group, topic, partition), encodeOffset(o))
+}
+
+// encodeOffset returns the value of an OffsetCommit record.
+func encodeOffset(o offset) []byte {
 	v := kmsg.NewOffsetCommitValue()
 	v.Version = offsetValueVersion
 	if o.expires >= 0 {
@@ -194,7 +208,7 @@ func (op *operation) writeOffset(group, topic string, partition int32, o offset)
 	v.Metadata = o.metadata
 	v.CommitTimestamp = o.at
 	v.TopicID = o.topicID
-	op.record(offsetKey(group, topic, partition), v.AppendTo(nil))
+	return v.AppendTo(nil)
 }
 
 // dropOffsets writes tombstones for all committed and pending offsets of a topic.
@@ -210,9 +224,15 @@ func (op *operation) dropStale(name string) {
 	topic, ok := op.Image.Topic(name)
 	for _, p := range o.partitions(name) {
 		if !ok || o.ofAnother(name, p, topic.ID) {
-			op.record(offsetKey(op.g.id, name, p), nil)
+			op.dropStaleOffset(name, p)
 		}
 	}
+}
+
+// dropStaleOffset deletes the offsets of one partition of a deleted topic, and keeps them for an undeletion.
+func (op *operation) dropStaleOffset(name string, partition int32) {
+	op.keepOffsets(name, partition)
+	op.record(offsetKey(op.g.id, name, partition), nil)
 }
 
 // expireOffsets deletes expired offsets, and groups that are left with no offsets or members.

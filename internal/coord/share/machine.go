@@ -28,6 +28,7 @@ import (
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // Config is the static configuration of a Machine.
@@ -140,8 +141,11 @@ func (m *Machine) Loaded(env coord.Env) coord.Result {
 	return r
 }
 
-// Changed implements coord.Machine. It deletes the state of deleted topics.
+// Changed implements coord.Machine. It deletes the state of deleted topics, once they cannot come back.
 func (m *Machine) Changed(env coord.Env, d *image.Delta) coord.Result {
+	if trash.Changed(d) {
+		return m.dropDeleted(env.Image)
+	}
 	for _, t := range d.Topics {
 		if t.Deleted {
 			return m.dropDeleted(env.Image)
@@ -153,7 +157,7 @@ func (m *Machine) Changed(env coord.Env, d *image.Delta) coord.Result {
 func (m *Machine) dropDeleted(img *image.Image) coord.Result {
 	r := coord.Result{Divisible: true}
 	for _, key := range m.keys() {
-		if _, ok := img.TopicByID(key.Topic); !ok {
+		if trash.Gone(img, key.Topic) {
 			r.Records = append(r.Records, coord.Record{Key: key.encode(snapshotType)})
 		}
 	}
@@ -275,6 +279,8 @@ func (r *Request) check(e *entry, img *image.Image) (_ *kerr.Error, message stri
 		return kerr.FencedLeaderEpoch, ""
 	case e != nil && writes && r.StateEpoch < e.StateEpoch:
 		return kerr.FencedStateEpoch, ""
+	case r.Op == Delete && trash.Kept(img, r.Of.Topic): // a deleted group's state must not come back with the topic
+		return nil, ""
 	}
 	if t, ok := img.TopicByID(r.Of.Topic); !ok || int(r.Of.Partition) >= t.NumPartitions() {
 		return kerr.UnknownTopicOrPartition, ""

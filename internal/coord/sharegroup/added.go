@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // share.auto.offset.reset applies only to the partitions that a topic has when the group first uses it.
@@ -27,9 +28,9 @@ func (s stored) has(topic model.UUID) bool {
 
 // knows reports whether the group has used a topic, or a deleted one of the same name.
 func (s stored) knows(op *group.Op, t *image.Topic) bool {
-	return s.has(t.ID) || slices.ContainsFunc(s.deleted(op), func(old record.ShareDeletingTopic) bool {
-		return old.TopicName == t.Name
-	})
+	named := func(old record.ShareDeletingTopic) bool { return old.TopicName == t.Name }
+	kept := func(old record.ShareDeletingTopic) bool { return named(old) && trash.Kept(op.Image, old.TopicID) }
+	return s.has(t.ID) || slices.ContainsFunc(s.deleted(op), named) || slices.ContainsFunc(s.names, kept)
 }
 
 // firstOffset returns the start offset for a partition without state, or -1 to apply
@@ -41,13 +42,13 @@ func (s stored) firstOffset(known bool, topic model.UUID, partition int32) model
 	return 0
 }
 
-// deleted returns the group's topics that no longer exist, the most recently deleted last. It omits
+// deleted returns the group's topics that are gone for good, the most recently deleted last. It omits
 // those whose successor the group has started to use.
 //
 // They are stored with the topics whose state is being deleted, where Kafka ignores a missing topic.
 func (s stored) deleted(op *group.Op) (out []record.ShareDeletingTopic) {
 	for _, old := range s.names {
-		if _, exists := op.Image.TopicByID(old.TopicID); exists {
+		if !trash.Gone(op.Image, old.TopicID) {
 			continue
 		}
 		if next, ok := op.Image.Topic(old.TopicName); !ok || !s.has(next.ID) && !s.deleting[next.ID] {

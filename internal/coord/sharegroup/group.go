@@ -24,6 +24,8 @@ import (
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/group/assign"
 	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // Type is Kafka's name for this type of group.
@@ -114,7 +116,8 @@ func (k *Kind) Handle(op *group.Op, req kmsg.Request) bool {
 	case *PartitionsRequest:
 		resp := &PartitionsResponse{}
 		if g, _ := find(op.Groups(), req.Group); g != nil {
-			resp.Partitions = g.stored.initialized
+			resp.Partitions = maps.Clone(g.stored.initialized)
+			maps.DeleteFunc(resp.Partitions, func(id model.UUID, _ []int32) bool { return trash.Kept(op.Image, id) })
 		}
 		op.About = req.Group
 		op.Response = resp

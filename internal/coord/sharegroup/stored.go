@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // Task is the effect that sends requests to share coordinators. Its executor must submit a
@@ -109,39 +110,62 @@ func (s stored) marked(topics []model.UUID, deleting bool) stored {
 	return s
 }
 
-// putStored writes s. Of the topics that no longer exist, it keeps only the names.
+// putStored writes s. Of the topics that are gone for good, it keeps only the names.
 func (g *shareGroup) putStored(op *group.Op, s stored) {
 	v := &record.ShareGroupStatePartitionMetadataValue{DeletingTopics: s.deleted(op)}
 	for _, id := range s.topics() {
-		t, ok := op.Image.TopicByID(id)
+		name, ok := topicName(op.Image, id)
 		if !ok {
 			continue
 		}
 		if p := s.initializing[id]; len(p) > 0 {
 			v.InitializingTopics = append(v.InitializingTopics, record.ShareStateTopic{
 				TopicID:    id,
-				TopicName:  t.Name,
+				TopicName:  name,
 				Partitions: p,
 			})
 		}
 		if p := s.initialized[id]; len(p) > 0 {
 			v.InitializedTopics = append(v.InitializedTopics, record.ShareStateTopic{
 				TopicID:    id,
-				TopicName:  t.Name,
+				TopicName:  name,
 				Partitions: p,
 			})
 		}
 		if s.deleting[id] {
-			v.DeletingTopics = append(v.DeletingTopics, record.ShareDeletingTopic{TopicID: id, TopicName: t.Name})
+			v.DeletingTopics = append(v.DeletingTopics, record.ShareDeletingTopic{TopicID: id, TopicName: name})
 		}
 	}
 	g.put(op, storedType, v)
 }
 
-// forgetDeleted drops the partitions of deleted topics. The share coordinator deletes their state by itself.
+// topicName returns the name of a topic that exists or can come back.
+func topicName(img *image.Image, id model.UUID) (string, bool) {
+	if t, ok := img.TopicByID(id); ok {
+		return t.Name, true
+	}
+	e, _ := trash.Find(img, id)
+	return e.Name, trash.Kept(img, id)
+}
+
+// allPartitions returns the partitions of a topic that exists or can come back, and none for any other.
+func allPartitions(img *image.Image, id model.UUID) []int32 {
+	if t, ok := img.TopicByID(id); ok {
+		return whole(t)
+	}
+	if !trash.Kept(img, id) {
+		return nil
+	}
+	e, _ := trash.Find(img, id)
+	partitions, _ := e.Partitions() // an unreadable entry cannot come back
+	return firstNumbers(len(partitions))
+}
+
+// forgetDeleted drops the partitions of topics that are gone for good. The share coordinator deletes their
+// state by itself.
 func (g *shareGroup) forgetDeleted(op *group.Op) {
 	for _, id := range g.stored.topics() {
-		if _, ok := op.Image.TopicByID(id); !ok && g.stored.has(id) {
+		if trash.Gone(op.Image, id) && g.stored.has(id) {
 			g.putStored(op, g.stored)
 			return
 		}
@@ -149,8 +173,11 @@ func (g *shareGroup) forgetDeleted(op *group.Op) {
 }
 
 // whole returns all partitions of a topic.
-func whole(t *image.Topic) []int32 {
-	all := make([]int32, t.NumPartitions())
+func whole(t *image.Topic) []int32 { return firstNumbers(t.NumPartitions()) }
+
+// firstNumbers returns the numbers from 0 to n-1.
+func firstNumbers(n int) []int32 {
+	all := make([]int32, n)
 	for i := range all {
 		all[i] = int32(i)
 	}
@@ -254,8 +281,8 @@ func (g *shareGroup) startDeleting(
 	t := &Task{exclusive: true}
 	all := assign.Partitions{}
 	for _, id := range topics {
-		if topic, ok := op.Image.TopicByID(id); ok && all[id] == nil {
-			all[id] = whole(topic)
+		if partitions := allPartitions(op.Image, id); len(partitions) > 0 && all[id] == nil {
+			all[id] = partitions
 			for _, p := range all[id] {
 				t.Requests = append(t.Requests, &share.Request{
 					Op: share.Delete,
@@ -272,7 +299,7 @@ func (g *shareGroup) startDeleting(
 		failed := map[model.UUID]*share.Response{}
 		for i, r := range results {
 			topic := t.Requests[i].Of.Topic
-			if _, exists := op.Image.TopicByID(topic); exists && r.Err != nil && failed[topic] == nil {
+			if !trash.Gone(op.Image, topic) && r.Err != nil && failed[topic] == nil {
 				failed[topic] = r
 			}
 		}

@@ -24,6 +24,7 @@ type Markers struct {
 	Producer        model.Producer // producer ID and epoch to write in the markers
 	Commit          bool
 	Version         int16 // transaction.version of the transaction: 0, 1 or 2
+	Started         int64 // start of the transaction in Unix milliseconds
 
 	// Partitions lists the transaction's partitions, sorted. It is never empty.
 	Partitions []model.TopicPartition

@@ -172,6 +172,7 @@ func (op *operation) markers(t *transaction) {
 		Producer:        t.by(),
 		Commit:          t.state == prepareCommit,
 		Version:         t.version,
+		Started:         t.started,
 		Partitions:      t.left,
 	})
 }

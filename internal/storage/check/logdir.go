@@ -276,6 +276,8 @@ func (k *Checker) file(r *LogDir, path string) {
 // otherDir reports a subdirectory that is not the directory of a current partition.
 func (k *Checker) otherDir(r *LogDir, path string) {
 	switch name := filepath.Base(path); {
+	case strings.HasSuffix(name, format.DeleteSuffix) && storage.IsKept(k.FS, path):
+		k.addNote(r, path, "log of a deleted topic, kept for `ottla topic undelete`; it is not checked")
 	case strings.HasSuffix(name, format.DeleteSuffix):
 		r.Changes = append(r.Changes, Change{
 			File: path,

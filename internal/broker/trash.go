@@ -1,0 +1,253 @@
+package broker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/trash"
+)
+
+// While the metadata has an entry for a deleted topic (package trash), the broker keeps the topic's logs.
+// When the topic comes back, opening a partition revives its log. When the entry is removed, the logs
+// are erased.
+
+// keptAtOnce is how many logs of a deleted topic are closed concurrently, so that they share disk syncs.
+const keptAtOnce = 64
+
+// keepLogs sets the logs of a deleted topic's stopped partitions aside. The caller must hold b.applying.
+func (b *Broker) keepLogs(parts []*Partition) {
+	byDir := make(map[*storage.LogDir][]*Partition)
+	for _, p := range parts {
+		if log := p.Log(); log != nil {
+			byDir[log.LogDir()] = append(byDir[log.LogDir()], p)
+		}
+	}
+	for _, f := range b.cfg.LogDirs {
+		for group := range slices.Chunk(byDir[f], keptAtOnce) {
+			b.within(f, func() {
+				var wg sync.WaitGroup
+				for _, p := range group {
+					wg.Go(func() { b.keepLog(p.Log(), p.High(), false) })
+				}
+				wg.Wait()
+			}, func() {
+				for _, p := range group {
+					b.openBlocked(p.Name())
+				}
+				b.eraseUnneeded(b.Image(), []model.UUID{group[0].Topic.ID})
+			})
+		}
+	}
+}
+
+// keepLog keeps a log, or the one that has replaced it in a move to another log directory. If that fails,
+// it deletes the log, whose name may be needed at once.
+func (b *Broker) keepLog(log *storage.Log, high model.Offset, suspect bool) {
+	err := log.LogDir().Keep(log, high, suspect)
+	if err == nil {
+		return
+	}
+	if next := log.Successor(); next != nil {
+		b.keepLog(next, high, suspect)
+		return
+	}
+	name := log.TopicPartition().String()
+	b.cfg.Log.Warn("cannot keep the log of a deleted topic; undeleting it needs another replica",
+		"partition", name, "error", err)
+	if err := log.LogDir().Delete(log); err != nil && !errors.Is(err, storage.ErrClosed) {
+		b.cfg.Log.Error("cannot delete the log", "partition", name, "error", err)
+	}
+}
+
+// keepFound keeps a log at startup if its topic was deleted while the broker was down, and reports whether
+// the log is out of the way. That includes a topic that has since come back under another name.
+func (b *Broker) keepFound(img *image.Image, f *storage.LogDir, d storage.PartitionDir) bool {
+	entry, _ := trash.Find(img, d.TopicID)
+	topic, exists := img.TopicByID(d.TopicID)
+	if trash.Gone(img, d.TopicID) || exists && topic.Name == d.TopicPartition.Topic {
+		return false
+	}
+	settings := b.Settings().Topic(entry.Configs())
+	if exists {
+		settings = b.effective(img, topic.Name)
+	}
+	// Opening the log recovers it after a crash, and finds out whether it has lost records.
+	log, err := f.Open(d.TopicPartition, d.TopicID, storage.LogOptions{Config: b.logConfig(settings)})
+	if err != nil {
+		b.cfg.Log.Warn("cannot open the log of a deleted topic", "log", d.Path, "error", err)
+		return false
+	}
+	high, _ := f.TakeHighWatermark(d.TopicPartition)
+	complete, _ := f.Complete()
+	b.keepLog(log, high, !complete)
+	return true
+}
+
+// keeper returns the log directory that has a kept log of the partition, or nil.
+func (b *Broker) keeper(p *Partition) *storage.LogDir {
+	for _, f := range b.cfg.LogDirs {
+		if f.Keeps(p.Topic.ID, p.Index) {
+			return f
+		}
+	}
+	return nil
+}
+
+// revive brings back the logs that f keeps of the partition's topic, if the partition's is among them.
+func (b *Broker) revive(p *Partition, f *storage.LogDir) error {
+	id := p.Topic.ID
+	if !f.Keeps(id, p.Index) || b.holds(f, p.Name(), id) {
+		return nil
+	}
+	topic, ok := b.deleted.latest.Load().TopicByID(id)
+	if !ok {
+		return ErrTopicDeleted
+	}
+	err := f.Revive(id, p.Topic.Name, func(index int32) bool {
+		tp := model.TopicPartition{Topic: p.Topic.Name, Partition: index}
+		replaced := slices.ContainsFunc(b.cfg.LogDirs, func(dir *storage.LogDir) bool { return b.holds(dir, tp, id) })
+		return b.replicates(topic, index) && !replaced
+	})
+	if err == nil && f.Keeps(id, p.Index) {
+		err = fmt.Errorf("undeleting log %s: the log of another topic with this name is still being removed", p.Name())
+	}
+	return err
+}
+
+// holds reports whether a log directory has a current log of a topic's partition.
+func (b *Broker) holds(f *storage.LogDir, tp model.TopicPartition, topic model.UUID) bool {
+	d, ok := f.Partition(tp)
+	return ok && d.TopicID == topic
+}
+
+// replicates reports whether the metadata assigns a partition to this broker.
+func (b *Broker) replicates(topic *image.Topic, index int32) bool {
+	part, ok := topic.Partition(index)
+	return ok && contains(part.Replicas, b.cfg.NodeID)
+}
+
+// lostKeptLog reports whether an undeleted partition counts on a log that this broker no longer has,
+// because it was erased between the broker's report and the undeletion. An empty log must not take its
+// place unnoticed.
+func (b *Broker) lostKeptLog(p *Partition, part *image.Partition, f *storage.LogDir) bool {
+	return int(p.Index) < len(b.deleted.restoredPartitions(p.Topic.ID)) && !f.Has(p.Name()) &&
+		(contains(part.ISR, p.self) || contains(part.ELR, p.self))
+}
+
+// reviewKept deals with the kept logs that remain at startup, after all partitions have been opened.
+func (b *Broker) reviewKept(img *image.Image) {
+	var ids []model.UUID
+	for _, f := range b.cfg.LogDirs {
+		for _, id := range f.KeptTopics() {
+			f.Hold(id, false) // a log directory holds what it finds, in case it is about to be revived
+			ids = append(ids, id)
+		}
+	}
+	b.eraseUnneeded(img, ids)
+}
+
+// eraseUnneeded erases, in the background, the kept logs of these topics that cannot come back any more.
+func (b *Broker) eraseUnneeded(img *image.Image, ids []model.UUID) {
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id model.UUID) bool { return trash.Kept(img, id) })
+	if len(ids) == 0 || b.ctx.Err() != nil {
+		return
+	}
+	for _, f := range b.cfg.LogDirs {
+		unneeded := make(map[model.UUID]func(int32) bool)
+		for _, id := range ids {
+			unneeded[id] = b.unneeded(img, f, id)
+		}
+		b.tasks.Go(func() {
+			for _, id := range ids {
+				if b.ctx.Err() == nil && f.Failed() == nil { // otherwise the next start erases them
+					f.Erase(id, unneeded[id])
+				}
+			}
+		})
+	}
+}
+
+// unneeded selects the logs that f should stop keeping, of a topic that is gone or has come back. It decides
+// now, because the topic may have been deleted again when the logs are erased.
+func (b *Broker) unneeded(img *image.Image, f *storage.LogDir, id model.UUID) func(int32) bool {
+	topic, exists := img.TopicByID(id)
+	if !exists {
+		return func(int32) bool { return true }
+	}
+	selected := make(map[int32]bool)
+	for index := range topic.Partitions() {
+		p := b.partition(model.TopicPartition{Topic: topic.Name, Partition: index})
+		waiting := b.replicates(topic, index) && (p == nil || p.Log() == nil)
+		selected[index] = !waiting && f.Keeps(id, index)
+	}
+	return func(index int32) bool { return selected[index] }
+}
+
+// KeptCopies reports the logs that this broker keeps of a deleted topic. It skips the log directories
+// that have failed or do not respond.
+func (b *Broker) KeptCopies(topic model.UUID) (copies []trash.Copy) {
+	for _, f := range b.cfg.LogDirs {
+		if f.Failed() != nil || f.Stalled() > 0 {
+			continue
+		}
+		for _, log := range f.Kept(topic) {
+			copies = append(copies, trash.Copy{
+				Partition: log.Partition,
+				Dir:       f.ID(),
+				End:       log.End,
+				Bytes:     log.Bytes,
+				Suspect:   log.Suspect,
+			})
+		}
+	}
+	return copies
+}
+
+// HoldDeleted announces that a topic is about to be undeleted, or that the attempt has ended. In between,
+// for at most storage.KeptHold, its logs are not erased for space and Undeleting is true.
+func (b *Broker) HoldDeleted(topic model.UUID, held bool) {
+	b.deleted.hold(topic, held)
+	for _, f := range b.cfg.LogDirs {
+		f.Hold(topic, held)
+	}
+}
+
+// ErrOldController means that the active controller does not know about deleted topics.
+var ErrOldController = errors.New("the active controller runs Apache Kafka or an earlier release of Ottla")
+
+// ChangeTrash sends a change of a deleted topic's entry to the controller.
+func (b *Broker) ChangeTrash(ctx context.Context, change trash.Change) (result trash.ChangeResult, err error) {
+	value, err := json.Marshal(change)
+	if err != nil {
+		return result, err
+	}
+	req := kmsg.NewPtrAssignReplicasToDirsRequest()
+	req.BrokerID = int32(b.cfg.NodeID)
+	req.BrokerEpoch = int64(b.Epoch())
+	req.UnknownTags.Set(trash.ChangeTag, value)
+	reply, err := b.cfg.Controller.Do(ctx, req)
+	if err != nil {
+		return result, err
+	}
+	resp := reply.(*kmsg.AssignReplicasToDirsResponse)
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return result, err
+	}
+	err = ErrOldController
+	resp.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == trash.ChangeTag {
+			err = json.Unmarshal(value, &result)
+		}
+	})
+	return result, err
+}

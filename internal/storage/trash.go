@@ -1,0 +1,331 @@
+package storage
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/iolock"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// A log directory keeps the logs of deleted topics, so that the topics can be undeleted. A kept log is
+// closed, and has the name of a deleted one, with the topic ID in place of the random part. Apache Kafka
+// and earlier releases therefore remove it when they start. Its note (trash_note.go) holds what the log
+// directory's checkpoints knew about it, because a new topic of the same name replaces their entries.
+
+// trash is a LogDir's state of its kept logs.
+type trash struct {
+	// moving is held while kept logs are revived or erased. It is held across I/O, and acquired before
+	// LogDir.writing and LogDir.mu.
+	moving iolock.Mutex
+
+	// The remaining fields are guarded by LogDir.mu.
+	kept     map[model.UUID]*keptTopic
+	watching bool // a check of the free space is scheduled
+}
+
+// keptTopic holds the kept logs of one topic.
+type keptTopic struct {
+	logs      map[int32]keptLog
+	since     time.Time
+	heldUntil time.Time // until then, the logs are not erased to free space
+}
+
+type keptLog struct {
+	path string
+	note keptNote
+}
+
+// KeptLog describes the log of a deleted topic's partition.
+type KeptLog struct {
+	Partition int32
+	End       model.Offset
+	Bytes     int64
+	Suspect   bool // the log may lack records that it once had
+}
+
+// Keep closes the log of a deleted topic, and sets it aside until Revive or Erase is called for the topic or
+// the disk runs short of space. high is its high watermark. suspect means that the caller knows that it
+// may have lost records. After an error, the log must be deleted.
+func (f *LogDir) Keep(l *Log, high model.Offset, suspect bool) error {
+	if f.Full() {
+		return ErrFull
+	}
+	if f.Log(l.tp) != l {
+		return ErrClosed
+	}
+	if err := l.Close(); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	sealed := l.sync.sealed
+	l.mu.Unlock()
+	if !sealed || l.Successor() != nil {
+		return ErrClosed
+	}
+	f.mu.Lock()
+	cleaned := f.points.cleaned[l.tp]
+	f.mu.Unlock()
+	k := keptLog{
+		path: f.nameWith(l.tp, l.id, format.DeleteSuffix),
+		note: keptNote{
+			topic:     l.id,
+			partition: l.tp.Partition,
+			time:      f.now().UnixMilli(),
+			start:     l.StartOffset(),
+			end:       l.EndOffset(),
+			high:      high,
+			cleaned:   cleaned,
+			size:      l.Size(),
+			suspect:   suspect || l.Loss() != nil,
+			extent:    l.extent(),
+		},
+	}
+	f.eraseOlderCopy(l.id, l.tp.Partition)
+	if err := vfs.WriteFileSync(f.disk.fs, filepath.Join(l.dir, keptNoteName), k.note.encode(), 0o644); err != nil {
+		return f.disk.writeError(err)
+	}
+	if err := f.moveAside(l.tp, l.dir, k.path); err != nil {
+		return f.disk.writeError(err)
+	}
+	f.mu.Lock()
+	f.addKeptLocked(k)
+	f.mu.Unlock()
+	f.watchSpace()
+	// If a crash undid the rename, the log would be opened without its entry in .ottla_durable.
+	if err := f.disk.fs.SyncDir(f.path); err != nil {
+		return f.disk.writeError(err)
+	}
+	return nil
+}
+
+// eraseOlderCopy removes what an earlier deletion of the same topic has left of a partition.
+func (f *LogDir) eraseOlderCopy(topic model.UUID, partition int32) {
+	if f.Keeps(topic, partition) {
+		f.Erase(topic, func(p int32) bool { return p == partition })
+	}
+}
+
+func (f *LogDir) addKeptLocked(k keptLog) *keptTopic {
+	if f.kept == nil {
+		f.kept = make(map[model.UUID]*keptTopic)
+	}
+	t := f.kept[k.note.topic]
+	if t == nil {
+		t = &keptTopic{logs: make(map[int32]keptLog), since: time.UnixMilli(k.note.time)}
+		f.kept[k.note.topic] = t
+	}
+	t.logs[k.note.partition] = k
+	return t
+}
+
+func (f *LogDir) removeKeptLocked(k keptLog) {
+	t := f.kept[k.note.topic]
+	delete(t.logs, k.note.partition)
+	if len(t.logs) == 0 {
+		delete(f.kept, k.note.topic)
+	}
+}
+
+// noteKept registers a directory with the name of a deleted log if it is a kept log, and reports whether
+// it is. It is called while the log directory is being opened.
+func (f *LogDir) noteKept(fsys vfs.FS, path string) bool {
+	note, ok := keptAt(fsys, path)
+	if !ok {
+		return false
+	}
+	t := f.addKeptLocked(keptLog{path: path, note: note})
+	t.heldUntil = time.Now().Add(KeptHold) // the topic may have been undeleted while the node was down
+	return true
+}
+
+// keptAt returns the note of a directory that is a kept log.
+func keptAt(fsys vfs.FS, path string) (keptNote, bool) {
+	note, err := readKeptNote(fsys, path)
+	// A revived log that was deleted later may still have its note, but it has a random name.
+	return note, err == nil && strings.HasSuffix(path, hex.EncodeToString(note.topic[:])+format.DeleteSuffix)
+}
+
+// IsKept reports whether a directory holds the log of a deleted topic that a start does not remove.
+func IsKept(fsys vfs.FS, path string) bool {
+	_, ok := keptAt(fsys, path)
+	return ok
+}
+
+// KeptTopics returns the IDs of the topics that have kept logs.
+func (f *LogDir) KeptTopics() []model.UUID {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Collect(maps.Keys(f.kept))
+}
+
+// Keeps reports whether the log directory has a kept log of a partition. It does no I/O.
+func (f *LogDir) Keeps(topic model.UUID, partition int32) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	t := f.kept[topic]
+	if t == nil {
+		return false
+	}
+	_, ok := t.logs[partition]
+	return ok
+}
+
+// keptLogs returns a topic's kept logs, by partition.
+func (f *LogDir) keptLogs(topic model.UUID) (logs []keptLog) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if t := f.kept[topic]; t != nil {
+		for _, partition := range slices.Sorted(maps.Keys(t.logs)) {
+			logs = append(logs, t.logs[partition])
+		}
+	}
+	return logs
+}
+
+// Kept describes the kept logs of a topic. It checks the sizes of their segments, and omits the logs that
+// someone has removed in whole or in part.
+func (f *LogDir) Kept(topic model.UUID) (logs []KeptLog) {
+	for _, k := range f.keptLogs(topic) {
+		if size, err := segmentBytes(f.disk.fs, k.path); err != nil || size < k.note.size {
+			continue
+		}
+		logs = append(logs, KeptLog{
+			Partition: k.note.partition,
+			End:       k.note.end,
+			Bytes:     k.note.size,
+			Suspect:   k.note.suspect,
+		})
+	}
+	return logs
+}
+
+// segmentBytes returns the total size of the segments in a directory.
+func segmentBytes(fsys vfs.FS, dir string) (total int64, err error) {
+	names, err := vfs.Names(fsys, dir)
+	if err != nil {
+		return 0, err
+	}
+	for _, name := range names {
+		if _, suffix, ok := format.ParseName(name); !ok || suffix != format.LogSuffix {
+			continue
+		}
+		info, err := fsys.Stat(filepath.Join(dir, name))
+		if err != nil {
+			return 0, err
+		}
+		total += info.Size()
+	}
+	return total, nil
+}
+
+// Revive turns the selected kept logs of a topic into partition directories with the given topic name, which
+// Open then opens. It skips the partitions whose directory names are still in use. It takes all partitions
+// at once, because it must write the checkpoints.
+func (f *LogDir) Revive(topic model.UUID, name string, selected func(partition int32) bool) error {
+	f.moving.Lock()
+	defer f.moving.Unlock()
+	logs := make(map[model.TopicPartition]keptLog)
+	for _, k := range f.keptLogs(topic) {
+		tp := model.TopicPartition{Topic: name, Partition: k.note.partition}
+		if selected(tp.Partition) && f.announce(tp, k.note) {
+			logs[tp] = k
+		}
+	}
+	if len(logs) == 0 {
+		return nil
+	}
+	// The checkpoints come first. Without them, a crash would bring back records below the log start offset.
+	if err := f.writePoints(); err != nil {
+		return err
+	}
+	for _, tp := range format.SortedPartitions(logs) {
+		if err := f.revive(tp, logs[tp]); err != nil {
+			return fmt.Errorf("undeleting log %s: %w", tp, f.disk.writeError(err))
+		}
+	}
+	if err := f.disk.fs.SyncDir(f.path); err != nil {
+		return f.disk.writeError(err)
+	}
+	for tp := range logs {
+		// A note that remains has no effect (noteKept).
+		_ = removeFile(f.disk.fs, filepath.Join(f.path, tp.String(), keptNoteName))
+	}
+	return nil
+}
+
+// announce enters a kept log in the checkpoints that are in memory, unless another log has the name.
+func (f *LogDir) announce(tp model.TopicPartition, note keptNote) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if _, open := f.logs[tp]; open || f.dirs[tp] != nil || f.copies[tp] != nil {
+		return false
+	}
+	f.points.recovery[tp] = note.end
+	f.points.start[tp] = note.start
+	delete(f.points.cleaned, tp)
+	if note.cleaned > 0 {
+		f.points.cleaned[tp] = note.cleaned
+		f.compacted = true
+	}
+	delete(f.unopened, tp)
+	if note.extent != (extent{}) {
+		f.unopened[tp] = note.extent
+	}
+	if f.highs == nil {
+		f.highs = make(map[model.TopicPartition]model.Offset)
+	}
+	f.highs[tp] = note.high
+	return true
+}
+
+// revive renames one kept log. If someone has removed it, Open finds its extent and reports the loss.
+func (f *LogDir) revive(tp model.TopicPartition, k keptLog) error {
+	path := filepath.Join(f.path, tp.String())
+	err := f.disk.fs.Rename(k.path, path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.removeKeptLocked(k)
+	if err == nil {
+		f.dirs[tp] = &PartitionDir{TopicPartition: tp, TopicID: k.note.topic, Path: path, closed: true}
+	}
+	return nil
+}
+
+// Erase removes the selected kept logs of a topic, and returns their size.
+func (f *LogDir) Erase(topic model.UUID, selected func(partition int32) bool) (bytes int64) {
+	f.moving.Lock()
+	defer f.moving.Unlock()
+	return f.eraseLocked(topic, selected)
+}
+
+// eraseLocked is Erase for a caller that holds f.moving.
+func (f *LogDir) eraseLocked(topic model.UUID, selected func(partition int32) bool) (bytes int64) {
+	for _, k := range f.keptLogs(topic) {
+		if !selected(k.note.partition) {
+			continue
+		}
+		f.mu.Lock()
+		f.removeKeptLocked(k)
+		f.mu.Unlock()
+		// What a crash leaves without a note is removed at the next start.
+		err := errors.Join(removeFile(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
+		if err != nil {
+			f.disk.log.Warn("cannot remove a deleted log", "name", k.path, "error", err)
+		}
+		bytes += k.note.size
+	}
+	return bytes
+}
