@@ -106,7 +106,8 @@ func (b *bench) durableGroup(ctx context.Context, rows []scenario, names []strin
 		if name == perFile || name == shared {
 			continue
 		}
-		settings := []string{"log.segment.delete.delay.ms=0"} // or a row would compete with the deletion of the previous topic
+		// Otherwise a row would compete with the deletion of the previous topic.
+		settings := []string{"log.segment.delete.delay.ms=0", "ottla.topic.undelete.ms=0"}
 		if rows[0].needsRetention() {
 			settings = append(settings, "log.retention.check.interval.ms=500", "log.initial.task.delay.ms=500")
 		}

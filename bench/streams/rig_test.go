@@ -46,7 +46,8 @@ type rig struct {
 
 func newRig(b *testing.B) *rig {
 	g := &rig{b: b, exe: testbed.BuildOttla(b)}
-	g.broker = testbed.StartBroker(b, g.exe, "log.retention.ms=-1", "log.segment.delete.delay.ms=0")
+	g.broker = testbed.StartBroker(b, g.exe, "log.retention.ms=-1", "log.segment.delete.delay.ms=0",
+		"ottla.topic.undelete.ms=0")
 	g.client = g.newClient()
 	b.Cleanup(g.client.Close)
 	return g

@@ -86,6 +86,9 @@ func TestRetentionPageIsTrue(t *testing.T) {
 		"./ottla config describe topic clicks":                     "retention.ms\t86400000\ttopic\t604800000\n",
 		"./ottla consume prices --end -o '{offset} {key} {value}'": "\n2 apple 4\n",
 		"./ottla topic delete-records clicks --before latest":      "clicks\t0\t0\n",
+		"./ottla topic list --deleted":                             "clicks\t",
+		"./ottla topic undelete clicks":                            "undeleted clicks: 1 partition, id ",
+		"./ottla topic delete clicks --erase":                      "deleted clicks\nerased clicks\n",
 		"./ottla topic delete clicks":                              "deleted clicks\n",
 	})
 }

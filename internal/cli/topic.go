@@ -28,7 +28,7 @@ func newTopic(h Host) *cobra.Command {
 		newTopicCreate(h, c), newTopicList(h, c), newTopicDescribe(h, c), newTopicAlter(h, c),
 		newTopicAddPartitions(h, c), newTopicDeleteRecords(h, c), newTopicDelete(h, c),
 	)
-	cmd.AddCommand(newTopicAcceptLoss(h, c))
+	cmd.AddCommand(newTopicUndelete(h, c), newTopicAcceptLoss(h, c))
 	return cmd
 }
 
@@ -113,7 +113,7 @@ type topicListed struct {
 }
 
 func newTopicList(h Host, c *cluster) *cobra.Command {
-	var internal bool
+	var internal, deleted bool
 	var f form
 	cmd := &cobra.Command{
 		Use:     "list",
@@ -121,6 +121,12 @@ func newTopicList(h Host, c *cluster) *cobra.Command {
 		Short:   "List topics",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if deleted && internal {
+				return usageError{errors.New("--deleted and --internal cannot be combined")}
+			}
+			if deleted {
+				return listDeleted(cmd.Context(), h, c, &f)
+			}
 			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx)
 				if err != nil {
@@ -146,59 +152,8 @@ func newTopicList(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that can be undeleted instead")
 	f.flag(cmd)
-	return cmd
-}
-
-func newTopicDelete(h Host, c *cluster) *cobra.Command {
-	var lenient, internal bool
-	var guard topicGuard
-	cmd := &cobra.Command{
-		Use:     "delete TOPIC…",
-		Short:   "Delete topics and their records",
-		Long:    "Deletes topics and their records. The deletion cannot be undone.\n\n" + guardLong,
-		Example: "  ottla topic delete orders",
-
-		ValidArgsFunction: c.completeTopics(0),
-
-		Args: arguments(1, -1),
-		RunE: func(cmd *cobra.Command, names []string) error {
-			if at := slices.IndexFunc(names, model.InternalTopic); at >= 0 && !internal {
-				return fmt.Errorf(
-					"%s is an internal topic: deleting it loses committed offsets or transaction state; use --internal to delete it anyway",
-					names[at],
-				)
-			}
-			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{Delete: true}, names...); err != nil {
-				return err
-			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				resp, err := adm.DeleteTopics(ctx, names...)
-				if err != nil {
-					return err
-				}
-				var errs []error
-				for _, name := range slices.Sorted(maps.Keys(resp)) {
-					r := resp[name]
-					switch {
-					case r.Err == nil:
-						fmt.Fprintf(h.Out, "deleted %s\n", r.Topic)
-					case lenient && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
-						fmt.Fprintf(h.Out, "%s does not exist\n", r.Topic)
-					case errors.Is(r.Err, kerr.UnknownTopicOrPartition):
-						errs = append(errs, fmt.Errorf("topic %s does not exist; use --if-exists to ignore this",
-							r.Topic))
-					default:
-						errs = append(errs, admin.TopicError(r.Topic, admin.WithMessage(r.Err, r.ErrMessage)))
-					}
-				}
-				return errors.Join(errs...)
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&lenient, "if-exists", false, "do not fail if a topic does not exist")
-	cmd.Flags().BoolVar(&internal, "internal", false, "allow deleting internal topics, such as "+model.OffsetsTopic)
-	guard.flags(cmd)
 	return cmd
 }
 

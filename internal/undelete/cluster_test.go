@@ -177,3 +177,12 @@ func (c cluster) powerFailure() {
 	}
 	c.Start(c.Nodes...)
 }
+
+// preferLeader makes the preferred replica of partition 0, which is on n, the leader.
+func (c cluster) preferLeader(topic string, n *tiertest.Node) {
+	c.T.Helper()
+	if _, err := c.Admin().ElectLeaders(c.Context(), kadm.ElectPreferredReplica, nil); err != nil {
+		c.T.Fatal(err)
+	}
+	c.Await("the preferred leader", func() bool { return c.Leader(topic, 0) == n })
+}

@@ -264,10 +264,7 @@ func TestABrokerMissesDeletionAndUndeletion(t *testing.T) {
 		if left := c.dirs(away, orders); len(left) > 0 {
 			t.Fatalf("left under the old name: %v", left)
 		}
-		if _, err := c.admin.ElectLeaders(c.Context(), kadm.ElectPreferredReplica, nil); err != nil {
-			t.Fatal(err)
-		}
-		c.Await("the preferred leader", func() bool { return c.Leader("old", 0) == away })
+		c.preferLeader("old", away)
 		c.Expect("old", 0, 0, 20)
 		c.expectCommitted("billing", "old", 4)
 	})

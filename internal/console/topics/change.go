@@ -147,7 +147,8 @@ func (t *topic) planDelete() (*web.Plan, error) {
 		Next:    "/topics",
 		Done:    "Deleted topic " + t.Name + ".",
 		Preview: []ui.Node{
-			ui.Notice(ui.Bad, "The topic and all of its records will be deleted. This cannot be undone."),
+			ui.Notice(ui.Bad, "The topic and all of its records will be deleted. On Ottla, the command "+
+				"ottla topic undelete can bring it back for a limited time; otherwise this cannot be undone."),
 			ui.Facts(
 				"Partitions", ui.Int(len(t.Partitions)),
 				"Records", known(u.Records, ui.Int),

@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/trash"
+)
+
+const topicDeleteLong = `Deletes topics and their records. On Ottla, "ottla topic undelete" can bring a topic back until
+ottla.topic.undelete.ms (one hour) has passed or its disk space is needed. On Apache Kafka the deletion is final.
+
+With --erase, the deletion is final and the files are removed at once. If no topic has the name,
+--erase erases all deleted topics that had it.
+
+`
+
+// topicDeletion is one run of `topic delete`.
+type topicDeletion struct {
+	h Host
+
+	lenient, erase bool
+}
+
+func newTopicDelete(h Host, c *cluster) *cobra.Command {
+	d := topicDeletion{h: h}
+	var internal bool
+	var guard topicGuard
+	cmd := &cobra.Command{
+		Use:     "delete TOPIC…",
+		Short:   "Delete topics and their records",
+		Long:    topicDeleteLong + guardLong,
+		Example: "  ottla topic delete orders\n  ottla topic delete orders --erase",
+
+		ValidArgsFunction: c.completeTopics(0),
+
+		Args: arguments(1, -1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if at := slices.IndexFunc(names, model.InternalTopic); at >= 0 && !internal {
+				return fmt.Errorf(
+					"%s is an internal topic: deleting it loses committed offsets or transaction state; "+
+						"use --internal to delete it anyway",
+					names[at],
+				)
+			}
+			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{Delete: true}, names...); err != nil {
+				return err
+			}
+			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+				return d.run(ctx, client, names)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&d.lenient, "if-exists", false, "do not fail if a topic does not exist")
+	cmd.Flags().BoolVar(&d.erase, "erase", false, "remove the records at once, so that the topic cannot be undeleted")
+	cmd.Flags().BoolVar(&internal, "internal", false, "allow deleting internal topics, such as "+model.OffsetsTopic)
+	guard.flags(cmd)
+	return cmd
+}
+
+func (d topicDeletion) run(ctx context.Context, client *kgo.Client, names []string) error {
+	resp, err := kadm.NewClient(client).DeleteTopics(ctx, names...)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	var deleted []kadm.DeleteTopicResponse
+	for _, name := range slices.Sorted(maps.Keys(resp)) {
+		r := resp[name]
+		switch {
+		case r.Err == nil:
+			fmt.Fprintf(d.h.Out, "deleted %s\n", r.Topic)
+			deleted = append(deleted, r)
+		case errors.Is(r.Err, kerr.UnknownTopicOrPartition):
+			errs = append(errs, d.missing(ctx, client, r.Topic))
+		default:
+			errs = append(errs, admin.TopicError(r.Topic, admin.WithMessage(r.Err, r.ErrMessage)))
+		}
+	}
+	if !d.erase {
+		d.printDeadlines(ctx, client, deleted)
+		return errors.Join(errs...)
+	}
+	for _, r := range deleted {
+		// The ID spares an earlier topic of the same name, for which the user may be making room.
+		_, err := d.eraseKept(ctx, client, trash.EraseRequest{Name: r.Topic, ID: model.UUID(r.ID).String()})
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// missing handles a name that no topic has.
+func (d topicDeletion) missing(ctx context.Context, client *kgo.Client, name string) error {
+	if d.erase {
+		if erased, err := d.eraseKept(ctx, client, trash.EraseRequest{Name: name}); erased || err != nil {
+			return err
+		}
+	}
+	if !d.lenient {
+		return fmt.Errorf("topic %s does not exist; use --if-exists to ignore this", name)
+	}
+	fmt.Fprintf(d.h.Out, "%s does not exist\n", name)
+	return nil
+}
+
+// eraseKept erases deleted topics, and reports whether the cluster had kept any.
+func (d topicDeletion) eraseKept(ctx context.Context, client *kgo.Client, req trash.EraseRequest) (bool, error) {
+	_, err := operation.Call[trash.ListResponse](ctx, client, trash.EraseOperation, req)
+	switch {
+	case errors.Is(err, operation.ErrUnsupported), errors.Is(err, kerr.UnknownTopicOrPartition),
+		errors.Is(err, kerr.UnknownTopicID):
+		return false, nil
+	case err != nil:
+		return false, fmt.Errorf("topic %s is deleted, but not erased: %w", req.Name, err)
+	}
+	fmt.Fprintf(d.h.Out, "erased %s\n", req.Name)
+	return true, nil
+}
+
+// printDeadlines reports on standard error until when the deleted topics can be brought back.
+func (d topicDeletion) printDeadlines(ctx context.Context, client *kgo.Client, deleted []kadm.DeleteTopicResponse) {
+	if len(deleted) == 0 {
+		return
+	}
+	req := trash.ListRequest{Brief: true}
+	for _, r := range deleted {
+		req.Names = append(req.Names, r.Topic)
+	}
+	resp, err := operation.Call[trash.ListResponse](ctx, client, trash.ListOperation, req)
+	if err != nil { // the deletion has succeeded, and Apache Kafka keeps nothing
+		return
+	}
+	kept := make(map[string]trash.Deleted)
+	for _, t := range resp.Topics {
+		kept[t.ID] = t
+	}
+	for _, r := range deleted {
+		t, ok := kept[model.UUID(r.ID).String()]
+		if !ok {
+			continue
+		}
+		fmt.Fprintf(
+			d.h.Err,
+			"`ottla topic undelete %s` brings it back until %s (%v), unless its disk space is needed\n",
+			human.ShellWord(t.Name),
+			human.Time(t.Deadline.UnixMilli()),
+			t.Deadline.Sub(t.Deleted),
+		)
+	}
+}
