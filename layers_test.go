@@ -47,7 +47,7 @@ internal/coord/group internal/coord/txn internal/coord/share internal/tier/chain
 internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry internal/tier/segment
 internal/replication internal/tier/point
 internal/quorum
-internal/link internal/audit
+internal/link internal/audit internal/tier/restore
 internal/broker
 internal/tier/remote
 internal/tier internal/tier/backup internal/queue internal/undelete

@@ -196,6 +196,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func (n *Node) steps() []func(context.Context) error {
 	s := n.cfg.Settings
 	steps := []func(context.Context) error{
+		n.checkRestore,    // an incomplete restore must not start
 		n.findMetadata,    // locates the metadata log
 		n.loadSecurity,    // fails early on a wrong password or certificate
 		n.openStore,       // fails early on a malformed URL
@@ -326,6 +327,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	})
 	n.queue = n.newQueue()
 	n.newTier()
+	n.serveImports()
 	n.link = link.New(link.Config{
 		Registration:    n.registration(),
 		LogDirs:         n.broker,

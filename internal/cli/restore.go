@@ -1,0 +1,326 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/point"
+	"ottla.dev/ottla/internal/tier/restore"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+const restoreLong = `Restores a cluster from a restore point that ` + "`ottla cluster backup`" + ` wrote. URL is the old
+cluster's ottla.tier.url. Without --execute, only the plan and the loss are printed.
+
+Run the command once on each node of the new cluster, with that node's properties and empty log
+directories, and then start the nodes. The first run fixes the restore point, the new cluster ID
+and the replica assignment for the others. The new cluster may have any size. Records keep their
+offsets; transactions that were open at the restore point are committed or aborted as a whole.
+An interrupted restore can be repeated, and the node does not start until it is complete.
+
+With --topic and --as, one topic is copied into a running cluster under a new name instead.`
+
+const restoreExample = `  ottla storage restore s3://backups/prod --config server.properties
+  ottla storage restore s3://backups/prod --config server.properties --execute
+  ottla storage restore file:///var/backups/ottla --verify
+  ottla storage restore file:///var/backups/ottla --at 2h --topic orders --as orders-restored --execute`
+
+// restoreCommand holds the flags of `storage restore`.
+type restoreCommand struct {
+	Host
+	form
+	src     settingsSource
+	running cluster // for --as
+
+	location    objstore.Location
+	cluster     string
+	at          string
+	as          string
+	brokers     []int32
+	controllers []string
+	request     restore.Request
+
+	execute, verify, list, abandon bool
+}
+
+func newStorageRestore(h Host) *cobra.Command {
+	c := &restoreCommand{Host: h}
+	cmd := &cobra.Command{
+		Use:     "restore URL",
+		Short:   "Restore a cluster or a topic from a backup",
+		Long:    restoreLong,
+		Example: restoreExample,
+		Args:    arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.location.URL = args[0]
+			if err := c.parse(); err != nil {
+				return usageError{err}
+			}
+			if c.as == "" && (cmd.Flags().Changed("bootstrap-server") || cmd.Flags().Changed("profile")) {
+				return usageError{errors.New("to restore into a running cluster, add --topic NAME --as NEW_NAME")}
+			}
+			return c.run(cmd.Context())
+		},
+	}
+	c.flags(cmd)
+	return cmd
+}
+
+func (c *restoreCommand) flags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVarP(&c.src.file, "config", "c", "",
+		"properties `file` of the node (default: the built-in configuration of 'ottla serve')")
+	c.src.flags(cmd)
+	executeFlag(cmd, &c.execute)
+	flags.BoolVar(&c.list, "list", false, "list the restore points")
+	flags.BoolVar(&c.verify, "verify", false, "read the whole restore point and check it, without restoring it")
+	flags.BoolVar(&c.abandon, "abandon", false, "cancel a restore that has prepared only some of the nodes")
+	flags.StringVar(&c.at, "at", "", "use the newest restore point up to this `time`, or of at least this age")
+	flags.StringVar(&c.cluster, "cluster", "", "`id` of the old cluster, if the store has the backups of several")
+	flags.StringArrayVar(&c.request.Topics, "topic", nil, "restore only this `topic` (may be repeated)")
+	flags.StringVar(&c.as, "as", "", "copy the topic into a running cluster under this new `name`")
+	flags.Int32SliceVar(&c.brokers, "brokers", nil,
+		"node `ids` of the new brokers (default: the old ones if the controllers are the same, else the controllers)")
+	flags.StringSliceVar(&c.controllers, "controllers", nil,
+		"the new controllers, as `id@host:port,…`, if controller.quorum.voters is not set")
+	flags.BoolVar(&c.request.Download, "download", false,
+		"copy tiered records to the disks, so that the new cluster needs no objects of the old one")
+	flags.BoolVar(&c.request.NoExpiry, "no-expiry", false, "set retention.ms=-1 on the restored topics")
+	flags.BoolVar(&c.request.WithoutSecrets, "without-secrets", false, "restore without ottla.backup.key")
+	flags.StringVar(&c.location.Endpoint, "endpoint", "", "`URL` of the S3 server (default: ottla.tier.endpoint)")
+	flags.StringVar(&c.location.Region, "region", "", "S3 `region` (default: ottla.tier.region)")
+	c.flag(cmd)
+	c.running.flags(cmd)
+	cmd.MarkFlagsMutuallyExclusive("execute", "list", "verify", "abandon")
+	for _, other := range []string{"list", "verify", "abandon", "brokers", "controllers", "download"} {
+		cmd.MarkFlagsMutuallyExclusive("as", other)
+	}
+	cmd.MarkFlagsMutuallyExclusive("topic", "list", "verify", "abandon")
+}
+
+// parse checks the flags and fills in c.request.
+func (c *restoreCommand) parse() (err error) {
+	r := &c.request
+	r.Cluster = model.ClusterID(c.cluster)
+	if c.at != "" {
+		if r.At, err = parseInstant(c.at, time.Now()); err != nil {
+			return fmt.Errorf("invalid --at %q: expected a time such as 2026-11-01T09:30:00Z, or an age such as 2h",
+				c.at)
+		}
+	}
+	if c.as != "" && len(r.Topics) != 1 {
+		return errors.New("--as needs exactly one --topic")
+	}
+	for _, id := range c.brokers {
+		if id < 0 {
+			return fmt.Errorf("--brokers: invalid node ID %d", id)
+		}
+		r.Brokers = append(r.Brokers, model.NodeID(id))
+	}
+	listed := map[model.NodeID]bool{}
+	for _, text := range c.controllers {
+		controller, ok := parseController(text)
+		if !ok || listed[controller.ID] {
+			return fmt.Errorf("--controllers: invalid entry %q: expected id@host:port, each ID once", text)
+		}
+		listed[controller.ID] = true
+		r.Controllers = append(r.Controllers, controller)
+	}
+	_, err = objstore.ParseLocation(c.location)
+	return err
+}
+
+func parseController(text string) (_ restore.Controller, ok bool) {
+	number, address, _ := strings.Cut(text, "@")
+	id, idErr := strconv.ParseUint(number, 10, 31)
+	host, portText, addressErr := net.SplitHostPort(address)
+	port, portErr := strconv.ParseUint(portText, 10, 16)
+	ok = errors.Join(idErr, addressErr, portErr) == nil && host != "" && port > 0
+	return restore.Controller{ID: model.NodeID(id), Host: host, Port: uint16(port)}, ok
+}
+
+func (c *restoreCommand) run(ctx context.Context) error {
+	if err := c.openStore(); err != nil {
+		return err
+	}
+	switch {
+	case c.list:
+		return c.listPoints(ctx)
+	case c.verify:
+		return c.verifyPoint(ctx)
+	case c.abandon:
+		return c.abandonRestore(ctx)
+	case c.as != "":
+		return c.restoreTopic(ctx)
+	}
+	return c.restoreNode(ctx)
+}
+
+// openStore loads the node's properties and opens the store.
+func (c *restoreCommand) openStore() (err error) {
+	r := &c.request
+	r.FS = vfs.OS()
+	if r.Settings, err = storageSettings(&c.src); err != nil {
+		return err
+	}
+	own := objstore.Location{
+		URL:      r.Settings.String(config.OttlaTierURL),
+		Endpoint: r.Settings.String(config.OttlaTierEndpoint),
+		Region:   r.Settings.String(config.OttlaTierRegion),
+	}
+	address, _ := objstore.ParseLocation(c.location) // parse has checked it
+	if address.Bucket != "" && c.location.Endpoint == "" {
+		c.location.Endpoint = own.Endpoint
+	}
+	if address.Bucket != "" && c.location.Region == "" {
+		c.location.Region = own.Region
+	}
+	ownAddress, err := objstore.ParseLocation(own)
+	r.SameStore = err == nil && ownAddress == address && own.Endpoint == c.location.Endpoint
+	r.Store, err = objstore.Open(r.FS, c.location, c.S3)
+	return err
+}
+
+func (c *restoreCommand) survey(ctx context.Context) (*restore.Survey, error) {
+	found, err := restore.NewSurvey(ctx, c.request.Store)
+	if err == nil {
+		c.warnUnreadable(found.Unreadable)
+	}
+	return found, err
+}
+
+func (c *restoreCommand) warnUnreadable(err error) {
+	if err != nil {
+		warning(c.Err, "skipping restore points that cannot be read: %v", err)
+	}
+}
+
+func (c *restoreCommand) choosePoint(ctx context.Context) (*point.Point, error) {
+	found, err := c.survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return found.Choose(c.request.Selector)
+}
+
+func (c *restoreCommand) listPoints(ctx context.Context) error {
+	found, err := c.survey(ctx)
+	if err != nil {
+		return err
+	}
+	rows := []pointRow{}
+	for _, p := range found.Points {
+		if c.cluster == "" || p.Cluster == c.request.Cluster {
+			rows = append(rows, newPointRow(p))
+		}
+	}
+	return c.Print(c.Out, rows)
+}
+
+func (c *restoreCommand) verifyPoint(ctx context.Context) error {
+	p, err := c.choosePoint(ctx)
+	if err != nil {
+		return err
+	}
+	reader, err := point.NewReader(c.request.Store, p, c.request.Settings.String(config.OttlaBackupKey))
+	if err != nil {
+		return err
+	}
+	total := p.Bytes + p.TieredBytes
+	progress, end := c.progress("checked")
+	err = reader.Verify(ctx, func(done int64) { progress(min(done, total), total) })
+	end()
+	if err != nil {
+		return fmt.Errorf("the restore point of %s failed the check:\n%w", pointTime(p), err)
+	}
+	switch {
+	case p.Secrets.Count() == 0 || reader.Unsealed():
+	case p.Secrets.Key == nil:
+		warning(c.Err, "%s", secretsLeftOut(p))
+	default:
+		warning(c.Err, "the secrets were not decrypted; to check the key, pass properties with ottla.backup.key")
+	}
+	if !c.IsText() {
+		return c.Print(c.Out, newPointRow(p))
+	}
+	fmt.Fprintf(c.Out, "restore point %s of %s is intact: %s, %s\n",
+		p.ID, pointTime(p), human.Count(p.Topics, "topic", "topics"), output.Bytes(total))
+	return nil
+}
+
+func (c *restoreCommand) abandonRestore(ctx context.Context) error {
+	abandoned, err := restore.Abandon(ctx, &c.request)
+	for _, id := range abandoned {
+		fmt.Fprintf(c.Out, "canceled the restore of new cluster %s; empty the log directories that it has prepared\n",
+			id)
+	}
+	if err == nil && len(abandoned) == 0 {
+		fmt.Fprintln(c.Out, "there is no unfinished restore of these nodes")
+	}
+	return err
+}
+
+func (c *restoreCommand) restoreNode(ctx context.Context) error {
+	plan := restore.NewPlan
+	if c.execute {
+		plan = restore.Claim
+	}
+	p, err := plan(ctx, &c.request)
+	if err != nil {
+		return err
+	}
+	if err := c.printPlan(p); err != nil {
+		return err
+	}
+	if !c.execute {
+		if p.Obstacle != nil {
+			warning(c.Err, "--execute will fail: %v", p.Obstacle)
+		}
+		printDryRun(c.Host)
+		return nil
+	}
+	progress, end := c.progress("restored")
+	result, err := p.Execute(ctx, progress)
+	end()
+	if err != nil {
+		return fmt.Errorf("%w\nThe restore is incomplete, and the node will not start; run the command again", err)
+	}
+	c.printPrepared(p, result)
+	return nil
+}
+
+// progress returns a callback that shows the bytes read so far, and a function that ends the display.
+// A copy that takes under a second shows nothing.
+func (c *restoreCommand) progress(verb string) (_ restore.Progress, end func()) {
+	const steps = 1000
+	bar := output.NewBar(c.Err)
+	interval := 10 * time.Second // for a log file
+	if output.IsTerminal(c.Err) {
+		interval = time.Second / 4
+	}
+	start := time.Now()
+	due := start.Add(time.Second)
+	return func(done, total int64) {
+		now := time.Now()
+		if done == 0 || now.Before(due) {
+			return
+		}
+		due = now.Add(interval)
+		share := float64(done) / float64(total)
+		left := time.Duration(float64(now.Sub(start)) * (1 - share) / share)
+		bar.Show(int(share*steps), steps, fmt.Sprintf("%s of %s %s, about %s left",
+			output.Bytes(done), output.Bytes(total), verb, left.Round(time.Second)))
+	}, bar.End
+}

@@ -1,0 +1,149 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// MarkerName is the file that is in each directory of a node until its restore is complete. It holds the
+// ID of the new cluster. Package storage ignores it, like other hidden files.
+const MarkerName = ".restore-incomplete"
+
+// CheckComplete returns an error if a directory of a node belongs to an unfinished restore.
+func CheckComplete(fsys vfs.FS, s *config.Config) error {
+	for _, dir := range directoriesOf(s) {
+		if _, err := fsys.Stat(filepath.Join(dir, MarkerName)); err == nil {
+			return fmt.Errorf("%s holds an incomplete restore; "+
+				"if `ottla storage restore --execute` is no longer running, run it again", dir)
+		}
+	}
+	return nil
+}
+
+// directoriesOf returns the metadata log directory, followed by the other directories of a node.
+func directoriesOf(s *config.Config) []string {
+	others := slices.DeleteFunc(s.LogDirs(), func(dir string) bool { return samePath(dir, s.MetadataLogDir()) })
+	return append([]string{s.MetadataLogDir()}, others...)
+}
+
+func samePath(a, b string) bool { return filepath.Clean(a) == filepath.Clean(b) }
+
+// disks is the state in which a restore finds the directories of a node.
+type disks struct {
+	fs    vfs.FS
+	paths []string
+	// marked is the new cluster of an interrupted restore, or "".
+	marked model.ClusterID
+	// complete is set if that restore was interrupted while it removed its markers.
+	complete bool
+	// occupied describes a directory that has data, or is nil.
+	occupied error
+}
+
+func inspectDisks(fsys vfs.FS, s *config.Config) (*disks, error) {
+	d := &disks{fs: fsys, paths: directoriesOf(s)}
+	var unmarked []string
+	for _, dir := range d.paths {
+		text, err := vfs.ReadFile(fsys, filepath.Join(dir, MarkerName), format.MaxMeta)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			unmarked = append(unmarked, dir)
+		case err != nil:
+			return nil, err
+		default:
+			d.marked = model.ClusterID(strings.TrimSpace(string(text)))
+		}
+	}
+	for _, dir := range unmarked {
+		names, err := contents(fsys, dir)
+		if err != nil {
+			return nil, err
+		}
+		if len(names) == 0 {
+			continue
+		}
+		meta, err := format.PeekMeta(fsys, dir)
+		if err == nil && d.marked != "" && meta.ClusterID == d.marked {
+			d.complete = true
+			continue
+		}
+		what := fmt.Sprintf("%q", names[:min(len(names), 3)])
+		if err == nil {
+			what = fmt.Sprintf("node %d of cluster %s", meta.NodeID, meta.ClusterID)
+		}
+		d.occupied = fmt.Errorf("%s is not empty: it holds %s. A restore never overwrites data; "+
+			"move the directory away, or set log.dirs to an empty one", dir, what)
+	}
+	return d, nil
+}
+
+// contents returns the names in a directory that are data.
+func contents(fsys vfs.FS, dir string) ([]string, error) {
+	names, err := vfs.Names(fsys, dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return format.IsClutter(name) || name == format.LockName
+	})
+	slices.Sort(names)
+	return names, err
+}
+
+// mark marks all directories for a restore, and removes what an interrupted one has left in them.
+func (d *disks) mark(cluster model.ClusterID) error {
+	for _, dir := range d.paths {
+		if err := d.markOne(dir, cluster); err != nil {
+			return fmt.Errorf("%s: %w", dir, err)
+		}
+	}
+	return nil
+}
+
+func (d *disks) markOne(dir string, cluster model.ClusterID) error {
+	if err := d.fs.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	lock, err := storage.Lock(d.fs, dir)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	names, err := contents(d.fs, dir)
+	if err != nil {
+		return err
+	}
+	marker := filepath.Join(dir, MarkerName)
+	if _, err := d.fs.Stat(marker); err != nil && len(names) > 0 {
+		return errors.New("the directory was filled after the restore had been planned")
+	}
+	for _, name := range names {
+		if err := d.fs.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return vfs.WriteFileSync(d.fs, marker, []byte(cluster+"\n"), 0o644)
+}
+
+// unmark lets the node start.
+func (d *disks) unmark() error {
+	for _, dir := range d.paths {
+		if err := d.fs.Remove(filepath.Join(dir, MarkerName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := d.fs.SyncDir(dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,257 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/storage"
+)
+
+const (
+	parallelCopies = 8
+
+	// A node that meets a rival restore withdraws, waits for a random time and plans again.
+	claimRounds  = 8
+	claimBackoff = 200 * time.Millisecond
+)
+
+// errRival means that another node started a restore at the same time.
+var errRival = errors.New("another restore of the same nodes was started at the same time")
+
+// Progress receives the bytes that have been read from the store. Calls do not overlap.
+type Progress func(done, total int64)
+
+// Result counts what a node has restored.
+type Result struct {
+	Replicas int
+	// Committed and Aborted count the markers that ended the transactions that were open at the point.
+	Committed, Aborted int64
+}
+
+// Claim plans the restore of a node and makes the plan binding for all nodes.
+func Claim(ctx context.Context, req *Request) (*Plan, error) {
+	for round := 1; ; round++ {
+		p, err := NewPlan(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		if p.Obstacle != nil {
+			return nil, p.Obstacle
+		}
+		err = p.claim(ctx)
+		if !errors.Is(err, errRival) {
+			return p, err
+		}
+		if round == claimRounds {
+			return nil, fmt.Errorf("%w; cancel both with --abandon, and try again", err)
+		}
+		select {
+		case <-time.After(time.Duration(randomUint64() % uint64(claimBackoff<<round))):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (p *Plan) claim(ctx context.Context) error {
+	if len(p.Nodes()) == 1 || p.disks.marked == p.Cluster {
+		return nil // there is nobody to agree with, or the claim has already succeeded
+	}
+	store := p.req.Store
+	if err := p.put(ctx, store, p.Node, claimSuffix); err != nil {
+		return err
+	}
+	found, err := NewSurvey(ctx, store)
+	if err != nil {
+		return err
+	}
+	rival := slices.ContainsFunc(found.attempts, func(t *attempt) bool {
+		return t.Cluster != p.Cluster && t.open(time.Now()) && p.req.concerns(t)
+	})
+	if !rival {
+		return nil
+	}
+	return cmp.Or(store.Delete(ctx, p.key(p.Node, claimSuffix)), errRival)
+}
+
+// Execute prepares the directories of the node. The plan must come from Claim. After an error the node
+// does not start, and the restore can be repeated. progress may be nil.
+func (p *Plan) Execute(ctx context.Context, progress Progress) (Result, error) {
+	if p.disks.complete {
+		return Result{Replicas: len(p.local())}, p.disks.unmark()
+	}
+	if err := p.disks.mark(p.Cluster); err != nil {
+		return Result{}, err
+	}
+	result, err := p.fill(ctx, progress)
+	if err != nil {
+		return result, err
+	}
+	// A single node needs no coordination, so it can be restored from a store that is read-only.
+	if err := p.put(ctx, p.req.Store, p.Node, doneSuffix); err != nil && len(p.Nodes()) > 1 {
+		return result, err
+	}
+	p.refreshRemaining(ctx)
+	return result, p.disks.unmark()
+}
+
+// refreshRemaining removes the nodes that have finished meanwhile from Remaining, if the store responds.
+func (p *Plan) refreshRemaining(ctx context.Context) {
+	attempts, _ := listAttempts(ctx, p.req.Store, p.Source)
+	for _, t := range attempts {
+		if t.Cluster == p.Cluster {
+			p.Remaining = t.remaining()
+		}
+	}
+}
+
+// fill formats the directories and writes the partitions and the metadata into them.
+func (p *Plan) fill(ctx context.Context, progress Progress) (result Result, err error) {
+	s := p.req.Settings
+	var logDirs []*storage.LogDir
+	for _, path := range p.disks.paths {
+		newID := randomID
+		if path == s.MetadataLogDir() {
+			newID = func() model.UUID { return p.directoryID(p.Node) }
+		}
+		dir, openErr := storage.OpenLogDir(storage.LogDirConfig{
+			FS:        p.req.FS,
+			Path:      path,
+			ClusterID: p.Cluster,
+			NodeID:    p.Node,
+			NewID:     newID,
+			Codecs:    p.source.codecs,
+		})
+		if openErr != nil {
+			return result, openErr
+		}
+		defer func() { err = cmp.Or(err, dir.Close(restoredBrokerEpoch)) }()
+		if slices.ContainsFunc(s.LogDirs(), func(logDir string) bool { return samePath(logDir, path) }) {
+			logDirs = append(logDirs, dir)
+		}
+	}
+	if s.IsBroker() {
+		if result, err = p.writePartitions(ctx, logDirs, progress); err != nil {
+			return result, err
+		}
+	}
+	if s.IsController() {
+		err = quorum.Seed(p.req.FS, s.MetadataLogDir(), p.voters(), p.New, p.Created.UnixMilli())
+	}
+	return result, err
+}
+
+func (p *Plan) voters() []quorum.Voter {
+	var voters []quorum.Voter
+	for _, c := range p.Controllers {
+		voters = append(voters, quorum.Voter{
+			ID:          c.ID,
+			DirectoryID: p.directoryID(c.ID),
+			Listener:    p.req.Settings.ControllerListeners()[0].Name,
+			Host:        c.Host,
+			Port:        c.Port,
+		})
+	}
+	return voters
+}
+
+// A replica is a partition in one of the node's log directories.
+type replica struct {
+	Partition
+	dir *storage.LogDir
+	end model.Offset // the log end offset once it is written
+}
+
+// spread assigns the node's partitions to its log directories, each to the one with the fewest bytes. It
+// returns them largest first.
+func (p *Plan) spread(dirs []*storage.LogDir) ([]*replica, error) {
+	const emptyLogBytes = 16 << 10 // the blocks of a partition's directory and files
+	parts := p.local()
+	slices.SortStableFunc(parts, func(a, b Partition) int { return cmp.Compare(p.CopyBytes(b), p.CopyBytes(a)) })
+	var replicas []*replica
+	assigned := make([]int64, len(dirs))
+	for _, part := range parts {
+		i := slices.Index(assigned, slices.Min(assigned))
+		assigned[i] += p.CopyBytes(part) + emptyLogBytes
+		replicas = append(replicas, &replica{Partition: part, dir: dirs[i]})
+	}
+	for i, dir := range dirs {
+		if total, usable, err := dir.Space(); err == nil && total > 0 && usable < assigned[i] {
+			return nil, fmt.Errorf("%s has %d MiB free, but its replicas need %d MiB",
+				dir.Path(), usable>>20, assigned[i]>>20+1)
+		}
+	}
+	return replicas, nil
+}
+
+func (p *Plan) writePartitions(ctx context.Context, dirs []*storage.LogDir, progress Progress) (Result, error) {
+	replicas, err := p.spread(dirs)
+	if err != nil {
+		return Result{}, err
+	}
+	w, err := newWriter(ctx, p, &meter{total: p.LocalBytes(), report: progress})
+	if err != nil {
+		return Result{}, err
+	}
+	if err := inParallel(ctx, replicas, w.write); err != nil {
+		return Result{}, err
+	}
+	for _, dir := range dirs {
+		// Without this, consumers would see no records until the followers have joined the ISR.
+		highWatermarks := map[model.TopicPartition]model.Offset{}
+		for _, r := range replicas {
+			if r.dir == dir {
+				highWatermarks[r.Name()] = r.end
+			}
+		}
+		if err := dir.CheckpointHighWatermarks(maps.All(highWatermarks)); err != nil {
+			return Result{}, err
+		}
+	}
+	return Result{Replicas: len(replicas), Committed: w.committed.Load(), Aborted: w.aborted.Load()}, nil
+}
+
+// inParallel calls do for each item, a few at a time, and stops at the first error.
+func inParallel[T any](ctx context.Context, items []T, do func(context.Context, T) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range parallelCopies {
+		workers.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(items)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				if err := do(ctx, items[i]); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return context.Cause(ctx)
+}
+
+// A meter sums up the progress of concurrent copies.
+type meter struct {
+	mu          sync.Mutex
+	done, total int64
+	report      Progress
+}
+
+func (m *meter) add(size int) {
+	if m.report == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.done = min(m.done+int64(size), m.total)
+	m.report(m.done, m.total)
+}

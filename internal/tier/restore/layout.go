@@ -1,0 +1,162 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+)
+
+// Controller is a voter of the new cluster's quorum.
+type Controller struct {
+	ID   model.NodeID `json:"id"`
+	Host string       `json:"host"`
+	Port uint16       `json:"port"`
+}
+
+// Layout lists the nodes of a cluster, in ascending order of their IDs.
+type Layout struct {
+	Controllers []Controller   `json:"controllers"`
+	Brokers     []model.NodeID `json:"brokers"`
+}
+
+// ControllerIDs returns the node IDs of the controllers.
+func (l Layout) ControllerIDs() []model.NodeID { return controllerIDs(l.Controllers) }
+
+func controllerIDs(controllers []Controller) []model.NodeID {
+	var ids []model.NodeID
+	for _, c := range controllers {
+		ids = append(ids, c.ID)
+	}
+	return sortedSet(ids)
+}
+
+// Nodes returns the IDs of all nodes.
+func (l Layout) Nodes() []model.NodeID { return sortedSet(slices.Concat(l.ControllerIDs(), l.Brokers)) }
+
+func sortedSet(ids []model.NodeID) []model.NodeID {
+	return slices.Compact(slices.Sorted(slices.Values(ids)))
+}
+
+// admit returns an error unless the layout gives a node the roles in its properties.
+func (l Layout) admit(s *config.Config) error {
+	id := s.NodeID()
+	if s.IsBroker() != slices.Contains(l.Brokers, id) {
+		return fmt.Errorf("process.roles of node %d does not match the brokers of the new cluster, which are %s",
+			id, human.IDs(l.Brokers))
+	}
+	if s.IsController() != slices.Contains(l.ControllerIDs(), id) {
+		return fmt.Errorf("process.roles of node %d does not match the controllers of the new cluster, which are %s",
+			id, human.IDs(l.ControllerIDs()))
+	}
+	return nil
+}
+
+// layoutOf returns the nodes that are registered in an image, except stopped brokers without replicas.
+func layoutOf(img *image.Image) Layout {
+	var l Layout
+	for b := range img.Brokers() {
+		used := !b.Fenced
+		for range img.PartitionsOn(b.ID) {
+			used = true
+			break
+		}
+		if used {
+			l.Brokers = append(l.Brokers, b.ID)
+		}
+	}
+	for c := range img.Controllers() {
+		voter := Controller{ID: c.ID}
+		if len(c.Endpoints) > 0 {
+			voter.Host = c.Endpoints[0].Host
+			voter.Port = c.Endpoints[0].Port
+		}
+		l.Controllers = append(l.Controllers, voter)
+	}
+	return l
+}
+
+// chooseLayout returns the nodes of the new cluster. A properties file does not list the brokers, so
+// unless the request does, they are the old cluster's if the controllers are too, and otherwise the
+// controllers themselves.
+func chooseLayout(req *Request, old Layout) (Layout, error) {
+	s := req.Settings
+	controllers, err := chooseControllers(req, old)
+	if err != nil {
+		return Layout{}, err
+	}
+	l := Layout{Controllers: slices.Clone(controllers), Brokers: sortedSet(req.Brokers)}
+	slices.SortFunc(l.Controllers, func(a, b Controller) int { return int(a.ID - b.ID) })
+	sameQuorum := !standsAlone(s) && slices.Equal(l.ControllerIDs(), old.ControllerIDs()) && old.admit(s) == nil
+	switch {
+	case len(l.Brokers) > 0:
+	case sameQuorum:
+		l.Brokers = old.Brokers
+	case s.IsBroker() && s.IsController():
+		l.Brokers = l.ControllerIDs()
+	default:
+		return l, errors.New("the properties do not list the brokers of the new cluster; " +
+			"name their node IDs with --brokers, such as --brokers 4,5,6")
+	}
+	return l, l.admit(s)
+}
+
+// standsAlone reports whether a node's properties name no controller, so that it is the only one.
+func standsAlone(s *config.Config) bool {
+	return len(s.Voters()) == 0 && len(s.BootstrapServers()) == 0
+}
+
+func staticControllers(s *config.Config) []Controller {
+	var all []Controller
+	for _, v := range s.Voters() {
+		all = append(all, Controller{ID: v.ID, Host: v.Host, Port: uint16(v.Port)})
+	}
+	return all
+}
+
+func chooseControllers(req *Request, old Layout) ([]Controller, error) {
+	s := req.Settings
+	static := staticControllers(s)
+	switch {
+	case len(static) > 0 && len(req.Controllers) > 0:
+		return nil, errors.New("controller.quorum.voters already lists the controllers; omit --controllers")
+	case len(static) > 0:
+		return static, nil
+	case len(req.Controllers) > 0:
+		return req.Controllers, nil
+	}
+	if s.IsController() {
+		advertised := s.AdvertisedControllers()[0]
+		self := []Controller{{ID: s.NodeID(), Host: advertised.Host, Port: uint16(advertised.Port)}}
+		if self[0].Host == "" {
+			self[0].Host = "localhost" // the controller stores its actual address when it starts
+		}
+		if reachedAt(self, s.BootstrapServers()) {
+			return self, nil
+		}
+	}
+	if reachedAt(old.Controllers, s.BootstrapServers()) {
+		return old.Controllers, nil
+	}
+	return nil, errors.New("controller.quorum.bootstrap.servers does not give the node IDs of the controllers; " +
+		"list them with --controllers, such as --controllers 1@host1:9093,2@host2:9093,3@host3:9093")
+}
+
+// reachedAt reports whether each address belongs to one of the controllers.
+func reachedAt(controllers []Controller, addresses []string) bool {
+	for _, address := range addresses {
+		known := slices.ContainsFunc(controllers, func(c Controller) bool {
+			return net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))) == address
+		})
+		if !known {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,211 @@
+package restore
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/feature"
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/record"
+)
+
+const (
+	// epochLeap is added to the leader epochs. Clients ignore metadata with an epoch lower than one that
+	// they have seen, and the old cluster may have had elections after the point.
+	epochLeap = 10_000
+
+	// producerIDLeap is added to the next producer ID twice: once to pass the IDs that the old cluster
+	// can have assigned after the point, and once to reserve IDs for the transactional IDs.
+	producerIDLeap = 1 << 32
+
+	// restoredBrokerEpoch is the epoch with which the brokers seem to have shut down. A broker that was
+	// not restored cannot report it, so the controller does not make its empty replicas leaders (KIP-966).
+	restoredBrokerEpoch = 0
+
+	// The new metadata log starts with a snapshot that ends at this offset and epoch.
+	snapshotOffset = 0
+	snapshotEpoch  = 1
+
+	// throttledSuffix ends the names of the topic configs that list replicas for a throttled move.
+	throttledSuffix = ".replication.throttled.replicas"
+)
+
+// restores reports whether the new cluster has a topic of the old one.
+func (a *Agreement) restores(topic string) bool {
+	return len(a.Topics) == 0 || model.InternalTopic(topic) || slices.Contains(a.Topics, topic)
+}
+
+// directoryID returns the ID of a controller's metadata log directory, which identifies it as a voter.
+func (a *Agreement) directoryID(node model.NodeID) model.UUID {
+	seed := sha256.Sum256(fmt.Appendf(nil, "%s/%d", a.Cluster, node))
+	return model.RandomUUID(rand.NewChaCha8(seed).Uint64)
+}
+
+// A converter derives the metadata of the new cluster from that of the old one.
+type converter struct {
+	*Agreement
+	old        *image.Image
+	oldBrokers []model.NodeID
+	// features are those of an old broker. Without them, a broker that has not started yet would be
+	// taken for one of Apache Kafka.
+	features []record.BrokerFeature
+	placed   int // partitions that were spread over the brokers so far
+}
+
+// convert returns the metadata of the new cluster. It depends only on its arguments.
+func convert(a *Agreement, old *image.Image) (*image.Image, error) {
+	c := &converter{Agreement: a, old: old, oldBrokers: layoutOf(old).Brokers}
+	var records []record.Metadata
+	for r := range old.Records() {
+		if converted := c.record(r); converted != nil {
+			records = append(records, converted)
+		}
+	}
+	for _, id := range a.Brokers {
+		broker := record.NewRegisterBrokerRecord()
+		broker.BrokerID = int32(id)
+		broker.BrokerEpoch = restoredBrokerEpoch
+		broker.Fenced = true
+		broker.Features = c.features
+		records = append(records, broker)
+	}
+	for topic := range old.Topics() {
+		if a.NoExpiry && a.restores(topic.Name) && !model.InternalTopic(topic.Name) {
+			records = append(records, &record.ConfigRecord{
+				ResourceType: image.TopicConfig,
+				ResourceName: topic.Name,
+				Name:         "retention.ms",
+				Value:        new("-1"),
+			})
+		}
+	}
+	records = append(records, &record.ProducerIdsRecord{
+		BrokerID:       none,
+		BrokerEpoch:    none,
+		NextProducerID: old.NextProducerID() + 2*producerIDLeap,
+	})
+	return image.Load(snapshotOffset, snapshotEpoch, slices.Values(records))
+}
+
+// record returns the new form of a record, or nil if it is left out.
+func (c *converter) record(r record.Metadata) record.Metadata {
+	switch r := r.(type) {
+	case *record.RegisterBrokerRecord:
+		if len(r.Features) > len(c.features) {
+			c.features = r.Features
+		}
+		return nil
+	case *record.RegisterControllerRecord, *record.ProducerIdsRecord:
+		return nil
+	case *record.TopicRecord:
+		if !c.restores(r.Name) {
+			return nil
+		}
+	case *record.PartitionRecord:
+		topic, _ := c.old.TopicByID(r.TopicID)
+		if !c.restores(topic.Name) {
+			return nil
+		}
+		return c.partition(topic.Name, r)
+	case *record.ConfigRecord:
+		return c.config(r)
+	}
+	return r
+}
+
+// partition returns a partition without a leader whose replicas are all in sync.
+func (c *converter) partition(topic string, old *record.PartitionRecord) *record.PartitionRecord {
+	p := record.NewPartitionRecord()
+	p.TopicID = old.TopicID
+	p.PartitionID = old.PartitionID
+	p.Leader = int32(model.NoNode)
+	p.LeaderEpoch = old.LeaderEpoch + epochLeap
+	p.PartitionEpoch = old.PartitionEpoch + epochLeap
+	target := slices.DeleteFunc(slices.Clone(old.Replicas), func(id int32) bool {
+		return slices.Contains(old.RemovingReplicas, id)
+	})
+	p.Replicas = c.replicas(topic, target)
+	p.ISR = p.Replicas
+	if c.old.Feature(feature.MetadataVersion) >= feature.MetadataDirs {
+		p.Directories = slices.Repeat([]model.UUID{model.DirUnassigned}, len(p.Replicas))
+	}
+	return p
+}
+
+func (c *converter) resized() bool { return len(c.Brokers) != len(c.oldBrokers) }
+
+// replicas returns the brokers of a partition. A cluster of the same size keeps the old assignment, and
+// with it the spread over racks.
+func (c *converter) replicas(topic string, old []int32) (replicas []int32) {
+	if !c.resized() {
+		for _, id := range old {
+			if i := slices.Index(c.oldBrokers, model.NodeID(id)); i >= 0 {
+				replicas = append(replicas, int32(c.Brokers[i]))
+			}
+		}
+		if len(replicas) == len(old) {
+			return replicas
+		}
+	}
+	factor := len(old)
+	if factor >= len(c.oldBrokers) { // the size of the old cluster was the limit
+		wanted := c.ReplicationFactor
+		if model.InternalTopic(topic) {
+			wanted = c.InternalReplicationFactor
+		}
+		factor = max(factor, int(wanted))
+	}
+	replicas = make([]int32, min(factor, len(c.Brokers)))
+	for i := range replicas {
+		replicas[i] = int32(c.Brokers[(c.placed+i)%len(c.Brokers)])
+	}
+	c.placed++
+	return replicas
+}
+
+// config leaves out the configs that refer to the old brokers or to their replica moves.
+func (c *converter) config(r *record.ConfigRecord) record.Metadata {
+	switch {
+	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == controller.TaskKey:
+		return nil
+	case r.ResourceType == image.TopicConfig:
+		_, exists := c.old.Topic(r.ResourceName) // a topic that awaits its undeletion has only configs
+		if !exists || !c.restores(r.ResourceName) || needsTiering(r.Name) && !c.Tiering {
+			return nil
+		}
+	case r.ResourceType != image.BrokerConfig:
+	case r.ResourceName != "":
+		if !slices.Equal(c.Brokers, c.oldBrokers) {
+			return nil
+		}
+	case r.Name == "min.insync.replicas" && c.resized():
+		// The controller copies this from the properties when a cluster is created, and it overrides them.
+		changed := *r
+		changed.Value = new(strconv.Itoa(int(c.MinInsync)))
+		return &changed
+	}
+	return r
+}
+
+// needsTiering reports whether a topic config applies only with tiered storage.
+func needsTiering(name string) bool {
+	return strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.")
+}
+
+// DroppedBrokerConfigs returns the IDs of the old brokers whose own dynamic configs are not restored.
+func (p *Plan) DroppedBrokerConfigs() (ids []string) {
+	for resource, configs := range p.Old.Configs() {
+		_, hasTask := configs[controller.TaskKey]
+		onlyTask := hasTask && len(configs) == 1
+		if resource.Type == image.BrokerConfig && !onlyTask && p.New.Config(resource) == nil {
+			ids = append(ids, resource.Name)
+		}
+	}
+	return ids
+}

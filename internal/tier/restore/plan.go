@@ -1,0 +1,336 @@
+package restore
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/tier/point"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// Request asks for the restore of one node. Store, FS and Settings are required. If another node has
+// started the restore, the other fields must be empty or agree with it.
+type Request struct {
+	Store    objstore.Store
+	FS       vfs.FS
+	Settings *config.Config // of the node
+	Selector
+
+	Topics      []string       // empty for all
+	Brokers     []model.NodeID // empty to derive them
+	Controllers []Controller   // for a quorum without controller.quorum.voters; empty to derive them
+
+	// SameStore is set if Store is the node's ottla.tier.url, so that tiered records can stay in it.
+	SameStore bool
+	// Download copies tiered records to the disks even so.
+	Download bool
+	// WithoutSecrets accepts that encrypted secrets are not restored.
+	WithoutSecrets bool
+	// NoExpiry sets retention.ms=-1 on the topics, so that the records of an old point are not deleted.
+	NoExpiry bool
+}
+
+// Plan is the restore of one node.
+type Plan struct {
+	Agreement
+	Node model.NodeID
+	// Joins is set if the Agreement was found in the store.
+	Joins bool
+	// Remaining lists the other nodes that still have to be prepared.
+	Remaining []model.NodeID
+	// Obstacle is the reason why Execute will fail on this node, or nil.
+	Obstacle error
+
+	Manifest *point.Point
+	// Newer counts the later points of the same cluster.
+	Newer int
+	// Unreadable is as in Survey.
+	Unreadable error
+
+	Old *image.Image // the metadata in the point
+	New *image.Image // the metadata of the new cluster
+	// Partitions has the partitions of the new cluster, by topic name and index.
+	Partitions []Partition
+
+	req    *Request
+	disks  *disks
+	source *source
+}
+
+// Partition is a partition of the new cluster.
+type Partition struct {
+	point.Partition
+	Replicas []model.NodeID
+	Epoch    model.Epoch // the new leader epoch
+}
+
+// ErrStarted means that a request contradicts a restore that another node has started.
+var ErrStarted = errors.New("an unfinished restore was started with other options")
+
+// NewPlan plans the restore of a node. It changes nothing.
+func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
+	found, err := NewSurvey(ctx, req.Store)
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{Node: req.Settings.NodeID(), Unreadable: found.Unreadable, req: req}
+	if p.disks, err = inspectDisks(req.FS, req.Settings); err != nil {
+		return nil, err
+	}
+	p.Obstacle = p.disks.occupied
+	if started := p.findStarted(found); started != nil {
+		err = p.join(ctx, found, started)
+	} else {
+		err = p.start(ctx, found)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if p.disks.complete && p.disks.marked != p.Cluster {
+		p.Obstacle = fmt.Errorf("the directories hold cluster %s, whose restore the store does not record; empty them",
+			p.disks.marked)
+	}
+	p.Remaining = slices.DeleteFunc(p.Remaining, func(id model.NodeID) bool { return id == p.Node })
+	for _, other := range found.Points {
+		if other.Cluster == p.Source && other.ID.Sequence() > p.Point.Sequence() {
+			p.Newer++
+		}
+	}
+	if p.New, err = convert(&p.Agreement, p.Old); err != nil {
+		return nil, fmt.Errorf("converting the metadata of the restore point: %w", err)
+	}
+	return p, p.listPartitions(ctx)
+}
+
+// findStarted returns the restore that the node belongs to: the one that was interrupted on its disks,
+// or the oldest one that awaits further nodes.
+func (p *Plan) findStarted(found *Survey) *attempt {
+	for _, t := range found.attempts {
+		if t.Cluster == p.disks.marked && (len(t.Nodes()) > 1 || p.disks.complete) {
+			return t
+		}
+	}
+	for _, t := range found.attempts {
+		if t.open(time.Now()) && p.req.concerns(t) {
+			return t
+		}
+	}
+	return nil
+}
+
+// concerns reports whether a restore is for the cluster that the node's properties describe.
+func (r *Request) concerns(t *attempt) bool {
+	s := r.Settings
+	controllers := controllerIDs(staticControllers(s))
+	if standsAlone(s) {
+		controllers = []model.NodeID{s.NodeID()}
+	}
+	return len(t.Nodes()) > 1 && (len(controllers) == 0 || slices.Equal(controllers, t.ControllerIDs()))
+}
+
+// start makes the Agreement of a new restore.
+func (p *Plan) start(ctx context.Context, found *Survey) (err error) {
+	req := p.req
+	s := req.Settings
+	if p.Manifest, err = found.Choose(req.Selector); err != nil {
+		return err
+	}
+	p.Agreement = Agreement{
+		Version: agreementVersion,
+		Cluster: model.ClusterID(randomID().String()),
+		Source:  p.Manifest.Cluster,
+		Point:   p.Manifest.ID,
+		Created: time.Now(),
+		Topics:  slices.Compact(slices.Sorted(slices.Values(req.Topics))),
+		Secrets: p.Manifest.Secrets.Key != nil && p.Manifest.Secrets.Count() > 0 &&
+			!req.WithoutSecrets,
+		NoExpiry:                  req.NoExpiry,
+		Tiering:                   s.Bool(config.RemoteLogStorageSystemEnable),
+		ReplicationFactor:         s.Int(config.DefaultReplicationFactor),
+		InternalReplicationFactor: s.Int(config.OffsetsTopicReplicationFactor),
+		MinInsync:                 s.Int(config.MinInsyncReplicas),
+	}
+	p.Download = req.Download || !req.SameStore || !p.Tiering
+	if err := p.open(ctx); err != nil {
+		return err
+	}
+	if !s.IsBroker() && !p.Tiering && len(controller.TieredTopics(p.Old)) > 0 {
+		return errors.New("the restore point has tiered topics, and the properties of a broker decide how they are " +
+			"restored; run the command on a broker first")
+	}
+	for _, topic := range p.Topics {
+		if _, ok := p.Old.Topic(topic); !ok {
+			return missingTopic(topic, p.Manifest)
+		}
+	}
+	p.Layout, err = chooseLayout(req, layoutOf(p.Old))
+	p.Remaining = p.Nodes()
+	return err
+}
+
+func missingTopic(topic string, p *point.Point) error {
+	return fmt.Errorf("the restore point of %s has no topic %q; if it was deleted, choose an earlier point with --at",
+		timeText(p.Time), topic)
+}
+
+// join adopts the Agreement of a restore that has been started.
+func (p *Plan) join(ctx context.Context, found *Survey, started *attempt) error {
+	p.Agreement = started.Agreement
+	p.Joins = true
+	p.Remaining = started.remaining()
+	i := slices.IndexFunc(found.Points, func(m *point.Point) bool { return m.Cluster == p.Source && m.ID == p.Point })
+	if i < 0 {
+		return p.contradicted("its restore point has since been deleted")
+	}
+	p.Manifest = found.Points[i]
+	if err := p.checkAgreed(found); err != nil {
+		return err
+	}
+	if slices.Contains(started.done, p.Node) && p.disks.marked != p.Cluster && p.Obstacle == nil {
+		// A second copy of a voter would have forgotten the votes of the first.
+		p.Obstacle = fmt.Errorf("node %d was already prepared for cluster %s. If it has lost its disks since, "+
+			"start it empty, and it copies the data of the other nodes. To start over, cancel with --abandon",
+			p.Node, p.Cluster)
+	}
+	return p.open(ctx)
+}
+
+// checkAgreed returns an error if the request asks for something else than the Agreement.
+func (p *Plan) checkAgreed(found *Survey) error {
+	req := p.req
+	if req.Cluster != "" && req.Cluster != p.Source {
+		return p.contradicted("it restores cluster " + string(p.Source))
+	}
+	if !req.At.IsZero() {
+		// Points that appeared after the first node ran do not count.
+		known := &Survey{Points: slices.DeleteFunc(slices.Clone(found.Points), func(m *point.Point) bool {
+			return m.Time.After(p.Created) && m.ID != p.Point
+		})}
+		chosen, err := known.Choose(Selector{Cluster: p.Source, At: req.At})
+		if err != nil || chosen.ID != p.Point {
+			return p.contradicted("it restores the point of " + timeText(p.Manifest.Time))
+		}
+	}
+	topics := slices.Compact(slices.Sorted(slices.Values(req.Topics)))
+	tiersInPlace := !p.Download && p.Manifest.TieredPartitions > 0
+	switch {
+	case len(topics) > 0 && len(p.Topics) == 0:
+		return p.contradicted("it restores all topics")
+	case len(topics) > 0 && !slices.Equal(topics, p.Topics):
+		return p.contradicted(fmt.Sprintf("it restores the topics %q", p.Topics))
+	case len(req.Brokers) > 0 && !slices.Equal(sortedSet(req.Brokers), p.Brokers):
+		return p.contradicted("its brokers are " + human.IDs(p.Brokers))
+	case len(req.Controllers) > 0 && !slices.Equal(controllerIDs(req.Controllers), p.ControllerIDs()):
+		return p.contradicted("its controllers are " + human.IDs(p.ControllerIDs()))
+	case req.NoExpiry && !p.NoExpiry:
+		return p.contradicted("it keeps the topics' retention.ms")
+	case req.WithoutSecrets && p.Secrets:
+		return p.contradicted("it restores the secrets")
+	case tiersInPlace && (req.Download || req.Settings.IsBroker() && !req.SameStore):
+		return p.contradicted("it leaves the tiered records in this store, which must be each broker's ottla.tier.url")
+	}
+	if err := p.admit(req.Settings); err != nil {
+		return p.contradicted(err.Error())
+	}
+	return nil
+}
+
+func (p *Plan) contradicted(difference string) error {
+	return fmt.Errorf("%w at %s: %s. Use the same options on all nodes, or cancel it with --abandon",
+		ErrStarted, timeText(p.Created), difference)
+}
+
+// open loads the metadata of the point.
+func (p *Plan) open(ctx context.Context) (err error) {
+	key := ""
+	if p.Secrets {
+		key = p.req.Settings.String(config.OttlaBackupKey)
+		if key == "" {
+			return errors.New("the secrets of the restore point are encrypted: set ottla.backup.key in the " +
+				"properties, or restore without them with --without-secrets")
+		}
+	}
+	if p.source, err = openSource(p.req.Store, p.Manifest, key); err != nil {
+		return err
+	}
+	p.Old, err = p.source.image(ctx)
+	return err
+}
+
+func (p *Plan) listPartitions(ctx context.Context) error {
+	saved, err := p.source.partitions(ctx, p.Old, p.restores)
+	if err != nil {
+		return err
+	}
+	for _, part := range saved {
+		topic, _ := p.New.TopicByID(part.TopicID)
+		placed, _ := topic.Partition(part.Index)
+		p.Partitions = append(p.Partitions, Partition{
+			Partition: part,
+			Replicas:  placed.Replicas,
+			Epoch:     placed.LeaderEpoch,
+		})
+	}
+	return nil
+}
+
+// CopyBytes returns how much each replica of a partition reads from the store.
+func (p *Plan) CopyBytes(part Partition) int64 {
+	if p.Download {
+		return part.Bytes() + part.TieredBytes()
+	}
+	return part.Bytes()
+}
+
+// LocalBytes returns how much this node reads from the store.
+func (p *Plan) LocalBytes() (size int64) {
+	for _, part := range p.local() {
+		size += p.CopyBytes(part)
+	}
+	return size
+}
+
+// local returns the partitions that have a replica on this node.
+func (p *Plan) local() []Partition {
+	return slices.DeleteFunc(slices.Clone(p.Partitions), func(part Partition) bool {
+		return !slices.Contains(part.Replicas, p.Node)
+	})
+}
+
+// Abandon cancels the unfinished restores of the cluster that a node's properties describe, and returns
+// the IDs of their new clusters. It leaves all disks alone.
+func Abandon(ctx context.Context, req *Request) (abandoned []model.ClusterID, _ error) {
+	found, err := NewSurvey(ctx, req.Store)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range found.attempts {
+		if len(t.remaining()) == 0 || !req.concerns(t) {
+			continue
+		}
+		if err := req.Store.Delete(ctx, t.keys...); err != nil {
+			return abandoned, err
+		}
+		abandoned = append(abandoned, t.Cluster)
+	}
+	return abandoned, nil
+}
+
+func randomID() model.UUID { return model.RandomUUID(randomUint64) }
+
+func randomUint64() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return binary.LittleEndian.Uint64(b[:])
+}

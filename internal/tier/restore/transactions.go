@@ -1,0 +1,121 @@
+package restore
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/storage/producer"
+)
+
+// States of a transactional ID, as __transaction_state stores them.
+const (
+	txnEmpty         = 0
+	txnPrepareCommit = 2
+	txnDead          = 6
+)
+
+const (
+	versionSize = 2  // keys and values of internal topics start with an int16 type or version
+	none        = -1 // no producer ID, or no time
+)
+
+// A change is a record that settles a partition of an internal topic. A nil value is a tombstone.
+type change struct{ key, value []byte }
+
+// transactions is the content of __transaction_state at the restore point.
+type transactions struct {
+	byID map[string]transaction
+}
+
+type transaction struct {
+	*record.TransactionLogValue
+	shard int32 // partition of __transaction_state
+}
+
+// replay applies a record of __transaction_state. Unlike the coordinator, it rejects a value that it
+// cannot decode, because that may be the decision to commit.
+func (ts *transactions) replay(shard int32, r batch.Record) error {
+	var key record.TransactionLogKey
+	if len(r.Key) < versionSize || versionOf(r.Key) != 0 || key.Read(r.Key[versionSize:], 0) != nil {
+		return nil
+	}
+	if r.Value == nil {
+		delete(ts.byID, key.TransactionalID)
+		return nil
+	}
+	value := record.NewTransactionLogValue()
+	if len(r.Value) < versionSize || versionOf(r.Value) > value.HighestVersion() ||
+		value.Read(r.Value[versionSize:], versionOf(r.Value)) != nil {
+		return fmt.Errorf("cannot decode the state of transactional ID %q at offset %d", key.TransactionalID, r.Offset)
+	}
+	if value.TransactionStatus == txnDead {
+		delete(ts.byID, key.TransactionalID)
+		return nil
+	}
+	if ts.byID == nil {
+		ts.byID = map[string]transaction{}
+	}
+	ts.byID[key.TransactionalID] = transaction{TransactionLogValue: value, shard: shard}
+	return nil
+}
+
+func versionOf(b []byte) int16 { return int16(binary.BigEndian.Uint16(b)) }
+
+// A commit is the coordinator's decision to commit a producer's transaction in one partition.
+type commit struct {
+	producerID int64
+	partition  model.TopicPartition
+}
+
+// commits returns the commits that were decided but may lack their markers.
+func (ts *transactions) commits() map[commit]bool {
+	decided := map[commit]bool{}
+	for _, t := range ts.byID {
+		if t.TransactionStatus != txnPrepareCommit {
+			continue
+		}
+		for _, topic := range t.TransactionPartitions {
+			for _, index := range topic.PartitionIDs {
+				decided[commit{t.ProducerID, model.TopicPartition{Topic: topic.Topic, Partition: index}}] = true
+			}
+		}
+	}
+	return decided
+}
+
+// fences returns the records that give each transactional ID a new producer ID, counted from firstID,
+// by partition of __transaction_state. A higher epoch would not fence the old producer, which may
+// have reached that epoch after the restore point.
+func (ts *transactions) fences(firstID, now int64) map[int32][]change {
+	byShard := map[int32][]change{}
+	for i, id := range slices.Sorted(maps.Keys(ts.byID)) {
+		old := ts.byID[id]
+		value := record.NewTransactionLogValue()
+		value.ProducerID = firstID + int64(i)
+		value.TransactionTimeoutMs = old.TransactionTimeoutMs
+		value.TransactionStatus = txnEmpty
+		value.TransactionLastUpdateTimestampMs = now
+		value.TransactionStartTimestampMs = none
+		key := record.TransactionLogKey{TransactionalID: id}
+		byShard[old.shard] = append(byShard[old.shard], change{
+			key:   key.Append(make([]byte, versionSize), 0),
+			value: value.Append(make([]byte, versionSize), 0),
+		})
+	}
+	return byShard
+}
+
+// endMarker returns the marker that ends a producer's open transaction in a partition.
+func endMarker(open producer.Info, commit bool, now int64) batch.Batch {
+	by := open.Producer
+	if by.Epoch < math.MaxInt16 {
+		by.Epoch++
+	}
+	return batch.EndTxnMarker(by, commit, max(open.CoordinatorEpoch, 0), now)
+}
