@@ -120,7 +120,7 @@ func (c call) offset(
 	if _, err := p.Lead(model.Epoch(rp.CurrentLeaderEpoch)); err != nil {
 		return err
 	}
-	byTime := rp.Timestamp == tsMax || rp.Timestamp >= 0
+	byTime := searchesByTime(rp.Timestamp)
 	if req.ReplicaID < 0 && !p.Settled() && (rp.Timestamp == tsLatest || byTime) {
 		// The end offset that consumers see must not decrease after a leader change (KIP-207).
 		return kerr.OffsetNotAvailable
@@ -133,14 +133,22 @@ func (c call) offset(
 		limit = p.Stable()
 	}
 	q := offsetQuery{partition: p, timestamp: rp.Timestamp, limit: limit, out: out}
-	switch {
-	case !byTime:
-		return q.locate()
-	case p.Tiered():
+	// A replica must not hold up its fetches by waiting for the chain.
+	if p.Tiered() && (byTime || !p.StartKnown() && req.ReplicaID < 0) {
 		*remote = append(*remote, q)
 		return nil
 	}
-	return q.search(c.s.ctx)
+	return q.lookUp(c.s.ctx)
+}
+
+// searchesByTime reports whether a timestamp asks for a search of the records.
+func searchesByTime(timestamp int64) bool { return timestamp == tsMax || timestamp >= 0 }
+
+func (q *offsetQuery) lookUp(ctx context.Context) error {
+	if searchesByTime(q.timestamp) {
+		return q.search(ctx)
+	}
+	return q.locate()
 }
 
 // locate looks up a special value that is not a search by time. The results are those of Kafka's
@@ -205,8 +213,12 @@ func (q *offsetQuery) search(ctx context.Context) error {
 // maxRemoteSearches limits the partitions of one request that are searched at the same time.
 const maxRemoteSearches = 16
 
-// searchRemote runs the searches that may wait for the object store. Those that do not end within the
-// request's timeout get REQUEST_TIMED_OUT.
+// chainWait is how long a lookup waits for a new leader to load its chain. It then gets
+// OFFSET_NOT_AVAILABLE, because the connection's later responses wait too.
+const chainWait = 2 * time.Second
+
+// searchRemote runs the lookups that may wait for the object store or the chain. Those that do not end
+// within the request's timeout get REQUEST_TIMED_OUT.
 func (c call) searchRemote(queries []offsetQuery, timeoutMillis int32) {
 	timeout := int64(timeoutMillis)
 	if c.Version < timeoutSince || timeout <= 0 {
@@ -222,12 +234,15 @@ func (c call) searchRemote(queries []offsetQuery, timeoutMillis int32) {
 		case <-ctx.Done():
 		}
 	}()
+	loading, stop := context.WithTimeout(ctx, chainWait)
+	defer stop()
 	slots := make(chan struct{}, maxRemoteSearches)
 	var searches sync.WaitGroup
 	for _, q := range queries {
 		slots <- struct{}{}
 		searches.Go(func() {
-			q.out.ErrorCode = c.listOffsetsCode(q.search(ctx))
+			err := q.partition.RetryForChain(loading, func() error { return q.lookUp(ctx) })
+			q.out.ErrorCode = c.listOffsetsCode(err)
 			<-slots
 		})
 	}

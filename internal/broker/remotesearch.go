@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"ottla.dev/ottla/internal/model"
@@ -102,6 +103,9 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64, limit model.Off
 		}
 		if c != nil {
 			found, ok, err := p.isrs.b.remoteLogs.OffsetForTime(ctx, c, ts, min(local, limit))
+			if p.expiredMeanwhile(c, err) {
+				continue
+			}
 			if ok || err != nil {
 				return found, ok, err
 			}
@@ -132,10 +136,45 @@ func (p *Partition) MaxTimestamp(ctx context.Context, limit model.Offset) (stora
 		least = found.Timestamp
 	}
 	earlier, better, err := p.isrs.b.remoteLogs.MaxTimestamp(ctx, c, least, min(local, limit))
+	if p.expiredMeanwhile(c, err) {
+		return p.MaxTimestamp(ctx, limit)
+	}
 	if better || err != nil {
 		return earlier, better, err
 	}
 	return found, ok, nil
+}
+
+// expiredMeanwhile reports whether a search of a chain may have failed because retention has since
+// deleted an object.
+func (p *Partition) expiredMeanwhile(searched *chain.Chain, err error) bool {
+	return errors.Is(err, ErrRemoteLost) && p.StartOffset() > searched.Start
+}
+
+// RetryForChain calls lookup until its error is not ErrChainUnknown, or until ctx ends. Between the calls
+// it waits for another chain.
+func (p *Partition) RetryForChain(ctx context.Context, lookup func() error) error {
+	for {
+		saw := Slice{Role: p.Role(), High: p.High(), Pending: &Pending{chain: p.Chain()}}
+		if !saw.Role.Leading {
+			return ErrNotLeader
+		}
+		err := lookup()
+		if !errors.Is(err, ErrChainUnknown) {
+			return err
+		}
+		changed := make(chan struct{})
+		poll := &Poll{Fire: func() { close(changed) }}
+		p.Park(poll, &saw, false)
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		p.Unpark(poll)
+		if ctx.Err() != nil {
+			return err
+		}
+	}
 }
 
 // movedToStore reports whether local retention has deleted records since the local start was local, so

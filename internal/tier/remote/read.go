@@ -158,11 +158,18 @@ func (r *Reader) readAhead(c *chain.Chain, at *place, localStart model.Offset, h
 	how.run = min(at.run+1, maxAheadDoublings)
 	next := at.next
 	// Downloads end in any order. In a small cache, a later chunk would take the place of the next.
-	halfCache := max(r.disk.limit, r.memory.limit) / 2
-	for range min(1<<min(at.run, maxAheadDoublings), max(1, halfCache/chunkBytes)) {
+	capacity := max(1, max(r.disk.limit, r.memory.limit)/2/chunkBytes)
+	if at.retry != nil {
+		capacity-- // for the chunk that the reader waits for
+	}
+	for range min(1<<min(at.run, maxAheadDoublings), capacity) {
 		if next >= min(c.End, localStart) {
 			return
 		}
-		next = r.locate(c, next, how).next
+		later := r.locate(c, next, how)
+		if later.meta == nil && later.entry.Bytes > chunkBytes {
+			return // the next chunks are in this entry
+		}
+		next = later.next
 	}
 }

@@ -1,0 +1,200 @@
+package remote_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/objstore/s3"
+	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/tier/segment"
+	"ottla.dev/ottla/internal/tier/tiertest"
+)
+
+const (
+	getLatency   = 30 * time.Millisecond
+	benchRecord  = 10_000
+	benchRecords = 40_000
+	// The plain download uses as many requests, of the same size, as the broker does for one consumer.
+	rangeBytes    = 4 << 20
+	parallelReads = 8
+)
+
+// distantStore adds getLatency to each Get.
+type distantStore struct{ objstore.Store }
+
+func (s distantStore) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+	<-time.After(getLatency)
+	return s.Store.Get(ctx, key, offset, length)
+}
+
+// coldBench is a node with a real disk and socket, whose store is an S3 server.
+type coldBench struct {
+	*testing.B
+	props map[string]string
+	store objstore.Store
+	node  *node.Node
+}
+
+func (b *coldBench) must(err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}
+
+// restart starts the node with an empty cache.
+func (b *coldBench) restart() {
+	b.stop()
+	settings, _, err := config.Load(b.props)
+	b.must(err)
+	b.node, err = node.Open(b.Context(), node.Config{
+		Settings: settings,
+		S3: func(at objstore.Location) (objstore.Store, error) {
+			store, err := s3.Open(at)
+			b.store = distantStore{store}
+			return b.store, err
+		},
+	})
+	b.must(err)
+}
+
+func (b *coldBench) stop() {
+	if b.node != nil {
+		b.must(b.node.Close(context.Background()))
+	}
+	b.node = nil
+}
+
+func (b *coldBench) client(opts ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(b.node.Addr("PLAINTEXT")))...)
+	b.must(err)
+	return client
+}
+
+// awaitOffset waits until ListOffsets returns at least the given offset for a timestamp.
+func (b *coldBench) awaitOffset(timestamp, least int64) {
+	client := b.client()
+	defer client.Close()
+	asked := kmsg.NewListOffsetsRequestTopicPartition()
+	asked.Timestamp = timestamp
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{asked}},
+	}
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		resp, err := req.RequestWith(b.Context(), client)
+		if err == nil && len(resp.Topics) > 0 && resp.Topics[0].Partitions[0].Offset >= least {
+			return
+		}
+	}
+	b.Fatalf("ListOffsets for %d has not reached %d", timestamp, least)
+}
+
+func (b *coldBench) fill() {
+	client := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer client.Close()
+	_, err := kadm.NewClient(client).CreateTopic(b.Context(), 1, 1, map[string]*string{
+		"remote.storage.enable": new("true"),
+		"segment.bytes":         new(fmt.Sprint(64 << 20)),
+		"local.retention.ms":    new("1"),
+	}, topic)
+	b.must(err)
+	value := make([]byte, benchRecord)
+	for range benchRecords {
+		client.Produce(b.Context(), &kgo.Record{Topic: topic, Value: value}, nil)
+	}
+	b.must(client.Flush(b.Context()))
+	b.awaitOffset(tiertest.EarliestLocal, benchRecords)
+}
+
+// download reads all segments from the store, and discards them.
+func (b *coldBench) download() {
+	slots := make(chan struct{}, parallelReads)
+	var reads sync.WaitGroup
+	for object, err := range b.store.List(b.Context(), "") {
+		b.must(err)
+		for at := int64(0); strings.HasSuffix(object.Key, segment.LogSuffix) && at < object.Size; at += rangeBytes {
+			slots <- struct{}{}
+			reads.Go(func() {
+				defer func() { <-slots }()
+				body, err := b.store.Get(b.Context(), object.Key, at, min(rangeBytes, object.Size-at))
+				if err == nil {
+					_, err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, body, make([]byte, 256<<10))
+					body.Close()
+				}
+				if err != nil {
+					b.Error(err)
+				}
+			})
+		}
+	}
+	reads.Wait()
+}
+
+// consume reads the topic with a consumer that has franz-go's defaults.
+func (b *coldBench) consume() {
+	client := b.client(kgo.ConsumeTopics(topic))
+	defer client.Close()
+	for n := 0; n < benchRecords; {
+		fetches := client.PollFetches(b.Context())
+		b.must(fetches.Err())
+		n += fetches.NumRecords()
+	}
+}
+
+// BenchmarkColdConsumer compares one consumer of remote records with a parallel download of their objects.
+// The second read of the consumer comes from the cache, and shows the limit that the CPUs set.
+func BenchmarkColdConsumer(tb *testing.B) {
+	server := testbed.StartS3(tb)
+	server.MakeBucket(tb, "tier")
+	for name, value := range server.Env() {
+		tb.Setenv(name, value)
+	}
+	b := &coldBench{B: tb, props: config.Default()}
+	maps.Copy(b.props, map[string]string{
+		"log.dirs":                            tb.TempDir(),
+		"listeners":                           "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+		"ottla.http.listener":                 "",
+		"ottla.tier.url":                      "s3://tier",
+		"ottla.tier.endpoint":                 server.URL,
+		"ottla.tier.roll.ms":                  "3000",
+		"remote.log.storage.system.enable":    "true",
+		"remote.log.manager.task.interval.ms": "200",
+		"log.retention.check.interval.ms":     "200",
+		"log.initial.task.delay.ms":           "0",
+	})
+	defer b.stop()
+	b.restart()
+	b.fill()
+	var plain, cold, cached time.Duration
+	timed := func(total *time.Duration, f func()) {
+		began := time.Now()
+		f()
+		*total += time.Since(began)
+	}
+	for tb.Loop() {
+		b.restart()
+		b.awaitOffset(tiertest.FirstPending, benchRecords)
+		timed(&plain, b.download)
+		timed(&cold, b.consume)
+		timed(&cached, b.consume)
+	}
+	megabytes := float64(tb.N) * benchRecords * benchRecord / 1e6
+	tb.ReportMetric(megabytes/plain.Seconds(), "download-MB/s")
+	tb.ReportMetric(megabytes/cold.Seconds(), "cold-MB/s")
+	tb.ReportMetric(megabytes/cached.Seconds(), "cached-MB/s")
+	tb.ReportMetric(plain.Seconds()/cold.Seconds(), "cold/download")
+}
