@@ -36,8 +36,9 @@ func (s *closedSessions) put(key string, closed span) error {
 // tooLate reports whether a record may belong to a session that has been deleted.
 func (s *closedSessions) tooLate(t int64) bool { return t < s.horizon }
 
-// take removes the sessions of a key that are within a gap of a time, and returns them in order.
-func (s *closedSessions) take(key string, t int64) (near []span, err error) {
+// take removes the sessions of a key that are within a gap of a record's time, and returns them in order. It counts
+// the record if that corrects a result.
+func (s *closedSessions) take(key string, t, watermark int64) (near []span, err error) {
 	err = s.spans.between(key, t-s.gap, End, func(stored, data string) (bool, error) {
 		closed := span{first: readTime(data), last: readTime(stored[len(key):]), data: data[timeSize:]}
 		if closed.first > t+s.gap {
@@ -47,6 +48,9 @@ func (s *closedSessions) take(key string, t int64) (near []span, err error) {
 		timer := timeKey("", sessionCloses(closed.last, s.gap)) + key
 		return true, errors.Join(s.spans.Delete(stored), s.expiry.Delete(timer))
 	})
+	if len(near) > 0 || sessionCloses(t, s.gap) <= watermark {
+		s.count()
+	}
 	return near, err
 }
 
@@ -72,12 +76,9 @@ func (s *closedSessions) advanceTo(watermark int64, forget func(key string, last
 
 // reopen retracts the closed sessions that a record at t touches, and makes them open again.
 func (s *foldedSessions[In, Out]) reopen(e *cached[sessionKey], t int64) error {
-	near, err := s.kept.take(e.key, t)
+	near, err := s.kept.take(e.key, t, s.watermark)
 	if err != nil {
 		return err
-	}
-	if len(near) > 0 || sessionCloses(t, s.Gap) <= s.watermark {
-		s.kept.count()
 	}
 	newest := &e.value.newest
 	for _, closed := range near {
@@ -107,12 +108,9 @@ func (s *session[In, Out]) correct(key string, v In, t int64) error {
 	if s.kept.tooLate(t) {
 		return s.dropped(v, s.watermark)
 	}
-	near, err := s.kept.take(key, t)
+	near, err := s.kept.take(key, t, s.watermark)
 	if err != nil {
 		return err
-	}
-	if len(near) > 0 || sessionCloses(t, s.Gap) <= s.watermark {
-		s.kept.count()
 	}
 	for _, closed := range near {
 		if err := s.reopen(key, closed); err != nil {

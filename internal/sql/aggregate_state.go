@@ -35,10 +35,11 @@ func (a *accumulator) size() int {
 // aggregateCall is a compiled call of an aggregate function.
 type aggregateCall struct {
 	*expr
-	fold   *function.Aggregate
-	inputs []eval // the arguments, and the keys of ORDER BY
-	values value.Row
-	filter func(value.Row) bool
+	fold       *function.Aggregate
+	inputs     []eval // the arguments, and the keys of ORDER BY
+	values     value.Row
+	filter     func(value.Row) bool
+	countsRows bool // it is count(*) without a filter, the most common call
 }
 
 // describeCall returns what package function must know of a call.
@@ -60,7 +61,9 @@ func (c compiler) describeCall(e *expr) function.Call {
 func (call *aggregateCall) compile(c compiler) {
 	call.inputs = c.all(slices.Delete(slices.Clone(call.args), filterArgument, filterArgument+1))
 	call.values = make(value.Row, len(call.inputs))
-	call.filter = c.condition(conjuncts(call.args[filterArgument])...)
+	conds := conjuncts(call.args[filterArgument])
+	call.filter = c.condition(conds...)
+	call.countsRows = call.op == "count" && !call.distinct && !call.args[0].val.IsNull() && len(conds) == 0
 }
 
 func (call *aggregateCall) update(s *slot, c Change, sets function.Sets, p *problems) {
@@ -196,6 +199,10 @@ func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown i
 	f.sets = storedSets{sets: sets}
 	for i := range f.calls {
 		s := &acc.slots[i]
+		if f.calls[i].countsRows {
+			s.Count(c.Retract)
+			continue
+		}
 		before := s.Size()
 		f.sets.call = i
 		f.calls[i].update(s, c, &f.sets, f.problems)

@@ -3,6 +3,7 @@ package sql
 import (
 	"slices"
 	"strings"
+	"unicode/utf8"
 	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -237,7 +238,7 @@ func (d *decoder) extract(it value.Items, row value.Row) bool {
 				row[f.index] = it.Value()
 				f.match = exactMatch
 				f.matched = name
-			case f.match != exactMatch && !f.exact && strings.EqualFold(name, f.name):
+			case f.match != exactMatch && !f.exact && mayEqualFold(name, f.name) && strings.EqualFold(name, f.name):
 				row[f.index] = it.Value()
 				f.match = caseMatch
 				f.matched = name
@@ -256,6 +257,12 @@ func (d *decoder) extract(it value.Items, row value.Row) bool {
 		f.seen = f.seen || found
 	}
 	return true
+}
+
+// mayEqualFold rules out most names by their first letters, without a call.
+func mayEqualFold(a, b string) bool {
+	const lowerCase = 0x20
+	return a != "" && b != "" && (a[0]|lowerCase == b[0]|lowerCase || a[0]|b[0] >= utf8.RuneSelf)
 }
 
 func pseudoValue(name string, r *kgo.Record) value.Value {

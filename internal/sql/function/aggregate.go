@@ -58,6 +58,15 @@ func extend[T any, P interface {
 	return s.more.(P) // a fold uses only one type
 }
 
+// Count is Update for count(*), which needs nothing of a row.
+func (s *State) Count(retract bool) {
+	if retract {
+		s.count--
+	} else {
+		s.count++
+	}
+}
+
 // Size estimates the bytes that a state has allocated.
 func (s *State) Size() int {
 	if s.more == nil {
