@@ -229,6 +229,12 @@ var correctedQueries = []string{
 	`SELECT window_end, sum(s), min(s) FROM TUMBLE(` + sums + `, e, INTERVAL '6 s') GROUP BY 1`,
 	`SELECT k, max(s), count(*) FROM ` + sums + ` a GROUP BY k`,
 	`SELECT k, e FROM ` + sums + ` a ORDER BY s DESC, k, e LIMIT 3`,
+	`SELECT k, e, s - lag(s) OVER (PARTITION BY k ORDER BY e) FROM ` + sums + ` a`,
+	`SELECT k, e, rank() OVER (ORDER BY s) FROM ` + sums + ` a`,
+	`SELECT k, e FROM ` + sums + ` a WHERE e < now()`,
+	`SELECT e FROM ` + sums + ` a EXCEPT ALL SELECT e FROM ` + sums + ` b WHERE s > 15`,
+	`SELECT s FROM ` + sums + ` a INTERSECT SELECT s + 1 FROM ` + sums + ` b`,
+	`SELECT k, e FROM ` + sums + ` a WHERE EXISTS (SELECT 1 FROM ` + sums + ` b WHERE b.e = a.e AND b.s > a.s)`,
 }
 
 // disordered returns records of which many are up to 30 seconds behind, in the order of their arrival.
@@ -262,7 +268,11 @@ func TestLiveQueriesWithCorrectionsMatchHistory(t *testing.T) {
 		for _, text := range correctedQueries {
 			live := setup{follow: true, history: r.IntN(30), batch: 1 + r.IntN(7), corrections: 2 * time.Hour}
 			live.memory = []int64{20_000, 1 << 20}[r.IntN(2)]
-			got := live.must(t, data, text)
+			got, err := live.run(t, data, text)
+			if err != nil && strings.Contains(text, "EXISTS") { // a live join needs a bound
+				continue
+			}
+			must(t, err)
 			want := setup{}.must(t, data, text).rows(t, false)
 			if rows := got.rows(t, false); !slices.Equal(rows, want) {
 				t.Errorf("seed %d: %s\n%s\n%q", s, text, difference(rows, want), got.warnings)

@@ -207,7 +207,7 @@ func (s shape) columns() (all []TableColumn) {
 
 // Current returns the table as a query that starts now sees it: what is inferred comes from its newest record.
 func (t Table) Current(ctx context.Context, o Options) (Table, error) {
-	if err := t.checkSupported(); err != nil || !t.InferredColumns && !t.OnlyEvents {
+	if err := t.checkSupported(); err != nil || !t.InferredColumns && t.Format != FormatDebezium {
 		return t, err
 	}
 	s, found, err := newestShape(ctx, t.Topic, o)
@@ -217,7 +217,7 @@ func (t Table) Current(ctx context.Context, o Options) (Table, error) {
 	if t.InferredColumns {
 		t.Columns = s.columns()
 	}
-	if s.isEvent {
+	if t.Format == FormatDebezium {
 		t.filled = s.filled(t.Columns)
 	}
 	if t.InferredKey && len(s.key) > 0 {
