@@ -47,6 +47,14 @@
 // disk I/O must come from package iolock. If fake time stands still for too long, a watchdog ends
 // the test with the stacks of all goroutines.
 //
+// # Tiered storage
+//
+// TestTieredClusters is TestClusters with tiered topics and an object store that is down, stalls,
+// loses replies and applies writes late. S7 then covers every copy of a batch in the store, and:
+//
+//	S17 uploads catch up after the last fault, and the store has every object that a chain names
+//	S18 the log start offset never decreases, and passes only records whose deletion was requested
+//
 // # Reproducibility
 //
 // A seed does not determine a run completely. It determines the topology, the settings, the random

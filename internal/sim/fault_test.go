@@ -369,6 +369,9 @@ func (w *world) drainOrFill() {
 	if len(brokers) == 0 || missing(model.OffsetsTopic) || missing(model.TxnTopic) || missing(model.ShareStateTopic) {
 		return
 	}
+	if w.store != nil && missing(model.TierTopic) {
+		return
+	}
 	h := brokers[w.rng.IntN(len(brokers))]
 	what := []string{"drain", "fill"}[w.rng.IntN(2)]
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -403,7 +406,7 @@ func (w *world) churn() {
 
 // create creates a topic with three replicas, small segments and unlimited retention.
 func (w *world) create(name string, partitions int32) error {
-	return w.createWith(name, partitions, 3, "retention.ms=-1")
+	return w.createWith(name, partitions, 3, append([]string{"retention.ms=-1"}, w.topicConfigs...)...)
 }
 
 // createWith creates a topic with small segments. Each of configs has the form name=value.

@@ -57,7 +57,10 @@ func (x *reader) run(ctx context.Context) {
 }
 
 // end requests the partition's latest offset (the high watermark) from its leader.
-func (c *client) end(p part) (reportedEnd, bool) {
+func (c *client) end(p part) (reportedEnd, bool) { return c.listOffset(p, -1) }
+
+// listOffset requests the offset for a timestamp from the partition's leader.
+func (c *client) listOffset(p part, timestamp int64) (reportedEnd, bool) {
 	l, ok := c.leader(p)
 	if !ok {
 		return reportedEnd{}, false
@@ -68,7 +71,7 @@ func (c *client) end(p part) (reportedEnd, bool) {
 	rt.Topic = p.topic
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
 	rp.Partition = p.p
-	rp.Timestamp = -1
+	rp.Timestamp = timestamp
 	rp.CurrentLeaderEpoch = l.epoch
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
@@ -199,9 +202,14 @@ func (c *client) visible(p part, r kmsg.FetchResponseTopicPartition, from int64)
 
 // readAll reads a partition up to the end offset that the leader reports at the start of the call.
 func (c *client) readAll(p part, onlyCommitted bool) (out []rec, ok bool) {
+	return c.readFrom(p, 0, onlyCommitted)
+}
+
+// readFrom is like readAll, but starts at the given offset.
+func (c *client) readFrom(p part, start int64, onlyCommitted bool) (out []rec, ok bool) {
 	now, ok := c.end(p)
 	end := now.end
-	for at := int64(0); ok && at < end; {
+	for at := start; ok && at < end; {
 		var recs []rec
 		var next int64
 		if recs, next, ok = c.fetch(p, at, onlyCommitted); ok && next == at {

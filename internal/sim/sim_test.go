@@ -47,6 +47,9 @@ func (w *world) parts() []part {
 func (w *world) simulate() {
 	w.startAll()
 	partitions := map[string]int32{"p": 2, "x": 1, "y": 1}
+	if w.store != nil {
+		partitions[trimmedPart.topic] = 1
+	}
 	for _, topic := range slices.Sorted(maps.Keys(partitions)) {
 		w.within(30*time.Second, "creating "+topic, func() string {
 			if err := w.create(topic, partitions[topic]); err != nil && err != kerr.TopicAlreadyExists {
@@ -66,7 +69,12 @@ func (w *world) simulate() {
 	for _, x := range workers {
 		running.Go(func() { x.run(ctx) })
 	}
+	storeFaults, healStore := context.WithCancel(ctx)
+	if w.store != nil {
+		running.Go(func() { w.disturbStore(storeFaults) })
+	}
 	w.injectFaults(20*time.Second + time.Duration(w.rng.IntN(20))*time.Second)
+	healStore()
 	w.note("the last fault is over")
 	w.heal()
 	w.stopFailedDisks()
@@ -93,7 +101,7 @@ func (w *world) workers() []worker {
 	x := part{"x", 0}
 	y := part{"y", 0}
 	think := time.Duration(300+w.rng.IntN(600)) * time.Millisecond
-	return []worker{
+	workers := []worker{
 		&writer{w: w, name: "w1", part: p0, acks: -1, idempotent: true, rate: think},
 		&writer{w: w, name: "w2", part: p1, acks: -1, idempotent: true, rate: 2 * think},
 		&writer{w: w, name: "w3", part: p0, acks: -1, rate: 2 * think},
@@ -111,6 +119,10 @@ func (w *world) workers() []worker {
 		&sharer{w: w, name: "s1", part: p0},
 		&sharer{w: w, name: "s2", part: p0},
 	}
+	if w.store != nil {
+		workers = append(workers, &writer{w: w, name: "w6", part: trimmedPart, acks: -1, rate: think}, &trimmer{w: w})
+	}
+	return workers
 }
 
 // checkRecovery checks invariant S8: once all faults are healed, all replicas of every partition
@@ -161,6 +173,10 @@ func (w *world) verify(workers []worker) {
 	}
 	w.verifyHistory(workers, all, visible)
 	w.verifyShareGroup(sharePart, all[sharePart])
+	if w.store != nil {
+		w.verifyTiering(workers)
+		return
+	}
 	w.compareReplicas(w.parts())
 }
 

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/memnet"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/vfs"
 )
 
@@ -43,6 +44,9 @@ type world struct {
 	// slowDisks is the number of nodes whose disks are slow.
 	slowDisks   atomic.Int32
 	maxInFlight int // the number of batches that a writer sends at once
+	// store is nil unless the workload's topics are tiered, with topicConfigs.
+	store        *objstore.Memory
+	topicConfigs []string
 
 	mu          sync.Mutex
 	slow        map[string]time.Duration // maximum extra network delay, by host name
@@ -231,6 +235,7 @@ func (h *host) open(limit time.Duration) bool {
 	n, err := node.Open(ctx, node.Config{
 		Settings: settings, FS: h.fs, Network: w.net, Dial: dial, Seed: w.seed<<20 + h.incarnation<<10 + uint64(h.id),
 		WallClock: h.wallClock,
+		S3:        w.store.Opener(),
 		Log: slog.New(
 			slog.NewTextHandler(&lines{w.log}, &slog.HandlerOptions{Level: w.level, ReplaceAttr: noTime}),
 		).With("on", h.id),

@@ -23,7 +23,7 @@ func (s *Service) collect(t *term) error {
 	before := s.cfg.Broker.Clock().Earliest().UnixMilli() - t.p.Topic.Settings().FileDeleteDelayMs
 	dropped := t.p.Chain().Dropped
 	if len(dropped) >= maxDropped { // commit has forgotten some
-		t.sweepSoon()
+		s.sweepSoon(t)
 	}
 	var keys, objects []string
 	for _, d := range dropped {

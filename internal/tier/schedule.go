@@ -19,8 +19,9 @@ const (
 	// scanInterval is the longest time between passes on a broker with tiered partitions. A role can change
 	// without new metadata, when a slow disk completes an operation.
 	scanInterval = 2 * time.Second
-	// minTaskInterval bounds remote.log.manager.task.interval.ms from below.
+	// minTaskInterval and maxTaskInterval bound remote.log.manager.task.interval.ms.
 	minTaskInterval = 10 * time.Millisecond
+	maxTaskInterval = 30 * 24 * time.Hour
 	// controlWorkers limits the partitions that are claimed or expired at the same time.
 	controlWorkers = 32
 )
@@ -28,8 +29,9 @@ const (
 // scheduler holds the state of the background work. One goroutine makes passes over the partitions, and
 // derives the jobs from their state. It does no I/O itself.
 type scheduler struct {
-	wake chan struct{}
-	jobs sync.WaitGroup
+	interval time.Duration // between periodic passes
+	wake     chan struct{}
+	jobs     sync.WaitGroup
 
 	// controls runs the jobs that need only the catalog, so that they never wait for the store, and
 	// transfers runs those that use the store.
@@ -46,6 +48,8 @@ type scheduler struct {
 }
 
 func (w *scheduler) init(b *broker.Broker) {
+	interval := config.Span(b.Settings().Long(config.RemoteLogManagerTaskIntervalMs), time.Millisecond)
+	w.interval = min(max(interval, minTaskInterval), maxTaskInterval)
 	w.wake = make(chan struct{}, 1)
 	w.terms = make(map[*broker.Partition]*term)
 	w.controls.group = &w.jobs
@@ -66,13 +70,11 @@ func (s *Service) MetadataChanged() {
 // schedule makes passes until ctx ends, and then waits for the jobs, which end with ctx.
 func (s *Service) schedule(ctx context.Context) {
 	defer s.work.jobs.Wait()
-	interval := config.Span(s.cfg.Broker.Settings().Long(config.RemoteLogManagerTaskIntervalMs), time.Millisecond)
-	interval = max(interval, minTaskInterval)
 	due := time.Now()
 	for ctx.Err() == nil {
 		periodic := !time.Now().Before(due)
 		if periodic {
-			due = time.Now().Add(interval)
+			due = time.Now().Add(s.work.interval)
 		}
 		tiered, waiting := s.pass(ctx, periodic)
 		pause := time.Until(due)
@@ -169,7 +171,8 @@ func (s *Service) termOf(ctx context.Context, p *broker.Partition, epoch model.E
 	}
 	t = &term{p: p, epoch: epoch}
 	t.ctx, t.cancel = context.WithCancel(ctx)
-	t.sweepAt = time.Now().Add(firstSweep/2 + time.Duration(s.cfg.Rand.Int64N(int64(firstSweep/2))))
+	half := soonSweep / 2 * s.work.interval // the other half is random, so that the partitions take turns
+	t.sweepAt = time.Now().Add(half + time.Duration(s.cfg.Rand.Int64N(int64(half))))
 	s.work.terms[p] = t
 	return t
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	// checkTimeout bounds the operation status.Check.
-	checkTimeout = 15 * time.Second
+	checkTimeout = 10 * time.Second
 	// checkWorkers is the number of partitions that it checks at the same time.
 	checkWorkers = 8
 )

@@ -14,17 +14,20 @@ import (
 )
 
 const (
-	// firstSweep bounds the time from an election or a failed upload to the next sweep.
-	firstSweep    = time.Hour
-	sweepInterval = 24 * time.Hour
+	// soonSweep bounds the time from an election or a failed upload to the next sweep, and regularSweep is
+	// the time between the others. Both are in task intervals: by default, an hour and a day.
+	soonSweep    = 120
+	regularSweep = 24 * soonSweep
+	// abandonedAfter is the age at which an unfinished multipart upload is aborted.
+	abandonedAfter = 24 * time.Hour
 	// missingShown is the number of missing objects that are described, for a partition and in a response.
 	missingShown = 20
 )
 
 // sweepSoon brings the next sweep forward, because unused objects may have been left behind.
-func (t *term) sweepSoon() {
-	if time.Until(t.sweepAt) > firstSweep {
-		t.sweepAt = time.Now().Add(firstSweep)
+func (s *Service) sweepSoon(t *term) {
+	if soon := soonSweep * s.work.interval; time.Until(t.sweepAt) > soon {
+		t.sweepAt = time.Now().Add(soon)
 	}
 }
 
@@ -32,10 +35,10 @@ func (s *Service) sweepIfDue(t *term) {
 	if time.Now().Before(t.sweepAt) {
 		return
 	}
-	t.sweepAt = time.Now().Add(sweepInterval)
+	t.sweepAt = time.Now().Add(regularSweep * s.work.interval)
 	err := s.sweep(t)
 	if err != nil {
-		t.sweepSoon()
+		s.sweepSoon(t)
 	}
 	s.record(t, stepSweep, err)
 }
@@ -56,7 +59,7 @@ func (s *Service) sweep(t *term) error {
 	}
 	// If objects are missing, an unused one may be the only copy of their records.
 	if used == nil {
-		t.sweepSoon()
+		s.sweepSoon(t)
 		return nil
 	}
 	for _, d := range c.Dropped {
@@ -72,7 +75,7 @@ func (s *Service) sweep(t *term) error {
 		return err
 	}
 	prefix := segment.PartitionPrefix(s.cfg.ClusterID, t.p.ID())
-	return s.cfg.Store.AbortUploads(t.ctx, prefix, time.Now().Add(-sweepInterval))
+	return s.cfg.Store.AbortUploads(t.ctx, prefix, time.Now().Add(-abandonedAfter))
 }
 
 // audit looks for the objects that a chain names, and records the missing ones in the term. If none is

@@ -73,12 +73,12 @@ func (s *Service) uploadNext(t *term) (uploaded bool, err error) {
 		return false, err
 	}
 	if err := objstore.PutBytes(t.ctx, s.cfg.Store, key+segment.MetaSuffix, meta.Encode()); err != nil {
-		t.sweepSoon()
+		s.sweepSoon(t)
 		return false, err
 	}
 	if err := s.commit(t.ctx, t.p, t.epoch, appending(entryOf(key, meta, base.End, s.nowMs()), base)); err != nil {
 		// The commit may still take effect, so only a sweep can tell whether the objects are unused.
-		t.sweepSoon()
+		s.sweepSoon(t)
 		return false, err
 	}
 	t.noteDue(false)

@@ -27,15 +27,6 @@ type uploads struct {
 	client *kgo.Client
 }
 
-// slowTasks makes hours of fake time cheap.
-func slowTasks() tiertest.Props {
-	return tiertest.Props{
-		"remote.log.manager.task.interval.ms": "30000",
-		"log.retention.check.interval.ms":     "30000",
-		"metadata.max.idle.interval.ms":       "0",
-	}
-}
-
 // withUploads runs a test in a bubble. configs are added to those of tiertest.Tiered.
 func withUploads(t *testing.T, nodes int, props, configs tiertest.Props, test func(*testing.T, uploads)) {
 	if testing.Short() && t.Name() != "TestClosedSegmentsMoveToTheStore" {
@@ -279,19 +270,19 @@ func TestRetentionDoesNotWaitForTheStore(t *testing.T) {
 }
 
 func TestFailedUploadsDoNotCountAndAreSwept(t *testing.T) {
-	withUploads(t, 1, slowTasks(), tiertest.Props{"retention.bytes": "100000"}, func(t *testing.T, u uploads) {
+	withUploads(t, 1, nil, tiertest.Props{"retention.bytes": "100000"}, func(t *testing.T, u uploads) {
 		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, LostReply: true})
 		u.Produce("t", 0, 0, 90)
-		time.Sleep(8 * time.Minute)
+		time.Sleep(45 * time.Second)
 		heal()
 		s := u.drained()
 		keys := u.objects(segment.LogSuffix)
-		if s.Start != 0 || len(keys) < int(s.RemoteSegments)+8 {
+		if s.Start != 0 || len(keys) < int(s.RemoteSegments)+5 {
 			t.Fatalf("got %+v and %d objects; want all records, and a new key for each attempt", s, len(keys))
 		}
 		u.Store.Set(keys[0]+".notes", nil)
-		time.Sleep(time.Hour)
-		u.expectStored(0, 90)
+		time.Sleep(2 * time.Minute)
+		u.expectStored(0, s.RemoteEnd)
 		if len(u.objects(".notes")) != 1 {
 			t.Error("the sweep has deleted an object that Ottla did not write")
 		}

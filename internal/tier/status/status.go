@@ -8,7 +8,7 @@ const (
 	// Describe takes a Request and returns a Response. It does not contact the object store.
 	Describe = "tier.status"
 	// Check takes a Request and returns a CheckResponse. It probes the object store and looks for
-	// missing objects, for at most 15 seconds.
+	// missing objects, for at most 10 seconds.
 	Check = "tier.check"
 )
 

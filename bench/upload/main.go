@@ -1,0 +1,241 @@
+// Command upload measures what tiered storage costs a broker: the produce throughput of a tiered topic
+// compared with an untiered one, and the memory and start time with ten times as many remote segments.
+// The object store is a directory.
+//
+// Run the command from the repository root:
+//
+//	go run ./bench/upload -store /dev/shm
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/bench/rig"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/tier/status"
+)
+
+const (
+	mib        = 1 << 20
+	valueBytes = 1000
+	partitions = 4
+)
+
+// bench holds the program's settings.
+type bench struct {
+	rig             *rig.Rig
+	store           string
+	pairs, segments int
+	duration        time.Duration
+}
+
+func main() {
+	b := &bench{rig: rig.New("upload")}
+	flag.StringVar(&b.store, "store", "",
+		"directory for the object store; like a real store, it should not share the broker's disk")
+	flag.IntVar(&b.pairs, "pairs", 5, "alternating runs of each side")
+	flag.IntVar(&b.segments, "segments", 1000, "remote segments of the smaller log")
+	flag.DurationVar(&b.duration, "time", 5*time.Second, "length of a run")
+	b.rig.Main(rig.Measurement{Name: "produce", Run: b.produce}, rig.Measurement{Name: "segments", Run: b.grow})
+}
+
+// target is a running broker with an object store.
+type target struct {
+	*rig.Broker
+	client *kgo.Client
+}
+
+// with runs a measurement on a new broker, which syncs every write as it does by default.
+func (b *bench) with(ctx context.Context, name string, measure func(target) error) error {
+	store, err := os.MkdirTemp(cmp.Or(b.store, b.rig.Dir), "ottla-store")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(store)
+	if store, err = filepath.Abs(store); err != nil {
+		return err
+	}
+	broker, err := b.rig.Start(ctx, rig.Ottla, filepath.Join(b.rig.Dir, name),
+		"ottla.tier.url=file://"+filepath.ToSlash(store),
+		"remote.log.storage.system.enable=true",
+		"remote.log.manager.task.interval.ms=100",
+		"log.retention.check.interval.ms=200",
+		"log.initial.task.delay.ms=0",
+		"log.segment.delete.delay.ms=0",
+		"log.flush.interval.messages=1",
+		"offsets.topic.replication.factor=1",
+	)
+	if broker != nil {
+		defer func() { _ = broker.Stop(true) }()
+	}
+	if err != nil {
+		return err
+	}
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(broker.Addr),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerBatchMaxBytes(64<<10),
+	)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	return measure(target{broker, client})
+}
+
+// create creates a topic. Each of configs has the form name=value.
+func (t target) create(ctx context.Context, name string, partitions int32, configs ...string) error {
+	values := make(map[string]*string)
+	for _, config := range configs {
+		key, value, _ := strings.Cut(config, "=")
+		values[key] = &value
+	}
+	return t.Poll(ctx, func() error {
+		_, err := kadm.NewClient(t.client).CreateTopic(ctx, partitions, 1, values, name)
+		return err
+	})
+}
+
+// await polls the status of the tiered partitions until done accepts each of them.
+func (t target) await(ctx context.Context, done func(status.Partition) bool) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(t.Addr), kgo.RequestRetries(0))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	return t.Poll(ctx, func() error {
+		resp, err := operation.Call[status.Response](ctx, client, status.Describe, status.Request{})
+		waits := func(p status.Partition) bool { return !p.Loaded || !done(p) }
+		if err == nil && (len(resp.Partitions) == 0 || slices.ContainsFunc(resp.Partitions, waits)) {
+			return errors.New("the uploads are not complete")
+		}
+		return err
+	})
+}
+
+// produce compares the throughput of an untiered and a tiered topic. A tiered run lasts until its uploads
+// have caught up, so a backlog cannot hide their cost.
+func (b *bench) produce(ctx context.Context) error {
+	const segmentBytes = 16 * mib
+	configs := []string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("retention.bytes=", 32*segmentBytes)}
+	tiered := append(configs, "remote.storage.enable=true", fmt.Sprint("local.retention.bytes=", 4*segmentBytes))
+	return b.with(ctx, "produce", func(t target) error {
+		err := errors.Join(
+			t.create(ctx, "plain", partitions, configs[0], fmt.Sprint("retention.bytes=", 4*segmentBytes)),
+			t.create(ctx, "tiered", partitions, tiered...),
+		)
+		if err != nil {
+			return err
+		}
+		var ratios []float64
+		for range b.pairs {
+			var rates, cpu [2]float64
+			for i, topic := range []string{"plain", "tiered"} {
+				began := time.Now()
+				used := t.CPU()
+				bytes, err := t.write(ctx, topic, b.duration)
+				if err == nil && topic == "tiered" {
+					err = t.await(ctx, func(p status.Partition) bool { return p.PendingBytes <= segmentBytes })
+				}
+				if err != nil {
+					return err
+				}
+				rates[i] = float64(bytes) / mib / time.Since(began).Seconds()
+				cpu[i] = (t.CPU() - used).Seconds() / (float64(bytes) / (1 << 30))
+			}
+			fmt.Printf("untiered %.0f MiB/s, %.2f CPU s/GiB; tiered %.0f MiB/s, %.2f CPU s/GiB\n",
+				rates[0], cpu[0], rates[1], cpu[1])
+			ratios = append(ratios, rates[1]/rates[0])
+		}
+		slices.Sort(ratios)
+		fmt.Printf("produce throughput, tiered/untiered: %.2f (median; %.2f to %.2f)\n",
+			ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1])
+		return nil
+	})
+}
+
+// write produces as fast as it can for a while, and returns the bytes of the acknowledged values.
+func (t target) write(ctx context.Context, topic string, d time.Duration) (bytes int64, err error) {
+	var failed atomic.Pointer[error]
+	done := func(_ *kgo.Record, err error) {
+		if err != nil {
+			failed.Store(&err)
+		}
+	}
+	value := make([]byte, valueBytes)
+	for end := time.Now().Add(d); time.Now().Before(end) && failed.Load() == nil; bytes += valueBytes {
+		t.client.Produce(ctx, &kgo.Record{Topic: topic, Value: value}, done)
+	}
+	err = t.client.Flush(ctx)
+	if first := failed.Load(); first != nil {
+		err = *first
+	}
+	return bytes, err
+}
+
+// grow measures the start of a broker whose only partition has few remote segments, and then many.
+func (b *bench) grow(ctx context.Context) error {
+	const segmentBytes = 1500 // one record
+	return b.with(ctx, "segments", func(t target) error {
+		err := t.create(ctx, "t", 1,
+			"remote.storage.enable=true", "local.retention.bytes=1",
+			fmt.Sprint("internal.segment.bytes=", segmentBytes))
+		if err != nil {
+			return err
+		}
+		written := 0
+		for _, segments := range []int{b.segments, 10 * b.segments} {
+			for ; written <= segments; written++ {
+				record := &kgo.Record{Topic: "t", Value: make([]byte, valueBytes)}
+				if err := t.client.ProduceSync(ctx, record).FirstErr(); err != nil {
+					return err
+				}
+			}
+			if err := t.await(ctx, func(p status.Partition) bool { return p.LocalBytes <= segmentBytes }); err != nil {
+				return err
+			}
+			if err := b.restart(ctx, t, segments); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// restart prints the medians of the time from exec until the remote state is loaded, and of the memory then.
+func (b *bench) restart(ctx context.Context, t target, segments int) error {
+	var times []time.Duration
+	var memory []int64
+	for range b.pairs {
+		if err := t.Stop(false); err != nil {
+			return err
+		}
+		if err := t.Start(ctx); err != nil {
+			return err
+		}
+		if err := t.await(ctx, func(status.Partition) bool { return true }); err != nil {
+			return err
+		}
+		times = append(times, time.Since(t.Started))
+		memory = append(memory, t.Resident())
+	}
+	slices.Sort(times)
+	slices.Sort(memory)
+	fmt.Printf("%d remote segments: ready after %v, %d MiB resident\n",
+		segments, times[len(times)/2].Round(time.Millisecond), memory[len(memory)/2]/mib)
+	return nil
+}
