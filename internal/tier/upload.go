@@ -69,7 +69,7 @@ func (s *Service) uploadNext(t *term) (uploaded bool, err error) {
 	meta.Aborted = closed.Aborted
 	meta.Producers = closed.Producers
 	key := s.newKey(t, base, meta.Start)
-	if err := s.cfg.Store.Put(t.ctx, key+segment.LogSuffix, closed, meta.Size); err != nil {
+	if err := s.cfg.Store.Put(t.ctx, key+segment.LogSuffix, meta.Checked(closed), meta.Size); err != nil {
 		return false, err
 	}
 	if err := objstore.PutBytes(t.ctx, s.cfg.Store, key+segment.MetaSuffix, meta.Encode()); err != nil {

@@ -3,6 +3,7 @@ package tier_test
 import (
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -403,5 +404,46 @@ func TestTheQuotaLimitsUploads(t *testing.T) {
 		if s := u.status(); s.RemoteBytes < 25*rate || s.RemoteBytes > 35*rate {
 			t.Errorf("%d bytes were uploaded in 30 s at %d bytes a second", s.RemoteBytes, rate)
 		}
+	})
+}
+
+func TestASegmentThatChangesDuringItsUploadIsNotCommitted(t *testing.T) {
+	withUploads(t, 3, nil, nil, func(t *testing.T, u uploads) {
+		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Stall: true, Times: 1})
+		defer heal()
+		u.Produce("t", 0, 0, 50)
+		u.Await("the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
+		leader := u.Leader("t", 0)
+		file, err := leader.Disk.OpenFile(localSegments(t, leader)[0], os.O_RDWR, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer file.Close()
+		if _, err := file.WriteAt([]byte("corrupt"), 500); err != nil {
+			t.Fatal(err)
+		}
+		u.expectStored(0, u.drained().RemoteEnd)
+	})
+}
+
+func TestTheSweepKeepsWhatIsInUse(t *testing.T) {
+	withUploads(t, 3, nil, tiertest.Props{"internal.segment.bytes": "4096"}, func(t *testing.T, u uploads) {
+		u.Produce("t", 0, 0, 200)
+		u.await("the uploads", func(s status.Partition) bool { return s.LocalBytes <= 4096 })
+		u.Leader("t", 0).Kill()
+		u.status()
+		key, _ := segment.EntryKey(u.Store.Keys("")[0])
+		unused, _ := segment.ParseKey(key)
+		unused.Random++
+		later := unused
+		later.Epoch = 99
+		u.Store.Set(later.Key()+segment.LogSuffix, nil)
+		want := u.Store.Keys("")
+		u.Store.Set(unused.Key()+segment.LogSuffix, nil)
+		time.Sleep(130 * time.Second)
+		if got := u.Store.Keys(""); !slices.Equal(got, want) {
+			t.Errorf("%d objects are left, want %d", len(got), len(want))
+		}
+		u.Expect("t", 0, 0, 200)
 	})
 }

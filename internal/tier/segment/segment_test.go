@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"reflect"
 	"slices"
 	"strings"
@@ -136,5 +137,26 @@ func TestWalkAndFindDescendThroughClampedIndexes(t *testing.T) {
 	store.Set("b"+IndexSuffix, EncodeIndex([]chain.Entry{seg(20)}))
 	if _, _, err := Find(t.Context(), store, c, 34); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("an index that lists too little: %v", err)
+	}
+}
+
+func TestACheckedReaderReturnsOnlyTheDescribedBytes(t *testing.T) {
+	log, m := sample(t)
+	got := make([]byte, 70_001)
+	r := m.Checked(bytes.NewReader(log))
+	for _, at := range []int{0, 250_000, 320_001, 5, len(log) - len(got)} {
+		if n, err := r.ReadAt(got, int64(at)); err != nil || !bytes.Equal(got[:n], log[at:at+len(got)]) {
+			t.Errorf("at byte %d: %d bytes, %v", at, n, err)
+		}
+	}
+	if n, err := r.ReadAt(got, m.Size-3); n != 3 || err != io.EOF {
+		t.Errorf("at the end: %d bytes, %v", n, err)
+	}
+	changed := bytes.Clone(log)
+	changed[500_000]++
+	for _, bad := range [][]byte{changed, log[:len(log)-1]} {
+		if _, err := m.Checked(bytes.NewReader(bad)).ReadAt(make([]byte, m.Size), 0); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("got %v, want ErrCorrupt", err)
+		}
 	}
 }
