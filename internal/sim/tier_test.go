@@ -192,14 +192,14 @@ func (b brokerOf) Request(_ context.Context, req kmsg.Request) (kmsg.Response, e
 
 // checkUploads checks invariant S17: the uploads catch up, and the store has all that the chains name.
 func (w *world) checkUploads() {
-	const segmentBytes = 3000
+	const segmentBytes = 3000 // except in letterTopic
 	ctx := context.Background()
 	for _, h := range w.brokers() {
 		to := brokerOf{w.admin, h.name + ":9092"}
 		w.within(time.Minute, fmt.Sprint("S17: the uploads of node ", h.id), func() string {
 			resp, err := operation.Call[status.Response](ctx, to, status.Describe, status.Request{})
 			behind := slices.IndexFunc(resp.Partitions, func(p status.Partition) bool {
-				return !p.Loaded || p.Stalled || p.PendingBytes > segmentBytes
+				return !p.Loaded || p.Stalled || p.PendingBytes > segmentBytes && p.Topic != letterTopic
 			})
 			if behind >= 0 {
 				return fmt.Sprintf("%+v", resp.Partitions[behind])

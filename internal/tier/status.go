@@ -68,7 +68,8 @@ func (t *term) troubleLocked() (stalled bool, cause string) {
 		return true, fmt.Sprintf("no upload has completed for %v; the store may be slow, or the upload quota too low",
 			time.Since(t.dueSince).Round(time.Second))
 	}
-	for _, at := range []step{stepControl, stepUpload, stepIndex, stepDelete, stepSweep} {
+	// A sweep is retried so rarely that its error would outlast the outage.
+	for _, at := range []step{stepControl, stepUpload, stepIndex, stepDelete} {
 		if f, failing := t.failures[at]; failing {
 			return false, f.err.Error()
 		}
