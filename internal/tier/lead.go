@@ -77,7 +77,8 @@ func (s *Service) loadChain(ctx context.Context, p *broker.Partition) (chain.Cha
 // was switched off, and applies retention.
 func (s *Service) control(t *term) error {
 	tiered := t.p.Tiered()
-	if !tiered && t.settled() {
+	// An upload that was under way may commit after the switch.
+	if c := t.p.Chain(); !tiered && t.settled() && (c == nil || len(c.Entries) == 0) {
 		return nil
 	}
 	err := s.claim(t, tiered)

@@ -100,9 +100,7 @@ func (s *Service) deleteRecords(ctx context.Context, p *broker.Partition, epoch 
 				return nil
 			}
 		}
-		select {
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
+		if !waitFor(ctx, retryInterval) {
 			return broker.ErrTimeout
 		}
 	}

@@ -19,6 +19,8 @@ const (
 	// scanInterval is the longest time between passes on a broker with tiered partitions. A role can change
 	// without new metadata, when a slow disk completes an operation.
 	scanInterval = 2 * time.Second
+	// gatherDelay lets a burst of metadata changes cause one pass.
+	gatherDelay = 20 * time.Millisecond
 	// minTaskInterval and maxTaskInterval bound remote.log.manager.task.interval.ms.
 	minTaskInterval = 10 * time.Millisecond
 	maxTaskInterval = 30 * 24 * time.Hour
@@ -86,8 +88,19 @@ func (s *Service) schedule(ctx context.Context) {
 		select {
 		case <-time.After(pause):
 		case <-s.work.wake:
+			waitFor(ctx, gatherDelay)
 		case <-ctx.Done():
 		}
+	}
+}
+
+// waitFor sleeps. It returns false if ctx ends first.
+func waitFor(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 

@@ -147,9 +147,7 @@ func (q *copyQuota) take(ctx context.Context, n int64) error {
 		if wait == 0 {
 			return nil
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !waitFor(ctx, wait) {
 			return fmt.Errorf("waiting for the upload quota: %w", ctx.Err())
 		}
 	}

@@ -447,3 +447,56 @@ func TestTheSweepKeepsWhatIsInUse(t *testing.T) {
 		u.Expect("t", 0, 0, 200)
 	})
 }
+
+func TestAnUploadThatEndsAfterTheSwitchOffIsDeleted(t *testing.T) {
+	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
+		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Stall: true})
+		u.Produce("t", 0, 0, 50)
+		u.Await("the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
+		u.configure(tiertest.Props{"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+		time.Sleep(5 * time.Second)
+		heal()
+		time.Sleep(10 * time.Second)
+		if keys := u.Store.Keys(""); len(keys) > 0 || u.Store.Counts().BytesPut == 0 {
+			t.Errorf("the store has %v after %+v", keys, u.Store.Counts())
+		}
+		u.Expect("t", 0, 0, 50)
+	})
+}
+
+func TestAGapBetweenTheStoreAndTheDiskIsReportedAndKeepsOlderRecords(t *testing.T) {
+	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
+		u.Produce("t", 0, 0, 50)
+		uploaded := u.drained().RemoteEnd
+		up := u.Store.Down()
+		u.Produce("t", 0, 50, 150)
+		n := u.Nodes[0]
+		u.Stop(n)
+		// Raise the local start behind the chain's back. .ottla_durable would overrule the checkpoint.
+		if err := n.Disk.Remove(tiertest.DataDir + "/.ottla_durable"); err != nil {
+			t.Fatal(err)
+		}
+		file, err := n.Disk.OpenFile(
+			tiertest.DataDir+"/log-start-offset-checkpoint", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644,
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := file.WriteAt([]byte("0\n1\nt 0 100\n"), 0); err != nil {
+			t.Fatal(err)
+		}
+		file.Close()
+		up()
+		u.Start(n)
+		s := u.drained()
+		if s.LocalStart < 100 || s.Start != 0 {
+			t.Fatalf("got %+v", s)
+		}
+		u.Expect("t", 0, 100, 150)
+		got := u.check()
+		if got.MissingCount == 0 || got.Missing[0].Start != uploaded || got.Missing[0].End != 100 {
+			t.Errorf("got %+v, want the offsets %d to 100", got, uploaded)
+		}
+		u.Expect("t", 0, 0, int(uploaded))
+	})
+}
