@@ -22,6 +22,9 @@ replication factors above the number of brokers, disks that are filling up, and 
 and transactions. Groups are sampled twice; --for sets the interval. A group is stalled if its
 records have waited much longer than it usually takes to commit.
 
+Object store checks: each broker writes, reads, lists and deletes a small object, and looks for
+the objects of its tiered partitions. All brokers must see the same store.
+
 Machine checks, for a node that runs or will run here: the open file limit, the clock, and the
 free space and fsync latency of the disk that holds DIR (default: the current directory).
 Acknowledgements wait for an fsync. The check writes a small file in DIR and removes it.
@@ -88,6 +91,11 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 			checked,
 		)
 		found, err = a.Diagnose(ctx, s, f.over)
+		inStore, hasStore := a.CheckStore(ctx, s)
+		found = append(found, inStore...)
+		if hasStore {
+			checked = "the object store, " + checked
+		}
 		return err
 	})
 	if ctx.Err() != nil {

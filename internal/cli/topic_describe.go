@@ -25,6 +25,8 @@ type topicState struct {
 	Configs    []configItem     `json:"configs" show:"rows=config"` // topic-level overrides only
 	Partitions []topicPartition `json:"partitions" show:"rows=partition"`
 	Durability string           `json:"durability"`
+	Tier       []tierRow        `json:"tier,omitempty" show:"rows=tier,uncounted"`
+	Backup     []lastPointRow   `json:"backup,omitempty" show:"rows=backup,uncounted"`
 }
 
 type topicPartition struct {
@@ -48,6 +50,11 @@ func newTopicDescribe(h Host, c *cluster) *cobra.Command {
   config     topic, config, value, source, default; only topic-level overrides
   partition  topic, partition, leader, leader epoch, replicas, in-sync replicas, log start
              offset, end offset
+  tier       of a tiered topic: topic, partition, first local offset, first offset that is not
+             uploaded, the leader's local, remote and pending (not uploaded) bytes, age of the
+             oldest pending record, state of the uploads, and their last error
+  backup     if the cluster has restore points and the topic does not opt out: topic, time and
+             age of the last one
 
 Durability describes where a record is stored when a producer with acks=all receives its
 acknowledgement. ` + "`ottla config describe topic TOPIC --all`" + ` shows all configs.`,
@@ -117,6 +124,9 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 		}
 		items = append(items, s)
 	}
+	operator := admin.New(client, admin.Options{})
+	errs = append(errs, addTiering(ctx, operator, items))
+	addBackups(ctx, operator, items)
 	return items, errors.Join(errs...)
 }
 

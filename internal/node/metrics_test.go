@@ -202,6 +202,9 @@ func TestPagesNameTheMetricsThatNodesServe(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, metric := range metricName.FindAllString(string(text), -1) {
+			if strings.HasPrefix(metric, "ottla_tier") || strings.HasPrefix(metric, "ottla_backup") {
+				continue // they need an object store; package cli has their test
+			}
 			family := metric
 			if _, ok := served[family]; !ok { // it may be a series of a histogram or summary
 				for _, suffix := range []string{"_bucket", "_sum", "_count"} {

@@ -49,6 +49,7 @@ func (n *Node) newTier() {
 	n.broker.SetChains(n.catalog)
 	n.broker.ServeSeeds(&n.operations)
 	n.backup = n.newBackup()
+	tier.HandleSharing(&n.operations, n.broker, n.store)
 	n.tier = tier.New(tier.Config{
 		Broker:     n.broker,
 		Store:      n.store,

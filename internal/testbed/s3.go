@@ -36,6 +36,12 @@ func (s S3) Env() map[string]string {
 func StartS3(tb testing.TB) S3 {
 	tb.Helper()
 	SkipIfShort(tb)
+	return StartS3Always(tb)
+}
+
+// StartS3Always is StartS3 for a test that has its own rule for when it runs.
+func StartS3Always(tb testing.TB) S3 {
+	tb.Helper()
 	dir := Cached(tb, "versitygw-1.8.0", func(dir string) {
 		install := exec.Command(
 			Program(tb, "go"), "install", "-ldflags=-s -w", "github.com/versity/versitygw/cmd/versitygw@v1.8.0",

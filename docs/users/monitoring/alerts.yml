@@ -38,6 +38,30 @@ groups:
         annotations:
           summary: 'a disk of {{ $labels.instance }} completes no I/O'
           description: 'Check the disk, its mount and the kernel log; the node resumes when the disk responds.'
+      - alert: OttlaUploadsStalled
+        expr: 'ottla_node_conditions{condition="uploads_stalled"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot upload segments of tiered topics'
+          description: 'Check the object store and its credentials with `ottla doctor`; until uploads resume, the segments stay on the local disk.'
+      - alert: OttlaRemoteReadsFailing
+        expr: 'ottla_node_conditions{condition="remote_reads_failing"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot read from the object store'
+          description: 'Check the object store and its credentials with `ottla doctor`; consumers of remote data wait meanwhile.'
+      - alert: OttlaRemoteDataLost
+        expr: 'ottla_node_conditions{condition="remote_data_lost"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'an object that {{ $labels.instance }} needs is missing or corrupt'
+          description: 'Put the object back, and remove any lifecycle rule of the bucket that deletes objects; to give the records up, delete them with `ottla topic delete-records`.'
+      - alert: OttlaBackupFailing
+        expr: 'ottla_node_conditions{condition="backup_failing"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: 'scheduled backups are failing'
+          description: 'Run `ottla cluster backup` to see the cause; a restore loses what was written since the last point.'
       - alert: OttlaDiskReadOnly
         expr: 'ottla_node_conditions{condition="disk_read_only"} > 0'
         labels: {severity: critical}

@@ -14,6 +14,7 @@
 //	show:"if-set"  a column only if some item has a value; for a last column that few setups have
 //	show:"rows=x"  the field is a slice of structs, printed as a table below the item's row;
 //	               in a pipe each of its rows starts with x and the item's first column
+//	show:"rows=x,uncounted"  the same, but the item's row has no column with the number of rows
 //	head:"ISR"     the column heading on a terminal, instead of the JSON name
 //
 // On a terminal, tables are aligned and have headings. In a pipe, columns are separated by

@@ -21,6 +21,9 @@ type field struct {
 	rows  string // the row prefix in a pipe if the field is a nested table, otherwise ""
 }
 
+// uncounted ends the show tag of a nested table that has no column with its number of rows.
+const uncounted = ",uncounted"
+
 // fieldsOf returns the fields of struct type t that are printed as a column or as a nested table.
 func fieldsOf(t reflect.Type, wide bool) (fields []field) {
 	for i := range t.NumField() {
@@ -30,7 +33,7 @@ func fieldsOf(t reflect.Type, wide bool) (fields []field) {
 			continue
 		}
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		rows, _ := strings.CutPrefix(show, "rows=")
+		rows, _ := strings.CutPrefix(strings.TrimSuffix(show, uncounted), "rows=")
 		if show == "wide" || show == "if-set" {
 			rows = ""
 		}
@@ -92,7 +95,9 @@ func printSection(w io.Writer, name string, header []string, lines [][]string) {
 // table converts a slice of structs to a header and rows of cells. The cell for a nested table
 // contains its number of rows.
 func table(items reflect.Value, wide bool) (header []string, lines [][]string) {
-	fields := slices.DeleteFunc(fieldsOf(items.Type().Elem(), wide), func(f field) bool { return isUnset(items, f) })
+	fields := slices.DeleteFunc(fieldsOf(items.Type().Elem(), wide), func(f field) bool {
+		return isUnset(items, f) || strings.HasSuffix(items.Type().Elem().Field(f.index).Tag.Get("show"), uncounted)
+	})
 	for _, f := range fields {
 		header = append(header, f.head)
 	}

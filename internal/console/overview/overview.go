@@ -105,19 +105,25 @@ func page(r *web.Request) (*ui.Page, error) {
 		Title:   "Overview",
 		Lead:    sentence(len(c.Brokers), n, checks, checksErr),
 		Refresh: 2 * time.Second,
-		Figures: []ui.Figure{
+		Figures: append([]ui.Figure{
 			{Label: "Brokers", Value: len(c.Brokers)},
 			{Label: "Topics", Value: ui.Int(n.topics)},
 			{Label: "Partitions", Value: ui.Int(n.partitions)},
 			{Label: "Groups", Value: groups},
 			{Label: "Stored", Value: size},
 			{Label: "Records in", Value: rate},
-		},
+		}, objectStore(r, c)...),
 		Body: []ui.Node{
 			findings(checks, checksErr), ui.If(n.topics == 0, firstSteps(r)), charts(r, usage),
 			ui.Grid(busiest(c, usage), largestLags(lags, lagsErr), disks(usage)), moves(checks.moves),
 		},
 	}, nil
+}
+
+// objectStore returns the figures of tiered storage and backups, if the cluster uses them.
+func objectStore(r *web.Request, c *inventory.Cluster) []ui.Figure {
+	tiered, err := inventory.Tiered(r, c.Brokers, "")
+	return append(inventory.TierFigures(tiered, err != nil), inventory.BackupFigures(r)...)
 }
 
 func firstSteps(r *web.Request) ui.Node {

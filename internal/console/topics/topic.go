@@ -56,7 +56,7 @@ func (t *topic) usage() *inventory.ClusterUsage {
 func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 	figures, _ := t.figures()
 	internal := t.Internal || inventory.IsInternal(t.r, t.Name)
-	return &ui.Page{
+	page := &ui.Page{
 		Title:   t.Name,
 		Crumbs:  crumbs(),
 		Refresh: refresh,
@@ -91,6 +91,10 @@ func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 			{Label: "Configs", Href: t.path("configs")},
 		},
 	}
+	if tiered, _ := t.tiered(); len(tiered) > 0 {
+		page.Tabs = append(page.Tabs, ui.Ref{Label: "Tiered storage", Href: t.path("storage")})
+	}
+	return page
 }
 
 // meters are the latest samples of the topics that a session has open.
@@ -130,14 +134,23 @@ func (m *meters) rate(id [16]byte, u *inventory.TopicUsage) float64 {
 
 func (t *topic) figures() (ui.Node, error) {
 	u := t.usage().Topic(t.Name)
-	return ui.Figures(
-		ui.Figure{Label: "Partitions", Value: ui.Int(len(t.Partitions))},
-		ui.Figure{Label: "Replicas", Value: t.Replicas},
-		ui.Figure{Label: "Records", Value: known(u.Records, ui.Int)},
-		ui.Figure{Label: "Size", Value: known(u.Bytes, ui.Bytes)},
+	tiered, _ := t.tiered() // the tab shows the error
+	size := "Size"
+	if len(tiered) > 0 {
+		size = "Local"
+	}
+	figures := []ui.Figure{
+		{Label: "Partitions", Value: ui.Int(len(t.Partitions))},
+		{Label: "Replicas", Value: t.Replicas},
+		{Label: "Records", Value: known(u.Records, ui.Int)},
+		{Label: size, Value: known(u.Bytes, ui.Bytes)},
+	}
+	figures = append(figures, inventory.TierFigures(tiered, len(tiered) < len(t.Partitions))...)
+	figures = append(figures,
 		ui.Figure{Label: "Rate", Value: known(web.State[meters](t.r, "topics/rates").rate(t.ID, u), ui.Rate)},
 		ui.Figure{Label: "Last write", Value: lastWrite(t.offsets(inventory.MaxTimestamp)...)},
-	), nil
+	)
+	return ui.Figures(figures...), nil
 }
 
 // lastWrite shows the greatest timestamp of some partitions.

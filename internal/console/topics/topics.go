@@ -36,6 +36,7 @@ func Section() web.Section {
 			m.Fragment("GET "+one+"/figures", with((*topic).figures))
 			m.Page("GET "+one+"/partitions", with((*topic).partitions))
 			m.Page("GET "+one+"/consumers", with((*topic).consumers))
+			m.Page("GET "+one+"/storage", with((*topic).storage))
 			m.Page("GET "+one+"/configs", with((*topic).configs))
 			m.Change(one+"/configs/{config}", web.Change{
 				Form: with((*topic).configForm),

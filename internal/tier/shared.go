@@ -1,0 +1,81 @@
+package tier
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/tier/status"
+)
+
+const (
+	// seesOperation takes the name of a probe object, and returns whether the broker's store has it.
+	seesOperation = "tier.sees"
+	sharedTimeout = 5 * time.Second
+)
+
+// A sharingCheck finds brokers with different stores, such as a file:// directory on each broker's own disk.
+// Each such broker works by itself, so the mistake would otherwise show only after a change of leader.
+type sharingCheck struct {
+	broker *broker.Broker
+	store  objstore.Store
+}
+
+// HandleSharing adds the operation status.Shared.
+func HandleSharing(table *operation.Table, b *broker.Broker, store objstore.Store) {
+	c := sharingCheck{broker: b, store: store}
+	operation.Handle(table, status.Shared, acl.Describe, c.compare)
+	operation.Handle(table, seesOperation, acl.ClusterAction, c.sees)
+}
+
+func (c sharingCheck) compare(
+	ctx context.Context, _ operation.Caller, req status.SharedRequest,
+) (resp status.SharedResponse, _ error) {
+	limited, cancel := context.WithTimeout(ctx, sharedTimeout)
+	defer cancel()
+	name := rand.Text()
+	if err := objstore.PutBytes(limited, c.store, objstore.ProbePrefix+name, nil); err != nil {
+		return resp, err
+	}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	slices.Sort(req.Brokers)
+	for _, id := range slices.Compact(req.Brokers) {
+		if _, registered := c.broker.Image().Broker(model.NodeID(id)); !registered {
+			continue
+		}
+		asking.Go(func() {
+			seen, err := operation.Call[bool](limited, c.broker.Peer(model.NodeID(id)), seesOperation, name)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil && !seen {
+				resp.Apart = append(resp.Apart, id)
+			}
+		})
+	}
+	asking.Wait()
+	slices.Sort(resp.Apart)
+
+	cleanup, cancel := context.WithTimeout(ctx, sharedTimeout)
+	defer cancel()
+	_ = c.store.Delete(cleanup, objstore.ProbePrefix+name) // status.Check reports a store that cannot delete
+	return resp, nil
+}
+
+func (c sharingCheck) sees(ctx context.Context, _ operation.Caller, name string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, sharedTimeout)
+	defer cancel()
+	_, err := c.store.Stat(ctx, objstore.ProbePrefix+name)
+	if errors.Is(err, objstore.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
