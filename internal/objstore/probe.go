@@ -13,6 +13,14 @@ const ProbePrefix = "probe/"
 
 // Probe writes, reads, lists and deletes a small object, to show that the store can be used.
 func Probe(ctx context.Context, store Store) error {
+	err := probe(ctx, store)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("the store did not respond in time; check it and the network or mount: %w", err)
+	}
+	return err
+}
+
+func probe(ctx context.Context, store Store) error {
 	key := ProbePrefix + rand.Text()
 	content := []byte("Ottla wrote this object to test the store. It can be deleted.\n")
 	if err := PutBytes(ctx, store, key, content); err != nil {
