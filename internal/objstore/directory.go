@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,6 +38,8 @@ type directory struct {
 	fs    vfs.FS
 	root  string
 	calls chan struct{} // holds a token for each call in progress
+	// existed is set once the root has been seen. If it is missing after that, its mount is gone.
+	existed atomic.Bool
 }
 
 func newDirectory(fsys vfs.FS, root string) *directory {
@@ -71,14 +74,31 @@ func isMissing(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-// notFound returns ErrNotFound, unless the whole directory is missing, as when it is not mounted.
-func (d *directory) notFound() error {
+// findRoot reports whether the root exists. It is an error if it does not, but did before.
+func (d *directory) findRoot() (bool, error) {
+	existed := d.existed.Load()
 	info, err := d.fs.Stat(d.root)
+	if isMissing(err) && !existed {
+		return false, nil
+	}
 	if isMissing(err) || err == nil && !info.IsDir() {
-		return missingDirectory(d.root)
+		return false, missingDirectory(d.root)
 	}
 	if err != nil {
+		return false, err
+	}
+	d.existed.Store(true)
+	return true, nil
+}
+
+// notFound returns ErrNotFound, unless the whole directory is missing, as when it is not mounted.
+func (d *directory) notFound() error {
+	found, err := d.findRoot()
+	if err != nil {
 		return err
+	}
+	if !found {
+		return missingDirectory(d.root)
 	}
 	return ErrNotFound
 }
@@ -109,17 +129,27 @@ func (d *directory) Put(ctx context.Context, key string, body io.ReaderAt, size 
 	})
 }
 
-// create makes a file and its directories. Of the root it makes only the last element, so that a mistyped
-// path or a missing mount is less likely to go unnoticed.
-func (d *directory) create(name string) (vfs.File, error) {
-	err := d.fs.Mkdir(d.root, dirMode)
-	if err == nil {
-		err = d.fs.SyncDir(filepath.Dir(d.root))
+// makeRoot creates the root, but not its parents and not a second time, so that a mistyped path or a missing
+// mount is less likely to go unnoticed.
+func (d *directory) makeRoot() error {
+	found, err := d.findRoot()
+	if found || err != nil {
+		return err
 	}
+	err = d.fs.Mkdir(d.root, dirMode)
 	if isMissing(err) {
-		return nil, missingDirectory(filepath.Dir(d.root))
+		return missingDirectory(filepath.Dir(d.root))
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	d.existed.Store(true)
+	return d.fs.SyncDir(filepath.Dir(d.root))
+}
+
+// create makes a file and its directories.
+func (d *directory) create(name string) (vfs.File, error) {
+	if err := d.makeRoot(); err != nil {
 		return nil, err
 	}
 	// If Delete removes the empty directory between these steps, the attempt fails and is retried.
@@ -235,7 +265,7 @@ func (d *directory) walk(ctx context.Context, dir, prefix, after string, visit f
 	keys := make([]string, len(entries))
 	for i, entry := range entries {
 		keys[i] = dir + entry.Name()
-		if entry.IsDir() {
+		if entry.IsDir() || entry.Type() == fs.ModeSymlink && d.isDir(keys[i]) {
 			keys[i] += "/"
 		}
 	}
@@ -259,10 +289,18 @@ func (d *directory) walk(ctx context.Context, dir, prefix, after string, visit f
 	return nil
 }
 
-// List takes a root that does not exist for an empty one, since the first Put creates it.
+func (d *directory) isDir(key string) bool {
+	info, err := d.fs.Stat(d.path(key))
+	return err == nil && info.IsDir()
+}
+
+// List takes a root that does not exist yet for an empty one, since the first Put creates it.
 func (d *directory) List(ctx context.Context, prefix, token string) (page Page, err error) {
 	dir, _ := path.Split(prefix)
 	err = d.call(ctx, func() error {
+		if _, err := d.findRoot(); err != nil {
+			return err
+		}
 		return d.walk(ctx, dir, prefix, token, func(key string) error {
 			if CheckKey(key) != nil {
 				return nil // an upload in progress, or a file of another program
@@ -320,13 +358,10 @@ func (d *directory) Delete(ctx context.Context, keys []string) error {
 // prune removes dir and its parents below the root, as far as they are empty.
 func (d *directory) prune(dir string) {
 	for ; dir != "."; dir = path.Dir(dir) {
-		info, err := d.fs.Stat(d.path(dir))
-		if err != nil || !info.IsDir() {
-			return
-		}
-		// Remove would also take a symbolic link to a directory that has files.
-		names, err := vfs.Names(d.fs, d.path(dir))
-		if err != nil || len(names) > 0 || d.fs.Remove(d.path(dir)) != nil {
+		// Remove would also take a file, or a symbolic link that an operator has made.
+		siblings, _ := d.fs.ReadDir(d.path(path.Dir(dir)))
+		plain := slices.ContainsFunc(siblings, func(e fs.DirEntry) bool { return e.Name() == path.Base(dir) && e.IsDir() })
+		if !plain || d.fs.Remove(d.path(dir)) != nil {
 			return
 		}
 	}

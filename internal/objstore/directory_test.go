@@ -3,6 +3,8 @@ package objstore
 import (
 	"errors"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -82,6 +84,35 @@ func TestHungMountDoesNotHangCallers(t *testing.T) {
 		hang.Remove()
 		must(t, Probe(t.Context(), store))
 	})
+}
+
+func TestLostMountIsNotAnEmptyStore(t *testing.T) {
+	disk := vfs.NewMem()
+	store := inDirectory(disk, "/store")
+	must(t, Probe(t.Context(), store))
+	must(t, disk.Remove("/store")) // which also shows that the probe's directory is gone
+	errs := everyCall(t.Context(), store)
+	delete(errs, "AbortUploads")
+	for name, err := range errs {
+		if err == nil || !strings.Contains(err.Error(), "create or mount it") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestLinkedDirectoryIsListedAndKept(t *testing.T) {
+	root := t.TempDir()
+	link := filepath.Join(root, "probe")
+	must(t, os.Symlink(t.TempDir(), link))
+	must(t, Probe(t.Context(), inDirectory(vfs.OS(), root)))
+	if _, err := os.Readlink(link); err != nil {
+		t.Fatal(err)
+	}
+	must(t, os.WriteFile(filepath.Join(link, "k"), nil, 0o600))
+	page, err := newDirectory(vfs.OS(), root).List(t.Context(), "", "")
+	if err != nil || len(page.Objects) != 1 {
+		t.Errorf("listed %v, %v", page, err)
+	}
 }
 
 func TestSlowDiskIsNotAStall(t *testing.T) {
