@@ -360,7 +360,9 @@ func (d *directory) prune(dir string) {
 	for ; dir != "."; dir = path.Dir(dir) {
 		// Remove would also take a file, or a symbolic link that an operator has made.
 		siblings, _ := d.fs.ReadDir(d.path(path.Dir(dir)))
-		plain := slices.ContainsFunc(siblings, func(e fs.DirEntry) bool { return e.Name() == path.Base(dir) && e.IsDir() })
+		plain := slices.ContainsFunc(siblings, func(e fs.DirEntry) bool {
+			return e.Name() == path.Base(dir) && e.IsDir()
+		})
 		if !plain || d.fs.Remove(d.path(dir)) != nil {
 			return
 		}
