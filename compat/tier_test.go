@@ -67,13 +67,14 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 	eventually(t, time.Minute, func() error { // the brokers register one after the other
 		_, err := adm.CreateTopic(t.Context(), tierPartitions, 3, map[string]*string{
 			"remote.storage.enable":  new("true"),
-			"internal.segment.bytes": new("65536"),
+			"internal.segment.bytes": new("32768"),
 			"local.retention.bytes":  new("1"),
 		}, tierTopic)
 		return err
 	})
 	inSync(t, nodes, tierTopic)
 
+	began := time.Now()
 	writer := startTierWriter(t, nodes)
 	// advance waits until records that are written from now on have left the leaders' disks.
 	advance := func() {
@@ -93,7 +94,7 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 
 	victim := leaderOfFirstPartition(t, adm, nodes)
 	readTransactions(t, nodes, outcomes, victim.kill)
-	t.Logf("%d transactions; requests by fault: %v", len(outcomes), proxy.Injected())
+	t.Logf("%d transactions in %v; requests by fault: %v", len(outcomes), time.Since(began), proxy.Injected())
 	for _, fault := range []testbed.Fault{testbed.SlowDown, testbed.LostReply, testbed.BrokenBody} {
 		if proxy.Injected()[fault] == 0 {
 			t.Errorf("fault %d was never injected", fault)
@@ -114,7 +115,7 @@ func startFaultyStore(t *testing.T, seed uint64) *testbed.FaultProxy {
 		stalls[http.MethodPut] = []testbed.Fault{testbed.Stall}
 		stalls[http.MethodGet] = []testbed.Fault{testbed.StalledBody}
 	}
-	const oneIn = 6
+	const oneIn = 4
 	rng := rand.New(rand.NewPCG(seed, 405))
 	count := 0
 	proxy.Inject(func(r *http.Request) testbed.Fault {

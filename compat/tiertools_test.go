@@ -36,10 +36,10 @@ func TestTieredTools(t *testing.T) {
 		consume = "consumer.ConsoleConsumer --bootstrap-server $broker --topic tiered --partition 0 " +
 			"--formatter-property print.offset=true --formatter-property print.key=true " +
 			"--formatter-property print.value=false --timeout-ms 30000 "
-		create = "TopicCommand --bootstrap-server $broker --create --config remote.storage.enable=true --topic "
+		alter = "ConfigCommand --bootstrap-server $broker --alter --topic tiered --add-config "
 	)
 	queries := []string{consume + "--offset earliest --max-messages 12"}
-	for _, at := range []string{"earliest", "latest", "max-timestamp", "earliest-local", "latest-tiered", "-6"} {
+	for _, at := range []string{"earliest", "latest", "earliest-local", "latest-tiered", "-6"} {
 		queries = append(queries, offsets+at)
 	}
 	for _, record := range []int{0, 4, 15} {
@@ -55,6 +55,13 @@ func TestTieredTools(t *testing.T) {
 		t.Errorf("the comparison was not of remote records: %s", got)
 	}
 
+	// The last marker has the greatest timestamp. Apache Kafka looks only in its local segments.
+	for p, want := range map[*peerBroker]int{kafka: tieredLocalStart, ottla: tieredLocalStart - 1} {
+		if got := p.tool(t, offsets+"max-timestamp"); got != fmt.Sprint("tiered:0:", want) {
+			t.Errorf("the greatest timestamp on %s: got %s, want offset %d", p.kind, got, want)
+		}
+	}
+
 	deletion := filepath.Join(t.TempDir(), "deletion.json")
 	text := `{"version":1,"partitions":[{"topic":"tiered","partition":0,"offset":5}]}`
 	if err := os.WriteFile(deletion, []byte(text), 0o644); err != nil {
@@ -67,10 +74,10 @@ func TestTieredTools(t *testing.T) {
 
 	// The messages are each broker's own; the exception is what programs see.
 	for _, command := range []string{
-		create + "compacted --config cleanup.policy=compact",
-		create + "longer --config retention.ms=1000 --config local.retention.ms=2000",
-		"ConfigCommand --bootstrap-server $broker --alter --topic tiered --add-config remote.storage.enable=false",
-		"ConfigCommand --bootstrap-server $broker --alter --topic tiered --add-config remote.log.copy.disable=true",
+		alter + "cleanup.policy=compact",
+		alter + "retention.ms=1000,local.retention.ms=2000",
+		alter + "remote.storage.enable=false",
+		alter + "remote.log.copy.disable=true",
 	} {
 		for _, p := range []*peerBroker{kafka, ottla} {
 			if got := p.tool(t, command); !strings.Contains(got, "InvalidConfigurationException") {
@@ -93,7 +100,7 @@ func testPlugin(t *testing.T) string {
 // tieredLocalStart is the offset of the last record of fillTiered, which begins the active segment.
 const tieredLocalStart = 24
 
-// tieredTime returns the timestamp of a record of fillTiered. The greatest one is in the middle.
+// tieredTime returns the timestamp of a record of fillTiered. One in the middle is out of order.
 func tieredTime(record int) time.Time {
 	const newest = 9
 	if record == newest {
