@@ -27,10 +27,13 @@ const (
 type Redactor struct {
 	codecs *batch.Codecs
 
-	taskKey   *regexp.Regexp
-	named     *regexp.Regexp // the name of a property whose whole value is secret
-	within    *regexp.Regexp // a secret in a URL or a JAAS config; it is the only group that matches
-	reference *regexp.Regexp // a reference to a config provider, which is no secret
+	taskKey *regexp.Regexp
+	named   *regexp.Regexp // the name of a property whose whole value is secret
+	within  *regexp.Regexp // a secret in a URL or a JAAS config; it is the only group that matches
+	header  *regexp.Regexp // the same for a list of HTTP headers
+	// reference matches references to config providers, which are no secrets. A user name, or the name of a
+	// header and a scheme, may precede each.
+	reference *regexp.Regexp
 }
 
 // NewRedactor returns a Redactor.
@@ -39,12 +42,12 @@ func NewRedactor(codecs *batch.Codecs) *Redactor {
 		codecs:  codecs,
 		taskKey: regexp.MustCompile(`^task-(.+)-\d+$`),
 		named: regexp.MustCompile(`(?i)(password|passwd|passphrase|secret|token|credentials?|credentials\.json|` +
-			`keyfile|external\.id|jaas\.config|user\.info|query\.masked|authorization|` +
+			`keyfile|external\.id|user\.info|query\.masked|sensitive\.headers|authorization|` +
 			`(secret|secret\.access|keystore|api|private|master|account|sse\.customer)[._-]?key)$`),
-		within: regexp.MustCompile(`(?i)://[^/:@\s]*:([^\s/]+)@|` +
-			`(?:password|pwd|secret|token|api[_-]?key)\s*=\s*(?:"([^"]+)"|'([^']+)'|([^&;\s"']+))|` +
-			`(?:authorization|cookie|token|secret|api[_-]?key)"?\s*:\s*"?([^,|"\s/][^,|"]*)`),
-		reference: regexp.MustCompile(`^\$\{[^}:]+:[^}]*\}$`),
+		within: regexp.MustCompile(`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token|api[_-]?key)\s*=\s*` +
+			`(?:"((?:\\.|[^"\\])+)"|'((?:\\.|[^'\\])+)'|([^&;\s"'][^&;\s]*))`),
+		header:    regexp.MustCompile(`(?i)(?:authorization|cookie|token|secret|key)"?\s*:\s*"?([^|"\s][^|"]*)`),
+		reference: regexp.MustCompile(`(?i)^(?:(?:[\w-]+:\s*)?(?:bearer |basic )?\$\{[^}:]+:[^}]*\}[|:]?)+$`),
 	}
 }
 
@@ -124,12 +127,18 @@ func (r *Redactor) record(key, value []byte) (redacted []byte, names []string) {
 
 // property returns a property's value without secrets.
 func (r *Redactor) property(name, value string) string {
-	if r.named.MatchString(name) {
+	pattern := r.within
+	switch {
+	case r.named.MatchString(name) || r.reference.MatchString(value):
 		return r.replacement(value)
+	case strings.HasSuffix(name, "query"): // SQL compares columns with such names
+		return value
+	case strings.HasSuffix(name, "headers"):
+		pattern = r.header
 	}
 	var text strings.Builder
 	done := 0
-	for _, match := range r.within.FindAllStringSubmatchIndex(value, -1) {
+	for _, match := range pattern.FindAllStringSubmatchIndex(value, -1) {
 		for group := range slices.Chunk(match[2:], 2) {
 			start := group[0]
 			end := group[1]
