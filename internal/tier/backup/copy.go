@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +21,12 @@ const (
 	urgentInterval = 50 * time.Millisecond
 )
 
-// errGap means that records are missing from a range of a log.
-var errGap = errors.New("the log has a gap")
+var (
+	// errGap means that records are missing from a range of a log.
+	errGap = errors.New("the log has a gap")
+	// errGone means that a replica no longer has the records below its cut.
+	errGone = errors.New("was truncated, moved or deleted before it was copied")
+)
 
 // copier copies the members of a session.
 type copier struct {
@@ -57,16 +62,19 @@ func (s *session) copy(ctx context.Context, key *point.Key) error {
 		sizes:   base.sizes,
 		slots:   make(chan struct{}, uploads),
 	}}
-	if err := c.copyAll(ctx, members); err != nil {
+	gone, err := c.copyAll(ctx, members)
+	if err != nil {
 		fail(err)
 	}
-	if err := c.packer.finish(ctx); err != nil {
+	if err := cmp.Or(c.packer.finish(ctx), gone); err != nil {
 		return err
 	}
 	return c.storePart(ctx, point.Object(prefix+"part"), members)
 }
 
-func (c *copier) copyAll(ctx context.Context, members []*member) error {
+// copyAll copies the members. If one is gone, the attempt has failed, but the others are still copied for
+// the next one. Otherwise a long backup might never end in a cluster that often deletes topics.
+func (c *copier) copyAll(ctx context.Context, members []*member) (gone, _ error) {
 	var searched time.Time
 	for i := range members {
 		if time.Since(searched) >= urgentInterval {
@@ -74,10 +82,15 @@ func (c *copier) copyAll(ctx context.Context, members []*member) error {
 			moveUrgentFirst(members[i:])
 		}
 		m := members[i]
-		if err := c.copyMember(ctx, m); err != nil {
-			return err
-		}
+		err := c.copyMember(ctx, m)
 		m.release()
+		if errors.Is(err, errGone) {
+			gone = err
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
 		c.update(func() {
 			if c.stored == nil {
 				c.stored = make(map[model.TopicIDPartition]point.Partition)
@@ -86,7 +99,7 @@ func (c *copier) copyAll(ctx context.Context, members []*member) error {
 			c.state.Copied++
 		})
 	}
-	return nil
+	return gone, nil
 }
 
 // moveUrgentFirst reorders members so that those come first whose pin delays a request.
@@ -121,7 +134,7 @@ func (c *copier) copyMember(ctx context.Context, m *member) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case !m.continues(m.End, m.LastEpoch), errors.Is(err, storage.ErrClosed), errors.As(err, new(*storage.RangeError)):
-		return retryf("%s was truncated, moved or deleted before it was copied", m.Name())
+		return retryf("%s %w", m.Name(), errGone)
 	case err != nil:
 		// A repair, or another leader, may help.
 		return retryf("reading %s: %w", m.Name(), err)

@@ -2,6 +2,8 @@ package backup_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/objstore"
@@ -112,7 +115,8 @@ func TestIncrementAfterAnUncleanElection(t *testing.T) {
 		fourth.Kill()
 		c.Start(fifth)
 		c.Await("the election", func() bool { return c.Leader("a", 0) == fifth })
-		c.Produce("a", 0, 5, 8)
+		c.Produce("a", 0, 5, 6) // a batch with the offsets of the lost one
+		c.Produce("a", 0, 6, 8)
 		c.read(c.backup(), "")["a-0"].expect(t, 0, 8)
 	})
 }
@@ -188,5 +192,95 @@ func TestSilentStoreFailsTheBackupAndNoProducer(t *testing.T) {
 			t.Errorf("a write took %v", took)
 		}
 		backup.Wait()
+	})
+}
+
+func TestTopicDeletedDuringTheCopy(t *testing.T) {
+	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
+		c.backup()
+		for _, topic := range []string{"a", "b"} {
+			c.CreateTopic(topic, 1, nil)
+			c.Produce(topic, 0, 0, 5)
+		}
+		// The previous part is read between the cut and the copy.
+		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Contains: ".part", Times: 1, Delay: 5 * time.Second})
+		var deletion sync.WaitGroup
+		deletion.Go(func() {
+			wait(time.Second)
+			must(c.Admin().DeleteTopic(c.Context(), "a"))
+		})
+		found := c.read(c.backup(), "")
+		deletion.Wait()
+		found["b-0"].expect(t, 0, 5)
+		if object := string(found["b-0"].Pieces[0].Object); len(found) != 1 || !strings.Contains(object, "/1-1.") {
+			t.Errorf("%d partitions, and b is in %s; want only b, as the first attempt copied it", len(found), object)
+		}
+	})
+}
+
+// Each point must have every record that was acknowledged before it was requested.
+func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
+	long(t)
+	inCluster(t, 3, props{"ottla.backup.retention.ms": "0"}, func(t *testing.T, c cluster) {
+		const partitions = 3
+		c.CreateTopic("a", partitions, nil)
+		ctx, stop := context.WithCancel(c.Context())
+		var load sync.WaitGroup
+		defer load.Wait()
+		defer stop()
+		admin := c.Admin()
+		load.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ { // these fail while a node is down
+				admin.CreateTopic(ctx, 2, 3, nil, fmt.Sprint("brief", i))
+				wait(700 * time.Millisecond)
+				admin.DeleteTopic(ctx, fmt.Sprint("brief", i))
+			}
+		})
+		c.Store.Inject(objstore.Rule{Delay: 30 * time.Millisecond})
+		stored := 0
+		for round := range 9 {
+			for partition := range int32(partitions) {
+				c.Produce("a", partition, round, round+1)
+			}
+			victim := c.Nodes[round%len(c.Nodes)]
+			var death sync.WaitGroup
+			death.Go(func() {
+				wait(time.Duration(round) * 40 * time.Millisecond) // in another step each time
+				victim.Kill()
+			})
+			p, err := c.try()
+			death.Wait()
+			if err != nil && victim.ID != 1 {
+				t.Errorf("round %d, in which the coordinator lived: %v", round, err)
+			}
+			if err == nil {
+				stored++
+				found := c.read(p, "")
+				for partition := range partitions {
+					found[fmt.Sprint("a-", partition)].expect(t, 0, round+1)
+				}
+			}
+			c.Start(victim)
+			wait(5 * time.Second)
+		}
+		if stored < 6 {
+			t.Errorf("%d points", stored)
+		}
+	})
+}
+
+func TestBackupsRequireRightsOnTheCluster(t *testing.T) {
+	secured := props{
+		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found": "true",
+	}
+	inCluster(t, 1, secured, func(t *testing.T, c cluster) {
+		c.backup()
+		acls := kadm.NewACLs().Allow("User:ANONYMOUS").Clusters().Operations(kadm.OpDescribe, kadm.OpClusterAction)
+		must(c.Admin().CreateACLs(c.Context(), acls))
+		wait(time.Second)
+		if _, err := c.try(); !errors.Is(err, kerr.ClusterAuthorizationFailed) || len(c.points()) != 1 {
+			t.Errorf("without the right Alter: %v", err)
+		}
 	})
 }

@@ -24,7 +24,9 @@ func TestPointOfVersion1Opens(t *testing.T) {
 	}
 	r := must(NewReader(store, points[0], passphrase))
 	checked := int64(0)
-	if err := r.Verify(t.Context(), func(bytes int64) { checked = bytes }); err != nil || checked == 0 || !r.Unsealed() {
+	if err := r.Verify(t.Context(), func(bytes int64) {
+		checked = bytes
+	}); err != nil || checked == 0 || !r.Unsealed() {
 		t.Errorf("%v after %d bytes", err, checked)
 	}
 }
