@@ -192,6 +192,9 @@ func (p *partition) load() {
 		if isTemporary(err) && p.alive() && pause(p.s.ctx, backoff(failures)) {
 			continue
 		}
+		if errors.Is(err, broker.ErrRemoteLost) {
+			pause(p.s.ctx, maxBackoff) // the clients fetch again at once, which repeats the search
+		}
 		if err != nil {
 			p.fail(err)
 			return

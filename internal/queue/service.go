@@ -145,9 +145,12 @@ func (s *Service) writeTimeout() time.Duration {
 // election of a new coordinator, and is below the request timeout of clients.
 func (s *Service) stateTimeout() time.Duration { return 3 * s.writeTimeout() }
 
+// maxBackoff is the longest pause between attempts.
+const maxBackoff = 500 * time.Millisecond
+
 // backoff returns the pause after a number of consecutive failures, counted from 0.
 func backoff(failures int) time.Duration {
-	return min(10*time.Millisecond<<min(failures, 10), 500*time.Millisecond)
+	return min(10*time.Millisecond<<min(failures, 10), maxBackoff)
 }
 
 // pause waits for d, and reports false if ctx ends first.

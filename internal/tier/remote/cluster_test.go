@@ -6,15 +6,19 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/tier/segment"
 	"ottla.dev/ottla/internal/tier/tiertest"
@@ -413,4 +417,102 @@ func TestRestartResetsNoConsumer(t *testing.T) {
 			return nil
 		}))
 	})
+}
+
+func TestConsumerFollowsRecordsIntoTheStore(t *testing.T) {
+	runCluster(t, 1, 1, func(t *testing.T, c *cluster) {
+		consumer := c.Client(
+			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(0)}}),
+			kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+			kgo.FetchMaxPartitionBytes(5000),
+		)
+		var next int64
+		for end := 40; end <= 200; end += 40 {
+			c.Produce(topic, 0, end-40, end)
+			c.awaitRemote(0, int64(end-20))
+			for next < int64(end-5) {
+				fetches := consumer.PollFetches(c.Context())
+				c.must(fetches.Err())
+				for r := range fetches.RecordsAll() {
+					if r.Offset != next {
+						t.Fatalf("got offset %d, want %d", r.Offset, next)
+					}
+					next++
+				}
+			}
+		}
+	})
+}
+
+func TestDeletedRemoteRecordsAreOutOfRange(t *testing.T) {
+	runCluster(t, 1, 1, func(t *testing.T, c *cluster) {
+		const start = 20
+		c.fill(0)
+		c.Expect(topic, 0, 0, records) // fills the cache
+		var before kadm.Offsets
+		before.Add(kadm.Offset{Topic: topic, At: start})
+		deleted, err := c.Admin().DeleteRecords(c.Context(), before)
+		c.must(errors.Join(err, deleted.Error()))
+		if got, _ := c.send(c.fetchRequest(start - 1)); got[0].ErrorCode != kerr.OffsetOutOfRange.Code {
+			t.Errorf("below the start: error %d", got[0].ErrorCode)
+		}
+		if got, _ := c.send(c.fetchRequest(start)); got[0].LogStartOffset != start || len(got[0].RecordBatches) == 0 {
+			t.Errorf("at the start: error %d, log start %d", got[0].ErrorCode, got[0].LogStartOffset)
+		}
+		if got := c.list(0); got.Offset != start {
+			t.Errorf("a search by time: %+v", got)
+		}
+		if got := c.startAfterProduce(); got != start {
+			t.Errorf("a producer is told of the log start %d", got)
+		}
+	})
+}
+
+// startAfterProduce writes a record, and returns the log start offset in the response.
+func (c *cluster) startAfterProduce() int64 {
+	builder := batch.NewCodecs().NewBuilder(batch.Plain(0, model.NoEpoch))
+	builder.Add(time.Now().UnixMilli(), nil, nil)
+	one, err := builder.Build()
+	c.must(err)
+	known, _ := c.Running().Image().Topic(topic)
+	req := kmsg.NewPtrProduceRequest()
+	req.Topics = []kmsg.ProduceRequestTopic{
+		{Topic: topic, TopicID: known.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: one}}},
+	}
+	resp, err := req.RequestWith(c.Context(), c.client.Broker(int(c.Leader(topic, 0).ID)))
+	c.must(err)
+	c.must(kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+	return resp.Topics[0].Partitions[0].LogStartOffset
+}
+
+func TestShareGroupNeitherSkipsNorSpinsAtAMissingObject(t *testing.T) {
+	runCluster(t, 1, 1, func(t *testing.T, c *cluster) {
+		c.configureGroup(tiertest.Props{"share.auto.offset.reset": "earliest"})
+		c.fill(0)
+		c.Store.Drop(c.Store.Keys("")...)
+		requests := requestCounter{key: kmsg.ShareFetch.Int16()}
+		worker := c.Client(kgo.ShareGroup(shareGroup), kgo.ConsumeTopics(topic), kgo.WithHooks(&requests))
+		ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
+		defer cancel()
+		for ctx.Err() == nil {
+			if n := worker.PollFetches(ctx).NumRecords(); n > 0 {
+				t.Fatalf("the group has skipped to %d local records", n)
+			}
+		}
+		if n := requests.n.Load(); n == 0 || n > 150 {
+			t.Errorf("%d requests in a minute", n)
+		}
+	})
+}
+
+// requestCounter counts a client's requests of one kind.
+type requestCounter struct {
+	key int16
+	n   atomic.Int64
+}
+
+func (r *requestCounter) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, _ kgo.BrokerE2E) {
+	if key == r.key {
+		r.n.Add(1)
+	}
 }
