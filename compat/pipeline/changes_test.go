@@ -36,7 +36,7 @@ var converters = []struct {
 		schemaless: true,
 		declared:   true,
 	},
-	{name: "Protobuf", class: "io.confluent.connect.protobuf.ProtobufConverter", declared: true},
+	{name: "Protobuf", class: "io.confluent.connect.protobuf.ProtobufConverter"},
 	{name: "JSON Schema", class: "io.confluent.connect.json.JsonSchemaConverter"},
 }
 
