@@ -128,6 +128,8 @@ func stable(r *kgo.Record) string {
 func corrected(topic, text string) string {
 	// It names the collection of messages by an object's address.
 	text = regexp.MustCompile(`io\.debezium[\w.$]+LogicalDecodingMessageId@\w+`).ReplaceAllString(text, "message")
+	// It relies on the converter to replace this null with the default.
+	text = strings.Replace(text, `"snapshot":null`, `"snapshot":"false"`, 1)
 	// It loses streamed values of the type name, and the placeholder of a bytea in base64.
 	text = strings.Replace(text, `"dl":"l","nm":null`, `"dl":"l","nm":"name"`, 1)
 	if topic == "doubles.public.toasted" {

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/testbed"
 )
 
@@ -100,7 +101,7 @@ func brief(r connect.SourceRecord) string {
 			text += " " + string(convert.AppendString(nil, row.Values))
 		}
 	}
-	if source, _ := v.Get("source").(*connect.Struct); source.Get("snapshot") != nil {
+	if source, _ := v.Get("source").(*connect.Struct); source.Get("snapshot") != cdc.SnapshotFalse {
 		text += fmt.Sprint(" ", source.Get("snapshot"))
 	}
 	if block, ok := v.Get("transaction").(*connect.Struct); ok {
