@@ -81,8 +81,18 @@ func (it *Items) Next() bool {
 		i = skipSpace(s, i+1)
 	}
 
-	end := skipValue(s, i, it.depth+1, it.typed)
-	if end < 0 {
+	// Most values are integers that a comma follows at once, which need no call.
+	end := i
+	for end < len(s) && isDigit(s[end]) {
+		end++
+	}
+	if end > i && end < len(s) && s[end] == ',' && s[i] != '0' {
+		it.raw = s[i:end]
+		it.at = end
+		return true
+	}
+
+	if end = skipValue(s, i, it.depth+1, it.typed); end < 0 {
 		return false
 	}
 	it.raw = s[i:end]
@@ -292,6 +302,9 @@ func fromJSON(raw string) Value {
 			return Time(v.N)
 		}
 		return v
+	}
+	if n, ok := smallInteger(raw); ok {
+		return Int(n)
 	}
 	if v, ok := ParseNumber(raw); ok {
 		return v
