@@ -105,7 +105,7 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 
 // startFaultyStore starts an S3 server with the bucket "tier", behind a proxy.
 func startFaultyStore(t *testing.T, seed uint64) *testbed.FaultProxy {
-	server := testbed.StartS3Always(t)
+	server := testbed.StartS3At(t, freeAddr(t))
 	server.MakeBucket(t, "tier")
 	proxy := testbed.StartFaultProxy(t, server)
 	faults := []testbed.Fault{testbed.SlowDown, testbed.LostReply, testbed.BrokenBody}

@@ -36,11 +36,11 @@ func (s S3) Env() map[string]string {
 func StartS3(tb testing.TB) S3 {
 	tb.Helper()
 	SkipIfShort(tb)
-	return StartS3Always(tb)
+	return StartS3At(tb, FreeAddr(tb))
 }
 
-// StartS3Always is StartS3 for a test that has its own rule for when it runs.
-func StartS3Always(tb testing.TB) S3 {
+// StartS3At is StartS3 for a suite that allocates its own addresses, and decides itself when to skip a test.
+func StartS3At(tb testing.TB, addr string) S3 {
 	tb.Helper()
 	dir := Cached(tb, "versitygw-1.8.0", func(dir string) {
 		install := exec.Command(
@@ -49,7 +49,6 @@ func StartS3Always(tb testing.TB) S3 {
 		install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 		Run(tb, install)
 	})
-	addr := FreeAddr(tb)
 	s := S3{URL: "http://" + addr, Region: "us-east-1", AccessKey: "testbed", SecretKey: "testbed-password"}
 	s.Dir = tb.TempDir()
 	cmd := exec.Command(
