@@ -84,5 +84,6 @@ func (f *fetcher) maxWait(now, next time.Time) time.Duration {
 	if next.IsZero() {
 		return most
 	}
-	return min(most, max(0, next.Sub(now)))
+	// The request counts in milliseconds, and with 0 the fetcher would spin until the pause ends.
+	return min(most, max(time.Millisecond, next.Sub(now)))
 }
