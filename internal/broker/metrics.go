@@ -81,6 +81,8 @@ func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
 		"Number of segments still to be recovered after an unclean shutdown, in the logs that are being opened.",
 		"folder",
 	)
+	deleted := t.Gauge("ottla_log_dir_deleted_bytes",
+		"Size of the logs that are kept so that their topics can be undeleted.", "log_dir")
 	moves := t.Gauge("ottla_log_moves", "Number of replicas that are being moved to another log directory.")
 	t.Register(func(s metric.Scrape) {
 		off := len(b.cfg.Offline)
@@ -101,6 +103,7 @@ func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
 				usable(s, float64(left), f.Path())
 			}
 			partitions(s, float64(f.Count()), f.Path())
+			deleted(s, float64(f.KeptBytes()), f.Path())
 			logs(s, float64(l), f.Path())
 			segments(s, float64(n), f.Path())
 		}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -99,7 +100,7 @@ func (x *deletedTopics) hold(id model.UUID, held bool) {
 	if x.held == nil {
 		x.held = make(map[model.UUID]time.Time)
 	}
-	delete(x.held, id)
+	maps.DeleteFunc(x.held, func(other model.UUID, end time.Time) bool { return other == id || time.Now().After(end) })
 	if held {
 		x.held[id] = time.Now().Add(storage.KeptHold)
 	}

@@ -168,6 +168,18 @@ func (f *LogDir) KeptTopics() []model.UUID {
 	return slices.Collect(maps.Keys(f.kept))
 }
 
+// KeptBytes returns the total size of the kept logs.
+func (f *LogDir) KeptBytes() (total int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, t := range f.kept {
+		for _, k := range t.logs {
+			total += k.note.size
+		}
+	}
+	return total
+}
+
 // Keeps reports whether the log directory has a kept log of a partition. It does no I/O.
 func (f *LogDir) Keeps(topic model.UUID, partition int32) bool {
 	f.mu.Lock()

@@ -166,7 +166,7 @@ func (c cluster) awaitISR(topic string, n int) {
 	})
 }
 
-// tick lets fake time pass, so that two deletions have an order.
+// tick lets a second of fake time pass.
 func (c cluster) tick() { time.Sleep(time.Second) }
 
 // powerFailure kills all nodes and starts them again.
@@ -185,4 +185,6 @@ func (c cluster) preferLeader(topic string, n *tiertest.Node) {
 		c.T.Fatal(err)
 	}
 	c.Await("the preferred leader", func() bool { return c.Leader(topic, 0) == n })
+	// All nodes get time to learn of it. With stale metadata, a consumer would retry without letting fake time pass.
+	c.tick()
 }

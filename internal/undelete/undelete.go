@@ -77,12 +77,8 @@ func kept(img *image.Image, selected func(name string) bool) (entries []trash.En
 func find(img *image.Image, name, id string) ([]trash.Entry, error) {
 	entries := kept(img, func(other string) bool { return other == name })
 	if len(entries) == 0 {
-		if _, exists := img.Topic(name); exists {
-			return nil, operation.Errorf(kerr.UnknownTopicOrPartition,
-				"topic %q exists, and no deleted topic of that name is kept", name)
-		}
 		return nil, operation.Errorf(kerr.UnknownTopicOrPartition,
-			"no deleted topic %q is kept: it never existed, was erased, or ottla.topic.undelete.ms has passed", name)
+			"no deleted topic %q is kept: %s", name, whyNotKept(img, name))
 	}
 	if id == "" {
 		return entries, nil
@@ -92,6 +88,24 @@ func find(img *image.Image, name, id string) ([]trash.Entry, error) {
 		return nil, operation.Errorf(kerr.UnknownTopicID, "no deleted topic %q has the ID %.30q", name, id)
 	}
 	return entries, nil
+}
+
+// whyNotKept explains the absence of a deleted topic. A client that retries after a lost response learns
+// here that it has succeeded.
+func whyNotKept(img *image.Image, name string) string {
+	var last trash.Entry
+	for e := range trash.All(img) {
+		if e.Name == name && e.Deleted.After(last.Deleted) {
+			last = e
+		}
+	}
+	if last.RestoredAs != "" {
+		return fmt.Sprintf("one has already been undeleted as %q", last.RestoredAs)
+	}
+	if _, exists := img.Topic(name); exists {
+		return "a topic of that name exists, and any earlier one has expired or been erased"
+	}
+	return "it never existed, was erased, or ottla.topic.undelete.ms has passed"
 }
 
 func describe(e trash.Entry) trash.Deleted {
