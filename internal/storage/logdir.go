@@ -113,7 +113,7 @@ type PartitionDir struct {
 	Stray          bool // renamed because the metadata does not assign it here
 
 	summary *logSummary // nil if the log must be opened from its files
-	closed  bool        // the log was closed cleanly, whatever happened to the log directory (trash.go)
+	revived revival
 }
 
 // Lock locks a log directory against other processes until the result is closed. It returns
@@ -428,7 +428,9 @@ func (f *LogDir) completeOptionsLocked(
 	}
 	if d != nil {
 		o.found = d.TopicID
-		o.Clean = o.Clean || d.closed
+		if d.revived != notRevived {
+			o.Clean = d.revived == revivedClosed
+		}
 		o.summary = d.summary
 		d.summary = nil
 		o.RecoveryPoint = f.points.recovery[tp]

@@ -45,6 +45,15 @@ type keptLog struct {
 	note keptNote
 }
 
+// revival is the state of a revived log, which does not depend on how the log directory was shut down.
+type revival int8
+
+const (
+	notRevived    revival = iota
+	revivedClosed         // as Keep has closed it
+	revivedOpen           // in need of recovery
+)
+
 // KeptLog describes the log of a deleted topic's partition.
 type KeptLog struct {
 	Partition int32
@@ -303,6 +312,11 @@ func (f *LogDir) announce(tp model.TopicPartition, note keptNote) bool {
 // revive renames one kept log. If someone has removed it, Open finds its extent and reports the loss.
 func (f *LogDir) revive(tp model.TopicPartition, k keptLog) error {
 	path := filepath.Join(f.path, tp.String())
+	// Apache Kafka opens deleted logs too, and may have been stopped before it removed this one.
+	state := revivedClosed
+	if preallocated(f.disk.fs, k.path, k.note.extent.sealed) {
+		state = revivedOpen
+	}
 	err := f.disk.fs.Rename(k.path, path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -311,33 +325,33 @@ func (f *LogDir) revive(tp model.TopicPartition, k keptLog) error {
 	defer f.mu.Unlock()
 	f.removeKeptLocked(k)
 	if err == nil {
-		f.dirs[tp] = &PartitionDir{TopicPartition: tp, TopicID: k.note.topic, Path: path, closed: true}
+		f.dirs[tp] = &PartitionDir{TopicPartition: tp, TopicID: k.note.topic, Path: path, revived: state}
 	}
 	return nil
 }
 
-// Erase removes the selected kept logs of a topic, and returns their size.
-func (f *LogDir) Erase(topic model.UUID, selected func(partition int32) bool) (bytes int64) {
-	f.moving.Lock()
-	defer f.moving.Unlock()
-	return f.eraseLocked(topic, selected)
+// Erase removes the selected kept logs of a topic.
+func (f *LogDir) Erase(topic model.UUID, selected func(partition int32) bool) {
+	for _, k := range f.keptLogs(topic) {
+		if selected(k.note.partition) {
+			f.moving.Lock() // for one log at a time, so that a large topic does not delay another's revival
+			f.eraseLocked(k)
+			f.moving.Unlock()
+		}
+	}
 }
 
-// eraseLocked is Erase for a caller that holds f.moving.
-func (f *LogDir) eraseLocked(topic model.UUID, selected func(partition int32) bool) (bytes int64) {
-	for _, k := range f.keptLogs(topic) {
-		if !selected(k.note.partition) {
-			continue
-		}
-		f.mu.Lock()
-		f.removeKeptLocked(k)
-		f.mu.Unlock()
-		// What a crash leaves without a note is removed at the next start.
-		err := errors.Join(removeFile(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
-		if err != nil {
-			f.disk.log.Warn("cannot remove a deleted log", "name", k.path, "error", err)
-		}
-		bytes += k.note.size
+// eraseLocked removes a log if it is still kept. The caller must hold f.moving.
+func (f *LogDir) eraseLocked(k keptLog) {
+	if !f.Keeps(k.note.topic, k.note.partition) {
+		return
 	}
-	return bytes
+	f.mu.Lock()
+	f.removeKeptLocked(k)
+	f.mu.Unlock()
+	// What a crash leaves without a note is removed at the next start.
+	err := errors.Join(removeFile(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
+	if err != nil {
+		f.disk.log.Warn("cannot remove a deleted log", "name", k.path, "error", err)
+	}
 }

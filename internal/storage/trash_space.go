@@ -88,7 +88,11 @@ func (f *LogDir) reclaim() bool {
 	if !ok {
 		return true
 	}
-	bytes := f.eraseLocked(topic, func(int32) bool { return true })
+	var bytes int64
+	for _, k := range f.keptLogs(topic) {
+		f.eraseLocked(k)
+		bytes += k.note.size
+	}
 	f.disk.log.Warn("erased the logs of a deleted topic early to free disk space; undeleting it needs another replica",
 		"log_dir", f.path, "topic_id", topic.String(), "bytes", bytes)
 	return true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/tier/tiertest"
 	"ottla.dev/ottla/internal/trash"
 	"ottla.dev/ottla/internal/vfs"
@@ -100,5 +101,32 @@ func TestALogThatVanishesAtTheLastMomentIsReportedAsLost(t *testing.T) {
 		if checked == 0 {
 			t.Fatal("no crash fell between the undeletion and the revival of the log")
 		}
+	})
+}
+
+// Apache Kafka pads the indexes of every log that it opens, also of one that it is going to delete.
+func TestALogThatKafkaHasOpenedIsRecovered(t *testing.T) {
+	const padded = 120 << 10 // a multiple of the entry sizes of both indexes
+	run(t, 1, nil, func(t *testing.T, c cluster) {
+		n := c.Nodes[0]
+		c.CreateTopic(orders, 1, nil)
+		c.Produce(orders, 0, 0, 30)
+		c.remove(orders)
+		c.Stop(n)
+		for _, suffix := range []string{format.IndexSuffix, format.TimeSuffix} {
+			name := format.SegmentPath(c.dirs(n, orders)[0], 0, suffix)
+			index, err := vfs.ReadFile(n.Disk, name, padded)
+			if err == nil {
+				err = vfs.WriteFileSync(n.Disk, name, append(index, make([]byte, padded-len(index))...), 0o644)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Start(n)
+		c.undelete(trash.UndeleteRequest{Name: orders})
+		c.Produce(orders, 0, 30, 60)
+		c.Expect(orders, 0, 20, 60)
+		c.Expect(orders, 0, 50, 60)
 	})
 }
