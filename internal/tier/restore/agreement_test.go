@@ -232,3 +232,43 @@ func TestOldPointExpiresUnlessItIsKept(t *testing.T) {
 		c.Await("retention", func() bool { return c.Offset("t", 0, tiertest.Earliest) == 5 })
 	})
 }
+
+func TestDynamicQuorumIsRestoredFromTheOldProperties(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		old := tiertest.Start(t, 3, nil)
+		old.CreateTopic("t", 1, nil)
+		old.Produce("t", 0, 0, 5)
+		backUp(old)
+		c := replace(old, 3, tiertest.Props{
+			"controller.quorum.voters":            "",
+			"controller.quorum.bootstrap.servers": "n1:9093,n2:9093,n3:9093",
+		})
+		revive(c)
+		c.Expect("t", 0, 0, 5)
+
+		// The seeded logs survive a power failure, and the quorum the loss of a voter.
+		c.Produce("t", 0, 5, 6)
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		c.Start(c.Nodes...)
+		c.Nodes[0].Kill()
+		c.Produce("t", 0, 6, 7)
+		c.Expect("t", 0, 0, 7)
+	})
+}
+
+func TestCorruptPointFailsTheRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replace(backedUp(t, nil), 1, nil)
+		plan := must(restore.NewPlan(c.Context(), request(c, c.Nodes[0])))
+		piece := plan.Partitions[len(plan.Partitions)-1].Pieces[0]
+		c.Store.Corrupt(piece.Object.Key(plan.Source), piece.Position+piece.Size/2)
+		_, err := prepare(c, c.Nodes[0])
+		wantError(t, err, "restoring t-0")
+		wantError(t, c.Nodes[0].Open(), "incomplete restore")
+	})
+}
