@@ -73,6 +73,7 @@ type backupRow struct {
 	NewBytes    output.Bytes `json:"new_bytes" head:"new"`
 	TieredBytes output.Bytes `json:"tiered_bytes" head:"tiered"`
 	Secrets     string       `json:"secrets"`
+	PinnedBy    []string     `json:"pinned_by,omitempty" head:"pinned by" show:"wide"`
 }
 
 func printBackups(h Host, f form, points ...backupop.Point) error {
@@ -89,6 +90,7 @@ func printBackups(h Host, f form, points ...backupop.Point) error {
 			NewBytes:    output.Bytes(p.NewBytes),
 			TieredBytes: output.Bytes(p.TieredBytes),
 			Secrets:     p.Secrets,
+			PinnedBy:    p.PinnedBy,
 		}
 	}
 	return f.Print(h.Out, rows)
@@ -101,6 +103,12 @@ func listPoints(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
 	}
 	for _, problem := range all.Unreadable {
 		warning(h.Err, "%s", problem)
+	}
+	for _, p := range all.Points {
+		for _, by := range p.PinnedBy {
+			fmt.Fprintf(h.Err, "point %s does not expire, because the restored cluster %s reads its tiered records; "+
+				"see --release of `%s storage restore`\n", p.ID, by, h.ottla())
+		}
 	}
 	if len(all.Points) == 0 && f.IsText() {
 		fmt.Fprintln(h.Err, "the cluster has no restore points")

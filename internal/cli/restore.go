@@ -48,6 +48,7 @@ type restoreCommand struct {
 	cluster     string
 	at          string
 	as          string
+	release     string
 	brokers     []int32
 	controllers []string
 	request     restore.Request
@@ -87,6 +88,8 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 	flags.BoolVar(&c.list, "list", false, "list the restore points")
 	flags.BoolVar(&c.verify, "verify", false, "read the whole restore point and check it, without restoring it")
 	flags.BoolVar(&c.abandon, "abandon", false, "cancel a restore that has prepared only some of the nodes")
+	flags.StringVar(&c.release, "release", "",
+		"let the restore points expire that the restored cluster with this `id` has pinned")
 	flags.StringVar(&c.at, "at", "", "use the newest restore point up to this `time`, or of at least this age")
 	flags.StringVar(&c.cluster, "cluster", "", "`id` of the old cluster, if the store has the backups of several")
 	flags.StringArrayVar(&c.request.Topics, "topic", nil, "restore only this `topic` (may be repeated)")
@@ -107,7 +110,7 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 	for _, other := range []string{"list", "verify", "abandon", "brokers", "controllers", "download"} {
 		cmd.MarkFlagsMutuallyExclusive("as", other)
 	}
-	cmd.MarkFlagsMutuallyExclusive("topic", "list", "verify", "abandon")
+	cmd.MarkFlagsMutuallyExclusive("topic", "list", "verify", "abandon", "release")
 }
 
 // parse checks the flags and fills in c.request.
@@ -162,6 +165,8 @@ func (c *restoreCommand) run(ctx context.Context) error {
 		return c.verifyPoint(ctx)
 	case c.abandon:
 		return c.abandonRestore(ctx)
+	case c.release != "":
+		return c.releasePins(ctx)
 	case c.as != "":
 		return c.restoreTopic(ctx)
 	}
@@ -223,7 +228,9 @@ func (c *restoreCommand) listPoints(ctx context.Context) error {
 	rows := []pointRow{}
 	for _, p := range found.Points {
 		if c.cluster == "" || p.Cluster == c.request.Cluster {
-			rows = append(rows, newPointRow(p))
+			row := newPointRow(p)
+			row.PinnedBy = strings.Join(point.PinnedBy(found.Pins, p.Cluster, p.ID), ",")
+			rows = append(rows, row)
 		}
 	}
 	return c.Print(c.Out, rows)
@@ -270,6 +277,27 @@ func (c *restoreCommand) abandonRestore(ctx context.Context) error {
 		fmt.Fprintln(c.Out, "there is no unfinished restore of these nodes")
 	}
 	return err
+}
+
+func (c *restoreCommand) releasePins(ctx context.Context) error {
+	found, err := c.survey(ctx)
+	if err != nil {
+		return err
+	}
+	by := model.ClusterID(c.release)
+	pins := found.PinsBy(by)
+	if len(pins) == 0 {
+		return fmt.Errorf("cluster %s has pinned no restore point; --list shows the pins", by)
+	}
+	for _, pin := range pins {
+		fmt.Fprintf(c.Out, "release point %s of cluster %s\n", pin.Point, pin.Cluster)
+	}
+	warning(c.Err, "cluster %s and its backups can then lose the tiered records from before its restore", by)
+	if !c.execute {
+		printDryRun(c.Host)
+		return nil
+	}
+	return found.Release(ctx, c.request.Store, by)
 }
 
 func (c *restoreCommand) restoreNode(ctx context.Context) error {

@@ -17,13 +17,14 @@ import (
 
 // pointRow describes a restore point.
 type pointRow struct {
-	Time    human.Timestamp `json:"time"`
-	Cluster string          `json:"cluster"`
-	Point   string          `json:"point"`
-	Topics  int             `json:"topics"`
-	Size    output.Bytes    `json:"size"`
-	Tiered  output.Bytes    `json:"tiered"`
-	Secrets string          `json:"secrets"`
+	Time     human.Timestamp `json:"time"`
+	Cluster  string          `json:"cluster"`
+	Point    string          `json:"point"`
+	Topics   int             `json:"topics"`
+	Size     output.Bytes    `json:"size"`
+	Tiered   output.Bytes    `json:"tiered"`
+	Secrets  string          `json:"secrets"`
+	PinnedBy string          `json:"pinned_by,omitempty" head:"pinned by"`
 }
 
 func newPointRow(p *point.Point) pointRow {
@@ -163,7 +164,7 @@ func (c *restoreCommand) describeTiered(p *restore.Plan) []string {
 	case !p.Download:
 		return []string{
 			fmt.Sprintf("stay in the store under %s/topics/; do not delete them", p.Source),
-			"if the old cluster still runs, it deletes them as they expire: use --download",
+			"the restore point is pinned, so that the old cluster keeps them if it still runs",
 		}
 	case !p.Tiering:
 		return []string{"are copied to the disks, and the topics are no longer tiered: " +

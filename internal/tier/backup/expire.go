@@ -67,6 +67,7 @@ func (s *Service) markerKey(id point.ID) string {
 }
 
 // expire deletes the manifests that are past their retention, oldest first, and returns the others.
+// A pinned point does not expire.
 func (c *coordinator) expire(ctx context.Context, ids []point.ID, newest point.ID) ([]point.ID, error) {
 	retention := c.cfg.Broker.Settings().Long(config.OttlaBackupRetentionMs)
 	if retention < 0 {
@@ -87,13 +88,25 @@ func (c *coordinator) expire(ctx context.Context, ids []point.ID, newest point.I
 		}
 		expired = i + 1
 	}
+	if expired == 0 {
+		return ids, nil
+	}
+	pins, err := point.Pins(ctx, c.cfg.Store, c.cfg.ClusterID)
+	if err != nil {
+		return nil, err
+	}
+	var pinned []point.ID
 	for _, id := range ids[:expired] {
+		if point.PinnedBy(pins, c.cfg.ClusterID, id) != nil {
+			pinned = append(pinned, id)
+			continue
+		}
 		c.collected = ""
 		if err := c.cfg.Store.Delete(ctx, point.ManifestKey(c.cfg.ClusterID, id)); err != nil {
 			return nil, err
 		}
 	}
-	return ids[expired:], nil
+	return append(pinned, ids[expired:]...), nil
 }
 
 // collect deletes the data objects of expired and failed points that no retained point shares.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"path"
+	"slices"
 
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/tier/chain"
@@ -94,7 +95,7 @@ func (s *Service) walkHolds(ctx context.Context, directory string, visit func(ch
 // refreshHolds reads the points that are new, and forgets the entries that only expired points name.
 func (s *Service) refreshHolds(ctx context.Context, ids []point.ID) error {
 	h := &s.holds
-	if len(ids) == 0 || h.read == nil {
+	if len(ids) == 0 || h.read == nil || h.hasGap(ids) {
 		h.read = make(map[point.ID]bool)
 		h.entries = make(map[string]map[string]hold)
 	}
@@ -117,6 +118,17 @@ func (s *Service) refreshHolds(ctx context.Context, ids []point.ID) error {
 		h.read[id] = true
 	}
 	return nil
+}
+
+// hasGap reports whether a point has expired while an older one remains, as a pinned one does. The entries
+// know only their newest point, so all must then be read again.
+func (h *holds) hasGap(ids []point.ID) bool {
+	for id := range h.read {
+		if id.Sequence() >= ids[0].Sequence() && !slices.Contains(ids, id) {
+			return true
+		}
+	}
+	return false
 }
 
 func (h *holds) forgetBefore(sequence int64) {

@@ -80,10 +80,15 @@ func (s *Service) list(
 		ids = ids[len(ids)-pointsPerPage:]
 		page.Next = string(ids[0])
 	}
+	pins, err := point.Pins(ctx, s.cfg.Store, s.cfg.ClusterID)
+	if err != nil {
+		return page, err
+	}
 	for _, id := range slices.Backward(ids) {
 		p, err := s.history.summary(ctx, id)
 		switch {
 		case err == nil:
+			p.PinnedBy = point.PinnedBy(pins, s.cfg.ClusterID, id)
 			page.Points = append(page.Points, p.Point)
 		case errors.Is(err, objstore.ErrNotFound): // it has just expired
 		case point.Unreadable(err):

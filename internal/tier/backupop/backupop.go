@@ -67,6 +67,8 @@ type Point struct {
 	TieredBytes int64     `json:"tiered_bytes"` // of the remote segments that the point names
 	Secrets     string    `json:"secrets"`
 	SecretCount int       `json:"secret_count"`
+	// PinnedBy lists the restored clusters that keep the point from expiring. Only List sets it.
+	PinnedBy []string `json:"pinned_by,omitempty"`
 }
 
 // ListRequest asks for the points before the one with the given ID, or for the newest.

@@ -255,6 +255,9 @@ func TestDynamicQuorumIsRestoredFromTheOldProperties(t *testing.T) {
 			n.Kill()
 		}
 		c.Start(c.Nodes...)
+		c.Await("all replicas in sync", func() bool {
+			return len(must(c.Admin().ListTopics(c.Context(), "t"))["t"].Partitions[0].ISR) == 3
+		})
 		c.Nodes[0].Kill()
 		c.Produce("t", 0, 6, 7)
 		c.Expect("t", 0, 0, 7)

@@ -89,10 +89,16 @@ func (p *Plan) Execute(ctx context.Context, progress Progress) (Result, error) {
 	if p.disks.complete {
 		return Result{Replicas: len(p.local())}, p.disks.unmark()
 	}
+	if err := p.pin(ctx); err != nil {
+		return Result{}, err
+	}
 	if err := p.disks.mark(p.Cluster); err != nil {
 		return Result{}, err
 	}
 	result, err := p.fill(ctx, progress)
+	if err == nil {
+		err = p.checkPinned(ctx)
+	}
 	if err != nil {
 		return result, err
 	}

@@ -64,6 +64,7 @@ type Plan struct {
 	Partitions []Partition
 
 	req    *Request
+	found  *Survey
 	disks  *disks
 	source *source
 }
@@ -84,7 +85,7 @@ func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Node: req.Settings.NodeID(), Unreadable: found.Unreadable, req: req}
+	p := &Plan{Node: req.Settings.NodeID(), Unreadable: found.Unreadable, req: req, found: found}
 	if p.disks, err = inspectDisks(req.FS, req.Settings); err != nil {
 		return nil, err
 	}
@@ -322,7 +323,7 @@ func Abandon(ctx context.Context, req *Request) (abandoned []model.ClusterID, _ 
 		if err := req.Store.Delete(ctx, t.keys...); err != nil {
 			return abandoned, err
 		}
-		abandoned = append(abandoned, t.Cluster)
+		abandoned = append(abandoned, t.Cluster) // its pins stay: a part of the cluster may be running
 	}
 	return abandoned, nil
 }

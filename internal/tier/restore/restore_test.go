@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/tier/backupop"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
 	"ottla.dev/ottla/internal/tier/tiertest"
@@ -294,6 +295,56 @@ func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSurvivingClusterKeepsWhatARestoredOneReads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		old := tiertest.Start(t, 1, tiertest.Props{
+			"ottla.backup.retention.ms": "60000", "ottla.topic.undelete.ms": "0",
+		})
+		old.CreateTopic("t", 1, tiertest.Tiered())
+		upload := func(first, end int) {
+			old.Produce("t", 0, first, end)
+			old.Await("uploads", func() bool { return old.Offset("t", 0, tiertest.EarliestLocal) > int64(end-30) })
+			backUp(old)
+		}
+		upload(0, 100)
+		second := beside(old, 1)
+		revive(second)
+		backUp(second)
+		secondID := second.Running().ClusterID()
+		third := replace(second, 1, nil)
+		revive(third, func(r *restore.Request) { r.Cluster = secondID })
+		release := func(id model.ClusterID) {
+			check(t, must(restore.NewSurvey(old.Context(), old.Store)).Release(old.Context(), old.Store, id))
+		}
+		release(secondID)
+
+		// The old cluster drops all records, and its points expire.
+		upload(100, 200)
+		var start kadm.Offsets
+		start.AddOffset("t", 0, 200, -1)
+		check(t, must(old.Admin().DeleteRecords(old.Context(), start)).Error())
+		time.Sleep(2 * time.Minute)
+		backUp(old)
+		time.Sleep(20 * time.Minute)
+		points := must(backupop.Points(old.Context(), old.Client())).Points
+		if len(points) != 2 || !slices.Equal(points[1].PinnedBy, []string{string(third.Running().ClusterID())}) {
+			t.Fatalf("the old cluster has the points %+v, want its newest and the pinned one", points)
+		}
+		third.Expect("t", 0, 0, 100)
+		manifest := must(point.Load(old.Context(), old.Store, old.Running().ClusterID(), point.ID(points[1].ID)))
+		check(t, must(point.NewReader(old.Store, manifest, "")).Verify(old.Context(), nil))
+
+		release(third.Running().ClusterID())
+		time.Sleep(10 * time.Minute)
+		if points := must(backupop.Points(old.Context(), old.Client())).Points; len(points) != 1 {
+			t.Errorf("the old cluster has %d points after the release", len(points))
+		}
+	})
 }
 
 // copyTopic copies a topic of the newest point into a new topic of a running cluster.

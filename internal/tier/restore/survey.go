@@ -22,6 +22,7 @@ type Selector struct {
 // Survey is what a store holds.
 type Survey struct {
 	Points []*point.Point // oldest first
+	Pins   []point.Pin
 	// Unreadable describes the points that were skipped because their manifests cannot be read, or is nil.
 	Unreadable error
 
@@ -46,6 +47,11 @@ func NewSurvey(ctx context.Context, store objstore.Store) (*Survey, error) {
 			return nil, err
 		}
 		s.attempts = append(s.attempts, attempts...)
+		pins, err := point.Pins(ctx, store, cluster)
+		if err != nil {
+			return nil, err
+		}
+		s.Pins = append(s.Pins, pins...)
 	}
 	slices.SortFunc(s.attempts, func(a, b *attempt) int { return a.Created.Compare(b.Created) })
 	return s, nil
