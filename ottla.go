@@ -21,7 +21,6 @@ import (
 
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/vfs"
 )
 
@@ -41,7 +40,7 @@ type Config struct {
 }
 
 // S3Client is a node's client for S3. It comes from package ottlas3, so that only the programs that use it link it.
-type S3Client objstore.Opener
+type S3Client = node.S3Client
 
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct{ n *node.Node }
@@ -73,7 +72,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 			cfg.Log.Warn(w.String())
 		}
 	}
-	n, err := node.Open(ctx, node.Config{Settings: s, Log: cfg.Log, S3: objstore.Opener(cfg.S3)})
+	n, err := node.Open(ctx, node.Config{Settings: s, Log: cfg.Log, S3: node.OpenerOf(cfg.S3)})
 	if err != nil {
 		return nil, err
 	}

@@ -9,9 +9,10 @@ package ottlas3
 
 import (
 	"ottla.dev/ottla"
+	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/objstore/s3"
 )
 
 // Client returns the S3 client for ottla.Config. It finds its credentials as the ottla program does: in the
 // AWS_* variables, a web identity token, the shared credentials file, or the role of the container or instance.
-func Client() ottla.S3Client { return s3.Open }
+func Client() ottla.S3Client { return node.NewS3Client(s3.Open) }
