@@ -150,22 +150,22 @@ func TestLocations(t *testing.T) {
 		}
 	}
 	for loc, want := range map[Location]string{
-		{URL: "/var/backups"}:                               "use s3://bucket/prefix or file:///",
-		{URL: "gs://bucket"}:                                "use s3://bucket/prefix or file:///",
-		{URL: "file://backups/a"}:                           "absolute path",
-		{URL: "file:///a", Endpoint: "http://h"}:            "has no endpoint",
-		{URL: "s3://id:secret@bucket"}:                      "must not hold credentials",
-		{URL: "s3://id:secret/x@bucket"}:                    "invalid store URL",
-		{URL: "s3://host:9000/bucket"}:                      "belongs in the endpoint",
-		{URL: "s3://bucket/a/../b"}:                         "invalid prefix",
-		{URL: "s3://bucket?key=secret"}:                     "no options",
-		{URL: "s3://bucket", Endpoint: "host:9000"}:         "invalid endpoint",
-		{URL: "s3://bucket", Endpoint: "http://a:secret@h"}: "invalid endpoint",
-		{URL: "s3://bucket", Region: "a.b/"}:                "invalid region",
-		{URL: "s3://bucket"}:                                "without the S3 client",
+		{URL: "/var/backups"}:                              "use s3://bucket/prefix or file:///",
+		{URL: "gs://bucket"}:                               "use s3://bucket/prefix or file:///",
+		{URL: "file://backups/a"}:                          "absolute path",
+		{URL: "file:///a", Endpoint: "http://h"}:           "has no endpoint",
+		{URL: "s3://id:xyzzy@bucket"}:                      "must not hold credentials",
+		{URL: "s3://id:xyzzy/x@bucket"}:                    "invalid store URL",
+		{URL: "s3://host:9000/bucket"}:                     "belongs in the endpoint",
+		{URL: "s3://bucket/a/../b"}:                        "invalid prefix",
+		{URL: "s3://bucket?key=xyzzy"}:                     "no options",
+		{URL: "s3://bucket", Endpoint: "host:9000"}:        "invalid endpoint",
+		{URL: "s3://bucket", Endpoint: "http://a:xyzzy@h"}: "invalid endpoint",
+		{URL: "s3://bucket", Region: "a.b/"}:               "invalid region",
+		{URL: "s3://bucket"}:                               "without the S3 client",
 	} {
 		_, err := Open(vfs.NewMem(), loc, nil)
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "xyzzy") {
 			t.Errorf("%v: got %v, want %q", loc, err, want)
 		}
 	}
