@@ -369,13 +369,14 @@ var topicConfigs = map[string]struct {
 		shown: "../../ottlatest/share_test.go: TestShareGroupContinuesWithAnUnusableDeadLetterTopic",
 	},
 	"preallocate":                  {value: "true"},
-	"local.retention.ms":           {value: "-2"},
-	"local.retention.bytes":        {value: "-2"},
-	"remote.copy.lag.ms":           {value: "1"},
-	"remote.copy.lag.bytes":        {value: "1"},
-	"remote.log.copy.disable":      {value: "true"},
-	"remote.log.delete.on.disable": {value: "true"},
-	"remote.storage.enable":        {value: "true"},
+	"local.retention.ms":           {shown: "../tier/config_test.go: TestLocalRetentionByTimeKeepsTheRemoteRecords"},
+	"local.retention.bytes":        {shown: "../tier/upload_test.go: TestClosedSegmentsMoveToTheStore"},
+	"remote.copy.lag.ms":           {shown: "../tier/policy_test.go: TestEitherCopyLagAllowsAnUpload"},
+	"remote.copy.lag.bytes":        {shown: "../tier/policy_test.go: TestEitherCopyLagAllowsAnUpload"},
+	"remote.log.copy.disable":      {shown: "../tier/upload_test.go: TestSwitchingOffDeletesAndOnBeginsAnew"},
+	"remote.log.delete.on.disable": {shown: "../tier/upload_test.go: TestSwitchingOffDeletesAndOnBeginsAnew"},
+	"remote.storage.enable":        {shown: "../tier/upload_test.go: TestClosedSegmentsMoveToTheStore"},
+	"ottla.backup.enable":          {shown: "../tier/backup/cluster_test.go: TestPointsAreCompleteAndIncremental"},
 }
 
 // bound checks that changing a timestamp limit takes effect.
@@ -430,8 +431,8 @@ func TestEveryTopicConfigIsObeyedWhileTheTopicIsInUse(t *testing.T) {
 		})
 	}
 	n := len(topicConfigs)
-	if n != 38 {
-		t.Errorf("%d rows, there are 37 topic configs and internal.segment.bytes", n)
+	if n != 39 {
+		t.Errorf("%d rows, there are 37 topic configs, internal.segment.bytes and ottla.backup.enable", n)
 	}
 }
 

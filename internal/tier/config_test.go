@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -76,5 +77,22 @@ func TestTieringNeedsEveryBroker(t *testing.T) {
 		if err := last.Open(); err == nil || !strings.Contains(err.Error(), "remote.log.storage.system.enable=true") {
 			t.Fatalf("a broker without tiered storage started in a cluster with a tiered topic: %v", err)
 		}
+	})
+}
+
+func TestLocalRetentionByTimeKeepsTheRemoteRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tiertest.Start(t, 1, nil)
+		configs := keptLocally()
+		configs["local.retention.ms"] = "60000"
+		c.CreateTopic("t", 1, configs)
+		began := time.Now()
+		c.Produce("t", 0, 0, 50)
+		c.Await("local retention", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 0 })
+		if took := time.Since(began); took < time.Minute {
+			t.Errorf("local records were deleted after %v", took)
+		}
+		c.Await("the active segment", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) == 50 })
+		c.Expect("t", 0, 0, 50)
 	})
 }
