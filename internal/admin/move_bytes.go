@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -71,5 +72,12 @@ func (c *Client) replicaSizes(
 			sizes[tp] = MoveBytes{Copied: max(sizes[tp].Copied, p.Size)}
 		})
 	}
-	return sizes, err
+	tiered, tierErr := c.TieredPartitions(ctx, slices.Collect(maps.Keys(brokers)), partitions.Topics()...)
+	for _, p := range tiered {
+		if p.Loaded {
+			tp := model.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+			sizes[tp] = MoveBytes{Copied: p.NewReplicaBytes, Remote: p.RemoteBytes}
+		}
+	}
+	return sizes, errors.Join(err, tierErr)
 }

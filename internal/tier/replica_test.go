@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/tier/tiertest"
 	"ottla.dev/ottla/internal/vfs"
@@ -75,10 +76,17 @@ func TestANewReplicaCopiesOnlyTheTail(t *testing.T) {
 				c.Produce("t", 0, 0, records)
 				awaitUploadsTo(c, records*95/100)
 				joined := c.Join()
+				plan := []admin.Move{{Topic: "t", From: []int32{1}, To: []int32{joined.ID}}}
+				planned, err := admin.New(c.Client(), admin.Options{}).MeasureMoves(c.Context(), plan)
+				if err != nil || planned.Remote < 9*planned.Copied {
+					t.Errorf("the plan has %+v, %v; want nine tenths to stay in the store", planned, err)
+				}
 				up := c.Store.Down() // a replica needs only its leader
 				moveTo(c, joined)
-				if _, size := segmentFiles(t, joined); size > int64(records*len(tiertest.Value(0))/10) {
-					t.Errorf("the new replica has copied %d bytes, over a tenth of the partition", size)
+				_, size := segmentFiles(t, joined)
+				if size != planned.Copied || size > int64(records*len(tiertest.Value(0))/10) {
+					t.Errorf("the new replica has copied %d bytes, want the planned %d and under a tenth of all",
+						size, planned.Copied)
 				}
 				up()
 				c.Produce("t", 0, records, 2*records)
