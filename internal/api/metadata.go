@@ -360,7 +360,7 @@ func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 		configs = [][2]string{
 			{"cleanup.policy", "compact"},
 			{"compression.type", "producer"},
-			{"min.insync.replicas", itoa(replicas/2 + 1)},
+			{"min.insync.replicas", itoa((replicas + 1) / 2)},
 			{"segment.bytes", itoa(tierSegmentBytes)},
 			{"unclean.leader.election.enable", "false"},
 		}

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/feature"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/trash"
 )
 
 const remoteStorageKey = "remote.storage.enable"
@@ -19,6 +20,10 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 		if err := check(img, old, next); err != nil {
 			return reject(kerr.InvalidConfig, "%s", reply(err))
 		}
+	}
+	if topic == model.TierTopic && next["cleanup.policy"] != "compact" {
+		return reject(kerr.InvalidConfig,
+			"%s must have cleanup.policy=compact, or tiered topics would lose their remote records.", topic)
 	}
 	if !IsTrue(next[remoteStorageKey]) || IsTrue(old[remoteStorageKey]) {
 		return nil
@@ -31,6 +36,23 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 			"run Ottla with remote.log.storage.system.enable=true and ottla.tier.url.", ids)
 	}
 	return nil
+}
+
+// unlessCatalogInUse returns a topic that is to be deleted, or an error if it lists the remote segments of
+// topics that exist or can be undeleted.
+func unlessCatalogInUse(img *image.Image, t *image.Topic) (*image.Topic, *apiError) {
+	if t.Name != model.TierTopic {
+		return t, nil
+	}
+	used := len(TieredTopics(img)) > 0
+	for deleted := range trash.All(img) {
+		used = used || IsTrue(deleted.Configs()[remoteStorageKey])
+	}
+	if used {
+		return nil, reject(kerr.InvalidTopicException,
+			"%s cannot be deleted while there are tiered topics: they would lose their remote records.", t.Name)
+	}
+	return t, nil
 }
 
 // checkTieringSupport keeps Apache Kafka and earlier releases out of a cluster that has tiered topics.

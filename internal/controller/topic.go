@@ -417,12 +417,12 @@ func (c *Controller) deletable(
 		return nil, reject(kerr.InvalidRequest, "Neither topic name nor id were specified.")
 	case want.Topic != nil:
 		if t, ok := img.Topic(*want.Topic); ok {
-			return t, nil
+			return unlessCatalogInUse(img, t)
 		}
 		return nil, reject(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 	}
 	if t, ok := img.TopicByID(id); ok {
-		return t, nil
+		return unlessCatalogInUse(img, t)
 	}
 	return nil, reject(kerr.UnknownTopicID, "This server does not host this topic ID.")
 }
@@ -476,6 +476,9 @@ func (c *Controller) morePartitions(env Env, want *kmsg.CreatePartitionsRequestT
 	}
 	have := int32(t.NumPartitions())
 	switch {
+	case t.Name == model.TierTopic:
+		return nil, reject(kerr.InvalidTopicException,
+			"The partitions of %s cannot be changed: tiered topics would lose their remote records.", t.Name)
 	case want.Count == have:
 		return nil, reject(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case want.Count < have:

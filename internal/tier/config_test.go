@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/tier/tiertest"
 )
 
@@ -94,5 +95,40 @@ func TestLocalRetentionByTimeKeepsTheRemoteRecords(t *testing.T) {
 		}
 		c.Await("the active segment", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) == 50 })
 		c.Expect("t", 0, 0, 50)
+	})
+}
+
+func TestTheCatalogCannotBeDestroyed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tiertest.Start(t, 1, nil)
+		c.CreateTopic("t", 1, tiertest.Tiered())
+		c.Offset("t", 0, tiertest.Earliest) // waits for the chain
+		adm := c.Admin()
+		if _, err := adm.DeleteTopic(c.Context(), model.TierTopic); !errors.Is(err, kerr.InvalidTopicException) {
+			t.Errorf("deleting it: %v", err)
+		}
+		added, err := adm.CreatePartitions(c.Context(), 1, model.TierTopic)
+		if err != nil || !errors.Is(added.Error(), kerr.InvalidTopicException) {
+			t.Errorf("adding a partition: %v, %v", err, added.Error())
+		}
+		expiring := tiertest.Props{"cleanup.policy": "compact,delete"}
+		if _, err := changeConfigs(c, model.TierTopic, expiring); !errors.Is(err, kerr.InvalidConfig) {
+			t.Errorf("letting its records expire: %v", err)
+		}
+	})
+}
+
+func TestRemoteRecordsStayReadableWithOneOfTwoReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		two := tiertest.Props{"offsets.topic.replication.factor": "2"}
+		c := tiertest.Start(t, 3, two)
+		c.CreateTopic("t", 8, tiertest.Tiered()) // one for each partition of the catalog
+		for partition := range int32(8) {
+			c.Offset("t", partition, tiertest.Earliest)
+		}
+		c.Stop(c.Nodes[0])
+		for partition := range int32(8) {
+			c.Offset("t", partition, tiertest.Earliest)
+		}
 	})
 }
