@@ -73,11 +73,13 @@ func runReadmeBackup(t *testing.T, exe string) {
 	expect(restore, "--execute will fail: ")
 	expect(restore+"--execute || echo refused", "A restore never overwrites data")
 	expect(restore+"--verify", "is intact")
+	expect(restore+"--verify -o json", `"topics":1,`)
+	expect(restore+"-o json", `{"topic":"hello","partition":0,"start":1,"end":2,`)
 	serve(blocks[2])
 	expect("ottla consume hello --end -o '{offset} {value}'", "1 Hello, Kafka\n")
 
 	copyTopic := restore + "--topic hello --as again --execute"
-	expect(copyTopic, "restored hello as again")
+	expect(copyTopic+" -o json", `"start":1,"end":2,`)
 	expect("ottla consume again --end -o '{offset} {value}'", "1 Hello, Kafka\n")
 	expect(copyTopic+" || echo refused", "already exists")
 }

@@ -260,7 +260,7 @@ func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 		warning(c.Err, "the secrets were not decrypted; to check the key, pass properties with ottla.backup.key")
 	}
 	if !c.IsText() {
-		return c.Print(c.Out, newPointRow(p))
+		return c.Print(c.Out, []pointRow{newPointRow(p)})
 	}
 	fmt.Fprintf(c.Out, "restore point %s of %s is intact: %s, %s\n",
 		p.ID, pointTime(p), human.Count(p.Topics, "topic", "topics"), output.Bytes(total))

@@ -115,7 +115,7 @@ func (c *restoreCommand) printPlan(p *restore.Plan) error {
 		t.Tiered += output.Bytes(part.TieredBytes())
 	}
 	if !c.IsText() {
-		return c.Print(c.Out, plan)
+		return c.Print(c.Out, []restorePlan{plan})
 	}
 	printFact(c.Out, "Restore point", describePoint(p.Manifest))
 	if p.Joins {

@@ -90,7 +90,7 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 		plan.Partitions = append(plan.Partitions, newRestoredPartition(part))
 	}
 	if !r.IsText() {
-		return r.Print(r.Out, plan)
+		return r.Print(r.Out, []restorePlan{plan})
 	}
 	printFact(r.Out, "Restore point", describePoint(p))
 	printFact(r.Out, "New topic", fmt.Sprintf("%s at %s, with %s of each partition",
