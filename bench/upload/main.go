@@ -131,12 +131,14 @@ func (t target) await(ctx context.Context, done func(status.Partition) bool) err
 // have caught up, so a backlog cannot hide their cost.
 func (b *bench) produce(ctx context.Context) error {
 	const segmentBytes = 16 * mib
-	configs := []string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("retention.bytes=", 32*segmentBytes)}
-	tiered := append(configs, "remote.storage.enable=true", fmt.Sprint("local.retention.bytes=", 4*segmentBytes))
+	segments := fmt.Sprint("segment.bytes=", segmentBytes)
+	retention := func(segments int) string { return fmt.Sprint("retention.bytes=", segments*segmentBytes) }
 	return b.with(ctx, "produce", func(t target) error {
 		err := errors.Join(
-			t.create(ctx, "plain", partitions, configs[0], fmt.Sprint("retention.bytes=", 4*segmentBytes)),
-			t.create(ctx, "tiered", partitions, tiered...),
+			t.create(ctx, "plain", partitions, segments, retention(4)),
+			t.create(
+				ctx, "tiered", partitions, segments, retention(32), "local."+retention(4), "remote.storage.enable=true",
+			),
 		)
 		if err != nil {
 			return err

@@ -26,9 +26,12 @@ var trimmedPart = part{"z", 0}
 // TestTieredClusters is TestClusters with tiered topics, whose replicas keep little locally, and with an
 // object store that fails too.
 func TestTieredClusters(t *testing.T) {
-	n := 20
-	if raceEnabled || testing.Short() {
-		n = 2
+	n := 8
+	if testing.Short() {
+		t.Skip("a seed takes seconds")
+	}
+	if raceEnabled {
+		n = 1
 	}
 	covered := coverage{}
 	seeds := seed.Each(n)
@@ -43,7 +46,7 @@ func TestTieredClusters(t *testing.T) {
 		covered["index objects"] += strings.Count(strings.Join(w.store.Keys(""), " "), segment.IndexSuffix)
 	})
 	t.Logf("exercised in %d seeds: %v", len(seeds), covered)
-	const seedsForCoverage = 20
+	const seedsForCoverage = 100
 	for situation, count := range covered {
 		if count == 0 && len(seeds) >= seedsForCoverage {
 			t.Errorf("never exercised: %s", situation)

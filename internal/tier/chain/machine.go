@@ -23,6 +23,9 @@ type Machine struct {
 // stored is the latest record of a partition. A record that cannot be decoded makes its partition fail,
 // because a missing chain would look like one without remote data.
 type stored struct {
+	// value is the record until it is first used. A load would otherwise decode every version that
+	// compaction has not removed yet.
+	value []byte
 	chain Chain
 	err   error
 }
@@ -66,8 +69,22 @@ func (m *Machine) Replay(_ model.Offset, _ int64, _ model.Producer, r coord.Reco
 		delete(m.chains, id)
 		return
 	}
-	c, err := Decode(r.Value)
-	m.chains[id] = stored{chain: c, err: err}
+	buffer := m.chains[id].value
+	if buffer == nil {
+		buffer = []byte{} // an empty record must be decoded too, to fail
+	}
+	m.chains[id] = stored{value: append(buffer[:0], r.Value...)}
+}
+
+// get returns the decoded record of a partition.
+func (m *Machine) get(id model.TopicIDPartition) stored {
+	s := m.chains[id]
+	if s.value != nil {
+		s.chain, s.err = Decode(s.value)
+		s.value = nil
+		m.chains[id] = s
+	}
+	return s
 }
 
 // Handle implements coord.Machine. Results have no About, so every response waits until all earlier
@@ -84,7 +101,7 @@ func (m *Machine) Handle(env coord.Env, _ coord.Token, request kmsg.Request, _ c
 	}
 	resp := &Response{}
 	for _, id := range req.Get {
-		s := m.chains[id]
+		s := m.get(id)
 		resp.Chains = append(resp.Chains, Of{ID: id, Chain: s.chain})
 		resp.Err = errors.Join(resp.Err, s.err)
 	}
@@ -105,7 +122,7 @@ func (m *Machine) put(env coord.Env, next Of) coord.Result {
 
 // admit returns an error unless a chain may replace the stored one.
 func (m *Machine) admit(img *image.Image, of Of) error {
-	s := m.chains[of.ID]
+	s := m.get(of.ID)
 	if s.err != nil {
 		return s.err
 	}
@@ -147,8 +164,11 @@ func (m *Machine) remove(img *image.Image, id model.TopicIDPartition) coord.Resu
 
 func (m *Machine) orphans(img *image.Image) []Of {
 	var found []Of
-	for id, s := range m.chains {
-		if _, exists := img.TopicByID(id.ID); !exists && s.err == nil {
+	for id := range m.chains {
+		if _, exists := img.TopicByID(id.ID); exists {
+			continue
+		}
+		if s := m.get(id); s.err == nil {
 			found = append(found, Of{ID: id, Chain: s.chain})
 		}
 	}
