@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -158,5 +159,26 @@ func TestACheckedReaderReturnsOnlyTheDescribedBytes(t *testing.T) {
 		if _, err := m.Checked(bytes.NewReader(bad)).ReadAt(make([]byte, m.Size), 0); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("got %v, want ErrCorrupt", err)
 		}
+	}
+}
+
+// The test data holds a .meta and an .index object in hexadecimal. It must never change.
+func TestObjectsOfVersion1CanBeRead(t *testing.T) {
+	text, err := os.ReadFile("testdata/objects1.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var meta, index []byte
+	if _, err := fmt.Sscanf(string(text), "%x\n%x", &meta, &index); err != nil {
+		t.Fatal(err)
+	}
+	const wantMeta = "&{50 60 700 1000 [{50 0 1000 3735928559}] [{3 50}] [{8 56 70 71}]"
+	m, err := ParseMeta(meta)
+	if err != nil || !strings.HasPrefix(fmt.Sprint(m), wantMeta) || m.Producers[0].TxnStart != 56 {
+		t.Errorf("got %v, %v", m, err)
+	}
+	listed, err := ParseIndex(index)
+	if err != nil || fmt.Sprint(listed) != "[{a 1 50 60 700 1000 2000 16 [{3 50}]}]" {
+		t.Errorf("got %v, %v", listed, err)
 	}
 }
