@@ -3,6 +3,7 @@ package chain_test
 import (
 	"errors"
 	"fmt"
+	"os"
 	"reflect"
 	"slices"
 	"testing"
@@ -150,5 +151,24 @@ func TestEpochsCoverOnlyTheChain(t *testing.T) {
 	want := []chain.EpochStart{{Epoch: 2, Start: 6}, {Epoch: 3, Start: 12}}
 	if got := c.Epochs(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestRecordsOfVersion1CanBeRead(t *testing.T) {
+	text, err := os.ReadFile("testdata/record1.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	index := chain.Entry{Key: "b", Level: 1, Start: 10, End: 30, Bytes: 200, MaxTime: 7, Uploaded: 8, Segments: 2}
+	index.Epochs = []chain.EpochStart{{Epoch: 3, Start: 10}}
+	want := chain.Chain{Version: 5, LeaderEpoch: 4, Generation: 1, Start: 12, End: 30, Entries: []chain.Entry{index}}
+	want.Dropped = []chain.Dropped{{Entry: entry("a", 0, 10), At: 9, IndexOnly: true}}
+	if got, err := chain.Decode(append([]byte{0, 1}, text...)); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+	key := []byte("\x00\x01" + "0123456789abcdef" + "\x00\x00\x01\x02")
+	id, ok := chain.DecodeKey(key)
+	if !ok || string(id.ID[:]) != "0123456789abcdef" || id.Partition != 258 || chain.ShardOf(id, 8) != 0 {
+		t.Errorf("the key decodes to %v, %v, in partition %d", id, ok, chain.ShardOf(id, 8))
 	}
 }
