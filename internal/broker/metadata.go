@@ -106,12 +106,14 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	defer b.applying.Unlock()
 	t := b.topics.Load().clone()
 	entries := b.deleted.apply(img, d)
+	var kept []*Partition
 	for id, change := range d.Topics { // deletions first: a new topic may reuse the name
 		// A delta can span a deletion and an undeletion under another name.
 		if hosted, ok := t.byID.Get(string(id[:])); ok && (change.Deleted || hosted.Name != change.Name) {
-			b.drop(t, hosted, !trash.Gone(img, id))
+			kept = append(kept, b.drop(t, hosted, !trash.Gone(img, id))...)
 		}
 	}
+	b.keepLogs(kept) // of all topics together, so that small topics share disk syncs too
 	for id, change := range d.Topics {
 		topic, ok := img.TopicByID(id)
 		if change.Deleted || !ok {
@@ -264,20 +266,20 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 	b.coord.due = append(b.coord.due, p)
 }
 
-// drop removes a deleted topic, and keeps or deletes its logs.
-func (b *Broker) drop(t *table, topic *Topic, keep bool) {
+// drop removes a deleted topic, and deletes its logs or returns the partitions whose logs are to be kept.
+func (b *Broker) drop(t *table, topic *Topic, keep bool) (kept []*Partition) {
 	t.remove(topic)
 	parts := slices.DeleteFunc(slices.Clone(*topic.parts.Load()), func(p *Partition) bool { return p == nil })
 	for _, p := range parts {
 		b.stop(p, ErrTopicDeleted)
-		if !keep {
+		if keep {
+			kept = append(kept, p)
+		} else {
 			b.deleteLog(p)
 		}
 	}
-	if keep {
-		b.keepLogs(parts)
-	}
 	b.totals.close(topic)
+	return kept
 }
 
 // stop stops a local replica. Waiting requests fail with the given error.

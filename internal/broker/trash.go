@@ -21,10 +21,10 @@ import (
 // When the topic comes back, opening a partition revives its log. When the entry is removed, the logs
 // are erased.
 
-// keptAtOnce is how many logs of a deleted topic are closed concurrently, so that they share disk syncs.
+// keptAtOnce is how many logs of deleted topics are closed concurrently, so that they share disk syncs.
 const keptAtOnce = 64
 
-// keepLogs sets the logs of a deleted topic's stopped partitions aside. The caller must hold b.applying.
+// keepLogs sets the logs of deleted topics' stopped partitions aside. The caller must hold b.applying.
 func (b *Broker) keepLogs(parts []*Partition) {
 	byDir := make(map[*storage.LogDir][]*Partition)
 	for _, p := range parts {
@@ -41,10 +41,12 @@ func (b *Broker) keepLogs(parts []*Partition) {
 				}
 				wg.Wait()
 			}, func() {
+				var ids []model.UUID
 				for _, p := range group {
 					b.openBlocked(p.Name())
+					ids = append(ids, p.Topic.ID)
 				}
-				b.eraseUnneeded(b.Image(), []model.UUID{group[0].Topic.ID})
+				b.eraseUnneeded(b.Image(), slices.Compact(ids))
 			})
 		}
 	}

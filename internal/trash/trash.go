@@ -150,10 +150,10 @@ func Gone(img *image.Image, id model.UUID) bool {
 	return !exists && !Kept(img, id)
 }
 
-// Changed reports whether a delta adds, changes or removes an entry.
+// Changed reports whether a topic starts or stops being kept in a delta.
 func Changed(d *image.Delta) bool {
 	for res := range d.Configs {
-		if _, ok := IDOf(res); ok {
+		if id, ok := IDOf(res); ok && Kept(d.From, id) != Kept(d.To, id) {
 			return true
 		}
 	}

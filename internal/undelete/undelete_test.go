@@ -405,3 +405,20 @@ func TestUndeleteNeedsTheRightsToCreateAndRead(t *testing.T) {
 		c.undelete(trash.UndeleteRequest{Name: "readable"})
 	})
 }
+
+func TestTopicsThatAreDeletedTogetherComeBack(t *testing.T) {
+	run(t, 1, nil, func(t *testing.T, c cluster) {
+		topics := []string{"a", "b", "c"}
+		for _, topic := range topics {
+			c.CreateTopic(topic, 1, nil)
+			c.Produce(topic, 0, 0, 3)
+		}
+		if _, err := c.admin.DeleteTopics(c.Context(), topics...); err != nil {
+			t.Fatal(err)
+		}
+		for _, topic := range topics {
+			c.undelete(trash.UndeleteRequest{Name: topic})
+			c.Expect(topic, 0, 0, 3)
+		}
+	})
+}
