@@ -109,7 +109,7 @@ func (s *Service) claim(t *term, create bool) error {
 	if old.Version > 0 && old.LeaderEpoch > t.epoch {
 		return broker.ErrNotLeader
 	}
-	log := describeLog(t.p.Log())
+	log := describeLog(t.p.Log(), t.epoch)
 	if err := t.leads(); err != nil { // a follower may have truncated the log meanwhile
 		return err
 	}
@@ -129,9 +129,16 @@ func (s *Service) claim(t *term, create bool) error {
 	return nil
 }
 
-func describeLog(l *storage.Log) localLog {
+// describeLog describes the log of the leader of an epoch. The earlier epochs of a log with holes are left
+// out: the batches that stand for lost records do not have those records' epochs, and the chain may hold
+// the only copy.
+func describeLog(l *storage.Log, current model.Epoch) localLog {
+	incomplete := l.Loss() != nil // read first, since a repair may end it by raising the start
 	log := localLog{start: l.StartOffset(), end: l.EndOffset()}
 	for _, e := range l.EpochStarts(math.MaxInt) {
+		if incomplete && model.Epoch(e[0]) < current {
+			continue
+		}
 		log.epochs = append(log.epochs, chain.EpochStart{Epoch: model.Epoch(e[0]), Start: model.Offset(e[1])})
 	}
 	return log

@@ -33,7 +33,7 @@ func divergence(c chain.Chain, log localLog) model.Offset {
 		end = min(end, log.epochs[i].Start)
 	}
 	remote := c.Epochs()
-	if len(remote) == 0 {
+	if len(remote) == 0 || len(log.epochs) == 0 || log.epochs[0].Start >= end { // nothing to compare
 		return end
 	}
 	// Two logs that have the same epoch at an offset are identical up to it (KIP-101).

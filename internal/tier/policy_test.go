@@ -31,6 +31,8 @@ func TestAChainIsCutOnlyWhereTheLogDiverges(t *testing.T) {
 		"only the end of the chain":      {localLog{90, 150, history(5, 90)}, 100},
 		"nothing of the chain":           {localLog{100, 150, history(7, 100)}, 100},
 		"empty at the end of the chain":  {localLog{100, 100, nil}, 100},
+		"holes, so no earlier epochs":    {localLog{0, 150, nil}, 100},
+		"holes, and written to since":    {localLog{0, 150, history(7, 120)}, 100},
 		"shorter":                        {localLog{0, 70, history(3, 0, 5, 50)}, 70},
 		"shorter, and written to since":  {localLog{0, 150, history(3, 0, 5, 50, 7, 70)}, 70},
 		"an epoch that the chain lacks":  {localLog{0, 150, history(3, 0, 4, 40)}, 40},

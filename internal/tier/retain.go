@@ -115,13 +115,15 @@ func (s *Service) watchPending(t *term) error {
 	if err != nil {
 		return err
 	}
-	_, due, err := s.nextUpload(t)
+	next, due, err := s.nextUpload(t)
 	if err != nil {
 		return err
 	}
-	t.noteDue(due)
 	settings := t.p.Topic.Settings()
 	active := segments[len(segments)-1].Base
+	// A transaction that never ends must not fill the disk unnoticed.
+	undecided := next.Size > 0 && next.Base != active && next.End > t.p.Stable()
+	t.noteDue(due || undecided)
 	since, pending := written[active]
 	if !pending || settings.RemoteCopyDisable {
 		return nil

@@ -65,8 +65,11 @@ func (t *term) troubleLocked() (stalled bool, cause string) {
 		}
 	}
 	if !t.dueSince.IsZero() && time.Since(t.dueSince) >= waitingLimit {
-		return true, fmt.Sprintf("no upload has completed for %v; the store may be slow, or the upload quota too low",
-			time.Since(t.dueSince).Round(time.Second))
+		cause = "the store may be slow, the upload quota too low, or the replicas behind"
+		if first, open := t.p.Log().UnstableOffset(); open {
+			cause = fmt.Sprintf("uploads stop before an open transaction, and one began at offset %d", first)
+		}
+		return true, fmt.Sprintf("no upload has completed for %v; %s", time.Since(t.dueSince).Round(time.Second), cause)
 	}
 	// A sweep is retried so rarely that its error would outlast the outage.
 	for _, at := range []step{stepControl, stepUpload, stepIndex, stepDelete} {

@@ -500,3 +500,39 @@ func TestAGapBetweenTheStoreAndTheDiskIsReportedAndKeepsOlderRecords(t *testing.
 		u.Expect("t", 0, 0, int(uploaded))
 	})
 }
+
+func TestALostPartitionDirectoryDoesNotCutTheChain(t *testing.T) {
+	withUploads(t, 1, nil, tiertest.Props{"local.retention.bytes": "-2"}, func(t *testing.T, u uploads) {
+		u.Produce("t", 0, 0, 50)
+		uploaded := u.await("the uploads", func(s status.Partition) bool { return s.PendingBytes <= 16<<10 }).RemoteEnd
+		n := u.Nodes[0]
+		u.Stop(n)
+		u.Start(n)
+		u.Produce("t", 0, 50, 51) // in an epoch that the chain lacks
+		u.Stop(n)
+		if err := n.Disk.RemoveAll(tiertest.DataDir + "/t-0"); err != nil {
+			t.Fatal(err)
+		}
+		u.Store.Inject(objstore.Rule{Op: objstore.OpGet, Delay: 5 * time.Second}) // the claim precedes the repair
+		u.Start(n)
+		time.Sleep(time.Minute)
+		u.expectStored(0, uploaded)
+	})
+}
+
+func TestAHangingTransactionIsReportedAsAStall(t *testing.T) {
+	withUploads(t, 1, tiertest.Props{"transaction.max.timeout.ms": "3600000"}, nil, func(t *testing.T, u uploads) {
+		producer := u.Client(kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour))
+		if err := producer.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		if err := producer.ProduceSync(u.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		u.Produce("t", 0, 1, 60)
+		time.Sleep(16 * time.Minute)
+		if s := u.status(); !s.Stalled || !strings.Contains(s.Error, "open transaction") {
+			t.Errorf("got %+v", s)
+		}
+	})
+}
