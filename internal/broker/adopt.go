@@ -8,7 +8,7 @@ import (
 	"ottla.dev/ottla/internal/tier/chain"
 )
 
-// A leader that was elected uncleanly, or whose disk was replaced, may have less than the object store.
+// A leader that was elected uncleanly, or whose disk has lost data, may have less than the object store.
 // If it accepted writes, they would take the offsets of uploaded records, and those would be dropped. So
 // such a replica first compares its log with the chain, and continues at the chain's end if that is later.
 
@@ -29,7 +29,9 @@ func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
 	if b.chains == nil || !p.Tiered() || r.Epoch == 0 || p.remote.compared == r.Epoch {
 		return false
 	}
-	if !r.Recovering && p.Log().EndOffset() > 0 {
+	// Nothing shows whether an only replica has lost the end of its log while it was down.
+	returnsAlone := len(r.Replicas) == 1 && !p.Role().Leading
+	if !r.Recovering && !returnsAlone && p.Log().EndOffset() > 0 {
 		return false
 	}
 	if p.remote.comparing != r.Epoch && b.ctx.Err() == nil {
