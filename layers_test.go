@@ -142,7 +142,11 @@ var fences = []fence{
 			"streams/formats",
 		"its libraries are too large for the core build",
 	},
-	{"github.com/minio/...", "internal/objstore/s3 connect/s3", "only the S3 back end and the S3 sink use the S3 client"},
+	{
+		"github.com/minio/...",
+		"internal/objstore/s3 connect/s3",
+		"only the S3 back end and the S3 sink use the S3 client",
+	},
 	{
 		module + "/internal/objstore/s3", "cmd/... connect/s3 connect/connectmain ottlas3",
 		"a program that embeds a node must not link the S3 client unless it asks for it",

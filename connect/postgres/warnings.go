@@ -86,8 +86,12 @@ func (t *task) reviewAgain(ctx context.Context) error {
 	// A missing publication is not created again, because the slot could not be read with it.
 	if r.setup != nil && r.server.publication && connect.Errors(r.problems) == nil {
 		if err := t.setUp(ctx, r); err != nil {
-			r.warn("publication.name", "new tables are not published yet, so their rows are missing, and tables that have lost "+
-				"their replica identity are not withdrawn: %v", err)
+			r.warn(
+				"publication.name",
+				"new tables are not published yet, so their rows are missing, and tables that have lost "+
+					"their replica identity are not withdrawn: %v",
+				err,
+			)
 			took = max(took, reviewInterval/reviewShare) // each attempt may stall the stream
 		} else {
 			r = inspect(ctx, t.settings, &t.catalog, true)

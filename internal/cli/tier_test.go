@@ -90,7 +90,7 @@ func checkStoreMetrics(t *testing.T, node *ottla.Node) {
 		slices.Sort(found)
 		return slices.Compact(found)
 	}
-	served := names(string(page) + "ottla_tier_errors_total") // which appears with the first failure
+	served := names(string(page))
 	documented := names(typed(t, "metrics.md") + typed(t, "monitoring/dashboard.json"))
 	if !slices.Equal(served, documented) {
 		t.Errorf("the node serves\n%q, and the manual has\n%q", served, documented)

@@ -44,7 +44,11 @@ func (l *loader) keys() {
 			l.listenerOverride(key, val)
 		case strings.HasPrefix(key, "config.providers."): // read by Resolve
 		case strings.HasPrefix(key, "rsm.config."), strings.HasPrefix(key, "rlmm.config."):
-			l.warn(key, "has no effect: tiered storage is built in and loads no plugin; ottla.tier.url names the store", true)
+			l.warn(
+				key,
+				"has no effect: tiered storage is built in and loads no plugin; ottla.tier.url names the store",
+				true,
+			)
 		case strings.HasPrefix(key, "ottla."), l.misspeltSecurity("", key):
 			if !strings.HasPrefix(key, "ottla.") || looksSecret(key) {
 				val = "[hidden]"

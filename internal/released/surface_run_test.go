@@ -40,12 +40,14 @@ type product struct {
 	shapes  []shape
 	node    *ottla.Node     // the node that has both the broker and controller roles
 	printed map[string]bool // commands that have printed JSON
+	store   string          // the URL of the object store
 }
 
 // runProduct runs a cluster and the CLI to collect the JSON keys, exit codes, metrics and HTTP
 // routes that users depend on.
 func runProduct(t *testing.T, m *module, found *surface) {
 	p := &product{t: t, found: found, shapes: m.without("connect").shapes(), printed: map[string]bool{}}
+	p.store = "file://" + t.TempDir()
 	for _, name := range m.literals(`^OTTLA_[A-Z0-9_]+$`) {
 		t.Setenv(name, "")
 	}
@@ -60,6 +62,7 @@ func runProduct(t *testing.T, m *module, found *surface) {
 	p.records()
 	p.security()
 	p.telemetry()
+	p.longTermStorage()
 	p.cluster()
 	core := m.without("connect|internal/worker|internal/registry|internal/sql")
 	p.metrics("http://"+p.node.HTTPAddr(), core.literals(metricName))
@@ -75,6 +78,10 @@ func (p *product) open(properties string) *ottla.Node {
 		"log.flush.interval.messages":  "9223372036854775807",
 		"broker.heartbeat.interval.ms": "100",
 		"broker.session.timeout.ms":    "120000",
+
+		"ottla.tier.url":                      p.store,
+		"remote.log.storage.system.enable":    "true",
+		"remote.log.manager.task.interval.ms": "100",
 	}
 	for _, kv := range strings.Fields(properties) {
 		key, value, _ := strings.Cut(kv, "=")
@@ -115,7 +122,8 @@ func (p *product) host(line string, more ...string) (cli.Host, string) {
 	args := append(strings.Fields(line), more...)
 	cmd, _, err := cli.Tree(h).Find(args)
 	check(p.t, err)
-	if cmd.Flag("bootstrap-server") != nil && !slices.Contains(args, "-b") {
+	offline := cmd.Name() == "restore" // it uses a cluster only with --as
+	if cmd.Flag("bootstrap-server") != nil && !offline && !slices.Contains(args, "-b") {
 		args = append(args, "--bootstrap-server", p.node.Addr("PLAINTEXT"))
 	}
 	h.Args = args
@@ -282,6 +290,23 @@ func (p *product) telemetry() {
 	resp, err := push.RequestWith(c.ctx, c.kgo)
 	check(p.t, err)
 	c.checkCode("PushTelemetry", resp.ErrorCode)
+}
+
+// longTermStorage runs the commands of tiered storage, backup and undelete.
+func (p *product) longTermStorage() {
+	p.must("topic create archive --config remote.storage.enable=true")
+	p.await("topic describe archive -o json", `"uploads":"ok"`)
+	p.json("cluster backup")
+	p.json("cluster backup --list")
+	p.json("topic describe archive")
+	p.json("storage restore --list", p.store)
+	p.json("storage restore --verify", p.store)
+	p.json("storage restore --set log.dirs="+p.t.TempDir(), p.store)
+
+	p.must("topic create mistake")
+	p.must("topic delete mistake")
+	p.json("topic list --deleted")
+	p.must("topic undelete mistake")
 }
 
 // cluster adds a second broker and stops it, which leaves a partition below its minimum ISR.

@@ -26,6 +26,10 @@ func (s *Service) registerUploadMetrics() {
 		errors: r.Counter("ottla_tier_errors_total",
 			"Number of failed steps of tiered storage: catalog, upload, index, delete or sweep.", "step"),
 	}
+	// A series that appeared with the first failure would show no increase for it.
+	for _, at := range []step{stepControl, stepUpload, stepIndex, stepDelete, stepSweep} {
+		s.counters.errors.WithLabelValues(string(at))
+	}
 	c := r.NewCollector()
 	remote := c.Gauge("ottla_tier_remote_bytes",
 		"Size in bytes of the remote segments of the partitions that this broker leads.", "topic")

@@ -92,12 +92,18 @@ func (w *Worker) Handler() http.Handler {
 		connector + "/tasks/{task}/status":  {"GET": w.either(w.getTaskStatus, w.getJavaTaskStatus)},
 		connector + "/tasks/{task}/restart": {"POST": w.either(w.restartTask, w.restartJavaTask)},
 		connector + "/restart":              {"POST": w.either(w.restartConnector, w.restartJavaConnector)},
-		connector + "/pause":                {"PUT": w.orForward(w.setTarget(store.Paused, http.StatusAccepted), "/pause")},
-		connector + "/resume":               {"PUT": w.orForward(w.setTarget(store.Started, http.StatusAccepted), "/resume")},
-		connector + "/stop":                 {"PUT": w.orForward(w.setTarget(store.Stopped, http.StatusNoContent), "/stop")},
-		connector + "/move":                 {"POST": w.moveConnector},
-		connector + "/topics":               {"GET": w.orForward(w.getTopics, "/topics")},
-		connector + "/topics/reset":         {"PUT": w.orForward(w.resetTopics, "/topics/reset")},
+		connector + "/pause": {
+			"PUT": w.orForward(w.setTarget(store.Paused, http.StatusAccepted), "/pause"),
+		},
+		connector + "/resume": {
+			"PUT": w.orForward(w.setTarget(store.Started, http.StatusAccepted), "/resume"),
+		},
+		connector + "/stop": {
+			"PUT": w.orForward(w.setTarget(store.Stopped, http.StatusNoContent), "/stop"),
+		},
+		connector + "/move":         {"POST": w.moveConnector},
+		connector + "/topics":       {"GET": w.orForward(w.getTopics, "/topics")},
+		connector + "/topics/reset": {"PUT": w.orForward(w.resetTopics, "/topics/reset")},
 		connector + "/offsets": {
 			"GET":    w.orForward(w.getOffsets, "/offsets"),
 			"PATCH":  w.orForward(w.alterOffsets, "/offsets"),
