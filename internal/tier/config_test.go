@@ -102,7 +102,8 @@ func TestTheCatalogCannotBeDestroyed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tiertest.Start(t, 1, nil)
 		c.CreateTopic("t", 1, tiertest.Tiered())
-		c.Offset("t", 0, tiertest.Earliest) // waits for the chain
+		c.Produce("t", 0, 0, 30)
+		awaitUploadsTo(c, 0)
 		adm := c.Admin()
 		if _, err := adm.DeleteTopic(c.Context(), model.TierTopic); !errors.Is(err, kerr.InvalidTopicException) {
 			t.Errorf("deleting it: %v", err)
@@ -124,11 +125,12 @@ func TestRemoteRecordsStayReadableWithOneOfTwoReplicas(t *testing.T) {
 		c := tiertest.Start(t, 3, two)
 		c.CreateTopic("t", 8, tiertest.Tiered()) // one for each partition of the catalog
 		for partition := range int32(8) {
-			c.Offset("t", partition, tiertest.Earliest)
+			c.Produce("t", partition, 0, 30)
+			c.Await("local retention", func() bool { return c.Offset("t", partition, tiertest.EarliestLocal) > 0 })
 		}
 		c.Stop(c.Nodes[0])
 		for partition := range int32(8) {
-			c.Offset("t", partition, tiertest.Earliest)
+			c.Expect("t", partition, 0, 30)
 		}
 	})
 }
