@@ -306,7 +306,9 @@ func groupRecord(typ int16) (key, value coordinatorRecord) {
 func (s *side) showRecord(group string, key, value []byte) string {
 	typ := int16(key[0])<<8 | int16(key[1])
 	size := int(key[2])<<8 | int(key[3])
-	if string(key[4:4+size]) != group {
+	// Kafka cannot undelete a topic, so it has no kept offsets (docs/formats/ottla.md).
+	const keptOffset = 10_080
+	if string(key[4:4+size]) != group || typ == keptOffset {
 		return ""
 	}
 	what := fmt.Sprintf("key %d", typ)

@@ -62,7 +62,7 @@ func (p *logPrinter) coordinator(r *batch.Record) (row CoordinatorRecord, ok boo
 // DecodeCoordinatorRecord decodes a record of a coordinator's internal topic. It sets
 // all fields except Offset and Timestamp. ok is false if the record cannot be decoded.
 func DecodeCoordinatorRecord(topic string, key, value []byte) (row CoordinatorRecord, ok bool) {
-	if len(key) < 2 {
+	if len(key) < 2 || topic == model.TierTopic {
 		return row, false
 	}
 	decodeKey := decodeGroupKey

@@ -25,11 +25,13 @@ import (
 // An offset of an open transaction is kept with its producer ID, and counts once that transaction commits.
 
 const (
-	// keptType is the key type of a kept offset, far from Kafka's types. The key continues with the topic
-	// ID, the partition, the producer ID and the group ID. The value is that of an OffsetCommit record.
+	// keptType is the key type of a kept offset, far from Kafka's types. The key continues with the group
+	// ID, as all of Kafka's keys do: some readers decode that before they look at the type. The topic ID,
+	// the partition and the producer ID follow. The value is that of an OffsetCommit record.
 	keptType = 10_080
-	// keptKeyFixed is the size of the key without the group ID.
-	keptKeyFixed = 2 + 16 + 4 + 8
+	// keptKeyHead and keptKeyTail are the sizes of the key's parts before and after the group ID's bytes.
+	keptKeyHead = 2 + 2
+	keptKeyTail = 16 + 4 + 8
 
 	// noTxn is the producer ID of a kept offset that is committed.
 	noTxn = -1
@@ -47,10 +49,11 @@ type keptKey struct {
 
 func (k keptKey) encode(group string) []byte {
 	key := binary.BigEndian.AppendUint16(nil, keptType)
+	key = binary.BigEndian.AppendUint16(key, uint16(len(group)))
+	key = append(key, group...)
 	key = append(key, k.ID[:]...)
 	key = binary.BigEndian.AppendUint32(key, uint32(k.Partition))
-	key = binary.BigEndian.AppendUint64(key, uint64(k.producer))
-	return append(key, group...)
+	return binary.BigEndian.AppendUint64(key, uint64(k.producer))
 }
 
 func compareKept(a, b keptKey) int {
@@ -76,15 +79,16 @@ type keptOffsets struct {
 
 // replay applies a record of keptType.
 func (x *keptOffsets) replay(at model.Offset, r coord.Record) {
-	if len(r.Key) < keptKeyFixed {
+	tail := len(r.Key) - keptKeyTail
+	if tail < keptKeyHead {
 		return
 	}
 	var k keptKey
-	rest := r.Key[2:]
+	rest := r.Key[tail:]
 	rest = rest[copy(k.ID[:], rest):]
 	k.Partition = int32(binary.BigEndian.Uint32(rest))
 	k.producer = int64(binary.BigEndian.Uint64(rest[4:]))
-	group := string(r.Key[keptKeyFixed:])
+	group := string(r.Key[keptKeyHead:tail])
 	if r.Value == nil {
 		delete(x.groups[group], k)
 		if len(x.groups[group]) == 0 {
