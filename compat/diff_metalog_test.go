@@ -8,8 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/trash"
 )
 
 // metaLog returns the records in __cluster_metadata since the previous call in this run, one line
@@ -129,6 +131,11 @@ func (s *side) showMetadata(value []byte) (string, error) {
 	switch r := r.(type) {
 	case *record.NoOpRecord:
 		return "", nil
+	case *record.ConfigRecord:
+		// Kafka cannot undelete a topic, so it has no entry for a deleted one (docs/formats/ottla.md).
+		if _, ok := trash.IDOf(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName}); ok {
+			return "", nil
+		}
 	case *record.TopicRecord:
 		s.names[r.TopicID] = s.roles.Replace(r.Name)
 	}

@@ -14,7 +14,8 @@ import (
 // connection's later requests start without waiting for it.
 func (c call) serveOperation(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) bool {
 	value, ok := operation.Tagged(&req.UnknownTags)
-	if !ok || c.s.cfg.Operations == nil || c.sender != nil {
+	// Another client might use the tag number for its own purpose.
+	if !ok || !bytes.HasPrefix(value, []byte("{")) || c.s.cfg.Operations == nil || c.sender != nil {
 		return false
 	}
 	value = bytes.Clone(value) // the request's buffer is reused

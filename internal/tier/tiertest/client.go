@@ -199,6 +199,6 @@ func (c *Cluster) Await(what string, done func() bool) {
 		if time.Now().After(deadline) {
 			c.T.Fatalf("timed out waiting for %s", what)
 		}
-		time.Sleep(pollInterval)
+		time.Sleep(pollInterval) //nolint:forbidigo // a polling loop
 	}
 }
