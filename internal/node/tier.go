@@ -55,8 +55,6 @@ func (n *Node) newTier() {
 		Store:      n.store,
 		Catalog:    n.catalog,
 		ClusterID:  n.clusterID,
-		Codecs:     n.codecs,
-		FS:         n.cfg.FS,
 		Operations: &n.operations,
 		Held:       n.backup.Held,
 		Rand:       n.source(),

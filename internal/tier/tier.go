@@ -14,7 +14,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/condition"
 	"ottla.dev/ottla/internal/metric"
@@ -23,7 +22,6 @@ import (
 	"ottla.dev/ottla/internal/operation"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/tier/status"
-	"ottla.dev/ottla/internal/vfs"
 )
 
 // Config holds the dependencies of a Service.
@@ -32,8 +30,6 @@ type Config struct {
 	Store     objstore.Store
 	Catalog   *Catalog
 	ClusterID model.ClusterID
-	Codecs    *batch.Codecs
-	FS        vfs.FS
 	// Operations is the table to which New adds the service's handlers.
 	Operations *operation.Table
 	// Held returns which of the objects a restore point needs. If it is nil, none does.

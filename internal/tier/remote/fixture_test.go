@@ -228,3 +228,15 @@ func (f *fixture) fileBytes() (sum int64) {
 	}
 	return sum
 }
+
+// usage is what the cache has accounted for.
+type usage struct {
+	items                  int
+	disk, memory, metadata int64
+}
+
+func (f *fixture) usage() usage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return usage{items: len(f.items), disk: f.disk.used, memory: f.memory.used, metadata: f.metadata.used}
+}

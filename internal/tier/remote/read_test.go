@@ -243,16 +243,16 @@ func TestCacheStaysWithinItsLimits(t *testing.T) {
 			for from := model.Offset(0); from < 200; from += 10 {
 				f.consume(from, from+10)
 				synctest.Wait()
-				if f.fileBytes() > f.disk.limit || f.memory.used > f.memory.limit {
-					t.Fatalf("%d bytes on disk and %d in memory", f.fileBytes(), f.memory.used)
+				if used := f.usage(); f.fileBytes() > f.disk.limit || used.memory > f.memory.limit {
+					t.Fatalf("%d bytes on disk and %d in memory", f.fileBytes(), used.memory)
 				}
 			}
 			if got := f.store.Counts().BytesGot; got > size+mib {
 				t.Errorf("downloaded %d bytes of %d", got, size)
 			}
 			elapse(keepUnused + 2*sweepInterval)
-			if len(f.items) > 0 || f.fileBytes()+f.disk.used+f.memory.used+f.metadata.used != 0 {
-				t.Errorf("an idle cache has %d items and %d bytes on disk", len(f.items), f.fileBytes())
+			if used := f.usage(); used != (usage{}) || f.fileBytes() != 0 {
+				t.Errorf("an idle cache has %+v and %d bytes on disk", used, f.fileBytes())
 			}
 		})
 	}
