@@ -448,12 +448,12 @@ func TestManyAppendersShareWritesAndKeepTheirOrder(t *testing.T) {
 	if got := len(contents(t, l, 0, 1<<20)); got != appenders*each {
 		t.Fatalf("%d batches", got)
 	}
-	rec.mu.Lock()
-	defer rec.mu.Unlock()
-	if len(rec.flushed) == 0 || slices.Max(rec.flushed) != l.EndOffset() || slices.Max(rec.appended) != l.EndOffset() {
-		t.Fatalf("notifications end at %d and %d, the log at %d",
-			slices.Max(rec.appended), slices.Max(rec.flushed), l.EndOffset())
-	}
+	// The writer notifies after it has reported the results of the appends.
+	eventually(t, "both notifications reach the log end offset", func() bool {
+		rec.mu.Lock()
+		defer rec.mu.Unlock()
+		return slices.Contains(rec.appended, l.EndOffset()) && slices.Contains(rec.flushed, l.EndOffset())
+	})
 }
 
 // Compaction may leave no batch between the log start offset and the end of the first epoch.
