@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
@@ -29,6 +30,8 @@ type binder struct {
 	// current returns a table with the columns that its records have now.
 	current func(Table) (Table, error)
 	whole   syntax.Span // of the query
+	// sample returns the columns of a topic. It is nil unless the client needs types.
+	sample func(topic string) ([]pgcatalog.Column, error)
 	// persistent means that runners will run the query.
 	persistent bool
 	nodes      int // the number of nodes so far, which is also the last ID

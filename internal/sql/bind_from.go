@@ -34,7 +34,7 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	case syntax.Window:
 		n, r = b.window(t, visible)
 	default:
-		n, r = b.topic(t.Name, visible)
+		n, r = b.withSampledColumns(b.topic(t.Name, visible))
 	}
 	r.name = cmp.Or(t.Alias.Text, r.name)
 	r.outputs = b.rename(r.outputs, t.Columns)

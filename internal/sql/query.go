@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
@@ -24,6 +25,10 @@ type Options struct {
 	Registry decode.Registry
 	Now      time.Time // the value of now()
 	Strict   bool
+
+	// Catalog may be nil, and the system catalogs then show no tables.
+	Catalog Catalog
+	Session Session
 
 	Follow      bool
 	Grace, Idle time.Duration // as for engine.Clock
@@ -95,6 +100,9 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		return o.Tables(ctx, topics)
 	})
 	b.current = currentTables(ctx, o)
+	if o.Session.Typed && o.Catalog != nil && s.Kind == syntax.SelectStatement {
+		b.sample = func(topic string) ([]pgcatalog.Column, error) { return o.Catalog.Sample(ctx, topic) }
+	}
 
 	outputs := q.bind(b, s)
 	if b.err != nil {

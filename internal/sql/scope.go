@@ -21,6 +21,8 @@ type relation struct {
 	name    string // "" if it has none
 	outputs []output
 	scan    *scan // nil unless it has pseudo-columns
+	// unlisted is the record of a topic whose outputs come from a sample. Other names are its fields.
+	unlisted *column
 
 	// A join with USING is a relation without a name, which has the columns that a query sees without qualification.
 	// The relations in it are covered: their columns need their names.
@@ -102,6 +104,9 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 		for _, r := range s {
 			if len(pseudo) > 0 && r.scan != nil {
 				found = append(found, ref(r.scan.pseudoColumn(pseudo[0]), at))
+			}
+			if len(pseudo) == 0 && r.unlisted != nil {
+				found = append(found, b.member(ref(r.unlisted, at), name, at))
 			}
 			for _, o := range r.outputs {
 				if len(pseudo) == 0 && o.star && !r.joined { // the relations in the join have the same fields

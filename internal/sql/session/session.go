@@ -34,6 +34,8 @@ type Session struct {
 	Timeout time.Duration
 	// Owner is stored with what the session creates, for information.
 	Owner string
+
+	samples sampleCache
 }
 
 // New returns a session whose clients have the given options.
@@ -62,6 +64,7 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 	c := &call{s, client, o}
 	c.options.Source = c.source()
 	c.options.Tables = c.tables
+	c.options.Catalog = clusterCatalog{c}
 	if o.Now.IsZero() {
 		c.options.Now = time.Now()
 	}

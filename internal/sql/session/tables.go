@@ -3,7 +3,6 @@ package session
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -23,6 +22,10 @@ func (c *call) relations(ctx context.Context) (map[string]catalog.Entry, error) 
 	if err != nil {
 		return nil, err
 	}
+	return c.relationsAmong(ctx, topics)
+}
+
+func (c *call) relationsAmong(ctx context.Context, topics []string) (map[string]catalog.Entry, error) {
 	found, err := c.visibleCatalog(ctx, topics)
 	if err != nil {
 		return nil, err
@@ -37,6 +40,11 @@ func (c *call) relations(ctx context.Context) (map[string]catalog.Entry, error) 
 		}
 	}
 	return all, nil
+}
+
+// isInternal reports whether lists leave out a relation. A query can still read it.
+func isInternal(e catalog.Entry) bool {
+	return e.Kind == plainTopic && (strings.HasPrefix(e.Name, "__") || strings.HasPrefix(e.Name, catalog.Topic))
 }
 
 func textOrNull(s string) value.Value {
@@ -55,7 +63,7 @@ func (c *call) showTables(ctx context.Context, open Opener) error {
 	var rows []value.Row
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		e := all[name]
-		if e.Kind == plainTopic && (strings.HasPrefix(name, "__") || strings.HasPrefix(name, catalog.Topic)) {
+		if isInternal(e) {
 			continue
 		}
 		rows = append(rows, value.Row{
@@ -90,13 +98,9 @@ func (c *call) describe(ctx context.Context, s syntax.Statement, open Opener) er
 	if err != nil {
 		return err
 	}
-	key := t.PrimaryKey
-	if e.Kind == catalog.View {
-		var plan struct{ Key []string }
-		if err := json.Unmarshal(e.Plan, &plan); err != nil {
-			return err
-		}
-		key = plan.Key
+	key, err := keyOf(e, t)
+	if err != nil {
+		return err
 	}
 
 	var rows []value.Row

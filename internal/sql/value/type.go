@@ -26,6 +26,8 @@ type Type struct {
 	widened bool
 	// labels are those of an enum, or of the elements of an array.
 	labels string
+	// vector marks int2vector and oidvector.
+	vector bool
 }
 
 const (
@@ -123,6 +125,7 @@ func (t Type) Element() Type {
 	}
 	t.Name = strings.TrimSuffix(t.Name, arraySuffix)
 	t.Kind = typeNamed(t.Name).Kind
+	t.vector = false
 	if t.IsEnum() {
 		t.Kind = Text
 	}
@@ -219,7 +222,7 @@ func typeNamed(name string) Type {
 	case "jsonb":
 		return TypeJSONB()
 	}
-	return Type{}
+	return catalogTypeNamed(name)
 }
 
 // ParseType reads the name of a type with any modifiers, such as "timestamp(3) with time zone" or "int[]".
@@ -324,6 +327,9 @@ func CommonType(a, b Type) (Type, bool) {
 	}
 	if a.Kind == Text && b.Kind == Text {
 		return commonText(a, b), true
+	}
+	if a.Kind == Bigint && b.Kind == Bigint && (a.isOID() || b.isOID()) {
+		return TypeOID(), true
 	}
 	// In each family, a type converts implicitly to the later ones.
 	for _, family := range [][]Type{

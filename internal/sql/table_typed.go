@@ -1,0 +1,134 @@
+package sql
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/sql/pgcatalog"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// Session is the connection that a query belongs to.
+type Session = pgcatalog.Session
+
+// Catalog has what the system catalogs show of a cluster.
+type Catalog interface {
+	// Relations returns what the user may describe, in the order of the names.
+	Relations(ctx context.Context) ([]pgcatalog.Table, error)
+	// Sample returns the result of SampleTopic, which may be cached.
+	Sample(ctx context.Context, topic string) ([]pgcatalog.Column, error)
+}
+
+// SampleTopic returns the fields of the last records of a topic. A field has the type that a schema gives it, or
+// else the one that holds all its values. Objects, arrays and values of mixed kinds are jsonb.
+func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcatalog.Column, _ error) {
+	d := decode.New(o.Registry, topic)
+	index := map[string]int{}
+	err := readTail(ctx, o.Source, topic, longTail, func(r *kgo.Record) error {
+		p, err := d.Value(r)
+		if decode.IsTemporary(err) {
+			return err
+		}
+		if err != nil || p.Value().Kind != value.Object {
+			return nil
+		}
+		for it := p.Fields(); it.Next(); {
+			i, known := index[it.Name()]
+			if !known && len(columns) == maxColumns {
+				continue
+			}
+			if !known {
+				i = len(columns)
+				name := value.String(it.Name()).Clone().S
+				index[name] = i
+				columns = append(columns, pgcatalog.Column{Name: name})
+			}
+			columns[i].Type = widerType(columns[i].Type, sampledType(it.Value(), p.Schema.Field(it.Name())))
+		}
+		return nil
+	})
+	for i, c := range columns {
+		if !c.Type.Known() { // all values were NULL
+			columns[i].Type = value.TypeJSONB()
+		}
+	}
+	return columns, err
+}
+
+// sampledType returns the type that one value suggests, which is unknown for NULL without a schema.
+func sampledType(v value.Value, schema *decode.Schema) value.Type {
+	if schema != nil {
+		if t, err := value.ParseType(schema.SQLType()); err == nil {
+			return t
+		}
+	}
+	switch v.Kind {
+	case value.Bigint:
+		return value.TypeBigint()
+	case value.Array:
+		return value.TypeJSONB()
+	case value.Timestamp:
+		return value.TypeTimestamptz()
+	}
+	return value.TypeOf(v)
+}
+
+func widerType(a, b value.Type) value.Type {
+	if !a.Known() {
+		return b
+	}
+	if !b.Known() {
+		return a
+	}
+	if common, ok := value.CommonType(a, b); ok {
+		return common
+	}
+	return value.TypeJSONB()
+}
+
+// withSampledColumns gives the relation of a topic or view the columns and types that the catalog shows, if the
+// client needs types. A query can still name the fields that the sample lacks.
+func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
+	isUntyped := func(o output) bool { return !o.col.typ.Known() && o.col.isField() }
+	if b.sample == nil || r.scan == nil || b.err != nil || !slices.ContainsFunc(r.outputs, isUntyped) {
+		return n, r
+	}
+	sampled, err := b.sample(r.scan.topic)
+	if err != nil {
+		b.err = err
+	}
+	if len(sampled) == 0 {
+		return n, r
+	}
+	if r.outputs[0].star {
+		r.unlisted = r.outputs[0].col
+		r.outputs = each(sampled, func(c pgcatalog.Column) output {
+			field := r.scan.field([]syntax.Name{{Text: c.Name, Quoted: true}})
+			field.optional = true
+			return output{name: c.Name, col: field}
+		})
+	}
+
+	converted := &project{base: b.base(r.scan.span), input: n}
+	for i, o := range r.outputs {
+		at := slices.IndexFunc(sampled, func(c pgcatalog.Column) bool { return c.Name == o.name })
+		if at < 0 || !isUntyped(o) {
+			continue
+		}
+		// JSON writes a whole double as an integer, which would be divided as one. Other values are not cast,
+		// because that could silently change one that differs from the sample.
+		if t := sampled[at].Type; t.Kind == value.Double || t.Kind == value.Numeric {
+			r.outputs[i].col = converted.compute(b.castTo(ref(o.col, r.scan.span), t.Unsized()))
+		} else {
+			o.col.typ = t
+		}
+	}
+	if len(converted.exprs) == 0 {
+		return n, r
+	}
+	return converted, r
+}

@@ -1,0 +1,42 @@
+package value
+
+import "strings"
+
+// This file has the types that PostgreSQL's system catalogs use. Their values are integers, text and arrays.
+
+// TypeOID returns oid, the identifier of an object in the catalog.
+func TypeOID() Type { return Type{Kind: Bigint, Name: "oid"} }
+
+// TypeName returns name, the type of identifiers.
+func TypeName() Type { return Type{Kind: Text, Name: "name"} }
+
+// TypeInternalChar returns "char", which holds a code of one character.
+func TypeInternalChar() Type { return Type{Kind: Text, Name: `"char"`} }
+
+// IsObjectReference reports whether t is a type such as regclass: an oid whose text is the name of its object.
+func (t Type) IsObjectReference() bool { return t.Kind == Bigint && strings.HasPrefix(t.Name, "reg") }
+
+// IsVector reports whether t is int2vector or oidvector: an array whose subscripts start at 0.
+func (t Type) IsVector() bool { return t.vector && t.Kind == Array }
+
+// catalogTypeNamed is typeNamed for the types of this file.
+func catalogTypeNamed(name string) Type {
+	switch name {
+	case "oid":
+		return TypeOID()
+	case "name":
+		return TypeName()
+	case `"char"`:
+		return TypeInternalChar()
+	case "regclass", "regtype", "regproc", "regprocedure", "regnamespace", "regrole":
+		return Type{Kind: Bigint, Name: name}
+	case "int2vector":
+		return Type{Kind: Array, Name: smallintName + arraySuffix, vector: true}
+	case "oidvector":
+		return Type{Kind: Array, Name: "oid" + arraySuffix, vector: true}
+	}
+	return Type{}
+}
+
+// isOID reports whether t is oid or a reference to an object.
+func (t Type) isOID() bool { return t == TypeOID() || t.IsObjectReference() }
