@@ -30,8 +30,6 @@ import (
 	"ottla.dev/ottla/internal/clock"
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/image"
 	"ottla.dev/ottla/internal/link"
 	"ottla.dev/ottla/internal/metric"
@@ -46,9 +44,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/tier"
 	"ottla.dev/ottla/internal/tier/backup"
-	"ottla.dev/ottla/internal/tier/chain"
 	"ottla.dev/ottla/internal/tier/remote"
-	"ottla.dev/ottla/internal/undelete"
 	"ottla.dev/ottla/internal/vfs"
 	"ottla.dev/ottla/internal/wire"
 )
@@ -289,104 +285,6 @@ func (n *Node) run(ctx context.Context, name string, f func(context.Context) err
 // Failed returns a channel that receives the error of a component that has failed. The caller must
 // then close the node.
 func (n *Node) Failed() <-chan error { return n.failed }
-
-// startBroker registers the broker and opens its partitions.
-func (n *Node) startBroker(ctx context.Context) error {
-	s := n.cfg.Settings
-	n.authority = n.newAuthority(n.Image)
-	n.broker = broker.New(broker.Config{
-		NodeID:     s.NodeID(),
-		Settings:   s,
-		Memory:     n.cfg.Memory,
-		LogDirs:    n.logDirs,
-		Offline:    n.offline,
-		Codecs:     n.codecs,
-		Controller: n,
-		Operations: &n.operations,
-		Dial:       n.dialBrokers(),
-		Rand:       n.source(),
-		Metrics:    n.metrics,
-		Log:        n.log(brokerLogger),
-		Clock:      n.clock,
-		FirstRun:   !n.clockResumed, // earlier versions wrote no clock file
-		Machines: map[string]func() coord.Machine{
-			model.OffsetsTopic:    n.groups(),
-			model.TxnTopic:        n.transactions(),
-			model.ShareStateTopic: n.shareStates(),
-			model.TierTopic:       chain.NewMachine,
-		},
-		Effect: func(
-			tp model.TopicPartition, epoch model.Epoch, e any,
-		) bool {
-			return n.queue.Effect(tp, epoch, e)
-		},
-		Survey:       func(ctx context.Context, groups []group.Summary) { n.queue.Survey(ctx, groups) },
-		Applied:      n.applied,
-		Reconfigured: n.reconfigured,
-		Progress:     n.cfg.Progress,
-	})
-	n.queue = n.newQueue()
-	n.newTier()
-	n.serveImports()
-	n.link = link.New(link.Config{
-		Registration:    n.registration(),
-		LogDirs:         n.broker,
-		Peers:           n.broker,
-		Controller:      n,
-		Source:          n.route,
-		Follower:        n.broker,
-		Heartbeat:       millis(s.Int(config.BrokerHeartbeatIntervalMs)),
-		FastHeartbeat:   controller.FastHeartbeatInterval,
-		RegisterTimeout: millis(s.Int(config.InitialBrokerRegistrationTimeoutMs)),
-		FailureTimeout:  config.Span(s.Long(config.LogDirFailureTimeoutMs), time.Millisecond),
-		Log:             n.log(linkLogger),
-	})
-	undelete.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
-	run, cancel := context.WithCancel(context.Background())
-	stopQuorum := n.stop
-	n.stop = func() {
-		cancel()
-		stopQuorum()
-	}
-	n.run(run, "link", n.link.Run)
-	n.run(run, "log directory monitor", n.watchLogDirs)
-	if err := n.await(ctx, n.link.Loaded(), "the broker's partitions to open"); err != nil {
-		return err
-	}
-	n.broker.WatchWrites()
-	n.resumeClockFromCluster()
-	if err := n.startTier(run); err != nil {
-		return err
-	}
-	n.run(run, "follower lag monitor", n.broker.WatchFollowers)
-	for _, f := range n.logDirs {
-		n.run(run, "retention and checkpoints in "+f.Path(), func(ctx context.Context) error {
-			return n.broker.Housekeep(ctx, f)
-		})
-		n.run(run, "compaction in "+f.Path(), func(ctx context.Context) error { return n.broker.CleanLogs(ctx, f) })
-		n.run(run, "durable offsets of "+f.Path(), func(ctx context.Context) error {
-			return n.broker.RecordExtents(ctx, f)
-		})
-		n.run(run, "scrub of "+f.Path(), func(ctx context.Context) error { return n.broker.Scrub(ctx, f) })
-	}
-	return nil
-}
-
-// unfence waits until the controller has unfenced the broker and given it its leaderships. It runs
-// before clients are served; otherwise an early client could find no leaders, and no broker on
-// which to create a topic.
-func (n *Node) unfence(ctx context.Context) error {
-	// The controller fences an unfenced broker whose port refuses connections, so listen first.
-	// Connections wait in the backlog for the moment until serve.
-	if err := n.listen(false); err != nil {
-		return err
-	}
-	n.link.Serve()
-	if err := n.await(ctx, n.link.Running(), "the controller to unfence the broker"); err != nil {
-		return err
-	}
-	return n.link.WaitCaughtUp(ctx)
-}
 
 func (n *Node) serve(context.Context) error {
 	// All broker listeners share one receiver: it registers metrics, and its limits are the node's.

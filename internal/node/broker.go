@@ -1,0 +1,130 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/group"
+	"ottla.dev/ottla/internal/link"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/undelete"
+)
+
+// startBroker registers the broker and opens its partitions.
+func (n *Node) startBroker(ctx context.Context) error {
+	n.authority = n.newAuthority(n.Image)
+	n.broker = n.newBroker()
+	n.queue = n.newQueue()
+	n.newTier()
+	n.serveImports()
+	n.link = n.newLink()
+	undelete.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
+	run, cancel := context.WithCancel(context.Background())
+	stopQuorum := n.stop
+	n.stop = func() {
+		cancel()
+		stopQuorum()
+	}
+	n.run(run, "link", n.link.Run)
+	n.run(run, "log directory monitor", n.watchLogDirs)
+	if err := n.await(ctx, n.link.Loaded(), "the broker's partitions to open"); err != nil {
+		return err
+	}
+	n.broker.WatchWrites()
+	n.resumeClockFromCluster()
+	if err := n.startTier(run); err != nil {
+		return err
+	}
+	n.runBrokerTasks(run)
+	return nil
+}
+
+// newBroker builds the broker with its coordinators. It opens no partition yet.
+func (n *Node) newBroker() *broker.Broker {
+	s := n.cfg.Settings
+	return broker.New(broker.Config{
+		NodeID:     s.NodeID(),
+		Settings:   s,
+		Memory:     n.cfg.Memory,
+		LogDirs:    n.logDirs,
+		Offline:    n.offline,
+		Codecs:     n.codecs,
+		Controller: n,
+		Operations: &n.operations,
+		Dial:       n.dialBrokers(),
+		Rand:       n.source(),
+		Metrics:    n.metrics,
+		Log:        n.log(brokerLogger),
+		Clock:      n.clock,
+		FirstRun:   !n.clockResumed, // earlier versions wrote no clock file
+		Machines: map[string]func() coord.Machine{
+			model.OffsetsTopic:    n.groups(),
+			model.TxnTopic:        n.transactions(),
+			model.ShareStateTopic: n.shareStates(),
+			model.TierTopic:       chain.NewMachine,
+		},
+		Effect: func(tp model.TopicPartition, epoch model.Epoch, e any) bool {
+			return n.queue.Effect(tp, epoch, e)
+		},
+		Survey:       func(ctx context.Context, groups []group.Summary) { n.queue.Survey(ctx, groups) },
+		Applied:      n.applied,
+		Reconfigured: n.reconfigured,
+		Progress:     n.cfg.Progress,
+	})
+}
+
+// newLink builds the broker's connection to the controller.
+func (n *Node) newLink() *link.Link {
+	s := n.cfg.Settings
+	return link.New(link.Config{
+		Registration:    n.registration(),
+		LogDirs:         n.broker,
+		Peers:           n.broker,
+		Controller:      n,
+		Source:          n.route,
+		Follower:        n.broker,
+		Heartbeat:       millis(s.Int(config.BrokerHeartbeatIntervalMs)),
+		FastHeartbeat:   controller.FastHeartbeatInterval,
+		RegisterTimeout: millis(s.Int(config.InitialBrokerRegistrationTimeoutMs)),
+		FailureTimeout:  config.Span(s.Long(config.LogDirFailureTimeoutMs), time.Millisecond),
+		Log:             n.log(linkLogger),
+	})
+}
+
+// runBrokerTasks starts the broker's periodic work, which ends with run.
+func (n *Node) runBrokerTasks(run context.Context) {
+	n.run(run, "follower lag monitor", n.broker.WatchFollowers)
+	for _, dir := range n.logDirs {
+		n.run(run, "retention and checkpoints in "+dir.Path(), func(ctx context.Context) error {
+			return n.broker.Housekeep(ctx, dir)
+		})
+		n.run(run, "compaction in "+dir.Path(), func(ctx context.Context) error {
+			return n.broker.CleanLogs(ctx, dir)
+		})
+		n.run(run, "durable offsets of "+dir.Path(), func(ctx context.Context) error {
+			return n.broker.RecordExtents(ctx, dir)
+		})
+		n.run(run, "scrub of "+dir.Path(), func(ctx context.Context) error { return n.broker.Scrub(ctx, dir) })
+	}
+}
+
+// unfence waits until the controller has unfenced the broker and given it its leaderships. It runs
+// before clients are served; otherwise an early client could find no leaders, and no broker on
+// which to create a topic.
+func (n *Node) unfence(ctx context.Context) error {
+	// The controller fences an unfenced broker whose port refuses connections, so listen first.
+	// Connections wait in the backlog for the moment until serve.
+	if err := n.listen(false); err != nil {
+		return err
+	}
+	n.link.Serve()
+	if err := n.await(ctx, n.link.Running(), "the controller to unfence the broker"); err != nil {
+		return err
+	}
+	return n.link.WaitCaughtUp(ctx)
+}
