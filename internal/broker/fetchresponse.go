@@ -115,7 +115,7 @@ func (f *fetcher) followOffsets(it *followed, rp *kmsg.FetchResponseTopicPartiti
 
 // realign handles OFFSET_OUT_OF_RANGE. If the local log ends after the leader's log, realign
 // truncates it. If the local log ends before the leader's log start offset, realign restarts it at
-// that offset.
+// that offset. It does the same for a replica that must be rebuilt (untiered.go).
 func (f *fetcher) realign(it *followed) error {
 	p := it.p
 	end, err := f.leaderOffset(it, -1)
@@ -131,6 +131,13 @@ func (f *fetcher) realign(it *followed) error {
 	}
 	start, err := f.leaderOffset(it, -2)
 	if err != nil {
+		return err
+	}
+	if p.mayRebuild(start) {
+		f.b.cfg.Log.Info("copying the log again, because it starts above the leader's and is no longer tiered",
+			"partition", p.Name().String(), "leader", f.leader, "offset", start, "start", p.Log().StartOffset())
+		err = p.Log().Restart(it.epoch, start)
+		p.lowerHigh()
 		return err
 	}
 	if start <= p.Log().EndOffset() {

@@ -86,6 +86,10 @@ func (p *Partition) Read(r Read) (s Slice) {
 			return s
 		}
 	}
+	if follows && p.mustRebuild(&r, start) {
+		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
+		return s
+	}
 	if r.LastEpoch != model.NoEpoch {
 		p.checkHistory(&r, start, end, &s)
 		if s.Err != nil {

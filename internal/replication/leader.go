@@ -92,6 +92,14 @@ type follower struct {
 	// and not lagging. The high watermark waits for it too; otherwise it could never catch up under
 	// load.
 	member, joining bool
+
+	// evicted is set for an ISR member that must leave the ISR although it keeps up.
+	evicted bool
+}
+
+// newFollower returns the state of a follower that has not fetched yet.
+func newFollower(id model.NodeID) follower {
+	return follower{id: id, offset: model.NoOffset, start: model.NoOffset, broker: -1}
 }
 
 // NewLeader starts a leader epoch. high is the last high watermark that this replica knew.
@@ -209,7 +217,7 @@ func (p *Leader) Propose(now time.Time) (Proposal, bool) {
 	}
 	want := make([]model.NodeID, 0, len(p.state.Replicas))
 	for _, id := range p.state.ISR { // keep the order, which shows operators the order of joining
-		if f := p.follower(id); id == p.self || f != nil && !p.behind(f, now) {
+		if f := p.follower(id); id == p.self || f != nil && !f.evicted && !p.behind(f, now) {
 			want = append(want, id)
 		}
 	}
@@ -320,7 +328,7 @@ func (p *Leader) take(s State, now time.Time) {
 		if id == p.self {
 			continue
 		}
-		f := follower{id: id, offset: model.NoOffset, start: model.NoOffset, broker: -1}
+		f := newFollower(id)
 		if at := slices.IndexFunc(old, func(o follower) bool { return o.id == id }); at >= 0 {
 			f = old[at]
 		}
@@ -330,6 +338,7 @@ func (p *Leader) take(s State, now time.Time) {
 		}
 		f.member = inISR || slices.Contains(p.proposed, id)
 		f.joining = f.joining && !f.member
+		f.evicted = f.evicted && inISR
 		p.followers = append(p.followers, f)
 	}
 }

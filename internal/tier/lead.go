@@ -77,6 +77,9 @@ func (s *Service) loadChain(ctx context.Context, p *broker.Partition) (chain.Cha
 // was switched off, and applies retention.
 func (s *Service) control(t *term) error {
 	tiered := t.p.Tiered()
+	if !tiered {
+		t.p.EvictShortFollower()
+	}
 	// An upload that was under way may commit after the switch.
 	if c := t.p.Chain(); !tiered && t.settled() && (c == nil || len(c.Entries) == 0) {
 		return nil

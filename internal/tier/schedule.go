@@ -40,8 +40,11 @@ type scheduler struct {
 	controls, transfers workQueue
 	quota               copyQuota
 
-	// polling and purging are set while the job of that name runs.
-	polling, purging atomic.Bool
+	// polling, purging and searching are set while the job of that name runs.
+	polling, purging, searching atomic.Bool
+	// searched has the leader epoch in which each untiered partition's chain was last searched for. It
+	// belongs to the searching job.
+	searched map[*broker.Partition]model.Epoch
 	// purgeAfter has the time of the next attempt for each deleted partition. It belongs to the purging job.
 	purgeAfter map[model.TopicIDPartition]time.Time
 
@@ -108,13 +111,19 @@ func waitFor(ctx context.Context, d time.Duration) bool {
 // broker has tiered partitions, and whether any of them waits for its chain.
 func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool) {
 	_, hasCatalog := s.cfg.Broker.Image().Topic(model.TierTopic)
-	var followed []*broker.Partition
+	var followed, untiered []*broker.Partition
 	s.endTerms()
 	for p := range s.cfg.Broker.Partitions() {
 		// A topic that was switched off may still have a chain.
 		switchedOff := hasCatalog && (p.Topic.Settings().RemoteDelete || p.Chain() != nil)
 		role := p.Role()
-		if !p.Tiered() && !switchedOff || role.Dead != nil || p.Log() == nil {
+		if role.Dead != nil || p.Log() == nil {
+			continue
+		}
+		if !p.Tiered() && !switchedOff {
+			if periodic && hasCatalog && role.Leading && !model.InternalTopic(p.Topic.Name) {
+				untiered = append(untiered, p)
+			}
 			continue
 		}
 		tiered = true
@@ -139,6 +148,7 @@ func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool
 	}
 	if periodic && hasCatalog {
 		s.startOnce(&s.work.purging, func() { s.purgeDeleted(ctx) })
+		s.startOnce(&s.work.searching, func() { s.findLeftovers(ctx, untiered) })
 	}
 	return tiered, waiting
 }
