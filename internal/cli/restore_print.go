@@ -208,6 +208,9 @@ func lossOf(p *restore.Plan) []string {
 	if dropped := p.DroppedBrokerConfigs(); len(dropped) > 0 {
 		loss = append(loss, "the dynamic configs of the single brokers "+someNames(dropped))
 	}
+	if lowered := p.LoweredMinInsync(); len(lowered) > 0 {
+		loss = append(loss, "min.insync.replicas is lowered to suit the fewer replicas of "+someNames(lowered))
+	}
 	return loss
 }
 

@@ -90,7 +90,7 @@ func TestNodesThatStartAtOnceAgree(t *testing.T) {
 
 func TestForgottenRestoreIsNotContinued(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: runs in ./test full")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := replace(backedUp(t, nil), 3, nil)
@@ -235,7 +235,7 @@ func TestOldPointExpiresUnlessItIsKept(t *testing.T) {
 
 func TestDynamicQuorumIsRestoredFromTheOldProperties(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: runs in ./test full")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		old := tiertest.Start(t, 3, nil)

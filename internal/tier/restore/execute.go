@@ -64,7 +64,7 @@ func Claim(ctx context.Context, req *Request) (*Plan, error) {
 
 func (p *Plan) claim(ctx context.Context) error {
 	if len(p.Nodes()) == 1 || p.disks.marked == p.Cluster {
-		return nil // there is nobody to agree with, or the claim has already succeeded
+		return nil // there is no other node to agree with, or the claim has already succeeded
 	}
 	store := p.req.Store
 	if err := p.put(ctx, store, p.Node, claimSuffix); err != nil {

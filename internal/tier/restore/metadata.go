@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 
 	"ottla.dev/ottla/internal/controller"
@@ -153,7 +152,16 @@ func (c *converter) replicas(topic string, old []int32) (replicas []int32) {
 			return replicas
 		}
 	}
-	factor := len(old)
+	replicas = make([]int32, c.replicationFactor(topic, len(old)))
+	for i := range replicas {
+		replicas[i] = int32(c.Brokers[(c.placed+i)%len(c.Brokers)])
+	}
+	c.placed++
+	return replicas
+}
+
+// replicationFactor returns the number of replicas of a partition that had the given number.
+func (c *converter) replicationFactor(topic string, factor int) int {
 	if factor >= len(c.oldBrokers) { // the size of the old cluster was the limit
 		wanted := c.ReplicationFactor
 		if model.InternalTopic(topic) {
@@ -161,12 +169,7 @@ func (c *converter) replicas(topic string, old []int32) (replicas []int32) {
 		}
 		factor = max(factor, int(wanted))
 	}
-	replicas = make([]int32, min(factor, len(c.Brokers)))
-	for i := range replicas {
-		replicas[i] = int32(c.Brokers[(c.placed+i)%len(c.Brokers)])
-	}
-	c.placed++
-	return replicas
+	return min(factor, len(c.Brokers))
 }
 
 // config leaves out the configs that refer to the old brokers or to their replica moves.
@@ -179,16 +182,16 @@ func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 		if !exists || !c.restores(r.ResourceName) || needsTiering(r.Name) && !c.Tiering {
 			return nil
 		}
+		if r.Name == minInsyncKey && c.resized() {
+			return c.topicMinInsync(r)
+		}
 	case r.ResourceType != image.BrokerConfig:
 	case r.ResourceName != "":
 		if !slices.Equal(c.Brokers, c.oldBrokers) {
 			return nil
 		}
-	case r.Name == "min.insync.replicas" && c.resized():
-		// The controller copies this from the properties when a cluster is created, and it overrides them.
-		changed := *r
-		changed.Value = new(strconv.Itoa(int(c.MinInsync)))
-		return &changed
+	case r.Name == minInsyncKey && c.resized():
+		return c.clusterMinInsync(r)
 	}
 	return r
 }

@@ -30,7 +30,7 @@ func TestClusterOfAnySizeHasTheSameRecordsAndOffsets(t *testing.T) {
 	for _, size := range [][2]int{{3, 3}, {3, 1}, {1, 3}} {
 		t.Run(fmt.Sprintf("%d to %d", size[0], size[1]), func(t *testing.T) {
 			if testing.Short() && size != [2]int{1, 3} {
-				t.Skip("slow")
+				t.Skip("slow: runs in ./test full")
 			}
 			synctest.Test(t, func(t *testing.T) { restoreRecords(t, size[0], size[1]) })
 		})
@@ -250,7 +250,7 @@ func TestGroupsKeepTheirProgressAndLoseTheirMembers(t *testing.T) {
 
 func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: runs in ./test full")
 	}
 	for name, props := range map[string]tiertest.Props{
 		"in place":        nil,
@@ -299,7 +299,7 @@ func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
 
 func TestSurvivingClusterKeepsWhatARestoredOneReads(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: runs in ./test full")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		old := tiertest.Start(t, 1, tiertest.Props{
@@ -373,7 +373,7 @@ func tryCopy(c *tiertest.Cluster, name, as string, progress restore.Progress) er
 
 func TestTopicIsCopiedIntoARunningCluster(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow")
+		t.Skip("slow: runs in ./test full")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := tiertest.Start(t, 3, nil)

@@ -1,0 +1,82 @@
+package restore
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/record"
+)
+
+// A cluster of another size has other replication factors, and min.insync.replicas must suit them.
+
+const minInsyncKey = "min.insync.replicas"
+
+// fitMinInsync returns min.insync.replicas for a topic whose replication factor changes. A topic that
+// accepted writes with one replica down still does, unless it has only one.
+func fitMinInsync(minInsync, oldFactor, newFactor int) int {
+	if newFactor >= oldFactor {
+		return minInsync
+	}
+	if minInsync < oldFactor {
+		return max(1, min(minInsync, newFactor-1))
+	}
+	return newFactor
+}
+
+// topicMinInsync converts a topic's own min.insync.replicas for a cluster of another size.
+func (c *converter) topicMinInsync(r *record.ConfigRecord) *record.ConfigRecord {
+	topic, _ := c.old.Topic(r.ResourceName)
+	first, ok := topic.Partition(0)
+	if !ok || r.Value == nil {
+		return r
+	}
+	oldFactor := len(first.Replicas) - len(first.Removing)
+	newFactor := c.replicationFactor(topic.Name, oldFactor)
+	if topic.Name == model.TierTopic { // as when a broker creates it
+		return withValue(r, (newFactor+1)/2)
+	}
+	return withValue(r, fitMinInsync(parseMinInsync(*r.Value), oldFactor, newFactor))
+}
+
+// clusterMinInsync converts the cluster-wide min.insync.replicas for a cluster of another size. The
+// controller copies it from the properties when a cluster is created, and it then overrides them. The
+// properties may be those of the old cluster.
+func (c *converter) clusterMinInsync(r *record.ConfigRecord) *record.ConfigRecord {
+	return withValue(r, fitMinInsync(int(c.MinInsync), len(c.oldBrokers), len(c.Brokers)))
+}
+
+func withValue(r *record.ConfigRecord, value int) *record.ConfigRecord {
+	changed := *r
+	changed.Value = new(strconv.Itoa(value))
+	return &changed
+}
+
+// parseMinInsync parses a value that the controller has validated. It returns 1 for an empty one.
+func parseMinInsync(value string) int {
+	n, _ := strconv.Atoi(strings.TrimSpace(value))
+	return max(1, n)
+}
+
+// minInsyncOf returns the min.insync.replicas that the metadata has for a topic.
+func minInsyncOf(img *image.Image, topic string) int {
+	value, own := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})[minInsyncKey]
+	if !own {
+		value = img.Config(image.ConfigResource{Type: image.BrokerConfig})[minInsyncKey]
+	}
+	return parseMinInsync(value)
+}
+
+// LoweredMinInsync returns the sorted names of the topics whose min.insync.replicas is lower in the new
+// cluster.
+func (p *Plan) LoweredMinInsync() (names []string) {
+	for topic := range p.New.Topics() {
+		if minInsyncOf(p.New, topic.Name) < minInsyncOf(p.Old, topic.Name) {
+			names = append(names, topic.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
