@@ -172,6 +172,7 @@ func BenchmarkColdConsumer(tb *testing.B) {
 		"ottla.tier.endpoint":                 server.URL,
 		"ottla.tier.roll.ms":                  "3000",
 		"remote.log.storage.system.enable":    "true",
+		"remote.log.reader.threads":           fmt.Sprint(parallelReads),
 		"remote.log.manager.task.interval.ms": "200",
 		"log.retention.check.interval.ms":     "200",
 		"log.initial.task.delay.ms":           "0",

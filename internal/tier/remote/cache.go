@@ -73,6 +73,13 @@ type request struct {
 	run        int
 }
 
+// with returns the request with the options of how.
+func (q request) with(how request) request {
+	how.key = q.key
+	how.load = q.load
+	return how
+}
+
 // result is the state of an item. If retry is nil, the item is ready.
 type result struct {
 	content

@@ -32,35 +32,39 @@ func offsetOf(m *segment.Meta, block int) model.Offset {
 	return m.Blocks[block].Offset
 }
 
-// locate looks up the chunk that has an offset of the chain. how has the options of its requests.
-func (r *Reader) locate(c *chain.Chain, offset model.Offset, how request) place {
-	get := func(q request) result {
-		how.key = q.key
-		how.load = q.load
-		return r.get(how)
-	}
+// locateSegment looks up the metadata of the segment that has an offset of the chain. how has the options
+// of its requests.
+func (r *Reader) locateSegment(c *chain.Chain, offset model.Offset, how request) place {
 	var at place
 	at.entry, _ = c.Find(offset)
 	for {
 		at.next = at.entry.End
-		at.result = get(r.metadataRequest(at.entry))
+		at.result = r.get(r.metadataRequest(at.entry).with(how))
 		if at.retry != nil {
 			return at
 		}
 		if at.entry.Level == 0 {
-			break
+			at.meta = at.content.meta
+			return at
 		}
 		below, _ := chain.Find(at.listed, offset) // ReadIndex has checked that it covers the entry
 		at.entry = below.Clamp(at.entry.Start, at.entry.End)
 	}
-	at.meta = at.content.meta
+}
+
+// locate is like locateSegment, and also looks up the chunk that has the offset.
+func (r *Reader) locate(c *chain.Chain, offset model.Offset, how request) place {
+	at := r.locateSegment(c, offset, how)
+	if at.retry != nil {
+		return at
+	}
 	block := at.meta.BlockOf(offset)
 	q := r.chunkRequest(at.entry, at.meta, block)
 	if q.key.blocks.first == 0 { // read-ahead may have got only as far as the metadata
 		how.run = max(how.run, at.run)
 	}
 	at.blocks = q.key.blocks
-	at.result = get(q)
+	at.result = r.get(q.with(how))
 	if at.blocks.end < len(at.meta.Blocks) {
 		at.next = min(at.next, offsetOf(at.meta, at.blocks.end))
 	}
@@ -149,27 +153,39 @@ func (r *Reader) discard(at *place, err error) broker.RemoteSlice {
 	return broker.RemoteSlice{Retry: now}
 }
 
-// maxAheadDoublings bounds the read-ahead, which doubles with each chunk read in sequence, at 8 chunks.
-const maxAheadDoublings = 3
+// aheadChunks returns how many chunks are read ahead of a reader that has read run chunks in sequence
+// before the current one. The number grows quickly, because each step costs the latency of a request.
+// It ends above the default of remote.log.reader.threads, since it includes the chunks that have arrived.
+func aheadChunks(run int) int64 {
+	steps := [maxRun + 1]int64{2, 8, 12}
+	return steps[run]
+}
+
+// maxRun is the length at which a run of chunks is no longer counted.
+const maxRun = 2
 
 // readAhead starts to download the chunks after the one that is being read.
 func (r *Reader) readAhead(c *chain.Chain, at *place, localStart model.Offset, how request) {
 	how.ahead = true
-	how.run = min(at.run+1, maxAheadDoublings)
-	next := at.next
+	how.run = min(at.run+1, maxRun)
+	end := min(c.End, localStart)
 	// Downloads end in any order. In a small cache, a later chunk would take the place of the next.
 	capacity := max(1, max(r.disk.limit, r.memory.limit)/2/chunkBytes)
 	if at.retry != nil {
 		capacity-- // for the chunk that the reader waits for
 	}
-	for range min(1<<min(at.run, maxAheadDoublings), capacity) {
-		if next >= min(c.End, localStart) {
+	last := *at
+	for range min(aheadChunks(at.run), capacity) {
+		if last.next >= end {
 			return
 		}
-		later := r.locate(c, next, how)
-		if later.meta == nil && later.entry.Bytes > chunkBytes {
+		last = r.locate(c, last.next, how)
+		if last.meta == nil && last.entry.Bytes > chunkBytes {
 			return // the next chunks are in this entry
 		}
-		next = later.next
+	}
+	// Otherwise all downloads would pause at the next segment, until its metadata has arrived.
+	if at.run == maxRun && last.entry.End < end {
+		r.locateSegment(c, last.entry.End, how)
 	}
 }

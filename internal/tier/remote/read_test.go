@@ -383,22 +383,3 @@ func TestSearchFailures(t *testing.T) {
 		}
 	})
 }
-
-func TestBatches(t *testing.T) {
-	run(t, nil, func(t *testing.T, f *fixture) {
-		used := randomChain(f, rand.New(rand.NewPCG(5, 6)))
-		want := used[50:250]
-		var got []batch.Batch
-		collect := func(b batch.Batch) error {
-			got = append(got, slices.Clone(b))
-			return nil
-		}
-		f.must(Batches(t.Context(), f.store, f.chain, want[0].LastOffset(), used[250].BaseOffset(), collect))
-		if !slices.EqualFunc(got, want, slices.Equal) {
-			t.Errorf("got %d batches, which differ from the %d in the range", len(got), len(want))
-		}
-		if Batches(t.Context(), f.store, f.chain, f.chain.End-1, f.chain.End+1, collect) == nil {
-			t.Error("no error for a range beyond the chain")
-		}
-	})
-}

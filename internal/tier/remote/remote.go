@@ -8,7 +8,7 @@
 //
 // [Reader.Read] never waits for the store. It starts a download that outlives the call, and tells the
 // caller when to try again. A download that fails is repeated after a pause, and only while a reader
-// still wants it. The searches by time and [Batches] block, and bypass the cache of chunks.
+// still wants it. The searches by time block, and bypass the cache of chunks.
 //
 // Objects never change and keys are never reused, so nothing in the cache is ever invalid. All methods
 // are safe for concurrent use. The cache has one lock, which is never held across I/O.

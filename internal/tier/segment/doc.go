@@ -7,5 +7,5 @@
 // partition's chain, which keeps the chain's own record small.
 //
 // Objects are immutable and no key is used twice, so anything read from a store may be cached by key.
-// The codecs are pure. ReadMeta, Resolve, Walk and Find read from a store and keep no state.
+// The codecs are pure. ReadMeta, Resolve and Walk read from a store and keep no state.
 package segment

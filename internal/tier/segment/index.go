@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 
-	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/tier/chain"
 )
@@ -98,21 +97,6 @@ func Within(index chain.Entry, listed []chain.Entry) []chain.Entry {
 func Resolve(ctx context.Context, store objstore.Store, index chain.Entry) ([]chain.Entry, error) {
 	listed, err := ReadIndex(ctx, store, index)
 	return Within(index, listed), err
-}
-
-// Find returns the segment entry that has an offset. ok is false if the chain does not have the offset.
-func Find(
-	ctx context.Context, store objstore.Store, c chain.Chain, offset model.Offset,
-) (e chain.Entry, ok bool, err error) {
-	e, ok = c.Find(offset)
-	for ok && e.Level > 0 {
-		below, err := Resolve(ctx, store, e)
-		if err != nil {
-			return chain.Entry{}, false, err
-		}
-		e, ok = chain.Find(below, offset)
-	}
-	return e, ok, nil
 }
 
 // Walk yields the entries and all below them, depth first and by offset: an index entry precedes what it

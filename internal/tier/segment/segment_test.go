@@ -107,7 +107,7 @@ func TestKeysCanBeParsed(t *testing.T) {
 	}
 }
 
-func TestWalkAndFindDescendThroughClampedIndexes(t *testing.T) {
+func TestWalkDescendsThroughClampedIndexes(t *testing.T) {
 	store := objstore.NewMemory()
 	spill := func(key string, listed ...chain.Entry) chain.Entry {
 		store.Set(key+IndexSuffix, EncodeIndex(listed))
@@ -128,15 +128,13 @@ func TestWalkAndFindDescendThroughClampedIndexes(t *testing.T) {
 	if got, want := walked(), "root:35 a:20 s0:10 s10:20 b:35 s20:30 s30:35"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if e, ok, err := Find(t.Context(), store, c, 34); !ok || err != nil || e.Key != "s30" || e.End != 35 {
-		t.Errorf("got %+v, %v, %v", e, ok, err)
-	}
 	store.Drop("a" + IndexSuffix)
 	if got, want := walked(), "root:35 a:20 true b:35 s20:30 s30:35"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	store.Set("b"+IndexSuffix, EncodeIndex([]chain.Entry{seg(20)}))
-	if _, _, err := Find(t.Context(), store, c, 34); !errors.Is(err, ErrCorrupt) {
+	b := chain.Summarize("b", []chain.Entry{seg(20), seg(30)})
+	if _, err := Resolve(t.Context(), store, b); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("an index that lists too little: %v", err)
 	}
 }
