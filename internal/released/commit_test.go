@@ -13,6 +13,9 @@ import (
 // secondRelease is the first released commit with the journal, change capture, streams and SQL.
 const secondRelease = "eac672c"
 
+// thirdRelease is the first released commit with tiered storage, backups and undelete.
+const thirdRelease = "4cf7c33"
+
 var regenerate = flag.Bool("regenerate", false, "rewrite test data with the program of a released commit")
 
 // onlyToRegenerate skips a test that rewrites test data, unless -regenerate is set.

@@ -193,9 +193,8 @@ type openedNode struct {
 	network *memnet.Network
 }
 
-// openData starts a node with the server.properties and the data in dir.
-// Each start needs its own seed, which determines the incarnation ID.
-func openData(t *testing.T, dir string, seed uint64) *openedNode {
+// settingsIn loads the server.properties in dir, with the data directory in dir.
+func settingsIn(t *testing.T, dir string) *config.Config {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, "server.properties"))
 	check(t, err)
@@ -204,11 +203,19 @@ func openData(t *testing.T, dir string, seed uint64) *openedNode {
 	props["log.dirs"] = filepath.Join(dir, "data")
 	settings, _, err := config.Load(props)
 	check(t, err)
+	return settings
+}
+
+// openData starts a node with the server.properties and the data in dir.
+// Each start needs its own seed, which determines the incarnation ID.
+func openData(t *testing.T, dir string, seed uint64) *openedNode {
+	t.Helper()
 	n := &openedNode{t: t, network: memnet.New()}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	var err error
 	n.node, err = node.Open(ctx, node.Config{
-		Settings: settings, Network: n.network, Dial: n.network.Dialer("127.0.0.1"), Seed: seed,
+		Settings: settingsIn(t, dir), Network: n.network, Dial: n.network.Dialer("127.0.0.1"), Seed: seed,
 		Log: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	check(t, err)
