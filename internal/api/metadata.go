@@ -318,7 +318,7 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 // and a coordinator reads all of it when it loads.
 const (
 	tierPartitions   = 8
-	tierSegmentBytes = 8 << 20
+	tierSegmentBytes = 2 << 20
 )
 
 // internalTopic applies this node's settings for Kafka's internal topics to a creation request.

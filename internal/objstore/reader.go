@@ -60,7 +60,7 @@ func (r *reader) open() (Download, error) {
 	download, err := watch(ctx, r.policy.Timeout, func(ctx context.Context) (Download, error) {
 		download, err := r.backend.Get(ctx, r.key, offset, length)
 		if err == nil {
-			// This also closes the body of an abandoned attempt, and nobody waits for a Close that hangs.
+			// This also closes the body of an abandoned attempt, and no caller waits for a Close that hangs.
 			context.AfterFunc(ctx, func() { _ = download.Body.Close() })
 		}
 		return download, err

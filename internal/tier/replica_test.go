@@ -84,6 +84,7 @@ func TestANewReplicaCopiesOnlyTheTail(t *testing.T) {
 				up := c.Store.Down() // a replica needs only its leader
 				moveTo(c, joined)
 				_, size := segmentFiles(t, joined)
+				t.Logf("copied %d of %d bytes", size, planned.Copied+planned.Remote)
 				if size != planned.Copied || size > int64(records*len(tiertest.Value(0))/10) {
 					t.Errorf("the new replica has copied %d bytes, want the planned %d and under a tenth of all",
 						size, planned.Copied)
@@ -158,16 +159,8 @@ func TestALeaderWithANewDiskContinuesAfterTheStore(t *testing.T) {
 
 func TestACorruptSegmentIsRepairedFromTheStore(t *testing.T) {
 	damages := map[string]func(disk *vfs.Mem, path string) error{
-		"changed bytes": func(disk *vfs.Mem, path string) error {
-			f, err := disk.OpenFile(path, os.O_RDWR, 0)
-			if err != nil {
-				return err
-			}
-			defer f.Close()
-			_, err = f.WriteAt([]byte("corrupt"), 5000)
-			return err
-		},
-		"deleted file": func(disk *vfs.Mem, path string) error { return disk.Remove(path) },
+		"changed bytes": overwrite,
+		"deleted file":  func(disk *vfs.Mem, path string) error { return disk.Remove(path) },
 	}
 	for name, damage := range damages {
 		t.Run(name, func(t *testing.T) {
@@ -186,17 +179,52 @@ func testRepair(t *testing.T, damage func(disk *vfs.Mem, path string) error) {
 	n := c.Nodes[0]
 	c.Stop(n)
 	paths, _ := segmentFiles(t, n)
-	read := func() string {
-		data, err := vfs.ReadFile(n.Disk, paths[1], 1<<20)
-		return fmt.Sprint(data, err)
-	}
-	intact := read()
+	intact := contents(n, paths[1])
 	if err := damage(n.Disk, paths[1]); err != nil {
 		t.Fatal(err)
 	}
 	c.Start(n)
 	c.Expect("t", 0, 0, 100)
-	c.Await("the repair", func() bool { return read() == intact })
+	c.Await("the repair", func() bool { return contents(n, paths[1]) == intact })
 	defer c.Store.Down()()
 	c.Expect("t", 0, 0, 100)
+}
+
+func TestASegmentThatIsCorruptedInUseIsServedFromTheStore(t *testing.T) {
+	withUploads(t, 1, nil, tiertest.Props{"local.retention.bytes": "-2"}, func(t *testing.T, u uploads) {
+		u.Produce("t", 0, 0, 100)
+		awaitUploadsTo(u.Cluster, 80)
+		n := u.Nodes[0]
+		u.Stop(n) // only records that this process has not written are checked when they are read
+		u.Start(n)
+		u.Expect("t", 0, 0, 100)
+		path := localSegments(t, n)[1]
+		intact := contents(n, path)
+		if err := overwrite(n.Disk, path); err != nil {
+			t.Fatal(err)
+		}
+		gets := u.Store.Counts().Gets
+		u.Expect("t", 0, 0, 100)
+		if u.Store.Counts().Gets == gets {
+			t.Error("the consumer's records did not come from the store")
+		}
+		u.Await("the repair", func() bool { return contents(n, path) == intact })
+	})
+}
+
+// overwrite corrupts a few bytes in the second batch of a segment.
+func overwrite(disk *vfs.Mem, path string) error {
+	f, err := disk.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = f.WriteAt([]byte("corrupt"), 5000)
+	return err
+}
+
+// contents returns the bytes of a file, or the error of reading it, as text.
+func contents(n *tiertest.Node, path string) string {
+	data, err := vfs.ReadFile(n.Disk, path, 1<<20)
+	return fmt.Sprint(data, err)
 }

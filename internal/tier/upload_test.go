@@ -337,7 +337,7 @@ func TestDeleteRecordsMovesTheStartAtOnce(t *testing.T) {
 	})
 }
 
-func TestSwitchingOffDeletesAndOnBeginsAnew(t *testing.T) {
+func TestSwitchingOffDeletesAndOnBeginsAGeneration(t *testing.T) {
 	withUploads(t, 3, nil, nil, func(t *testing.T, u uploads) {
 		u.Produce("t", 0, 0, 50)
 		first := u.drained()

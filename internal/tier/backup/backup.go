@@ -3,7 +3,7 @@
 // Every broker with an object store has a Service. The unfenced broker with the lowest ID coordinates: it
 // keeps the schedule, and leads all brokers through the steps of a point.
 //
-//  1. It stores a marker. While a marker exists, nobody deletes objects.
+//  1. It stores a marker. While a marker exists, no broker deletes objects.
 //  2. Prepare: each broker pins the partitions that it leads, and reads the chains of the tiered ones.
 //  3. Freeze and thaw: each broker stops acknowledgements and high watermarks, and notes the log ends. Once
 //     all have stopped, all go on. Whatever a client knew at that instant is below those ends, and nothing

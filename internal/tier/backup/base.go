@@ -71,7 +71,7 @@ func (s *session) loadBase(
 	if len(b.sizes) == 0 {
 		return b, nil
 	}
-	// Without this listing, an object that somebody has deleted would be missing from all later points.
+	// Without this listing, an object that was deleted by mistake would be missing from all later points.
 	root := point.DataPrefix(cfg.ClusterID)
 	for object, err := range cfg.Store.List(ctx, root) {
 		if err != nil {

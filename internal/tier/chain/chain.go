@@ -31,7 +31,7 @@ type Chain struct {
 	LeaderEpoch model.Epoch `json:"leader_epoch"`
 	// FirstEpoch is the epoch of the leader that committed the first version.
 	FirstEpoch model.Epoch `json:"first_epoch,omitempty"`
-	// Generation counts how often the chain was begun anew. Within one generation Start never decreases.
+	// Generation counts how often the chain was restarted. Within one generation Start never decreases.
 	Generation int32 `json:"generation"`
 	// Start is the log start offset of the partition, and End the first offset that is not uploaded.
 	// They are equal if there are no entries.
