@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/bench/rig"
+	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/operation"
 	"ottla.dev/ottla/internal/tier/status"
 )
@@ -210,7 +211,13 @@ func (b *bench) grow(ctx context.Context) error {
 			if err := t.await(ctx, func(p status.Partition) bool { return p.LocalBytes <= segmentBytes }); err != nil {
 				return err
 			}
-			if err := b.restart(ctx, t, segments); err != nil {
+			if err := b.restart(ctx, t, fmt.Sprint(segments, " remote segments, just uploaded")); err != nil {
+				return err
+			}
+			if err := t.awaitCompaction(ctx); err != nil {
+				return err
+			}
+			if err := b.restart(ctx, t, fmt.Sprint(segments, " remote segments, after compaction")); err != nil {
 				return err
 			}
 		}
@@ -218,8 +225,32 @@ func (b *bench) grow(ctx context.Context) error {
 	})
 }
 
+// catalogBytes returns the size of __ottla_tier, which a broker reads when it starts.
+func (t target) catalogBytes(ctx context.Context) (size int64, err error) {
+	brokers, err := kadm.NewClient(t.client).DescribeAllLogDirs(ctx, nil)
+	brokers.Each(func(dir kadm.DescribedLogDir) {
+		for _, partition := range dir.Topics[model.TierTopic] {
+			size += partition.Size
+		}
+	})
+	return size, err
+}
+
+// awaitCompaction waits until the log cleaner, with its default settings, has compacted __ottla_tier. Until
+// then, the topic has a record for each upload.
+func (t target) awaitCompaction(ctx context.Context) error {
+	const compacted = 2*mib + mib/4 // the active segment, and a few records before it
+	return t.Poll(ctx, func() error {
+		size, err := t.catalogBytes(ctx)
+		if err == nil && size > compacted {
+			return fmt.Errorf("%s still has %d bytes", model.TierTopic, size)
+		}
+		return err
+	})
+}
+
 // restart prints the medians of the time from exec until the remote state is loaded, and of the memory then.
-func (b *bench) restart(ctx context.Context, t target, segments int) error {
+func (b *bench) restart(ctx context.Context, t target, label string) error {
 	var times []time.Duration
 	var memory []int64
 	for range b.pairs {
@@ -237,7 +268,11 @@ func (b *bench) restart(ctx context.Context, t target, segments int) error {
 	}
 	slices.Sort(times)
 	slices.Sort(memory)
-	fmt.Printf("%d remote segments: ready after %v, %d MiB resident\n",
-		segments, times[len(times)/2].Round(time.Millisecond), memory[len(memory)/2]/mib)
+	catalog, err := t.catalogBytes(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("%s: ready after %v, %d MiB resident, %.1f MiB in %s\n", label,
+		times[len(times)/2].Round(time.Millisecond), memory[len(memory)/2]/mib, float64(catalog)/mib, model.TierTopic)
 	return nil
 }

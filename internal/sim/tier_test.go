@@ -27,10 +27,7 @@ var trimmedPart = part{"z", 0}
 // object store that fails too.
 func TestTieredClusters(t *testing.T) {
 	n := 8
-	if testing.Short() {
-		t.Skip("a seed takes seconds")
-	}
-	if raceEnabled {
+	if testing.Short() || raceEnabled {
 		n = 1
 	}
 	covered := coverage{}
