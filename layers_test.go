@@ -26,7 +26,7 @@ const module = "ottla.dev/ottla"
 //
 // "x/..." covers x and all packages below it; the longest matching pattern wins.
 const layers = `
-internal/model internal/iolock internal/logwriter internal/textfile internal/human internal/java internal/connectstatus
+internal/model internal/iolock internal/logwriter internal/textfile internal/human internal/timetext internal/java internal/connectstatus
 internal/config internal/feature internal/condition
 internal/sql/sqlstate internal/tier/status
 internal/sql/value
@@ -82,7 +82,7 @@ internal/model internal/config internal/feature internal/condition
 internal/batch internal/record internal/image internal/quota
 internal/controller internal/replication internal/tier/chain internal/trash
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
-internal/security/acl internal/security/token internal/plot internal/human
+internal/security/acl internal/security/token internal/plot internal/human internal/timetext
 internal/engine internal/sql/syntax internal/sql/sqlstate internal/sql/value internal/connectstatus internal/sql/exact internal/sql/function
 internal/engine/topology internal/engine/task internal/engine/driver
 `
