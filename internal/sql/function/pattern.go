@@ -2,6 +2,8 @@ package function
 
 import (
 	"regexp"
+	"regexp/syntax"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -206,14 +208,23 @@ func appendReplacement(dst []byte, template, s string, at []int) []byte {
 	return dst
 }
 
-// compileRegexp lets a dot match a newline, as PostgreSQL does.
+// compileRegexp lets a dot match a newline and prefers the longest match, as PostgreSQL does.
 func compileRegexp(pattern string) (*regexp.Regexp, error) {
 	re, err := regexp.Compile("(?s)" + pattern)
 	if err != nil {
 		return nil, argumentErrorf("invalid pattern: %.200s",
 			strings.Replace(strings.TrimPrefix(err.Error(), "error parsing regexp: "), "(?s)", "", 1))
 	}
+	tree, err := syntax.Parse(pattern, syntax.Perl)
+	if err == nil && !hasLazyQuantifier(tree) {
+		re.Longest()
+	}
 	return re, nil
+}
+
+// hasLazyQuantifier reports whether a pattern has a non-greedy quantifier, which Regexp.Longest would ignore.
+func hasLazyQuantifier(tree *syntax.Regexp) bool {
+	return tree.Flags&syntax.NonGreedy != 0 || slices.ContainsFunc(tree.Sub, hasLazyQuantifier)
 }
 
 // submatches returns the groups of the first match, or the whole match if the pattern has none.
