@@ -161,6 +161,7 @@ func (s *scan) request(q *Query) Request {
 		Since:       s.since,
 		Follow:      q.options.Follow,
 		Whole:       s.table != nil && s.table.Debezium,
+		Latest:      s.upserts && s.lastOffset == math.MaxInt64,
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 type Source interface {
 	Topics(ctx context.Context) ([]string, error)
 	// Open starts to read committed records. The history of a topic ends at the same offsets for all
-	// its readers.
+	// its readers, apart from what Request.Latest adds.
 	Open(ctx context.Context, r Request) (Reader, error)
 }
 
@@ -24,6 +24,9 @@ type Request struct {
 	Follow                  bool  // continue after the history
 	Tail                    int64 // if positive, only so many offsets at the end of each partition's history
 	Whole                   bool  // the result depends on all records that the topic has had
+	// Latest means that the result needs the last record of each key. The history then grows while
+	// it is read, if compaction may have replaced its records with newer ones.
+	Latest bool
 }
 
 // Reader reads the partitions of a topic. It is not safe for concurrent use.

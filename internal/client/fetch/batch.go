@@ -47,6 +47,15 @@ const (
 // 0.11. Only a Decoder reads such a batch, and verifies its checksum.
 func (b Batch) Legacy() bool { return b.Data[magicAt] < currentMagic }
 
+// lacksRecordsFrom reports whether an offset between a position and the end of the batch may have no record.
+func (b Batch) lacksRecordsFrom(position int64) bool {
+	if b.Legacy() {
+		return true // the header has no count
+	}
+	base := int64(b.Data.BaseOffset())
+	return position < base || int64(b.Data.Count()) < b.Next-base
+}
+
 // Records iterates over the records of the batch without allocating them, as batch.Codecs.Records
 // does. It fails with batch.ErrTooLarge once they decompress to more than maxBytes; 0 means 2 GiB.
 // The caller skips the records below its position.
@@ -111,6 +120,7 @@ func (r *Result) split(p *kmsg.FetchResponseTopicPartition, opts *Options) {
 		if b.Next <= r.Cursor.offset {
 			continue
 		}
+		r.Compacted = r.Compacted || b.lacksRecordsFrom(r.Cursor.offset)
 		r.Cursor.advance(b.Next, epoch)
 		if wanted {
 			r.Batches = append(r.Batches, b)

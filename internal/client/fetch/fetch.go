@@ -120,6 +120,8 @@ type Result struct {
 	// From is the offset that was fetched.
 	From    int64
 	Batches []Batch
+	// Compacted reports that compaction may have removed some of the offsets that the result covers.
+	Compacted bool
 	// HighWatermark and LastStable are the leader's offsets, or -1 if it did not report them.
 	HighWatermark, LastStable int64
 	// If Err is set, there are no records. See Retriable, and "Lost records" in the package comment.

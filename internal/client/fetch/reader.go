@@ -63,6 +63,8 @@ type Update struct {
 	Fetched bool
 	// Advanced reports whether the position has moved forward.
 	Advanced bool
+	// Compacted reports that compaction may have removed some of the offsets that the position has passed.
+	Compacted bool
 	// HighWatermark is the leader's, or -1.
 	HighWatermark int64
 	// AtEnd reports that the position was at the high watermark at some time during this poll.

@@ -156,6 +156,7 @@ func (p *partition) apply(result *Result, records []*kgo.Record, isolation Isola
 		Records:       records,
 		Fetched:       true,
 		Advanced:      result.Advanced(),
+		Compacted:     result.Compacted,
 		HighWatermark: result.HighWatermark,
 		Err:           result.Err,
 	}

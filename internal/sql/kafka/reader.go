@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -26,12 +27,14 @@ const (
 type reader struct {
 	sql.Request
 	timeout     time.Duration
+	topic       *fetch.Topic
 	fetcher     *fetch.Reader
 	closeClient func()
+	extension   extension
 
-	// The extent of the query when it started.
+	// The extent of the query. Only total changes, and Extent reads it during a poll.
 	selected, counted int
-	total             int64
+	total             atomic.Int64
 
 	partitions map[int32]*partition
 	warnings   []string // for the next poll
@@ -41,6 +44,7 @@ type partition struct {
 	name         string // such as orders-2
 	start, end   int64  // of the history
 	started      bool   // a fetch has covered some offsets
+	position     fetch.Position
 	failingSince time.Time
 	warned       bool // about the current failure
 }
@@ -57,6 +61,7 @@ func (r *reader) start(topic *fetch.Topic) {
 	if r.Follow {
 		cfg.MetadataAge = metadataAge
 	}
+	r.topic = topic
 	r.fetcher = fetch.NewReader(topic, cfg)
 }
 
@@ -66,18 +71,22 @@ func (r *reader) selectRange(id int32) (fetch.Range, bool) {
 	if p == nil && r.Follow && r.Partition(id) {
 		p = r.newPartition(id)
 	}
-	switch {
-	case p == nil:
+	if p == nil {
 		return fetch.Range{}, false
-	case r.Follow:
-		return fetch.Range{From: fetch.At(p.start), To: fetch.NoEnd}, true
 	}
-	return fetch.Range{From: fetch.At(p.start), To: p.end}, true
+	bounds := fetch.Range{From: fetch.At(p.start), To: p.end}
+	if r.Follow {
+		bounds.To = fetch.NoEnd
+	}
+	if p.position.Offset == p.start && p.started {
+		bounds.From = p.position // with the epoch, so that a truncation is still detected
+	}
+	return bounds, true
 }
 
 // Extent implements sql.Reader.
 func (r *reader) Extent() (selected, partitions int, offsets int64) {
-	return r.selected, r.counted, r.total
+	return r.selected, r.counted, r.total.Load()
 }
 
 // Close implements sql.Reader.
@@ -106,6 +115,8 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 				return f, err
 			}
 		}
+		p.position = u.Position
+		r.extension.needed = r.extension.needed || u.Compacted
 		f.Records = append(f.Records, u.Records...)
 		f.Remaining += max(0, p.end-u.Position.Offset)
 		f.Partitions = append(f.Partitions, sql.PartitionState{
@@ -113,6 +124,12 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 			Active: len(u.Records) > 0,
 			AtEnd:  u.AtEnd,
 		})
+	}
+	if f.Remaining == 0 && r.Latest && !r.Follow {
+		f.Remaining, err = r.extend(ctx)
+		if err != nil {
+			return f, err
+		}
 	}
 	if len(updates) == 0 && r.Follow {
 		// None of the selected partitions exists yet, so the fetcher has not waited.

@@ -19,7 +19,6 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/sql"
 )
 
@@ -33,7 +32,7 @@ type Source struct {
 	// Timeout limits a request, and how long a query over history retries a partition.
 	Timeout time.Duration
 
-	ends map[model.TopicPartition]int64 // of the history
+	ends historyEnds
 }
 
 // Topics returns the names of the topics that the user may describe.
@@ -64,6 +63,7 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	cluster.Any = s.Client // it is already connected, and a reader without records never needs its own
 	topic := fetch.NewTopic(cluster, req.Topic)
 	r := &reader{Request: req, timeout: s.Timeout, closeClient: client.Close, partitions: map[int32]*partition{}}
+	r.extension = s.newExtension(r)
 	if err := s.findHistory(ctx, r, topic); err != nil {
 		client.Close()
 		return nil, err
@@ -102,9 +102,10 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 	if err != nil {
 		return err
 	}
+	ends := s.ends.pin(r.Topic, 0, offsets.lastStable)
 	var blocked int64
 	for id, p := range r.partitions {
-		p.end = s.pinEnd(model.TopicPartition{Topic: r.Topic, Partition: id}, offsets.lastStable[id])
+		p.end = ends[id]
 		first := max(r.FirstOffset, offsets.since[id])
 		if r.Tail > 0 {
 			first = max(first, p.end-r.Tail)
@@ -115,7 +116,7 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 		} else {
 			blocked += max(0, offsets.highWatermark[id]-offsets.lastStable[id])
 		}
-		r.total += max(0, p.end-p.start)
+		r.total.Add(max(0, p.end-p.start))
 	}
 	if r.Whole {
 		r.warnOfDeleted(offsets.logStart)
@@ -137,18 +138,6 @@ func (r *reader) warnOfDeleted(logStart map[int32]int64) {
 			return
 		}
 	}
-}
-
-// pinEnd returns the end of a partition's history. The first one that a query sees applies to all its
-// readers, so that both sides of a self-join have the same records.
-func (s *Source) pinEnd(tp model.TopicPartition, lastStable int64) int64 {
-	if s.ends == nil {
-		s.ends = map[model.TopicPartition]int64{}
-	}
-	if _, known := s.ends[tp]; !known {
-		s.ends[tp] = lastStable
-	}
-	return s.ends[tp]
 }
 
 // listedOffsets are the offsets of a topic, by partition. since is nil if the query has no lower bound in time.
