@@ -56,17 +56,18 @@ func (b *Broker) serveSeed(_ context.Context, _ operation.Caller, req seedReques
 	if _, used := b.Image().Topic(model.TierTopic); used && !p.StartKnown() {
 		return seed{}, ErrChainUnknown
 	}
-	first := p.seedSegments()[0]
-	if start := p.Log().StartOffset(); start > first.Base {
+	base := p.seedSegments()[0].Base
+	start := max(base, p.Log().StartOffset()) // a repair may have moved the local start into the segment
+	if p.StartOffset() > base {
 		// DeleteRecords has moved the start into the segment. As without tiering, the state of the
 		// producers of deleted records is not copied.
 		return seed{Start: start, Producers: format.AppendSnapshot(nil, nil)}, nil
 	}
-	producers, err := p.Log().ProducersAt(first.Base)
+	producers, err := p.Log().ProducersAt(start)
 	if err != nil {
 		return seed{}, err
 	}
-	return seed{Start: first.Base, Producers: format.AppendSnapshot(nil, producers)}, nil
+	return seed{Start: start, Producers: format.AppendSnapshot(nil, producers)}, nil
 }
 
 // seedSegments returns the leader's segments that a new replica copies, of which there is at least one.

@@ -185,6 +185,7 @@ func logConfig(t config.Topic, producerExpireMs int64) storage.LogConfig {
 		ProducerExpireMs: producerExpireMs,
 		DeleteDelayMs:    explicitZero(t.FileDeleteDelayMs),
 		Compact:          t.Compact,
+		Tiered:           t.RemoteStorage,
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -13,11 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/operation"
 	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/tier/segment"
 	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/vfs"
 )
 
 // trimmedPart is the tiered partition whose records are deleted while it is written.
@@ -27,11 +31,13 @@ var trimmedPart = part{"z", 0}
 // object store that fails too.
 func TestTieredClusters(t *testing.T) {
 	n := 8
+	regressions := []uint64{49, 117, 295} // a replica forgot the producers' batches that were only in the store
 	if testing.Short() || raceEnabled {
 		n = 1
+		regressions = nil
 	}
 	covered := coverage{}
-	seeds := seed.Each(n)
+	seeds := seed.Each(n, regressions...)
 	runSeeds(t, seeds, func(w *world) {
 		w.enableTiering()
 		w.simulate()
@@ -218,7 +224,7 @@ func (w *world) checkUploads() {
 // uploads, since only committed records are ever uploaded.
 func (w *world) compareTiered(p part, topicID string) {
 	first := map[int64][]byte{}
-	compare := func(where string, data []byte) {
+	compare := func(where string, data []byte, start model.Offset) {
 		for len(data) > 0 {
 			size, err := batch.Peek(data)
 			if err != nil || size > len(data) {
@@ -227,6 +233,9 @@ func (w *world) compareTiered(p part, topicID string) {
 			}
 			b := batch.Batch(data[:size])
 			data = data[size:]
+			if b.Count() == 0 && b.NextOffset() <= start {
+				continue // stands for corrupt records that a repair has left to the store
+			}
 			offset := int64(b.BaseOffset())
 			if other, ok := first[offset]; ok && !bytes.Equal(other, b) {
 				w.violation("S7: %s: %s has another batch at offset %d", p, where, offset)
@@ -237,13 +246,28 @@ func (w *world) compareTiered(p part, topicID string) {
 	for _, key := range w.store.Keys("") {
 		if strings.Contains(key, fmt.Sprintf("/%s/%d/", topicID, p.p)) && strings.HasSuffix(key, segment.LogSuffix) {
 			data, _ := w.store.Bytes(key)
-			compare(key, data)
+			compare(key, data, 0)
 		}
 	}
 	for _, h := range w.hosts {
 		data, _ := h.bytes(p)
-		compare(h.name, data)
+		compare(h.name, data, h.savedStart(p))
 	}
+}
+
+// savedStart returns the local start of a partition that the checkpoints of a stopped node have, or 0.
+func (h *host) savedStart(p part) (start model.Offset) {
+	const maxCheckpoint = 1 << 20
+	for dir := range strings.SplitSeq(h.w.props["log.dirs"], ",") {
+		text, err := vfs.ReadFile(h.disk, path.Join(dir, format.StartName), maxCheckpoint)
+		if err != nil {
+			continue
+		}
+		if starts, err := format.ParseOffsets(text); err == nil {
+			start = max(start, starts[model.TopicPartition{Topic: p.topic, Partition: p.p}])
+		}
+	}
+	return start
 }
 
 // verifyTiering stops all nodes, after the checks that need them.

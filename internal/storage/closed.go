@@ -183,8 +183,8 @@ func (l *Log) confirmCorruption(ctx context.Context, v view, cause error) error 
 	return fmt.Errorf("reading segment %d of %s: %w", v.s.base, l.dir, cause)
 }
 
-// producersAt returns the producer state at a segment boundary. A roll leaves a snapshot there. If
-// that is missing or corrupt, the log is replayed from an earlier one.
+// producersAt returns the producer state before the offset end. A roll leaves a snapshot at each segment
+// boundary. Without a valid one, the log is replayed from an earlier one.
 func (l *Log) producersAt(end model.Offset) ([]format.ProducerEntry, error) {
 	if entries, ok, err := l.readSnapshot(end); ok || err != nil {
 		return entries, err
@@ -209,15 +209,25 @@ func (l *Log) producersAt(end model.Offset) ([]format.ProducerEntry, error) {
 			break
 		}
 	}
-	for _, s := range l.Segments() {
-		if s.End <= from || s.Base >= end {
-			continue
-		}
-		if err := l.replayInto(&state, s.Base, from); err != nil {
+	for _, base := range l.basesOver(from, end) {
+		if err := l.replayInto(&state, base, from, end); err != nil {
 			return nil, err
 		}
 	}
-	return state.Snapshot(), nil
+	return state.FullSnapshot(), nil
+}
+
+// basesOver returns the base offsets of the segments that overlap [from, end). Unlike Segments, it includes
+// those below the log start offset that are not deleted yet.
+func (l *Log) basesOver(from, end model.Offset) (bases []model.Offset) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.segments[l.findLocked(from):] {
+		if s.base < end {
+			bases = append(bases, s.base)
+		}
+	}
+	return bases
 }
 
 // readSnapshot reads a producer snapshot. ok is false if it is missing or corrupt.
@@ -232,8 +242,8 @@ func (l *Log) readSnapshot(at model.Offset) (entries []format.ProducerEntry, ok 
 	return entries, err == nil, err
 }
 
-// replayInto applies a segment's batches at or above from to a producer state other than the log's own.
-func (l *Log) replayInto(state *producer.State, base, from model.Offset) error {
+// replayInto applies a segment's batches in [from, end) to a producer state other than the log's own.
+func (l *Log) replayInto(state *producer.State, base, from, end model.Offset) error {
 	v, err := l.viewOf(base)
 	if err != nil {
 		return err
@@ -247,6 +257,9 @@ func (l *Log) replayInto(state *producer.State, base, from model.Offset) error {
 		b, err := r.next()
 		if err != nil {
 			return err
+		}
+		if b.BaseOffset() >= end {
+			break
 		}
 		if b.BaseOffset() < from || b.Producer().ID < 0 {
 			continue

@@ -39,6 +39,7 @@ type LogConfig struct {
 	ProducerExpireMs int64 // producer.id.expiration.ms
 	DeleteDelayMs    int64 // file.delete.delay.ms
 	Compact          bool  // cleanup.policy has compact: offsets may have gaps between segments
+	Tiered           bool  // remote.storage.enable: the producers' state outlives their batches; see seed.go
 }
 
 func (c LogConfig) withDefaults() LogConfig {

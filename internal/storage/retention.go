@@ -223,6 +223,10 @@ func (l *Log) dropBelowStart() (gone int, err error) {
 		if err := l.retract(); err != nil {
 			return err
 		}
+		if err := l.keepProducers(); err != nil { // the disk may be full, so the segments must go anyway
+			l.disk.log.Warn("cannot save the producer state of the segments that are deleted",
+				"log", l.dir, "error", err)
+		}
 		segments := l.takeBelowStart()
 		for _, s := range segments { // oldest first, so that the remaining segments are always contiguous
 			if err := l.discard(s); err != nil {

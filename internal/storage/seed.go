@@ -1,14 +1,60 @@
 package storage
 
 import (
+	"errors"
+	"os"
+
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/vfs"
 )
 
-// ProducersAt returns the producer state at the base offset of one of the log's segments.
-func (l *Log) ProducersAt(base model.Offset) ([]format.ProducerEntry, error) {
-	return l.producersAt(base)
+// A tiered log loses its local segments soon after they are closed, while producers may still retry their
+// batches. It cannot replay them, so the snapshot at its first segment must have the whole producer state.
+
+// snapshotEntries returns the producer state as the log's snapshots store it.
+func (l *Log) snapshotEntries() []format.ProducerEntry {
+	if l.cfg.Tiered {
+		return l.producers.FullSnapshot()
+	}
+	return l.producers.Snapshot()
+}
+
+// keepProducers makes the snapshot durable with which a tiered log will begin once the segments below its
+// start are deleted. A repair or a crash may have removed that snapshot.
+func (l *Log) keepProducers() error {
+	if !l.cfg.Tiered {
+		return nil
+	}
+	l.mu.Lock()
+	deleted := l.findLocked(l.StartOffset())
+	base := l.segments[deleted].base
+	l.mu.Unlock()
+	if deleted == 0 {
+		return nil
+	}
+	name := l.name(base, format.SnapshotSuffix)
+	_, valid, err := l.readSnapshot(base)
+	if err != nil {
+		return err
+	}
+	if valid {
+		file, err := l.disk.fs.OpenFile(name, os.O_RDWR, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(file.Sync(), file.Close(), l.disk.fs.SyncDir(l.dir))
+	}
+	entries, err := l.producersAt(base)
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFileSync(l.disk.fs, name, format.AppendSnapshot(nil, entries), 0o644)
+}
+
+// ProducersAt returns the producer state before an offset of the log.
+func (l *Log) ProducersAt(offset model.Offset) ([]format.ProducerEntry, error) {
+	return l.producersAt(offset)
 }
 
 // RestartWith is like Restart, for a log whose records below start still exist elsewhere. producers is the

@@ -136,7 +136,7 @@ func (l *Log) summarize() []byte {
 	for _, e := range begun {
 		put(int64(e.Epoch), int64(e.Start))
 	}
-	if b = format.AppendSnapshot(b, l.producers.Snapshot()); len(b) > maxLogSummary {
+	if b = format.AppendSnapshot(b, l.snapshotEntries()); len(b) > maxLogSummary {
 		return nil
 	}
 	return b

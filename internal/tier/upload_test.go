@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/tier/segment"
 	"ottla.dev/ottla/internal/tier/status"
 	"ottla.dev/ottla/internal/tier/tiertest"
@@ -219,8 +220,10 @@ func TestAnOpenTransactionDelaysTheUploadAndItsAbortIsStored(t *testing.T) {
 		if err != nil || len(meta.Aborted) != 1 || meta.Aborted[0].Last != 60 {
 			t.Fatalf("got %+v, %v; want the transaction whose marker is in a later segment", meta, err)
 		}
-		if len(meta.Producers) != 2 || meta.Producers[0].TxnStart != 0 {
-			t.Errorf("got the producers %+v, want two, the first with an open transaction", meta.Producers)
+		sameProducer := func(a, b format.ProducerEntry) bool { return a.Producer == b.Producer }
+		producers := slices.CompactFunc(meta.Producers, sameProducer)
+		if len(producers) != 2 || producers[0].TxnStart != 0 {
+			t.Errorf("got the producers %+v, want two, the first with an open transaction", producers)
 		}
 	})
 }

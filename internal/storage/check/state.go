@@ -216,8 +216,11 @@ func (s *stateWalk) compare(w *logWalk, upto model.Offset) {
 // first segment.
 func (s *stateWalk) differs(list []format.ProducerEntry) string {
 	seen := make(map[int64]bool, len(list))
-	for _, e := range list {
+	for i, e := range list {
 		id := e.Producer.ID
+		if i+1 < len(list) && list[i+1].Producer.ID == id { // an earlier batch, in the snapshot of a tiered log
+			continue
+		}
 		seen[id] = true
 		p, ok := s.ps.Entry(id)
 		if !ok {

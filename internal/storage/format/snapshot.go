@@ -26,7 +26,9 @@ import (
 //
 // A snapshot has only the last batch of each producer. A retry of an older batch is recognized as a
 // duplicate only if more of the log is replayed (see replay.go in package storage), and is rejected
-// otherwise. A snapshot is not synced until the recovery point is about to pass it (invariant D2).
+// otherwise. A tiered log has too little to replay, so its snapshots precede a producer's entry with
+// one for each of its earlier recent batches. A snapshot is not synced until the recovery point is
+// about to pass it (invariant D2).
 // A torn snapshot fails its checksum, and an older one is used instead.
 const (
 	snapshotHeader = 10

@@ -40,7 +40,30 @@ func (ps *State) Snapshot() []format.ProducerEntry {
 	return entries
 }
 
-// Restore replaces the state with the entries of a snapshot.
+// FullSnapshot is like Snapshot, but precedes the entry of each producer with one for each of its earlier
+// recent batches, oldest first. A reader that keeps only the last entry of a producer gets Snapshot's.
+func (ps *State) FullSnapshot() []format.ProducerEntry {
+	var entries []format.ProducerEntry
+	for _, last := range ps.Snapshot() {
+		p := ps.byID[last.Producer.ID]
+		for age := p.count; age > 1; age-- {
+			s := p.batches[(p.next+window-age)%window]
+			entries = append(entries, format.ProducerEntry{
+				Producer:         last.Producer,
+				LastSequence:     s.lastSeq,
+				LastOffset:       s.last,
+				OffsetDelta:      s.delta,
+				Timestamp:        s.timestamp,
+				CoordinatorEpoch: last.CoordinatorEpoch,
+				TxnStart:         model.NoOffset,
+			})
+		}
+		entries = append(entries, last)
+	}
+	return entries
+}
+
+// Restore replaces the state with the entries of Snapshot or FullSnapshot.
 func (ps *State) Restore(entries []format.ProducerEntry) {
 	ps.Clear()
 	if len(entries) == 0 {
@@ -48,8 +71,11 @@ func (ps *State) Restore(entries []format.ProducerEntry) {
 	}
 	ps.byID = make(map[int64]*producer, len(entries))
 	for _, e := range entries {
-		p := newProducer()
-		p.epoch = e.Producer.Epoch
+		p := ps.byID[e.Producer.ID]
+		if p == nil {
+			p = newProducer()
+		}
+		p.setEpoch(e.Producer.Epoch)
 		p.timestamp = e.Timestamp
 		p.coordinator = e.CoordinatorEpoch
 		p.txn = max(e.TxnStart, model.NoOffset)
