@@ -373,8 +373,8 @@ var topicConfigs = map[string]struct {
 	"local.retention.bytes":        {shown: "../tier/upload_test.go: TestClosedSegmentsMoveToTheStore"},
 	"remote.copy.lag.ms":           {shown: "../tier/policy_test.go: TestEitherCopyLagAllowsAnUpload"},
 	"remote.copy.lag.bytes":        {shown: "../tier/policy_test.go: TestEitherCopyLagAllowsAnUpload"},
-	"remote.log.copy.disable":      {shown: "../tier/upload_test.go: TestSwitchingOffDeletesAndOnBeginsAnew"},
-	"remote.log.delete.on.disable": {shown: "../tier/upload_test.go: TestSwitchingOffDeletesAndOnBeginsAnew"},
+	"remote.log.copy.disable":      {shown: "../tier/upload_test.go: TestSwitchingOffDeletesAndOnBeginsAGeneration"},
+	"remote.log.delete.on.disable": {shown: "../tier/upload_test.go: TestSwitchingOffDeletesAndOnBeginsAGeneration"},
 	"remote.storage.enable":        {shown: "../tier/upload_test.go: TestClosedSegmentsMoveToTheStore"},
 	"ottla.backup.enable":          {shown: "../tier/backup/cluster_test.go: TestPointsAreCompleteAndIncremental"},
 }
