@@ -21,9 +21,10 @@ import (
 const (
 	firstRelease  = "879409a"
 	secondRelease = "eac672c"
+	thirdRelease  = "4cf7c33"
 )
 
-func releases() []string { return []string{firstRelease, secondRelease} }
+func releases() []string { return []string{firstRelease, secondRelease, thirdRelease} }
 
 // oldProgram returns the program of firstRelease, which has no journal and no share groups.
 func oldProgram(t *testing.T) string {
