@@ -309,7 +309,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	l.mu.Unlock()
 	v, ok := l.viewAt(c.gen, i)
 	if !ok || v.s != c.s || gen != c.gen {
-		return nil // the segments have changed since the read
+		return l.usable() // the segments have changed since the read, perhaps to repair these batches
 	}
 	r.start(c.h, v, c.off, int(min(c.n+batch.HeaderSize, scrubWindow)))
 	if first := r.following(); first != nil && first.BaseOffset() > from {
@@ -324,7 +324,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 		if err != nil {
 			l.waitTruncation()
 			if l.moved(c.gen) {
-				return nil
+				return l.usable()
 			}
 			return l.readError(v.s, fmt.Errorf("segment %d at byte %d: %w", v.s.base, r.pos, err))
 		}
