@@ -249,9 +249,10 @@ func (t target) awaitCompaction(ctx context.Context) error {
 	})
 }
 
-// restart prints the medians of the time from exec until the remote state is loaded, and of the memory then.
+// restart prints the medians of the time from exec until the remote state is loaded, and of the CPU time
+// and the memory then.
 func (b *bench) restart(ctx context.Context, t target, label string) error {
-	var times []time.Duration
+	var times, cpu []time.Duration
 	var memory []int64
 	for range b.pairs {
 		if err := t.Stop(false); err != nil {
@@ -264,15 +265,18 @@ func (b *bench) restart(ctx context.Context, t target, label string) error {
 			return err
 		}
 		times = append(times, time.Since(t.Started))
+		cpu = append(cpu, t.CPU())
 		memory = append(memory, t.Resident())
 	}
-	slices.Sort(times)
-	slices.Sort(memory)
 	catalog, err := t.catalogBytes(ctx)
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%s: ready after %v, %d MiB resident, %.1f MiB in %s\n", label,
-		times[len(times)/2].Round(time.Millisecond), memory[len(memory)/2]/mib, float64(catalog)/mib, model.TierTopic)
+	fmt.Printf("%s: ready after %v, %v of CPU, %d MiB resident, %.1f MiB in %s\n", label,
+		median(times).Round(time.Millisecond), median(cpu), median(memory)/mib, float64(catalog)/mib, model.TierTopic)
 	return nil
+}
+
+func median[T cmp.Ordered](values []T) T {
+	return slices.Sorted(slices.Values(values))[len(values)/2]
 }

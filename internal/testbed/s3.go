@@ -13,6 +13,7 @@ type S3 struct {
 	URL                          string
 	Region, AccessKey, SecretKey string
 	Dir                          string // has a directory for each bucket, and in it a file for each object
+	PID                          int    // of the server's process
 }
 
 // MakeBucket creates a bucket.
@@ -55,7 +56,9 @@ func StartS3At(tb testing.TB, addr string) S3 {
 		filepath.Join(dir, "versitygw"), "--port", addr, "--region", s.Region, "--quiet", "posix", s.Dir,
 	)
 	cmd.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKey, "ROOT_SECRET_KEY=" + s.SecretKey}
-	Start(tb, cmd).Await(tb, "versitygw to listen", func() error {
+	server := Start(tb, cmd)
+	s.PID = server.Cmd.Process.Pid
+	server.Await(tb, "versitygw to listen", func() error {
 		conn, err := net.Dial("tcp", addr)
 		if err != nil {
 			return err

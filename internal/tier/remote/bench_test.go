@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/load"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/objstore/s3"
@@ -27,9 +29,10 @@ const (
 	getLatency   = 30 * time.Millisecond
 	benchRecord  = 10_000
 	benchRecords = 40_000
-	// The plain download uses as many requests, of the same size, as the broker does for one consumer.
+	// The plain download uses as many requests, of the same size, as the broker does for one consumer
+	// with the default of remote.log.reader.threads.
 	rangeBytes    = 4 << 20
-	parallelReads = 8
+	parallelReads = 10
 )
 
 // distantStore adds getLatency to each Get.
@@ -46,6 +49,8 @@ type coldBench struct {
 	props map[string]string
 	store objstore.Store
 	node  *node.Node
+
+	storePID int
 }
 
 func (b *coldBench) must(err error) {
@@ -155,6 +160,32 @@ func (b *coldBench) consume() {
 	}
 }
 
+// cost is the time that one way of reading has taken, and the CPU time of store, broker and consumer in it.
+type cost struct{ elapsed, cpu time.Duration }
+
+// measure adds the cost of read to total.
+func (b *coldBench) measure(total *cost, read func()) {
+	before := b.cpu()
+	began := time.Now()
+	read()
+	total.elapsed += time.Since(began)
+	total.cpu += b.cpu() - before
+}
+
+// cpu returns the CPU time of this process and the store's, or 0 if the platform does not report it.
+func (b *coldBench) cpu() time.Duration {
+	usage, _ := load.Processes(os.Getpid(), b.storePID)
+	return usage.CPU
+}
+
+// report reports the throughput of one way of reading, its CPU time, and how many cores it has kept busy.
+func (b *coldBench) report(name string, total cost) {
+	bytes := float64(b.N) * benchRecords * benchRecord
+	b.ReportMetric(bytes/1e6/total.elapsed.Seconds(), name+"-MB/s")
+	b.ReportMetric(total.cpu.Seconds()/(bytes/1e9), name+"-CPU-s/GB")
+	b.ReportMetric(total.cpu.Seconds()/total.elapsed.Seconds(), name+"-cores")
+}
+
 // BenchmarkColdConsumer compares one consumer of remote records with a parallel download of their objects.
 // The second read of the consumer comes from the cache, and shows the limit that the CPUs set.
 func BenchmarkColdConsumer(tb *testing.B) {
@@ -163,7 +194,7 @@ func BenchmarkColdConsumer(tb *testing.B) {
 	for name, value := range server.Env() {
 		tb.Setenv(name, value)
 	}
-	b := &coldBench{B: tb, props: config.Default()}
+	b := &coldBench{B: tb, props: config.Default(), storePID: server.PID}
 	maps.Copy(b.props, map[string]string{
 		"log.dirs":                            tb.TempDir(),
 		"listeners":                           "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -172,7 +203,6 @@ func BenchmarkColdConsumer(tb *testing.B) {
 		"ottla.tier.endpoint":                 server.URL,
 		"ottla.tier.roll.ms":                  "3000",
 		"remote.log.storage.system.enable":    "true",
-		"remote.log.reader.threads":           fmt.Sprint(parallelReads),
 		"remote.log.manager.task.interval.ms": "200",
 		"log.retention.check.interval.ms":     "200",
 		"log.initial.task.delay.ms":           "0",
@@ -180,22 +210,16 @@ func BenchmarkColdConsumer(tb *testing.B) {
 	defer b.stop()
 	b.restart()
 	b.fill()
-	var plain, cold, cached time.Duration
-	timed := func(total *time.Duration, f func()) {
-		began := time.Now()
-		f()
-		*total += time.Since(began)
-	}
+	var plain, cold, cached cost
 	for tb.Loop() {
 		b.restart()
 		b.awaitOffset(tiertest.FirstPending, benchRecords)
-		timed(&plain, b.download)
-		timed(&cold, b.consume)
-		timed(&cached, b.consume)
+		b.measure(&plain, b.download)
+		b.measure(&cold, b.consume)
+		b.measure(&cached, b.consume)
 	}
-	megabytes := float64(tb.N) * benchRecords * benchRecord / 1e6
-	tb.ReportMetric(megabytes/plain.Seconds(), "download-MB/s")
-	tb.ReportMetric(megabytes/cold.Seconds(), "cold-MB/s")
-	tb.ReportMetric(megabytes/cached.Seconds(), "cached-MB/s")
-	tb.ReportMetric(plain.Seconds()/cold.Seconds(), "cold/download")
+	b.report("download", plain)
+	b.report("cold", cold)
+	b.report("cached", cached)
+	tb.ReportMetric(plain.elapsed.Seconds()/cold.elapsed.Seconds(), "cold/download")
 }
