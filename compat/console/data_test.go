@@ -28,7 +28,8 @@ func (c *cluster) createTopic(name string, partitions int32, replicas int16) {
 	check(c.t, err)
 }
 
-// addTopics creates orders, with 300 JSON records of the last five hours, and notes, with markup.
+// addTopics creates orders, with 300 JSON records of the last five hours, and notes, with markup, a change
+// event and binary data.
 func (c *cluster) addTopics() {
 	c.createTopic("orders", 3, 2)
 	c.createTopic("notes", 1, 2)
@@ -48,6 +49,13 @@ func (c *cluster) addTopics() {
 	records = append(records, &kgo.Record{
 		Topic: "notes", Key: []byte(markup), Value: fmt.Appendf(nil, `{%s:1,"text":%[1]s}`, quote(markup)),
 		Headers: []kgo.RecordHeader{{Key: markup, Value: []byte(markup)}},
+	}, &kgo.Record{
+		Topic: "notes",
+		Key:   []byte{0, 0, 0, 7},
+		Value: fmt.Appendf(nil, `{"before":{"id":7,"city":"Oslo",%[1]s:1},"after":{"id":7,"city":"Z\u00fcrich",%[1]s:1},`+
+			`"source":{"table":"customers"},"op":"u"}`, quote(markup)),
+	}, &kgo.Record{
+		Topic: "notes", Value: []byte("\x1f\x8b\x08\x00\x00"),
 	})
 	check(c.t, c.client.ProduceSync(c.t.Context(), records...).FirstErr())
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,6 +34,12 @@ fields of JSON keys and values, such as {value.customer.name}.
 
 ` + codingHelp + `
 
+--where prints only the records that match a filter, as in the web console: text to find anywhere,
+short conditions such as value.city=Oslo or header.source!=web, and SQL conditions, joined with
+AND, OR and NOT. It detects formats as the console does, unless one is selected. Records that
+cannot be checked are counted, and the final exit code is then 1. A group also commits the records
+that do not match.
+
 Records of __consumer_offsets and __transaction_state are decoded, unless --key-as or
 --value-as is set. A record that cannot be decoded is reported and skipped, and the final
 exit code is 1.`
@@ -48,6 +55,8 @@ type consumeFlags struct {
 	committed      bool
 	group          string
 	beginning      bool
+	where          string
+	filterRegistry Endpoint
 
 	held int64 // offsets between the last stable offset and the high watermark; set by spans
 }
@@ -65,6 +74,7 @@ func newConsume(h Host) *cobra.Command {
   ottla consume orders --from 2026-11-01 --until 2026-11-02T12:00:00Z -o json
   ottla consume orders refunds --group billing -o '{topic}: {value}'
   ottla consume orders --from 10m --value-as avro:order.avsc -o '{value.id}'
+  ottla consume orders --end --where 'value.city=Oslo AND value.total>100'
   ottla consume __consumer_offsets --end`,
 		Args: arguments(1, -1),
 
@@ -72,6 +82,7 @@ func newConsume(h Host) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
+			f.filterRegistry = c.endpoint(cmd.Flag("registry").Value.String(), "OTTLA_REGISTRY_URL")
 			if err := f.settle(c, cmd.Flags().Changed); err != nil {
 				return err
 			}
@@ -98,6 +109,7 @@ func newConsume(h Host) *cobra.Command {
 	cmd.Flags().BoolVarP(&f.end, "end", "e", false, "stop at the current end of the topic; same as --until latest")
 	cmd.Flags().Int32SliceVarP(&f.partitions, "partition", "p", nil, "consume only these `partitions`, as in 0,2")
 	cmd.Flags().BoolVar(&f.committed, "read-committed", false, "use the read_committed isolation level")
+	cmd.Flags().StringVar(&f.where, "where", "", "print only the records that match this `filter`, see above")
 	addShareFlags(cmd, h, c, &f, registry)
 	return cmd
 }
@@ -134,6 +146,8 @@ func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error 
 		return usageError{errors.New("--group and --partition cannot be combined: the group assigns the partitions")}
 	case f.group == "" && changed("group"):
 		return usageError{errors.New("--group needs a name")}
+	case strings.TrimSpace(f.where) == "" && changed("where"):
+		return usageError{errors.New("--where needs a filter")}
 	case isAfter(f.from, f.until):
 		return usageError{fmt.Errorf("--from %s is after --until %s", f.from, f.until)}
 	}
@@ -179,6 +193,9 @@ type span struct{ start, begin, end int64 }
 func consume(ctx context.Context, h Host, c *cluster, topics []string, f consumeFlags) error {
 	p, err := newRecordPrinter(h, topics[0], &f)
 	if err != nil {
+		return err
+	}
+	if p.filter, err = newConsumeFilter(ctx, h, p); err != nil {
 		return err
 	}
 	first, err := c.client()

@@ -2,9 +2,12 @@ package cli
 
 import (
 	"bufio"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -54,6 +57,7 @@ func (l headerList) Fields() any {
 type recordPrinter struct {
 	*consumeFlags
 	key, value coding
+	filter     *consumeFilter // nil without --where
 	out        *bufio.Writer
 	errs       io.Writer
 	line       []byte
@@ -100,10 +104,11 @@ func (p *recordPrinter) finish() error {
 		return err
 	}
 	p.warnMissing()
-	if p.bad == 0 {
-		return nil
+	err := p.filter.finish()
+	if p.bad > 0 {
+		err = errors.Join(err, fmt.Errorf("%s could not be decoded", human.Count(p.bad, "record", "records")))
 	}
-	return fmt.Errorf("%s could not be decoded", human.Count(p.bad, "record", "records"))
+	return err
 }
 
 // warnMissing warns, once, of the layout's fields that none of the records so far had.
@@ -131,9 +136,12 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 		_, err = fmt.Fprintf(p.errs, "ottla: partition %d, offset %d: %v\n", r.Partition, r.Offset, err)
 		return err
 	}
-	if p.hint && hasSchemaID(r.Value) {
+	if !p.filter.selects(r, &item) {
+		return nil
+	}
+	if p.hint && hasSchemaID(r) {
 		p.hint = false
-		fmt.Fprintln(p.errs, "ottla: the values seem to start with a schema ID; add --value-as registry to decode them")
+		fmt.Fprintln(p.errs, "ottla: the values seem to have a schema ID; add --value-as registry to decode them")
 	}
 	for _, h := range r.Headers {
 		item.Headers = append(item.Headers, consumedHeader{h.Key, datum{text: h.Value}})
@@ -167,10 +175,18 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 	return err
 }
 
-// hasSchemaID reports whether data starts like the wire format of a schema registry: a zero byte and
-// a plausible ID of four bytes.
-func hasSchemaID(data []byte) bool {
-	return len(data) >= 5 && data[0] == 0 && data[1] == 0 && data[2]|data[3]|data[4] != 0
+// hasSchemaID reports whether a value seems to come from a schema registry's serializer. That writes a header, or a
+// prefix: a zero byte and a plausible ID of four bytes, or a one and a GUID.
+func hasSchemaID(r *kgo.Record) bool {
+	const (
+		idPrefixSize   = 5
+		guidPrefixSize = 17
+	)
+	data := r.Value
+	hasHeader := slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == "__value_schema_id" })
+	hasID := len(data) >= idPrefixSize && data[0] == 0 && data[1] == 0 && data[2]|data[3]|data[4] != 0
+	hasGUID := len(data) >= guidPrefixSize && data[0] == 1
+	return hasID || hasGUID || hasHeader && data != nil && !json.Valid(data)
 }
 
 // decode sets the key and value of item to their printable forms.

@@ -17,13 +17,14 @@ func TestConsumeSuggestsTheRegistryOnceOnATerminal(t *testing.T) {
 		long = "\x00\x00\x00\x00\x00\x00\x00\x07"
 	)
 	for _, c := range []struct {
-		out   io.Writer
-		value string
-		hints int
+		out           io.Writer
+		value, header string
+		hints         int
 	}{
-		{output.OpenScreen(io.Discard), avro, 1},
-		{output.OpenScreen(io.Discard), long, 0},
-		{new(bytes.Buffer), avro, 0},
+		{output.OpenScreen(io.Discard), avro, "", 1},
+		{output.OpenScreen(io.Discard), "\xce\x49", "__value_schema_id", 1},
+		{output.OpenScreen(io.Discard), long, "", 0},
+		{new(bytes.Buffer), avro, "", 0},
 	} {
 		var errs strings.Builder
 		p, err := newRecordPrinter(Host{Out: c.out, Err: &errs, Services: struct{ Services }{}}, "t", new(consumeFlags))
@@ -31,7 +32,8 @@ func TestConsumeSuggestsTheRegistryOnceOnATerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 {
-			if err := p.print(&kgo.Record{Value: []byte(c.value)}); err != nil {
+			r := &kgo.Record{Value: []byte(c.value), Headers: []kgo.RecordHeader{{Key: c.header}}}
+			if err := p.print(r); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -266,7 +266,7 @@ func (r *reader) printPartition(records []*kgo.Record, end int64) (last *kgo.Rec
 		if err := p.print(record); err != nil {
 			return nil, err
 		}
-		if p.printed+p.bad == int64(p.count) {
+		if p.count > 0 && p.printed+p.bad == int64(p.count) {
 			return last, errEnough
 		}
 	}

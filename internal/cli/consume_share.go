@@ -78,6 +78,8 @@ func addShareFlags(
 					w.group,
 				),
 			}
+		case isSet("where"):
+			return usageError{errors.New("--where cannot be used with --share, which would accept the other records")}
 		case isSet("read-committed"):
 			return usageError{
 				errors.New("--read-committed cannot be used with --share; set the group config share.isolation.level"),

@@ -48,6 +48,7 @@ const codingHelp = `  text                        unchanged bytes
   auto                        (reading only) detects JSON, Connect's schema envelope and schema IDs, and
                               shows the payload with decimals, dates and times as SQL does
   int, float                  (reading only) the big-endian numbers of Kafka's serializers
+  msgpack, cbor               (reading only) MessagePack or CBOR, represented as JSON
 
 With a FILE, the five-byte prefix that schema registry serializers add to Avro and Protobuf data
 is skipped when reading, and is not added when writing.`
@@ -93,7 +94,7 @@ func (h Host) coding(flag, word string, registry registryCoding) (coding, error)
 	switch word {
 	case "", "text", "json", "hex":
 		return coding{kind: word}, nil
-	case "auto", "int", "float":
+	case "auto", "int", "float", "msgpack", "cbor":
 		return registry(word, "", strings.TrimSuffix(flag, "-as"))
 	}
 	language, file, _ := strings.Cut(word, ":")

@@ -51,7 +51,7 @@ type RecordDecoder = func(r *kgo.Record) ([]byte, error)
 
 // Decoding selects a RecordDecoder.
 type Decoding struct {
-	Format   string // "registry", "auto", "int" or "float"
+	Format   string // "registry", "auto", "int", "float", "msgpack" or "cbor"
 	Part     string // "key" or "value"
 	Subject  string // selects the context of schema IDs; empty for that of the record's topic
 	Registry Endpoint
@@ -66,6 +66,8 @@ type Codecs interface {
 	)
 	// Decoder returns a function that is not safe for concurrent use.
 	Decoder(ctx context.Context, d Decoding) (RecordDecoder, error)
+	// Filter parses the filter of consume.
+	Filter(ctx context.Context, f Filtering) (RecordFilter, error)
 }
 
 // Node describes a running node to the services inside it.

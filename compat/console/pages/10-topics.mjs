@@ -80,7 +80,17 @@ export default {
     assert.equal(await page.locator("#records tr").count(), 120);
     await tab.check("message-search");
 
-    await tab.go("/topics/notes/records/0/0", site.markup);
+    await tab.go("/topics/notes");
+    await tab.fill({ Filter: "zürich || value.ctiy == 'Rome'" });
+    await tab.click("Apply");
+    await tab.see("Understood as", "1 match", "1 record could not be checked", "No scanned record has the field value.ctiy");
+    await tab.check("message-caveats");
+    await page.locator("#records td.value").first().click();
+    await tab.see("Before", "changed");
+    const download = page.waitForEvent("download");
+    await page.getByRole("link", { name: "Download the key" }).dispatchEvent("click");
+    assert.equal((await download).suggestedFilename(), "notes-0-1-key.bin");
+    await tab.go("/topics/notes/records/0/1", "changed", site.markup);
     await tab.check("message-markup");
     await tab.go("/new/topic");
     await tab.fill({ Name: "tail" });

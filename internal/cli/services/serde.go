@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/decode"
 	"ottla.dev/ottla/internal/schema/lookup"
 	"ottla.dev/ottla/internal/textfile"
@@ -52,6 +53,8 @@ func (s services) Decoder(ctx context.Context, d cli.Decoding) (cli.RecordDecode
 		return numberDecoder(decode.Integer, part), nil
 	case "float":
 		return numberDecoder(decode.FloatingPoint, part), nil
+	case "msgpack", "cbor":
+		return packedDecoder(payload.Format(d.Format), part), nil
 	case "auto":
 		decoderFor := topicDecoders(lazyRegistry(ctx, d.Registry), d.Subject)
 		return func(r *kgo.Record) ([]byte, error) { return detectedJSON(decoderFor(r.Topic), r, part) }, nil
@@ -71,6 +74,17 @@ func numberDecoder(read func([]byte) (decode.Payload, error), part decode.Part) 
 			return nil, err
 		}
 		return p.AppendJSON(nil), nil
+	}
+}
+
+func packedDecoder(format payload.Format, part decode.Part) cli.RecordDecoder {
+	var decoder payload.Decoder
+	return func(r *kgo.Record) ([]byte, error) {
+		p := decoder.Decode(r, part, format)
+		if p.Format != format {
+			return nil, p.Err
+		}
+		return []byte(p.Text), nil
 	}
 }
 

@@ -1,24 +1,19 @@
-// Package payload turns the bytes of keys, values and headers into what the console shows and searches.
+// Package payload turns the bytes of keys, values and headers into what the console shows and searches, and what
+// `ottla consume --where` filters.
 //
-// A Decoder detects or applies a format and returns a Payload. JSON is parsed into a Tree that keeps the
-// order of fields and the digits of numbers, and a Filter matches records by text and by field. A Decoder
-// belongs to one goroutine; all else is pure.
+// A Decoder detects or applies a format and returns a Payload. Package decode reads schema IDs, Connect's envelope and
+// logical types; this package adds the formats that only people read, such as MessagePack and Kafka's internal topics.
+// JSON is parsed into a Tree that keeps the order of fields and the digits of numbers. A Decoder belongs to one
+// goroutine; all else is pure.
 package payload
 
 import (
 	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf8"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Format is how bytes are read.
@@ -26,133 +21,68 @@ type Format string
 
 // The formats.
 const (
-	Auto     Format = ""
-	JSON     Format = "json"
-	Text     Format = "text"
-	Hex      Format = "hex"
-	Registry Format = "registry" // Avro, Protobuf or JSON Schema, with the ID of a schema in a registry
-	Protobuf Format = "protobuf" // without a schema: fields have numbers instead of names
-	// Decoded is like Auto, but removes Connect's envelope and shows decimals, dates and times as SQL does.
-	Decoded Format = "decoded"
-	// IntegerKey is Decoded for a topic whose keys were written by one of Kafka's integer serializers.
-	IntegerKey Format = "integer-key"
+	Auto        Format = ""
+	JSON        Format = "json"
+	Text        Format = "text"
+	Hex         Format = "hex"
+	Registry    Format = "registry" // Avro, Protobuf or JSON Schema, in the JSON form of that format
+	Protobuf    Format = "protobuf" // without a schema: fields have numbers instead of names
+	MessagePack Format = "msgpack"
+	CBOR        Format = "cbor"
+	Integer     Format = "int"   // as Kafka's serializers write it
+	Float       Format = "float" // as Kafka's serializers write it
 )
 
-// maxUnknownSchemas limits the lookups for binary data that only looks as if it had a schema ID.
-const maxUnknownSchemas = 16
+// The formats that can be detected, but not chosen.
+const (
+	// Decoded is data with a schema ID or in Connect's envelope, with decimals, dates and times as SQL shows them.
+	Decoded Format = "decoded"
+	// Internal is a record of a coordinator, as text.
+	Internal Format = "internal"
+)
 
 // Payload is decoded bytes.
 type Payload struct {
 	Raw      []byte          // nil for null
 	Format   Format          // what Text is; never Auto
-	Text     string          // JSON, except for the formats Text and Hex
-	Schema   decode.SchemaID // with Registry
+	Text     string          // JSON, except for the formats Text, Hex and Internal
+	Schema   decode.SchemaID // zero without one
 	InHeader bool            // the schema ID is in a header, and not in Raw
-	Err      error           // why the format that was asked for does not apply; Format is then Text or Hex
+	Err      error           // why the data could not be decoded; Format is then Text or Hex
+
+	typed   string // Text as typed JSON, if decoding has yielded that
+	unknown bool   // no format was chosen, and none was detected
 }
+
+func (p Payload) isJSON() bool { return p.Format != Text && p.Format != Hex && p.Format != Internal }
 
 // Tree returns the parsed JSON, or nil for text and hex.
 func (p Payload) Tree() *Tree {
-	if p.Format == Text || p.Format == Hex {
+	if !p.isJSON() {
 		return nil
 	}
 	return parse(p.Text)
 }
 
-// Decoder decodes payloads.
-type Decoder struct {
-	Registry decode.Registry // nil without a registry
-	Topic    string          // of the records, which gives their subjects
-
-	records *decode.Decoder
-	failed  []decode.Lookup
+func hexPayload(data []byte) Payload {
+	return Payload{Raw: data, Format: Hex, Text: hex.EncodeToString(data)}
 }
 
-// Decode reads the key or value of a record in a format.
-func (d *Decoder) Decode(r *kgo.Record, part decode.Part, format Format) Payload {
-	if d.records == nil {
-		d.records = decode.New(d.codec, d.Topic)
-	}
-	data := part.Of(r)
-	p := Payload{Raw: data}
-	frame, framed := decode.FrameOf(r, part)
-	framed = framed && frame.ID != decode.SchemaID{}
-	if data != nil && (format == Decoded || format == IntegerKey) {
-		decoded, err := d.typed(r, part, format)
-		if decoded.Typed() {
-			return Payload{Raw: data, Format: Decoded, Text: string(decoded.AppendJSON(nil))}
-		}
-		p.Err = err
-	}
+// typedPayload returns the payload for typed JSON; see value.AppendTyped.
+func typedPayload(data []byte, format Format, typed string) Payload {
+	decoded := decode.Payload{Format: decode.Binary, Text: typed}
+	return Payload{Raw: data, Format: format, Text: string(decoded.AppendJSON(nil)), typed: typed}
+}
 
-	var text []byte
-	switch {
-	case data == nil, len(data) == 0 && !framed, format == Hex, p.Err != nil:
-	case format == Text && utf8.Valid(data):
-		return Payload{Raw: data, Format: Text, Text: string(data)}
-	case format == Text:
-		p.Err = errors.New("invalid UTF-8")
-	case format == Protobuf:
-		text, p.Err = protobufJSON(data)
-		p.Format = Protobuf
-	case format == Registry && !framed:
-		p.Err = decode.ErrNoSchemaID
-	case format == Registry, format == Auto && framed && d.Registry != nil:
-		p.Format = Registry
-		p.Schema = frame.ID
-		p.InHeader = frame.InHeader
-		text, p.Err = d.records.Native(r, part)
-	case utf8.Valid(data) && json.Valid(data):
-		text = data
-		p.Format = JSON
-	case format == JSON:
-		p.Err = errors.New("invalid JSON")
-	}
-
-	// What could not be decoded is still shown, as text or hex.
-	switch {
-	case text != nil && p.Err == nil:
-		p.Text = string(text)
-	case format != Hex && IsText(data):
+// undecodable returns data that could not be decoded, which is still shown as text or hex.
+func undecodable(data []byte, err error) Payload {
+	p := hexPayload(data)
+	if text, ok := readable(data); ok {
 		p.Format = Text
-		p.Text = string(data)
-	default:
-		p.Format = Hex
-		p.Text = hex.EncodeToString(data)
+		p.Text = text
 	}
+	p.Err = err
 	return p
-}
-
-func (d *Decoder) typed(r *kgo.Record, part decode.Part, format Format) (decode.Payload, error) {
-	if part == decode.KeyPart && format == IntegerKey {
-		return d.records.Key(r, value.Bigint)
-	}
-	return d.records.Part(r, part)
-}
-
-// codec limits the failed lookups of one page. The decoder does not repeat one that has succeeded.
-func (d *Decoder) codec(lookup decode.Lookup) (*decode.Codec, error) {
-	failedBefore := slices.Contains(d.failed, lookup)
-	switch {
-	case d.Registry == nil:
-		return nil, errors.New("this console has no schema registry")
-	case len(d.failed) >= maxUnknownSchemas && !failedBefore:
-		return nil, fmt.Errorf("schema %s was not looked up, because %d other IDs have failed",
-			lookup.ID, maxUnknownSchemas)
-	}
-	codec, err := d.Registry(lookup)
-	if err != nil && !failedBefore {
-		d.failed = append(d.failed, lookup)
-	}
-	return codec, err
-}
-
-// IsText reports whether data is UTF-8 without control characters other than white space.
-func IsText(data []byte) bool {
-	return utf8.Valid(data) &&
-		!strings.ContainsFunc(string(data), func(r rune) bool {
-			return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t'
-		})
 }
 
 // Clip returns at most limit bytes of text, with an ellipsis if there is more. Characters that are

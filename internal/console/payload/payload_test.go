@@ -2,6 +2,7 @@ package payload
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -9,14 +10,27 @@ import (
 	"ottla.dev/ottla/internal/decode"
 )
 
-func TestDecode(t *testing.T) {
-	const date = `{"schema":{"type":"int32","name":"io.debezium.time.Date"},"payload":1}`
-	d := Decoder{Registry: func(lookup decode.Lookup) (*decode.Codec, error) {
+const dateEnvelope = `{"schema":{"type":"struct","fields":[{"field":"day","type":"int32","name":"io.debezium.time.Date"},` +
+	`{"field":"price","type":"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}}]},` +
+	`"payload":{"day":1,"price":"BBo="}}`
+
+// withSchema7 returns a decoder whose registry has only the schema with the ID 7.
+func withSchema7() *Decoder {
+	return &Decoder{Registry: func(lookup decode.Lookup) (*decode.Codec, error) {
 		if lookup.ID.Number != 7 {
 			return nil, errors.New("not found")
 		}
-		return &decode.Codec{Native: func([]byte) ([]byte, error) { return []byte(`{"id":1}`), nil }}, nil
+		return &decode.Codec{
+			Format: decode.Avro,
+			Native: func([]byte) ([]byte, error) { return []byte(`{"day":1}`), nil },
+			Decode: func([]byte) ([]byte, *decode.Schema, error) { return []byte(`{"day":@d"1970-01-02"}`), nil, nil },
+		}, nil
 	}}
+}
+
+func TestDecode(t *testing.T) {
+	const protobuf = "\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12\x02hi\x1a\x02\x08\x01"
+	d := withSchema7()
 	for _, c := range []struct {
 		data       string
 		ask, found Format
@@ -24,57 +38,86 @@ func TestDecode(t *testing.T) {
 		fails      bool
 	}{
 		{`{"a": 1}`, Auto, JSON, `{"a": 1}`, false},
+		{"\ufeff{}", Auto, JSON, `{}`, false},
+		{"\xff\xfe{\x00}\x00", Auto, JSON, `{}`, false},
 		{"grüß\n", Auto, Text, "grüß\n", false},
+		{"\x1b[31mZ\xfcrich", Auto, Text, "\x1b[31mZürich", false},
 		{"\xff\x00", Auto, Hex, "ff00", false},
-		{`{"a": 1}`, Decoded, JSON, `{"a": 1}`, false},
-		{date, Decoded, Decoded, `"1970-01-02"`, false},
-		{"\x00\x00\x00\x00\x08\x02", Decoded, Hex, "000000000802", true},
+		{dateEnvelope, Auto, Decoded, `{"day":"1970-01-02","price":10.50}`, false},
+		{dateEnvelope, JSON, JSON, dateEnvelope, false},
 		{"{}", Hex, Hex, "7b7d", false},
 		{"{", JSON, Text, "{", true},
-		{"\x00\x00\x00\x00\x07\x02", Auto, Registry, `{"id":1}`, false},
+		{"\x00\x00\x00\x00\x07\x02", Auto, Decoded, `{"day":"1970-01-02"}`, false},
+		{"\x00\x00\x00\x00\x07\x02", Registry, Registry, `{"day":1}`, false},
 		{"\x00\x00\x00\x00\x08\x02", Auto, Hex, "000000000802", true},
-		{
-			"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12\x02hi\x1a\x02\x08\x01",
-			Protobuf,
-			Protobuf,
-			`{"1":18446744073709551615,"2":"hi","3":{"1":1}}`,
-			false,
-		},
+		{"\x00\x00\x00\x00\x00\x00\x00\x10", Auto, Integer, "16", false},
+		{"\xff\xfe", Integer, Integer, "-2", false},
+		{"abc", Integer, Text, "abc", true},
+		{"\x3f\xc0\x00\x00", Float, Float, "1.5", false},
+		{protobuf, Protobuf, Protobuf, `{"1":18446744073709551615,"2":"hi","3":{"1":1}}`, false},
 		{"\x08", Protobuf, Hex, "08", true},
+
+		{
+			"\x82\xa1b\xcf\xff\xff\xff\xff\xff\xff\xff\xff\x01\xc0", Auto, MessagePack,
+			`{"b":18446744073709551615,"1":null}`, false,
+		},
+		{
+			"\x93\xd6\xff\x00\x00\x00\x01\xc4\x01\xff\xd4\x07\x01", MessagePack, MessagePack,
+			`["1970-01-01T00:00:01.000Z","\\xff","\\xd40701"]`, false,
+		},
+		{"\xdd\xff\xff\xff\xff", MessagePack, Hex, "ddffffffff", true},
+		{"\x01\x02", MessagePack, Hex, "0102", true},
+		{strings.Repeat("\x91", 300) + "\x01", MessagePack, Hex, strings.Repeat("91", 300) + "01", true},
+
+		// The examples of RFC 8949, appendix A and section 3.4.4.
+		{"\xa2\x61a\x01\x61b\x82\x02\x03", Auto, CBOR, `{"a":1,"b":[2,3]}`, false},
+		{"\xbf\x63Fun\xf5\x63Amt\x21\xff", Auto, CBOR, `{"Amt":-2,"Fun":true}`, false},
+		{"\xd9\xd9\xf7\xa2\x01\x02\x03\x04", Auto, CBOR, `{"1":2,"3":4}`, false},
+		{"\xc2\x49\x01\x00\x00\x00\x00\x00\x00\x00\x00", CBOR, CBOR, "18446744073709551616", false},
+		{"\xc4\x82\x21\x19\x6a\xb3", CBOR, CBOR, "273.15", false},
+		{"\xc1\x1a\x51\x4b\x67\xb0", CBOR, CBOR, `"2013-03-21T20:04:00.000Z"`, false},
+		{"\xf9\x7e\x00", CBOR, CBOR, `"NaN"`, false},
+		{"\x9a\x7f\xff\xff\x00", CBOR, Hex, "9a7fffff00", true},
 	} {
 		p := d.Decode(&kgo.Record{Value: []byte(c.data)}, decode.ValuePart, c.ask)
 		if p.Format != c.found || p.Text != c.text || (p.Err != nil) != c.fails {
-			t.Errorf("%q as %q: got %s %q, %v", c.data, c.ask, p.Format, p.Text, p.Err)
+			t.Errorf("%q as %q: got %s %s, %v", c.data, c.ask, p.Format, p.Text, p.Err)
 		}
 	}
 }
 
-func TestFilter(t *testing.T) {
-	m := new(Decoder).Message(&kgo.Record{
-		Value:   []byte(`{"id":9007199254740993,"a b":{"c.d":["x \"y\""]},"city":"Berlin","total":10.50}`),
-		Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
-	}, Auto)
-	for text, want := range map[string]bool{
-		"berlin WEB":                true,
-		"berlin paris":              false,
-		`"city":"Berlin"`:           true,
-		"key=null":                  true,
-		"header.source=web":         true,
-		"header.source!=web":        false,
-		"value.id=9007199254740993": true, "value.id=9007199254740992": false, "value.id > 9007199254740992": true,
-		"value.total=10.5":                 true,
-		"value.total<9":                    false,
-		"value.total<=10.5":                true,
-		"value.city~ERL":                   true,
-		"value.city=berlin":                false,
-		"value.city>5":                     false,
-		"value.none=1":                     false,
-		"value.none!=1":                    true,
-		Equals("value.a b.c.d.0", `x "y"`): true,
-		"value.id<1e999999999":             false,
+func TestSchemaIDInAHeader(t *testing.T) {
+	r := withHeader("__value_schema_id", "\x00\x00\x00\x00\x07")
+	r.Value = []byte("\x02")
+	if p := withSchema7().Message(r, Formats{}).Value; p.Text != `{"day":"1970-01-02"}` || !p.InHeader {
+		t.Errorf("got %+v", p)
+	}
+}
+
+func TestReversibleMessageDoesNotUseDetectedFormats(t *testing.T) {
+	for data, want := range map[string]Format{
+		"Z\xfcrich":                Hex,
+		"\x00\x00\x00\x10":         Hex,
+		"\x81\xa1a\x01":            Hex,
+		dateEnvelope:               JSON,
+		"\x00\x00\x00\x00\x07\x02": Registry,
 	} {
-		if f, err := ParseFilter(text); err != nil || f.Match(m) != want {
-			t.Errorf("%s: want %v (error: %v)", text, want, err)
+		if got := withSchema7().ReversibleMessage(&kgo.Record{Value: []byte(data)}).Value.Format; got != want {
+			t.Errorf("%q: got %s, want %s", data, got, want)
 		}
 	}
+}
+
+func FuzzDecode(f *testing.F) {
+	for _, seed := range []string{dateEnvelope, "\x81\xa1a\x91\xd6\xff\x00\x00\x00\x01", "\xa1\x61a\xc4\x82\x21\x01"} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		for _, format := range []Format{Auto, JSON, MessagePack, CBOR, Protobuf, Integer, Float} {
+			m := withSchema7().Message(&kgo.Record{Key: data, Value: data}, Formats{Value: format})
+			if m.Value.isJSON() && m.Value.Tree() == nil {
+				t.Errorf("as %q: invalid JSON %s", format, m.Value.Text)
+			}
+		}
+	})
 }

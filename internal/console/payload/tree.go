@@ -99,8 +99,11 @@ func (t *Tree) String() string {
 	if t.Kind != Object && t.Kind != Array {
 		return t.Value
 	}
-	return string(t.appendJSON(nil))
+	return t.JSON()
 }
+
+// JSON returns compact JSON.
+func (t *Tree) JSON() string { return string(t.appendJSON(nil)) }
 
 func (t *Tree) appendJSON(b []byte) []byte {
 	brackets := "[]"

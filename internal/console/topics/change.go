@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/timetext"
 )
 
 // listedGroups is how many groups the preview of a deletion names.
@@ -193,7 +194,7 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 		return nil, web.FieldErrors{"partitions": err.Error()}
 	}
 	before := t.r.Value("before")
-	if at, err := parseTime(before); err == nil {
+	if at, err := timetext.Time(before); err == nil {
 		before = at.UTC().Format(time.RFC3339Nano)
 	}
 

@@ -27,7 +27,7 @@ func export(w http.ResponseWriter, r *web.Request) error {
 	if err != nil {
 		return err
 	}
-	c, _, err := q.cursor(len(q.filter) > 0)
+	c, _, err := q.cursor(q.filter != nil)
 	if err == nil && c.Partial {
 		err = errors.New(
 			"the export would be incomplete: some partitions do not respond, or the search leaves out remote storage",
@@ -72,8 +72,8 @@ func export(w http.ResponseWriter, r *web.Request) error {
 }
 
 func (q *query) writeAll(reader *browse.Reader, write func(*browse.Record, *payload.Message) error) (n int, err error) {
-	// Decoding is skipped if nothing needs it; an empty filter matches a nil message.
-	decode := len(q.filter) > 0 || q.r.Value("as") == "csv"
+	// Decoding is skipped if nothing needs it; no filter matches a nil message.
+	decode := q.filter != nil || q.r.Value("as") == "csv"
 	for {
 		record, err := reader.Next(q.r.Ctx)
 		if record == nil {
@@ -81,9 +81,9 @@ func (q *query) writeAll(reader *browse.Reader, write func(*browse.Record, *payl
 		}
 		var m *payload.Message
 		if decode {
-			m = q.decoder.Message(&record.Record, q.format)
+			m = q.decoder.Message(&record.Record, q.formats)
 		}
-		if record.State != browse.Aborted && q.filter.Match(m) {
+		if record.State != browse.Aborted && q.selects(record, m, new(doubts)) {
 			if err := write(record, m); err != nil {
 				return n, err
 			}

@@ -14,6 +14,8 @@ import (
 const (
 	pageRecords = 50
 	cellBytes   = 240
+
+	positionHint = "offset, 7d, UTC time"
 )
 
 // messages is the first tab: a page of records, a search, or the live tail.
@@ -24,13 +26,13 @@ func (t *topic) messages() (*ui.Page, error) {
 	case err != nil:
 	case t.r.Value("live") != "":
 		body = q.liveView()
-	case len(q.filter) > 0:
+	case q.filter != nil:
 		body, err = q.searchView()
 	default:
 		body, err = q.pageView()
 	}
 	t.r.AuditDenial(err)
-	return t.page(0, ui.E(".list", q.toolbar(), ui.Error(err), body),
+	return t.page(0, ui.E(".list", q.toolbar(), ui.Error(err), q.understood(), body),
 		ui.E(
 			"aside.panel", ui.A("id", "record"), ui.A("aria-label", "Record"), ui.A("hidden", ""),
 			ui.A("tabindex", -1), ui.A("data-base", t.path("records")),
@@ -69,17 +71,18 @@ func (q *query) toolbar() ui.Node {
 			ui.Icon("search"),
 			ui.E("input", ui.A("type", "search"), ui.A("name", "filter"), ui.A("value", r.Value("filter")),
 				ui.A("aria-label", "Filter"),
-				ui.A("placeholder", "Text, or value.field=x"),
+				ui.A("placeholder", "Text, or value.field = x"),
 				ui.A("autocomplete", "off"),
 				ui.A(
 					"title",
-					"Text to find anywhere, or conditions such as key=7, value.total>100, value.city~ber and header.source!=web",
+					"Text to find anywhere, or conditions such as key=7 AND (value.total>100 OR value.city~ber), also in SQL",
 				)),
 		),
-		ui.If(!live, input("from", "From", "offset, time"), input("to", "To", "offset, time")),
+		ui.If(!live, input("from", "From", positionHint), input("to", "To", positionHint)),
 		input("partitions", "Partitions", "all"),
 		ui.If(!live, ui.Select("order", "Order", r.Value("order"), orders...)),
-		ui.Select("format", "Format", string(q.format), formats()...),
+		ui.Select("key-format", "Key format", string(q.formats.Key), formatOptions("Key")...),
+		ui.Select("value-format", "Value format", string(q.formats.Value), formatOptions("Value")...),
 		ui.If(live, ui.Hidden("live", "true")),
 		ui.Map(q.columns, func(name string) ui.Node { return ui.Hidden("column", name) }),
 		ui.E("button.button", "Apply"), toggle)
@@ -105,15 +108,18 @@ func (q *query) pageView() (ui.Node, error) {
 		return nil, err
 	}
 	reader := browse.NewReader(q.fetch, c, q.newest)
+	position := q.pager(c)
 	var rows []ui.Node
-	for len(rows) < pageRecords {
+	for read := 0; len(rows) < pageRecords; read++ {
 		record, err := reader.Next(q.r.Ctx)
 		if err != nil {
 			return nil, err
 		} else if record == nil {
 			break
 		}
-		rows = append(rows, q.row(record, q.decoder.Message(&record.Record, q.format)))
+		if read >= position.skip {
+			rows = append(rows, q.row(record, q.decoder.Message(&record.Record, q.formats)))
+		}
 	}
 
 	more, err := reader.Peek(q.r.Ctx)
@@ -123,19 +129,8 @@ func (q *query) pageView() (ui.Node, error) {
 	if len(rows) == 0 {
 		return []ui.Node{notices, q.empty()}, nil
 	}
-	first := ui.Button{Label: "First page", Small: true, Href: q.link(q.path(), "cursor", "")}
-	next := ui.Button{
-		Label: map[bool]string{true: "Older", false: "Newer"}[q.newest],
-		Small: true,
-		Href:  q.link(q.path(), "cursor", reader.Cursor().String()),
-	}
-	if more == nil {
-		next.Disabled = "There are no more records"
-	}
-	return []ui.Node{notices, q.table(rows, ui.E("footer", q.exports(), ui.E(".tools",
-		ui.If(more != nil, ui.Muted("Up to ", ui.Int(reader.Cursor().Remaining()), " more")),
-		ui.If(q.r.Value("cursor") != "", first),
-		next)))}, nil
+	footer := ui.E("footer", q.exports(), q.pageButtons(position, reader.Cursor(), more != nil))
+	return []ui.Node{notices, q.table(rows, footer)}, nil
 }
 
 func (q *query) empty() ui.Node {
@@ -196,7 +191,7 @@ func (q *query) row(r *browse.Record, m *payload.Message) ui.Node {
 		ui.E("td.mono.key", brief(m.Key)), extra,
 		ui.E("td.mono.value",
 			ui.If(r.State == browse.Aborted || r.State == browse.Undecided, transaction(r.State), " "),
-			brief(m.Value),
+			briefValue(m.Value),
 		),
 		ui.E("td.number.wide.muted", ui.Bytes(r.Size())))
 }
@@ -221,12 +216,14 @@ func brief(p payload.Payload) ui.Node {
 	switch {
 	case p.Raw == nil:
 		return ui.E("em.absent", "null")
-	case len(p.Raw) == 0:
+	case p.Text == "":
 		return ui.E("em.absent", "empty")
 	case p.Err != nil:
 		return []ui.Node{ui.Badge(ui.Warn, "undecodable").Add(ui.A("title", p.Err.Error())), " ", text}
 	case p.Format == payload.Hex:
 		return []ui.Node{ui.Badge(ui.Neutral, "hex"), " ", text}
+	case p.Format == payload.Integer:
+		return []ui.Node{ui.Badge(ui.Neutral, "int"), " ", text}
 	}
 	return text
 }

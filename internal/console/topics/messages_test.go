@@ -78,6 +78,24 @@ func TestPagesAreStableWhileRecordsArrive(t *testing.T) {
 	b.Get("/topics/orders?from=" + url.QueryEscape(consoletest.Markup)).Has("invalid position")
 }
 
+func TestPreviousLeadsBackThroughThePages(t *testing.T) {
+	b, _ := orders(t, 160)
+	follow := func(p *consoletest.Page, label string) *consoletest.Page {
+		return b.Get(p.Find(`href="([^"]*)"[^>]*>` + label)[0])
+	}
+	p := b.Get("/topics/orders").Lacks("Previous")
+	for _, step := range []struct {
+		label  string
+		newest int
+	}{{"Older", 109}, {"Older", 59}, {"Previous", 109}, {"Older", 59}, {"Previous", 109}, {"Previous", 159}} {
+		p = follow(p, step.label)
+		if got := numbers(p); !slices.Equal(got, countdown(step.newest, step.newest-49)) {
+			t.Fatalf("after %s: got %v", step.label, got)
+		}
+	}
+	p.Lacks("Previous")
+}
+
 func TestSearchSaysWhetherItIsCompleteAndContinues(t *testing.T) {
 	b, _ := orders(t, 300)
 	search := func(path string) *consoletest.Page { return b.Get(b.Get(path).Find(`data-stream="([^"]*)"`)[0]) }

@@ -38,7 +38,7 @@ func (t *topic) produceForm() (*ui.Form, error) {
 		if err != nil {
 			return nil, err
 		}
-		m = q.decoder.Message(&record.Record, payload.Auto)
+		m = q.decoder.ReversibleMessage(&record.Record)
 	}
 
 	kinds := func(part string) []ui.Option {
@@ -190,7 +190,7 @@ func (t *topic) planProduce() (*web.Plan, error) {
 		return nil, err
 	}
 
-	m := q.decoder.Message(record, payload.Auto)
+	m := q.decoder.Message(record, payload.Formats{})
 	flags := []string{"--input", "records"}
 	where := "chosen by the key, as a Java producer would"
 	options := []kgo.Opt{

@@ -14,6 +14,8 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/sql/filter"
+	"ottla.dev/ottla/internal/timetext"
 )
 
 const (
@@ -24,62 +26,52 @@ const (
 // query is the state of the message browser, which is all in the URL.
 type query struct {
 	*topic
-	newest  bool    // read from the newest record to the oldest
-	chosen  []int32 // the partitions to read
-	filter  payload.Filter
-	format  payload.Format
+	newest  bool           // read from the newest record to the oldest
+	chosen  []int32        // the partitions to read
+	filter  *filter.Filter // nil without one
+	formats payload.Formats
 	columns []string // fields that have a column of their own
 	decoder payload.Decoder
 	fetch   browse.Fetch
 }
 
-func formats() []ui.Option {
-	return []ui.Option{
-		{Label: "Detect format"},
-		{Value: string(payload.Decoded), Label: "Decoded values"},
-		{Value: string(payload.JSON), Label: "JSON"},
-		{Value: string(payload.Text), Label: "Text"},
-		{Value: string(payload.Hex), Label: "Hex"},
-		{Value: string(payload.Registry), Label: "Schema registry"},
-		{Value: string(payload.Protobuf), Label: "Raw Protobuf"},
-		{Value: string(payload.IntegerKey), Label: "Decoded, integer keys"},
-	}
-}
-
 // query parses the URL. The result can show the toolbar even if there is an error.
 func (t *topic) query() (*query, error) {
 	r := t.r
-	q := &query{topic: t, format: payload.Format(r.Value("format")), fetch: browse.Kafka(r.Kafka, t.Topic)}
+	q := &query{topic: t, fetch: browse.Kafka(r.Kafka, t.Topic)}
 
 	// Without an explicit order, a start position means reading forwards from it.
 	q.newest = r.Value("order") == "newest" || r.Value("order") == "" && r.Value("from") == "" || r.Value("live") != ""
 	if registry := r.Registry(); registry != nil {
 		q.decoder.Registry = registry.Schemas().Codecs(r.Ctx)
-		q.decoder.Topic = t.Name
 	}
+	q.decoder.Topic = t.Name
 	for _, name := range r.Form["column"] {
 		if payload.IsField(name) && !slices.Contains(q.columns, name) && len(q.columns) < maxColumns {
 			q.columns = append(q.columns, name)
 		}
 	}
 	var badFilter, badPartitions, badFormat error
-	q.filter, badFilter = payload.ParseFilter(r.Value("filter"))
+	q.filter, badFilter = filter.Parse(r.Value("filter"), time.Now())
 	q.chosen, badPartitions = parsePartitions(r.Value("partitions"), len(t.Partitions))
-	if !slices.ContainsFunc(formats(), func(o ui.Option) bool { return o.Value == string(q.format) }) {
-		badFormat = fmt.Errorf("invalid format %q", q.format)
-	}
+	q.formats, badFormat = parseFormats(r)
 	return q, errors.Join(badFilter, badPartitions, badFormat)
 }
 
 // link returns the address of the browser, or of one of its parts, with some parameters changed.
 //
-// It drops view and all, which apply only to the record that is open.
+// It drops view and all, which apply only to the record that is open. With the cursor, it drops the
+// position of the page.
 func (q *query) link(path string, pairs ...string) string {
 	values := q.r.URL.Query()
 	for name := range values {
 		if values.Get(name) == "" || name == "view" || name == "all" {
 			values.Del(name)
 		}
+	}
+	if slices.Contains(pairs, "cursor") {
+		values.Del("start")
+		values.Del("page")
 	}
 	u := *q.r.URL
 	u.Path = path
@@ -114,17 +106,6 @@ func parsePartitions(text string, n int) (chosen []int32, err error) {
 	return chosen, nil
 }
 
-// parseTime parses a time in RFC 3339 format or as the console shows it. The default zone is UTC.
-func parseTime(text string) (time.Time, error) {
-	text = strings.ReplaceAll(strings.Replace(strings.TrimSuffix(text, " UTC"), " ", "T", 1), " ", "")
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04"} {
-		if t, err := time.Parse(layout, text); err == nil {
-			return t, nil
-		}
-	}
-	return time.Parse(time.DateOnly, text)
-}
-
 // bound returns the offset in each partition that the parameter from or to names, or nil if it is
 // empty. Both are inclusive and a range excludes its end, so after is 1 for the parameter to. A
 // time after the last record yields the end of the partition.
@@ -137,14 +118,11 @@ func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
 		return slices.Repeat([]inventory.Offset{{Offset: n + after}}, len(q.Partitions)), nil
 	}
 
-	at, err := parseTime(text)
-	if ago, notDuration := time.ParseDuration(strings.TrimSuffix(text, " ago")); notDuration == nil {
-		at = time.Now().Add(-ago.Abs())
-		err = nil
-	}
+	at, err := timetext.Instant(text, time.Now())
 	if err != nil {
 		return nil, fmt.Errorf(
-			"invalid position %q: expected an offset, a time such as 2026-11-01 14:30, or an age such as 15m", text,
+			"invalid position %q: expected an offset, an age such as 15m or 7d, "+
+				"or a time such as 2026-11-01 14:30, which is UTC unless it has a zone", text,
 		)
 	}
 

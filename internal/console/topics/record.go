@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/decode"
 )
 
 // What a record shows before the user asks for all of it.
@@ -125,7 +126,7 @@ func (d *detail) view(view, all string, content ...ui.Node) *ui.Element {
 
 func (d *detail) content() ui.Node {
 	r := d.record
-	m := d.decoder.Message(&d.record.Record, d.format)
+	m := d.decoder.Message(&d.record.Record, d.formats)
 	const logAppendTime = 1
 	timeKind := "create time"
 	if r.Attrs.TimestampType() == logAppendTime {
@@ -150,10 +151,12 @@ func (d *detail) content() ui.Node {
 		if h.Format != payload.Hex && len(h.Raw) > 0 {
 			value = payload.Clip(h.Text, previewBytes)
 		}
-		return d.leaf(h.Name, "header."+h.Name, h.Text, value)
+		return d.leaf(h.Name, "header."+h.Name, h.Equals, value)
 	})
 	return []ui.Node{
-		ui.Facts(facts...), views, d.section("Key", m.Key), d.section("Value", m.Value),
+		ui.Facts(facts...), views,
+		ui.If(d.r.Value("view") == "", changeSection(m.Value)),
+		d.section("Key", m.Key), d.section("Value", m.Value),
 		ui.If(
 			len(headers) > 0,
 			ui.E("section",
@@ -176,7 +179,7 @@ func (d *detail) section(title string, p payload.Payload) ui.Node {
 	var body ui.Node
 	var clipped bool
 	switch tree := p.Tree(); {
-	case len(p.Raw) == 0:
+	case p.Text == "":
 		return ui.E("section", ui.E("header", ui.E("h2", title), brief(p)))
 	case view == "hex" || p.Format == payload.Hex:
 		// A dump takes more than four characters for each byte.
@@ -185,7 +188,7 @@ func (d *detail) section(title string, p payload.Payload) ui.Node {
 	case view == "" && tree != nil && len(tree.Children) > 0:
 		body = ui.E(".tree", d.branches(tree, root, limit, &clipped))
 	case view == "" && len(p.Text) < cellBytes:
-		body = ui.E(".tree", d.leaf("", root, p.Text, payload.Clip(p.Text, limit)))
+		body = ui.E(".tree", d.leaf("", root, p.Equals, payload.Clip(p.Text, limit)))
 	default:
 		body = ui.Code(payload.Clip(p.Text, limit))
 		clipped = len(p.Text) > limit
@@ -204,20 +207,15 @@ func (d *detail) section(title string, p payload.Payload) ui.Node {
 				"button.icon", ui.A("type", "button"), ui.A("data-copy", p.Text),
 				ui.A("aria-label", "Copy the "+root), ui.A("title", "Copy"), ui.Icon("copy"),
 			),
-		)),
+		),
+		d.downloadLink(root)),
 		ui.If(p.Err != nil, ui.Notice(ui.Warn, "The "+root+" cannot be decoded.", p.Err)), body, more)
 }
 
 // formatOf names the format, and links to the schema if there is one. part is "key" or "value".
 func (d *detail) formatOf(part string, p payload.Payload) ui.Node {
-	if p.Format != payload.Registry {
-		return map[payload.Format]string{
-			payload.JSON:     "JSON",
-			payload.Decoded:  "Decoded values",
-			payload.Text:     "Text",
-			payload.Hex:      "Binary",
-			payload.Protobuf: "Protobuf without a schema",
-		}[p.Format]
+	if p.Schema == (decode.SchemaID{}) {
+		return formatName(p.Format)
 	}
 	if p.Schema.IsGUID() {
 		return []ui.Node{"Schema ", p.Schema.String()}
@@ -280,15 +278,15 @@ func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool
 		nodes = append(nodes, d.leaf(
 			name,
 			field,
-			child.String(),
+			child.Equals,
 			ui.E("span", ui.A("class", "is-"+string(child.Kind)), payload.Clip(shown, limit)),
 		))
 	}
 	return nodes
 }
 
-// leaf shows a field with the links that make it a filter or a column.
-func (d *detail) leaf(name, field, value string, shown ui.Node) ui.Node {
+// leaf shows a field with the links that make it a filter or a column. equals returns that filter.
+func (d *detail) leaf(name, field string, equals func(field string) string, shown ui.Node) ui.Node {
 	action := func(icon, label, href string) ui.Node {
 		return ui.E(
 			"a.icon", ui.A("href", href), ui.A("title", label), ui.A("aria-label", label+": "+field), ui.Icon(icon),
@@ -299,11 +297,12 @@ func (d *detail) leaf(name, field, value string, shown ui.Node) ui.Node {
 		return line
 	}
 	d.links++
-	filter := strings.TrimSpace(d.r.Value("filter") + " " + payload.Equals(field, value[:min(len(value), cellBytes)]))
+	condition := equals(field)
 	return line.Add(
 		ui.If(
-			len(value) <= cellBytes,
-			action("filter", "Filter by this value", d.link(d.path(), "filter", filter, "cursor", "")),
+			len(condition) <= len(field)+cellBytes,
+			action("filter", "Filter by this value",
+				d.link(d.path(), "filter", d.filter.And(condition), "cursor", "", "unchecked", "")),
 		),
 		ui.If(name != "", action("column", "Show as a column", d.withColumns(append(slices.Clone(d.columns), field)))),
 	)

@@ -29,10 +29,11 @@ const (
 // scan is the progress of a search.
 type scan struct {
 	*browse.Reader
-	total                       int64 // offsets at the start
-	records, bytes, undecodable int64
-	matches                     int
-	done                        bool
+	total          int64 // offsets at the start
+	records, bytes int64
+	doubts         doubts
+	matches        int
+	done           bool
 }
 
 func (q *query) newScan(c browse.Cursor) *scan {
@@ -51,11 +52,8 @@ func (q *query) advance(ctx context.Context, s *scan, matches int, slice time.Du
 		}
 		s.records++
 		s.bytes += int64(record.Size())
-		m := q.decoder.Message(&record.Record, q.format)
-		if m.Value.Err != nil {
-			s.undecodable++
-		}
-		if q.filter.Match(m) {
+		m := q.decoder.Message(&record.Record, q.formats)
+		if q.selects(record, m, &s.doubts) {
 			rows = append(rows, q.row(record, m))
 			s.matches++
 		}
@@ -79,6 +77,7 @@ func (q *query) searchView() (ui.Node, error) {
 				"resumed", map[bool]string{true: "true"}[q.r.Value("cursor") != ""],
 			),
 			ui.E(".status", ui.A("id", "progress"), q.progress(q.newScan(c), "")),
+			ui.E(".caveats", ui.A("id", "caveats")),
 			q.table(nil, ui.E("footer", q.exports())),
 		),
 	}, nil
@@ -108,6 +107,7 @@ func (q *query) search(out *web.Stream) error {
 			stopped = "stopped after " + ui.Bytes(searchBytes)
 		}
 		out.Append("records", 0, rows...) // before the cursor, so that a cancelled search skips no match
+		out.Replace("caveats", q.caveats(s.doubts)...)
 		out.Replace("progress", q.progress(s, stopped))
 	}
 	return err
@@ -116,6 +116,7 @@ func (q *query) search(out *web.Stream) error {
 // progress says how far a search has come, and whether its result is complete.
 func (q *query) progress(s *scan, stopped string) ui.Node {
 	c := s.Cursor()
+	c.Partial = c.Partial || s.doubts.count > 0 // so that the search is still incomplete when it is continued
 	counts := ui.E("span.counts",
 		ui.E("b", ui.Count(s.matches, "match", "matches")),
 		" in ",
@@ -124,9 +125,6 @@ func (q *query) progress(s *scan, stopped string) ui.Node {
 		ui.Bytes(s.bytes),
 		")",
 		ui.If(q.r.Value("resumed") != "", " since the search was continued"),
-		ui.If(
-			s.undecodable > 0, "; ", ui.Int(s.undecodable), " could not be decoded, and were searched as text or hex",
-		),
 		ui.If(!s.done, "; up to ", ui.Int(c.Remaining()), " remain"),
 	)
 
@@ -137,6 +135,8 @@ func (q *query) progress(s *scan, stopped string) ui.Node {
 		Href:  q.link(q.path(), "cursor", c.String(), "resumed", ""),
 	}
 	switch {
+	case s.done && s.doubts.count > 0:
+		return []ui.Node{ui.Badge(ui.Warn, "Incomplete: some records could not be checked"), counts}
 	case s.done && c.Partial:
 		return []ui.Node{ui.Badge(ui.Warn, "Incomplete: some records were left out"), counts}
 	case s.done:
@@ -159,7 +159,9 @@ func (q *query) liveView() ui.Node {
 		ui.E("span.while-running", ui.Badge(ui.Good, "Live")),
 		ui.E("span.when-over", ui.Badge(ui.Warn, "Ended"), " ", ui.Link(q.link(q.path()), "Start again")),
 		ui.E("span.counts", ui.A("id", "received"), "Waiting for records…"), ui.E("span.warn", ui.A("id", "held")),
-		ui.E("button.button.small.while-running", ui.A("type", "button"), ui.A("id", "pause"), "Pause")), q.table(nil))
+		ui.E("button.button.small.while-running", ui.A("type", "button"), ui.A("id", "pause"), "Pause")),
+		ui.E(".caveats", ui.A("id", "caveats")),
+		q.table(nil))
 }
 
 // live shows the newest records, and then what each interval adds. If that is too much, it shows the
@@ -171,10 +173,12 @@ func (q *query) live(out *web.Stream) error {
 	}
 	ends := map[int32]int64{} // where the next round starts in each partition
 	var received, dropped int64
+	var unchecked doubts
 	tick := time.NewTicker(liveInterval)
 	defer tick.Stop()
 	for limit := pageRecords; ; limit = liveBurst {
 		s := q.newScan(c)
+		s.doubts = unchecked
 		rows, err := q.advance(q.r.Ctx, s, limit, liveInterval/2)
 		if q.r.Ctx.Err() != nil {
 			return nil //nolint:nilerr // the page was closed, or the stream has reached its time limit
@@ -187,6 +191,10 @@ func (q *query) live(out *web.Stream) error {
 		}
 		if len(rows) > 0 {
 			out.Prepend("records", liveRows, rows...)
+		}
+		unchecked = s.doubts
+		if s.records > 0 {
+			out.Replace("caveats", q.caveats(unchecked)...)
 		}
 		out.Replace(
 			"received",

@@ -55,6 +55,7 @@ func Section() web.Section {
 			m.Page("GET "+one, with((*topic).messages))
 			m.Page("GET "+one+"/records/{partition}/{offset}", with((*topic).recordPage))
 			m.Fragment("GET "+one+"/records/{partition}/{offset}/panel", with((*topic).recordPanel))
+			m.Download("GET "+one+"/records/{partition}/{offset}/bytes/{part}", downloadBytes)
 			m.Stream("GET "+one+"/search", withQuery((*query).search))
 			m.Stream("GET "+one+"/live", withQuery((*query).live))
 			m.Download("GET "+one+"/export", export)

@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/human"
+)
+
+// Filtering describes a RecordFilter.
+type Filtering struct {
+	Filter string
+	// KeyFormat and ValueFormat are "json", "hex", or "" to detect the format.
+	KeyFormat, ValueFormat string
+	Registry               Endpoint
+}
+
+// RecordFilter is the filter of consume --where. It is not safe for concurrent use.
+type RecordFilter interface {
+	// Match returns an error for a record that may or may not match.
+	Match(r *kgo.Record) (bool, error)
+	// Missing returns the fields that the filter names and that no record had.
+	Missing() []string
+	// String returns how the filter was understood.
+	String() string
+}
+
+// consumeFilter applies --where, and reports what it could not check. A nil *consumeFilter selects all records.
+type consumeFilter struct {
+	filter    RecordFilter
+	formats   Filtering
+	errs      io.Writer
+	unchecked int64
+}
+
+func newConsumeFilter(ctx context.Context, h Host, p *recordPrinter) (*consumeFilter, error) {
+	if p.where == "" {
+		return nil, nil
+	}
+	if h.Services == nil {
+		return nil, errors.New("--where: this binary was built without SQL (-tags core); use the full build")
+	}
+	filtering := Filtering{
+		Filter:      p.where,
+		KeyFormat:   filterFormat(p.keyAs, p.key),
+		ValueFormat: filterFormat(p.valueAs, p.value),
+		Registry:    p.filterRegistry,
+	}
+	filter, err := h.Services.Filter(ctx, filtering)
+	if err != nil {
+		return nil, usageError{fmt.Errorf("--where: %w", err)}
+	}
+	if output.IsTerminal(h.Err) {
+		fmt.Fprintf(h.Err, "ottla: filter: %s\n", output.Escape(filter.String()))
+	}
+	return &consumeFilter{filter: filter, formats: filtering, errs: h.Err}, nil
+}
+
+// filterFormat returns how the filter reads a key or value, given --key-as or --value-as. With "json", it gets the
+// JSON that the coding has made.
+func filterFormat(word string, c coding) string {
+	switch {
+	case c.kind == "hex":
+		return "hex"
+	case c.kind == "schema" && word != "auto":
+		return "json"
+	}
+	return ""
+}
+
+// selects reports whether to print a record. item has its printable key and value.
+func (f *consumeFilter) selects(r *kgo.Record, item *consumed) bool {
+	if f == nil {
+		return true
+	}
+	subject := *r
+	if f.formats.KeyFormat == "json" {
+		subject.Key = item.Key.text
+	}
+	if f.formats.ValueFormat == "json" {
+		subject.Value = item.Value.text
+	}
+	matches, err := f.filter.Match(&subject)
+	if err == nil {
+		return matches
+	}
+	if f.unchecked == 0 { // the others are only counted
+		warning(f.errs, "partition %d, offset %d may match --where: %v", r.Partition, r.Offset, err)
+	}
+	f.unchecked++
+	return false
+}
+
+// finish warns of missing fields. It returns an error if the output may lack matches.
+func (f *consumeFilter) finish() error {
+	if f == nil {
+		return nil
+	}
+	for _, name := range f.filter.Missing() {
+		warning(f.errs, "no record has the field %s of --where; `-o json` shows the fields", name)
+	}
+	if f.unchecked == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s could not be checked against --where", human.Count(f.unchecked, "record", "records"))
+}

@@ -1,0 +1,141 @@
+package payload
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sql/filter"
+)
+
+// The outcomes of a filter for a record.
+const (
+	yes     = "matches"
+	no      = "does not match"
+	unknown = "cannot be checked"
+)
+
+func mustParse(t interface{ Fatalf(string, ...any) }, text string) *filter.Filter {
+	f, err := filter.Parse(text, time.Unix(1000, 0))
+	if err != nil {
+		t.Fatalf("%s: %v", text, err)
+	}
+	return f
+}
+
+func outcome(f *filter.Filter, r *kgo.Record) string {
+	matches, err := withSchema7().Message(r, Formats{}).Match(f)
+	switch {
+	case err != nil:
+		return unknown
+	case matches:
+		return yes
+	}
+	return no
+}
+
+func withValue(value string) *kgo.Record { return &kgo.Record{Value: []byte(value)} }
+
+func withKey(key string) *kgo.Record { return &kgo.Record{Key: []byte(key)} }
+
+func withHeader(name string, values ...string) *kgo.Record {
+	r := new(kgo.Record)
+	for _, value := range values {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+	}
+	return r
+}
+
+func TestConditions(t *testing.T) {
+	r := withHeader("source", "app", "web")
+	r.Value = []byte(`{"id":9007199254740993,"a b":{"c.d":["x \"y\""]},"city":"Berlin","total":10.50,"ok":true,` +
+		`"zip":"01234","n":1234,"price":"10.50","none":null}`)
+	r.Offset = 5
+	r.Timestamp = time.Unix(990, 0)
+	for want, filters := range map[string][]string{
+		yes: {
+			"berlin WEB", `"city":"Berlin"`, "key=null", "header.source=web", "value.id=9007199254740993",
+			"value.id > 9007199254740992", "value.total=10.5", "value.total<=10.5", "value.city~ERL", "value.gone!=1",
+			filter.Equals("value.a b.c.d.0", `x "y"`, true), "value.ok=true", "value.ok=True", "value.ok", "value.n~23",
+			`value.zip="01234"`, "value.zip=01234", `value.n="1234"`, "value.price=10.5", "value.price>9",
+			"value.none=null", "value.city>5 OR berlin", "city=Berlin", "value.n IN (1, 1234)", "_offset=5",
+			"_timestamp > now() - interval '1 minute'", "upper(value.city) LIKE 'B%'", "value~berlin",
+		},
+		no: {
+			"berlin paris", "header.source!=web", "value.id=9007199254740992", "value.total<9", "value.city=berlin",
+			"value.gone=1", "value.zip=1234", `value.zip="1234"`, `value.n="01234"`, "value.city=5", "value.n=x",
+			"value.ok=t", "value.city>5 AND paris", "value.city~B_rlin", "value.id=1e999999999", `value.n="1234.4"`,
+		},
+		unknown: {"value.city>5", "NOT value.city>5", "value.n / 0 = 1", "value.city"},
+	} {
+		for _, text := range filters {
+			if got := outcome(mustParse(t, text), r); got != want {
+				t.Errorf("%s: the record %s, but want: %s", text, got, want)
+			}
+		}
+	}
+}
+
+func TestRecordsOfAllKinds(t *testing.T) {
+	const long16 = "\x00\x00\x00\x00\x00\x00\x00\x10"
+	for _, c := range []struct {
+		name   string
+		record *kgo.Record
+		filter string
+		want   string
+	}{
+		{"escapes of Python", withValue(`{"city": "Z\u00fcrich"}`), "ZÜRICH", yes},
+		{"escapes of Go and PHP", withValue(`{"url":"a\/b\u0026c"}`), "a/b&c", yes},
+		{"an escape as it is stored", withValue(`"Z\u00fcrich"`), `\u00fc`, yes},
+		{"a surrogate pair", withValue(`"\ud83d\ude00"`), "😀", yes},
+		{"JSON in JSON", withValue(`{"body":"{\"city\":\"Z\\u00fcrich\"}"}`), `"city":"Zürich"`, yes},
+		{"JSON in a log line", withValue(`INFO got {"city":"Z\u00fcrich"}`), "zürich", yes},
+		{"color codes", withValue("\x1b[31mERROR\x1b[0m payment failed"), `"error payment"`, yes},
+		{"a log line without the text", withValue("\x1b[31mERROR\x1b[0m Z\xfcrich"), "payment", no},
+		{"Latin-1", withValue("paid in Z\xfcrich"), "zürich", yes},
+		{"JSON in Latin-1", withValue("{\"city\":\"Z\xfcrich\"}"), "value.city=Zürich", yes},
+		{"a final sigma", withValue("ΟΔΟΣ"), "οδος", yes},
+		{"logfmt", withValue("level=info"), "level=error", no},
+		{"text in binary data", withValue("\x00\x01payment\xff"), "payment", yes},
+		{"binary data without the text", withValue("\x1f\x8b\x08\x00\x00"), "payment", unknown},
+		{"an unknown schema", withValue("\x00\x00\x00\x00\x08\x02"), "payment", unknown},
+		{"a field of an unknown schema", withValue("\x00\x00\x00\x00\x08\x02"), "value.a!=1", unknown},
+		{"the key of an unknown schema", withValue("\x00\x00\x00\x00\x08\x02"), "key=1", no},
+		{"truncated JSON", withValue(`{"a":1`), "value.a=1", unknown},
+		{"a long key", withKey(long16), "key=16", yes},
+		{"a long key is not its hex digits", withKey(long16), "key=10", no},
+		{"a binary key is no number", withKey("\x10"), "key=10", unknown},
+		{"a binary key as hex", withKey("\x10"), `key="10"`, yes},
+		{"a key as it is written", withKey("1.10"), `key="1.1"`, no},
+		{"a date", withValue("\x00\x00\x00\x00\x07\x02"), "value.day<1970-02-01", yes},
+		{"a decimal", withValue(dateEnvelope), "value.price=10.5", yes},
+		{"the envelope", withValue(dateEnvelope), "value.payload.day=1", yes},
+
+		// From the bug reports of other consoles.
+		{"kafbat/kafka-ui 1844", withValue(`{"name":"\u4E2D\u6587"}`), "中文", yes},
+		{"provectus/kafka-ui 951", withValue(`{"container":{"id":"c1"}}`), "container.id=c1", yes},
+		{"provectus/kafka-ui 4384", withHeader("trace", "some-value"), "some-value", yes},
+		{"redpanda-data/console 303", withValue(`{"cn":"我爱你中国"}`), "value.cn~中国", yes},
+		{"redpanda-data/console 912", withValue("\x81\xa3num\xd0\xfe"), "value.num<0", yes},
+		{"redpanda-data/console 1034", withHeader("X-Id", "771b"), `headers["X-Id"] == "771b"`, yes},
+		{"redpanda-data/console 1037", withHeader("meta", "\x81\xa1a\xcd\x12\x67"), "4711", yes},
+		{"redpanda-data/console 2027", withKey("9007199254740993"), "key=9007199254740992", no},
+		{"tchiotludo/akhq 691", withKey("k"), "value=null", yes},
+		{"tchiotludo/akhq 691, empty", withValue(""), "value=null", no},
+		{"tchiotludo/akhq 1210", withKey("k"), "value.a=1 OR x", no},
+	} {
+		if got := outcome(mustParse(t, c.filter), c.record); got != c.want {
+			t.Errorf("%s: with %s the record %s, but want: %s", c.name, c.filter, got, c.want)
+		}
+	}
+}
+
+func TestMissingFields(t *testing.T) {
+	f := mustParse(t, "value.a=2 AND value.b=1 AND value.c=1 AND value.null=1 AND header.h=1")
+	outcome(f, withValue(`{"a":1,"b":1,"null":null}`))
+	if got := f.Missing(); !slices.Equal(got, []string{"value.c", "header.h"}) {
+		t.Errorf("got %v", got)
+	}
+}

@@ -1,0 +1,76 @@
+package sql
+
+import (
+	"errors"
+	"time"
+
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// maxConditionBytes limits the text that the functions of a Condition build for one row.
+const maxConditionBytes = 64_000_000
+
+// Condition is a boolean expression outside a query. It is not safe for concurrent use.
+type Condition struct {
+	eval     eval
+	problems *problems
+}
+
+// CompileCondition compiles e, which was parsed from source. Its columns are the inputs, which have no types. A fault
+// in the expression is a *syntax.Error.
+func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.Time) (*Condition, error) {
+	b := &binder{source: source, functions: function.NewIndex(), now: now.UnixMilli(), whole: e.Span}
+	if query := firstSubquery(e); query != nil {
+		return nil, syntax.Errorf(source, query.Span, "a subquery is not supported in a filter")
+	}
+
+	owner := b.base(e.Span)
+	var row relation
+	var layout []*column
+	for _, name := range inputs {
+		input := owner.newColumn()
+		layout = append(layout, input)
+		row.outputs = append(row.outputs, output{name: name, col: input})
+	}
+	bound := b.predicate(b.scalar(scope{row}, e, "a filter"))
+	if b.err != nil {
+		return nil, b.err
+	}
+
+	p := &problems{source: source, byKey: map[problemKey]*problem{}, maxBuilt: maxConditionBytes}
+	c := compiler{functions: b.functions, layout: layout, problems: p}
+	return &Condition{eval: c.boolean(bound), problems: p}, nil
+}
+
+func firstSubquery(e *syntax.Expr) *syntax.Expr {
+	if e.Query != nil {
+		return e
+	}
+	for _, arg := range e.Args {
+		if found := firstSubquery(arg); found != nil {
+			return found
+		}
+	}
+	return nil
+}
+
+// Holds reports whether the condition is true for the values of its inputs. If it is not, and the expression could
+// not use one of the values, the error describes that.
+func (c *Condition) Holds(inputs value.Row) (bool, error) {
+	p := c.problems
+	p.all = p.all[:0]
+	p.err = nil
+	p.built = 0
+	clear(p.byKey)
+
+	holds := c.eval(inputs).IsTrue()
+	switch {
+	case p.err != nil:
+		return false, p.err
+	case !holds && len(p.all) > 0:
+		return false, errors.New(syntax.Printable(p.all[0].first))
+	}
+	return holds, nil
+}

@@ -1,0 +1,196 @@
+package filter
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// Record is a decoded record.
+type Record struct {
+	Key, Value Part
+	Headers    []Header
+	Partition  int32
+	Offset     int64
+	Timestamp  time.Time
+}
+
+// Header is a decoded header.
+type Header struct {
+	Name string
+	Part
+}
+
+// Part is a decoded key, value or header value.
+type Part struct {
+	Raw  []byte // nil for null
+	Text string // what the user sees
+	// JSON is plain or typed JSON, or "" if the part is text or binary.
+	JSON string
+	// Decoded means that JSON is the result of decoding. Otherwise a scalar such as 1.10 is compared as it was written.
+	Decoded bool
+	// Binary means that Text is hexadecimal digits.
+	Binary bool
+	// Err is why the part could not be decoded. Only a match in its bytes is then certain.
+	Err error
+}
+
+// The roots of fields.
+const (
+	keyRoot       = "key"
+	valueRoot     = "value"
+	headerRoot    = "header"
+	partitionRoot = "_partition"
+	offsetRoot    = "_offset"
+	timestampRoot = "_timestamp"
+)
+
+// rootOf returns the root that a word spells, or "".
+func rootOf(word string) string {
+	switch word = strings.ToLower(word); word {
+	case keyRoot, "_key":
+		return keyRoot
+	case valueRoot, "_value":
+		return valueRoot
+	case headerRoot, "headers", "_headers":
+		return headerRoot
+	case partitionRoot, offsetRoot, timestampRoot:
+		return word
+	}
+	return ""
+}
+
+// subject is a record, with what several terms would otherwise compute again.
+type subject struct {
+	*Record
+	texts []string // see searchedTexts
+}
+
+// field is a place in records that a filter names.
+type field struct {
+	name string // a root, and any path after a dot
+	// optional means that the user may have meant text, so that a record without fields is simply without this one.
+	optional bool
+
+	expected bool // a record could have had it
+	found    bool // a record had it
+}
+
+var errNoFields = errors.New("it is not JSON or another format with fields")
+
+func (f *field) observe(r *subject) {
+	values, _ := f.values(r) // the term reports the error
+	f.found = len(values) > 0
+	f.expected = f.expected || !f.optional || r.Value.JSON != ""
+}
+
+// values returns the values of the field: none if it is missing, and several for a repeated header. A binary key,
+// value or header is a bytea.
+func (f *field) values(r *subject) ([]value.Value, error) {
+	root, path, nested := strings.Cut(f.name, ".")
+	part := &r.Value
+	switch root {
+	case partitionRoot:
+		return []value.Value{value.Int(int64(r.Partition))}, nil
+	case offsetRoot:
+		return []value.Value{value.Int(r.Offset)}, nil
+	case timestampRoot:
+		return []value.Value{value.FromTime(r.Timestamp)}, nil
+	case headerRoot:
+		return headerValues(r.Headers, path), nil
+	case keyRoot:
+		part = &r.Key
+	}
+
+	if !nested && (part.Err == nil || part.Binary) {
+		return []value.Value{part.whole()}, nil
+	}
+	member, found, err := part.member(path)
+	switch {
+	case found:
+		return []value.Value{member}, nil
+	case err == nil, f.optional && errors.Is(err, errNoFields):
+		return nil, nil
+	}
+	return nil, fmt.Errorf("cannot read the %s: %w", root, err)
+}
+
+func headerValues(headers []Header, name string) (values []value.Value) {
+	for i := range headers {
+		if headers[i].Name == name {
+			values = append(values, headers[i].whole())
+		}
+	}
+	return values
+}
+
+// whole returns the part as one value.
+func (p *Part) whole() value.Value {
+	switch {
+	case p.Raw == nil:
+		return value.Value{}
+	case p.Binary:
+		return value.Binary(string(p.Raw))
+	case p.JSON == "":
+		return value.String(p.Text)
+	}
+	v, ok := value.ParseTyped(p.JSON)
+	if !ok || !p.Decoded && (v.Kind == value.Boolean || v.Class() == value.Bigint) {
+		return value.String(p.Text)
+	}
+	return v
+}
+
+func (p *Part) member(path string) (v value.Value, found bool, err error) {
+	switch {
+	case p.Err != nil:
+		return v, false, p.Err
+	case p.JSON == "" && len(p.Raw) == 0:
+		return v, false, nil
+	case p.JSON == "":
+		return v, false, errNoFields
+	}
+	document, ok := value.ParseTyped(p.JSON)
+	if !ok {
+		return v, false, fmt.Errorf("its JSON has more than %d levels", value.MaxDepth)
+	}
+	v, found = find(document, path)
+	if !found && p.Decoded && (strings.HasPrefix(path, "payload") || strings.HasPrefix(path, "schema")) {
+		// Decoding removes Connect's envelope, but its members can still be named.
+		envelope, _ := value.ParseJSON(string(p.Raw))
+		v, found = find(envelope, path)
+	}
+	return v, found, nil
+}
+
+// find returns the value at a path of names and indexes that are joined by dots. A name may itself contain dots. Of
+// duplicate names the last counts, as in SQL.
+func find(in value.Value, path string) (v value.Value, found bool) {
+	if in.Kind != value.Object && in.Kind != value.Array {
+		return v, false
+	}
+	index := 0
+	for it := in.Items(); it.Next(); index++ {
+		name := strconv.Itoa(index)
+		if in.Kind == value.Object {
+			name = it.Name()
+		}
+		rest, isPrefix := strings.CutPrefix(path, name)
+		switch {
+		case !isPrefix:
+		case rest == "":
+			v = it.Value()
+			found = true
+		case rest[0] == '.':
+			if inner, ok := find(it.Value(), rest[1:]); ok {
+				v = inner
+				found = true
+			}
+		}
+	}
+	return v, found
+}

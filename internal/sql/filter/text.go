@@ -1,0 +1,158 @@
+package filter
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// maxEscapeLevels is how often text is unescaped. JSON inside a JSON string has two levels.
+const maxEscapeLevels = 4
+
+// phrase is text to find anywhere in a record, in any case.
+type phrase struct{ text, folded string }
+
+func newPhrase(text string) phrase { return phrase{text: text, folded: fold(text)} }
+
+func (p phrase) String() string { return "contains " + strconv.Quote(p.text) }
+
+func (p phrase) match(r *subject) (bool, error) {
+	for _, text := range r.searchedTexts() {
+		if strings.Contains(text, p.folded) {
+			return true, nil
+		}
+	}
+	switch {
+	case r.Value.Err != nil:
+		return false, fmt.Errorf("cannot read the value: %w", r.Value.Err)
+	case r.Key.Err != nil:
+		return false, fmt.Errorf("cannot read the key: %w", r.Key.Err)
+	}
+	return false, nil
+}
+
+// searchedTexts returns all readings of the record's parts, folded.
+func (r *subject) searchedTexts() []string {
+	if r.texts != nil {
+		return r.texts
+	}
+	r.texts = r.Value.appendReadings([]string{})
+	r.texts = r.Key.appendReadings(r.texts)
+	for i := range r.Headers {
+		r.texts = append(r.texts, fold(r.Headers[i].Name))
+		r.texts = r.Headers[i].appendReadings(r.texts)
+	}
+	return r.texts
+}
+
+// appendReadings appends the decoded text and the bytes.
+func (p *Part) appendReadings(texts []string) []string {
+	texts = appendUnescaped(texts, p.Text)
+	if string(p.Raw) != p.Text {
+		texts = appendUnescaped(texts, Lenient(p.Raw))
+	}
+	return texts
+}
+
+// colorCodes matches the control sequences of terminals (ECMA-48, CSI).
+var colorCodes = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("\x1b\\[[0-?]*[ -/]*[@-~]") })
+
+// appendUnescaped appends text as it is, after each level of JSON escapes, and without color codes.
+func appendUnescaped(texts []string, text string) []string {
+	texts = append(texts, fold(text))
+	for range maxEscapeLevels {
+		plain := unescape(text)
+		if len(plain) == len(text) {
+			break
+		}
+		text = plain
+		texts = append(texts, fold(text))
+	}
+	if strings.Contains(text, "\x1b[") {
+		texts = append(texts, fold(colorCodes().ReplaceAllLiteralString(text, "")))
+	}
+	return texts
+}
+
+// unescape resolves the escapes of JSON. The text need not be JSON, because a log line often contains some.
+func unescape(text string) string {
+	const (
+		letters  = `"\/bfnrt`
+		meanings = "\"\\/\b\f\n\r\t"
+	)
+	if !strings.Contains(text, `\`) {
+		return text
+	}
+	var b strings.Builder
+	for {
+		at := strings.IndexByte(text, '\\')
+		if at < 0 || at == len(text)-1 {
+			b.WriteString(text)
+			return b.String()
+		}
+		b.WriteString(text[:at])
+		text = text[at:]
+		if r, rest, ok := cutCodePoint(text); ok {
+			b.WriteRune(r)
+			text = rest
+		} else if i := strings.IndexByte(letters, text[1]); i >= 0 {
+			b.WriteByte(meanings[i])
+			text = text[2:]
+		} else {
+			b.WriteByte('\\')
+			text = text[1:]
+		}
+	}
+}
+
+// cutCodePoint reads \uXXXX, or two of them that are a surrogate pair.
+func cutCodePoint(text string) (r rune, rest string, ok bool) {
+	r, rest, ok = cutCodeUnit(text)
+	if low, after, paired := cutCodeUnit(rest); ok && paired {
+		if both := utf16.DecodeRune(r, low); both != utf8.RuneError {
+			return both, after, true
+		}
+	}
+	return r, rest, ok
+}
+
+func cutCodeUnit(text string) (r rune, rest string, ok bool) {
+	const length = len(`\u0000`)
+	if len(text) < length || !strings.HasPrefix(text, `\u`) {
+		return 0, text, false
+	}
+	unit, err := strconv.ParseUint(text[len(`\u`):length], 16, 16)
+	return rune(unit), text[length:], err == nil
+}
+
+// fold returns text in lower case. Going through upper case first unites letters with two lower cases, such as σ and ς.
+func fold(text string) string {
+	for i := range len(text) {
+		if text[i] >= utf8.RuneSelf {
+			return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
+		}
+	}
+	return strings.ToLower(text)
+}
+
+// Lenient returns bytes as text. It reads those that are not UTF-8 as Latin-1.
+func Lenient(data []byte) string {
+	if utf8.Valid(data) {
+		return string(data)
+	}
+	var b strings.Builder
+	for len(data) > 0 {
+		r, size := utf8.DecodeRune(data)
+		if size == 1 {
+			r = rune(data[0])
+		}
+		b.WriteRune(r)
+		data = data[size:]
+	}
+	return b.String()
+}
