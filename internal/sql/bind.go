@@ -32,6 +32,7 @@ type binder struct {
 	whole   syntax.Span // of the query
 	// sample returns the columns of a topic. It is nil unless the client needs types.
 	sample func(topic string) ([]pgcatalog.Column, error)
+	system system
 	// persistent means that runners will run the query.
 	persistent bool
 	nodes      int // the number of nodes so far, which is also the last ID
@@ -248,7 +249,7 @@ func defaultName(e *syntax.Expr) string {
 	switch {
 	case e.Kind == syntax.Column, e.Kind == syntax.Member:
 		return e.Name.Text
-	case e.Kind == syntax.Call:
+	case e.Kind == syntax.Call, e.Kind == syntax.ArrayQuery:
 		return strings.ToLower(e.Name.Text)
 	case e.Kind == syntax.Cast, e.Kind == syntax.Literal:
 		if name := defaultName(e.Args[0]); name != unnamed {
@@ -345,7 +346,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 			key := b.key(s, e, list, "GROUP BY")
 			key = b.without(key, (*expr).isAggregate, "GROUP BY")
 			key = b.without(key, (*expr).isRanking, "GROUP BY")
-			keys = append(keys, key)
+			keys = append(keys, b.withoutSets(key, "GROUP BY"))
 		}
 		const rule = "must appear in GROUP BY or be used in an aggregate"
 		g := b.grouping(n, q.Span, keys)
@@ -353,6 +354,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		exprs = b.grouped(g, rule, exprs...)
 		if sel.Having != nil {
 			having := b.without(b.expr(s, sel.Having), (*expr).isRanking, "HAVING")
+			having = b.withoutSets(having, "HAVING")
 			having = b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]
 			n = b.where(n, having)
 		}
@@ -360,6 +362,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	}
 
 	n, exprs = b.joinSubqueries(b.rankings(b.joinSubqueries(n, exprs)))
+	n, exprs = b.expandSets(n, exprs)
 	if len(sel.DistinctOn) > 0 {
 		n = b.distinctOn(n, q, exprs[ordered:], exprs[len(list):ordered], choiceAmong(exprs...))
 		if b.live && q.Limit == nil && q.Offset == nil { // the order only selects the rows

@@ -50,7 +50,7 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 // alternative returns a hint for a function of PostgreSQL that can be written in another way, or "".
 func alternative(name string) string {
 	switch name {
-	case "json_array_elements", "jsonb_array_elements", "unnest":
+	case "json_array_elements", "jsonb_array_elements":
 		return "; use unnest in FROM, as in FROM t, unnest(t.tags) AS tag"
 	case "any", "all":
 		return "; ANY and ALL are supported only after a comparison"
@@ -139,7 +139,8 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 		args[0], args[1] = b.containerLiteral(args[0], args[1].typ), b.containerLiteral(args[1], args[0].typ)
 	case "concat", "concat_ws", "format", "||":
 		for i, a := range args {
-			if a.typ.Unsized() == value.TypeTimestamptz() { // only the type tells that its text has an offset
+			// Only the type tells that the text has an offset, or is a name.
+			if a.typ.Unsized() == value.TypeTimestamptz() || hasCatalogText(a.typ) {
 				args[i] = b.castTo(a, value.TypeText())
 			}
 		}

@@ -16,7 +16,13 @@ func (b *binder) scalar(s scope, e *syntax.Expr, clause string) *expr {
 	b.inWindow = false
 	bound := b.expr(s, e)
 	b.inWindow = inWindow
-	if !inWindow { // sum(count(*)) OVER () is valid
+	return b.checkScalar(bound, clause)
+}
+
+// checkScalar is scalar for an expression that is already bound.
+func (b *binder) checkScalar(bound *expr, clause string) *expr {
+	bound = b.withoutSets(bound, clause)
+	if !b.inWindow { // sum(count(*)) OVER () is valid
 		bound = b.without(bound, (*expr).isAggregate, clause)
 	}
 	if found := bound.find((*expr).isSubquery); found != nil && !allowsSubqueries(clause) {
@@ -53,6 +59,9 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	b.countTerms(e.Span, 1)
 	if b.err != nil {
 		return constant(value.Value{}, e.Span)
+	}
+	if bound := b.systemExpr(s, e); bound != nil {
+		return bound
 	}
 	if bound := b.analytic(s, e); bound != nil {
 		return bound
@@ -143,7 +152,9 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 		return b.apply("case", e.Span, args[1:]...)
 	case "||":
 		return b.apply(concatenationOf(args[0], args[1]), e.Span, args...)
-	case "->", "->>", "[]":
+	case "[]":
+		return b.subscript(e.Span, args[0], args[1])
+	case "->", "->>":
 		args[0] = asJSON(args[0])
 	}
 	if !isOperation(b.functions, e.Text) {

@@ -26,7 +26,10 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 		}
 		return b.join(t, visible)
 	case syntax.Unnest:
-		return b.unnest(&single{}, nil, t)
+		if !isFunctionRelation(t) {
+			return b.unnest(&single{}, nil, t)
+		}
+		n, r = b.catalogTable(b.system.catalog().FunctionRelation(t.Name.Folded()), t.Name)
 	case syntax.Subquery:
 		p := b.query(t.Query, visible)
 		n = p.node
@@ -34,7 +37,7 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	case syntax.Window:
 		n, r = b.window(t, visible)
 	default:
-		n, r = b.withSampledColumns(b.topic(t.Name, visible))
+		n, r = b.namedTable(t, visible)
 	}
 	r.name = cmp.Or(t.Alias.Text, r.name)
 	r.outputs = b.rename(r.outputs, t.Columns)

@@ -11,7 +11,7 @@ import (
 
 func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 	left, s := b.from(t.Left, visible)
-	if t.Right.Kind == syntax.Unnest {
+	if t.Right.Kind == syntax.Unnest && !isFunctionRelation(t.Right) {
 		u, s := b.unnest(left, s, t.Right)
 		var on []*expr
 		if t.On != nil {
@@ -70,17 +70,18 @@ func (b *binder) extend(s, more scope, at syntax.Span) scope {
 
 // unnest names the element by the alias or, if there is a column name too, by that.
 func (b *binder) unnest(input node, s scope, t *syntax.Table) (*unnest, scope) {
-	u := &unnest{base: b.base(t.Span), input: input, array: asJSON(b.scalar(s, t.Args[0], "unnest"))}
+	u := &unnest{base: b.base(t.Span), input: input}
 	u.element = u.newColumn()
-	u.element.typ = u.array.typ.Element()
+	u.array, u.element.typ = b.functionRows(s, t)
 	u.ordinal = u.newColumn()
 	u.ordinal.typ = value.TypeBigint()
-	outputs := []output{{name: cmp.Or(t.Alias.Text, "unnest"), col: u.element}}
+	outputs := []output{{name: cmp.Or(t.Alias.Text, t.Name.Folded()), col: u.element}}
 	if t.Ordinality {
 		outputs = append(outputs, output{name: "ordinality", col: u.ordinal})
 	}
 	r := relation{outputs: b.rename(outputs, t.Columns)}
-	if len(t.Columns) > 0 || t.Ordinality {
+	mayHaveMembers := u.element.typ.Kind == value.Null // then alias.name is a member of the element
+	if len(t.Columns) > 0 || t.Ordinality || !mayHaveMembers && t.Name.Folded() != "unnest" {
 		r.name = t.Alias.Text
 	}
 	return u, b.extend(s, scope{r}, t.Span)

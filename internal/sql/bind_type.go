@@ -72,6 +72,10 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	}
 	isLocal := to.Kind == value.Timestamp && !to.IsZoned()
 	switch from := e.typ; {
+	case to.IsObjectReference():
+		return b.objectReference(e, to, at)
+	case hasCatalogText(from) && to.Kind == value.Text:
+		e = b.catalogText(e, at)
 	case from.IsChar() && !to.IsChar():
 		e = b.unpadded(e)
 	case from == value.TypeDouble() && to.Kind == value.Numeric:
@@ -98,6 +102,9 @@ func (e *expr) isLiteral() bool { return e.literal }
 func (b *binder) coerce(e *expr, to value.Type) *expr {
 	if !e.isLiteral() || !to.Known() {
 		return e
+	}
+	if to.IsObjectReference() {
+		return b.objectReference(e, to, e.span)
 	}
 	v, err := readLiteral(e.val, to)
 	if err != nil {

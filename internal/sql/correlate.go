@@ -13,6 +13,8 @@ type correlation struct {
 	scope  scope
 	block  block
 	parent *correlation
+	// repeated is nil unless the subquery runs for each outer row, in which case it has no parameter columns.
+	repeated *repetition
 
 	parameters []*column
 	values     []*expr        // of the parameters, in the outer query
@@ -83,10 +85,7 @@ func (b *binder) outerReference(s scope, e *syntax.Expr) *expr {
 	if root.Kind != syntax.Column {
 		return nil
 	}
-	scopes := []scope{s}
-	for c := b.outer; c != nil; c = c.parent {
-		scopes = append(scopes, c.scope)
-	}
+	scopes := b.scopes(s)
 	level := -1
 	if qualified { // a table of any level comes before a field that the innermost topic might have
 		level = slices.IndexFunc(scopes, func(s scope) bool { return len(s.table(root.Name)) > 0 })
@@ -101,6 +100,9 @@ func (b *binder) outerReference(s scope, e *syntax.Expr) *expr {
 	b.outer = c.parent
 	v := b.expr(c.scope, e)
 	b.outer = c
+	if c.repeated != nil {
+		return b.repeatedParameter(c.repeated, v)
+	}
 	return c.parameter(v, e)
 }
 

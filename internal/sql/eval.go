@@ -64,6 +64,8 @@ func (c compiler) compile(e *expr) eval {
 		return c.withoutField(e)
 	case opOnlyValue:
 		return c.onlyValue(e)
+	case opNative:
+		return c.native(e)
 	case opExactKey:
 		return c.exactKey(e)
 	case "case":

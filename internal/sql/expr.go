@@ -42,6 +42,8 @@ type expr struct {
 	typ     value.Type
 	literal bool // see isLiteral
 
+	native native // of opNative
+
 	// aggregate is nil unless op is one. Its args are described at filterArgument.
 	aggregate function.Function
 	distinct  bool

@@ -100,6 +100,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		return o.Tables(ctx, topics)
 	})
 	b.current = currentTables(ctx, o)
+	b.system = system{ctx: ctx, options: o, query: s.Query}
 	if o.Session.Typed && o.Catalog != nil && s.Kind == syntax.SelectStatement {
 		b.sample = func(topic string) ([]pgcatalog.Column, error) { return o.Catalog.Sample(ctx, topic) }
 	}
@@ -142,7 +143,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 
 // bind runs the passes up to the one for live queries.
 func (q *Query) bind(b *binder, s syntax.Statement) []output {
-	p := b.query(s.Query, nil)
+	p := b.withCatalogText(b.query(s.Query, nil))
 	if s.Kind != syntax.SelectStatement && b.err == nil {
 		q.Target = s.Name.Text
 		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
@@ -167,6 +168,9 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	b.settleTies(&p.node)
 	b.followClock(&p.node)
 	q.root = p.node.push(nil)
+	if !q.options.Follow {
+		narrowCatalogScans(q.root)
+	}
 	if q.options.Follow {
 		q.Retracts = q.root.follow(b)
 		frameUnlimitedRankings(&q.root)

@@ -148,7 +148,7 @@ func TestErrorsMarkTheOffendingWord(t *testing.T) {
 		{`SELECT id FROM t a JOIN t b ON a.id = b.id`, "id", "qualify it with its table, as in a.id or b.id"},
 		{`SELECT 1 FROM t a JOIN mixed m ON a.id = mixed.v`, "mixed", "use its alias, m"},
 		{`SELECT count(*) AS c FROM t HAVING c > 1`, "c", "HAVING cannot use the aliases"},
-		{`SELECT unnest(tags) FROM t`, "unnest", "use unnest in FROM"},
+		{`SELECT 1 FROM t WHERE unnest(tags) = 1`, "unnest(tags)", "move it to FROM"},
 		{`SELECT 1 FROM t, t`, "t", "used twice"},
 		{`SELECT b FROM (SELECT 1 AS a) q`, "b", "the columns are a"},
 		{`SELECT _offset FROM (SELECT * FROM t) q`, "_offset", "selects it by name"},

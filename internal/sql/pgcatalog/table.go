@@ -12,10 +12,6 @@ import "ottla.dev/ottla/internal/sql/value"
 // Table is a topic, a declared table or a materialized view that the user may describe.
 type Table struct {
 	Name string
-	// Kind is topic, table or view.
-	Kind string
-	// Definition is the query of a view.
-	Definition string
 	// Readable and Writable are the user's permissions on the topic.
 	Readable, Writable bool
 	// Keyed means that Describe may return a key.
@@ -23,9 +19,6 @@ type Table struct {
 	// Describe may read records. It is safe for concurrent use.
 	Describe func() (Description, error)
 }
-
-// KindView is the Kind of a materialized view.
-const KindView = "view"
 
 // Description is the shape of a table's rows.
 type Description struct {

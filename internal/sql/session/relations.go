@@ -17,7 +17,6 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
@@ -87,30 +86,16 @@ func (c clusterCatalog) Relations(ctx context.Context) ([]pgcatalog.Table, error
 		}
 		allowed := topics[e.Table.Topic]
 		tables = append(tables, pgcatalog.Table{
-			Name:       name,
-			Kind:       string(e.Kind),
-			Definition: queryOf(e),
-			Readable:   allowed.read,
-			Writable:   allowed.write && e.Kind != catalog.View,
-			Keyed:      e.Table.Keyed || len(e.Table.PrimaryKey) > 0,
+			Name:     name,
+			Readable: allowed.read,
+			Writable: allowed.write && e.Kind != catalog.View,
+			Keyed:    e.Table.Keyed || len(e.Table.PrimaryKey) > 0,
 			Describe: sync.OnceValues(func() (pgcatalog.Description, error) {
 				return c.description(ctx, e, allowed.read)
 			}),
 		})
 	}
 	return tables, nil
-}
-
-// queryOf returns the text of a view's query, or "".
-func queryOf(e catalog.Entry) string {
-	if e.Kind != catalog.View {
-		return ""
-	}
-	statements, err := syntax.Parse(e.Text)
-	if err != nil || len(statements) != 1 || statements[0].Query == nil {
-		return e.Text
-	}
-	return e.Text[statements[0].Query.Start:statements[0].Query.End]
 }
 
 // accessToAll returns the permissions on each topic that the user may describe.

@@ -149,7 +149,7 @@ const (
 	Topic    TableKind = iota // Name, which may also be a query in WITH
 	Subquery                  // Query
 	Window                    // the function Name of Left and Args
-	Unnest                    // Args[0]
+	Unnest                    // Args[0]; for a function other than unnest, that is its Call
 	Join                      // Left and Right, with On, Using or Natural unless it is a cross join
 )
 
@@ -157,6 +157,7 @@ const (
 type Table struct {
 	Span
 	Kind                TableKind
+	Schema              string // of Name, or ""
 	Name, Alias         Name
 	Columns             []Name // after the alias
 	Query               *Query
@@ -196,7 +197,8 @@ const (
 	// Quantified applies the operator Text to Args[0] and to each row of Query or, without one, to each element of
 	// the array Args[1]. It is ALL if All is set, and otherwise ANY. IN with a query is = ANY.
 	Quantified
-	Row // two or more Args in parentheses
+	Row        // two or more Args in parentheses
+	ArrayQuery // the values of Query, as an array
 )
 
 // Expr is an expression.

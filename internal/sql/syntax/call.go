@@ -6,7 +6,10 @@ import "strings"
 func (p *parser) call() *Expr {
 	e := &Expr{Kind: Call, Name: p.label()}
 	if strings.EqualFold(e.Name.Text, "array") && p.atSubquery() {
-		p.fail(e.Name.Span, "ARRAY with a query is not supported; select array_agg in the query")
+		e.Kind = ArrayQuery
+		e.Query = p.subquery()
+		e.Span = p.since(e.Name.Start)
+		return e
 	}
 	p.next() // the opening parenthesis
 	p.arguments(e)

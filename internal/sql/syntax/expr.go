@@ -44,6 +44,9 @@ func (p *parser) precedence() int {
 	if p.is("at", "time", "zone") {
 		return precTimeZone
 	}
+	if p.is("operator", "(") {
+		return precOther
+	}
 	return 0
 }
 
@@ -80,8 +83,7 @@ func (p *parser) binary(least int) *Expr {
 			zone := p.binary(prec + 1)
 			e = &Expr{Span: p.since(start), Kind: Call, Name: name, Args: []*Expr{zone, e}}
 		default:
-			p.next()
-			op = strings.Replace(op, "!=", "<>", 1)
+			op = strings.Replace(p.infixOperator(), "!=", "<>", 1)
 			if p.atQuantifier() {
 				e = p.quantified(start, op, e)
 			} else {
@@ -199,6 +201,8 @@ func (p *parser) unary() *Expr {
 			e = p.operator(start, "[]", e, index)
 		case p.accept("::"):
 			e = p.cast(start, e, p.typeName())
+		case p.atCollation():
+			p.collation()
 		default:
 			return e
 		}
@@ -206,6 +210,7 @@ func (p *parser) unary() *Expr {
 }
 
 func (p *parser) primary() *Expr {
+	p.skipSystemSchema()
 	t := p.peek()
 	switch {
 	case t.kind == numberToken:

@@ -8,7 +8,7 @@ func (p *parser) from() *Table {
 	t := p.joins(nil)
 	for p.accept(",") {
 		p.descend()
-		if p.is("unnest", "(") || p.is("lateral") { // it refers to the tables before it
+		if p.atFunction() && !p.atWindow() || p.is("lateral") { // it may refer to the tables before it
 			t = p.joins(t)
 			continue
 		}
@@ -78,16 +78,19 @@ func (p *parser) table() *Table {
 		t.Kind = Subquery
 		t.Lateral = lateral
 		t.Query = p.subquery()
-	case lateral && !p.is("unnest", "("):
-		p.unexpected("a subquery or unnest")
+	case lateral && (!p.atFunction() || p.atWindow()):
+		p.unexpected("a subquery or a function such as unnest")
 	case p.accept("("):
 		t = p.joins(nil)
 		p.expect(")")
 		return t
-	case p.atName() && p.ahead(1).key == "(":
+	case p.atWindow():
+		p.windowTable(t)
+	case p.atFunction():
 		p.tableFunction(t)
 	default:
-		t.Name = p.topic()
+		t.Schema = p.schema(PublicSchema, CatalogSchema, InformationSchema)
+		t.Name = p.unqualifiedTopic()
 	}
 
 	// The standard puts the time before the alias, but it is clear in either place.
@@ -111,16 +114,22 @@ func (p *parser) systemTime() *Expr {
 	return p.expr()
 }
 
-// topic reads the name of a topic. Dots and hyphens are common in topic names but end a word, so it looks at
-// the text after the name to advise quoting the whole of it.
+// topic reads the name of a topic, table or view.
 func (p *parser) topic() Name {
+	p.schema(PublicSchema)
+	return p.unqualifiedTopic()
+}
+
+// unqualifiedTopic reads a name after its schema, if any. Dots and hyphens are common in topic names but end a word,
+// so it looks at the text after the name to advise quoting the whole of it.
+func (p *parser) unqualifiedTopic() Name {
 	name := p.name("a topic")
 	rest := p.source[name.End:]
 	n := len(rest) - len(strings.TrimLeft(rest, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"))
 	if n > 0 && !name.Quoted && !strings.HasPrefix(rest, "--") {
 		whole := name.Text + rest[:n]
-		if strings.EqualFold(name.Text, "information_schema") || strings.EqualFold(name.Text, "pg_catalog") {
-			p.fail(name.Span, "%s is not supported; %s", name.Text, catalogHint)
+		if name.Folded() == InformationSchema || name.Folded() == CatalogSchema {
+			p.fail(name.Span, "%s is not supported here; only a query can read its tables", name.Text)
 		}
 		p.fail(Span{name.Start, name.End + n},
 			`syntax error at %s: a topic name with a dot or a hyphen needs double quotes: "%s"`, whole, whole)
@@ -128,21 +137,33 @@ func (p *parser) topic() Name {
 	return name
 }
 
-func (p *parser) tableFunction(t *Table) {
+func (p *parser) atWindow() bool {
+	return p.is("tumble", "(") || p.is("hop", "(") || p.is("session", "(")
+}
+
+func (p *parser) windowTable(t *Table) {
+	t.Kind = Window
 	t.Name = p.label()
-	p.next()
-	switch strings.ToLower(t.Name.Text) {
-	case "unnest":
-		t.Kind = Unnest
-		t.Args = []*Expr{p.expr()}
-	case "tumble", "hop", "session":
-		t.Kind = Window
-		t.Left = p.table()
-		p.expect(",")
-		t.Args = list(p, p.expr)
-	default:
-		p.fail(t.Name.Span, "unknown table function %q: expected TUMBLE, HOP, SESSION or unnest", t.Name.Text)
-	}
+	p.expect("(")
+	t.Left = p.table()
+	p.expect(",")
+	t.Args = list(p, p.expr)
 	p.expect(")")
-	t.Ordinality = t.Kind == Unnest && p.accept("with", "ordinality")
+}
+
+// tableFunction reads unnest, or another function whose results are rows.
+func (p *parser) tableFunction(t *Table) {
+	p.skipSystemSchema()
+	t.Kind = Unnest
+	if p.is("unnest") {
+		t.Name = p.label()
+		p.expect("(")
+		t.Args = []*Expr{p.expr()}
+		p.expect(")")
+	} else {
+		call := p.call()
+		t.Name = call.Name
+		t.Args = []*Expr{call}
+	}
+	t.Ordinality = p.accept("with", "ordinality")
 }

@@ -178,6 +178,7 @@ func (p *parser) selection() *Select {
 
 func (p *parser) item() Item {
 	start := p.peek().Start
+	p.skipSchemaOfStar()
 	var table Name
 	if p.atName() && p.ahead(1).key == "." && p.ahead(2).key == "*" {
 		table = p.label()

@@ -8,7 +8,11 @@ import (
 
 // typeName reads a type, such as numeric(10, 2), timestamp(3) with time zone or text[].
 func (p *parser) typeName() Type {
+	p.skipSystemSchema()
 	t := Type{Name: p.name("a type")}
+	if t.Quoted && t.Text == "char" { // the catalogs' type for codes, which is not char(1)
+		t.Text = `"char"`
+	}
 	word := strings.ToLower(t.Text)
 	switch word {
 	case "double":

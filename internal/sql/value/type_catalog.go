@@ -24,8 +24,12 @@ func catalogTypeNamed(name string) Type {
 	switch name {
 	case "oid":
 		return TypeOID()
-	case "name":
+	case "name", "sql_identifier":
 		return TypeName()
+	case "character_data", "yes_or_no": // the domains of information_schema
+		return TypeVarchar()
+	case "cardinal_number":
+		return TypeInteger()
 	case `"char"`:
 		return TypeInternalChar()
 	case "regclass", "regtype", "regproc", "regprocedure", "regnamespace", "regrole":
@@ -36,6 +40,18 @@ func catalogTypeNamed(name string) Type {
 		return Type{Kind: Array, Name: "oid" + arraySuffix, vector: true}
 	}
 	return Type{}
+}
+
+// ArrayFrom returns an array whose elements keep their kinds.
+func ArrayFrom(elements []Value) Value {
+	text := []byte{'['}
+	for i, element := range elements {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		text = AppendTyped(text, element)
+	}
+	return Value{Kind: Array, S: string(append(text, ']'))}
 }
 
 // isOID reports whether t is oid or a reference to an object.

@@ -1,0 +1,174 @@
+package sql
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql/pgcatalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// This file binds the relations of pg_catalog and information_schema.
+
+// system is what a statement needs to read the system catalogs. With the zero value they show no tables.
+type system struct {
+	ctx     context.Context
+	options Options
+	query   *syntax.Query // the whole of it
+
+	loaded   *pgcatalog.Catalog // see catalog
+	surveyed *sources           // see binder.sources
+	natives  int                // the number of native operations so far
+}
+
+// catalog creates the catalog on first use, because most statements have none.
+func (s *system) catalog() *pgcatalog.Catalog {
+	if s.loaded == nil {
+		s.loaded = pgcatalog.New(s.options.Session, func() ([]pgcatalog.Table, error) {
+			if s.options.Catalog == nil {
+				return nil, nil
+			}
+			return s.options.Catalog.Relations(s.ctx)
+		})
+	}
+	return s.loaded
+}
+
+// sources says what a statement reads.
+type sources struct{ topics, catalog bool }
+
+func (b *binder) sources() sources {
+	if b.system.surveyed != nil {
+		return *b.system.surveyed
+	}
+	var found sources
+	var queries []syntax.Named
+	syntax.Visitor{
+		Named: func(n syntax.Named) { queries = append(queries, n) },
+		Table: func(t *syntax.Table) {
+			isQuery := len(named(queries, t.Name, func(n syntax.Named) string { return n.Name.Text })) > 0
+			switch {
+			case t.Kind != syntax.Topic, isQuery && t.Schema == "":
+			case b.systemRelation(t, nil) != nil:
+				found.catalog = true
+			default:
+				found.topics = true
+			}
+		},
+	}.Walk(b.system.query)
+	b.system.surveyed = &found
+	return found
+}
+
+// namedTable binds a name in FROM.
+func (b *binder) namedTable(t *syntax.Table, visible *with) (node, relation) {
+	if t.Schema != "" { // a query in WITH has no schema
+		visible = nil
+	}
+	if found := b.systemRelation(t, visible); found != nil {
+		return b.catalogTable(found, t.Name)
+	}
+	if t.Schema == syntax.CatalogSchema || t.Schema == syntax.InformationSchema {
+		b.failAs(sqlstate.UndefinedTable, t.Name.Span, "unknown table %q in %s%s", t.Name.Text, t.Schema,
+			suggest(t.Name.Text, b.system.catalog().RelationNames(t.Schema)))
+		return &single{}, relation{}
+	}
+	return b.withSampledColumns(b.topic(t.Name, visible))
+}
+
+// systemRelation returns the relation of the catalog that a name means, or nil. Without a schema, a topic or table
+// of the same name comes first.
+func (b *binder) systemRelation(t *syntax.Table, visible *with) *pgcatalog.Relation {
+	name := t.Name.Folded()
+	if t.Schema == syntax.PublicSchema || t.Schema == "" && !strings.HasPrefix(name, "pg_") {
+		return nil
+	}
+	if t.Schema == "" && b.isUserName(t.Name, visible) {
+		return nil
+	}
+	return b.system.catalog().Relation(cmp.Or(t.Schema, syntax.CatalogSchema), name)
+}
+
+// isUserName reports whether a query in WITH, a topic or a table has a name.
+func (b *binder) isUserName(name syntax.Name, visible *with) bool {
+	var names []string
+	for w := visible; w != nil; w = w.outer {
+		names = append(names, w.Name.Text)
+	}
+	topics, topicsErr := b.topics()
+	tables, tablesErr := b.tables()
+	b.err = cmp.Or(b.err, topicsErr, tablesErr)
+	names = slices.Concat(names, topics, each(tables, func(t Table) string { return t.Name }))
+	return len(named(names, name, func(n string) string { return n })) > 0
+}
+
+func (b *binder) catalogTable(found *pgcatalog.Relation, name syntax.Name) (node, relation) {
+	b.requireTransient(name.Span, found.Name)
+	s := &catalogScan{base: b.base(name.Span), relation: found}
+	r := relation{name: found.Name}
+	for _, c := range found.Columns {
+		col := s.newColumn()
+		col.typ = c.Type
+		s.columns = append(s.columns, col)
+		r.outputs = append(r.outputs, output{name: c.Name, col: col})
+	}
+	return s, r
+}
+
+// requireTransient rejects what a stored plan cannot have.
+func (b *binder) requireTransient(at syntax.Span, what string) {
+	if b.persistent {
+		b.failLive(at, "%s is not supported; use it in the query that reads the result", what)
+	}
+}
+
+// isFunctionRelation reports whether an item in FROM is a function that the catalog has as a relation.
+func isFunctionRelation(t *syntax.Table) bool {
+	return t.Kind == syntax.Unnest && pgcatalog.IsFunctionRelation(t.Name.Folded())
+}
+
+// withoutSchema returns table.column for public.table.column, and otherwise nil. The parser leaves that to the
+// binder, because public may also be a field.
+func (b *binder) withoutSchema(s scope, e *syntax.Expr) *syntax.Expr {
+	if e.Kind != syntax.Member || e.Args[0].Kind != syntax.Member {
+		return nil
+	}
+	table := e.Args[0]
+	schema := table.Args[0]
+	if schema.Kind != syntax.Column || schema.Name.Folded() != syntax.PublicSchema {
+		return nil
+	}
+	if !slices.ContainsFunc(b.scopes(s), func(s scope) bool { return len(s.table(table.Name)) > 0 }) {
+		return nil
+	}
+	short := *e
+	short.Args = []*syntax.Expr{{Span: table.Span, Kind: syntax.Column, Name: table.Name}}
+	return &short
+}
+
+// scopes returns s, and then those of the enclosing queries.
+func (b *binder) scopes(s scope) []scope {
+	all := []scope{s}
+	for c := b.outer; c != nil; c = c.parent {
+		all = append(all, c.scope)
+	}
+	return all
+}
+
+// withCatalogText converts the columns of a result whose text PostgreSQL takes from the catalog, such as regclass.
+func (b *binder) withCatalogText(p plan) plan {
+	isCoded := func(o output) bool { return hasCatalogText(o.col.typ) }
+	if b.err != nil || !slices.ContainsFunc(p.outputs, isCoded) {
+		return p
+	}
+	converted := &project{base: b.base(b.whole), input: p.node}
+	for i, o := range p.outputs {
+		if isCoded(o) {
+			p.outputs[i].col = converted.compute(b.catalogText(ref(o.col, b.whole), b.whole))
+		}
+	}
+	return plan{converted, p.outputs}
+}

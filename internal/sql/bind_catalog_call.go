@@ -1,0 +1,231 @@
+package sql
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/sql/pgcatalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// This file binds the functions and casts that depend on the catalog or the session.
+
+// opNative is an operation that expr.native computes. Its value tells it from the others. No stored plan has one.
+const opNative = "native"
+
+// native computes an operation from the values of its arguments, which may be NULL. An error ends the query.
+type native func(args []value.Value) (value.Value, error)
+
+func (c compiler) native(e *expr) eval {
+	args := c.all(e.args)
+	values := make([]value.Value, len(args))
+	return func(row value.Row) value.Value {
+		for i, arg := range args {
+			values[i] = arg(row)
+		}
+		v, err := e.native(values)
+		if err != nil {
+			c.problems.fail(err)
+			return value.Value{}
+		}
+		return c.problems.limitBuilt(e, v)
+	}
+}
+
+// volatile returns a native operation that is computed for each row, and that equals no other.
+func (b *binder) volatile(result value.Type, at syntax.Span, run native, args ...*expr) *expr {
+	b.requireTransient(at, excerpt(b.source, at))
+	b.system.natives++
+	e := typed(apply(opNative, at, args...), result)
+	e.native = run
+	e.val = value.Int(int64(b.system.natives))
+	return e
+}
+
+// stable returns a native operation whose result depends only on its name and arguments, or its constant value.
+func (b *binder) stable(name string, result value.Type, at syntax.Span, run native, args ...*expr) *expr {
+	e := b.volatile(result, at, run, args...)
+	e.val = value.String(name)
+	if b.err != nil || slices.ContainsFunc(args, func(a *expr) bool { return a.op != opConst }) {
+		return e
+	}
+	v, err := run(each(args, func(a *expr) value.Value { return a.val }))
+	if code := sqlstate.Of(err); code != "" {
+		return b.failAs(code, at, "%v", err)
+	}
+	b.err = err
+	return typed(constant(v, at), result)
+}
+
+// systemExpr binds the forms of expressions that exist for PostgreSQL's clients. It returns nil for all others.
+func (b *binder) systemExpr(s scope, e *syntax.Expr) *expr {
+	if short := b.withoutSchema(s, e); short != nil {
+		return b.expr(s, short)
+	}
+	switch {
+	case e.Query != nil:
+		return b.repeatedSubquery(s, e)
+	case e.Kind == syntax.Column && b.isSessionKeyword(s, e.Name):
+		return b.systemCall(s, &syntax.Expr{Span: e.Span, Kind: syntax.Call, Name: e.Name})
+	case e.Kind == syntax.Member && isCallOf(e.Args[0], expandArray) && e.Name.Folded() == "n":
+		return b.castTo(b.member(b.expr(s, e.Args[0]), e.Name, e.Span), value.TypeInteger())
+	case e.Kind == syntax.Call && isPlainCall(e) && len(b.functions[strings.ToLower(e.Name.Text)]) == 0:
+		return b.systemCall(s, e)
+	}
+	return nil
+}
+
+func isCallOf(e *syntax.Expr, name string) bool {
+	return e.Kind == syntax.Call && e.Name.Folded() == name
+}
+
+func isPlainCall(e *syntax.Expr) bool {
+	return e.Over == nil && e.Filter == nil && !e.Distinct && len(e.OrderBy) == 0
+}
+
+// isSessionKeyword reports whether a name such as user means the function. A column or field of that name comes first.
+func (b *binder) isSessionKeyword(s scope, name syntax.Name) bool {
+	if name.Quoted || !pgcatalog.IsSessionKeyword(name.Folded()) {
+		return false
+	}
+	mayBeField := func(r relation) bool { return r.unlisted != nil && name.Folded() == "user" }
+	return !slices.ContainsFunc(b.scopes(s), func(s scope) bool {
+		return s.mayHave(name) || slices.ContainsFunc(s, mayBeField)
+	})
+}
+
+// systemCall returns nil for an unknown function.
+func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
+	name := e.Name.Folded()
+	if elements := b.setElements(s, e); elements != nil {
+		return typed(apply(opSet, e.Span, elements), elements.typ.Element())
+	}
+	switch {
+	case name == "pg_typeof" && len(e.Args) == 1:
+		oid := pgcatalog.OID(b.expr(s, e.Args[0]).typ)
+		return typed(integer(int64(oid), e.Span), namedType("regtype"))
+	case name == "pg_sleep" && len(e.Args) == 1 && b.system.ctx != nil:
+		seconds := b.argument(b.expr(s, e.Args[0]), "double precision")
+		return b.volatile(value.TypeText(), e.Span, sleep(b.system.ctx), seconds)
+	case (name == "array_lower" || name == "array_upper") && len(e.Args) == 2:
+		lower, upper := b.arrayBounds(b.exprs(s, e.Args), e.Span)
+		return map[string]*expr{"array_lower": lower, "array_upper": upper}[name]
+	}
+
+	forms := pgcatalog.Functions(name)
+	if forms == nil {
+		return nil
+	}
+	for _, f := range forms {
+		params := strings.Fields(f.Params)
+		if len(e.Args) > len(params) || len(e.Args) < len(params)-f.Optional {
+			continue
+		}
+		args := b.exprs(s, e.Args)
+		for i := range args {
+			args[i] = b.argument(args[i], params[i])
+		}
+		catalog := b.system.catalog()
+		run := func(args []value.Value) (value.Value, error) { return catalog.Call(f, args) }
+		if f.HasEffect {
+			return b.volatile(namedType(f.Returns), e.Span, run, args...)
+		}
+		return b.stable(name, namedType(f.Returns), e.Span, run, args...)
+	}
+	return b.failAs(sqlstate.UndefinedFunction, e.Name.Span, "%s takes (%s)",
+		name, strings.Join(strings.Fields(forms[0].Params), ", "))
+}
+
+// namedType returns a type whose name is valid.
+func namedType(name string) value.Type {
+	t, _ := value.ParseType(name)
+	return t
+}
+
+// argument converts an expression to the type of a parameter.
+func (b *binder) argument(e *expr, param string) *expr {
+	if param == pgcatalog.AnyType {
+		return b.coerce(e, value.TypeText())
+	}
+	to := namedType(param)
+	e = b.coerce(e, to)
+	switch {
+	case e.typ.Kind == to.Kind:
+		return e
+	case e.typ.Kind != value.Null && !canCast(e.typ.Kind, to.Kind):
+		return b.failAs(sqlstate.UndefinedFunction, e.span, "expected %s, not %s", to, e.typ)
+	}
+	return b.castTo(e, to)
+}
+
+func sleep(ctx context.Context) native {
+	const longest = 365 * 24 * time.Hour
+	return func(a []value.Value) (value.Value, error) {
+		seconds := min(max(a[0].Float(), 0), longest.Seconds())
+		select {
+		case <-time.After(time.Duration(seconds * float64(time.Second))):
+			return value.String(""), nil
+		case <-ctx.Done():
+			return value.Value{}, ctx.Err()
+		}
+	}
+}
+
+// arrayBounds takes an array and a dimension, and returns its first and last subscripts. They are NULL if it is empty.
+func (b *binder) arrayBounds(args []*expr, at syntax.Span) (lower, upper *expr) {
+	length := b.apply("array_length", at, args...)
+	first := integer(1, at)
+	upper = length
+	if args[0].typ.IsVector() {
+		first = integer(0, at)
+		upper = b.castTo(b.apply("-", at, length, integer(1, at)), value.TypeInteger())
+	}
+	return b.apply("case", at, b.isNotNull(length), first, literal(value.Value{}, at)), upper
+}
+
+// subscript binds array[index].
+func (b *binder) subscript(at syntax.Span, array, index *expr) *expr {
+	if array.typ.IsVector() {
+		index = b.apply("+", at, index, integer(1, at))
+	}
+	return b.apply("[]", at, asJSON(array), index)
+}
+
+// hasCatalogText reports whether the text of a type's values needs catalogText.
+func hasCatalogText(t value.Type) bool { return t.IsObjectReference() || t.IsVector() }
+
+// catalogText returns the name of the object that a regclass or the like refers to, or the text of a vector.
+func (b *binder) catalogText(e *expr, at syntax.Span) *expr {
+	if e.typ.IsVector() {
+		return b.apply("array_to_string", at, e, constant(value.String(" "), at))
+	}
+	catalog := b.system.catalog()
+	nameOf := func(a []value.Value) (value.Value, error) {
+		if a[0].IsNull() {
+			return a[0], nil
+		}
+		name, err := catalog.NameOf(e.typ, a[0].N)
+		return value.String(name), err
+	}
+	return b.stable("name of "+e.typ.Name, value.TypeText(), at, nameOf, e)
+}
+
+// objectReference returns a name or an OID as a regclass or the like.
+func (b *binder) objectReference(e *expr, to value.Type, at syntax.Span) *expr {
+	catalog := b.system.catalog()
+	resolve := func(a []value.Value) (value.Value, error) {
+		if a[0].IsNull() {
+			return a[0], nil
+		}
+		if a[0].Kind != value.Text {
+			return value.CastTo(a[0], value.TypeOID())
+		}
+		oid, err := catalog.Resolve(to, a[0].S)
+		return value.Int(oid), err
+	}
+	return b.stable(to.Name, to, at, resolve, e)
+}

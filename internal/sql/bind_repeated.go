@@ -1,0 +1,179 @@
+package sql
+
+import (
+	"context"
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// A subquery over topics becomes a join, which limits where it may appear. One over the system catalogs has its rows
+// in memory, so it simply runs again for each outer row. Clients rely on that: they put subqueries in ON, and refer
+// to the outer query from anywhere inside them.
+
+// maxRemembered limits the bytes of the results that one repeated subquery keeps.
+const maxRemembered = 4 << 20
+
+// repetition is a subquery that runs for each outer row.
+type repetition struct {
+	*correlation
+	current []value.Value // the values of the parameters, while it runs
+	reads   []*expr       // the expressions that read them
+
+	ctx        context.Context
+	query      *Query
+	kind       syntax.ExprKind
+	remembered map[string]value.Value
+	size       int // of remembered, in bytes
+}
+
+// repeatedSubquery binds a subquery as a repetition, or returns nil if it must be a join.
+func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
+	reads := b.sources()
+	if e.Kind == syntax.ArrayQuery && (reads.topics || b.persistent) {
+		return b.fail(e.Name.Span, "ARRAY with a query is not supported over topics; select array_agg in the query")
+	}
+	comparesRows := e.Kind == syntax.Quantified && e.Args[0].Kind == syntax.Row
+	if e.Kind != syntax.ArrayQuery && (reads.topics || !reads.catalog || comparesRows) {
+		return nil
+	}
+
+	r := &repetition{ctx: b.system.ctx, kind: e.Kind, remembered: map[string]value.Value{}}
+	r.correlation = &correlation{scope: s, block: b.block, parent: b.outer}
+	r.repeated = r
+	b.outer = r.correlation
+	p := b.query(e.Query, b.block.visible)
+	b.outer = r.parent
+	if b.err == nil && e.Kind != syntax.Exists && len(p.outputs) != 1 {
+		b.fail(e.Query.Span, "wrong number of columns in the subquery: expected 1, found %d", len(p.outputs))
+	}
+	if b.err != nil {
+		return null(e.Span)
+	}
+	r.query = b.nestedQuery(p, e)
+
+	element := p.outputs[0].col.typ
+	switch e.Kind {
+	case syntax.Exists:
+		return b.volatile(value.TypeBoolean(), e.Span, r.result, r.values...)
+	case syntax.ScalarQuery:
+		return b.volatile(element, e.Span, r.result, r.values...)
+	}
+	array := b.volatile(value.ArrayOf(element), e.Span, r.result, r.values...)
+	if e.Kind == syntax.ArrayQuery {
+		return array
+	}
+	if !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.Text) {
+		return b.fail(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
+	}
+	comparison := constant(value.String(e.Text), e.Span)
+	return b.apply(function.Quantified, e.Span, b.expr(s, e.Args[0]), array, comparison, boolean(e.All, e.Span))
+}
+
+// repeatedParameter returns the expression with which a repetition reads a value of the outer query.
+func (b *binder) repeatedParameter(r *repetition, v *expr) *expr {
+	i := slices.IndexFunc(r.values, v.equal)
+	if i < 0 {
+		i = len(r.values)
+		read := func([]value.Value) (value.Value, error) { return r.current[i], nil }
+		r.values = append(r.values, v)
+		r.reads = append(r.reads, b.volatile(v.typ, v.span, read))
+	}
+	return r.reads[i]
+}
+
+// nestedQuery completes the plan of a repetition.
+func (b *binder) nestedQuery(p plan, e *syntax.Expr) *Query {
+	b.settleTies(&p.node)
+	result := &project{base: b.base(e.Span), input: p.node.push(nil)}
+	walk(result, func(n node) {
+		if s, ok := n.(*scan); ok { // binder.sources has taken its name for a query in WITH
+			b.failAs(sqlstate.DuplicateAlias, s.span, "a query in WITH has the name of this topic; rename that query")
+		}
+	})
+	narrowCatalogScans(result)
+	var needed []*column
+	if e.Kind != syntax.Exists {
+		needed = []*column{p.outputs[0].col}
+	}
+	result.prune(needed)
+
+	q := &Query{options: b.system.options, functions: b.functions, source: b.source, root: result}
+	q.options.Follow = false
+	q.options.Progress = nil
+	return q
+}
+
+// result returns the value of the subquery for values of its parameters.
+func (r *repetition) result(parameters []value.Value) (value.Value, error) {
+	r.current = parameters
+	var key []byte
+	for c := r.correlation; c != nil; c = c.parent { // a query in WITH may read those of an enclosing subquery
+		if c.repeated != nil {
+			for _, v := range c.repeated.current {
+				key = value.Append(key, v)
+			}
+		}
+	}
+	if v, ok := r.remembered[string(key)]; ok {
+		return v, nil
+	}
+
+	rows := &repeatedRows{kind: r.kind, room: r.query.options.Memory}
+	if err := r.query.Run(r.ctx, rows); err != nil {
+		return value.Value{}, err
+	}
+	v := rows.result()
+	const overhead = 64 // of an entry
+	if r.size > maxRemembered {
+		clear(r.remembered)
+		r.size = 0
+	}
+	r.remembered[string(key)] = v
+	r.size += len(key) + len(v.S) + overhead
+	return v, nil
+}
+
+// repeatedRows receives the rows of one run of a repetition.
+type repeatedRows struct {
+	kind   syntax.ExprKind
+	values []value.Value
+	found  bool
+	room   int64 // the bytes that further values may take
+}
+
+func (*repeatedRows) Flush() error { return nil }
+
+func (r *repeatedRows) Write(rows []Change) error {
+	const valueSize = 32
+	for _, row := range rows {
+		if r.kind == syntax.ScalarQuery && r.found {
+			return errManyRows
+		}
+		r.found = true
+		if r.kind == syntax.Exists {
+			return errComplete
+		}
+		r.room -= int64(len(row.Value[0].S)) + valueSize
+		if r.room < 0 {
+			return sqlstate.Errorf(sqlstate.OutOfMemory, "the rows of a subquery exceed the memory limit of the query")
+		}
+		r.values = append(r.values, row.Value[0].Clone())
+	}
+	return nil
+}
+
+func (r *repeatedRows) result() value.Value {
+	switch {
+	case r.kind == syntax.Exists:
+		return value.Bool(r.found)
+	case r.kind != syntax.ScalarQuery:
+		return value.ArrayFrom(r.values)
+	case r.found:
+		return r.values[0]
+	}
+	return value.Value{}
+}

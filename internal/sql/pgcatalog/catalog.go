@@ -1,0 +1,156 @@
+package pgcatalog
+
+import (
+	"cmp"
+	"hash/crc32"
+	"slices"
+	"sync"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// Catalog is the state of the system catalogs for one statement. It loads each part on first use.
+type Catalog struct {
+	session    Session
+	system     func() []*class
+	classes    func() (*classes, error)
+	types      func() []builtinType
+	procedures func() []procedure
+	keywords   func() []string
+	relations  map[qualifiedName]*Relation
+}
+
+// New returns a catalog. It calls tables at most once; that must return them in the order of their names.
+func New(session Session, tables func() ([]Table, error)) *Catalog {
+	session.User = cmp.Or(session.User, syntax.Database)
+	session.Database = cmp.Or(session.Database, syntax.Database)
+	c := &Catalog{
+		session:    session,
+		system:     sync.OnceValue(readSystemClasses),
+		types:      sync.OnceValue(readTypes),
+		procedures: sync.OnceValue(readProcedures),
+		keywords:   sync.OnceValue(readKeywords),
+		relations:  map[qualifiedName]*Relation{},
+	}
+	c.classes = sync.OnceValues(func() (*classes, error) {
+		all, err := tables()
+		return newClasses(c.system(), all), err
+	})
+	return c
+}
+
+type qualifiedName struct{ schema, name string }
+
+// The values of pg_class.relkind.
+const (
+	tableKind = "r"
+	indexKind = "i"
+)
+
+// class is a row of pg_class: a table, a relation of the catalog, or the index of a primary key.
+type class struct {
+	Table
+	schema  string
+	oid     int64
+	kind    string
+	indexed *class // the table of an index
+}
+
+// Each table has a block of OIDs, which depends only on its name unless two names have the same hash. So all servers
+// agree, and clients may cache OIDs. They stay below 2^31, because some clients read them as int4.
+const (
+	firstTableOID    = 1 << 15
+	oidsPerTable     = 4
+	tableBlocks      = (1<<31 - firstTableOID) / oidsPerTable
+	indexOffset      = 1
+	constraintOffset = 2
+)
+
+// keyName is the name of a table's primary key, and of its index.
+func (t *class) keyName() string { return t.Name + "_pkey" }
+
+// key returns the columns of the primary key with their numbers, or nothing if the table has none.
+func (t *class) key() (columns []Column, numbers []int64, err error) {
+	d, err := t.Describe()
+	for _, name := range d.Key {
+		i := slices.IndexFunc(d.Columns, func(c Column) bool { return c.Name == name })
+		if i < 0 { // the user may not read the records from which the columns come
+			return nil, nil, err
+		}
+		columns = append(columns, d.Columns[i])
+		numbers = append(numbers, int64(i)+1)
+	}
+	return columns, numbers, err
+}
+
+type classes struct {
+	all    []*class
+	byOID  map[int64]*class
+	byName map[qualifiedName]*class
+}
+
+func newClasses(system []*class, tables []Table) *classes {
+	c := &classes{byOID: map[int64]*class{}, byName: map[qualifiedName]*class{}}
+	for _, relation := range system {
+		c.add(relation)
+	}
+	for _, t := range tables {
+		table := &class{Table: t, schema: syntax.PublicSchema, oid: c.freeOID(t.Name), kind: tableKind}
+		c.add(table)
+		if t.Keyed {
+			c.add(indexOf(table))
+		}
+	}
+	return c
+}
+
+func (c *classes) add(relation *class) {
+	c.all = append(c.all, relation)
+	c.byOID[relation.oid] = relation
+	// Tables come in the order of their names, so a topic named t_pkey replaces the index of t.
+	c.byName[qualifiedName{relation.schema, relation.Name}] = relation
+}
+
+func (c *classes) freeOID(name string) int64 {
+	for block := int64(crc32.ChecksumIEEE([]byte(name))); ; block++ {
+		oid := firstTableOID + block%tableBlocks*oidsPerTable
+		if c.byOID[oid] == nil {
+			return oid
+		}
+	}
+}
+
+func indexOf(table *class) *class {
+	describe := func() (Description, error) {
+		columns, _, err := table.key()
+		for i := range columns {
+			columns[i].NotNull = false
+		}
+		return Description{Columns: columns}, err
+	}
+	return &class{
+		Table:   Table{Name: table.keyName(), Describe: describe},
+		schema:  table.schema,
+		oid:     table.oid + indexOffset,
+		kind:    indexKind,
+		indexed: table,
+	}
+}
+
+// classWithOID returns nil if there is none.
+func (c *Catalog) classWithOID(oid int64) (*class, error) {
+	classes, err := c.classes()
+	return classes.byOID[oid], err
+}
+
+// typeWithOID returns the zero value if there is none.
+func (c *Catalog) typeWithOID(oid int64) builtinType {
+	types := c.types()
+	i, found := slices.BinarySearchFunc(types, oid, func(t builtinType, oid int64) int {
+		return cmp.Compare(t.oid, oid)
+	})
+	if !found {
+		return builtinType{}
+	}
+	return types[i]
+}
