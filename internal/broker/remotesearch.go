@@ -20,7 +20,15 @@ func (p *Partition) ExactStart() (model.Offset, error) {
 	if !known && start < p.Log().StartOffset() {
 		return model.NoOffset, ErrChainUnknown
 	}
-	return start, nil
+	c := p.Chain()
+	if !p.Tiered() || c == nil || c.Start <= start {
+		return start, nil
+	}
+	// The local start follows the chain's with a delay, such as on a new leader that missed a deletion.
+	if !known {
+		return model.NoOffset, ErrChainUnknown
+	}
+	return min(c.Start, p.Log().EndOffset()), nil
 }
 
 // EpochOf returns the leader epoch in which an offset was written, or NoEpoch.

@@ -31,7 +31,10 @@ var trimmedPart = part{"z", 0}
 // object store that fails too.
 func TestTieredClusters(t *testing.T) {
 	n := 8
-	regressions := []uint64{49, 117, 295} // a replica forgot the producers' batches that were only in the store
+	regressions := []uint64{
+		49, 117, 295, // a replica forgot the producers' batches that were only in the store
+		1724, // a new leader reported a log start offset below that of its chain
+	}
 	if testing.Short() || raceEnabled {
 		n = 1
 		regressions = nil
