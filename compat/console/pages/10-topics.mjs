@@ -88,9 +88,11 @@ export default {
     await page.locator("#records td.value").first().click();
     await tab.see("Before", "changed");
     const download = page.waitForEvent("download");
-    await page.getByRole("link", { name: "Download the key" }).dispatchEvent("click");
+    await page.getByRole("link", { name: "Download the key" }).click();
     assert.equal((await download).suggestedFilename(), "notes-0-1-key.bin");
     await tab.go("/topics/notes/records/0/1", "changed", site.markup);
+    await tab.check("message-change");
+    await tab.go("/topics/notes/records/0/0", site.markup);
     await tab.check("message-markup");
     await tab.go("/new/topic");
     await tab.fill({ Name: "tail" });

@@ -98,6 +98,7 @@ func TestRecordsOfAllKinds(t *testing.T) {
 		{"JSON in Latin-1", withValue("{\"city\":\"Z\xfcrich\"}"), "value.city=Zürich", yes},
 		{"a final sigma", withValue("ΟΔΟΣ"), "οδος", yes},
 		{"logfmt", withValue("level=info"), "level=error", no},
+		{"logfmt, negated", withValue("level=error"), "level!=error", unknown},
 		{"text in binary data", withValue("\x00\x01payment\xff"), "payment", yes},
 		{"binary data without the text", withValue("\x1f\x8b\x08\x00\x00"), "payment", unknown},
 		{"an unknown schema", withValue("\x00\x00\x00\x00\x08\x02"), "payment", unknown},
@@ -124,10 +125,37 @@ func TestRecordsOfAllKinds(t *testing.T) {
 		{"redpanda-data/console 2027", withKey("9007199254740993"), "key=9007199254740992", no},
 		{"tchiotludo/akhq 691", withKey("k"), "value=null", yes},
 		{"tchiotludo/akhq 691, empty", withValue(""), "value=null", no},
+		{"provectus/kafka-ui 1709", withKey("\x00\x00\x00\x00\x00\x00\x12\x67"), "key=4711", yes},
+		{"tchiotludo/akhq 1864", withKey("\x00\x00\x00\x00\x08\x00\x00\x00"), "key=134217728", yes},
 		{"tchiotludo/akhq 1210", withKey("k"), "value.a=1 OR x", no},
 	} {
 		if got := outcome(mustParse(t, c.filter), c.record); got != c.want {
 			t.Errorf("%s: with %s the record %s, but want: %s", c.name, c.filter, got, c.want)
+		}
+	}
+}
+
+func TestEachFieldFindsItsOwnRecord(t *testing.T) {
+	for _, data := range []string{
+		`{"a b":"x y","c.d":1.10,"e\"":null,"t":true,"f=":{},"é":[],"g":"null","h":1e300,"i":-0.0,"j":"",` +
+			`"k":0.1234567890123456789012,"l":123456789012345678901234567890,"m":"\u001b\n","and":"a*","0":"1.0"}`,
+		dateEnvelope,
+		"\x84\xa1t\xd6\xff\x00\x00\x00\x01\xa1b\xc4\x01\xff\xa1f\xca\x3f\x8c\xcc\xcd" +
+			"\xa1u\xcf\xff\xff\xff\xff\xff\xff\xff\xff",
+	} {
+		r := withValue(data)
+		for _, field := range withSchema7().Message(r, Formats{}).Value.Tree().Children {
+			text := field.Equals("value." + field.Name)
+			if got := outcome(mustParse(t, text), r); got != yes {
+				t.Errorf("%s: the record %s", text, got)
+			}
+		}
+	}
+	keys := []string{"", "a b", "7", "1.10", "true", "null", `"x"`, `{"a": 1.10}`, "\x10", "\x00\x00\x00\x07"}
+	for _, key := range keys {
+		text := withSchema7().Message(withKey(key), Formats{}).Key.Equals("key")
+		if got := outcome(mustParse(t, text), withKey(key)); got != yes {
+			t.Errorf("%s: the record with the key %q %s", text, key, got)
 		}
 	}
 }

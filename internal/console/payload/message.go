@@ -35,14 +35,24 @@ type Header struct {
 
 // Message decodes a record.
 func (d *Decoder) Message(r *kgo.Record, formats Formats) *Message {
-	m := &Message{
-		Key:    d.Decode(r, decode.KeyPart, formats.Key),
-		Value:  d.Decode(r, decode.ValuePart, formats.Value),
-		record: r,
-	}
+	m := &Message{record: r}
+	// A coordinator's record comes first, because it starts like a schema ID and would cause a lookup.
+	var row dump.CoordinatorRecord
+	var isInternal bool
 	if model.InternalTopic(d.Topic) {
-		m.decodeInternal(d.Topic, formats)
+		row, isInternal = dump.DecodeCoordinatorRecord(d.Topic, r.Key, r.Value)
 	}
+	if isInternal && formats.Key == Auto {
+		m.Key = Payload{Raw: r.Key, Format: Internal, Text: row.Type + " " + row.Key}
+	} else {
+		m.Key = d.Decode(r, decode.KeyPart, formats.Key)
+	}
+	if isInternal && formats.Value == Auto && row.Value != nil {
+		m.Value = Payload{Raw: r.Value, Format: Internal, Text: *row.Value}
+	} else {
+		m.Value = d.Decode(r, decode.ValuePart, formats.Value)
+	}
+
 	var headers Decoder // without a registry, so that headers cause no lookups
 	for _, h := range r.Headers {
 		p := headers.Decode(&kgo.Record{Value: h.Value}, decode.ValuePart, Auto)
@@ -61,17 +71,6 @@ func (d *Decoder) ReversibleMessage(r *kgo.Record) *Message {
 		m.Headers = append(m.Headers, Header{h.Key, headers.reversible(&kgo.Record{Value: h.Value}, decode.ValuePart)})
 	}
 	return m
-}
-
-// decodeInternal replaces the detected parts with the text that `ottla consume` prints for a coordinator's record.
-func (m *Message) decodeInternal(topic string, formats Formats) {
-	row, ok := dump.DecodeCoordinatorRecord(topic, m.Key.Raw, m.Value.Raw)
-	if ok && formats.Key == Auto {
-		m.Key = Payload{Raw: m.Key.Raw, Format: Internal, Text: row.Type + " " + row.Key}
-	}
-	if ok && formats.Value == Auto && row.Value != nil {
-		m.Value = Payload{Raw: m.Value.Raw, Format: Internal, Text: *row.Value}
-	}
 }
 
 // Match applies a filter; see filter.Filter.Match. A nil filter matches every message, even nil.

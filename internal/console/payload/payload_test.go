@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/decode"
 )
@@ -91,6 +92,20 @@ func TestSchemaIDInAHeader(t *testing.T) {
 	r.Value = []byte("\x02")
 	if p := withSchema7().Message(r, Formats{}).Value; p.Text != `{"day":"1970-01-02"}` || !p.InHeader {
 		t.Errorf("got %+v", p)
+	}
+}
+
+// AKHQ sent a request to the registry for each such record (tchiotludo/akhq 654).
+func TestCoordinatorRecordsCauseNoLookups(t *testing.T) {
+	d := Decoder{Topic: "__consumer_offsets", Registry: func(lookup decode.Lookup) (*decode.Codec, error) {
+		t.Errorf("looked up %v", lookup)
+		return nil, errors.New("not found")
+	}}
+	key := kmsg.OffsetCommitKey{Version: 1, Group: "billing", Topic: "orders"}
+	value := kmsg.OffsetCommitValue{Version: 3, Offset: 42}
+	m := d.Message(&kgo.Record{Key: key.AppendTo(nil), Value: value.AppendTo(nil)}, Formats{})
+	if !strings.Contains(m.Key.Text, "group=billing") || !strings.Contains(m.Value.Text, "offset=42") {
+		t.Errorf("got %s: %s", m.Key.Text, m.Value.Text)
 	}
 }
 

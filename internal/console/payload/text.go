@@ -30,18 +30,15 @@ func readable(data []byte) (string, bool) {
 	if text, ok := fromUTF16(data); ok {
 		return text, true
 	}
-	invalid := 0
-	for rest := data; len(rest) > 0; {
-		r, size := utf8.DecodeRune(rest)
-		if r < ' ' && !strings.ContainsRune(textControls, r) {
+	for _, b := range data {
+		if b < ' ' && strings.IndexByte(textControls, b) < 0 {
 			return "", false
 		}
-		if r == utf8.RuneError && size == 1 {
-			invalid++
-		}
-		rest = rest[size:]
 	}
-	return filter.Lenient(data), invalid*bytesPerInvalid <= len(data)
+	// Each byte that is read as Latin-1 becomes two bytes.
+	text := filter.Lenient(data)
+	invalid := len(text) - len(data)
+	return text, invalid*bytesPerInvalid <= len(data)
 }
 
 // fromUTF16 converts text that starts with a byte order mark of UTF-16.

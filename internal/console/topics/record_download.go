@@ -44,7 +44,7 @@ func downloadBytes(w http.ResponseWriter, r *web.Request) error {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", itoa(len(data)))
 	w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`) // a topic name needs no escapes
-	_, err = w.Write(data)                                                   //nolint:gosec // an attachment, which the browser does not render
+	_, err = w.Write(data)
 	r.Audit(fmt.Sprintf("export the %s at offset %d of %s-%d", part, record.Offset, q.Name, record.Partition), err)
 	return nil
 }

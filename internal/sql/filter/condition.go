@@ -246,6 +246,10 @@ func (as reading) apply(v value.Value) value.Value {
 	case as == asNumber && v.Kind == value.Text && isNumber(v.S):
 		number, _ := value.ParseNumber(v.S)
 		return number
+	case as == asNumber && v.Kind == value.Double && value.TypeOf(v) == value.TypeReal():
+		// As a double, the float that is shown as 1.1 is 1.100000023841858.
+		number, _ := value.ParseNumber(string(value.AppendText(nil, v)))
+		return number
 	case as == asText && isPlain, as == asPattern && v.Kind != value.Text:
 		return value.String(string(value.AppendText(nil, v)))
 	}

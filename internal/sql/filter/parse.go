@@ -14,7 +14,7 @@ const maxDepth = 50
 
 // parser reads this grammar, in which words are in any case:
 //
-//	filter  = [WHERE] any
+//	filter  = [WHERE | RETURN] any
 //	any     = all {(OR | "||") all}
 //	all     = operand {[AND | "&&"] operand}
 //	operand = (NOT | "!") operand | "(" any ")" | short form | SQL condition | text
@@ -27,8 +27,10 @@ type parser struct {
 }
 
 func (p *parser) filter() (term, error) {
-	if rest, ok := cutKeyword(p.rest, "where"); ok && startsCondition(rest) {
-		p.rest = rest
+	for _, keyword := range []string{"where", "return"} { // as in SQL, and in the scripts of other consoles
+		if rest, ok := cutKeyword(p.rest, keyword); ok && startsCondition(rest) {
+			p.rest = rest
+		}
 	}
 	return p.any()
 }
@@ -149,6 +151,9 @@ func (p *parser) text() (term, error) {
 			return nil, err
 		}
 	}
+	if text == "XOR" && !quoted {
+		return nil, errors.New("XOR is not supported; " + quoteAdvice)
+	}
 	if text == "" {
 		return nil, errors.New("the text to find is empty")
 	}
@@ -158,9 +163,12 @@ func (p *parser) text() (term, error) {
 
 // checkWord rejects a word that is more likely a mistake than text to find.
 func checkWord(word string, startsQuoted bool) error {
+	field, _, _, isComparison := cutComparison(strings.TrimLeft(word, "+-."))
 	switch {
 	case strings.Trim(word, "=!<>~&|(),;") == "":
-		return fmt.Errorf("unexpected %s; %s", word, quoteAdvice)
+		return fmt.Errorf("unexpected %q; %s", word, quoteAdvice)
+	case isComparison && field.isNested() && startsWithAny(word, "+-."):
+		return fmt.Errorf("unexpected %q before a condition; NOT negates one; %s", word[:1], quoteAdvice)
 	case startsWithAny(word, "`‘’“”„"):
 		return fmt.Errorf(`%s starts with an unknown kind of quote; use " or '`, word)
 	case startsWithAny(word, `"'`) && !startsQuoted:

@@ -83,9 +83,9 @@ type field struct {
 var errNoFields = errors.New("it is not JSON or another format with fields")
 
 func (f *field) observe(r *subject) {
-	values, _ := f.values(r) // the term reports the error
+	values, err := f.values(r)
 	f.found = len(values) > 0
-	f.expected = f.expected || !f.optional || r.Value.JSON != ""
+	f.expected = f.expected || err == nil && (!f.optional || r.Value.JSON != "")
 }
 
 // values returns the values of the field: none if it is missing, and several for a repeated header. A binary key,

@@ -1,10 +1,12 @@
 package filter
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // This file has the short form: a field, an operator, and a value that needs no quotes.
@@ -82,7 +84,7 @@ func (p *parser) shortForm() (term, error) {
 	mayBeText := !field.rooted && len(word) >= operandStart
 	var fault error
 	if !quoted {
-		fault = checkOperand(written, operand)
+		fault = cmp.Or(checkOperand(written, operand), checkTime(written, operand, rest))
 	}
 	switch {
 	case mayBeText && (fault != nil || !p.isBoundary(rest)):
@@ -94,7 +96,7 @@ func (p *parser) shortForm() (term, error) {
 	}
 
 	p.skipTo(rest)
-	t, err := p.compile(field.sql()+" "+predicate(op, operand, text[0]), mayBeText)
+	t, err := p.compile(field.sql()+" "+predicate(op, operand, text[0]), mayBeText && !op.negated)
 	if op.negated {
 		return negation{t}, err
 	}
@@ -120,13 +122,25 @@ func checkOperand(written, operand string) error {
 	case startsWithAny(operand, "=<>~!"):
 		return fmt.Errorf("in %s: unknown operator; %s", written, advice)
 	case strings.HasSuffix(operand, ","), strings.HasSuffix(operand, ";"):
-		return fmt.Errorf("in %s: unexpected %s; %s", written, operand[len(operand)-1:], advice)
+		return fmt.Errorf("in %s: unexpected %q; %s", written, operand[len(operand)-1:], advice)
 	case strings.HasPrefix(operand, "*"), strings.HasSuffix(operand, "*"):
 		return fmt.Errorf("in %s: * is no wildcard; use ~ or LIKE, or, %s", written, advice)
 	case strings.Count(operand, ")") > strings.Count(operand, "("):
 		return fmt.Errorf("in %s: a parenthesis was not opened; %s", written, advice)
 	}
 	return checkWord(operand, false)
+}
+
+// checkTime rejects a date without quotes that a time of day follows, which would be text to find.
+func checkTime(written, operand, rest string) error {
+	const hourAndMinute = "15:04"
+	rest = trimSpace(rest)
+	_, notDate := time.Parse(time.DateOnly, operand)
+	_, notClock := time.Parse(hourAndMinute, rest[:min(len(rest), len(hourAndMinute))])
+	if notDate == nil && notClock == nil {
+		return fmt.Errorf("in %s: put the date and the time after it in quotes", written)
+	}
+	return nil
 }
 
 // predicate returns the SQL that follows the field. first is the first byte of the operand as it was written.
@@ -142,6 +156,8 @@ func predicate(op operator, operand string, first byte) string {
 		return "IS NULL"
 	case !quoted && op.sql == "=" && slices.Contains([]string{"True", "TRUE", "False", "FALSE"}, operand):
 		return "IN (" + sqlString(strings.ToLower(operand)) + ", " + sqlString(operand) + ")"
+	case !quoted && strings.HasPrefix(operand, ".") && isNumber("0"+operand):
+		return op.sql + " 0" + operand
 	case !quoted && isNumber(operand):
 		return op.sql + " " + operand
 	}

@@ -132,12 +132,16 @@ func cutCodeUnit(text string) (r rune, rest string, ok bool) {
 
 // fold returns text in lower case. Going through upper case first unites letters with two lower cases, such as σ and ς.
 func fold(text string) string {
-	for i := range len(text) {
-		if text[i] >= utf8.RuneSelf {
+	folded := []byte(text)
+	for i, b := range folded {
+		switch {
+		case b >= utf8.RuneSelf:
 			return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
+		case 'A' <= b && b <= 'Z':
+			folded[i] += 'a' - 'A'
 		}
 	}
-	return strings.ToLower(text)
+	return string(folded)
 }
 
 // Lenient returns bytes as text. It reads those that are not UTF-8 as Latin-1.
