@@ -39,6 +39,9 @@ type binder struct {
 	terms      int // the size of all expressions so far
 	err        error
 
+	params      parameters
+	destination *destination // of an INSERT, or nil
+
 	live       bool         // the query continues after the history
 	clock      *column      // the value of now() in a persistent query, until followClock replaces it
 	block      block        // the current SELECT
@@ -171,6 +174,9 @@ func (b *binder) count(e *syntax.Expr, clause string, absent int64) int64 {
 		return absent
 	}
 	bound := b.scalar(nil, e, clause)
+	if bound.param > 0 {
+		bound = b.coerce(bound, value.TypeBigint())
+	}
 	if bound.op == opConst && bound.val.IsNull() {
 		return absent
 	}

@@ -173,6 +173,7 @@ func concatenationOf(x, y *expr) string {
 
 // arrayLiteral reads a string literal such as '{1,2}'. Other expressions are unchanged.
 func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
+	b.demand(e, value.ArrayOf(element))
 	if !e.isLiteral() || e.val.IsNull() {
 		return e
 	}
@@ -188,6 +189,7 @@ func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
 
 // containerLiteral reads a string literal as JSON or as an array, whichever suits the other operand.
 func (b *binder) containerLiteral(e *expr, other value.Type) *expr {
+	b.demand(e, other)
 	if !e.isLiteral() || e.val.IsNull() {
 		return e
 	}

@@ -71,6 +71,8 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 		return b.number(e)
 	case syntax.String:
 		return literal(value.String(e.Text), e.Span)
+	case syntax.Param:
+		return b.param(e)
 	case syntax.Constant:
 		if e.Text == "null" {
 			return literal(value.Value{}, e.Span)

@@ -63,7 +63,9 @@ func (b *binder) values(q *syntax.Query) plan {
 	}
 	var outputs []output
 	for i := range q.Values[0] {
-		cells := each(q.Values, func(row []*syntax.Expr) *expr { return b.scalar(nil, row[i], "VALUES") })
+		cells := each(q.Values, func(row []*syntax.Expr) *expr {
+			return b.assigned(b.scalar(nil, row[i], "VALUES"), q, i)
+		})
 		u.columns = append(u.columns, u.newColumn())
 		outputs = append(outputs, output{name: fmt.Sprint("column", i+1), col: u.columns[i]})
 		for row, cell := range cells {

@@ -41,6 +41,7 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	}
 	to := b.declaredType(e.Type)
 	arg := b.expr(s, e.Args[0])
+	b.demand(arg, to)
 	switch {
 	case b.err != nil:
 		return arg
@@ -103,6 +104,7 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	if !e.isLiteral() || !to.Known() {
 		return e
 	}
+	b.demand(e, to)
 	if to.IsObjectReference() {
 		return b.objectReference(e, to, e.span)
 	}
@@ -112,6 +114,7 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	}
 	typed := constant(v, e.span)
 	typed.typ = to.Unsized()
+	typed.param = e.param
 	return typed
 }
 

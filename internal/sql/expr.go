@@ -38,9 +38,10 @@ type expr struct {
 	span syntax.Span
 	size int // the number of nodes, counting a shared one each time
 
-	// These two are for planning, and not part of stored plans.
+	// These three are for planning, and not part of stored plans.
 	typ     value.Type
 	literal bool // see isLiteral
+	param   int  // the number of the parameter that has become this constant, or 0
 
 	native native // of opNative
 
@@ -163,7 +164,7 @@ func (e *expr) similar(other *expr) bool {
 
 func (e *expr) matches(o *expr, same func(a, b *column) bool) bool {
 	return e.op == o.op && e.size == o.size && e.val == o.val && e.distinct == o.distinct &&
-		(e.op != opConst || e.typ == o.typ) &&
+		(e.op != opConst || e.typ == o.typ && e.param == o.param) &&
 		(e.col == nil || same(e.col, o.col)) &&
 		slices.Equal(e.directions, o.directions) &&
 		slices.EqualFunc(e.args, o.args, func(a, b *expr) bool { return a.matches(b, same) })

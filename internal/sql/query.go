@@ -25,6 +25,12 @@ type Options struct {
 	Registry decode.Registry
 	Now      time.Time // the value of now()
 	Strict   bool
+	// Functions may be nil. A caller that plans many statements builds the index once.
+	Functions function.Index
+
+	// Params are the values of $1, $2 and so on. ParamTypes are their types, as far as they are known.
+	Params     []value.Value
+	ParamTypes []value.Type
 
 	// Catalog may be nil, and the system catalogs then show no tables.
 	Catalog Catalog
@@ -68,21 +74,24 @@ type Query struct {
 	Persistent bool
 	Settings   Settings // of a persistent query
 
-	statement syntax.Span
-	keyNames  []string // of the values that follow the columns in the rows of a view that changes
-	options   Options
-	functions function.Index
-	source    string
-	root      node
-	scans     []*scan
+	statement  syntax.Span
+	keyNames   []string // of the values that follow the columns in the rows of a view that changes
+	options    Options
+	functions  function.Index
+	source     string
+	root       node
+	scans      []*scan
+	assignment *assignment // of an INSERT into a declared table
 }
 
-// Prepare plans a statement that has a query, and fixes the end of the history that it reads. The
-// caller must close the query. A fault in the statement is a *syntax.Error.
-func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error) {
+// newQuery returns a query without a plan, and its binder.
+func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *binder) {
+	if o.Functions == nil {
+		o.Functions = function.NewIndex()
+	}
 	q := &Query{
 		options:    o,
-		functions:  function.NewIndex(),
+		functions:  o.Functions,
 		source:     s.Source,
 		statement:  s.Span,
 		Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow,
@@ -104,7 +113,15 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 	if o.Session.Typed && o.Catalog != nil && s.Kind == syntax.SelectStatement {
 		b.sample = func(topic string) ([]pgcatalog.Column, error) { return o.Catalog.Sample(ctx, topic) }
 	}
+	b.params = parameters{values: o.Params, types: o.ParamTypes}
+	b.destination = b.destinationOf(ctx, s, o)
+	return q, b
+}
 
+// Prepare plans a statement that has a query, and fixes the end of the history that it reads. The
+// caller must close the query. A fault in the statement is a *syntax.Error.
+func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error) {
+	q, b := newQuery(ctx, s, o)
 	outputs := q.bind(b, s)
 	if b.err != nil {
 		return nil, b.err
@@ -147,9 +164,11 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if s.Kind != syntax.SelectStatement && b.err == nil {
 		q.Target = s.Name.Text
 		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
-		b.checkWritable(s, b.rename(p.outputs, s.Columns))
+		b.checkWritable(s, b.rename(p.outputs, b.columnNames(s, p.outputs)))
 	}
-	if s.Kind == syntax.Insert && b.err == nil {
+	if b.destination != nil && b.destination.table != nil {
+		q.Target = b.destination.table.Topic
+	} else if s.Kind == syntax.Insert && b.err == nil {
 		var all []string
 		all, b.err = b.topics()
 		q.Target = b.topicNamed(s.Name, all)
@@ -187,8 +206,13 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	var exprs []*expr
 	for _, out := range outputs {
-		q.Columns = append(q.Columns, Column{Name: out.name, Star: out.star, Type: out.col.typ})
 		exprs = append(exprs, ref(out.col, b.whole))
+	}
+	q.Columns = resultColumns(outputs)
+	if d := b.destination; d != nil && d.table != nil {
+		q.assignment = newAssignment(d.table, q.Columns)
+		q.Columns = q.assignment.columns
+		q.options.Strict = true // a value that cannot be computed must not be stored as NULL
 	}
 	if q.Persistent {
 		exprs = append(exprs, q.distribute(b, s, outputs)...)
@@ -210,6 +234,10 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	}
 	q.root = result
 	q.root.prune(result.columns)
+}
+
+func resultColumns(outputs []output) []Column {
+	return each(outputs, func(o output) Column { return Column{Name: o.name, Star: o.star, Type: o.col.typ} })
 }
 
 // Close releases the readers.

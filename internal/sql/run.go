@@ -72,6 +72,10 @@ type run struct {
 // Run writes the result to out, and then reports the records and values that it could not use. It
 // returns the error of ctx if that ends the query.
 func (q *Query) Run(ctx context.Context, out Output) error {
+	if q.assignment != nil {
+		q.assignment.Output = out
+		out = q.assignment
+	}
 	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
 	r.problems = &problems{source: q.source, strict: r.Strict, maxBuilt: r.MaxBuilt, byKey: map[problemKey]*problem{}}
 	budget := engine.NewBudget(r.Memory)

@@ -122,8 +122,8 @@ type Result struct {
 	Batches []Batch
 	// Compacted reports that compaction may have removed some of the offsets that the result covers.
 	Compacted bool
-	// HighWatermark and LastStable are the leader's offsets, or -1 if it did not report them.
-	HighWatermark, LastStable int64
+	// HighWatermark, LastStable and LogStart are the leader's offsets, or -1 if it did not report them.
+	HighWatermark, LastStable, LogStart int64
 	// If Err is set, there are no records. See Retriable, and "Lost records" in the package comment.
 	Err error
 
@@ -136,6 +136,7 @@ func newResult(req Request) Result {
 		From:          max(req.Cursor.offset, 0),
 		HighWatermark: -1,
 		LastStable:    -1,
+		LogStart:      -1,
 		leaderEpoch:   req.LeaderEpoch,
 	}
 }
@@ -253,6 +254,7 @@ func (r *Result) receive(p *kmsg.FetchResponseTopicPartition, opts *Options) {
 	}
 	r.HighWatermark = p.HighWatermark
 	r.LastStable = p.LastStableOffset
+	r.LogStart = p.LogStartOffset
 	r.Cursor.offset = r.From // it may have been Earliest
 	r.Cursor.staleAttempts = 0
 	if r.From <= p.HighWatermark {

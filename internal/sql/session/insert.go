@@ -22,17 +22,17 @@ import (
 const insertTimeout = 15 * time.Minute
 
 // insert writes the result of a query over history in one transaction.
-func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (string, error) {
+func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (Result, error) {
 	entries, err := c.entriesIfReadable(ctx)
 	if err == nil {
 		err = checkTarget(s, catalog.Entry{Table: q.Table()}, entries)
 	}
 	if err != nil {
-		return "", err
+		return Result{}, err
 	}
 	client, timeout, err := c.transactionalProducer(ctx)
 	if err != nil {
-		return "", err
+		return Result{}, err
 	}
 	defer client.Close()
 	running, fail := context.WithCancelCause(ctx)
@@ -55,13 +55,14 @@ func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (st
 		if client.AbortBufferedRecords(ending) == nil {
 			_ = client.EndTransaction(ending, kgo.TryAbort) // otherwise the broker aborts it after its timeout
 		}
-		return "", fmt.Errorf("%w%s\nNo rows were inserted", err, timeoutHint(err, timeout))
+		return Result{}, fmt.Errorf("%w%s\nNo rows were inserted", err, timeoutHint(err, timeout))
 	}
 	if err := client.EndTransaction(ending, kgo.TryCommit); err != nil {
-		return "", fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none",
+		return Result{}, fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none",
 			err, timeoutHint(err, timeout))
 	}
-	return fmt.Sprintf("Inserted %s into %s.", human.Count(w.rows, "row", "rows"), q.Target), nil
+	done := fmt.Sprintf("Inserted %s into %s.", human.Count(w.rows, "row", "rows"), q.Target)
+	return Result{Done: done, Inserted: w.rows}, nil
 }
 
 func timeoutHint(err error, timeout time.Duration) string {

@@ -3,7 +3,7 @@
 //
 // Execute runs a statement, and passes its rows to an Output. Queries lists the persistent queries.
 // A persistent query is only planned and stored here; package runner runs it. A Session holds no
-// connection between calls, and is safe for concurrent use.
+// connection between calls unless it has KeepClient, and is safe for concurrent use.
 package session
 
 import (
@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -34,8 +36,13 @@ type Session struct {
 	Timeout time.Duration
 	// Owner is stored with what the session creates, for information.
 	Owner string
+	// KeepClient makes all calls share one client, until Close.
+	KeepClient bool
 
-	samples sampleCache
+	mu        sync.Mutex
+	kept      *kgo.Client // see KeepClient
+	functions function.Index
+	samples   sampleCache
 }
 
 // New returns a session whose clients have the given options.
@@ -56,12 +63,52 @@ type call struct {
 
 const defaultMemory = 64 << 20
 
-func (s *Session) begin(o sql.Options) (*call, error) {
+// planColumn is the column of EXPLAIN.
+const planColumn = "plan"
+
+// Close closes the client that KeepClient keeps. No call may be running.
+func (s *Session) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.kept != nil {
+		s.kept.Close()
+		s.kept = nil
+	}
+}
+
+// newCall returns a call with a client and the functions.
+func (s *Session) newCall(o sql.Options) (*call, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.functions == nil {
+		s.functions = function.NewIndex()
+	}
+	o.Functions = s.functions
+	if s.kept != nil {
+		return &call{s, s.kept, o}, nil
+	}
 	client, err := s.Connect()
 	if err != nil {
 		return nil, err
 	}
-	c := &call{s, client, o}
+	if s.KeepClient {
+		s.kept = client
+	}
+	return &call{s, client, o}, nil
+}
+
+// end releases the client of a call.
+func (c *call) end() {
+	if !c.KeepClient {
+		c.client.Close()
+	}
+}
+
+func (s *Session) begin(o sql.Options) (*call, error) {
+	c, err := s.newCall(o)
+	if err != nil {
+		return nil, err
+	}
 	c.options.Source = c.source()
 	c.options.Tables = c.tables
 	c.options.Catalog = clusterCatalog{c}
@@ -97,26 +144,49 @@ func (c *call) source() *kafka.Source {
 func (s *Session) Execute(
 	ctx context.Context, statement syntax.Statement, o sql.Options, open Opener,
 ) (done string, err error) {
+	result, err := s.Run(ctx, statement, o, open)
+	return result.Done, err
+}
+
+// Result is what a statement without rows has done.
+type Result struct {
+	Done     string // a sentence for the user
+	Inserted int64  // the number of rows that an INSERT has written
+}
+
+// Run is Execute with the number of inserted rows.
+func (s *Session) Run(ctx context.Context, statement syntax.Statement, o sql.Options, open Opener) (Result, error) {
 	c, err := s.begin(o)
 	if err != nil {
-		return "", err
+		return Result{}, err
 	}
-	defer c.client.Close()
+	defer c.end()
+	return c.run(ctx, statement, open)
+}
+
+func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener) (result Result, err error) {
 	switch statement.Kind {
 	case syntax.ShowQueries:
-		return "", c.show(ctx, open)
+		err = c.show(ctx, open)
 	case syntax.ShowTables:
-		return "", c.showTables(ctx, open)
+		err = c.showTables(ctx, open)
 	case syntax.Describe:
-		return "", c.describe(ctx, statement, open)
+		err = c.describe(ctx, statement, open)
 	case syntax.CreateTable:
-		return c.createTable(ctx, statement)
+		result.Done, err = c.createTable(ctx, statement)
 	case syntax.DropView, syntax.DropTable, syntax.DropQuery:
-		return c.drop(ctx, statement)
+		result.Done, err = c.drop(ctx, statement)
+	default:
+		return c.runQuery(ctx, statement, open)
 	}
+	return result, err
+}
+
+// runQuery runs a statement that has a query.
+func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Opener) (result Result, err error) {
 	q, err := sql.Prepare(ctx, statement, c.options)
 	if err != nil {
-		return "", err
+		return result, err
 	}
 	defer q.Close()
 	switch {
@@ -125,17 +195,18 @@ func (s *Session) Execute(
 		for _, line := range q.Explain() {
 			rows = append(rows, value.Row{value.String(line)})
 		}
-		return "", writeRows(open, []string{"plan"}, rows)
+		return result, writeRows(open, []string{planColumn}, rows)
 	case q.Persistent:
-		return c.createQuery(ctx, statement, q)
+		result.Done, err = c.createQuery(ctx, statement, q)
+		return result, err
 	case statement.Kind == syntax.Insert:
 		return c.insert(ctx, statement, q)
 	}
 	out, err := open(q.Columns, q.Retracts)
 	if err != nil {
-		return "", err
+		return result, err
 	}
-	return "", q.Run(ctx, out)
+	return result, q.Run(ctx, out)
 }
 
 func writeRows(open Opener, names []string, rows []value.Row) error {
@@ -160,7 +231,7 @@ func (s *Session) Names(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.client.Close()
+	defer c.end()
 	names, err := c.options.Source.Topics(ctx)
 	if err != nil {
 		return nil, err

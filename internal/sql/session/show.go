@@ -30,7 +30,7 @@ func (s *Session) Queries(ctx context.Context) ([]Query, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.client.Close()
+	defer c.end()
 	return c.queries(ctx)
 }
 

@@ -180,6 +180,7 @@ const (
 	Number   ExprKind = iota // Text
 	String                   // Text
 	Constant                 // Text is null, true or false
+	Param                    // Index, which is 1 for $1
 	Column                   // Name
 	Member                   // Name of Args[0], which may also be a table
 	Star                     // all columns, of the table Name if there is one
@@ -211,6 +212,7 @@ type Expr struct {
 	Type  Type
 	Query *Query
 	All   bool
+	Index int
 
 	// The clauses of a Call.
 	Distinct    bool

@@ -215,6 +215,8 @@ func (p *parser) primary() *Expr {
 	switch {
 	case t.kind == numberToken:
 		return &Expr{Span: p.next().Span, Kind: Number, Text: t.text}
+	case t.kind == paramToken:
+		return p.param()
 	case t.kind == stringToken:
 		return &Expr{Span: p.next().Span, Kind: String, Text: t.text}
 	case p.accept("null"), p.accept("true"), p.accept("false"):

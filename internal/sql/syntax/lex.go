@@ -17,6 +17,7 @@ const (
 	stringToken                  // text in single quotes
 	numberToken
 	symbolToken
+	paramToken // such as $1
 )
 
 type token struct {
@@ -167,13 +168,16 @@ func quoted(s string) (t token, length int) {
 	return t, -1
 }
 
-// unquoted reads a word, a number or a symbol. The length is 0 if s starts with none of them.
+// unquoted reads a word, a number, a parameter or a symbol. The length is 0 if s starts with none of them.
 func unquoted(s string) (t token, length int) {
 	if n := wordLength(s); n > 0 {
 		return token{kind: wordToken, text: s[:n], key: strings.ToLower(s[:n])}, n
 	}
 	if n := numberLength(s); n > 0 {
 		return token{kind: numberToken, text: s[:n]}, n
+	}
+	if n := paramLength(s); n > 0 {
+		return token{kind: paramToken, text: s[:n]}, n
 	}
 	for _, symbol := range symbols {
 		if strings.HasPrefix(s, symbol) {

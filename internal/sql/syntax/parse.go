@@ -45,6 +45,7 @@ type parser struct {
 	at      int     // the index of the next token
 	depth   int     // of the tree so far; limited because later passes recurse over it
 	overs   []*Over // those whose names are not resolved yet
+	params  int     // the highest number of a parameter in the current statement
 	err     error
 }
 

@@ -32,6 +32,7 @@ type Statement struct {
 	Kind    StatementKind
 	Query   *Query
 	Explain bool
+	Params  int // the highest number of a parameter
 
 	Name         Name
 	Columns, Key []Name
@@ -50,6 +51,7 @@ const catalogHint = "SHOW TABLES lists the topics, tables and views, and DESCRIB
 
 func (p *parser) statement() Statement {
 	start := p.peek().Start
+	p.params = 0
 	s := Statement{Source: p.source, Explain: p.accept("explain")}
 	switch {
 	case p.accept("create", "materialized", "view"):
@@ -90,6 +92,7 @@ func (p *parser) statement() Statement {
 		s.Query = p.query()
 	}
 	s.Span = p.since(start)
+	s.Params = p.params
 	return s
 }
 
@@ -141,7 +144,7 @@ func (p *parser) options() []Option {
 		if p.is("interval") && p.ahead(1).kind == stringToken {
 			p.next()
 		}
-		if kind := p.peek().kind; kind == endToken || kind == symbolToken {
+		if kind := p.peek().kind; kind == endToken || kind == symbolToken || kind == paramToken {
 			p.unexpected("a string or a number")
 		}
 		t := p.next()

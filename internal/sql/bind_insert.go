@@ -1,0 +1,153 @@
+package sql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// destination is what an INSERT over history knows of the columns that it writes.
+type destination struct {
+	values *syntax.Query // the statement's VALUES, or nil
+	names  []syntax.Name // of the columns of the statement's query
+	types  []value.Type  // for each name; unknown for a field without a type
+	// table is nil unless the rows become those of a declared table. The types then come from a sample, and only
+	// decide those of the parameters.
+	table *Table
+}
+
+// destinationOf returns nil if the rows are written to a topic under the names that the statement gives them.
+func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Options) *destination {
+	if s.Kind != syntax.Insert || b.persistent {
+		return nil
+	}
+	topics, err := b.topics()
+	if err != nil {
+		return nil // binding reports it
+	}
+	tables, err := b.tables()
+	if err != nil {
+		b.err = err
+		return nil
+	}
+	hasValues := s.Query.Values != nil
+	asTopic := named(topics, s.Name, func(topic string) string { return topic })
+	asTable := named(tables, s.Name, func(t Table) string { return t.Name })
+	isDeclared := len(asTable) == 1 && asTable[0].isDeclared() && slices.Contains(topics, asTable[0].Topic)
+	switch {
+	// INSERT … SELECT into the name of a topic matches columns by their names, also if a table has that name.
+	case isDeclared && (hasValues || len(asTopic) == 0):
+		return b.tableDestination(s, asTable[0], o.Warn)
+	case hasValues && len(asTopic) == 1 && o.Session.Typed && o.Catalog != nil:
+		return b.sampledDestination(ctx, s, asTopic[0], o.Catalog)
+	}
+	return nil
+}
+
+// isDeclared reports whether t is a declared table, and not a view.
+func (t Table) isDeclared() bool {
+	return t.InferredColumns || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Type != "" })
+}
+
+func (b *binder) tableDestination(s syntax.Statement, t Table, warn func(string)) *destination {
+	t, err := b.current(t)
+	if err != nil {
+		b.fail(s.Name.Span, "%v", err)
+		return nil
+	}
+	d := &destination{values: s.Query, table: &t}
+	names := s.Columns
+	if names == nil {
+		names = each(t.Columns, func(c TableColumn) syntax.Name {
+			return syntax.Name{Span: s.Name.Span, Text: c.Name, Quoted: true}
+		})
+	}
+	var undeclared []string
+	for _, name := range names {
+		var typ value.Type
+		if found := named(t.Columns, name, func(c TableColumn) string { return c.Name }); len(found) > 0 {
+			name.Text = found[0].Name
+			typ, _ = value.ParseType(found[0].Type) // checkSupported has accepted it
+		} else if !isRecordColumn(name.Text) {
+			undeclared = append(undeclared, name.Text)
+		}
+		d.names = append(d.names, name)
+		d.types = append(d.types, typ)
+	}
+
+	switch {
+	case t.Format == FormatDebezium && len(undeclared) > 0:
+		return nil // the fields of a change event
+	case t.Format == FormatDebezium || t.InferredColumns:
+		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span,
+			"cannot insert into %q: its records are change events or have a schema, and INSERT writes plain JSON", t.Name)
+	case len(undeclared) > 0 && warn != nil:
+		warn(fmt.Sprintf("table %s has no column %s; the records get that field, but the table does not show it",
+			t.Name, syntax.Printable(syntax.Quote(undeclared[0]))))
+	}
+	return d
+}
+
+// sampledDestination uses the columns that the system catalogs show for a topic.
+func (b *binder) sampledDestination(
+	ctx context.Context, s syntax.Statement, topic string, catalog Catalog,
+) *destination {
+	sampled, err := catalog.Sample(ctx, topic)
+	if s.Columns == nil && (err != nil || len(sampled) == 0) {
+		b.failAs(sqlstate.UndefinedColumn, s.Name.Span,
+			"topic %q has no columns that you can read; name them, as in INSERT INTO name (id, total) VALUES (…)", topic)
+	}
+	d := &destination{values: s.Query, names: s.Columns}
+	typeOf := map[string]value.Type{}
+	for _, c := range sampled {
+		typeOf[c.Name] = c.Type
+		if s.Columns == nil {
+			d.names = append(d.names, syntax.Name{Span: s.Name.Span, Text: c.Name})
+		}
+	}
+	d.types = each(d.names, func(name syntax.Name) value.Type { return typeOf[name.Text] })
+	return d
+}
+
+// columnNames returns the names of the first columns of an INSERT's query. As in PostgreSQL, a statement without a
+// list of columns may have fewer values than its table has columns.
+func (b *binder) columnNames(s syntax.Statement, outputs []output) []syntax.Name {
+	d := b.destination
+	switch {
+	case d == nil:
+		return s.Columns
+	case len(outputs) > len(d.names) && (d.table != nil || s.Columns == nil):
+		b.fail(s.Name.Span, "INSERT has more values than columns: %d and %d", len(outputs), len(d.names))
+	case s.Columns == nil:
+		return d.names[:len(outputs)]
+	}
+	return d.names
+}
+
+// assigned gives a literal or a parameter in a column of VALUES the type of its destination.
+func (b *binder) assigned(e *expr, values *syntax.Query, column int) *expr {
+	d := b.destination
+	if d == nil || d.values != values || column >= len(d.types) {
+		return e
+	}
+	to := d.types[column]
+	b.demand(e, to)
+	isJSON := to.Known() && to.Kind == value.Null
+	switch {
+	case d.table == nil:
+		return e
+	case !isJSON || !e.isLiteral() || e.val.IsNull():
+		return b.coerce(e, to)
+	}
+	parsed, ok := value.ParseJSON(e.val.S)
+	if !ok {
+		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid %s %.60q", to, e.val.S)
+	}
+	json := constant(parsed, e.span)
+	json.typ = to
+	return json
+}

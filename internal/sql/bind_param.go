@@ -1,0 +1,112 @@
+package sql
+
+import (
+	"cmp"
+	"context"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// A parameter becomes a constant when its statement is bound, so its value never passes through the parser. To find
+// its type, Describe binds it as a NULL literal, and notes the type that its place demands of that.
+
+const undefinedParameter sqlstate.Code = "42P02"
+
+// parameters are those of the statement that is being bound. $1 has the index 0.
+type parameters struct {
+	values []value.Value
+	types  []value.Type // may be shorter than values
+	// describing means that there are no values, and that types has an entry for each parameter.
+	describing bool
+}
+
+// Description is what a statement takes and returns.
+type Description struct {
+	Params []value.Type
+	// Columns is nil if the statement returns no rows.
+	Columns []Column
+	// Retracts reports whether rows of the result may be retracted.
+	Retracts bool
+}
+
+// Describe returns the types of a statement's parameters, and the columns of its query. A parameter has the type in
+// Options.ParamTypes, or else the one that its first typed use demands, or else text.
+func Describe(ctx context.Context, s syntax.Statement, o Options) (Description, error) {
+	types := make([]value.Type, max(s.Params, len(o.ParamTypes)))
+	copy(types, o.ParamTypes)
+	o.Warn = func(string) {} // the statement warns when it runs
+	q, b := newQuery(ctx, s, o)
+	b.params = parameters{types: types, describing: true}
+	blank := *b
+	outputs := q.bind(b, s)
+	for i, t := range types {
+		types[i] = cmp.Or(t, value.TypeText())
+	}
+	if b.err == nil && s.Params > 0 { // the columns depend on the types that are now known
+		b = &blank
+		outputs = q.bind(b, s)
+	}
+	if b.err != nil {
+		return Description{}, b.err
+	}
+	return Description{Params: types, Columns: resultColumns(outputs), Retracts: q.Retracts}, nil
+}
+
+// param binds a parameter.
+func (b *binder) param(e *syntax.Expr) *expr {
+	i := e.Index - 1
+	var v value.Value
+	switch {
+	case b.persistent:
+		return b.failAs(sqlstate.FeatureNotSupported, e.Span, "a view or a persistent query cannot have parameters")
+	case i < len(b.params.values):
+		v = b.params.values[i]
+	case !b.params.describing:
+		return b.failAs(undefinedParameter, e.Span, "there is no value for the parameter $%d", e.Index)
+	}
+
+	var typ value.Type
+	if i < len(b.params.types) {
+		typ = b.params.types[i]
+	}
+	bound := b.paramValue(v, typ, e)
+	bound.param = e.Index
+	return bound
+}
+
+// paramValue returns a new constant. Text is read as a literal of the type, except that it is a string in JSON.
+func (b *binder) paramValue(v value.Value, typ value.Type, e *syntax.Expr) *expr {
+	var err error
+	converted := v
+	switch {
+	case !typ.Known() && (v.IsNull() || v.Kind == value.Text):
+		return literal(v, e.Span)
+	case !typ.Known():
+		return constant(v, e.Span)
+	case v.Kind == value.Text:
+		converted, err = readLiteral(v, typ)
+	case !v.IsNull():
+		converted, err = value.CastTo(v, typ.Unsized())
+	}
+	if err != nil {
+		return b.failAs(sqlstate.Of(err), e.Span, "parameter $%d is %s, and cannot have the %s%s",
+			e.Index, typ, v.Describe(), literalHint(typ, err))
+	}
+	bound := constant(converted, e.Span)
+	bound.typ = typ.Unsized()
+	return bound
+}
+
+// demand notes the type of e if that is a parameter without one.
+func (b *binder) demand(e *expr, t value.Type) {
+	if e.param == 0 || !b.params.describing {
+		return
+	}
+	if t.IsEnum() { // clients know only the types that PostgreSQL has built in
+		t = value.TypeText()
+	}
+	i := e.param - 1
+	b.params.types[i] = cmp.Or(b.params.types[i], t.Unsized())
+}

@@ -1,0 +1,115 @@
+package sql
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+const notNullViolation sqlstate.Code = "23502"
+
+// assignment turns the rows of an INSERT's query into those of a declared table. It is an Output.
+type assignment struct {
+	Output
+	columns []Column // of the rows that it writes
+	from    []int    // for each column, its index in the query's rows, or -1
+	key     []int    // the indexes of the columns of the primary key
+	keys    *Encoder // nil unless the last column is a _key that is made of those
+	rows    []Change
+}
+
+// newAssignment returns the assignment of a query's columns to those of a table. The records have all its columns,
+// and further fields that the statement names.
+func newAssignment(t *Table, given []Column) *assignment {
+	a := new(assignment)
+	add := func(name string, typ value.Type) {
+		a.columns = append(a.columns, Column{Name: name, Type: typ})
+		a.from = append(a.from, slices.IndexFunc(given, func(c Column) bool { return c.Name == name }))
+	}
+	has := func(name string) bool {
+		return slices.ContainsFunc(a.columns, func(c Column) bool { return c.Name == name })
+	}
+	var keyColumns []Column
+	for _, c := range t.Columns {
+		if t.isPseudo(c) && !isRecordColumn(c.Name) { // the broker decides it
+			continue
+		}
+		if slices.Contains(t.PrimaryKey, c.Name) {
+			a.key = append(a.key, len(a.columns))
+			keyColumns = append(keyColumns, Column{Name: c.Name})
+		}
+		typ, _ := value.ParseType(c.Type) // checkSupported has accepted it
+		add(c.Name, typ)
+	}
+	for _, c := range given {
+		if !has(c.Name) {
+			add(c.Name, value.Type{})
+		}
+	}
+	// The versions of a row need one key, so that they are in one partition and compaction keeps the last.
+	if len(a.key) > 0 && !has("_key") {
+		a.keys = newEncoder(keyColumns)
+		add("_key", value.Type{})
+	}
+	return a
+}
+
+func (a *assignment) Write(rows []Change) error {
+	a.rows = a.rows[:0]
+	for _, c := range rows {
+		row, err := a.convert(c.Value)
+		if err != nil {
+			return err
+		}
+		a.rows = append(a.rows, Change{Value: row})
+	}
+	return a.Output.Write(a.rows)
+}
+
+func (a *assignment) convert(given value.Row) (row value.Row, err error) {
+	row = make(value.Row, len(a.columns))
+	for i, from := range a.from {
+		if from < 0 || given[from].IsNull() {
+			continue
+		}
+		c := a.columns[i]
+		if row[i], err = assign(given[from], c.Type); err != nil {
+			return nil, sqlstate.Errorf(sqlstate.Of(err), "column %s is %s, and cannot have the %s",
+				c.Name, c.Type, given[from].Describe())
+		}
+	}
+
+	var key value.Row
+	for _, i := range a.key {
+		if row[i].IsNull() {
+			return nil, sqlstate.Errorf(notNullViolation, "column %s is part of the primary key, and cannot be NULL",
+				a.columns[i].Name)
+		}
+		key = append(key, value.Canonical(row[i]))
+	}
+	last := len(row) - 1
+	switch {
+	case a.keys == nil:
+	case len(key) == 1:
+		row[last] = key[0]
+	default:
+		row[last] = value.String(string(a.keys.Encode(key).Value))
+	}
+	return row, nil
+}
+
+// assign converts a value that is not NULL. Unlike a cast, it does not cut text off, except for spaces.
+func assign(v value.Value, to value.Type) (value.Value, error) {
+	converted, err := value.CastTo(v, to)
+	if err != nil || to.Kind != value.Text || !to.Sized {
+		return converted, err
+	}
+	whole, err := value.CastTo(v, value.TypeText())
+	if err == nil && strings.TrimRight(whole.S, " ") != strings.TrimRight(converted.S, " ") {
+		err = sqlstate.With(sqlstate.StringDataRightTruncation, errors.New("value too long"))
+	}
+	return converted, err
+}
