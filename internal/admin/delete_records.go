@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/timetext"
 )
 
 // PlanDeleteRecords returns the new log start offsets for a DeleteRecords request. before is the first
@@ -14,7 +16,7 @@ func PlanDeleteRecords(
 	ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string,
 ) (kadm.Offsets, error) {
 	at, number := strconv.ParseInt(before, 10, 64)
-	t, timed := ParseTime(before)
+	t, timed := timetext.Time(before)
 	var places kadm.ListedOffsets
 	var err error
 	switch {

@@ -168,15 +168,3 @@ func ParseSelection(args []string) (PartitionSet, error) {
 	}
 	return selection, nil
 }
-
-// ParseTime parses a date, or a date with a time. Without a zone it is UTC, like all printed times.
-func ParseTime(s string) (t time.Time, err error) {
-	for _, layout := range []string{
-		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
-	} {
-		if t, err = time.Parse(layout, strings.Replace(s, " ", "T", 1)); err == nil {
-			break
-		}
-	}
-	return t, err
-}

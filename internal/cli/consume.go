@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/timetext"
 )
 
 const consumeLong = `Prints the records of topics from the beginning, and waits for more.
@@ -169,10 +170,10 @@ func isAfter(from, until string) bool {
 
 // parseInstant parses a time or an age.
 func parseInstant(word string, now time.Time) (time.Time, error) {
-	if ago, err := parseDayDuration(word); err == nil {
+	if ago, err := timetext.Duration(word); err == nil {
 		return now.Add(-ago), nil
 	}
-	return admin.ParseTime(word)
+	return timetext.Time(word)
 }
 
 // epochHint returns a hint for an offset that may be meant as Unix seconds or milliseconds.

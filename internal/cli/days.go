@@ -1,32 +1,17 @@
 package cli
 
 import (
-	"strconv"
-	"strings"
 	"time"
+
+	"ottla.dev/ottla/internal/timetext"
 )
 
 // dayDuration is a duration flag that also accepts days: 90m, 24h, 7d, 1d12h.
 type dayDuration time.Duration
 
-// parseDayDuration is like time.ParseDuration, but also accepts a leading whole number of days.
-func parseDayDuration(s string) (time.Duration, error) {
-	const day = 24 * time.Hour
-	days, rest, found := strings.Cut(s, "d")
-	n, err := strconv.ParseUint(days, 10, 16) // at most 179 years
-	if !found || err != nil {
-		return time.ParseDuration(s)
-	}
-	if rest == "" {
-		return time.Duration(n) * day, nil
-	}
-	d, err := time.ParseDuration(rest)
-	return time.Duration(n)*day + d, err
-}
-
 // Set implements pflag.Value.
 func (s *dayDuration) Set(text string) error {
-	d, err := parseDayDuration(text)
+	d, err := timetext.Duration(text)
 	*s = dayDuration(d)
 	return err
 }
@@ -42,5 +27,5 @@ func (s *dayDuration) String() string {
 // Type implements pflag.Value.
 func (s *dayDuration) Type() string { return "duration" }
 
-// timeExamples shows the forms that admin.ParseTime accepts.
+// timeExamples shows the forms that timetext.Time accepts.
 const timeExamples = "2026-11-01 or 2026-11-01T00:00:00Z"

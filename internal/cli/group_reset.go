@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/timetext"
 )
 
 const resetLong = `Resets the committed offsets of a group. Its consumers must be stopped.
@@ -104,7 +105,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 		spec.Time = time.Now().Add(-f.back)
 	case "to-time":
 		spec.Strategy = admin.ToTime
-		if spec.Time, err = admin.ParseTime(f.at); err != nil {
+		if spec.Time, err = timetext.Time(f.at); err != nil {
 			return spec, usageError{
 				fmt.Errorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at),
 			}

@@ -69,12 +69,17 @@ func Duration(text string) (time.Duration, error) {
 	return whole + part, nil
 }
 
-// Instant parses a time as Time does, or an age: 15m, 7d, "7d ago" and -7d are all before now.
+// Age parses a duration before now: 7d, "7d ago" and -7d are the same.
+func Age(text string) (age time.Duration, ok bool) {
+	text = strings.TrimSuffix(strings.TrimSpace(text), " ago")
+	age, err := Duration(strings.TrimPrefix(text, "-"))
+	return age, err == nil && age >= 0
+}
+
+// Instant parses a time as Time does, or an age as Age does.
 func Instant(text string, now time.Time) (time.Time, error) {
-	age := strings.TrimSuffix(strings.TrimSpace(text), " ago")
-	age = strings.TrimPrefix(age, "-")
-	if d, err := Duration(age); err == nil && d >= 0 {
-		return now.Add(-d), nil
+	if age, ok := Age(text); ok {
+		return now.Add(-age), nil
 	}
 	if t, err := Time(text); err == nil {
 		return t, nil

@@ -38,3 +38,19 @@ func TestInstant(t *testing.T) {
 		}
 	}
 }
+
+func TestDurationsMayCountInDays(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"90m": 90 * time.Minute, "24h": day, "7d": 7 * day, "1d12h": 36 * time.Hour, "0d": 0, "-5m": -5 * time.Minute,
+		"0": 0,
+	} {
+		if got, err := Duration(text); err != nil || got != want {
+			t.Errorf("%s: %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "d", "7", "1.5d", "7d3", "7dd", "99999999999d", "week"} {
+		if got, err := Duration(text); err == nil {
+			t.Errorf("%q is taken for %v", text, got)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/timetext"
 )
 
 // selectionFields returns the fields that parseSelection reads.
@@ -88,7 +89,7 @@ func resetForm(r *web.Request) (*ui.Form, error) {
 				Label:       "Time",
 				Half:        true,
 				Placeholder: time.Now().UTC().Format("2006-01-02 15:04"),
-				Help:        "In UTC, unless it has a zone as in RFC 3339.",
+				Help:        "In UTC, unless it ends with a zone such as -05:00.",
 			},
 			ui.Field{
 				Name:        "shift",
@@ -125,14 +126,7 @@ func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors)
 		spec.Strategy = admin.ShiftBy
 		return "--shift-by=" + strconv.FormatInt(spec.Offset, 10)
 	case "duration":
-		back, err := time.ParseDuration(text)
-
-		// ParseDuration has no unit for days.
-		if days, found := strings.CutSuffix(text, "d"); found {
-			var n uint64
-			n, err = strconv.ParseUint(days, 10, 16)
-			back = time.Duration(n) * 24 * time.Hour
-		}
+		back, err := timetext.Duration(text)
 		if err != nil || back < 0 {
 			invalid[to] = "Expected a duration such as 90m or 7d."
 		}
@@ -140,14 +134,16 @@ func parseTarget(r *web.Request, spec *admin.ResetSpec, invalid web.FieldErrors)
 		spec.Time = time.Now().Add(-back)
 		return "--by-duration=" + text
 	case "time":
-		for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
-			spec.Time, err = time.Parse(layout, strings.Replace(strings.TrimSuffix(text, " UTC"), " ", "T", 1))
-			if err == nil {
-				spec.Strategy = admin.ToTime
-				return "--to-time=" + spec.Time.Format(time.RFC3339Nano)
-			}
+		spec.Strategy = admin.ToTime
+		// An age stays one in the command, which must be the same in the preview and after the confirmation.
+		if age, ok := timetext.Age(text); ok {
+			spec.Time = time.Now().Add(-age)
+			return "--by-duration=" + age.String()
 		}
-		invalid[to] = "Expected a time such as 2026-11-01 08:30."
+		if spec.Time, err = timetext.Time(text); err != nil {
+			invalid[to] = "Expected a time such as 2026-11-01 08:30 or 2026-11-01 08:30 -05:00, or an age such as 7d."
+		}
+		return "--to-time=" + spec.Time.UTC().Format(time.RFC3339Nano)
 	default:
 		invalid["to"] = "Choose the new offsets."
 	}
