@@ -15,14 +15,35 @@ type pluginInfo struct {
 	Type    string `json:"type"`
 	Version string `json:"version"`
 	Runtime string `json:"runtime,omitempty"`
+	// Kafka Connect has no such members, so they are sent only for ?describe=true.
+	Title       string `json:"title,omitempty"`
+	Description string `json:"description,omitempty"`
+}
+
+// firstSentence returns the first sentence of a plugin's documentation, on one line.
+func firstSentence(doc string) string {
+	paragraph, _, _ := strings.Cut(strings.TrimSpace(doc), "\n\n")
+	line := strings.Join(strings.Fields(paragraph), " ")
+	if sentence, _, found := strings.Cut(line, ". "); found {
+		return sentence + "."
+	}
+	return line
 }
 
 func (w *Worker) listPlugins(r request) (int, any, error) {
 	all := []pluginInfo{}
 	plugins := w.cfg.Plugins
-	add := func(class, kind string) { all = append(all, pluginInfo{class, kind, w.cfg.Version, w.ownRuntime()}) }
+	info := func(class, kind string) pluginInfo {
+		return pluginInfo{Class: class, Type: kind, Version: w.cfg.Version, Runtime: w.ownRuntime()}
+	}
+	add := func(class, kind string) { all = append(all, info(class, kind)) }
 	for _, c := range plugins.Connectors {
-		add(c.Class, w.kind(map[string]string{"connector.class": c.Class}))
+		p := info(c.Class, w.kind(map[string]string{"connector.class": c.Class}))
+		if r.flag("describe", false) {
+			p.Title = c.Title
+			p.Description = firstSentence(c.Doc)
+		}
+		all = append(all, p)
 	}
 	slices.SortFunc(all, func(a, b pluginInfo) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Class, b.Class))

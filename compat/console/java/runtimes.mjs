@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 
 const connectors = [
   { runtime: "Java", plugin: /^Tick/, fields: { name: "ticks", topic: "ticks" } },
-  { runtime: "Ottla", plugin: /^Datagen/, fields: { name: "users", "kafka.topic": "users", quickstart: "users" } },
+  { runtime: "Ottla", plugin: /^Data generator/, fields: { name: "users", "kafka.topic": "users", quickstart: "users" } },
 ];
 
 async function create(t, { runtime, plugin, fields }) {
@@ -55,7 +55,7 @@ export default {
     await t.check("connectors-java-down");
     await t.click("ticks");
     await t.see("The state of this connector is unknown.");
-    await t.go("/new/connector", "Only the built-in plugins are listed.", "Datagen");
+    await t.go("/new/connector", "Only the built-in plugins are listed.", "Data generator");
     await t.go("/", "the Java cluster is unreachable");
   },
 };

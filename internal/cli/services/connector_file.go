@@ -3,19 +3,17 @@ package services
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/worker/spec"
 )
 
 const maxJSONFile = 4 << 20
@@ -25,11 +23,7 @@ alone. It may also be a properties file, as connect-standalone takes it. "-" is 
 default name of the connector is that of the file.`
 
 // connectorFile is a connector's file, in the form of POST /connectors.
-type connectorFile struct {
-	Name         string            `json:"name"`
-	Config       map[string]string `json:"config"`
-	InitialState string            `json:"initial_state,omitempty"`
-}
+type connectorFile = spec.Creation
 
 // invalidFile is an error in the content of a connector's file.
 type invalidFile struct{ error }
@@ -110,49 +104,11 @@ func parseFile(data []byte, namedJSON bool) (connectorFile, error) {
 	return parseConnector(text)
 }
 
-// parseConnector parses decoded JSON. Its errors quote no values, which may be secret.
-func parseConnector(text []byte) (c connectorFile, err error) {
-	if err := textfile.CheckJSON(text); err != nil {
-		return c, err
+// parseConnector parses decoded JSON.
+func parseConnector(text []byte) (connectorFile, error) {
+	c, err := spec.ParseJSON(text)
+	if err == nil && c.Config["connector.class"] == "" {
+		err = errors.New("the property connector.class is missing")
 	}
-	var members map[string]json.RawMessage
-	if json.Unmarshal(text, &members) != nil {
-		return c, errors.New("expected a JSON object with the config of one connector")
-	}
-	if inner, wrapped := members["config"]; wrapped {
-		for _, name := range slices.Sorted(maps.Keys(members)) {
-			if !slices.Contains([]string{"name", "config", "initial_state", "tasks", "type"}, name) { // the last two are in responses
-				return c, fmt.Errorf(`property %q is outside "config"; move it inside`, name)
-			}
-		}
-		var outer struct {
-			Name  string `json:"name"`
-			State string `json:"initial_state"`
-		}
-		if members = nil; json.Unmarshal(text, &outer) != nil || json.Unmarshal(inner, &members) != nil {
-			return c, errors.New(`"name" and "initial_state" must be strings, and "config" must be an object`)
-		}
-		c.Name = strings.TrimSpace(outer.Name)
-		c.InitialState = outer.State
-	}
-	c.Config = map[string]string{}
-	for _, name := range slices.Sorted(maps.Keys(members)) {
-		value := string(members[name])
-		if strings.ContainsAny(value[:1], "{[n") {
-			return c, fmt.Errorf(
-				"the value of property %s must be a string, a number or a boolean; write a list as \"a,b\"", name,
-			)
-		}
-		if value[0] == '"' {
-			_ = json.Unmarshal(members[name], &value) // it has been parsed once
-		}
-		c.Config[name] = value
-	}
-	if own := c.Config["name"]; own != "" && c.Name != "" && own != c.Name {
-		return c, fmt.Errorf("the property name (%s) does not match the connector's name (%s)", own, c.Name)
-	}
-	if c.Config["connector.class"] == "" {
-		return c, errors.New("the property connector.class is missing")
-	}
-	return c, nil
+	return c, err
 }

@@ -46,6 +46,7 @@ func Section() web.Section {
 			m.Page("GET /connectors/{name}/config", tab(configTab))
 			m.Page("GET /connectors/{name}/offsets", tab(offsetsTab))
 			m.Page("GET /new/connector", plugins)
+			m.Change(pastePath, web.Change{Form: pasteForm, Plan: planPasted})
 			m.Change("/new/connector/{class}", web.Change{Form: configForm, Plan: planConfig})
 			m.Change("/connectors/{name}/edit", web.Change{Form: configForm, Plan: planConfig})
 			m.Change("/connectors/{name}/delete", web.Change{Plan: planDelete})

@@ -5,11 +5,9 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -88,38 +86,4 @@ func (d definition) masked(config map[string]string) map[string]string {
 // title returns the name of a plugin for people, such as "FileStreamSink".
 func title(class string) string {
 	return cmp.Or(strings.TrimSuffix(class[strings.LastIndexByte(class, '.')+1:], "Connector"), class)
-}
-
-// plugins is the first step of creating a connector.
-func plugins(r *web.Request) (*ui.Page, error) {
-	type plugin struct{ Class, Type, Runtime string }
-	var all []plugin
-	if err := r.Connect().Do(r.Ctx, http.MethodGet, "/connector-plugins", nil, &all); err != nil {
-		return nil, err
-	}
-	slices.SortFunc(all, ui.By(func(p plugin) string { return title(p.Class) + " " + p.Class }))
-	card := func(heading, kind string) ui.Node {
-		return ui.Card(heading, nil, ui.E(".plugins", ui.Map(all, func(p plugin) ui.Node {
-			return ui.If(
-				p.Type == kind,
-				ui.Link(
-					ui.Path("new", "connector", p.Class),
-					ui.E("strong", title(p.Class)),
-					ui.E("small", strings.TrimSuffix(p.Class[:strings.LastIndexByte(p.Class, '.')+1], ".")),
-					ui.If(p.Runtime != "", ui.E("small", runtimeName(p.Runtime)+" runtime")),
-				),
-			)
-		})))
-	}
-	all = slices.Compact(all) // Kafka Connect lists each version of a plugin
-	return &ui.Page{
-		Title:  "Create connector",
-		Crumbs: crumbs(),
-		Lead:   "Choose a plugin.",
-		Body: []ui.Node{
-			javaNotice(r, "Only the built-in plugins are listed."),
-			card("Sources, which import records into topics", "source"),
-			card("Sinks, which export records from topics", "sink"),
-		},
-	}, nil
 }

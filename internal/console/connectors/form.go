@@ -157,10 +157,17 @@ func indented(v any) string {
 func parseOthers(text string) (map[string]string, error) {
 	props := map[string]string{}
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
-		if err := json.Unmarshal([]byte(text), &props); err != nil {
-			return nil, errors.New("Expected a JSON object whose values are strings: " + err.Error())
+		c, err := spec.ParseJSON([]byte(text))
+		if err != nil {
+			return nil, errors.New("Invalid JSON: " + err.Error())
 		}
-		return props, nil
+		if c.InitialState != "" {
+			return nil, errors.New(`This form cannot set "initial_state". Use Paste JSON in the list of plugins.`)
+		}
+		if c.Name != "" {
+			c.Config["name"] = c.Name
+		}
+		return c.Config, nil
 	}
 	for line := range strings.Lines(text) {
 		if name, value, ok := strings.Cut(line, "="); ok {
@@ -217,7 +224,7 @@ func configForm(r *web.Request) (*ui.Form, error) {
 
 	form := &ui.Form{Title: "Edit " + e.name, Crumbs: e.crumbs(), Lead: ui.Mono(e.class), Submit: "Validate"}
 	if e.name == "" {
-		form.Title = "New " + title(e.class) + " connector"
+		form.Title = "New connector: " + pluginTitle(r, e.class)
 	}
 	for _, group := range groups {
 		if group != mainGroup && len(byGroup[group]) > 0 {
@@ -244,14 +251,24 @@ func (e *editor) config(r *web.Request) (map[string]string, error) {
 		return nil, web.FieldErrors{otherField: err.Error()}
 	}
 
+	if class, ok := config["connector.class"]; ok && title(class) != title(e.class) {
+		message := "connector.class is " + class + ", but this form is for " + e.class + "."
+		return nil, web.FieldErrors{otherField: message}
+	}
+	if name, ok := config["name"]; ok && e.name != "" && name != e.name {
+		return nil, web.FieldErrors{otherField: "The name is " + name + ", but a connector cannot be renamed."}
+	}
+
 	// An empty field means that the property is not set, unless it was stored as empty.
 	for _, p := range e.def {
 		name := p.Definition.Name
 		value := r.Form.Get(fieldPrefix + name)
 		stored, exists := e.stored[name]
-		if _, twice := config[name]; twice && value != "" {
-			return nil, web.FieldErrors{otherField: name + " is also set in its own field."}
-		} else if !twice && (value != "" || exists && stored == "") {
+		other, twice := config[name]
+		if twice && value != "" && value != other {
+			return nil, web.FieldErrors{otherField: name + " has a different value in its own field."}
+		}
+		if !twice && (value != "" || exists && stored == "") {
 			config[name] = value
 		}
 	}
@@ -301,7 +318,8 @@ func (e *editor) check(r *web.Request, config map[string]string) (def definition
 	}
 	if e.name == "" && config["name"] != "" {
 		if _, err := status(r, config["name"]); err == nil {
-			invalid[fieldPrefix+"name"] = "A connector with this name already exists."
+			field := e.fieldOf("name")
+			invalid[field] = strings.TrimSpace(invalid[field] + "\nA connector with this name already exists.")
 		}
 	}
 	if len(invalid) > 0 {
@@ -319,13 +337,20 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	return e.plan(r, spec.Creation{Name: config["name"], Config: config})
+}
+
+// plan validates a connector, and previews its creation or the change of its config.
+func (e *editor) plan(r *web.Request, c spec.Creation) (*web.Plan, error) {
+	config := c.Config
 	def, preview, err := e.check(r, config)
 	if err != nil {
 		return nil, err
 	}
 
-	name := config["name"]
-	shown := def.masked(config)
+	name := c.Name
+	shown := c
+	shown.Config = def.masked(config)
 	plan := &web.Plan{
 		Title:   "Create connector " + name,
 		Button:  "Create connector",
@@ -334,9 +359,9 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	}
 	method := http.MethodPost
 	path := "/connectors"
-	body := any(map[string]any{"name": name, "config": config})
+	body := any(c)
 	if e.name != "" {
-		changes := differences(e.stored, config, def.masked(e.stored), shown)
+		changes := differences(e.stored, config, def.masked(e.stored), shown.Config)
 		if len(changes) == 0 {
 			return nil, errors.New("the config is unchanged")
 		}
@@ -356,15 +381,12 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	plan.Next = ui.Path("connectors", name)
 	plan.Preview = []ui.Node{
 		ui.Notice(ui.Good, "The config is valid."), preview,
-		ui.E(".field", ui.E("span.label", "connector.json"), ui.Code(indented(struct {
-			Name   string            `json:"name"`
-			Config map[string]string `json:"config"`
-		}{name, shown}))),
+		ui.E(".field", ui.E("span.label", "connector.json"), ui.Code(indented(shown))),
 	}
 	plan.Apply = func() error {
 		err := r.Connect().Do(r.Ctx, method, path, body, nil)
 		if err == nil {
-			settle(r, name, "RUNNING")
+			settle(r, name, cmp.Or(strings.ToUpper(c.InitialState), "RUNNING"))
 		}
 		return err
 	}
