@@ -11,11 +11,14 @@ import (
 const (
 	boxWidth   = 228
 	boxHeight  = 52
-	columnGap  = 72
+	columnGap  = 56
 	rowGap     = 14
 	margin     = 20
 	nameLength = 23 // characters
 )
+
+// maxFittedColumns is the longest chain that shrinks to the window. A longer one would be illegible, so it scrolls.
+const maxFittedColumns = 7
 
 func focusPath(n *node) string { return "/flow?focus=" + url.QueryEscape(n.id()) }
 
@@ -37,7 +40,14 @@ func draw(s *selection, focus string) ui.Node {
 			ui.A("tabindex", 0),
 			ui.A("role", "group"),
 			ui.A("aria-label", "Data flow from left to right"),
-			ui.E("svg", ui.A("width", width), ui.A("height", height), ui.E("g", links), ui.E("g", boxes)),
+			ui.E("svg",
+				ui.A("width", width),
+				ui.A("height", height),
+				ui.A("viewBox", fmt.Sprintf("0 0 %d %d", width, height)), // lets the style shrink it to the window
+				ui.If(columns > maxFittedColumns, ui.A("class", "long")),
+				ui.E("g", links),
+				ui.E("g", boxes),
+			),
 		),
 		outline(all),
 	}

@@ -92,8 +92,8 @@ func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Pro
 		if s := all[name].Status; slices.Contains(append(s.Tasks, s.Connector), unit{"FAILED"}) {
 			found = append(found, admin.Problem{
 				Level: admin.Bad,
-				What:  "connector " + name + " has failed",
-				Fix:   "its page under Connectors shows the error, and restarts it",
+				What:  connectorPrefix + name + failedSuffix,
+				Fix:   "its page shows the error, and restarts it",
 			})
 		}
 	}
@@ -142,9 +142,14 @@ func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 	return state(ui.Good, "Healthy:", live+", all replicas are in sync, and all checks pass.")
 }
 
-func findings(d diagnosis, err error) ui.Node {
+func findings(d diagnosis, known subjects, err error) ui.Node {
 	all := ui.Map(d.problems[:min(maxFindings, len(d.problems))], func(p admin.Problem) ui.Node {
-		return ui.Notice(ui.Tone(p.Level), ui.E("div.sentence", ui.Prose(p.What)), ui.E("p.sentence", ui.Prose(p.Fix)))
+		links := ui.Map(known.pages(p.What), func(page ui.Ref) ui.Node { return ui.Link(page.Href, page.Label) })
+		return ui.Notice(ui.Tone(p.Level),
+			ui.E("div.sentence", ui.Prose(p.What)),
+			ui.E("p.sentence", ui.Prose(p.Fix)),
+			ui.If(len(links) > 0, ui.E("p", ui.Join(links, " · "))),
+		)
 	})
 	if len(all) > openFindings+1 { // folding a single finding would save no space
 		all = append(all[:openFindings:openFindings], ui.E("details",

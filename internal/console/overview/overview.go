@@ -114,7 +114,8 @@ func page(r *web.Request) (*ui.Page, error) {
 			{Label: "Records in", Value: rate},
 		}, objectStore(r, c)...),
 		Body: []ui.Node{
-			findings(checks, checksErr), ui.If(n.topics == 0, firstSteps(r)), charts(r, usage),
+			findings(checks, subjectsOf(r, checks), checksErr),
+			ui.If(n.topics == 0, firstSteps(r)), charts(r, usage),
 			ui.Grid(busiest(c, usage), largestLags(lags, lagsErr), disks(usage)), moves(checks.moves),
 		},
 	}, nil
