@@ -58,6 +58,14 @@ func (c *cluster) addTopics() {
 		Topic: "notes", Value: []byte("\x1f\x8b\x08\x00\x00"),
 	})
 	check(c.t, c.client.ProduceSync(c.t.Context(), records...).FirstErr())
+	c.addReadings()
+}
+
+// addReadings creates the topic readings, whose one record has its event time in a field.
+func (c *cluster) addReadings() {
+	c.createTopic("readings", 1, 2)
+	reading := fmt.Appendf(nil, `{"at":%q,"celsius":20}`, time.Now().UTC().Format(time.RFC3339))
+	check(c.t, c.client.ProduceSync(c.t.Context(), &kgo.Record{Topic: "readings", Value: reading}).FirstErr())
 }
 
 // commit sets the offset of a group in each partition of orders.

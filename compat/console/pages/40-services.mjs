@@ -34,13 +34,13 @@ export default {
   async connectorChanges(t, { markup }) {
     await t.go("/connectors");
     await t.click("Create connector");
-    await t.see("Choose a plugin.");
+    await t.see("Choose a plugin", "Follows a text file");
     await t.check("connector-plugins");
-    await t.page.getByRole("link", { name: /^Postgres/ }).click();
+    await t.page.getByRole("link", { name: /^PostgreSQL change capture/ }).click();
     await t.see("database.hostname");
     await t.check("connector-form-large");
     await t.page.goBack();
-    await t.page.getByRole("link", { name: /^Datagen/ }).click();
+    await t.page.getByRole("link", { name: /^Data generator/ }).click();
     await t.fill({ name: "users", "kafka.topic": "users", quickstart: "users", iterations: markup });
     await t.click("Validate");
     await t.see("some values are invalid");
@@ -79,6 +79,35 @@ export default {
     await t.check("connector-delete");
     await t.click("Delete connector");
     await t.see("export-orders");
+  },
+
+  async connectorJSON(t, { markup }) {
+    const config = { "connector.class": "DatagenConnector", "kafka.topic": "users", quickstart: "users", iterations: markup };
+    const paste = async () => {
+      await t.fill({ "Connector JSON": JSON.stringify({ name: "pasted", config }, null, 2) });
+      await t.click("Validate");
+    };
+    await t.go("/new/connector");
+    await t.click("Paste JSON");
+    await paste();
+    await t.see("some values are invalid", /^iterations: /);
+    await t.check("connector-json");
+    Object.assign(config, { iterations: 3, "value.converter": "JsonConverter", "value.converter.schemas.enable": false });
+    await paste();
+    await t.see("The config is valid.");
+    await t.click("Create connector");
+    await t.see("Running tasks");
+    await t.click("Delete");
+    await t.fill({ "To confirm, type pasted": "pasted" });
+    await t.click("Delete connector");
+    await t.see("export-orders");
+  },
+
+  async findingLinks(t, { markup }) {
+    await t.go("/", "Connector " + markup);
+    await t.check("overview-findings");
+    await t.click("Connector " + markup);
+    await t.see("Task 0 has failed.");
   },
 
   async schemas(t, { markup }) {
@@ -134,9 +163,11 @@ export default {
     await t.check("views");
     await t.until("/flow", "Query ·");
     await t.check("flow-view");
+    await t.page.setViewportSize({ width: 1000, height: 800 });
+    assert(await t.page.locator(".diagram").evaluate((e) => e.scrollWidth <= e.clientWidth), "the diagram does not fit the window");
     await t.go("/sql");
     await t.click("sales");
-    await t.see("Late rows");
+    await t.see("Late rows", "Watermark", "Scan orders");
     await t.check("view");
     await t.click("Query it");
     await t.click("Run");

@@ -107,15 +107,64 @@ func listPersistent(r *web.Request) (ui.Node, error) {
 
 func crumbs() []ui.Ref { return []ui.Ref{{Label: "SQL", Href: "/sql"}} }
 
-func showPersistent(r *web.Request) (*ui.Page, error) {
+// namedPersistent returns the persistent query of the request's path.
+func namedPersistent(r *web.Request) (session.Query, error) {
+	name := r.Name("name")
 	all, err := Persistent(r, fullWait)
-	i := slices.IndexFunc(all, func(q session.Query) bool { return q.Name == r.Name("name") })
-	if i < 0 {
-		return nil, cmp.Or(
-			err, web.Errorf(http.StatusNotFound, "the persistent query %s does not exist", r.Name("name")),
-		)
+	if err != nil {
+		return session.Query{}, err
 	}
-	q := all[i]
+	for _, q := range all {
+		if q.Name == name {
+			return q, nil
+		}
+	}
+	return session.Query{}, web.Errorf(http.StatusNotFound, "the persistent query %s does not exist", name)
+}
+
+// showPlan plans the statement of a persistent query again, because a stored plan has no text form.
+func (s *slots) showPlan(r *web.Request) (ui.Node, error) {
+	q, err := namedPersistent(r)
+	if err != nil {
+		return nil, err
+	}
+	e := &execution{Request: r, text: q.Text, live: q.Kind != catalog.View, started: time.Now()}
+	statement, err := e.parse()
+	if err != nil {
+		return nil, err
+	}
+	return s.explain(e, statement)
+}
+
+// watermark shows how far a query has advanced in event time, and which partition holds it back.
+func watermark(q session.Query) ui.Node {
+	switch {
+	case q.Watermark != nil && value.ValidTime(*q.Watermark):
+		return []ui.Node{ui.Time(time.UnixMilli(*q.Watermark)), ui.If(q.Holder != "", ", held by ", q.Holder)}
+	case q.Holder != "":
+		return "None yet, held by " + q.Holder
+	case q.Tasks == 0:
+		return ui.Missing("No runner has a task of this query")
+	}
+	return "None"
+}
+
+// lateRows says where the rows are that a query has dropped, if there are any.
+func lateRows(q session.Query) ui.Node {
+	return ui.If(q.Late > 0, ui.Notice(ui.Warn,
+		ui.Count(q.Late, "row has", "rows have")+" arrived too late for the result.",
+		ui.E("p",
+			ui.Link(ui.Path("topics", q.LateTopic()), "Show the late rows"),
+			". To include such rows, create the query again with a longer grace or with corrections.",
+		),
+	))
+}
+
+func showPersistent(r *web.Request) (*ui.Page, error) {
+	q, err := namedPersistent(r)
+	if err != nil {
+		return nil, err
+	}
 	drop := "DROP QUERY "
 	if q.Kind == catalog.View {
 		drop = "DROP MATERIALIZED VIEW "
@@ -129,12 +178,11 @@ func showPersistent(r *web.Request) (*ui.Page, error) {
 		ui.GroupLink(q.Application()),
 		"Created",
 		[]ui.Node{ui.Time(time.UnixMilli(q.Created)), ui.If(q.Owner != "", " by ", q.Owner)},
+		"Watermark",
+		watermark(q),
 	}
-	if q.Watermark != nil && value.ValidTime(*q.Watermark) {
-		facts = append(facts, "Watermark", []ui.Node{
-			ui.Time(time.UnixMilli(*q.Watermark)), ui.If(q.Holder != "", ", held by ", q.Holder),
-		})
-	}
+	// The ID makes the browser load the plan again if the query has been replaced under the same name.
+	plan := ui.Lazy(ui.Path("sql", "queries", q.Name, "plan")+"?id="+url.QueryEscape(q.ID), 0)
 	return &ui.Page{
 		Title:   q.Name,
 		Crumbs:  crumbs(),
@@ -159,6 +207,7 @@ func showPersistent(r *web.Request) (*ui.Page, error) {
 			{Label: "Tasks", Value: q.Tasks, Note: "on " + ui.Count(q.Runners, "runner", "runners")},
 			{Label: "State size", Value: reported(q, q.StateBytes, ui.Bytes)},
 			{Label: "Late rows", Value: reported(q, q.Late, ui.Int)},
+			{Label: "Corrected rows", Value: reported(q, q.Corrected, ui.Int)},
 			{Label: "Bad values", Value: reported(q, q.Bad, ui.Int)},
 		},
 		Body: []ui.Node{
@@ -172,7 +221,10 @@ func showPersistent(r *web.Request) (*ui.Page, error) {
 				),
 			),
 			ui.If(q.LastBad != "", ui.Notice(ui.Warn, "The last bad value", ui.E("p.lines.sentence", q.LastBad))),
+			ui.If(q.DataLoss != "", ui.Notice(ui.Bad, "Records were lost", ui.E("p.lines.sentence", q.DataLoss))),
+			lateRows(q),
 			ui.Grid(ui.Card("Statement", nil, ui.Code(q.Text)), ui.Card("Details", nil, ui.Facts(facts...))),
+			ui.Card("Plan", ui.Muted("As the statement is planned now, each step above its inputs"), plan),
 		},
 	}, nil
 }

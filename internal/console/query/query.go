@@ -24,6 +24,16 @@ var (
 	style string
 	//go:embed query.js
 	script string
+	//go:embed sql-tokens.js
+	tokensModule string
+	//go:embed sql-editor.js
+	editorModule string
+	//go:embed sql-completion.js
+	completionModule string
+	//go:embed sql-tables.js
+	tablesModule string
+	//go:embed sql-history.js
+	historyModule string
 )
 
 // The IDs of the elements that a running query updates.
@@ -41,6 +51,7 @@ const maxExampleTopics = 500
 // Section returns the SQL page.
 func Section() web.Section {
 	running := new(slots)
+	describing := new(slots) // apart from the queries, so that completion never takes the slot of one
 	return web.Section{
 		Name:   "SQL",
 		Path:   "/sql",
@@ -48,16 +59,27 @@ func Section() web.Section {
 		Names:  persistentNames,
 		Style:  style,
 		Script: script,
+		Modules: map[string]string{
+			"sql-tokens.js":     tokensModule,
+			"sql-editor.js":     editorModule,
+			"sql-completion.js": completionModule,
+			"sql-tables.js":     tablesModule,
+			"sql-history.js":    historyModule,
+		},
 		Routes: func(m *web.Mux) {
 			m.Page("GET /sql", page)
 			m.Fragment("GET /sql/examples", func(r *web.Request) (ui.Node, error) {
 				return examples(r.Value("topic")), nil
 			})
+			m.Fragment("GET /sql/tables", tablesPanel)
+			m.Fragment("GET /sql/tables/matches", matchingTables)
+			m.Fragment("GET /sql/columns", describing.listColumns)
 			m.Stream("POST /sql/run", running.serve)
 			m.Download("POST /sql/export", running.export)
 			m.Change("/sql/execute", web.Change{Plan: running.planStatement})
 			m.Fragment("GET /sql/queries", listPersistent)
 			m.Page("GET /sql/queries/{name}", showPersistent)
+			m.Fragment("GET /sql/queries/{name}/plan", describing.showPlan)
 		},
 	}
 }
@@ -84,29 +106,6 @@ func page(r *web.Request) (*ui.Page, error) {
 	} else if topic != "" && !slices.Contains(topics, topic) {
 		topics = append(topics, topic)
 	}
-
-	editor := ui.E("form.editor",
-		ui.A("id", "sql-editor"),
-		ui.A("method", "post"),
-		ui.A("action", "/sql/run"),
-		ui.A("data-stream-into", outputID),
-		ui.E("textarea",
-			ui.A("name", "q"),
-			ui.A("aria-label", "Query"),
-			ui.A("required", ""),
-			ui.A("spellcheck", "false"),
-			ui.A("autocapitalize", "off"),
-			ui.A("rows", 5),
-			ui.A("placeholder", "SELECT * FROM "+identifier(topic)+" LIMIT 100"),
-			r.Form.Get("q"),
-		),
-		ui.E(".toolbar",
-			ui.E("button.button.primary", ui.Icon("play"), "Run"),
-			ui.E("button.button", ui.A("name", "explain"), ui.A("value", "true"), "Explain"),
-			ui.Checkbox("live", "true", "Continue with new records", r.Value("live") != ""),
-			ui.E("span.muted.push.wide", "Ctrl+Enter runs the query"),
-		),
-	)
 
 	view := func(value, label string) ui.Node {
 		return ui.E("label",
@@ -142,8 +141,9 @@ func page(r *web.Request) (*ui.Page, error) {
 		Title: "SQL",
 		Lead:  "A topic is a table, and the fields of its values are the columns.",
 		Body: []ui.Node{
-			editor,
+			ui.E(".workbench", editor(r, topic), ui.Card("Tables", nil, ui.Lazy("/sql/tables", 0))),
 			output,
+			history(r),
 			ui.If(c.Topic(catalog.Topic) != nil, ui.Lazy("/sql/queries", 3*time.Second, "")),
 			ui.If(
 				topic != "",

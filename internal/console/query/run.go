@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -62,6 +63,23 @@ func (s *slots) take(user string) (release func(), ok bool) {
 	}, true
 }
 
+// reserve is like take, but waits briefly, because the query that this one replaces may still be ending.
+func (s *slots) reserve(r *web.Request) (release func(), err error) {
+	r.Settle(func() (ok bool) {
+		release, ok = s.take(r.User)
+		return ok
+	})
+	if release == nil {
+		return nil, web.Errorf(
+			http.StatusTooManyRequests,
+			"too many queries are running (the limit is %d for a user and %d in all); stop one and try again",
+			maxUserQueries,
+			maxQueries,
+		)
+	}
+	return release, nil
+}
+
 // execution is one run of a statement.
 type execution struct {
 	*web.Request
@@ -80,7 +98,9 @@ type execution struct {
 // serve runs the editor's statement. It shows an error itself, next to the rows so far, and so
 // always returns nil.
 func (s *slots) serve(r *web.Request, out *web.Stream) error {
-	e := &execution{Request: r, out: out, text: r.Value("q"), live: r.Value("live") != "", started: time.Now()}
+	// Leading white space stays, so that the position of an error is that in the editor.
+	text := strings.TrimRightFunc(r.Form.Get("q"), unicode.IsSpace)
+	e := &execution{Request: r, out: out, text: text, live: r.Value("live") != "", started: time.Now()}
 	for _, id := range []string{notesID, tableID, chartID} {
 		out.Replace(id)
 	}
@@ -93,7 +113,8 @@ func (s *slots) serve(r *web.Request, out *web.Stream) error {
 	failure := ui.Error(err)
 	if fault, ok := errors.AsType[*syntax.Error](err); ok {
 		message, place, _ := strings.Cut(fault.Error(), "\n")
-		failure = ui.Notice(ui.Bad, message, ui.Code(ui.A("class", "place"), place)).Add(ui.A("role", "alert"))
+		failure = ui.Notice(ui.Bad, message, ui.Code(ui.A("class", "place"), place)).
+			Add(ui.A("role", "alert"), faultPosition(fault, e.text))
 	}
 	out.Replace(statusID, ui.Badge(ui.Bad, "Failed"))
 	out.Replace(notesID, failure, ui.E("p.muted", "SQLSTATE ", string(sql.StateOf(err))), e.warnings)
@@ -117,18 +138,9 @@ func (e *execution) parse() (s syntax.Statement, _ error) {
 
 // run takes a slot and executes a statement. It returns what session.Session.Execute returns.
 func (s *slots) run(e *execution, statement syntax.Statement, open session.Opener) (string, error) {
-	var release func()
-	e.Settle(func() (ok bool) { // the query that this one replaces may still be ending
-		release, ok = s.take(e.User)
-		return ok
-	})
-	if release == nil {
-		return "", web.Errorf(
-			http.StatusTooManyRequests,
-			"too many queries are running (the limit is %d for a user and %d in all); stop one and try again",
-			maxUserQueries,
-			maxQueries,
-		)
+	release, err := s.reserve(e.Request)
+	if err != nil {
+		return "", err
 	}
 	defer release()
 

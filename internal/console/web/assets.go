@@ -38,6 +38,9 @@ func (s *Server) loadAssets() {
 		if section.Script != "" {
 			add(section.scriptName(), "text/javascript", section.Script)
 		}
+		for name, source := range section.Modules {
+			add(name, "text/javascript", source)
+		}
 	}
 	add("console.css", "text/css", strings.Join(styles, "\n"))
 	add("console.js", "text/javascript", script)

@@ -62,6 +62,8 @@ type Section struct {
 	Names func(*Request) ([]ui.Ref, error)
 	// Style and Script are served with those of the frame. Script is a module, and may import ./console.js.
 	Style, Script string
+	// Modules are further scripts that Script imports, by their file names, which no other section may use.
+	Modules map[string]string
 }
 
 // Server is the console's http.Handler.
