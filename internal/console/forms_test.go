@@ -63,4 +63,9 @@ func TestTimeFieldsTakeTheConsolesFormatAndAges(t *testing.T) {
 	s.Post(reset, "to", "time", "time", "7d").Confirm("").Has("Reset the offsets")
 	s.wantOffset("billing", 0)
 	s.Get("/topics/orders?from=7d").Has("Lima").Lacks(`role="alert"`)
+
+	// The orders are an hour apart.
+	const deleteRecords = "/topics/orders/delete-records"
+	s.Post(deleteRecords, "before", "0").Has("0 records will be deleted")
+	s.Post(deleteRecords, "before", "150m").Has("8 records will be deleted").Confirm("orders").Has("Deleted 8 records.")
 }

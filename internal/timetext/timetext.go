@@ -72,6 +72,9 @@ func Duration(text string) (time.Duration, error) {
 // Age parses a duration before now: 7d, "7d ago" and -7d are the same.
 func Age(text string) (age time.Duration, ok bool) {
 	text = strings.TrimSuffix(strings.TrimSpace(text), " ago")
+	if strings.HasSuffix(text, "0") { // a duration of 0 needs no unit, but here it is an offset or a mistake
+		return 0, false
+	}
 	age, err := Duration(strings.TrimPrefix(text, "-"))
 	return age, err == nil && age >= 0
 }

@@ -181,7 +181,7 @@ func (t *topic) deleteRecordsForm() (*ui.Form, error) {
 				Required:    true,
 				Half:        true,
 				Placeholder: "2026-11-01 00:00",
-				Help:        "An offset, a time (in UTC unless it has a zone), or latest to delete all records.",
+				Help:        "An offset, a time (UTC unless it has a zone), an age such as 7d, or latest for all.",
 			},
 			{Name: "partitions", Label: "Partitions", Half: true, Placeholder: "All", Help: "For example 0,2 or 4-7."},
 		},
@@ -194,8 +194,9 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 		return nil, web.FieldErrors{"partitions": err.Error()}
 	}
 	before := t.r.Value("before")
-	if at, err := timetext.Time(before); err == nil {
+	if at, err := timetext.Instant(before, time.Now().Truncate(time.Second)); err == nil {
 		before = at.UTC().Format(time.RFC3339Nano)
+		t.r.Form.Set("before", before) // after the confirmation, an age must mean the time that the preview showed
 	}
 
 	scope := kadm.TopicsSet{}
