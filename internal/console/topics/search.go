@@ -117,8 +117,12 @@ func (q *query) search(out *web.Stream) error {
 func (q *query) progress(s *scan, stopped string) ui.Node {
 	c := s.Cursor()
 	c.Partial = c.Partial || s.doubts.count > 0 // so that the search is still incomplete when it is continued
+	found := ui.Count(s.matches, "match", "matches")
+	if q.listsDoubts() {
+		found = ui.Count(s.matches, "unchecked record", "unchecked records")
+	}
 	counts := ui.E("span.counts",
-		ui.E("b", ui.Count(s.matches, "match", "matches")),
+		ui.E("b", found),
 		" in ",
 		ui.Count(s.records, "record", "records"),
 		" (",

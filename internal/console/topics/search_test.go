@@ -57,7 +57,7 @@ func TestSearchAndDecoding(t *testing.T) {
 		searchFor(b, "value.ctiy=Oslo", "&partitions=2").Has("No scanned record has the field value.ctiy")
 		searchFor(b, "4711", "&partitions=1").
 			Has("Incomplete: some records could not be checked", "Partition 1, offset 0", "unknown format")
-		searchFor(b, "4711", "&unchecked=true").Has("1 match in 5 records", "9201cd1267")
+		searchFor(b, "4711", "&unchecked=true").Has("1 unchecked record in 5 records", "9201cd1267")
 		searchFor(b, "4711", "&partitions=1&value-format=msgpack").Has("Complete 1 match", "[1,4711]")
 	})
 
