@@ -41,8 +41,9 @@ func TestReadmeFromTablesToFileAndView(t *testing.T) {
 	dir := t.TempDir()
 	rest := testbed.FreeAddr(t)
 	broker := testbed.FreeAddr(t)
+	ownPort := strings.NewReplacer("127.0.0.1:5433", testbed.FreeAddr(t))
 	shell := func(script string) *exec.Cmd {
-		cmd := exec.Command("sh", "-ec", script)
+		cmd := exec.Command("sh", "-ec", ownPort.Replace(script))
 		cmd.Dir = dir
 		cmd.Env = []string{
 			"PATH=" + filepath.Dir(exe) + ":" + os.Getenv("PATH"), "HOME=" + dir, "OTTLA_CONNECT_URL=http://" + rest,
@@ -68,18 +69,19 @@ func TestReadmeFromTablesToFileAndView(t *testing.T) {
 	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), `"price":"12.50","paid":null`) {
 		t.Errorf("the file lacks a readable decimal and a null: %s (%v)", text, err)
 	}
+	process := readmeBlocks(t, "Process")
 	awaitSpent := func(want string) {
 		testbed.Eventually(t, "the view", func() error {
-			got, err := shell(`ottla sql "SELECT * FROM spent"`).Output()
-			if err == nil && string(got) != want {
+			got, err := shell(process[2]).Output() // psql
+			if err == nil && !strings.Contains(string(got), want+"\n(1 row)") {
 				err = fmt.Errorf("got %q, want %q", got, want)
 			}
 			return err
 		})
 	}
 	testbed.Consume(t, broker, "shop.public.customers", 1)
-	testbed.Run(t, shell(readmeBlocks(t, "Process")[1]))
-	awaitSpent("Ann\t12.60\n")
+	testbed.Run(t, shell(process[1]))
+	awaitSpent(" Ann  | 12.60")
 
 	pg.Exec("shop", "UPDATE keyless SET n = 2") // fails if the table is published
 	pg.Exec(
@@ -90,7 +92,7 @@ func TestReadmeFromTablesToFileAndView(t *testing.T) {
 		"DELETE FROM orders WHERE id = 2",
 	)
 	awaitEvents(t, file, "r 1 tea", "r 2 Käse", "c 3 rice", "u 1 coffee", "d 2 ", "tombstone")
-	awaitSpent("Anna\t12.70\n")
+	awaitSpent(" Anna | 12.70")
 	if status := testbed.Run(t, shell("ottla connect status")); strings.Count(status, "RUNNING") < 2 {
 		t.Errorf("ottla connect status printed:\n%s", status)
 	}

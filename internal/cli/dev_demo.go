@@ -29,7 +29,7 @@ type Demo struct {
 	Broker, Console, Connect, Registry string
 	Export                             string // a directory that connectors may write to
 
-	controller string
+	controller, postgres string
 }
 
 func newDevDemo(h Host) *cobra.Command {
@@ -61,11 +61,12 @@ func demoAddresses(free bool) (d Demo, err error) {
 	d = Demo{
 		Broker:     defaultServer,
 		controller: "127.0.0.1:9093",
+		postgres:   "127.0.0.1:5433", // 5432 is left to a PostgreSQL server
 		Console:    "127.0.0.1:8080",
 		Connect:    "127.0.0.1:8083",
 		Registry:   "127.0.0.1:8081",
 	}
-	all := []*string{&d.Broker, &d.controller, &d.Console, &d.Connect, &d.Registry}
+	all := []*string{&d.Broker, &d.controller, &d.Console, &d.Connect, &d.Registry, &d.postgres}
 	for i := 0; i < len(all) && !free; i++ {
 		l, err := net.Listen("tcp", *all[i])
 		free = err != nil || l.Close() != nil
@@ -90,6 +91,7 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 		"ottla.connect.enable=true", "ottla.connect.listener=" + d.Connect, "ottla.connect.allowed.paths=" + d.Export,
 		"ottla.registry.enable=true", "ottla.registry.listener=" + d.Registry,
 		"ottla.sql.enable=true", "ottla.sql.state.dir=" + filepath.Join(dir, "sql"),
+		"ottla.sql.listener=" + d.postgres,
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 	}}
 	s, err := src.load(log)
@@ -127,13 +129,16 @@ func (d Demo) printReady(h Host, took time.Duration) {
 		d.Connect,
 		d.Registry,
 	)
+	fmt.Fprintf(h.Out, "  postgres    postgres://%s/ottla\n", d.postgres)
 	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n",
 		took.Milliseconds())
 	fmt.Fprintf(
 		h.Out,
-		"  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n\n"+
+		"  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n"+
+			"  psql postgres://%[3]s/ottla -c 'SELECT * FROM sales_by_city'\n\n"+
 			"Stop with Ctrl-C, which deletes the data.\n",
 		h.ottla(),
 		to,
+		d.postgres,
 	)
 }

@@ -117,6 +117,9 @@ func (h Host) checkEmbedding(s *config.Config) error {
 	if s.Bool(config.OttlaSQLEnable) && h.Services == nil {
 		return errors.New("ottla.sql.enable: this binary was built without SQL (-tags core); use the full build")
 	}
+	if s.String(config.OttlaSQLListener) != "" && h.Services == nil {
+		return errors.New("ottla.sql.listener: this binary was built without SQL (-tags core); use the full build")
+	}
 	return nil
 }
 

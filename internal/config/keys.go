@@ -232,6 +232,7 @@ const (
 	OttlaRequestMaxDecodedBytes                          LongKey   = "ottla.request.max.decoded.bytes"
 	OttlaSQLConfig                                       StringKey = "ottla.sql.config"
 	OttlaSQLEnable                                       BoolKey   = "ottla.sql.enable"
+	OttlaSQLListener                                     StringKey = "ottla.sql.listener"
 	OttlaSQLStateDir                                     StringKey = "ottla.sql.state.dir"
 	OttlaTierCacheBytes                                  LongKey   = "ottla.tier.cache.bytes"
 	OttlaTierEndpoint                                    StringKey = "ottla.tier.endpoint"

@@ -186,16 +186,20 @@ func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate boo
 	}
 }
 
+// assume returns the options of a client that has the rights of a principal at an address.
+func assume(n cli.Node, who model.Principal, host netip.Addr) []kgo.Opt {
+	s := n.Settings
+	i := slices.IndexFunc(s.BrokerListeners(), func(l config.Listener) bool { return l.Name == s.InterBroker() })
+	return []kgo.Opt{
+		kgo.SeedBrokers(clientAddress(n, s.BrokerListeners()[i])), kgo.Dialer(n.Running.DialAs(who, host)),
+	}
+}
+
 // requireLogin lets users log in as they would on the node's listeners.
 func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
 	s := n.Settings
 	login := &web.Login{ByHost: n.Running.HasHostACLs}
-	login.Assume = func(who model.Principal, host netip.Addr) []kgo.Opt {
-		i := slices.IndexFunc(s.BrokerListeners(), func(l config.Listener) bool { return l.Name == s.InterBroker() })
-		return []kgo.Opt{
-			kgo.SeedBrokers(clientAddress(n, s.BrokerListeners()[i])), kgo.Dialer(n.Running.DialAs(who, host)),
-		}
-	}
+	login.Assume = func(who model.Principal, host netip.Addr) []kgo.Opt { return assume(n, who, host) }
 	var store *cert.Store
 	// The inter-broker listener is for users only if there is no other.
 	listeners := slices.DeleteFunc(slices.Clone(s.BrokerListeners()), func(l config.Listener) bool {

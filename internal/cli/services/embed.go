@@ -23,6 +23,9 @@ type embedded struct {
 
 // Embed starts the services that a node's properties enable. They are ordinary clients of the node.
 func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
+	if n.Settings.String(config.OttlaSQLListener) != "" && !n.Settings.Bool(config.OttlaSQLEnable) {
+		return nil, fmt.Errorf("%s requires %s=true", config.OttlaSQLListener, config.OttlaSQLEnable)
+	}
 	var running embedded
 	files := protected{secret: slices.Concat(n.Settings.LogDirs(), n.Referenced, []string{
 		n.Settings.MetadataLogDir(), n.File, n.Settings.String(config.OttlaConnectConfig),
@@ -46,6 +49,7 @@ func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
 				embedded:  true,
 				metrics:   n.Metrics,
 				registry:  nodeRegistry(n.Settings),
+				node:      &n,
 			})
 		}
 		if err != nil {
@@ -100,8 +104,10 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 	if key := config.OttlaConnectAllowedPaths; k.name == "connect" && s.IsSet(string(key)) {
 		props[string(key)] = strings.Join(s.List(key), ",")
 	}
-	if key := config.OttlaSQLStateDir; k.name == "sql" && s.IsSet(string(key)) {
-		props[string(key)] = s.String(key)
+	for _, key := range []config.StringKey{config.OttlaSQLStateDir, config.OttlaSQLListener} {
+		if k.name == "sql" && s.IsSet(string(key)) {
+			props[string(key)] = s.String(key)
+		}
 	}
 	dir := props[string(config.OttlaSQLStateDir)]
 	if dir != "" && slices.ContainsFunc(s.LogDirs(), func(logDir string) bool { return contains(logDir, dir) }) {

@@ -102,16 +102,25 @@ func (k kind) users(props properties) (*httpauth.Users, error) {
 	default:
 		return nil, fmt.Errorf("unsupported method %q: expected none or basic", method)
 	}
+	cfg, err := k.usersConfig(props)
+	if err != nil {
+		return nil, err
+	}
+	return httpauth.NewUsers(cfg)
+}
+
+// usersConfig returns where and how the service's users log in to the cluster.
+func (k kind) usersConfig(props properties) (cfg httpauth.UsersConfig, _ error) {
 	own := props.under(k.prefix() + "authentication.")
 	kafka := props.under(k.clientPrefix)
 	protocol := strings.ToUpper(cmp.Or(own["security.protocol"], kafka["security.protocol"]))
 	if !config.UsesSASL(protocol) {
-		return nil, errors.New(
+		return cfg, errors.New(
 			"passwords are checked on a SASL listener of the cluster, but the client does not use one; set " +
 				k.prefix() + "authentication.bootstrap.servers, and .security.protocol to SASL_SSL or SASL_PLAINTEXT",
 		)
 	}
-	cfg := httpauth.UsersConfig{
+	cfg = httpauth.UsersConfig{
 		Servers:    client.Servers(cmp.Or(own["bootstrap.servers"], kafka["bootstrap.servers"])),
 		Mechanisms: own.list("sasl.mechanisms"),
 	}
@@ -123,12 +132,10 @@ func (k kind) users(props properties) (*httpauth.Users, error) {
 	}
 	millis, err := strconv.ParseInt(cmp.Or(own["cache.ms"], "10000"), 10, 32)
 	if err != nil || millis < 0 {
-		return nil, fmt.Errorf("invalid cache.ms %q: expected a number of milliseconds", own["cache.ms"])
+		return cfg, fmt.Errorf("invalid cache.ms %q: expected a number of milliseconds", own["cache.ms"])
 	}
 	cfg.CacheTime = time.Duration(millis) * time.Millisecond
 	kafka["security.protocol"] = strings.TrimPrefix(protocol, "SASL_") // the transport, without the service's own credentials
-	if cfg.Options, err = client.Options(kafka, vfs.OS()); err != nil {
-		return nil, err
-	}
-	return httpauth.NewUsers(cfg)
+	cfg.Options, err = client.Options(kafka, vfs.OS())
+	return cfg, err
 }

@@ -32,9 +32,10 @@ type backend interface {
 
 // server is a backend with its listeners.
 type server struct {
-	kind    kind
-	http    *httpauth.Server // nil for a SQL runner without a listener
-	backend backend
+	kind     kind
+	http     *httpauth.Server // nil for a SQL runner without a listener
+	backend  backend
+	postgres *sqlListener // nil unless a SQL runner accepts PostgreSQL clients
 }
 
 // launch holds what a server gets from the command or node that starts it.
@@ -44,6 +45,7 @@ type launch struct {
 	embedded  bool             // open the backend in the background; see supervisor
 	metrics   *metric.Registry // of the node
 	registry  cli.Endpoint     // the default of a SQL runner
+	node      *cli.Node        // nil outside a node
 }
 
 // opener opens a backend whose first listener is at url. waiting is that of attempt, or nil.
@@ -80,7 +82,7 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 			rest.ServeHTTP(w, r)
 		}
 	}))
-	return &server{k, listeners, b}, nil
+	return &server{kind: k, http: listeners, backend: b}, nil
 }
 
 // wait blocks until ctx ends or the server fails, and then closes the server.
@@ -107,12 +109,13 @@ func (s *server) close(ctx context.Context) error {
 }
 
 func (s *server) closeListeners(ctx context.Context) error {
+	err := s.postgres.close()
 	if s.http == nil {
-		return nil
+		return err
 	}
 	drain, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	return s.http.Close(drain)
+	return errors.Join(err, s.http.Close(drain))
 }
 
 // printAddresses prints the server's line of a startup summary.
@@ -124,10 +127,12 @@ func (s *server) printAddresses(w io.Writer) {
 		text = strings.Join(s.http.URLs(), ", ")
 	}
 	fmt.Fprintf(w, "  %-12s%s\n", s.kind.name, text)
+	s.postgres.printAddress(w)
 }
 
 // printWarnings repeats the warnings in the log, because the log level may hide them there.
 func (s *server) printWarnings(w io.Writer) {
+	s.postgres.printWarning(w)
 	if s.http == nil {
 		return
 	}

@@ -29,11 +29,14 @@ const sqlLong = `Runs the materialized views and other persistent queries of a c
 Ctrl-C. All runners of a cluster share the work, and take over from one that stops or crashes.
 
 Queries read and write topics with the runner's permissions. FILE has its client properties, such
-as bootstrap.servers and sasl.jaas.config, and its ottla.sql properties; --set overrides it.`
+as bootstrap.servers and sasl.jaas.config, and its ottla.sql properties; --set overrides it.
+
+With --listen, psql and other PostgreSQL clients can run SQL, each with its own user's permissions.`
 
 func sqlKind() kind {
 	return kind{
-		name: "sql", own: []string{"memory.bytes", "state.dir", "threads"}, metricsOnly: true,
+		name: "sql", metricsOnly: true,
+		own:  append([]string{"memory.bytes", "state.dir", "threads"}, sqlListenerProperties()...),
 		need: httpauth.RegistryPermission, risk: "read the names and metrics of the queries",
 		enable: config.OttlaSQLEnable, file: config.OttlaSQLConfig,
 	}
@@ -50,6 +53,11 @@ func (services) SQLServe(h cli.Host) *cobra.Command {
 			"state-dir",
 			"",
 			"`directory` for the local copy of the queries' state (default: ottla/sql in the user's cache directory)",
+		),
+		sqlListenerKey: cmd.Flags().String(
+			"listen",
+			"",
+			"`host:port` on which to accept PostgreSQL clients (default: none)",
 		),
 		"listeners": cmd.Flags().
 			String("metrics", "", "`host:port` on which to serve /metrics (default: none)"),
@@ -129,6 +137,11 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	l.registry.URL = cmp.Or(props["schema.registry.url"], l.registry.URL)
 	cfg.Registry = lazyRegistry(requests, l.registry)
+	s.postgres, err = listenSQL(props, l, cfg)
+	if err != nil {
+		cancel()
+		return nil, errors.Join(fmt.Errorf("%s: %w", sqlListenerKey, err), s.closeListeners(ctx))
+	}
 	r, err := runner.Start(cfg)
 	s.backend = (sqlBackend{r, cancel})
 	if err != nil {
@@ -138,16 +151,20 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	return s, nil
 }
 
-func runnerConfig(props properties) (cfg runner.Config, err error) {
-	number := func(key string, absent, least, most int64) int64 {
-		n, parseErr := strconv.ParseInt(cmp.Or(props[key], strconv.FormatInt(absent, 10)), 10, 64)
+// numbers returns a function that reads an integer property within bounds, and adds any fault to *err.
+func (p properties) numbers(err *error) func(key string, absent, least, most int64) int64 {
+	return func(key string, absent, least, most int64) int64 {
+		n, parseErr := strconv.ParseInt(cmp.Or(p[key], strconv.FormatInt(absent, 10)), 10, 64)
 		if parseErr != nil || n < least || n > most {
-			err = errors.Join(
-				err, fmt.Errorf("invalid %s %q: expected an integer from %d to %d", key, props[key], least, most),
-			)
+			invalid := fmt.Errorf("invalid %s %q: expected an integer from %d to %d", key, p[key], least, most)
+			*err = errors.Join(*err, invalid)
 		}
 		return n
 	}
+}
+
+func runnerConfig(props properties) (cfg runner.Config, err error) {
+	number := props.numbers(&err)
 	cfg = runner.Config{
 		StateDir:       props["ottla.sql.state.dir"],
 		Memory:         number("ottla.sql.memory.bytes", 128<<20, 8<<20, 1<<50),

@@ -98,6 +98,9 @@ type scramExchange struct {
 	token      *Token // the delegation token being used; nil for a user
 	finished   bool
 
+	givenUser string // replaces the name in the client's message; see ScramProxy
+	clientKey []byte // recovered from a valid proof, and kept only with givenUser
+
 	header      string // GS2 header of the client-first message
 	authMessage string // client-first-message-bare and the server-first message, which the proof covers
 	nonce       string // client nonce followed by server nonce
@@ -144,6 +147,10 @@ func (x *scramExchange) first(msg string) ([]byte, error) {
 	authzid, okAuthzid := saslName(strings.TrimPrefix(fields[1], "a="))
 	name, okName := strings.CutPrefix(fields[2], "n=")
 	name, okChars := saslName(name)
+	if x.givenUser != "" {
+		name = x.givenUser
+		okChars = true
+	}
 	nonce, okNonce := strings.CutPrefix(fields[3], "r=")
 	if !okAuthzid || fields[1] != "" && !strings.HasPrefix(fields[1], "a=") || !okName || !okChars || name == "" ||
 		!okNonce || nonce == "" {
@@ -199,6 +206,9 @@ func (x *scramExchange) last(msg string) ([]byte, error) {
 	stored.Write(clientKey)
 	if !hmac.Equal(stored.Sum(nil), x.credential.StoredKey) || !x.known {
 		return nil, fmt.Errorf("%w: invalid SCRAM client proof", ErrCredentials)
+	}
+	if x.givenUser != "" {
+		x.clientKey = clientKey
 	}
 	return []byte("v=" + base64.StdEncoding.EncodeToString(mac(x.credential.ServerKey))), nil
 }

@@ -1,0 +1,228 @@
+package services
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
+
+	"ottla.dev/ottla/internal/api"
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sql/pgwire"
+	"ottla.dev/ottla/internal/sql/runner"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+const (
+	sqlListenerKey = string(config.OttlaSQLListener)
+
+	scramLogin    = "scram-sha-256"
+	passwordLogin = "password"
+)
+
+// sqlListenerProperties returns the names under ottla.sql. that configure the listener for PostgreSQL clients.
+func sqlListenerProperties() []string {
+	return []string{
+		"listener", "listener.authentication", "listener.max.connections",
+		"listener.query.memory.bytes", "listener.query.timeout.ms",
+		"listener.ssl.key.password", "listener.ssl.keystore.location", "listener.ssl.keystore.password",
+		"listener.ssl.keystore.type", "listener.ssl.required",
+	}
+}
+
+// sqlListener accepts PostgreSQL clients. Its methods are safe to call on nil.
+type sqlListener struct {
+	server  *pgwire.Server
+	warning string
+}
+
+// listenSQL starts the listener, or returns nil if props have none.
+func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, error) {
+	if props[sqlListenerKey] == "" {
+		return nil, nil //nolint:nilnil // no listener is a valid setting
+	}
+	host, port, err := net.SplitHostPort(props[sqlListenerKey])
+	if err != nil {
+		return nil, fmt.Errorf("invalid address %q: expected host:port", props[sqlListenerKey])
+	}
+	cfg, err := sqlListenerConfig(props, l)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Registry = run.Registry
+	listener, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port))
+	if err != nil {
+		return nil, err
+	}
+	s := &sqlListener{server: pgwire.Serve(listener, cfg)}
+	at, _ := netip.ParseAddrPort(listener.Addr().String()) // a bound address is valid
+	if cfg.Cluster.Scram == nil && cfg.Cluster.Passwords == nil && !at.Addr().IsLoopback() {
+		s.warning = fmt.Sprintf("anyone who can reach %s may read and write all topics with SQL: "+
+			"the listener has no login, because the cluster has no authentication", at)
+		l.log.Warn(s.warning)
+	}
+	return s, nil
+}
+
+func sqlListenerConfig(props properties, l launch) (cfg pgwire.Config, err error) {
+	number := props.numbers(&err)
+	timeout := number(sqlListenerKey+".query.timeout.ms", pgwire.DefaultQueryTimeout.Milliseconds(), 1, math.MaxInt32)
+	cfg = pgwire.Config{
+		MaxConnections: int(number(sqlListenerKey+".max.connections", pgwire.DefaultMaxConnections, 1, 100_000)),
+		QueryMemory:    number(sqlListenerKey+".query.memory.bytes", pgwire.DefaultQueryMemory, 1<<20, 1<<50),
+		QueryTimeout:   time.Duration(timeout) * time.Millisecond,
+		Log:            l.log,
+	}
+	if err != nil {
+		return cfg, err
+	}
+	switch required := cmp.Or(props[sqlListenerKey+".ssl.required"], "false"); required {
+	case "true", "false":
+		cfg.RequireTLS = required == "true"
+	default:
+		return cfg, fmt.Errorf("invalid %s.ssl.required %q: expected true or false", sqlListenerKey, required)
+	}
+	cfg.TLS, err = sqlListenerTLS(props, l.node, l.log)
+	if err != nil {
+		return cfg, err
+	}
+	cfg.Cluster, err = sqlCluster(props, l.node)
+	if err != nil {
+		return cfg, err
+	}
+	if cfg.TLS == nil && (cfg.RequireTLS || cfg.Cluster.Passwords != nil) {
+		return cfg, fmt.Errorf("TLS needs a certificate, and passwords are accepted only over TLS: "+
+			"set %s.ssl.keystore.location", sqlListenerKey)
+	}
+	return cfg, nil
+}
+
+// sqlListenerTLS uses the listener's own keystore or else, in a node, that of a SASL_SSL listener. It returns nil if
+// there is neither.
+func sqlListenerTLS(
+	props properties, n *cli.Node, log *slog.Logger,
+) (func(*tls.ClientHelloInfo) (*tls.Config, error), error) {
+	own := props.under(sqlListenerKey + ".")
+	if own["ssl.keystore.location"] == "" {
+		if n == nil {
+			return nil, nil
+		}
+		if l, ok := listenerWith(n.Settings, "SASL_SSL"); ok {
+			return n.Running.Certificates(l.Name).Server().GetConfigForClient, nil
+		}
+		return nil, nil
+	}
+	delete(own, "ssl.required")
+	settings, err := config.ClientSSL(own)
+	if err != nil {
+		return nil, err
+	}
+	store, err := cert.Open(vfs.OS(), settings, "postgres")
+	if err != nil {
+		return nil, err
+	}
+	return func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if _, err := store.Refresh(settings); err != nil {
+			log.Error("cannot reload the TLS certificates; keeping the previous ones", "error", err)
+		}
+		return store.Server().GetConfigForClient(hello)
+	}, nil
+}
+
+// sqlCluster returns how the listener's users reach the brokers. They never get the runner's credentials, so they must
+// log in if the runner does. n is nil outside a node.
+func sqlCluster(props properties, n *cli.Node) (c pgwire.Cluster, err error) {
+	method := strings.ToLower(props[sqlListenerKey+".authentication"])
+	hasCredentials := config.UsesSASL(strings.ToUpper(props["security.protocol"])) ||
+		props["ssl.keystore.location"] != "" || props["ssl.keystore.key"] != ""
+	needsLogin := hasCredentials || method != "" || props["ottla.sql.authentication.security.protocol"] != ""
+	if needsLogin {
+		c, err = sqlLogin(props, n, method)
+	} else {
+		c.Options, err = client.Options(props, vfs.OS())
+		c.Options = append(c.Options, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...))
+	}
+	clientID := kgo.ClientID("ottla-sql-listener")
+	c.Options = append(c.Options, clientID)
+	if n == nil {
+		return c, err
+	}
+	principal := func(user string) model.Principal {
+		if !needsLogin {
+			return model.Anonymous()
+		}
+		return model.Principal{Type: model.UserPrincipal, Name: user}
+	}
+	c.ByHost = func(user string) bool { return n.Running.HasHostACLs(principal(user)) }
+	c.Assume = func(user string, host netip.Addr) []kgo.Opt {
+		return append(assume(*n, principal(user), host), clientID)
+	}
+	return c, err
+}
+
+// sqlLogin prefers SCRAM, which only a node can offer, because it needs the users' stored keys.
+func sqlLogin(props properties, n *cli.Node, method string) (c pgwire.Cluster, _ error) {
+	if method != "" && method != scramLogin && method != passwordLogin {
+		return c, fmt.Errorf("invalid %s.authentication %q: expected %s or %s",
+			sqlListenerKey, method, scramLogin, passwordLogin)
+	}
+	users, err := sqlKind().usersConfig(props)
+	if err != nil {
+		return c, err
+	}
+	if _, err := httpauth.NewUsers(users); err != nil { // checks the names of the mechanisms
+		return c, err
+	}
+	c.Options = append(users.Options, kgo.SeedBrokers(users.Servers...))
+	hasScram := n != nil && slices.Contains(users.Mechanisms, config.ScramSHA256)
+	switch {
+	case hasScram && method != passwordLogin:
+		c.Scram = sasl.NewScramProxy(&api.Users{Image: n.Running.Image})
+	case method == scramLogin:
+		return c, errors.New("SCRAM needs a node whose SASL listener has SCRAM-SHA-256; elsewhere, use " + passwordLogin)
+	default:
+		c.Passwords = func(user, password string) (mechanisms []kafkasasl.Mechanism) {
+			for _, name := range users.Mechanisms {
+				mechanisms = append(mechanisms, httpauth.Mechanism(name, user, password))
+			}
+			return mechanisms
+		}
+	}
+	return c, nil
+}
+
+func (s *sqlListener) printAddress(w io.Writer) {
+	if s != nil {
+		fmt.Fprintf(w, "  postgres    postgres://%s/%s\n", s.server.Addr(), pgwire.Database)
+	}
+}
+
+func (s *sqlListener) printWarning(w io.Writer) {
+	if s != nil && s.warning != "" {
+		fmt.Fprintf(w, "\nWARNING: %s.\n", s.warning)
+	}
+}
+
+func (s *sqlListener) close() error {
+	if s == nil {
+		return nil
+	}
+	return s.server.Close()
+}

@@ -1,0 +1,195 @@
+package pgvalue
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/hex"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// Append appends a value that is not NULL. It fails with DatatypeMismatch if the type cannot hold the value.
+func Append(dst []byte, v value.Value, t Type, format Format) ([]byte, error) {
+	if t.isJSON() {
+		return appendJSON(dst, v, t, format), nil
+	}
+	if t.IsObjectReference() && v.Kind == value.Text && format == Text {
+		return append(dst, v.S...), nil
+	}
+	v, err := fit(v, t)
+	switch {
+	case err != nil:
+		return nil, err
+	case t.Kind == value.Array && format == Binary:
+		return appendBinaryArray(dst, v, t.element())
+	case t.IsVector():
+		return appendVector(dst, v), nil
+	case t.Kind == value.Array:
+		return appendTextArray(dst, v, t.element())
+	case format == Binary:
+		return appendBinary(dst, v, t)
+	}
+	return appendText(dst, v, t), nil
+}
+
+// AppendSized appends the length of a value, which is -1 for NULL, and then the value.
+func AppendSized(dst []byte, v value.Value, t Type, format Format) ([]byte, error) {
+	if v.IsNull() {
+		return appendInt32(dst, nullLength), nil
+	}
+	lengthAt := len(dst)
+	dst = appendInt32(dst, 0)
+	start := len(dst)
+	dst, err := Append(dst, v, t, format)
+	if err != nil {
+		return nil, err
+	}
+	binary.BigEndian.PutUint32(dst[lengthAt:], uint32(len(dst)-start))
+	return dst, nil
+}
+
+func appendInt32(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint32(dst, uint32(n)) }
+
+func appendInt64(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
+
+// fit returns v with the kind of t.
+func fit(v value.Value, t Type) (value.Value, error) {
+	isNarrow := t.OID == pgtype.Int2OID || t.OID == pgtype.Int4OID
+	if v.Kind == t.Kind && !isNarrow {
+		return v, nil
+	}
+	converted, err := value.CastTo(v, t.Unsized())
+	if err == nil && isFaithful(v, converted) {
+		return converted, nil
+	}
+	return v, sqlstate.Errorf(sqlstate.DatatypeMismatch, "the type %s cannot hold the %s", t.Type, v.Describe())
+}
+
+// isFaithful reports whether a cast has only changed the representation of a value.
+func isFaithful(from, to value.Value) bool {
+	switch {
+	case from.IsNumber() && to.Kind == value.Double:
+		return true
+	case from.Kind == value.Text: // JSON has no other way to write times and bytes
+		return !to.IsNumber() && to.Kind != value.Boolean && to.Kind != value.Array
+	}
+	order, sameClass := value.Compare(from, to)
+	return sameClass && order == 0
+}
+
+func appendText(dst []byte, v value.Value, t Type) []byte {
+	switch v.Kind {
+	case value.Boolean:
+		if v.IsTrue() {
+			return append(dst, 't')
+		}
+		return append(dst, 'f')
+	case value.Timestamp:
+		dst = v.Time().AppendFormat(dst, "2006-01-02 15:04:05.999999")
+		if t.IsZoned() {
+			dst = append(dst, "+00"...)
+		}
+		return dst
+	case value.Numeric:
+		return value.AppendText(dst, v.WithPadding(true))
+	case value.Text:
+		// Clients in C take a NUL for the end of the text, which would silently drop the rest.
+		return append(dst, strings.ReplaceAll(v.S, "\x00", "\uFFFD")...)
+	}
+	return value.AppendText(dst, v)
+}
+
+func appendBinary(dst []byte, v value.Value, t Type) ([]byte, error) {
+	switch v.Kind {
+	case value.Boolean:
+		return append(dst, byte(v.N)), nil
+	case value.Bigint:
+		return appendInteger(dst, v.N, t), nil
+	case value.Double:
+		if t.OID == pgtype.Float4OID {
+			return binary.BigEndian.AppendUint32(dst, math.Float32bits(float32(v.Float()))), nil
+		}
+		return binary.BigEndian.AppendUint64(dst, math.Float64bits(v.Float())), nil
+	case value.Numeric:
+		return appendNumeric(dst, v), nil
+	case value.Date:
+		return appendInt32(dst, v.Days()-epochDays), nil
+	case value.TimeOfDay:
+		return appendInt64(dst, v.N), nil
+	case value.Timestamp:
+		return appendInt64(dst, v.Micros()-epochMicros), nil
+	case value.Interval:
+		months, days, micros := v.Parts()
+		dst = appendInt64(dst, micros)
+		dst = appendInt32(dst, days)
+		return appendInt32(dst, months), nil
+	case value.UUID:
+		return hex.AppendDecode(dst, []byte(strings.ReplaceAll(v.S, "-", "")))
+	}
+	if t.OID == pgtype.QCharOID && v.S == "" {
+		return append(dst, 0), nil
+	}
+	return append(dst, v.S...), nil
+}
+
+func appendInteger(dst []byte, n int64, t Type) []byte {
+	switch t.OID {
+	case pgtype.Int8OID:
+		return appendInt64(dst, n)
+	case pgtype.Int2OID:
+		return binary.BigEndian.AppendUint16(dst, uint16(n))
+	}
+	return appendInt32(dst, n)
+}
+
+func appendJSON(dst []byte, v value.Value, t Type, format Format) []byte {
+	if t.OID == pgtype.JSONOID {
+		return value.AppendRecordJSON(dst, v)
+	}
+	if format == Binary {
+		dst = append(dst, jsonbVersion)
+	}
+	return appendJSONB(dst, v)
+}
+
+// appendJSONB writes JSON as PostgreSQL writes jsonb: with spaces, and with shorter keys first.
+func appendJSONB(dst []byte, v value.Value) []byte {
+	switch v.Kind {
+	case value.Array:
+		dst = append(dst, '[')
+		separator := ""
+		for it := v.Items(); it.Next(); separator = ", " {
+			dst = append(dst, separator...)
+			dst = appendJSONB(dst, it.Value())
+		}
+		return append(dst, ']')
+	case value.Object:
+		return appendJSONBObject(dst, v)
+	}
+	return value.AppendRecordJSON(dst, v)
+}
+
+func appendJSONBObject(dst []byte, object value.Value) []byte {
+	members := map[string]value.Value{}
+	for it := object.Items(); it.Next(); {
+		members[it.Name()] = it.Value()
+	}
+	byLength := func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
+	dst = append(dst, '{')
+	for i, name := range slices.SortedFunc(maps.Keys(members), byLength) {
+		if i > 0 {
+			dst = append(dst, ", "...)
+		}
+		dst = value.AppendQuoted(dst, name)
+		dst = append(dst, ": "...)
+		dst = appendJSONB(dst, members[name])
+	}
+	return append(dst, '}')
+}

@@ -1,0 +1,139 @@
+package pgwire
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sql/session"
+)
+
+const requestTimeout = 15 * time.Second
+
+// Cluster is how users reach the brokers. With neither Scram nor Passwords, any name may log in.
+type Cluster struct {
+	// Options are the seed brokers and the transport, without credentials.
+	Options []kgo.Opt
+	// Scram makes clients log in with SCRAM-SHA-256.
+	Scram *sasl.ScramProxy
+	// Passwords makes clients send their password, which needs TLS. It returns the mechanisms to try, in order.
+	Passwords func(user, password string) []kafkasasl.Mechanism
+
+	// ByHost reports whether a user's ACLs depend on the client's address. The brokers would see the server's address,
+	// so such a user's clients have the options that Assume returns. Both may be nil.
+	ByHost func(user string) bool
+	Assume func(user string, host netip.Addr) []kgo.Opt
+}
+
+func (c Cluster) byHost(user string) bool { return c.ByHost != nil && c.ByHost(user) }
+
+// errCredentials is the same for an unknown user and a wrong password.
+var errCredentials = errors.New("invalid user name or password")
+
+// checkPassword returns the first mechanism with which the brokers accept a password.
+func (c Cluster) checkPassword(ctx context.Context, user, password string) (kafkasasl.Mechanism, error) {
+	for _, mechanism := range c.Passwords(user, password) {
+		err := c.tryLogin(ctx, mechanism)
+		if err == nil {
+			return mechanism, nil
+		}
+		if !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism) {
+			return nil, fmt.Errorf("cannot check the password with the brokers: %w", err)
+		}
+	}
+	return nil, errCredentials
+}
+
+func (c Cluster) tryLogin(ctx context.Context, mechanism kafkasasl.Mechanism) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	client, err := kgo.NewClient(slices.Concat(c.Options, []kgo.Opt{kgo.SASL(mechanism), kgo.WithContext(ctx)})...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	return client.Ping(ctx)
+}
+
+// keyMechanism logs in to a broker with the keys that a SCRAM login has revealed.
+type keyMechanism struct{ keys *sasl.ScramKeys }
+
+func (keyMechanism) Name() string { return config.ScramSHA256 }
+
+func (m keyMechanism) Authenticate(context.Context, string) (kafkasasl.Session, []byte, error) {
+	login, first := m.keys.Login()
+	return login, first, nil
+}
+
+// identity is equal for connections that may share a session.
+type identity struct {
+	user       string
+	credential [sha256.Size]byte // a hash, so that a session does not outlive a changed password for new logins
+	host       netip.Addr        // valid only if the user's ACLs depend on it
+}
+
+// sessions has one session for each identity that is logged in. Its connections share their broker connections, and
+// their concurrent lookups share requests.
+type sessions struct {
+	cluster Cluster
+
+	mu     sync.Mutex
+	shared map[identity]*sharedSession
+}
+
+type sharedSession struct {
+	*session.Session
+	connections int
+}
+
+// acquire returns the session of a user who has logged in. mechanism is nil without authentication.
+func (s *sessions) acquire(who identity, mechanism kafkasasl.Mechanism) *session.Session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	shared := s.shared[who]
+	if shared == nil {
+		shared = &sharedSession{Session: s.open(who, mechanism)}
+		s.shared[who] = shared
+	}
+	shared.connections++
+	return shared.Session
+}
+
+func (s *sessions) open(who identity, mechanism kafkasasl.Mechanism) *session.Session {
+	options := s.cluster.Options
+	if who.host.IsValid() {
+		options = s.cluster.Assume(who.user, who.host)
+	} else if mechanism != nil {
+		options = slices.Concat(options, []kgo.Opt{kgo.SASL(mechanism)})
+	}
+	opened := session.New(options, requestTimeout)
+	opened.Owner = who.user
+	opened.KeepClient = true
+	return opened
+}
+
+// release closes a session, and so forgets the user's credentials, when its last connection ends.
+func (s *sessions) release(who identity) {
+	s.mu.Lock()
+	shared := s.shared[who]
+	shared.connections--
+	unused := shared.connections == 0
+	if unused {
+		delete(s.shared, who)
+	}
+	s.mu.Unlock()
+	if unused {
+		shared.Close()
+	}
+}

@@ -1,0 +1,234 @@
+package pgwire
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// The types of a client's messages.
+const (
+	bindMessage         = 'B'
+	closeMessage        = 'C'
+	copyDataMessage     = 'd'
+	copyDoneMessage     = 'c'
+	copyFailMessage     = 'f'
+	describeMessage     = 'D'
+	executeMessage      = 'E'
+	flushMessage        = 'H'
+	functionCallMessage = 'F'
+	parseMessage        = 'P'
+	passwordMessage     = 'p'
+	queryMessage        = 'Q'
+	syncMessage         = 'S'
+	terminateMessage    = 'X'
+)
+
+// conn is a client's connection. Only its own goroutine uses it, except for cancellation and settings.
+type conn struct {
+	transport
+	server *Server
+	raw    net.Conn // the socket below any TLS
+	pid    uint32
+	secret [secretSize]byte
+
+	who         identity
+	session     *session.Session
+	hostChecked time.Time
+	settings    *settings
+
+	statements map[string]*statement
+	portals    map[string]*portal
+	held       int // bytes; see hold
+	streams    int // that are running
+	tx         transaction
+	// skipping means that an extended query has failed, and messages are ignored until Sync.
+	skipping bool
+
+	running atomic.Pointer[context.CancelCauseFunc] // nil between statements
+}
+
+func newConn(s *Server, socket net.Conn) *conn {
+	return &conn{
+		transport:  newTransport(socket),
+		server:     s,
+		raw:        socket,
+		statements: map[string]*statement{},
+		portals:    map[string]*portal{},
+		tx:         transaction{status: idle},
+	}
+}
+
+func (c *conn) serve() {
+	defer c.close()
+	defer context.AfterFunc(c.server.ctx, c.shutDown)()
+	err := c.guarded(func() error {
+		if err := c.start(); err != nil {
+			return err
+		}
+		return c.handleMessages()
+	})
+	if c.server.ctx.Err() != nil {
+		err = errShutdown
+	}
+	if !isDisconnect(err) {
+		c.socket.SetWriteDeadline(time.Now().Add(lingerTime))
+		c.send(errorResponse(fatalSeverity, err))
+		c.flush()
+		c.linger()
+	}
+}
+
+// shutDown wakes the connection so that it can tell the client, and closes it if that does not happen in time.
+func (c *conn) shutDown() {
+	c.raw.SetReadDeadline(time.Now())
+	time.AfterFunc(lingerTime, func() { c.raw.Close() })
+}
+
+func (c *conn) close() {
+	c.closePortals(func(*portal) bool { return true })
+	c.server.remove(c)
+	c.socket.Close()
+	if c.session != nil {
+		c.server.sessions.release(c.who)
+	}
+}
+
+// isDisconnect reports whether an error means that the client cannot be told about it.
+func isDisconnect(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// guarded turns a panic into an error, because the server may run inside a broker.
+func (c *conn) guarded(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			c.server.cfg.Log.Error("BUG: panic in a PostgreSQL connection", "panic", p, "stack", string(debug.Stack()))
+			err = sqlstate.Errorf(sqlstate.InternalError, "internal error; the server's log has the details")
+		}
+	}()
+	return f()
+}
+
+// handleMessages returns the error that ends the connection, which is io.EOF if the client ends it.
+func (c *conn) handleMessages() error {
+	for c.broken == nil && c.server.ctx.Err() == nil {
+		kind, body, err := c.nextMessage()
+		if err != nil {
+			return err
+		}
+		if err := c.checkHost(); err != nil {
+			return err
+		}
+		if err := c.handle(kind, body); err != nil {
+			return err
+		}
+	}
+	return io.EOF
+}
+
+func (c *conn) nextMessage() (kind byte, body []byte, err error) {
+	if c.tx.status == idle {
+		return c.readMessage(maxMessage)
+	}
+	if timeout := c.settings.duration(idleInTransactionTimeout); timeout > 0 {
+		c.socket.SetReadDeadline(time.Now().Add(timeout))
+		defer c.socket.SetReadDeadline(time.Time{})
+	}
+	kind, body, err = c.readMessage(maxMessage)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = sqlstate.Errorf(sqlstate.IdleInTransactionTimeout,
+			"terminating connection due to idle-in-transaction timeout")
+	}
+	return kind, body, err
+}
+
+// handle responds to a message. It returns only the errors that end the connection.
+func (c *conn) handle(kind byte, body []byte) error {
+	switch kind {
+	case terminateMessage:
+		return io.EOF
+	case syncMessage:
+		c.skipping = false
+		c.ready()
+	case flushMessage:
+		c.flush()
+	case queryMessage, functionCallMessage:
+		if !c.skipping {
+			c.fail(c.simpleQuery(kind, body))
+			c.ready()
+		}
+	case parseMessage, bindMessage, describeMessage, executeMessage, closeMessage:
+		if !c.skipping {
+			err := c.extendedQuery(kind, body)
+			c.skipping = err != nil
+			c.fail(err)
+		}
+	case copyDataMessage, copyDoneMessage, copyFailMessage:
+		// The protocol has them ignored, because a client may send them before it learns that its COPY has failed.
+	default:
+		return protocolError("invalid frontend message type %d", kind)
+	}
+	return nil
+}
+
+func decodeMessage(msg pgproto3.FrontendMessage, body []byte) error {
+	if err := msg.Decode(body); err != nil {
+		return protocolError("invalid message format: %w", err)
+	}
+	return nil
+}
+
+// ready ends an implicit transaction, and tells the client that it may send the next query.
+func (c *conn) ready() {
+	if c.server.ctx.Err() != nil { // the statement may have been cut short, and serve reports the shutdown
+		return
+	}
+	if c.tx.status == idle {
+		c.endTransaction(true)
+	}
+	c.reportSettings()
+	c.send(&pgproto3.ReadyForQuery{TxStatus: c.tx.status})
+	c.flush()
+}
+
+// simpleQuery runs the commands of a Query message until one fails.
+func (c *conn) simpleQuery(kind byte, body []byte) error {
+	if kind == functionCallMessage {
+		return sqlstate.Errorf(sqlstate.FeatureNotSupported, "function call messages are not supported")
+	}
+	var query pgproto3.Query
+	if err := decodeMessage(&query, body); err != nil {
+		return err
+	}
+	c.closeStatement("")
+	c.closePortal("")
+	commands, err := syntax.ParseCommands(query.String)
+	if err != nil {
+		return err
+	}
+	if len(commands) == 0 {
+		c.send(&pgproto3.EmptyQueryResponse{})
+	}
+	for _, command := range commands {
+		c.tx.implicitBlock = len(commands) > 1
+		p := &portal{statement: &statement{command: command}, simple: true}
+		err := c.execute(p, syntax.AllRows)
+		c.stopStream(p)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

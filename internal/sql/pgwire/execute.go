@@ -1,0 +1,219 @@
+package pgwire
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+const (
+	// These are the defaults of `ottla sql`. They also apply to the views that a connection creates.
+	defaultGrace = time.Second
+	defaultIdle  = 10 * time.Second
+
+	// suspended is the tag of a portal that has reached its row limit.
+	suspended = ""
+)
+
+// execute runs a portal until it ends or has sent limit rows, and sends the message that tells which.
+func (c *conn) execute(p *portal, limit int64) error {
+	if p.statement.command.Kind == syntax.EmptyCommand {
+		c.send(&pgproto3.EmptyQueryResponse{})
+		return nil
+	}
+	if err := c.checkNotFailed(p.statement.command); err != nil {
+		return err
+	}
+	if p.statement.command.Kind == syntax.ExecuteCommand {
+		err := c.interruptible(false, func(ctx context.Context) error { return c.resolveExecute(ctx, p) })
+		if err != nil {
+			return err
+		}
+	}
+	var tag string
+	err := c.interruptible(c.isEndless(p), func(ctx context.Context) (err error) {
+		tag, err = c.run(ctx, p, limit)
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case tag == suspended:
+		c.send(&pgproto3.PortalSuspended{})
+	default:
+		p.done = true
+		c.send(&pgproto3.CommandComplete{CommandTag: []byte(tag)})
+	}
+	return nil
+}
+
+// isEndless reports whether a portal waits for the changes of a subscription.
+func (c *conn) isEndless(p *portal) bool {
+	command := p.statement.command
+	if cursor := c.portals[command.Name]; command.Kind == syntax.FetchCommand && cursor != nil {
+		return cursor.statement.isSubscription()
+	}
+	return p.statement.isSubscription() && command.Kind != syntax.DeclareCommand
+}
+
+// run returns the command tag.
+func (c *conn) run(ctx context.Context, p *portal, limit int64) (tag string, err error) {
+	command := p.statement.command
+	if p.done && len(p.columns) > 0 {
+		return rowsTag(command, 0), nil
+	}
+	if p.done {
+		return "", sqlstate.Errorf(sqlstate.ObjectNotInPrerequisiteState, "the portal has already run")
+	}
+	switch command.Kind {
+	case syntax.EmptyCommand: // through EXECUTE
+		return "EXECUTE", nil
+	case syntax.StatementCommand, syntax.SubscribeCommand:
+		if limit != syntax.AllRows && len(p.columns) > 0 || p.stream != nil {
+			return c.runStream(ctx, p, limit)
+		}
+		return c.runToEnd(ctx, p)
+	case syntax.CopyCommand:
+		return c.runToEnd(ctx, p)
+	case syntax.ShowCommand:
+		return c.show(ctx, p, limit)
+	case syntax.DeclareCommand:
+		return "DECLARE CURSOR", c.declare(ctx, p)
+	case syntax.FetchCommand, syntax.MoveCommand:
+		return c.fetch(ctx, p, limit)
+	case syntax.CloseCommand:
+		return c.closeCursor(command.Name)
+	case syntax.PrepareCommand:
+		return "PREPARE", c.prepare(ctx, command)
+	case syntax.DeallocateCommand:
+		return c.deallocate(command.Name)
+	case syntax.SetCommand:
+		return "SET", c.set(command)
+	case syntax.ResetCommand:
+		return "RESET", c.settings.reset(command.Name, false)
+	case syntax.DiscardCommand:
+		return c.discard(command.Name)
+	case syntax.UnlistenCommand: // pools send it, and nothing can be listened to
+		return "UNLISTEN", nil
+	}
+	return c.controlTransaction(command)
+}
+
+// runToEnd runs a statement on the connection's goroutine, which writes the rows as the engine produces them.
+func (c *conn) runToEnd(ctx context.Context, p *portal) (tag string, err error) {
+	query := p.statement.query()
+	writes := isWrite(query.Statement)
+	if readOnly, _ := c.settings.get(transactionReadOnly); writes && readOnly == on {
+		return "", sqlstate.Errorf(sqlstate.ReadOnlyTransaction,
+			"cannot execute %s in a read-only transaction", writeName(query.Statement.Kind))
+	}
+	var w *rowWriter
+	result, err := c.runQuery(ctx, p, c.options(query), func(found []sql.Column, _ bool) (sql.Output, error) {
+		columns, err := resultColumns(query, found)
+		if err != nil {
+			return nil, err
+		}
+		w, err = c.beginRows(p, columns)
+		return w, err
+	})
+	switch {
+	case err != nil:
+		return "", err
+	case writes:
+		c.recordWrite()
+		return c.finishWrite(query.Statement.Kind, result), nil
+	case p.statement.command.Kind == syntax.CopyCommand:
+		c.send(&pgproto3.CopyDone{})
+	}
+	return rowsTag(p.statement.command, w.count), nil
+}
+
+// runQuery passes a portal's statement to the engine. It may run on the goroutine of a stream.
+func (c *conn) runQuery(ctx context.Context, p *portal, o sql.Options, open session.Opener) (session.Result, error) {
+	if prepared := p.statement.prepared; prepared != nil {
+		return prepared.Run(ctx, p.params[:len(prepared.Params)], o, open)
+	}
+	return c.session.Run(ctx, p.statement.query().Statement, o, open)
+}
+
+func (c *conn) options(query *syntax.Command) sql.Options {
+	cfg := &c.server.cfg
+	return sql.Options{
+		Registry: cfg.Registry,
+		Session: sql.Session{
+			User:       c.who.user,
+			Database:   Database,
+			PID:        int(c.pid),
+			Setting:    c.settings.get,
+			SetSetting: func(name, value string) error { return c.settings.set(name, value, false) },
+			Typed:      true,
+		},
+		Follow:   query.Kind == syntax.SubscribeCommand,
+		Grace:    defaultGrace,
+		Idle:     defaultIdle,
+		Memory:   cfg.QueryMemory,
+		MaxBuilt: cfg.QueryMemory,
+		// The engine requests a file when it reaches Memory. A broker's disk is not for queries.
+		TempFile: func() (engine.File, error) {
+			return nil, sqlstate.Errorf(sqlstate.OutOfMemory,
+				"the query needs more than its %d bytes of memory (ottla.sql.listener.query.memory.bytes); "+
+					"use a materialized view, or `ottla sql`, which spills to disk", cfg.QueryMemory)
+		},
+		Warn: c.warnOfQuery,
+	}
+}
+
+func isWrite(s syntax.Statement) bool {
+	return s.Kind != syntax.SelectStatement && !s.Kind.Lists() && !s.Explain
+}
+
+func writeName(kind syntax.StatementKind) string {
+	switch kind {
+	case syntax.CreateView:
+		return "CREATE MATERIALIZED VIEW"
+	case syntax.CreateTable:
+		return "CREATE TABLE"
+	case syntax.DropView:
+		return "DROP MATERIALIZED VIEW"
+	case syntax.DropTable:
+		return "DROP TABLE"
+	case syntax.DropQuery:
+		return "DROP QUERY"
+	}
+	return "INSERT"
+}
+
+// finishWrite returns the tag of a statement that has written, and sends what the tag does not say.
+func (c *conn) finishWrite(kind syntax.StatementKind, result session.Result) (tag string) {
+	if kind == syntax.Insert {
+		return "INSERT 0 " + strconv.FormatInt(result.Inserted, 10) // the 0 was once the OID of the row
+	}
+	c.notify(result.Done)
+	return writeName(kind)
+}
+
+// rowsTag returns the tag of a command that has returned rows.
+func rowsTag(command syntax.Command, rows int64) string {
+	count := strconv.FormatInt(rows, 10)
+	switch {
+	case command.Kind == syntax.CopyCommand:
+		return "COPY " + count
+	case command.Kind == syntax.FetchCommand:
+		return "FETCH " + count
+	case command.Kind == syntax.MoveCommand:
+		return "MOVE " + count
+	case command.Kind == syntax.ShowCommand:
+		return "SHOW"
+	case command.Statement.Explain:
+		return "EXPLAIN"
+	}
+	return "SELECT " + count
+}

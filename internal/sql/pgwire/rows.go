@@ -1,0 +1,266 @@
+package pgwire
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/pgcatalog"
+	"ottla.dev/ottla/internal/sql/pgvalue"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+const (
+	maxColumns = 1664 // as in PostgreSQL
+
+	// opColumn is the first column of a subscription: + for a row that is added, and - for one that is removed.
+	opColumn = "_op"
+
+	dataRowMessage = 'D'
+)
+
+// errResultChanged has PostgreSQL's message, by which some drivers know to prepare the statement again.
+var errResultChanged = sqlstate.Errorf(sqlstate.FeatureNotSupported, "cached plan must not change result type")
+
+type column struct {
+	name string
+	typ  pgvalue.Type
+}
+
+func textColumn(name string) column { return column{name, pgvalue.TypeOf(value.TypeText())} }
+
+// formats has no element for text in all columns, one element for all columns, or one for each.
+type formats []pgvalue.Format
+
+func (f formats) of(i int) pgvalue.Format {
+	switch len(f) {
+	case 0:
+		return pgvalue.Text
+	case 1:
+		return f[0]
+	}
+	return f[i]
+}
+
+// resultColumns returns the columns that a client sees of a statement or a subscription.
+func resultColumns(query *syntax.Command, found []sql.Column) (columns []column, _ error) {
+	if len(found) > maxColumns {
+		return nil, sqlstate.Errorf(sqlstate.TooManyColumns, "a result can have at most %d columns", maxColumns)
+	}
+	if query.Kind == syntax.SubscribeCommand {
+		columns = append(columns, textColumn(opColumn))
+	}
+	isListing := query.Statement.Kind.Lists() || query.Statement.Explain
+	for _, c := range found {
+		t := c.Type
+		if isListing && !t.Known() {
+			t = value.TypeText()
+		}
+		columns = append(columns, column{c.Name, pgvalue.TypeOf(t)})
+	}
+	return columns, nil
+}
+
+func (c *conn) describeRows(columns []column, f formats) {
+	if len(columns) == 0 {
+		c.send(&pgproto3.NoData{})
+		return
+	}
+	fields := make([]pgproto3.FieldDescription, len(columns))
+	for i, col := range columns {
+		fields[i] = pgproto3.FieldDescription{
+			Name:         []byte(cleanText(col.name)),
+			DataTypeOID:  col.typ.OID,
+			DataTypeSize: col.typ.Size(),
+			TypeModifier: pgcatalog.Modifier(col.typ.Type),
+			Format:       f.of(i),
+		}
+	}
+	c.send(&pgproto3.RowDescription{Fields: fields})
+}
+
+// rowWriter sends the rows of a portal. It is the sql.Output of a query that runs on the connection's goroutine.
+type rowWriter struct {
+	conn    *conn
+	portal  *portal
+	columns []column
+	count   int64
+	scratch value.Row
+}
+
+// beginRows announces the columns that a query turns out to have or, if the client has them already, checks them.
+func (c *conn) beginRows(p *portal, columns []column) (*rowWriter, error) {
+	w := &rowWriter{conn: c, portal: p, columns: columns}
+	switch {
+	case p.statement.command.Kind == syntax.CopyCommand:
+		c.send(&pgproto3.CopyOutResponse{ColumnFormatCodes: make([]uint16, len(columns))})
+		if p.statement.command.Header {
+			return w, w.writeHeader()
+		}
+	case p.simple:
+		c.describeRows(columns, nil)
+	case sameNames(p.columns, columns):
+		// The types stay as described. A value that no longer fits its type is an error.
+		w.columns = p.columns
+	default:
+		return nil, errResultChanged
+	}
+	return w, nil
+}
+
+func sameNames(a, b []column) bool {
+	return slices.EqualFunc(a, b, func(a, b column) bool { return a.name == b.name })
+}
+
+func (w *rowWriter) Write(changes []sql.Change) error {
+	isSubscription := w.portal.statement.isSubscription()
+	for _, change := range changes {
+		row := change.Value
+		if isSubscription {
+			w.scratch = append(append(w.scratch[:0], opOf(change)), row...)
+			row = w.scratch
+		}
+		if err := w.writeRow(row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Flush sends the changes of a subscription at once. Other rows wait for the end of their statement, which saves a
+// write for each short query.
+func (w *rowWriter) Flush() error {
+	if w.portal.statement.isSubscription() {
+		w.conn.flush()
+	}
+	return w.conn.broken
+}
+
+func opOf(change sql.Change) value.Value {
+	if change.Retract {
+		return value.String("-")
+	}
+	return value.String("+")
+}
+
+func (w *rowWriter) writeRow(row value.Row) (err error) {
+	command := &w.portal.statement.command
+	if command.Statement.Kind.Lists() {
+		row = w.listedAsText(row)
+	}
+	switch command.Kind {
+	case syntax.MoveCommand:
+	case syntax.CopyCommand:
+		err = w.writeCopyLine(row, w.columns)
+	default:
+		err = w.writeDataRow(row)
+	}
+	if err != nil {
+		return err
+	}
+	w.count++
+	return w.conn.broken
+}
+
+// listedAsText converts the numbers and times in the rows of SHOW QUERIES and the like, whose columns are text.
+func (w *rowWriter) listedAsText(row value.Row) value.Row {
+	row = slices.Clone(row)
+	for i, v := range row {
+		if !v.IsNull() && w.columns[i].typ.Kind == value.Text {
+			row[i], _ = value.Cast(v, value.Text) // every value has a text
+		}
+	}
+	return row
+}
+
+// writeDataRow encodes the values directly into the output, where pgproto3.DataRow would need a copy of each.
+func (w *rowWriter) writeDataRow(row value.Row) (err error) {
+	out := append(w.conn.out, dataRowMessage)
+	lengthAt := len(out)
+	out = binary.BigEndian.AppendUint32(out, 0)
+	out = binary.BigEndian.AppendUint16(out, uint16(len(row)))
+	for i, v := range row {
+		out, err = pgvalue.AppendSized(out, v, w.columns[i].typ, w.portal.formats.of(i))
+		if err != nil {
+			return columnError(w.columns[i], err)
+		}
+	}
+	binary.BigEndian.PutUint32(out[lengthAt:], uint32(len(out)-lengthAt))
+	w.conn.queue(out)
+	return nil
+}
+
+func columnError(c column, err error) error {
+	const advice = "A topic's types come from a sample of its records. Cast the column to text or jsonb, or declare a table."
+	return fmt.Errorf("column %.64q: %w\n%s", c.name, err, advice)
+}
+
+func (w *rowWriter) writeHeader() error {
+	var names value.Row
+	var columns []column
+	for _, c := range w.columns {
+		names = append(names, value.String(c.name))
+		columns = append(columns, textColumn(c.name))
+	}
+	return w.writeCopyLine(names, columns)
+}
+
+func (w *rowWriter) writeCopyLine(row value.Row, columns []column) error {
+	separator := byte('\t')
+	null := `\N`
+	appendField := appendCopyText
+	if w.portal.statement.command.CSV {
+		separator = ','
+		null = ""
+		appendField = appendCopyCSV
+	}
+	var line, field []byte
+	for i, v := range row {
+		if i > 0 {
+			line = append(line, separator)
+		}
+		if v.IsNull() {
+			line = append(line, null...)
+			continue
+		}
+		var err error
+		field, err = pgvalue.Append(field[:0], v, columns[i].typ, pgvalue.Text)
+		if err != nil {
+			return columnError(columns[i], err)
+		}
+		line = appendField(line, field)
+	}
+	w.conn.send(&pgproto3.CopyData{Data: append(line, '\n')})
+	return nil
+}
+
+func appendCopyText(dst, field []byte) []byte {
+	const (
+		special = "\\\b\f\n\r\t\v"
+		letters = `\bfnrtv`
+	)
+	for _, b := range field {
+		if i := bytes.IndexByte([]byte(special), b); i >= 0 {
+			dst = append(dst, '\\', letters[i])
+		} else {
+			dst = append(dst, b)
+		}
+	}
+	return dst
+}
+
+// appendCopyCSV also quotes empty text, which would be NULL, and \., which would end the data.
+func appendCopyCSV(dst, field []byte) []byte {
+	if len(field) > 0 && !bytes.ContainsAny(field, ",\"\r\n") && string(field) != `\.` {
+		return append(dst, field...)
+	}
+	dst = append(dst, '"')
+	dst = append(dst, bytes.ReplaceAll(field, []byte(`"`), []byte(`""`))...)
+	return append(dst, '"')
+}

@@ -1,0 +1,158 @@
+package pgwire
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+)
+
+// The defaults of Config.
+const (
+	DefaultMaxConnections = 100
+	DefaultQueryMemory    = 64 << 20
+	DefaultQueryTimeout   = 5 * time.Minute
+)
+
+// Database is the name of the only database.
+const Database = "ottla"
+
+const (
+	// spareSockets are accepted beyond MaxConnections, so that a full server can still cancel queries and tell a
+	// client why it is rejected.
+	spareSockets  = 128
+	acceptBackoff = 100 * time.Millisecond
+	secretSize    = 4 // of a cancellation key in protocol 3.0
+)
+
+// Config configures a Server.
+type Config struct {
+	Cluster Cluster
+	// Registry has the schemas of records. It may be nil.
+	Registry decode.Registry
+
+	// TLS returns the configuration for a handshake. Without it, the server offers no TLS.
+	TLS        func(*tls.ClientHelloInfo) (*tls.Config, error)
+	RequireTLS bool
+
+	MaxConnections int
+	QueryMemory    int64
+	// QueryTimeout limits a statement, or one fetch from a cursor. It does not apply to subscriptions.
+	QueryTimeout time.Duration
+
+	Log *slog.Logger
+}
+
+// Server accepts PostgreSQL clients.
+type Server struct {
+	cfg      Config
+	listener net.Listener
+	sessions sessions
+	ctx      context.Context // ends when the server closes
+	stop     context.CancelCauseFunc
+	serving  sync.WaitGroup
+	sockets  chan struct{} // has an element for each open socket
+
+	mu      sync.Mutex
+	conns   map[uint32]*conn // those that have logged in, by process ID
+	lastPID uint32
+}
+
+var errShutdown = sqlstate.Errorf(sqlstate.AdminShutdown, "terminating connection: the server is shutting down")
+
+// Serve accepts connections in the background until Close, which also closes the listener.
+func Serve(listener net.Listener, cfg Config) *Server {
+	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, DefaultMaxConnections)
+	cfg.QueryMemory = cmp.Or(cfg.QueryMemory, DefaultQueryMemory)
+	cfg.QueryTimeout = cmp.Or(cfg.QueryTimeout, DefaultQueryTimeout)
+	s := &Server{
+		cfg:      cfg,
+		listener: listener,
+		sessions: sessions{cluster: cfg.Cluster, shared: map[identity]*sharedSession{}},
+		sockets:  make(chan struct{}, cfg.MaxConnections+spareSockets),
+		conns:    map[uint32]*conn{},
+	}
+	s.ctx, s.stop = context.WithCancelCause(context.Background())
+	s.serving.Go(s.accept)
+	return s
+}
+
+// Addr returns the address of the listener.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// Close cancels all queries, closes all connections, and waits until they have ended.
+func (s *Server) Close() error {
+	s.stop(errShutdown)
+	err := s.listener.Close()
+	s.serving.Wait()
+	return err
+}
+
+func (s *Server) accept() {
+	for {
+		socket, err := s.listener.Accept()
+		if errors.Is(err, net.ErrClosed) || err != nil && s.ctx.Err() != nil {
+			return
+		}
+		if err != nil { // such as a lack of file descriptors
+			s.cfg.Log.Warn("cannot accept a PostgreSQL connection", "error", err)
+			select {
+			case <-time.After(acceptBackoff):
+			case <-s.ctx.Done():
+			}
+			continue
+		}
+		select {
+		case s.sockets <- struct{}{}:
+			s.serving.Go(func() {
+				newConn(s, socket).serve()
+				<-s.sockets
+			})
+		default:
+			socket.Close()
+		}
+	}
+}
+
+// admit gives a connection its process ID and cancellation key, unless the server is full.
+func (s *Server) admit(c *conn) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.conns) >= s.cfg.MaxConnections {
+		return sqlstate.Errorf(sqlstate.TooManyConnections,
+			"too many connections: the limit is %d (ottla.sql.listener.max.connections)", s.cfg.MaxConnections)
+	}
+	const maxPID = 1<<31 - 1 // clients read it as a signed integer
+	for c.pid == 0 || s.conns[c.pid] != nil {
+		s.lastPID = s.lastPID%maxPID + 1
+		c.pid = s.lastPID
+	}
+	_, _ = rand.Read(c.secret[:]) // never fails
+	s.conns[c.pid] = c
+	return nil
+}
+
+func (s *Server) remove(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.conns, c.pid)
+}
+
+// cancel interrupts the statement that a connection is running, if the key is right.
+func (s *Server) cancel(pid uint32, secret []byte) {
+	s.mu.Lock()
+	c := s.conns[pid]
+	s.mu.Unlock()
+	if c != nil && subtle.ConstantTimeCompare(c.secret[:], secret) == 1 {
+		c.interrupt(errCanceled)
+	}
+}

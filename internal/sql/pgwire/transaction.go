@@ -1,0 +1,184 @@
+package pgwire
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// A transaction scopes cursors and settings as in PostgreSQL, but each statement that writes commits by itself. Three
+// things keep a client from believing otherwise: a warning at the first write of a transaction block, an error instead
+// of a rollback that would have to undo a write, and a detail on the error that aborts an implicit transaction.
+
+// The states of a transaction, as ReadyForQuery has them.
+const (
+	idle    = 'I'
+	inBlock = 'T'
+	failed  = 'E'
+)
+
+type transaction struct {
+	status byte
+	// implicitBlock means that a Query message has several commands.
+	implicitBlock bool
+	writes        int
+	savepoints    []savepoint
+}
+
+type savepoint struct {
+	name     string
+	writes   int
+	settings settingValues
+}
+
+func writesStay(writes int) string {
+	return fmt.Sprintf("Each write commits by itself and cannot be undone: the changes of %s remain.",
+		human.Count(writes, "statement", "statements"))
+}
+
+func cannotUndo(writes int) error {
+	return sqlstate.Errorf(sqlstate.FeatureNotSupported, "cannot roll back writes\n%s", writesStay(writes))
+}
+
+func (c *conn) recordWrite() {
+	c.tx.writes++
+	if c.tx.status == inBlock && c.tx.writes == 1 {
+		c.warn(sqlstate.Warning, "the write is already committed: ROLLBACK will not undo it")
+	}
+}
+
+// checkNotFailed lets only the commands that end a failed transaction through.
+func (c *conn) checkNotFailed(command syntax.Command) error {
+	switch command.Kind {
+	case syntax.EmptyCommand, syntax.CommitCommand, syntax.RollbackCommand, syntax.RollbackToCommand:
+		return nil
+	}
+	if c.tx.status == failed {
+		return sqlstate.Errorf(sqlstate.InFailedTransaction,
+			"current transaction is aborted, commands ignored until end of transaction block")
+	}
+	return nil
+}
+
+func (c *conn) endTransaction(commit bool) {
+	c.closePortals(func(p *portal) bool { return !p.hold })
+	c.releaseSavepoints(0)
+	c.settings.endTransaction(commit)
+	c.tx = transaction{status: idle}
+}
+
+func (c *conn) releaseSavepoints(from int) {
+	for _, s := range c.tx.savepoints[from:] {
+		c.drop(len(s.name))
+	}
+	c.tx.savepoints = c.tx.savepoints[:from]
+}
+
+func (c *conn) controlTransaction(command syntax.Command) (tag string, err error) {
+	switch command.Kind {
+	case syntax.BeginCommand:
+		return "BEGIN", c.begin(command.Settings)
+	case syntax.CommitCommand, syntax.RollbackCommand:
+		return c.finish(command)
+	}
+	if c.tx.status == idle {
+		return "", sqlstate.Errorf(sqlstate.NoActiveTransaction, "savepoints can only be used in transaction blocks")
+	}
+	if command.Kind == syntax.SavepointCommand {
+		return "SAVEPOINT", c.addSavepoint(command.Name)
+	}
+	at, err := c.findSavepoint(command.Name)
+	if err != nil {
+		return "", err
+	}
+	if command.Kind == syntax.ReleaseCommand {
+		c.releaseSavepoints(at)
+		return "RELEASE", nil
+	}
+	return "ROLLBACK", c.rollbackTo(at)
+}
+
+func (c *conn) begin(modes []syntax.Setting) error {
+	if c.tx.status == inBlock {
+		c.warn(sqlstate.ActiveTransaction, "there is already a transaction in progress")
+	}
+	if err := c.set(syntax.Command{Settings: modes, Local: true}); err != nil {
+		return err
+	}
+	c.tx.status = inBlock
+	return nil
+}
+
+// finish is the commands COMMIT and ROLLBACK. The transaction ends even if it returns an error.
+func (c *conn) finish(command syntax.Command) (tag string, err error) {
+	if c.tx.status == idle && command.Chain {
+		return "", sqlstate.Errorf(sqlstate.NoActiveTransaction, "AND CHAIN can only be used in transaction blocks")
+	}
+	if c.tx.status == idle {
+		c.warn(sqlstate.NoActiveTransaction, "there is no transaction in progress")
+	}
+	commit := command.Kind == syntax.CommitCommand && c.tx.status != failed
+	writes := c.tx.writes
+	readOnly, _ := c.settings.get(transactionReadOnly)
+	c.endTransaction(commit)
+	if !commit && writes > 0 {
+		return "", cannotUndo(writes)
+	}
+	if command.Chain {
+		err = c.begin([]syntax.Setting{{Name: transactionReadOnly, Value: readOnly}})
+	}
+	if commit {
+		return "COMMIT", err
+	}
+	return "ROLLBACK", err
+}
+
+func (c *conn) addSavepoint(name string) error {
+	if err := c.hold(len(name)); err != nil {
+		return err
+	}
+	c.tx.savepoints = append(c.tx.savepoints, savepoint{
+		name:     strings.Clone(name), // it would keep the whole query
+		writes:   c.tx.writes,
+		settings: c.settings.snapshot(),
+	})
+	return nil
+}
+
+func (c *conn) findSavepoint(name string) (int, error) {
+	for i, s := range slices.Backward(c.tx.savepoints) {
+		if s.name == name {
+			return i, nil
+		}
+	}
+	return 0, sqlstate.Errorf(sqlstate.InvalidSavepoint, "savepoint %.64q does not exist", name)
+}
+
+func (c *conn) rollbackTo(at int) error {
+	s := c.tx.savepoints[at]
+	if c.tx.writes > s.writes {
+		return cannotUndo(c.tx.writes - s.writes)
+	}
+	c.releaseSavepoints(at + 1)
+	c.settings.restore(s.settings)
+	c.tx.status = inBlock
+	return nil
+}
+
+// discard is the command DISCARD. Only ALL has anything to discard.
+func (c *conn) discard(what string) (tag string, err error) {
+	tag = "DISCARD " + strings.ToUpper(what)
+	if what != "all" {
+		return tag, nil
+	}
+	if c.tx.status != idle {
+		return "", sqlstate.Errorf(sqlstate.ActiveTransaction, "DISCARD ALL cannot run inside a transaction block")
+	}
+	c.closePortals(func(*portal) bool { return true })
+	c.closeNamedStatements()
+	return tag, c.settings.reset("", false)
+}

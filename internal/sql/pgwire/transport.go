@@ -1,0 +1,132 @@
+package pgwire
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ottla.dev/ottla/internal/sql/sqlstate"
+)
+
+const (
+	lengthSize = 4 // a length counts its own bytes
+
+	maxMessage = 8 << 20
+	// maxLoginMessage limits what a client can send before it has logged in.
+	maxLoginMessage = 10_000
+
+	readBufferSize = 4 << 10
+	// flushSize is how much output is collected before it is written. A larger buffer is not kept.
+	flushSize  = 32 << 10
+	lingerTime = time.Second
+)
+
+// transport frames the messages of a connection. pgproto3.Backend is not used, because it allocates the length that a
+// message claims before any of it has arrived.
+type transport struct {
+	socket net.Conn // with TLS, once that has started
+	in     *bufio.Reader
+	body   []byte
+	out    []byte
+	// broken is the first error of writing. All later output is dropped.
+	broken error
+}
+
+func newTransport(socket net.Conn) transport {
+	return transport{socket: socket, in: bufio.NewReaderSize(socket, readBufferSize)}
+}
+
+func protocolError(format string, a ...any) error {
+	return sqlstate.Errorf(sqlstate.ProtocolViolation, format, a...)
+}
+
+// readMessage returns the type and body of the next message. The body is valid until the next read.
+func (t *transport) readMessage(limit int) (kind byte, body []byte, err error) {
+	kind, err = t.in.ReadByte()
+	if err != nil {
+		return 0, nil, err
+	}
+	body, err = t.readBody(limit)
+	return kind, body, err
+}
+
+// readBody reads a length and that many bytes. Memory grows only with the bytes that arrive.
+func (t *transport) readBody(limit int) ([]byte, error) {
+	header, err := t.in.Peek(lengthSize)
+	if err != nil {
+		return nil, err
+	}
+	length := int64(binary.BigEndian.Uint32(header))
+	_, _ = t.in.Discard(lengthSize) // they are buffered
+	if length < lengthSize {
+		return nil, protocolError("invalid message length %d", length)
+	}
+	if length > int64(limit) {
+		return nil, protocolError("message too large: %d bytes; the limit is %d", length, limit)
+	}
+	body := t.body[:0]
+	for missing := int(length) - lengthSize; missing > 0; {
+		start := len(body)
+		step := min(missing, max(start, readBufferSize))
+		body = slices.Grow(body, step)[:start+step]
+		if _, err := io.ReadFull(t.in, body[start:]); err != nil {
+			return nil, err
+		}
+		missing -= step
+	}
+	if cap(body) <= flushSize {
+		t.body = body
+	}
+	return body, nil
+}
+
+// send queues a message.
+func (t *transport) send(msg pgproto3.BackendMessage) {
+	out, err := msg.Encode(t.out)
+	if err != nil {
+		t.broken = err
+		return
+	}
+	t.queue(out)
+}
+
+// queue takes t.out with further whole messages appended.
+func (t *transport) queue(out []byte) {
+	t.out = out
+	if len(t.out) >= flushSize {
+		t.flush()
+	}
+}
+
+// flush writes the queued messages. It blocks while the client does not read.
+func (t *transport) flush() {
+	if t.broken == nil && len(t.out) > 0 {
+		_, t.broken = t.socket.Write(t.out)
+	}
+	t.out = t.out[:0]
+	if cap(t.out) > 2*flushSize {
+		t.out = nil
+	}
+}
+
+// linger lets the client read a last error. Closing a socket with unread input resets the connection, which may
+// discard that error before the client sees it.
+func (t *transport) linger() {
+	if half, ok := t.socket.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+		t.socket.SetReadDeadline(time.Now().Add(lingerTime))
+		_, _ = io.Copy(io.Discard, t.in) // any error ends the wait
+	}
+}
+
+// bufferedConn is a connection whose first bytes have been read into a buffer.
+type bufferedConn struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+func (c bufferedConn) Read(p []byte) (int, error) { return c.in.Read(p) }
