@@ -15,7 +15,7 @@ func TestACatalogThatCannotBeCreatedIsReportedAndRetried(t *testing.T) {
 	props := tiertest.Props{"offsets.topic.replication.factor": "2", "ottla.rebalance.enable": "false"}
 	withUploads(t, 1, props, nil, func(t *testing.T, u uploads) {
 		u.Produce("t", 0, 0, 50)
-		time.Sleep(2 * time.Minute)
+		elapse(2 * time.Minute)
 		if u.gauge("ottla_node_conditions", "uploads_stalled") != 1 {
 			t.Error("no condition reports that nothing is uploaded")
 		}

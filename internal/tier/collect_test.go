@@ -33,10 +33,10 @@ func TestObjectsOutlastTheUndeletePeriod(t *testing.T) {
 		u.drained()
 		want := u.Store.Keys("")
 		u.deleteTopic()
-		time.Sleep(5 * time.Minute)
+		elapse(5 * time.Minute)
 		u.Nodes[0].Kill()
 		u.Start(u.Nodes[0])
-		time.Sleep(4 * time.Minute)
+		elapse(4 * time.Minute)
 		if got := u.Store.Keys(""); !slices.Equal(got, want) {
 			t.Fatalf("%d of %d objects are left before the period ends", len(got), len(want))
 		}
@@ -62,12 +62,12 @@ func TestObjectsLastAsLongAsARestorePointNeedsThem(t *testing.T) {
 				u.backUp()
 				held := u.remoteSegments()
 				drop(u)
-				time.Sleep(5 * time.Minute) // longer than the wait for the first sweep
+				elapse(5 * time.Minute) // longer than the wait for the first sweep
 				if got := u.remoteSegments(); !slices.Equal(got, held) {
 					t.Fatalf("%d of the point's %d segments are left", len(got), len(held))
 				}
 				u.backUp()
-				time.Sleep(time.Hour) // the regular sweep, or the next attempt for a deleted topic
+				elapse(time.Hour) // the regular sweep, or the next attempt for a deleted topic
 				u.Await("the deletion of the objects", func() bool { return len(u.remoteSegments()) == 0 })
 			})
 		})

@@ -38,7 +38,7 @@ func (u uploads) shortenFollowers() (followers []*tiertest.Node) {
 		u.Stop(n)
 		n.Disk = vfs.NewMem()
 		u.Start(n)
-		time.Sleep(time.Minute)
+		elapse(time.Minute)
 		u.Await("the new replica", func() bool { return u.inSync() == len(u.Nodes) })
 		if hasOffsetZero(u.T, n) {
 			u.T.Fatalf("node %d has copied the whole log", n.ID)
@@ -85,7 +85,7 @@ func TestAReplicaIsNotRebuiltIfWritesNeedIt(t *testing.T) {
 		awaitUploadsTo(u.Cluster, 80)
 		followers := u.shortenFollowers()
 		u.configure(switchedOff())
-		time.Sleep(time.Minute)
+		elapse(time.Minute)
 		if u.inSync() != 3 || hasOffsetZero(t, followers[0]) || hasOffsetZero(t, followers[1]) {
 			t.Fatal("a replica has left an ISR that needed it")
 		}
