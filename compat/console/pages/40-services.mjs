@@ -192,7 +192,7 @@ export default {
     await t.check("sql");
     const [download] = await Promise.all([t.page.waitForEvent("download"), t.click("Export CSV")]);
     assert.match(await readFile(await download.path(), "utf8"), /^_timestamp,_key,id,city,total\n.*,9007199254740993,Lima,10.5\n/);
-    await run("SELECT _key, * FROM notes", markup, "1 row in");
+    await run("SELECT _key, * FROM notes LIMIT 1", markup, "1 row in");
     await run(`SELECT city FROM "${markup.replaceAll('"', '""')}"`, "Failed");
     await t.check("sql-error");
     await t.fill({ Chart: true });

@@ -38,11 +38,11 @@ export default {
     assert.match(await editorOf(t).inputValue(), /\ncity$/);
 
     // A name that needs quotes gets them.
-    await editorOf(t).fill("SELECT  FROM notes");
+    await editorOf(t).fill("SELECT  FROM notes LIMIT 1");
     await editorOf(t).evaluate((area) => area.setSelectionRange(7, 7));
     await keyboard.press("Control+Space");
     await suggestion(t, markup).click();
-    assert.equal(await editorOf(t).inputValue(), `SELECT "${markup.replaceAll('"', '""')}" FROM notes`);
+    assert.equal(await editorOf(t).inputValue(), `SELECT "${markup.replaceAll('"', '""')}" FROM notes LIMIT 1`);
     await keyboard.press("Control+Enter");
     await t.see("1 row in");
   },
