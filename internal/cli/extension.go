@@ -27,7 +27,7 @@ import (
 
 // Services adds Connect and the schema registry to the command line.
 type Services interface {
-	// Commands returns the commands connect and registry.
+	// Commands returns the commands connect, console, registry and schema.
 	Commands(h Host) []*cobra.Command
 	// SQLServe returns the subcommand serve of the command sql.
 	SQLServe(h Host) *cobra.Command
@@ -136,7 +136,7 @@ func serviceCommands(h Host) (commands []*cobra.Command) {
 	if h.Services != nil {
 		return h.Services.Commands(h)
 	}
-	for _, name := range []string{"connect", "console", "registry"} {
+	for _, name := range []string{"connect", "console", "registry", "schema"} {
 		commands = append(commands, &cobra.Command{
 			Use: name, Short: "Not available in the core build", DisableFlagParsing: true,
 			RunE: func(*cobra.Command, []string) error { return errCoreBuild(name) },
@@ -206,6 +206,14 @@ func (h Host) Name() string { return h.ottla() }
 
 // Warn prints a non-fatal problem.
 func (h Host) Warn(format string, a ...any) { warning(h.Err, format, a...) }
+
+// Confirm asks a user at a terminal whether to go on, and fails unless the answer is yes. It does not ask a script.
+func (h Host) Confirm(ctx context.Context) error {
+	if !h.interactive() {
+		return nil
+	}
+	return confirm(ctx, h.In, h.Err)
+}
 
 // PrintDryRun reports that a command only previewed its changes.
 func (h Host) PrintDryRun() { printDryRun(h) }

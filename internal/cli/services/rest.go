@@ -65,16 +65,20 @@ func restFlags(cmd *cobra.Command) *rest {
 		},
 	)
 	flags.StringVar(&c.user, "user", "", "user `name` for HTTP Basic authentication, with the password in "+passwordEnv)
-	flags.StringVar(
+	c.commandConfigFlag(cmd)
+	flags.DurationVar(
+		&c.timeout, "timeout", 100*time.Second, "maximum `time` for a request; validating a config can take long",
+	)
+	return c
+}
+
+func (c *rest) commandConfigFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(
 		&c.config,
 		"command-config",
 		os.Getenv(configEnv),
 		"Kafka client properties `file` with the TLS settings, user name and password (environment: "+configEnv+")",
 	)
-	flags.DurationVar(
-		&c.timeout, "timeout", 100*time.Second, "maximum `time` for a request; validating a config can take long",
-	)
-	return c
 }
 
 func connectorPath(name, rest string) string { return "/connectors/" + url.PathEscape(name) + rest }

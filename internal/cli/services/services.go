@@ -1,5 +1,5 @@
-// Package services implements the commands `ottla connect` and `ottla registry`: it runs a Connect
-// worker, a single connector or a schema registry, and is a client of Connect's REST interface. It also
+// Package services implements the commands `ottla connect`, `ottla registry` and `ottla schema`: it runs a Connect
+// worker, a single connector or a schema registry, and is a client of their REST interfaces. It also
 // starts the runner of `ottla sql serve`, which is configured and embedded in a node in the same way.
 //
 // It is separate from package cli, which receives it through cli.Host, so that the core build links
@@ -39,5 +39,5 @@ func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors.AddCommand(s.newMirror(h))
 	registry := cli.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})
 	registry.AddCommand(newRegistryServe(h))
-	return []*cobra.Command{connectors, newConsole(h), registry}
+	return []*cobra.Command{connectors, newConsole(h), registry, newSchema(h)}
 }

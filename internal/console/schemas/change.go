@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/schema/schematext"
 )
 
 // registerForm is the form for a new subject or, if the path names one, for its next version.
@@ -43,7 +44,13 @@ func registerForm(r *web.Request) (*ui.Form, error) {
 	}
 	f.Fields = append(f.Fields,
 		ui.Field{Name: "type", Label: "Format", Half: true, Value: latest.Type, Options: formats()},
-		ui.Field{Name: "schema", Label: "Schema", Type: "textarea", Required: true, Value: pretty(latest.Schema)},
+		ui.Field{
+			Name:     "schema",
+			Label:    "Schema",
+			Type:     "textarea",
+			Required: true,
+			Value:    schematext.Pretty(latest.Schema),
+		},
 		ui.Field{
 			Name:        "references",
 			Label:       "References",
@@ -95,7 +102,8 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 		return nil, err
 	case err == nil && !check.Compatible:
 		return nil, web.FieldErrors{
-			"schema": "The schema is incompatible with earlier versions:\n" + reasons(check.Messages),
+			"schema": "The schema is incompatible with earlier versions:\n" +
+				strings.Join(schematext.Reasons(check.Messages), "\n"),
 		}
 	}
 
@@ -107,7 +115,7 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 	}
 	plan.Preview = []ui.Node{
 		ui.Notice(ui.Good, "The schema is valid, and becomes the subject's first version."),
-		ui.Code(pretty(next.Schema)),
+		ui.Code(schematext.Pretty(next.Schema)),
 	}
 	if latest.Version > 0 {
 		plan.Crumbs = crumbs(subject)
@@ -124,22 +132,6 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 		return err
 	}
 	return plan, nil
-}
-
-// reasons returns the descriptions in a registry's messages on compatibility, which also repeat the old
-// schema. If there are none, it returns the messages.
-func reasons(messages []string) string {
-	var found []string
-	for _, m := range messages {
-		if _, text, ok := strings.Cut(m, "description:"); ok && strings.HasPrefix(m, "{errorType") {
-			text, _, _ = strings.Cut(text, ", additionalInfo:")
-			found = append(found, strings.Trim(text, `'"} `))
-		}
-	}
-	if len(found) == 0 {
-		found = messages
-	}
-	return strings.Join(found, "\n")
 }
 
 func levels() []ui.Option {

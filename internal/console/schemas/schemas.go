@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/schema/schematext"
 )
 
 //go:embed schemas.css
@@ -331,7 +332,7 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 		}), ", "))
 	}
 
-	text := pretty(v.Schema)
+	text := schematext.Pretty(v.Schema)
 	tools := []ui.Node{
 		ui.E("button.button.small", ui.A("type", "button"), ui.A("data-copy", text), ui.Icon("copy"), "Copy"),
 		ui.If(len(numbers) > 1, ui.Button{

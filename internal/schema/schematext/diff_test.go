@@ -1,4 +1,4 @@
-package schemas
+package schematext
 
 import (
 	"slices"
@@ -15,11 +15,11 @@ func TestAnEditScriptHasBothTextsAndIsShort(t *testing.T) {
 		b := lines.Draw(t, "b")
 		var before, after []string
 		for _, e := range compare(a, b) {
-			if e.op != '+' {
-				before = append(before, e.line)
+			if e.Op != Added {
+				before = append(before, e.Line)
 			}
-			if e.op != '-' {
-				after = append(after, e.line)
+			if e.Op != Removed {
+				after = append(after, e.Line)
 			}
 		}
 		if !slices.Equal(before, a) || !slices.Equal(after, b) {
@@ -27,13 +27,13 @@ func TestAnEditScriptHasBothTextsAndIsShort(t *testing.T) {
 		}
 	})
 	if script := compare(strings.Split("abcabba", ""), strings.Split("cbabac", "")); len(script) != 9 { // four lines in common
-		t.Errorf("the script is not the shortest: %q", script)
+		t.Errorf("the script is not the shortest: %v", script)
 	}
 }
 
 func TestDeepSchemasAreNotIndented(t *testing.T) {
 	deep := strings.Repeat(`["\"]",`, 2000) + "1" + strings.Repeat("]", 2000)
-	if size := indentedSize(deep); size < 12_000_000 || pretty(deep) != deep || pretty("[1]") != "[\n  1\n]" {
+	if size := indentedSize(deep); size < 12_000_000 || Pretty(deep) != deep || Pretty("[1]") != "[\n  1\n]" {
 		t.Errorf("estimated %d bytes", size)
 	}
 }

@@ -1,0 +1,179 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/schema/format"
+)
+
+const (
+	registryURLEnv = "OTTLA_REGISTRY_URL"
+	schemaTimeout  = 30 * time.Second
+)
+
+const schemaLong = `Manages the schemas in a schema registry: Ottla's, or another with Confluent's REST interface.
+
+A subject holds the versions of one schema. Serializers name it after the topic, as in orders-key
+and orders-value. A subject in a context is written :.CONTEXT:SUBJECT.
+
+  ottla schema register orders-value order.avsc
+  ottla schema check orders-value order.avsc      before a change is deployed
+  ottla schema list
+  ottla schema show orders-value`
+
+func newSchema(h cli.Host) *cobra.Command {
+	cmd := cli.Group(&cobra.Command{Use: "schema", Short: "Manage the schemas in a registry", Long: schemaLong})
+	cmd.AddCommand(
+		newSchemaList(h), newSchemaShow(h), newSchemaRegister(h), newSchemaCheck(h), newSchemaCompare(h),
+		newSchemaDelete(h), newSchemaSetting(h, compatibilitySetting()), newSchemaSetting(h, modeSetting()),
+	)
+	return cmd
+}
+
+// schemaClient is a client of a schema registry for the commands of `ottla schema`.
+type schemaClient struct{ *rest }
+
+// schemaFlags adds the flags that select a registry to cmd.
+func schemaFlags(cmd *cobra.Command) schemaClient {
+	c := registryClient(cli.Endpoint{URL: os.Getenv(registryURLEnv)})
+	flags := cmd.Flags()
+	// The variable is not the flag's default, because the help would print a password in it.
+	flags.Func(
+		"registry",
+		"`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryURLEnv+")",
+		func(url string) error {
+			c.url = url
+			return nil
+		},
+	)
+	c.commandConfigFlag(cmd)
+	flags.DurationVar(&c.timeout, "timeout", schemaTimeout, "maximum `time` for a request")
+	return schemaClient{c}
+}
+
+// schemaContent is a schema in the form that a registry accepts.
+type schemaContent struct {
+	Type       string             `json:"schemaType,omitempty"` // a registry omits it for Avro
+	Schema     string             `json:"schema"`
+	References []format.Reference `json:"references,omitempty"`
+	Metadata   json.RawMessage    `json:"metadata,omitempty"`
+	RuleSet    json.RawMessage    `json:"ruleSet,omitempty"`
+}
+
+func (s schemaContent) schemaType() string { return cmp.Or(s.Type, format.TypeAvro) }
+
+// schemaVersion is a registered version of a subject.
+type schemaVersion struct {
+	Subject string `json:"subject"`
+	Version int    `json:"version"`
+	ID      int    `json:"id"`
+	schemaContent
+}
+
+// versionNumber is the number of a version, or latestVersion. It is also the value of a flag, which is 0 if unset.
+type versionNumber int
+
+// latestVersion has the value that registries accept for "latest" in a reference.
+const latestVersion versionNumber = -1
+
+func (v *versionNumber) Set(text string) error {
+	if text == "latest" {
+		*v = latestVersion
+		return nil
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	if err != nil || n < 1 {
+		return errors.New("expected a number from 1, or latest")
+	}
+	*v = versionNumber(n)
+	return nil
+}
+
+func (v *versionNumber) String() string {
+	if *v == latestVersion {
+		return "latest"
+	}
+	return strconv.Itoa(int(*v))
+}
+
+func (*versionNumber) Type() string { return "version" }
+
+// subjectArguments is cli.Arguments for a command that starts with a subject. An empty argument, as from an unset
+// variable, would address another resource, such as the settings of the whole registry.
+func subjectArguments(least, most int) cobra.PositionalArgs {
+	return cobra.MatchAll(cli.Arguments(least, most), func(_ *cobra.Command, args []string) error {
+		for i, arg := range args {
+			if arg == "" {
+				return cli.UsageErrorf("argument %d is empty", i+1)
+			}
+		}
+		return nil
+	})
+}
+
+func subjectPath(subject string) string { return "/subjects/" + url.PathEscape(subject) }
+
+func versionPath(subject string, v versionNumber) string {
+	return subjectPath(subject) + "/versions/" + v.String()
+}
+
+// notFoundError is a response with the status 404.
+type notFoundError struct{ error }
+
+func isNotFound(err error) bool { return errors.As(err, new(notFoundError)) }
+
+// call is rest.do for a caller that only needs to recognize what is not found.
+func (c schemaClient) call(ctx context.Context, method, path string, body, result any) error {
+	r, err := c.do(ctx, method, path, body, result)
+	if r.status == http.StatusNotFound {
+		return notFoundError{err}
+	}
+	return err
+}
+
+func (c schemaClient) get(ctx context.Context, path string, result any) error {
+	return c.call(ctx, http.MethodGet, path, nil, result)
+}
+
+// deletedQuery returns the query of a URL that includes what is soft-deleted, or does not.
+func deletedQuery(deleted bool) string { return fmt.Sprintf("?deleted=%t", deleted) }
+
+func (c schemaClient) version(
+	ctx context.Context, subject string, v versionNumber, deleted bool,
+) (found schemaVersion, err error) {
+	err = c.get(ctx, versionPath(subject, v)+deletedQuery(deleted), &found)
+	return found, err
+}
+
+// versionNumbers returns the versions of a subject in ascending order.
+func (c schemaClient) versionNumbers(
+	ctx context.Context, subject string, deleted bool,
+) (numbers []versionNumber, err error) {
+	err = c.get(ctx, subjectPath(subject)+"/versions"+deletedQuery(deleted), &numbers)
+	return numbers, err
+}
+
+// liveAndAll returns the versions of a subject without and with those that are soft-deleted.
+func (c schemaClient) liveAndAll(ctx context.Context, subject string) (live, all []versionNumber, err error) {
+	all, err = c.versionNumbers(ctx, subject, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	live, err = c.versionNumbers(ctx, subject, false)
+	if isNotFound(err) { // all of them are deleted
+		return nil, all, nil
+	}
+	return live, all, err
+}

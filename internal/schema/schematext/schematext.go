@@ -1,0 +1,62 @@
+// Package schematext presents the schemas of a registry to people: it indents them, compares two of them line by
+// line, and extracts the reasons from a registry's messages on compatibility. The console and `ottla schema`
+// share it. It parses no schema language, so it also works for a schema that is invalid.
+package schematext
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+)
+
+// maxPrettyBytes limits the indented text of a schema, which deep nesting can make huge.
+const maxPrettyBytes = 4 << 20
+
+// Pretty returns a schema with one member on each line, if it is JSON.
+func Pretty(schema string) string {
+	var out bytes.Buffer
+	if indentedSize(schema) > maxPrettyBytes || json.Indent(&out, []byte(schema), "", "  ") != nil {
+		return strings.TrimSpace(schema)
+	}
+	return strings.TrimSpace(out.String())
+}
+
+// indentedSize estimates the size of indented JSON, which is up to its size times its depth.
+func indentedSize(text string) int {
+	size := len(text)
+	depth := 0
+	quoted := false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			quoted = !quoted
+		case quoted && c == '\\':
+			i++
+		case quoted:
+		case c == '{', c == '[':
+			depth++
+			size += 4 * depth // also the line of its closing bracket
+		case c == '}', c == ']':
+			depth = max(0, depth-1)
+		case c == ',':
+			size += 2 * depth
+		}
+	}
+	return size
+}
+
+// Reasons returns the descriptions in a registry's messages on compatibility, which also repeat the old
+// schema. If there are none, it returns the messages.
+func Reasons(messages []string) []string {
+	var found []string
+	for _, m := range messages {
+		if _, text, ok := strings.Cut(m, "description:"); ok && strings.HasPrefix(m, "{errorType") {
+			text, _, _ = strings.Cut(text, ", additionalInfo:")
+			found = append(found, strings.Trim(text, `'"} `))
+		}
+	}
+	if len(found) == 0 {
+		found = messages
+	}
+	return found
+}
