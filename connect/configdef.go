@@ -47,7 +47,7 @@ type Property struct {
 	// the reason or the alternative. Any value other than the default is an error.
 	Unsupported string
 	// Ignored marks a property that has no effect on the records here, such as the size of a Java
-	// queue. It is accepted without a warning.
+	// queue. It is accepted without a warning. Only its type is checked.
 	Ignored bool
 }
 
@@ -141,8 +141,11 @@ func (p Property) normalize(value string) (string, error) {
 	value = strings.TrimSpace(value)
 	isText := p.Type == "" || p.Type == PropertyString || p.Type == PropertyList || p.Type == PropertyPassword
 	switch {
-	case p.Ignored:
+	case p.Ignored && (isText || value == ""):
 		return value, nil
+	case p.Ignored:
+		// As in Kafka, a value of the wrong type is an error. Ranges do not matter without an effect.
+		p = Property{Type: p.Type}
 	case value == "" && p.Required:
 		return "", fmt.Errorf("missing required configuration %q, which has no default value", p.Name)
 	case value == "" && (!isText || len(p.Values) > 0 && p.Type != PropertyList):

@@ -25,8 +25,8 @@ func spoolDef() connect.ConfigDef {
 			Doc:     "Subdirectories of `input.path` are never removed.",
 		},
 		{Name: "task.partitioner", Ignored: true, Doc: "Files are divided by name."},
-		{Name: "batch.size", Ignored: true, Doc: "Records are passed on as they are read."},
-		{Name: "file.buffer.size.bytes", Ignored: true, Doc: "The buffer has a fixed size."},
+		{Name: "batch.size", Type: connect.PropertyInt, Ignored: true, Doc: "Records are passed on as they are read."},
+		{Name: "file.buffer.size.bytes", Type: connect.PropertyInt, Ignored: true, Doc: "The buffer has a fixed size."},
 	}...))
 }
 

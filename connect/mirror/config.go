@@ -191,7 +191,12 @@ func mirroringProperties() connect.ConfigDef {
 			Values:  []string{source, target},
 			Doc:     "The cluster that has the offset-syncs topic.",
 		},
-	), grouped("Other", ignored("consumer.poll.timeout.ms", "The consumer does not poll at an interval.")))
+	), grouped("Other", connect.Property{
+		Name:    "consumer.poll.timeout.ms",
+		Type:    connect.PropertyLong,
+		Ignored: true,
+		Doc:     "The consumer does not poll at an interval.",
+	}))
 }
 
 func sourceProperties() connect.ConfigDef {
@@ -270,6 +275,7 @@ func withSiblings(def connect.ConfigDef) connect.ConfigDef {
 			def = append(def, connect.Property{
 				Name:    p.Name,
 				Aliases: p.Aliases,
+				Type:    p.Type,
 				Ignored: true,
 				Group:   "Other",
 				Doc:     "A property of another MirrorMaker connector.",

@@ -28,17 +28,19 @@ func properties() connect.ConfigDef {
 	common := slices.DeleteFunc(cdc.Properties(), func(p connect.Property) bool {
 		return slices.ContainsFunc(own, func(o connect.Property) bool { return o.Name == p.Name })
 	})
-	return slices.Concat(own, common, cdc.Group("Not supported", unsupportedProperties()), cdc.Ignored(
-		"connect.keep.alive",
+	integers := cdc.IgnoredIntegers(
 		"connect.keep.alive.max.reconnect.attempts",
-		"use.nongraceful.disconnect",
 		"binlog.net.read.timeout",
 		"min.row.count.to.stream.results",
+		"database.server.id.offset",
+	)
+	return slices.Concat(own, common, cdc.Group("Not supported", unsupportedProperties()), integers, cdc.Ignored(
+		"connect.keep.alive",
+		"use.nongraceful.disconnect",
 		"database.jdbc.driver",
 		"database.connectionTimeZone",
 		"database.serverTimezone",
 		"database.allowPublicKeyRetrieval",
-		"database.server.id.offset",
 		"driver.connectionTimeZone",
 		"driver.allowPublicKeyRetrieval",
 		"ddl.parser.type",

@@ -26,7 +26,8 @@ func properties() connect.ConfigDef {
 		signals,
 		common,
 		cdc.Group("Not supported", unsupportedProperties()),
-		cdc.Ignored("database.tcpKeepAlive", "lsn.flush.timeout.ms", "lsn.flush.timeout.action", "schema.refresh.mode",
+		cdc.IgnoredIntegers("lsn.flush.timeout.ms"),
+		cdc.Ignored("database.tcpKeepAlive", "lsn.flush.timeout.action", "schema.refresh.mode",
 			"snapshot.isolation.mode", "read.only", "database.include.list", "database.exclude.list"),
 	))
 }

@@ -51,6 +51,12 @@ func ignored(name, doc string) connect.Property {
 	return connect.Property{Name: name, Ignored: true, Doc: doc}
 }
 
+func ignoredInteger(name, doc string) connect.Property {
+	p := ignored(name, doc)
+	p.Type = connect.PropertyLong
+	return p
+}
+
 func group(name string, def connect.ConfigDef) connect.ConfigDef {
 	for i := range def {
 		def[i].Group = name
@@ -124,10 +130,10 @@ func bucketConfig() connect.ConfigDef {
 		),
 		ignored("s3.send.digest", "Every upload has a `Content-MD5` header."),
 		ignored("s3.http.send.expect.continue", "Requests have no `Expect` header."),
-		ignored("max.files.scan.limit", "An object's metadata shows where the next one starts."),
-		ignored("retry.backoff.ms", "The worker restarts a failed task with its own back-off."),
-		ignored("shutdown.timeout.ms", "The worker's `task.shutdown.graceful.timeout.ms` applies."),
-		ignored("max.write.duration.ms", "The worker limits the size of each batch."),
+		ignoredInteger("max.files.scan.limit", "An object's metadata shows where the next one starts."),
+		ignoredInteger("retry.backoff.ms", "The worker restarts a failed task with its own back-off."),
+		ignoredInteger("shutdown.timeout.ms", "The worker's `task.shutdown.graceful.timeout.ms` applies."),
+		ignoredInteger("max.write.duration.ms", "The worker limits the size of each batch."),
 	}
 }
 

@@ -45,6 +45,12 @@ func ignored(name, doc string) connect.Property {
 	return connect.Property{Name: name, Doc: doc, Ignored: true}
 }
 
+func ignoredInteger(name, doc string) connect.Property {
+	p := ignored(name, doc)
+	p.Type = connect.PropertyLong
+	return p
+}
+
 func plugin(
 	class, doc, schemaType string, own connect.ConfigDef, newCodec func(connect.Config) codec.Codec,
 ) connect.Plugin[connect.Converter] {
@@ -234,10 +240,10 @@ func commonConfig() connect.ConfigDef {
 		unsupported("key.schema.id.serializer", prefix, "Where the schema ID of a key is written."),
 		unsupported("value.schema.id.serializer", prefix, "Where the schema ID of a value is written."),
 		ignored("schemas.enable", "A property of JsonConverter."),
-		ignored("schemas.cache.config", "The size of the cache, which is bounded in bytes."),
-		ignored("schemas.cache.size", "The size of the cache, which is bounded in bytes."),
-		ignored("max.schemas.per.subject", "The size of the cache, which is bounded in bytes."),
-		ignored("http.connect.timeout.ms", "Connecting counts toward `http.read.timeout.ms`."),
-		ignored("max.retries", "The worker retries."),
+		ignoredInteger("schemas.cache.config", "The size of the cache, which is bounded in bytes."),
+		ignoredInteger("schemas.cache.size", "The size of the cache, which is bounded in bytes."),
+		ignoredInteger("max.schemas.per.subject", "The size of the cache, which is bounded in bytes."),
+		ignoredInteger("http.connect.timeout.ms", "Connecting counts toward `http.read.timeout.ms`."),
+		ignoredInteger("max.retries", "The worker retries."),
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -43,6 +45,20 @@ func TestQueriesAndTheirLimits(t *testing.T) {
 	if !strings.HasPrefix(export, "id,formula,n,sign\n9007199254740993,'=1,,-1\n") ||
 		strings.Count(export, "\n") != 10_001 {
 		t.Errorf("the export has %d lines: %.100s", strings.Count(export, "\n"), export)
+	}
+}
+
+func TestBothExportsGuardAFormulaAfterASemicolon(t *testing.T) {
+	s := newShop(t)
+	s.must(s.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("x;=1+1;y")}).FirstErr())
+	for _, export := range []string{
+		s.Get("/topics/orders/export?as=csv").HTML,
+		s.Post("/sql/export", "q", "SELECT _value FROM orders").HTML,
+		s.Post("/sql/export", "q", "SELECT * FROM orders").HTML, // * shows plain text
+	} {
+		if !strings.Contains(export, `"x;'=1+1;y"`) {
+			t.Errorf("the formula is not guarded: %s", export)
+		}
 	}
 }
 

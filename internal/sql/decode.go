@@ -16,15 +16,17 @@ import (
 // decoder turns records into the rows of a scan. Each goroutine has its own. Text in the rows is a
 // view of the records, and the rows are reused by the next call.
 type decoder struct {
-	layout   []*column
-	fields   []fieldSlot
-	others   []int // the indexes of the pseudo-columns and the whole record
-	parses   bool  // false if the query only wants the value as text
-	payloads *decode.Decoder
-	legacy   bool          // see scan.decodes
-	nested   bool          // KindsHeader must be applied to the whole record, because the query reads * or members
-	upserts  bool          // a tombstone deletes a row, and is no fault
-	table    *tableDecoder // nil unless the scan is that of a declared table with a key
+	layout    []*column
+	fields    []fieldSlot
+	others    []int // the indexes of the pseudo-columns and the whole record
+	parses    bool  // the query reads fields or *
+	decodes   bool  // the query reads the value in any form
+	showsText bool  // see Options.ShowText
+	payloads  *decode.Decoder
+	legacy    bool          // see scan.decodes
+	nested    bool          // KindsHeader must be applied to the whole record, because the query reads * or members
+	upserts   bool          // a tombstone deletes a row, and is no fault
+	table     *tableDecoder // nil unless the scan is that of a declared table with a key
 
 	records []*kgo.Record // of the batch
 	values  []value.Value
@@ -99,10 +101,10 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 			d.others = append(d.others, i)
 		}
 	}
-	// A query without fields, such as count(*), still validates the records, to report those that are not
-	// objects. Only one that reads them as _value does not.
-	d.parses = slices.ContainsFunc(layout, (*column).isField) ||
-		!slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
+	// A query that reads no field, such as count(*), has no reason to warn about the format of the values.
+	d.parses = slices.ContainsFunc(layout, (*column).isField)
+	d.decodes = d.parses || slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
+	d.showsText = s.showsText
 	return d
 }
 
@@ -173,7 +175,7 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	if ok { // the call would copy the large payload twice
 		p.Format = decode.Plain
 		p.Text = view(r.Value)
-	} else {
+	} else if d.decodes {
 		p, ok = d.value(r)
 	}
 	isObject := false
@@ -199,6 +201,8 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 
 	for _, i := range d.others {
 		switch name := d.layout[i].pseudo; {
+		case name == "" && !isObject && d.showsText:
+			row[i] = d.pseudoValue(TextColumn, r, &p)
 		case name != "" || !isObject:
 			row[i] = d.pseudoValue(name, r, &p)
 		case restored.IsNull():

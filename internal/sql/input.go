@@ -206,6 +206,9 @@ func (in *input) badRecordWarning(kind int) string {
 	if b.count == 0 {
 		return ""
 	}
+	if d := in.decoders[0]; kind == notObject && d.showsText && len(d.fields) == 0 && b.count >= in.records {
+		return "" // the topic has only text, and * shows it
+	}
 	if kind == viewChange {
 		return fmt.Sprintf(
 			"topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
@@ -227,6 +230,9 @@ func (in *input) badRecordWarning(kind int) string {
 		in.topic, human.Count(b.count, "record has", "records have"), what, lost, b.partition, b.offset)
 	if b.cause != nil {
 		text += ": " + syntax.Printable(b.cause.Error())
+	}
+	if kind == notObject {
+		text += "; _value has the text"
 	}
 	return text
 }

@@ -32,6 +32,10 @@ type Options struct {
 	Params     []value.Value
 	ParamTypes []value.Type
 
+	// ShowText is for results that people read. If a SELECT from one topic has only *, that column then holds the
+	// text of a value that is not a JSON object, instead of NULL. It is shown as TextColumn.
+	ShowText bool
+
 	// Catalog may be nil, and the system catalogs then show no tables.
 	Catalog Catalog
 	Session Session
@@ -54,10 +58,13 @@ type Options struct {
 	Progress func(Status)
 }
 
+// TextColumn is the name of the column that Options.ShowText adds.
+const TextColumn = "_value"
+
 // Column is a column of a result.
 type Column struct {
 	Name string
-	// Star means that the value is an object or NULL, whose members are the actual columns.
+	// Star means that the value is an object or NULL, whose members are the actual columns. See also ShowText.
 	Star bool
 	// Type is unknown if it depends on fields without a schema.
 	Type value.Type
@@ -154,6 +161,10 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 	if b.err != nil {
 		q.Close()
 		return nil, b.err
+	}
+	onlyStar := len(q.Columns) == 1 && q.Columns[0].Star
+	if o.ShowText && onlyStar && len(q.scans) == 1 && s.Kind == syntax.SelectStatement {
+		q.scans[0].showsText = true
 	}
 	return q, nil
 }

@@ -29,6 +29,7 @@ type scan struct {
 	// nestedKinds means that the query reads and writes the kinds of the values in objects and in *.
 	nestedKinds bool
 	table       *rowFormat // of a declared table with a key; otherwise nil
+	showsText   bool       // see Options.ShowText
 	reader      Reader
 }
 

@@ -25,6 +25,8 @@ func StateOf(err error) sqlstate.Code {
 		return sqlstate.QueryCanceled
 	case errors.Is(err, syscall.ENOSPC):
 		return sqlstate.DiskFull
+	case errors.As(err, new(*BatchTooLargeError)):
+		return sqlstate.ProgramLimitExceeded
 	case errors.As(err, &kafkaErr):
 		return kafkaState(kafkaErr)
 	case errors.As(err, &networkErr):

@@ -6,13 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-const (
-	// maxTitleRows is the maximum number of rows that may precede an automatically detected CSV
-	// header.
-	maxTitleRows = 20
-	// dialectRows is the number of rows that are examined to detect the CSV separator.
-	dialectRows = 200
-)
+// maxTitleRows is the maximum number of rows that may precede an automatically detected CSV header.
+const maxTitleRows = 20
 
 // sepLine returns the separator declared by a line such as "sep=;", which Excel accepts as the
 // first line of a CSV file.
@@ -47,40 +42,6 @@ func splitAll(raw []rawRow, sep string, keepSpaces bool) (rows []row, first erro
 		}
 	}
 	return rows, first
-}
-
-// detectSeparator returns the CSV separator that splits the most rows into the same number of cells
-// and yields a table with a header. A comma is preferred if it splits all rows into the same number
-// of cells.
-func detectSeparator(raw []rawRow) string {
-	raw = raw[:min(len(raw), dialectRows)]
-	best := ","
-	bestRows := 0
-	bestCells := 0
-	for _, r := range separators {
-		rows, err := splitAll(raw, string(r), false)
-		if len(rows) == 0 {
-			continue
-		}
-		rows = rows[findHeader(rows):]
-		cells := len(rows[0].cells)
-		alike := 0
-		for _, r := range rows {
-			if len(r.cells) == cells {
-				alike++
-			}
-		}
-		switch {
-		case cells < 2:
-		case r == ',' && err == nil && alike == len(rows) && alike > 1 && rows[0].line == raw[0].line:
-			return ","
-		case alike > bestRows, alike == bestRows && cells > bestCells:
-			best = string(r)
-			bestRows = alike
-			bestCells = cells
-		}
-	}
-	return best
 }
 
 // isPadded reports whether a row has a space at every separator, as in "id, name".

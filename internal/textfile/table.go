@@ -197,7 +197,11 @@ func (t *Table) start() error {
 		return problem(raw[0].line, NoRemedy, "is a Markdown code fence: remove it, and the one at the end")
 	}
 	if t.sep == "" {
-		t.setSeparator(detectSeparator(raw))
+		sep, err := detectSeparator(raw, len(t.opts.Names))
+		if err != nil {
+			return err
+		}
+		t.setSeparator(sep)
 	}
 	if t.opts.Names != nil {
 		return t.startWithNames(raw)

@@ -21,21 +21,20 @@ func Properties() connect.ConfigDef {
 		Group("Tables and columns", filterProperties()),
 		Group("Types", typeProperties()),
 		Group("Not supported", unsupportedProperties()),
-		Ignored(
-			"max.queue.size",
-			"max.queue.size.in.bytes", "max.batch.size",
+		IgnoredIntegers(
+			"max.queue.size", "max.queue.size.in.bytes", "max.batch.size",
 			"poll.interval.ms", "poll.dispatch.interval.ms",
+			"retriable.restart.connector.wait.ms", "errors.max.retries",
+			"snapshot.fetch.size", "query.fetch.size", "snapshot.max.threads",
+			"signal.poll.interval.ms", "topic.cache.size",
+			"connection.validation.timeout.ms", "executor.shutdown.timeout.ms"),
+		Ignored(
 			"queue.provider.type",
-			"retriable.restart.connector.wait.ms", "errors.max.retries", "snapshot.fetch.size",
-			"query.fetch.size", "snapshot.max.threads",
 			"snapshot.max.threads.multiplier", "legacy.snapshot.max.threads",
 			"snapshot.tables.order.by.row.count", "incremental.snapshot.*",
-			"signal.poll.interval.ms",
 			"signal.emit.*", "signal.kafka.*", "signal.consumer.*",
 			"notification.sink.topic.name", "notification.http.*",
-			"custom.metric.tags", "custom.sanitize.pattern",
-			"topic.cache.size",
-			"connection.validation.timeout.ms", "executor.shutdown.timeout.ms", "statistics.metrics.enabled",
+			"custom.metric.tags", "custom.sanitize.pattern", "statistics.metrics.enabled",
 			"openlineage.integration.*", "guardrail.collections.*",
 			"include.schema.changes", "table.ignore.builtin",
 			"snapshot.mode.custom.name", "snapshot.locking.mode.custom.name",
@@ -48,6 +47,15 @@ func Properties() connect.ConfigDef {
 func Group(name string, def connect.ConfigDef) connect.ConfigDef {
 	for i := range def {
 		def[i].Group = name
+	}
+	return def
+}
+
+// IgnoredIntegers is Ignored for properties whose values must be integers.
+func IgnoredIntegers(names ...string) connect.ConfigDef {
+	def := Ignored(names...)
+	for i := range def {
+		def[i].Type = connect.PropertyLong
 	}
 	return def
 }

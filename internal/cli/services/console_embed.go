@@ -28,8 +28,9 @@ import (
 
 // nodeConsole is the web console on a node's HTTP listener. Its methods are safe to call on nil.
 type nodeConsole struct {
-	server       *web.Server
+	server       *web.Server // nil if the console is off
 	url, warning string
+	off          error // why it is off, if the startup summary must say so
 }
 
 // embedConsole serves the console, or else a message at / that says why it is off. That is an error
@@ -48,7 +49,10 @@ func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
 		return nil, fmt.Errorf("%s: %w", config.OttlaConsoleEnable, off)
 	} else if off != nil {
 		n.Running.ServeConsole(consoleOff(off), nil)
-		return nil, nil //nolint:nilnil // no console is a valid result
+		if mode == "false" || !s.IsBroker() { // the user expects no console
+			off = nil
+		}
+		return &nodeConsole{off: off}, nil
 	}
 	if cfg.Direct = mode != "true"; cfg.Direct && cfg.Login == nil {
 		cfg.Hosts = configuredHosts(s) // the machine's other names reach a loopback address only through a proxy
@@ -66,7 +70,7 @@ func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
 func whyConsoleOff(s *config.Config, at netip.AddrPort) error {
 	switch mode := s.String(config.OttlaConsoleEnable); {
 	case !at.IsValid():
-		return errors.New("ottla.http.listener is not set")
+		return errors.New("ottla.http.listener is not set. To turn it on, set ottla.http.listener=127.0.0.1:8080")
 	case mode == "false":
 		return errors.New("ottla.console.enable is false")
 	case !s.IsBroker():
@@ -322,8 +326,12 @@ func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional b
 }
 
 func (c *nodeConsole) printAddress(w io.Writer) {
-	if c != nil {
+	switch {
+	case c == nil:
+	case c.server != nil:
 		fmt.Fprintf(w, "  console     %s\n", c.url)
+	case c.off != nil:
+		fmt.Fprintf(w, "  console     off: %v\n", c.off)
 	}
 }
 
@@ -334,7 +342,7 @@ func (c *nodeConsole) printWarning(w io.Writer) {
 }
 
 func (c *nodeConsole) close() {
-	if c != nil {
+	if c != nil && c.server != nil {
 		c.server.Close()
 	}
 }

@@ -381,6 +381,22 @@ func TestConsoleWithoutLogin(t *testing.T) {
 		Has("it requires login")
 }
 
+func TestTheSummarySaysHowToTurnTheConsoleOn(t *testing.T) {
+	for _, c := range []struct {
+		properties map[string]string
+		want       string
+	}{
+		{map[string]string{"ottla.http.listener": ""}, "console     off: ottla.http.listener is not set. To turn"},
+		{map[string]string{"ottla.console.enable": "false"}, ""},
+	} {
+		var summary strings.Builder
+		startConsoleNode(t, c.properties).console.printAddress(&summary)
+		if got := summary.String(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("with %v the summary has %q", c.properties, got)
+		}
+	}
+}
+
 func TestConsoleIsOptInOffLoopback(t *testing.T) {
 	s, _, err := config.Load(config.Default())
 	noError(t, err)

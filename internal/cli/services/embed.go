@@ -18,7 +18,7 @@ import (
 // embedded are the servers inside a node.
 type embedded struct {
 	servers []*server
-	console *nodeConsole // nil without an HTTP listener
+	console *nodeConsole // nil until the servers have started
 }
 
 // Embed starts the services that a node's properties enable. They are ordinary clients of the node.

@@ -116,6 +116,12 @@ func (c *columns) spread(cells, row value.Row) (value.Row, error) {
 				}
 				cells[index] = it.Value()
 			}
+		} else if !v.IsNull() {
+			index := c.field(i, sql.TextColumn)
+			if index == len(cells) {
+				cells = append(cells, value.Value{})
+			}
+			cells[index] = v
 		}
 	}
 	return cells, nil

@@ -4,11 +4,10 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
-	"regexp"
-	"strings"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/csvrow"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
@@ -19,17 +18,20 @@ const spoolMemory = 16 << 20
 // the last row, so those rows are held until then.
 type csv struct {
 	*columns
-	out      *bufio.Writer
-	terminal bool
-	spool    engine.Store // nil without *
-	rows     uint64
-	places   []int // nil until the header is printed
-	cells    value.Row
-	buf      []byte
+	out    *bufio.Writer
+	escape func(string) string // nil unless the output is a terminal
+	spool  engine.Store        // nil without *
+	rows   uint64
+	places []int // nil until the header is printed
+	cells  value.Row
+	buf    []byte
 }
 
 func newCSV(ctx context.Context, columns *columns, out *bufio.Writer, terminal bool) *csv {
-	c := &csv{columns: columns, out: out, terminal: terminal}
+	c := &csv{columns: columns, out: out}
+	if terminal {
+		c.escape = output.Escape
+	}
 	if columns.stars > 0 {
 		c.spool = engine.NewScratch(engine.NewBudget(spoolMemory), tempFile, ctx.Err).Open()
 	}
@@ -60,9 +62,7 @@ func (c *csv) header() {
 	for i, h := range c.all {
 		names[i] = value.String(h.name)
 	}
-	if len(names) > 0 {
-		_ = c.line(names) // the next write or flush returns the error too
-	}
+	_ = c.line(names) // the next write or flush returns the error too
 }
 
 func (c *csv) end(complete bool) error {
@@ -88,48 +88,21 @@ func (c *csv) end(complete bool) error {
 }
 
 func (c *csv) line(cells value.Row) error {
+	if len(c.places) == 0 { // * has found no field, and empty lines would not be rows
+		return nil
+	}
 	c.buf = c.buf[:0]
 	for n, i := range c.places {
 		if n > 0 {
 			c.buf = append(c.buf, ',')
 		}
-		c.buf = c.appendField(c.buf, cells[i], c.all[i].name == "_op")
+		if v := cells[i]; c.all[i].name == "_op" && (v.S == "+" || v.S == "-") {
+			c.buf = append(c.buf, v.S...) // a sign by itself is no formula
+		} else {
+			c.buf = csvrow.AppendField(c.buf, v, c.escape)
+		}
 	}
 	c.buf = append(c.buf, '\n')
 	_, err := c.out.Write(c.buf)
 	return err
-}
-
-// innerFormula matches where a formula would start for a spreadsheet whose separator is not the comma,
-// and which therefore ignores the quotes.
-var innerFormula = regexp.MustCompile(`([;\t\r\n])([ "]*[=+@-])`)
-
-// appendField appends nothing for NULL, and quotes for empty text. Text that a spreadsheet would
-// take for a formula gets a leading apostrophe; a sign by itself in the column _op is not one.
-func (c *csv) appendField(dst []byte, v value.Value, isOp bool) []byte {
-	switch {
-	case v.IsNull():
-		return dst
-	case v.IsNumber():
-		return value.AppendText(dst, v)
-	}
-	text := v.S
-	if v.Kind != value.Text {
-		text = string(value.AppendText(nil, v))
-	}
-	start := strings.TrimLeft(text, " ")
-	if start != "" && strings.IndexByte("=+-@\t\r\n", start[0]) >= 0 && (!isOp || len(text) > 1) {
-		text = "'" + text
-	}
-	if strings.ContainsAny(text, ";\t\r\n") {
-		text = innerFormula.ReplaceAllString(text, "$1'$2")
-	}
-	if c.terminal {
-		text = output.Escape(text)
-	}
-	// Some spreadsheets also split at a semicolon or a tab.
-	if text != "" && !strings.ContainsAny(text, ",\"\r\n;\t") && strings.TrimSpace(text) == text {
-		return append(dst, text...)
-	}
-	return append(append(append(dst, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
 }

@@ -96,6 +96,7 @@ func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.O
 	err := f(ctx, sql.Options{
 		Registry:    c.registryDecoder(ctx, fail),
 		Strict:      c.strict,
+		ShowText:    c.format == textFormat,
 		Follow:      c.follow,
 		Grace:       c.grace,
 		Idle:        c.idle,

@@ -158,6 +158,14 @@ func (*tabs) pause()         {}
 func (*tabs) end(bool) error { return nil }
 
 func (t *tabs) row(row value.Row) (err error) {
+	if isText := len(row) == 1 && t.stars == 1 && row[0].Kind != value.Object && !row[0].IsNull(); isText {
+		// Scripts count the columns, so plain text gets none of its own. It only replaces an empty line.
+		if len(t.all) == 0 {
+			t.line = appendCell(t.line[:0], row[0])
+			return t.endLine()
+		}
+		row = value.Row{{}}
+	}
 	if t.cells, err = t.spread(t.cells[:0], row); err != nil {
 		return err
 	}
@@ -174,7 +182,11 @@ func (t *tabs) row(row value.Row) (err error) {
 		}
 		t.line = appendCell(t.line, t.cells[i])
 	}
+	return t.endLine()
+}
+
+func (t *tabs) endLine() error {
 	t.line = append(t.line, '\n')
-	_, err = t.out.Write(t.line)
+	_, err := t.out.Write(t.line)
 	return err
 }

@@ -1,14 +1,13 @@
 package query
 
 import (
-	"encoding/csv"
 	"errors"
 	"net/http"
 	"time"
 
-	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/csvrow"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -38,24 +37,10 @@ func (s *slots) export(w http.ResponseWriter, r *web.Request) error {
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	w.Header().Set("Content-Disposition", `attachment; filename="result.csv"`)
 	names, rows := all.view()
-	out := csv.NewWriter(w)
-	line := make([]string, len(names))
-	defer out.Flush()
-	for i, name := range names {
-		line[i] = ui.SpreadsheetSafe(name)
+	text := csvrow.AppendTexts(nil, names)
+	for _, row := range rows {
+		text = csvrow.AppendRow(text, row)
 	}
-	_ = out.Write(line) // fails only if the browser has disconnected
-	for _, r := range rows {
-		for i, v := range r {
-			line[i] = ""
-			if !v.IsNull() {
-				line[i] = text(v)
-			}
-			if !v.IsNumber() {
-				line[i] = ui.SpreadsheetSafe(line[i])
-			}
-		}
-		_ = out.Write(line)
-	}
+	_, _ = w.Write(text) // fails only if the browser has disconnected
 	return nil
 }

@@ -194,6 +194,8 @@ func (r *result) spread(values value.Row) (next row, _ error) {
 				name := it.Name()
 				set(heading{i, name[:min(len(name), maxCellBytes)]}, it.Value())
 			}
+		} else if !v.IsNull() {
+			set(heading{i, sql.TextColumn}, v)
 		}
 	}
 	if len(r.headings) > maxColumns {

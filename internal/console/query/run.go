@@ -170,6 +170,9 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 		return "", fmt.Errorf("timeout: the console has ended the statement after %s; `ottla sql` has no limit: %w",
 			ui.Duration(time.Since(e.started)), err)
 	}
+	if errors.As(err, new(*sql.BatchTooLargeError)) {
+		return "", fmt.Errorf("%w; the console reads at most %d MiB, so use `ottla sql`", err, web.MaxBatchBytes>>20)
+	}
 	return done, err
 }
 
@@ -243,6 +246,7 @@ func (e *execution) options(ctx context.Context) sql.Options {
 	return sql.Options{
 		Registry: e.decoder(ctx),
 		Now:      e.started,
+		ShowText: true,
 		Follow:   e.live,
 		Grace:    time.Second,
 		Idle:     10 * time.Second,

@@ -2,7 +2,6 @@ package topics
 
 import (
 	"bufio"
-	"encoding/csv"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -15,9 +14,9 @@ import (
 
 	"ottla.dev/ottla/internal/console/browse"
 	"ottla.dev/ottla/internal/console/payload"
-	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/sql/csvrow"
 )
 
 // export downloads the records that match a query, oldest first and without aborted ones, so that
@@ -93,12 +92,9 @@ func (q *query) writeAll(reader *browse.Reader, write func(*browse.Record, *payl
 }
 
 func (q *query) csvWriter(out *bufio.Writer) func(*browse.Record, *payload.Message) error {
-	table := csv.NewWriter(out) // it uses out as its buffer
 	line := func(cells ...string) error {
-		for i := range cells {
-			cells[i] = ui.SpreadsheetSafe(cells[i])
-		}
-		return table.Write(cells)
+		_, err := out.Write(csvrow.AppendTexts(out.AvailableBuffer(), cells))
+		return err
 	}
 	titles := append([]string{"partition", "offset", "timestamp", "key", "value", "headers"}, q.columns...)
 	_ = line(titles...) // an error recurs at the flush

@@ -234,5 +234,7 @@ func TestDecompressionIsLimited(t *testing.T) {
 	}
 	b = consoletest.New(t, bootstrap, web.Config{Options: []kgo.Opt{kgo.MaxDecompressBatchBytes(500_000)}})
 	b.Get("/topics/orders").Has("batch too large")
-	b.Post("/sql/run", "q", "SELECT * FROM orders").Has("MaxDecompressBatchBytes")
+	b.Post("/sql/run", "q", "SELECT * FROM orders").
+		Has("batch too large", "the console reads at most", "ottla sql").
+		Lacks("MaxDecompress", "SetOffsets", "lost offsets")
 }

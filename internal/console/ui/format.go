@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"ottla.dev/ottla/internal/human"
 )
@@ -104,19 +103,4 @@ func Shell(args ...string) string {
 		words = append(words, human.ShellWord(arg))
 	}
 	return strings.Join(words, " ")
-}
-
-// SpreadsheetSafe returns a CSV cell that a spreadsheet does not evaluate as a formula.
-func SpreadsheetSafe(cell string) string {
-	start := strings.TrimLeft(cell, " \t\r\n")
-	number := strings.HasPrefix(cell, "-") && len(cell) > 1 && strings.Trim(cell[1:], "0123456789.") == ""
-	if start == "" || number {
-		return cell
-	}
-	// Some spreadsheets also accept the full-width signs, or skip white space before a formula.
-	first, _ := utf8.DecodeRuneInString(start)
-	if strings.ContainsRune("=+-@＝＋－＠", first) || strings.ContainsAny(cell[:1], "\t\r\n") {
-		return "'" + cell
-	}
-	return cell
 }

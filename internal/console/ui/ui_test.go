@@ -23,11 +23,6 @@ func TestFormats(t *testing.T) {
 		{Path("groups", "..", "a/b", "~"), "/groups/~../a%2Fb/~~"},
 		{Shell("a b", "it's", "$x", "a-1"), `ottla 'a b' 'it'\''s' '$x' a-1`},
 		{Shell("\x03id\n'", "\xff"), `ottla $'\003id\012\047' $'\377'`},
-		{SpreadsheetSafe("=1+1"), "'=1+1"},
-		{SpreadsheetSafe(" @x"), "' @x"},
-		{SpreadsheetSafe("-1+2"), "'-1+2"},
-		{SpreadsheetSafe("-1.5"), "-1.5"},
-		{SpreadsheetSafe(""), ""},
 	} {
 		if c[0] != c[1] {
 			t.Errorf("got %s, want %s", c[0], c[1])

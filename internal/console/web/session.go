@@ -15,10 +15,11 @@ import (
 	"ottla.dev/ottla/internal/admin"
 )
 
-const (
-	maxResponseBytes = 256 << 20 // the largest response of a broker that a client reads
-	maxBatchBytes    = 32 << 20  // the largest batch that a client decompresses; the process may be a broker
-)
+// maxResponseBytes is the largest response of a broker that a client reads.
+const maxResponseBytes = 256 << 20
+
+// MaxBatchBytes is the largest batch that a client decompresses. It is low because the process may be a broker.
+const MaxBatchBytes = 32 << 20
 
 // session is a user's login. Without Login, all requests share one session.
 type session struct {
@@ -75,7 +76,7 @@ func newSession(ctx context.Context, user string, options []kgo.Opt) *session {
 		kgo.BrokerMaxReadBytes(maxResponseBytes),
 		kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.RetryTimeout(5 * time.Second),
-		kgo.MaxDecompressBatchBytes(maxBatchBytes),
+		kgo.MaxDecompressBatchBytes(MaxBatchBytes),
 	}, options)}
 	n.ctx, n.end = context.WithCancel(ctx)
 	return n

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/sql"
@@ -210,6 +211,8 @@ func (r *reader) warn(format string, args ...any) {
 // explainFailure adds the partition and the remedy to an error that ends a query.
 func explainFailure(name string, offset int64, err error) error {
 	switch {
+	case errors.Is(err, kgo.ErrMaxDecompress):
+		return &sql.BatchTooLargeError{Partition: name, Offset: offset}
 	case fetch.IsCorrupt(err):
 		return fmt.Errorf("%s, offset %d: %w\n`ottla doctor` shows the lost offsets and the options", name, offset, err)
 	case errors.As(err, new(*fetch.TruncationError)), errors.Is(err, kerr.OffsetOutOfRange):

@@ -45,8 +45,8 @@ func ConfluentProperties() connect.ConfigDef {
 			Group: group,
 			Doc:   "A driver parameter, as in the URL: for example, `connection.sslmode`.",
 		},
-		{Name: "connection.attempts", Ignored: true, Group: group, Doc: restarts},
-		{Name: "connection.backoff.ms", Ignored: true, Group: group, Doc: restarts},
+		{Name: "connection.attempts", Type: connect.PropertyInt, Ignored: true, Group: group, Doc: restarts},
+		{Name: "connection.backoff.ms", Type: connect.PropertyLong, Ignored: true, Group: group, Doc: restarts},
 		{
 			Name: "dialect.name", Group: group, Doc: "The dialect always follows from the URL.",
 			Values: []string{

@@ -357,25 +357,23 @@ func DebeziumProperties() connect.ConfigDef {
 			Doc:         "A setting of Hibernate that changes the connection.",
 		})
 	}
-	for _, name := range []string{
-		"connection.provider",
-		"connection.pool.min_size",
-		"connection.pool.max_size",
-		"connection.pool.acquire_increment",
-		"connection.pool.timeout",
-		"hibernate.*",
-		"dialect.postgres.unnest.insert.enabled",
-		"dialect.sqlserver.identity.insert",
-		"dialect.starrocks.catalog.name",
-		"keyed.message.batch.mode",
-		"internal.enable.sces",
+	for _, p := range []connect.Property{
+		{Name: "connection.provider"},
+		{Name: "connection.pool.min_size", Type: connect.PropertyInt},
+		{Name: "connection.pool.max_size", Type: connect.PropertyInt},
+		{Name: "connection.pool.acquire_increment", Type: connect.PropertyInt},
+		{Name: "connection.pool.timeout", Type: connect.PropertyLong},
+		{Name: "hibernate.*"},
+		{Name: "dialect.postgres.unnest.insert.enabled"},
+		{Name: "dialect.sqlserver.identity.insert"},
+		{Name: "dialect.starrocks.catalog.name"},
+		{Name: "keyed.message.batch.mode"},
+		{Name: "internal.enable.sces"},
 	} {
-		def = append(def, connect.Property{
-			Name:    name,
-			Ignored: true,
-			Group:   "Without effect",
-			Doc:     "It tunes the Java implementation, or applies to another database.",
-		})
+		p.Ignored = true
+		p.Group = "Without effect"
+		p.Doc = "It tunes the Java implementation, or applies to another database."
+		def = append(def, p)
 	}
 	return def
 }

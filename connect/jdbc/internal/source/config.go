@@ -67,6 +67,7 @@ func tableProperties() connect.ConfigDef {
 		},
 		{
 			Name:    "table.monitoring.startup.polling.limit.ms",
+			Type:    connect.PropertyLong,
 			Ignored: true,
 			Group:   group,
 			Doc:     "The tasks start when the tables have been listed.",
@@ -165,15 +166,16 @@ func modeProperties() connect.ConfigDef {
 			Group:   group,
 			Doc:     "The isolation level of the queries.",
 		},
-		{Name: "query.retry.attempts", Ignored: true, Group: group, Doc: restarts},
+		{Name: "query.retry.attempts", Type: connect.PropertyInt, Ignored: true, Group: group, Doc: restarts},
 		{
 			Name:    "batch.max.rows",
+			Type:    connect.PropertyInt,
 			Ignored: true,
 			Group:   group,
 			Doc:     "Rows are streamed, and the worker limits its buffer in bytes.",
 		},
-		{Name: "max.buffer.size", Ignored: true, Group: group, Doc: "See `batch.max.rows`."},
-		{Name: "poll.linger.ms", Ignored: true, Group: group, Doc: "See `batch.max.rows`."},
+		{Name: "max.buffer.size", Type: connect.PropertyInt, Ignored: true, Group: group, Doc: "See `batch.max.rows`."},
+		{Name: "poll.linger.ms", Type: connect.PropertyLong, Ignored: true, Group: group, Doc: "See `batch.max.rows`."},
 	}
 }
 

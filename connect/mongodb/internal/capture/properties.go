@@ -17,12 +17,14 @@ func Properties() connect.ConfigDef {
 		cdc.Group("Collections and fields", filterProperties()),
 		cdc.Group("Snapshot and stream", streamProperties()),
 		unsupportedProperties(),
-		cdc.Ignored(
-			"mongodb.poll.interval.ms", "mongodb.socket.timeout.ms", "mongodb.members.auto.discover",
-			"mongodb.connection.mode", "mongodb.ssl.keystore.type", "mongodb.ssl.truststore.type",
+		cdc.IgnoredIntegers(
+			"mongodb.poll.interval.ms", "mongodb.socket.timeout.ms",
 			"max.queue.size", "max.queue.size.in.bytes", "max.batch.size", "poll.interval.ms",
 			"snapshot.fetch.size", "snapshot.max.threads", "snapshot.delay.ms", "streaming.delay.ms",
-			"retriable.restart.connector.wait.ms", "errors.max.retries", "topic.cache.size", "topic.transaction",
+			"retriable.restart.connector.wait.ms", "errors.max.retries", "topic.cache.size"),
+		cdc.Ignored(
+			"mongodb.members.auto.discover", "topic.transaction",
+			"mongodb.connection.mode", "mongodb.ssl.keystore.type", "mongodb.ssl.truststore.type",
 			"field.name.adjustment.mode", "incremental.snapshot.*", "custom.metric.tags", "internal.*"),
 	)
 }

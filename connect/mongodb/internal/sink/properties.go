@@ -51,7 +51,8 @@ func topicProperties() connect.ConfigDef {
 				Unsupported: "create the time series collection yourself, and use InsertOneDefaultStrategy and TimestampConverter",
 			},
 		},
-		cdc.Ignored("mongo.errors.log.enable", "max.num.retries", "retries.defer.timeout"),
+		cdc.Ignored("mongo.errors.log.enable"),
+		cdc.IgnoredIntegers("max.num.retries", "retries.defer.timeout"),
 	)
 }
 

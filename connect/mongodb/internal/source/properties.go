@@ -26,9 +26,10 @@ func Properties() connect.ConfigDef {
 		cdc.Group("Start", startProperties()),
 		cdc.Group("Topics", topicProperties()),
 		cdc.Group("Records", recordProperties()),
-		cdc.Ignored(
+		cdc.IgnoredIntegers(
 			copyPrefix+"max.threads", copyPrefix+"queue.size", "copy.existing.max.threads", "copy.existing.queue.size",
-			"poll.max.batch.size", "mongo.errors.log.enable"),
+			"poll.max.batch.size"),
+		cdc.Ignored("mongo.errors.log.enable"),
 	)
 }
 
