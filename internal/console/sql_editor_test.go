@@ -21,6 +21,13 @@ func TestEditorListsTablesAndColumns(t *testing.T) {
 
 	plan := s.Await("/sql/queries/cities", "Watermark", "Late rows").Find(`data-load="(/sql/queries/[^"]+)"`)[0]
 	s.Get(plan).Has("Scan orders")
+
+	_, err := s.Kadm.CreateTopic(t.Context(), 1, 1, nil, "copies")
+	s.must(err)
+	s.Post("/sql/execute", "q", "INSERT INTO copies SELECT city FROM orders", "live", "true").Confirm("")
+	for _, page := range s.Await("/sql/queries", "Insert").Find(`href="(/sql/queries/[^"]+)"`) {
+		s.Get(page + "/plan").Has("Scan orders", "then new ones")
+	}
 }
 
 func TestErrorsHaveTheirPositionInTheEditor(t *testing.T) {

@@ -79,12 +79,14 @@ export default {
     const before = await editorOf(t).boundingBox();
     await t.fill({ Query: `SELECT ${"a_long_name + ".repeat(60)}1,\n`.repeat(10) });
     assert((await editorOf(t).boundingBox()).height > before.height, "the editor does not grow with its text");
-    const [colours, text] = await t.page.locator(".source > :is(textarea, pre)").evaluateAll((all) => all.map((e) => e.scrollHeight));
+    const layers = t.page.locator(".source > :is(textarea, pre)");
+    const [colours, text] = await layers.evaluateAll((all) => all.map((e) => e.scrollHeight));
     assert(Math.abs(text - colours) <= 1, `the text is ${text} px high, and its colours ${colours} px`);
   },
 
   async lateRows(t) {
-    const create = "CREATE MATERIALIZED VIEW warmth WITH (corrections = 0) AS\nSELECT window_end, max(celsius) AS celsius\n" +
+    const create = "CREATE MATERIALIZED VIEW warmth WITH (corrections = 0) AS\n" +
+      "SELECT window_end, max(celsius) AS celsius\n" +
       "FROM TUMBLE(readings, at, INTERVAL '1 minute')\nGROUP BY window_end";
     await t.go(`/sql/execute?q=${encodeURIComponent(create)}`);
     await t.click("Run the statement");

@@ -46,6 +46,11 @@ export default {
     await t.see("GROUP_AUTHORIZATION_FAILED");
 
     await t.go("/sql");
+    const tables = t.page.locator("#sql-relations");
+    await tables.getByText("orders").click();
+    await tables.getByText("bigint").waitFor();
+    assert.doesNotMatch(await t.page.content(), /payments/);
+    assert.match(await (await t.page.request.get("/sql/columns?table=notes")).text(), /does not exist/);
     await t.fill({ Query: "SELECT count(*) FROM orders" });
     await t.click("Run");
     await t.see(/^300$/);

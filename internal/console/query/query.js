@@ -49,5 +49,7 @@ function start(form, output, historyCard) {
 }
 
 // The pages of persistent queries load this script too, and have no editor.
-const [form, output, historyCard] = ["sql-editor", "sql-output", "sql-history"].map((id) => document.getElementById(id));
+const form = document.getElementById("sql-editor");
+const output = document.getElementById("sql-output");
+const historyCard = document.getElementById("sql-history");
 if (form && output && historyCard) start(form, output, historyCard);

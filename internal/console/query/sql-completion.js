@@ -6,7 +6,10 @@ import { isName, nameOf, tokenize } from "./sql-tokens.js";
 /** @typedef {import("./sql-tokens.js").Token} Token */
 /** @typedef {import("./sql-tables.js").Suggestion} Suggestion */
 /** @typedef {import("./sql-tables.js").Relation} Relation */
-/** The text that a suggestion replaces, and the tokens before it. @typedef {{start: number, end: number, prefix: string, before: Token[]}} Place */
+/**
+ * The text that a suggestion replaces, and the tokens before it.
+ * @typedef {{start: number, end: number, prefix: string, before: Token[]}} Place
+ */
 
 const maxSuggestions = 10;
 /** Limits how many topics the server samples for one query. */
@@ -17,7 +20,10 @@ const windowFunctions = ["tumble", "hop", "session"];
 /** @param {Token} token */
 const isCode = (token) => token.kind !== "space" && token.kind !== "comment";
 
-/** Returns the place of the caret, unless no name can be there. @param {Token[]} tokens @param {number} caret @returns {Place | undefined} */
+/**
+ * Returns the place of the caret, unless no name can be there.
+ * @param {Token[]} tokens @param {number} caret @returns {Place | undefined}
+ */
 function placeOf(tokens, caret) {
   const current = tokens.find((token) => token.start < caret && caret <= token.end);
   if (current && ["string", "comment", "number"].includes(current.kind)) return undefined;
@@ -50,7 +56,8 @@ function tablesIn(tokens, relations) {
     if (word === "from" || word === "select") afterFrom = word === "from";
     const previous = code.slice(Math.max(0, i - 2), i);
     if (!isName(token) || !(expectsTable(previous) || (afterFrom && previous.at(-1)?.text === ","))) continue;
-    const table = relations.find((r) => r.sql === token.text) ?? relations.find((r) => r.name.toLowerCase() === nameOf(token));
+    const exact = relations.find((r) => r.sql === token.text);
+    const table = exact ?? relations.find((r) => r.name.toLowerCase() === nameOf(token));
     if (!table) continue;
     const alias = code[i + 1]?.text.toLowerCase() === "as" ? code[i + 2] : code[i + 1];
     found.push({ table, names: alias ? [nameOf(token), nameOf(alias)] : [nameOf(token)] });

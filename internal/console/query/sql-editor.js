@@ -42,7 +42,10 @@ export class Editor {
     if (fault) this.area.setSelectionRange(fault.start, fault.start);
   }
 
-  /** Replaces a part of the text as if the user had typed it. @param {number} start @param {number} end @param {string} text */
+  /**
+   * Replaces a part of the text as if the user had typed it.
+   * @param {number} start @param {number} end @param {string} text
+   */
   replace(start, end, text) {
     this.area.focus();
     this.area.setSelectionRange(start, end);

@@ -3,7 +3,10 @@
 import { all, closest, load } from "./console.js";
 
 /** @typedef {{name: string, kind: string, sql: string}} Relation */
-/** A name, its text in a query, and a note such as its type. @typedef {{name: string, sql: string, note: string}} Suggestion */
+/**
+ * A name, its text in a query, and a note such as its type.
+ * @typedef {{name: string, sql: string, note: string}} Suggestion
+ */
 
 /** How long completion uses the columns of a table, or the failure to load them. */
 const columnsMaxAgeMs = 30_000;
@@ -17,7 +20,8 @@ export class Tables {
   constructor() {
     const loadColumns = (/** @type {Event} */ event) => {
       const table = closest(event, "details[data-columns][open]");
-      if (table?.lastElementChild instanceof HTMLElement) void load(table.lastElementChild, table.dataset.columns ?? "");
+      const list = table?.lastElementChild;
+      if (list instanceof HTMLElement) void load(list, table?.dataset.columns ?? "");
     };
     document.addEventListener("toggle", loadColumns, { capture: true }); // the event does not bubble
   }
