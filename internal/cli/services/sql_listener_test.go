@@ -40,11 +40,12 @@ func startSecuredNode(t *testing.T) securedNode {
 	n := securedNode{consoleNode: startConsoleNode(t, map[string]string{
 		"listeners": fmt.Sprintf("PLAINTEXT://%s,SASL_PLAINTEXT://%s,CONTROLLER://%s",
 			testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)),
-		"sasl.enabled.mechanisms": "SCRAM-SHA-512,SCRAM-SHA-256",
-		"authorizer.class.name":   "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"super.users":             "User:ANONYMOUS",
-		"ottla.sql.config":        runnerFile,
-		"ottla.sql.listener":      ":0",
+		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"sasl.enabled.mechanisms":        "SCRAM-SHA-512,SCRAM-SHA-256",
+		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users":                    "User:ANONYMOUS",
+		"ottla.sql.config":               runnerFile,
+		"ottla.sql.listener":             ":0",
 	})}
 	client, err := kgo.NewClient(kgo.SeedBrokers(n.Addr("PLAINTEXT")))
 	noError(t, err)
@@ -124,8 +125,17 @@ func TestSQLListenerUsesTheACLsOfEachUser(t *testing.T) {
 	awaitRead(t, reader, "")
 	awaitRead(t, alice, sqlstate.InsufficientPrivilege) // although the other user has sampled the topic
 
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	changes, err := reader.Query(ctx, "SUBSCRIBE t")
+	noError(t, err)
+	changes.Next()
+
 	_, err = n.admin.DeleteACLs(t.Context(), read)
 	noError(t, err)
+	if changes.Next() || sqlstate.Of(changes.Err()) != sqlstate.InsufficientPrivilege {
+		t.Fatalf("without Read, the subscription has the error %v", changes.Err())
+	}
 	awaitRead(t, reader, sqlstate.InsufficientPrivilege)
 }
 

@@ -7,7 +7,9 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -99,11 +101,43 @@ func appendText(dst []byte, v value.Value, t Type) []byte {
 		return dst
 	case value.Numeric:
 		return value.AppendText(dst, v.WithPadding(true))
-	case value.Text:
-		// Clients in C take a NUL for the end of the text, which would silently drop the rest.
-		return append(dst, strings.ReplaceAll(v.S, "\x00", "\uFFFD")...)
+	case value.Interval:
+		if t.ISOIntervals {
+			return appendISOInterval(dst, v)
+		}
 	}
 	return value.AppendText(dst, v)
+}
+
+// appendISOInterval writes a duration of ISO 8601, such as P1Y2M-3DT4.5S.
+func appendISOInterval(dst []byte, v value.Value) []byte {
+	const monthsPerYear = 12
+	months, days, micros := v.Parts()
+	if months == 0 && days == 0 && micros == 0 {
+		return append(dst, "PT0S"...)
+	}
+	part := func(n int64, unit byte) {
+		if n != 0 {
+			dst = append(strconv.AppendInt(dst, n, 10), unit)
+		}
+	}
+	dst = append(dst, 'P')
+	part(months/monthsPerYear, 'Y')
+	part(months%monthsPerYear, 'M')
+	part(days, 'D')
+	if micros == 0 {
+		return dst
+	}
+	hour := time.Hour.Microseconds()
+	minute := time.Minute.Microseconds()
+	dst = append(dst, 'T')
+	part(micros/hour, 'H')
+	part(micros%hour/minute, 'M')
+	if rest := micros % minute; rest != 0 {
+		seconds := float64(rest) / float64(time.Second.Microseconds())
+		dst = append(strconv.AppendFloat(dst, seconds, 'f', -1, 64), 'S')
+	}
+	return dst
 }
 
 func appendBinary(dst []byte, v value.Value, t Type) ([]byte, error) {

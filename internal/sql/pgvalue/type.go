@@ -35,12 +35,18 @@ const (
 type Type struct {
 	value.Type
 	OID uint32
+	// ISOIntervals selects the text of IntervalStyle iso_8601.
+	ISOIntervals bool
 }
 
 // TypeOf returns the type that a client sees. That of a column of unknown type is jsonb.
 func TypeOf(t value.Type) Type { return Type{Type: t, OID: pgcatalog.OID(t)} }
 
-func (t Type) element() Type { return TypeOf(t.Element()) }
+func (t Type) element() Type {
+	element := TypeOf(t.Element())
+	element.ISOIntervals = t.ISOIntervals
+	return element
+}
 
 // Size returns the bytes of a value as pg_type.typlen has them, or -1 if they vary.
 func (t Type) Size() int16 {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 	"sync"
@@ -49,7 +48,7 @@ func (c Cluster) checkPassword(ctx context.Context, user, password string) (kafk
 			return mechanism, nil
 		}
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism) {
-			return nil, fmt.Errorf("cannot check the password with the brokers: %w", err)
+			return nil, err
 		}
 	}
 	return nil, errCredentials

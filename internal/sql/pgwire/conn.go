@@ -107,6 +107,9 @@ func (c *conn) close() {
 
 // isDisconnect reports whether an error means that the client cannot be told about it.
 func isDisconnect(err error) bool {
+	if sqlstate.Of(err) != "" { // the cause is not this connection's socket
+		return false
+	}
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 

@@ -3,7 +3,6 @@ package pgwire
 import (
 	"context"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
@@ -14,14 +13,8 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-const (
-	// These are the defaults of `ottla sql`. They also apply to the views that a connection creates.
-	defaultGrace = time.Second
-	defaultIdle  = 10 * time.Second
-
-	// suspended is the tag of a portal that has reached its row limit.
-	suspended = ""
-)
+// suspended is the tag of a portal that has reached its row limit.
+const suspended = ""
 
 // execute runs a portal until it ends or has sent limit rows, and sends the message that tells which.
 func (c *conn) execute(p *portal, limit int64) error {
@@ -111,7 +104,7 @@ func (c *conn) run(ctx context.Context, p *portal, limit int64) (tag string, err
 func (c *conn) runToEnd(ctx context.Context, p *portal) (tag string, err error) {
 	query := p.statement.query()
 	writes := isWrite(query.Statement)
-	if readOnly, _ := c.settings.get(transactionReadOnly); writes && readOnly == on {
+	if writes && c.settings.isOn(transactionReadOnly) {
 		return "", sqlstate.Errorf(sqlstate.ReadOnlyTransaction,
 			"cannot execute %s in a read-only transaction", writeName(query.Statement.Kind))
 	}
@@ -146,6 +139,7 @@ func (c *conn) runQuery(ctx context.Context, p *portal, o sql.Options, open sess
 
 func (c *conn) options(query *syntax.Command) sql.Options {
 	cfg := &c.server.cfg
+	isPersistent := query.Statement.Kind == syntax.Insert && c.settings.isOn(ottlaFollow)
 	return sql.Options{
 		Registry: cfg.Registry,
 		Session: sql.Session{
@@ -156,11 +150,13 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 			SetSetting: func(name, value string) error { return c.settings.set(name, value, false) },
 			Typed:      true,
 		},
-		Follow:   query.Kind == syntax.SubscribeCommand,
-		Grace:    defaultGrace,
-		Idle:     defaultIdle,
-		Memory:   cfg.QueryMemory,
-		MaxBuilt: cfg.QueryMemory,
+		Follow:      query.Kind == syntax.SubscribeCommand || isPersistent,
+		Strict:      c.settings.isOn(ottlaStrict),
+		Grace:       c.settings.duration(ottlaGrace),
+		Idle:        c.settings.duration(ottlaIdle),
+		Corrections: c.settings.duration(ottlaCorrections),
+		Memory:      cfg.QueryMemory,
+		MaxBuilt:    cfg.QueryMemory,
 		// The engine requests a file when it reaches Memory. A broker's disk is not for queries.
 		TempFile: func() (engine.File, error) {
 			return nil, sqlstate.Errorf(sqlstate.OutOfMemory,
@@ -193,10 +189,12 @@ func writeName(kind syntax.StatementKind) string {
 
 // finishWrite returns the tag of a statement that has written, and sends what the tag does not say.
 func (c *conn) finishWrite(kind syntax.StatementKind, result session.Result) (tag string) {
+	if kind != syntax.Insert || c.settings.isOn(ottlaFollow) {
+		c.notify(result.Done)
+	}
 	if kind == syntax.Insert {
 		return "INSERT 0 " + strconv.FormatInt(result.Inserted, 10) // the 0 was once the OID of the row
 	}
-	c.notify(result.Done)
 	return writeName(kind)
 }
 

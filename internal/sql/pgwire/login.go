@@ -116,5 +116,12 @@ func (c *conn) passwordLogin() (kafkasasl.Mechanism, error) {
 		return nil, errCredentials
 	}
 	c.who.credential = sha256.Sum256([]byte(response.Password))
-	return c.server.cfg.Cluster.checkPassword(c.server.ctx, c.who.user, response.Password)
+	mechanism, err := c.server.cfg.Cluster.checkPassword(c.server.ctx, c.who.user, response.Password)
+	if err != nil && !errors.Is(err, errCredentials) {
+		// The cause names brokers, and this client has not logged in.
+		c.server.cfg.Log.Warn("cannot check the password of a PostgreSQL client", "error", err)
+		return nil, sqlstate.Errorf(sqlstate.ConnectionFailure,
+			"cannot check the password with the brokers; the server's log has the cause")
+	}
+	return mechanism, err
 }

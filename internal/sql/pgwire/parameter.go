@@ -15,14 +15,24 @@ import (
 const (
 	clientMinMessages        = "client_min_messages"
 	idleInTransactionTimeout = "idle_in_transaction_session_timeout"
+	intervalStyle            = "intervalstyle"
 	sessionAuthorization     = "session_authorization"
 	statementTimeout         = "statement_timeout"
 	transactionReadOnly      = "transaction_read_only"
+
+	// These stand for the flags of `ottla sql`.
+	ottlaCorrections = "ottla.corrections"
+	ottlaFollow      = "ottla.follow"
+	ottlaGrace       = "ottla.grace"
+	ottlaIdle        = "ottla.idle"
+	ottlaStrict      = "ottla.strict"
 )
 
 const (
 	on  = "on"
 	off = "off"
+
+	isoIntervals = "iso_8601"
 
 	maxMillis = 1<<31 - 1
 )
@@ -55,7 +65,7 @@ func parameters() []parameter {
 		{name: idleInTransactionTimeout, initial: "0", check: checkDuration},
 		{name: "in_hot_standby", initial: off, reported: true},
 		{name: "integer_datetimes", initial: on, reported: true},
-		{name: "IntervalStyle", initial: "postgres", check: oneOf("", "postgres"), reported: true},
+		{name: "IntervalStyle", initial: "postgres", check: oneOf("", "postgres", isoIntervals), reported: true},
 		{name: "is_superuser", initial: off, reported: true},
 		{name: "jit", initial: off, check: checkBool},
 		{name: "lc_collate", initial: "C"},
@@ -63,6 +73,11 @@ func parameters() []parameter {
 		{name: "lock_timeout", initial: "0", check: checkDuration}, // nothing waits for a lock
 		{name: "max_identifier_length", initial: "255"},            // topics have longer names than PostgreSQL allows
 		{name: "max_index_keys", initial: "32"},
+		{name: ottlaCorrections, initial: "0", check: checkDuration},
+		{name: ottlaFollow, initial: off, check: checkBool},
+		{name: ottlaGrace, initial: "1s", check: checkDuration},
+		{name: ottlaIdle, initial: "10s", check: checkDuration},
+		{name: ottlaStrict, initial: off, check: checkBool},
 		{name: "role", initial: "none", check: oneOf("a connection keeps its user", "none")},
 		{name: "search_path", initial: `"$user", public`, check: anyValue},
 		{name: "server_encoding", initial: "UTF8", reported: true},

@@ -164,6 +164,13 @@ func conversations() map[string][]exchange {
 			simple("SET server_version = 1", "ERROR:55P02 ready:I"),
 			simple("DISCARD ALL", "DISCARD_ALL application_name= ready:I"),
 		},
+		"intervals in the style that Rails sets": {
+			simple("SET intervalstyle = iso_8601", "SET IntervalStyle=iso_8601 ready:I"),
+			simple(
+				"SELECT '14 mons -3 days -01:02:03.5'::interval AS a, ARRAY['0s'::interval] AS b",
+				"<a:1186,b:1187> (P1Y2M-3DT-1H-2M-3.5S,{PT0S}) SELECT_1 ready:I",
+			),
+		},
 		"pool resets": {simple(
 			"SET SESSION AUTHORIZATION DEFAULT; RESET ALL; CLOSE ALL; UNLISTEN *; DISCARD SEQUENCES; DISCARD TEMP",
 			"SET RESET CLOSE_CURSOR_ALL UNLISTEN DISCARD_SEQUENCES DISCARD_TEMP ready:I",

@@ -29,17 +29,21 @@ func TestWritesAreNeverSaidToBeUndone(t *testing.T) {
 	c.query("SELECT n FROM t ORDER BY n", "<n:20> (1) (2) SELECT_2 ready:I")
 	c.query("BEGIN ISOLATION LEVEL SERIALIZABLE", "ERROR:0A000 ready:I")
 	c.query("SET TIME ZONE 'Asia/Tokyo'", "ERROR:0A000 ready:I")
+	c.query("SET TIME ZONE INTERVAL '+00:00' HOUR TO MINUTE; SET ottla.grase = 1", "SET ERROR:42704 ready:I")
 }
 
 func TestStatementsOfOttla(t *testing.T) {
 	f := newFixture(t, pgwire.Config{})
 	f.topic("t", `{"n":1}`)
+	f.topic("copies")
 	conn := connect(t, urlOf(f.server))
 	for _, c := range []struct{ statement, tag string }{
 		{"CREATE TABLE t (n int)", "CREATE TABLE"},
 		{"CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t", "CREATE MATERIALIZED VIEW"},
-		{"SHOW QUERIES", "SELECT 1"},
-		{"SHOW TABLES", "SELECT 2"},
+		{"SET ottla.follow = on", "SET"},
+		{"INSERT INTO copies SELECT n FROM t", "INSERT 0 0"},
+		{"SHOW QUERIES", "SELECT 2"},
+		{"SHOW TABLES", "SELECT 3"},
 		{"DESCRIBE t", "SELECT"},
 		{"EXPLAIN SELECT n FROM t", "EXPLAIN"},
 		{"DROP TABLE t", "DROP TABLE"},

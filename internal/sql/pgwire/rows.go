@@ -96,22 +96,35 @@ type rowWriter struct {
 
 // beginRows announces the columns that a query turns out to have or, if the client has them already, checks them.
 func (c *conn) beginRows(p *portal, columns []column) (*rowWriter, error) {
-	w := &rowWriter{conn: c, portal: p, columns: columns}
+	w := &rowWriter{conn: c, portal: p}
 	switch {
 	case p.statement.command.Kind == syntax.CopyCommand:
 		c.send(&pgproto3.CopyOutResponse{ColumnFormatCodes: make([]uint16, len(columns))})
-		if p.statement.command.Header {
-			return w, w.writeHeader()
-		}
 	case p.simple:
 		c.describeRows(columns, nil)
 	case sameNames(p.columns, columns):
 		// The types stay as described. A value that no longer fits its type is an error.
-		w.columns = p.columns
+		columns = p.columns
 	default:
 		return nil, errResultChanged
 	}
+	w.columns = c.styled(columns)
+	if p.statement.command.Header {
+		return w, w.writeHeader()
+	}
 	return w, nil
+}
+
+// styled applies the connection's IntervalStyle.
+func (c *conn) styled(columns []column) []column {
+	if style, _ := c.settings.get(intervalStyle); style != isoIntervals {
+		return columns
+	}
+	columns = slices.Clone(columns)
+	for i := range columns {
+		columns[i].typ.ISOIntervals = true
+	}
+	return columns
 }
 
 func sameNames(a, b []column) bool {

@@ -103,6 +103,11 @@ func (s *settings) get(name string) (string, bool) {
 	return "", false
 }
 
+func (s *settings) isOn(name string) bool {
+	text, _ := s.get(name)
+	return text == on
+}
+
 func (s *settings) duration(name string) time.Duration {
 	text, _ := s.get(name)
 	d, _ := time.ParseDuration(text) // checkDuration has written it
@@ -117,7 +122,7 @@ func unknownParameter(name string) error {
 func (s *settings) changeable(name string) (parameter, error) {
 	p, known := s.known[name]
 	switch {
-	case !known && strings.Contains(name, "."):
+	case !known && strings.Contains(name, ".") && !strings.HasPrefix(name, "ottla."):
 		return parameter{name: name, check: anyValue}, nil
 	case !known:
 		return p, unknownParameter(name)

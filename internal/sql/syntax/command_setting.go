@@ -115,7 +115,10 @@ func (p *parser) setCommand() Command {
 		p.accept("=")
 	}
 	s.Default = p.accept("default") || s.Name == "timezone" && p.accept("local")
-	if !s.Default {
+	if s.Name == "timezone" && p.accept("interval") {
+		s.Value = p.settingValue()
+		p.accept("hour", "to", "minute")
+	} else if !s.Default {
 		s.Value = strings.Join(list(p, p.settingValue), ", ")
 	}
 	c.Settings = []Setting{s}
