@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -123,7 +124,15 @@ func subjectArguments(least, most int) cobra.PositionalArgs {
 	})
 }
 
-func subjectPath(subject string) string { return "/subjects/" + url.PathEscape(subject) }
+// pathSegment escapes a subject for a URL, in which "." and ".." would otherwise name a directory.
+func pathSegment(subject string) string {
+	if subject == "." || subject == ".." {
+		return strings.ReplaceAll(subject, ".", "%2E")
+	}
+	return url.PathEscape(subject)
+}
+
+func subjectPath(subject string) string { return "/subjects/" + pathSegment(subject) }
 
 func versionPath(subject string, v versionNumber) string {
 	return subjectPath(subject) + "/versions/" + v.String()

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -48,8 +49,7 @@ func (f *schemaFile) setType(text string) error {
 func (f *schemaFile) addReference(text string) error {
 	name, subject, _ := strings.Cut(text, "=")
 	number := latestVersion
-	// The colons of a context, as in :.eu:address, are part of the subject.
-	if i := strings.LastIndexByte(subject, ':'); i >= len(format.Context(subject)) {
+	if i := strings.LastIndexByte(subject, ':'); i >= 0 && !endsContext(subject, i) {
 		if err := number.Set(subject[i+1:]); err != nil {
 			return fmt.Errorf("invalid version: %w", err)
 		}
@@ -60,6 +60,11 @@ func (f *schemaFile) addReference(text string) error {
 	}
 	f.references = append(f.references, format.Reference{Name: name, Subject: subject, Version: int(number)})
 	return nil
+}
+
+// endsContext reports whether the colon at i ends the context of a subject, as in :.eu:address.
+func endsContext(subject string, i int) bool {
+	return strings.HasPrefix(subject, ":.") && strings.Count(subject[:i], ":") == 1
 }
 
 // read returns the schema in a file, with its type and with numbers for the versions of its references.
@@ -103,12 +108,15 @@ func (f *schemaFile) read(
 // parseSchemaFile returns the schema in a file. Its type is the given one or else the one that the file shows. It is
 // empty if the schema is valid in both Avro and JSON Schema, as {"type": "string"} is.
 func parseSchemaFile(name string, text []byte, givenType string) (schemaContent, error) {
-	text = bytes.TrimSpace(text)
+	// A Protobuf comment ends only at LF, so with CR line ends it would hide the rest of the schema.
+	text = []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)))
+	text = bytes.TrimRight(text, " \t\n")
+	start := bytes.TrimSpace(text) // text keeps its empty lines, for the line numbers in errors
 	extension := strings.ToLower(filepath.Ext(name))
 	switch {
-	case len(text) == 0:
+	case len(start) == 0:
 		return schemaContent{}, errors.New("the file is empty")
-	case bytes.HasPrefix(text, []byte("```")):
+	case bytes.HasPrefix(start, []byte("```")):
 		return schemaContent{}, errors.New("it starts with a Markdown code fence: remove it, and the one at the end")
 	case extension == ".avdl":
 		return schemaContent{}, errors.New("a registry does not accept Avro IDL; convert the file to .avsc")
@@ -149,9 +157,11 @@ func unwrapSchema(text []byte) (_ schemaContent, ok bool) {
 	return s, true
 }
 
-// typeByContent returns the type of a schema that is not empty, or "" if it could be Avro or JSON Schema.
+// typeByContent returns the type of a schema, or "" if it could be Avro or JSON Schema.
 func typeByContent(text []byte) (string, error) {
-	if !strings.ContainsRune(`{["`, rune(text[0])) {
+	// Comments are skipped, so that one before JSON is reported as invalid JSON.
+	startsAsJSON := regexp.MustCompile(`^(\s|//.*\n|/\*([^*]|\*+[^*/])*\*+/)*[{["]`)
+	if !startsAsJSON.Match(text) {
 		return format.TypeProtobuf, nil
 	}
 	var root any

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -114,7 +113,7 @@ func (s schemaSetting) pathOf(subject string) string {
 	if subject == "" {
 		return s.path
 	}
-	return s.path + "/" + url.PathEscape(subject)
+	return s.path + "/" + pathSegment(subject)
 }
 
 func (s schemaSetting) read(ctx context.Context, c schemaClient, subject string) (settingRow, error) {
