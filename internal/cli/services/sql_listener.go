@@ -107,9 +107,13 @@ func sqlListenerConfig(props properties, l launch) (cfg pgwire.Config, err error
 	if err != nil {
 		return cfg, err
 	}
-	if cfg.TLS == nil && (cfg.RequireTLS || cfg.Cluster.Passwords != nil) {
-		return cfg, fmt.Errorf("TLS needs a certificate, and passwords are accepted only over TLS: "+
-			"set %s.ssl.keystore.location", sqlListenerKey)
+	const keystoreKey = sqlListenerKey + ".ssl.keystore.location"
+	if cfg.TLS == nil && cfg.RequireTLS {
+		return cfg, errors.New("TLS is required, but there is no certificate: set " + keystoreKey)
+	}
+	if cfg.TLS == nil && cfg.Cluster.Passwords != nil {
+		return cfg, errors.New("passwords are accepted only over TLS: set " + keystoreKey +
+			" or, in a node, add SCRAM-SHA-256 to sasl.enabled.mechanisms")
 	}
 	return cfg, nil
 }

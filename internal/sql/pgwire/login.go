@@ -31,7 +31,12 @@ func (c *conn) login(user string) (err error) {
 	}
 	if errors.Is(err, errCredentials) {
 		c.server.cfg.Log.Info("PostgreSQL authentication failed", "user", user, "client", c.socket.RemoteAddr())
-		return sqlstate.Errorf(sqlstate.InvalidPassword, "password authentication failed for user %.64q", user)
+		advice := "" // the same for every name, so it does not reveal which users exist
+		if cluster.Scram != nil {
+			advice = "\nThe user needs a password for SCRAM-SHA-256: ottla user create NAME -m SCRAM-SHA-256"
+		}
+		return sqlstate.Errorf(sqlstate.InvalidPassword,
+			"password authentication failed for user %.64q%s", user, advice)
 	}
 	if err != nil {
 		return err

@@ -68,6 +68,16 @@ func TestValueThatTheSampleLacks(t *testing.T) {
 	c.query("SELECT n::text AS n FROM t", "<n:25> (1) (1.5) SELECT_2 ready:I")
 }
 
+func TestPreparedStatementWhoseColumnsChange(t *testing.T) {
+	f := newFixture(t, pgwire.Config{})
+	f.topic("t", `{"a":1,"b":2}`)
+	c := logIn(t, urlOf(f.server))
+	c.query("PREPARE p AS SELECT * FROM t", "PREPARE ready:I")
+	c.query("CREATE TABLE t (b int)", "NOTICE:00000 CREATE_TABLE ready:I")
+	c.send(bind("", "p"), execute("", 0), &pgproto3.Sync{})
+	c.expect("BindComplete ERROR:0A000 ready:I")
+}
+
 func (f fixture) cancel(key pgproto3.CancelRequest) {
 	c := dial(f.T, f.server)
 	c.send(&key)

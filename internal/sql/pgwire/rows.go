@@ -62,6 +62,9 @@ func resultColumns(query *syntax.Command, found []sql.Column) (columns []column,
 		if isListing && !t.Known() {
 			t = value.TypeText()
 		}
+		if c.Star { // of a topic without fields to sample; the value is the whole record
+			c.Name = "*"
+		}
 		columns = append(columns, column{c.Name, pgvalue.TypeOf(t)})
 	}
 	return columns, nil
@@ -210,7 +213,8 @@ func (w *rowWriter) writeDataRow(row value.Row) (err error) {
 }
 
 func columnError(c column, err error) error {
-	const advice = "A topic's types come from a sample of its records. Cast the column to text or jsonb, or declare a table."
+	const advice = "A topic's types come from a sample of its records. " +
+		"Cast the column to text or jsonb, or declare a table."
 	return fmt.Errorf("column %.64q: %w\n%s", c.name, err, advice)
 }
 
