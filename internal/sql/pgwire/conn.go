@@ -82,10 +82,13 @@ func (c *conn) serve() {
 	if c.server.ctx.Err() != nil {
 		err = errShutdown
 	}
-	if !isDisconnect(err) {
-		c.socket.SetWriteDeadline(time.Now().Add(lingerTime))
-		c.send(errorResponse(fatalSeverity, err))
-		c.flush()
+	if isDisconnect(err) {
+		return
+	}
+	c.socket.SetWriteDeadline(time.Now().Add(lingerTime))
+	c.send(errorResponse(fatalSeverity, err))
+	c.flush()
+	if c.server.ctx.Err() == nil { // idle clients must not delay a shutdown
 		c.linger()
 	}
 }
