@@ -87,6 +87,7 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 	if i := slices.IndexFunc(tables, func(t Table) bool { return t.Name == found }); i >= 0 {
 		n, r := b.table(tables[i], name)
 		noteViewKey(n, tables[i], r.outputs)
+		b.noteKey(n, tables[i], r.scan)
 		return n, r
 	}
 	s := newScan(b.base(name.Span), found)

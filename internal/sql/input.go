@@ -45,7 +45,11 @@ type input struct {
 func newInput(r *run, s *scan, out sink) *input {
 	in := &input{scan: s, run: r, out: out, watermark: engine.Start}
 	_, _, in.remaining = s.reader.Extent()
-	for range min(runtime.GOMAXPROCS(0), maxDecoders) {
+	decoders := min(runtime.GOMAXPROCS(0), maxDecoders)
+	if s.isLookup() {
+		decoders = 1
+	}
+	for range decoders {
 		in.decoders = append(in.decoders, newDecoder(s, r.Registry))
 	}
 	if s.time != nil {
@@ -248,6 +252,9 @@ func (in *input) warnings() (all []warning) {
 }
 
 func (in *input) missingFields() (all []warning) {
+	if in.isLookup() { // the records of other keys may have the field
+		return nil
+	}
 	for i, f := range in.decoders[0].fields {
 		if in.records > 0 && !slices.ContainsFunc(in.decoders, func(d *decoder) bool { return d.fields[i].seen }) {
 			subject := fmt.Sprintf("topic %s: no record had the field %s", in.topic, in.layout[f.index].name())

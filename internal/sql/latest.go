@@ -29,11 +29,13 @@ type latest struct {
 	complete bool
 
 	viewKey []*column // of a view that has its whole key among its columns
+	conds   []*expr   // those that push got, which hold for all rows that the query uses
 }
 
 // push passes on only the conditions on the key. Any other could remove the latest row of a key, and so bring
 // back an older one.
 func (l *latest) push(conds []*expr) node {
+	l.conds = conds
 	if l.together {
 		l.input = l.input.push(nil)
 		return filtered(l, conds)

@@ -204,6 +204,9 @@ func (r *run) readAll() error {
 
 // read processes the fetches of the inputs until all have finished.
 func (r *run) read(inputs []*input) error {
+	if len(inputs) == 1 && inputs[0].isLookup() {
+		return r.readLookup(inputs[0])
+	}
 	var pollers sync.WaitGroup
 	defer pollers.Wait() // runs after the deferred cancellations below
 	fetches := make(chan polled)
@@ -231,6 +234,13 @@ func (r *run) read(inputs []*input) error {
 		}
 	}
 	return nil
+}
+
+// readLookup processes records that are already in memory. A goroutine would take longer than most lookups.
+func (r *run) readLookup(in *input) error {
+	in.cancel = func() {}
+	f, err := in.reader.Poll(r.ctx)
+	return r.process(polled{f, in, err})
 }
 
 func (r *run) process(f polled) error {

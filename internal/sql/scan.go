@@ -30,6 +30,7 @@ type scan struct {
 	nestedKinds bool
 	table       *rowFormat // of a declared table with a key; otherwise nil
 	showsText   bool       // see Options.ShowText
+	keyed       *keyed     // nil unless an index can find the rows
 	reader      Reader
 }
 
@@ -161,9 +162,15 @@ func (s *scan) request(q *Query) Request {
 		LastOffset:  s.lastOffset,
 		Since:       s.since,
 		Follow:      q.options.Follow,
+		Lookup:      s.lookup(q),
 		Whole:       s.table != nil && s.table.Debezium,
 		Latest:      s.upserts && s.lastOffset == math.MaxInt64,
 	}
+}
+
+func (s *scan) isLookup() bool {
+	_, ok := s.reader.(IndexReader)
+	return ok
 }
 
 func (s *scan) describe(q *Query) (string, []node) {
@@ -183,6 +190,10 @@ func (s *scan) describe(q *Query) (string, []node) {
 		parts = append(parts, "then new ones")
 	}
 	text := fmt.Sprintf("Scan %s: %s", s.topic, strings.Join(parts, ", "))
+	if s.isLookup() {
+		text = fmt.Sprintf("Look up %s by %s: %s",
+			s.topic, strings.Join(s.keyed.names, ", "), human.Count(offsets, "record", "records"))
+	}
 	var names []string
 	for _, c := range s.layout {
 		if !slices.Contains([]string{deletedColumn, eventColumn, faultColumn}, c.pseudo) {

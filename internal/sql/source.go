@@ -27,6 +27,8 @@ type Request struct {
 	// Latest means that the result needs the last record of each key. The history then grows while
 	// it is read, if compaction may have replaced its records with newer ones.
 	Latest bool
+	// Lookup is set if the result needs only the records of some keys.
+	Lookup *Lookup
 }
 
 // Reader reads the partitions of a topic. It is not safe for concurrent use.
@@ -36,6 +38,13 @@ type Reader interface {
 	// Poll returns the next records. It returns without any after a fraction of a second.
 	Poll(ctx context.Context) (Fetch, error)
 	Close()
+}
+
+// An IndexReader is a Reader that has found the records of a Lookup in an index. Its first poll returns all of them
+// at once.
+type IndexReader interface {
+	Reader
+	FromIndex()
 }
 
 // Fetch is the result of a poll.

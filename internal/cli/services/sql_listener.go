@@ -10,6 +10,7 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ import (
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/pgwire"
 	"ottla.dev/ottla/internal/sql/runner"
 	"ottla.dev/ottla/internal/vfs"
@@ -41,6 +43,7 @@ const (
 func sqlListenerProperties() []string {
 	return []string{
 		"listener", "listener.authentication", "listener.max.connections",
+		"listener.index.disk.bytes", "listener.index.memory.bytes",
 		"listener.query.memory.bytes", "listener.query.timeout.ms",
 		"listener.ssl.key.password", "listener.ssl.keystore.location", "listener.ssl.keystore.password",
 		"listener.ssl.keystore.type", "listener.ssl.required",
@@ -50,6 +53,7 @@ func sqlListenerProperties() []string {
 // sqlListener accepts PostgreSQL clients. Its methods are safe to call on nil.
 type sqlListener struct {
 	server  *pgwire.Server
+	indexes *index.Store
 	warning string
 }
 
@@ -67,11 +71,15 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 		return nil, err
 	}
 	cfg.Registry = run.Registry
+	cfg.Indexes, err = sqlIndexes(props, run.StateDir)
+	if err != nil {
+		return nil, err
+	}
 	listener, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port))
 	if err != nil {
 		return nil, err
 	}
-	s := &sqlListener{server: pgwire.Serve(listener, cfg)}
+	s := &sqlListener{server: pgwire.Serve(listener, cfg), indexes: cfg.Indexes}
 	at, _ := netip.ParseAddrPort(listener.Addr().String()) // a bound address is valid
 	if cfg.Cluster.Scram == nil && cfg.Cluster.Passwords == nil && !at.Addr().IsLoopback() {
 		s.warning = fmt.Sprintf("anyone who can reach %s may read and write all topics with SQL: "+
@@ -79,6 +87,17 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 		l.log.Warn(s.warning)
 	}
 	return s, nil
+}
+
+// sqlIndexes returns a store that holds nothing before the first lookup.
+func sqlIndexes(props properties, stateDir string) (_ *index.Store, err error) {
+	number := props.numbers(&err)
+	cfg := index.Config{
+		Dir:    filepath.Join(stateDir, "indexes"),
+		Memory: number(sqlListenerKey+".index.memory.bytes", index.DefaultMemory, 1<<20, 1<<50),
+		Disk:   number(sqlListenerKey+".index.disk.bytes", index.DefaultDisk, 1<<20, 1<<50),
+	}
+	return index.NewStore(cfg), err
 }
 
 func sqlListenerConfig(props properties, l launch) (cfg pgwire.Config, err error) {
@@ -228,5 +247,5 @@ func (s *sqlListener) close() error {
 	if s == nil {
 		return nil
 	}
-	return s.server.Close()
+	return errors.Join(s.server.Close(), s.indexes.Close())
 }

@@ -68,7 +68,7 @@ func (n securedNode) listen(more properties) string {
 	props, err := sqlKind().embeddedProperties(n.host)
 	noError(n.t, err)
 	maps.Copy(props, more)
-	l, err := listenSQL(props, launch{node: &n.host, log: n.host.Log}, runner.Config{})
+	l, err := listenSQL(props, launch{node: &n.host, log: n.host.Log}, runner.Config{StateDir: n.t.TempDir()})
 	noError(n.t, err)
 	n.t.Cleanup(func() { noError(n.t, l.close()) })
 	return l.server.Addr().String()

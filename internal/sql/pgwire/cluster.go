@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/session"
 )
 
@@ -86,6 +87,7 @@ type identity struct {
 // their concurrent lookups share requests.
 type sessions struct {
 	cluster Cluster
+	indexes *index.Store
 
 	mu     sync.Mutex
 	shared map[identity]*sharedSession
@@ -119,6 +121,7 @@ func (s *sessions) open(who identity, mechanism kafkasasl.Mechanism) *session.Se
 	opened := session.New(options, requestTimeout)
 	opened.Owner = who.user
 	opened.KeepClient = true
+	opened.Indexes = s.indexes
 	return opened
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
@@ -39,6 +40,8 @@ type Config struct {
 	Cluster Cluster
 	// Registry has the schemas of records. It may be nil.
 	Registry decode.Registry
+	// Indexes serve the lookups of all users. It may be nil. The caller closes it after the server.
+	Indexes *index.Store
 
 	// TLS returns the configuration for a handshake. Without it, the server offers no TLS.
 	TLS        func(*tls.ClientHelloInfo) (*tls.Config, error)
@@ -77,7 +80,7 @@ func Serve(listener net.Listener, cfg Config) *Server {
 	s := &Server{
 		cfg:      cfg,
 		listener: listener,
-		sessions: sessions{cluster: cfg.Cluster, shared: map[identity]*sharedSession{}},
+		sessions: sessions{cluster: cfg.Cluster, indexes: cfg.Indexes, shared: map[identity]*sharedSession{}},
 		sockets:  make(chan struct{}, cfg.MaxConnections+spareSockets),
 		conns:    map[uint32]*conn{},
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -61,8 +62,26 @@ func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (Re
 		return Result{}, fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none",
 			err, timeoutHint(err, timeout))
 	}
+	awaitMarkers(ending, client)
 	done := fmt.Sprintf("Inserted %s into %s.", human.Count(w.rows, "row", "rows"), q.Target)
 	return Result{Done: done, Inserted: w.rows}, nil
+}
+
+// awaitMarkers lets the next query see a committed transaction. A coordinator confirms a commit before it has told
+// the partitions. The rows are inserted either way, so a failure only ends the wait.
+func awaitMarkers(ctx context.Context, client *kgo.Client) {
+	id, _ := client.OptValue(kgo.TransactionalID).(string)
+	for delay := time.Millisecond; ; delay = min(2*delay, pollInterval) {
+		described, err := kadm.NewClient(client).DescribeTransactions(ctx, id)
+		if err != nil || described[id].State != "PrepareCommit" {
+			return
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func timeoutHint(err error, timeout time.Duration) string {

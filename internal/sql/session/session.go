@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -38,10 +40,14 @@ type Session struct {
 	Owner string
 	// KeepClient makes all calls share one client, until Close.
 	KeepClient bool
+	// Indexes answers conditions on the keys of views and tables. It may be nil, and needs KeepClient.
+	Indexes *index.Store
 
 	mu        sync.Mutex
-	kept      *kgo.Client // see KeepClient
+	kept      *kgo.Client   // see KeepClient
+	lookups   *index.Client // of the kept client
 	functions function.Index
+	known     atomic.Pointer[definitions]
 	samples   sampleCache
 }
 
@@ -73,6 +79,7 @@ func (s *Session) Close() {
 	if s.kept != nil {
 		s.kept.Close()
 		s.kept = nil
+		s.known.Store(nil)
 	}
 }
 
@@ -93,6 +100,9 @@ func (s *Session) newCall(o sql.Options) (*call, error) {
 	}
 	if s.KeepClient {
 		s.kept = client
+	}
+	if s.usesIndexes() {
+		s.lookups = s.Indexes.Client(client, s.Timeout)
 	}
 	return &call{s, client, o}, nil
 }
@@ -184,7 +194,7 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 
 // runQuery runs a statement that has a query.
 func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Opener) (result Result, err error) {
-	q, err := sql.Prepare(ctx, statement, c.options)
+	q, err := c.plan(ctx, statement)
 	if err != nil {
 		return result, err
 	}
@@ -247,6 +257,9 @@ func (s *Session) Names(ctx context.Context) ([]string, error) {
 }
 
 func (c *call) tables(ctx context.Context, topics []string) ([]sql.Table, error) {
+	if c.usesIndexes() {
+		return c.keptTables(ctx, topics)
+	}
 	found, err := c.visibleCatalog(ctx, topics)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,149 @@
+package runtime
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// A Cache is an ordered store on disk that starts empty, and is deleted when it is closed. It is safe for concurrent
+// use. Once a write has failed, all later ones fail too.
+type Cache struct {
+	dir  string
+	disk *disk
+
+	mu sync.RWMutex // held exclusively only by Close
+	db *pebble.DB   // nil once the cache is closed
+}
+
+var errCacheClosed = errors.New("the cache is closed")
+
+// OpenCache replaces a directory, which no other process may be using.
+func OpenCache(dir string, memory int64) (*Cache, error) {
+	c := &Cache{dir: dir, disk: &disk{FS: vfs.Default}}
+	err := c.disk.RemoveAll(dir)
+	if err == nil {
+		c.db, err = pebble.Open(dir, c.options(max(memory, minMemory)))
+	}
+	if err != nil {
+		return nil, cmp.Or(c.disk.err(), err)
+	}
+	return c, nil
+}
+
+// options gives Pebble the whole budget. Its memtables count against its block cache.
+func (c *Cache) options(memory int64) *pebble.Options {
+	const (
+		memTablesInBudget = 8
+		maxMemTable       = 64 << 20
+	)
+	return &pebble.Options{
+		FS:                          c.disk,
+		Logger:                      quiet{},
+		FormatMajorVersion:          pebble.FormatVirtualSSTables,
+		DisableWAL:                  true,
+		CacheSize:                   memory,
+		MemTableSize:                uint64(min(memory/memTablesInBudget, maxMemTable)), //nolint:gosec // positive
+		MemTableStopWritesThreshold: 3,
+		L0CompactionThreshold:       2,             // a read visits each overlapping table
+		L0StopWritesThreshold:       math.MaxInt32, // Pebble's wait would not end after a failure
+		FlushDelayDeleteRange:       time.Second,   // the space is freed only after a flush
+		EventListener: &pebble.EventListener{
+			BackgroundError: c.disk.fail,
+			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
+		},
+	}
+}
+
+// use calls f unless the cache is closed or has failed.
+func (c *Cache) use(f func() error) error {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if c.db == nil {
+		return errCacheClosed
+	}
+	if err := c.disk.err(); err != nil {
+		return err
+	}
+	return f()
+}
+
+// A CacheBatch collects changes, and reads through them.
+type CacheBatch struct{ batch *pebble.Batch }
+
+// Get returns a copy of the value of a key.
+func (b CacheBatch) Get(key []byte) (value []byte, found bool, err error) {
+	return get(b.batch, nil, key)
+}
+
+// Set copies a key and its value.
+func (b CacheBatch) Set(key, value []byte) error { return b.batch.Set(key, value, nil) }
+
+// Update applies the changes that f makes atomically, unless f fails.
+func (c *Cache) Update(f func(CacheBatch) error) error {
+	return c.use(func() error {
+		batch := c.db.NewIndexedBatch()
+		err := f(CacheBatch{batch})
+		if err == nil {
+			err = batch.Commit(pebble.NoSync)
+		}
+		return errors.Join(err, batch.Close())
+	})
+}
+
+// A KeyRange is the keys from From up to, but without, To.
+type KeyRange struct{ From, To []byte }
+
+// Scan passes the values in some ranges to f, as they all were at one time, until f returns false. f must not
+// retain a value.
+func (c *Cache) Scan(ranges []KeyRange, f func(value []byte) bool) error {
+	return c.use(func() error {
+		it, err := c.db.NewIter(nil)
+		if err != nil {
+			return err
+		}
+		for _, r := range ranges {
+			it.SetBounds(r.From, r.To)
+			more := it.First()
+			for more && f(it.Value()) {
+				more = it.Next()
+			}
+			if more || it.Error() != nil {
+				break
+			}
+		}
+		return it.Close()
+	})
+}
+
+// Delete removes a range. Its space is freed in the background.
+func (c *Cache) Delete(r KeyRange) error {
+	return c.use(func() error { return c.db.DeleteRange(r.From, r.To, pebble.NoSync) })
+}
+
+// Size estimates the bytes that a range takes on disk.
+func (c *Cache) Size(r KeyRange) (size int64, err error) {
+	err = c.use(func() error {
+		estimate, err := c.db.EstimateDiskUsage(r.From, r.To)
+		size = int64(estimate) //nolint:gosec // no disk has 2^63 bytes
+		return err
+	})
+	return size, err
+}
+
+// Close deletes the cache. It is safe to call more than once.
+func (c *Cache) Close() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.db == nil {
+		return nil
+	}
+	err := c.db.Close()
+	c.db = nil
+	return errors.Join(err, c.disk.RemoveAll(c.dir))
+}

@@ -1,0 +1,194 @@
+package index
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/sql"
+)
+
+const (
+	retryBackoff = 100 * time.Millisecond
+	// unknownEnd is the end of a partition that has not responded yet.
+	unknownEnd = -1
+)
+
+var (
+	// errNewPartition and errNoProgress are retried, as are the errors that fetch.Retriable accepts.
+	errNewPartition = errors.New("the topic has got more partitions")
+	errNoProgress   = errors.New("the leader returns no records")
+)
+
+// A follower brings an index up to date with the requests of one user.
+type follower struct {
+	*Client
+	subject
+	started atomic.Int64  // the number of rounds that have started
+	turn    chan struct{} // held during a round; unlike with a mutex, a lookup can stop waiting for it
+
+	// These are guarded by turn.
+	metadata  *fetch.Metadata
+	succeeded int64  // the number of the last round that succeeded
+	index     *index // its result
+	fetches   int    // the number so far
+}
+
+func newFollower(c *Client, s subject) *follower {
+	topics := []string{s.topic}
+	if s.watch.Topic != "" {
+		topics = append(topics, s.watch.Topic)
+	}
+	return &follower{
+		Client:   c,
+		subject:  s,
+		turn:     make(chan struct{}, 1),
+		metadata: fetch.NewMetadata(c.cluster, topics...),
+	}
+}
+
+// current returns the index after a round that began during the call, and in which the user could read every
+// partition.
+func (f *follower) current(ctx context.Context, newFiler func() *sql.Filer) (*index, error) {
+	before := f.started.Load()
+	select {
+	case f.turn <- struct{}{}:
+		defer func() { <-f.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if f.succeeded > before {
+		return f.index, nil
+	}
+	number := f.started.Add(1)
+	r := round{follower: f, newFiler: newFiler}
+	if err := r.run(ctx); err != nil {
+		return nil, cmp.Or(ctx.Err(), r.explain(err))
+	}
+	f.succeeded = number
+	f.index = r.index
+	return r.index, nil
+}
+
+// A round fetches until an index has the records that were committed when the round began.
+type round struct {
+	*follower
+	newFiler func() *sql.Filer
+	index    *index
+	ends     []int64 // the first last stable offset that each partition has reported
+	// watched and counted mean that the watched topic is unchanged, and that the topic has no further partition.
+	watched, counted bool
+}
+
+func (r *round) run(ctx context.Context) error {
+	refresh := len(r.metadata.Topic(r.topic).Leaders) == 0
+	var failingSince time.Time
+	for {
+		done, err := r.step(ctx, refresh)
+		refresh = err != nil
+		switch {
+		case done:
+			return nil
+		case err == nil:
+			failingSince = time.Time{}
+		case !isRetriable(err) || ctx.Err() != nil:
+			return err
+		case failingSince.IsZero(): // new metadata usually helps at once
+			failingSince = time.Now()
+		case time.Since(failingSince) >= r.timeout:
+			return fmt.Errorf("cannot read topic %s: %w", r.topic, err)
+		default:
+			select {
+			case <-time.After(retryBackoff):
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+func isRetriable(err error) bool {
+	if errors.Is(err, ErrUnreadable) {
+		return false
+	}
+	return fetch.Retriable(err) || errors.Is(err, errNewPartition) || errors.Is(err, errNoProgress)
+}
+
+// explain acts on the error that has ended a round, and returns the one for the lookup.
+func (r *round) explain(err error) error {
+	switch {
+	case errors.Is(err, errCompacted), errors.As(err, new(*fetch.TruncationError)),
+		errors.As(err, new(*fetch.BeyondEndError)):
+		r.store.drop(r.index)
+		return errDropped
+	case errors.Is(err, sql.ErrNotIndexable):
+		return r.store.giveUp(r.index, err)
+	case errors.As(err, new(diskError)):
+		return r.store.fail(r.index, err)
+	case errors.Is(err, kerr.TopicAuthorizationFailed), fetch.IsCorrupt(err):
+		return fmt.Errorf("%w: %w", ErrUnreadable, err)
+	}
+	return err
+}
+
+// step makes one request to each leader, and reports whether the round is complete.
+func (r *round) step(ctx context.Context, refresh bool) (done bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	if refresh {
+		if err := r.refresh(ctx); err != nil {
+			return false, err
+		}
+	}
+	topic := r.metadata.Topic(r.topic)
+	if topic.ID == [16]byte{} {
+		return false, unavailable(errors.New("the cluster has no topic IDs"))
+	}
+	if r.index == nil {
+		if r.index, err = r.store.acquire(identity{topicID: topic.ID, layout: r.layout}); err != nil {
+			return false, err
+		}
+	}
+	partitions := r.index.positions(r.topic, len(topic.Leaders))
+	for len(r.ends) < len(partitions) {
+		r.ends = append(r.ends, unknownEnd)
+	}
+	if err := r.fetch(ctx, topic, partitions); err != nil {
+		return false, err
+	}
+	return !slices.ContainsFunc(r.index.positions(r.topic, 0), r.isBehind), nil
+}
+
+func (r *round) isBehind(p partition) bool {
+	id := int(p.cursor.Partition)
+	if id >= len(r.ends) || r.ends[id] == unknownEnd {
+		return true
+	}
+	return p.cursor.Position().Offset < max(r.ends[id], p.needed)
+}
+
+// refresh loads the leaders, and notices a topic that has been deleted or replaced.
+func (r *round) refresh(ctx context.Context) error {
+	before := r.metadata.Topic(r.topic)
+	if err := r.metadata.Refresh(ctx); err != nil {
+		return err
+	}
+	topic := r.metadata.Topic(r.topic)
+	if len(before.Leaders) > 0 && topic.ID != before.ID {
+		r.store.dropTopic(before.ID)
+		*r = round{follower: r.follower, newFiler: r.newFiler}
+	}
+	switch {
+	case len(topic.Leaders) == 0:
+		return fmt.Errorf("%w: %w", ErrUnreadable, kerr.UnknownTopicOrPartition)
+	case r.metadata.Topic(r.watch.Topic).ID != r.watch.ID:
+		return ErrChanged
+	}
+	return nil
+}

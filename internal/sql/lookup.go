@@ -1,0 +1,277 @@
+package sql
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/value"
+)
+
+// A lookup only narrows what a scan reads. An index returns the records that decide the rows of some keys, and may
+// return more; the plan decodes them, finds the latest rows and tests all conditions, as it does without an index.
+//
+// The key of a record in an index is a part for each key column, then identityMark, then what identifies its row.
+
+// Lookup says which keys a query needs of a view or table.
+type Lookup struct {
+	// Layout is equal for the lookups whose filers treat all records of a topic alike.
+	Layout string
+	Ranges []KeyRange
+	// NewFiler returns a filer for one goroutine.
+	NewFiler func() *Filer
+}
+
+// KeyRange is the keys of an index from From up to, but without, To.
+type KeyRange struct{ From, To []byte }
+
+const (
+	// identityMark is also the part of NULL, and afterParts is above the first byte of every part.
+	identityMark = 0x00
+	afterParts   = 0xff
+
+	// maxRanges limits the combinations of lists of values.
+	maxRanges = 10_000
+)
+
+// appendPart appends the part of an index key for a value. Parts sort as their values do. That of a number is the one
+// of its nearest double, because a comparison may round either operand to that.
+func appendPart(dst []byte, v value.Value) []byte {
+	if v.IsNumber() {
+		v = value.Float(v.Float())
+	}
+	return value.AppendSortKey(dst, v, false, true)
+}
+
+// only returns the range of the keys that start with a part.
+func only(part []byte) KeyRange {
+	return KeyRange{From: part, To: append(slices.Clip(part), afterParts)}
+}
+
+// isSingle reports whether r is a result of only.
+func (r KeyRange) isSingle() bool {
+	return len(r.To) == len(r.From)+1 && bytes.HasPrefix(r.To, r.From) && r.To[len(r.From)] == afterParts
+}
+
+// keyed is the key of the view or table that a scan reads.
+type keyed struct {
+	latest  *latest
+	columns []*column // as the conditions on latest name them
+	values  []*expr   // of those columns, in terms of the scan
+	names   []string
+	// types are those of the stored definition. The type of a column may also come from a sample.
+	types []value.Type
+}
+
+// noteKey lets the scan of a view or table use an index. n is what binder.table has returned.
+func (b *binder) noteKey(n node, t Table, s *scan) {
+	l, ok := n.(*latest)
+	if !ok || b.live {
+		return
+	}
+	t, _ = b.current(t) // it is known by now
+	k := &keyed{latest: l}
+	outputs := l.input.(*project)
+	add := func(name string, c *column) {
+		k.names = append(k.names, name)
+		k.columns = append(k.columns, c)
+		k.values = append(k.values, ref(c, s.span).substitute(outputs.columns, outputs.exprs))
+		k.types = append(k.types, c.typ)
+	}
+	for i, c := range l.viewKey {
+		add(t.ViewKey[i], c)
+	}
+	// latest has the keys in the order of the table's columns, but ranges follow the order of the primary key.
+	declared := slices.DeleteFunc(slices.Clone(t.Columns), func(c TableColumn) bool {
+		return !slices.Contains(t.PrimaryKey, c.Name)
+	})
+	for _, name := range t.PrimaryKey {
+		i := slices.IndexFunc(declared, func(c TableColumn) bool { return c.Name == name })
+		add(name, l.keys[i].col)
+	}
+	if len(k.columns) > 0 {
+		s.keyed = k
+	}
+}
+
+// lookup returns nil unless the conditions on the scan's rows limit the first column of their key.
+func (s *scan) lookup(q *Query) *Lookup {
+	k := s.keyed
+	if k == nil || k.latest.history {
+		return nil
+	}
+	ranges, limited := k.ranges()
+	if !limited {
+		return nil
+	}
+	return &Lookup{
+		Layout:   s.indexLayout(),
+		Ranges:   ranges,
+		NewFiler: func() *Filer { return newFiler(s, q) },
+	}
+}
+
+func (s *scan) indexLayout() string {
+	layout := fmt.Sprintf("%q %q", s.keyed.names, each(s.keyed.types, value.Type.String))
+	if s.table == nil {
+		return layout
+	}
+	format, _ := json.Marshal(s.table) // it has only text and booleans
+	return layout + string(format)
+}
+
+// ranges combines the values of the first columns of the key with the ranges of the next one.
+func (k *keyed) ranges() (all []KeyRange, limited bool) {
+	all = []KeyRange{only(nil)}
+	for i, c := range k.columns {
+		next, ok := keyColumn{c, k.types[i]}.allOf(k.latest.conds)
+		if !ok || len(all)*len(next) > maxRanges {
+			break
+		}
+		limited = true
+		var combined []KeyRange
+		for _, prefix := range all {
+			for _, r := range next {
+				combined = append(combined, KeyRange{
+					From: slices.Concat(prefix.From, r.From),
+					To:   slices.Concat(prefix.From, r.To),
+				})
+			}
+		}
+		all = combined
+		if slices.ContainsFunc(next, func(r KeyRange) bool { return !r.isSingle() }) {
+			break
+		}
+	}
+	return all, limited
+}
+
+// keyColumn finds the parts that a column can have where conditions are true. Its methods return false if the
+// conditions do not limit them.
+type keyColumn struct {
+	column *column
+	stored value.Type
+}
+
+func (k keyColumn) allOf(conds []*expr) (ranges []KeyRange, limited bool) {
+	for _, e := range conds {
+		other, ok := k.where(e)
+		switch {
+		case !ok:
+		case !limited:
+			ranges = other
+			limited = true
+		case len(ranges)*len(other) <= maxRanges:
+			ranges = overlaps(ranges, other)
+		}
+	}
+	return ranges, limited
+}
+
+func overlaps(a, b []KeyRange) (common []KeyRange) {
+	for _, x := range a {
+		for _, y := range b {
+			r := x
+			if bytes.Compare(y.From, r.From) > 0 {
+				r.From = y.From
+			}
+			if bytes.Compare(y.To, r.To) < 0 {
+				r.To = y.To
+			}
+			if bytes.Compare(r.From, r.To) < 0 {
+				common = append(common, r)
+			}
+		}
+	}
+	return common
+}
+
+func (k keyColumn) where(e *expr) (ranges []KeyRange, limited bool) {
+	isVariable := func(e *expr) bool { return e.op != opConst }
+	switch {
+	case e.op == "and":
+		return k.allOf(e.args)
+	case e.op == "or":
+		return k.anyOf(e.args)
+	case e.op == opConst: // as in $1 IS NULL OR id = $1
+		return nil, !e.val.IsTrue()
+	case len(e.args) < 2 || e.args[0].col != k.column || slices.ContainsFunc(e.args[1:], isVariable):
+	case e.op == "in":
+		for _, entry := range e.args[1:] {
+			ranges = append(ranges, k.compared("=", entry.val)...)
+		}
+		return ranges, true
+	case e.op == function.Quantified:
+		return k.quantified(e)
+	}
+	op, v, ok := e.comparedWith(k.column)
+	if !ok {
+		return nil, false
+	}
+	return k.compared(op, v), true
+}
+
+func (k keyColumn) anyOf(conds []*expr) (ranges []KeyRange, limited bool) {
+	for _, e := range conds {
+		more, ok := k.where(e)
+		if !ok {
+			return nil, false
+		}
+		ranges = append(ranges, more...)
+	}
+	return ranges, true
+}
+
+// quantified handles = ANY of a constant array.
+func (k keyColumn) quantified(e *expr) (ranges []KeyRange, limited bool) {
+	array := e.args[1].val
+	isAll := e.args[3].val.IsTrue()
+	if array.Kind != value.Array || e.args[2].val.S != "=" || isAll {
+		return nil, false
+	}
+	for it := array.Items(); it.Next(); {
+		element := it.Value()
+		if element.Kind == value.Array { // ANY looks into it
+			return nil, false
+		}
+		ranges = append(ranges, k.compared("=", element)...)
+	}
+	return ranges, true
+}
+
+// compared returns the ranges of a comparison with a constant. They include the bound, because a part may stand
+// for several values.
+func (k keyColumn) compared(op string, constant value.Value) (ranges []KeyRange) {
+	for _, v := range k.readings(constant) {
+		r := only(appendPart(nil, v))
+		class := r.From[0]
+		switch op[0] {
+		case '<':
+			r.From = []byte{class}
+		case '>':
+			r.To = []byte{class + 1}
+		}
+		ranges = append(ranges, r)
+	}
+	return ranges
+}
+
+// readings returns the values that a constant may stand for. Text takes the kind of the value that it is compared
+// with; see compiler.coerce.
+func (k keyColumn) readings(constant value.Value) []value.Value {
+	if constant.IsNull() {
+		return nil
+	}
+	all := []value.Value{constant}
+	if constant.Kind != value.Text || k.stored.Kind == value.Text {
+		return all
+	}
+	for kind := value.Bigint; kind <= value.UUID; kind++ {
+		if v, ok := value.Cast(constant, kind); ok {
+			all = append(all, v)
+		}
+	}
+	return all
+}
