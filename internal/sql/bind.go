@@ -98,6 +98,7 @@ type with struct {
 	syntax.Named
 	outer       *with
 	correlation *correlation // binder.outer where it was defined
+	recursion   *recursion   // set for the references inside the query itself
 }
 
 // plan is a node and the columns that the language sees.
@@ -114,11 +115,11 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		if slices.ContainsFunc(q.With[:i], func(o syntax.Named) bool { return o.Name.Text == n.Name.Text }) {
 			b.failAs(sqlstate.DuplicateAlias, n.Name.Span, "duplicate name %q in WITH", n.Name.Text)
 		}
-		b.query(n.Query, visible) // only for its errors, even if it is not used; each use binds it again
+		visible = &with{Named: n, outer: visible, correlation: b.outer}
+		b.namedQuery(visible, n.Name.Span) // only for its errors, even if it is not used; each use binds it again
 		if b.err != nil {
 			break
 		}
-		visible = &with{n, visible, b.outer}
 	}
 
 	var p plan

@@ -113,7 +113,11 @@ func (b *binder) catalogTable(found *pgcatalog.Relation, name syntax.Name) (node
 		col := s.newColumn()
 		col.typ = c.Type
 		s.columns = append(s.columns, col)
-		r.outputs = append(r.outputs, output{name: c.Name, col: col})
+		if c.Name == pgcatalog.TableOIDColumn {
+			r.hidden = append(r.hidden, output{name: c.Name, col: col})
+		} else {
+			r.outputs = append(r.outputs, output{name: c.Name, col: col})
+		}
 	}
 	return s, r
 }

@@ -63,10 +63,7 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		queries = append(queries, w)
 	}
 	if found := named(queries, name, func(w *with) string { return w.Name.Text }); len(found) > 0 {
-		user := b.outer
-		b.outer = found[0].correlation
-		p := b.query(found[0].Query, found[0].outer)
-		b.outer = user
+		p := b.namedQuery(found[0], name.Span)
 		return p.node, relation{name: name.Text, outputs: b.rename(p.outputs, found[0].Columns)}
 	}
 

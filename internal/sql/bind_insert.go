@@ -84,7 +84,8 @@ func (b *binder) tableDestination(s syntax.Statement, t Table, warn func(string)
 		return nil // the fields of a change event
 	case t.Format == FormatDebezium || t.InferredColumns:
 		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span,
-			"cannot insert into %q: its records are change events or have a schema, and INSERT writes plain JSON", t.Name)
+			"cannot insert into %q: its records are change events or have a schema, and INSERT writes plain JSON",
+			t.Name)
 	case len(undeclared) > 0 && warn != nil:
 		warn(fmt.Sprintf("table %s has no column %s; the records get that field, but the table does not show it",
 			t.Name, syntax.Printable(syntax.Quote(undeclared[0]))))
@@ -99,7 +100,8 @@ func (b *binder) sampledDestination(
 	sampled, err := catalog.Sample(ctx, topic)
 	if s.Columns == nil && (err != nil || len(sampled) == 0) {
 		b.failAs(sqlstate.UndefinedColumn, s.Name.Span,
-			"topic %q has no columns that you can read; name them, as in INSERT INTO name (id, total) VALUES (…)", topic)
+			"topic %q has no columns that you can read; name them, as in INSERT INTO name (id, total) VALUES (…)",
+			topic)
 	}
 	d := &destination{values: s.Query, names: s.Columns}
 	typeOf := map[string]value.Type{}

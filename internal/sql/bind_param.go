@@ -104,7 +104,8 @@ func (b *binder) demand(e *expr, t value.Type) {
 	if e.param == 0 || !b.params.describing {
 		return
 	}
-	if t.IsEnum() { // clients know only the types that PostgreSQL has built in
+	// Clients know only the types that PostgreSQL has built in, and send the name of an object for a regclass.
+	if t.IsEnum() || t.IsObjectReference() {
 		t = value.TypeText()
 	}
 	i := e.param - 1

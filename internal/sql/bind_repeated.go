@@ -53,13 +53,14 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	if b.err != nil {
 		return null(e.Span)
 	}
-	r.query = b.nestedQuery(p, e)
-
-	element := p.outputs[0].col.typ
-	switch e.Kind {
-	case syntax.Exists:
+	if e.Kind == syntax.Exists {
+		r.query = b.nestedQuery(p.node, nil, e.Span)
 		return b.volatile(value.TypeBoolean(), e.Span, r.result, r.values...)
-	case syntax.ScalarQuery:
+	}
+
+	r.query = b.nestedQuery(p.node, itemsOf(p.outputs, e.Span).exprs(), e.Span)
+	element := p.outputs[0].col.typ
+	if e.Kind == syntax.ScalarQuery {
 		return b.volatile(element, e.Span, r.result, r.values...)
 	}
 	array := b.volatile(value.ArrayOf(element), e.Span, r.result, r.values...)
@@ -85,21 +86,18 @@ func (b *binder) repeatedParameter(r *repetition, v *expr) *expr {
 	return r.reads[i]
 }
 
-// nestedQuery completes the plan of a repetition.
-func (b *binder) nestedQuery(p plan, e *syntax.Expr) *Query {
-	b.settleTies(&p.node)
-	result := &project{base: b.base(e.Span), input: p.node.push(nil)}
+// nestedQuery returns a query that can run many times, and whose rows have the values of the expressions.
+func (b *binder) nestedQuery(n node, exprs []*expr, at syntax.Span) *Query {
+	b.settleTies(&n)
+	result := &project{base: b.base(at), input: n.push(nil), exprs: exprs}
+	result.columns = each(exprs, result.columnFor)
 	walk(result, func(n node) {
 		if s, ok := n.(*scan); ok { // binder.sources has taken its name for a query in WITH
 			b.failAs(sqlstate.DuplicateAlias, s.span, "a query in WITH has the name of this topic; rename that query")
 		}
 	})
 	narrowCatalogScans(result)
-	var needed []*column
-	if e.Kind != syntax.Exists {
-		needed = []*column{p.outputs[0].col}
-	}
-	result.prune(needed)
+	result.prune(result.columns)
 
 	q := &Query{options: b.system.options, functions: b.functions, source: b.source, root: result}
 	q.options.Follow = false
@@ -122,11 +120,10 @@ func (r *repetition) result(parameters []value.Value) (value.Value, error) {
 		return v, nil
 	}
 
-	rows := &repeatedRows{kind: r.kind, room: r.query.options.Memory}
-	if err := r.query.Run(r.ctx, rows); err != nil {
+	v, err := r.run()
+	if err != nil {
 		return value.Value{}, err
 	}
-	v := rows.result()
 	const overhead = 64 // of an entry
 	if r.size > maxRemembered {
 		clear(r.remembered)
@@ -137,43 +134,26 @@ func (r *repetition) result(parameters []value.Value) (value.Value, error) {
 	return v, nil
 }
 
-// repeatedRows receives the rows of one run of a repetition.
-type repeatedRows struct {
-	kind   syntax.ExprKind
-	values []value.Value
-	found  bool
-	room   int64 // the bytes that further values may take
-}
-
-func (*repeatedRows) Flush() error { return nil }
-
-func (r *repeatedRows) Write(rows []Change) error {
-	const valueSize = 32
-	for _, row := range rows {
-		if r.kind == syntax.ScalarQuery && r.found {
-			return errManyRows
-		}
-		r.found = true
-		if r.kind == syntax.Exists {
-			return errComplete
-		}
-		r.room -= int64(len(row.Value[0].S)) + valueSize
-		if r.room < 0 {
-			return sqlstate.Errorf(sqlstate.OutOfMemory, "the rows of a subquery exceed the memory limit of the query")
-		}
-		r.values = append(r.values, row.Value[0].Clone())
+func (r *repetition) run() (value.Value, error) {
+	result := &collector{room: r.query.options.Memory}
+	switch r.kind {
+	case syntax.Exists:
+		result.enough = 1
+	case syntax.ScalarQuery:
+		result.enough = 2
 	}
-	return nil
-}
-
-func (r *repeatedRows) result() value.Value {
+	err := r.query.Run(r.ctx, result)
 	switch {
+	case err != nil:
+		return value.Value{}, err
 	case r.kind == syntax.Exists:
-		return value.Bool(r.found)
+		return value.Bool(len(result.rows) > 0), nil
 	case r.kind != syntax.ScalarQuery:
-		return value.ArrayFrom(r.values)
-	case r.found:
-		return r.values[0]
+		return value.ArrayFrom(slices.Concat(result.rows...)), nil
+	case len(result.rows) > 1:
+		return value.Value{}, errManyRows
+	case len(result.rows) == 0:
+		return value.Value{}, nil
 	}
-	return value.Value{}
+	return result.rows[0][0], nil
 }

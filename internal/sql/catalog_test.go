@@ -136,6 +136,16 @@ func TestCatalogQueries(t *testing.T) {
 		{`SELECT has_table_privilege('orders', 'select'), has_table_privilege(user, 'orders', 'INSERT')`, `true false`},
 		{`SELECT count(*) > 100 FROM pg_catalog.pg_get_keywords()`, `true`},
 		{`SELECT public.t.name, c.relkind FROM public.t JOIN pg_class c ON c.relname = t.name`, `"orders" "r"`},
+		{`SELECT format('%I.%I.%I', 'a', 'B', 'user'), l.tableoid FROM pg_language l`, `"a.\"B\".\"user\"" 2612`},
+		{`WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 4) SELECT sum(n) FROM r`, `10`},
+		{`WITH RECURSIVE r(n) AS (SELECT 0 UNION SELECT (n + 1) % 3 FROM r) SELECT * FROM r`, `0; 1; 2`},
+		{
+			`SELECT (WITH RECURSIVE chain(oid) AS (
+			           SELECT y.oid UNION ALL SELECT e.typelem FROM pg_type e JOIN chain USING (oid) WHERE e.typelem > 0)
+			         SELECT string_agg(oid::regtype::text, ' ' ORDER BY oid) FROM chain)
+			 FROM pg_type y WHERE typname IN ('_name', 'int8')`,
+			`"bigint"; "\"char\" name name[]"`,
+		},
 		// Fields and topics keep the names that the catalog also has.
 		{`SELECT user, public.a.b FROM t`, `"bob" 7`},
 		{`SELECT mine, (SELECT count(*) FROM pg_catalog.pg_locks) FROM pg_locks`, `1 0`},
@@ -161,6 +171,18 @@ func TestCatalogErrors(t *testing.T) {
 		{`SELECT * FROM slide(1)`, "unknown function", sqlstate.UndefinedFunction},
 		{`SELECT generate_series(1, 2, 0)`, "cannot be 0", sqlstate.InvalidParameterValue},
 		{`SELECT ARRAY(SELECT name FROM t)`, "array_agg", sqlstate.FeatureNotSupported},
+		{
+			`WITH RECURSIVE r(s) AS (SELECT name FROM t UNION SELECT s FROM r) SELECT * FROM r`,
+			"reads topics", sqlstate.FeatureNotSupported,
+		},
+		{
+			`WITH RECURSIVE r(s) AS (SELECT repeat('x', 900000) UNION ALL SELECT s FROM r) SELECT count(*) FROM r`,
+			"memory limit", sqlstate.OutOfMemory,
+		},
+		{
+			`WITH RECURSIVE r(n) AS (SELECT 1 UNION SELECT (SELECT n FROM r)) SELECT * FROM r`,
+			"inside a subquery", sqlstate.SyntaxError,
+		},
 		{`CREATE MATERIALIZED VIEW v AS SELECT relname FROM pg_class`, "persistent", sqlstate.FeatureNotSupported},
 		{`CREATE MATERIALIZED VIEW v AS SELECT version() FROM t`, "persistent", sqlstate.FeatureNotSupported},
 		{`SELECT count(*) FROM pg_attribute`, "columns of offline: " + errOffline.Error(), ""},

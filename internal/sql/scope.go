@@ -20,7 +20,8 @@ type output struct {
 type relation struct {
 	name    string // "" if it has none
 	outputs []output
-	scan    *scan // nil unless it has pseudo-columns
+	scan    *scan    // nil unless it has pseudo-columns
+	hidden  []output // the columns of a system catalog that * leaves out
 	// unlisted is the record of a topic whose outputs come from a sample. Other names are its fields.
 	unlisted *column
 
@@ -104,6 +105,9 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 		for _, r := range s {
 			if len(pseudo) > 0 && r.scan != nil {
 				found = append(found, ref(r.scan.pseudoColumn(pseudo[0]), at))
+			}
+			for _, o := range named(r.hidden, name, func(o output) string { return o.name }) {
+				found = append(found, ref(o.col, at))
 			}
 			if len(pseudo) == 0 && r.unlisted != nil {
 				found = append(found, b.member(ref(r.unlisted, at), name, at))

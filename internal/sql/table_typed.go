@@ -23,22 +23,28 @@ type Catalog interface {
 	Sample(ctx context.Context, topic string) ([]pgcatalog.Column, error)
 }
 
+// valueColumn is the pseudo-column with a record's whole value.
+const valueColumn = "_value"
+
 // SampleTopic returns the fields of the last records of a topic. A field has the type that a schema gives it, or
-// else the one that holds all its values. Objects, arrays and values of mixed kinds are jsonb.
+// else the one that holds all its values. Objects, arrays and values of mixed kinds are jsonb. If no value is an
+// object, as in a topic of plain text, the one column is _value.
 func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcatalog.Column, _ error) {
 	d := decode.New(o.Registry, topic)
 	index := map[string]int{}
+	hasOtherValues := false
 	err := readTail(ctx, o.Source, topic, longTail, func(r *kgo.Record) error {
 		p, err := d.Value(r)
 		if decode.IsTemporary(err) {
 			return err
 		}
 		if err != nil || p.Value().Kind != value.Object {
+			hasOtherValues = hasOtherValues || r.Value != nil
 			return nil
 		}
 		for it := p.Fields(); it.Next(); {
 			i, known := index[it.Name()]
-			if !known && len(columns) == maxColumns {
+			if !known && (len(columns) == maxColumns || slices.Contains(PseudoColumns(), it.Name())) {
 				continue
 			}
 			if !known {
@@ -51,6 +57,9 @@ func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcata
 		}
 		return nil
 	})
+	if len(columns) == 0 && hasOtherValues {
+		return []pgcatalog.Column{{Name: valueColumn, Type: value.TypeText()}}, err
+	}
 	for i, c := range columns {
 		if !c.Type.Known() { // all values were NULL
 			columns[i].Type = value.TypeJSONB()
@@ -104,8 +113,14 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 	if len(sampled) == 0 {
 		return n, r
 	}
+	converted := &project{base: b.base(r.scan.span), input: n}
 	if r.outputs[0].star {
 		r.unlisted = r.outputs[0].col
+		if sampled[0].Name == valueColumn {
+			text := b.castTo(ref(r.scan.pseudoColumn(valueColumn), r.scan.span), value.TypeText())
+			r.outputs = []output{{name: valueColumn, col: converted.compute(text)}}
+			return converted, r
+		}
 		r.outputs = each(sampled, func(c pgcatalog.Column) output {
 			field := r.scan.field([]syntax.Name{{Text: c.Name, Quoted: true}})
 			field.optional = true
@@ -113,7 +128,6 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 		})
 	}
 
-	converted := &project{base: b.base(r.scan.span), input: n}
 	for i, o := range r.outputs {
 		at := slices.IndexFunc(sampled, func(c pgcatalog.Column) bool { return c.Name == o.name })
 		if at < 0 || !isUntyped(o) {

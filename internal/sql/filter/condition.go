@@ -230,7 +230,8 @@ func (in input) read(r *subject) ([]value.Value, error) {
 	for i, v := range values {
 		if isWhole && v.Kind == value.Bytea {
 			if in.as == asNumber {
-				return nil, fmt.Errorf("%s is binary, not a number; choose its format, or quote its hex digits", in.name)
+				return nil, fmt.Errorf("%s is binary, not a number; choose its format, or quote its hex digits",
+					in.name)
 			}
 			v = value.String(hex.EncodeToString([]byte(v.S))) // as it is shown
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/sql/exact"
+	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/value"
 )
 
@@ -28,8 +29,8 @@ func formattingFunctions() []Signature {
 		},
 		{
 			Name: "format", Params: params{Text, Any}, Optional: 1, Variadic: true, Returns: "text", TakesNull: true,
-			Run:     format,
-			Doc:     "Fills in `%s` and `%L`, which may have a position and a width, as in `%1$-8s`",
+			New:     newFormat,
+			Doc:     "Fills in `%s`, `%L` and `%I`, which may have a position and a width, as in `%1$-8s`",
 			Example: "format('%s: %L', 1, 'a')", Result: "1: 'a'",
 		},
 		{
@@ -103,7 +104,12 @@ func cutNumber(s string) (n int, rest string) {
 	return int(parsed), rest
 }
 
-func format(a []value.Value) (value.Value, error) {
+func newFormat() Implementation {
+	quoteName := pgcatalog.NewQuoter()
+	return func(a []value.Value) (value.Value, error) { return format(a, quoteName) }
+}
+
+func format(a []value.Value, quoteName func(string) string) (value.Value, error) {
 	if a[0].IsNull() {
 		return a[0], nil
 	}
@@ -126,15 +132,20 @@ func format(a []value.Value) (value.Value, error) {
 		}
 		spec, alignLeft := strings.CutPrefix(spec, "-")
 		width, spec := cutNumber(spec)
-		if spec == "" || spec[0] != 's' && spec[0] != 'L' {
-			return invalid("unsupported format: expected %%s, %%L or %%%%")
+		if spec == "" || !strings.Contains("sLI", spec[:1]) {
+			return invalid("unsupported format: expected %%s, %%L, %%I or %%%%")
 		}
 		if next >= len(a) {
 			return invalid("too few arguments for the format")
 		}
 		text = output(a[next])
-		if spec[0] == 'L' {
+		switch {
+		case spec[0] == 'L':
 			text = quoteLiteral(a[next])
+		case spec[0] == 'I' && a[next].IsNull():
+			return invalid("NULL cannot be formatted as a name")
+		case spec[0] == 'I':
+			text = quoteName(text)
 		}
 		padding := strings.Repeat(" ", max(width-int(length(text)), 0))
 		if alignLeft {

@@ -16,7 +16,7 @@ type Catalog struct {
 	classes    func() (*classes, error)
 	types      func() []builtinType
 	procedures func() []procedure
-	keywords   func() []string
+	quote      func(name string) string
 	relations  map[qualifiedName]*Relation
 }
 
@@ -29,7 +29,7 @@ func New(session Session, tables func() ([]Table, error)) *Catalog {
 		system:     sync.OnceValue(readSystemClasses),
 		types:      sync.OnceValue(readTypes),
 		procedures: sync.OnceValue(readProcedures),
-		keywords:   sync.OnceValue(readKeywords),
+		quote:      NewQuoter(),
 		relations:  map[qualifiedName]*Relation{},
 	}
 	c.classes = sync.OnceValues(func() (*classes, error) {

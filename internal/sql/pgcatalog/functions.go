@@ -90,6 +90,8 @@ func sessionFunctions(name string) []Function {
 		return []Function{{Returns: "name", run: always("UTF8")}}
 	case "pg_encoding_to_char":
 		return []Function{{Params: "int", Returns: "name", run: pure(encodingName)}}
+	case "pg_char_to_encoding":
+		return []Function{{Params: "text", Returns: "int", run: pure(encodingNumber)}}
 	case "pg_is_in_recovery":
 		return []Function{{Returns: "bool", run: always(false)}}
 	case "pg_advisory_unlock_all": // connection pools call it; there are no such locks
@@ -109,7 +111,8 @@ func objectFunctions(name string) []Function {
 	case "pg_table_is_visible":
 		return []Function{{Params: "oid", Returns: "bool", run: ofClass(0, isVisible)}}
 	case "pg_type_is_visible", "pg_function_is_visible", "pg_collation_is_visible", "pg_operator_is_visible",
-		"pg_opclass_is_visible", "pg_statistics_obj_is_visible":
+		"pg_opclass_is_visible", "pg_statistics_obj_is_visible", "pg_ts_config_is_visible",
+		"pg_conversion_is_visible":
 		return []Function{{Params: "oid", Returns: "bool", run: always(true)}}
 	case "pg_get_indexdef":
 		return []Function{{Params: "oid int bool", Optional: 2, Returns: "text", run: ofClass(0, indexText)}}
@@ -121,7 +124,7 @@ func objectFunctions(name string) []Function {
 	case "has_column_privilege":
 		return forAnyUser("regclass any text", ofClass(0, hasPrivilege))
 	case "has_schema_privilege", "has_database_privilege", "pg_has_role":
-		return forAnyUser("any text", always(true))
+		return forAnyUser("any text", pure(mayUse))
 	case "to_regclass", "to_regtype", "to_regnamespace", "to_regrole", "to_regproc":
 		typeName := strings.TrimPrefix(name, "to_")
 		return []Function{{Params: "text", Returns: typeName, run: finder(typeName)}}
@@ -209,6 +212,16 @@ func hasPrivilege(_ *Catalog, t *class, a []value.Value) (any, error) {
 	return false, nil
 }
 
+// mayUse is NULL for a privilege such as CREATE, because that depends on the name of what is created.
+func mayUse(_ *Catalog, a []value.Value) any {
+	for privilege := range strings.SplitSeq(strings.ToUpper(a[1].S), ",") {
+		if slices.Contains([]string{"USAGE", "CONNECT", "MEMBER"}, strings.TrimSpace(privilege)) {
+			return true
+		}
+	}
+	return nil
+}
+
 // indexText optionally takes the number of a column, which is 0 for the whole definition, and whether to be brief.
 func indexText(c *Catalog, index *class, a []value.Value) (any, error) {
 	if index.indexed == nil {
@@ -255,6 +268,13 @@ func encodingName(_ *Catalog, a []value.Value) any {
 		return "UTF8"
 	}
 	return ""
+}
+
+func encodingNumber(_ *Catalog, a []value.Value) any {
+	if strings.EqualFold(a[0].S, "UTF8") {
+		return utf8Encoding
+	}
+	return -1
 }
 
 func formatTypeCall(c *Catalog, a []value.Value) any {

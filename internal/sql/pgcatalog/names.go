@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -15,15 +16,18 @@ import (
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }
 
-// quote returns a name as PostgreSQL prints it.
-func (c *Catalog) quote(name string) string {
+// NewQuoter returns a function that writes a name as PostgreSQL prints it. It is safe for concurrent use.
+func NewQuoter() func(name string) string {
 	const digits = "0123456789"
-	isPlain := name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz_"+digits) == "" &&
-		!strings.Contains(digits, name[:1])
-	if isPlain && !slices.Contains(c.keywords(), name) {
-		return name
+	keywords := sync.OnceValue(readKeywords)
+	return func(name string) string {
+		isPlain := name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz_"+digits) == "" &&
+			!strings.Contains(digits, name[:1])
+		if isPlain && !slices.Contains(keywords(), name) {
+			return name
+		}
+		return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 	}
-	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }
 
 // splitName returns the parts of a qualified name. Those without quotes are folded to lower case.
@@ -78,6 +82,9 @@ func (c *Catalog) Resolve(t value.Type, text string) (int64, error) {
 func (c *Catalog) find(typeName, text string) (int64, error) {
 	if typeName == "regtype" {
 		return c.findType(text), nil
+	}
+	if typeName == "regprocedure" { // no name in pg_proc has two signatures
+		text, _, _ = strings.Cut(text, "(")
 	}
 	parts, err := splitName(text)
 	if err != nil {
@@ -186,6 +193,8 @@ func (c *Catalog) formatType(oid int64, modifier value.Value) string {
 		return "???"
 	case t.isArray():
 		return c.formatType(t.element, modifier) + "[]"
+	case t.name == "bit" && modifier.N < 0: // without quotes it would mean bit(1)
+		return `"bit"`
 	case oid == bpcharOID && modifier.N < 0: // "character" would mean char(1)
 		return t.name
 	case modifier.IsNull() || modifier.N < 0:

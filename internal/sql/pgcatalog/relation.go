@@ -20,12 +20,16 @@ const (
 	DescribesTables             // the columns of any table
 )
 
+// TableOIDColumn is the system column with the OID of the relation itself.
+const TableOIDColumn = "tableoid"
+
 // Relation is a table or view of the catalog. It is not safe for concurrent use.
 type Relation struct {
 	Name    string
 	Columns []Column
 	Cost    Cost
 
+	oid     int64
 	parts   func() ([]Part, error)
 	shared  map[string]bool           // the names of the columns in Part.Shared, unless a Part is one row
 	indexes map[int]map[string][]Part // by column, and then by key
@@ -62,7 +66,9 @@ func (c *Catalog) Relation(schema, name string) *Relation {
 	for _, system := range c.system() {
 		if system.schema == schema && system.Name == name {
 			d, _ := system.Describe() // it reads nothing
-			c.relations[key] = c.newRelation(key, d.Columns)
+			r := c.newRelation(key, append(d.Columns, Column{Name: TableOIDColumn, Type: value.TypeOID()}))
+			r.oid = system.oid
+			c.relations[key] = r
 		}
 	}
 	return c.relations[key]
@@ -172,6 +178,8 @@ func (r *Relation) row(values cells) value.Row {
 	for i, column := range r.Columns {
 		if v, given := values[column.Name]; given {
 			row[i] = valueOf(v)
+		} else if column.Name == TableOIDColumn {
+			row[i] = value.Int(r.oid)
 		} else if column.NotNull {
 			row[i] = zeroOf(column.Type)
 		}

@@ -29,7 +29,7 @@ func (c *Catalog) catalogContents(name string) contents {
 	case "pg_settings":
 		return contents{fixed: c.settingRows}
 	case "pg_get_keywords":
-		return contents{fixed: c.keywordRows}
+		return contents{fixed: keywordRows}
 	}
 	return contents{fixed: func() []cells { return c.constantRows(name) }}
 }
@@ -249,8 +249,8 @@ func (c *Catalog) procedureRows() (rows []cells) {
 	return rows
 }
 
-func (c *Catalog) keywordRows() (rows []cells) {
-	for _, word := range c.keywords() {
+func keywordRows() (rows []cells) {
+	for _, word := range readKeywords() {
 		rows = append(rows, cells{"word": word, "catcode": "R", "catdesc": "reserved"})
 	}
 	return rows

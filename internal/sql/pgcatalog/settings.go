@@ -15,6 +15,7 @@ func settings() []setting {
 		{"application_name", ""},
 		{"client_encoding", "UTF8"},
 		{"DateStyle", "ISO, MDY"},
+		{"default_table_access_method", "heap"},
 		{"default_transaction_isolation", "read committed"},
 		{"integer_datetimes", "on"},
 		{"IntervalStyle", "postgres"},

@@ -122,6 +122,7 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 	c.options.Source = c.source()
 	c.options.Tables = c.tables
 	c.options.Catalog = clusterCatalog{c}
+	c.options.Session.User = cmp.Or(o.Session.User, s.Owner)
 	if o.Now.IsZero() {
 		c.options.Now = time.Now()
 	}

@@ -112,9 +112,10 @@ func (o SetOperation) String() string { return [...]string{"UNION", "INTERSECT",
 
 // Named is a query in WITH.
 type Named struct {
-	Name    Name
-	Columns []Name
-	Query   *Query
+	Name      Name
+	Columns   []Name
+	Query     *Query
+	Recursive bool // it may refer to itself
 }
 
 // Select is a SELECT up to its HAVING.

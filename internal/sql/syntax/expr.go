@@ -253,7 +253,7 @@ func (p *parser) primary() *Expr {
 	case p.atLiteral():
 		return p.literal()
 	// LEFT and RIGHT are reserved for joins, but are also functions of PostgreSQL.
-	case t.kind == wordToken && p.ahead(1).key == "(" && (p.atName() || t.key == "left" || t.key == "right"):
+	case p.ahead(1).key == "(" && (p.atName() || t.key == "left" || t.key == "right"):
 		return p.call()
 	}
 	name := p.name("an expression")

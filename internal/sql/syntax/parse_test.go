@@ -38,7 +38,6 @@ var faults = []struct{ text, word, message string }{
 	{"VALUES (1), (2, 3)", "(2, 3)", "same number of values"},
 	{`SELECT E'\u12'`, `E'\`, "invalid Unicode escape"},
 	{`SELECT E'\xff'`, `E'\xff'`, "valid UTF-8"},
-	{"WITH RECURSIVE a AS (SELECT 1) SELECT 1", "RECURSIVE", "not supported"},
 	{"CREATE OR REPLACE VIEW v AS SELECT 1", "CREATE", "CREATE OR REPLACE VIEW is not supported"},
 	{"CREATE MATERIALIZED VIEW v WITH (a = ) AS SELECT 1", ")", "expected a string or a number"},
 	{"CREATE TABLE t (a int PRIMARY KEY, PRIMARY KEY (a))", "PRIMARY", "only one PRIMARY KEY"},

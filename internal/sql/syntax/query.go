@@ -6,10 +6,11 @@ func (p *parser) query() *Query {
 	start := p.peek().Start
 	var with []Named
 	if p.accept("with") {
-		if p.is("recursive") && p.ahead(1).key != "as" {
-			p.unsupported("WITH RECURSIVE")
-		}
+		recursive := p.ahead(1).key != "as" && p.accept("recursive")
 		with = list(p, p.named)
+		for i := range with {
+			with[i].Recursive = recursive
+		}
 	}
 
 	q := p.unions()

@@ -1,0 +1,56 @@
+package session_test
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/ottlatest"
+)
+
+func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
+	cluster := ottlatest.NewCluster(t,
+		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
+	)
+	u := newUser(t, cluster.Bootstrap())
+	u.Owner = "alice"
+	for topic, values := range map[string][]string{
+		"events": {`{"n":1,"x":1,"mixed":1,"_key":1}`, `not JSON`, `{"n":2,"x":0.5,"mixed":"a","never":null}`},
+		"lines":  {`plain text`},
+		"secret": {`{"salary":1}`},
+	} {
+		u.createTopic(topic, 1)
+		for _, v := range values {
+			u.must(nil, u.client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr())
+		}
+	}
+	const columns = `SELECT table_name, string_agg(column_name || ' ' || udt_name, ', ' ORDER BY ordinal_position)
+		FROM information_schema.columns WHERE table_schema = 'public' GROUP BY 1`
+	const readable = "events|n int8, x float8, mixed jsonb, never jsonb\nlines|_value text"
+	u.expect(readable+"\nsecret|salary int8", columns)
+	u.expect("alice", `SELECT current_user`)
+
+	typed := sql.Options{Session: sql.Session{Typed: true}}
+	for query, want := range map[string]string{
+		`SELECT * FROM lines`: "plain text",
+		`SELECT x / 2, _offset, absent FROM events WHERE n = '1'`: "0.5|0|NULL",
+	} {
+		if got := u.queryWith(t.Context(), typed, query); got != want {
+			t.Errorf("%s: got %s, want %s", query, got, want)
+		}
+	}
+
+	// The first ACL of a topic takes away all that it does not allow. The cached sample must not be shown.
+	const tables = `SELECT tablename, has_table_privilege(tablename, 'SELECT') FROM pg_tables WHERE schemaname = 'public'`
+	acl := kadm.NewACLs().Topics("secret").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe)
+	u.must(u.admin.CreateACLs(t.Context(), acl.Allow("User:ANONYMOUS")))
+	u.await("the loss of Read", func() bool { return u.query(tables) == "events|true\nlines|true\nsecret|false" })
+	u.expect(readable, columns)
+
+	u.must(u.admin.CreateACLs(t.Context(), acl.Deny("User:ANONYMOUS")))
+	u.await("the loss of Describe", func() bool { return u.query(tables) == "events|true\nlines|true" })
+	u.expect("NULL", `SELECT to_regclass('secret')`)
+}
