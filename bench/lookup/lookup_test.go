@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/load"
 	"ottla.dev/ottla/internal/testbed"
 )
 
@@ -75,8 +76,8 @@ func BenchmarkLookups(b *testing.B) {
 	g := &rig{b: b}
 	g.startOttla()
 	postgres := g.startPostgres()
-	fmt.Println("| Server | Rows | Lookups per second | p50 | p99 |")
-	fmt.Println("|---|--:|--:|--:|--:|")
+	fmt.Println("| Server | Rows | Lookups per second | p50 | p99 | Server CPU per lookup | Client CPU per lookup |")
+	fmt.Println("|---|--:|--:|--:|--:|--:|--:|")
 	notes := g.growView(*rows)
 	for range turns {
 		g.measure(postgres, *rows)
@@ -201,6 +202,8 @@ func (g *rig) measure(s side, rows int64) {
 		g.check(lookUp(ctx, conns[i], 0))
 	}
 
+	serverCPU := g.cpuFromNow(g.processes(s, conns)...)
+	clientCPU := g.cpuFromNow(os.Getpid())
 	end := time.Now().Add(*period)
 	latencies := make([][]time.Duration, len(conns))
 	var all sync.WaitGroup
@@ -221,11 +224,36 @@ func (g *rig) measure(s side, rows int64) {
 		g.b.FailNow()
 	}
 
+	server := serverCPU()
+	client := clientCPU()
 	sorted := slices.Concat(latencies...)
 	slices.Sort(sorted)
 	millis := func(percent int) float64 { return sorted[len(sorted)*percent/100].Seconds() * 1000 }
-	fmt.Printf("| %s | %d | %.0f | %.2f ms | %.2f ms |\n",
-		s.name, rows, float64(len(sorted))/period.Seconds(), millis(50), millis(99))
+	each := func(cpu time.Duration) int64 { return cpu.Microseconds() / int64(len(sorted)) }
+	fmt.Printf("| %s | %d | %.0f | %.2f ms | %.2f ms | %d µs | %d µs |\n", s.name, rows,
+		float64(len(sorted))/period.Seconds(), millis(50), millis(99), each(server), each(client))
+}
+
+// processes returns the processes that serve connections. That of Ottla also does the updates.
+func (g *rig) processes(s side, conns []*pgx.Conn) (pids []int) {
+	if s.name == g.ottla.name {
+		return []int{g.broker.Cmd.Process.Pid}
+	}
+	for _, conn := range conns {
+		pids = append(pids, int(conn.PgConn().PID()))
+	}
+	return pids
+}
+
+// cpuFromNow returns a function for the CPU time that processes have used since the call.
+func (g *rig) cpuFromNow(pids ...int) func() time.Duration {
+	before, err := load.Processes(pids...)
+	g.check(err)
+	return func() time.Duration {
+		after, err := load.Processes(pids...)
+		g.check(err)
+		return after.CPU - before.CPU
+	}
 }
 
 func (g *rig) update(s side, rows int64, end time.Time) {

@@ -20,6 +20,7 @@ type parameters struct {
 	types  []value.Type // may be shorter than values
 	// describing means that there are no values, and that types has an entry for each parameter.
 	describing bool
+	bound      []*expr // the constant for each use
 }
 
 // Description is what a statement takes and returns.
@@ -73,23 +74,27 @@ func (b *binder) param(e *syntax.Expr) *expr {
 	}
 	bound := b.paramValue(v, typ, e)
 	bound.param = e.Index
+	b.params.bound = append(b.params.bound, bound)
 	return bound
 }
 
-// paramValue returns a new constant. Text is read as a literal of the type, except that it is a string in JSON.
+// convertParam gives a value a known type. Text is read as a literal, except that it is a string in JSON.
+func convertParam(v value.Value, typ value.Type) (value.Value, error) {
+	if v.IsNull() || v.Kind == value.Text {
+		return readLiteral(v, typ)
+	}
+	return value.CastTo(v, typ.Unsized())
+}
+
+// paramValue returns a new constant.
 func (b *binder) paramValue(v value.Value, typ value.Type, e *syntax.Expr) *expr {
-	var err error
-	converted := v
 	switch {
 	case !typ.Known() && (v.IsNull() || v.Kind == value.Text):
 		return literal(v, e.Span)
 	case !typ.Known():
 		return constant(v, e.Span)
-	case v.Kind == value.Text:
-		converted, err = readLiteral(v, typ)
-	case !v.IsNull():
-		converted, err = value.CastTo(v, typ.Unsized())
 	}
+	converted, err := convertParam(v, typ)
 	if err != nil {
 		return b.failAs(sqlstate.Of(err), e.Span, "parameter $%d is %s, and cannot have the %s%s",
 			e.Index, typ, v.Describe(), literalHint(typ, err))

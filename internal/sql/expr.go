@@ -29,7 +29,7 @@ type column struct {
 
 func (c *column) isField() bool { return c.scan != nil && c.pseudo == "" }
 
-// expr is an expression whose names are resolved. It is immutable, and may be shared.
+// expr is an expression whose names are resolved. It is immutable, except in Query.Reopen, and may be shared.
 type expr struct {
 	op   string // opConst, opColumn, an operator, or the name of a function
 	args []*expr

@@ -62,7 +62,8 @@ type keyed struct {
 	values  []*expr   // of those columns, in terms of the scan
 	names   []string
 	// types are those of the stored definition. The type of a column may also come from a sample.
-	types []value.Type
+	types  []value.Type
+	layout string // see Lookup.Layout
 }
 
 // noteKey lets the scan of a view or table use an index. n is what binder.table has returned.
@@ -93,6 +94,7 @@ func (b *binder) noteKey(n node, t Table, s *scan) {
 	}
 	if len(k.columns) > 0 {
 		s.keyed = k
+		k.layout = s.indexLayout()
 	}
 }
 
@@ -107,7 +109,7 @@ func (s *scan) lookup(q *Query) *Lookup {
 		return nil
 	}
 	return &Lookup{
-		Layout:   s.indexLayout(),
+		Layout:   k.layout,
 		Ranges:   ranges,
 		NewFiler: func() *Filer { return newFiler(s, q) },
 	}

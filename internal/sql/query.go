@@ -88,6 +88,7 @@ type Query struct {
 	source     string
 	root       node
 	scans      []*scan
+	params     []*expr     // see replaceableParams
 	assignment *assignment // of an INSERT into a declared table
 }
 
@@ -166,6 +167,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 	if o.ShowText && onlyStar && len(q.scans) == 1 && s.Kind == syntax.SelectStatement {
 		q.scans[0].showsText = true
 	}
+	q.params = q.replaceableParams(s, b.params.bound)
 	return q, nil
 }
 

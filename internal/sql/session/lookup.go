@@ -89,14 +89,11 @@ func (c *call) plan(ctx context.Context, statement syntax.Statement) (*sql.Query
 	o := c.options
 	if known := c.known.Load(); known != nil && statement.Kind == syntax.SelectStatement && !o.Follow {
 		source := &knownSource{call: c, definitions: known}
-		o.Source = source
-		o.Tables = func(context.Context, []string) ([]sql.Table, error) { return known.tables, nil }
-		q, err := sql.Prepare(ctx, statement, o)
+		q, err := c.planKnown(ctx, statement, source)
 		if err == nil || source.failed {
 			return q, err
 		}
 	}
-	o = c.options
 	o.Source = indexedSource{Source: o.Source, call: c}
 	return sql.Prepare(ctx, statement, o)
 }

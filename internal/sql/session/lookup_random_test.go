@@ -36,12 +36,14 @@ type history struct {
 func TestLookupsEqualScans(t *testing.T) {
 	seeds := 3
 	steps := 80
+	kinds := []string{keyedView, plainTable, changeTable}
 	if testing.Short() {
 		seeds = 1
 		steps = 8
+		kinds = kinds[:1]
 	}
 	for _, s := range seed.Each(seeds) {
-		for _, kind := range []string{plainTable, changeTable, keyedView} {
+		for _, kind := range kinds {
 			t.Run(fmt.Sprint(kind, s), func(t *testing.T) {
 				cluster := ottlatest.NewCluster(t, ottlatest.Property("transaction.state.log.num.partitions", "1"))
 				indexed, scanning := newUsers(t, cluster, index.Config{})

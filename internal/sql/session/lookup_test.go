@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/runner"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/value"
 	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/ottlatest"
@@ -113,6 +114,41 @@ func TestLookupsFollowDefinitions(t *testing.T) {
 	u.expect("error 42P01", `SELECT * FROM t WHERE n = 1`)
 }
 
+func TestAPreparedLookupUsesEachValueAndTheCurrentTable(t *testing.T) {
+	u, other := newUsers(t, ottlatest.NewCluster(t), index.Config{})
+	other.createTopic("t", 1)
+	other.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n int, c char(2))`)
+	other.expect("Inserted 2 rows into t.", `INSERT INTO t VALUES (1, 10, 'a'), (2, 20, 'b')`)
+	prepare := func(text string) func(want string, params ...value.Value) {
+		prepared, err := u.Prepare(t.Context(), u.parse(text), sql.Options{})
+		u.must(nil, err)
+		return func(want string, params ...value.Value) {
+			t.Helper()
+			got := outcome(func(open session.Opener) (session.Result, error) {
+				return prepared.Run(t.Context(), params, sql.Options{}, open)
+			})
+			if code, _, _ := strings.Cut(got, ":"); code != want {
+				t.Errorf("%s %v: got %q, want %q", text, params, got, want)
+			}
+		}
+	}
+	simple := prepare(`SELECT n FROM t WHERE id = $1 AND n > $2 LIMIT 1`)
+	padded := prepare(`SELECT n FROM t WHERE id >= $1 AND c = $2`)
+	for range 2 {
+		simple("", value.Value{}, value.Int(0))
+		simple("10", value.Int(1), value.Int(0))
+		simple("20", value.String("2"), value.Int(0))
+		simple("", value.Int(2), value.Int(20))
+		simple("error 22P02", value.String("x"), value.Int(0))
+		padded("10", value.Int(1), value.String("a"))
+		padded("20", value.Int(1), value.String("b"))
+	}
+	simple("10", value.Int(1), value.Int(0))
+	other.expect("Dropped table t.", `DROP TABLE t`)
+	other.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n numeric(3,1))`)
+	simple("10.0", value.Int(1), value.Int(0))
+}
+
 func TestLookupsNeedRead(t *testing.T) {
 	cluster := ottlatest.NewCluster(t,
 		ottlatest.Property("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
@@ -169,6 +205,7 @@ func TestLookupsNeedRead(t *testing.T) {
 }
 
 func TestConcurrentLookupsSeeEarlierWrites(t *testing.T) {
+	skipIfShort(t)
 	cluster := ottlatest.NewCluster(t)
 	u, other := newUsers(t, cluster, index.Config{})
 	u.createTopic("t", 2)

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -56,6 +57,7 @@ type Prepared struct {
 	Description
 	session   *Session
 	statement syntax.Statement
+	idle      atomic.Pointer[keptPlan] // nil while a run has it
 }
 
 // Prepare describes a statement that is to run many times.
@@ -72,5 +74,13 @@ func (s *Session) Prepare(ctx context.Context, statement syntax.Statement, o sql
 func (p *Prepared) Run(ctx context.Context, params []value.Value, o sql.Options, open Opener) (Result, error) {
 	o.Params = params
 	o.ParamTypes = p.Params
-	return p.session.Run(ctx, p.statement, o, open)
+	c, err := p.session.begin(o)
+	if err != nil {
+		return Result{}, err
+	}
+	defer c.end()
+	c.reusable = p.idle.Swap(nil)
+	result, err := c.run(ctx, p.statement, open)
+	p.idle.Store(c.reusable)
+	return result, err
 }

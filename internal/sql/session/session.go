@@ -65,6 +65,8 @@ type call struct {
 	*Session
 	client  *kgo.Client
 	options sql.Options
+	// reusable is the plan that a prepared statement has from its last run, or nil. The call replaces it.
+	reusable *keptPlan
 }
 
 const defaultMemory = 64 << 20
@@ -92,7 +94,7 @@ func (s *Session) newCall(o sql.Options) (*call, error) {
 	}
 	o.Functions = s.functions
 	if s.kept != nil {
-		return &call{s, s.kept, o}, nil
+		return &call{Session: s, client: s.kept, options: o}, nil
 	}
 	client, err := s.Connect()
 	if err != nil {
@@ -104,7 +106,7 @@ func (s *Session) newCall(o sql.Options) (*call, error) {
 	if s.usesIndexes() {
 		s.lookups = s.Indexes.Client(client, s.Timeout)
 	}
-	return &call{s, client, o}, nil
+	return &call{Session: s, client: client, options: o}, nil
 }
 
 // end releases the client of a call.
