@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -31,14 +31,16 @@ var (
 type follower struct {
 	*Client
 	subject
-	started atomic.Int64  // the number of rounds that have started
-	turn    chan struct{} // held during a round; unlike with a mutex, a lookup can stop waiting for it
 
-	// These are guarded by turn.
-	metadata  *fetch.Metadata
-	succeeded int64  // the number of the last round that succeeded
-	index     *index // its result
-	fetches   int    // the number so far
+	mu        sync.Mutex
+	started   int64         // the number of rounds that have started
+	ended     chan struct{} // is closed when the running round ends; nil without one
+	succeeded int64         // the number of the last round that succeeded
+	index     *index        // its result
+
+	// These belong to the running round.
+	metadata *fetch.Metadata
+	fetches  int // the number so far
 }
 
 func newFollower(c *Client, s subject) *follower {
@@ -46,34 +48,50 @@ func newFollower(c *Client, s subject) *follower {
 	if s.watch.Topic != "" {
 		topics = append(topics, s.watch.Topic)
 	}
-	return &follower{
-		Client:   c,
-		subject:  s,
-		turn:     make(chan struct{}, 1),
-		metadata: fetch.NewMetadata(c.cluster, topics...),
-	}
+	return &follower{Client: c, subject: s, metadata: fetch.NewMetadata(c.cluster, topics...)}
 }
 
 // current returns the index after a round that began during the call, and in which the user could read every
-// partition.
+// partition. The end of a round wakes all lookups at once; passing a lock on would let only one run at a time.
 func (f *follower) current(ctx context.Context, newFiler func() *sql.Filer) (*index, error) {
-	before := f.started.Load()
-	select {
-	case f.turn <- struct{}{}:
-		defer func() { <-f.turn }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	f.mu.Lock()
+	before := f.started
+	for f.succeeded <= before {
+		ended := f.ended
+		if ended == nil {
+			f.started++
+			f.ended = make(chan struct{})
+			f.mu.Unlock()
+			return f.lead(ctx, newFiler)
+		}
+		f.mu.Unlock()
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		f.mu.Lock()
 	}
-	if f.succeeded > before {
-		return f.index, nil
-	}
-	number := f.started.Add(1)
+	defer f.mu.Unlock()
+	return f.index, nil
+}
+
+// lead runs the round that has just started. If that fails, one of the waiting lookups makes its own attempt.
+func (f *follower) lead(ctx context.Context, newFiler func() *sql.Filer) (x *index, _ error) {
+	defer func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if x != nil {
+			f.succeeded = f.started
+			f.index = x
+		}
+		close(f.ended)
+		f.ended = nil
+	}()
 	r := round{follower: f, newFiler: newFiler}
 	if err := r.run(ctx); err != nil {
 		return nil, cmp.Or(ctx.Err(), r.explain(err))
 	}
-	f.succeeded = number
-	f.index = r.index
 	return r.index, nil
 }
 
