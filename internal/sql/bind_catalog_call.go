@@ -32,7 +32,7 @@ func (c compiler) native(e *expr) eval {
 			c.problems.fail(err)
 			return value.Value{}
 		}
-		return c.problems.limitBuilt(e, v)
+		return v
 	}
 }
 
@@ -196,22 +196,45 @@ func (b *binder) subscript(at syntax.Span, array, index *expr) *expr {
 }
 
 // hasCatalogText reports whether the text of a type's values needs catalogText.
-func hasCatalogText(t value.Type) bool { return t.IsObjectReference() || t.IsVector() }
+func hasCatalogText(t value.Type) bool {
+	return t.IsObjectReference() || t.Element().IsObjectReference() || t.IsVector()
+}
 
-// catalogText returns the name of the object that a regclass or the like refers to, or the text of a vector.
+// catalogText returns the name of the object that a regclass or the like refers to, the names for an array of them,
+// or the text of a vector.
 func (b *binder) catalogText(e *expr, at syntax.Span) *expr {
 	if e.typ.IsVector() {
 		return b.apply("array_to_string", at, e, constant(value.String(" "), at))
 	}
 	catalog := b.system.catalog()
-	nameOf := func(a []value.Value) (value.Value, error) {
-		if a[0].IsNull() {
-			return a[0], nil
-		}
-		name, err := catalog.NameOf(e.typ, a[0].N)
+	reference := e.typ
+	result := value.TypeText()
+	if e.typ.Kind == value.Array {
+		reference = e.typ.Element()
+		result = value.ArrayOf(result)
+	}
+	run := func(a []value.Value) (value.Value, error) { return objectNames(catalog, reference, a[0]) }
+	return b.stable("name of "+reference.Name, result, at, run, e)
+}
+
+// objectNames replaces an OID with its name, also inside arrays.
+func objectNames(catalog *pgcatalog.Catalog, reference value.Type, v value.Value) (value.Value, error) {
+	if v.IsNull() {
+		return v, nil
+	}
+	if v.Kind != value.Array {
+		name, err := catalog.NameOf(reference, v.N)
 		return value.String(name), err
 	}
-	return b.stable("name of "+e.typ.Name, value.TypeText(), at, nameOf, e)
+	var names []value.Value
+	for it := v.Items(); it.Next(); {
+		name, err := objectNames(catalog, reference, it.Value())
+		if err != nil {
+			return value.Value{}, err
+		}
+		names = append(names, name)
+	}
+	return value.ArrayFrom(names), nil
 }
 
 // objectReference returns a name or an OID as a regclass or the like.

@@ -70,8 +70,40 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	if !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.Text) {
 		return b.fail(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
 	}
+	operand := b.expr(s, e.Args[0])
+	if e.Text == "=" && !e.All && hasExactKeys(operand.typ, element) {
+		return b.volatile(value.TypeBoolean(), e.Span, new(valueSet).contains, operand, array)
+	}
 	comparison := constant(value.String(e.Text), e.Span)
-	return b.apply(function.Quantified, e.Span, b.expr(s, e.Args[0]), array, comparison, boolean(e.All, e.Span))
+	return b.apply(function.Quantified, e.Span, operand, array, comparison, boolean(e.All, e.Span))
+}
+
+// hasExactKeys reports whether values of two types are equal exactly if their keys are, as for OIDs and names.
+func hasExactKeys(x, y value.Type) bool {
+	return x.Kind == y.Kind && (x.Kind == value.Bigint || x.Kind == value.Text) && !x.IsChar() && !y.IsChar()
+}
+
+// valueSet computes IN without comparing each pair, as long as the subquery has the same result.
+type valueSet struct {
+	array   value.Value
+	keys    map[string]bool
+	hasNull bool
+}
+
+// contains takes a value and an array that is not NULL.
+func (s *valueSet) contains(a []value.Value) (value.Value, error) {
+	if a[1] != s.array {
+		*s = valueSet{array: a[1], keys: map[string]bool{}}
+		for it := s.array.Items(); it.Next(); {
+			s.keys[string(value.AppendKey(nil, it.Value()))] = true
+			s.hasNull = s.hasNull || it.Value().IsNull()
+		}
+	}
+	found := !a[0].IsNull() && s.keys[string(value.AppendKey(nil, a[0]))]
+	if !found && (s.hasNull || a[0].IsNull() && len(s.keys) > 0) {
+		return value.Value{}, nil
+	}
+	return value.Bool(found), nil
 }
 
 // repeatedParameter returns the expression with which a repetition reads a value of the outer query.

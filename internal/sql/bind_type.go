@@ -75,7 +75,7 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	switch from := e.typ; {
 	case to.IsObjectReference():
 		return b.objectReference(e, to, at)
-	case hasCatalogText(from) && to.Kind == value.Text:
+	case hasCatalogText(from) && (to.Kind == value.Text || to.Element().Kind == value.Text && !from.IsVector()):
 		e = b.catalogText(e, at)
 	case from.IsChar() && !to.IsChar():
 		e = b.unpadded(e)

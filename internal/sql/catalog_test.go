@@ -146,6 +146,11 @@ func TestCatalogQueries(t *testing.T) {
 			 FROM pg_type y WHERE typname IN ('_name', 'int8')`,
 			`"bigint"; "\"char\" name name[]"`,
 		},
+		{`SELECT ARRAY['orders'::regclass, NULL], ARRAY[23::regtype]::text[]`, `["orders",null] ["integer"]`},
+		{
+			`SELECT n IN (SELECT oid FROM pg_am), n IN (SELECT oid FROM pg_enum) FROM unnest(ARRAY[2, 3, NULL]) n`,
+			`true false; false false; null false`,
+		},
 		// Fields and topics keep the names that the catalog also has.
 		{`SELECT user, public.a.b FROM t`, `"bob" 7`},
 		{`SELECT mine, (SELECT count(*) FROM pg_catalog.pg_locks) FROM pg_locks`, `1 0`},

@@ -42,7 +42,7 @@ func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcata
 			hasOtherValues = hasOtherValues || r.Value != nil
 			return nil
 		}
-		for it := p.Fields(); it.Next(); {
+		for it := withKinds(p.Value(), r).Items(); it.Next(); {
 			i, known := index[it.Name()]
 			if !known && (len(columns) == maxColumns || slices.Contains(PseudoColumns(), it.Name())) {
 				continue
@@ -68,6 +68,16 @@ func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcata
 	return columns, err
 }
 
+// withKinds restores the kinds that JSON has lost, if SQL has written the record.
+func withKinds(object value.Value, r *kgo.Record) value.Value {
+	for _, h := range r.Headers {
+		if h.Key == KindsHeader {
+			return value.RestoreKind(object, string(h.Value))
+		}
+	}
+	return object
+}
+
 // sampledType returns the type that one value suggests, which is unknown for NULL without a schema.
 func sampledType(v value.Value, schema *decode.Schema) value.Type {
 	if schema != nil {
@@ -78,6 +88,10 @@ func sampledType(v value.Value, schema *decode.Schema) value.Type {
 	switch v.Kind {
 	case value.Bigint:
 		return value.TypeBigint()
+	case value.Double:
+		if !isApproximate(v) { // an integer beyond bigint
+			return value.TypeNumeric()
+		}
 	case value.Array:
 		return value.TypeJSONB()
 	case value.Timestamp:

@@ -115,9 +115,7 @@ func (c *command) execute(ctx context.Context, s syntax.Statement) error {
 		status := newStatusLine(c.host.Err)
 		live := c.follow && s.Kind == syntax.SelectStatement
 		cluster := c.session()
-		if s.Kind != syntax.SelectStatement {
-			cluster.Owner = c.owner()
-		}
+		cluster.Owner = c.owner()
 		var warnings []string // which follow the rows, unless they may be a long way off
 		o.Progress = func(s sql.Status) { status.show(s, live) }
 		o.Warn = func(text string) {

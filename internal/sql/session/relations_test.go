@@ -18,7 +18,10 @@ func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
 	u := newUser(t, cluster.Bootstrap())
 	u.Owner = "alice"
 	for topic, values := range map[string][]string{
-		"events": {`{"n":1,"x":1,"mixed":1,"_key":1}`, `not JSON`, `{"n":2,"x":0.5,"mixed":"a","never":null}`},
+		"events": {
+			`{"n":1,"x":1,"mixed":1,"_key":1}`, `not JSON`, `{"n":2,"x":0.5,"mixed":"a","never":null}`,
+			`{"wide":12345678901234567891}`,
+		},
 		"lines":  {`plain text`},
 		"secret": {`{"salary":1}`},
 	} {
@@ -27,15 +30,20 @@ func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
 			u.must(nil, u.client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr())
 		}
 	}
+	u.createTopic("sales", 1)
+	u.expect("Inserted 1 row into sales.", `INSERT INTO sales (price, at) VALUES (0.1, now())`)
 	const columns = `SELECT table_name, string_agg(column_name || ' ' || udt_name, ', ' ORDER BY ordinal_position)
 		FROM information_schema.columns WHERE table_schema = 'public' GROUP BY 1`
-	const readable = "events|n int8, x float8, mixed jsonb, never jsonb\nlines|_value text"
+	const readable = "events|n int8, x float8, mixed jsonb, never jsonb, wide numeric\nlines|_value text\n" +
+		"sales|price numeric, at timestamptz"
 	u.expect(readable+"\nsecret|salary int8", columns)
 	u.expect("alice", `SELECT current_user`)
 
 	typed := sql.Options{Session: sql.Session{Typed: true}}
 	for query, want := range map[string]string{
-		`SELECT * FROM lines`: "plain text",
+		`SELECT max(wide) FROM events`:                            "12345678901234567891",
+		`SELECT sum(price) * 3 FROM sales`:                        "0.3",
+		`SELECT * FROM lines`:                                     "plain text",
 		`SELECT x / 2, _offset, absent FROM events WHERE n = '1'`: "0.5|0|NULL",
 	} {
 		if got := u.queryWith(t.Context(), typed, query); got != want {
@@ -47,10 +55,12 @@ func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
 	const tables = `SELECT tablename, has_table_privilege(tablename, 'SELECT') FROM pg_tables WHERE schemaname = 'public'`
 	acl := kadm.NewACLs().Topics("secret").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe)
 	u.must(u.admin.CreateACLs(t.Context(), acl.Allow("User:ANONYMOUS")))
-	u.await("the loss of Read", func() bool { return u.query(tables) == "events|true\nlines|true\nsecret|false" })
+	u.await("the loss of Read", func() bool {
+		return u.query(tables) == "events|true\nlines|true\nsales|true\nsecret|false"
+	})
 	u.expect(readable, columns)
 
 	u.must(u.admin.CreateACLs(t.Context(), acl.Deny("User:ANONYMOUS")))
-	u.await("the loss of Describe", func() bool { return u.query(tables) == "events|true\nlines|true" })
+	u.await("the loss of Describe", func() bool { return u.query(tables) == "events|true\nlines|true\nsales|true" })
 	u.expect("NULL", `SELECT to_regclass('secret')`)
 }

@@ -36,7 +36,7 @@ type Session struct {
 	Connect func(...kgo.Opt) (*kgo.Client, error)
 	// Timeout limits a request, and how long failures are retried.
 	Timeout time.Duration
-	// Owner is stored with what the session creates, for information.
+	// Owner is stored with what the session creates, for information. It is also the default of current_user.
 	Owner string
 	// KeepClient makes all calls share one client, until Close.
 	KeepClient bool
