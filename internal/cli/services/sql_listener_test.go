@@ -142,10 +142,12 @@ func TestSQLListenerUsesTheACLsOfEachUser(t *testing.T) {
 func TestSQLListenerAppliesACLsToTheAddressOfTheClient(t *testing.T) {
 	n := startSecuredNode(t)
 	addr := n.listen(nil)
+	earlier, err := logInSQL(t, addr, "alice", "secret", "disable")
+	noError(t, err)
 	const clientHost = "127.0.0.2"
 	acl := kadm.NewACLs().Topics("t").Allow("User:alice").AllowHosts(clientHost).Operations(kadm.OpRead).
 		ResourcePatternType(kadm.ACLPatternLiteral)
-	_, err := n.admin.CreateACLs(t.Context(), acl)
+	_, err = n.admin.CreateACLs(t.Context(), acl)
 	noError(t, err)
 	testbed.Eventually(t, "the ACL", func() error {
 		if !n.HasHostACLs(model.Principal{Type: model.UserPrincipal, Name: "alice"}) {
@@ -153,6 +155,8 @@ func TestSQLListenerAppliesACLsToTheAddressOfTheClient(t *testing.T) {
 		}
 		return nil
 	})
+
+	awaitRead(t, earlier, sqlstate.AdminShutdown) // its session has the address of the node
 
 	cfg, err := pgx.ParseConfig("postgres://alice:secret@" + addr + "/ottla?sslmode=disable")
 	noError(t, err)

@@ -171,6 +171,9 @@ func conversations() map[string][]exchange {
 				"<a:1186,b:1187> (P1Y2M-3DT-1H-2M-3.5S,{PT0S}) SELECT_1 ready:I",
 			),
 		},
+		"idle in a transaction": {
+			simple("SET idle_in_transaction_session_timeout = 20; BEGIN", "SET BEGIN ready:T FATAL:25P03 closed"),
+		},
 		"pool resets": {simple(
 			"SET SESSION AUTHORIZATION DEFAULT; RESET ALL; CLOSE ALL; UNLISTEN *; DISCARD SEQUENCES; DISCARD TEMP",
 			"SET RESET CLOSE_CURSOR_ALL UNLISTEN DISCARD_SEQUENCES DISCARD_TEMP ready:I",

@@ -68,6 +68,14 @@ func TestValueThatTheSampleLacks(t *testing.T) {
 	c.query("SELECT n::text AS n FROM t", "<n:25> (1) (1.5) SELECT_2 ready:I")
 }
 
+func TestInsertedValuesKeepTheirTypes(t *testing.T) {
+	f := newFixture(t, pgwire.Config{})
+	f.topic("t")
+	c := logIn(t, urlOf(f.server))
+	c.query("INSERT INTO t (price, at) VALUES (12.50, '2026-11-01 10:00:00Z'::timestamptz)", "INSERT_0_1 ready:I")
+	c.query("SELECT * FROM t", "<price:1700,at:1184> (12.50,2026-11-01_10:00:00+00) SELECT_1 ready:I")
+}
+
 func TestPreparedStatementWhoseColumnsChange(t *testing.T) {
 	f := newFixture(t, pgwire.Config{})
 	f.topic("t", `{"a":1,"b":2}`)
