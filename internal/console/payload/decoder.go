@@ -23,8 +23,6 @@ const (
 
 	intSize  = 4
 	longSize = 8
-
-	byteOrderMark = "\ufeff"
 )
 
 // Decoder decodes the records of one topic.
@@ -153,13 +151,6 @@ func detectPacked(data []byte) (Payload, bool) {
 		return p, false
 	}
 	return p, err == nil && strings.HasPrefix(p.Text, `{"`)
-}
-
-func textOrJSON(data []byte, text string) Payload {
-	if document := strings.TrimPrefix(text, byteOrderMark); json.Valid([]byte(document)) {
-		return Payload{Raw: data, Format: JSON, Text: document}
-	}
-	return Payload{Raw: data, Format: Text, Text: text}
 }
 
 // reversible returns a key or value in the format Registry, JSON, Text or Hex.

@@ -80,6 +80,7 @@ func TestConditions(t *testing.T) {
 
 func TestRecordsOfAllKinds(t *testing.T) {
 	const long16 = "\x00\x00\x00\x00\x00\x00\x00\x10"
+	const afterNine = "value.at>2026-11-01T09:00:00Z"
 	for _, c := range []struct {
 		name   string
 		record *kgo.Record
@@ -112,6 +113,24 @@ func TestRecordsOfAllKinds(t *testing.T) {
 		{"a key as it is written", withKey("1.10"), `key="1.1"`, no},
 		{"a date", withValue("\x00\x00\x00\x00\x07\x02"), "value.day<1970-02-01", yes},
 		{"a decimal", withValue(dateEnvelope), "value.price=10.5", yes},
+		{"a decimal in the envelope", withValue(dateEnvelope), "value.payload.price=10.5", yes},
+		{"NaN of Python", withValue(`{"city": "NaN", "t": NaN, "u": -Infinity}`), "value.city=NaN value.t=NaN", yes},
+		{"NaN in a log line", withValue("[INFO] NaN"), "value.0=1", unknown},
+		{"spaces of Python", withValue(`{"city": "Oslo", "n": 2}`), `"city":"Oslo","n":2`, yes},
+		{"spaces in the filter", withValue(`{"city":"Oslo"}`), `'"city": "Oslo"'`, yes},
+		{"logfmt with quotes", withValue(`level="error" status=503`), "level=error", yes},
+		{"logfmt with a longer name", withValue(`sublevel="error"`), "level=error", no},
+		{"logfmt with a longer value", withValue(`n="12"`), "n=1", no},
+		{"logfmt with an order", withValue("level=error status=503"), "status>=500", unknown},
+		{"logfmt without the name", withValue("level=error"), "status>=500", no},
+		{"a dict of Python", withValue("{'city': 'Oslo'}"), "city=Oslo", yes},
+		{"a path in truncated JSON", withValue(`{"a":{"b":1`), "a.b=1", unknown},
+		{"a later time in another zone", withValue(`{"at":"2026-11-01T05:00:00-05:00"}`), afterNine, yes},
+		{"an earlier time in another zone", withValue(`{"at":"2026-11-01 10:00:00+02:00"}`), afterNine, no},
+		{"a fraction of a second", withValue(`{"at":"2026-11-01T09:00:00.5Z"}`), afterNine, yes},
+		{"an integer key that is printable", withKey("abcd"), "key=1633837924", yes},
+		{"a long key that is printable", withKey("ABCDEFGH"), "key!=4702394921427289928", no},
+		{"a word as a key has no order", withKey("abcd"), "key>5", unknown},
 		{"the envelope", withValue(dateEnvelope), "value.payload.day=1", yes},
 
 		// From the bug reports of other consoles.

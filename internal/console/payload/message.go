@@ -85,6 +85,10 @@ func (m *Message) Match(f *filter.Filter) (bool, error) {
 		Offset:    m.record.Offset,
 		Timestamp: m.record.Timestamp,
 	}
+	if size := len(m.Key.Raw); m.Key.Format == Text && (size == intSize || size == longSize) {
+		number, _ := decode.Integer(m.Key.Raw) // it accepts both sizes
+		r.Key.Integer = number.Text
+	}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, filter.Header{Name: h.Name, Part: h.part()})
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -28,6 +29,8 @@ type condition struct {
 type input struct {
 	*field
 	as reading
+	// inEquality means that the field is an operand of =.
+	inEquality bool
 }
 
 // reading is how a field is converted for the literal that it is compared with. Records have no declared types, and
@@ -39,6 +42,7 @@ const (
 	asNumber          // text that is a JSON number is that number, so "7" is 7 but "007" is not
 	asText            // numbers, booleans, arrays and objects are their text
 	asPattern         // all values are their text
+	asInstant         // text that is a time with a zone is that instant, which its digits do not order
 )
 
 // compile parses and compiles an SQL expression. If optional is set, so are its fields.
@@ -100,8 +104,12 @@ func (c *condition) bindFields(e *syntax.Expr, as reading) error {
 
 	as = readingIn(e)
 	for _, arg := range e.Args {
+		isField := pathOf(arg) != nil
 		if err := c.bindFields(arg, as); err != nil {
 			return err
+		}
+		if isField {
+			c.inputs[len(c.inputs)-1].inEquality = e.Text == "="
 		}
 	}
 	if as != asStored || e.Text == "=" && len(e.Args) == 2 && e.Args[1].Kind == syntax.String {
@@ -162,7 +170,11 @@ func readingIn(e *syntax.Expr) reading {
 		if hasWord && !hasNumber { // otherwise SQL would cast '01234' to the number 1234
 			return asText
 		}
-	case "<", "<=", ">", ">=", "between", "+", "-", "*", "/", "%":
+	case "<", "<=", ">", ">=", "between":
+		if slices.ContainsFunc(e.Args, isDateLiteral) {
+			return asInstant
+		}
+	case "+", "-", "*", "/", "%":
 	default:
 		return asStored
 	}
@@ -170,6 +182,15 @@ func readingIn(e *syntax.Expr) reading {
 		return asNumber
 	}
 	return asStored
+}
+
+// isDateLiteral reports whether e is a string that starts with a date.
+func isDateLiteral(e *syntax.Expr) bool {
+	if e.Kind != syntax.String || len(e.Text) < len(time.DateOnly) {
+		return false
+	}
+	_, err := time.Parse(time.DateOnly, e.Text[:len(time.DateOnly)])
+	return err == nil
 }
 
 // isNumber reports whether text is a number in the notation of JSON, and in the range of SQL.
@@ -237,6 +258,11 @@ func (in input) read(r *subject) ([]value.Value, error) {
 		}
 		values[i] = in.as.apply(v)
 	}
+	if in.name == keyRoot && in.as == asNumber && in.inEquality && values[0].Kind == value.Text {
+		if number, ok := value.ParseTyped(r.Key.Integer); ok {
+			values = append(values, number)
+		}
+	}
 	return values, nil
 }
 
@@ -251,6 +277,11 @@ func (as reading) apply(v value.Value) value.Value {
 		// As a double, the float that is shown as 1.1 is 1.100000023841858.
 		number, _ := value.ParseNumber(string(value.AppendText(nil, v)))
 		return number
+	case as == asInstant && v.Kind == value.Text:
+		// Python's str writes a space in place of the T.
+		if at, err := time.Parse(time.RFC3339, strings.Replace(v.S, " ", "T", 1)); err == nil {
+			return value.FromTime(at)
+		}
 	case as == asText && isPlain, as == asPattern && v.Kind != value.Text:
 		return value.String(string(value.AppendText(nil, v)))
 	}

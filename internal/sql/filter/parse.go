@@ -169,6 +169,8 @@ func checkWord(word string, startsQuoted bool) error {
 		return fmt.Errorf("unexpected %q; %s", word, quoteAdvice)
 	case isComparison && field.isNested() && startsWithAny(word, "+-."):
 		return fmt.Errorf("unexpected %q before a condition; NOT negates one; %s", word[:1], quoteAdvice)
+	case isComparison && startsWithAny(word, "."): // as in jq
+		return fmt.Errorf("write %s as %s; %s", word, valueRoot+word, quoteAdvice)
 	case startsWithAny(word, "`‘’“”„"):
 		return fmt.Errorf(`%s starts with an unknown kind of quote; use " or '`, word)
 	case startsWithAny(word, `"'`) && !startsQuoted:

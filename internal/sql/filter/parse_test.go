@@ -88,6 +88,7 @@ func TestWhatIsNotUnderstoodIsRejected(t *testing.T) {
 		{`value.a IS NULL LIMIT 1`, "more than a condition"},
 		{`value.a IS NULL; SELECT 1`, "more than a condition"},
 		{`_timestamp>2026-11-01 14:30`, "in quotes"},
+		{`.city=Oslo`, "write .city=Oslo as value.city=Oslo"},
 		{`-value.a=1`, "NOT negates"},
 		{`value.a=1 XOR value.b=1`, "not supported"},
 		{`header=1`, "needs a name"},

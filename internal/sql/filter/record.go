@@ -35,6 +35,8 @@ type Part struct {
 	Decoded bool
 	// Binary means that Text is hexadecimal digits.
 	Binary bool
+	// Integer is set for a key that was taken for text, but may be a binary integer whose bytes are all printable.
+	Integer string
 	// Err is why the part could not be decoded. Only a match in its bytes is then certain.
 	Err error
 }
@@ -109,12 +111,9 @@ func (f *field) values(r *subject) ([]value.Value, error) {
 	if !nested && (part.Err == nil || part.Binary) {
 		return []value.Value{part.whole()}, nil
 	}
-	member, found, err := part.member(path)
-	switch {
-	case found:
-		return []value.Value{member}, nil
-	case err == nil, f.optional && errors.Is(err, errNoFields):
-		return nil, nil
+	values, err := part.member(path)
+	if err == nil || f.optional && errors.Is(err, errNoFields) {
+		return values, nil
 	}
 	return nil, fmt.Errorf("cannot read the %s: %w", root, err)
 }
@@ -145,26 +144,43 @@ func (p *Part) whole() value.Value {
 	return v
 }
 
-func (p *Part) member(path string) (v value.Value, found bool, err error) {
+// member returns the readings of the field at a path, or none if it is missing.
+func (p *Part) member(path string) ([]value.Value, error) {
 	switch {
 	case p.Err != nil:
-		return v, false, p.Err
+		return nil, p.Err
 	case p.JSON == "" && len(p.Raw) == 0:
-		return v, false, nil
+		return nil, nil
 	case p.JSON == "":
-		return v, false, errNoFields
+		return nil, errNoFields
 	}
 	document, ok := value.ParseTyped(p.JSON)
 	if !ok {
-		return v, false, fmt.Errorf("its JSON has more than %d levels", value.MaxDepth)
+		return nil, fmt.Errorf("its JSON has more than %d levels", value.MaxDepth)
 	}
-	v, found = find(document, path)
-	if !found && p.Decoded && (strings.HasPrefix(path, "payload") || strings.HasPrefix(path, "schema")) {
-		// Decoding removes Connect's envelope, but its members can still be named.
-		envelope, _ := value.ParseJSON(string(p.Raw))
-		v, found = find(envelope, path)
+	if v, found := find(document, path); found {
+		return []value.Value{v}, nil
 	}
-	return v, found, nil
+	if p.Decoded && (strings.HasPrefix(path, "payload") || strings.HasPrefix(path, "schema")) {
+		return p.envelopeMember(document, path), nil
+	}
+	return nil, nil
+}
+
+// envelopeMember returns a member of Connect's envelope, which decoding has removed. A field of the payload has both
+// its stored and its decoded form, because a user who looks for a decimal does not know its Base64.
+func (p *Part) envelopeMember(decoded value.Value, path string) []value.Value {
+	envelope, _ := value.ParseJSON(string(p.Raw))
+	stored, found := find(envelope, path)
+	if !found {
+		return nil
+	}
+	if inPayload, ok := strings.CutPrefix(path, "payload."); ok {
+		if v, found := find(decoded, inPayload); found && v != stored {
+			return []value.Value{v, stored}
+		}
+	}
+	return []value.Value{stored}
 }
 
 // find returns the value at a path of names and indexes that are joined by dots. A name may itself contain dots. Of

@@ -101,7 +101,7 @@ func (p *parser) shortForm() (term, error) {
 		return negation{t}, err
 	}
 	if mayBeText {
-		return anyOf{t, newPhrase(written)}, err
+		return anyOf{t, newPair(written, field, op, operand)}, err
 	}
 	return t, err
 }

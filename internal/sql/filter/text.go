@@ -3,6 +3,7 @@ package filter
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,17 +16,33 @@ import (
 const maxEscapeLevels = 4
 
 // phrase is text to find anywhere in a record, in any case.
-type phrase struct{ text, folded string }
+type phrase struct {
+	text, folded string
+	// compact is set if the phrase has a member of JSON, as "city":"Oslo" does. It removes the spaces in which
+	// writers of JSON differ.
+	compact *strings.Replacer
+}
 
-func newPhrase(text string) phrase { return phrase{text: text, folded: fold(text)} }
+func newPhrase(text string) phrase {
+	p := phrase{text: text, folded: fold(text)}
+	if strings.Contains(text, `":`) {
+		p.compact = strings.NewReplacer(`" : `, `":`, `": `, `":`, `, "`, `,"`)
+	}
+	return p
+}
+
+func (p phrase) isIn(folded string) bool {
+	if strings.Contains(folded, p.folded) {
+		return true
+	}
+	return p.compact != nil && strings.Contains(p.compact.Replace(folded), p.compact.Replace(p.folded))
+}
 
 func (p phrase) String() string { return "contains " + strconv.Quote(p.text) }
 
 func (p phrase) match(r *subject) (bool, error) {
-	for _, text := range r.searchedTexts() {
-		if strings.Contains(text, p.folded) {
-			return true, nil
-		}
+	if slices.ContainsFunc(r.searchedTexts(), p.isIn) {
+		return true, nil
 	}
 	switch {
 	case r.Value.Err != nil:
