@@ -131,13 +131,16 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 		Timestamp: human.Timestamp(r.Timestamp.UnixMilli()),
 	}
 	if err := p.decode(&item, r); err != nil {
-		p.bad = p.bad + 1
+		if p.group != "" && isOutage(err) {
+			return stoppedByOutage(r, err)
+		}
+		p.bad++
 		p.whyBad = err
 		_, err = fmt.Fprintf(p.errs, "ottla: partition %d, offset %d: %v\n", r.Partition, r.Offset, err)
 		return err
 	}
-	if !p.filter.selects(r, &item) {
-		return nil
+	if selected, err := p.filter.selects(r, &item); !selected {
+		return err
 	}
 	if p.hint && hasSchemaID(r) {
 		p.hint = false

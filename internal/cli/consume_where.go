@@ -35,6 +35,7 @@ type consumeFilter struct {
 	filter    RecordFilter
 	formats   Filtering
 	errs      io.Writer
+	commits   bool // a group commits the records that are skipped
 	unchecked int64
 }
 
@@ -58,7 +59,7 @@ func newConsumeFilter(ctx context.Context, h Host, p *recordPrinter) (*consumeFi
 	if output.IsTerminal(h.Err) {
 		fmt.Fprintf(h.Err, "ottla: filter: %s\n", output.Escape(filter.String()))
 	}
-	return &consumeFilter{filter: filter, formats: filtering, errs: h.Err}, nil
+	return &consumeFilter{filter: filter, formats: filtering, errs: h.Err, commits: p.group != ""}, nil
 }
 
 // filterFormat returns how the filter reads a key or value, given --key-as or --value-as. With "json", it gets the
@@ -73,10 +74,10 @@ func filterFormat(word string, c coding) string {
 	return ""
 }
 
-// selects reports whether to print a record. item has its printable key and value.
-func (f *consumeFilter) selects(r *kgo.Record, item *consumed) bool {
+// selects reports whether to print a record. item has its printable key and value. An error ends the command.
+func (f *consumeFilter) selects(r *kgo.Record, item *consumed) (bool, error) {
 	if f == nil {
-		return true
+		return true, nil
 	}
 	subject := *r
 	if f.formats.KeyFormat == "json" {
@@ -87,13 +88,28 @@ func (f *consumeFilter) selects(r *kgo.Record, item *consumed) bool {
 	}
 	matches, err := f.filter.Match(&subject)
 	if err == nil {
-		return matches
+		return matches, nil
+	}
+	if f.commits && isOutage(err) {
+		return false, stoppedByOutage(r, err)
 	}
 	if f.unchecked == 0 { // the others are only counted
 		warning(f.errs, "partition %d, offset %d may match --where: %v", r.Partition, r.Offset, err)
 	}
 	f.unchecked++
-	return false
+	return false, nil
+}
+
+// isOutage reports whether a record failed only because the schema registry is not available; see decode.IsTemporary.
+func isOutage(err error) bool {
+	var e interface{ Temporary() bool }
+	return errors.As(err, &e) && e.Temporary()
+}
+
+// stoppedByOutage returns the error of a group that would otherwise commit, and so lose, all records of an outage.
+func stoppedByOutage(r *kgo.Record, err error) error {
+	//nolint:errorlint // not wrapped, so that it does not pass for a network error of the cluster
+	return fmt.Errorf("stopped without committing partition %d, offset %d: %v", r.Partition, r.Offset, err)
 }
 
 // finish warns of missing fields. It returns an error if the output may lack matches.
