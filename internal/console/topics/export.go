@@ -19,6 +19,9 @@ import (
 	"ottla.dev/ottla/internal/sql/csvrow"
 )
 
+// skipUnchecked is the parameter with which the user accepts an export without the records that cannot be checked.
+const skipUnchecked = "skip-unchecked"
+
 // export downloads the records that match a query, oldest first and without aborted ones, so that
 // producing the file again keeps the order of each partition.
 func export(w http.ResponseWriter, r *web.Request) error {
@@ -28,23 +31,23 @@ func export(w http.ResponseWriter, r *web.Request) error {
 	}
 	c, _, err := q.cursor(q.filter != nil)
 	if err == nil && c.Partial {
-		err = errors.New(
-			"the export would be incomplete: some partitions do not respond, or the search leaves out remote storage",
-		)
+		err = errors.New("the export would be incomplete: some partitions do not respond, or the search leaves out " +
+			"remote storage or late records, which its page offers to include")
 	}
 	if err != nil {
 		return err
 	}
-
-	// Read before writing anything, so that an error such as a missing ACL can still be shown as a
-	// page.
 	reader := browse.NewReader(q.fetch, c, false)
-	if _, err := reader.Peek(r.Ctx); err != nil {
+	if err := q.checkExport(c, reader); err != nil {
 		return err
 	}
 
 	out := bufio.NewWriter(w)
-	name := q.Name + ".jsonl"
+	name := q.Name
+	if r.Value(skipUnchecked) != "" {
+		name += "-incomplete"
+	}
+	extension := ".jsonl"
 	kind := "application/jsonl"
 	write := func(record *browse.Record, _ *payload.Message) error {
 		_, err := fmt.Fprintf(out, `{"topic":%s,"partition":%d,"offset":%d,"timestamp":%s,%s}`+"\n",
@@ -52,13 +55,13 @@ func export(w http.ResponseWriter, r *web.Request) error {
 		return err
 	}
 	if r.Value("as") == "csv" {
-		name = q.Name + ".csv"
+		extension = ".csv"
 		kind = "text/csv; charset=utf-8"
 		write = q.csvWriter(out)
 	}
 
 	w.Header().Set("Content-Type", kind)
-	w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`) // a topic name needs no escapes
+	w.Header().Set("Content-Disposition", `attachment; filename="`+name+extension+`"`) // it needs no escapes
 	n, err := q.writeAll(reader, write)
 	if err == nil {
 		err = out.Flush()
@@ -70,23 +73,46 @@ func export(w http.ResponseWriter, r *web.Request) error {
 	return nil
 }
 
+// checkExport reads before anything is written, so that an error such as a missing ACL can still be shown as a page.
+// A file cannot say that it lacks records, so all of c is first checked against the filter.
+func (q *query) checkExport(c browse.Cursor, reader *browse.Reader) error {
+	if q.filter != nil && !q.listsDoubts() && q.r.Value(skipUnchecked) == "" {
+		discard := func(*browse.Record, *payload.Message) error { return nil }
+		if _, err := q.writeAll(browse.NewReader(q.fetch, c, false), discard); err != nil {
+			return err
+		}
+	}
+	_, err := reader.Peek(q.r.Ctx)
+	return err
+}
+
+// writeAll writes the matches. It fails at a record that cannot be checked, unless the user has accepted their loss.
 func (q *query) writeAll(reader *browse.Reader, write func(*browse.Record, *payload.Message) error) (n int, err error) {
 	// Decoding is skipped if nothing needs it; no filter matches a nil message.
 	decode := q.filter != nil || q.r.Value("as") == "csv"
+	mustCheckAll := q.r.Value(skipUnchecked) == ""
+	var unchecked doubts
 	for {
 		record, err := reader.Next(q.r.Ctx)
 		if record == nil {
 			return n, err
 		}
+		if record.State == browse.Aborted || !q.inTime(record) {
+			continue
+		}
 		var m *payload.Message
 		if decode {
 			m = q.decoder.Message(&record.Record, q.formats)
 		}
-		if record.State != browse.Aborted && q.selects(record, m, new(doubts)) {
+		if q.selects(record, m, &unchecked) {
 			if err := write(record, m); err != nil {
 				return n, err
 			}
 			n++
+		}
+		if unchecked.count > 0 && mustCheckAll {
+			return n, fmt.Errorf("the export would be incomplete: a record could not be checked, and may match.\n%s.\n"+
+				"To leave such records out, add `&%s=true` to this address", unchecked.first, skipUnchecked)
 		}
 	}
 }

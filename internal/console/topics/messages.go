@@ -88,18 +88,19 @@ func (q *query) toolbar() ui.Node {
 		ui.E("button.button", "Apply"), toggle)
 }
 
-func (q *query) exports() ui.Node {
-	b := ui.Button{Icon: "download", Small: true}
-	if q.r.NoExport {
-		b.Disabled = "Export is turned off for this console"
+func (q *query) exports() ui.Node { return q.exportButtons("Export all") }
+
+// exportButtons links to the exports, with more parameters.
+func (q *query) exportButtons(title string, pairs ...string) ui.Node {
+	button := func(label, as string) ui.Node {
+		b := ui.Button{Label: label, Icon: "download", Small: true}
+		b.Href = q.link(q.path("export"), append([]string{"cursor", "", "as", as}, pairs...)...)
+		if q.r.NoExport {
+			b.Disabled = "Export is turned off for this console"
+		}
+		return b
 	}
-	lines := b
-	csv := b
-	lines.Label = "JSON lines"
-	lines.Href = q.link(q.path("export"), "cursor", "")
-	csv.Label = "CSV"
-	csv.Href = q.link(q.path("export"), "cursor", "", "as", "csv")
-	return ui.E(".tools", ui.Muted("Export all"), lines, csv)
+	return ui.E(".tools", ui.Muted(title), button("JSON lines", ""), button("CSV", "csv"))
 }
 
 func (q *query) pageView() (ui.Node, error) {

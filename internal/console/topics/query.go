@@ -9,13 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/console/browse"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/sql/filter"
-	"ottla.dev/ottla/internal/timetext"
 )
 
 const (
@@ -26,13 +24,14 @@ const (
 // query is the state of the message browser, which is all in the URL.
 type query struct {
 	*topic
-	newest  bool           // read from the newest record to the oldest
-	chosen  []int32        // the partitions to read
-	filter  *filter.Filter // nil without one
-	formats payload.Formats
-	columns []string // fields that have a column of their own
-	decoder payload.Decoder
-	fetch   browse.Fetch
+	newest   bool           // read from the newest record to the oldest
+	chosen   []int32        // the partitions to read
+	filter   *filter.Filter // nil without one
+	from, to position
+	formats  payload.Formats
+	columns  []string // fields that have a column of their own
+	decoder  payload.Decoder
+	fetch    browse.Fetch
 }
 
 // query parses the URL. The result can show the toolbar even if there is an error.
@@ -51,11 +50,14 @@ func (t *topic) query() (*query, error) {
 			q.columns = append(q.columns, name)
 		}
 	}
-	var badFilter, badPartitions, badFormat error
-	q.filter, badFilter = filter.Parse(r.Value("filter"), time.Now())
+	now := time.Now()
+	var badFilter, badFrom, badTo, badPartitions, badFormat error
+	q.filter, badFilter = filter.Parse(r.Value("filter"), now)
+	q.from, badFrom = parsePosition(r.Value("from"), now)
+	q.to, badTo = parsePosition(r.Value("to"), now)
 	q.chosen, badPartitions = parsePartitions(r.Value("partitions"), len(t.Partitions))
 	q.formats, badFormat = parseFormats(r)
-	return q, errors.Join(badFilter, badPartitions, badFormat)
+	return q, errors.Join(badFilter, badFrom, badTo, badPartitions, badFormat)
 }
 
 // link returns the address of the browser, or of one of its parts, with some parameters changed.
@@ -106,39 +108,10 @@ func parsePartitions(text string, n int) (chosen []int32, err error) {
 	return chosen, nil
 }
 
-// bound returns the offset in each partition that the parameter from or to names, or nil if it is
-// empty. Both are inclusive and a range excludes its end, so after is 1 for the parameter to. A
-// time after the last record yields the end of the partition.
-func (q *query) bound(name string, after int64) ([]inventory.Offset, error) {
-	text := q.r.Value(name)
-	if text == "" {
-		return nil, nil
-	}
-	if n, err := strconv.ParseInt(strings.ReplaceAll(text, ",", ""), 10, 63); err == nil && n >= 0 {
-		return slices.Repeat([]inventory.Offset{{Offset: n + after}}, len(q.Partitions)), nil
-	}
-
-	at, err := timetext.Instant(text, time.Now())
-	if err != nil {
-		return nil, fmt.Errorf(
-			"invalid position %q: expected an offset, an age such as 15m or 7d, "+
-				"or a time such as 2026-11-01 14:30, which is UTC unless it has a zone", text,
-		)
-	}
-
-	listed, err := admin.ListOffsets(
-		q.r.Ctx, admin.OffsetsAt(q.r.Kadm, at.Add(time.Duration(after)*time.Millisecond)), q.Name, q.chosen,
-	)
-	offsets := make([]inventory.Offset, len(q.Partitions))
-	for _, p := range q.chosen {
-		offsets[p].Offset = listed[p]
-	}
-	return offsets, err
-}
-
 // cursor returns the offsets to read, and notices about what it leaves out: partitions that do not
-// respond and, with localOnly, records that are only in remote storage, unless the user has asked
-// for them. A cursor in the URL continues an earlier page, and replaces all other bounds.
+// respond, offsets that may hold late records and, with localOnly, records that are only in remote
+// storage, unless the user has asked for them. A cursor in the URL continues an earlier page, and
+// replaces all other offsets.
 func (q *query) cursor(localOnly bool) (c browse.Cursor, notices []ui.Node, err error) {
 	if text := q.r.Value("cursor"); text != "" {
 		c, err = browse.ParseCursor(text)
@@ -148,8 +121,8 @@ func (q *query) cursor(localOnly bool) (c browse.Cursor, notices []ui.Node, err 
 		return c, nil, fmt.Errorf("too many partitions: choose up to %d of the %d, such as 0-%d",
 			browse.MaxPartitions, len(q.Partitions), browse.MaxPartitions-1)
 	}
-	from, badFrom := q.bound("from", 0)
-	to, badTo := q.bound("to", 1)
+	from, badFrom := q.bound(q.from, 0)
+	to, badTo := q.bound(q.to, 1)
 	if err := errors.Join(badFrom, badTo); err != nil {
 		return c, nil, err
 	}
@@ -162,7 +135,6 @@ func (q *query) cursor(localOnly bool) (c browse.Cursor, notices []ui.Node, err 
 	}
 
 	var missing []ui.Node
-	var remote int64
 	for _, p := range q.chosen {
 		r := browse.Range{Partition: p, Low: starts[p].Offset, High: ends[p].Offset}
 		if r.Low < 0 || r.High < 0 {
@@ -175,14 +147,20 @@ func (q *query) cursor(localOnly bool) (c browse.Cursor, notices []ui.Node, err 
 		if to != nil {
 			r.High = min(r.High, to[p].Offset)
 		}
-		if skip := min(locals[p].Offset, r.High) - r.Low; skip > 0 {
-			remote += skip
-			r.Low += skip
-		}
 		c.Ranges = append(c.Ranges, r)
 	}
-	c.Partial = len(missing) > 0 || remote > 0
+	late := q.extendForLateRecords(c.Ranges, ends)
+
+	var remote int64
+	for i, r := range c.Ranges {
+		if skip := min(locals[r.Partition].Offset, r.High) - r.Low; skip > 0 {
+			remote += skip
+			c.Ranges[i].Low += skip
+		}
+	}
+	c.Partial = len(missing) > 0 || remote > 0 || late > 0
 	return c, []ui.Node{
+		q.lateNotice(late),
 		ui.If(
 			len(missing) > 0,
 			ui.Notice(ui.Warn, "Partitions without a leader that responds are left out.", ui.Join(missing, ", ")),

@@ -52,6 +52,9 @@ func (q *query) advance(ctx context.Context, s *scan, matches int, slice time.Du
 		}
 		s.records++
 		s.bytes += int64(record.Size())
+		if !q.inTime(record) {
+			continue
+		}
 		m := q.decoder.Message(&record.Record, q.formats)
 		if q.selects(record, m, &s.doubts) {
 			rows = append(rows, q.row(record, m))
@@ -74,11 +77,13 @@ func (q *query) searchView() (ui.Node, error) {
 			q.link(
 				q.path("search"),
 				"cursor", c.String(),
+				"from", q.from.fixed(),
+				"to", q.to.fixed(),
 				"resumed", map[bool]string{true: "true"}[q.r.Value("cursor") != ""],
 			),
 			ui.E(".status", ui.A("id", "progress"), q.progress(q.newScan(c), "")),
 			ui.E(".caveats", ui.A("id", "caveats")),
-			q.table(nil, ui.E("footer", q.exports())),
+			q.table(nil, ui.E("footer", ui.A("id", "exports"), q.exports())),
 		),
 	}, nil
 }
@@ -108,6 +113,9 @@ func (q *query) search(out *web.Stream) error {
 		}
 		out.Append("records", 0, rows...) // before the cursor, so that a cancelled search skips no match
 		out.Replace("caveats", q.caveats(s.doubts)...)
+		if s.doubts.count > 0 {
+			out.Replace("exports", q.exportButtons("Export without the unchecked records", skipUnchecked, "true"))
+		}
 		out.Replace("progress", q.progress(s, stopped))
 	}
 	return err

@@ -20,6 +20,7 @@ type doubts struct {
 func (d *doubts) add(r *browse.Record, reason error) {
 	if d.count == 0 {
 		d.first = fmt.Sprintf("Partition %d, offset %d: %v", r.Partition, r.Offset, reason)
+		d.first = payload.Clip(d.first, maxPathBytes)
 	}
 	d.count++
 }
@@ -60,7 +61,7 @@ func (q *query) caveats(d doubts) (notices []ui.Node) {
 	if d.count > 0 {
 		notices = append(notices, ui.Notice(ui.Warn,
 			ui.Count(d.count, "record", "records")+" could not be checked, and may match.",
-			payload.Clip(d.first, maxPathBytes), ". ",
+			d.first, ". ",
 			ui.Link(q.link(q.path(), "unchecked", "true", "cursor", "", "resumed", "", "live", ""), "Show them"),
 		))
 	}

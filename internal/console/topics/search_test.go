@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -43,7 +44,7 @@ func TestSearchAndDecoding(t *testing.T) {
 			`value.zip="01234"`:             "0",
 			"key=10":                        "0",
 		} {
-			export := b.Get("/topics/orders/export?partitions=0&filter=" + url.QueryEscape(filter))
+			export := b.Get("/topics/orders/export?partitions=0&skip-unchecked=true&filter=" + url.QueryEscape(filter))
 			if got := strings.Join(export.Find(`"offset":(\d+)`), " "); got != want {
 				t.Errorf("%s finds [%s], not [%s]", filter, got, want)
 			}
@@ -59,6 +60,16 @@ func TestSearchAndDecoding(t *testing.T) {
 			Has("Incomplete: some records could not be checked", "Partition 1, offset 0", "unknown format")
 		searchFor(b, "4711", "&unchecked=true").Has("1 unchecked record in 5 records", "9201cd1267")
 		searchFor(b, "4711", "&partitions=1&value-format=msgpack").Has("Complete 1 match", "[1,4711]")
+	})
+
+	t.Run("an export does not lack records unnoticed", func(*testing.T) {
+		for _, as := range []string{"", "&as=csv"} {
+			b.Get("/topics/orders/export?filter=4711"+as).
+				Has("the export would be incomplete", "Partition 1, offset 0").Lacks("payment")
+		}
+		search := searchFor(b, "4711", "").Has("Export without the unchecked records")
+		b.Get(search.Find(`href="([^"]*/export[^"]*)"`)[0]).Has("payment 4711")
+		b.Get("/topics/orders/export?filter=4711&unchecked=true").Has("9201cd1267").Lacks("payment")
 	})
 
 	t.Run("formats", func(*testing.T) {
@@ -89,4 +100,32 @@ func TestSearchAndDecoding(t *testing.T) {
 		must(t, b.Kadm.CommitAllOffsets(t.Context(), "billing", offsets))
 		b.Await("/topics/__consumer_offsets", "OffsetCommit group=billing")
 	})
+}
+
+func TestSearchByTimeFindsLateRecords(t *testing.T) {
+	b, _ := orders(t, 0)
+	record := func(day int, value string) *kgo.Record {
+		return &kgo.Record{
+			Topic:     "orders",
+			Timestamp: time.Date(2020, 1, day, 0, 0, 0, 0, time.UTC),
+			Value:     []byte(value),
+		}
+	}
+	records := []*kgo.Record{record(2, "pay a"), record(9, "pay skewed"), record(3, "pay late"), record(1, "pay old")}
+	must(t, b.Kafka.ProduceSync(t.Context(), records...).FirstErr())
+	const days = "&from=2020-01-02&to=2020-01-03"
+	searchFor(b, "pay", days).Has("Complete 2 matches", "pay a", "pay late")
+	b.Get("/topics/orders/export?filter=pay"+days).Has("pay a", "pay late").Lacks("skewed", "pay old")
+
+	if testing.Short() {
+		return // the rest needs many records
+	}
+	records = nil
+	for range 100_000 {
+		records = append(records, record(9, ""))
+	}
+	must(t, b.Kafka.ProduceSync(t.Context(), records...).FirstErr())
+	b.Get("/topics/orders?filter=pay" + days).Has("Up to 100,003 records follow")
+	searchFor(b, "pay", days).Has("Incomplete: some records were left out 1 match")
+	searchFor(b, "pay", days+"&late=true").Has("Complete 2 matches")
 }
