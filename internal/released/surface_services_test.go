@@ -66,6 +66,8 @@ func (p *product) services(m *module) {
 	p.ownProperties("worker", "connect worker", "ottla.connect.")
 
 	url, stop = p.serve("registry serve")
+	p.t.Setenv("OTTLA_REGISTRY_URL", url)
+	p.schemas(dir)
 	p.serviceRoutes("registry", url, m.constants("internal/registry"))
 	p.metrics(url, m.only("internal/registry").literals(metricName))
 	stop()
@@ -81,6 +83,24 @@ func (p *product) services(m *module) {
 	p.metrics(url, append(m.only("internal/sql").literals(metricName), "ottla_sql_query_watermark_seconds"))
 	stop()
 	p.ownProperties("runner", "sql serve", "ottla.sql.")
+}
+
+// schemas runs the commands that use a registry, with files in dir.
+func (p *product) schemas(dir string) {
+	write := func(name, fields string) string {
+		path := filepath.Join(dir, name)
+		check(p.t, os.WriteFile(path, []byte(`{"type":"record","name":"order","fields":[`+fields+`]}`), 0o600))
+		return path
+	}
+	first := write("first.avsc", `{"name":"id","type":"int"}`)
+	breaking := write("breaking.avsc", `{"name":"city","type":"string"}`)
+	p.json("schema register orders-value", first)
+	p.json("schema check orders-value", breaking)
+	p.json("schema compare orders-value", "--file", breaking)
+	p.json("schema show orders-value")
+	p.json("schema list")
+	p.json("schema compatibility")
+	p.json("schema mode")
 }
 
 // serve starts a service, and returns its URL and a function that stops it and records its exit code.
