@@ -130,6 +130,10 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 		args, _ = b.unify(op, at, args)
 	case "array_append", "array_remove", "array_position":
 		args[1] = b.coerce(args[1], args[0].typ.Element())
+	case "substr": // it is also a name of substring, which takes a literal for a pattern
+		if _, err := readLiteral(args[1].val, value.TypeInteger()); err == nil {
+			args[1] = b.coerce(args[1], value.TypeInteger())
+		}
 	case "array_prepend":
 		args[0] = b.coerce(args[0], args[1].typ.Element())
 	case function.Quantified:

@@ -189,6 +189,9 @@ func (b *binder) arrayBounds(args []*expr, at syntax.Span) (lower, upper *expr) 
 
 // subscript binds array[index].
 func (b *binder) subscript(at syntax.Span, array, index *expr) *expr {
+	if array.typ.Kind == value.Array {
+		index = b.coerce(index, value.TypeInteger())
+	}
 	if array.typ.IsVector() {
 		index = b.apply("+", at, index, integer(1, at))
 	}

@@ -56,10 +56,17 @@ func (b *binder) position(e *expr, enum value.Type) *expr {
 	return b.applyTyped(opEnumPosition, value.TypeInteger(), e.span, e, constant(value.String(enum.String()), e.span))
 }
 
+// withoutTextParams leaves out the parameters that have no say in whether values are ordered as an enum. Clients do
+// not know the type of an enum, and send its labels as text.
+func withoutTextParams(values []*expr) []*expr {
+	isTextParam := func(e *expr) bool { return e.param != 0 && e.typ.Kind == value.Text }
+	return slices.DeleteFunc(slices.Clone(values), isTextParam)
+}
+
 // byPosition applies a function that selects one of its values by their order, such as max. It gets positions in
 // place of the labels of an enum.
 func (b *binder) byPosition(values []*expr, choose func([]*expr) *expr) *expr {
-	enum := commonType(values)
+	enum := commonType(withoutTextParams(values))
 	if !enum.IsEnum() {
 		return choose(values)
 	}
@@ -93,7 +100,11 @@ func (b *binder) withoutPadding(args []*expr) []*expr {
 
 // orderable prepares the result of compared for a test of order.
 func (b *binder) orderable(args []*expr) []*expr {
-	switch common, _ := value.CommonType(args[0].typ, args[1].typ); {
+	common, _ := value.CommonType(args[0].typ, args[1].typ)
+	if others := withoutTextParams(args); len(others) == 1 && others[0].typ.IsEnum() {
+		common = others[0].typ
+	}
+	switch {
 	case common.IsEnum():
 		return each(args, func(e *expr) *expr { return b.position(e, common) })
 	case common.Element().IsEnum():

@@ -45,6 +45,11 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	switch {
 	case b.err != nil:
 		return arg
+	case to.Kind == value.Null && arg.param != 0 && arg.typ.Known() && arg.typ.Kind == value.Null:
+		// The parameter has been parsed already, so its text is a JSON string.
+		parsed := constant(arg.val, e.Span)
+		parsed.typ = to
+		return parsed
 	case to.Kind == value.Null:
 		return b.applyTyped("::json", to, e.Span, arg)
 	case e.Kind == syntax.Literal:

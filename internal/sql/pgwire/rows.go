@@ -93,13 +93,14 @@ type rowWriter struct {
 	conn    *conn
 	portal  *portal
 	columns []column
+	current []column // as the query has them now; nil for MOVE
 	count   int64
 	scratch value.Row
 }
 
 // beginRows announces the columns that a query turns out to have or, if the client has them already, checks them.
 func (c *conn) beginRows(p *portal, columns []column) (*rowWriter, error) {
-	w := &rowWriter{conn: c, portal: p}
+	w := &rowWriter{conn: c, portal: p, current: columns}
 	switch {
 	case p.statement.command.Kind == syntax.CopyCommand:
 		c.send(&pgproto3.CopyOutResponse{ColumnFormatCodes: make([]uint16, len(columns))})
@@ -203,6 +204,9 @@ func (w *rowWriter) writeDataRow(row value.Row) (err error) {
 	out = binary.BigEndian.AppendUint16(out, uint16(len(row)))
 	for i, v := range row {
 		out, err = pgvalue.AppendSized(out, v, w.columns[i].typ, w.portal.formats.of(i))
+		if err != nil && w.current[i].typ.OID != w.columns[i].typ.OID {
+			return errResultChanged // preparing the statement again helps
+		}
 		if err != nil {
 			return columnError(w.columns[i], err)
 		}

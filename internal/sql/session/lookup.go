@@ -47,6 +47,7 @@ func (c *call) keptTables(ctx context.Context, topics []string) ([]sql.Table, er
 		if err != nil {
 			return nil, err
 		}
+		c.samples.clear() // a view may have been created again, with other types
 	}
 	d.topics = topics
 	c.known.Store(&d)

@@ -49,6 +49,12 @@ func (c *sampleCache) put(topic string, columns []pgcatalog.Column) {
 	c.byTopic[topic] = columns
 }
 
+func (c *sampleCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.byTopic = nil
+}
+
 // clusterCatalog implements sql.Catalog.
 type clusterCatalog struct{ *call }
 

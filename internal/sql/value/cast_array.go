@@ -60,15 +60,7 @@ func parseArray(s string) Value {
 // cutArrayElement splits the first element from the rest of an array in PostgreSQL's form.
 func cutArrayElement(s string) (element Value, rest string) {
 	if s[0] != '"' {
-		end := strings.IndexAny(s, "{},")
-		if end < 0 {
-			end = len(s)
-		}
-		word := trimSpace(s[:end])
-		if strings.EqualFold(word, "null") {
-			return Value{}, s[end:]
-		}
-		return String(word), s[end:]
+		return cutUnquotedElement(s)
 	}
 	var text []byte
 	i := 1
@@ -79,4 +71,23 @@ func cutArrayElement(s string) (element Value, rest string) {
 		text = append(text, s[i])
 	}
 	return String(string(text)), s[min(i+1, len(s)):]
+}
+
+// cutUnquotedElement drops the spaces after the element. A backslash makes the next character an ordinary one.
+func cutUnquotedElement(s string) (element Value, rest string) {
+	var text []byte
+	escapedEnd := 0 // the length of text after its last escaped character
+	i := 0
+	for ; i < len(s) && strings.IndexByte("{},", s[i]) < 0; i++ {
+		if s[i] == '\\' && i+1 < len(s) {
+			i++
+			escapedEnd = len(text) + 1
+		}
+		text = append(text, s[i])
+	}
+	word := string(text[:escapedEnd]) + strings.TrimRight(string(text[escapedEnd:]), " \t\n\r\v\f")
+	if escapedEnd == 0 && strings.EqualFold(word, "null") {
+		return Value{}, s[i:]
+	}
+	return String(word), s[i:]
 }
