@@ -26,7 +26,7 @@ func TestEditorListsTablesAndColumns(t *testing.T) {
 	s.must(err)
 	s.Post("/sql/execute", "q", "INSERT INTO copies SELECT city FROM orders", "live", "true").Confirm("")
 	for _, page := range s.Await("/sql/queries", "Insert").Find(`href="(/sql/queries/[^"]+)"`) {
-		s.Get(page + "/plan").Has("Scan orders", "then new ones")
+		s.Get(page+"/plan").Has("Scan orders", "then new ones")
 	}
 }
 

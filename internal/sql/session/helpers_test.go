@@ -33,10 +33,10 @@ func newUser(t *testing.T, bootstrap []string, options ...kgo.Opt) *user {
 	t.Cleanup(u.Close)
 	var err error
 	u.client, err = u.Connect(
-kgo.RecordPartitioner(kgo.ManualPartitioner()),
-kgo.ProducerLinger(0),
-kgo.MetadataMinAge(10*time.Millisecond), // kadm uses cached metadata
-)
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(10*time.Millisecond), // kadm uses cached metadata
+	)
 	u.must(nil, err)
 	t.Cleanup(u.client.Close)
 	u.admin = kadm.NewClient(u.client)
