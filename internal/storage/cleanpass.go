@@ -383,7 +383,7 @@ func (r *cleaning) writeError(err error) error {
 	case errors.Is(err, ErrFull), errors.Is(err, ErrFailed), errors.Is(err, ErrClosed), errors.Is(err, errLarge):
 		return err
 	}
-	return r.l.disk.writeError(err)
+	return r.l.writeError(err)
 }
 
 // Throttle limits the combined bytes per second of all its users.

@@ -77,10 +77,13 @@ func (l *Log) readError(s *segment, err error) error {
 // writeError is like Syncer.writeError, except that a missing partition directory affects only this
 // log and does not fail the log directory.
 func (l *Log) writeError(err error) error {
-	if l.vanished(err) {
-		return l.suspect(l.active(), err)
+	if !l.vanished(err) {
+		return l.disk.writeError(err)
 	}
-	return l.disk.writeError(err)
+	l.mu.Lock() // not every caller runs on the writer
+	active := l.active()
+	l.mu.Unlock()
+	return l.suspect(active, err)
 }
 
 // vanished reports whether err means that the partition's files were removed from a log
