@@ -17,7 +17,9 @@ import (
 func (p *Partition) ExactStart() (model.Offset, error) {
 	known := p.StartKnown()
 	start := p.StartOffset()
-	if !known && start < p.Log().StartOffset() {
+	// The local start proves nothing: the previous leader may have committed and reported a deletion that
+	// no follower has heard of.
+	if !known && (start < p.Log().StartOffset() || p.isrs.b.hasCatalog()) {
 		return model.NoOffset, ErrChainUnknown
 	}
 	c := p.Chain()
@@ -25,10 +27,13 @@ func (p *Partition) ExactStart() (model.Offset, error) {
 		return start, nil
 	}
 	// The local start follows the chain's with a delay, such as on a new leader that missed a deletion.
-	if !known {
-		return model.NoOffset, ErrChainUnknown
-	}
 	return min(c.Start, p.Log().EndOffset()), nil
+}
+
+// hasCatalog reports whether this broker has a store, and any partition can have a chain.
+func (b *Broker) hasCatalog() bool {
+	_, exists := b.Image().Topic(model.TierTopic)
+	return exists && b.chains != nil
 }
 
 // EpochOf returns the leader epoch in which an offset was written, or NoEpoch.

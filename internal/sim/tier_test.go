@@ -33,7 +33,8 @@ func TestTieredClusters(t *testing.T) {
 	n := 8
 	regressions := []uint64{
 		49, 117, 295, // a replica forgot the producers' batches that were only in the store
-		1724, // a new leader reported a log start offset below that of its chain
+		780, 1724, // a new leader reported a log start offset below that of its chain
+		1417, // retention in a partition whose directory was deleted failed the log directory
 	}
 	if testing.Short() || raceEnabled {
 		n = 1
