@@ -2,12 +2,15 @@ package session
 
 import (
 	"context"
+	"fmt"
 	"math"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/sqlstate"
 )
@@ -67,6 +70,26 @@ func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
 		return nil, err
 	}
 	return found.Entries(), nil
+}
+
+// warnOfHiddenTables warns a user who may not read the catalog that a query reads topics as they are. Only the
+// catalog tells whether a topic is a declared table, and a broker does not tell a user without Describe whether the
+// catalog exists. So the warning is also due for a plain topic, and an error would reject valid queries.
+func (c *call) warnOfHiddenTables(ctx context.Context, q *sql.Query) error {
+	if !c.foundNoTables || q.Persistent {
+		return nil
+	}
+	inputs := q.Inputs()
+	if len(inputs) == 0 {
+		return nil
+	}
+	allowed, err := c.access(ctx, catalog.Topic)
+	if err != nil || allowed.read {
+		return err
+	}
+	c.options.Warn(fmt.Sprintf("each record of %s is read as a row, which for a declared table includes old versions "+
+		"and deletions; finding declared tables needs Read on the topic %s", strings.Join(inputs, ", "), catalog.Topic))
+	return nil
 }
 
 // checkTopics checks that the user could read the inputs and write the output without a runner.

@@ -29,7 +29,7 @@ type definitions struct {
 // usesIndexes reports whether the session makes lookups, and so keeps its definitions.
 func (s *Session) usesIndexes() bool { return s.Indexes != nil && s.KeepClient }
 
-// keptTables is call.tables for a session that keeps its definitions. It reads the catalog only if that has changed.
+// keptTables is visibleTables for a session that keeps its definitions. It reads the catalog only if that has changed.
 func (c *call) keptTables(ctx context.Context, topics []string) ([]sql.Table, error) {
 	if !slices.Contains(topics, catalog.Topic) {
 		c.known.Store(nil)

@@ -67,6 +67,8 @@ type call struct {
 	options sql.Options
 	// reusable is the plan that a prepared statement has from its last run, or nil. The call replaces it.
 	reusable *keptPlan
+	// foundNoTables means that planning has looked for views and declared tables, and found none.
+	foundNoTables bool
 }
 
 const defaultMemory = 64 << 20
@@ -202,6 +204,9 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 		return result, err
 	}
 	defer q.Close()
+	if err := c.warnOfHiddenTables(ctx, q); err != nil {
+		return result, err
+	}
 	switch {
 	case statement.Explain:
 		var rows []value.Row
@@ -259,7 +264,14 @@ func (s *Session) Names(ctx context.Context) ([]string, error) {
 	return slices.Compact(names), err
 }
 
+// tables is sql.Options.Tables.
 func (c *call) tables(ctx context.Context, topics []string) ([]sql.Table, error) {
+	tables, err := c.visibleTables(ctx, topics)
+	c.foundNoTables = len(tables) == 0
+	return tables, err
+}
+
+func (c *call) visibleTables(ctx context.Context, topics []string) ([]sql.Table, error) {
 	if c.usesIndexes() {
 		return c.keptTables(ctx, topics)
 	}
@@ -270,7 +282,7 @@ func (c *call) tables(ctx context.Context, topics []string) ([]sql.Table, error)
 	return found.Tables(), nil
 }
 
-// visibleCatalog returns an empty catalog to a user who may not read it. A query then warns if it reads a view.
+// visibleCatalog returns an empty catalog to a user who may not read it; see warnOfHiddenTables.
 func (c *call) visibleCatalog(ctx context.Context, topics []string) (*catalog.Catalog, error) {
 	if !slices.Contains(topics, catalog.Topic) {
 		return new(catalog.Catalog), nil

@@ -1,0 +1,55 @@
+package session_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/ottlatest"
+)
+
+func TestQueryWarnsWithoutReadOnTheCatalog(t *testing.T) {
+	cluster := ottlatest.NewCluster(t,
+		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
+	)
+	command := newUser(t, cluster.Bootstrap())
+	listener := newUser(t, cluster.Bootstrap())
+	listener.Indexes = index.NewStore(index.Config{Dir: t.TempDir()})
+	t.Cleanup(func() { listener.must(nil, listener.Indexes.Close()) })
+
+	const query = `SELECT n FROM t WHERE id = 1`
+	check := func(when, wantRows string, wantWarning bool) {
+		t.Helper()
+		for _, u := range []*user{command, listener} {
+			u.await("the rows "+when, func() bool { return u.query(query) == wantRows })
+			got := u.warnings(query)
+			if strings.Contains(got, "needs Read on the topic "+catalog.Topic) != wantWarning {
+				t.Errorf("%s: got the warnings %q", when, got)
+			}
+			if got := u.warnings(`SELECT 1`); got != "" {
+				t.Errorf("%s: a query without a topic got the warnings %q", when, got)
+			}
+		}
+	}
+	command.createTopic("t", 1)
+	command.expect("Inserted 2 rows into t.", `INSERT INTO t (id, n) VALUES (1, 1), (1, 2)`)
+	check("without a catalog", "1\n2", false)
+
+	command.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n int)`)
+	check("with Read", "2", false)
+
+	// The first ACL of a topic takes away all that it does not allow.
+	acl := kadm.NewACLs().Topics(catalog.Topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe)
+	command.must(command.admin.CreateACLs(t.Context(), acl.Allow("User:ANONYMOUS")))
+	check("with only Describe", "1\n2", true)
+
+	command.must(command.admin.CreateACLs(t.Context(), acl.Deny("User:ANONYMOUS")))
+	command.await("the loss of Describe", func() bool {
+		return strings.HasPrefix(command.query(`SELECT 1 FROM `+catalog.Topic), "error 42P01")
+	})
+	check("without Describe", "1\n2", true)
+}
