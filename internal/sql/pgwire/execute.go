@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/sqlstate"
@@ -157,13 +156,8 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 		Corrections: c.settings.duration(ottlaCorrections),
 		Memory:      cfg.QueryMemory,
 		MaxBuilt:    cfg.QueryMemory,
-		// The engine requests a file when it reaches Memory. A broker's disk is not for queries.
-		TempFile: func() (engine.File, error) {
-			return nil, sqlstate.Errorf(sqlstate.OutOfMemory,
-				"the query needs more than its %d bytes of memory (ottla.sql.listener.query.memory.bytes); "+
-					"use a materialized view, or `ottla sql`, which spills to disk", cfg.QueryMemory)
-		},
-		Warn: c.warnOfQuery,
+		TempFile:    c.server.spill.create,
+		Warn:        c.warnOfQuery,
 	}
 }
 

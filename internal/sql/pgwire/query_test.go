@@ -155,10 +155,10 @@ func TestSlowAndVanishedClients(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	f := newFixture(t, pgwire.Config{QueryMemory: 1, MaxConnections: 1})
+	f := newFixture(t, pgwire.Config{QueryMemory: 1, SpillDir: t.TempDir(), SpillBytes: 1, MaxConnections: 1})
 	f.topic("t", `{"n":1}`, `{"n":2}`)
 	c := logIn(t, urlOf(f.server))
-	c.query("SELECT n FROM t ORDER BY n", "<n:20> ERROR:53200 ready:I")
+	c.query("SELECT n FROM t ORDER BY n", "<n:20> ERROR:53400 ready:I")
 
 	second := dial(t, f.server)
 	second.send(startup())

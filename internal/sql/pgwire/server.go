@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -22,6 +23,7 @@ const (
 	DefaultMaxConnections = 100
 	DefaultQueryMemory    = 64 << 20
 	DefaultQueryTimeout   = 5 * time.Minute
+	DefaultSpillBytes     = 4 << 30
 )
 
 // Database is the name of the only database.
@@ -52,6 +54,11 @@ type Config struct {
 	// QueryTimeout limits a statement, or one fetch from a cursor. It does not apply to subscriptions.
 	QueryTimeout time.Duration
 
+	// SpillDir takes the state of a query beyond QueryMemory. The default is the system's temporary directory.
+	SpillDir string
+	// SpillBytes limits that state for all queries together.
+	SpillBytes int64
+
 	Log *slog.Logger
 }
 
@@ -60,6 +67,7 @@ type Server struct {
 	cfg      Config
 	listener net.Listener
 	sessions sessions
+	spill    spillSpace
 	ctx      context.Context // ends when the server closes
 	stop     context.CancelCauseFunc
 	serving  sync.WaitGroup
@@ -77,10 +85,13 @@ func Serve(listener net.Listener, cfg Config) *Server {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, DefaultMaxConnections)
 	cfg.QueryMemory = cmp.Or(cfg.QueryMemory, DefaultQueryMemory)
 	cfg.QueryTimeout = cmp.Or(cfg.QueryTimeout, DefaultQueryTimeout)
+	cfg.SpillDir = cmp.Or(cfg.SpillDir, os.TempDir())
+	cfg.SpillBytes = cmp.Or(cfg.SpillBytes, DefaultSpillBytes)
 	s := &Server{
 		cfg:      cfg,
 		listener: listener,
 		sessions: sessions{cluster: cfg.Cluster, indexes: cfg.Indexes, shared: map[identity]*sharedSession{}},
+		spill:    spillSpace{dir: cfg.SpillDir, limit: cfg.SpillBytes},
 		sockets:  make(chan struct{}, cfg.MaxConnections+spareSockets),
 		conns:    map[uint32]*conn{},
 	}

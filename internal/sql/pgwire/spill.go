@@ -1,0 +1,81 @@
+package pgwire
+
+import (
+	"errors"
+	"os"
+	"sync/atomic"
+
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+)
+
+// configurationLimitExceeded is the code that PostgreSQL has for its temp_file_limit.
+const configurationLimitExceeded sqlstate.Code = "53400"
+
+// spillSpace is the disk for the state that does not fit into the memory of queries. All queries share one limit,
+// because a limit for each would grow with the number of connections and cursors.
+type spillSpace struct {
+	dir   string
+	limit int64
+	used  atomic.Int64
+}
+
+// create is sql.Options.TempFile.
+func (s *spillSpace) create() (engine.File, error) {
+	file, err := createNameless(s.dir)
+	if err != nil {
+		return nil, sqlstate.Errorf(sqlstate.OutOfMemory,
+			"the query exceeds ottla.sql.listener.query.memory.bytes, and cannot spill to disk: %v", err)
+	}
+	return &spillFile{File: file, space: s}, nil
+}
+
+// createNameless returns a file that disappears however the process ends.
+func createNameless(dir string) (engine.File, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	file, err := os.CreateTemp(dir, "ottla-sql-")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(file.Name()); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// reserve takes bytes from the space, or fails and takes none.
+func (s *spillSpace) reserve(bytes int64) error {
+	if s.used.Add(bytes) <= s.limit {
+		return nil
+	}
+	s.release(bytes)
+	return sqlstate.Errorf(configurationLimitExceeded,
+		"the running queries need more than the %d bytes of disk that they share\n"+
+			"Select fewer rows or columns, use a materialized view, or use `ottla sql`, which has no such limit", s.limit)
+}
+
+func (s *spillSpace) release(bytes int64) { s.used.Add(-bytes) }
+
+// spillFile counts against its space until it is closed.
+type spillFile struct {
+	engine.File
+	space    *spillSpace
+	reserved int64
+}
+
+func (f *spillFile) Write(data []byte) (int, error) {
+	bytes := int64(len(data))
+	if err := f.space.reserve(bytes); err != nil {
+		return 0, err
+	}
+	f.reserved += bytes
+	return f.File.Write(data)
+}
+
+func (f *spillFile) Close() error {
+	f.space.release(f.reserved)
+	f.reserved = 0
+	return f.File.Close()
+}
