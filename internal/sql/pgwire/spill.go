@@ -1,12 +1,15 @@
 package pgwire
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/vfs"
 )
 
 // configurationLimitExceeded is the code that PostgreSQL has for its temp_file_limit.
@@ -22,7 +25,7 @@ type spillSpace struct {
 
 // create is sql.Options.TempFile.
 func (s *spillSpace) create() (engine.File, error) {
-	file, err := createNameless(s.dir)
+	file, err := createNameless(vfs.OS(), s.dir)
 	if err != nil {
 		return nil, sqlstate.Errorf(sqlstate.OutOfMemory,
 			"the query exceeds ottla.sql.listener.query.memory.bytes, and cannot spill to disk: %v", err)
@@ -31,15 +34,16 @@ func (s *spillSpace) create() (engine.File, error) {
 }
 
 // createNameless returns a file that disappears however the process ends.
-func createNameless(dir string) (engine.File, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+func createNameless(fsys vfs.FS, dir string) (vfs.File, error) {
+	if err := fsys.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	file, err := os.CreateTemp(dir, "ottla-sql-")
+	path := filepath.Join(dir, "ottla-sql-"+rand.Text())
+	file, err := fsys.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Remove(file.Name()); err != nil {
+	if err := fsys.Remove(path); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
@@ -60,9 +64,9 @@ func (s *spillSpace) release(bytes int64) { s.used.Add(-bytes) }
 
 // spillFile counts against its space until it is closed.
 type spillFile struct {
-	engine.File
-	space    *spillSpace
-	reserved int64
+	vfs.File
+	space *spillSpace
+	size  int64
 }
 
 func (f *spillFile) Write(data []byte) (int, error) {
@@ -70,12 +74,13 @@ func (f *spillFile) Write(data []byte) (int, error) {
 	if err := f.space.reserve(bytes); err != nil {
 		return 0, err
 	}
-	f.reserved += bytes
-	return f.File.Write(data)
+	end := f.size
+	f.size += bytes
+	return f.WriteAt(data, end)
 }
 
 func (f *spillFile) Close() error {
-	f.space.release(f.reserved)
-	f.reserved = 0
+	f.space.release(f.size)
+	f.size = 0
 	return f.File.Close()
 }
