@@ -116,7 +116,7 @@ func (c *ClosedSegment) Close() error { return c.file.Close() }
 // batches from the one that contains from, calling visit with each of them. The segment must end at
 // or below the last stable offset, or the list of aborted transactions may be incomplete.
 //
-// It returns ErrCorrupt if the segment is corrupt or has lost records.
+// It returns ErrCorrupt if the segment is corrupt, or if its records or their markers may be lost.
 func (l *Log) OpenClosed(
 	ctx context.Context, base, from model.Offset, visit func(batch.Batch),
 ) (_ *ClosedSegment, err error) {
@@ -124,7 +124,7 @@ func (l *Log) OpenClosed(
 	if err != nil {
 		return nil, err
 	}
-	if err := l.lostIn(from, v.next); err != nil {
+	if err := l.decidedIn(from, v.next); err != nil {
 		return nil, err
 	}
 	file, err := l.disk.fs.Open(l.name(base, format.LogSuffix))
@@ -158,20 +158,7 @@ func (l *Log) OpenClosed(
 	if now, err := l.viewOf(base); err != nil || now.s != v.s || now.size != v.size {
 		return nil, fmt.Errorf("segment %d of %s: %w", base, l.dir, errMoved)
 	}
-	return c, l.lostIn(from, v.next)
-}
-
-// lostIn returns ErrCorrupt if records in [from, to) are lost.
-func (l *Log) lostIn(from, to model.Offset) error {
-	x := l.Loss()
-	if x == nil {
-		return nil
-	}
-	limit, err := x.readable(from, to)
-	if err == nil && limit < to {
-		_, err = x.readable(limit, to)
-	}
-	return err
+	return c, l.decidedIn(from, v.next)
 }
 
 // confirmCorruption returns the error for a segment that failed its verification with cause. If the

@@ -76,7 +76,11 @@ func (l *Log) ReadCommitted(from, limit model.Offset, maxBytes int64, minOne boo
 		if next := l.next.Load(); next != nil {
 			return next.ReadCommitted(from, limit, maxBytes, minOne)
 		}
-		c, err := l.Read(from, limit, maxBytes, minOne)
+		decided, err := l.decidedLimit(from, limit)
+		if err != nil && from >= l.StartOffset() { // below the start, Read reports the range
+			return Chunk{}, nil, err
+		}
+		c, err := l.Read(from, decided, maxBytes, minOne)
 		if err != nil || c.n == 0 {
 			return c, nil, err
 		}
