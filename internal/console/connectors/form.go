@@ -162,7 +162,7 @@ func parseOthers(text string) (map[string]string, error) {
 			return nil, errors.New("Invalid JSON: " + err.Error())
 		}
 		if c.InitialState != "" {
-			return nil, errors.New(`This form cannot set "initial_state"; use Paste JSON in the list of plugins`)
+			return nil, errors.New(`"initial_state" cannot be set in this form; use Paste JSON in the list of plugins`)
 		}
 		if c.Name != "" {
 			c.Config["name"] = c.Name

@@ -48,7 +48,7 @@ func (c *Cache) options(memory int64) *pebble.Options {
 		FormatMajorVersion:          pebble.FormatVirtualSSTables,
 		DisableWAL:                  true,
 		CacheSize:                   memory,
-		MemTableSize:                uint64(min(memory/memTablesInBudget, maxMemTable)), //nolint:gosec // positive
+		MemTableSize:                uint64(min(memory/memTablesInBudget, maxMemTable)),
 		MemTableStopWritesThreshold: 3,
 		L0CompactionThreshold:       2,             // a read visits each overlapping table
 		L0StopWritesThreshold:       math.MaxInt32, // Pebble's wait would not end after a failure
@@ -130,7 +130,7 @@ func (c *Cache) Delete(r KeyRange) error {
 func (c *Cache) Size(r KeyRange) (size int64, err error) {
 	err = c.use(func() error {
 		estimate, err := c.db.EstimateDiskUsage(r.From, r.To)
-		size = int64(estimate) //nolint:gosec // no disk has 2^63 bytes
+		size = int64(estimate)
 		return err
 	})
 	return size, err

@@ -100,8 +100,8 @@ func (w *writer) slotKey(r *kgo.Record, filing sql.Filing, slot int64) []byte {
 	w.key = append(w.key[:0], w.index.prefix...)
 	w.key = append(w.key, section)
 	w.key = append(w.key, filing.Key...)
-	w.key = binary.BigEndian.AppendUint32(w.key, uint32(r.Partition)) //nolint:gosec // only its bits matter
-	w.key = binary.BigEndian.AppendUint64(w.key, uint64(slot))        //nolint:gosec // only its bits matter
+	w.key = binary.BigEndian.AppendUint32(w.key, uint32(r.Partition))
+	w.key = binary.BigEndian.AppendUint64(w.key, uint64(slot))
 	return w.key
 }
 
@@ -223,7 +223,7 @@ func decodeRecord(data string) (*kgo.Record, error) {
 		return nil, errCorrupt
 	}
 	r := &kgo.Record{
-		Partition: int32(values[storedPartition].N), //nolint:gosec // it was an int32
+		Partition: int32(values[storedPartition].N),
 		Offset:    values[storedOffset].N,
 		Timestamp: time.UnixMilli(values[storedTimestamp].N),
 		Key:       bytesOf(values[storedKey]),
