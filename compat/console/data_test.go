@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/url"
@@ -66,6 +67,19 @@ func (c *cluster) addReadings() {
 	c.createTopic("readings", 1, 2)
 	reading := fmt.Appendf(nil, `{"at":%q,"celsius":20}`, time.Now().UTC().Format(time.RFC3339))
 	check(c.t, c.client.ProduceSync(c.t.Context(), &kgo.Record{Topic: "readings", Value: reading}).FirstErr())
+}
+
+// addArchive creates the tiered topic archive, with two segments to upload and an active one.
+func (c *cluster) addArchive() {
+	const overHalfASegment = 600_000
+	tiered := map[string]*string{"remote.storage.enable": new("true"), "segment.bytes": new("1048576")}
+	_, err := c.adm.CreateTopic(c.t.Context(), 1, 2, tiered, "archive")
+	check(c.t, err)
+	for range 3 {
+		record := &kgo.Record{Topic: "archive", Value: make([]byte, overHalfASegment)}
+		rand.Read(record.Value) // so that compression does not shrink it
+		check(c.t, c.client.ProduceSync(c.t.Context(), record).FirstErr())
+	}
 }
 
 // commit sets the offset of a group in each partition of orders.

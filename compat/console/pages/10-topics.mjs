@@ -64,6 +64,8 @@ export default {
       await tab.go(`/topics/orders/${name}`, text);
       await tab.check(`topic-${name}`);
     }
+    await tab.until("/topics/archive/storage", "1.2 MB");
+    await tab.check("topic-storage");
   },
 
   async messages(tab, site) {
