@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/condition"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/objstore"
@@ -127,9 +128,26 @@ func (s *Service) leaderConditions() []condition.Condition {
 	return found
 }
 
-// selected returns the terms of the partitions that a request names and its caller may describe.
-func (s *Service) selected(caller operation.Caller, req status.Request) []*term {
-	return slices.DeleteFunc(s.tieredTerms(), func(t *term) bool {
+// ledTerms is tieredTerms with an empty term for each partition that the scheduler has yet to notice.
+func (s *Service) ledTerms() []*term {
+	terms := s.tieredTerms()
+	begun := map[*broker.Partition]bool{}
+	for _, t := range terms {
+		begun[t.p] = true
+	}
+	for p := range s.cfg.Broker.Partitions() {
+		role := p.Role()
+		if role.Leading && role.Dead == nil && p.Log() != nil && p.Tiered() && !begun[p] {
+			terms = append(terms, &term{p: p, epoch: role.Epoch})
+		}
+	}
+	slices.SortFunc(terms, (*term).compare)
+	return terms
+}
+
+// selected keeps the terms of the partitions that a request names and its caller may describe.
+func selected(terms []*term, caller operation.Caller, req status.Request) []*term {
+	return slices.DeleteFunc(terms, func(t *term) bool {
 		name := t.p.Topic.Name
 		named := len(req.Topics) == 0 || slices.Contains(req.Topics, name)
 		return !named || !caller.MaySee(acl.Describe, acl.Topic, name)
@@ -139,7 +157,7 @@ func (s *Service) selected(caller operation.Caller, req status.Request) []*term 
 // serveStatus is the handler of status.Describe.
 func (s *Service) serveStatus(_ context.Context, caller operation.Caller, req status.Request) (status.Response, error) {
 	resp := status.Response{Partitions: []status.Partition{}}
-	for _, t := range s.selected(caller, req) {
+	for _, t := range selected(s.ledTerms(), caller, req) {
 		d := t.describe()
 		// Errors name the store's address.
 		if d.Error != "" && !caller.MaySee(acl.Describe, acl.Cluster, acl.ClusterName) {
@@ -159,7 +177,7 @@ func (s *Service) serveCheck(
 	if err := objstore.Probe(ctx, s.cfg.Store); err != nil {
 		resp.ProbeError = err.Error()
 	}
-	terms := s.selected(caller, req)
+	terms := selected(s.tieredTerms(), caller, req)
 	errs := make([]error, len(terms))
 	var checks sync.WaitGroup
 	queue := workQueue{limit: func() int { return checkWorkers }, group: &checks}
