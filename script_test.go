@@ -15,7 +15,7 @@ const basicTools = "awk bash cat cksum cp cut date diff dirname env find getconf
 
 // stubbedPrograms succeed and do nothing, unless a test replaces them.
 const stubbedPrograms = "chromium gcc go ip java javac kcat krb5kdc mariadb-install-db micromamba mvn node npm " +
-	"pg_ctlcluster python3 renice"
+	"pg_ctlcluster renice"
 
 // A scriptRepo is a Git repository with a copy of the ./test script, in which the programs that the
 // script calls are replaced by stubs. It is used to test the script's own logic.
@@ -31,12 +31,13 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 	r.linkBasicTools()
 	r.write(filepath.Join(r.dir, "test"), read(t, "test"))
 	r.write(filepath.Join(r.dir, "tools", "go.mod"), read(t, "tools/go.mod"))
-	for _, name := range strings.Fields("go.sum package.json package-lock.json") {
+	for _, name := range strings.Fields("go.sum package.json package-lock.json requirements.txt") {
 		r.write(filepath.Join(r.dir, "tools", name), "")
 	}
 	for _, name := range strings.Fields(stubbedPrograms) {
 		r.standIn(r.bin, name, "")
 	}
+	r.standIn(r.bin, "python3", `[ "$2" != venv ] || { mkdir -p "$4/bin" && cp "$0" "$4/bin/python"; }`)
 	r.standIn(r.bin, "id", "echo 0")
 	r.standIn(r.bin, "apt-get", "exit 1") // stub out apt-get, so that the test never installs anything
 	for _, name := range strings.Fields("gofumpt golangci-lint gotestsum govulncheck") {
@@ -156,6 +157,18 @@ func TestScriptFailsIfTheJavaScriptHasFindings(t *testing.T) {
 	r := newScriptRepo(t)
 	for _, tool := range []string{"tsc", "eslint.js"} {
 		r.standIn(r.bin, "node", `case $1 in */`+tool+`) exit 1 ;; esac`)
+		if out, ok := r.run("./test lint"); ok {
+			t.Errorf("lint passed although %s failed:\n%s", tool, out)
+		}
+	}
+}
+
+func TestScriptFailsIfThePythonHasFindings(t *testing.T) {
+	for _, tool := range []string{"ruff", "mypy"} {
+		r := newScriptRepo(t)
+		r.mustRun("./test lint")
+		interpreter := strings.TrimSpace(r.mustRun("echo $HOME/ottla-test/python-tools-*/bin"))
+		r.standIn(interpreter, "python", `[ "$2" != `+tool+` ]`)
 		if out, ok := r.run("./test lint"); ok {
 			t.Errorf("lint passed although %s failed:\n%s", tool, out)
 		}

@@ -53,8 +53,12 @@ func (c *cluster) addTopics() {
 	}, &kgo.Record{
 		Topic: "notes",
 		Key:   []byte{0, 0, 0, 7},
-		Value: fmt.Appendf(nil, `{"before":{"id":7,"city":"Oslo",%[1]s:1},"after":{"id":7,"city":"Z\u00fcrich",%[1]s:1},`+
-			`"source":{"table":"customers"},"op":"u"}`, quote(markup)),
+		Value: fmt.Appendf(
+			nil,
+			`{"before":{"id":7,"city":"Oslo",%[1]s:1},"after":{"id":7,"city":"Z\u00fcrich",%[1]s:1},`+
+				`"source":{"table":"customers"},"op":"u"}`,
+			quote(markup),
+		),
 	}, &kgo.Record{
 		Topic: "notes", Value: []byte("\x1f\x8b\x08\x00\x00"),
 	})

@@ -12,7 +12,8 @@ func TestConnectorFormsTakeJSON(t *testing.T) {
 	s := newShop(t)
 	w := workertest.Start(t, map[string]string{"bootstrap.servers": s.bootstrap[0]}, datagen.Plugins())
 	s.open(web.Config{Connect: &web.Service{URL: w.URL}})
-	picker := s.Get("/new/connector").Has("Data generator Writes random records, for demonstrations and load tests. io.")
+	picker := s.Get("/new/connector").
+		Has("Data generator Writes random records, for demonstrations and load tests. io.")
 	form := picker.Find(`href="(/new/connector/[^"]+)"`)[0]
 	s.Get(form).Has("New connector: Data generator")
 

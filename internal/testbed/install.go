@@ -73,12 +73,28 @@ func condaIn(tb testing.TB, cache, pkg string) string {
 func Jars(tb testing.TB, artifact string, without ...string) string {
 	tb.Helper()
 	coordinates := strings.Split(artifact, ":")
-	return Cached(tb, filepath.Join("jars", coordinates[1]+"-"+coordinates[2]), func(dir string) {
+	return JarSet(tb, coordinates[1]+"-"+coordinates[2], []string{artifact}, without...)
+}
+
+// JarSet is Jars for several artifacts, whose dependencies Maven resolves together. An artifact may
+// end in :classifier. The name must change when the artifacts do.
+func JarSet(tb testing.TB, name string, artifacts []string, without ...string) string {
+	tb.Helper()
+	return Cached(tb, filepath.Join("jars", name), func(dir string) {
+		elements := []string{"groupId", "artifactId", "version", "classifier"}
+		var dependencies strings.Builder
+		for _, artifact := range artifacts {
+			dependencies.WriteString("<dependency>")
+			for i, coordinate := range strings.Split(artifact, ":") {
+				fmt.Fprintf(&dependencies, "<%[1]s>%[2]s</%[1]s>", elements[i], coordinate)
+			}
+			dependencies.WriteString("</dependency>")
+		}
 		pom := filepath.Join(tb.TempDir(), "pom.xml")
 		check(tb, os.WriteFile(pom, fmt.Appendf(nil, `<project><modelVersion>4.0.0</modelVersion>
 <groupId>dev.ottla</groupId><artifactId>testbed</artifactId><version>1</version>
-<dependencies><dependency><groupId>%s</groupId><artifactId>%s</artifactId><version>%s</version></dependency></dependencies>
-</project>`, coordinates[0], coordinates[1], coordinates[2]), 0o644))
+<dependencies>%s</dependencies>
+</project>`, dependencies.String()), 0o644))
 		Run(tb, exec.Command(Program(tb, "mvn"), "-q", "-B", "-f", pom, "dependency:copy-dependencies",
 			"-DincludeScope=runtime", "-DexcludeGroupIds="+strings.Join(without, ","), "-DoutputDirectory="+dir))
 	})

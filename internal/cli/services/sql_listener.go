@@ -220,7 +220,9 @@ func sqlLogin(props properties, n *cli.Node, method string) (c pgwire.Cluster, _
 	case hasScram && method != passwordLogin:
 		c.Scram = sasl.NewScramProxy(&api.Users{Image: n.Running.Image})
 	case method == scramLogin:
-		return c, errors.New("SCRAM needs a node whose SASL listener has SCRAM-SHA-256; elsewhere, use " + passwordLogin)
+		return c, errors.New(
+			"SCRAM needs a node whose SASL listener has SCRAM-SHA-256; elsewhere, use " + passwordLogin,
+		)
 	default:
 		c.Passwords = func(user, password string) (mechanisms []kafkasasl.Mechanism) {
 			for _, name := range users.Mechanisms {

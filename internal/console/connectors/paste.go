@@ -33,7 +33,9 @@ func pasteForm(*web.Request) (*ui.Form, error) {
 			Type:        "textarea",
 			Required:    true,
 			Placeholder: pasteExample,
-			Help:        ui.Prose("As `ottla connect create` and Kafka Connect take it: a name and a config, or the config alone."),
+			Help: ui.Prose(
+				"As `ottla connect create` and Kafka Connect take it: a name and a config, or the config alone.",
+			),
 		}},
 	}, nil
 }
