@@ -86,13 +86,20 @@ func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 	f.stop()
 	t.Logf("stopped in %v", time.Since(started).Round(time.Millisecond))
 
+	// The runtime can hold a stopped timer, and through it the stopped node, for a while. Keeping that
+	// node in both measurements makes their difference independent of when it is collected.
+	stoppedNode := f
+	stopped := usage()
 	f = startNode(vfs.OS())
 	clean := usage()
+	runtime.KeepAlive(stoppedNode)
+	t.Logf("stopped node: %v", stopped)
 	t.Logf("after a clean restart: %v", clean)
 	if clean.goroutines > empty.goroutines+50 || clean.files > empty.files+50 {
 		t.Errorf("idle partitions cost goroutines or files: %v, before there were any %v", clean, empty)
 	}
-	if per := (clean.heap - empty.heap) / int64(partitions); per > 4<<10 {
+	const emptyNodeHeap = 300 << 10
+	if per := (clean.heap - stopped.heap - emptyNodeHeap) / int64(partitions); per > 4<<10 {
 		t.Errorf("an idle partition costs %d bytes", per)
 	}
 	f.stop()
