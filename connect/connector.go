@@ -18,6 +18,9 @@ type Connector struct {
 	// PluginDefaults replaces the defaults of these properties in the connector's converters and
 	// transforms, including the worker's converters. A value that is configured takes precedence.
 	PluginDefaults map[string]string
+	// ConsumerDefaults replaces the defaults of a sink's consumer, such as isolation.level. The
+	// worker's consumer.* and the connector's consumer.override.* take precedence.
+	ConsumerDefaults map[string]string
 
 	// Source runs a source task until ctx ends or the task fails. If it returns nil earlier, the
 	// task has finished: the worker commits its offsets and does not restart it.

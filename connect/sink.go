@@ -19,6 +19,18 @@ type SinkRecord struct {
 	Record
 	Origin Origin // not affected by transforms
 	Size   int    // of the key, value and headers in Kafka, in bytes
+
+	// LeaderEpoch and Assignment.TopicID distinguish records that have the same Origin, because a
+	// topic was truncated, restored or created again.
+	LeaderEpoch int32
+	Assignment  Assignment
+}
+
+// Assignment describes a partition from the time when it was assigned to a task.
+type Assignment struct {
+	TopicID [16]byte // zero if the broker is older than Kafka 3.1
+	// Start is the offset at which the task started to read, or 0 if that was the start of the log.
+	Start int64
 }
 
 // Sink writes records to another system. If a method fails, the worker closes the sink and opens
@@ -53,6 +65,16 @@ type BufferedSink interface {
 	// Revoke discards the buffered records of partitions that the task no longer owns. Their next
 	// owner reads them again.
 	Revoke(partitions []TopicPartition)
+}
+
+// CommittingSink is a BufferedSink that writes in infrequent commits of its own. The worker counts its
+// pending records as lag, and commits their offsets soon after Flush has stopped reporting them.
+type CommittingSink interface {
+	BufferedSink
+	// Commit writes all buffered records now. It is called before the task gives up partitions in a
+	// rebalance, and before it stops, also after a failure. Its error is only logged, because the
+	// records are delivered again.
+	Commit(ctx context.Context) error
 }
 
 // SinkTask is the worker's side of a running sink task.

@@ -114,7 +114,11 @@ func (rt *runtime) connection(kind string, overrides map[string]string, clientID
 // client describes a Kafka client of a connector.
 func (rt *runtime) client(p *prepared, kind string, taskID int) (c task.Client, err error) {
 	overrides := p.Common.WithPrefix(kind + ".override.")
-	props := rt.settings.WithPrefix(kind + ".")
+	props := map[string]string{}
+	if kind == "consumer" {
+		maps.Copy(props, p.Connector.ConsumerDefaults)
+	}
+	maps.Copy(props, rt.settings.WithPrefix(kind+"."))
 	maps.Copy(props, overrides)
 	c.Config, _ = task.ClientDef(kind).Parse(props) // both parts have been checked
 	id := fmt.Sprintf("connector-%s-%s-%d", strings.Replace(kind, "admin", "adminclient", 1), p.name, max(taskID, 0))

@@ -20,6 +20,8 @@ const lagInterval = 2 * time.Second
 // watch does while the sink is blocked, which is when it matters most.
 type lag struct {
 	meter *Meter
+	// pending includes the records that the sink has received and not yet written.
+	pending bool
 
 	mu      sync.Mutex
 	spans   map[connect.TopicPartition]span
@@ -36,6 +38,9 @@ func (l *lag) update(partitions map[connect.TopicPartition]*partition) {
 	spans := make(map[connect.TopicPartition]span, len(partitions))
 	for tp, p := range partitions {
 		spans[tp] = span{p.next, p.end}
+		if l.pending {
+			spans[tp] = span{p.safe, p.end}
+		}
 	}
 	l.spans = spans
 	l.updated = time.Now()

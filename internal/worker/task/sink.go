@@ -37,6 +37,7 @@ type sink struct {
 	Config
 	pipeline     *pipeline
 	graceCtx     context.Context // for commits; ends when the grace period is over
+	workCtx      context.Context // for the connector's calls
 	deadProducer *kgo.Client     // nil without a dead-letter topic
 	lag          lag
 	fetch        *fetchSizer
@@ -45,6 +46,7 @@ type sink struct {
 	mu         sync.Mutex
 	sink       connect.Sink // nil once closed
 	partitions map[connect.TopicPartition]*partition
+	starts     map[connect.TopicPartition]int64 // where the consumer began; negative at the start of the log
 	pending    map[connect.TopicPartition]int64 // from the last Flush: the first offset that is still buffered
 	active     time.Time                        // of the last assignment or record; zero before the group is joined
 
@@ -61,11 +63,13 @@ type sink struct {
 // partition is the progress in an assigned partition. safe is behind next while a BufferedSink
 // holds records that it has not written.
 type partition struct {
-	next      int64 // after the last record that was delivered or skipped
-	safe      int64 // the offset to commit
-	committed int64 // notCommitted until this task has, because the group may have no offset
-	end       int64 // the high watermark of the last fetch
-	use       topicUse
+	next       int64 // after the last record that was delivered or skipped
+	safe       int64 // the offset to commit
+	committed  int64 // notCommitted until this task has, because the group may have no offset
+	end        int64 // the high watermark of the last fetch
+	use        topicUse
+	assignment connect.Assignment // set by the first fetch
+	fetched    bool
 }
 
 // runSink stops in three stages: running ends the polling, work ends the connector's calls, and
@@ -83,6 +87,8 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		Config:     cfg,
 		pipeline:   p,
 		graceCtx:   graceCtx,
+		workCtx:    work,
+		starts:     map[connect.TopicPartition]int64{},
 		partitions: map[connect.TopicPartition]*partition{},
 		lag:        lag{meter: cfg.Meter},
 	}
@@ -96,11 +102,15 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		return err
 	}
 
+	if _, ok := s.sink.(connect.CommittingSink); ok {
+		s.lag.pending = true
+		s.CommitInterval = min(s.CommitInterval, committingInterval)
+	}
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
 	consumer, err := cfg.Consumer.Open(append(
 		slices.Concat(consumerOptions(cfg), s.fetch.options()),
 		kgo.WithContext(graceCtx),
-		kgo.AdjustFetchOffsetsFn(s.pinLatest),
+		kgo.AdjustFetchOffsetsFn(s.startAt),
 		kgo.OnPartitionsAssigned(s.assigned),
 		kgo.OnPartitionsRevoked(s.revoked),
 		kgo.OnPartitionsLost(s.lost),
@@ -122,6 +132,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	// Commit after a failure too, so that the next attempt does not repeat what has been written.
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.commitBuffered()
 	if failed := s.commit(consumer); failed != nil && ctx.Err() != nil {
 		err = &StopError{failed}
 	}
@@ -189,6 +200,7 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		s.Meter.use(f.Topic, &s.partitions[tp].use, now.UnixMilli())
 	})
 
+	s.describeAssignments(fetches)
 	// A task that has joined its group and has had no records for a while counts as healthy, because
 	// no Put will prove it.
 	idle := !s.active.IsZero() && now.Sub(s.active) > settleTime/2
@@ -271,11 +283,20 @@ func origin(r *kgo.Record) connect.Origin {
 // records of the batch they account for.
 func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*connect.SinkRecord, n int, _ error) {
 	records = make([]*connect.SinkRecord, 0, len(batch))
+	var assignment connect.Assignment
 	for i, in := range batch {
+		if i == 0 || batch[i-1].Partition != in.Partition || batch[i-1].Topic != in.Topic {
+			assignment = s.partitions[origin(in).TopicPartition].assignment
+		}
 		if in.Attrs.IsControl() {
 			continue
 		}
-		out := &connect.SinkRecord{Origin: origin(in), Size: int(size(in))}
+		out := &connect.SinkRecord{
+			Origin:      origin(in),
+			Size:        int(size(in)),
+			LeaderEpoch: in.LeaderEpoch,
+			Assignment:  assignment,
+		}
 		keep, failure := s.pipeline.decode(ctx, in, out)
 		if failure != nil {
 			keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
@@ -495,6 +516,7 @@ func (s *sink) assigned(context.Context, *kgo.Client, map[string][]int32) {
 func (s *sink) revoked(ctx context.Context, consumer *kgo.Client, topics map[string][]int32) {
 	s.mu.Lock()
 	if s.sink != nil && len(topics) > 0 {
+		s.commitBuffered()
 		_ = s.commit(consumer) // the next owner repeats the records
 	}
 	s.mu.Unlock()
@@ -511,6 +533,7 @@ func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32)
 			tp := connect.TopicPartition{Topic: topic, Partition: p}
 			all = append(all, tp)
 			delete(s.partitions, tp)
+			delete(s.starts, tp)
 		}
 	}
 	if buffered, ok := s.sink.(connect.BufferedSink); ok && len(all) > 0 {

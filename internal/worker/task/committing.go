@@ -1,0 +1,71 @@
+package task
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+)
+
+// committingInterval is how soon the group's offsets follow a commit of a CommittingSink.
+const committingInterval = time.Second
+
+// commitBuffered makes a CommittingSink write what it holds. The caller holds s.mu.
+func (s *sink) commitBuffered() {
+	committing, ok := s.sink.(connect.CommittingSink)
+	if !ok {
+		return
+	}
+	err := Protect(func() error {
+		// The sink never receives a record again that precedes its commit, not even to reject it.
+		if err := s.awaitDeadLetters(); err != nil {
+			return err
+		}
+		if err := committing.Commit(s.workCtx); err != nil {
+			return err
+		}
+		return s.flush(s.workCtx)
+	})
+	if err != nil {
+		s.Env.Log.Warn("cannot write the buffered records; they will be read again", "error", err)
+	}
+}
+
+// startAt settles where the consumer starts in newly assigned partitions, and remembers it.
+func (s *sink) startAt(
+	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
+) (map[string]map[int32]kgo.Offset, error) {
+	offsets, err := s.pinLatest(ctx, offsets)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for topic, partitions := range offsets {
+		for p, offset := range partitions {
+			s.starts[connect.TopicPartition{Topic: topic, Partition: p}] = offset.EpochOffset().Offset
+		}
+	}
+	return offsets, err
+}
+
+// describeAssignments sets the assignment of the partitions that have their first records. The caller
+// holds s.mu.
+func (s *sink) describeAssignments(fetches kgo.Fetches) {
+	for _, fetch := range fetches {
+		for _, topic := range fetch.Topics {
+			for _, f := range topic.Partitions {
+				tp := connect.TopicPartition{Topic: topic.Topic, Partition: f.Partition}
+				p := s.partitions[tp]
+				if len(f.Records) == 0 || p.fetched {
+					continue
+				}
+				p.fetched = true
+				p.assignment.TopicID = topic.TopicID
+				// A start outside the log has been reset, to an offset that only the first record shows.
+				if start := min(s.starts[tp], f.Records[0].Offset); start > max(f.LogStartOffset, 0) {
+					p.assignment.Start = start
+				}
+			}
+		}
+	}
+}
