@@ -60,6 +60,7 @@ internal/engine internal/engine/task
 internal/engine/driver internal/engine/runtime
 internal/sql/...
 internal/httpauth internal/testbed
+internal/iceberg/...
 internal/registry/... internal/plot
 connect/...
 internal/worker/...
@@ -153,7 +154,10 @@ var fences = []fence{
 	},
 	{module + "/ottlas3", "examples/...", "it links the S3 client"},
 	{"go.mongodb.org/...", "connect/... internal/testbed", "it is too large for the core build"},
-	{"github.com/twmb/avro/...", "internal/schema/... connect/...", "it is too large for the core build"},
+	{
+		"github.com/twmb/avro/...", "internal/schema/... internal/iceberg/... connect/...",
+		"it is too large for the core build",
+	},
 	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
 	{
 		"github.com/spf13/cobra",

@@ -1,0 +1,275 @@
+package iceberg
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"maps"
+	"net/url"
+	"path"
+	"strings"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// dirMode is that of the directories of the object store.
+const dirMode = 0o750
+
+// Storage is what a program provides for access to the files of tables.
+type Storage struct {
+	// FS holds the tables at file:// locations. nil means that of the operating system.
+	FS vfs.FS
+	// S3 opens a bucket. The properties have Iceberg's names, such as s3.access-key-id.
+	S3 func(loc objstore.Location, properties map[string]string) (objstore.Store, error)
+	// AllowLocal, if not nil, can reject each local path before it is used.
+	AllowLocal func(path string) error
+}
+
+// A PropertySource returns the storage properties for a location. They change when credentials are renewed.
+type PropertySource func(ctx context.Context, location string) (map[string]string, error)
+
+// A FileIO reads and writes files by location: s3://bucket/key or file:///path. It is safe for concurrent use.
+type FileIO struct {
+	storage Storage
+	source  PropertySource
+
+	mu      sync.Mutex
+	buckets map[string]openBucket
+}
+
+type openBucket struct {
+	store      objstore.Store
+	properties map[string]string
+}
+
+// NewFileIO returns a FileIO with fixed properties, such as s3.endpoint and client.region.
+func NewFileIO(s Storage, properties map[string]string) *FileIO {
+	return NewFileIOFrom(s, func(context.Context, string) (map[string]string, error) { return properties, nil })
+}
+
+// NewFileIOFrom returns a FileIO that consults source before each call to S3.
+func NewFileIOFrom(s Storage, source PropertySource) *FileIO {
+	if s.FS == nil {
+		s.FS = vfs.OS()
+	}
+	return &FileIO{storage: s, source: source, buckets: map[string]openBucket{}}
+}
+
+// Resolve returns the store that holds a location, and the key in it.
+func (f *FileIO) Resolve(location string) (store objstore.Store, key string, err error) {
+	return f.resolve(context.Background(), location)
+}
+
+func (f *FileIO) resolve(ctx context.Context, location string) (store objstore.Store, key string, err error) {
+	at, err := f.parse(location)
+	if err != nil {
+		return nil, "", err
+	}
+	if at.bucket != "" {
+		store, err = f.bucket(ctx, location, at.bucket)
+		return store, at.path, err
+	}
+	// With the file's own directory as its root, the store never syncs or removes a directory above the table.
+	root := url.URL{Scheme: "file", Path: path.Dir(at.path)}
+	store, err = objstore.Open(f.storage.FS, objstore.Location{URL: root.String()}, nil)
+	return store, path.Base(at.path), err
+}
+
+func (f *FileIO) parse(location string) (address, error) {
+	at, err := parseLocation(location)
+	if err == nil && at.bucket == "" && f.storage.AllowLocal != nil {
+		err = f.storage.AllowLocal(at.path)
+	}
+	return at, err
+}
+
+func (f *FileIO) bucket(ctx context.Context, location, name string) (objstore.Store, error) {
+	if f.storage.S3 == nil {
+		return nil, invalid("cannot open %s: this program was built without the S3 client", location)
+	}
+	properties, err := f.source(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if open, found := f.buckets[name]; found && maps.Equal(open.properties, properties) {
+		return open.store, nil
+	}
+	store, err := f.storage.S3(objstore.Location{
+		URL:      "s3://" + name,
+		Endpoint: properties["s3.endpoint"],
+		Region:   cmp.Or(properties["s3.region"], properties["client.region"]),
+	}, properties)
+	if err != nil {
+		return nil, err
+	}
+	f.buckets[name] = openBucket{store: store, properties: properties}
+	return store, nil
+}
+
+// Put stores size bytes of body. Readers see all of the file or none of it.
+func (f *FileIO) Put(ctx context.Context, location string, body io.ReaderAt, size int64) error {
+	store, key, err := f.resolve(ctx, location)
+	if err != nil {
+		return err
+	}
+	if dir, missing := f.missingDirectory(location); missing {
+		if err := f.makeDirectory(dir); err != nil {
+			return fmt.Errorf("cannot write %s: %w", location, err)
+		}
+	}
+	return store.Put(ctx, key, body, size)
+}
+
+// missingDirectory reports whether a location is in a local directory that does not exist.
+func (f *FileIO) missingDirectory(location string) (dir string, missing bool) {
+	at, err := parseLocation(location)
+	if err != nil || at.bucket != "" {
+		return "", false
+	}
+	dir = path.Dir(at.path)
+	_, err = f.storage.FS.Stat(dir)
+	return dir, errors.Is(err, fs.ErrNotExist)
+}
+
+// makeDirectory creates a directory and its parents durably.
+func (f *FileIO) makeDirectory(dir string) error {
+	parent := path.Dir(dir)
+	if _, err := f.storage.FS.Stat(parent); errors.Is(err, fs.ErrNotExist) && parent != dir {
+		if err := f.makeDirectory(parent); err != nil {
+			return err
+		}
+	}
+	if err := f.storage.FS.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return f.storage.FS.SyncDir(parent)
+}
+
+// WriteFile stores data as a file.
+func (f *FileIO) WriteFile(ctx context.Context, location string, data []byte) error {
+	return f.Put(ctx, location, bytes.NewReader(data), int64(len(data)))
+}
+
+// Open returns the content of a file. The error is objstore.ErrNotFound if there is none.
+func (f *FileIO) Open(ctx context.Context, location string) (io.ReadCloser, error) {
+	store, key, err := f.resolve(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+	if _, missing := f.missingDirectory(location); missing {
+		return nil, fmt.Errorf("cannot read %s: %w", location, objstore.ErrNotFound)
+	}
+	return store.Get(ctx, key, 0, -1)
+}
+
+// ReadFile returns a file of at most MaxMetadataBytes.
+func (f *FileIO) ReadFile(ctx context.Context, location string) ([]byte, error) {
+	body, err := f.Open(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	data, err := io.ReadAll(io.LimitReader(body, MaxMetadataBytes+1))
+	if len(data) > MaxMetadataBytes {
+		return nil, invalid("cannot read %s: it has more than %d bytes", location, MaxMetadataBytes)
+	}
+	return data, err
+}
+
+// ReaderAt returns a reader that makes one request for each call. Reading beyond the end is objstore.ErrRange.
+func (f *FileIO) ReaderAt(ctx context.Context, location string) io.ReaderAt {
+	return &fileReader{files: f, ctx: ctx, location: location}
+}
+
+type fileReader struct {
+	files    *FileIO
+	ctx      context.Context
+	location string
+}
+
+func (r *fileReader) ReadAt(p []byte, offset int64) (int, error) {
+	store, key, err := r.files.resolve(r.ctx, r.location)
+	if err != nil {
+		return 0, err
+	}
+	if err := objstore.ReadAt(r.ctx, store, key, p, offset); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// Delete removes files. A missing file is no error. After an error, some of them may be deleted.
+func (f *FileIO) Delete(ctx context.Context, locations ...string) error {
+	byDirectory := map[string][]string{}
+	for _, location := range locations {
+		dir := location[:strings.LastIndex(location, "/")+1]
+		byDirectory[dir] = append(byDirectory[dir], location)
+	}
+	for _, siblings := range byDirectory {
+		if err := f.deleteSiblings(ctx, siblings); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteSiblings removes files of one directory in bulk.
+func (f *FileIO) deleteSiblings(ctx context.Context, locations []string) error {
+	var store objstore.Store
+	keys := make([]string, len(locations))
+	for i, location := range locations {
+		var err error
+		store, keys[i], err = f.resolve(ctx, location)
+		if err != nil {
+			return err
+		}
+	}
+	if _, missing := f.missingDirectory(locations[0]); missing {
+		return nil
+	}
+	return store.Delete(ctx, keys...)
+}
+
+// resolveDirectory returns the store that holds a directory, and the prefix of the keys in that.
+func (f *FileIO) resolveDirectory(ctx context.Context, dir string) (store objstore.Store, prefix string, err error) {
+	const anyFile = "file"
+	store, key, err := f.resolve(ctx, dir+"/"+anyFile)
+	return store, strings.TrimSuffix(key, anyFile), err
+}
+
+// List yields the files in and below a directory. The Key of each is its location.
+func (f *FileIO) List(ctx context.Context, dir string) iter.Seq2[objstore.Object, error] {
+	dir = strings.TrimRight(dir, "/")
+	return func(yield func(objstore.Object, error) bool) {
+		store, prefix, err := f.resolveDirectory(ctx, dir)
+		if err != nil {
+			yield(objstore.Object{}, err)
+			return
+		}
+		for object, err := range store.List(ctx, prefix) {
+			object.Key = dir + "/" + strings.TrimPrefix(object.Key, prefix)
+			if !yield(object, err) {
+				return
+			}
+		}
+	}
+}
+
+// AbortUploads removes the remains of the uploads below a directory that were started before a time.
+func (f *FileIO) AbortUploads(ctx context.Context, dir string, before time.Time) error {
+	store, prefix, err := f.resolveDirectory(ctx, strings.TrimRight(dir, "/"))
+	if err != nil {
+		return err
+	}
+	return store.AbortUploads(ctx, prefix, before)
+}
