@@ -50,7 +50,7 @@ func (b *binder) predicate(e *expr) *expr {
 // compared prepares operands of which the first is compared with each of the others. If mustMatch is false, operands
 // of different classes are allowed, and are unequal.
 func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr {
-	args = slices.Clone(args)
+	args = slices.Clone(comparedAsJSON(args))
 	if i := slices.IndexFunc(args, func(e *expr) bool { return !e.isLiteral() }); i > 0 {
 		args[0] = b.coerce(args[0], args[i].typ)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Planning takes longer than a lookup, so the plan of a simple one can run again with other parameters. In general a
@@ -54,6 +55,9 @@ func (q *Query) replaceableParams(s syntax.Statement, bound []*expr) []*expr {
 	for _, param := range bound {
 		// A conversion, such as the padding of a char, has replaced the constant.
 		isOperand := func(e *expr) bool { return slices.Contains(e.args, param) }
+		if param.typ == value.TypeJSONB() { // comparedAsJSON decides by its value
+			return nil
+		}
 		if param.isLiteral() || !slices.ContainsFunc(conds, isOperand) {
 			return nil
 		}

@@ -180,3 +180,26 @@ func TestRecordWithKindsIsPrintedAsItWasWritten(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+// The rows are those that PostgreSQL returns.
+func TestConstantsComparedWithJSONAreJSON(t *testing.T) {
+	const values = `(VALUES (1, '1'::jsonb), (2, '"1"'::jsonb), (3, 'true'::jsonb), (4, '"a"'::jsonb),
+		(5, '{"a": 1}'::jsonb)) v(id, j)`
+	for condition, want := range map[string]string{
+		`j = '1'`:                     `1`,
+		`'1' = j`:                     `1`,
+		`j = '"1"'`:                   `2`,
+		`j = '"1"'::jsonb`:            `2`,
+		`j = 'true'`:                  `3`,
+		`j = '"a"'`:                   `4`,
+		`j = '{"a":1}'`:               `5`,
+		`j IN ('"1"', '"a"')`:         `2; 4`,
+		`j IS NOT DISTINCT FROM '1'`:  `1`,
+		`j IS DISTINCT FROM '"true"'`: `1; 2; 3; 4; 5`,
+	} {
+		query := `SELECT id FROM ` + values + ` WHERE ` + condition + ` ORDER BY id`
+		if got := (setup{}).must(t, payments(), query).String(); got != want {
+			t.Errorf("%s: got %s, want %s", condition, got, want)
+		}
+	}
+}
