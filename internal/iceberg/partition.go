@@ -229,7 +229,8 @@ func (f boundField) format(value any) string {
 	case int32:
 		return formatInt(name, f.result, value)
 	case int64:
-		switch instant := time.UnixMicro(value).UTC(); f.result.Kind {
+		instant := time.UnixMicro(value).UTC()
+		switch f.result.Kind {
 		case Time:
 			return instant.Format("15:04:05.999999")
 		case Timestamp, TimestampTz:

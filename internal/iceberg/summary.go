@@ -1,0 +1,117 @@
+package iceberg
+
+import (
+	"maps"
+	"strconv"
+)
+
+// The operations of snapshots.
+const (
+	OpAppend    = "append"
+	OpOverwrite = "overwrite"
+	OpDelete    = "delete"
+	// OpReplace changes files, but no rows.
+	OpReplace = "replace"
+)
+
+// Keys of a snapshot's summary. A total is missing if an earlier writer has left it out.
+const (
+	SummaryOperation        = "operation"
+	SummaryTotalRecords     = "total-records"
+	SummaryTotalBytes       = "total-files-size"
+	SummaryTotalDataFiles   = "total-data-files"
+	SummaryTotalDeleteFiles = "total-delete-files"
+)
+
+// A tally counts the files that a commit adds, or those that it removes.
+type tally struct {
+	dataFiles, positionFiles, equalityFiles   int64
+	records, positionDeletes, equalityDeletes int64
+	bytes                                     int64
+}
+
+func (t *tally) count(file DataFile) {
+	t.bytes += file.SizeBytes
+	switch file.Content {
+	case Data:
+		t.dataFiles++
+		t.records += file.RecordCount
+	case PositionDeletes:
+		t.positionFiles++
+		t.positionDeletes += file.RecordCount
+	case EqualityDeletes:
+		t.equalityFiles++
+		t.equalityDeletes += file.RecordCount
+	}
+}
+
+func (t *tally) deleteFiles() int64 { return t.positionFiles + t.equalityFiles }
+
+// summarize returns the summary of the snapshot that applies a change to parent, which may be nil.
+func summarize(parent *Snapshot, change Change) map[string]string {
+	var added, removed tally
+	partitions := map[PartitionID]bool{}
+	for _, file := range change.Add {
+		added.count(file)
+		partitions[file.PartitionID()] = true
+	}
+	for _, entry := range change.Remove {
+		removed.count(entry.File)
+		partitions[entry.File.PartitionID()] = true
+	}
+	summary := map[string]string{}
+	maps.Copy(summary, change.Summary)
+	summary[SummaryOperation] = operation(change, added, removed)
+	summary["changed-partition-count"] = strconv.Itoa(len(partitions))
+	for _, metric := range []struct {
+		name           string
+		removedPrefix  string
+		added, removed int64
+		hasTotal       bool
+	}{
+		{"data-files", "deleted-", added.dataFiles, removed.dataFiles, true},
+		{"records", "deleted-", added.records, removed.records, true},
+		{"files-size", "removed-", added.bytes, removed.bytes, true},
+		{"delete-files", "removed-", added.deleteFiles(), removed.deleteFiles(), true},
+		{"position-deletes", "removed-", added.positionDeletes, removed.positionDeletes, true},
+		{"equality-deletes", "removed-", added.equalityDeletes, removed.equalityDeletes, true},
+		{"position-delete-files", "removed-", added.positionFiles, removed.positionFiles, false},
+		{"equality-delete-files", "removed-", added.equalityFiles, removed.equalityFiles, false},
+	} {
+		if metric.added > 0 {
+			summary["added-"+metric.name] = strconv.FormatInt(metric.added, 10)
+		}
+		if metric.removed > 0 {
+			summary[metric.removedPrefix+metric.name] = strconv.FormatInt(metric.removed, 10)
+		}
+		before, known := parent.Total("total-" + metric.name)
+		total := before + metric.added - metric.removed
+		if metric.hasTotal && known && total >= 0 {
+			summary["total-"+metric.name] = strconv.FormatInt(total, 10)
+		}
+	}
+	return summary
+}
+
+// operation tells incremental readers whether they can skip a snapshot, or read only its added files.
+func operation(change Change, added, removed tally) string {
+	deletesRows := removed.dataFiles+added.deleteFiles() > 0
+	switch {
+	case change.Operation != "":
+		return change.Operation
+	case deletesRows && added.dataFiles == 0:
+		return OpDelete
+	case deletesRows || removed.deleteFiles() > 0:
+		return OpOverwrite
+	}
+	return OpAppend
+}
+
+// Total returns one of the totals in the summary. All are 0 for a nil snapshot.
+func (s *Snapshot) Total(key string) (total int64, known bool) {
+	if s == nil {
+		return 0, true
+	}
+	total, err := strconv.ParseInt(s.Summary[key], 10, 64)
+	return total, err == nil
+}

@@ -1,0 +1,306 @@
+package iceberg
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/big"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ottla.dev/ottla/internal/objstore"
+)
+
+// must returns a function's result, and panics on its error.
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// schemaOf returns a schema with optional columns, given as "name type".
+func schemaOf(columns ...string) Schema {
+	var schema Schema
+	for _, column := range columns {
+		name, typeName, _ := strings.Cut(column, " ")
+		schema.Fields = append(schema.Fields, Field{Name: name, Type: must(ParseType(typeName))})
+	}
+	return schema.WithFreshIDs()
+}
+
+// A fixture is a table in a store in memory.
+type fixture struct {
+	*testing.T
+	store   *objstore.Memory
+	catalog *MemoryCatalog
+	table   *Table
+}
+
+func newFixture(t *testing.T, schema Schema, partitionBy ...string) *fixture {
+	f := &fixture{T: t, store: objstore.NewMemory()}
+	storage := Storage{S3: func(objstore.Location, map[string]string) (objstore.Store, error) { return f.store, nil }}
+	f.catalog = NewMemoryCatalog("s3://lake", NewFileIO(storage, nil))
+	f.catalog.CreateNamespace(t.Context(), []string{"db"})
+	spec := must(ParsePartitionBy(schema, partitionBy))
+	f.table = must(
+		f.catalog.CreateTable(t.Context(), []string{"db"}, CreateRequest{Name: "t", Schema: schema, Spec: &spec}),
+	)
+	return f
+}
+
+func (f *fixture) file(content Content, name string, partition ...any) DataFile {
+	return DataFile{
+		Content:     content,
+		Path:        f.table.Metadata.DataDir() + "/" + name,
+		Format:      FormatParquet,
+		SpecID:      f.table.Metadata.DefaultSpecID,
+		Partition:   partition,
+		RecordCount: 10,
+		SizeBytes:   100,
+	}
+}
+
+func (f *fixture) commit(change Change) *Snapshot {
+	f.table = must(Commit(f.Context(), f.catalog, f.table, change))
+	return f.table.Metadata.Head(change.Branch)
+}
+
+func (f *fixture) add(files ...DataFile) *Snapshot { return f.commit(Change{Add: files}) }
+
+func (f *fixture) update(updates ...Update) {
+	f.table = must(f.catalog.CommitTable(f.Context(), f.table, CommitRequest{Updates: updates}))
+}
+
+func (f *fixture) name(entry Entry) string {
+	return strings.TrimPrefix(entry.File.Path, f.table.Metadata.DataDir()+"/")
+}
+
+func (f *fixture) live() map[string]Entry {
+	live := map[string]Entry{}
+	for entry, err := range f.table.LiveFiles(f.Context(), f.table.Metadata.Head("")) {
+		if _, twice := live[f.name(entry)]; err != nil || twice {
+			f.Fatalf("%s is listed twice, or: %v", f.name(entry), err)
+		}
+		live[f.name(entry)] = entry
+	}
+	return live
+}
+
+// plan returns each data file with its delete files, as in "a:d1,d2 b:".
+func (f *fixture) plan() string {
+	var tasks []string
+	for _, task := range must(f.table.Plan(f.Context(), f.table.Metadata.Head(""))) {
+		var deletes []string
+		for _, entry := range task.Deletes {
+			deletes = append(deletes, f.name(entry))
+		}
+		slices.Sort(deletes)
+		tasks = append(tasks, f.name(task.Entry)+":"+strings.Join(deletes, ","))
+	}
+	slices.Sort(tasks)
+	return strings.Join(tasks, " ")
+}
+
+func TestManifestsKeepPartitionValuesOfEveryType(t *testing.T) {
+	schema := schemaOf("b boolean", "i int", "l long", "f float", "d double", "dec decimal(9,2)", "dec2 decimal(9,2)",
+		"day date", "t time", "ts timestamp", "tz timestamptz", "1größe.x string", "u uuid", "fx fixed[3]",
+		"bin binary")
+	var columns []string
+	for _, field := range schema.Fields {
+		columns = append(columns, field.Name)
+	}
+	f := newFixture(t, schema, append(columns, "day(ts)")...)
+	full := f.file(Data, "full", true, int32(-1), int64(math.MinInt64), float32(1.5), math.Inf(-1), big.NewInt(-1420),
+		big.NewInt(999999999), int32(-719162), int64(86399999999), int64(-1), int64(math.MaxInt64), "",
+		[]byte("0123456789abcdef"), []byte{1, 2, 3}, []byte{}, int32(-1))
+	full.ColumnSizes = map[int]int64{1: 2}
+	full.ValueCounts = map[int]int64{1: 3, 2: 4}
+	full.NullCounts = map[int]int64{1: 0}
+	full.NaNCounts = map[int]int64{4: 5}
+	full.LowerBounds = map[int][]byte{12: {}}
+	full.UpperBounds = map[int][]byte{12: []byte("z")}
+	full.SplitOffsets = []int64{4, 50}
+	full.SortOrderID = new(0)
+	nulls := f.file(Data, "nulls", make([]any, len(full.Partition))...)
+	snapshot := f.add(full, nulls)
+
+	for name, want := range map[string]DataFile{"full": full, "nulls": nulls} {
+		if got := f.live()[name].File; !reflect.DeepEqual(got, want) {
+			t.Errorf("got  %+v\nwant %+v", got, want)
+		}
+	}
+	summaries := must(f.table.Manifests(t.Context(), snapshot))[0].Partitions
+	if text := summaries[11]; !text.ContainsNull || text.LowerBound == nil || len(*text.LowerBound) != 0 {
+		t.Errorf("the summary of null and the empty string is %+v", text)
+	}
+}
+
+func TestPlanMatchesDeletesBySequenceNumberPartitionAndPath(t *testing.T) {
+	f := newFixture(t, schemaOf("id int", "region string"), "region")
+	a := f.file(Data, "a", "eu")
+	f.add(a, f.file(Data, "b", "eu"), f.file(Data, "c", "us"))
+	onlyA := f.file(PositionDeletes, "only-a", "eu")
+	onlyA.ReferencedDataFile = a.Path
+	fromB := f.file(PositionDeletes, "from-b", "eu")
+	fromB.LowerBounds = map[int][]byte{DeleteFilePathID: []byte(f.file(Data, "b").Path)}
+	f.add(f.file(Data, "d", "eu"), onlyA, fromB, f.file(EqualityDeletes, "equal", "eu"))
+	f.update(
+		Update{Action: ActionAddSpec, Spec: &PartitionSpec{}},
+		Update{Action: ActionSetDefaultSpec, SpecID: new(LastAdded)},
+	)
+	f.add(f.file(EqualityDeletes, "global"), f.file(PositionDeletes, "unpartitioned"))
+	f.add(f.file(Data, "e"))
+
+	const want = "a:equal,global,only-a b:equal,from-b,global c:global d:from-b,global e:"
+	if got := f.plan(); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestDeletesStillApplyAfterThePartitionColumnIsWidened(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"), "id")
+	f.add(f.file(Data, "a", int32(7)))
+	f.table = must(UpdateSchema(t.Context(), f.catalog, f.table, schemaOf("id long")))
+	f.add(f.file(PositionDeletes, "d", int64(7)), f.file(Data, "b", int32(8)))
+	f.commit(Change{MergeManifests: true})
+	if got := f.plan(); got != "a:d b:" {
+		t.Errorf("the plan is %s", got)
+	}
+}
+
+func TestMergedManifestsKeepSequenceNumbers(t *testing.T) {
+	const commits = 40
+	f := newFixture(t, schemaOf("id int"))
+	f.update(SetProperties(map[string]string{PropertyManifestsToMerge: "5"}))
+	added := map[string]*Snapshot{}
+	for i := range commits {
+		name := fmt.Sprint(i)
+		added[name] = f.add(f.file(Data, name))
+		if n := len(must(f.table.Manifests(t.Context(), added[name]))); n > 5 {
+			t.Fatalf("snapshot %d has %d manifests", i, n)
+		}
+	}
+	live := f.live()
+	for name, snapshot := range added {
+		got := live[name]
+		if got.SnapshotID != snapshot.ID || got.SequenceNumber != snapshot.SequenceNumber ||
+			got.FileSequenceNumber != snapshot.SequenceNumber {
+			t.Errorf("the entry of %s is %+v; its snapshot is %+v", name, got, snapshot)
+		}
+	}
+}
+
+func TestRewriteFindsFilesWhoseManifestsWereMerged(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	f.add(f.file(Data, "a"), f.file(Data, "b"))
+	read := f.add(f.file(Data, "c"), f.file(PositionDeletes, "d"))
+	before := f.live()
+	f.commit(Change{Add: []DataFile{f.file(EqualityDeletes, "later")}, MergeManifests: true})
+	rewrite := Change{
+		Operation:          OpReplace,
+		Add:                []DataFile{f.file(Data, "ac")},
+		Remove:             []Entry{before["a"], before["c"], before["d"]},
+		DataSequenceNumber: &read.SequenceNumber,
+	}
+	summary := f.commit(rewrite).Summary
+	if got := f.plan(); got != "ac:later b:later" {
+		t.Errorf("the plan is %s", got)
+	}
+	for key, want := range map[string]string{
+		"operation": "replace", "total-data-files": "2", "total-records": "20", "total-delete-files": "1",
+		"total-position-deletes": "0", "total-files-size": "300", "deleted-data-files": "2", "added-records": "10",
+	} {
+		if summary[key] != want {
+			t.Errorf("%s is %q, want %s", key, summary[key], want)
+		}
+	}
+	if _, err := Commit(t.Context(), f.catalog, f.table, rewrite); !errors.Is(err, ErrConflict) {
+		t.Errorf("removing the files again: %v", err)
+	}
+}
+
+func TestStaleWriterChangesNothing(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	for round := range 2 { // without and with a snapshot
+		stale := f.table
+		f.commit(Change{Properties: map[string]string{"offset": "1"}})
+		files := f.store.Keys("")
+		change := Change{Add: []DataFile{f.file(Data, "a")}, Properties: map[string]string{"offset": "2"}}
+		if _, err := Commit(t.Context(), f.catalog, stale, change); !errors.Is(err, ErrConflict) {
+			t.Fatalf("round %d: %v", round, err)
+		}
+		if must(f.catalog.LoadTable(t.Context(), stale.Identifier)) != f.table ||
+			!slices.Equal(files, f.store.Keys("")) {
+			t.Errorf("round %d changed the table or left files", round)
+		}
+	}
+}
+
+func TestCommitKeepsItsFilesIfItMayHaveSucceeded(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	f.catalog.Intercept = func(commit func() error) error {
+		commit()
+		return commit() // a proxy repeats the request
+	}
+	f.add(f.file(Data, "a"))
+
+	var late func() error
+	f.catalog.Intercept = func(commit func() error) error {
+		late = commit
+		return ErrCommitUnknown
+	}
+	_, err := Commit(t.Context(), f.catalog, f.table, Change{Add: []DataFile{f.file(Data, "b")}})
+	if !errors.Is(err, ErrCommitUnknown) || late() != nil {
+		t.Fatal(err)
+	}
+	f.table = must(f.catalog.LoadTable(t.Context(), f.table.Identifier))
+	if got := f.plan(); got != "a: b:" {
+		t.Errorf("the plan is %s", got)
+	}
+}
+
+func TestBranchStartsFromMainAndKeepsItsRetention(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	main := f.add(f.file(Data, "a"))
+	first := f.commit(Change{Branch: "audit", Add: []DataFile{f.file(Data, "b")}})
+	f.update(SetRef("audit", Ref{SnapshotID: first.ID, Type: Branch, MinSnapshotsToKeep: 7}))
+	second := f.commit(Change{Branch: "audit", Add: []DataFile{f.file(Data, "c")}})
+	if m := f.table.Metadata; m.Head("").ID != main.ID || m.Refs["audit"].MinSnapshotsToKeep != 7 {
+		t.Errorf("the refs are %+v", m.Refs)
+	}
+	if n := len(must(f.table.Plan(t.Context(), second))); n != 3 {
+		t.Errorf("the branch has %d files", n)
+	}
+}
+
+func TestCommitRejects(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	f.update(SetRef("v1", Ref{SnapshotID: f.add().ID, Type: Tag}))
+	old := fmt.Sprintf("%s%d-00.parquet", f.table.Metadata.filePrefix(), time.Now().Add(-OrphanAge+time.Hour).Unix())
+	for want, change := range map[string]Change{
+		"it is a tag":        {Branch: "v1"},
+		"as an orphan":       {Add: []DataFile{f.file(Data, old)}},
+		"1 partition values": {Add: []DataFile{f.file(Data, "a", "eu")}},
+	} {
+		if _, err := Commit(t.Context(), f.catalog, f.table, change); err == nil ||
+			!strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestTruncatedManifestIsAnError(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	snapshot := f.add(f.file(Data, "a"))
+	key := strings.TrimPrefix(must(f.table.Manifests(t.Context(), snapshot))[0].Path, "s3://lake/")
+	data, _ := f.store.Bytes(key)
+	syncMarker := string(data[len(data)-16:])
+	f.store.Set(key, data[:strings.Index(string(data), syncMarker)+16])
+	if _, err := f.table.Plan(t.Context(), snapshot); err == nil || !strings.Contains(err.Error(), "corrupt manifest") {
+		t.Errorf("got %v", err)
+	}
+}
