@@ -11,12 +11,7 @@ import (
 	s3client "ottla.dev/ottla/internal/objstore/s3"
 )
 
-const (
-	assumeRoleClass = "AwsAssumeRoleCredentialsProvider"
-	// instanceRoleVariable is how the worker's operator lets connectors use the machine's role. No
-	// connector property can do that.
-	instanceRoleVariable = "OTTLA_S3_INSTANCE_ROLE"
-)
+const assumeRoleClass = "AwsAssumeRoleCredentialsProvider"
 
 // provider finds a connector's credentials, in the variables and files that the worker allows.
 type provider struct {
@@ -68,12 +63,12 @@ func (p *provider) find(cc *credentials.CredContext) (credentials.Value, error) 
 	return v, errors.New(
 		"no AWS credentials: set aws.access.key.id and aws.secret.access.key, or list the worker's AWS_* variables in its " +
 			"ottla.connect.allowed.env; an instance or container role is used only if the worker has the variable " +
-			instanceRoleVariable + "=true and lists it there too",
+			s3client.InstanceRoleVariable + "=true and lists it there too",
 	)
 }
 
 func (p *provider) instanceRole(cc *credentials.CredContext) (credentials.Value, error) {
-	if p.machine.Getenv(instanceRoleVariable) != "true" {
+	if p.machine.Getenv(s3client.InstanceRoleVariable) != "true" {
 		return credentials.Value{}, nil
 	}
 	return p.machine.InstanceRole(cc)

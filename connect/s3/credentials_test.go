@@ -164,7 +164,7 @@ func TestSilentCredentialsService(t *testing.T) {
 		)
 		env.Host = envHost{env.Host, map[string]string{
 			"AWS_ENDPOINT_URL_STS": service, "AWS_EC2_METADATA_SERVICE_ENDPOINT": service,
-			"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": "s", instanceRoleVariable: "true",
+			"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": "s", "OTTLA_S3_INSTANCE_ROLE": "true",
 		}}
 		s, err := newSink(env, nil)
 		r.check(err)

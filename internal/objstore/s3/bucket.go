@@ -17,6 +17,7 @@ import (
 
 // A bucket is the objstore.Backend of s3://.
 type bucket struct {
+	settings  settingNames
 	name      string
 	client    *minio.Core
 	keys      *credentials.Credentials

@@ -35,7 +35,12 @@ type Options struct {
 	Getenv    func(name string) string // nil means the environment of the process
 	Policy    objstore.Policy          // without a timeout, objstore.DefaultPolicy
 	PartBytes int64                    // of a multipart upload; 0 means 16 MiB
+	// Credentials replaces the search for credentials.
+	Credentials Source
 }
+
+// settingNames are the names of a location's parts in the user's configuration, for error messages.
+type settingNames struct{ endpoint, region string }
 
 // Open returns the store at an s3:// location, with the credentials of the process. It does no I/O.
 func Open(loc objstore.Location) (objstore.Store, error) {
@@ -44,6 +49,10 @@ func Open(loc objstore.Location) (objstore.Store, error) {
 
 // Open returns the store at an s3:// location. It does no I/O.
 func (o Options) Open(loc objstore.Location) (objstore.Store, error) {
+	return o.open(loc, settingNames{endpoint: "ottla.tier.endpoint", region: "ottla.tier.region"})
+}
+
+func (o Options) open(loc objstore.Location, names settingNames) (objstore.Store, error) {
 	address, err := objstore.ParseLocation(loc)
 	if err != nil {
 		return nil, err
@@ -59,14 +68,18 @@ func (o Options) Open(loc objstore.Location) (objstore.Store, error) {
 		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxCredentialsBytes) },
 		Region:   cmp.Or(loc.Region, o.Getenv("AWS_REGION"), o.Getenv("AWS_DEFAULT_REGION"), defaultRegion),
 	}
+	if o.Credentials == nil {
+		o.Credentials = machine.usualChain
+	}
 	endpoint, err := objstore.ParseEndpoint(cmp.Or(loc.Endpoint, "https://"+Host("s3", machine.Region)))
 	if err != nil {
 		return nil, err
 	}
 	b := &bucket{
 		name:      address.Bucket,
-		keys:      NewCredentials(machine.usualChain, func() time.Duration { return o.Policy.Timeout }),
+		keys:      NewCredentials(o.Credentials, func() time.Duration { return o.Policy.Timeout }),
 		policy:    o.Policy,
+		settings:  names,
 		partBytes: cmp.Or(o.PartBytes, defaultPartBytes),
 	}
 	options := &minio.Options{
@@ -79,7 +92,7 @@ func (o Options) Open(loc objstore.Location) (objstore.Store, error) {
 	if loc.Endpoint != "" {
 		options.BucketLookup = minio.BucketLookupPath
 	}
-	b.client, _, err = NewClient(endpoint, b.name, options, "ottla.tier.endpoint")
+	b.client, _, err = NewClient(endpoint, b.name, options, names.endpoint)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +166,7 @@ func (b *bucket) explain(err error) error {
 		remedy = "; the credentials need s3:GetObject, s3:PutObject, s3:DeleteObject, s3:AbortMultipartUpload, " +
 			"s3:ListBucket and s3:ListBucketMultipartUploads on the bucket " + b.name
 	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
-		remedy = "; set ottla.tier.region to " + cmp.Or(r.Region, "the bucket's region")
+		remedy = "; set " + b.settings.region + " to " + cmp.Or(r.Region, "the bucket's region")
 	case "InvalidObjectState":
 		remedy = "; restore the object from its archive class, and remove the lifecycle rule that moved it there"
 	}
