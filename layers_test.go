@@ -55,7 +55,7 @@ internal/api/codec
 internal/api
 internal/client/fetch
 internal/client internal/client/follower internal/admin internal/dump internal/cli/output
-internal/engine/topology
+internal/engine/topology internal/pebbledisk
 internal/engine internal/engine/task
 internal/engine/driver internal/engine/runtime
 internal/sql/...
@@ -176,7 +176,10 @@ var fences = []fence{
 			"streams/formats",
 		"it imports the values of SQL, which is not part of the core build",
 	},
-	{"github.com/cockroachdb/pebble/...", "internal/engine/runtime", "it is too large for the core build"},
+	{
+		"github.com/cockroachdb/pebble/...", "internal/pebbledisk internal/engine/runtime internal/iceberg/keyindex",
+		"it is too large for the core build",
+	},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
 	{
 		"testing/...",

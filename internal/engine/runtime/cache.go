@@ -9,13 +9,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"ottla.dev/ottla/internal/pebbledisk"
 )
 
 // A Cache is an ordered store on disk that starts empty, and is deleted when it is closed. It is safe for concurrent
 // use. Once a write has failed, all later ones fail too.
 type Cache struct {
 	dir  string
-	disk *disk
+	disk *pebbledisk.Disk
 
 	mu sync.RWMutex // held exclusively only by Close
 	db *pebble.DB   // nil once the cache is closed
@@ -25,13 +27,13 @@ var errCacheClosed = errors.New("the cache is closed")
 
 // OpenCache replaces a directory, which no other process may be using.
 func OpenCache(dir string, memory int64) (*Cache, error) {
-	c := &Cache{dir: dir, disk: &disk{FS: vfs.Default}}
+	c := &Cache{dir: dir, disk: &pebbledisk.Disk{FS: vfs.Default}}
 	err := c.disk.RemoveAll(dir)
 	if err == nil {
 		c.db, err = pebble.Open(dir, c.options(max(memory, minMemory)))
 	}
 	if err != nil {
-		return nil, cmp.Or(c.disk.err(), err)
+		return nil, cmp.Or(c.disk.Err(), err)
 	}
 	return c, nil
 }
@@ -44,7 +46,7 @@ func (c *Cache) options(memory int64) *pebble.Options {
 	)
 	return &pebble.Options{
 		FS:                          c.disk,
-		Logger:                      quiet{},
+		Logger:                      pebbledisk.Logger{},
 		FormatMajorVersion:          pebble.FormatVirtualSSTables,
 		DisableWAL:                  true,
 		CacheSize:                   memory,
@@ -54,7 +56,7 @@ func (c *Cache) options(memory int64) *pebble.Options {
 		L0StopWritesThreshold:       math.MaxInt32, // Pebble's wait would not end after a failure
 		FlushDelayDeleteRange:       time.Second,   // the space is freed only after a flush
 		EventListener: &pebble.EventListener{
-			BackgroundError: c.disk.fail,
+			BackgroundError: c.disk.Fail,
 			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
 		},
 	}
@@ -67,7 +69,7 @@ func (c *Cache) use(f func() error) error {
 	if c.db == nil {
 		return errCacheClosed
 	}
-	if err := c.disk.err(); err != nil {
+	if err := c.disk.Err(); err != nil {
 		return err
 	}
 	return f()

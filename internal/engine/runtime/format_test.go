@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/pebbledisk"
 )
 
 // The fixtures in this file follow docs/formats/streams.md. They are released, and must not change.
@@ -23,7 +24,7 @@ func TestStateDirectoryVersion1(t *testing.T) {
 		point    = "\x00\x00\x00\x07" + "0123456789abcdef" + zeros + "\x05" + zeros + "\x06" + zeros + "\x2a"
 	)
 	fs := vfs.NewMem()
-	db, err := pebble.Open("state", &pebble.Options{FS: fs, FormatMajorVersion: 16, Logger: quiet{}})
+	db, err := pebble.Open("state", &pebble.Options{FS: fs, FormatMajorVersion: 16, Logger: pebbledisk.Logger{}})
 	must(t, err)
 	for key, value := range map[string]string{
 		"v": "1", "i": "INSTANCE", "n": "\x00\x00\x00\x07", entryKey: entry, pointKey: point,

@@ -14,6 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"ottla.dev/ottla/internal/pebbledisk"
 )
 
 // The first byte of each key in Pebble; see docs/formats/streams.md.
@@ -47,7 +49,7 @@ type Storage struct {
 
 	// These change only while no application is running.
 	db            *pebble.DB // nil after a failure
-	disk          *disk
+	disk          *pebbledisk.Disk
 	instance      string // identifies the directory, and with it the instance across restarts
 	stop, stopped chan struct{}
 
@@ -59,17 +61,6 @@ type Storage struct {
 	counter uint32 // the highest store number
 	running map[string]bool
 	closed  bool
-}
-
-// quiet is a logger for Pebble that prints nothing.
-type quiet struct{}
-
-func (quiet) Infof(string, ...any)  {}
-func (quiet) Errorf(string, ...any) {}
-
-// Fatalf must not return. With a disk that hides failed writes, Pebble calls it only for its own bugs.
-func (quiet) Fatalf(format string, args ...any) {
-	panic(fmt.Sprintf("pebble: "+format, args...))
 }
 
 // OpenStorage opens or creates a state directory. If memory is 0, the budget is 64 MiB.
@@ -96,7 +87,7 @@ func openStorage(fs vfs.FS, dir string, memory int64) (*Storage, error) {
 }
 
 func (s *Storage) openDB() (err error) {
-	s.disk = &disk{FS: s.fs}
+	s.disk = &pebbledisk.Disk{FS: s.fs}
 	if s.db, err = pebble.Open(s.dir, s.options()); err != nil {
 		s.db = nil
 		return cmp.Or(s.failure(), s.explain(err))
@@ -124,11 +115,11 @@ func (s *Storage) closeDB() error {
 // options gives Pebble 3/8 of the budget. Its memtables count against its block cache.
 func (s *Storage) options() *pebble.Options {
 	o := &pebble.Options{
-		FS: s.disk, Lock: s.lock, Logger: quiet{}, FormatMajorVersion: pebble.FormatVirtualSSTables,
+		FS: s.disk, Lock: s.lock, Logger: pebbledisk.Logger{}, FormatMajorVersion: pebble.FormatVirtualSSTables,
 		CacheSize: s.memory * 3 / 8, MemTableSize: uint64(min(max(s.memory/16, 256<<10), 128<<20)),
 		MemTableStopWritesThreshold: 3, L0CompactionThreshold: 4, L0StopWritesThreshold: math.MaxInt32, // see throttle
 		EventListener: &pebble.EventListener{
-			BackgroundError: s.disk.fail,
+			BackgroundError: s.disk.Fail,
 			FlushEnd:        func(pebble.FlushInfo) { s.flushed.Store(true) },
 			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
 		},
@@ -201,17 +192,17 @@ func (s *Storage) syncLoop() {
 		case <-ticker.C:
 		}
 		if s.unsynced.Swap(false) {
-			s.disk.fail(s.db.LogData(nil, pebble.Sync))
+			s.disk.Fail(s.db.LogData(nil, pebble.Sync))
 		}
 	}
 }
 
 // failure returns the error after which the database must be opened again, if there is one.
-func (s *Storage) failure() error { return s.explain(s.disk.err()) }
+func (s *Storage) failure() error { return s.explain(s.disk.Err()) }
 
 // throttle waits until compactions have caught up. Pebble's own wait would not end after a failure.
 func (s *Storage) throttle() {
-	for s.flushed.Swap(false) && s.db.Metrics().Levels[0].Sublevels >= maxSublevels && s.disk.err() == nil {
+	for s.flushed.Swap(false) && s.db.Metrics().Levels[0].Sublevels >= maxSublevels && s.disk.Err() == nil {
 		s.flushed.Store(true)
 		time.Sleep(10 * time.Millisecond) //nolint:forbidigo // a polling loop: Pebble has no event for this
 	}

@@ -1,18 +1,21 @@
-package runtime
+// Package pebbledisk lets a Pebble database survive a full or failing disk without ending the process.
+// Its owner passes a Disk and a Logger in the options, and checks Disk.Err after it has written.
+package pebbledisk
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A disk is Pebble's file system. Pebble panics if it cannot write its log or its manifest, and blocks
+// A Disk is Pebble's file system. Pebble panics if it cannot write its log or its manifest, and blocks
 // writers for ever if it cannot flush, so it never sees a failed write. From the first failure on, all
-// changes are discarded instead. That leaves the directory as a crash would, and Storage reports the
+// changes are discarded instead. That leaves the directory as a crash would, and the owner reports the
 // failure and opens the database again.
-type disk struct {
+type Disk struct {
 	vfs.FS
 	failure atomic.Pointer[error]
 }
@@ -21,15 +24,16 @@ type disk struct {
 // other files only when it starts.
 var errDiskFailed = errors.New("an earlier write has failed")
 
-// fail records an error, unless it is nil or there is one.
-func (d *disk) fail(err error) {
+// Fail records an error, unless it is nil or there is one.
+func (d *Disk) Fail(err error) {
 	if err != nil {
 		failure := err // only this copy escapes
 		d.failure.CompareAndSwap(nil, &failure)
 	}
 }
 
-func (d *disk) err() error {
+// Err returns the first failure, or nil.
+func (d *Disk) Err() error {
 	if err := d.failure.Load(); err != nil {
 		return *err
 	}
@@ -37,54 +41,54 @@ func (d *disk) err() error {
 }
 
 // change runs f unless the disk has failed. It always returns nil.
-func (d *disk) change(f func() error) error {
-	if d.err() == nil {
-		d.fail(f())
+func (d *Disk) change(f func() error) error {
+	if d.Err() == nil {
+		d.Fail(f())
 	}
 	return nil
 }
 
-func (d *disk) create(open func() (vfs.File, error)) (f vfs.File, err error) {
-	if err = d.err(); err == nil {
+func (d *Disk) create(open func() (vfs.File, error)) (f vfs.File, err error) {
+	if err = d.Err(); err == nil {
 		f, err = open()
 	}
 	if err != nil {
-		d.fail(err)
+		d.Fail(err)
 		f, err = vfs.NewMem().Create("discarded", vfs.WriteCategoryUnspecified)
 	}
 	return diskFile{f, d}, err
 }
 
-func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *Disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return d.create(func() (vfs.File, error) { return d.FS.Create(name, category) })
 }
 
-func (d *disk) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *Disk) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return d.create(func() (vfs.File, error) { return d.FS.ReuseForWrite(old, name, category) })
 }
 
-func (d *disk) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+func (d *Disk) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	return d.create(func() (vfs.File, error) { return d.FS.OpenReadWrite(name, category, opts...) })
 }
 
-func (d *disk) OpenDir(name string) (vfs.File, error) {
+func (d *Disk) OpenDir(name string) (vfs.File, error) {
 	return d.create(func() (vfs.File, error) { return d.FS.OpenDir(name) })
 }
 
-func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	if d.err() != nil && strings.HasSuffix(name, ".sst") {
+func (d *Disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if d.Err() != nil && strings.HasSuffix(name, ".sst") {
 		return nil, errDiskFailed
 	}
 	return d.FS.Open(name, opts...)
 }
 
-func (d *disk) Rename(old, name string) error {
+func (d *Disk) Rename(old, name string) error {
 	return d.change(func() error { return d.FS.Rename(old, name) })
 }
 
 // Remove keeps the file after a failure, because the manifest on disk may still need it.
-func (d *disk) Remove(name string) error {
-	if d.err() == nil {
+func (d *Disk) Remove(name string) error {
+	if d.Err() == nil {
 		return d.FS.Remove(name) // Pebble tolerates a failure
 	}
 	return nil
@@ -92,7 +96,7 @@ func (d *disk) Remove(name string) error {
 
 type diskFile struct {
 	vfs.File
-	disk *disk
+	disk *Disk
 }
 
 func (f diskFile) Write(b []byte) (int, error) {
@@ -121,6 +125,17 @@ func (f diskFile) SyncTo(length int64) (full bool, err error) {
 }
 
 func (f diskFile) Close() error {
-	f.disk.fail(f.File.Close())
+	f.disk.Fail(f.File.Close())
 	return nil
+}
+
+// Logger is a logger for Pebble that prints nothing.
+type Logger struct{}
+
+func (Logger) Infof(string, ...any)  {}
+func (Logger) Errorf(string, ...any) {}
+
+// Fatalf must not return. With a Disk, Pebble calls it only for its own bugs.
+func (Logger) Fatalf(format string, args ...any) {
+	panic(fmt.Sprintf("pebble: "+format, args...))
 }
