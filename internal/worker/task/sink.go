@@ -41,6 +41,7 @@ type sink struct {
 	deadProducer *kgo.Client     // nil without a dead-letter topic
 	lag          lag
 	fetch        *fetchSizer
+	merge        *merge // nil unless the sink has a Merger; guarded by mu
 
 	// mu is held by the poll loop and by the consumer's rebalance callbacks.
 	mu         sync.Mutex
@@ -106,6 +107,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		s.lag.pending = true
 		s.CommitInterval = min(s.CommitInterval, committingInterval)
 	}
+	s.merge = newMerge(s)
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
 	consumer, err := cfg.Consumer.Open(append(
 		slices.Concat(consumerOptions(cfg), s.fetch.options()),
@@ -150,7 +152,7 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 	lastCommit := time.Now()
 	for ctx.Err() == nil {
 		// A poll ends even without records, so that flushes and commits continue on idle topics.
-		poll, cancel := context.WithTimeout(ctx, min(time.Second, max(s.CommitInterval, 50*time.Millisecond)))
+		poll, cancel := context.WithTimeout(ctx, s.pollTimeout())
 		fetches := consumer.PollRecords(poll, limit)
 		cancel()
 
@@ -168,6 +170,16 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 		consumer.AllowRebalance()
 	}
 	return nil
+}
+
+func (s *sink) pollTimeout() time.Duration {
+	const shortest = 50 * time.Millisecond
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.merge != nil && s.merge.records > 0 {
+		return shortest // the records may become due without a fetch
+	}
+	return min(time.Second, max(s.CommitInterval, shortest))
 }
 
 // nextPollLimit keeps the time for a poll's records within budget, given that n records took elapsed.
@@ -208,8 +220,15 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		s.lag.update(s.partitions)
 	}
 
+	if s.merge != nil {
+		if err := s.merge.process(ctx, fetches); err != nil {
+			return err
+		}
+		idle = idle && s.merge.records == 0
+	}
 	records := fetches.Records()
-	if len(records) == 0 {
+	if len(records) == 0 || s.merge != nil {
+		records = nil
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
@@ -318,6 +337,12 @@ func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*con
 // restarts at the bad record.
 func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
 	records, n, bad := s.convert(ctx, batch) // n includes control, filtered and skipped records
+	return s.write(ctx, batch[:n], records, bad)
+}
+
+// write passes the converted records of a batch to the sink, and advances past the batch. bad is the
+// error of the record that follows it, or nil.
+func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connect.SinkRecord, bad error) error {
 	if len(records) > 0 {
 		s.batch = batch
 		s.index = nil
@@ -349,8 +374,8 @@ func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
 	if err := s.awaitDeadLetters(); err != nil {
 		return err
 	}
-	for i, r := range batch[:n] {
-		if i == n-1 || batch[i+1].Partition != r.Partition || batch[i+1].Topic != r.Topic {
+	for i, r := range batch {
+		if i == len(batch)-1 || batch[i+1].Partition != r.Partition || batch[i+1].Topic != r.Topic {
 			s.partitions[origin(r).TopicPartition].next = r.Offset + 1
 		}
 	}
@@ -534,6 +559,9 @@ func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32)
 			all = append(all, tp)
 			delete(s.partitions, tp)
 			delete(s.starts, tp)
+			if s.merge != nil {
+				s.merge.forget(tp)
+			}
 		}
 	}
 	if buffered, ok := s.sink.(connect.BufferedSink); ok && len(all) > 0 {
