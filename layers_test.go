@@ -26,7 +26,7 @@ const module = "ottla.dev/ottla"
 //
 // "x/..." covers x and all packages below it; the longest matching pattern wins.
 const layers = `
-internal/model internal/iolock internal/logwriter internal/textfile internal/human internal/timetext internal/java internal/connectstatus
+internal/model internal/columnar internal/iolock internal/logwriter internal/textfile internal/human internal/timetext internal/java internal/connectstatus
 internal/config internal/feature internal/condition
 internal/sql/sqlstate internal/tier/status
 internal/sql/value

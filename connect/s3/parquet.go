@@ -6,20 +6,19 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"reflect"
 	"slices"
 	"strconv"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress"
 
+	"ottla.dev/ottla/internal/columnar"
 	"ottla.dev/ottla/internal/schema/format"
 )
 
 const (
-	rowGroupBytes   = 32 << 20 // before compression; a row group is built in memory
-	pageBufferBytes = 4 << 20  // of all columns together
-	maxBlockCells   = 32 << 10
+	rowGroupBytes = 32 << 20 // before compression; a row group is built in memory
+	maxBlockCells = 32 << 10
 )
 
 // parquetCodec returns a codec and what it adds to the names of objects.
@@ -39,22 +38,14 @@ func parquetCodec(name string) (_ compress.Codec, extension string) {
 	return &parquet.Uncompressed, ""
 }
 
-// writeParquet converts records in Avro's encoding. It uses plain encoding and version 1 pages,
-// which every reader supports.
+// writeParquet converts records in Avro's encoding.
 func writeParquet(w io.Writer, records io.Reader, a *format.Avro, codec string) error {
 	t, err := newTable(a)
 	if err != nil {
 		return err
 	}
 	compression, _ := parquetCodec(codec)
-	out := parquet.NewWriter(
-		w,
-		parquet.NewSchema(a.Name, t.root),
-		parquet.Compression(compression),
-		parquet.DataPageVersion(1),
-		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.Plain),
-		parquet.PageBufferSize(min(max(pageBufferBytes/len(t.columns), 1<<10), 256<<10)),
-	)
+	out := columnar.NewWriter(w, parquet.NewSchema(a.Name, t.root), len(t.columns), compression)
 	size := 0
 	columns := out.ColumnWriters()
 	err = eachBlock(records, max(1, maxBlockCells/len(t.columns)), func(count int, data []byte) error {
@@ -193,14 +184,14 @@ func (t *table) record(a *format.Avro, depth int) (parquet.Node, shredder, error
 			"a struct without fields cannot be written as Parquet; remove it with the ReplaceField transform",
 		)
 	}
-	g := &orderedGroup{Group: parquet.Group{}}
+	g := columnar.NewGroup()
 	fields := make([]shredder, len(a.Fields))
 	for i, f := range a.Fields {
 		node, shred, err := t.node(f.Type, depth)
 		if err != nil {
 			return nil, nil, fmt.Errorf("field %s: %w", f.Name, err)
 		}
-		g.add(f.Name, node)
+		g.Add(f.Name, node)
 		fields[i] = shred
 	}
 	return g, func(repetition, definition int) {
@@ -213,7 +204,7 @@ func (t *table) record(a *format.Avro, depth int) (parquet.Node, shredder, error
 // union makes null and one other type an optional value, and several types a group with an optional
 // member for each.
 func (t *table) union(a *format.Avro, depth int) (parquet.Node, shredder, error) {
-	g := &orderedGroup{Group: parquet.Group{}}
+	g := columnar.NewGroup()
 	branches := make([]shredder, len(a.Branches))
 	bounds := []int{len(t.columns)} // branch i has the columns from bounds[i] to bounds[i+1]
 	for i, b := range a.Branches {
@@ -222,7 +213,7 @@ func (t *table) union(a *format.Avro, depth int) (parquet.Node, shredder, error)
 			if err != nil {
 				return nil, nil, err
 			}
-			g.add("member"+strconv.Itoa(len(g.fields)), parquet.Optional(node))
+			g.Add("member"+strconv.Itoa(len(g.Fields())), parquet.Optional(node))
 			branches[i] = shred
 		}
 		bounds = append(bounds, len(t.columns))
@@ -231,9 +222,9 @@ func (t *table) union(a *format.Avro, depth int) (parquet.Node, shredder, error)
 	node := parquet.Node(g)
 	inner := 0
 	switch nullable := slices.ContainsFunc(a.Branches, func(b *format.Avro) bool { return b.Type == "null" }); {
-	case len(g.fields) == 0:
+	case len(g.Fields()) == 0:
 		return nil, nil, errors.New("a union without types cannot be written as Parquet")
-	case nullable && len(g.fields) == 1:
+	case nullable && len(g.Fields()) == 1:
 		node = g.Group["member0"]
 	case nullable:
 		node = parquet.Optional(g)
@@ -281,28 +272,4 @@ func (t *table) repeated(a *format.Avro, depth int) (parquet.Node, shredder, err
 			}
 		}
 	}, nil
-}
-
-// An orderedGroup keeps the order of its fields, which parquet.Group sorts by name.
-type orderedGroup struct {
-	parquet.Group
-	fields []parquet.Field
-}
-
-func (g *orderedGroup) add(name string, node parquet.Node) {
-	g.Group[name] = node
-	g.fields = append(g.fields, groupField{node, name})
-}
-
-func (g *orderedGroup) Fields() []parquet.Field { return g.fields }
-
-type groupField struct {
-	parquet.Node
-	name string
-}
-
-func (f groupField) Name() string { return f.name }
-
-func (f groupField) Value(base reflect.Value) reflect.Value {
-	return base.MapIndex(reflect.ValueOf(f.name))
 }
