@@ -70,6 +70,7 @@ func (w *worker) commit() error {
 		return w.member.explain(needs("Read", err))
 	}
 	w.aborts = 0
+	w.noteWork()
 	w.count(func(s *Status) { s.Commits++ })
 	for s, positions := range prepared {
 		if err := w.committed(s, positions); err != nil {

@@ -59,6 +59,9 @@ type Config struct {
 	// MaxTaskIdle is how long a task waits for an empty input that has no records on the broker either,
 	// before it processes its other inputs. If it is negative, a task never waits for an input.
 	MaxTaskIdle time.Duration
+	// RestAfter is how long a worker must be without work before it rests: it then passes the wall time to its
+	// tasks only once a second, and its fetches wait longer. A new record still wakes it at once. 0 means never.
+	RestAfter time.Duration
 
 	// Logger gets assignments, restore progress and retried errors. If it is nil, nothing is logged.
 	Logger *slog.Logger

@@ -20,10 +20,13 @@ type fetcher struct {
 	serial int64          // the last value of feed.served
 	// nextRefresh is when the leaders are checked, since a former one may keep responding without records.
 	nextRefresh time.Time
+	resting     bool // see Config.RestAfter
 }
 
 const (
 	fetchWait = 200 * time.Millisecond
+	// restingFetchWait is well below maxQuietGap, so that a rest is not taken for an outage.
+	restingFetchWait = 3 * time.Second
 	// shortFetchWait applies if a partition that is left out of the request will soon need a fetch.
 	shortFetchWait  = 10 * time.Millisecond
 	fetchBackoff    = 100 * time.Millisecond
@@ -82,6 +85,9 @@ func (f *fetcher) poll() {
 func (f *fetcher) start(leader int32, limit int64) {
 	var feeds []*feed
 	wait := fetchWait
+	if f.resting {
+		wait = restingFetchWait
+	}
 	for _, fd := range f.feeds {
 		switch {
 		case f.loop.conn.leader(fd.partitionID).ID != leader:

@@ -13,6 +13,8 @@ import (
 
 const (
 	tickInterval = 100 * time.Millisecond
+	// restingTickInterval is how long a resting worker sleeps, unless a response arrives.
+	restingTickInterval = time.Second
 	// heartbeatsPerSession is the least number of heartbeats within a session timeout.
 	heartbeatsPerSession = 10
 	// After consecutive aborts a worker pauses for abortBackoff times their number.
@@ -40,7 +42,8 @@ type worker struct {
 	failure        error // the first panic of a task's Close
 
 	nextTick, nextCommit, nextPurge time.Time
-	aborts                          int // since the last commit
+	lastWork                        time.Time // of the last record, commit or rebalance
+	aborts                          int       // since the last commit
 }
 
 // runWorker runs a worker until ctx ends. Requests may continue until grace ends.
@@ -134,6 +137,7 @@ func (w *worker) closeAll() {
 // iterate gives each slot one turn, and does what is due.
 func (w *worker) iterate(ctx context.Context) error {
 	if w.signal != nil {
+		defer w.noteWork()
 		return w.rebalance(ctx)
 	}
 	w.fetcher.poll()
@@ -151,6 +155,10 @@ func (w *worker) iterate(ctx context.Context) error {
 			break
 		}
 	}
+	if progress {
+		w.noteWork()
+	}
+	w.fetcher.resting = w.cfg.RestAfter > 0 && time.Since(w.lastWork) > w.cfg.RestAfter
 	w.fetcher.poll()
 	if now := time.Now(); !now.Before(w.nextTick) {
 		if err := w.tick(now); err != nil {
@@ -163,10 +171,19 @@ func (w *worker) iterate(ctx context.Context) error {
 		}
 	}
 	wait := min(time.Until(w.nextTick), time.Until(w.nextCommit))
-	if progress {
+	switch {
+	case progress:
 		wait = 0
+	case w.fetcher.resting:
+		wait = restingTickInterval
 	}
 	return w.loop.collect(wait, ctx.Done())
+}
+
+// noteWork ends the worker's rest, and postpones the next one.
+func (w *worker) noteWork() {
+	w.lastWork = time.Now()
+	w.fetcher.resting = false
 }
 
 func (w *worker) tick(now time.Time) error {
@@ -206,6 +223,7 @@ func (w *worker) recover(ctx context.Context, cause error) error {
 	w.report(fmt.Errorf("transaction aborted: %w", cause))
 	w.count(func(s *Status) { s.Aborts++ })
 	w.closeAll()
+	defer w.noteWork()
 	if err := w.producer.init(); err != nil {
 		return err
 	}

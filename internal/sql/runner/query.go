@@ -23,6 +23,7 @@ import (
 const (
 	minBackoff = time.Second
 	maxBackoff = time.Minute
+	restAfter  = 5 * time.Second
 	maxMessage = 500 // bytes of an error in a report
 )
 
@@ -256,6 +257,8 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 	}
 	if t.Watermarks {
 		config.Idle = time.Duration(q.Settings.Idle) * time.Millisecond
+	} else {
+		config.RestAfter = restAfter // watermarks follow the wall clock, so a query with them is never without work
 	}
 	app, err := runtime.New(t, config)
 	return app, t.Watermarks, err
