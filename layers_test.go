@@ -149,7 +149,7 @@ var fences = []fence{
 		"only the S3 back end and the S3 sink use the S3 client",
 	},
 	{
-		module + "/internal/objstore/s3", "cmd/... connect/s3 connect/connectmain ottlas3",
+		module + "/internal/objstore/s3", "cmd/... connect/s3 connect/iceberg connect/connectmain ottlas3",
 		"a program that embeds a node must not link the S3 client unless it asks for it",
 	},
 	{module + "/ottlas3", "examples/...", "it links the S3 client"},

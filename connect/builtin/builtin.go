@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/connect/directory"
 	"ottla.dev/ottla/connect/file"
 	"ottla.dev/ottla/connect/httpsink"
+	"ottla.dev/ottla/connect/iceberg"
 	"ottla.dev/ottla/connect/jdbc"
 	"ottla.dev/ottla/connect/mirror"
 	"ottla.dev/ottla/connect/mongodb"
@@ -32,6 +33,7 @@ func Plugins() (all connect.Plugins) {
 		directory.Plugins(),
 		file.Plugins(),
 		httpsink.Plugins(),
+		iceberg.Plugins(),
 		jdbc.Plugins(),
 		mirror.Plugins(),
 		mongodb.Plugins(),

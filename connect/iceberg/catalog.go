@@ -1,0 +1,94 @@
+package iceberg
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/rest"
+	"ottla.dev/ottla/internal/objstore/s3"
+)
+
+const defaultRegion = "us-east-1"
+
+func catalogProperties() connect.ConfigDef {
+	def := connect.ConfigDef{
+		{Name: "uri", Doc: "The URL of an Iceberg REST catalog. Without it, the sink uses the cluster's own catalog."},
+		{Name: "type", Doc: "`rest`. Other catalog types are not supported."},
+		{Name: "warehouse", Doc: "The warehouse that the catalog should use."},
+		{Name: "credential", Type: connect.PropertyPassword, Doc: "`client:secret` for OAuth2."},
+		{Name: "token", Type: connect.PropertyPassword, Doc: "A bearer token."},
+		{Name: "oauth2-server-uri", Doc: "The token endpoint, if it is not the catalog's."},
+		{Name: "scope", Doc: "The scope for OAuth2."},
+		{Name: "rest.auth.type", Doc: "`none`, `basic`, `oauth2` or `sigv4`."},
+		{Name: "rest.signing-name", Doc: "The service for SigV4, such as `glue` or `s3tables`."},
+		{Name: "rest.signing-region", Doc: "The region for SigV4."},
+		{Name: "client.region", Doc: "The region of the bucket."},
+		{Name: "s3.endpoint", Doc: "The URL of an object store other than Amazon S3."},
+		{Name: "s3.access-key-id", Doc: "The key for the bucket, unless the catalog or the worker provides one."},
+		{Name: "s3.secret-access-key", Type: connect.PropertyPassword, Doc: "The secret of that key."},
+		{Name: "rest.secret-access-key", Type: connect.PropertyPassword, Doc: "The secret of `rest.access-key-id`."},
+		{Name: "rest.auth.basic.password", Type: connect.PropertyPassword, Doc: "For `rest.auth.basic.username`."},
+		{Name: "*session-token", Type: connect.PropertyPassword, Doc: "The token of a temporary AWS key."},
+		{Name: "header.*", Type: connect.PropertyPassword, Doc: "Headers for each request to the catalog."},
+		{Name: "*", Doc: "Other properties of Iceberg's REST client."},
+	}
+	for i := range def {
+		def[i].Name = catalogPrefix + def[i].Name
+	}
+	return def
+}
+
+// A catalogHost is a worker, which can reach the catalog of its cluster.
+type catalogHost interface {
+	IcebergCatalog(ctx context.Context) (iceberg.Catalog, error)
+}
+
+func openCatalog(ctx context.Context, env connect.Env) (iceberg.Catalog, error) {
+	properties := env.Config.WithPrefix(catalogPrefix)
+	// A property without a URI was meant for some other catalog, and the client's error names what it lacks.
+	if len(properties) > 0 {
+		return openRESTCatalog(env.Host, properties)
+	}
+	host, ok := env.Host.(catalogHost)
+	if !ok {
+		return nil, errors.New("set " + catalogPrefix + "uri to the URL of an Iceberg REST catalog")
+	}
+	return host.IcebergCatalog(ctx)
+}
+
+func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.Catalog, error) {
+	machine := s3.Machine{
+		Getenv: func(name string) string {
+			value, _ := host.LookupEnv(name)
+			return value
+		},
+		ReadFile: func(name string) ([]byte, error) { return connect.ReadFile(host, name) },
+		Region:   cmp.Or(properties["client.region"], properties["rest.signing-region"], defaultRegion),
+	}
+	credentials := func(prefix string) s3.Source {
+		return machine.ConnectorChain(prefix + "access-key-id and " + prefix + "secret-access-key")
+	}
+	store := s3.Options{Getenv: machine.Getenv, Credentials: credentials(catalogPrefix + "s3.")}
+	allowLocal := func(path string) error {
+		_, err := host.Path(path)
+		return err
+	}
+	client, err := rest.New(properties, rest.Options{
+		Storage:        iceberg.Storage{S3: store.OpenWithProperties, AllowLocal: allowLocal},
+		AWSCredentials: s3.Keys(credentials(catalogPrefix + "rest.")),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return client, nil
+}
+
+// closeCatalog releases the connections of a REST client. The cluster's own catalog belongs to the worker.
+func closeCatalog(catalog iceberg.Catalog) {
+	if client, ok := catalog.(*rest.Client); ok {
+		_ = client.Close() // it only closes idle connections
+	}
+}

@@ -1,0 +1,234 @@
+package iceberg
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+const (
+	tablesProperty        = "iceberg.tables"
+	dynamicProperty       = "iceberg.tables.dynamic-enabled"
+	routeFieldProperty    = "iceberg.tables.route-field"
+	autoCreateProperty    = "iceberg.tables.auto-create-enabled"
+	evolveProperty        = "iceberg.tables.evolve-schema-enabled"
+	forceOptionalProperty = "iceberg.tables.schema-force-optional"
+	ignoreCaseProperty    = "iceberg.tables.schema-case-insensitive"
+	intervalProperty      = "iceberg.control.commit.interval-ms"
+	unknownFieldsProperty = "ottla.unknown.fields"
+	maintenanceProperty   = "ottla.maintenance.enabled"
+
+	catalogPrefix     = "iceberg.catalog."
+	createPropsPrefix = "iceberg.tables.auto-create-props."
+	writePropsPrefix  = "iceberg.tables.write-props."
+	// A setting of one table is tablePrefix + NAME + "." + SETTING, and its default is defaultPrefix + SETTING.
+	tablePrefix   = "iceberg.table."
+	defaultPrefix = "iceberg.tables.default-"
+)
+
+// The settings of one table.
+const (
+	branchSetting      = "commit-branch"
+	idColumnsSetting   = "id-columns"
+	partitionBySetting = "partition-by"
+	routeRegexSetting  = "route-regex"
+)
+
+const mainBranch = "main"
+
+func configDef() connect.ConfigDef {
+	return slices.Concat(
+		inGroup("Tables", tableProperties()),
+		inGroup("Schemas", schemaProperties()),
+		inGroup("Upserts", upsertProperties()),
+		inGroup("Commits", commitProperties()),
+		inGroup("Catalog", catalogProperties()),
+		ignoredProperties(),
+	)
+}
+
+func inGroup(group string, def connect.ConfigDef) connect.ConfigDef {
+	for i := range def {
+		def[i].Group = group
+	}
+	return def
+}
+
+func flag(name, doc string) connect.Property {
+	return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: "false", Doc: doc}
+}
+
+func tableProperties() connect.ConfigDef {
+	const ofTable = tablePrefix + "*."
+	return connect.ConfigDef{
+		{Name: tablesProperty, Type: connect.PropertyList, Doc: "The tables, each as `namespace.name`."},
+		flag(dynamicProperty, "Take the name of each record's table from the route field."),
+		{Name: routeFieldProperty, Doc: "The field of the value that selects the tables. Dots lead into structs."},
+		{
+			Name:  ofTable + routeRegexSetting,
+			Doc:   "The table gets the records whose whole route field matches this expression.",
+			Check: checkRouteRegex,
+		},
+		flag(autoCreateProperty, "Create a missing table, and its namespace, from the first record."),
+		{Name: createPropsPrefix + "*", Doc: "Properties of the tables that the sink creates."},
+		{
+			Name: defaultPrefix + partitionBySetting,
+			Doc: "The partitioning of new tables: a list of columns, `year(c)`, `month(c)`, `day(c)`, `hour(c)`, " +
+				"`bucket(c, N)` and `truncate(c, N)`.",
+		},
+		{Name: ofTable + partitionBySetting, Doc: "The partitioning of one new table."},
+		{Name: defaultPrefix + idColumnsSetting, Doc: "The columns that identify a row, for upserts."},
+		{Name: ofTable + idColumnsSetting, Doc: "The ID columns of one table."},
+		{Name: writePropsPrefix + "*", Doc: "Replace table properties, such as `write.parquet.compression-codec`."},
+	}
+}
+
+func schemaProperties() connect.ConfigDef {
+	return connect.ConfigDef{
+		flag(evolveProperty, "Add columns, widen their types and make them optional, as records require."),
+		flag(forceOptionalProperty, "Make all new columns optional."),
+		flag(ignoreCaseProperty, "Match fields with columns regardless of case."),
+		{
+			Name:    unknownFieldsProperty,
+			Default: "reject",
+			Values:  []string{"reject", "ignore"},
+			Doc: "Without schema evolution, whether to reject a record that has a value for which the table has " +
+				"no column, or to leave that value out, as Apache's sink does.",
+		},
+	}
+}
+
+func commitProperties() connect.ConfigDef {
+	return connect.ConfigDef{
+		{
+			Name:    intervalProperty,
+			Type:    connect.PropertyInt,
+			Default: "300000",
+			Check:   connect.AtLeast(0),
+			Doc:     "The time between the commits of a task.",
+		},
+		{Name: defaultPrefix + branchSetting, Doc: "The branch to commit to, instead of `main`."},
+		{Name: tablePrefix + "*." + branchSetting, Doc: "The branch of one table."},
+		{
+			Name:    maintenanceProperty,
+			Type:    connect.PropertyBoolean,
+			Default: "true",
+			Doc:     "Merge small files, expire snapshots and remove the sink's orphan files.",
+		},
+	}
+}
+
+// ignoredProperties are those of the control topic, the coordinator and Hadoop.
+func ignoredProperties() connect.ConfigDef {
+	def := connect.ConfigDef{
+		{Name: "iceberg.control.commit.timeout-ms", Type: connect.PropertyInt},
+		{Name: "iceberg.control.commit.threads", Type: connect.PropertyInt},
+		{Name: "iceberg.control.commit.max-consecutive-failures", Type: connect.PropertyInt},
+		{Name: "iceberg.coordinator-executor-keep-alive-timeout-ms", Type: connect.PropertyLong},
+		{Name: "iceberg.catalog"},
+		{Name: "iceberg.control.topic"},
+		{Name: "iceberg.control.group-id"},
+		{Name: "iceberg.control.group-id-prefix"},
+		{Name: "iceberg.connect.group-id"},
+		{Name: "iceberg.coordinator.transactional.prefix"},
+		{Name: "iceberg.hadoop-conf-dir"},
+		{Name: "iceberg.hadoop.*", Type: connect.PropertyPassword},
+		{Name: "iceberg.kafka.*", Type: connect.PropertyPassword},
+	}
+	for i := range def {
+		def[i].Ignored = true
+	}
+	return def
+}
+
+func compileRouteRegex(text string) (*regexp.Regexp, error) {
+	if _, err := regexp.Compile(text); err != nil {
+		return nil, err
+	}
+	return regexp.Compile(`^(?:` + text + `)$`)
+}
+
+func checkRouteRegex(text string) error {
+	_, err := compileRouteRegex(text)
+	return err
+}
+
+// settings is the configuration for one table.
+type settings struct {
+	name        iceberg.Identifier
+	branch      string
+	idColumns   []string
+	partitionBy []string
+	routeRegex  *regexp.Regexp // nil if there is none
+	upsert      bool
+	cdcField    string
+}
+
+func settingsOf(cfg connect.Config, name string) (settings, error) {
+	identifier, err := iceberg.ParseIdentifier(name)
+	if err != nil {
+		return settings{}, err
+	}
+	own := cfg.WithPrefix(tablePrefix + name + ".")
+	get := func(setting string) string {
+		if value, set := own[setting]; set {
+			return strings.TrimSpace(value)
+		}
+		return cfg.String(defaultPrefix + setting)
+	}
+	s := settings{
+		name:        identifier,
+		branch:      get(branchSetting),
+		idColumns:   splitTerms(get(idColumnsSetting)),
+		partitionBy: splitTerms(get(partitionBySetting)),
+		upsert:      isUpsert(cfg),
+		cdcField:    cfg.String(cdcFieldProperty),
+	}
+	if s.branch == "" {
+		s.branch = mainBranch
+	}
+	if text, set := own[routeRegexSetting]; set {
+		s.routeRegex, err = compileRouteRegex(strings.TrimSpace(text))
+	}
+	return s, err
+}
+
+// splitTerms splits a list at the commas that are not in parentheses.
+func splitTerms(text string) (terms []string) {
+	depth := 0
+	for _, term := range strings.FieldsFunc(text, func(r rune) bool {
+		switch r {
+		case '(':
+			depth++
+		case ')':
+			depth--
+		}
+		return r == ',' && depth == 0
+	}) {
+		if term = strings.TrimSpace(term); term != "" {
+			terms = append(terms, term)
+		}
+	}
+	return terms
+}
+
+// tableNames returns the tables of static routing, each once.
+func tableNames(cfg connect.Config) []string {
+	return slices.Compact(slices.Sorted(slices.Values(cfg.List(tablesProperty))))
+}
+
+// problem returns err as a problem of a property, unless it already names one.
+func problem(property string, err error) connect.Problem {
+	p := connect.Problem{Property: property, Message: err.Error()}
+	errors.As(err, &p)
+	return p
+}
+
+func warning(property, format string, args ...any) connect.Problem {
+	return connect.Problem{Property: property, Message: fmt.Sprintf(format, args...), Warning: true}
+}

@@ -1,0 +1,321 @@
+package iceberg
+
+import (
+	"errors"
+	"fmt"
+	"math/big"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+)
+
+// absent is the index of a field that a record lacks.
+const absent = -1
+
+// A column encodes the values of one field of a table. It converts a value only if nothing is lost.
+type column struct {
+	field    iceberg.Field
+	path     string // from the root, with dots
+	rules    *schemaRules
+	children []*column
+	// appendValue appends a value that is not null. schema is nil if the record has none.
+	appendValue func(c *column, row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error)
+
+	limit *big.Int             // of a decimal: the lowest magnitude that does not fit
+	json  *convert.JSONEncoder // of a string, once it has received an object or array
+
+	// The rest is for structs.
+	byName   map[string]int // indexes of children
+	plans    cache.Cache[*connect.Schema, *plan]
+	lastPlan *plan
+	entries  []int // for each child, its index in the map that is being encoded
+}
+
+// A plan matches the fields of one Connect schema with the children of a struct column.
+type plan struct {
+	schema  *connect.Schema
+	fields  []int // for each child, the index of its field, or absent
+	unknown []int // the fields without a column
+}
+
+func newRoot(schema *iceberg.Schema, rules schemaRules) *column {
+	root := iceberg.Field{Required: true, Type: iceberg.Type{Kind: iceberg.Struct, Fields: schema.Fields}}
+	return newColumn(root, "", &rules)
+}
+
+func newColumn(f iceberg.Field, path string, rules *schemaRules) *column {
+	c := &column{field: f, path: path, rules: rules}
+	for _, child := range f.Type.Children() {
+		c.children = append(c.children, newColumn(child, c.pathOf(child.Name), rules))
+	}
+	switch f.Type.Kind {
+	case iceberg.Struct:
+		c.appendValue = (*column).appendStruct
+		c.entries = make([]int, len(c.children))
+		c.byName = map[string]int{}
+		for i, child := range f.Type.Fields {
+			c.byName[child.Name] = i
+		}
+	case iceberg.List:
+		c.appendValue = (*column).appendList
+	case iceberg.Map:
+		c.appendValue = (*column).appendMap
+	default:
+		c.bindPrimitive()
+	}
+	return c
+}
+
+func (c *column) pathOf(name string) string {
+	if c.path == "" {
+		return name
+	}
+	return c.path + "." + name
+}
+
+// describe names the type of a value, without revealing the value.
+func describe(schema *connect.Schema, value any) string {
+	switch {
+	case schema == nil:
+		return convert.Describe(value)
+	case schema.Name != "" && schema.Type != connect.TypeStruct:
+		return fmt.Sprintf("%s (%s)", schema.Type, schema.Name)
+	}
+	return schema.Type.String()
+}
+
+// mismatch returns the error for a value that the column cannot hold. reason may be empty.
+func (c *column) mismatch(schema *connect.Schema, value any, reason string) error {
+	message := fmt.Sprintf("field %.200q of type %s does not fit its column of type %.200s",
+		c.path, describe(schema, value), c.field.Type)
+	if reason != "" {
+		message += ": " + reason
+	}
+	return errors.New(message)
+}
+
+func notARow(value any) error {
+	return fmt.Errorf("the value has type %s, but a row needs a struct or an object; use a converter that "+
+		"parses it, or the HoistField transform", convert.Describe(value))
+}
+
+// appendRow appends a whole record. c is the root.
+func (c *column) appendRow(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	switch value.(type) {
+	case *connect.Struct, connect.Map:
+		return c.appendStruct(row, schema, value)
+	}
+	return nil, notARow(value)
+}
+
+// append appends a field, which may be null.
+func (c *column) append(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	// A null in an optional field stays null, although the field may have a default.
+	if value == nil && schema != nil && !schema.Optional {
+		value = schema.Default
+	}
+	switch {
+	case value == nil && c.field.Required:
+		return nil, fmt.Errorf("field %.200q is null or missing, but its column of type %.200s is required",
+			c.path, c.field.Type)
+	case value == nil:
+		return append(row, datafile.Null), nil
+	case !c.field.Required:
+		row = append(row, datafile.Present)
+	}
+	return c.appendValue(c, row, schema, value)
+}
+
+func (c *column) appendStruct(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	switch v := value.(type) {
+	case *connect.Struct:
+		return c.appendFields(row, v)
+	case connect.Map:
+		return c.appendEntries(row, valueSchema(schema), v)
+	}
+	return nil, c.mismatch(schema, value, "")
+}
+
+// valueSchema returns the schema of the elements of an array or the values of a map, or nil.
+func valueSchema(schema *connect.Schema) *connect.Schema {
+	if schema == nil {
+		return nil
+	}
+	return schema.Value
+}
+
+func (c *column) appendFields(row datafile.Row, value *connect.Struct) (datafile.Row, error) {
+	p, err := c.planFor(value.Schema)
+	if err != nil {
+		return nil, err
+	}
+	fields := value.Schema.Fields
+	for _, i := range p.unknown {
+		if err := c.checkUnknown(fields[i].Name, fields[i].Schema, value.Values[i]); err != nil {
+			return nil, err
+		}
+	}
+	for child, i := range p.fields {
+		if i == absent {
+			row, err = c.children[child].append(row, nil, nil)
+		} else {
+			row, err = c.children[child].append(row, fields[i].Schema, value.Values[i])
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return row, nil
+}
+
+func (c *column) planFor(schema *connect.Schema) (*plan, error) {
+	if c.lastPlan != nil && c.lastPlan.schema == schema {
+		return c.lastPlan, nil
+	}
+	if p := c.plans.Entries[schema]; p != nil {
+		c.lastPlan = p
+		return p, nil
+	}
+	p := &plan{schema: schema, fields: make([]int, len(c.children))}
+	for i := range p.fields {
+		p.fields[i] = absent
+	}
+	for i, f := range schema.Fields {
+		switch child := c.childFor(f.Name); {
+		case child == absent:
+			p.unknown = append(p.unknown, i)
+		case p.fields[child] != absent:
+			return nil, c.children[child].ambiguous(schema.Fields[p.fields[child]].Name, f.Name)
+		default:
+			p.fields[child] = i
+		}
+	}
+	c.plans.Put(schema, p, fieldBytes*(len(schema.Fields)+len(c.children)))
+	c.lastPlan = p
+	return p, nil
+}
+
+func (c *column) childFor(name string) int {
+	if i, found := c.byName[name]; found {
+		return i
+	}
+	return c.rules.find(c.field.Type.Fields, name)
+}
+
+func (c *column) ambiguous(first, second string) error {
+	return fmt.Errorf("fields %.200q and %.200q both match column %.200q", first, second, c.path)
+}
+
+// checkUnknown returns an error if leaving out a field without a column would lose a value.
+func (c *column) checkUnknown(name string, schema *connect.Schema, value any) error {
+	if c.rules.ignoreUnknown || isEmpty(value) {
+		return nil
+	}
+	advice := ""
+	if !c.rules.evolve {
+		advice = fmt.Sprintf("; add one, or set %s=true or %s=ignore", evolveProperty, unknownFieldsProperty)
+	}
+	return fmt.Errorf("field %.200q of type %s has no column%s", c.pathOf(name), describe(schema, value), advice)
+}
+
+// isEmpty reports whether a value consists only of nulls and containers, so that it shows no type.
+func isEmpty(value any) bool {
+	var parts []any
+	switch v := value.(type) {
+	case nil:
+	case []any:
+		parts = v
+	case *connect.Struct:
+		parts = v.Values
+	case connect.Map:
+		for _, e := range v {
+			parts = append(parts, e.Value)
+		}
+	default:
+		return false
+	}
+	for _, part := range parts {
+		if !isEmpty(part) {
+			return false
+		}
+	}
+	return true
+}
+
+func keyName(key any) string {
+	if name, isString := key.(string); isString {
+		return name
+	}
+	return convert.ToString(key)
+}
+
+// appendEntries appends a map as a struct. schema is that of its values.
+func (c *column) appendEntries(
+	row datafile.Row, schema *connect.Schema, value connect.Map,
+) (_ datafile.Row, err error) {
+	for i := range c.entries {
+		c.entries[i] = absent
+	}
+	for i, e := range value {
+		name := keyName(e.Key)
+		switch child := c.childFor(name); {
+		case child == absent:
+			if err := c.checkUnknown(name, schema, e.Value); err != nil {
+				return nil, err
+			}
+		case c.entries[child] != absent:
+			return nil, c.children[child].ambiguous(keyName(value[c.entries[child]].Key), name)
+		default:
+			c.entries[child] = i
+		}
+	}
+	for child, i := range c.entries {
+		if i == absent {
+			row, err = c.children[child].append(row, nil, nil)
+		} else {
+			row, err = c.children[child].append(row, schema, value[i].Value)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return row, nil
+}
+
+func (c *column) appendList(row datafile.Row, schema *connect.Schema, value any) (_ datafile.Row, err error) {
+	elements, isList := value.([]any)
+	if !isList {
+		return nil, c.mismatch(schema, value, "")
+	}
+	row = row.AppendCount(len(elements))
+	for _, element := range elements {
+		if row, err = c.children[0].append(row, valueSchema(schema), element); err != nil {
+			return nil, err
+		}
+	}
+	return row, nil
+}
+
+func (c *column) appendMap(row datafile.Row, schema *connect.Schema, value any) (_ datafile.Row, err error) {
+	entries, isMap := value.(connect.Map)
+	if !isMap {
+		return nil, c.mismatch(schema, value, "")
+	}
+	var keySchema *connect.Schema
+	if schema != nil {
+		keySchema = schema.Key
+	}
+	row = row.AppendCount(len(entries))
+	for _, e := range entries {
+		if row, err = c.children[0].append(row, keySchema, e.Key); err != nil {
+			return nil, err
+		}
+		if row, err = c.children[1].append(row, valueSchema(schema), e.Value); err != nil {
+			return nil, err
+		}
+	}
+	return row, nil
+}

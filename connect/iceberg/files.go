@@ -1,0 +1,171 @@
+package iceberg
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+)
+
+const (
+	targetSizeProperty = "write.target-file-size-bytes"
+	defaultTargetBytes = 512 << 20
+	// sizeCheckRows is how often the size of a file is estimated, which takes a call for each column.
+	sizeCheckRows = 256
+
+	parallelUploads = 8
+	// maxMemoryFileBytes is the size above which a file waits for its upload on disk.
+	maxMemoryFileBytes = 1 << 20
+)
+
+func targetFileBytes(properties map[string]string) (int64, error) {
+	text, set := properties[targetSizeProperty]
+	if !set {
+		return defaultTargetBytes, nil
+	}
+	size, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || size <= 0 {
+		return 0, fmt.Errorf("invalid %s %q: it must be a positive number", targetSizeProperty, text)
+	}
+	return size, nil
+}
+
+// A fileBuffer holds a file until it is uploaded. The zero value is empty.
+type fileBuffer struct {
+	memory []byte
+	disk   *os.File
+}
+
+func (b *fileBuffer) Write(p []byte) (int, error) {
+	if b.disk == nil && len(b.memory)+len(p) <= maxMemoryFileBytes {
+		b.memory = append(b.memory, p...)
+		return len(p), nil
+	}
+	if b.disk == nil {
+		var err error
+		if b.disk, err = createTemp(); err != nil {
+			return 0, err
+		}
+		if _, err := b.disk.Write(b.memory); err != nil {
+			return 0, err
+		}
+		b.memory = nil
+	}
+	return b.disk.Write(p)
+}
+
+func (b *fileBuffer) reader() io.ReaderAt {
+	if b.disk != nil {
+		return b.disk
+	}
+	return bytes.NewReader(b.memory)
+}
+
+func (b *fileBuffer) close() {
+	if b != nil && b.disk != nil {
+		b.disk.Close()
+	}
+}
+
+// A fileSet writes data files one after the other, and uploads them in the background.
+type fileSet struct {
+	table       *iceberg.Table
+	properties  map[string]string
+	targetBytes int64
+	uploads     *errgroup.Group
+	files       []iceberg.DataFile
+
+	writer *datafile.Writer // nil between files
+	buffer *fileBuffer      // of writer
+}
+
+// writeRows stores the spooled rows that keep accepts as data files. If placed is not nil, it learns the
+// file of each, as an index of the result, and the position in that file.
+func (t *table) writeRows(
+	ctx context.Context, keep func(at position, tag []byte) bool, placed func(tag []byte, file int, row int64),
+) ([]iceberg.DataFile, error) {
+	set := fileSet{table: t.meta, properties: t.writeProperties()}
+	var err error
+	if set.targetBytes, err = targetFileBytes(set.properties); err != nil {
+		return nil, err
+	}
+	set.uploads, ctx = errgroup.WithContext(ctx)
+	set.uploads.SetLimit(parallelUploads)
+	for _, st := range t.rows.streams {
+		err = t.rows.each(st, func(at position, tag []byte, row datafile.Row) error {
+			if !keep(at, tag) {
+				return nil
+			}
+			if err := set.ensureFile(ctx, st); err != nil {
+				return err
+			}
+			if placed != nil {
+				placed(tag, len(set.files), set.writer.Rows())
+			}
+			return set.writer.Write(row)
+		})
+		if err == nil {
+			err = set.endFile(ctx, st)
+		}
+		if err != nil {
+			break
+		}
+	}
+	set.buffer.close()
+	// A failed upload is the cause if it has canceled the writing.
+	if err := cmp.Or(set.uploads.Wait(), err); err != nil {
+		return nil, err
+	}
+	return set.files, nil
+}
+
+// ensureFile makes sure that a file with space for another row is open.
+func (s *fileSet) ensureFile(ctx context.Context, st *stream) error {
+	if s.writer != nil {
+		if s.writer.Rows()%sizeCheckRows != 0 {
+			return nil
+		}
+		if s.writer.Size() < s.targetBytes {
+			return ctx.Err()
+		}
+		if err := s.endFile(ctx, st); err != nil {
+			return err
+		}
+	}
+	s.buffer = &fileBuffer{}
+	var err error
+	s.writer, err = datafile.NewWriter(s.buffer, st.layout.schema, s.properties)
+	return err
+}
+
+// endFile starts the upload of the open file, if there is one.
+func (s *fileSet) endFile(ctx context.Context, st *stream) error {
+	if s.writer == nil {
+		return nil
+	}
+	file, err := s.writer.Close()
+	if err != nil {
+		return err
+	}
+	file.Path = s.table.NewDataLocation(st.layout.partitioner.Path(st.partition))
+	file.SpecID = st.layout.specID
+	file.Partition = st.partition
+	s.files = append(s.files, file)
+
+	buffer := s.buffer
+	s.buffer = nil
+	s.writer = nil
+	s.uploads.Go(func() error {
+		defer buffer.close()
+		return s.table.IO.Put(ctx, file.Path, buffer.reader(), file.SizeBytes)
+	})
+	return ctx.Err()
+}

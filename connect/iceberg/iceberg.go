@@ -1,0 +1,61 @@
+// Package iceberg is a sink connector that writes topics to Apache Iceberg tables, under the class name
+// and properties of Apache's sink.
+//
+// The sink encodes each record when it arrives and appends it to a spool, which overflows to disk.
+// Once per commit interval, it turns the spool of a table into Parquet files, one at a time, and
+// commits them. Memory therefore does not depend on the number of open table partitions.
+//
+// Exactly-once delivery rests on three rules. A commit also stores, for each Kafka partition, the
+// position of its last record. It succeeds only if the table's branch has not moved since those
+// positions were read. And records up to a stored position are left out, both when they arrive and
+// when their files are written. Tasks thus need no coordinator, and a zombie can only commit records
+// that the table lacks. The consumer group's offsets follow the commits, and only decide where
+// reading starts.
+//
+// A sink belongs to one goroutine, except that finished files are uploaded in parallel.
+package iceberg
+
+import (
+	"context"
+	_ "embed"
+
+	"ottla.dev/ottla/connect"
+)
+
+//go:embed doc.md
+var doc string
+
+// Plugins returns the connector.
+func Plugins() connect.Plugins {
+	return connect.Plugins{Connectors: []connect.Connector{{
+		Class:          "org.apache.iceberg.connect.IcebergSinkConnector",
+		Aliases:        []string{"io.tabular.iceberg.connect.IcebergSinkConnector"},
+		Title:          "Iceberg sink",
+		Doc:            doc,
+		Config:         configDef(),
+		Validate:       validate,
+		Tasks:          tasks,
+		PluginDefaults: connect.KeepNulls(),
+		// Records of aborted transactions must not become rows.
+		ConsumerDefaults: map[string]string{"isolation.level": "read_committed"},
+		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
+			catalog, err := openCatalog(ctx, env)
+			if err != nil {
+				return nil, err
+			}
+			return newSink(ctx, env, task, catalog)
+		},
+	}}}
+}
+
+// tasks gives upserts one task, because one key index must see all changes of a table.
+func tasks(_ context.Context, env connect.Env, maxTasks int) ([]map[string]string, error) {
+	if isUpsert(env.Config) {
+		maxTasks = 1
+	}
+	all := make([]map[string]string, maxTasks)
+	for i := range all {
+		all[i] = map[string]string{}
+	}
+	return all, nil
+}

@@ -1,0 +1,225 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+)
+
+// fieldBytes approximates the memory that a cache keeps alive for each field of a record's schema.
+const fieldBytes = 256
+
+// A layout encodes and partitions rows for one schema and partition spec of a table.
+type layout struct {
+	schema      *iceberg.Schema
+	specID      int
+	nameMapping string
+	rules       schemaRules
+	root        *column
+	partitioner *iceberg.Partitioner
+	accessors   map[int]*datafile.Accessor // of the partitions' source columns, by field ID
+	// settled has the schemas of records for which the table needs no evolution.
+	settled     cache.Cache[*connect.Schema, bool]
+	lastSettled *connect.Schema
+}
+
+func newLayout(
+	schema iceberg.Schema, spec iceberg.PartitionSpec, nameMapping string, rules schemaRules,
+) (*layout, error) {
+	var err error
+	if rules.aliases, err = parseAliases(nameMapping); err != nil {
+		return nil, err
+	}
+	l := &layout{
+		schema:      &schema,
+		specID:      spec.ID,
+		nameMapping: nameMapping,
+		rules:       rules,
+		root:        newRoot(&schema, rules),
+		accessors:   map[int]*datafile.Accessor{},
+	}
+	if l.partitioner, err = spec.Bind(schema); err != nil {
+		return nil, err
+	}
+	for _, f := range spec.Fields {
+		// A void transform may name a column that has been dropped.
+		if _, exists := schema.FieldByID(f.SourceID); !exists {
+			continue
+		}
+		if l.accessors[f.SourceID], err = datafile.NewAccessor(l.schema, f.SourceID); err != nil {
+			return nil, err
+		}
+	}
+	return l, nil
+}
+
+func (l *layout) isFor(m *iceberg.Metadata) bool {
+	return l.schema.ID == m.CurrentSchemaID && l.specID == m.DefaultSpecID &&
+		l.nameMapping == m.Properties[nameMappingProperty]
+}
+
+func (l *layout) partitionOf(row datafile.Row) iceberg.Partition {
+	return l.partitioner.Partition(func(fieldID int) any {
+		if accessor := l.accessors[fieldID]; accessor != nil {
+			return accessor.Value(row)
+		}
+		return nil
+	})
+}
+
+func (l *layout) isSettled(schema *connect.Schema) bool {
+	if schema != l.lastSettled && !l.settled.Entries[schema] {
+		return false
+	}
+	l.lastSettled = schema
+	return true
+}
+
+// encode returns a record's value as a row of t.layout, which is valid until the next call. It first
+// creates the table or evolves its schema, if that is necessary and allowed.
+func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (datafile.Row, error) {
+	if t.meta == nil {
+		if err := t.create(ctx, schema, value); err != nil {
+			return nil, err
+		}
+	}
+	if t.rules.evolve && schema != nil && !t.layout.isSettled(schema) {
+		if err := t.evolve(ctx, schema, value); err != nil {
+			return nil, err
+		}
+	}
+	row, err := t.encodeWith(t.layout.root, schema, value)
+	if err == nil {
+		return row, nil
+	}
+	// The table may have been altered for this record.
+	if err := t.refresh(ctx); err != nil {
+		return nil, err
+	}
+	if t.rules.evolve {
+		if err := t.evolve(ctx, schema, value); err != nil {
+			return nil, err
+		}
+	}
+	return t.encodeWith(t.layout.root, schema, value)
+}
+
+// encodeAs returns the fields of a value that are in a projection of the table's schema, such as its
+// ID columns. The row is valid until the next call of it or of encode.
+func (t *table) encodeAs(projection *iceberg.Schema, schema *connect.Schema, value any) (datafile.Row, error) {
+	if t.projection != projection {
+		rules := t.rules
+		rules.ignoreUnknown = true
+		t.projection = projection
+		t.projected = newRoot(projection, rules)
+	}
+	return t.encodeWith(t.projected, schema, value)
+}
+
+func (t *table) encodeWith(root *column, schema *connect.Schema, value any) (datafile.Row, error) {
+	row, err := root.appendRow(t.row[:0], schema, value)
+	if err != nil {
+		return nil, misfit(err)
+	}
+	t.row = row
+	return row, nil
+}
+
+// create creates the table for a record, unless another task has.
+func (t *table) create(ctx context.Context, schema *connect.Schema, value any) error {
+	if err := t.refresh(ctx); err != nil || t.meta != nil {
+		return err
+	}
+	if !t.autoCreate {
+		return misfit(missingTable(t.settings.name))
+	}
+	req, err := t.createRequest(schema, value)
+	if err != nil {
+		return misfit(fmt.Errorf("cannot create the table from this record: %w", err))
+	}
+	namespace := t.settings.name.Namespace
+	return t.retry(ctx, func() error {
+		created, err := t.catalog.CreateTable(ctx, namespace, req)
+		// The namespace comes second, because a user may lack the right to create one that exists.
+		if errors.Is(err, iceberg.ErrNoSuchNamespace) {
+			if err := t.catalog.CreateNamespace(ctx, namespace); err != nil {
+				return fmt.Errorf("cannot create the table's namespace: %w", err)
+			}
+			created, err = t.catalog.CreateTable(ctx, namespace, req)
+		}
+		if errors.Is(err, iceberg.ErrAlreadyExists) {
+			created, err = t.catalog.LoadTable(ctx, t.settings.name)
+		} else if err == nil {
+			t.env.Log.Info("created a table", "table", t.settings.name.String())
+		}
+		if err != nil {
+			return fmt.Errorf("cannot create the table: %w", err)
+		}
+		return t.adopt(created)
+	})
+}
+
+func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.CreateRequest, error) {
+	var identifiers []string
+	if t.settings.upsert {
+		identifiers = t.settings.idColumns
+	}
+	tableSchema, err := t.rules.newSchema(schema, value, identifiers)
+	if err != nil {
+		return iceberg.CreateRequest{}, err
+	}
+	if _, err := t.encodeWith(newRoot(&tableSchema, t.rules), schema, value); err != nil {
+		return iceberg.CreateRequest{}, err
+	}
+	spec, err := iceberg.ParsePartitionBy(tableSchema, t.settings.partitionBy)
+	if err != nil {
+		return iceberg.CreateRequest{}, fmt.Errorf("%s: %w", partitionBySetting, err)
+	}
+	properties := map[string]string{"format-version": "2"}
+	maps.Copy(properties, t.env.Config.WithPrefix(createPropsPrefix))
+	return iceberg.CreateRequest{
+		Name:       t.settings.name.Name,
+		Schema:     tableSchema,
+		Spec:       &spec,
+		Properties: properties,
+	}, nil
+}
+
+// evolve changes the table's schema for a record. A record that would still not fit changes nothing.
+func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) error {
+	stale := false
+	return t.retry(ctx, func() error {
+		if stale {
+			if err := t.loadOnce(ctx); err != nil {
+				return err
+			}
+		}
+		stale = true
+		current := t.layout
+		next, err := current.rules.evolved(*current.schema, t.meta.Metadata.LastColumnID, schema, value)
+		if err != nil {
+			return misfit(err)
+		}
+		if next.SameAs(*current.schema) {
+			if schema != nil {
+				current.settled.Put(schema, true, fieldBytes*next.HighestFieldID())
+			}
+			return nil
+		}
+		if _, err := t.encodeWith(newRoot(&next, current.rules), schema, value); err != nil {
+			return err
+		}
+		updated, err := iceberg.UpdateSchema(ctx, t.catalog, t.meta, next)
+		if err != nil {
+			return fmt.Errorf("cannot update the schema: %w", err)
+		}
+		t.env.Log.Info("updated the schema of a table", "table", t.settings.name.String())
+		return t.adopt(updated)
+	})
+}

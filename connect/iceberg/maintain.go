@@ -1,0 +1,58 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+const (
+	// A table without commits is loaded and maintained once per commit interval, within these bounds.
+	minIdleInterval = 5 * time.Second
+	maxIdleInterval = time.Minute
+)
+
+// A maintainer merges files and expires snapshots. It returns the table as it has left it.
+type maintainer interface {
+	Step(ctx context.Context, table *iceberg.Table) (*iceberg.Table, error)
+}
+
+// tick notices what other writers have done to a table without commits, and maintains it.
+func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
+	if t.meta == nil || time.Since(t.maintainedAt) < min(max(commitInterval, minIdleInterval), maxIdleInterval) {
+		return nil
+	}
+	t.maintainedAt = time.Now()
+	err := t.loadOnce(ctx)
+	if errors.Is(err, iceberg.ErrUnavailable) {
+		t.warn(warnRetry, "cannot reach the catalog: "+err.Error())
+		return nil
+	} else if err != nil {
+		return err
+	}
+	delete(t.warnings, warnRetry)
+	// Only the task that committed last continues, so that tasks do not rewrite the same files.
+	if t.offsets.Sequence > 0 && t.offsets.Task == t.env.Task {
+		t.maintain(ctx)
+	}
+	return nil
+}
+
+// maintain runs the maintenance that is due. Its failure does not stop the delivery of records.
+func (t *table) maintain(ctx context.Context) {
+	if t.meta == nil || t.maintainer == nil {
+		return
+	}
+	next, err := t.maintainer.Step(ctx, t.meta)
+	t.maintainedAt = time.Now()
+	if next != t.meta {
+		err = errors.Join(err, t.adopt(next))
+	}
+	if err != nil {
+		t.warn(warnMaintenance, "maintenance failed: "+err.Error())
+		return
+	}
+	delete(t.warnings, warnMaintenance)
+}

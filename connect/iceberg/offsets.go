@@ -1,0 +1,144 @@
+package iceberg
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+const offsetsPrefix = "ottla.offsets."
+
+// offsets is what a commit stores about the records that one connector has written to a branch. It is
+// a table property, which outlives the snapshot, and is also in the snapshot's summary, which follows
+// a rollback. docs/formats/iceberg-offsets.md describes it.
+type offsets struct {
+	Sequence   int64           `json:"sequence"` // of the commit's snapshot
+	TimeMs     int64           `json:"time-ms"`
+	Task       int             `json:"task"`
+	Partitions map[string]mark `json:"partitions"` // by partitionKey
+}
+
+// A mark is the position in a partition up to which the table has the records. The zero value
+// precedes every record that has a leader epoch.
+type mark struct {
+	Next  int64 `json:"next"`
+	Epoch int32 `json:"epoch"` // the leader epoch of the record before Next
+	From  int64 `json:"from"`  // the first offset that the connector wrote
+	// RolledBack means that the table had records from Next on, and has lost them.
+	RolledBack bool `json:"rolled-back,omitempty"`
+}
+
+// compare orders marks by epoch first, because a log that was truncated or restored uses its offsets
+// again, for other records, in a later epoch.
+func (m mark) compare(other mark) int {
+	return cmp.Or(cmp.Compare(m.Epoch, other.Epoch), cmp.Compare(m.Next, other.Next))
+}
+
+// covers reports whether the record at a position precedes the mark.
+func (m mark) covers(at position) bool {
+	return at.epoch < m.Epoch || at.epoch == m.Epoch && at.offset < m.Next
+}
+
+// offsetsProperty returns the name of the table property and of the summary's entry.
+func offsetsProperty(connector, branch string) string {
+	if branch == mainBranch {
+		return offsetsPrefix + connector
+	}
+	return offsetsPrefix + connector + "/" + branch
+}
+
+// partitionKey has the topic's ID, so that a topic that is created again starts without a mark.
+func partitionKey(tp connect.TopicPartition, topicID [16]byte) string {
+	return fmt.Sprintf("%s/%s/%d", tp.Topic, base64.RawURLEncoding.EncodeToString(topicID[:]), tp.Partition)
+}
+
+func parseOffsets(property, text string) (offsets, error) {
+	var o offsets
+	if err := json.Unmarshal([]byte(text), &o); err != nil || o.Sequence <= 0 || o.Partitions == nil {
+		return offsets{}, fmt.Errorf("invalid table property %s: %.100q is not what the sink stores", property, text)
+	}
+	return o, nil
+}
+
+// readOffsets returns the marks that are true for the head of a branch.
+func readOffsets(m *iceberg.Metadata, property, branch string) (offsets, error) {
+	text, stored := m.Properties[property]
+	if !stored {
+		return offsets{}, nil
+	}
+	latest, err := parseOffsets(property, text)
+	if err != nil {
+		return offsets{}, err
+	}
+	head := m.Head(branch)
+	if head == nil {
+		head = m.Head(mainBranch) // where a new branch starts
+	}
+	if !rolledBack(m, head, latest.Sequence) {
+		return latest, nil
+	}
+	earlier, err := offsetsInHistory(m, head, property)
+	if err != nil {
+		return offsets{}, err
+	}
+	for key, lost := range latest.Partitions {
+		kept, found := earlier.Partitions[key]
+		if !found {
+			kept = mark{Next: lost.From, From: lost.From}
+		}
+		if kept.compare(lost) != 0 {
+			kept.RolledBack = true
+			latest.Partitions[key] = kept
+		}
+	}
+	return latest, nil
+}
+
+// rolledBack reports whether the history of head provably lacks the snapshot with a sequence number.
+func rolledBack(m *iceberg.Metadata, head *iceberg.Snapshot, sequence int64) bool {
+	if head == nil {
+		return true
+	}
+	oldest := head
+	for oldest.SequenceNumber > sequence && oldest.ParentID != nil {
+		parent := m.SnapshotByID(*oldest.ParentID)
+		if parent == nil || parent.SequenceNumber >= oldest.SequenceNumber {
+			return false // the history has expired
+		}
+		oldest = parent
+	}
+	if oldest.SequenceNumber <= sequence {
+		return oldest.SequenceNumber < sequence
+	}
+	// The history starts later. Either the table was replaced, or an engine has removed the reference to
+	// an expired parent.
+	for i := range m.Snapshots {
+		if m.Snapshots[i].SequenceNumber == sequence {
+			return true
+		}
+	}
+	return false
+}
+
+// offsetsInHistory returns the offsets of the connector's last commit among head and its ancestors.
+func offsetsInHistory(m *iceberg.Metadata, head *iceberg.Snapshot, property string) (offsets, error) {
+	for snapshot := head; snapshot != nil; {
+		if text, found := snapshot.Summary[property]; found {
+			return parseOffsets(property, text)
+		}
+		if snapshot.ParentID == nil {
+			break
+		}
+		parent := m.SnapshotByID(*snapshot.ParentID)
+		if parent == nil || parent.SequenceNumber >= snapshot.SequenceNumber {
+			return offsets{}, fmt.Errorf("the table was rolled back, and the snapshots that show which records it "+
+				"still has have expired; set the connector's offsets, and remove the table property %s", property)
+		}
+		snapshot = parent
+	}
+	return offsets{}, nil
+}

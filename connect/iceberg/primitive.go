@@ -1,0 +1,311 @@
+package iceberg
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"math"
+	"math/big"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+)
+
+const (
+	uuidBytes = 16
+	// maxNumberText and maxNumberScale bound the work for a number that a string spells out.
+	maxNumberText  = 1000
+	maxNumberScale = 2000
+)
+
+// The reasons for which a value of a suitable type does not fit.
+const (
+	outOfRange  = "the value is out of range"
+	wouldRound  = "the value would be rounded"
+	notANumber  = "the value is not a finite number"
+	invalidText = "the text does not have the type's format"
+)
+
+func (c *column) bindPrimitive() {
+	switch t := c.field.Type; t.Kind {
+	case iceberg.Boolean:
+		c.appendValue = (*column).appendBoolean
+	case iceberg.Int, iceberg.Long:
+		c.appendValue = (*column).appendInteger
+	case iceberg.Float, iceberg.Double:
+		c.appendValue = (*column).appendFloat
+	case iceberg.Decimal:
+		c.appendValue = (*column).appendDecimal
+		c.limit = new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(t.Precision)), nil)
+	case iceberg.String:
+		c.appendValue = (*column).appendString
+	case iceberg.Binary, iceberg.Fixed, iceberg.UUID:
+		c.appendValue = (*column).appendBytes
+	case iceberg.Date:
+		c.appendValue = (*column).appendDate
+	case iceberg.Time:
+		c.appendValue = (*column).appendTime
+	case iceberg.Timestamp, iceberg.TimestampTz:
+		c.appendValue = (*column).appendTimestamp
+	default:
+		c.appendValue = (*column).appendUnsupported
+	}
+}
+
+func (c *column) appendUnsupported(_ datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	return nil, c.mismatch(schema, value, "the sink does not support that type")
+}
+
+func (c *column) appendBoolean(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	switch v := value.(type) {
+	case bool:
+		return row.AppendBool(v), nil
+	case string:
+		isTrue := strings.EqualFold(v, "true")
+		if !isTrue && !strings.EqualFold(v, "false") {
+			return nil, c.mismatch(schema, value, invalidText)
+		}
+		return row.AppendBool(isTrue), nil
+	}
+	return nil, c.mismatch(schema, value, "")
+}
+
+// integerOf returns a value of any integer type.
+func integerOf(value any) (_ int64, ok bool) {
+	switch v := value.(type) {
+	case int64:
+		return v, true
+	case int32:
+		return int64(v), true
+	case int16:
+		return int64(v), true
+	case int8:
+		return int64(v), true
+	}
+	return 0, false
+}
+
+// variableDecimal returns the number in Debezium's struct for a decimal without a fixed scale.
+func variableDecimal(v *connect.Struct) (_ connect.Decimal, ok bool) {
+	scale, hasScale := v.Get("scale").(int32)
+	unscaled, hasValue := v.Get("value").([]byte)
+	if v.Schema.Name != debeziumDecimal || !hasScale || !hasValue || max(scale, -scale) > connect.MaxDecimalExponent {
+		return connect.Decimal{}, false
+	}
+	return connect.DecimalFromBytes(unscaled, int(scale)), true
+}
+
+// number returns any number, or the text of one, as a decimal. A floating-point number counts as the
+// shortest decimal that identifies it, which is what a JSON document had.
+func (c *column) number(schema *connect.Schema, value any) (connect.Decimal, error) {
+	if n, isInteger := integerOf(value); isInteger {
+		return connect.Decimal{Unscaled: big.NewInt(n)}, nil
+	}
+	var text string
+	switch v := value.(type) {
+	case connect.Decimal:
+		return v, nil
+	case float64:
+		text = strconv.FormatFloat(v, 'e', -1, 64)
+	case float32:
+		text = strconv.FormatFloat(float64(v), 'e', -1, 32)
+	case string:
+		text = v
+	case *connect.Struct:
+		if d, ok := variableDecimal(v); ok {
+			return d, nil
+		}
+		return connect.Decimal{}, c.mismatch(schema, value, "")
+	default:
+		return connect.Decimal{}, c.mismatch(schema, value, "")
+	}
+	if len(text) > maxNumberText {
+		return connect.Decimal{}, c.mismatch(schema, value, notANumber)
+	}
+	d, err := connect.ParseDecimal(text)
+	if err != nil {
+		return connect.Decimal{}, c.mismatch(schema, value, notANumber)
+	}
+	if max(d.Scale, -d.Scale) > maxNumberScale {
+		return connect.Decimal{}, c.mismatch(schema, value, outOfRange)
+	}
+	return d, nil
+}
+
+// unscaled returns a number times ten to the power of scale, which must be whole.
+func (c *column) unscaled(schema *connect.Schema, value any, scale int) (*big.Int, error) {
+	d, err := c.number(schema, value)
+	if err != nil {
+		return nil, err
+	}
+	d, exact := d.Rescale(scale)
+	if !exact {
+		return nil, c.mismatch(schema, value, wouldRound)
+	}
+	return d.Unscaled, nil
+}
+
+func (c *column) appendInteger(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	n, isInteger := integerOf(value)
+	if !isInteger {
+		whole, err := c.unscaled(schema, value, 0)
+		if err != nil {
+			return nil, err
+		}
+		if !whole.IsInt64() {
+			return nil, c.mismatch(schema, value, outOfRange)
+		}
+		n = whole.Int64()
+	}
+	if c.field.Type.Kind == iceberg.Long {
+		return row.AppendLong(n), nil
+	}
+	if n < math.MinInt32 || n > math.MaxInt32 {
+		return nil, c.mismatch(schema, value, outOfRange)
+	}
+	return row.AppendInt(int32(n)), nil
+}
+
+func (c *column) appendDecimal(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	unscaled, err := c.unscaled(schema, value, c.field.Type.Scale)
+	if err != nil {
+		return nil, err
+	}
+	if unscaled.CmpAbs(c.limit) >= 0 {
+		return nil, c.mismatch(schema, value, outOfRange)
+	}
+	return row.AppendDecimal(unscaled), nil
+}
+
+func (c *column) appendFloat(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	bits := 64
+	if c.field.Type.Kind == iceberg.Float {
+		bits = 32
+	}
+	f, exact := binaryFloat(value, bits)
+	if !exact {
+		var err error
+		if f, err = c.nearestFloat(schema, value, bits); err != nil {
+			return nil, err
+		}
+	}
+	if bits == 32 {
+		return row.AppendFloat(float32(f)), nil
+	}
+	return row.AppendDouble(f), nil
+}
+
+// binaryFloat returns a value that a floating-point type holds exactly.
+func binaryFloat(value any, bits int) (f float64, exact bool) {
+	switch v := value.(type) {
+	case float64:
+		f = v
+	case float32:
+		f = float64(v)
+	case string:
+		parsed, err := strconv.ParseFloat(v, bits)
+		return parsed, err == nil && (math.IsNaN(parsed) || math.IsInf(parsed, 0))
+	default:
+		n, isInteger := integerOf(value)
+		f = float64(n)
+		if !isInteger || f >= math.MaxInt64 || int64(f) != n {
+			return 0, false
+		}
+	}
+	return f, bits == 64 || float64(float32(f)) == f || math.IsNaN(f)
+}
+
+// nearestFloat accepts a decimal such as 0.1, which readers print with the same digits.
+func (c *column) nearestFloat(schema *connect.Schema, value any, bits int) (float64, error) {
+	d, err := c.number(schema, value)
+	if err != nil {
+		return 0, err
+	}
+	f, err := strconv.ParseFloat(d.String(), bits)
+	if err != nil {
+		return 0, c.mismatch(schema, value, outOfRange)
+	}
+	printed, _ := connect.ParseDecimal(strconv.FormatFloat(f, 'e', -1, bits)) // f is finite
+	printed, exact := printed.Rescale(d.Scale)
+	if !exact || printed.Unscaled.Cmp(d.Unscaled) != 0 {
+		return 0, c.mismatch(schema, value, wouldRound)
+	}
+	return f, nil
+}
+
+func (c *column) appendString(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	text, isString := value.(string)
+	if !isString {
+		var err error
+		if text, err = c.textOf(schema, value); err != nil {
+			return nil, err
+		}
+	}
+	// One such value would make the whole file unreadable for DuckDB and Arrow.
+	if !utf8.ValidString(text) {
+		return nil, c.mismatch(schema, value, "the text is not valid UTF-8")
+	}
+	return row.AppendString(text), nil
+}
+
+// textOf returns a number or a boolean as text, and an object or an array as JSON.
+func (c *column) textOf(schema *connect.Schema, value any) (string, error) {
+	switch v := value.(type) {
+	case bool, int8, int16, int32, int64, float32, float64:
+		return convert.ToString(v), nil
+	case connect.Decimal:
+		return v.String(), nil
+	case *connect.Struct:
+		if d, ok := variableDecimal(v); ok {
+			return d.String(), nil
+		}
+	case connect.Map, []any:
+	default:
+		return "", c.mismatch(schema, value, "")
+	}
+	if c.json == nil {
+		c.json = &convert.JSONEncoder{NumericDecimals: true, KeepNulls: true}
+	}
+	text, err := c.json.Append(nil, schema, value)
+	if err != nil {
+		return "", c.mismatch(schema, value, err.Error())
+	}
+	return string(text), nil
+}
+
+func (c *column) appendBytes(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	t := &c.field.Type
+	var data []byte
+	switch v := value.(type) {
+	case []byte:
+		data = v
+	case string:
+		var err error
+		if t.Kind == iceberg.UUID {
+			data, err = hex.DecodeString(strings.ReplaceAll(v, "-", ""))
+		} else {
+			data, err = base64.StdEncoding.DecodeString(v)
+		}
+		if err != nil {
+			return nil, c.mismatch(schema, value, invalidText)
+		}
+	default:
+		return nil, c.mismatch(schema, value, "")
+	}
+	if t.Kind == iceberg.Binary {
+		return row.AppendBinary(data), nil
+	}
+	length := t.Length
+	if t.Kind == iceberg.UUID {
+		length = uuidBytes
+	}
+	if len(data) != length {
+		return nil, c.mismatch(schema, value, fmt.Sprintf("the value has %d bytes", len(data)))
+	}
+	return append(row, data...), nil
+}

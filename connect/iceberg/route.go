@@ -1,0 +1,79 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+)
+
+// A router holds what selects the tables of a record.
+type router struct {
+	field   []string // the path of the route field; nil if every table gets every record
+	dynamic bool
+	static  []*table
+	matched []*table // reused for each record
+}
+
+func newRouter(cfg connect.Config) router {
+	r := router{dynamic: cfg.Bool(dynamicProperty)}
+	if field := cfg.String(routeFieldProperty); field != "" {
+		r.field = strings.Split(field, ".")
+	}
+	return r
+}
+
+// route returns the tables of a record. The slice is valid until the next call.
+func (s *sink) route(ctx context.Context, r *connect.SinkRecord) ([]*table, error) {
+	router := &s.router
+	if router.field == nil {
+		return router.static, nil
+	}
+	if r.Value == nil {
+		return nil, nil
+	}
+	value := fieldAt(r.Value, router.field)
+	if value == nil {
+		return nil, misfit(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
+	}
+	return s.tablesFor(ctx, convert.ToString(value))
+}
+
+// tablesFor returns the tables for a value of the route field.
+func (s *sink) tablesFor(ctx context.Context, value string) ([]*table, error) {
+	router := &s.router
+	router.matched = router.matched[:0]
+	if router.dynamic {
+		t, err := s.table(ctx, strings.ToLower(value))
+		if err != nil {
+			return nil, err
+		}
+		router.matched = append(router.matched, t)
+	}
+	for _, t := range router.static {
+		if regex := t.settings.routeRegex; regex != nil && regex.MatchString(value) {
+			router.matched = append(router.matched, t)
+		}
+	}
+	if len(router.matched) == 0 {
+		s.unrouted++
+	}
+	return router.matched, nil
+}
+
+// fieldAt returns the value at a path through structs and maps, or nil.
+func fieldAt(value any, path []string) any {
+	for _, name := range path {
+		switch v := value.(type) {
+		case *connect.Struct:
+			value = v.Get(name)
+		case connect.Map:
+			value, _ = v.Get(name)
+		default:
+			return nil
+		}
+	}
+	return value
+}

@@ -1,0 +1,314 @@
+package iceberg
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+const (
+	nameMappingProperty = "schema.name-mapping.default"
+	maxDecimalDigits    = 38
+	// maxFields stops objects whose names are data, such as IDs, from adding columns without end.
+	maxFields = 10_000
+)
+
+// The names of the schemas of Debezium's logical types.
+const (
+	debeziumDate           = "io.debezium.time.Date"
+	debeziumTime           = "io.debezium.time.Time"
+	debeziumMicroTime      = "io.debezium.time.MicroTime"
+	debeziumNanoTime       = "io.debezium.time.NanoTime"
+	debeziumTimestamp      = "io.debezium.time.Timestamp"
+	debeziumMicroTimestamp = "io.debezium.time.MicroTimestamp"
+	debeziumNanoTimestamp  = "io.debezium.time.NanoTimestamp"
+	debeziumZonedTimestamp = "io.debezium.time.ZonedTimestamp"
+	debeziumDecimal        = "io.debezium.data.VariableScaleDecimal"
+)
+
+// schemaRules decide how the fields of records relate to the columns of a table. They are pure.
+type schemaRules struct {
+	evolve        bool
+	forceOptional bool
+	ignoreCase    bool
+	ignoreUnknown bool
+	aliases       map[int][]string // other names of columns, by field ID
+}
+
+func newSchemaRules(cfg connect.Config) schemaRules {
+	evolve := cfg.Bool(evolveProperty)
+	return schemaRules{
+		evolve:        evolve,
+		forceOptional: cfg.Bool(forceOptionalProperty),
+		ignoreCase:    cfg.Bool(ignoreCaseProperty),
+		ignoreUnknown: !evolve && cfg.String(unknownFieldsProperty) == "ignore",
+	}
+}
+
+type mappedField struct {
+	ID     int           `json:"field-id"`
+	Names  []string      `json:"names"`
+	Fields []mappedField `json:"fields"`
+}
+
+// parseAliases returns the names that a table's name mapping has for each field ID.
+func parseAliases(nameMapping string) (map[int][]string, error) {
+	if nameMapping == "" {
+		return nil, nil
+	}
+	var queue []mappedField
+	if err := json.Unmarshal([]byte(nameMapping), &queue); err != nil {
+		return nil, fmt.Errorf("invalid table property %s: %w", nameMappingProperty, err)
+	}
+	aliases := map[int][]string{}
+	for i := 0; i < len(queue); i++ {
+		aliases[queue[i].ID] = queue[i].Names
+		queue = append(queue, queue[i].Fields...)
+	}
+	return aliases, nil
+}
+
+// find returns the index of the column for a field of a record, or -1.
+func (r schemaRules) find(columns []iceberg.Field, name string) int {
+	i := slices.IndexFunc(columns, func(f iceberg.Field) bool { return f.Name == name })
+	if i < 0 && r.aliases != nil {
+		i = slices.IndexFunc(columns, func(f iceberg.Field) bool { return slices.Contains(r.aliases[f.ID], name) })
+	}
+	if i < 0 && r.ignoreCase {
+		i = slices.IndexFunc(columns, func(f iceberg.Field) bool { return strings.EqualFold(f.Name, name) })
+	}
+	return i
+}
+
+// typeOf returns the type for a record's value, without field IDs. It reports false if there is nothing
+// to store.
+func (r schemaRules) typeOf(schema *connect.Schema, value any) (iceberg.Type, bool) {
+	if schema == nil {
+		return r.infer(value)
+	}
+	return r.declared(schema)
+}
+
+func (r schemaRules) declaredField(name string, s *connect.Schema) (*iceberg.Field, bool) {
+	if s == nil {
+		return nil, false
+	}
+	t, ok := r.declared(s)
+	return &iceberg.Field{Name: name, Required: !s.Optional, Type: t}, ok
+}
+
+func (r schemaRules) declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
+	switch {
+	case s.Type == connect.TypeArray:
+		element, ok := r.declaredField("element", s.Value)
+		return iceberg.Type{Kind: iceberg.List, Element: element}, ok
+	case s.Type == connect.TypeMap:
+		key, keyOK := r.declaredField("key", s.Key)
+		value, valueOK := r.declaredField("value", s.Value)
+		if keyOK {
+			key.Required = true
+		}
+		return iceberg.Type{Kind: iceberg.Map, Key: key, Value: value}, keyOK && valueOK
+	case s.Type == connect.TypeStruct && s.Name != debeziumDecimal:
+		t := iceberg.Type{Kind: iceberg.Struct}
+		for _, f := range s.Fields {
+			if field, ok := r.declaredField(f.Name, f.Schema); ok {
+				t.Fields = append(t.Fields, *field)
+			}
+		}
+		return t, len(t.Fields) > 0
+	case s.Type == connect.TypeBytes && s.Name == connect.DecimalName:
+		scale, _ := strconv.Atoi(s.Parameter("scale")) // the converter has checked it
+		return decimalType(scale), true
+	}
+	return iceberg.Type{Kind: primitiveKind(s)}, true
+}
+
+func decimalType(scale int) iceberg.Type {
+	if scale > maxDecimalDigits {
+		return iceberg.Type{Kind: iceberg.String}
+	}
+	return iceberg.Type{Kind: iceberg.Decimal, Precision: maxDecimalDigits, Scale: max(scale, 0)}
+}
+
+// primitiveKind leaves Debezium's nanoseconds as numbers, because format version 2 has only microseconds.
+func primitiveKind(s *connect.Schema) iceberg.Kind {
+	switch s.Name {
+	case connect.DateName, debeziumDate:
+		return iceberg.Date
+	case connect.TimeName, debeziumTime, debeziumMicroTime:
+		return iceberg.Time
+	case debeziumTimestamp, debeziumMicroTimestamp:
+		return iceberg.Timestamp
+	case connect.TimestampName, debeziumZonedTimestamp:
+		return iceberg.TimestampTz
+	}
+	switch s.Type {
+	case connect.TypeBoolean:
+		return iceberg.Boolean
+	case connect.TypeInt8, connect.TypeInt16, connect.TypeInt32:
+		return iceberg.Int
+	case connect.TypeInt64:
+		return iceberg.Long
+	case connect.TypeFloat32:
+		return iceberg.Float
+	case connect.TypeFloat64:
+		return iceberg.Double
+	case connect.TypeBytes:
+		return iceberg.Binary
+	}
+	if s.Name == "uuid" {
+		return iceberg.UUID
+	}
+	return iceberg.String
+}
+
+// infer returns the type for a value without a schema. All its fields are optional.
+func (r schemaRules) infer(value any) (_ iceberg.Type, ok bool) {
+	switch v := value.(type) {
+	case bool:
+		return iceberg.Type{Kind: iceberg.Boolean}, true
+	case int8, int16, int32, int64:
+		return iceberg.Type{Kind: iceberg.Long}, true
+	case float32, float64:
+		return iceberg.Type{Kind: iceberg.Double}, true
+	case string:
+		return iceberg.Type{Kind: iceberg.String}, true
+	case []byte:
+		return iceberg.Type{Kind: iceberg.Binary}, true
+	case time.Time:
+		return iceberg.Type{Kind: iceberg.TimestampTz}, true
+	case connect.Decimal:
+		return decimalType(v.Scale), true
+	case *connect.Struct:
+		return r.declared(v.Schema)
+	case []any:
+		return r.inferList(v)
+	case connect.Map:
+		t := iceberg.Type{Kind: iceberg.Struct}
+		for _, e := range v {
+			if fieldType, ok := r.infer(e.Value); ok {
+				t.Fields = append(t.Fields, iceberg.Field{Name: keyName(e.Key), Type: fieldType})
+			}
+		}
+		return t, len(t.Fields) > 0
+	}
+	return iceberg.Type{}, false
+}
+
+func (r schemaRules) inferList(elements []any) (_ iceberg.Type, ok bool) {
+	var element *iceberg.Field
+	for _, e := range elements {
+		switch t, ok := r.infer(e); {
+		case ok && element == nil:
+			element = &iceberg.Field{Name: "element", Type: t}
+		case ok:
+			r.unify(&element.Type, t)
+		}
+	}
+	return iceberg.Type{Kind: iceberg.List, Element: element}, element != nil
+}
+
+// unify extends the type of a list's elements to that of one more, as far as a type can hold both.
+func (r schemaRules) unify(t *iceberg.Type, other iceberg.Type) {
+	switch {
+	case t.Kind == iceberg.Long && other.Kind == iceberg.Double:
+		*t = other
+	case t.Kind == iceberg.List && other.Kind == iceberg.List:
+		r.unify(&t.Element.Type, other.Element.Type)
+	case t.Kind == iceberg.Struct && other.Kind == iceberg.Struct:
+		for _, f := range other.Fields {
+			if i := r.find(t.Fields, f.Name); i >= 0 {
+				r.unify(&t.Fields[i].Type, f.Type)
+			} else if len(t.Fields) <= maxFields {
+				t.Fields = append(t.Fields, f)
+			}
+		}
+	}
+}
+
+// columnsOf returns the fields for a whole record. With ignoreCase, they may still contain duplicates.
+func (r schemaRules) columnsOf(schema *connect.Schema, value any) ([]iceberg.Field, error) {
+	if schema != nil && schema.Type == connect.TypeMap {
+		schema = nil // the entries are the columns
+	}
+	t, ok := r.typeOf(schema, value)
+	if ok && t.Kind != iceberg.Struct {
+		return nil, notARow(value)
+	}
+	if countFields(t) > maxFields {
+		return nil, errTooManyFields()
+	}
+	return t.Fields, nil
+}
+
+func countFields(t iceberg.Type) (n int) {
+	for _, child := range t.Children() {
+		n += 1 + countFields(child.Type)
+	}
+	return n
+}
+
+func errTooManyFields() error {
+	return fmt.Errorf("the table would have more than %d fields; for an object with varying names, "+
+		"create a column of type map or string", maxFields)
+}
+
+// makeOptional changes all fields inside t, except the keys of maps.
+func makeOptional(t *iceberg.Type) {
+	fields := []*iceberg.Field{t.Element, t.Value}
+	for i := range t.Fields {
+		fields = append(fields, &t.Fields[i])
+	}
+	for _, f := range fields {
+		if f != nil {
+			f.Required = false
+			makeOptional(&f.Type)
+		}
+	}
+}
+
+// newSchema returns the schema of a table for a record.
+func (r schemaRules) newSchema(schema *connect.Schema, value any, identifiers []string) (iceberg.Schema, error) {
+	fields, err := r.columnsOf(schema, value)
+	if err != nil {
+		return iceberg.Schema{}, err
+	}
+	if len(fields) == 0 {
+		return iceberg.Schema{}, errors.New("it has no field whose type is known")
+	}
+	if r.forceOptional {
+		makeOptional(&iceberg.Type{Kind: iceberg.Struct, Fields: fields})
+	}
+	created := iceberg.Schema{Fields: fields}.WithFreshIDs()
+	for _, name := range identifiers {
+		id, found := r.require(created.Fields, name)
+		if !found {
+			return iceberg.Schema{}, fmt.Errorf("it has no value for the ID column %q", name)
+		}
+		created.IdentifierFieldIDs = append(created.IdentifierFieldIDs, id)
+	}
+	return created, created.Validate()
+}
+
+// require makes the field at a path required, with the structs around it, and returns its ID.
+func (r schemaRules) require(fields []iceberg.Field, path string) (id int, found bool) {
+	if i := r.find(fields, path); i >= 0 {
+		fields[i].Required = true
+		return fields[i].ID, true
+	}
+	name, rest, _ := strings.Cut(path, ".")
+	i := r.find(fields, name)
+	if i < 0 {
+		return 0, false
+	}
+	fields[i].Required = true
+	return r.require(fields[i].Type.Fields, rest)
+}

@@ -1,0 +1,337 @@
+package iceberg
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+)
+
+// A cell is a field of a record with its value.
+type cell struct {
+	name   string
+	schema *connect.Schema
+	value  any
+}
+
+func plain(t connect.Type) *connect.Schema { return &connect.Schema{Type: t} }
+
+func named(t connect.Type, name string) *connect.Schema { return &connect.Schema{Type: t, Name: name} }
+
+func structOfCells(cells ...cell) *connect.Struct {
+	s := &connect.Struct{Schema: plain(connect.TypeStruct)}
+	for _, c := range cells {
+		s.Schema.Fields = append(s.Schema.Fields, connect.Field{Name: c.name, Schema: c.schema})
+		s.Values = append(s.Values, c.value)
+	}
+	return s
+}
+
+func cellRecord(offset int64, cells ...cell) *connect.SinkRecord {
+	value := structOfCells(cells...)
+	return connecttest.SinkRecords(offset, connect.Record{Topic: "in", ValueSchema: value.Schema, Value: value})[0]
+}
+
+func decimalOf(text string) connect.Decimal {
+	d, err := connect.ParseDecimal(text)
+	if err != nil {
+		panic(err)
+	}
+	return d
+}
+
+func TestTypesOfANewTable(t *testing.T) {
+	variable := structOfCells(
+		cell{"scale", plain(connect.TypeInt32), int32(2)},
+		cell{"value", plain(connect.TypeBytes), []byte{0xff}},
+	)
+	variable.Schema.Name = debeziumDecimal
+	withDefault := &connect.Schema{Type: connect.TypeString, Optional: true, Default: "unknown"}
+	list := &connect.Schema{Type: connect.TypeArray, Value: plain(connect.TypeInt16).AsOptional()}
+	byNumber := &connect.Schema{Type: connect.TypeMap, Key: plain(connect.TypeInt32), Value: plain(connect.TypeBytes)}
+	cases := []struct {
+		schema        *connect.Schema
+		value         any
+		column, shown string
+	}{
+		{plain(connect.TypeInt8), int8(-1), "int!", "-1"},
+		{plain(connect.TypeFloat32), float32(0.1), "float!", "0.1"},
+		{connect.DecimalSchema(2), decimalOf("-1.50"), "decimal(38, 2)!", "-150"},
+		{connect.DecimalSchema(-2), decimalOf("3e2"), "decimal(38, 0)!", "300"},
+		{connect.DateSchema(), time.Unix(-86400, 0).UTC(), "date!", "-1"},
+		{connect.TimeSchema(), time.UnixMilli(5).UTC(), "time!", "5000"},
+		{connect.TimestampSchema(), time.UnixMilli(-1), "timestamptz!", "-1000"},
+		{named(connect.TypeInt32, debeziumDate), int32(7), "date!", "7"},
+		{named(connect.TypeInt64, debeziumMicroTime), int64(7), "time!", "7"},
+		{named(connect.TypeInt64, debeziumTimestamp), int64(7), "timestamp!", "7000"},
+		{named(connect.TypeInt64, debeziumMicroTimestamp), int64(7), "timestamp!", "7"},
+		{named(connect.TypeInt64, debeziumNanoTimestamp), int64(7), "long!", "7"},
+		{named(connect.TypeString, debeziumZonedTimestamp), "1970-01-01T01:00:00.000007+01:00", "timestamptz!", "7"},
+		{variable.Schema, variable, "string!", "-0.01"},
+		{withDefault, nil, "string", "<nil>"},
+		{list, []any{int16(1), nil}, "{element int}!", "[1 <nil>]"},
+		{byNumber, connect.Map{{Key: int32(1), Value: []byte{2}}}, "{key int!, value binary!}!", "[{1 [2]}]"},
+	}
+	var cells []cell
+	var columns, row []string
+	for i, c := range cases {
+		cells = append(cells, cell{fmt.Sprint("c", i), c.schema, c.value})
+		columns = append(columns, fmt.Sprint("c", i, " ", c.column))
+		row = append(row, c.shown)
+	}
+	r := newRig(t)
+	r.open().write(cellRecord(0, cells...))
+	r.wantColumns(strings.Join(columns, ", "))
+	r.wantRows("db.t", fmt.Sprint(row))
+}
+
+func TestValuesAreConvertedExactlyOrRejected(t *testing.T) {
+	micros := named(connect.TypeInt64, debeziumMicroTimestamp)
+	nanos := named(connect.TypeInt64, debeziumNanoTimestamp)
+	for _, c := range []struct {
+		column string
+		schema *connect.Schema
+		value  any
+		want   string // the value, or a part of the error
+	}{
+		{"int", nil, int64(math.MaxInt32 + 1), `"v" of type INT64 does not fit its column of type int: ` + outOfRange},
+		{"int", nil, "-12", "-12"},
+		{"long", nil, 3.0, "3"},
+		{"long", nil, 3.5, wouldRound},
+		{"long", nil, 1e19, outOfRange},
+		{"long", nil, math.NaN(), notANumber},
+		{"long", nil, "1e99999", outOfRange},
+		{"long", nil, true, "BOOLEAN does not fit"},
+		{"long", micros, int64(7), "7"},
+		{"float", nil, 0.1, "0.1"},
+		{"float", nil, 0.1234567891, wouldRound},
+		{"float", nil, 1e300, outOfRange},
+		{"float", nil, 1e-300, wouldRound},
+		{"float", nil, int64(1<<24 + 1), wouldRound},
+		{"double", nil, int64(1<<53 + 1), wouldRound},
+		{"double", nil, int64(math.MaxInt64), wouldRound},
+		{"double", nil, "NaN", "NaN"},
+		{"double", nil, decimalOf("2.50"), "2.5"},
+		{"decimal(4,2)", nil, 19.99, "1999"},
+		{"decimal(4,2)", nil, decimalOf("1.2300"), "123"},
+		{"decimal(4,2)", nil, decimalOf("1.005"), wouldRound},
+		{"decimal(4,2)", nil, int64(-100), outOfRange},
+		{"decimal(38,0)", nil, "-" + strings.Repeat("9", 38), "-" + strings.Repeat("9", 38)},
+		{"boolean", nil, "yes", invalidText},
+		{"string", nil, connect.Map{{Key: "a", Value: []any{int64(1), nil}}}, `{"a":[1,null]}`},
+		{"string", nil, "\xff", "not valid UTF-8"},
+		{"binary", nil, "AQI=", "[1 2]"},
+		{"fixed[3]", nil, []byte{1}, "the value has 1 bytes"},
+		{"uuid", nil, "00000000-0000-0000-0000-0000000000ff", "[0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 255]"},
+		{"date", nil, "1969-12-31", "-1"},
+		{"date", nil, "2023-02-29", invalidText},
+		{"date", nil, int64(1_700_000_000), "out of range as days"},
+		{"date", connect.TimestampSchema(), time.Unix(1, 0), "the time of day would be lost"},
+		{"date", micros, int64(7), "MicroTimestamp) does not fit"},
+		{"time", nil, "00:00:01.5", "1500000"},
+		{"time", named(connect.TypeInt64, debeziumMicroTime), int64(-1), "not a time of day"},
+		{"timestamptz", nil, int64(1500), "1500000"},
+		{"timestamptz", nil, int64(1_700_000_000_000_000), "out of range as milliseconds"},
+		{"timestamptz", micros, int64(1_700_000_000_000_001), "1700000000000001"},
+		{"timestamptz", nanos, int64(2000), "2"},
+		{"timestamptz", nanos, int64(2001), wouldRound},
+		{"timestamptz", nil, "1970-01-01 02:00:00.260514+0200", "260514"},
+		{"timestamptz", nil, "1970-01-01T00:00:00.0000001Z", wouldRound},
+		{"timestamptz", nil, "1970-01-01T00:00:00.0000000001Z", invalidText},
+		{"timestamptz", nil, "+10000-01-01T00:00:00Z", "253402300800000000"},
+		{"timestamptz", nil, "-0001-01-01T00:00:00Z", "-62198755200000000"},
+		{"timestamptz", nil, "infinity", "9223372036854775807"},
+		{"timestamp", connect.TimestampSchema(), time.UnixMilli(minusInfinityMillis), "-9223372036854775807"},
+		{"timestamp", nil, "", invalidText},
+	} {
+		columnType, err := iceberg.ParseType(c.column)
+		must(t, err)
+		schema := &iceberg.Schema{Fields: []iceberg.Field{{ID: 1, Name: "v", Type: columnType}}}
+		row, err := newRoot(schema, schemaRules{}).appendRow(nil, nil, structOfCells(cell{"v", c.schema, c.value}))
+		isError := strings.Contains(c.want, " ") && c.want[0] != '['
+		switch {
+		case err != nil && (!isError || !strings.Contains(err.Error(), c.want)):
+			t.Errorf("%v as %s: %v, want %s", c.value, c.column, err, c.want)
+		case err == nil && fmt.Sprint(datafile.Decode(schema, row)[0]) != c.want:
+			t.Errorf("%v as %s: got %v, want %s", c.value, c.column, datafile.Decode(schema, row)[0], c.want)
+		}
+	}
+}
+
+func TestSchemasEvolveByFieldID(t *testing.T) {
+	r := newRig(t)
+	s := r.open(defaultPrefix + "partition-by=id")
+	other := r.open()
+	inner := structOfCells(cell{"x", plain(connect.TypeFloat32), float32(0.5)})
+	must(t, s.send(cellRecord(0,
+		cell{"id", plain(connect.TypeInt32), int32(1)},
+		cell{"gone", plain(connect.TypeString), "a"},
+		cell{"in", inner.Schema, inner},
+	)))
+	inner = structOfCells(cell{"y", plain(connect.TypeBoolean), true}, cell{"x", plain(connect.TypeFloat64), 0.1})
+	wider := []cell{
+		{"in", inner.Schema.AsOptional(), inner},
+		{"id", plain(connect.TypeInt64), int64(1) << 40},
+		{"later", plain(connect.TypeString).AsOptional(), nil},
+	}
+	s.write(cellRecord(1, wider...))
+	other.write(cellRecord(2, wider...))
+	r.wantColumns("id long!, gone string, in {x double!, y boolean}, later string")
+	const newRow = "[1099511627776 <nil> [0.1 true] <nil>]"
+	r.wantRows("db.t", "[1 a [0.5 <nil>] <nil>]", newRow, newRow)
+	if n := len(r.load("db.t").Metadata.Schemas); n != 2 {
+		t.Errorf("%d schemas", n)
+	}
+}
+
+func TestSchemalessRecords(t *testing.T) {
+	r := newRig(t)
+	s := r.open()
+	s.worker.Tolerate = true
+	s.write(jsonRecords(t, 0,
+		`{"nothing":null}`,
+		`{"id":1,"tags":[],"note":null}`,
+		`{"id":2,"tags":[1,2.5],"items":[{"a":1},{"b":"x"}]}`,
+		`{"id":"three","junk":1}`,
+		`"text"`,
+		`{"items":[{"c":true}],"id":4}`,
+	)...)
+	r.wantColumns("id long, tags {element double}, items {element {a long, b string, c boolean}}")
+	r.wantRows(
+		"db.t", "[1 <nil> <nil>]", "[2 [1 2.5] [[1 <nil> <nil>] [<nil> x <nil>]]]", "[4 <nil> [[<nil> <nil> true]]]",
+	)
+	var rejected []int64
+	for _, record := range s.worker.Rejected {
+		rejected = append(rejected, record.Origin.Offset)
+	}
+	if !slices.Equal(rejected, []int64{0, 3, 4}) {
+		t.Errorf("rejected %v", rejected)
+	}
+}
+
+func TestFieldsWithoutColumns(t *testing.T) {
+	r := newRig(t)
+	r.create("id long!", "Name string")
+	fixed := evolveProperty + "=false"
+	extra := jsonRecords(t, 0, `{"id":1,"name":"a"}`)
+	wantError(t, r.open(fixed).send(extra...), `field "name" of type STRING has no column`)
+	wantError(t, r.open().send(jsonRecords(t, 0, `{"Name":"a"}`)...), `field "id" is null or missing`)
+	r.open(fixed, unknownFieldsProperty+"=ignore").write(extra...)
+
+	s := r.open(ignoreCaseProperty + "=true")
+	s.write(jsonRecords(t, 1, `{"ID":2,"name":"b"}`)...)
+	wantError(t, s.send(jsonRecords(t, 2, `{"id":3,"ID":4}`)...), "both match column")
+
+	r.update(iceberg.SetProperties(map[string]string{nameMappingProperty: `[{"field-id":2,"names":["Name","title"]}]`}))
+	r.open().write(jsonRecords(t, 2, `{"id":3,"title":"c"}`)...)
+	r.wantRows("db.t", "[1 <nil>]", "[2 b]", "[3 c]")
+	r.wantColumns("id long!, Name string")
+}
+
+func TestPartitioningOfANewTable(t *testing.T) {
+	r := newRig(t)
+	record := cellRecord(0,
+		cell{"at", connect.TimestampSchema(), time.UnixMilli(-1)},
+		cell{"name", plain(connect.TypeString), "a/../b"},
+	)
+	wantError(t, r.open(defaultPrefix+"partition-by=day(missing)").send(record), "partition-by")
+	r.open(defaultPrefix+"partition-by=days(at), truncate(name, 4),name", forceOptionalProperty+"=true").write(record)
+	r.wantColumns("at timestamptz, name string")
+	loaded := r.load("db.t")
+	for entry, err := range loaded.LiveFiles(t.Context(), loaded.Metadata.Head(mainBranch)) {
+		if got := fmt.Sprint(entry.File.Partition); err != nil || got != "[-1 a/.. a/../b]" {
+			t.Errorf("partition %s, %v", got, err)
+		}
+	}
+	r.wantRows("db.t", "[-1000 a/../b]")
+}
+
+func TestStaticRouting(t *testing.T) {
+	r := newRig(t)
+	s := r.open(tablesProperty+"=db.a,db.b", routeFieldProperty+"=e.kind",
+		"iceberg.table.db.a.route-regex=a|both", "iceberg.table.db.b.route-regex=b.*")
+	s.write(jsonRecords(t, 0, `{"e":{"kind":"a"}}`, `{"e":{"kind":"both"}}`, `{"e":{"kind":"ab"}}`, `null`)...)
+	r.wantRows("db.a", "[[a]]", "[[both]]")
+	r.wantRows("db.b", "[[both]]")
+	if n := s.progress().Gauges["unrouted_records"]; n != 1 {
+		t.Errorf("%v unrouted records", n)
+	}
+	wantError(t, s.send(jsonRecords(t, 4, `{"e":1}`)...), `route field "e.kind" is missing`)
+}
+
+func TestDynamicRouting(t *testing.T) {
+	r := newRig(t)
+	dynamic := []string{tablesProperty + "=", dynamicProperty + "=true", routeFieldProperty + "=to"}
+	r.open(dynamic...).write(jsonRecords(t, 0, `{"to":"x.y.A"}`, `{"to":"db.b"}`)...)
+
+	s := r.open(append(dynamic, autoCreateProperty+"=false")...)
+	s.write(jsonRecords(t, 0, `{"to":"x.y.A"}`, `{"to":"db.b"}`, `{"to":"db.b"}`)...)
+	r.wantRows("x.y.a", "[x.y.A]")
+	r.wantRows("db.b", "[db.b]", "[db.b]")
+	s.worker.Tolerate = true
+	must(t, s.send(jsonRecords(t, 3, `{"to":"db.c"}`, `{"to":""}`, `{"to":"db..c"}`)...))
+	if pending := s.pending(); len(s.worker.Rejected) != 3 || len(pending) != 0 || len(s.tables) != 2 {
+		t.Errorf("%d rejected, pending %v, %d tables", len(s.worker.Rejected), pending, len(s.tables))
+	}
+}
+
+func TestInvalidConfigurations(t *testing.T) {
+	for change, want := range map[string]string{
+		tablesProperty + "=":                                    "name a table",
+		dynamicProperty + "=true":                               "must not be set with",
+		routeFieldProperty + "=kind":                            "gets no records",
+		"iceberg.table.db.typo.partition-by=a":                  "has no effect",
+		"iceberg.table.db.t.route-regex=a)(b":                   "invalid value",
+		"iceberg.control.commit.threads=many":                   "must be a 32-bit integer",
+		writePropsPrefix + "write.format.default=orc":           "the sink writes Parquet",
+		writePropsPrefix + "write.parquet.compression-codec=xz": "unsupported",
+		createPropsPrefix + "format-version=3":                  "the sink writes version 2",
+		catalogPrefix + "type=hive":                             `catalog type "hive" is not supported`,
+		catalogPrefix + "warehouse=s3://lake":                   "uri is missing",
+	} {
+		cfg, problems := configDef().Parse(sinkProperties(change))
+		if problems == nil {
+			problems = validate(t.Context(), connect.Env{Config: cfg, Host: &connecttest.Host{}})
+		}
+		if !strings.Contains(fmt.Sprint(problems), want) {
+			t.Errorf("%s: got %v, want %q", change, problems, want)
+		}
+	}
+}
+
+func BenchmarkAppend(b *testing.B) {
+	const batch = 10_000
+	s := newRig(b).open(maintenanceProperty + "=false")
+	var records []*connect.SinkRecord
+	for i := range int64(batch) {
+		record := cellRecord(i,
+			cell{"id", plain(connect.TypeInt64), i},
+			cell{"at", connect.TimestampSchema(), time.UnixMilli(1_700_000_000_000 + 7*i)},
+			cell{"customer", plain(connect.TypeString), fmt.Sprintf("customer-%x", i*2654435761)},
+			cell{"status", plain(connect.TypeString).AsOptional(), []string{"new", "paid", "sent"}[i%3]},
+			cell{"weight", plain(connect.TypeFloat64), float64(i) / 7},
+			cell{"total", connect.DecimalSchema(2), decimalOf(fmt.Sprint(i, ".99"))},
+		)
+		if i > 0 {
+			record.ValueSchema = records[0].ValueSchema
+			record.Value.(*connect.Struct).Schema = record.ValueSchema
+		}
+		records = append(records, record)
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		for range 10 {
+			must(b, s.send(records...))
+			changed(records, func(r *connect.SinkRecord) { r.Origin.Offset += batch })
+		}
+		s.write()
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*10*batch), "ns/row")
+}

@@ -1,0 +1,235 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+const (
+	// maxSpoolMemory is how much of the spools of all tables a task keeps in memory.
+	maxSpoolMemory = 16 << 20
+	// A task commits early when its spools reach either limit. That bounds the disk space, the time for
+	// which a commit delays a rebalance, and the work that a crash loses.
+	maxSpoolBytes   = 512 << 20
+	maxSpoolStreams = 10_000
+
+	reportInterval = 250 * time.Millisecond
+)
+
+// sink implements connect.CommittingSink.
+type sink struct {
+	env      connect.Env
+	task     connect.SinkTask
+	catalog  iceberg.Catalog
+	router   router
+	interval time.Duration
+
+	tables     map[string]*table // by name
+	lastCommit time.Time         // when the last round of commits started, or the task
+	lastReport time.Time
+	unrouted   int64 // records whose route field matched no table
+}
+
+func newSink(
+	ctx context.Context, env connect.Env, task connect.SinkTask, catalog iceberg.Catalog,
+) (connect.Sink, error) {
+	if err := connect.Errors(checkConfig(env.Config)); err != nil {
+		return nil, err
+	}
+	s := &sink{
+		env:        env,
+		task:       task,
+		catalog:    catalog,
+		router:     newRouter(env.Config),
+		interval:   env.Config.Millis(intervalProperty),
+		tables:     map[string]*table{},
+		lastCommit: time.Now(),
+	}
+	for _, name := range tableNames(env.Config) {
+		t, err := s.table(ctx, name)
+		if err == nil && t.meta == nil && !t.autoCreate {
+			err = missingTable(t.settings.name)
+		}
+		if err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+		s.router.static = append(s.router.static, t)
+	}
+	s.report()
+	return s, nil
+}
+
+// table returns the state for a table, which need not exist.
+func (s *sink) table(ctx context.Context, name string) (*table, error) {
+	if t := s.tables[name]; t != nil {
+		return t, nil
+	}
+	settings, err := settingsOf(s.env.Config, name)
+	if err != nil {
+		return nil, misfit(err)
+	}
+	t, err := openTable(ctx, s.env, s.catalog, settings)
+	if err != nil {
+		return nil, err
+	}
+	t.onRetry = s.report
+	s.tables[name] = t
+	return t, nil
+}
+
+// A misfitError is the fault of one record, and follows errors.tolerance.
+type misfitError struct{ error }
+
+func (e misfitError) Unwrap() error { return e.error }
+
+func misfit(err error) error { return misfitError{err} }
+
+func isMisfit(err error) bool { return errors.As(err, new(misfitError)) }
+
+func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
+	for _, r := range records {
+		err := s.put(ctx, r)
+		if err != nil && isMisfit(err) {
+			err = s.task.Reject(ctx, r, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return s.limitMemory()
+}
+
+// put adds a record to each of its tables. One that rejects it does not keep it from the others.
+func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
+	tables, err := s.route(ctx, r)
+	if err != nil {
+		return err
+	}
+	var misfits error
+	for _, t := range tables {
+		err := t.add(ctx, r)
+		if err == nil {
+			continue
+		}
+		err = fmt.Errorf("table %s: %w", t.settings.name, err)
+		if !isMisfit(err) {
+			return err
+		}
+		misfits = errors.Join(misfits, err)
+	}
+	return misfits
+}
+
+func (s *sink) limitMemory() error {
+	memory := 0
+	for _, t := range s.tables {
+		memory += t.rows.memory
+	}
+	if memory <= maxSpoolMemory {
+		return nil
+	}
+	for _, t := range s.tables {
+		if err := t.rows.spillAll(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, error) {
+	if s.commitDue() {
+		if err := s.commit(ctx, (*table).maintain); err != nil {
+			return nil, err
+		}
+	}
+	pending := map[connect.TopicPartition]int64{}
+	for name, t := range s.tables {
+		if t.meta == nil && s.router.dynamic {
+			// Names that come from records must not accumulate, and the table may exist later.
+			delete(s.tables, name)
+			if err := t.close(); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		if err := t.tick(ctx, s.interval); err != nil {
+			return nil, fmt.Errorf("table %s: %w", name, err)
+		}
+		t.addPending(pending)
+	}
+	if time.Since(s.lastReport) >= reportInterval {
+		s.report()
+	}
+	return pending, nil
+}
+
+func (s *sink) commitDue() bool {
+	var records, bytes int64
+	streams := 0
+	for _, t := range s.tables {
+		if t.urgent && t.buffered > 0 {
+			return true
+		}
+		records += t.buffered
+		bytes += t.rows.size
+		streams += len(t.rows.streams)
+	}
+	full := bytes >= maxSpoolBytes || streams >= maxSpoolStreams
+	return records > 0 && (full || time.Since(s.lastCommit) >= s.interval)
+}
+
+// Commit leaves out maintenance, because a rebalance or a stop is waiting.
+func (s *sink) Commit(ctx context.Context) error {
+	return s.commit(ctx, func(*table, context.Context) {})
+}
+
+// commit commits each table that has records, even after another has failed, and then calls after for them.
+func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
+	s.lastCommit = time.Now()
+	defer s.report()
+	var committed []*table
+	var failures []error
+	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
+		t := s.tables[name]
+		if t.buffered == 0 {
+			continue
+		}
+		if err := t.commit(ctx); err != nil {
+			failures = append(failures, fmt.Errorf("cannot commit to table %s: %w", name, err))
+			continue
+		}
+		committed = append(committed, t)
+	}
+	if len(failures) > 0 {
+		return errors.Join(failures...)
+	}
+	for _, t := range committed {
+		after(t, ctx)
+	}
+	return nil
+}
+
+func (s *sink) Revoke(partitions []connect.TopicPartition) {
+	for _, t := range s.tables {
+		for _, tp := range partitions {
+			t.revoke(tp)
+		}
+	}
+	s.report()
+}
+
+func (s *sink) Close() error {
+	defer closeCatalog(s.catalog)
+	var errs []error
+	for _, t := range s.tables {
+		errs = append(errs, t.close())
+	}
+	return errors.Join(errs...)
+}

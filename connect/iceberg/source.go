@@ -1,0 +1,198 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+
+	"ottla.dev/ottla/connect"
+)
+
+// position is the place of a buffered record in Kafka.
+type position struct {
+	source int // an index of table.sources
+	offset int64
+	epoch  int32
+}
+
+// A source is a Kafka partition, from its assignment on, as one table sees it.
+type source struct {
+	partition connect.TopicPartition
+	key       string // in offsets.Partitions
+	topicID   [16]byte
+	index     int // in table.sources
+
+	stored   mark  // in the table, when that was last loaded
+	seen     mark  // after the last record that was accepted
+	first    int64 // the lowest buffered offset
+	buffered int64 // records
+	revoked  bool
+	skipping bool // the last record was a duplicate
+}
+
+// sourceOf returns the source of a record.
+func (t *table) sourceOf(ctx context.Context, r *connect.SinkRecord) (*source, error) {
+	src := t.lastSource
+	if src == nil || src.partition != r.Origin.TopicPartition {
+		src = t.assigned[r.Origin.TopicPartition]
+	}
+	if src == nil || src.topicID != r.Assignment.TopicID {
+		var err error
+		if src, err = t.assign(ctx, r); err != nil {
+			return nil, err
+		}
+	}
+	t.lastSource = src
+	return src, nil
+}
+
+// assign starts a source. Its mark may be out of date, which the next commit corrects.
+func (t *table) assign(ctx context.Context, r *connect.SinkRecord) (*source, error) {
+	if err := t.refresh(ctx); err != nil {
+		return nil, err
+	}
+	src := &source{
+		partition: r.Origin.TopicPartition,
+		key:       partitionKey(r.Origin.TopicPartition, r.Assignment.TopicID),
+		topicID:   r.Assignment.TopicID,
+		index:     len(t.sources),
+	}
+	src.stored = t.offsets.Partitions[src.key]
+	start := r.Assignment.Start
+	if src.stored.RolledBack {
+		if start > src.stored.Next {
+			return nil, t.rollbackError(src, src.stored)
+		}
+		// Until a commit clears the flag, a restart at a later offset would be taken for a gap.
+		t.urgent = true
+	}
+	isEmpty := t.meta == nil || len(t.meta.Metadata.Snapshots) == 0
+	if start > 0 && isEmpty && t.env.Config.String(routeFieldProperty) == "" {
+		t.warn(warnLateStart, fmt.Sprintf("the table was empty when the connector continued at offset %d of %s, so "+
+			"it lacks the earlier records; to load them, stop the connector, drop the table and reset the offsets",
+			start, src.partition))
+	}
+	t.sources = append(t.sources, src)
+	t.assigned[src.partition] = src
+	return src, nil
+}
+
+func (t *table) rollbackError(src *source, kept mark) error {
+	return fmt.Errorf("the table was rolled back, and lacks the records of %s from offset %d on; to write them again, "+
+		"stop the connector and reset its offsets, or to continue without them, remove the table property %s",
+		src.partition, kept.Next, t.offsetsProperty)
+}
+
+// add buffers a record, unless the table or the buffer has it.
+func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
+	src, err := t.sourceOf(ctx, r)
+	if err != nil {
+		return err
+	}
+	at := position{source: src.index, offset: r.Origin.Offset, epoch: max(r.LeaderEpoch, 0)}
+	if src.stored.covers(at) || src.seen.covers(at) {
+		return t.skipDuplicate(src, at)
+	}
+	src.skipping = false
+	if err := t.mode.add(ctx, r, at); err != nil {
+		return err
+	}
+	if src.buffered == 0 || at.offset < src.first {
+		src.first = at.offset
+	}
+	src.seen = mark{Next: at.offset + 1, Epoch: at.epoch}
+	src.buffered++
+	t.buffered++
+	return nil
+}
+
+func (t *table) skipDuplicate(src *source, at position) error {
+	if at.epoch < src.stored.Epoch && at.offset >= src.stored.Next {
+		return fmt.Errorf(
+			"offset %d of %s has leader epoch %d, but the table has an earlier offset of epoch %d; if the "+
+				"topic was copied to another cluster, set the connector's offsets and remove the table property %s",
+			at.offset,
+			src.partition,
+			at.epoch,
+			src.stored.Epoch,
+			t.offsetsProperty,
+		)
+	}
+	if !src.skipping {
+		t.env.Log.Info("skipping records that the table already has", "table", t.settings.name.String(),
+			"partition", src.partition.String(), "from", at.offset, "until", max(src.stored.Next, src.seen.Next))
+	}
+	src.skipping = true
+	t.duplicates++
+	return nil
+}
+
+// live reports whether a buffered record belongs in the next commit.
+func (t *table) live(at position) bool {
+	src := t.sources[at.source]
+	return !src.revoked && !src.stored.covers(at)
+}
+
+// hasNews reports whether any record of the source is live.
+func (src *source) hasNews() bool {
+	return src.buffered > 0 && !src.revoked && src.seen.compare(src.stored) > 0
+}
+
+// checkOffsets returns an error if the table has lost records that this task has passed.
+func (t *table) checkOffsets(o offsets) error {
+	for _, src := range t.assigned {
+		current := o.Partitions[src.key]
+		// If the mark was rolled back at the assignment, the task is writing the lost records again.
+		replaying := src.stored.RolledBack && current.compare(src.stored) >= 0
+		if current.RolledBack && !replaying {
+			return t.rollbackError(src, current)
+		}
+	}
+	return nil
+}
+
+// adoptOffsets makes the stored marks those of a newly loaded table.
+func (t *table) adoptOffsets(o offsets) {
+	t.offsets = o
+	for _, src := range t.sources {
+		current := o.Partitions[src.key]
+		if current != src.stored && src.buffered > 0 {
+			t.liveChanged = true
+		}
+		src.stored = current
+	}
+}
+
+func (t *table) revoke(tp connect.TopicPartition) {
+	delete(t.assigned, tp)
+	t.lastSource = nil
+	for _, src := range t.sources {
+		if src.partition == tp {
+			src.revoked = true
+			t.liveChanged = true
+		}
+	}
+}
+
+// addPending lowers the offsets in pending to the first records that the table lacks.
+func (t *table) addPending(pending map[connect.TopicPartition]int64) {
+	if t.buffered == 0 {
+		return
+	}
+	for tp, src := range t.assigned {
+		if first, found := pending[tp]; src.buffered > 0 && (!found || src.first < first) {
+			pending[tp] = src.first
+		}
+	}
+}
+
+// resetSources empties the buffer's accounts, and forgets the sources that are no longer assigned.
+func (t *table) resetSources() {
+	t.sources = t.sources[:0]
+	for _, src := range t.assigned {
+		src.index = len(t.sources)
+		src.buffered = 0
+		t.sources = append(t.sources, src)
+	}
+	t.buffered = 0
+	t.urgent = false
+}

@@ -1,0 +1,215 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+const (
+	// freshFor is how long a loaded table is used before a new partition or a misfit loads it again.
+	freshFor = time.Second
+
+	// retryTimeout is how long conflicts and an unavailable catalog are retried before the task fails.
+	retryTimeout = time.Minute
+	minBackoff   = 10 * time.Millisecond
+	maxBackoff   = 2 * time.Second
+)
+
+// A mode holds the records of a table between commits, and turns them into files.
+type mode interface {
+	// add buffers a record, which may be a tombstone. An error that is not a misfit fails the task.
+	add(ctx context.Context, r *connect.SinkRecord, at position) error
+	// prepare writes the files for the live records, as a change of t.meta. It is called again after a
+	// conflict; same then reports whether the same records are live, so that data files can be reused.
+	// A change without files is committed only if it has an Operation.
+	prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error)
+	// finish drops the buffer. committed reports whether the last prepared change is in the table.
+	finish(ctx context.Context, committed bool) error
+	close() error
+}
+
+// A table is a task's state for one destination.
+type table struct {
+	env             connect.Env
+	catalog         iceberg.Catalog
+	settings        settings
+	rules           schemaRules
+	autoCreate      bool
+	offsetsProperty string
+	mode            mode
+	maintainer      maintainer // nil if maintenance is off
+	onRetry         func()
+
+	meta     *iceberg.Table // nil until the table exists
+	loadedAt time.Time
+	offsets  offsets // of meta
+	layout   *layout // of meta
+	row      []byte  // the buffer of encode
+	// projected encodes the last projection of encodeAs.
+	projection *iceberg.Schema
+	projected  *column
+
+	rows        *rowSpool
+	sources     []*source // that are assigned or have buffered records
+	assigned    map[connect.TopicPartition]*source
+	lastSource  *source
+	buffered    int64 // records
+	liveChanged bool  // since the last prepare
+	urgent      bool  // the next commit must not wait for the interval
+
+	maintainedAt time.Time
+	duplicates   int64
+	warnings     map[string]string // by cause
+}
+
+func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s settings) (*table, error) {
+	t := &table{
+		env:             env,
+		catalog:         catalog,
+		settings:        s,
+		rules:           newSchemaRules(env.Config),
+		autoCreate:      env.Config.Bool(autoCreateProperty),
+		offsetsProperty: offsetsProperty(env.Connector, s.branch),
+		onRetry:         func() {},
+		rows:            &rowSpool{},
+		assigned:        map[connect.TopicPartition]*source{},
+		maintainedAt:    time.Now(),
+		warnings:        map[string]string{},
+	}
+	if err := t.load(ctx); err != nil {
+		return nil, fmt.Errorf("table %s: %w", s.name, err)
+	}
+	t.mode = &appender{table: t}
+	if s.upsert {
+		var err error
+		if t.mode, err = newUpserter(t); err != nil {
+			return nil, err
+		}
+	}
+	return t, nil
+}
+
+func (t *table) close() error {
+	t.rows.reset()
+	return t.mode.close()
+}
+
+func isMissing(err error) bool {
+	return errors.Is(err, iceberg.ErrNoSuchTable) || errors.Is(err, iceberg.ErrNoSuchNamespace)
+}
+
+func missingTable(name iceberg.Identifier) error {
+	return fmt.Errorf("table %s does not exist; create it, or set %s=true", name, autoCreateProperty)
+}
+
+// checkWritable returns an error unless the sink supports a table and may access its files.
+func checkWritable(loaded *iceberg.Table) error {
+	if err := loaded.Metadata.CheckWritable(); err != nil {
+		return err
+	}
+	_, _, err := loaded.IO.Resolve(loaded.NewDataLocation(""))
+	return err
+}
+
+// load reads the table from the catalog. t.meta stays nil if there has never been one.
+func (t *table) load(ctx context.Context) error {
+	return t.retry(ctx, func() error { return t.loadOnce(ctx) })
+}
+
+// refresh is load, unless that has just happened.
+func (t *table) refresh(ctx context.Context) error {
+	if time.Since(t.loadedAt) < freshFor {
+		return nil
+	}
+	return t.load(ctx)
+}
+
+func (t *table) loadOnce(ctx context.Context) error {
+	loaded, err := t.catalog.LoadTable(ctx, t.settings.name)
+	switch {
+	case isMissing(err) && t.meta == nil:
+		t.loadedAt = time.Now()
+		return nil
+	case isMissing(err):
+		return errDropped()
+	case err != nil:
+		return err
+	}
+	return t.adopt(loaded)
+}
+
+func errDropped() error {
+	return errors.New("the table was dropped or renamed; a new table gets the records from the connector's " +
+		"offsets on, so reset those to load it from the start")
+}
+
+// adopt makes a version of the table the current one. After an error, nothing has changed.
+func (t *table) adopt(next *iceberg.Table) error {
+	m := next.Metadata
+	if t.meta != nil && t.meta.Metadata.UUID != m.UUID {
+		return errDropped()
+	}
+	if err := checkWritable(next); err != nil {
+		return err
+	}
+	stored, err := readOffsets(m, t.offsetsProperty, t.settings.branch)
+	if err != nil {
+		return err
+	}
+	if err := t.checkOffsets(stored); err != nil {
+		return err
+	}
+	if t.layout == nil || !t.layout.isFor(m) {
+		layout, err := newLayout(m.Schema(), m.Spec(), m.Properties[nameMappingProperty], t.rules)
+		if err != nil {
+			return err
+		}
+		t.layout = layout
+	}
+	t.meta = next
+	t.loadedAt = time.Now()
+	t.adoptOffsets(stored)
+	return nil
+}
+
+// writeProperties returns the table's properties with the connector's replacements.
+func (t *table) writeProperties() map[string]string {
+	properties := map[string]string{}
+	maps.Copy(properties, t.meta.Metadata.Properties)
+	maps.Copy(properties, t.env.Config.WithPrefix(writePropsPrefix))
+	return properties
+}
+
+// retry repeats an operation after conflicts and transient errors of the catalog.
+func (t *table) retry(ctx context.Context, operation func() error) error {
+	defer delete(t.warnings, warnRetry)
+	var deadline time.Time
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		err := operation()
+		conflict := errors.Is(err, iceberg.ErrConflict)
+		if !conflict && !errors.Is(err, iceberg.ErrUnavailable) && !errors.Is(err, iceberg.ErrCommitUnknown) {
+			return err
+		}
+		if deadline.IsZero() {
+			deadline = time.Now().Add(retryTimeout)
+		} else if time.Now().After(deadline) {
+			return fmt.Errorf("still failing after %v: %w", retryTimeout, err)
+		}
+		if !conflict {
+			t.warn(warnRetry, "retrying after an error of the catalog: "+err.Error())
+			t.onRetry()
+		}
+		select {
+		case <-ctx.Done():
+			return errors.Join(err, ctx.Err())
+		case <-time.After(rand.N(backoff)): //nolint:gosec // jitter, so that tasks do not conflict again
+		}
+	}
+}
