@@ -99,7 +99,7 @@ type fence struct {
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... " +
 	"internal/load internal/cli/... internal/decode " +
-	"internal/client/fetch internal/client/follower internal/engine/runtime " +
+	"internal/client/fetch internal/client/follower internal/engine/runtime internal/iceberg/catalog " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +
 	"internal/tier/tiertest connect/... compat bench/..."

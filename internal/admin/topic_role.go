@@ -27,6 +27,7 @@ const (
 	SQLChangelogTopic
 	SQLRepartitionTopic
 	TierTopic
+	IcebergTopic
 )
 
 // roleFacts are the texts of a role, as parts of sentences.
@@ -112,6 +113,11 @@ func (r TopicRole) facts() roleFacts {
 			loss:   "tiered topics lose the records that are only in remote storage",
 			resize: "most tiered partitions lose the records that are only in remote storage",
 		},
+		IcebergTopic: {
+			holds:  "the namespaces and tables of the Iceberg catalog",
+			loss:   "the catalog stops, and each table must be registered again",
+			resize: "the catalog no longer starts, because it needs exactly one partition",
+		},
 	}[r]
 }
 
@@ -133,6 +139,8 @@ func RoleByName(name string, exists func(topic string) bool) TopicRole {
 		return ShareStateTopic
 	case model.TierTopic:
 		return TierTopic
+	case model.IcebergTopic:
+		return IcebergTopic
 	case "_schemas":
 		return SchemasTopic
 	case "connect-configs":

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/objstore"
 	"ottla.dev/ottla/internal/textfile"
 )
 
@@ -79,6 +80,7 @@ type Node struct {
 	Log        *slog.Logger
 	Running    *node.Node
 	Metrics    *metric.Registry
+	S3         objstore.Opener // nil in a program without the S3 client
 }
 
 // Embedded are the services that run inside a node.
@@ -119,6 +121,11 @@ func (h Host) checkEmbedding(s *config.Config) error {
 	}
 	if s.String(config.OttlaSQLListener) != "" && h.Services == nil {
 		return errors.New("ottla.sql.listener: this binary was built without SQL (-tags core); use the full build")
+	}
+	for _, key := range []config.StringKey{config.OttlaIcebergListener, config.OttlaIcebergWarehouse} {
+		if s.String(key) != "" && h.Services == nil {
+			return fmt.Errorf("%s: this binary was built without Iceberg (-tags core); use the full build", key)
+		}
 	}
 	return nil
 }

@@ -114,6 +114,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 	if h.Services != nil {
 		self.Addr = n.Addr
 		self.Running = n
+		self.S3 = h.S3
 		self.Metrics = n.Metrics()
 		services, failed = h.Services.Embed(ctx, self)
 	}

@@ -29,6 +29,7 @@ const (
 	RemoteReadsFailing    Kind = "remote_reads_failing"
 	RemoteDataLost        Kind = "remote_data_lost"
 	BackupFailing         Kind = "backup_failing"
+	CatalogUnavailable    Kind = "catalog_unavailable"
 )
 
 // Definition holds what all conditions of one kind have in common.
@@ -129,6 +130,12 @@ func Definitions() []Definition {
 			Kind:  BackupFailing,
 			Level: Warn,
 			Fix:   "run `ottla cluster backup` to see the cause; a restore loses what was written since the last point",
+		},
+		{
+			Kind:  CatalogUnavailable,
+			Level: Warn, // the node's topics are not affected
+			Fix: "remove the cause, which `ottla cluster health` shows; " +
+				"until then, Iceberg tables can be neither read nor written through this node",
 		},
 	}
 }

@@ -94,6 +94,7 @@ func TestHostAndOrigin(t *testing.T) {
 func TestPermissions(t *testing.T) {
 	for request, want := range map[string]Level{
 		"GET /health":                   Public,
+		"GET /iceberg/topics/a":         TopicOperation,
 		"POST /health":                  AlterCluster,
 		"GET /":                         DescribeCluster,
 		"GET /connectors/":              DescribeCluster,
@@ -115,8 +116,8 @@ func TestPermissions(t *testing.T) {
 		"GET /schemas/ids/1":                        {Level: AnyUser},
 		"POST /subjects/a-value":                    {Level: AnyUser},
 		"POST /compatibility/subjects/a/versions/1": {Level: AnyUser},
-		"POST /subjects/a-key/versions":             {WriteTopic, "a"},
-		"POST /subjects/a-key-value/versions":       {WriteTopic, "a-key"},
+		"POST /subjects/a-key/versions":             {Level: WriteTopic, Topic: "a"},
+		"POST /subjects/a-key-value/versions":       {Level: WriteTopic, Topic: "a-key"},
 		"POST /subjects/a%2Fb.proto/versions":       {},
 		"POST /subjects/:.ctx:a-value/versions":     {},
 		"POST /contexts/c/subjects/a-value":         {Level: AnyUser},

@@ -12,8 +12,9 @@ import (
 // Permission is what a request requires. The zero value requires ALTER on the cluster, which
 // allows every request.
 type Permission struct {
-	Level Level
-	Topic string // with WriteTopic
+	Level     Level
+	Topic     string            // with WriteTopic and TopicOperation
+	Operation kmsg.ACLOperation // with TopicOperation
 }
 
 // Level is a kind of Permission.
@@ -26,6 +27,7 @@ const (
 	WriteTopic            // WRITE on Permission.Topic
 	AnyUser               // a valid password
 	Public                // nothing
+	TopicOperation        // Permission.Operation on Permission.Topic
 )
 
 func (p Permission) String() string {
@@ -34,6 +36,8 @@ func (p Permission) String() string {
 		return "DESCRIBE on the cluster"
 	case WriteTopic:
 		return "WRITE on topic " + p.Topic + " or ALTER on the cluster"
+	case TopicOperation:
+		return p.Operation.String() + " on topic " + p.Topic + " or ALTER on the cluster"
 	default:
 		return "ALTER on the cluster"
 	}
@@ -46,7 +50,8 @@ func (o operations) allow(p Permission) bool {
 	has := func(set int32, op kmsg.ACLOperation) bool { return set&(1<<op) != 0 }
 	return p.Level == AnyUser || has(o.cluster, kmsg.ACLOperationAlter) ||
 		p.Level == DescribeCluster && has(o.cluster, kmsg.ACLOperationDescribe) ||
-		p.Level == WriteTopic && has(o.topic, kmsg.ACLOperationWrite)
+		p.Level == WriteTopic && has(o.topic, kmsg.ACLOperationWrite) ||
+		p.Level == TopicOperation && has(o.topic, p.Operation)
 }
 
 func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
@@ -67,7 +72,7 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 	}
 	allowed, err := s.cfg.Users.allow(r.Context(), user, password, need)
 	switch {
-	case errors.Is(err, errCredentials):
+	case errors.Is(err, ErrCredentials):
 		s.cfg.Log.Info("HTTP authentication failed", "client", r.RemoteAddr) // the name may be a mistyped password
 		return challenge("Authentication failed: invalid user name or password")
 	case err != nil:
@@ -95,6 +100,8 @@ func ConnectPermission(r *http.Request) Permission {
 	switch path := segments(r); {
 	case path.is("health"):
 		return Permission{Level: Public}
+	case path.is("iceberg", "topics", "*") && isTopicName(path[2]):
+		return Permission{Level: TopicOperation, Topic: path[2], Operation: kmsg.ACLOperationRead}
 	case path.is("connectors") &&
 		!slices.ContainsFunc(r.URL.Query()["expand"], func(v string) bool { return v != "status" }),
 		path.is(""), path.is("metrics"), path.is("connector-plugins"), path.is("connector-plugins", "*", "config"),

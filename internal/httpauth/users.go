@@ -28,7 +28,8 @@ const (
 	maxCredentialBytes = 4096
 )
 
-var errCredentials = errors.New("invalid user name or password")
+// ErrCredentials means that the cluster has rejected a password.
+var ErrCredentials = errors.New("invalid user name or password")
 
 // UsersConfig configures Users.
 type UsersConfig struct {
@@ -89,41 +90,10 @@ func Mechanism(name, user, password string) sasl.Mechanism {
 	return nil
 }
 
-// allow reports whether a user has a permission. It returns errCredentials for a wrong password.
+// allow reports whether a user has a permission. It returns ErrCredentials for a wrong password.
 func (u *Users) allow(ctx context.Context, user, password string, need Permission) (bool, error) {
-	// NUL separates the fields of a PLAIN message, and of the cache key.
-	if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes ||
-		strings.Contains(user+password, "\x00") {
-		return false, errCredentials
-	}
-	key := sha256.Sum256([]byte(strings.Join([]string{u.salt, user, password, need.Topic}, "\x00")))
-	if u.cached(key, need) {
-		return true, nil
-	}
-	select {
-	case u.logins <- struct{}{}:
-		defer func() { <-u.logins }()
-	case <-time.After(loginTimeout):
-		return false, errors.New("too many concurrent authentications")
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
-	if u.cached(key, need) { // by a request that was ahead of this one
-		return true, nil
-	}
-	expires := u.now().Add(u.cfg.CacheTime)
-	ops, err := u.login(ctx, user, password, need.Topic)
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if err != nil {
-		delete(u.cache, key)
-		return false, err
-	}
-	if len(u.cache) >= maxCached {
-		clear(u.cache)
-	}
-	u.cache[key] = grant{ops, expires}
-	return ops.allow(need), nil
+	denied, err := u.Denied(ctx, user, password, []Permission{need})
+	return err == nil && !denied[need], err
 }
 
 func (u *Users) cached(key [sha256.Size]byte, need Permission) bool {
@@ -134,11 +104,11 @@ func (u *Users) cached(key [sha256.Size]byte, need Permission) bool {
 }
 
 // login tries each mechanism on the first broker that responds.
-func (u *Users) login(ctx context.Context, user, password, topic string) (ops operations, err error) {
+func (u *Users) login(ctx context.Context, user, password string, topics []string) (ops rights, err error) {
 	for _, server := range u.cfg.Servers {
 		rejected := false
 		for _, name := range u.cfg.Mechanisms {
-			if ops, err = u.describe(ctx, server, Mechanism(name, user, password), topic); err == nil {
+			if ops, err = u.describe(ctx, server, Mechanism(name, user, password), topics); err == nil {
 				return ops, nil
 			}
 			if errors.Is(err, kerr.SaslAuthenticationFailed) {
@@ -149,17 +119,17 @@ func (u *Users) login(ctx context.Context, user, password, topic string) (ops op
 			}
 		}
 		if rejected {
-			return operations{}, errCredentials
+			return rights{}, ErrCredentials
 		}
 		err = fmt.Errorf("%s: %w", server, err)
 	}
-	return operations{}, err
+	return rights{}, err
 }
 
 // describe authenticates to one broker and returns the user's authorized operations.
 func (u *Users) describe(
-	ctx context.Context, server string, m sasl.Mechanism, topic string,
-) (ops operations, err error) {
+	ctx context.Context, server string, m sasl.Mechanism, topics []string,
+) (ops rights, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	cl, err := kgo.NewClient(slices.Concat(u.cfg.Options, []kgo.Opt{
@@ -173,7 +143,7 @@ func (u *Users) describe(
 		return ops, err
 	}
 	defer cl.Close()
-	return authorizedOperations(ctx, cl.SeedBrokers()[0], topic)
+	return authorizedOperations(ctx, cl.SeedBrokers()[0], topics)
 }
 
 // Allowed reports whether the user that cl is authenticated as has a permission.
@@ -181,11 +151,11 @@ func Allowed(ctx context.Context, cl kmsg.Requestor, need Permission) (bool, err
 	if need.Level == Public || need.Level == AnyUser {
 		return true, nil
 	}
-	ops, err := authorizedOperations(ctx, cl, need.Topic)
-	return err == nil && ops.allow(need), err
+	ops, err := authorizedOperations(ctx, cl, topicsOf([]Permission{need}))
+	return err == nil && ops.on(need.Topic).allow(need), err
 }
 
-func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topic string) (ops operations, err error) {
+func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topics []string) (ops rights, err error) {
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeClusterAuthorizedOperations = true
 	cluster, err := describe.RequestWith(ctx, broker)
@@ -193,16 +163,24 @@ func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topic stri
 		return ops, err
 	}
 	ops.cluster = cluster.ClusterAuthorizedOperations
-	if cluster.ErrorCode != 0 || topic == "" {
+	if cluster.ErrorCode != 0 || len(topics) == 0 {
 		return ops, kerr.ErrorForCode(cluster.ErrorCode)
 	}
 	metadata := kmsg.NewPtrMetadataRequest()
-	metadata.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	for _, topic := range topics {
+		metadata.Topics = append(metadata.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	}
 	metadata.AllowAutoTopicCreation = false
 	metadata.IncludeTopicAuthorizedOperations = true
-	topics, err := metadata.RequestWith(ctx, broker)
-	if err == nil && len(topics.Topics) == 1 { // also set for a topic that does not exist yet
-		ops.topic = topics.Topics[0].AuthorizedOperations
+	described, err := metadata.RequestWith(ctx, broker)
+	if err != nil {
+		return ops, err
 	}
-	return ops, err
+	ops.topics = map[string]int32{}
+	for _, topic := range described.Topics {
+		if topic.Topic != nil { // the operations are also set for a topic that does not exist yet
+			ops.topics[*topic.Topic] = topic.AuthorizedOperations
+		}
+	}
+	return ops, nil
 }

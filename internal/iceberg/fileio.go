@@ -40,6 +40,9 @@ type PropertySource func(ctx context.Context, location string) (map[string]strin
 type FileIO struct {
 	storage Storage
 	source  PropertySource
+	// A confined FileIO accesses only the files below dir, through the stores of parent.
+	dir    string
+	parent *FileIO
 
 	mu      sync.Mutex
 	buckets map[string]openBucket
@@ -63,6 +66,11 @@ func NewFileIOFrom(s Storage, source PropertySource) *FileIO {
 	return &FileIO{storage: s, source: source, buckets: map[string]openBucket{}}
 }
 
+// Confined returns a FileIO that rejects all locations outside a directory.
+func (f *FileIO) Confined(dir string) *FileIO {
+	return &FileIO{storage: f.storage, source: f.source, dir: dir, parent: f}
+}
+
 // Resolve returns the store that holds a location, and the key in it.
 func (f *FileIO) Resolve(location string) (store objstore.Store, key string, err error) {
 	return f.resolve(context.Background(), location)
@@ -84,6 +92,9 @@ func (f *FileIO) resolve(ctx context.Context, location string) (store objstore.S
 }
 
 func (f *FileIO) parse(location string) (address, error) {
+	if f.parent != nil && !isInside(location, f.dir) {
+		return address{}, invalid("cannot access %.200q: it is outside the table's location %s", location, f.dir)
+	}
 	at, err := parseLocation(location)
 	if err == nil && at.bucket == "" && f.storage.AllowLocal != nil {
 		err = f.storage.AllowLocal(at.path)
@@ -92,6 +103,9 @@ func (f *FileIO) parse(location string) (address, error) {
 }
 
 func (f *FileIO) bucket(ctx context.Context, location, name string) (objstore.Store, error) {
+	if f.parent != nil {
+		return f.parent.bucket(ctx, location, name)
+	}
 	if f.storage.S3 == nil {
 		return nil, invalid("cannot open %s: this program was built without the S3 client", location)
 	}

@@ -82,6 +82,9 @@ const (
 // TierTopic names the internal topic that lists the remote segments of tiered partitions.
 const TierTopic = "__ottla_tier"
 
+// IcebergTopic holds the namespaces and tables of the Iceberg catalog.
+const IcebergTopic = "__ottla_iceberg"
+
 // RegistryIDsPrefix, followed by the name of a schema registry's topic, names the topic in which that
 // registry records the highest schema IDs that it has assigned. MirrorMaker does not copy a topic that
 // starts with two underscores; a copy would make the other cluster's registry report a loss.

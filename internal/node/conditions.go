@@ -60,7 +60,17 @@ func (n *Node) conditions() (found []condition.Condition) {
 		found = append(found, n.tier.Conditions()...)
 		found = append(found, n.reader.Conditions()...)
 	}
-	return append(found, n.broker.Conditions()...)
+	found = append(found, n.broker.Conditions()...)
+	if ofServices := n.serviceConditions.Load(); ofServices != nil {
+		found = append(found, (*ofServices)()...)
+	}
+	return found
+}
+
+// AddConditions makes a broker also report the problems of a service inside it. It may be called once. The
+// function must do no I/O.
+func (n *Node) AddConditions(ofService func() []condition.Condition) {
+	n.serviceConditions.Store(&ofService)
 }
 
 func (n *Node) dirConditions(dir *storage.LogDir) []condition.Condition {

@@ -28,6 +28,7 @@ import (
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/clock"
+	"ottla.dev/ottla/internal/condition"
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/controller"
 	"ottla.dev/ottla/internal/image"
@@ -99,6 +100,8 @@ type Node struct {
 	shortages shortages
 	ballast   *ballast
 	started   atomic.Bool // Open has succeeded
+	// serviceConditions returns the problems of the services inside the node; see AddConditions.
+	serviceConditions atomic.Pointer[func() []condition.Condition]
 
 	logDirs        []*storage.LogDir // entries of log.dirs that could be opened, in order
 	meta           *storage.LogDir   // metadata.log.dir; may be one of logDirs

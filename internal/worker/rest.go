@@ -112,6 +112,7 @@ func (w *Worker) Handler() http.Handler {
 		"/connector-plugins":                         {"GET": w.listPlugins},
 		"/connector-plugins/{class}/config":          {"GET": w.getPluginConfig},
 		"/connector-plugins/{class}/config/validate": {"PUT": w.validateConfig},
+		"/iceberg/topics/{topic}":                    {"GET": w.getTables},
 		"/admin/loggers":                             {"GET": w.listLoggers},
 		"/admin/loggers/{logger}":                    {"GET": w.getLogger, "PUT": w.putLogger},
 	} {

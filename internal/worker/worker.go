@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/worker/group"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -43,6 +44,8 @@ type Config struct {
 	ClientOptions []kgo.Opt
 	Access        Access
 	Metrics       prometheus.Registerer // optional
+	// Iceberg is the catalog of the Iceberg sinks that name none. It may be nil.
+	Iceberg *catalog.Catalog
 	// Waiting, unless it is nil, receives each error after which a Worker retries to join its group.
 	Waiting func(error)
 

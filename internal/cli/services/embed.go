@@ -18,7 +18,8 @@ import (
 // embedded are the servers inside a node.
 type embedded struct {
 	servers []*server
-	console *nodeConsole // nil until the servers have started
+	iceberg *catalogServer // of a node without a worker
+	console *nodeConsole   // nil until the servers have started
 }
 
 // Embed starts the services that a node's properties enable. They are ordinary clients of the node.
@@ -49,6 +50,7 @@ func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
 				embedded:  true,
 				metrics:   n.Metrics,
 				registry:  nodeRegistry(n.Settings),
+				s3:        n.S3,
 				node:      &n,
 			})
 		}
@@ -58,6 +60,15 @@ func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
 		running.servers = append(running.servers, started)
 	}
 	var err error
+	running.iceberg, err = embedCatalog(n, launch{
+		protected: files,
+		log:       n.Log.With("service", "iceberg"),
+		s3:        n.S3,
+		node:      &n,
+	})
+	if err != nil {
+		return nil, errors.Join(err, running.Close(ctx))
+	}
 	if running.console, err = embedConsole(n, running.servers); err != nil {
 		return nil, errors.Join(err, running.Close(ctx))
 	}
@@ -69,6 +80,7 @@ func (e embedded) PrintAddresses(w io.Writer) {
 	for _, s := range e.servers {
 		s.printAddresses(w)
 	}
+	e.iceberg.printAddress(w)
 }
 
 func (e embedded) PrintWarnings(w io.Writer) {
@@ -76,11 +88,13 @@ func (e embedded) PrintWarnings(w io.Writer) {
 	for _, s := range e.servers {
 		s.printWarnings(w)
 	}
+	e.iceberg.printWarnings(w)
 }
 
 // Close closes the registry last, because the others may use it.
 func (e embedded) Close(ctx context.Context) (err error) {
 	e.console.close()
+	err = e.iceberg.close(ctx)
 	for _, s := range slices.Backward(e.servers) {
 		err = errors.Join(err, s.close(ctx))
 	}
@@ -103,6 +117,11 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 	}
 	if key := config.OttlaConnectAllowedPaths; k.name == "connect" && s.IsSet(string(key)) {
 		props[string(key)] = strings.Join(s.List(key), ",")
+	}
+	for _, key := range icebergKeys() {
+		if k.name == "connect" && s.IsSet(string(key)) {
+			props[string(key)] = s.String(key)
+		}
 	}
 	for _, key := range []config.StringKey{config.OttlaSQLStateDir, config.OttlaSQLListener} {
 		if k.name == "sql" && s.IsSet(string(key)) {

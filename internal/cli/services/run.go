@@ -77,6 +77,12 @@ func (s services) run(
 		Version:    cli.Version(),
 		Access:     worker.Access{Unrestricted: true},
 	}
+	tables, err := startCatalog(resolved, cfg.Access, launch{log: log, s3: h.S3})
+	if err != nil {
+		return err
+	}
+	defer tables.close(context.WithoutCancel(ctx)) //nolint:errcheck // the connector's outcome is the command's
+	cfg.Iceberg = tables.catalog
 	cfg.ResetOffsets = reset
 	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
 	var last worker.Status

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/httpauth"
 	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/objstore"
 )
 
 const (
@@ -35,7 +36,8 @@ type server struct {
 	kind     kind
 	http     *httpauth.Server // nil for a SQL runner without a listener
 	backend  backend
-	postgres *sqlListener // nil unless a SQL runner accepts PostgreSQL clients
+	iceberg  *catalogServer // nil unless it is a worker
+	postgres *sqlListener   // nil unless a SQL runner accepts PostgreSQL clients
 }
 
 // launch holds what a server gets from the command or node that starts it.
@@ -45,6 +47,7 @@ type launch struct {
 	embedded  bool             // open the backend in the background; see supervisor
 	metrics   *metric.Registry // of the node
 	registry  cli.Endpoint     // the default of a SQL runner
+	s3        objstore.Opener  // nil in a program without the S3 client
 	node      *cli.Node        // nil outside a node
 }
 
@@ -105,7 +108,8 @@ func (s *server) wait(ctx context.Context) (failed error) {
 }
 
 func (s *server) close(ctx context.Context) error {
-	return errors.Join(s.closeListeners(ctx), s.backend.Close(ctx))
+	// The catalog closes last, because sinks commit when they stop.
+	return errors.Join(s.closeListeners(ctx), s.backend.Close(ctx), s.iceberg.close(ctx))
 }
 
 func (s *server) closeListeners(ctx context.Context) error {
@@ -128,11 +132,13 @@ func (s *server) printAddresses(w io.Writer) {
 	}
 	fmt.Fprintf(w, "  %-12s%s\n", s.kind.name, text)
 	s.postgres.printAddress(w)
+	s.iceberg.printAddress(w)
 }
 
 // printWarnings repeats the warnings in the log, because the log level may hide them there.
 func (s *server) printWarnings(w io.Writer) {
 	s.postgres.printWarning(w)
+	s.iceberg.printWarnings(w)
 	if s.http == nil {
 		return
 	}
@@ -164,6 +170,7 @@ func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []str
 		s, err = start(ctx, props, launch{
 			protected: protected{secret: slices.Concat(logDirs, f.Files(), []string{file})},
 			log:       log,
+			s3:        h.S3,
 		})
 	}
 	if err != nil && ctx.Err() != nil {

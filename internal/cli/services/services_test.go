@@ -33,12 +33,12 @@ func TestMain(m *testing.M) {
 
 func TestTranscripts(t *testing.T) { testscript.Run(t, params("testdata")) }
 
-// params gives each script a free address in $BROKER, $CONTROLLER, $SASL, $CONNECT and $REGISTRY.
+// params gives each script a free address in $BROKER, $CONTROLLER, $SASL, $CONNECT, $REGISTRY and $ICEBERG.
 func params(dir string) testscript.Params {
 	return testscript.Params{
 		Dir: dir,
 		Setup: func(env *testscript.Env) error {
-			for _, name := range []string{"BROKER", "CONTROLLER", "SASL", "CONNECT", "REGISTRY"} {
+			for _, name := range []string{"BROKER", "CONTROLLER", "SASL", "CONNECT", "REGISTRY", "ICEBERG"} {
 				addr, err := free.Free()
 				if err != nil {
 					return err

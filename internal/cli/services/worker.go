@@ -3,6 +3,7 @@ package services
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -32,7 +33,10 @@ requests need the password of a user of the cluster, and managing connectors nee
 cluster.
 
 With ottla.connect.java.url, the worker hands each connector that needs a plugin which is not built
-in to that Kafka Connect cluster, and shows the connectors of both runtimes together.`
+in to that Kafka Connect cluster, and shows the connectors of both runtimes together.
+
+With ottla.iceberg.listener and ottla.iceberg.warehouse, the worker also serves the cluster's
+Iceberg catalog.`
 
 func workerKind() kind {
 	own := []string{"allowed.env", "allowed.paths"}
@@ -75,7 +79,11 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 	if _, set := props["admin.listeners"]; set {
 		l.log.Warn("admin.listeners has no effect; /admin is served by the same listeners as the rest")
 	}
-	return workerKind().start(
+	tables, err := startCatalog(props, access, l)
+	if err != nil {
+		return nil, err
+	}
+	started, err := workerKind().start(
 		ctx,
 		props,
 		l,
@@ -89,9 +97,15 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 				Access:     access,
 				Metrics:    metrics,
 				Waiting:    waiting,
+				Iceberg:    tables.catalog,
 			})
 		},
 	)
+	if err != nil {
+		return nil, errors.Join(err, tables.close(ctx))
+	}
+	started.iceberg = tables
+	return started, nil
 }
 
 // keystores returns the files with private keys that props name.

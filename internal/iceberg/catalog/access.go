@@ -1,0 +1,101 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+const (
+	// resourcePrefix starts the topic names under which ACLs refer to namespaces and tables.
+	resourcePrefix   = "iceberg."
+	maxResourceBytes = 249
+	topicCharacters  = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+)
+
+// A caller is who makes a request. The zero value may do everything.
+type caller struct {
+	users          *httpauth.Users
+	name, password string
+}
+
+func (c caller) unrestricted() bool { return c.users == nil }
+
+// denied returns the permissions among needs that the cluster's ACLs do not give the caller.
+func (c caller) denied(ctx context.Context, needs []httpauth.Permission) (map[httpauth.Permission]bool, error) {
+	if c.unrestricted() {
+		return nil, nil
+	}
+	denied, err := c.users.Denied(ctx, c.name, c.password, needs)
+	if errors.Is(err, httpauth.ErrCredentials) {
+		return nil, fail(errUnauthenticated, "Authentication failed: invalid user name or password")
+	}
+	if err != nil {
+		return nil, unavailable(fmt.Errorf("cannot check the password with the cluster: %w", err))
+	}
+	return denied, nil
+}
+
+func (c caller) require(ctx context.Context, needs ...httpauth.Permission) error {
+	denied, err := c.denied(ctx, needs)
+	for _, need := range needs {
+		if denied[need] {
+			return fail(errForbidden, "User %s is not authorized: the request requires %s", c.name, need)
+		}
+	}
+	return err
+}
+
+func onTopic(operation kmsg.ACLOperation, name string) httpauth.Permission {
+	name = strings.Map(func(r rune) rune {
+		if strings.ContainsRune(topicCharacters, r) {
+			return r
+		}
+		return '_'
+	}, name)
+	return httpauth.Permission{
+		Level:     httpauth.TopicOperation,
+		Topic:     name[:min(len(name), maxResourceBytes)],
+		Operation: operation,
+	}
+}
+
+// onNamespace ends the name with a dot, so that one prefixed ACL covers a namespace and its tables.
+func onNamespace(operation kmsg.ACLOperation, namespace []string) httpauth.Permission {
+	return onTopic(operation, resourcePrefix+strings.Join(namespace, ".")+".")
+}
+
+func onTable(operation kmsg.ACLOperation, id iceberg.Identifier) httpauth.Permission {
+	return onTopic(operation, resourcePrefix+id.String())
+}
+
+func toAdminister() httpauth.Permission { return httpauth.Permission{Level: httpauth.AlterCluster} }
+
+// toRead returns what it takes to read a table. One that holds topics is as readable as they are.
+func toRead(id iceberg.Identifier, entry tableEntry) (needs []httpauth.Permission) {
+	if len(entry.Topics) == 0 {
+		return []httpauth.Permission{onTable(kmsg.ACLOperationRead, id)}
+	}
+	for _, name := range entry.Topics {
+		needs = append(needs, onTopic(kmsg.ACLOperationRead, name))
+	}
+	return needs
+}
+
+// topicsOf adds the topics that sinks have written to a table to those that are known. Removing a sink's property
+// does not remove its rows, so no topic is ever dropped.
+func topicsOf(m *iceberg.Metadata, known []string) []string {
+	topics := slices.Clone(known)
+	for _, source := range sourcesOf(m) {
+		topics = append(topics, source.Topic)
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}

@@ -1,0 +1,224 @@
+// Package catalog is an Iceberg catalog with the REST protocol. It reaches the cluster only as a Kafka client.
+//
+// A compacted topic has the namespaces and, for each table, the location of its current metadata file. All files
+// are in the warehouse. A commit writes a new metadata file, and then replaces the location if that is still the
+// one that it started from.
+//
+// There is no leader. As in the schema registry, all instances write with one transactional ID: an instance
+// initializes the ID, which fences the previous writer, reads to the end of the topic, decides, and commits
+// (store.go). Each request first reads to the end of the topic, so no instance responds from an outdated state.
+//
+// The topic and the warehouse vouch for each other (session.go). An instance serves nothing while the topic lacks
+// a change that the warehouse knows of, or while its warehouse is not the one that the other instances use.
+// See docs/formats/catalog.md.
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/objstore"
+)
+
+const (
+	defaultTimeout = 30 * time.Second
+	// checkInterval is how often an instance compares the topic with the warehouse.
+	checkInterval = 10 * time.Second
+	// reopenInterval is how often it tries again after a failure.
+	reopenInterval = 2 * time.Second
+	// closeTimeout limits the last write to the warehouse.
+	closeTimeout = 3 * time.Second
+)
+
+// Config configures an instance of the catalog.
+type Config struct {
+	// Warehouse is where tables are created. Without a URL, the instance uses the catalog that another has created.
+	Warehouse objstore.Location
+	Storage   iceberg.Storage
+	// ClientOptions are those of the instance's Kafka clients, including the seed brokers.
+	ClientOptions []kgo.Opt
+	// Users authenticates and authorizes REST requests. nil allows all of them.
+	Users *httpauth.Users
+	// URI is where clients reach the instance. It is empty if there is no listener.
+	URI     string
+	Timeout time.Duration // of a request; 0 means 30 seconds
+	Log     *slog.Logger  // nil discards the log
+}
+
+// A Catalog is an instance of the catalog. Its methods are safe for concurrent use.
+type Catalog struct {
+	cfg     Config
+	running context.Context // ends when the catalog closes
+	stop    context.CancelFunc
+	watcher sync.WaitGroup
+	opening chan struct{} // a lock that is held while a session opens
+
+	mu      sync.Mutex
+	current *session // nil until the catalog is used, and after a loss
+	problem error    // the result of the last check
+}
+
+// Start returns at once. With a warehouse, the instance connects in the background and creates the catalog if there
+// is none. Otherwise it connects when it is first used.
+func Start(cfg Config) (*Catalog, error) {
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	if cfg.Warehouse.URL != "" {
+		if _, err := newWarehouse(cfg.Warehouse, cfg.Storage); err != nil {
+			return nil, err
+		}
+	}
+	c := &Catalog{cfg: cfg, opening: make(chan struct{}, 1)}
+	c.running, c.stop = context.WithCancel(context.Background())
+	c.watcher.Go(c.watch)
+	return c, nil
+}
+
+// limit returns a context that ends after the timeout of a request, or when the catalog closes.
+func (c *Catalog) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+	return c.limitTo(ctx, c.cfg.Timeout)
+}
+
+func (c *Catalog) limitTo(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	release := context.AfterFunc(c.running, cancel)
+	return ctx, func() {
+		release()
+		cancel()
+	}
+}
+
+func (c *Catalog) opened() *session {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.current
+}
+
+// session returns a session whose state has every change that any instance has acknowledged.
+func (c *Catalog) session(ctx context.Context) (*session, error) {
+	if s := c.opened(); s != nil {
+		err := s.store.catchUp(ctx)
+		if !isLoss(err) {
+			return s, unavailable(err)
+		}
+		if err := c.abandon(ctx, s, err); err != nil {
+			return nil, unavailable(err)
+		}
+	}
+	s, err := c.open(ctx)
+	return s, unavailable(err)
+}
+
+func (c *Catalog) open(ctx context.Context) (*session, error) {
+	select {
+	case c.opening <- struct{}{}:
+		defer func() { <-c.opening }()
+	case <-ctx.Done():
+		return nil, cmp.Or(c.Problem(), errors.New("waiting for the cluster"))
+	}
+	if err := c.running.Err(); err != nil {
+		return nil, errors.New("it is stopping")
+	}
+	if s := c.opened(); s != nil {
+		return s, s.store.catchUp(ctx)
+	}
+	s, err := openSession(ctx, c.cfg)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current = s
+	if err == nil {
+		c.problem = nil
+	}
+	return s, err
+}
+
+// abandon closes a session whose state no longer matches the topic. The warehouse learns of the loss first, or else
+// the next session would accept what is left of the topic.
+func (c *Catalog) abandon(ctx context.Context, s *session, cause error) error {
+	if err := s.leave(ctx, cause); err != nil {
+		return errors.Join(cause, err)
+	}
+	c.mu.Lock()
+	first := c.current == s
+	if first {
+		c.current = nil
+	}
+	c.mu.Unlock()
+	if first {
+		s.store.close()
+	}
+	return nil
+}
+
+// Check compares the topic with the warehouse, and returns why the catalog cannot be used, or nil.
+func (c *Catalog) Check(ctx context.Context) error {
+	limited, cancel := c.limit(ctx)
+	defer cancel()
+	s, err := c.session(limited)
+	if err == nil {
+		err = s.verify(limited)
+		if isLoss(err) && c.abandon(limited, s, err) == nil {
+			_, err = c.open(limited)
+		}
+	}
+	err = unavailable(err)
+	if ctx.Err() != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil && (c.problem == nil || c.problem.Error() != err.Error()) {
+		c.cfg.Log.Error("the Iceberg catalog is unavailable", "error", err)
+	}
+	c.problem = err
+	return err
+}
+
+// Problem returns the result of the last Check, which also runs in the background. It does no I/O.
+func (c *Catalog) Problem() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.problem
+}
+
+func (c *Catalog) watch() {
+	for {
+		interval := checkInterval
+		inUse := c.cfg.Warehouse.URL != "" || c.opened() != nil || c.Problem() != nil
+		if inUse && c.Check(c.running) != nil {
+			interval = reopenInterval
+		}
+		select {
+		case <-c.running.Done():
+			return
+		case <-time.After(interval):
+		}
+	}
+}
+
+// Close stops the instance. Requests that are still running fail.
+func (c *Catalog) Close(ctx context.Context) error {
+	c.stop()
+	c.watcher.Wait()
+	c.opening <- struct{}{} // a session that is opening fails, because its context has ended
+	defer func() { <-c.opening }()
+	c.mu.Lock()
+	s := c.current
+	c.current = nil
+	c.mu.Unlock()
+	if s == nil {
+		return nil
+	}
+	defer s.store.close()
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	return s.leave(ctx, s.store.follower.Err())
+}

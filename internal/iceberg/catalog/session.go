@@ -1,0 +1,230 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/objstore"
+)
+
+// A session is a topic and a warehouse that were found to belong together.
+type session struct {
+	store     *store
+	warehouse *warehouse
+	log       *slog.Logger
+}
+
+// A lossError means that a session must not be used any longer.
+type lossError struct{ error }
+
+func lossf(format string, args ...any) error { return lossError{fmt.Errorf(format, args...)} }
+
+func isLoss(err error) bool {
+	return errors.As(err, new(lossError)) || errors.As(err, new(*follower.LostError))
+}
+
+// errMismatch marks a loss that the settings or the warehouse cause, rather than the topic.
+var errMismatch = errors.New("the warehouse is not that of the catalog")
+
+func openSession(ctx context.Context, cfg Config) (_ *session, err error) {
+	s := &session{log: cfg.Log}
+	defer func() {
+		if isLoss(err) && !errors.Is(err, errMismatch) {
+			err = s.explainLoss(err)
+		}
+		if err != nil && s.store != nil {
+			s.store.close()
+		}
+	}()
+	var known checkpoint
+	if cfg.Warehouse.URL != "" {
+		s.warehouse, err = newWarehouse(cfg.Warehouse, cfg.Storage)
+		if err != nil {
+			return nil, err
+		}
+		// The checkpoint is read before the topic. In this order, a concurrent change cannot look like a loss.
+		known, err = s.warehouse.checkpoint(ctx)
+		if err != nil {
+			return nil, err
+		}
+	}
+	exists, err := prepareTopic(ctx, cfg, s.warehouse != nil && known.ID == "")
+	switch {
+	case err != nil:
+		return nil, err
+	case !exists && s.warehouse == nil:
+		return nil, ErrNoCatalog
+	case !exists:
+		return nil, lossf("topic %s was deleted, or the warehouse belongs to another cluster", topic)
+	}
+	s.store, err = openStore(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.store.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.join(ctx, cfg, known); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// join creates the catalog, or adopts and checks the existing one.
+func (s *session) join(ctx context.Context, cfg Config, known checkpoint) (err error) {
+	switch h := s.store.header(); {
+	case h.ID == "" && s.warehouse == nil:
+		return ErrNoCatalog
+	case h.ID == "" && known.ID == "":
+		err = s.create(ctx)
+	case s.warehouse == nil:
+		location := objstore.Location{URL: h.Warehouse, Endpoint: h.Endpoint, Region: h.Region}
+		s.warehouse, err = newWarehouse(location, cfg.Storage)
+	}
+	if err != nil {
+		return err
+	}
+	if err := s.verify(ctx); err != nil || cfg.Warehouse.URL == "" {
+		return err
+	}
+	return s.advertise(ctx, cfg)
+}
+
+// create writes the first header, unless another instance is faster. The claim precedes it, so that every instance
+// that reads the header can check whether it sees the same files.
+func (s *session) create(ctx context.Context) error {
+	id := iceberg.NewUUID()
+	if err := s.warehouse.claim(ctx, id); err != nil {
+		return err
+	}
+	seal := make([]byte, sealBytes)
+	_, _ = rand.Read(seal) // never fails
+	err := s.store.update(ctx, func(_ *state, next *header) ([]edit, error) {
+		if next.ID == "" {
+			next.ID = id
+			next.Warehouse = s.warehouse.root
+			next.Seal = seal
+		}
+		return nil, nil
+	})
+	if s.store.header().ID != id && !errors.Is(err, iceberg.ErrCommitUnknown) {
+		_ = s.warehouse.files.Delete(ctx, s.warehouse.claimLocation(id)) // a claim that remains does no harm
+	}
+	if err != nil { // to the caller, whose own request has not started, no outcome is unknown
+		return fmt.Errorf("cannot create the catalog: %s", err.Error())
+	}
+	return nil
+}
+
+// advertise records the instance's settings for the workers that have none.
+func (s *session) advertise(ctx context.Context, cfg Config) error {
+	h := s.store.header()
+	if h.Endpoint == cfg.Warehouse.Endpoint && h.Region == cfg.Warehouse.Region && cmp.Or(cfg.URI, h.URI) == h.URI {
+		return nil
+	}
+	err := s.store.update(ctx, func(_ *state, next *header) ([]edit, error) {
+		next.Endpoint = cfg.Warehouse.Endpoint
+		next.Region = cfg.Warehouse.Region
+		next.URI = cmp.Or(cfg.URI, next.URI)
+		return nil, nil
+	})
+	if err != nil { // as in create
+		return fmt.Errorf("cannot record the catalog's address: %s", err.Error())
+	}
+	return nil
+}
+
+// verify returns a lossError unless the topic and the warehouse agree, and brings the checkpoint up to date.
+func (s *session) verify(ctx context.Context) error {
+	known, err := s.warehouse.checkpoint(ctx)
+	if err != nil {
+		return err
+	}
+	// Compaction also advances the log start offset, but only past records that later ones have replaced. Those
+	// must be applied first.
+	var start int64
+	err = retry(ctx, func() (err error) {
+		start, err = s.store.follower.LogStart(ctx, 0)
+		return cmp.Or(s.store.follower.Err(), err)
+	})
+	if err != nil {
+		return err
+	}
+	if err := s.store.catchUp(ctx); err != nil {
+		return err
+	}
+	h := s.store.header()
+	if h.ID == "" {
+		return lossf("topic %s has been emptied, or the warehouse belongs to another cluster", topic)
+	}
+	if err := s.checkShared(ctx, h); err != nil {
+		return err
+	}
+	switch oldest := s.store.oldestOffset(start); {
+	case known.Lost != "":
+		return lossf("%s", known.Lost)
+	case known.ID != "" && known.ID != h.ID:
+		return lossf("topic %s was replaced, or the warehouse belongs to another cluster", topic)
+	case known.Sequence > h.Sequence:
+		return lossf("topic %s ends at change %d, but there were %d", topic, h.Sequence, known.Sequence)
+	case oldest < start:
+		return lossf("offsets %d to %d of topic %s were deleted", oldest, start-1, topic)
+	case known.Sequence < h.Sequence:
+		return s.warehouse.setCheckpoint(ctx, checkpoint{ID: h.ID, Sequence: h.Sequence})
+	}
+	return nil
+}
+
+// checkShared returns an error unless this instance sees the files that the catalog's creator has written.
+func (s *session) checkShared(ctx context.Context, h header) error {
+	if h.Warehouse != s.warehouse.root {
+		return mismatch("ottla.iceberg.warehouse is %s, but the cluster's catalog is in %s; "+
+			"set that on all nodes and workers", s.warehouse.root, h.Warehouse)
+	}
+	claim := s.warehouse.claimLocation(h.ID)
+	_, err := s.warehouse.files.ReadFile(ctx, claim)
+	if errors.Is(err, objstore.ErrNotFound) {
+		return mismatch("this machine does not see the catalog's files: %s is missing. All nodes and workers must "+
+			"share the warehouse; mount the same file system on each, or use s3://", claim)
+	}
+	return err
+}
+
+func mismatch(format string, args ...any) error {
+	return failure{class: errMismatch, error: lossf(format, args...)}
+}
+
+func (s *session) explainLoss(cause error) error {
+	file := "_catalog/checkpoint.json in the warehouse"
+	if s.warehouse != nil {
+		file = s.warehouse.checkpointLocation()
+	}
+	return fmt.Errorf("it has lost records: %w. The tables' files are intact. To start again with an empty catalog, "+
+		"delete the topic and then %s, and register each table's newest metadata file", cause, file)
+}
+
+// leave makes sure that the warehouse knows of every change that the session has seen. If cause shows that the
+// topic has lost some, it stops all instances, because new changes could otherwise take their sequence numbers.
+func (s *session) leave(ctx context.Context, cause error) error {
+	h := s.store.header()
+	known, err := s.warehouse.checkpoint(ctx)
+	if err != nil || known.ID != h.ID || known.Lost != "" { // without the checkpoint, an operator is starting again
+		return err
+	}
+	next := checkpoint{ID: h.ID, Sequence: max(h.Sequence, known.Sequence)}
+	// Records can also be deleted before they are read because compaction has replaced them.
+	if lost := new(*follower.LostError); errors.As(cause, lost) && !errors.As(cause, new(*fetch.DeletedError)) {
+		next.Lost = (*lost).Error()
+	}
+	if next.Sequence == known.Sequence && next.Lost == "" {
+		return nil
+	}
+	return s.warehouse.setCheckpoint(ctx, next)
+}

@@ -1,0 +1,34 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/catalog"
+)
+
+// IcebergCatalog gives the Iceberg sink the cluster's own catalog. It is not part of connect.Host, because its types
+// are internal.
+func (h host) IcebergCatalog(ctx context.Context) (iceberg.Catalog, error) {
+	if h.rt.cfg.Iceberg == nil {
+		return nil, catalog.ErrNoCatalog
+	}
+	return h.rt.cfg.Iceberg.Local(ctx)
+}
+
+// getTables describes the cluster's Iceberg catalog, and its tables that hold a topic.
+func (w *Worker) getTables(r request) (int, any, error) {
+	if w.cfg.Iceberg == nil {
+		return 0, nil, reject(http.StatusNotFound, "%v", catalog.ErrNoCatalog)
+	}
+	report, err := w.cfg.Iceberg.Report(r.Context(), r.PathValue("topic"))
+	if errors.Is(err, catalog.ErrNoCatalog) {
+		return 0, nil, reject(http.StatusNotFound, "%v", err)
+	}
+	if err != nil {
+		return 0, nil, reject(http.StatusServiceUnavailable, "Iceberg: %v", err)
+	}
+	return http.StatusOK, report, nil
+}
