@@ -33,6 +33,8 @@ type provider struct {
 	only  *regexp.Regexp // variables that an env provider may read; nil for all
 	paths []string       // directories that a file or directory provider may read; nil for all
 	files map[string]map[string]string
+
+	escapeJAAS bool // values are escaped for a quoted JAAS option
 }
 
 // Resolve replaces config provider references with their values (KIP-297):
@@ -110,6 +112,13 @@ func newProvider(name string, props map[string]string, from Sources) (*provider,
 		}
 		p.paths = append(p.paths, path.Clean(dir))
 	}
+	switch escape := strings.TrimSpace(props[prefix+"param.ottla.escape"]); escape {
+	case "":
+	case "jaas":
+		p.escapeJAAS = true
+	default:
+		return nil, &ValueError{Key: prefix + "param.ottla.escape", Value: escape, Want: "must be jaas"}
+	}
 	return p, nil
 }
 
@@ -136,12 +145,24 @@ func resolve(text string, providers map[string]*provider) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("${%s:%s}: %w", name, ref, err)
 		}
+		if p.escapeJAAS {
+			got = jaasOption(got)
+		}
 		out.WriteString(text[:start])
 		out.WriteString(got)
 		text = text[start+length+1:]
 	}
 	out.WriteString(text)
 	return out.String(), nil
+}
+
+// jaasOption returns a password as it must be written between the quotes of a JAAS option. It drops
+// one line end, which editors and echo add to a file.
+func jaasOption(password string) string {
+	if line, ok := strings.CutSuffix(password, "\n"); ok {
+		password = strings.TrimSuffix(line, "\r")
+	}
+	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, `'`, `\'`, "\n", `\n`, "\r", `\r`).Replace(password)
 }
 
 func (p *provider) get(ref string) (string, error) {

@@ -127,3 +127,32 @@ func TestUnresolvedReferencesDoNotBecomeValues(t *testing.T) {
 		t.Errorf("rack %q", got)
 	}
 }
+
+func TestEscapedPasswordsSurviveJAAS(t *testing.T) {
+	props := map[string]string{
+		"config.providers":                        "env",
+		"config.providers.env.param.ottla.escape": "jaas",
+		"login": `Module required a="${env:PASSWORD}" b='${env:PASSWORD}';`,
+	}
+	for stored, want := range map[string]string{
+		`a"b'c\d\n;e=f, ${env:X} /* é`: `a"b'c\d\n;e=f, ${env:X} /* é`,
+		`" user_other="x`:              `" user_other="x`,
+		`ends with \`:                  `ends with \`,
+		" spaces \n":                   " spaces ",
+		"windows\r\n":                  "windows",
+		"two\nlines\n\n":               "two\nlines\n",
+	} {
+		resolved, err := Resolve(props, Sources{Env: func(string) (string, bool) { return stored, true }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		login, err := ParseJAAS(resolved["login"])
+		if err != nil || !maps.Equal(login.Options, map[string]string{"a": want, "b": want}) {
+			t.Errorf("%q: got %v, %v", stored, login, err)
+		}
+	}
+	props["config.providers.env.param.ottla.escape"] = "json"
+	if _, err := Resolve(props, testSources); err == nil || !strings.Contains(err.Error(), "must be jaas") {
+		t.Errorf("an unknown escape: got %v", err)
+	}
+}

@@ -20,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -193,7 +194,7 @@ func (s *Store) read(own *config.Config) (in inputs, err error) {
 		)
 	case own.String(config.SSLKeystoreLocation) != "":
 		in.keyName = own.String(config.SSLKeystoreLocation)
-		if in.key, err = vfs.ReadFile(s.fs, in.keyName, maxFile); err != nil {
+		if in.key, err = s.readKeystore(in.keyName); err != nil {
 			return in, fmt.Errorf("ssl.keystore.location%s: %w", s.of(), err)
 		}
 	}
@@ -208,6 +209,23 @@ func (s *Store) read(own *config.Config) (in inputs, err error) {
 		}
 	}
 	return in, nil
+}
+
+// readKeystore reads a keystore file, or a directory with the files of a Kubernetes TLS Secret. If
+// those are replaced between the two reads, the key does not match, and the next Refresh corrects that.
+func (s *Store) readKeystore(location string) ([]byte, error) {
+	if info, err := s.fs.Stat(location); err != nil || !info.IsDir() {
+		return vfs.ReadFile(s.fs, location, maxFile)
+	}
+	key, err := vfs.ReadFile(s.fs, filepath.Join(location, "tls.key"), maxFile)
+	if err != nil {
+		return nil, fmt.Errorf("a keystore directory must have tls.key and tls.crt: %w", err)
+	}
+	chain, err := vfs.ReadFile(s.fs, filepath.Join(location, "tls.crt"), maxFile)
+	if err != nil {
+		return nil, fmt.Errorf("a keystore directory must have tls.key and tls.crt: %w", err)
+	}
+	return slices.Concat(key, []byte("\n"), chain), nil
 }
 
 // of returns the listener's name, if any, as a suffix for a property name in an error.

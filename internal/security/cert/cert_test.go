@@ -1,10 +1,12 @@
 package cert_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"encoding/pem"
 	"errors"
 	"maps"
 	"net"
@@ -489,5 +491,41 @@ func TestACAIsReadAsItWasWritten(t *testing.T) {
 	leaf := issue(t, ca, pkix.Name{CommonName: "n"}, "kafka1")
 	if _, err := cert.ParseCA(leaf, leaf); err == nil {
 		t.Error("a node's certificate was taken for a CA")
+	}
+}
+
+func TestAKeystoreDirectoryIsReloaded(t *testing.T) {
+	ca := newCA(t)
+	fs := disk(t, map[string][]byte{"/ca.pem": ca.CertificatePEM()})
+	if err := fs.Mkdir("/secret", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	issueFiles := func(hosts ...string) (key, chain []byte) {
+		block, rest := pem.Decode(issue(t, ca, pkix.Name{CommonName: "node"}, hosts...))
+		return pem.EncodeToMemory(block), rest
+	}
+	props := settings(t, map[string]string{"ssl.keystore.location": "/secret"})
+	key, chain := issueFiles("old")
+	write(t, fs, "/secret/tls.key", bytes.TrimSpace(key))
+	if _, err := cert.Open(fs, props, "SSL"); err == nil || !strings.Contains(err.Error(), "/secret/tls.crt") {
+		t.Fatalf("without a certificate: got %v", err)
+	}
+	write(t, fs, "/secret/tls.crt", chain)
+	store, err := cert.Open(fs, props, "SSL")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	key, chain = issueFiles("old", "new")
+	write(t, fs, "/secret/tls.crt", chain)
+	if _, err := store.Refresh(props); err == nil {
+		t.Fatal("a new certificate was accepted with the old key")
+	}
+	write(t, fs, "/secret/tls.key", key)
+	if _, err := store.Refresh(props); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := handshake(store, store, "new"); err != nil {
+		t.Errorf("the renewed certificate is not used: %v", err)
 	}
 }
