@@ -157,6 +157,10 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 		l, _ = listenerWith(s, "SSL")
 	}
 	useListener(n, l, &cfg, false)
+	if s.Protocol(s.InterBroker()) == "PLAINTEXT" {
+		// The addresses of a listener for clients, such as published ports, may be unreachable from the node.
+		cfg.Options = []kgo.Opt{kgo.SeedBrokers(interBrokerAddress(n))}
+	}
 	return cfg, nil, nil
 }
 
@@ -192,11 +196,13 @@ func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate boo
 
 // assume returns the options of a client that has the rights of a principal at an address.
 func assume(n cli.Node, who model.Principal, host netip.Addr) []kgo.Opt {
+	return []kgo.Opt{kgo.SeedBrokers(interBrokerAddress(n)), kgo.Dialer(n.Running.DialAs(who, host))}
+}
+
+func interBrokerAddress(n cli.Node) string {
 	s := n.Settings
 	i := slices.IndexFunc(s.BrokerListeners(), func(l config.Listener) bool { return l.Name == s.InterBroker() })
-	return []kgo.Opt{
-		kgo.SeedBrokers(clientAddress(n, s.BrokerListeners()[i])), kgo.Dialer(n.Running.DialAs(who, host)),
-	}
+	return clientAddress(n, s.BrokerListeners()[i])
 }
 
 // requireLogin lets users log in as they would on the node's listeners.
