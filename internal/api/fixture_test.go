@@ -72,7 +72,8 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := wire.NewServer(wire.Config{Listener: listener, Handler: w.s})
+	opened := NewAuthenticator(AuthenticatorConfig{Backend: w.s, Log: log}).Opened
+	server := wire.NewServer(wire.Config{Listener: listener, Handler: w.s, Opened: opened})
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(context.Background()) }()
 	if w.client, err = wire.Dial(t.Context(), network.Dialer("client"), "node:9092", wire.ClientConfig{}); err != nil {

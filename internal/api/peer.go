@@ -17,12 +17,13 @@ type peer struct {
 	text      string       // cached principal.String()
 	token     bool         // the latest authentication used a delegation token
 	acls      *aclCache    // cached authorization results; never nil
+	gaps      *gaps        // batches that the client has to send again; never nil
 	host      string       // replaces the connection's address; set only by call.assume
 	sasl      *saslSession // nil unless the listener uses SASL
 }
 
 func newPeer(who model.Principal, token bool) peer {
-	return peer{principal: who, text: who.String(), token: token, acls: new(aclCache)}
+	return peer{principal: who, text: who.String(), token: token, acls: new(aclCache), gaps: new(gaps)}
 }
 
 // sender is the identity of the client whose request another node forwarded in an Envelope.

@@ -31,6 +31,7 @@ func (c call) produce() {
 	p := c.s.produces.Get().(*produce)
 	p.r = c.Request
 	p.usage = c.usage
+	p.gaps = gapsOf(c.Conn())
 	if !p.parse(c.Body, c.Version) {
 		p.release()
 		c.Close(fmt.Errorf("malformed Produce request (version %d)", c.Version))
@@ -57,6 +58,7 @@ type produce struct {
 	abandoned func() // p.expire, allocated once
 	flush     func() // p.s.flushJournals, allocated once
 
+	gaps  *gaps      // of the connection
 	usage *timeUsage // nil if no request quota is set
 	until time.Time  // end of the client's throttling for this request's bytes; zero if not throttled
 }
@@ -71,6 +73,7 @@ type producePart struct {
 	*broker.Write
 	index   int32
 	records []byte
+	named   *produceTopic // the topic as the request names it
 	topic   *broker.Topic
 	local   *broker.Partition
 	sent    bool // the write was submitted to the partition, so expire may abandon it
@@ -144,7 +147,9 @@ func minPartition(flex bool) int {
 // part returns the next unused part, allocating one if necessary.
 func (p *produce) part() *producePart {
 	if p.used == len(p.parts) {
-		p.parts = append(p.parts, &producePart{Write: broker.NewWrite(func(*broker.Write) { p.done() })})
+		part := new(producePart)
+		part.Write = broker.NewWrite(func(*broker.Write) { p.finished(part) })
+		p.parts = append(p.parts, part)
 	}
 	p.used++
 	return p.parts[p.used-1]
@@ -162,6 +167,7 @@ func (p *produce) start() {
 	p.applyQuota()
 	p.left.Store(int32(p.used) + 1)
 	rejected := p.transaction()
+	hasGaps := p.gaps.exist(now)
 	at := 0
 	for i := range p.topics {
 		t := &p.topics[i]
@@ -175,6 +181,8 @@ func (p *produce) start() {
 			at++
 			part.Acks = p.acks
 			part.More = true
+			part.named = t
+			part.AfterGap = hasGaps && p.gaps.before(part)
 			p.startPart(img, topic, cmp.Or(rejected, err), part, now)
 		}
 	}
@@ -231,7 +239,7 @@ func (p *produce) startPart(img *image.Image, topic *broker.Topic, err error, pa
 		part.Base = model.NoOffset
 		part.Start = model.NoOffset
 		part.AppendTime = -1
-		p.done()
+		p.finished(part)
 		return
 	}
 	part.sent = true
@@ -338,6 +346,14 @@ func (p *produce) expire() {
 	}
 }
 
+// finished is called with the result of each part, before the partition's next batch gets its own.
+func (p *produce) finished(part *producePart) {
+	if part.Err != nil {
+		part.Err = p.gaps.rejected(part, p.code(part.Err), p.s.cfg.Broker.Clock().Latest().UnixMilli())
+	}
+	p.done()
+}
+
 // done records the completion of one part, and responds after the last.
 func (p *produce) done() {
 	if p.left.Add(-1) > 0 {
@@ -357,6 +373,7 @@ func (p *produce) release() {
 	for _, part := range p.parts[:p.used] {
 		part.records = nil
 		part.Batch = nil
+		part.named = nil
 		part.topic = nil
 		part.local = nil
 		part.TxnID = ""
@@ -370,6 +387,7 @@ func (p *produce) release() {
 	p.r = nil
 	p.txnID = ""
 	p.usage = nil
+	p.gaps = nil
 	p.until = time.Time{}
 	p.s.produces.Put(p)
 }

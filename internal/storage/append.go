@@ -68,6 +68,10 @@ type Append struct {
 	Verify, Bumps bool
 	Guard         producer.Guard
 
+	// AfterGap means that an earlier batch of the producer was rejected and may be missing. The batch is
+	// then not accepted as the first of a producer that the log does not know.
+	AfterGap bool
+
 	// More means that the caller is appending to several logs, and calls LogDir.FlushJournal when all
 	// appends are done. They then share one sync of the journal.
 	More bool
@@ -311,6 +315,9 @@ func (l *Log) checkProducer(a *Append) error {
 			if err := l.producers.CheckGuard(b, &a.Guard, a.Bumps, l.disk.now().UnixMilli()); err != nil {
 				return err
 			}
+		}
+		if a.AfterGap && !l.producers.Knows(b.Producer().ID) {
+			return fmt.Errorf("%w: an earlier batch of producer %d is missing", producer.ErrSequence, b.Producer().ID)
 		}
 		return l.producers.Check(b)
 	}

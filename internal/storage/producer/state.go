@@ -208,6 +208,9 @@ func (ps *State) Duplicate(b batch.Batch) (Original, bool) {
 	return Original{}, false
 }
 
+// Knows reports whether the state has a producer.
+func (ps *State) Knows(id int64) bool { return ps.byID[id] != nil }
+
 // Check validates the epoch, sequence number and transactional flag of a produced data batch that
 // is not a duplicate. It does not modify the state.
 func (ps *State) Check(b batch.Batch) error {
