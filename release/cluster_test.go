@@ -25,6 +25,7 @@ type engine struct {
 	bridge    *netns
 	binary    string
 	hosts     []string          // DNS names of the containers; a name's index determines its IP address
+	aliases   map[string]int    // further DNS names → index in hosts
 	published map[string]string // address on the host → address of a container
 }
 
@@ -44,7 +45,9 @@ func newEngine(t *testing.T, hosts []string) *engine {
 	need(t, "ip")
 	e := &engine{bridge: newNetns(t), hosts: hosts, published: map[string]string{}}
 	e.bridge.ip(t, "link add br0 type bridge", "addr add 10.77.0.1/24 dev br0", "link set br0 up")
-	e.binary = filepath.Join(unpack(t, releaseFile(t, "*.tar.gz")), "ottla")
+	if e.binary = os.Getenv("OTTLA_RELEASE_BINARY"); e.binary == "" {
+		e.binary = filepath.Join(unpack(t, releaseFile(t, "*.tar.gz")), "ottla")
+	}
 	contains(
 		t, "the Dockerfile", readFile(t, "../Dockerfile"), "\nCOPY --from=build /ottla /ottla\n",
 		"\nENV OTTLA_CONTAINER=true\n",
@@ -70,6 +73,9 @@ func (e *engine) create(t *testing.T, index int) *container {
 	c.net.ip(t, "addr add "+c.ip+"/24 dev eth0", "link set eth0 up")
 	hosts := []byte("127.0.0.1 localhost\n")
 	for i, name := range e.hosts {
+		hosts = fmt.Appendf(hosts, "%s %s\n", containerIP(i), name)
+	}
+	for name, i := range e.aliases {
 		hosts = fmt.Appendf(hosts, "%s %s\n", containerIP(i), name)
 	}
 	check(t, files{"etc/hosts": hosts}.write(c.root))

@@ -3,224 +3,12 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path"
-	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
-	"time"
-
-	"go.yaml.in/yaml/v3"
 )
-
-const (
-	chartDir  = "../deploy/helm/ottla"
-	namespace = "streams"
-)
-
-// The types below hold the fields of Kubernetes objects that the test uses.
-type (
-	labels     map[string]string
-	objectMeta struct {
-		Name                string
-		Labels, Annotations labels
-	}
-	probe struct {
-		HTTPGet struct{ Path, Port string }
-	}
-	podContainer struct {
-		Args []string
-		Env  []struct {
-			Name, Value string
-			ValueFrom   struct{ FieldRef struct{ FieldPath string } }
-		}
-		Ports []struct {
-			Name          string
-			ContainerPort int
-		}
-		VolumeMounts                                []struct{ Name, MountPath string }
-		StartupProbe, LivenessProbe, ReadinessProbe probe
-	}
-	podTemplate struct {
-		Metadata objectMeta
-		Spec     struct {
-			TerminationGracePeriodSeconds int
-			SecurityContext               struct{ RunAsUser, RunAsGroup, FSGroup uint32 }
-			Containers                    []podContainer
-			Volumes                       []struct {
-				Name      string
-				ConfigMap struct{ Name string }
-			}
-		}
-	}
-	statefulSet struct {
-		ServiceName, PodManagementPolicy string
-		Replicas                         int
-		UpdateStrategy                   struct{ Type string }
-		Selector                         struct{ MatchLabels labels }
-		Template                         podTemplate
-		VolumeClaimTemplates             []struct{ Metadata objectMeta }
-	}
-	service struct {
-		ClusterIP                string
-		PublishNotReadyAddresses bool
-		Selector                 labels
-		Ports                    []struct {
-			Port       int
-			TargetPort string
-		}
-	}
-	disruptionBudget struct {
-		MaxUnavailable int
-		Selector       struct{ MatchLabels labels }
-	}
-)
-
-// A chart holds the Kubernetes objects that `helm template` renders from Ottla's Helm chart.
-type chart struct {
-	name       string // name of the StatefulSet
-	set        statefulSet
-	budget     disruptionBudget
-	services   map[string]service
-	configMaps map[string]map[string]string
-}
-
-func helm(t *testing.T, values string, args ...string) (string, error) {
-	t.Helper()
-	dir := t.TempDir()
-	check(t, files{"values.yaml": []byte(values)}.write(dir))
-	return run(".", []string{"KUBECONFIG=" + filepath.Join(dir, "none")}, tool(t, "helm", "kubernetes-helm=4"),
-		append(args, chartDir, "--namespace", namespace, "--values", filepath.Join(dir, "values.yaml"))...)
-}
-
-// render lints and renders the chart.
-func render(t *testing.T, values string) *chart {
-	t.Helper()
-	if out, err := helm(t, values, "lint", "--strict"); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	out, err := helm(t, values, "template", "prod")
-	check(t, err)
-	c := &chart{services: map[string]service{}, configMaps: map[string]map[string]string{}}
-	for dec := yaml.NewDecoder(strings.NewReader(out)); ; {
-		var document any
-		err := dec.Decode(&document)
-		if errors.Is(err, io.EOF) {
-			return c
-		}
-		check(t, err)
-		var object struct {
-			Kind     string
-			Metadata objectMeta
-			Data     map[string]string
-			Spec     json.RawMessage
-		}
-		text, err := json.Marshal(document)
-		check(t, errors.Join(err, json.Unmarshal(text, &object)))
-		name := object.Metadata.Name
-		switch object.Kind {
-		case "StatefulSet":
-			c.name = name
-			check(t, json.Unmarshal(object.Spec, &c.set))
-		case "PodDisruptionBudget":
-			check(t, json.Unmarshal(object.Spec, &c.budget))
-		case "Service":
-			var s service
-			check(t, json.Unmarshal(object.Spec, &s))
-			c.services[name] = s
-		case "ConfigMap":
-			c.configMaps[name] = object.Data
-		default:
-			t.Fatalf("unexpected kind %q", object.Kind)
-		}
-	}
-}
-
-func (c *chart) container() podContainer { return c.set.Template.Spec.Containers[0] }
-
-func (c *chart) port(name string) int {
-	for _, p := range c.container().Ports {
-		if p.Name == name {
-			return p.ContainerPort
-		}
-	}
-	return 0
-}
-
-// hosts returns the DNS names that Kubernetes gives the first n pods.
-func (c *chart) hosts(n int) (names []string) {
-	for i := range n {
-		names = append(names, fmt.Sprintf("%s-%d.%s.%s.svc.cluster.local", c.name, i, c.set.ServiceName, namespace))
-	}
-	return names
-}
-
-// apply configures a simulated pod as the kubelet would, with its user, environment, arguments and
-// volumes.
-func (c *chart) apply(t *testing.T, pod *container) {
-	t.Helper()
-	spec := c.set.Template.Spec
-	security := c.set.Template.Spec.SecurityContext
-	pod.user.Uid = security.RunAsUser
-	pod.user.Gid = security.RunAsGroup
-	pod.user.Groups = []uint32{security.FSGroup}
-	pod.grace = time.Duration(spec.TerminationGracePeriodSeconds) * time.Second
-	pod.env = nil
-	pod.args = slices.Clone(c.container().Args)
-	for _, v := range c.container().Env {
-		if v.ValueFrom.FieldRef.FieldPath == "metadata.name" {
-			v.Value = fmt.Sprint(c.name, "-", pod.id)
-		}
-		pod.env = append(pod.env, v.Name+"="+v.Value)
-		for i := range pod.args {
-			pod.args[i] = strings.ReplaceAll(pod.args[i], "$("+v.Name+")", v.Value)
-		}
-	}
-	for _, mount := range c.container().VolumeMounts {
-		dir := filepath.Join(pod.root, mount.MountPath)
-		if mount.Name == c.set.VolumeClaimTemplates[0].Metadata.Name {
-			check(t, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700)) // a new ext4 volume contains this directory
-			check(t, errors.Join(os.Chown(dir, 0, int(security.FSGroup)), os.Chmod(dir, 0o775|os.ModeSetgid)))
-		}
-		for _, volume := range spec.Volumes {
-			for name, text := range c.configMaps[volume.ConfigMap.Name] {
-				if volume.Name == mount.Name {
-					check(t, files{path.Join(mount.MountPath, name): []byte(text)}.write(pod.root))
-				}
-			}
-		}
-	}
-}
-
-// startPod creates a pod and waits for its startup probe.
-func (c *chart) startPod(t *testing.T, e *engine, ordinal int) *container {
-	t.Helper()
-	pod := e.create(t, ordinal)
-	pod.id = int32(ordinal)
-	c.apply(t, pod)
-	pod.run(t)
-	pod.process.await(t, "the startup probe", func() error { return c.probe(e, pod, c.container().StartupProbe) })
-	return pod
-}
-
-func (c *chart) probe(e *engine, pod *container, p probe) error {
-	return httpGet(e.bridge, fmt.Sprintf("http://%s:%d%s", pod.ip, c.port(p.HTTPGet.Port), p.HTTPGet.Path))
-}
-
-func (c *chart) awaitReady(t *testing.T, e *engine, pods ...*container) {
-	t.Helper()
-	for _, pod := range pods {
-		pod.process.await(t, "the readiness probe", func() error {
-			return c.probe(e, pod, c.container().ReadinessProbe)
-		})
-	}
-}
 
 // This test checks the Helm chart settings that only real Kubernetes acts on. The tests that
 // simulate Kubernetes assume these settings.
@@ -234,16 +22,7 @@ func TestChartObjects(t *testing.T) {
 	if s := c.services[c.set.ServiceName]; s.ClusterIP != "None" || !s.PublishNotReadyAddresses {
 		t.Errorf("pods have no DNS names before they are ready: %+v", s)
 	}
-	selectors := []labels{c.set.Selector.MatchLabels, c.budget.Selector.MatchLabels}
-	for name, s := range c.services {
-		selectors = append(selectors, s.Selector)
-		for _, p := range s.Ports {
-			if c.port(p.TargetPort) != p.Port {
-				t.Errorf("service %s: the container has no port %+v", name, p)
-			}
-		}
-	}
-	for _, selector := range selectors {
+	for _, selector := range []labels{c.set.Selector.MatchLabels, c.budget.Selector.MatchLabels} {
 		if len(selector) == 0 || !reflect.DeepEqual(selector, c.set.Template.Metadata.Labels) {
 			t.Errorf("the selector %v does not match the pods' labels %v", selector, c.set.Template.Metadata.Labels)
 		}
@@ -253,22 +32,6 @@ func TestChartObjects(t *testing.T) {
 	}
 	if !reflect.DeepEqual(c.set.Template, render(t, "replicas: 4").set.Template) {
 		t.Error("adding a broker restarts the pods")
-	}
-	for values, want := range map[string]string{
-		"replicas: 2": "controllers (3) exceeds replicas (2)",
-		"config: {log.flush.interval.messages: 9223372036854775807}": "put the number in quotes",
-		"config: {log: {retention: {hours: 72}}}":                    "escape the dots",
-		"image: {tag: ''}":                  "tag",
-		"image: {repository: /ottla}":       "repository",
-		"storage: {size: 10GB}":             "size",
-		"resources: {limit: {memory: 4Gi}}": "limit",
-		"replica: 5":                        "replica",
-		"config: {node.id: 7}":              "config.node.id cannot be set",
-		"config: {log.dirs: /other}":        "config.log.dirs cannot be set",
-	} {
-		if _, err := helm(t, values, "template", "prod"); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want an error with %q", values, err, want)
-		}
 	}
 }
 

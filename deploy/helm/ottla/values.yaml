@@ -12,6 +12,9 @@ replicas: 3
 # survive no failure. Do not change it after installation.
 controllers: 3
 
+# When an upgrade lowers replicas, a job first moves the partitions off the brokers that will be removed.
+drainOnScaleDown: true
+
 # Properties for every node, for example {log.retention.hours: 72}. They override the chart's
 # defaults: a replication factor of min(3, replicas), and min.insync.replicas of 2 from three replicas on.
 # Put numbers of more than 15 digits in quotes.
@@ -26,6 +29,128 @@ storage:
 resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 2Gi}
+
+# TLS on all Kafka listeners, and for Connect, the registry and SQL. Renewed certificates need no restart.
+tls:
+  enabled: false
+  # A Secret with tls.key, tls.crt and ca.crt. Empty means NAME-tls, where NAME is that of the StatefulSet.
+  secret: ""
+  # Another Secret to take ca.crt from, such as a bundle of the old and the new CA.
+  caSecret: ""
+  # If set, cert-manager fills the Secret, for example {name: internal-ca, kind: ClusterIssuer}.
+  issuerRef: {}
+  # Further names for that certificate, such as that of the external bootstrap Service.
+  extraDNSNames: []
+
+# SCRAM for clients, passwords between nodes, and ACLs. It requires tls.enabled.
+auth:
+  enabled: false
+  # A Secret with a key for each user below, and for those of connect, registry and sql. The value is the password.
+  secret: ""
+  # The nodes log in as the first of these users, and accept all of them. Add a second one to rotate the password.
+  nodeUsers: [node]
+  # A super user, for kubectl exec and the apply job.
+  admin: admin
+  # Further users. They have no rights until ACLs grant some.
+  users: []
+
+# A listener for clients outside Kubernetes, with a Service for each broker and one for bootstrapping.
+external:
+  enabled: false
+  # LoadBalancer, NodePort, or ClusterIP for a proxy of your own.
+  type: LoadBalancer
+  # The host that each broker advertises, with {id} for its ID, for example kafka-{id}.example.com.
+  # With NodePort, empty means the IP address of the pod's Kubernetes node.
+  host: ""
+  # Instead of host: the host or host:port of each broker, in the order of their IDs.
+  addresses: []
+  # The port of the Services.
+  port: 9094
+  # With NodePort: the node port of the bootstrap Service. Broker N has nodePort + 1 + N.
+  nodePort: 31090
+  # A Secret with tls.key and tls.crt for this listener only, for example from a public CA.
+  tlsSecret: ""
+  # Without auth.enabled, anyone who reaches a Service has full access. Set this to accept that.
+  allowUnauthenticated: false
+  # Annotations of all these Services, of the bootstrap Service, and of each broker's. The last can use {id}.
+  annotations: {}
+  bootstrapAnnotations: {}
+  brokerAnnotations: {}
+  # Local preserves the clients' addresses, for ACLs and quotas.
+  externalTrafficPolicy: Cluster
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+
+# Sets broker.rack to the zone of the pod's Kubernetes node, and spreads the pods over the zones.
+# It requires Kubernetes 1.35 or newer.
+rack:
+  enabled: false
+
+# Each of the following runs in every pod and gets a Service, which takes type, annotations and
+# loadBalancerSourceRanges. config has further properties, and user is its user with auth.enabled.
+console:
+  enabled: false
+  service: {}
+connect:
+  enabled: false
+  user: connect
+  config: {}
+  service: {}
+registry:
+  enabled: false
+  user: registry
+  config: {}
+  service: {}
+sql:
+  enabled: false
+  user: sql
+  config: {}
+  service: {}
+
+# The object store for tiered topics and backups.
+tieredStorage:
+  # s3://bucket/prefix, or file:///path on a volume that all pods share. Empty means none.
+  url: ""
+  endpoint: ""
+  region: ""
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Leave it empty to use the service account's role.
+  credentialsSecret: ""
+
+serviceAccount:
+  create: false
+  # Empty means the StatefulSet's name if create is set, and otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+
+# Objects for the Prometheus operator.
+monitoring:
+  serviceMonitor: false
+  # A PrometheusRule with Ottla's alert rules. It requires serviceMonitor.
+  alerts: false
+  # Names of alerts to leave out.
+  disabledAlerts: []
+  # Labels of both objects, which your Prometheus selects them by, for example {release: prometheus}.
+  labels: {}
+  # Empty means the interval of Prometheus.
+  interval: ""
+
+# A job that runs ottla apply after each installation and upgrade, if resources or configMap is set.
+apply:
+  # The content of a file for ottla apply, for example {topics: [{name: orders, partitions: 6}]}.
+  resources: {}
+  # A ConfigMap of yours with such files.
+  configMap: ""
+  # Secrets to mount. The files refer to a key as {file: /secrets/NAME/KEY}.
+  secrets: []
+  # Scopes in which to delete what the files lack, for example ["topics:orders.*"].
+  prune: []
+
+# Settings of the pods of all jobs.
+jobs:
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 512Mi}
+  podAnnotations: {}
 
 clusterDomain: cluster.local
 terminationGracePeriodSeconds: 60
@@ -52,3 +177,6 @@ nodeSelector: {}
 tolerations: []
 # Empty prefers a different Kubernetes node for each pod.
 affinity: {}
+# Empty spreads the pods over the zones with rack.enabled, and otherwise sets none.
+topologySpreadConstraints: []
+priorityClassName: ""

@@ -1,3 +1,8 @@
+{{/*
+Values of optional features are read as (.Values.feature).key. helm upgrade --reuse-values hides the
+defaults of a newer chart, so the whole section may be missing.
+*/}}
+
 {{/* The name of the StatefulSet. Kubernetes appends 11 characters to it in a label of at most 63. */}}
 {{- define "ottla.name" -}}
 {{- ternary .Release.Name (printf "%s-ottla" .Release.Name) (contains "ottla" .Release.Name) | trunc 52 | trimSuffix "-" -}}
@@ -19,51 +24,70 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ include "ottla.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* The properties that all nodes share. */}}
-{{- define "ottla.properties" -}}
-{{- $replicas := int .Values.replicas }}
-{{- $controllers := int .Values.controllers }}
-{{- if gt $controllers $replicas }}
-  {{- fail (printf "controllers (%d) exceeds replicas (%d): every controller is one of the pods, so lower controllers or raise replicas" $controllers $replicas) }}
+{{/* The DNS name of a Service. The argument is (list ROOT SUFFIX). */}}
+{{- define "ottla.serviceHost" -}}
+{{- $root := index . 0 -}}
+{{ include "ottla.name" $root }}{{ index . 1 }}.{{ $root.Release.Namespace }}.svc.{{ $root.Values.clusterDomain }}
 {{- end }}
-{{- $voters := list }}
-{{- range until $controllers }}
-  {{- $voters = append $voters (printf "%d@%s-%d.%s:9093" . (include "ottla.name" $) . (include "ottla.domain" $)) }}
+
+{{/* All names that resolve to a Service, separated by commas. The argument is (list ROOT SUFFIX). */}}
+{{- define "ottla.serviceHosts" -}}
+{{- $root := index . 0 }}
+{{- $name := print (include "ottla.name" $root) (index . 1) }}
+{{- $qualified := print $name "." $root.Release.Namespace -}}
+{{ $name }},{{ $qualified }},{{ $qualified }}.svc,{{ include "ottla.serviceHost" . }}
 {{- end }}
-{{- $factor := min 3 $replicas }}
-{{- $minISR := max 1 (sub $factor 1) }}
-{{- $fixed := dict
-  "controller.quorum.voters" (join "," $voters)
-  "controller.listener.names" "CONTROLLER"
-  "log.dirs" "/data"
-  "ottla.http.listener" "0.0.0.0:8080" }}
-{{- $properties := dict
-  "config.providers" "env,directory"
-  "config.providers.env.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
-  "config.providers.directory.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
-  "inter.broker.listener.name" "BROKER"
-  "listener.security.protocol.map" "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT"
-  "default.replication.factor" $factor
-  "min.insync.replicas" $minISR
-  "offsets.topic.replication.factor" $factor
-  "share.coordinator.state.topic.replication.factor" $factor
-  "share.coordinator.state.topic.min.isr" $minISR
-  "transaction.state.log.replication.factor" $factor
-  "transaction.state.log.min.isr" $minISR }}
-{{- range $key, $value := .Values.config }}
-  {{- if or (hasKey $fixed $key) (has $key (list "node.id" "process.roles" "listeners" "advertised.listeners")) }}
-    {{- fail (printf "config.%s cannot be set: the chart derives it from the pods, ports and volumes" $key) }}
+
+{{/* The addresses of one port of the controller pods, which always exist. The argument is (list ROOT PORT). */}}
+{{- define "ottla.bootstrapServers" -}}
+{{- $root := index . 0 }}
+{{- $port := index . 1 }}
+{{- $servers := list }}
+{{- range until (int $root.Values.controllers) }}
+  {{- $servers = append $servers (printf "%s-%d.%s:%d" (include "ottla.name" $root) . (include "ottla.domain" $root) $port) }}
+{{- end }}
+{{- join "," $servers }}
+{{- end }}
+
+{{- define "ottla.image" -}}
+image: {{ printf "%s:%s" .Values.image.repository (toJson .Values.image.tag | trimAll "\"") | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- end }}
+
+{{/* The enabled features that have a Service of their own, as a YAML map from the name to the port. */}}
+{{- define "ottla.endpoints" -}}
+{{- range $name, $port := dict "console" 8080 "registry" 8081 "connect" 8083 "sql" 5433 }}
+{{- if (index $.Values $name).enabled }}
+{{ $name }}: {{ $port }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Those of the endpoints that are clients of the brokers, with a properties file and a user. */}}
+{{- define "ottla.embedded" -}}
+{{- omit (include "ottla.endpoints" . | fromYaml) "console" | toYaml }}
+{{- end }}
+
+{{/* The scheme of the REST interfaces. */}}
+{{- define "ottla.scheme" -}}
+{{ if (.Values.tls).enabled }}https{{ else }}http{{ end }}
+{{- end }}
+
+{{/*
+The roles of the pods in the installed release, as a YAML map with the numbers of brokers and controllers.
+Both are 0 before the installation, and where Helm does not contact the cluster, as in helm template.
+*/}}
+{{- define "ottla.installed" -}}
+{{- $brokers := 0 }}
+{{- $controllers := 0 }}
+{{- range (lookup "v1" "ConfigMap" .Release.Namespace (include "ottla.name" .)).data }}
+  {{- if hasPrefix "node.id=" . }}
+    {{- $brokers = add1 $brokers }}
+    {{- if contains "\nprocess.roles=broker,controller\n" . }}
+      {{- $controllers = add1 $controllers }}
+    {{- end }}
   {{- end }}
-  {{- if kindIs "map" $value }}
-    {{- fail (printf "config.%s is a map, not a property: with --set, escape the dots of a name, as in 'config.log\\.retention\\.hours=72'" $key) }}
-  {{- end }}
-  {{- if and (kindIs "float64" $value) (or (gt $value 9007199254740991.0) (lt $value -9007199254740991.0)) }}
-    {{- fail (printf "config.%s is too large for Helm to keep every digit: put the number in quotes" $key) }}
-  {{- end }}
-  {{- $_ := set $properties $key $value }}
-{{- end }}
-{{- range $key, $value := merge $properties $fixed }}
-{{- /* Helm reads numbers as floats and would print 1073741824 with an exponent; toJson does not. */}}
-{{ $key }}={{ kindIs "string" $value | ternary (toString $value) (toJson $value) | replace "\\" "\\\\" | replace "\n" "\\n" }}
-{{- end }}
+{{- end -}}
+brokers: {{ $brokers }}
+controllers: {{ $controllers }}
 {{- end }}

@@ -1,0 +1,230 @@
+# Prometheus alert rules, loaded by rule_files in prometheus.yml.
+# The thresholds are starting points; adjust them to your workload.
+groups:
+  - name: ottla
+    rules:
+      - alert: OttlaNodeDown
+        expr: 'up{job="ottla"} == 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} cannot be scraped'
+          description: 'Check that the process is running and that /healthz responds.'
+      - alert: OttlaNoActiveController
+        expr: 'sum(ottla_controller_active) != 1'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value }} active controllers instead of one'
+          description: 'Without an active controller, metadata cannot change and leaders cannot be elected. A majority of the controllers must be running and able to reach each other. Run `ottla cluster health`.'
+      - alert: OttlaPartitionsOffline
+        expr: 'ottla_cluster_partitions_offline > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value }} partitions have no leader'
+          description: 'Start the brokers that host their replicas. `ottla cluster health` lists the first affected partitions, and `ottla topic describe` shows the missing replicas.'
+      # The next rules fire for the conditions that `ottla cluster health` and /readyz report, which have
+      # the details. A node has already waited out short disturbances, so the rules need no delay.
+      - alert: OttlaDiskRejectsWrites
+        expr: 'ottla_node_conditions{condition="disk_full"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'a disk of {{ $labels.instance }} is full and rejects writes'
+          description: 'Free space on the disk, enlarge it, delete a topic, or lower retention.ms or retention.bytes; writes then resume without a restart.'
+      - alert: OttlaDiskStalled
+        expr: 'ottla_node_conditions{condition="disk_stalled"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'a disk of {{ $labels.instance }} completes no I/O'
+          description: 'Check the disk, its mount and the kernel log; the node resumes when the disk responds.'
+      - alert: OttlaUploadsStalled
+        expr: 'ottla_node_conditions{condition="uploads_stalled"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot upload segments of tiered topics'
+          description: 'Check the object store and its credentials with `ottla doctor`; until uploads resume, the segments stay on the local disk.'
+      - alert: OttlaRemoteReadsFailing
+        expr: 'ottla_node_conditions{condition="remote_reads_failing"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot read from the object store'
+          description: 'Check the object store and its credentials with `ottla doctor`; consumers of remote data wait meanwhile.'
+      - alert: OttlaRemoteDataLost
+        expr: 'ottla_node_conditions{condition="remote_data_lost"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'an object that {{ $labels.instance }} needs is missing or corrupt'
+          description: 'Put the object back, and remove any lifecycle rule of the bucket that deletes objects; to give the records up, delete them with `ottla topic delete-records`.'
+      - alert: OttlaBackupFailing
+        expr: 'ottla_node_conditions{condition="backup_failing"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: 'scheduled backups are failing'
+          description: 'Run `ottla cluster backup` to see the cause; a restore loses what was written since the last point.'
+      - alert: OttlaDiskReadOnly
+        expr: 'ottla_node_conditions{condition="disk_read_only"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'a disk of {{ $labels.instance }} has become read-only'
+          description: 'Check the kernel log, repair the file system and mount it read-write, then restart the node.'
+      - alert: OttlaLogDirOffline
+        expr: 'ottla_node_conditions{condition="disk_failed"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'a disk of {{ $labels.instance }} has failed'
+          description: 'Check the disk and the node''s log, repair or replace the disk, then restart the node.'
+      - alert: OttlaControllerUnreachable
+        expr: 'ottla_node_conditions{condition="controller_unreachable"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} cannot reach an active controller'
+          description: 'Check that a majority of the controllers is running, and the network between this node and them in both directions.'
+      - alert: OttlaBrokerUnreachable
+        expr: 'ottla_node_conditions{condition="broker_unreachable"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot reach another live broker'
+          description: 'Check the network between the two brokers in both directions; until it works, one of them hands over its partitions.'
+      - alert: OttlaWritesRejected
+        expr: 'ottla_node_conditions{condition="below_min_isr"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'partitions led by {{ $labels.instance }} are below min.insync.replicas and reject acks=all'
+          description: 'Start or repair the brokers of the out-of-sync replicas; `ottla topic describe` lists them.'
+      - alert: OttlaReplicationStalled
+        expr: 'ottla_node_conditions{condition="replication_stalled"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'writes to partitions led by {{ $labels.instance }} wait for a follower'
+          description: 'Check the followers'' disks and logs, and the network between them and the leader in both directions; a follower leaves the ISR after replica.lag.time.max.ms.'
+      - alert: OttlaWritesFailing
+        expr: 'ottla_node_conditions{condition="writes_failing"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'writes to partitions or coordinators on {{ $labels.instance }} fail or do not complete'
+          description: 'Check the node''s disk and log; if the cause remains, stop the node to move its leaderships.'
+      - alert: OttlaClockJumped
+        expr: 'ottla_node_conditions{condition="clock_jumped"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: 'the clock of {{ $labels.instance }} has jumped, and retention ignores the new time'
+          description: 'Correct the clock; if it is right, wait, or set the node''s ottla.clock.jump.wait.ms to 0 with `ottla config set` until this warning ends.'
+      - alert: OttlaTombstonesHeld
+        expr: 'ottla_node_conditions{condition="tombstones_held"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} keeps expired tombstones for absent replicas'
+          description: 'Start the absent brokers, or move their replicas with `ottla cluster reassign`.'
+      - alert: OttlaUnderReplicated
+        expr: 'ottla_replicas_under_replicated > 0'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} partitions led by {{ $labels.instance }} are under-replicated'
+          description: 'A broker is down or cannot keep up. The metric ottla_partition_missing_replicas lists the partitions.'
+      - alert: OttlaRecordsMayBeLost
+        expr: 'increase(ottla_unclean_elections_total[15m]) > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'unclean leader election on {{ $labels.instance }}: records may be lost'
+          description: 'An out-of-sync replica became the leader, because unclean.leader.election.enable is set or an operator requested an unclean election.'
+      - alert: OttlaDiskFull
+        expr: 'ottla_log_dir_usable_bytes / ottla_log_dir_total_bytes < 0.1'
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.log_dir }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} free space'
+          description: 'Shorten retention, reassign replicas or add disk space. Produce requests are rejected before the disk is completely full, and reads continue.'
+      - alert: OttlaDiskFillsUp
+        expr: 'predict_linear(ottla_log_dir_usable_bytes[6h], 86400) < 0'
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.log_dir }} of {{ $labels.instance }} will be full within a day'
+          description: 'The estimate uses the growth of the last six hours. The metric ottla_topic_log_bytes shows the largest topics.'
+      - alert: OttlaDiskSlow
+        expr: 'histogram_quantile(0.99, sum by (le, instance, log_dir) (rate(ottla_log_sync_seconds_bucket[5m]))) > 0.5'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'syncs in {{ $labels.log_dir }} of {{ $labels.instance }} take {{ $value | humanizeDuration }}'
+          description: 'Acknowledgments to producers wait for these syncs. Check whether the disk is shared with other workloads or is failing.'
+      - alert: OttlaCompactionStuck
+        expr: 'ottla_log_uncleanable_partitions > 0'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} logs in {{ $labels.log_dir }} of {{ $labels.instance }} cannot be compacted'
+          description: 'These logs grow without limit. The node''s log has the reason, and `ottla log check` verifies the files.'
+      - alert: OttlaLogCorruption
+        expr: 'ottla_log_corruptions_total > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: 'corruption was found in {{ $labels.log_dir }} of {{ $labels.instance }} since the node started'
+          description: 'Check the disk. `ottla doctor` lists the affected replicas and their quarantine directories.'
+      - alert: OttlaReplicasIncomplete
+        expr: 'ottla_replicas_incomplete > 0'
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value }} replicas on {{ $labels.instance }} have lost records and are not repaired'
+          description: '`ottla doctor` shows whether they are being repaired, or need other brokers or `ottla topic accept-loss`.'
+      - alert: OttlaMetadataCorruption
+        expr: 'ottla_metadata_corruptions_total > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: 'a corrupt {{ $labels.file }} was found on {{ $labels.instance }} since the node started'
+          description: 'Check the disk. The ERROR `corrupt metadata file` in the node''s log names the file and the repair.'
+      - alert: OttlaControllerIncomplete
+        expr: 'ottla_quorum_incomplete > 0'
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'controller {{ $labels.instance }} has lost metadata and is not refilled'
+          description: 'It cannot become the active controller. Start all other controllers.'
+      - alert: OttlaTransactionsHang
+        expr: 'ottla_partitions_with_late_transactions > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} partitions led by {{ $labels.instance }} have a hanging transaction'
+          description: 'It blocks read_committed consumers. Find it with `ottla txn find-hanging` and abort it with `ottla txn abort`.'
+      - alert: OttlaGroupBehind
+        # The lag of a working group rises between its commits, so compare its lowest values.
+        expr: 'sum by (group) (min_over_time(ottla_group_lag[15m])) > 100000 and sum by (group) (min_over_time(ottla_group_lag[15m])) > sum by (group) (min_over_time(ottla_group_lag[15m] offset 15m))'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'group {{ $labels.group }} has a growing lag of {{ $value }} records'
+          description: 'Add consumers, up to the number of partitions. `ottla group describe` shows the assignment.'
+      - alert: OttlaGroupStalled
+        # The lag has grown for 10 minutes without a commit, in a group that has committed at least 80 times
+        # in the last 4 hours. A group that commits more rarely gets 3 hours.
+        expr: |
+          (
+            ottla_group_lag > (ottla_group_lag offset 10m > 0)
+              and changes(ottla_group_committed_offset[10m]) == 0
+              and changes(ottla_group_committed_offset[4h]) >= 80
+            or ottla_group_lag > (ottla_group_lag offset 3h > 0)
+              and changes(ottla_group_committed_offset[3h]) == 0
+          ) and on (group) ottla_group_members
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'group {{ $labels.group }} has members and lag on {{ $labels.topic }}, but has stopped committing'
+          description: '`ottla group explain` names the member and the record.'
+      - alert: OttlaGroupAbandoned
+        expr: 'sum by (group) (ottla_group_lag) > 0 unless on (group) ottla_group_members'
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'group {{ $labels.group }} has a lag of {{ $value }} records and no members'
+          description: 'Its consumers are not running. Delete the group if it is no longer needed.'
+      - alert: OttlaFewFilesLeft
+        expr: 'process_open_fds{job="ottla"} / process_max_fds{job="ottla"} > 0.8'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open'
+          description: 'Each connection and each open segment uses a descriptor. Raise LimitNOFILE or ulimit -n.'

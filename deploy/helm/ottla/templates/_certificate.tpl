@@ -1,0 +1,15 @@
+{{/* The names and addresses for which the certificate in tls.secret must be valid, as a JSON array. */}}
+{{- define "ottla.certificateHosts" -}}
+{{- $hosts := list (print "*." (include "ottla.domain" .)) }}
+{{- $hosts = concat $hosts (include "ottla.serviceHosts" (list . "") | splitList ",") }}
+{{- range $name, $_ := include "ottla.endpoints" . | fromYaml }}
+  {{- $hosts = concat $hosts (include "ottla.serviceHosts" (list $ (print "-" $name)) | splitList ",") }}
+{{- end }}
+{{- if and (.Values.external).enabled (not .Values.external.tlsSecret) (or .Values.external.host .Values.external.addresses) }}
+  {{- range until (int .Values.replicas) }}
+    {{- $address := include "ottla.externalAddress" (list $ .) }}
+    {{- $hosts = append $hosts (regexReplaceAll ":[0-9]+$" $address "" | trimAll "[]") }}
+  {{- end }}
+{{- end }}
+{{- concat $hosts (.Values.tls.extraDNSNames | default list) | uniq | toJson }}
+{{- end }}

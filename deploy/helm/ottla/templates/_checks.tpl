@@ -1,0 +1,111 @@
+{{/* Rejects combinations of values that values.schema.json cannot express. */}}
+{{- define "ottla.check" -}}
+{{- $replicas := int .Values.replicas }}
+{{- $controllers := int .Values.controllers }}
+{{- if gt $controllers $replicas }}
+  {{- fail (printf "controllers (%d) exceeds replicas (%d): every controller is one of the pods, so lower controllers or raise replicas" $controllers $replicas) }}
+{{- end }}
+{{- $installed := int (include "ottla.installed" . | fromYaml).controllers }}
+{{- if and $installed (ne $installed $controllers) }}
+  {{- fail (printf "controllers cannot change from %d to %d: the pods would disagree about the quorum, so set controllers=%d" $installed $controllers $installed) }}
+{{- end }}
+{{- include "ottla.checkSecurity" . }}
+{{- include "ottla.checkExposure" . }}
+{{- if (.Values.external).enabled }}
+  {{- include "ottla.checkAddresses" . }}
+{{- end }}
+{{- with .Values.tieredStorage }}
+  {{- if and (not .url) (or .endpoint .region .credentialsSecret) }}
+    {{- fail "tieredStorage.url is required with the other values of tieredStorage" }}
+  {{- end }}
+{{- end }}
+{{- if and (.Values.monitoring).alerts (not .Values.monitoring.serviceMonitor) }}
+  {{- fail "monitoring.alerts requires monitoring.serviceMonitor: the rules select the series by its labels" }}
+{{- end }}
+{{- with .Values.apply }}
+  {{- include "ottla.checkApply" . }}
+{{- end }}
+{{- end }}
+
+{{/* A Secret without its switch would leave the cluster open, although the values look secure. */}}
+{{- define "ottla.checkSecurity" -}}
+{{- with .Values.tls }}
+  {{- if and (not .enabled) (or .secret .caSecret .issuerRef) }}
+    {{- fail "tls has a secret or an issuer, but tls.enabled is false" }}
+  {{- end }}
+  {{- if and .extraDNSNames (not .issuerRef) }}
+    {{- fail "tls.extraDNSNames requires tls.issuerRef: the chart does not change a certificate of yours" }}
+  {{- end }}
+{{- end }}
+{{- if (.Values.auth).enabled }}
+  {{- if not (.Values.tls).enabled }}
+    {{- fail "auth.enabled requires tls.enabled: the nodes and the REST interfaces receive passwords" }}
+  {{- end }}
+  {{- if not .Values.auth.secret }}
+    {{- fail "auth.enabled requires auth.secret, the name of a Secret with a password for each user" }}
+  {{- end }}
+  {{- range include "ottla.scramUsers" . | fromJsonArray }}
+    {{- if has . $.Values.auth.nodeUsers }}
+      {{- fail (printf "the user %s is also in auth.nodeUsers: only the nodes may use that name" .) }}
+    {{- end }}
+  {{- end }}
+{{- else if or (.Values.auth).secret (.Values.auth).users }}
+  {{- fail "auth has a secret or users, but auth.enabled is false" }}
+{{- end }}
+{{- end }}
+
+{{- define "ottla.checkExposure" -}}
+{{- $exposed := list }}
+{{- if (.Values.external).enabled }}
+  {{- $exposed = append $exposed "external.enabled" }}
+{{- end }}
+{{- range $name, $_ := include "ottla.endpoints" . | fromYaml }}
+  {{- if has ((index $.Values $name).service).type (list "LoadBalancer" "NodePort") }}
+    {{- $exposed = append $exposed (print $name ".service.type") }}
+  {{- end }}
+{{- end }}
+{{- if and $exposed (not (.Values.auth).enabled) (not (.Values.external).allowUnauthenticated) }}
+  {{- fail (printf "%s would give full access to anyone who reaches the Service: set auth.enabled, or external.allowUnauthenticated to accept that" (first $exposed)) }}
+{{- end }}
+{{- end }}
+
+{{- define "ottla.checkAddresses" -}}
+{{- $external := .Values.external }}
+{{- $replicas := int .Values.replicas }}
+{{- if and $external.host $external.addresses }}
+  {{- fail "set either external.host or external.addresses, not both" }}
+{{- end }}
+{{- if and (not $external.host) (not $external.addresses) (ne $external.type "NodePort") }}
+  {{- fail "external.host or external.addresses is required: each broker must advertise the address of its own Service" }}
+{{- end }}
+{{- if and $external.addresses (lt (len $external.addresses) $replicas) }}
+  {{- fail (printf "external.addresses has %d addresses for %d brokers" (len $external.addresses) $replicas) }}
+{{- end }}
+{{- $seen := list }}
+{{- range until $replicas }}
+  {{- $address := include "ottla.externalAddress" (list $ .) | lower }}
+  {{- if has $address $seen }}
+    {{- fail (printf "two brokers would advertise %s: use {id} in external.host, or different external.addresses" $address) }}
+  {{- end }}
+  {{- $seen = append $seen $address }}
+{{- end }}
+{{- if and (ne $external.type "LoadBalancer") (or $external.loadBalancerSourceRanges $external.loadBalancerClass) }}
+  {{- fail "external.loadBalancerSourceRanges and external.loadBalancerClass require external.type=LoadBalancer" }}
+{{- end }}
+{{- end }}
+
+{{- define "ottla.checkApply" -}}
+{{- if and (or .prune .secrets) (not .resources) (not .configMap) }}
+  {{- fail "apply.prune and apply.secrets require apply.resources or apply.configMap" }}
+{{- end }}
+{{- range (.resources).users }}
+  {{- if and (hasKey . "password") (not (kindIs "map" .password)) }}
+    {{- fail (printf "apply.resources: the password of %v would be stored in a ConfigMap; list its Secret in apply.secrets, and write {file: /secrets/NAME/KEY}" .name) }}
+  {{- end }}
+{{- end }}
+{{- /* The strings are removed first, because they keep their digits. */}}
+{{- $numbers := regexReplaceAll `"(\\.|[^"\\])*"` (toJson .resources) "" }}
+{{- if regexMatch `(^|[^.0-9])[0-9]{16}|e\+` $numbers }}
+  {{- fail "apply.resources has a number of more than 15 digits, which Helm would round: put the number in quotes" }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,285 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const apiServerURL = "https://127.0.0.1:6443"
+
+// An apiServer is Kubernetes' API server with its etcd, in a network namespace of their own. It validates
+// and stores objects. There is no controller, scheduler or kubelet, so nothing acts on them.
+type apiServer struct {
+	network    *netns
+	client     *http.Client
+	token      string
+	kubeconfig string
+}
+
+func startAPIServer(t *testing.T) *apiServer {
+	t.Helper()
+	etcd := tool(t, "etcd", "etcd=3.4")
+	kubeAPIServer := tool(t, "kube-apiserver", "kubernetes-server=1.34")
+	dir := t.TempDir()
+	s := &apiServer{network: newNetns(t), token: rand.Text(), kubeconfig: filepath.Join(dir, "kubeconfig")}
+	ca := newAuthority(t)
+	s.client = &http.Client{Transport: &http.Transport{
+		DialContext:     s.network.dial,
+		TLSClientConfig: &tls.Config{RootCAs: ca.pool()},
+	}}
+	t.Cleanup(s.client.CloseIdleConnections)
+	check(t, ca.secret(t, "127.0.0.1").write(dir))
+	check(t, files{
+		"tokens.csv": []byte(s.token + ",test,1,system:masters\n"),
+		"kubeconfig": fmt.Appendf(nil, `
+clusters: [{name: test, cluster: {server: %q, certificate-authority: ca.crt}}]
+users: [{name: test, user: {token: %q}}]
+contexts: [{name: test, context: {cluster: test, user: test}}]
+current-context: test
+`, apiServerURL, s.token),
+	}.write(dir))
+
+	start := func(program string, args ...string) *process {
+		cmd := exec.Command(program, args...)
+		cmd.Dir = dir
+		return startProcess(t, cmd, func() error { return s.network.do(cmd.Start) })
+	}
+	start(etcd, "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379")
+	server := start(
+		kubeAPIServer,
+		"--etcd-servers=http://127.0.0.1:2379",
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
+		"--tls-cert-file=tls.crt", "--tls-private-key-file=tls.key", "--token-auth-file=tokens.csv",
+		"--service-account-issuer=test", "--service-account-key-file=tls.crt",
+		"--service-account-signing-key-file=tls.key", "--service-cluster-ip-range=10.96.0.0/16",
+		"--disable-admission-plugins=ServiceAccount", // no controller creates the default account
+	)
+	server.await(t, "the API server", func() error { return s.request(http.MethodGet, "/readyz", nil) })
+	check(t, s.request(http.MethodPost, "/api/v1/namespaces", fmt.Appendf(nil,
+		`{"metadata": {"name": %q, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, namespace)))
+	return s
+}
+
+func (s *apiServer) request(method, path string, body []byte) error {
+	req, err := http.NewRequest(method, apiServerURL+path, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+s.token)
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := s.client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(resp.Body)
+	if resp.StatusCode >= http.StatusMultipleChoices {
+		return fmt.Errorf("%s %s: %s: %.1500s", method, path, resp.Status, text)
+	}
+	return nil
+}
+
+// collection returns the path of the objects of a kind in the namespace.
+func collection(apiVersion, kind string) string {
+	group := "/apis/" + apiVersion
+	if apiVersion == "v1" {
+		group = "/api/v1"
+	}
+	return group + "/namespaces/" + namespace + "/" + strings.ToLower(kind) + "s"
+}
+
+// installCRDs installs the definitions of the Prometheus operator and cert-manager, from their Go modules.
+func (s *apiServer) installCRDs(t *testing.T) {
+	t.Helper()
+	const (
+		prometheus  = "github.com/prometheus-operator/prometheus-operator@v0.89.0"
+		certManager = "github.com/cert-manager/cert-manager@v1.21.3"
+	)
+	for _, crd := range []struct{ module, dir, group, kind string }{
+		{prometheus, "example/prometheus-operator-crd", "monitoring.coreos.com", "servicemonitor"},
+		{prometheus, "example/prometheus-operator-crd", "monitoring.coreos.com", "prometheusrule"},
+		{certManager, "deploy/crds", "cert-manager.io", "certificate"},
+	} {
+		var module struct{ Dir string }
+		out := mustRun(t, t.TempDir(), nil, "go", "mod", "download", "-json", crd.module)
+		check(t, json.Unmarshal([]byte(out), &module))
+		definition := parseObjects(t, readFile(t, module.Dir, crd.dir, crd.group+"_"+crd.kind+"s.yaml"))[0]
+		check(t, s.request(http.MethodPost, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition.text))
+		eventually(t, "the definition of "+crd.kind, func() error {
+			return s.request(http.MethodGet, collection(crd.group+"/v1", crd.kind), nil)
+		})
+	}
+}
+
+// validate has the server check a new object, and reject unknown fields.
+func (s *apiServer) validate(apiVersion, kind string, text []byte) error {
+	return s.request(http.MethodPost, collection(apiVersion, kind)+"?dryRun=All&fieldValidation=Strict", text)
+}
+
+// validatePod checks the pod of a StatefulSet or Job. The server checks volume mounts and the Pod Security
+// Standards only for a pod itself.
+func (s *apiServer) validatePod(t *testing.T, owner kubeObject) error {
+	t.Helper()
+	var spec struct {
+		Template struct{ Spec map[string]any }
+	}
+	check(t, json.Unmarshal(owner.Spec, &spec))
+	pod := spec.Template.Spec
+	if owner.Kind == "StatefulSet" {
+		claim := map[string]any{"name": "data", "persistentVolumeClaim": map[string]any{"claimName": "data"}}
+		pod["volumes"] = append(pod["volumes"].([]any), claim)
+	}
+	text, err := json.Marshal(map[string]any{"metadata": labels{"name": owner.Metadata.Name}, "spec": pod})
+	check(t, err)
+	return s.validate("v1", "Pod", text)
+}
+
+// helm runs Helm against this server. It runs no hooks, which would never finish.
+func (s *apiServer) helm(t *testing.T, command string, values ...string) (out string, err error) {
+	t.Helper()
+	program := helmProgram(t)
+	args := append(strings.Fields(command), valuesFlags(t, values...)...)
+	env := []string{"KUBECONFIG=" + s.kubeconfig, "KUBECACHEDIR=" + t.TempDir(), "HELM_CACHE_HOME=" + t.TempDir()}
+	err = s.network.do(func() (err error) {
+		out, err = run(".", env, program, append(args, "--no-hooks")...)
+		return err
+	})
+	return out, err
+}
+
+func (s *apiServer) mustHelm(t *testing.T, command string, values ...string) string {
+	t.Helper()
+	out, err := s.helm(t, command, values...)
+	check(t, err)
+	return out
+}
+
+// planUpgrade returns the objects and hooks of an upgrade of the release "prod".
+func (s *apiServer) planUpgrade(t *testing.T, values ...string) *chart {
+	t.Helper()
+	var plan struct {
+		Manifest string
+		Hooks    []struct{ Manifest string }
+	}
+	out := s.mustHelm(t, "upgrade prod "+chartDir+" --dry-run=server --output json", values...)
+	check(t, json.Unmarshal([]byte(out), &plan))
+	for _, hook := range plan.Hooks {
+		plan.Manifest += "\n---\n" + hook.Manifest
+	}
+	return parseChart(t, plan.Manifest)
+}
+
+func TestChartOnAPIServer(t *testing.T) {
+	slowReleaseTest(t)
+	s := startAPIServer(t)
+	s.installCRDs(t)
+	t.Run("objects are valid", s.testObjects)
+	t.Run("upgrades", s.testUpgrades)
+}
+
+func (s *apiServer) testObjects(t *testing.T) {
+	const (
+		nodePorts = "external: {type: NodePort, host: '', loadBalancerSourceRanges: [], tlsSecret: public}"
+		addresses = "external: {host: '', addresses: [192.0.2.1, '[2001:db8::1]:443', c.example.com]}\n" +
+			"console: {service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}}\n" +
+			"apply: {configMap: mine}\njobs: {podAnnotations: {a: b}}"
+	)
+	production := productionValues(t)
+	out, err := offlineHelm(t, []string{"template", strings.Repeat("n", 53), chartDir}, production, "replicas: 11")
+	check(t, err)
+	longNames := parseChart(t, out)
+	for _, c := range []*chart{
+		render(t), render(t, production), render(t, production, nodePorts), render(t, production, addresses), longNames,
+	} {
+		for _, o := range c.objects {
+			if err := s.validate(o.APIVersion, o.Kind, o.text); err != nil {
+				t.Error(err)
+			}
+			if o.Kind == "StatefulSet" || o.Kind == "Job" {
+				check(t, s.validatePod(t, o))
+			}
+		}
+	}
+
+	for _, o := range render(t, production).objects {
+		misspelt := bytes.Replace(o.text, []byte(`"spec":{`), []byte(`"spec":{"misspelt":1,`), 1)
+		if o.Spec != nil && s.validate(o.APIVersion, o.Kind, misspelt) == nil {
+			t.Errorf("the server accepts an unknown field in a %s", o.Kind)
+		}
+	}
+}
+
+func (s *apiServer) testUpgrades(t *testing.T) {
+	const upgrade = "upgrade prod " + chartDir
+	production := productionValues(t)
+	s.mustHelm(t, "install prod "+releasedChart(t), "config: {num.partitions: 2}")
+	s.mustHelm(t, upgrade+" --reuse-values")
+	s.mustHelm(t, upgrade+" --reuse-values --set rack.enabled=true")
+	contains(t, "the notes", s.mustHelm(t, upgrade, production), "kafka-2.example.com:9094 must lead to")
+
+	if _, err := s.helm(t, upgrade, production, "controllers: 1"); err == nil {
+		t.Error("the number of controllers was changed")
+	} else {
+		contains(t, "the error", err.Error(), "controllers cannot change from 3 to 1")
+	}
+
+	// The procedure for growing the volumes. Nothing removes the finalizer of --cascade=orphan here.
+	const larger = "storage: {size: 200Gi}"
+	if _, err := s.helm(t, upgrade, production, larger); err == nil {
+		t.Error("the server accepts a change of an immutable field")
+	}
+	check(t, s.request(http.MethodDelete, collection("apps/v1", "StatefulSet")+"/prod-ottla", nil))
+	s.mustHelm(t, upgrade, production, larger)
+	check(t, s.request(http.MethodGet, collection("apps/v1", "StatefulSet")+"/prod-ottla", nil))
+}
+
+func TestChartScaleDown(t *testing.T) {
+	slowReleaseTest(t)
+	s := startAPIServer(t)
+	s.mustHelm(t, "install prod "+chartDir, "replicas: 4")
+	for _, values := range []string{"replicas: 4", "replicas: 5", "drainOnScaleDown: false"} {
+		if jobs := s.planUpgrade(t, values).jobs; len(jobs) > 0 {
+			t.Errorf("%s: unexpected jobs %v", values, jobs)
+		}
+	}
+	smaller := s.planUpgrade(t, "replicas: 3")
+
+	c := render(t, "replicas: 4")
+	e := newEngine(t, append(c.hosts(4), "job"))
+	pods := c.startPods(t, e)
+	runner := e.create(t, 4)
+	ottla := func(stdin, command string) string {
+		return pods[0].mustExec(t, stdin, append([]string{"/ottla"}, strings.Fields(command)...)...)
+	}
+	ottla("", "topic create single --partitions 8 --replication-factor 1")
+	ottla("", "topic create everywhere --replication-factor 4")
+	const records = 40
+	for i := range records {
+		ottla("record\n", fmt.Sprint("produce single --partition ", i%8))
+	}
+
+	_, err := smaller.runJob(t, runner, "drain")
+	if err == nil || !strings.Contains(err.Error(), "cannot be moved") {
+		t.Fatalf("with four replicas of a topic, the job must stop the upgrade: got %v", err)
+	}
+	ottla("", "cluster reassign everywhere --replication-factor 3 --execute")
+	_, err = smaller.runJob(t, runner, "drain")
+	check(t, err)
+	pods[3].process.stop(t, pods[3].grace)
+	ottla("", "broker unregister 3 --execute")
+	ottla("", "cluster health")
+	if got := strings.Count(ottla("", "consume single --end"), "record\n"); got != records {
+		t.Errorf("got %d records after scaling down, want %d", got, records)
+	}
+}
