@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
 // fieldBytes approximates the memory that a cache keeps alive for each field of a record's schema.
@@ -181,7 +182,8 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 	if err != nil {
 		return iceberg.CreateRequest{}, fmt.Errorf("%s: %w", partitionBySetting, err)
 	}
-	properties := map[string]string{"format-version": "2"}
+	properties := maintain.TableDefaults()
+	properties["format-version"] = "2"
 	maps.Copy(properties, t.env.Config.WithPrefix(createPropsPrefix))
 	return iceberg.CreateRequest{
 		Name:       t.settings.name.Name,

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
 const (
@@ -14,9 +16,17 @@ const (
 	maxIdleInterval = time.Minute
 )
 
-// A maintainer merges files and expires snapshots. It returns the table as it has left it.
-type maintainer interface {
-	Step(ctx context.Context, table *iceberg.Table) (*iceberg.Table, error)
+// newMaintainer returns nil if maintenance is off.
+func newMaintainer(env connect.Env, catalog iceberg.Catalog, branch string) *maintain.Maintainer {
+	if !env.Config.Bool(maintenanceProperty) {
+		return nil
+	}
+	return maintain.New(maintain.Options{
+		Catalog:         catalog,
+		Branch:          branch,
+		WriteProperties: env.Config.WithPrefix(writePropsPrefix),
+		Log:             env.Log,
+	})
 }
 
 // tick notices what other writers have done to a table without commits, and maintains it.
@@ -36,16 +46,23 @@ func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 	// Only the task that committed last continues, so that tasks do not rewrite the same files.
 	if t.offsets.Sequence > 0 && t.offsets.Task == t.env.Task {
 		t.maintain(ctx)
+	} else {
+		t.runMaintenance(ctx, t.maintainer.CleanUp)
 	}
 	return nil
 }
 
 // maintain runs the maintenance that is due. Its failure does not stop the delivery of records.
-func (t *table) maintain(ctx context.Context) {
+func (t *table) maintain(ctx context.Context) { t.runMaintenance(ctx, t.maintainer.Step) }
+
+func (t *table) runMaintenance(
+	ctx context.Context, step func(context.Context, *iceberg.Table) (*iceberg.Table, error),
+) {
 	if t.meta == nil || t.maintainer == nil {
 		return
 	}
-	next, err := t.maintainer.Step(ctx, t.meta)
+	next, _ := step(ctx, t.meta)
+	err := t.maintainer.Err() // includes earlier failures that wait for another attempt
 	t.maintainedAt = time.Now()
 	if next != t.meta {
 		err = errors.Join(err, t.adopt(next))

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
 const (
@@ -44,7 +45,7 @@ type table struct {
 	autoCreate      bool
 	offsetsProperty string
 	mode            mode
-	maintainer      maintainer // nil if maintenance is off
+	maintainer      *maintain.Maintainer // nil if maintenance is off
 	onRetry         func()
 
 	meta     *iceberg.Table // nil until the table exists
@@ -77,6 +78,7 @@ func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s 
 		rules:           newSchemaRules(env.Config),
 		autoCreate:      env.Config.Bool(autoCreateProperty),
 		offsetsProperty: offsetsProperty(env.Connector, s.branch),
+		maintainer:      newMaintainer(env, catalog, s.branch),
 		onRetry:         func() {},
 		rows:            &rowSpool{},
 		assigned:        map[connect.TopicPartition]*source{},

@@ -384,7 +384,6 @@ func (b *builder) removeSnapshots(ids []int64) {
 		removed[id] = true
 	}
 	b.Snapshots = slices.DeleteFunc(b.Snapshots, func(s Snapshot) bool { return removed[s.ID] })
-	maps.DeleteFunc(b.Refs, func(_ string, ref Ref) bool { return removed[ref.SnapshotID] })
 	isRemoved := func(file StatisticsFile) bool { return removed[file.SnapshotID] }
 	b.Statistics = slices.DeleteFunc(b.Statistics, isRemoved)
 	b.PartitionStatistics = slices.DeleteFunc(b.PartitionStatistics, isRemoved)
@@ -422,6 +421,12 @@ func (b *builder) finish() error {
 	if b.creating && b.DefaultSortOrderID == unset && len(b.SortOrders) == 0 {
 		b.SortOrders = []SortOrder{{}}
 		b.DefaultSortOrderID = 0
+	}
+	for name, ref := range b.Refs {
+		// Clients remove an expired ref explicitly. So this one is new, which no requirement can detect.
+		if b.SnapshotByID(ref.SnapshotID) == nil {
+			return conflict("cannot remove snapshot %d: %s %s is at it", ref.SnapshotID, ref.Type, name)
+		}
 	}
 	if err := b.checkReferences(); err != nil {
 		return err

@@ -279,8 +279,12 @@ func (f *FileIO) List(ctx context.Context, dir string) iter.Seq2[objstore.Object
 	}
 }
 
-// AbortUploads removes the remains of the uploads below a directory that were started before a time.
-func (f *FileIO) AbortUploads(ctx context.Context, dir string, before time.Time) error {
+// RemoveTemporaryFiles removes what is left of the writes below a local directory that stopped before a time.
+// It does nothing on S3, where an unfinished upload may be that of another program.
+func (f *FileIO) RemoveTemporaryFiles(ctx context.Context, dir string, before time.Time) error {
+	if at, err := parseLocation(dir); err != nil || at.bucket != "" {
+		return err
+	}
 	store, prefix, err := f.resolveDirectory(ctx, strings.TrimRight(dir, "/"))
 	if err != nil {
 		return err

@@ -170,7 +170,7 @@ func AddSnapshot(snapshot Snapshot) Update {
 	return Update{Action: ActionAddSnapshot, Snapshot: &snapshot}
 }
 
-// RemoveSnapshots removes snapshots, and the branches and tags that are at them.
+// RemoveSnapshots removes snapshots. No branch or tag may remain at one of them.
 func RemoveSnapshots(ids ...int64) Update {
 	return Update{Action: ActionRemoveSnapshots, SnapshotIDs: orEmpty(ids)}
 }

@@ -103,7 +103,7 @@ func NewDeleteIndex(m *Metadata) *DeleteIndex {
 func (x *DeleteIndex) Add(entry Entry) {
 	entry = entry.WithoutStatistics()
 	spec, _ := x.metadata.SpecByID(entry.File.SpecID)
-	switch target := entry.File.onlyTarget(); {
+	switch target := entry.File.OnlyTarget(); {
 	case entry.File.Content == EqualityDeletes && spec.IsUnpartitioned():
 		x.global = append(x.global, entry)
 	case target != "":
@@ -114,8 +114,8 @@ func (x *DeleteIndex) Add(entry Entry) {
 	}
 }
 
-// onlyTarget returns the data file that all rows of a position delete file are for, if there is such a file.
-func (f DataFile) onlyTarget() string {
+// OnlyTarget returns the data file that all rows of a position delete file are for, if there is such a file.
+func (f DataFile) OnlyTarget() string {
 	lower := f.LowerBounds[DeleteFilePathID]
 	switch {
 	case f.Content != PositionDeletes:

@@ -241,7 +241,7 @@ func TestValidateNamesWhatIsUnsupported(t *testing.T) {
 		"uri=thrift://metastore:9083":  `"hive" is not supported`,
 		"catalog-impl=a.GlueCatalog":   "a.GlueCatalog is not supported",
 		"uri=":                         "uri is missing",
-		"uri=https://u:hunter2@host":   "without credentials",
+		"uri=https://hunter2@host":     "without credentials",
 		"rest.auth.type=google":        `"google" is not supported`,
 		"rest.auth.type=basic":         "rest.auth.basic.username",
 		"s3.sse.type=kms":              "s3.sse.type is not supported",

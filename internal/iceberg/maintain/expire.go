@@ -1,0 +1,224 @@
+package maintain
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+// Iceberg's properties, and their defaults.
+const (
+	propertyGC        = "gc.enabled"
+	propertyMaxAge    = "history.expire.max-snapshot-age-ms"
+	propertyMinKept   = "history.expire.min-snapshots-to-keep"
+	propertyMaxRefAge = "history.expire.max-ref-age-ms"
+
+	defaultMaxAge = 5 * 24 * time.Hour
+)
+
+const (
+	defaultMaxSnapshots = 100
+	// batchDivisor makes snapshots expire in batches of a fifth, since removing their files reads all manifests.
+	batchDivisor = 5
+	// maxOverdue is the longest that a snapshot past its maximum age waits for a batch.
+	maxOverdue = time.Hour
+	// ageCheckInterval is how often unchanged metadata is checked for snapshots that have become too old.
+	ageCheckInterval = 5 * time.Second
+)
+
+func collectsGarbage(m *iceberg.Metadata) bool { return m.BoolProperty(propertyGC, true) }
+
+// An expiryPlan lists what the retention policy no longer keeps.
+type expiryPlan struct {
+	refs      []string
+	snapshots []iceberg.Snapshot
+	// urgent is set if the plan should not wait for more snapshots.
+	urgent bool
+}
+
+// planExpiry applies the retention policy of Iceberg's specification, and the limit on the number of snapshots.
+func planExpiry(m *iceberg.Metadata, now time.Time) expiryPlan {
+	r := retention{
+		Metadata: m,
+		nowMs:    now.UnixMilli(),
+		byID:     make(map[int64]*iceberg.Snapshot, len(m.Snapshots)),
+		keep:     map[int64]bool{},
+	}
+	for i := range m.Snapshots {
+		r.byID[m.Snapshots[i].ID] = &m.Snapshots[i]
+	}
+	for name, ref := range m.Refs {
+		maxRefAge := cmp.Or(ref.MaxRefAgeMs, m.IntProperty(propertyMaxRefAge, math.MaxInt64))
+		switch {
+		case name != iceberg.MainBranch && r.ageMs(r.byID[ref.SnapshotID]) > maxRefAge:
+			r.plan.refs = append(r.plan.refs, name)
+			r.plan.urgent = true
+		case ref.Type == iceberg.Branch:
+			r.walkBranch(ref)
+		default:
+			r.keep[ref.SnapshotID] = true
+		}
+	}
+	maxAge := m.IntProperty(propertyMaxAge, defaultMaxAge.Milliseconds())
+	for _, snapshot := range m.Snapshots {
+		keep, onBranch := r.keep[snapshot.ID]
+		if !onBranch {
+			// A staged snapshot may yet be published.
+			keep = r.ageMs(&snapshot) <= maxAge
+		}
+		if !keep {
+			r.plan.snapshots = append(r.plan.snapshots, snapshot)
+			r.plan.urgent = r.plan.urgent || r.ageMs(&snapshot)-maxAge > overdueMs(maxAge)
+		}
+	}
+	if len(r.plan.snapshots) == 0 && len(r.plan.refs) == 0 {
+		return expiryPlan{}
+	}
+	return r.plan
+}
+
+func overdueMs(maxAgeMs int64) int64 {
+	return min(maxAgeMs/batchDivisor, maxOverdue.Milliseconds())
+}
+
+type retention struct {
+	*iceberg.Metadata
+	nowMs int64
+	byID  map[int64]*iceberg.Snapshot
+	keep  map[int64]bool // false for an ancestor that no ref has kept so far
+	plan  expiryPlan
+}
+
+func (r *retention) ageMs(s *iceberg.Snapshot) int64 { return r.nowMs - s.TimestampMs }
+
+func (r *retention) walkBranch(ref iceberg.Ref) {
+	minKept := max(1, cmp.Or(int64(ref.MinSnapshotsToKeep), r.IntProperty(propertyMinKept, 1)))
+	maxAge := cmp.Or(ref.MaxSnapshotAgeMs, r.IntProperty(propertyMaxAge, defaultMaxAge.Milliseconds()))
+	limit := r.IntProperty(PropertyMaxSnapshots, defaultMaxSnapshots)
+	// An explicit maximum age is a promise of history, which the limit on the number must not shorten.
+	if ref.MaxSnapshotAgeMs != 0 || r.Properties[propertyMaxAge] != "" || limit < 1 {
+		limit = math.MaxInt64
+	}
+	keptAfterBatch := limit - limit/batchDivisor
+
+	keeping := true
+	snapshot := r.byID[ref.SnapshotID]
+	// The bound on the depth ends the walk if corrupt metadata has a cycle.
+	for depth := int64(0); snapshot != nil && depth < int64(len(r.byID)); depth++ {
+		age := r.ageMs(snapshot)
+		keeping = keeping && (depth < minKept || age <= maxAge && depth < keptAfterBatch)
+		r.keep[snapshot.ID] = r.keep[snapshot.ID] || keeping
+		if !keeping && (depth >= max(limit, minKept+limit/batchDivisor) || age-maxAge > overdueMs(maxAge)) {
+			r.plan.urgent = true
+		}
+		if snapshot.ParentID == nil {
+			break
+		}
+		snapshot = r.byID[*snapshot.ParentID]
+	}
+}
+
+// request returns the commit that carries out the plan, unless a ref has moved, for example back to an old snapshot.
+func (p expiryPlan) request(m *iceberg.Metadata) iceberg.CommitRequest {
+	request := iceberg.CommitRequest{Requirements: []iceberg.Requirement{iceberg.AssertUUID(m.UUID)}}
+	for name, ref := range m.Refs {
+		request.Requirements = append(request.Requirements, iceberg.AssertRef(name, &ref.SnapshotID))
+	}
+	for _, name := range p.refs {
+		request.Updates = append(request.Updates, iceberg.RemoveRef(name))
+	}
+	// Catalogs built on older versions of Iceberg's Java library accept only one snapshot in each update.
+	for _, snapshot := range p.snapshots {
+		request.Updates = append(request.Updates, iceberg.RemoveSnapshots(snapshot.ID))
+	}
+	// Old metadata files are the catalog's to remove, and are of no use without their snapshots.
+	if _, chosen := m.Properties[iceberg.PropertyDeleteOldMetadata]; !chosen {
+		deleteOld := map[string]string{iceberg.PropertyDeleteOldMetadata: "true"}
+		request.Updates = append(request.Updates, iceberg.SetProperties(deleteOld))
+	}
+	return request
+}
+
+// expiry is the job that removes snapshots from the metadata. Their files are left to cleanup.
+type expiry struct {
+	Options
+	expired *expiredSnapshots
+
+	checked   *iceberg.Metadata // in which nothing was due
+	checkedAt time.Time
+}
+
+func (e *expiry) due(m *iceberg.Metadata, now time.Time) bool {
+	if !collectsGarbage(m) || m == e.checked && now.Sub(e.checkedAt) < ageCheckInterval {
+		return false
+	}
+	if planExpiry(m, now).urgent {
+		return true
+	}
+	e.checked = m
+	e.checkedAt = now
+	return false
+}
+
+func (e *expiry) run(ctx context.Context, table *iceberg.Table) (*iceberg.Table, error) {
+	for range commitAttempts {
+		plan := planExpiry(table.Metadata, time.Now())
+		if !plan.urgent || !collectsGarbage(table.Metadata) {
+			break
+		}
+		// Whatever the outcome is, cleanup finds out from the catalog whether the snapshots have expired.
+		e.expired.add(table.Metadata, plan.snapshots)
+		next, err := e.Catalog.CommitTable(ctx, table, plan.request(table.Metadata))
+		if err == nil {
+			e.Log.Debug("expired snapshots", "snapshots", len(plan.snapshots), "refs", plan.refs)
+			return next, nil
+		}
+		if !errors.Is(err, iceberg.ErrConflict) {
+			return table, err
+		}
+		table, err = reload(ctx, e.Catalog, table)
+		if err != nil {
+			return table, err
+		}
+	}
+	return table, nil
+}
+
+// maxExpiredSnapshots bounds the memory of expiredSnapshots. The files of further ones are left as orphans.
+const maxExpiredSnapshots = 50_000
+
+// expiredSnapshots are the snapshots whose files wait for removal, oldest expiry first. They are only in memory:
+// after a restart, the orphan sweep finds their files.
+type expiredSnapshots []expiredSnapshot
+
+type expiredSnapshot struct {
+	iceberg.Snapshot // only its ID and manifest list
+	statistics       []string
+	expiredAt        time.Time
+}
+
+func (list *expiredSnapshots) add(m *iceberg.Metadata, snapshots []iceberg.Snapshot) {
+	again := map[int64]bool{}
+	for _, snapshot := range snapshots {
+		again[snapshot.ID] = true
+	}
+	*list = slices.DeleteFunc(*list, func(s expiredSnapshot) bool { return again[s.ID] })
+	room := maxExpiredSnapshots - len(*list)
+	for _, snapshot := range snapshots[:min(room, len(snapshots))] {
+		expired := expiredSnapshot{
+			Snapshot:  iceberg.Snapshot{ID: snapshot.ID, ManifestList: snapshot.ManifestList},
+			expiredAt: time.Now(),
+		}
+		for _, file := range slices.Concat(m.Statistics, m.PartitionStatistics) {
+			if file.SnapshotID == snapshot.ID {
+				expired.statistics = append(expired.statistics, file.Path)
+			}
+		}
+		*list = append(*list, expired)
+	}
+}

@@ -1,0 +1,202 @@
+// Package maintain keeps an Iceberg table small and fast to read while a writer commits to it often. It merges small
+// data files and delete files, applies deletes, expires snapshots, and removes the files that nothing needs.
+//
+// The writer calls [Maintainer.Step] between its commits, and from time to time while it is idle. Other writers and
+// other maintainers may work on the same table.
+//
+// Three rules protect the data:
+//   - A rewrite is committed only if the deletes that apply to its inputs are still those that it has applied.
+//   - A file is removed only if no snapshot of freshly loaded metadata needs it, and only from the table's directories.
+//   - The files of a commit whose outcome is unknown are kept. If it has failed, they are removed as orphans.
+//
+// docs/internals/iceberg.md has the thresholds.
+package maintain
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+// The table properties that control maintenance, in addition to Iceberg's gc.enabled and history.expire.*.
+const (
+	// PropertyEnabled turns all maintenance off if it is false.
+	PropertyEnabled = "ottla.maintenance.enabled"
+	// PropertyMaxSnapshots limits the snapshots of each branch that has no explicit maximum age.
+	PropertyMaxSnapshots = "ottla.maintenance.max-snapshots"
+	// PropertyDeleteDelay is the time from the expiry of a snapshot to the removal of its files, for running queries.
+	PropertyDeleteDelay = "ottla.maintenance.delete-delay-ms"
+)
+
+const (
+	// A job that fails waits for firstBackoff, and twice as long after each further failure.
+	firstBackoff = 5 * time.Second
+	maxBackoff   = 10 * time.Minute
+	// restFactor makes a job that reads all manifests wait for this multiple of its duration.
+	restFactor = 5
+	// commitAttempts is how often a job commits in one step, if other writers get there first.
+	commitAttempts = 4
+)
+
+// TableDefaults returns properties for a new table that will get frequent commits.
+func TableDefaults() map[string]string {
+	return map[string]string{
+		iceberg.PropertyDeleteOldMetadata: "true",
+		iceberg.PropertyPreviousVersions:  "10",
+		iceberg.PropertyManifestsToMerge:  "16",
+	}
+}
+
+// Options configures a Maintainer.
+type Options struct {
+	Catalog iceberg.Catalog
+	// Branch is the branch whose files are merged. The empty name means the main branch.
+	Branch string
+	// TempDir holds a large file while it is written. The empty name means that of the operating system.
+	TempDir string
+	// WriteProperties replace table properties, such as the compression codec, for the files that merges write.
+	WriteProperties map[string]string
+	Log             *slog.Logger
+}
+
+// A Maintainer maintains one table. It is for one goroutine, and starts none.
+type Maintainer struct {
+	options Options
+	uuid    string
+	jobs    []*scheduledJob
+	cleanup *scheduledJob // one of jobs
+}
+
+// A job is one kind of maintenance.
+type job interface {
+	// due reports whether the job has work. It does no I/O.
+	due(m *iceberg.Metadata, now time.Time) bool
+	// run gets a table that has just been loaded. It returns the latest version that it has seen, also with an error.
+	run(ctx context.Context, table *iceberg.Table) (*iceberg.Table, error)
+}
+
+type scheduledJob struct {
+	job
+	name      string
+	err       error // of the last run
+	backoff   time.Duration
+	notBefore time.Time
+}
+
+// New returns a Maintainer. It does no I/O.
+func New(o Options) *Maintainer {
+	o.Branch = cmp.Or(o.Branch, iceberg.MainBranch)
+	o.TempDir = cmp.Or(o.TempDir, os.TempDir())
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	return &Maintainer{options: o}
+}
+
+func (m *Maintainer) start(table *iceberg.Table) {
+	options := m.options
+	options.Log = options.Log.With("table", table.Identifier.String())
+	expired := new(expiredSnapshots)
+	m.uuid = table.Metadata.UUID
+	m.cleanup = &scheduledJob{
+		name: "remove the files of expired snapshots",
+		job:  &cleanup{Options: options, expired: expired},
+	}
+	m.jobs = []*scheduledJob{
+		{name: "merge files", job: newCompaction(options)},
+		{name: "expire snapshots", job: &expiry{Options: options, expired: expired}},
+		m.cleanup,
+		{name: "remove orphan files", job: newOrphanSweep(options, expired)},
+	}
+}
+
+// Step does the work that is due, and does no I/O if there is none. It returns the latest version of the table that
+// it has seen, also with an error. Work that fails is tried again in a later step, and leaves the table intact.
+//
+// Step may replace data files, so its caller must not hold positions of rows across the call.
+func (m *Maintainer) Step(ctx context.Context, table *iceberg.Table) (*iceberg.Table, error) {
+	if m.jobs == nil || m.uuid != table.Metadata.UUID {
+		m.start(table)
+	}
+	return m.runDue(ctx, table, m.jobs...)
+}
+
+// CleanUp is Step for a writer that leaves the table's maintenance to another. It only removes the files of the
+// snapshots that this Maintainer has expired, which no other knows.
+func (m *Maintainer) CleanUp(ctx context.Context, table *iceberg.Table) (*iceberg.Table, error) {
+	if m.jobs == nil || m.uuid != table.Metadata.UUID {
+		return table, nil
+	}
+	for _, job := range m.jobs {
+		if job != m.cleanup {
+			job.err = nil
+		}
+	}
+	return m.runDue(ctx, table, m.cleanup)
+}
+
+func (m *Maintainer) runDue(ctx context.Context, table *iceberg.Table, jobs ...*scheduledJob) (*iceberg.Table, error) {
+	var failures []error
+	for _, job := range jobs {
+		now := time.Now()
+		if !enabled(table.Metadata) || now.Before(job.notBefore) {
+			continue
+		}
+		job.err = nil
+		if !job.due(table.Metadata, now) {
+			continue
+		}
+		var err error
+		table, err = reload(ctx, m.options.Catalog, table)
+		if err == nil && enabled(table.Metadata) {
+			table, err = job.run(ctx, table)
+		}
+		if ctx.Err() != nil {
+			return table, ctx.Err()
+		}
+		job.record(err)
+		failures = append(failures, job.err)
+	}
+	return table, errors.Join(failures...)
+}
+
+// Err returns the failures that are waiting for another attempt, for a status that lasts between the attempts.
+func (m *Maintainer) Err() error {
+	var failures []error
+	for _, job := range m.jobs {
+		failures = append(failures, job.err)
+	}
+	return errors.Join(failures...)
+}
+
+func (j *scheduledJob) record(err error) {
+	if err == nil {
+		j.backoff = 0
+		return
+	}
+	j.err = fmt.Errorf("cannot %s: %w", j.name, err)
+	j.backoff = min(max(2*j.backoff, firstBackoff), maxBackoff)
+	j.notBefore = time.Now().Add(j.backoff)
+}
+
+func enabled(m *iceberg.Metadata) bool {
+	return m.BoolProperty(PropertyEnabled, true) && m.CheckWritable() == nil
+}
+
+// reload returns the current version of a table. After an error, it returns the table itself.
+func reload(ctx context.Context, catalog iceberg.Catalog, table *iceberg.Table) (*iceberg.Table, error) {
+	current, err := catalog.LoadTable(ctx, table.Identifier)
+	if err != nil {
+		return table, err
+	}
+	if current.Metadata.UUID != table.Metadata.UUID {
+		return table, fmt.Errorf("table %s has been replaced by another of the same name", table.Identifier)
+	}
+	return current, nil
+}
