@@ -257,6 +257,8 @@ func (d *deployment) testServices(t *testing.T) {
 		{"connect", "/connectors", "admin", http.StatusOK},
 		{"connect", "/connectors", "", http.StatusUnauthorized},
 		{"registry", "/subjects/prices-value/versions/1", "alice", http.StatusOK},
+		{"iceberg", "/v1/namespaces", "alice", http.StatusOK},
+		{"iceberg", "/v1/namespaces", "", http.StatusUnauthorized},
 		{"registry", "/subjects", "", http.StatusUnauthorized},
 	} {
 		eventually(t, fmt.Sprintf("%+v", tc), func() error {
@@ -308,7 +310,7 @@ func (d *deployment) testCertificateRenewal(t *testing.T) {
 	for _, pod := range d.pods {
 		d.apply(t, pod) // the kubelet updates the volumes of a running pod
 	}
-	for _, name := range []string{"broker-0", "broker-1", "broker-2", "console", "connect", "registry"} {
+	for _, name := range []string{"broker-0", "broker-1", "broker-2", "console", "connect", "registry", "iceberg"} {
 		eventually(t, "the new certificate of "+name, func() error {
 			conn, err := d.dialService(t.Context(), name)
 			check(t, err)

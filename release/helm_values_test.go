@@ -61,6 +61,7 @@ func TestChartRejectsWrongValues(t *testing.T) {
 
 		{"tieredStorage: {url: bucket}", "url"},
 		{"tieredStorage: {region: eu-west-1}", "tieredStorage.url is required"},
+		{"iceberg: {enabled: true}", "requires iceberg.warehouse"},
 		{"monitoring: {alerts: true}", "requires monitoring.serviceMonitor"},
 		{"monitoring: {serviceMonitor: true, alerts: true, disabledAlerts: [NodeDown]}", "no alert NodeDown"},
 		{"apply: {resources: {topic: []}}", "topic"},

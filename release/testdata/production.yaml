@@ -19,10 +19,15 @@ console: {enabled: true}
 connect: {enabled: true}
 registry: {enabled: true}
 sql: {enabled: true}
+iceberg:
+  enabled: true
+  warehouse: s3://events/lake
+  endpoint: http://10.77.0.1:9000
+  region: us-east-1
 tieredStorage:
   url: s3://events/prod
   endpoint: http://10.77.0.1:9000
-  region: eu-west-1
+  region: us-east-1
   credentialsSecret: bucket
 serviceAccount: {create: true}
 monitoring:

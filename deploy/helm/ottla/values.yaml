@@ -107,6 +107,17 @@ sql:
   config: {}
   service: {}
 
+# The Iceberg REST catalog, in every pod. It uses connect.user and connect.config, even if connect is not enabled.
+iceberg:
+  enabled: false
+  # s3://bucket/prefix. It cannot be changed later.
+  warehouse: ""
+  endpoint: ""
+  region: ""
+  # As tieredStorage.credentialsSecret. A node has one key for both.
+  credentialsSecret: ""
+  service: {}
+
 # The object store for tiered topics and backups.
 tieredStorage:
   # s3://bucket/prefix, or file:///path on a volume that all pods share. Empty means none.

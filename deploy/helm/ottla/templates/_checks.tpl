@@ -19,6 +19,11 @@
     {{- fail "tieredStorage.url is required with the other values of tieredStorage" }}
   {{- end }}
 {{- end }}
+{{- if (.Values.iceberg).enabled }}
+  {{- include "ottla.checkIceberg" . }}
+{{- else if or (.Values.iceberg).warehouse (.Values.iceberg).credentialsSecret }}
+  {{- fail "iceberg has a warehouse or a secret, but iceberg.enabled is false" }}
+{{- end }}
 {{- if and (.Values.monitoring).alerts (not .Values.monitoring.serviceMonitor) }}
   {{- fail "monitoring.alerts requires monitoring.serviceMonitor: the rules select the series by its labels" }}
 {{- end }}
@@ -91,6 +96,19 @@
 {{- end }}
 {{- if and (ne $external.type "LoadBalancer") (or $external.loadBalancerSourceRanges $external.loadBalancerClass) }}
   {{- fail "external.loadBalancerSourceRanges and external.loadBalancerClass require external.type=LoadBalancer" }}
+{{- end }}
+{{- end }}
+
+{{- define "ottla.checkIceberg" -}}
+{{- if not .Values.iceberg.warehouse }}
+  {{- fail "iceberg.enabled requires iceberg.warehouse" }}
+{{- end }}
+{{- if not .Values.connect }}
+  {{- fail "iceberg.enabled needs the defaults of connect: use --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
+{{- $secrets := list .Values.iceberg.credentialsSecret (.Values.tieredStorage).credentialsSecret | compact | uniq }}
+{{- if gt (len $secrets) 1 }}
+  {{- fail "iceberg.credentialsSecret and tieredStorage.credentialsSecret differ, but a node has only one S3 key" }}
 {{- end }}
 {{- end }}
 

@@ -56,16 +56,23 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 
 {{/* The enabled features that have a Service of their own, as a YAML map from the name to the port. */}}
 {{- define "ottla.endpoints" -}}
-{{- range $name, $port := dict "console" 8080 "registry" 8081 "connect" 8083 "sql" 5433 }}
+{{- range $name, $port := dict "console" 8080 "registry" 8081 "connect" 8083 "sql" 5433 "iceberg" 8181 }}
 {{- if (index $.Values $name).enabled }}
 {{ $name }}: {{ $port }}
 {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* Those of the endpoints that are clients of the brokers, with a properties file and a user. */}}
+{{/*
+The clients of the brokers inside a node, as a JSON array. Each has a properties file and a user. The Iceberg
+catalog uses those of Connect, even if no worker runs.
+*/}}
 {{- define "ottla.embedded" -}}
-{{- omit (include "ottla.endpoints" . | fromYaml) "console" | toYaml }}
+{{- $names := list }}
+{{- range $name, $_ := omit (include "ottla.endpoints" . | fromYaml) "console" }}
+  {{- $names = append $names (eq $name "iceberg" | ternary "connect" $name) }}
+{{- end }}
+{{- uniq $names | toJson }}
 {{- end }}
 
 {{/* The scheme of the REST interfaces. */}}

@@ -92,14 +92,25 @@ Renders a properties file. The argument is a dict of:
   {{- $_ := set $file.fixed "ottla.console.enable" true }}
   {{- $_ := set $file.lists "ottla.console.allowed.hosts" (include "ottla.serviceHosts" (list $root "-console")) }}
 {{- end }}
-{{- range $name, $port := include "ottla.embedded" $root | fromYaml }}
+{{- range $name, $port := omit (include "ottla.endpoints" $root | fromYaml) "console" }}
   {{- $listener := printf "0.0.0.0:%d" (int $port) }}
   {{- if and ($values.tls).enabled (ne $name "sql") }}
     {{- $listener = print "https://" $listener }}
   {{- end }}
-  {{- $_ := set $file.fixed (printf "ottla.%s.enable" $name) true }}
   {{- $_ := set $file.fixed (printf "ottla.%s.listener" $name) $listener }}
+  {{- if ne $name "iceberg" }}
+    {{- $_ := set $file.fixed (printf "ottla.%s.enable" $name) true }}
+  {{- end }}
+{{- end }}
+{{- range $name := include "ottla.embedded" $root | fromJsonArray }}
   {{- $_ := set $file.fixed (printf "ottla.%s.config" $name) (printf "/etc/ottla/%s.properties" $name) }}
+{{- end }}
+{{- if ($values.iceberg).enabled }}
+  {{- range $key, $value := pick $values.iceberg "warehouse" "endpoint" "region" }}
+    {{- if $value }}
+      {{- $_ := set $file.fixed (print "ottla.iceberg." $key) $value }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- if ($values.sql).enabled }}
   {{- $_ := set $file.defaults "ottla.sql.state.dir" "/scratch/sql" }}
@@ -139,6 +150,10 @@ the node might otherwise choose the external one. The argument is (list ROOT FIL
 {{- $file := dict }}
 {{- include "ottla.addEmbedded" (list . $file "connect" "") }}
 {{- $_ := set $file.defaults "rest.advertised.host.name" (print "${env:POD_NAME}." (include "ottla.domain" .)) }}
+{{- if (.Values.iceberg).enabled }}
+  {{- $key := "ottla.connect.allowed.hosts" }}
+  {{- $_ := set $file.lists $key (print (get $file.lists $key) "," (include "ottla.serviceHosts" (list . "-iceberg"))) }}
+{{- end }}
 {{- include "ottla.propertiesFile" $file }}
 {{- end }}
 

@@ -29,7 +29,7 @@ BROKER:{{ $protocol }},CONTROLLER:{{ $protocol }}
 {{/* The users that log in with SCRAM, as a JSON array. */}}
 {{- define "ottla.scramUsers" -}}
 {{- $users := prepend (.Values.auth.users | default list) .Values.auth.admin }}
-{{- range $name, $_ := include "ottla.embedded" . | fromYaml }}
+{{- range $name := include "ottla.embedded" . | fromJsonArray }}
   {{- $users = append $users (index $.Values $name).user }}
 {{- end }}
 {{- uniq $users | toJson }}
@@ -152,10 +152,10 @@ users:
 {{- range include "ottla.scramUsers" . | fromJsonArray }}
   - name: {{ quote . }}
     password: {file: /run/ottla/passwords/{{ . }}}
-    # PostgreSQL's clients have only SCRAM-SHA-256.
+    {{- /* PostgreSQL's clients have only SCRAM-SHA-256. */}}
     mechanisms: [SCRAM-SHA-512, SCRAM-SHA-256]
 {{- end }}
-{{- if include "ottla.embedded" . | fromYaml }}
+{{- if include "ottla.embedded" . | fromJsonArray }}
 acls:
 {{- end }}
 {{- if (.Values.connect).enabled }}
@@ -165,6 +165,11 @@ acls:
   {{- end }}
   - {principal: {{ $principal }}, group: connect-, pattern: prefixed, operations: [all]}
   - {principal: {{ $principal }}, transactionalId: connect-cluster-, pattern: prefixed, operations: [all]}
+{{- end }}
+{{- if (.Values.iceberg).enabled }}
+{{- $principal := print "User:" .Values.connect.user | quote }}
+  - {principal: {{ $principal }}, topic: __ottla_iceberg, operations: [all]}
+  - {principal: {{ $principal }}, transactionalId: ottla-iceberg, operations: [all]}
 {{- end }}
 {{- if (.Values.registry).enabled }}
 {{- $principal := print "User:" .Values.registry.user | quote }}

@@ -32,7 +32,7 @@ data:
     advertised.listeners={{ join "," $advertised }}
     {{- $shared | nindent 4 }}
   {{- end }}
-  {{- range $name, $_ := include "ottla.embedded" . | fromYaml }}
+  {{- range $name := include "ottla.embedded" . | fromJsonArray }}
   {{ $name }}.properties: |
     {{- include (printf "ottla.%sProperties" $name) $ | trim | nindent 4 }}
   {{- end }}

@@ -1,4 +1,4 @@
-{{- $embedded := include "ottla.embedded" . | fromYaml }}
+{{- $embedded := include "ottla.embedded" . | fromJsonArray }}
 {{- $zoneLabel := "topology.kubernetes.io/zone" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -23,7 +23,7 @@ spec:
       annotations:
         # A changed configuration starts a rolling restart.
         checksum/config: {{ include "ottla.properties" . | sha256sum | quote }}
-        {{- range $name, $_ := $embedded }}
+        {{- range $name := $embedded }}
         checksum/{{ $name }}: {{ include (printf "ottla.%sProperties" $name) $ | sha256sum | quote }}
         {{- end }}
         {{- if (.Values.external).enabled }}
@@ -122,10 +122,10 @@ spec:
             # The root file system is read-only, and sinks buffer large objects in temporary files.
             - {name: TMPDIR, value: /scratch}
             {{- end }}
-            {{- with (.Values.tieredStorage).credentialsSecret }}
+            {{- with $secret := (.Values.tieredStorage).credentialsSecret | default (.Values.iceberg).credentialsSecret }}
             {{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
             - name: {{ $key }}
-              valueFrom: {secretKeyRef: {name: {{ quote $.Values.tieredStorage.credentialsSecret }}, key: {{ $key }}}}
+              valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ $key }}}}
             {{- end }}
             {{- end }}
             {{- with .Values.extraEnv }}
@@ -141,7 +141,7 @@ spec:
             {{- if (.Values.external).enabled }}
             - {name: external, containerPort: 9094}
             {{- end }}
-            {{- range $name, $port := $embedded }}
+            {{- range $name, $port := omit (include "ottla.endpoints" . | fromYaml) "console" }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
           # /healthz responds during log recovery and without a quorum, so neither causes a restart.
