@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect/file"
 	"ottla.dev/ottla/connect/httpsink"
 	"ottla.dev/ottla/connect/iceberg"
+	"ottla.dev/ottla/connect/iceberg/smt"
 	"ottla.dev/ottla/connect/jdbc"
 	"ottla.dev/ottla/connect/mirror"
 	"ottla.dev/ottla/connect/mongodb"
@@ -42,6 +43,7 @@ func Plugins() (all connect.Plugins) {
 		postgres.Plugins(),
 		s3.Plugins(),
 		schemaconvert.Plugins(),
+		smt.Plugins(),
 		transform.Plugins(),
 		webhook.Plugins(),
 	} {

@@ -211,7 +211,7 @@ func (c *column) ambiguous(first, second string) error {
 
 // checkUnknown returns an error if leaving out a field without a column would lose a value.
 func (c *column) checkUnknown(name string, schema *connect.Schema, value any) error {
-	if c.rules.ignoreUnknown || isEmpty(value) {
+	if c.rules.ignoreUnknown || value == nil || schema == nil && isEmpty(value) {
 		return nil
 	}
 	advice := ""
@@ -228,8 +228,6 @@ func isEmpty(value any) bool {
 	case nil:
 	case []any:
 		parts = v
-	case *connect.Struct:
-		parts = v.Values
 	case connect.Map:
 		for _, e := range v {
 			parts = append(parts, e.Value)

@@ -25,6 +25,7 @@ type layout struct {
 	root        *column
 	partitioner *iceberg.Partitioner
 	accessors   map[int]*datafile.Accessor // of the partitions' source columns, by field ID
+	checks      []partitionCheck
 	// settled has the schemas of records for which the table needs no evolution.
 	settled     cache.Cache[*connect.Schema, bool]
 	lastSettled *connect.Schema
@@ -50,11 +51,16 @@ func newLayout(
 	}
 	for _, f := range spec.Fields {
 		// A void transform may name a column that has been dropped.
-		if _, exists := schema.FieldByID(f.SourceID); !exists {
+		source, exists := schema.FieldByID(f.SourceID)
+		if !exists {
 			continue
 		}
 		if l.accessors[f.SourceID], err = datafile.NewAccessor(l.schema, f.SourceID); err != nil {
 			return nil, err
+		}
+		if fits := partitionRange(f.Transform, source.Type); fits != nil {
+			check := partitionCheck{field: f, source: source, accessor: l.accessors[f.SourceID], fits: fits}
+			l.checks = append(l.checks, check)
 		}
 	}
 	return l, nil
@@ -97,7 +103,7 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 	}
 	row, err := t.encodeWith(t.layout.root, schema, value)
 	if err == nil {
-		return row, nil
+		return row, t.layout.checkPartition(row)
 	}
 	// The table may have been altered for this record.
 	if err := t.refresh(ctx); err != nil {
@@ -108,7 +114,10 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 			return nil, err
 		}
 	}
-	return t.encodeWith(t.layout.root, schema, value)
+	if row, err = t.encodeWith(t.layout.root, schema, value); err != nil {
+		return nil, err
+	}
+	return row, t.layout.checkPartition(row)
 }
 
 // encodeAs returns the fields of a value that are in a projection of the table's schema, such as its
@@ -142,7 +151,7 @@ func (t *table) create(ctx context.Context, schema *connect.Schema, value any) e
 	}
 	req, err := t.createRequest(schema, value)
 	if err != nil {
-		return misfit(fmt.Errorf("cannot create the table from this record: %w", err))
+		return fmt.Errorf("cannot create the table from this record: %w", err)
 	}
 	namespace := t.settings.name.Namespace
 	return t.retry(ctx, func() error {
@@ -160,7 +169,7 @@ func (t *table) create(ctx context.Context, schema *connect.Schema, value any) e
 			t.env.Log.Info("created a table", "table", t.settings.name.String())
 		}
 		if err != nil {
-			return fmt.Errorf("cannot create the table: %w", err)
+			return t.blameName(fmt.Errorf("cannot create the table: %w", err))
 		}
 		return t.adopt(created)
 	})
@@ -173,14 +182,19 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 	}
 	tableSchema, err := t.rules.newSchema(schema, value, identifiers)
 	if err != nil {
-		return iceberg.CreateRequest{}, err
+		return iceberg.CreateRequest{}, misfit(err)
 	}
 	if _, err := t.encodeWith(newRoot(&tableSchema, t.rules), schema, value); err != nil {
 		return iceberg.CreateRequest{}, err
 	}
 	spec, err := iceberg.ParsePartitionBy(tableSchema, t.settings.partitionBy)
 	if err != nil {
-		return iceberg.CreateRequest{}, fmt.Errorf("%s: %w", partitionBySetting, err)
+		err = fmt.Errorf("%s: %w", partitionBySetting, err)
+		// Only a record without a schema can lack a column that the next one has.
+		if schema == nil {
+			err = misfit(err)
+		}
+		return iceberg.CreateRequest{}, err
 	}
 	properties := maintain.TableDefaults()
 	properties["format-version"] = "2"

@@ -41,7 +41,7 @@ func (c *column) bindPrimitive() {
 		c.appendValue = (*column).appendFloat
 	case iceberg.Decimal:
 		c.appendValue = (*column).appendDecimal
-		c.limit = new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(t.Precision)), nil)
+		c.limit = decimalLimit(t.Precision)
 	case iceberg.String:
 		c.appendValue = (*column).appendString
 	case iceberg.Binary, iceberg.Fixed, iceberg.UUID:
@@ -55,6 +55,11 @@ func (c *column) bindPrimitive() {
 	default:
 		c.appendValue = (*column).appendUnsupported
 	}
+}
+
+// decimalLimit returns the lowest unscaled magnitude that has too many digits.
+func decimalLimit(precision int) *big.Int {
+	return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(precision)), nil)
 }
 
 func (c *column) appendUnsupported(_ datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {

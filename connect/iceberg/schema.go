@@ -82,7 +82,10 @@ func (r schemaRules) find(columns []iceberg.Field, name string) int {
 		i = slices.IndexFunc(columns, func(f iceberg.Field) bool { return slices.Contains(r.aliases[f.ID], name) })
 	}
 	if i < 0 && r.ignoreCase {
-		i = slices.IndexFunc(columns, func(f iceberg.Field) bool { return strings.EqualFold(f.Name, name) })
+		similar := func(other string) bool { return strings.EqualFold(other, name) }
+		i = slices.IndexFunc(columns, func(f iceberg.Field) bool {
+			return similar(f.Name) || slices.ContainsFunc(r.aliases[f.ID], similar)
+		})
 	}
 	return i
 }
@@ -101,6 +104,12 @@ func (r schemaRules) declaredField(name string, s *connect.Schema) (*iceberg.Fie
 		return nil, false
 	}
 	t, ok := r.declared(s)
+	if !ok && s.Type == connect.TypeStruct {
+		// Parquet cannot store a struct without fields, but its presence has a meaning, as in a oneof of
+		// Protobuf. JSON also holds the fields that it may get later.
+		t = iceberg.Type{Kind: iceberg.String}
+		ok = true
+	}
 	return &iceberg.Field{Name: name, Required: !s.Optional, Type: t}, ok
 }
 
@@ -234,7 +243,7 @@ func (r schemaRules) unify(t *iceberg.Type, other iceberg.Type) {
 	}
 }
 
-// columnsOf returns the fields for a whole record. With ignoreCase, they may still contain duplicates.
+// columnsOf returns the fields for a whole record.
 func (r schemaRules) columnsOf(schema *connect.Schema, value any) ([]iceberg.Field, error) {
 	if schema != nil && schema.Type == connect.TypeMap {
 		schema = nil // the entries are the columns

@@ -230,7 +230,8 @@ func TestFieldsWithoutColumns(t *testing.T) {
 	wantError(t, s.send(jsonRecords(t, 2, `{"id":3,"ID":4}`)...), "both match column")
 
 	r.update(iceberg.SetProperties(map[string]string{nameMappingProperty: `[{"field-id":2,"names":["Name","title"]}]`}))
-	r.open().write(jsonRecords(t, 2, `{"id":3,"title":"c"}`)...)
+	// Apache's sink ignored the case-insensitivity of a name mapping: iceberg issue 15392.
+	r.open(ignoreCaseProperty + "=true").write(jsonRecords(t, 2, `{"id":3,"TITLE":"c"}`)...)
 	r.wantRows("db.t", "[1 <nil>]", "[2 b]", "[3 c]")
 	r.wantColumns("id long!, Name string")
 }
@@ -251,6 +252,37 @@ func TestPartitioningOfANewTable(t *testing.T) {
 		}
 	}
 	r.wantRows("db.t", "[-1000 a/../b]")
+}
+
+func TestPartitionValuesDoNotOverflow(t *testing.T) {
+	for term, c := range map[string]cell{
+		"truncate(i, 10)": {"i", plain(connect.TypeInt32), int32(math.MinInt32)},
+		"truncate(d, 10)": {"d", connect.DecimalSchema(0), decimalOf("-" + strings.Repeat("9", 38))},
+		"hour(at)":        {"at", named(connect.TypeString, debeziumZonedTimestamp), "infinity"},
+	} {
+		s := newRig(t).open(defaultPrefix + "partition-by=" + term)
+		s.worker.Tolerate = true
+		s.write(cellRecord(0, c))
+		if len(s.worker.Rejected) != 1 {
+			t.Errorf("%s of %v was accepted", term, c.value)
+		}
+	}
+}
+
+// Apache's sink fails on an empty struct (iceberg issue 16212), and missed the new fields of a null
+// struct (issue 15395).
+func TestEmptyAndNullStructs(t *testing.T) {
+	r := newRig(t)
+	s := r.open()
+	marker := structOfCells()
+	detail := structOfCells(cell{"a", plain(connect.TypeInt32), int32(1)})
+	s.write(
+		cellRecord(0, cell{"arm", marker.Schema.AsOptional(), marker}, cell{"in", detail.Schema.AsOptional(), detail}),
+	)
+	grown := structOfCells(cell{"a", plain(connect.TypeInt32), int32(2)}, cell{"b", plain(connect.TypeString), "x"})
+	s.write(cellRecord(1, cell{"arm", grown.Schema.AsOptional(), grown}, cell{"in", grown.Schema.AsOptional(), nil}))
+	r.wantColumns("arm string, in {a int!, b string}")
+	r.wantRows("db.t", "[{} [1 <nil>]]", `[{"a":2,"b":"x"} <nil>]`)
 }
 
 func TestStaticRouting(t *testing.T) {

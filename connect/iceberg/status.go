@@ -17,6 +17,7 @@ const maxWarnings = 10
 const (
 	warnRetry       = "retry"
 	warnMaintenance = "maintenance"
+	warnRollback    = "rollback"
 	warnLateStart   = "late start"
 )
 
@@ -54,6 +55,21 @@ func (t *table) addGauges(gauges map[string]float64) {
 	gauges["last_commit_ms"] = max(gauges["last_commit_ms"], float64(t.offsets.TimeMs))
 	gauges["table_rows"] += total("total-records") - total("total-position-deletes")
 	gauges["table_bytes"] += total("total-files-size")
+}
+
+// warnOfRollback also covers partitions without new records, for which no task fails.
+func (t *table) warnOfRollback() {
+	for _, m := range t.offsets.Partitions {
+		if m.RolledBack {
+			t.warn(
+				warnRollback,
+				"the table was rolled back, and lacks records until the connector's offsets are reset; "+
+					"to continue without them, remove the table property "+t.offsetsProperty,
+			)
+			return
+		}
+	}
+	delete(t.warnings, warnRollback)
 }
 
 // warn logs a condition when it starts, and shows it in the status until it is deleted from t.warnings.

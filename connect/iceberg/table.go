@@ -88,6 +88,11 @@ func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s 
 	if err := t.load(ctx); err != nil {
 		return nil, fmt.Errorf("table %s: %w", s.name, err)
 	}
+	if t.meta != nil {
+		if err := checkWritable(t.meta); err != nil {
+			return nil, fmt.Errorf("table %s: %w", s.name, err)
+		}
+	}
 	t.mode = &appender{table: t}
 	if s.upsert {
 		var err error
@@ -142,9 +147,17 @@ func (t *table) loadOnce(ctx context.Context) error {
 	case isMissing(err):
 		return errDropped()
 	case err != nil:
-		return err
+		return t.blameName(err)
 	}
 	return t.adopt(loaded)
+}
+
+// blameName makes an error of the catalog a misfit if it may be about a table name that a record has chosen.
+func (t *table) blameName(err error) error {
+	if t.meta == nil && errors.Is(err, iceberg.ErrInvalid) && t.env.Config.Bool(dynamicProperty) {
+		return misfit(err)
+	}
+	return err
 }
 
 func errDropped() error {
@@ -158,7 +171,7 @@ func (t *table) adopt(next *iceberg.Table) error {
 	if t.meta != nil && t.meta.Metadata.UUID != m.UUID {
 		return errDropped()
 	}
-	if err := checkWritable(next); err != nil {
+	if err := m.CheckWritable(); err != nil {
 		return err
 	}
 	stored, err := readOffsets(m, t.offsetsProperty, t.settings.branch)
@@ -178,6 +191,7 @@ func (t *table) adopt(next *iceberg.Table) error {
 	t.meta = next
 	t.loadedAt = time.Now()
 	t.adoptOffsets(stored)
+	t.warnOfRollback()
 	return nil
 }
 

@@ -23,6 +23,7 @@ type column struct {
 	name     string // the path from the root, with dots
 	index    int
 	width    int  // in a Row
+	size     int  // of a decimal in the file
 	repeated bool // inside a list or map
 	values   []parquet.Value
 	nans     int64
@@ -58,6 +59,7 @@ func (b *schemaBuilder) build(f *iceberg.Field, name string, depth int) (parquet
 			name:     name,
 			index:    first,
 			width:    width(&f.Type),
+			size:     iceberg.DecimalBytes(f.Type.Precision),
 			repeated: depth > 0,
 		})
 	}
@@ -208,7 +210,7 @@ func (c *column) value(encoded Row) parquet.Value {
 		c.countNaN(f)
 		return parquet.DoubleValue(f)
 	case iceberg.Decimal:
-		return decimalValue(encoded, c.field.Type.Precision)
+		return c.decimalValue(encoded)
 	case iceberg.UUID, iceberg.Fixed:
 		return parquet.FixedLenByteArrayValue(encoded)
 	}
@@ -221,13 +223,13 @@ func (c *column) countNaN(f float64) {
 	}
 }
 
-func decimalValue(encoded Row, precision int) parquet.Value {
+func (c *column) decimalValue(encoded Row) parquet.Value {
 	low := int64(binary.BigEndian.Uint64(encoded[decimalBytes-8:]))
-	switch {
+	switch precision := c.field.Type.Precision; {
 	case precision <= maxIntDigits:
 		return parquet.Int32Value(int32(low))
 	case precision <= maxLongDigits:
 		return parquet.Int64Value(low)
 	}
-	return parquet.FixedLenByteArrayValue(encoded[decimalBytes-iceberg.DecimalBytes(precision):])
+	return parquet.FixedLenByteArrayValue(encoded[decimalBytes-c.size:])
 }
