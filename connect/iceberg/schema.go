@@ -18,6 +18,8 @@ const (
 	maxDecimalDigits    = 38
 	// maxFields stops objects whose names are data, such as IDs, from adding columns without end.
 	maxFields = 10_000
+	// maxDepth keeps the levels of a Parquet column within the byte that parquet-go has for them.
+	maxDepth = 100
 )
 
 // The names of the schemas of Debezium's logical types.
@@ -255,7 +257,26 @@ func (r schemaRules) columnsOf(schema *connect.Schema, value any) ([]iceberg.Fie
 	if countFields(t) > maxFields {
 		return nil, errTooManyFields()
 	}
+	if depthOf(t) > maxDepth {
+		return nil, fmt.Errorf("the value has more than %d levels of nesting", maxDepth)
+	}
+	if hasUnnamedField(t) {
+		return nil, errors.New("a field has an empty name, which a column cannot have")
+	}
 	return t.Fields, nil
+}
+
+func hasUnnamedField(t iceberg.Type) bool {
+	return slices.ContainsFunc(t.Children(), func(f iceberg.Field) bool {
+		return f.Name == "" || hasUnnamedField(f.Type)
+	})
+}
+
+func depthOf(t iceberg.Type) (depth int) {
+	for _, child := range t.Children() {
+		depth = max(depth, 1+depthOf(child.Type))
+	}
+	return depth
 }
 
 func countFields(t iceberg.Type) (n int) {

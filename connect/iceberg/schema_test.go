@@ -216,6 +216,25 @@ func TestSchemalessRecords(t *testing.T) {
 	}
 }
 
+func TestRecordsCannotGrowATableWithoutBounds(t *testing.T) {
+	r := newRig(t)
+	s := r.open()
+	nestedArrays := func(depth int) string {
+		return `{"a":` + strings.Repeat("[", depth-1) + "1" + strings.Repeat("]", depth-1) + "}"
+	}
+	wantError(t, s.send(jsonRecords(t, 0, nestedArrays(maxDepth+1))...), "levels of nesting")
+	s.write(jsonRecords(t, 0, nestedArrays(maxDepth))...)
+	r.wantRows("db.t", strings.Repeat("[", maxDepth)+"1"+strings.Repeat("]", maxDepth))
+
+	var members []string
+	for i := range maxFields + 1 {
+		members = append(members, fmt.Sprintf(`"user%d":1`, i))
+	}
+	wantError(t, s.send(jsonRecords(t, 1, "{"+strings.Join(members, ",")+"}")...), "more than 10000 fields")
+	wantError(t, s.send(jsonRecords(t, 1, `{"":1}`)...), "name")
+	wantError(t, s.send(jsonRecords(t, 1, `{"b.c":1,"b":{"c":1}}`)...), "b.c")
+}
+
 func TestFieldsWithoutColumns(t *testing.T) {
 	r := newRig(t)
 	r.create("id long!", "Name string")

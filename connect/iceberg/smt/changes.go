@@ -75,10 +75,11 @@ func (t *debezium) Apply(r *connect.Record, from *connect.Origin) (bool, error) 
 		return false, errors.New("the change event lacks source.db, source.table or ts_ms")
 	}
 
-	var at, offset any = millis, nil
+	var at any = millis
 	if r.ValueSchema != nil {
 		at = time.UnixMilli(millis).UTC()
 	}
+	var offset any
 	if from != nil {
 		offset = from.Offset
 	}
