@@ -25,13 +25,16 @@ import (
 //go:embed doc.md
 var doc string
 
+//go:embed upsert.md
+var upsertDoc string
+
 // Plugins returns the connector.
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{{
 		Class:          "org.apache.iceberg.connect.IcebergSinkConnector",
 		Aliases:        []string{"io.tabular.iceberg.connect.IcebergSinkConnector"},
 		Title:          "Iceberg sink",
-		Doc:            doc,
+		Doc:            doc + upsertDoc,
 		Config:         configDef(),
 		Validate:       validate,
 		Tasks:          tasks,

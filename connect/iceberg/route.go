@@ -27,6 +27,9 @@ func newRouter(cfg connect.Config) router {
 
 // route returns the tables of a record. The slice is valid until the next call.
 func (s *sink) route(ctx context.Context, r *connect.SinkRecord) ([]*table, error) {
+	if s.upserts != nil {
+		return s.upserts.route(ctx, r)
+	}
 	router := &s.router
 	if router.field == nil {
 		return router.static, nil

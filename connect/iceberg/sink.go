@@ -30,6 +30,7 @@ type sink struct {
 	catalog  iceberg.Catalog
 	router   router
 	interval time.Duration
+	upserts  *upsertTask // nil if the sink appends
 
 	tables     map[string]*table // by name
 	lastCommit time.Time         // when the last round of commits started, or the task
@@ -51,6 +52,12 @@ func newSink(
 		interval:   env.Config.Millis(intervalProperty),
 		tables:     map[string]*table{},
 		lastCommit: time.Now(),
+	}
+	if isUpsert(env.Config) {
+		var err error
+		if s.upserts, err = newUpsertTask(s); err != nil {
+			return nil, err
+		}
 	}
 	for _, name := range tableNames(env.Config) {
 		t, err := s.table(ctx, name)
@@ -78,6 +85,11 @@ func (s *sink) table(ctx context.Context, name string) (*table, error) {
 	t, err := openTable(ctx, s.env, s.catalog, settings)
 	if err != nil {
 		return nil, err
+	}
+	if s.upserts != nil {
+		if t.mode, err = newUpserter(t, s.upserts); err != nil {
+			return nil, fmt.Errorf("table %s: %w", name, err)
+		}
 	}
 	t.onRetry = s.report
 	s.tables[name] = t
@@ -108,6 +120,9 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 
 // put adds a record to each of its tables. One that rejects it does not keep it from the others.
 func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
+	if err := restoreKinds(r); err != nil {
+		return err
+	}
 	tables, err := s.route(ctx, r)
 	if err != nil {
 		return err
@@ -173,16 +188,16 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 func (s *sink) commitDue() bool {
 	var records, bytes int64
 	streams := 0
+	urgent := false
 	for _, t := range s.tables {
-		if t.urgent && t.buffered > 0 {
-			return true
-		}
+		urgent = urgent || t.urgent && t.buffered > 0
 		records += t.buffered
 		bytes += t.rows.size
 		streams += len(t.rows.streams)
 	}
 	full := bytes >= maxSpoolBytes || streams >= maxSpoolStreams
-	return records > 0 && (full || time.Since(s.lastCommit) >= s.interval)
+	due := records > 0 && (urgent || full || time.Since(s.lastCommit) >= s.interval)
+	return due && !slices.ContainsFunc(slices.Collect(maps.Values(s.tables)), (*table).holds)
 }
 
 // Commit leaves out maintenance, because a rebalance or a stop is waiting.
@@ -198,7 +213,7 @@ func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) 
 	var failures []error
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		t := s.tables[name]
-		if t.buffered == 0 {
+		if t.buffered == 0 || t.holds() {
 			continue
 		}
 		if err := t.commit(ctx); err != nil {
@@ -230,6 +245,9 @@ func (s *sink) Close() error {
 	var errs []error
 	for _, t := range s.tables {
 		errs = append(errs, t.close())
+	}
+	if s.upserts != nil {
+		errs = append(errs, s.upserts.store.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -94,12 +94,6 @@ func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s 
 		}
 	}
 	t.mode = &appender{table: t}
-	if s.upsert {
-		var err error
-		if t.mode, err = newUpserter(t); err != nil {
-			return nil, err
-		}
-	}
 	return t, nil
 }
 

@@ -1,22 +1,59 @@
 package iceberg
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
 const (
-	upsertProperty   = "iceberg.tables.upsert-mode-enabled"
-	cdcFieldProperty = "iceberg.tables.cdc-field"
+	upsertProperty       = "iceberg.tables.upsert-mode-enabled"
+	cdcFieldProperty     = "iceberg.tables.cdc-field"
+	placeholderProperty  = "unavailable.value.placeholder"
+	lostRecordsProperty  = "iceberg.tables.lost-records"
+	addedColumnsProperty = "iceberg.tables.unknown-old-values"
 )
 
-const noUpserts = "the sink only appends rows"
+// failSetting is the default of the properties that can accept a table that differs from its source.
+const failSetting = "fail"
+
+// maxStagedBytes is the size of a table's changes at which the task commits early.
+const maxStagedBytes = 256 << 20
 
 func upsertProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		{Name: upsertProperty, Type: connect.PropertyBoolean, Default: "false", Unsupported: noUpserts},
-		{Name: cdcFieldProperty, Unsupported: noUpserts},
+		{
+			Name:    upsertProperty,
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Keep the latest row of each key instead of a row for each record. The connector then has one task.",
+		},
+		{
+			Name: cdcFieldProperty,
+			Doc:  "A field, such as `_cdc.op`, whose value `D` deletes a row while `I` and `U` replace it. It enables upserts.",
+		},
+		{
+			Name:    placeholderProperty,
+			Default: "__debezium_unavailable_value",
+			Doc:     "The value with which change capture replaces an unchanged large value. The row keeps its value.",
+		},
+		{
+			Name:    lostRecordsProperty,
+			Default: failSetting,
+			Values:  []string{failSetting, "continue"},
+			Doc:     "Whether the task fails if retention or compaction may have removed changes before it has read them.",
+		},
+		{
+			Name:    addedColumnsProperty,
+			Default: failSetting,
+			Values:  []string{failSetting, "null"},
+			Doc: "Whether the task fails if a captured table gets a column whose values in the old rows are unknown, " +
+				"or leaves them null.",
+		},
 	}
 }
 
@@ -24,4 +61,251 @@ func isUpsert(cfg connect.Config) bool {
 	return cfg.Bool(upsertProperty) || cfg.String(cdcFieldProperty) != ""
 }
 
-func newUpserter(*table) (mode, error) { return nil, errors.New(noUpserts) }
+// An upserter is the mode that keeps the latest row of each key.
+//
+// Between commits it stages the last change of each key on disk. A commit writes the staged rows, and
+// position deletes for the rows that the key index has for their keys. Since the positions are looked
+// up for each attempt, a conflict with a rewrite or a delete of another engine needs no special care.
+type upserter struct {
+	table *table
+	task  *upsertTask
+
+	state       upsertState
+	storedState string // the property from which state was read
+
+	keys     tableKeys
+	index    *keyindex.Index
+	versions versions
+	batch    batch
+	columns  columnPlan
+	prepared preparedCommit
+
+	sourceName [3]string // of the last change event
+}
+
+func newUpserter(t *table, task *upsertTask) (*upserter, error) {
+	store := task.store
+	u := &upserter{table: t, task: task, index: store.NewIndex(), versions: newVersions(store)}
+	u.batch.entries = store.NewMap()
+	u.prepared.deletes = store.NewMap()
+	u.prepared.reads = store.NewMap()
+	return u, u.loadState()
+}
+
+// close leaves the maps to the task's store.
+func (u *upserter) close() error { return nil }
+
+func (u *upserter) add(ctx context.Context, r *connect.SinkRecord, at position) error {
+	if err := u.start(); err != nil {
+		return err
+	}
+	c := &u.task.change
+	v := version{time: c.time, partition: u.task.partition.number}
+	var err error
+	switch c.op {
+	case opUpsert:
+		err = u.upsert(ctx, r, c, v)
+	case opDelete:
+		err = u.delete(ctx, r, c, v)
+	case opTruncate:
+		err = u.truncate(ctx, r, c, v)
+	case opPartial:
+		err = u.awaitDelete(c)
+	case opNone:
+	}
+	if err != nil {
+		return err
+	}
+	u.batch.accept(at)
+	if c.envelope {
+		u.noteEvent(c)
+	}
+	u.table.urgent = u.table.urgent || u.batch.bytes >= maxStagedBytes
+	return nil
+}
+
+// start prepares for the first record after a commit, since which another task may have written.
+func (u *upserter) start() error {
+	if len(u.batch.firsts) > 0 || u.stateText() == u.storedState {
+		return nil
+	}
+	return u.loadState()
+}
+
+// noteEvent records where change events come from.
+func (u *upserter) noteEvent(c *change) {
+	s := &u.state
+	s.Events = true
+	s.WholeUpdates = s.WholeUpdates || c.document && c.update && c.op == opUpsert
+	if position := c.sourcePosition(); position.isAfter(s.Position) {
+		s.Position = position
+	}
+	if name := c.sourceTable(); name != u.sourceName {
+		u.sourceName = name
+		s.Source = s.sourceWith(name)
+	}
+}
+
+func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
+	row, err := u.rowWithIDs(c)
+	if err != nil {
+		return err
+	}
+	added, err := u.addedColumns(ctx, c, row)
+	if err != nil {
+		return err
+	}
+	encoded, key, err := u.encodeRow(ctx, c, row)
+	if err != nil {
+		return err
+	}
+	if err := u.adoptColumns(c, row, added); err != nil {
+		return err
+	}
+	if superseded, err := u.isSuperseded(key, v); superseded || err != nil {
+		return err
+	}
+	if encoded, err = u.withDefaults(encoded); err != nil {
+		return err
+	}
+	next := entry{version: v, shape: u.batch.shapeOf(u.table.layout.schema), row: encoded}
+	former, err := u.formerKey(c, key)
+	if err != nil {
+		return err
+	}
+	oldKey, moved := header(r, oldKeyHeader)
+	// An insert has all values, so a placeholder in it is the user's text.
+	if !c.envelope || c.update || moved {
+		err := u.inherit(ctx, &next, row.value, lineage{key: key, former: former, moved: moved, oldKey: oldKey})
+		if errors.Is(err, errNoPredecessor) && c.envelope && !c.sourcePosition().isAfter(u.state.Position) {
+			return nil // a repeated update of a row that a later event has deleted
+		} else if err != nil {
+			return err
+		}
+	}
+	if moved {
+		u.batch.arrive()
+	}
+	if former != nil {
+		if err := u.remove(former, v); err != nil {
+			return err
+		}
+	}
+	delete(u.batch.partial, string(key))
+	return u.stage(key, next)
+}
+
+func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
+	key, err := u.deletedKey(ctx, c)
+	if key == nil || err != nil {
+		return err
+	}
+	delete(u.batch.partial, string(key))
+	if _, moves := header(r, newKeyHeader); moves {
+		previous, found, err := u.current(ctx, key)
+		if err != nil {
+			return err
+		}
+		u.batch.depart(key, previous, found)
+	}
+	return u.remove(key, v)
+}
+
+func (u *upserter) remove(key []byte, v version) error {
+	if superseded, err := u.isSuperseded(key, v); superseded || err != nil {
+		return err
+	}
+	return u.stage(key, entry{version: v, deleted: true})
+}
+
+func (u *upserter) stage(key []byte, e entry) error {
+	u.versions.highest = max(u.versions.highest, e.time)
+	return u.batch.put(key, e)
+}
+
+// awaitDelete handles an update of MongoDB without a document. If other updates have theirs, the document
+// was deleted before the source could read it.
+func (u *upserter) awaitDelete(c *change) error {
+	if u.state.WholeUpdates || u.table.meta == nil {
+		return nil
+	}
+	if len(u.batch.partial) >= maxOpenChanges {
+		return errPartialUpdates()
+	}
+	key, err := u.keyOf(c.key)
+	if key != nil {
+		u.batch.awaitDelete(key)
+	}
+	return err
+}
+
+func errPartialUpdates() error {
+	return errors.New(
+		"the updates of MongoDB lack the changed documents; set capture.mode=change_streams_update_full " +
+			"in the source, capture it again, and load the table from that",
+	)
+}
+
+// truncate deletes all rows, except those that another partition has written later.
+func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
+	if u.table.meta == nil {
+		return nil
+	}
+	if u.state.sourceWith(c.sourceTable()) == severalSources && c.envelope {
+		name := c.sourceTable()
+		return misfit(fmt.Errorf("cannot apply the truncation of %s, because the table has rows of several source "+
+			"tables; delete its rows from the table, and skip the record", strings.Join(name[:], ".")))
+	}
+	if _, isCopy := header(r, connect.PartitionsHeader); isCopy && c.time == u.state.TruncatedAt {
+		return u.truncatePartition(v)
+	}
+	if err := u.sync(ctx); err != nil {
+		return err
+	}
+	err := u.batch.entries.Scan(nil, func(key, _ []byte) error { return u.remove(key, v) })
+	if err != nil {
+		return err
+	}
+	if err := u.index.Scan(func(key []byte, _ keyindex.Location) error { return u.remove(key, v) }); err != nil {
+		return err
+	}
+	u.state.TruncatedAt = c.time
+	u.batch.mustCommit = true
+	return nil
+}
+
+// truncatePartition applies a further copy of a truncation. It only has work if its partition was written
+// late, so that earlier changes came after the first copy.
+func (u *upserter) truncatePartition(v version) error {
+	removeIfEarlier := func(key, _ []byte) error {
+		last, found, err := u.lastVersion(key)
+		if err != nil || !found || last.partition != v.partition || last.time >= v.time {
+			return err
+		}
+		return u.remove(key, v)
+	}
+	if !u.task.partition.late {
+		return nil
+	}
+	return errors.Join(u.batch.entries.Scan(nil, removeIfEarlier), u.versions.scan(removeIfEarlier))
+}
+
+// sync brings the key index to the table as it was last loaded.
+func (u *upserter) sync(ctx context.Context) error {
+	t := u.table
+	if err := u.bindKeys(); err != nil {
+		return err
+	}
+	return u.index.Sync(ctx, t.meta, keyindex.Options{
+		Branch:   t.settings.branch,
+		FieldIDs: u.keys.fieldIDs,
+		Progress: func(done, total int64) {
+			t.env.Host.Report(connect.Progress{
+				Activity: "reading the keys of table " + t.settings.name.String(),
+				Done:     done,
+				Total:    total,
+				Unit:     "rows",
+			})
+		},
+	})
+}

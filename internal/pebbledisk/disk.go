@@ -17,6 +17,9 @@ import (
 // failure and opens the database again.
 type Disk struct {
 	vfs.FS
+	// Temporary leaves out syncs, for a database that is never opened again.
+	Temporary bool
+
 	failure atomic.Pointer[error]
 }
 
@@ -46,6 +49,13 @@ func (d *Disk) change(f func() error) error {
 		d.Fail(f())
 	}
 	return nil
+}
+
+func (d *Disk) sync(f func() error) error {
+	if d.Temporary {
+		return nil
+	}
+	return d.change(f)
 }
 
 func (d *Disk) create(open func() (vfs.File, error)) (f vfs.File, err error) {
@@ -113,11 +123,11 @@ func (f diskFile) WriteAt(b []byte, offset int64) (int, error) {
 	})
 }
 
-func (f diskFile) Sync() error     { return f.disk.change(f.File.Sync) }
-func (f diskFile) SyncData() error { return f.disk.change(f.File.SyncData) }
+func (f diskFile) Sync() error     { return f.disk.sync(f.File.Sync) }
+func (f diskFile) SyncData() error { return f.disk.sync(f.File.SyncData) }
 
 func (f diskFile) SyncTo(length int64) (full bool, err error) {
-	err = f.disk.change(func() (err error) {
+	err = f.disk.sync(func() (err error) {
 		full, err = f.File.SyncTo(length)
 		return err
 	})

@@ -57,6 +57,12 @@ func (a *Accessor) Value(row Row) any {
 	return value.primitive(a.kind)
 }
 
+// IsNull reports whether Value would return nil.
+func (a *Accessor) IsNull(row Row) bool {
+	_, present := a.find(row)
+	return !present
+}
+
 // AppendKey appends bytes that identify the field's value. They stay the same when the field's type
 // is promoted, and no key is a prefix of another, so the keys of several fields can be concatenated.
 func (a *Accessor) AppendKey(dst []byte, row Row) []byte {

@@ -32,6 +32,8 @@ type ReadOptions struct {
 	// Constants are the values, by field ID, of columns that the file may lack because it is in an
 	// identity partition.
 	Constants map[int]any
+	// SkipRowGroup, if set, is called with the size of each row group when it is next, and can leave it out.
+	SkipRowGroup func(rows int64) bool
 }
 
 // Rows reads a Parquet file, and yields its rows in order, encoded for schema. A field that the file
@@ -51,6 +53,9 @@ func Rows(r io.ReaderAt, size int64, schema *iceberg.Schema, options ReadOptions
 		}()
 		var row Row
 		for _, group := range file.RowGroups() {
+			if options.SkipRowGroup != nil && options.SkipRowGroup(group.NumRows()) {
+				continue
+			}
 			for _, c := range root.cursors {
 				c.open(group)
 			}

@@ -1,0 +1,235 @@
+package iceberg
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/iceberg/keyindex"
+)
+
+const (
+	// maxOpenChanges bounds the changes that wait for a later record.
+	maxOpenChanges = 1024
+	// maxHold is how long a commit waits for such a record.
+	maxHold = 30 * time.Second
+)
+
+// A batch is the changes of a table since its last commit.
+type batch struct {
+	entries *keyindex.Map // the last entry of each key
+	bytes   int64
+	firsts  []position // of each source; empty if there has been no record
+	shapes  []shape
+	fills   []fill
+	// mustCommit is set if the state has to be stored even if no row changes.
+	mustCommit bool
+
+	// openMoves counts the deletes of key changes whose creates have not arrived; it is negative if the
+	// creates came first. departed has the rows of those deletes, and lastDeparted the newest key in it.
+	openMoves    int
+	departed     map[string]entry
+	lastDeparted []byte
+	// partial has the keys of MongoDB's updates without a document, which a delete must follow.
+	partial   map[string]bool
+	heldSince time.Time
+
+	buffer []byte
+}
+
+// A shape is what staged rows were encoded for.
+type shape struct {
+	schema *iceberg.Schema
+	fills  int // how many of batch.fills had been added, which the rows therefore do not need
+}
+
+// A fill is the value of an added column in all earlier rows.
+type fill struct {
+	column iceberg.Field
+	value  any
+}
+
+// An entry is the state of a key after the changes of a batch.
+type entry struct {
+	version
+	deleted bool
+	shape   int
+	// row is nil for an entry that stands for the committed row of from.
+	row datafile.Row
+	// inherited has the field IDs of the columns whose values are those of the committed row of from.
+	inherited []int
+	from      []byte
+}
+
+func (e *entry) append(dst []byte) []byte {
+	dst = e.version.append(dst)
+	if e.deleted {
+		return dst
+	}
+	dst = binary.AppendUvarint(dst, uint64(e.shape))
+	dst = binary.AppendUvarint(dst, uint64(len(e.inherited)))
+	for _, id := range e.inherited {
+		dst = binary.AppendUvarint(dst, uint64(id))
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(e.from)))
+	dst = append(dst, e.from...)
+	return append(dst, e.row...)
+}
+
+// decodeEntry returns an entry that refers to data.
+func decodeEntry(data []byte) entry {
+	e := entry{version: decodeVersion(data)}
+	data = data[versionBytes:]
+	if len(data) == 0 {
+		e.deleted = true
+		return e
+	}
+	next := func() int {
+		n, size := binary.Uvarint(data)
+		data = data[size:]
+		return int(n)
+	}
+	e.shape = next()
+	for range next() {
+		e.inherited = append(e.inherited, next())
+	}
+	fromBytes := next()
+	e.from = data[:fromBytes]
+	e.row = data[fromBytes:]
+	return e
+}
+
+func (b *batch) put(key []byte, e entry) error {
+	b.buffer = e.append(b.buffer[:0])
+	b.bytes += int64(len(key) + len(b.buffer))
+	return b.entries.Set(key, b.buffer)
+}
+
+func (b *batch) get(key []byte) (_ entry, found bool, err error) {
+	data, found, err := b.entries.Get(key)
+	if !found || err != nil {
+		return entry{}, false, err
+	}
+	return decodeEntry(data), true, nil
+}
+
+// accept notes that the batch covers a record.
+func (b *batch) accept(at position) {
+	for len(b.firsts) <= at.source {
+		b.firsts = append(b.firsts, position{source: absent})
+	}
+	if b.firsts[at.source].source == absent {
+		b.firsts[at.source] = at
+	}
+}
+
+// shapeOf returns the index of the shape for a row that is staged now.
+func (b *batch) shapeOf(schema *iceberg.Schema) int {
+	current := shape{schema: schema, fills: len(b.fills)}
+	if len(b.shapes) == 0 || b.shapes[len(b.shapes)-1] != current {
+		b.shapes = append(b.shapes, current)
+	}
+	return len(b.shapes) - 1
+}
+
+// depart keeps the row of a key that is changing, for the large values that its create lacks.
+func (b *batch) depart(key []byte, row entry, found bool) {
+	b.openMoves++
+	if b.departed == nil || len(b.departed) >= maxOpenChanges {
+		b.departed = map[string]entry{}
+	}
+	b.lastDeparted = nil
+	if found && b.openMoves > 0 {
+		b.departed[string(key)] = row
+		b.lastDeparted = slices.Clone(key)
+	}
+}
+
+// arrive ends a change of a key.
+func (b *batch) arrive() {
+	b.openMoves--
+	if b.openMoves <= 0 {
+		clear(b.departed)
+		b.lastDeparted = nil
+	}
+}
+
+func (b *batch) awaitDelete(key []byte) {
+	if b.partial == nil {
+		b.partial = map[string]bool{}
+	}
+	b.partial[string(key)] = true
+}
+
+// holds reports whether a commit now would separate a record from a later one that completes it.
+func (u *upserter) holds() bool {
+	b := &u.batch
+	if b.openMoves <= 0 && (len(b.partial) == 0 || u.state.WholeUpdates) {
+		b.heldSince = time.Time{}
+		return false
+	}
+	if b.heldSince.IsZero() {
+		b.heldSince = time.Now()
+	}
+	return time.Since(b.heldSince) < maxHold
+}
+
+func (b *batch) reset() error {
+	*b = batch{entries: b.entries}
+	return b.entries.Clear()
+}
+
+// values returns the columns of a staged row for a later schema, with the fills that it lacks.
+func (b *batch) values(e entry, schema *iceberg.Schema) []any {
+	s := b.shapes[e.shape]
+	values := upgradeFields(datafile.Decode(s.schema, e.row), s.schema.Fields, schema.Fields)
+	applyFills(values, schema, b.fills[s.fills:])
+	return values
+}
+
+func columnIndex(fields []iceberg.Field, id int) int {
+	return slices.IndexFunc(fields, func(f iceberg.Field) bool { return f.ID == id })
+}
+
+func applyFills(values []any, schema *iceberg.Schema, fills []fill) {
+	for _, f := range fills {
+		if i := columnIndex(schema.Fields, f.column.ID); i >= 0 {
+			values[i] = upgrade(f.value, &f.column.Type, &schema.Fields[i].Type)
+		}
+	}
+}
+
+// upgradeFields rearranges the values of a struct for a later version of it. datafile.Encode widens them.
+func upgradeFields(values []any, from, to []iceberg.Field) []any {
+	upgraded := make([]any, len(to))
+	for i := range to {
+		if old := columnIndex(from, to[i].ID); old >= 0 {
+			upgraded[i] = upgrade(values[old], &from[old].Type, &to[i].Type)
+		}
+	}
+	return upgraded
+}
+
+func upgrade(value any, from, to *iceberg.Type) any {
+	switch v := value.(type) {
+	case []any:
+		if to.Kind == iceberg.Struct {
+			return upgradeFields(v, from.Fields, to.Fields)
+		}
+		elements := make([]any, len(v))
+		for i := range v {
+			elements[i] = upgrade(v[i], &from.Element.Type, &to.Element.Type)
+		}
+		return elements
+	case []datafile.Entry:
+		entries := make([]datafile.Entry, len(v))
+		for i, e := range v {
+			entries[i].Key = upgrade(e.Key, &from.Key.Type, &to.Key.Type)
+			entries[i].Value = upgrade(e.Value, &from.Value.Type, &to.Value.Type)
+		}
+		return entries
+	}
+	return value
+}

@@ -1,0 +1,231 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/iceberg/keyindex"
+)
+
+// A database writes no events for the old rows when a table gets a column, and Iceberg's format version 2
+// has no defaults. So the sink compares the fields of each record schema with the earlier ones, and
+// rewrites the old rows with the default of a field that is new.
+
+const warnOldValues = "old values"
+
+// A columnPlan is what follows from the schema of the last record.
+type columnPlan struct {
+	schema   *connect.Schema
+	layout   *layout
+	repeated bool // the record was a repetition, so its schema says nothing about the source's
+	// defaults are for the added columns that the schema lacks, because it is older.
+	defaults []fill
+}
+
+// A columnChange is the difference between a record's schema and the earlier ones.
+type columnChange struct {
+	added   []connect.Field
+	dropped []string
+	known   []string // the earlier fields
+}
+
+// isCaptured reports whether a row is that of a relational table, whose schema has all of its columns.
+func (u *upserter) isCaptured(c *change) bool {
+	if c.envelope {
+		return !c.document && u.state.Source != severalSources
+	}
+	return strings.HasSuffix(schemaName(c.row.schema), ".Value") && strings.HasSuffix(schemaName(c.key.schema), ".Key")
+}
+
+func (u *upserter) isRepeated(c *change) bool {
+	return c.envelope && u.state.Position.isAfter(c.sourcePosition())
+}
+
+// addedColumns compares a row's schema with the earlier ones, before the table evolves for it. It returns
+// nil if there is nothing to compare.
+func (u *upserter) addedColumns(ctx context.Context, c *change, row datum) (*columnChange, error) {
+	s, isStruct := row.value.(*connect.Struct)
+	if !isStruct || s.Schema == u.columns.schema && !u.columns.repeated {
+		return nil, nil
+	}
+	diff := &columnChange{known: u.state.Fields}
+	if diff.known == nil {
+		for _, f := range s.Schema.Fields {
+			if u.table.meta == nil || u.hasColumns([]string{f.Name}) {
+				diff.known = append(diff.known, f.Name)
+			}
+		}
+	}
+	// Without a position, a field that returns may belong to a repetition and still have its values.
+	isCurrent := c.envelope && u.isCaptured(c) && !u.isRepeated(c)
+	for _, f := range s.Schema.Fields {
+		if !slices.Contains(diff.known, f.Name) && (isCurrent || !slices.Contains(u.state.Dropped, f.Name)) {
+			diff.added = append(diff.added, f)
+		}
+	}
+	if u.isCaptured(c) && !u.isRepeated(c) {
+		diff.dropped = slices.DeleteFunc(slices.Clone(diff.known), func(name string) bool {
+			return s.Schema.Index(name) >= 0
+		})
+	}
+	if len(diff.added) == 0 {
+		return diff, nil
+	}
+	return diff, u.checkAdded(ctx, c, diff)
+}
+
+// checkAdded leaves in diff.added the fields for which old rows must be rewritten. It fails if the events
+// do not show the values of those rows.
+func (u *upserter) checkAdded(ctx context.Context, c *change, diff *columnChange) error {
+	t := u.table
+	if len(u.idColumns()) > 0 {
+		if err := u.sync(ctx); err != nil {
+			return err
+		}
+	}
+	if u.index.Rows() == 0 && u.batch.bytes == 0 {
+		diff.added = nil
+		return nil
+	}
+	renamedInTable := slices.ContainsFunc(diff.dropped, func(name string) bool { return !u.hasColumns([]string{name}) })
+	var known []connect.Field
+	for _, f := range diff.added {
+		reason := ""
+		switch {
+		case renamedInTable && u.hasColumns([]string{f.Name}):
+			continue
+		case !u.isCaptured(c):
+		case len(diff.dropped) > 0 && !renamedInTable:
+			reason = fmt.Sprintf("it may be the renamed column %q, which you can rename in the Iceberg table too",
+				diff.dropped[0])
+		case f.Schema.Default == nil && !f.Schema.Optional:
+			reason = "it is NOT NULL, and its events show no default"
+		case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}):
+			reason = "its default is a function"
+		}
+		if reason == "" {
+			known = append(known, f)
+			continue
+		}
+		message := fmt.Sprintf("the old rows' values of the added column %.200q are unknown: %s", f.Name, reason)
+		if t.env.Config.String(addedColumnsProperty) == failSetting {
+			return fmt.Errorf("%s; to continue, set %s=null, and take an incremental snapshot of the source table",
+				message, addedColumnsProperty)
+		}
+		t.warn(warnOldValues, message+"; they are null until an incremental snapshot of the source table")
+	}
+	diff.added = known
+	return nil
+}
+
+// adoptColumns applies the result of addedColumns, once the table has accepted the row.
+func (u *upserter) adoptColumns(c *change, row datum, diff *columnChange) error {
+	s, isStruct := row.value.(*connect.Struct)
+	if !isStruct {
+		u.columns = columnPlan{}
+		return nil
+	}
+	if diff == nil && u.columns.layout == u.table.layout {
+		return nil
+	}
+	if diff != nil {
+		for _, f := range diff.added {
+			if err := u.fillColumn(f); err != nil {
+				return err
+			}
+		}
+		u.rememberFields(c, s.Schema, diff)
+	}
+	u.columns = columnPlan{schema: s.Schema, layout: u.table.layout, repeated: u.isRepeated(c)}
+	return u.planDefaults(s.Schema)
+}
+
+func (u *upserter) rememberFields(c *change, schema *connect.Schema, diff *columnChange) {
+	state := &u.state
+	fields := slices.DeleteFunc(slices.Clone(diff.known), func(name string) bool {
+		return slices.Contains(diff.dropped, name)
+	})
+	state.Dropped = append(state.Dropped, diff.dropped...)
+	for _, f := range schema.Fields {
+		wasDropped := slices.Index(state.Dropped, f.Name)
+		if slices.Contains(fields, f.Name) || wasDropped >= 0 && u.isRepeated(c) {
+			continue
+		}
+		fields = append(fields, f.Name)
+		if wasDropped >= 0 {
+			state.Dropped = slices.Delete(state.Dropped, wasDropped, wasDropped+1)
+		}
+	}
+	state.Fields = fields
+	if c.envelope {
+		l := u.table.layout
+		for _, name := range diff.dropped {
+			delete(state.Defaults, columnID(l.rules, l.schema.Fields, name))
+		}
+	}
+}
+
+// fillColumn gives the earlier rows the default of a field.
+func (u *upserter) fillColumn(f connect.Field) error {
+	t := u.table
+	i := t.layout.rules.find(t.layout.schema.Fields, f.Name)
+	// A column that the source has dropped and added again still has its former values.
+	if i < 0 || f.Schema.Default == nil && !slices.Contains(u.state.Dropped, f.Name) {
+		return nil
+	}
+	column := t.layout.schema.Fields[i]
+	projection := keyindex.Project(t.layout.schema, []int{column.ID})
+	schema := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{f}}
+	row, err := t.encodeAs(projection, schema, &connect.Struct{Schema: schema, Values: []any{f.Schema.Default}})
+	if err != nil {
+		return fmt.Errorf("cannot give the old rows the default of an added column: %v", err) //nolint:errorlint // no misfit
+	}
+	value := datafile.Decode(projection, row)[0]
+	u.batch.fills = append(u.batch.fills, fill{column: column, value: value})
+	u.batch.mustCommit = true
+	if value != nil && column.Type.IsPrimitive() {
+		if u.state.Defaults == nil {
+			u.state.Defaults = map[int][]byte{}
+		}
+		u.state.Defaults[column.ID] = append([]byte{}, iceberg.EncodeValue(column.Type, value)...)
+	}
+	t.env.Log.Info("rewriting the old rows with the default of an added column",
+		"table", t.settings.name.String(), "column", column.Name)
+	return nil
+}
+
+func (u *upserter) planDefaults(schema *connect.Schema) error {
+	l := u.table.layout
+	for id, encoded := range u.state.Defaults {
+		i := columnIndex(l.schema.Fields, id)
+		inRecord := slices.ContainsFunc(schema.Fields, func(f connect.Field) bool {
+			return l.rules.find(l.schema.Fields, f.Name) == i
+		})
+		if i < 0 || inRecord {
+			continue
+		}
+		column := l.schema.Fields[i]
+		value, err := iceberg.DecodeValue(column.Type, encoded)
+		if err != nil {
+			return fmt.Errorf("invalid table property %s: %w", u.stateProperty(), err)
+		}
+		u.columns.defaults = append(u.columns.defaults, fill{column: column, value: value})
+	}
+	return nil
+}
+
+// withDefaults completes a row whose record is older than a column.
+func (u *upserter) withDefaults(row datafile.Row) (datafile.Row, error) {
+	if len(u.columns.defaults) == 0 {
+		return row, nil
+	}
+	schema := u.table.layout.schema
+	values := datafile.Decode(schema, row)
+	applyFills(values, schema, u.columns.defaults)
+	return datafile.Encode(nil, schema, values)
+}

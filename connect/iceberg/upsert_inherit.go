@@ -1,0 +1,103 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/iceberg/keyindex"
+)
+
+var errNoPredecessor = errors.New("the table has no earlier row with its value")
+
+// current returns the entry of a key's row, which may stand for the committed one.
+func (u *upserter) current(ctx context.Context, key []byte) (_ entry, found bool, err error) {
+	staged, found, err := u.batch.get(key)
+	if found || err != nil {
+		return staged, found && !staged.deleted, err
+	}
+	if err := u.sync(ctx); err != nil {
+		return entry{}, false, err
+	}
+	err = u.index.Find(func(finder *keyindex.Finder) error {
+		locations, err := finder.Lookup(key)
+		found = len(locations) > 0
+		return err
+	})
+	return entry{from: slices.Clone(key)}, found, err
+}
+
+// A lineage says where the previous version of a row is.
+type lineage struct {
+	key    []byte
+	former []byte // the key before an update of the ID columns, or nil
+	moved  bool   // the record is the create of a changed record key
+	oldKey datum  // that key
+}
+
+func (u *upserter) predecessor(ctx context.Context, l lineage) (_ entry, found bool, err error) {
+	if l.moved {
+		// The ID columns need not be in the record key, and not every key survives as a header.
+		old, err := u.keyOf(parseKey(l.oldKey.schema, l.oldKey.value))
+		if err != nil && !isMisfit(err) {
+			return entry{}, false, err
+		}
+		if old == nil {
+			old = u.batch.lastDeparted
+		}
+		if departed, found := u.batch.departed[string(old)]; found {
+			return departed, true, nil
+		}
+		l.former = old
+	}
+	if l.former != nil {
+		if e, found, err := u.current(ctx, l.former); found || err != nil {
+			return e, found, err
+		}
+	}
+	return u.current(ctx, l.key)
+}
+
+// inherit replaces the placeholders of a row with the values of its previous version. Those of a committed
+// row are only noted, so that the commit reads each file once.
+func (u *upserter) inherit(ctx context.Context, next *entry, row any, from lineage) error {
+	l := u.table.layout
+	var columns []int
+	for _, name := range u.task.placeholder.fields(row) {
+		if i := l.rules.find(l.schema.Fields, name); i >= 0 {
+			columns = append(columns, i)
+		}
+	}
+	if len(columns) == 0 {
+		return nil
+	}
+	previous, found, err := u.predecessor(ctx, from)
+	if err != nil {
+		return err
+	}
+	if !found {
+		return misfit(fmt.Errorf(
+			"the update has a placeholder for the unchanged column %.200q, but %w; set the source "+
+				"table's REPLICA IDENTITY to FULL, and take an incremental snapshot",
+			l.schema.Fields[columns[0]].Name,
+			errNoPredecessor,
+		))
+	}
+	values := datafile.Decode(l.schema, next.row)
+	var staged []any
+	if previous.row != nil {
+		staged = u.batch.values(previous, l.schema)
+	}
+	for _, i := range columns {
+		if id := l.schema.Fields[i].ID; staged == nil || slices.Contains(previous.inherited, id) {
+			next.inherited = append(next.inherited, id)
+			next.from = previous.from
+		} else {
+			values[i] = staged[i]
+		}
+	}
+	next.row, err = datafile.Encode(nil, l.schema, values)
+	return err
+}

@@ -1,0 +1,104 @@
+package iceberg
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+)
+
+const statePrefix = "ottla.upserts."
+
+// severalSources is upsertState.Source once the events of a second table have arrived.
+const severalSources = "*"
+
+// upsertState is what a table must remember of its records, beyond their offsets. Each commit stores it
+// in a table property; docs/formats/iceberg-upserts.md describes it.
+type upsertState struct {
+	// KeyColumns are the ID columns if they were taken from the record key.
+	KeyColumns []string `json:"key-columns,omitempty"`
+	// KeyIsNotID is set once a plain record key has differed from the ID of its row.
+	KeyIsNotID bool `json:"key-is-not-id,omitempty"`
+
+	// Events is set once there has been a change event. The next fields describe those.
+	Events       bool           `json:"events,omitempty"`
+	Source       string         `json:"source,omitempty"`
+	Position     sourcePosition `json:"position,omitzero"` // the highest
+	TruncatedAt  int64          `json:"truncated-at,omitempty"`
+	WholeUpdates bool           `json:"whole-updates,omitempty"` // an update of MongoDB has had its document
+
+	// Fields and Dropped are the names of the current and the former fields of records with a schema.
+	Fields  []string `json:"fields,omitempty"`
+	Dropped []string `json:"dropped,omitempty"`
+	// Defaults has the values that old rows got in added columns, by field ID, in Iceberg's binary form.
+	Defaults map[int][]byte `json:"defaults,omitempty"`
+
+	// CaughtUpMs is a time before which the table has all records.
+	CaughtUpMs int64 `json:"caught-up-ms"`
+	// Starts has the offsets before which partitions had no records, or the user has accepted their loss.
+	Starts map[string]int64 `json:"starts,omitempty"`
+}
+
+// sourceWith returns Source after an event of a table.
+func (s *upsertState) sourceWith(table [3]string) string {
+	name := strings.Join(table[:], ".")
+	if s.Source == "" || s.Source == name {
+		return name
+	}
+	return severalSources
+}
+
+func (u *upserter) stateProperty() string {
+	return statePrefix + strings.TrimPrefix(u.table.offsetsProperty, offsetsPrefix)
+}
+
+// stateText returns the state that the loaded table has, or "".
+func (u *upserter) stateText() string {
+	t := u.table
+	if t.meta == nil {
+		return ""
+	}
+	m := t.meta.Metadata
+	text := m.Properties[u.stateProperty()]
+	if head := m.Head(t.settings.branch); text != "" && rolledBack(m, head, t.offsets.Sequence) {
+		// The old rows may lack what the property says has been filled in.
+		return ""
+	}
+	return text
+}
+
+// loadState replaces the state with that of the loaded table.
+func (u *upserter) loadState() error {
+	text := u.stateText()
+	state := upsertState{CaughtUpMs: u.task.startedAt.UnixMilli()}
+	if stored := u.table.offsets; stored.TimeMs > 0 {
+		state.CaughtUpMs = stored.TimeMs
+	}
+	if text != "" {
+		if err := json.Unmarshal([]byte(text), &state); err != nil {
+			return fmt.Errorf("invalid table property %s: %w", u.stateProperty(), err)
+		}
+	}
+	u.state = state
+	u.storedState = text
+	u.columns = columnPlan{}
+	u.keys = tableKeys{}
+	u.sourceName = [3]string{}
+	return nil
+}
+
+// encodeState returns the state for a commit of all staged changes.
+func (u *upserter) encodeState() (string, error) {
+	s := &u.state
+	s.CaughtUpMs = max(s.CaughtUpMs, u.task.caughtUp.UnixMilli())
+	for tp, start := range u.task.starts {
+		if !u.table.reads(tp.Topic) {
+			continue
+		}
+		if s.Starts == nil {
+			s.Starts = map[string]int64{}
+		}
+		s.Starts[tp.String()] = start
+	}
+	text, err := json.Marshal(s)
+	return string(text), err
+}

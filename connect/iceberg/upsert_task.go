@@ -1,0 +1,268 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/keyindex"
+)
+
+// An upsertTask is what the upsert tables of a task share. It implements connect.Merger.
+type upsertTask struct {
+	sink        *sink
+	store       *keyindex.Store
+	cdcField    []string
+	placeholder placeholder
+	noFields    *connect.Schema
+	plainTypes  map[connect.Type]*connect.Schema
+
+	partitions map[connect.TopicPartition]*upsertPartition
+	highest    int64 // the time of the latest record
+	// change and partition are those of the record that is being added.
+	change    change
+	partition *upsertPartition
+
+	startedAt  time.Time
+	caughtUp   time.Time
+	starts     map[connect.TopicPartition]int64 // the ends of the deleted ranges that have been accepted
+	compaction map[string]compaction            // by topic
+	discovered bool                             // all tables of the connector are open
+}
+
+// An upsertPartition is a Kafka partition.
+type upsertPartition struct {
+	number  uint32
+	started bool
+	resumed bool // the current record is the first, and an earlier task has had the one before it
+	late    bool // a record has been earlier than another partition's before it
+	// deleted is the key of the previous record, if that was a delete with a value.
+	deleted any
+	// deletedAt is the time of the last record that Time has had, if that was a delete event, or 0.
+	deletedAt int64
+}
+
+func newUpsertTask(s *sink) (*upsertTask, error) {
+	store, err := keyindex.Open(os.TempDir())
+	if err != nil {
+		return nil, err
+	}
+	task := &upsertTask{
+		sink:        s,
+		store:       store,
+		placeholder: newPlaceholder(s.env.Config.String(placeholderProperty)),
+		noFields:    &connect.Schema{Type: connect.TypeStruct},
+		plainTypes:  map[connect.Type]*connect.Schema{},
+		partitions:  map[connect.TopicPartition]*upsertPartition{},
+		startedAt:   time.Now(),
+		starts:      map[connect.TopicPartition]int64{},
+		compaction:  map[string]compaction{},
+	}
+	if path := s.env.Config.String(cdcFieldProperty); path != "" {
+		task.cdcField = strings.Split(path, ".")
+	}
+	return task, nil
+}
+
+// Merger implements connect.MergingSink.
+func (s *sink) Merger() connect.Merger {
+	if s.upserts == nil {
+		return nil
+	}
+	return s.upserts
+}
+
+// schemaOfType returns a schema for a key's field that has none. A null counts as a string.
+func (k *upsertTask) schemaOfType(t connect.Type) *connect.Schema {
+	if t == 0 || t >= connect.TypeArray {
+		t = connect.TypeString
+	}
+	if k.plainTypes[t] == nil {
+		k.plainTypes[t] = &connect.Schema{Type: t, Optional: true}
+	}
+	return k.plainTypes[t]
+}
+
+func (k *upsertTask) partitionOf(r *connect.SinkRecord) *upsertPartition {
+	p := k.partitions[r.Origin.TopicPartition]
+	if p == nil {
+		p = &upsertPartition{number: uint32(len(k.partitions))}
+		k.partitions[r.Origin.TopicPartition] = p
+	}
+	return p
+}
+
+// Time gives the tombstone of a delete event the event's time, because its own is less precise.
+func (k *upsertTask) Time(r *connect.SinkRecord) int64 {
+	p := k.partitionOf(r)
+	at := changeTime(r)
+	if r.Value == nil && p.deletedAt != 0 {
+		at = p.deletedAt
+	}
+	p.deletedAt = 0
+	if member(r.Value, "op") == "d" {
+		p.deletedAt = at
+	}
+	return at
+}
+
+// holds reports whether a table waits for a record before it can be committed.
+func (t *table) holds() bool {
+	u, isUpserter := t.mode.(*upserter)
+	return isUpserter && u.holds()
+}
+
+// reads reports whether a table has had records of a topic.
+func (t *table) reads(topic string) bool {
+	for key := range t.offsets.Partitions {
+		if strings.HasPrefix(key, topic+"/") {
+			return true
+		}
+	}
+	return slices.ContainsFunc(t.sources, func(src *source) bool { return src.partition.Topic == topic })
+}
+
+// route interprets a record, and returns its tables.
+func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table, error) {
+	c, err := parseChange(r, k.cdcField)
+	accompanies := k.follow(r, &c)
+	if err != nil {
+		return nil, misfit(err)
+	}
+	router := &k.sink.router
+	switch {
+	case accompanies || c.op == opNone:
+		return nil, nil
+	case router.field == nil:
+		return router.static, nil
+	}
+	value := fieldAt(r.Value, router.field)
+	switch {
+	case c.envelope && c.op == opDelete && router.field[0] != "source":
+		value = nil
+		if !c.hasOnlyKey() {
+			value = fieldAt(c.before.value, rowPath(router.field))
+		}
+	case value == nil:
+		value = fieldAt(c.row.value, router.field)
+	}
+	if value == nil {
+		value = fieldAt(c.key.value, rowPath(router.field))
+	}
+	switch {
+	case value != nil:
+		return k.sink.tablesFor(ctx, convert.ToString(value))
+	case c.op == opUpsert:
+		return nil, misfit(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
+	}
+	return k.tablesOf(ctx, r.Origin.Topic)
+}
+
+// rowPath returns the path of a route field within the row of a change event.
+func rowPath(path []string) []string {
+	if len(path) > 1 && path[0] == "after" {
+		return path[1:]
+	}
+	return path
+}
+
+// follow makes a change the current one. It reports whether it is a tombstone that only accompanies the
+// delete before it, and must not remove a row that another partition has created since.
+func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool) {
+	p := k.partitionOf(r)
+	p.resumed = !p.started && r.Assignment.Start > 0
+	p.started = true
+	accompanies = c.tombstone && p.deleted != nil && reflect.DeepEqual(p.deleted, r.Key)
+	// Debezium also writes a tombstone after the delete of a row without a key.
+	accompanies = accompanies || c.tombstone && r.Key == nil
+	p.deleted = nil
+	if c.op == opDelete && !c.tombstone {
+		p.deleted = r.Key
+	}
+	if !accompanies {
+		p.late = p.late || c.time < k.highest
+		k.highest = max(k.highest, c.time)
+	}
+	k.change = *c
+	k.partition = p
+	return accompanies
+}
+
+// tablesOf returns the tables that have had records of a topic.
+func (k *upsertTask) tablesOf(ctx context.Context, topic string) (tables []*table, err error) {
+	s := k.sink
+	if s.router.dynamic && !k.discovered {
+		if err := k.discover(ctx); err != nil {
+			return nil, fmt.Errorf("cannot find the connector's tables in the catalog: %w", err)
+		}
+		k.discovered = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
+		if t := s.tables[name]; t.meta != nil && t.reads(topic) {
+			tables = append(tables, t)
+		}
+	}
+	return tables, nil
+}
+
+// A tableLister is a catalog that can list its tables.
+type tableLister interface {
+	ListNamespaces(ctx context.Context, parent []string) ([][]string, error)
+	ListTables(ctx context.Context, namespace []string) ([]iceberg.Identifier, error)
+}
+
+// discover opens the tables to which earlier tasks have routed records.
+func (k *upsertTask) discover(ctx context.Context) error {
+	lister, canList := k.sink.catalog.(tableLister)
+	if !canList {
+		return errors.New("it cannot list tables")
+	}
+	namespaces, err := lister.ListNamespaces(ctx, nil)
+	for i := 0; i < len(namespaces) && err == nil; i++ {
+		var children [][]string
+		if children, err = lister.ListNamespaces(ctx, namespaces[i]); err != nil {
+			break
+		}
+		// A catalog without nested namespaces may ignore the parent.
+		namespaces = append(namespaces, slices.DeleteFunc(children, func(child []string) bool {
+			return len(child) <= len(namespaces[i])
+		})...)
+		err = k.discoverIn(ctx, lister, namespaces[i])
+	}
+	return err
+}
+
+func (k *upsertTask) discoverIn(ctx context.Context, lister tableLister, namespace []string) error {
+	s := k.sink
+	names, err := lister.ListTables(ctx, namespace)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		settings, err := settingsOf(s.env.Config, name.String())
+		if err != nil {
+			continue // no record can name it
+		}
+		loaded, err := s.catalog.LoadTable(ctx, name)
+		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+		// A table that the connector may not read is not one of its own.
+		if err != nil || loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)] == "" {
+			continue
+		}
+		if _, err := s.table(ctx, name.String()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

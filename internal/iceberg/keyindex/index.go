@@ -1,0 +1,214 @@
+package keyindex
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+// A FileNumber identifies a data file within an index.
+type FileNumber uint64
+
+// A Location is the place of a row.
+type Location struct {
+	File FileNumber
+	Row  int64
+}
+
+// LocationBytes is the size of an encoded location.
+const LocationBytes = 16
+
+// Append appends an encoding that sorts by file and then by row.
+func (l Location) Append(dst []byte) []byte {
+	return binary.BigEndian.AppendUint64(l.File.Append(dst), uint64(l.Row))
+}
+
+// Append appends the prefix of the file's encoded locations.
+func (n FileNumber) Append(dst []byte) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
+
+// DecodeLocation reads the location at the start of b.
+func DecodeLocation(b []byte) Location {
+	return Location{
+		File: FileNumber(binary.BigEndian.Uint64(b)),
+		Row:  int64(binary.BigEndian.Uint64(b[LocationBytes/2:])),
+	}
+}
+
+// A File is a data file of the indexed snapshot.
+type File struct {
+	iceberg.ScanTask
+	Number FileNumber
+	// Rows counts the rows without a position delete. The index does not apply equality deletes.
+	Rows int64
+}
+
+// An Index has the locations of the live rows of one snapshot, by key.
+type Index struct {
+	entries *Map  // key and location → nothing
+	stored  int64 // the number of entries, including those of files that are not in the table
+
+	tableUUID string
+	fieldIDs  []int
+	snapshot  *iceberg.Snapshot // nil for an empty table
+	files     map[FileNumber]*File
+	lastFile  FileNumber
+
+	// What the owner has written since the last Sync that found a commit of it, or the last Abandon.
+	written     map[string]FileNumber // data files
+	writtenRows map[FileNumber]int64
+	ownDeletes  map[string]bool
+
+	entry []byte
+}
+
+// NewIndex returns the index of an empty table.
+func (s *Store) NewIndex() *Index {
+	return &Index{
+		entries:     s.NewMap(),
+		files:       map[FileNumber]*File{},
+		written:     map[string]FileNumber{},
+		writtenRows: map[FileNumber]int64{},
+		ownDeletes:  map[string]bool{},
+	}
+}
+
+// File returns a file of the snapshot, or nil.
+func (x *Index) File(number FileNumber) *File { return x.files[number] }
+
+// Files returns the data files of the snapshot, ordered by path.
+func (x *Index) Files() []*File {
+	return slices.SortedFunc(maps.Values(x.files), func(a, b *File) int {
+		return cmp.Compare(a.File.Path, b.File.Path)
+	})
+}
+
+// Rows returns the number of rows in the snapshot.
+func (x *Index) Rows() (rows int64) {
+	for _, f := range x.files {
+		rows += f.Rows
+	}
+	return rows
+}
+
+// A Finder looks up keys in the index as it was at one time. Ascending keys are the fastest.
+type Finder struct {
+	index  *Index
+	cursor cursor
+	found  []Location
+}
+
+// Find calls f with a finder, which is valid during the call.
+func (x *Index) Find(f func(*Finder) error) error {
+	c, err := x.entries.cursor()
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(&Finder{index: x, cursor: c}), c.close())
+}
+
+// Lookup returns the locations of a key, with that of the newest row last. They are valid until the
+// next call.
+func (f *Finder) Lookup(key []byte) ([]Location, error) {
+	files := f.index.files
+	f.found = f.found[:0]
+	if len(files) == 0 {
+		return nil, nil
+	}
+	err := f.cursor.scan(key, func(entry, _ []byte) error {
+		if _, at := splitEntry(entry); files[at.File] != nil {
+			f.found = append(f.found, at)
+		}
+		return nil
+	})
+	slices.SortStableFunc(f.found, func(a, b Location) int {
+		return cmp.Compare(files[a.File].SequenceNumber, files[b.File].SequenceNumber)
+	})
+	return f.found, err
+}
+
+// Scan calls f for each row of the snapshot, in the order of the keys. f must not retain a key.
+func (x *Index) Scan(f func(key []byte, at Location) error) error {
+	return x.entries.Scan(nil, func(entry, _ []byte) error {
+		key, at := splitEntry(entry)
+		if x.files[at.File] == nil {
+			return nil
+		}
+		return f(key, at)
+	})
+}
+
+func splitEntry(entry []byte) (key []byte, at Location) {
+	end := len(entry) - LocationBytes
+	return entry[:end], DecodeLocation(entry[end:])
+}
+
+// NewFile returns the number for a data file that the owner is writing.
+func (x *Index) NewFile() FileNumber {
+	x.lastFile++
+	return x.lastFile
+}
+
+// Add records a row of a new file. Lookups find it once Sync has seen the file in the table.
+func (x *Index) Add(key []byte, at Location) error {
+	x.stored++
+	x.entry = at.Append(append(x.entry[:0], key...))
+	return x.entries.Set(x.entry, nil)
+}
+
+// WroteData tells the index that Add has had all rows of a file, so that Sync need not read it.
+func (x *Index) WroteData(number FileNumber, file iceberg.DataFile) {
+	x.written[file.Path] = number
+	x.writtenRows[number] = file.RecordCount
+}
+
+// WroteDeletes tells the index that the owner has committed a delete file, and calls Remove for its rows.
+func (x *Index) WroteDeletes(path string) { x.ownDeletes[path] = true }
+
+// Remove forgets a row that the owner has deleted in a commit.
+func (x *Index) Remove(key []byte, at Location) error {
+	if f := x.files[at.File]; f != nil {
+		f.Rows--
+	}
+	x.stored--
+	x.entry = at.Append(append(x.entry[:0], key...))
+	return x.entries.Delete(x.entry)
+}
+
+// Abandon forgets the files of WroteData that Sync has not found in the table. If they appear after
+// all, Sync reads them.
+func (x *Index) Abandon() {
+	clear(x.written)
+	clear(x.writtenRows)
+}
+
+// sweep removes the entries of files that are not in the table, if they are the majority.
+func (x *Index) sweep() error {
+	const fewEntries = 1024
+	needed := x.Rows()
+	for _, rows := range x.writtenRows {
+		needed += rows
+	}
+	if x.stored <= 2*needed+fewEntries {
+		return nil
+	}
+	// Copying the minority writes less than deleting the majority, and leaves no tombstones to skip.
+	kept := x.entries.store.NewMap()
+	err := x.entries.Scan(nil, func(entry, _ []byte) error {
+		_, at := splitEntry(entry)
+		if _, isWritten := x.writtenRows[at.File]; !isWritten && x.files[at.File] == nil {
+			return nil
+		}
+		return kept.Set(entry, nil)
+	})
+	if err != nil {
+		return err
+	}
+	old := x.entries
+	x.entries = kept
+	x.stored = needed
+	return old.Clear()
+}

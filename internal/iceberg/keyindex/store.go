@@ -1,0 +1,261 @@
+package keyindex
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/pebbledisk"
+)
+
+const (
+	directoryPrefix = "ottla-keyindex-"
+	// abandonedAfter is far longer than a store takes from creating its directory to locking it.
+	abandonedAfter = time.Minute
+
+	cacheBytes    = 24 << 20 // includes the memtables
+	memTableBytes = 4 << 20
+	batchBytes    = 256 << 10
+	maxOpenFiles  = 256
+)
+
+// A Store is a temporary database on disk with a fixed memory budget, which its maps and indexes
+// share. Once a write has failed, all later calls fail too.
+type Store struct {
+	dir    string
+	disk   *pebbledisk.Disk
+	db     *pebble.DB
+	batch  *pebble.Batch // writes that no read has needed yet
+	maps   uint64        // the number of prefixes in use
+	key    []byte
+	closed bool
+}
+
+// Open creates a store in a new directory under parent. It also removes the directories that crashed
+// processes have left there.
+func Open(parent string) (*Store, error) {
+	removeAbandoned(parent)
+	return open(vfs.Default, filepath.Join(parent, directoryPrefix+iceberg.NewUUID()))
+}
+
+func open(fs vfs.FS, dir string) (*Store, error) {
+	s := &Store{dir: dir, disk: &pebbledisk.Disk{FS: fs, Temporary: true}}
+	// The store has the rows of tables, so other users must not read it.
+	if err := fs.MkdirAll(dir, 0o700); err != nil {
+		return nil, s.explain(err)
+	}
+	db, err := pebble.Open(dir, s.options())
+	if err != nil {
+		return nil, errors.Join(s.explain(err), fs.RemoveAll(dir))
+	}
+	s.db = db
+	s.batch = db.NewBatch()
+	return s, nil
+}
+
+func (s *Store) options() *pebble.Options {
+	return &pebble.Options{
+		FS:                          s.disk,
+		Logger:                      pebbledisk.Logger{},
+		FormatMajorVersion:          pebble.FormatVirtualSSTables,
+		DisableWAL:                  true,
+		CacheSize:                   cacheBytes,
+		MemTableSize:                memTableBytes,
+		MemTableStopWritesThreshold: 3,
+		MaxOpenFiles:                maxOpenFiles,
+		L0StopWritesThreshold:       math.MaxInt32,    // Pebble's wait would not end after a failure
+		FlushDelayDeleteRange:       10 * time.Second, // the space is freed only after a flush
+		EventListener: &pebble.EventListener{
+			BackgroundError: s.disk.Fail,
+			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
+		},
+	}
+}
+
+// removeAbandoned removes the directories whose locks are free. A failure only wastes space.
+func removeAbandoned(parent string) {
+	fs := vfs.Default
+	names, _ := fs.List(parent)
+	for _, name := range names {
+		if !strings.HasPrefix(name, directoryPrefix) {
+			continue
+		}
+		dir := filepath.Join(parent, name)
+		info, err := fs.Stat(dir)
+		if err != nil || time.Since(info.ModTime()) < abandonedAfter {
+			continue
+		}
+		if lock, err := pebble.LockDirectory(dir, fs); err == nil {
+			_ = fs.RemoveAll(dir)
+			_ = lock.Close()
+		}
+	}
+}
+
+// Close deletes the store. It is safe to call more than once.
+func (s *Store) Close() error {
+	if s.closed {
+		return nil
+	}
+	s.closed = true
+	return errors.Join(s.batch.Close(), s.db.Close(), s.disk.RemoveAll(s.dir))
+}
+
+// explain returns the disk's failure or else err, with the directory.
+func (s *Store) explain(err error) error {
+	err = cmp.Or(s.disk.Err(), err)
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("key index in %s: %w", s.dir, err)
+}
+
+// flush makes all writes visible to reads.
+func (s *Store) flush() error {
+	if s.batch.Empty() || s.disk.Err() != nil {
+		return s.explain(nil)
+	}
+	err := s.batch.Commit(pebble.NoSync)
+	s.batch.Reset()
+	return s.explain(err)
+}
+
+// wrote ends a write to the batch.
+func (s *Store) wrote(err error) error {
+	if err == nil && s.batch.Len() >= batchBytes {
+		return s.flush()
+	}
+	return s.explain(err)
+}
+
+// A Map is an ordered map of bytes in a store.
+type Map struct {
+	store  *Store
+	prefix uint64
+	used   bool
+}
+
+const prefixBytes = 8
+
+// NewMap returns an empty map.
+func (s *Store) NewMap() *Map {
+	s.maps++
+	return &Map{store: s, prefix: s.maps}
+}
+
+// stored returns a key as Pebble has it, which is valid until the next call on the store.
+func (m *Map) stored(key []byte) []byte {
+	s := m.store
+	s.key = binary.BigEndian.AppendUint64(s.key[:0], m.prefix)
+	s.key = append(s.key, key...)
+	return s.key
+}
+
+func (m *Map) bounds() (lower, upper []byte) {
+	return binary.BigEndian.AppendUint64(nil, m.prefix), binary.BigEndian.AppendUint64(nil, m.prefix+1)
+}
+
+// Set copies a key and its value.
+func (m *Map) Set(key, value []byte) error {
+	m.used = true
+	return m.store.wrote(m.store.batch.Set(m.stored(key), value, nil))
+}
+
+// Delete removes a key.
+func (m *Map) Delete(key []byte) error {
+	return m.store.wrote(m.store.batch.Delete(m.stored(key), nil))
+}
+
+// Get returns a copy of the value of a key.
+func (m *Map) Get(key []byte) (value []byte, found bool, err error) {
+	if !m.used {
+		return nil, false, nil
+	}
+	if err := m.store.flush(); err != nil {
+		return nil, false, err
+	}
+	stored, closer, err := m.store.db.Get(m.stored(key))
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, false, m.store.explain(nil)
+	}
+	if err != nil {
+		return nil, false, m.store.explain(err)
+	}
+	value = append(value, stored...)
+	return value, true, m.store.explain(closer.Close())
+}
+
+// IsEmpty reports whether no key has been set since the map was created or cleared.
+func (m *Map) IsEmpty() bool { return !m.used }
+
+// Clear removes all keys.
+func (m *Map) Clear() error {
+	if !m.used {
+		return nil
+	}
+	lower, upper := m.bounds()
+	// A new prefix keeps later reads away from the deleted range.
+	*m = *m.store.NewMap()
+	return m.store.wrote(m.store.batch.DeleteRange(lower, upper, nil))
+}
+
+// Scan calls f for the keys with a prefix, in order and as they were when it started. f may change
+// the map, and must not retain its arguments.
+func (m *Map) Scan(prefix []byte, f func(key, value []byte) error) error {
+	c, err := m.cursor()
+	if err != nil {
+		return err
+	}
+	return errors.Join(c.scan(prefix, f), c.close())
+}
+
+// A cursor reads a map as it was at one time. Scans of ascending prefixes are the fastest.
+type cursor struct {
+	m    *Map
+	iter *pebble.Iterator
+}
+
+func (m *Map) cursor() (cursor, error) {
+	if err := m.store.flush(); err != nil {
+		return cursor{}, err
+	}
+	lower, upper := m.bounds()
+	iter, err := m.store.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return cursor{}, m.store.explain(err)
+	}
+	return cursor{m, iter}, nil
+}
+
+func (c cursor) scan(prefix []byte, f func(key, value []byte) error) error {
+	for valid := c.iter.SeekGE(c.m.stored(prefix)); valid; valid = c.iter.Next() {
+		key := c.iter.Key()[prefixBytes:]
+		if len(key) < len(prefix) || string(key[:len(prefix)]) != string(prefix) {
+			break
+		}
+		value, err := c.iter.ValueAndErr()
+		if err != nil {
+			return c.m.store.explain(err)
+		}
+		if err := f(key, value); err != nil {
+			return err
+		}
+	}
+	return c.m.store.explain(c.iter.Error())
+}
+
+func (c cursor) close() error {
+	if err := c.iter.Close(); err != nil {
+		return c.m.store.explain(err)
+	}
+	return nil
+}
