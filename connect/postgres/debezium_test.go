@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/internal/worker/workertest"
 	"ottla.dev/ottla/ottlatest"
@@ -115,7 +116,9 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 func stable(r *kgo.Record) string {
 	text := fmt.Sprintf("%s\n%s\n", r.Key, r.Value)
 	for _, h := range r.Headers {
-		text += h.Key + "=" + string(h.Value) + ";"
+		if h.Key != cdc.OldValuesHeader { // Debezium has none
+			text += h.Key + "=" + string(h.Value) + ";"
+		}
 	}
 	varying := `runId=[-0-9a-f]{36}|"ts_ms":\d+,"ts_us":\d+,"ts_ns":\d+}}\n|"op":"m","ts_ms":\d+`
 	if strings.Contains(text, `"op":"r"`) { // each connector has a snapshot of its own

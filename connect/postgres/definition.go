@@ -47,6 +47,7 @@ type attribute struct {
 	unsent     bool // the publication leaves it out
 	inIdentity bool
 	labels     []string // of an enum, as seen in rows
+	columnHistory
 }
 
 // column returns the position of a column, or -1.
@@ -71,10 +72,14 @@ func (r relation) orderBy(key []string) (columns []string, order string) {
 	return columns, order
 }
 
-// Printing a default locks its table in recent releases, so that is optional.
+// Printing a default locks its table in recent releases, so that is optional. The system column with the
+// number -1 dates from the creation of the table.
 const columnsQuery = `SELECT attrelid, attname, attnum, atttypid, atttypmod, attnotnull OR typtype = 'd' AND typnotnull,
-		attgenerated::text, coalesce(CASE WHEN $2 THEN pg_get_expr(adbin, adrelid) END, '')
-	FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+		attgenerated::text, coalesce(CASE WHEN $2 THEN pg_get_expr(adbin, adrelid) END, ''),
+		NOT EXISTS (SELECT FROM pg_attribute s WHERE s.attrelid = a.attrelid AND s.attnum = -1 AND s.xmin = a.xmin),
+		CASE WHEN $2 AND atthasmissing THEN array_to_string(attmissingval, '') END,
+		EXISTS (SELECT FROM pg_class c WHERE c.oid = attrelid AND relkind = 'p')
+	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
 	WHERE attrelid = ANY ($1) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum`
 
 // A partial or invalid index does not identify a row. An index on a generated column is used only
@@ -95,7 +100,10 @@ func describeAll(ctx context.Context, conn *pgx.Conn, oids []uint32, defaults bo
 	var oid uint32
 	var a attribute
 	rows, _ := conn.Query(ctx, columnsQuery, oids, defaults) // ForEachRow returns the error
-	fields := []any{&oid, &a.name, &a.number, &a.typ, &a.typmod, &a.notNull, &a.generated, &a.expression}
+	fields := []any{
+		&oid, &a.name, &a.number, &a.typ, &a.typmod, &a.notNull, &a.generated, &a.expression,
+		&a.altered, &a.missing, &a.partitioned,
+	}
 	_, err := pgx.ForEachRow(rows, fields, func() error {
 		all[oid] = relation{oid: oid, columns: append(all[oid].columns, a)}
 		return nil

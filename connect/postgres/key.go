@@ -209,6 +209,7 @@ func (e keyEvidence) withAttributes(r relation) relation {
 		}
 		if j := e.current.column(c.name); j >= 0 {
 			c.number = e.current.columns[j].number
+			c.columnHistory = e.current.columns[j].columnHistory
 		}
 	}
 	return r

@@ -125,6 +125,9 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		}
 		return mode != "fail"
 	}
+	if rel.streamed {
+		return result, t.announceOldValues(result, described)
+	}
 	return result, nil
 }
 

@@ -163,6 +163,10 @@ func (e *Emitter) event(
 	if step <= c.Done {
 		return nil
 	}
+	if announcement := c.Table.oldValues; announcement != nil && after != nil {
+		headers = append(slices.Clip(headers), *announcement)
+		c.Table.oldValues = nil
+	}
 	now := time.Now().UnixNano()
 	// One allocation holds the struct and its values.
 	envelope := &struct {

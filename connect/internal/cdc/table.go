@@ -38,6 +38,8 @@ type Table struct {
 	values []int           // the positions of the value's fields in a row
 	masks  []func(any) any // for each of values; may be nil
 	whole  bool            // a row is the value as it is
+
+	oldValues *connect.Header // until a row has had it
 }
 
 // NewTable returns a table with these columns. source is the schema of the envelope's source block.

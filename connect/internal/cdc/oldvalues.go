@@ -1,0 +1,87 @@
+package cdc
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+)
+
+// OldValuesHeader is on the first row that a source streams for a version of a table, if columns may have
+// been added to it. The database writes no events for the rows that it had before, and a schema's default
+// need not be their value.
+//
+// The header is a struct with those columns. Each has the value of the older rows, or null if that is
+// unknown. It is encoded as by JsonConverter with schemas, and then in base64, because header converters
+// do not keep types.
+const OldValuesHeader = "__ottla.old.values"
+
+// SetOldValues gives the table's next row the OldValuesHeader. values has them by the positions of
+// their columns in a row.
+func (t *Table) SetOldValues(values map[int]any) error {
+	announced := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct}}
+	for i, column := range t.values {
+		value, found := values[column]
+		if !found || slices.Contains(t.KeyColumns, column) {
+			continue
+		}
+		if value != nil && t.masks[i] != nil {
+			value = t.masks[i](value)
+		}
+		field := t.Value.Fields[i]
+		field.Schema = field.Schema.Clone()
+		field.Schema.Optional = true
+		field.Schema.Default = nil
+		announced.Schema.Fields = append(announced.Schema.Fields, field)
+		announced.Values = append(announced.Values, value)
+	}
+	if len(announced.Values) == 0 {
+		return nil
+	}
+	converter, err := jsonConverter()
+	if err != nil {
+		return err
+	}
+	text, err := converter.Encode(context.Background(), connect.Target{}, announced.Schema, announced)
+	if err != nil {
+		return fmt.Errorf("cannot encode the old values of the added columns of %s: %w", t.ID, err)
+	}
+	t.oldValues = &connect.Header{
+		Name:   OldValuesHeader,
+		Schema: &connect.Schema{Type: connect.TypeString},
+		Value:  base64.StdEncoding.EncodeToString(text),
+	}
+	return nil
+}
+
+// ParseOldValues decodes the value of an OldValuesHeader.
+func ParseOldValues(header any) (*connect.Struct, error) {
+	encoded, isText := header.(string)
+	if raw, isBytes := header.([]byte); isBytes && !isText {
+		encoded = string(raw)
+	}
+	text, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return nil, err
+	}
+	converter, err := jsonConverter()
+	if err != nil {
+		return nil, err
+	}
+	_, value, err := converter.Decode(context.Background(), connect.Target{}, text)
+	values, isStruct := value.(*connect.Struct)
+	if err == nil && !isStruct {
+		err = errors.New("it is not a struct")
+	}
+	return values, err
+}
+
+func jsonConverter() (connect.Converter, error) {
+	plugin := convert.JSON()
+	cfg, _ := plugin.Config.Parse(nil) // the defaults are valid
+	return plugin.New(connect.Env{Config: cfg})
+}
