@@ -151,15 +151,19 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err != nil {
 		return err
 	}
-	added, err := u.addedColumns(ctx, c, row)
+	fields := u.fieldsOf(c, row)
+	added, err := u.addedColumns(ctx, r, c, fields)
 	if err != nil {
+		return err
+	}
+	if err := u.createFilledColumns(ctx, row, added); err != nil {
 		return err
 	}
 	encoded, key, err := u.encodeRow(ctx, c, row)
 	if err != nil {
 		return err
 	}
-	if err := u.adoptColumns(c, row, added); err != nil {
+	if err := u.adoptColumns(c, fields, added); err != nil {
 		return err
 	}
 	if superseded, err := u.isSuperseded(key, v); superseded || err != nil {

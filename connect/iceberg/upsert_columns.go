@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 	"ottla.dev/ottla/internal/iceberg/keyindex"
@@ -46,16 +47,38 @@ func (u *upserter) isRepeated(c *change) bool {
 	return c.envelope && u.state.Position.isAfter(c.sourcePosition())
 }
 
+// fieldsOf returns the schema of a row. For a change event without one, it returns one with only the names.
+// It returns nil for other rows, whose fields may come and go.
+func (u *upserter) fieldsOf(c *change, row datum) *connect.Schema {
+	if s, isStruct := row.value.(*connect.Struct); isStruct {
+		return s.Schema
+	}
+	if !c.envelope || !u.isCaptured(c) {
+		return nil
+	}
+	entries, _ := row.value.(connect.Map)
+	sameName := func(e connect.Entry, f connect.Field) bool { return keyName(e.Key) == f.Name }
+	if last := u.columns.schema; last != nil && slices.EqualFunc(entries, last.Fields, sameName) {
+		return last
+	}
+	names := &connect.Schema{Type: connect.TypeStruct}
+	for _, e := range entries {
+		names.Fields = append(names.Fields, connect.Field{Name: keyName(e.Key), Schema: u.task.untyped})
+	}
+	return names
+}
+
 // addedColumns compares a row's schema with the earlier ones, before the table evolves for it. It returns
 // nil if there is nothing to compare.
-func (u *upserter) addedColumns(ctx context.Context, c *change, row datum) (*columnChange, error) {
-	s, isStruct := row.value.(*connect.Struct)
-	if !isStruct || s.Schema == u.columns.schema && !u.columns.repeated {
+func (u *upserter) addedColumns(
+	ctx context.Context, r *connect.SinkRecord, c *change, schema *connect.Schema,
+) (*columnChange, error) {
+	if schema == nil || schema == u.columns.schema && !u.columns.repeated {
 		return nil, nil
 	}
 	diff := &columnChange{known: u.state.Fields}
 	if diff.known == nil {
-		for _, f := range s.Schema.Fields {
+		for _, f := range schema.Fields {
 			if u.table.meta == nil || u.hasColumns([]string{f.Name}) {
 				diff.known = append(diff.known, f.Name)
 			}
@@ -63,25 +86,25 @@ func (u *upserter) addedColumns(ctx context.Context, c *change, row datum) (*col
 	}
 	// Without a position, a field that returns may belong to a repetition and still have its values.
 	isCurrent := c.envelope && u.isCaptured(c) && !u.isRepeated(c)
-	for _, f := range s.Schema.Fields {
+	for _, f := range schema.Fields {
 		if !slices.Contains(diff.known, f.Name) && (isCurrent || !slices.Contains(u.state.Dropped, f.Name)) {
 			diff.added = append(diff.added, f)
 		}
 	}
 	if u.isCaptured(c) && !u.isRepeated(c) {
 		diff.dropped = slices.DeleteFunc(slices.Clone(diff.known), func(name string) bool {
-			return s.Schema.Index(name) >= 0
+			return schema.Index(name) >= 0
 		})
 	}
 	if len(diff.added) == 0 {
 		return diff, nil
 	}
-	return diff, u.checkAdded(ctx, c, diff)
+	return diff, u.checkAdded(ctx, r, c, diff)
 }
 
-// checkAdded leaves in diff.added the fields for which old rows must be rewritten. It fails if the events
-// do not show the values of those rows.
-func (u *upserter) checkAdded(ctx context.Context, c *change, diff *columnChange) error {
+// checkAdded leaves in diff.added the fields whose values in the old rows are known, with those as their
+// defaults. For any other it fails, unless the configuration accepts nulls.
+func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *change, diff *columnChange) error {
 	t := u.table
 	if len(u.idColumns()) > 0 {
 		if err := u.sync(ctx); err != nil {
@@ -92,21 +115,23 @@ func (u *upserter) checkAdded(ctx context.Context, c *change, diff *columnChange
 		diff.added = nil
 		return nil
 	}
+	var announced *connect.Struct
+	if h, found := header(r, cdc.OldValuesHeader); found {
+		var err error
+		if announced, err = cdc.ParseOldValues(h.value); err != nil {
+			return fmt.Errorf("invalid header %s: %w", cdc.OldValuesHeader, err)
+		}
+	}
 	renamedInTable := slices.ContainsFunc(diff.dropped, func(name string) bool { return !u.hasColumns([]string{name}) })
 	var known []connect.Field
 	for _, f := range diff.added {
-		reason := ""
-		switch {
-		case renamedInTable && u.hasColumns([]string{f.Name}):
+		if renamedInTable && u.hasColumns([]string{f.Name}) {
 			continue
-		case !u.isCaptured(c):
-		case len(diff.dropped) > 0 && !renamedInTable:
+		}
+		f, reason := u.withOldValue(c, f, announced)
+		if len(diff.dropped) > 0 && !renamedInTable {
 			reason = fmt.Sprintf("it may be the renamed column %q, which you can rename in the Iceberg table too",
 				diff.dropped[0])
-		case f.Schema.Default == nil && !f.Schema.Optional:
-			reason = "it is NOT NULL, and its events show no default"
-		case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}):
-			reason = "its default is a function"
 		}
 		if reason == "" {
 			known = append(known, f)
@@ -114,8 +139,8 @@ func (u *upserter) checkAdded(ctx context.Context, c *change, diff *columnChange
 		}
 		message := fmt.Sprintf("the old rows' values of the added column %.200q are unknown: %s", f.Name, reason)
 		if t.env.Config.String(addedColumnsProperty) == failSetting {
-			return fmt.Errorf("%s; to continue, set %s=null, and take an incremental snapshot of the source table",
-				message, addedColumnsProperty)
+			return fmt.Errorf("%s; to continue with nulls, set %s=null, and then take an incremental snapshot of "+
+				"the source table", message, addedColumnsProperty)
 		}
 		t.warn(warnOldValues, message+"; they are null until an incremental snapshot of the source table")
 	}
@@ -123,10 +148,65 @@ func (u *upserter) checkAdded(ctx context.Context, c *change, diff *columnChange
 	return nil
 }
 
+// withOldValue returns an added field whose default is the value of the old rows, or why that is unknown.
+// announced is the source's cdc.OldValuesHeader, or nil.
+func (u *upserter) withOldValue(
+	c *change, f connect.Field, announced *connect.Struct,
+) (_ connect.Field, reason string) {
+	if announced != nil && announced.Schema.Index(f.Name) >= 0 {
+		old, _ := field(announced, f.Name)
+		if old.value == nil {
+			return f, "its default differs for each row, or was set after the column was added"
+		}
+		// Without schemas, the column gets the type of the value's JSON.
+		isPlain := old.schema.Type <= connect.TypeString && !strings.HasPrefix(old.schema.Name, "org.apache.")
+		if f.Schema == u.task.untyped && !isPlain {
+			return f, "its default needs records with schemas"
+		}
+		schema := f.Schema.Clone()
+		if f.Schema == u.task.untyped {
+			schema.Type = old.schema.Type
+		}
+		schema.Default = old.value
+		return connect.Field{Name: f.Name, Schema: schema}, ""
+	}
+	switch {
+	case !u.isCaptured(c):
+	case f.Schema.Default == nil && !f.Schema.Optional:
+		reason = "it is NOT NULL, and its events show no default"
+	case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}):
+		reason = "its default is a function"
+	case f.Schema == u.task.untyped && member(c.source, "connector") != "postgresql":
+		u.table.warn(warnOldValues, fmt.Sprintf("the old rows have null in the added column %.200q, because events "+
+			"without schemas show no default; if it has one, take an incremental snapshot", f.Name))
+	}
+	return f, reason
+}
+
+// createFilledColumns adds the columns for which a row without a schema has only a null, but the old rows a value.
+func (u *upserter) createFilledColumns(ctx context.Context, row datum, diff *columnChange) error {
+	entries, isMap := row.value.(connect.Map)
+	if diff == nil || !isMap || !u.table.rules.evolve {
+		return nil
+	}
+	for _, f := range diff.added {
+		if value, _ := entries.Get(f.Name); value != nil || f.Schema.Default == nil {
+			continue
+		}
+		example := slices.Clone(entries)
+		example[slices.IndexFunc(example, func(e connect.Entry) bool {
+			return e.Key == f.Name
+		})].Value = f.Schema.Default
+		if _, err := u.table.encode(ctx, row.schema, example); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // adoptColumns applies the result of addedColumns, once the table has accepted the row.
-func (u *upserter) adoptColumns(c *change, row datum, diff *columnChange) error {
-	s, isStruct := row.value.(*connect.Struct)
-	if !isStruct {
+func (u *upserter) adoptColumns(c *change, schema *connect.Schema, diff *columnChange) error {
+	if schema == nil {
 		u.columns = columnPlan{}
 		return nil
 	}
@@ -139,10 +219,10 @@ func (u *upserter) adoptColumns(c *change, row datum, diff *columnChange) error 
 				return err
 			}
 		}
-		u.rememberFields(c, s.Schema, diff)
+		u.rememberFields(c, schema, diff)
 	}
-	u.columns = columnPlan{schema: s.Schema, layout: u.table.layout, repeated: u.isRepeated(c)}
-	return u.planDefaults(s.Schema)
+	u.columns = columnPlan{schema: schema, layout: u.table.layout, repeated: u.isRepeated(c)}
+	return u.planDefaults(schema)
 }
 
 func (u *upserter) rememberFields(c *change, schema *connect.Schema, diff *columnChange) {

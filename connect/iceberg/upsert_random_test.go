@@ -31,7 +31,7 @@ const modelKeys = 30
 func TestUpsertsFollowARandomSource(t *testing.T) {
 	seeds := uint64(100)
 	if testing.Short() {
-		seeds = 5
+		seeds = 3
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -24,6 +24,7 @@ type upsertTask struct {
 	cdcField    []string
 	placeholder placeholder
 	noFields    *connect.Schema
+	untyped     *connect.Schema // of the fields of a row without a schema
 	plainTypes  map[connect.Type]*connect.Schema
 
 	partitions map[connect.TopicPartition]*upsertPartition
@@ -61,6 +62,7 @@ func newUpsertTask(s *sink) (*upsertTask, error) {
 		store:       store,
 		placeholder: newPlaceholder(s.env.Config.String(placeholderProperty)),
 		noFields:    &connect.Schema{Type: connect.TypeStruct},
+		untyped:     &connect.Schema{Type: connect.TypeString, Optional: true},
 		plainTypes:  map[connect.Type]*connect.Schema{},
 		partitions:  map[connect.TopicPartition]*upsertPartition{},
 		startedAt:   time.Now(),

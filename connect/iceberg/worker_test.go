@@ -24,10 +24,11 @@ type workerRig struct {
 	admin     *kadm.Client
 }
 
-func startWorker(t *testing.T) *workerRig {
+func startWorker(t *testing.T, more ...connect.Plugins) *workerRig {
 	cluster := ottlatest.NewCluster(t,
 		ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
 		ottlatest.Property("offsets.topic.num.partitions", "1"),
+		ottlatest.Property("log.cleaner.backoff.ms", "200"),
 		ottlatest.Property("transaction.state.log.num.partitions", "1"),
 	)
 	w := &workerRig{rig: newRig(t), bootstrap: cluster.Bootstrap()[0]}
@@ -41,6 +42,9 @@ func startWorker(t *testing.T) *workerRig {
 		ctx context.Context, env connect.Env, task connect.SinkTask,
 	) (connect.Sink, error) {
 		return newSink(ctx, env, task, w.catalog)
+	}
+	for _, p := range more {
+		plugins = plugins.With(p)
 	}
 	properties := testbed.WorkerProperties(w.bootstrap, "connect")
 	properties["offset.flush.interval.ms"] = "600000"

@@ -1,0 +1,83 @@
+package iceberg
+
+import (
+	"runtime"
+	"runtime/metrics"
+	"testing"
+	"time"
+
+	"ottla.dev/ottla/connect"
+)
+
+// watchHeap returns a function that returns the largest live heap since the call.
+func watchHeap() (peak func() uint64) {
+	runtime.GC()
+	stop := make(chan struct{})
+	result := make(chan uint64)
+	go func() {
+		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		largest := uint64(0)
+		for {
+			metrics.Read(sample)
+			largest = max(largest, sample[0].Value.Uint64())
+			select {
+			case <-time.After(10 * time.Millisecond):
+			case <-stop:
+				result <- largest
+				return
+			}
+		}
+	}()
+	return func() uint64 {
+		close(stop)
+		return <-result
+	}
+}
+
+// upsertAll inserts keys, and then updates some all over the table in a new task, which rebuilds the index.
+func upsertAll(t *testing.T, keys int64) (peakBytes uint64) {
+	const (
+		commitRows = 500_000
+		updates    = 100_000
+	)
+	r := newRig(t)
+	table := newCapturedTable(t, requiredField("id", connect.TypeInt64), optionalField("v", connect.TypeInt64, nil))
+	peak := watchHeap()
+	started := time.Now()
+	s := r.openUpserts()
+	for id := range keys {
+		must(t, s.send(table.event("c", id, id)))
+		if (id+1)%commitRows == 0 {
+			s.write()
+		}
+	}
+	must(t, s.Close())
+	inserted := time.Now()
+
+	s = r.openUpserts()
+	for i := range int64(updates) {
+		must(t, s.send(table.event("u", i*(keys/updates), nil)))
+	}
+	s.write()
+	rows := s.progress().Gauges["table_rows"]
+	must(t, s.Close())
+	peakBytes = peak()
+	t.Logf("%d keys: %d MB of live heap; inserts %v, restart and updates %v", keys, peakBytes>>20,
+		inserted.Sub(started).Round(time.Millisecond), time.Since(inserted).Round(time.Millisecond))
+	if rows != float64(keys) {
+		t.Errorf("got %v rows", rows)
+	}
+	return peakBytes
+}
+
+func TestUpsertMemoryDoesNotGrowWithTheKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes millions of rows")
+	}
+	const keys = 500_000
+	few := upsertAll(t, keys)
+	// The margin is for the moments at which the collector happens to measure.
+	if many := upsertAll(t, 10*keys); many > few+few/3 {
+		t.Errorf("ten times the keys take %d MB instead of %d MB", many>>20, few>>20)
+	}
+}
