@@ -184,7 +184,9 @@ func TestEachOffsetOnceAfterKillsAZombieAndLostReplies(t *testing.T) {
 	paused := make(chan struct{})
 	release := make(chan struct{})
 	faults.hooks <- func(apply func()) {
-		worker.Signal(syscall.SIGSTOP)
+		if err := worker.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+			t.Error(err)
+		}
 		close(paused)
 		select {
 		case <-release:
@@ -200,7 +202,7 @@ func TestEachOffsetOnceAfterKillsAZombieAndLostReplies(t *testing.T) {
 	testbed.StartWorker(t, exe, properties)
 	faults.awaitCommits(t, 10)
 	close(release)
-	worker.Signal(syscall.SIGCONT)
+	must(t, worker.Cmd.Process.Signal(syscall.SIGCONT))
 	faults.awaitCommits(t, 40)
 
 	count := stopProducing()
