@@ -70,6 +70,8 @@ func (c *cluster) services() []string {
 		"ottla.connect.enable=true",
 		"ottla.connect.listener=" + hostPort(c.connect.URL),
 		"ottla.connect.allowed.paths=" + c.files,
+		"ottla.iceberg.listener=127.0.0.1:0",
+		"ottla.iceberg.warehouse=file://" + c.files + "/lake",
 		"ottla.registry.enable=true", "ottla.registry.listener=" + hostPort(c.registry.URL),
 	}
 }
@@ -143,6 +145,7 @@ func startOpenCluster(t *testing.T, exe string) *cluster {
 	c.awaitServices(first)
 	c.addSchemas()
 	c.addConnectors()
+	c.addTable()
 	return c
 }
 

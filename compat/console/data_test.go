@@ -86,6 +86,22 @@ func (c *cluster) addArchive() {
 	}
 }
 
+// addTable creates the topic visits, and a connector that writes it to an Iceberg table.
+func (c *cluster) addTable() {
+	_, err := c.adm.CreateTopic(c.t.Context(), 1, 2, nil, "visits")
+	check(c.t, err)
+	check(c.t, c.client.ProduceSync(c.t.Context(), &kgo.Record{Topic: "visits", Value: []byte(`{"id":1}`)}).FirstErr())
+	c.connect.Put("iceberg-default.visits", map[string]string{
+		"connector.class":                    "IcebergSinkConnector",
+		"topics":                             "visits",
+		"value.converter.schemas.enable":     "false",
+		"value.converter":                    "org.apache.kafka.connect.json.JsonConverter",
+		"iceberg.tables":                     "default.visits",
+		"iceberg.tables.auto-create-enabled": "true",
+		"iceberg.control.commit.interval-ms": "500",
+	})
+}
+
 // commit sets the offset of a group in each partition of orders.
 func (c *cluster) commit(group string, offset int64) {
 	offsets := kadm.Offsets{}

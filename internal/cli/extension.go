@@ -26,12 +26,19 @@ import (
 
 // This file is the interface to packages services, sqlcmd and streamscmd, which the core build does not link.
 
-// Services adds Connect and the schema registry to the command line.
-type Services interface {
+// ServiceCommands are the commands that the core build lacks.
+type ServiceCommands interface {
 	// Commands returns the commands connect, console, registry and schema.
 	Commands(h Host) []*cobra.Command
 	// SQLServe returns the subcommand serve of the command sql.
 	SQLServe(h Host) *cobra.Command
+	// TopicTable returns the subcommand table of the command topic.
+	TopicTable(h Host, c *Connection) *cobra.Command
+}
+
+// Services adds Connect and the schema registry to the command line.
+type Services interface {
+	ServiceCommands
 	// Embed starts the services that a node's properties enable.
 	Embed(ctx context.Context, n Node) (Embedded, error)
 	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
@@ -152,6 +159,16 @@ func serviceCommands(h Host) (commands []*cobra.Command) {
 	return commands
 }
 
+func topicTableCommand(h Host, topic *cobra.Command, c *cluster) *cobra.Command {
+	if h.Services != nil {
+		return h.Services.TopicTable(h, &Connection{cluster: c, cmd: topic})
+	}
+	return &cobra.Command{
+		Use: "table", Short: "Not available in the core build", DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error { return errCoreBuild("topic table") },
+	}
+}
+
 func sqlCommand(h Host) *cobra.Command {
 	if h.SQL != nil {
 		return h.SQL(h)
@@ -236,14 +253,14 @@ func ClientProperties(path string) (map[string]string, error) {
 
 // Connection holds the flags with which a command selects a cluster.
 type Connection struct {
-	cluster cluster
+	cluster *cluster
 	cmd     *cobra.Command
 	files   []string
 }
 
 // ConnectionFlags adds the connection flags to cmd.
 func ConnectionFlags(cmd *cobra.Command) *Connection {
-	c := &Connection{cmd: cmd}
+	c := &Connection{cluster: new(cluster), cmd: cmd}
 	c.cluster.flags(cmd)
 	return c
 }

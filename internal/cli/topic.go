@@ -28,7 +28,7 @@ func newTopic(h Host) *cobra.Command {
 		newTopicCreate(h, c), newTopicList(h, c), newTopicDescribe(h, c), newTopicAlter(h, c),
 		newTopicAddPartitions(h, c), newTopicDeleteRecords(h, c), newTopicDelete(h, c),
 	)
-	cmd.AddCommand(newTopicUndelete(h, c), newTopicAcceptLoss(h, c))
+	cmd.AddCommand(newTopicUndelete(h, c), newTopicAcceptLoss(h, c), topicTableCommand(h, cmd, c))
 	return cmd
 }
 

@@ -15,6 +15,9 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/file"
+	"ottla.dev/ottla/connect/iceberg"
+	"ottla.dev/ottla/connect/schemaconvert"
+	"ottla.dev/ottla/connect/transform"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/loopback"
@@ -27,7 +30,13 @@ func TestMain(m *testing.M) {
 			os.Exit(cli.Run(cli.Host{Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Services: s}))
 		}
 	}
-	plugins := func() connect.Plugins { return convert.Plugins().With(file.Plugins()) }
+	plugins := func() connect.Plugins {
+		return convert.Plugins().
+			With(file.Plugins()).
+			With(iceberg.Plugins()).
+			With(schemaconvert.Plugins()).
+			With(transform.Plugins())
+	}
 	testscript.Main(m, map[string]func(){"ottla": command(services.New(plugins)), "ottla-core": command(nil)})
 }
 

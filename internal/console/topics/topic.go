@@ -94,6 +94,9 @@ func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 	if tiered, _ := t.tiered(); len(tiered) > 0 {
 		page.Tabs = append(page.Tabs, ui.Ref{Label: "Tiered storage", Href: t.path("storage")})
 	}
+	if report, _ := t.tables(); len(report.Tables) > 0 {
+		page.Tabs = append(page.Tabs, ui.Ref{Label: "Iceberg", Href: t.path("iceberg")})
+	}
 	return page
 }
 
@@ -150,7 +153,7 @@ func (t *topic) figures() (ui.Node, error) {
 		ui.Figure{Label: "Rate", Value: known(web.State[meters](t.r, "topics/rates").rate(t.ID, u), ui.Rate)},
 		ui.Figure{Label: "Last write", Value: lastWrite(t.offsets(inventory.MaxTimestamp)...)},
 	)
-	return ui.Figures(figures...), nil
+	return ui.Figures(append(figures, t.tableFigures()...)...), nil
 }
 
 // lastWrite shows the greatest timestamp of some partitions.

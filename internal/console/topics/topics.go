@@ -37,6 +37,7 @@ func Section() web.Section {
 			m.Page("GET "+one+"/partitions", with((*topic).partitions))
 			m.Page("GET "+one+"/consumers", with((*topic).consumers))
 			m.Page("GET "+one+"/storage", with((*topic).storage))
+			m.Page("GET "+one+"/iceberg", with((*topic).icebergTables))
 			m.Page("GET "+one+"/configs", with((*topic).configs))
 			m.Change(one+"/configs/{config}", web.Change{
 				Form: with((*topic).configForm),

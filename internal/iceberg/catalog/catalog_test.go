@@ -340,6 +340,12 @@ func TestClientsGetTheStoresAddressButNoKeys(t *testing.T) {
 
 	report, err := unconfigured.Report(t.Context(), "orders")
 	check(t, err)
+	if !report.Tables[0].Sources[0].RolledBack {
+		t.Error("the table lacks the sink's snapshot, but the report does not show that")
+	}
+	c.expect("POST "+tables+"/t", appendTo(c.table("GET "+tables+"/t", "").Metadata, 1), 200, "")
+	report, err = unconfigured.Report(t.Context(), "orders")
+	check(t, err)
 	want := Source{Connector: "sink", Topic: "orders", TopicID: "id", Partition: 2, From: 3, Next: 7, CommittedMs: 5}
 	if report.URI != cfg.URI || len(report.Tables) != 1 || report.Tables[0].Sources[0] != want {
 		t.Errorf("an instance without settings reports %+v", report)

@@ -19,7 +19,8 @@ const offsetsPrefix = "ottla.offsets."
 
 // A Report describes the catalog, and the tables that hold a topic.
 type Report struct {
-	URI           string            `json:"uri"` // empty if no instance has had a listener
+	URI           string            `json:"uri"`            // empty if no instance has had a listener
+	Name          string            `json:"name,omitempty"` // of the warehouse, for a catalog that has several
 	Warehouse     string            `json:"warehouse"`
 	Properties    map[string]string `json:"properties"`    // what clients need to reach the warehouse
 	Authenticates bool              `json:"authenticates"` // clients need a password
@@ -46,6 +47,8 @@ type Source struct {
 	Partition int32  `json:"partition"`
 	From      int64  `json:"from"` // the first offset that was written
 	Next      int64  `json:"next"`
+	// RolledBack means that the main branch has lost some of these records.
+	RolledBack bool `json:"rolled-back,omitempty"`
 	// CommittedMs is the time of the connector's last commit to the table.
 	CommittedMs int64 `json:"committed-ms"`
 }
@@ -55,12 +58,17 @@ func sourcesOf(m *iceberg.Metadata) (sources []Source) {
 	for _, name := range slices.Sorted(maps.Keys(m.Properties)) {
 		var stored struct {
 			TimeMs     int64 `json:"time-ms"`
-			Partitions map[string]struct{ From, Next int64 }
+			Sequence   int64
+			Partitions map[string]struct {
+				From, Next int64
+				RolledBack bool `json:"rolled-back"`
+			}
 		}
 		connector, found := strings.CutPrefix(name, offsetsPrefix)
 		if !found || json.Unmarshal([]byte(m.Properties[name]), &stored) != nil {
 			continue
 		}
+		rolledBack := !strings.Contains(connector, "/") && lacksCommit(m, stored.Sequence)
 		for _, key := range slices.Sorted(maps.Keys(stored.Partitions)) {
 			topic, rest, _ := strings.Cut(key, "/")
 			topicID, number, _ := strings.Cut(rest, "/")
@@ -75,11 +83,31 @@ func sourcesOf(m *iceberg.Metadata) (sources []Source) {
 				Partition:   int32(partition),
 				From:        stored.Partitions[key].From,
 				Next:        stored.Partitions[key].Next,
+				RolledBack:  rolledBack || stored.Partitions[key].RolledBack,
 				CommittedMs: stored.TimeMs,
 			})
 		}
 	}
 	return sources
+}
+
+// lacksCommit reports whether the history of the main branch shows that it does not have the snapshot with a sequence
+// number. An expired part of the history shows nothing.
+func lacksCommit(m *iceberg.Metadata, sequence int64) bool {
+	snapshot := m.Head("")
+	for snapshot != nil && snapshot.SequenceNumber > sequence {
+		var parent *iceberg.Snapshot
+		if snapshot.ParentID != nil {
+			parent = m.SnapshotByID(*snapshot.ParentID)
+		}
+		if parent == nil || parent.SequenceNumber >= snapshot.SequenceNumber {
+			return slices.ContainsFunc(m.Snapshots, func(s iceberg.Snapshot) bool {
+				return s.SequenceNumber == sequence
+			})
+		}
+		snapshot = parent
+	}
+	return snapshot == nil || snapshot.SequenceNumber < sequence
 }
 
 // Report describes the tables that hold a topic. The caller must have checked that its client may read the topic.

@@ -1,0 +1,351 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/catalog"
+)
+
+const tableLong = `Keeps an Apache Iceberg table equal to a topic. It creates a sink connector that starts at the
+earliest offset, waits until the table has the records that the topic has now, and prints how to
+open the table in DuckDB, pyiceberg and Spark. The connector then keeps running.
+
+A compacted topic, Debezium's change events and a materialized view with changing rows give a
+table with the latest row of each key. Any other topic gives a row for each record. The format is
+taken from the first and last records.
+
+It needs a Connect worker, and a node or worker with ottla.iceberg.warehouse; for another catalog,
+add --set iceberg.catalog.uri=URL. Running it again waits for the same connector, and changes only
+what the flags name. The exit code is 1 if the connector fails or the table lacks records.`
+
+// The properties of the Iceberg sink that the command sets.
+const (
+	icebergSinkClass    = "org.apache.iceberg.connect.IcebergSinkConnector"
+	upsertProperty      = "iceberg.tables.upsert-mode-enabled"
+	partitionByProperty = "iceberg.tables.default-partition-by"
+	intervalProperty    = "iceberg.control.commit.interval-ms"
+	catalogPrefix       = "iceberg.catalog."
+)
+
+const (
+	appendMode = "append"
+	upsertMode = "upsert"
+
+	defaultCommitInterval = 5 * time.Second
+	// workerTimeout limits a request to the worker. Validating a config can take long.
+	workerTimeout = 100 * time.Second
+)
+
+// tableCommand is one run of `ottla topic table`.
+type tableCommand struct {
+	h          cli.Host
+	connection *cli.Connection
+
+	// The flags.
+	table, mode, format, partitionBy string
+	workerURL, registryURL           string
+	interval                         time.Duration
+	set                              []string
+	noWait                           bool
+
+	topic     string
+	connector string
+	worker    *rest
+	// config is the connector's, once it exists.
+	config map[string]string
+}
+
+// TopicTable returns the subcommand table of the command topic, whose connection flags it shares.
+func (services) TopicTable(h cli.Host, connection *cli.Connection) *cobra.Command {
+	c := &tableCommand{h: h, connection: connection}
+	cmd := &cobra.Command{
+		Use:   "table TOPIC",
+		Short: "Keep an Iceberg table equal to a topic",
+		Long:  tableLong,
+		Args:  cli.Arguments(1, 1),
+		Example: "  ottla topic table orders\n" +
+			"  ottla topic table clicks --table web.clicks --partition-by 'day(time)'\n" +
+			"  ottla topic table orders --set iceberg.catalog.uri=https://catalog.example.com",
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&c.table, "table", "", "`name` of the table, as NAMESPACE.TABLE (default: default.TOPIC)")
+	flags.StringVar(&c.mode, "mode", "", "append or upsert, instead of the `mode` that suits the topic")
+	flags.StringVar(&c.format, "format", "", "`format` of the values, instead of detecting it: "+formatNames())
+	flags.StringVar(
+		&c.partitionBy, "partition-by", "", "partitioning of a new table, as `terms` such as 'day(time),region'",
+	)
+	flags.DurationVar(&c.interval, "commit-interval", defaultCommitInterval, "`time` between commits to the table")
+	flags.StringArrayVar(&c.set, "set", nil, "set a property of the connector, as `key=value` (may be repeated)")
+	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
+	flags.StringVar(&c.workerURL, "connect-url", "",
+		"`URL` of a Connect worker (default http://127.0.0.1:8083; environment: "+urlEnv+")")
+	flags.StringVar(&c.registryURL, "registry", "",
+		"`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryURLEnv+")")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c.topic = args[0]
+		chosen, err := c.parseFlags(flags.Changed("commit-interval"))
+		if err != nil {
+			return err
+		}
+		return c.run(cmd.Context(), chosen)
+	}
+	return cmd
+}
+
+// parseFlags returns the properties of the connector that the flags have chosen.
+func (c *tableCommand) parseFlags(hasInterval bool) (map[string]string, error) {
+	c.table = cmp.Or(c.table, "default."+strings.NewReplacer(".", "_", "-", "_").Replace(c.topic))
+	if _, err := iceberg.ParseIdentifier(c.table); err != nil || strings.ContainsAny(c.table, ",/") {
+		return nil, cli.UsageErrorf("invalid --table %q: expected NAMESPACE.TABLE, without commas and slashes", c.table)
+	}
+	c.connector = "iceberg-" + c.table
+	if _, known := findFormat(c.format); c.format != "" && !known {
+		return nil, cli.UsageErrorf("invalid --format %q: expected %s", c.format, formatNames())
+	}
+	if c.interval < time.Millisecond {
+		return nil, cli.UsageErrorf("invalid --commit-interval: it must be at least 1ms")
+	}
+	chosen := map[string]string{}
+	switch c.mode {
+	case "":
+	case appendMode, upsertMode:
+		chosen[upsertProperty] = strconv.FormatBool(c.mode == upsertMode)
+	default:
+		return nil, cli.UsageErrorf("invalid --mode %q: expected append or upsert", c.mode)
+	}
+	if c.partitionBy != "" {
+		chosen[partitionByProperty] = c.partitionBy
+	}
+	if hasInterval {
+		chosen[intervalProperty] = strconv.FormatInt(c.interval.Milliseconds(), 10)
+	}
+	for _, pair := range c.set {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok {
+			return nil, cli.UsageErrorf("invalid --set: expected key=value")
+		}
+		if slices.Contains([]string{"name", "connector.class", "topics", "topics.regex", "iceberg.tables"}, key) {
+			return nil, cli.UsageErrorf("--set cannot change %s; use --table, or `%s connect create`", key, c.h.Name())
+		}
+		chosen[strings.TrimSpace(key)] = strings.TrimSpace(value)
+	}
+	return chosen, nil
+}
+
+func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error {
+	cl, err := c.connection.Client()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	registry := c.connection.Endpoint(c.registryURL, registryURLEnv)
+	source, err := openTableSource(ctx, cl, c.topic, registry, c.connection.Timeout())
+	if err != nil {
+		return c.connection.Explain(err)
+	}
+	worker := c.connection.Endpoint(c.workerURL, urlEnv)
+	c.worker = &rest{
+		url:     worker.URL,
+		config:  worker.CommandConfig,
+		timeout: workerTimeout,
+		peer:    workerPeer("--connect-url"),
+	}
+	wait := backfill{tableCommand: c, source: source}
+	r, err := c.worker.do(ctx, http.MethodGet, connectorPath(c.connector, "/config"), nil, &c.config)
+	switch {
+	case r.status == http.StatusNotFound:
+		err = c.create(ctx, source, chosen)
+	case r.status == 0 && err != nil:
+		err = fmt.Errorf("%w\nA node runs a worker with ottla.connect.enable=true, and a catalog with "+
+			"ottla.iceberg.listener and ottla.iceberg.warehouse", err)
+	case err == nil:
+		wait.updated, err = c.update(ctx, chosen)
+	}
+	if err != nil {
+		return err
+	}
+	if !c.noWait {
+		if err := wait.run(ctx); err != nil {
+			return err
+		}
+	}
+	return c.printResult(ctx, source)
+}
+
+func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen map[string]string) error {
+	c.config = chosen
+	if _, err := c.report(ctx); err != nil { // names the settings if there is no catalog
+		return err
+	}
+	plan, err := source.plan(ctx, c.format, chosen)
+	if err != nil {
+		return c.connection.Explain(err)
+	}
+	c.config = map[string]string{
+		"name":                                 c.connector,
+		"connector.class":                      icebergSinkClass,
+		"topics":                               c.topic,
+		"iceberg.tables":                       c.table,
+		"iceberg.tables.auto-create-enabled":   "true",
+		"iceberg.tables.evolve-schema-enabled": "true",
+		intervalProperty:                       strconv.FormatInt(c.interval.Milliseconds(), 10),
+	}
+	maps.Copy(c.config, plan.properties())
+	maps.Copy(c.config, chosen)
+	if err := c.start(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.h.Out, "created connector %s: %s\n", output.Escape(c.connector), output.Escape(plan.String()))
+	return nil
+}
+
+// start creates the connector without the offsets that a deleted one of the same name has left. Those would make it
+// skip records that a new table lacks, whereas a table that remains knows which records it has.
+func (c *tableCommand) start(ctx context.Context) error {
+	creation := map[string]any{"name": c.connector, "config": c.config, "initial_state": "STOPPED"}
+	if _, err := c.worker.do(ctx, http.MethodPost, "/connectors", creation, nil); err != nil {
+		return err
+	}
+	// An interruption must not leave the connector stopped.
+	ctx = context.WithoutCancel(ctx)
+	offsets, err := c.offsets(ctx)
+	if err == nil && len(offsets) > 0 {
+		_, err = c.worker.do(ctx, http.MethodDelete, connectorPath(c.connector, "/offsets"), nil, nil)
+	}
+	if err == nil {
+		_, err = c.worker.do(ctx, http.MethodPut, connectorPath(c.connector, "/resume"), nil, nil)
+	}
+	if err != nil {
+		_, undone := c.worker.do(ctx, http.MethodDelete, connectorPath(c.connector, ""), nil, nil)
+		return errors.Join(err, undone)
+	}
+	return nil
+}
+
+// update gives an existing connector the chosen properties, and reports whether any of them is new.
+func (c *tableCommand) update(ctx context.Context, chosen map[string]string) (changed bool, _ error) {
+	if c.config["topics"] != c.topic || c.config["iceberg.tables"] != c.table {
+		return false, fmt.Errorf(
+			"connector %s writes other topics or tables (%s to %s); choose another name with --table",
+			c.connector,
+			output.Escape(c.config["topics"]),
+			output.Escape(c.config["iceberg.tables"]),
+		)
+	}
+	changes := maps.Clone(chosen)
+	maps.DeleteFunc(changes, func(name, value string) bool { return c.config[name] == value })
+	_, newMode := changes[upsertProperty]
+	_, newPartitioning := changes[partitionByProperty]
+	format, _ := findFormat(c.format)
+	if newMode || newPartitioning || c.format != "" && !format.isUsedBy(c.config) {
+		return false, fmt.Errorf("table %s already has another mode, format or partitioning; choose another name with "+
+			"--table, or drop the table and run `%s connect delete %s`", c.table,
+			c.h.Name(),
+			human.ShellWord(c.connector))
+	}
+	if len(changes) == 0 {
+		fmt.Fprintf(c.h.Out, "connector %s already exists\n", output.Escape(c.connector))
+		return false, nil
+	}
+	if _, err := c.worker.do(ctx, http.MethodPatch, connectorPath(c.connector, "/config"), changes, nil); err != nil {
+		return false, err
+	}
+	maps.Copy(c.config, changes)
+	fmt.Fprintf(c.h.Out, "updated connector %s\n", output.Escape(c.connector))
+	return true, nil
+}
+
+// offsets returns the offsets that the connector has committed for the topic, by partition.
+func (c *tableCommand) offsets(ctx context.Context) (map[int32]int64, error) {
+	var body struct {
+		Offsets []struct {
+			Partition struct {
+				Topic string `json:"kafka_topic"`
+				ID    int32  `json:"kafka_partition"`
+			}
+			Offset struct {
+				Next int64 `json:"kafka_offset"`
+			}
+		}
+	}
+	_, err := c.worker.do(ctx, http.MethodGet, connectorPath(c.connector, "/offsets"), nil, &body)
+	offsets := map[int32]int64{}
+	for _, o := range body.Offsets {
+		if o.Partition.Topic == c.topic {
+			offsets[o.Partition.ID] = o.Offset.Next
+		}
+	}
+	return offsets, err
+}
+
+func (c *tableCommand) usesOwnCatalog() bool {
+	return len(properties(c.config).under(catalogPrefix)) == 0
+}
+
+// report describes the connector's catalog. Only that of the cluster also lists the topic's tables.
+func (c *tableCommand) report(ctx context.Context) (report catalog.Report, _ error) {
+	if !c.usesOwnCatalog() {
+		other := properties(c.config).under(catalogPrefix)
+		if uri, err := url.Parse(other["uri"]); err == nil {
+			uri.User = nil
+			report.URI = uri.String()
+		}
+		report.Name = other["warehouse"]
+		report.Authenticates = other["credential"]+other["token"] != ""
+		return report, nil
+	}
+	_, err := c.worker.do(ctx, http.MethodGet, "/iceberg/topics/"+url.PathEscape(c.topic), nil, &report)
+	return report, err
+}
+
+// tableIn returns the command's table, or false if it has no record of the topic.
+func (c *tableCommand) tableIn(report catalog.Report) (catalog.TableReport, bool) {
+	i := slices.IndexFunc(report.Tables, func(t catalog.TableReport) bool { return t.Name == c.table })
+	if i < 0 {
+		return catalog.TableReport{}, false
+	}
+	return report.Tables[i], true
+}
+
+func (c *tableCommand) printResult(ctx context.Context, source *tableSource) error {
+	report, err := c.report(ctx)
+	if err != nil {
+		return err
+	}
+	state := "is up to date"
+	table, found := c.tableIn(report)
+	switch {
+	case c.noWait:
+		state = "is being written; see `" + c.h.Name() + " connect status " + human.ShellWord(c.connector) + "`"
+	case found && table.Rows >= 0:
+		state += fmt.Sprintf(": %s, %v", human.Count(table.Rows, "row", "rows"), output.Bytes(table.Bytes))
+	case !found && (c.usesOwnCatalog() || source.size() == 0):
+		state = "will be created with the first record that has a value"
+	}
+	fmt.Fprintf(c.h.Out, "table %s %s\n", output.Escape(c.table), output.Escape(state))
+	if report.URI == "" {
+		c.h.Warn("no engine can open the table yet: set ottla.iceberg.listener on a node or worker")
+		return nil
+	}
+	for _, example := range report.Examples(c.table) {
+		text := strings.ReplaceAll(escapeLines(example.Text), "\n", "\n  ")
+		fmt.Fprintf(c.h.Out, "\n%s:\n  %s\n", example.Engine, text)
+	}
+	return nil
+}

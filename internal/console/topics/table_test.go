@@ -1,0 +1,49 @@
+package topics_test
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/console/consoletest"
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/iceberg/catalog"
+	"ottla.dev/ottla/ottlatest"
+)
+
+func TestIcebergTables(t *testing.T) {
+	mux := http.NewServeMux()
+	worker := httptest.NewServer(mux)
+	t.Cleanup(worker.Close)
+	b := consoletest.New(t, ottlatest.NewCluster(t).Bootstrap(), web.Config{Connect: &web.Service{URL: worker.URL}})
+	created, err := b.Kadm.CreateTopics(t.Context(), 1, 1, nil, "orders", "notes")
+	must(t, err)
+	for range 5 {
+		must(t, b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	}
+	id := created["orders"].ID
+	committed := time.Now().Add(-3 * time.Hour).UnixMilli()
+	report := catalog.Report{URI: "http://127.0.0.1:8181", Tables: []catalog.TableReport{{
+		Name:  "default." + consoletest.Markup,
+		Rows:  3,
+		Files: 1,
+		Bytes: 2_500_000,
+		Sources: []catalog.Source{
+			{Connector: "sink", TopicID: base64.RawURLEncoding.EncodeToString(id[:]), Next: 3, CommittedMs: committed},
+			{Connector: "earlier", TopicID: "of a deleted topic", Next: 100, CommittedMs: committed + 1},
+		},
+	}}}
+	mux.HandleFunc("GET /iceberg/topics/orders", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(report)
+	})
+
+	b.Await("/topics/orders", "Table size 2.5 MB", "Table commit 3", "Iceberg")
+	b.Await("/topics/orders/iceberg", "Rows 3", "Offsets since then 2", "Connector sink", "ATTACH")
+	b.Await("/topics/notes/iceberg", "No Iceberg tables", "topic table notes")
+	b.Get("/topics/notes").Lacks("Table size")
+}

@@ -1,0 +1,94 @@
+package catalog
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/human"
+)
+
+const (
+	sparkRuntime   = "org.apache.iceberg:iceberg-spark-runtime-4.0_2.13:" + icebergRelease
+	awsBundle      = "org.apache.iceberg:iceberg-aws-bundle:" + icebergRelease
+	icebergRelease = "1.12.0"
+)
+
+// An Example shows how an engine opens a table.
+type Example struct{ Engine, Text string }
+
+// Examples returns how DuckDB, pyiceberg and Spark open a table of the catalog, with placeholders for secrets.
+func (r Report) Examples(table string) []Example {
+	return []Example{
+		{Engine: "DuckDB", Text: r.duckDB(table)},
+		{Engine: "pyiceberg", Text: r.pyiceberg(table)},
+		{Engine: "Spark", Text: r.spark(table)},
+	}
+}
+
+func (r Report) inS3() bool { return strings.HasPrefix(r.Warehouse, "s3://") }
+
+// quoteLevels quotes each level of a table's name, since the namespace "default" is a keyword.
+func quoteLevels(levels []string, quote string) string {
+	var quoted []string
+	for _, level := range levels {
+		quoted = append(quoted, quote+strings.ReplaceAll(level, quote, quote+quote)+quote)
+	}
+	return strings.Join(quoted, ".")
+}
+
+func (r Report) duckDB(table string) string {
+	literal := func(text string) string { return quoteLevels([]string{text}, "'") }
+	var lines []string
+	if r.inS3() { // DuckDB does not take the store's address from the catalog
+		options := "KEY_ID 'KEY', SECRET 'SECRET', REGION " + literal(cmp.Or(r.Properties["s3.region"], "us-east-1"))
+		if scheme, host, found := strings.Cut(r.Properties["s3.endpoint"], "://"); found {
+			options += fmt.Sprintf(", ENDPOINT %s, URL_STYLE 'path', USE_SSL %t",
+				literal(strings.TrimSuffix(host, "/")), scheme == "https")
+		}
+		lines = append(lines, "CREATE SECRET (TYPE s3, "+options+");")
+	}
+	login := "AUTHORIZATION_TYPE 'none'"
+	if r.Authenticates {
+		login = "CLIENT_ID 'USER', CLIENT_SECRET 'PASSWORD'"
+	}
+	dot := strings.LastIndexByte(table, '.') // DuckDB has one level of schemas
+	return strings.Join(append(lines,
+		fmt.Sprintf("ATTACH %s AS lake (TYPE iceberg, ENDPOINT %s, %s);", literal(r.Name), literal(r.URI), login),
+		fmt.Sprintf("SELECT * FROM lake.%s LIMIT 10;", quoteLevels([]string{table[:max(dot, 0)], table[dot+1:]}, `"`)),
+	), "\n")
+}
+
+func (r Report) pyiceberg(table string) string {
+	arguments := `"lake", uri=` + strconv.Quote(r.URI)
+	if r.Name != "" {
+		arguments += ", warehouse=" + strconv.Quote(r.Name)
+	}
+	if r.Authenticates {
+		arguments += `, credential="USER:PASSWORD"`
+	}
+	return fmt.Sprintf("from pyiceberg.catalog import load_catalog\n"+
+		"table = load_catalog(%s).load_table(%q)\n"+
+		"print(table.scan(limit=10).to_arrow())", arguments, table)
+}
+
+func (r Report) spark(table string) string {
+	packages := sparkRuntime
+	if r.inS3() {
+		packages += "," + awsBundle
+	}
+	settings := []string{"=org.apache.iceberg.spark.SparkCatalog", ".type=rest", ".uri=" + r.URI}
+	if r.Name != "" {
+		settings = append(settings, ".warehouse="+r.Name)
+	}
+	if r.Authenticates {
+		settings = append(settings, ".credential=USER:PASSWORD")
+	}
+	lines := []string{"spark-sql --packages " + packages}
+	for _, setting := range settings {
+		lines = append(lines, "--conf "+human.ShellWord("spark.sql.catalog.lake"+setting))
+	}
+	query := "SELECT * FROM lake." + quoteLevels(strings.Split(table, "."), "`") + " LIMIT 10"
+	return strings.Join(append(lines, "-e "+human.ShellWord(query)), " \\\n  ")
+}
