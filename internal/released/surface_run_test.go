@@ -64,7 +64,7 @@ func runProduct(t *testing.T, m *module, found *surface) {
 	p.telemetry()
 	p.longTermStorage()
 	p.cluster()
-	core := m.without("connect|internal/worker|internal/registry|internal/sql")
+	core := m.without("connect|internal/worker|internal/registry|internal/sql|internal/iceberg")
 	p.metrics("http://"+p.node.HTTPAddr(), core.literals(metricName))
 	p.routes(core.firstArguments("Handle", "HandleFunc"))
 	p.files()
