@@ -64,9 +64,9 @@ func Commit(ctx context.Context, c Catalog, base *Table, change Change) (*Table,
 	switch {
 	case loadErr == nil && current.Metadata.SnapshotByID(w.snapshot.ID) != nil:
 		return current, nil
-	case loadErr == nil:
-		w.discard(ctx)
-	case errors.Is(err, ErrConflict):
+	case loadErr == nil && current.Metadata.LastSequenceNumber >= w.snapshot.SequenceNumber:
+		w.discard(ctx) // another commit has the sequence number, so no copy of the request can succeed
+	case loadErr != nil && errors.Is(err, ErrConflict):
 		return nil, fmt.Errorf("%w: cannot load the table after a conflict: %w", ErrCommitUnknown, loadErr)
 	}
 	return nil, err

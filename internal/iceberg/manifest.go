@@ -158,6 +158,10 @@ func decodeManifest(data []byte, manifest Manifest, partition []Field, yield fun
 // resolve fills in the values that a record inherits from its manifest.
 func (r *entryRecord) resolve(manifest Manifest, partition []Field) (Entry, error) {
 	file, err := r.File.resolve(manifest.SpecID, partition)
+	if err == nil && file.group() != manifest.group() {
+		err = fmt.Errorf("%s has the content %d, and the manifest list says %d",
+			file.Path, file.Content, manifest.Content)
+	}
 	entry := Entry{
 		Status:             Status(r.Status),
 		SnapshotID:         manifest.AddedSnapshotID,

@@ -263,6 +263,47 @@ func TestCommitKeepsItsFilesIfItMayHaveSucceeded(t *testing.T) {
 	}
 }
 
+func TestConflictThatTheTableDoesNotConfirmRemovesNothing(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	var late func() error
+	f.catalog.Intercept = func(commit func() error) error {
+		late = commit
+		return ErrConflict
+	}
+	_, err := Commit(t.Context(), f.catalog, f.table, Change{Add: []DataFile{f.file(Data, "a")}})
+	if !errors.Is(err, ErrConflict) || late() != nil {
+		t.Fatal(err)
+	}
+	f.table = must(f.catalog.LoadTable(t.Context(), f.table.Identifier))
+	if got := f.plan(); got != "a:" {
+		t.Errorf("the plan is %s", got)
+	}
+}
+
+// Some writers have listed delete files in a manifest of data files. A merge would turn them into rows.
+func TestDeleteFileInADataManifestIsAnError(t *testing.T) {
+	f := newFixture(t, schemaOf("id int"))
+	manifest := must(f.table.Manifests(t.Context(), f.add(f.file(EqualityDeletes, "d"))))[0]
+	manifest.Content = Data
+	for _, err := range f.table.Entries(t.Context(), manifest) {
+		if !errors.Is(err, ErrInvalid) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
+func TestRemovalUsesTheSpecOfTheFile(t *testing.T) {
+	f := newFixture(t, schemaOf("id int", "region string"), "region")
+	f.add(f.file(Data, "a", "eu"), f.file(Data, "b", "us"))
+	f.update(Update{Action: ActionAddSpec, Spec: &PartitionSpec{}},
+		Update{Action: ActionSetDefaultSpec, SpecID: new(LastAdded)})
+	f.table = must(UpdateSchema(t.Context(), f.catalog, f.table, schemaOf("id int")))
+	f.commit(Change{Add: []DataFile{f.file(Data, "c")}, Remove: []Entry{f.live()["a"]}})
+	if b := f.live()["b"].File; f.plan() != "b: c:" || b.SpecID != 0 || b.Partition[0] != "us" {
+		t.Errorf("the plan is %s, with %+v", f.plan(), b)
+	}
+}
+
 func TestBranchStartsFromMainAndKeepsItsRetention(t *testing.T) {
 	f := newFixture(t, schemaOf("id int"))
 	main := f.add(f.file(Data, "a"))

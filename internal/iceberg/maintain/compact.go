@@ -177,33 +177,48 @@ func (r *rewrite) attempt(ctx context.Context, p policy, rewriteGroup func() err
 
 func (c *compaction) commit(ctx context.Context, r *rewrite) (*iceberg.Table, error) {
 	table := r.table
+	snapshotID := iceberg.NewSnapshotID()
 	for range commitAttempts {
-		next, err := iceberg.Commit(ctx, c.Catalog, table, r.change(c.Branch, table.Metadata.Head(c.Branch)))
-		if err == nil {
+		change := r.change(c.Branch, table.Metadata.Head(c.Branch))
+		change.SnapshotID = snapshotID
+		next, err := iceberg.Commit(ctx, c.Catalog, table, change)
+		if errors.Is(err, iceberg.ErrConflict) {
+			next, err = reload(ctx, c.Catalog, table)
+		}
+		if err != nil {
+			return table, err // the commit may have taken effect, so its files stay
+		}
+		table = next
+		if snapshot := table.Metadata.SnapshotByID(snapshotID); snapshot != nil {
 			c.Log.Debug("merged files", "removed", len(r.removed), "added", len(r.added))
-			if head := next.Metadata.Head(c.Branch); head != nil {
-				c.head = head.SequenceNumber // the table stays idle
-			}
-			return next, nil
+			c.head = snapshot.SequenceNumber // the table stays idle
+			return table, nil
 		}
-		if !errors.Is(err, iceberg.ErrConflict) {
-			return table, err // the commit may yet take effect, so its files stay
-		}
-		table, err = reload(ctx, c.Catalog, table)
-		if err == nil {
-			err = r.validate(ctx, table, table.Metadata.Head(c.Branch))
-		}
+		err = r.validate(ctx, table, table.Metadata.Head(c.Branch))
 		if errors.Is(err, errOvertaken) {
 			break
 		}
 		if err != nil {
-			r.discard(ctx)
 			return table, err
 		}
 	}
-	r.discard(ctx)
 	c.Log.Debug("another writer has overtaken a merge of files; it will be planned again")
-	return table, nil
+	return table, r.discardUnlessLive(ctx, table)
+}
+
+// discardUnlessLive removes the new files once the table itself shows that they were not committed. A catalog may
+// have reported a conflict for a commit that succeeded, and the snapshot may have expired since.
+func (r *rewrite) discardUnlessLive(ctx context.Context, table *iceberg.Table) error {
+	if table.Metadata.LastSequenceNumber == r.table.Metadata.LastSequenceNumber {
+		return nil // the catalog's view may lag; the files are left to the orphan sweep
+	}
+	needed, err := neededFiles(ctx, table, nil)
+	if err != nil {
+		return err
+	}
+	r.added = slices.DeleteFunc(r.added, func(file iceberg.DataFile) bool { return needed.has(file.Path) })
+	r.discard(ctx)
+	return nil
 }
 
 func (r *rewrite) change(branch string, parent *iceberg.Snapshot) iceberg.Change {

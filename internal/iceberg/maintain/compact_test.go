@@ -13,7 +13,7 @@ import (
 
 func TestFrequentCommitsLeaveFewSnapshotsAndFiles(t *testing.T) {
 	scenario(t, func(f *fixture) {
-		const commits = 130
+		const commits = 60
 		for id := range commits {
 			offsets := map[string]string{"ottla.offsets": fmt.Sprint(id)}
 			f.commit(iceberg.Change{
@@ -22,7 +22,7 @@ func TestFrequentCommitsLeaveFewSnapshotsAndFiles(t *testing.T) {
 				Summary:    offsets,
 			})
 			f.step()
-			if n := len(f.table.Metadata.Snapshots); n > defaultMaxSnapshots {
+			if n := len(f.table.Metadata.Snapshots); n > 20 {
 				f.Fatalf("%d snapshots after commit %d", n, id)
 			}
 			if got := f.head().Summary["ottla.offsets"]; got != fmt.Sprint(id) {
@@ -45,7 +45,7 @@ func TestFrequentCommitsLeaveFewSnapshotsAndFiles(t *testing.T) {
 		if after := f.store.Counts(); after != before {
 			f.Errorf("an idle table causes requests: %+v, then %+v", before, after)
 		}
-	})
+	}, PropertyMaxSnapshots, "20")
 }
 
 func TestDeletesAreMergedAndThenApplied(t *testing.T) {
@@ -106,6 +106,7 @@ func TestAnotherWriterCommitsDuringARewrite(t *testing.T) {
 		end     int
 		deleted []int
 		merged  bool
+		orphans bool // the table cannot prove that the attempt has failed
 	}{
 		"append": {
 			act: func(f *fixture, _ []iceberg.DataFile) { f.addEach(10, 11) },
@@ -129,7 +130,7 @@ func TestAnotherWriterCommitsDuringARewrite(t *testing.T) {
 			act: func(f *fixture, _ []iceberg.DataFile) {
 				f.update(iceberg.SetRef("main", iceberg.Ref{Type: iceberg.Branch, SnapshotID: *f.head().ParentID}))
 			},
-			end: 10,
+			end: 10, orphans: true,
 		},
 		"the same rewrite": {
 			act: func(f *fixture, _ []iceberg.DataFile) {
@@ -148,9 +149,12 @@ func TestAnotherWriterCommitsDuringARewrite(t *testing.T) {
 					f.Errorf("merged: %v", merged)
 				}
 				f.wantIDs(f.head(), c.end, c.deleted...)
-				f.wantNoGarbage()
+				if !c.orphans {
+					f.wantNoGarbage()
+				}
 
-				f.idle(time.Minute)
+				f.idle(2 * day)
+				f.wantNoGarbage()
 				f.wantIDs(f.head(), c.end, c.deleted...)
 				if n, _ := f.head().Total(iceberg.SummaryTotalDataFiles); n > 2 {
 					f.Errorf("%d data files remain", n)
@@ -185,7 +189,7 @@ func TestRewriteKeepsPartitionsAndNewColumns(t *testing.T) {
 		if after := fmt.Sprint(f.read(f.head())); after != before {
 			f.Errorf("before: %s\nafter:  %s", before, after)
 		}
-	})
+	}, PropertyMaxSnapshots, "20")
 }
 
 func TestRewriteWithUnknownOutcomeKeepsItsFiles(t *testing.T) {
@@ -201,6 +205,25 @@ func TestRewriteWithUnknownOutcomeKeepsItsFiles(t *testing.T) {
 		}
 		f.catalog.Intercept = nil
 		f.idle(time.Minute)
+		f.wantFiles(1, 0)
+		f.wantIDs(f.head(), fanIn)
+	})
+}
+
+func TestRewriteThatSucceedsDespiteAConflictKeepsItsFiles(t *testing.T) {
+	scenario(t, func(f *fixture) {
+		f.addEach(0, fanIn)
+		// The first attempt takes effect only after the maintainer has seen a conflict and loaded the table.
+		var first func() error
+		f.catalog.Intercept = func(commit func() error) error {
+			if first == nil {
+				first = commit
+				return iceberg.ErrConflict
+			}
+			first()
+			return commit()
+		}
+		f.step()
 		f.wantFiles(1, 0)
 		f.wantIDs(f.head(), fanIn)
 	})

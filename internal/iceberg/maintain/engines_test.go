@@ -2,6 +2,7 @@ package maintain
 
 import (
 	"fmt"
+	"math/big"
 	"slices"
 	"testing"
 
@@ -20,6 +21,7 @@ func TestTablesOfOtherEngines(t *testing.T) {
 	catalog := must(rest.New(properties, rest.Options{}))
 	defer catalog.Close()
 
+	t.Run("partition values", func(t *testing.T) { testPartitionValues(t, catalog, properties, engines) })
 	for i, writer := range engines {
 		t.Run(writer.Name, func(t *testing.T) {
 			name := testbed.IcebergTable{Name: fmt.Sprint("db.t", i), Catalog: properties}
@@ -66,5 +68,63 @@ func TestTablesOfOtherEngines(t *testing.T) {
 				t.Errorf("after another delete, the rows are %q", got)
 			}
 		})
+	}
+}
+
+// Files are merged, and deletes are matched, only if each engine's partition values decode to the same as ours.
+func testPartitionValues(
+	t *testing.T, catalog iceberg.Catalog, properties map[string]string, engines []*testbed.IcebergEngine,
+) {
+	var schema iceberg.Schema
+	var terms []string
+	var row []any
+	for i, column := range []struct {
+		typeName, term string
+		value          any
+	}{
+		{"boolean", "%s", true},
+		{"long", "bucket(%s, 7)", int64(-5)},
+		{"string", "truncate(%s, 2)", "größe"},
+		{"date", "%s", int32(-1)},
+		{"timestamptz", "%s", int64(-1)},
+		{"timestamp", "day(%s)", int64(-1)},
+		{"timestamp", "hour(%s)", int64(1e15)},
+		{"decimal(9,2)", "%s", big.NewInt(-1420)},
+		{"int", "%s", nil},
+	} {
+		name := fmt.Sprint("c", i)
+		schema.Fields = append(schema.Fields, iceberg.Field{
+			ID:   i + 1,
+			Name: name,
+			Type: must(iceberg.ParseType(column.typeName)),
+		})
+		terms = append(terms, fmt.Sprintf(column.term, name))
+		row = append(row, column.value)
+	}
+	spec := must(iceberg.ParsePartitionBy(schema, terms))
+	partition := must(spec.Bind(schema)).Partition(func(id int) any { return row[id-1] })
+	catalog.CreateNamespace(t.Context(), []string{"db"})
+	for _, engine := range engines {
+		request := iceberg.CreateRequest{Name: "partitioned_" + engine.Name, Schema: schema, Spec: &spec}
+		f := &fixture{T: t, table: must(catalog.CreateTable(t.Context(), []string{"db"}, request))}
+		must(
+			iceberg.Commit(t.Context(), catalog, f.table, iceberg.Change{
+				Add: []iceberg.DataFile{f.write(schema, partition, row)},
+			}),
+		)
+		name := testbed.IcebergTable{Name: f.table.Identifier.String(), Catalog: properties}
+		engine.Do(t, testbed.IcebergRequest{Op: "double", IcebergTable: name})
+
+		f.table = must(catalog.LoadTable(t.Context(), f.table.Identifier))
+		tasks := must(f.table.Plan(t.Context(), f.head()))
+		for _, task := range tasks {
+			if len(tasks) != 2 || task.File.Partition.Key() != partition.Key() {
+				t.Errorf("%s: one of %d files is in %v, want %v",
+					engine.Name, len(tasks), task.File.Partition, partition)
+			}
+		}
+		if rows := f.read(f.head()); fmt.Sprint(rows) != fmt.Sprint([][]any{row, row}) {
+			t.Errorf("%s: the rows are %v", engine.Name, rows)
+		}
 	}
 }

@@ -69,16 +69,17 @@ func neededFiles(ctx context.Context, table *iceberg.Table, expired expiredSnaps
 		}
 	}
 	for i := range expired {
-		if err := ignoreMissing(addSnapshot(&expired[i].Snapshot)); err != nil {
+		if err := ignoreLost(addSnapshot(&expired[i].Snapshot)); err != nil {
 			return nil, err
 		}
 	}
 	return needed, nil
 }
 
-// ignoreMissing is for the files of expired snapshots, which an earlier attempt or another process may have removed.
-func ignoreMissing(err error) error {
-	if errors.Is(err, objstore.ErrNotFound) {
+// ignoreLost is for the files of expired snapshots. An earlier attempt or another engine may have removed them, or
+// the partition spec that is needed to read them. What they list is then left to the orphan sweep.
+func ignoreLost(err error) error {
+	if errors.Is(err, objstore.ErrNotFound) || errors.Is(err, iceberg.ErrInvalid) {
 		return nil
 	}
 	return err
@@ -179,18 +180,15 @@ func (r *remover) removeSnapshots(ctx context.Context, snapshots expiredSnapshot
 	var manifestPaths, roots []string
 	read := map[string]bool{}
 	for i, snapshot := range snapshots {
-		if snapshot.ManifestList == "" {
-			continue
-		}
 		manifests, err := r.table.Manifests(ctx, &snapshots[i].Snapshot)
-		if ignoreMissing(err) != nil {
+		if ignoreLost(err) != nil {
 			return err
 		}
 		for _, manifest := range manifests {
 			if read[manifest.Path] || r.needed.has(manifest.Path) {
 				continue
 			}
-			if err := r.removeEntries(ctx, manifest); ignoreMissing(err) != nil {
+			if err := r.removeEntries(ctx, manifest); ignoreLost(err) != nil {
 				return err
 			}
 			read[manifest.Path] = true
@@ -206,9 +204,6 @@ func (r *remover) removeSnapshots(ctx context.Context, snapshots expiredSnapshot
 }
 
 func (r *remover) removeEntries(ctx context.Context, manifest iceberg.Manifest) error {
-	if _, known := r.table.Metadata.SpecByID(manifest.SpecID); !known {
-		return nil // another engine has removed the spec, without which the manifest cannot be read
-	}
 	for entry, err := range r.table.LiveEntries(ctx, manifest) {
 		if err == nil {
 			err = r.remove(ctx, entry.File.Path)
