@@ -55,6 +55,7 @@ internal/api/codec
 internal/api
 internal/client/fetch
 internal/client internal/client/follower internal/admin internal/dump internal/cli/output
+internal/apply/...
 internal/engine/topology internal/pebbledisk
 internal/engine internal/engine/task
 internal/engine/driver internal/engine/runtime
@@ -86,6 +87,7 @@ internal/coord/group internal/coord/group/assign internal/coord/txn internal/coo
 internal/security/acl internal/security/token internal/plot internal/human internal/timetext
 internal/engine internal/sql/syntax internal/sql/sqlstate internal/sql/value internal/connectstatus internal/sql/exact internal/sql/function
 internal/engine/topology internal/engine/task internal/engine/driver
+internal/apply/plan internal/apply/manifest
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few
@@ -98,7 +100,7 @@ type fence struct {
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... " +
-	"internal/load internal/cli/... internal/decode " +
+	"internal/load internal/cli/... internal/decode internal/apply " +
 	"internal/client/fetch internal/client/follower internal/engine/runtime internal/iceberg/catalog " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +

@@ -39,15 +39,20 @@ func CheckOperation(op acl.Operation, t acl.ResourceType) error {
 }
 
 // ListACLs returns all ACLs of the cluster, sorted.
-func (c *Client) ListACLs(ctx context.Context) (all []acl.Binding, err error) {
+func (c *Client) ListACLs(ctx context.Context) ([]acl.Binding, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
+	return ListACLsVia(ctx, Retrying(c.cl))
+}
+
+// ListACLsVia is ListACLs for a caller that selects the broker.
+func ListACLsVia(ctx context.Context, via kmsg.Requestor) (all []acl.Binding, err error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType = kmsg.ACLResourceType(acl.AnyType)
 	req.ResourcePatternType = kmsg.ACLResourcePatternType(acl.AnyPattern)
 	req.Operation = kmsg.ACLOperation(acl.AnyOperation)
 	req.PermissionType = kmsg.ACLPermissionType(acl.AnyPermission)
-	resp, err := req.RequestWith(ctx, Retrying(c.cl))
+	resp, err := req.RequestWith(ctx, via)
 	if err == nil {
 		err = aclError(resp.ErrorCode, resp.ErrorMessage)
 	}

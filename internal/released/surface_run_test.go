@@ -263,6 +263,7 @@ func (p *product) security() {
 	p.json("user list")
 	p.json("acl list")
 	p.json("acl explain --principal User:alice --operation read --topic orders")
+	p.apply()
 
 	file := filepath.Join(p.t.TempDir(), "client.properties")
 	check(p.t, os.WriteFile(file, fmt.Appendf(nil, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n"+

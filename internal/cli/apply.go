@@ -1,0 +1,200 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/apply"
+	"ottla.dev/ottla/internal/apply/manifest"
+	"ottla.dev/ottla/internal/apply/plan"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/human"
+)
+
+const applyLong = `Makes topics, configs, users, ACLs, quotas, schemas, connectors and views match YAML files. It
+prints the differences, and changes the cluster only with --execute. PATH is a file, a directory,
+or - for standard input. The files may also have Strimzi's KafkaTopic, KafkaUser and KafkaConnector.
+
+  topics:
+    - name: orders
+      partitions: 6
+      config: {retention.ms: 604800000}
+  users:
+    - name: billing
+      password: {env: BILLING_PASSWORD}
+  acls:
+    - {principal: "User:billing", topic: orders, operations: [read]}
+
+'ottla export' writes such files. A resource that is not in the files is deleted only if --prune
+selects it. KIND is topics, brokers, groups, users, acls, quotas, schemas, connectors or views, and
+* in PATTERN matches any text. The pattern for acls is that of the principal.
+
+The exit code is 3 if there are differences and --execute is not given.`
+
+// exitDrift is the exit code for a cluster that differs from the files.
+const exitDrift = 3
+
+type applyCommand struct {
+	host           Host
+	target         applyTarget
+	form           form
+	execute        bool
+	prune          []string
+	rewriteSecrets bool
+	secretsDir     string
+	wait           time.Duration
+}
+
+func newApply(h Host) *cobra.Command {
+	a := &applyCommand{host: h}
+	cmd := &cobra.Command{
+		Use:   "apply PATH…",
+		Short: "Make a cluster match YAML files",
+		Long:  applyLong,
+		Example: "  ottla apply cluster/\n" +
+			"  ottla apply cluster/ --execute\n" +
+			"  ottla apply orders.yaml --prune 'topics:orders.*' --execute",
+		Args: arguments(1, -1),
+		RunE: func(cmd *cobra.Command, paths []string) error { return a.run(cmd.Context(), paths) },
+	}
+	a.target.flags(cmd)
+	a.form.flag(cmd)
+	executeFlag(cmd, &a.execute)
+	flags := cmd.Flags()
+	flags.StringArrayVar(
+		&a.prune, "prune", nil, "delete what matches `KIND:PATTERN` and is not in the files (may be repeated)",
+	)
+	flags.BoolVar(&a.rewriteSecrets, "rewrite-secrets", false, "write the passwords that cannot be compared")
+	flags.StringVar(&a.secretsDir, "secrets-dir", "", "`directory` with the Secrets of KafkaUsers, as NAME/KEY")
+	flags.DurationVar(&a.wait, "wait", 0, "how much `time` to wait for a cluster or a service that is starting")
+	return cmd
+}
+
+func (a *applyCommand) run(ctx context.Context, paths []string) error {
+	scope, err := plan.ParseScope(a.prune, false)
+	if err != nil {
+		return usageError{fmt.Errorf("invalid --prune: %w", err)}
+	}
+	want, err := loadManifests(ctx, a.host, paths, a.secretsDir)
+	if err != nil {
+		return err
+	}
+	if err := plan.CheckScope(want, scope); err != nil {
+		return err
+	}
+	cluster, err := a.target.open(a.host)
+	if err != nil {
+		return err
+	}
+	defer cluster.Client.Close()
+	run, err := a.prepare(ctx, cluster, want, plan.Options{Prune: scope, RewriteSecrets: a.rewriteSecrets})
+	if err != nil {
+		return err
+	}
+	if a.execute {
+		run.Problems = append(run.Problems, run.Denied...)
+	} else if len(run.Denied) > 0 {
+		a.host.Warn("%s not validated, because the user may not make them; the first is %v",
+			human.Count(len(run.Denied), "change was", "changes were"), run.Denied[0])
+	}
+	if len(run.Problems) > 0 {
+		return problemsError(run.Problems)
+	}
+	if a.form.IsText() {
+		printPlan(a.host.Out, run.Plan)
+	}
+	if a.execute && len(run.Changes) > 0 {
+		return a.executePlan(ctx, cluster, run)
+	}
+	if !a.form.IsText() {
+		if err := a.form.Print(a.host.Out, planRows(run.Plan, nil)); err != nil {
+			return err
+		}
+	}
+	if len(run.Changes) > 0 {
+		return exitError{exitDrift, errors.New("the cluster differs from the files; add --execute to apply")}
+	}
+	return nil
+}
+
+// waitPause is the time between the attempts of --wait.
+const waitPause = time.Second
+
+// prepare repeats the planning for the time of --wait while the cluster cannot be read, or lacks brokers.
+func (a *applyCommand) prepare(
+	ctx context.Context, cluster *apply.Cluster, want *manifest.Set, options plan.Options,
+) (*apply.Run, error) {
+	deadline := time.Now().Add(a.wait)
+	reported := ""
+	for {
+		run, err := cluster.Prepare(ctx, want, options)
+		err = a.target.explain(err)
+		obstacle := err
+		if err == nil {
+			lacksBrokers := func(p plan.Problem) bool { return errors.Is(p, kerr.InvalidReplicationFactor) }
+			if i := slices.IndexFunc(run.Problems, lacksBrokers); i >= 0 {
+				obstacle = run.Problems[i]
+			}
+		}
+		if obstacle == nil || !time.Now().Before(deadline) {
+			return run, err
+		}
+		if obstacle.Error() != reported {
+			reported = obstacle.Error()
+			fmt.Fprintf(a.host.Err, "waiting: %s\n", reported)
+		}
+		if sleep(ctx, waitPause) != nil {
+			return run, err
+		}
+	}
+}
+
+// progressThreshold is the number of changes from which their progress is shown.
+const progressThreshold = 100
+
+func (a *applyCommand) executePlan(ctx context.Context, cluster *apply.Cluster, run *apply.Run) error {
+	bar := output.NewBar(a.host.Err)
+	if len(run.Changes) >= progressThreshold {
+		shown := 0
+		cluster.Progress = func(done, total int) {
+			const steps = 20
+			if step := done * steps / total; step > shown {
+				shown = step
+				bar.Show(done, total, fmt.Sprintf("%d of %d changes", done, total))
+			}
+		}
+	}
+	planned := len(run.Notes)
+	outcomes := run.Execute(ctx)
+	bar.End()
+
+	counts := map[apply.Status]int{}
+	for change, outcome := range outcomes {
+		counts[outcome.Status]++
+		if outcome.Err != nil {
+			outcome.Err = a.target.explain(outcome.Err)
+			outcomes[change] = outcome
+		}
+	}
+	if a.form.IsText() {
+		printOutcomes(a.host.Out, run.Changes, outcomes)
+		printNotes(a.host.Out, run.Notes[planned:])
+	} else if err := a.form.Print(a.host.Out, planRows(run.Plan, outcomes)); err != nil {
+		return err
+	}
+	if counts[apply.Done] < len(run.Changes) {
+		return fmt.Errorf("of %s, %d done, %d failed and %d skipped; the next run continues with the rest",
+			human.Count(len(run.Changes), "change", "changes"),
+			counts[apply.Done], counts[apply.Failed], counts[apply.Skipped])
+	}
+	if a.form.IsText() {
+		fmt.Fprintf(a.host.Out, "applied %s\n", human.Count(len(run.Changes), "change", "changes"))
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/apply"
+	"ottla.dev/ottla/internal/apply/manifest"
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+var _ cli.ApplyServices = services{}
+
+// minWorkerTimeout leaves a worker time to validate a config against another system.
+const minWorkerTimeout = 100 * time.Second
+
+// AddServices implements cli.ApplyServices.
+func (services) AddServices(cluster *apply.Cluster, e cli.ApplyEndpoints) {
+	worker := &rest{
+		url:     e.Connect.URL,
+		config:  e.Connect.CommandConfig,
+		timeout: max(e.Connect.Timeout, minWorkerTimeout),
+		peer:    workerPeer("--connect"),
+	}
+	cluster.Connect = worker.request
+	cluster.Registry = registryClient(e.Registry).request
+	cluster.SQL = views{
+		session:   &session.Session{Connect: e.Client, Timeout: cluster.Timeout, Owner: cluster.Login.User},
+		endpoints: e,
+	}
+}
+
+// request is an apply.REST.
+func (c *rest) request(ctx context.Context, method, path string, body, result any) (int, error) {
+	r, err := c.do(ctx, method, path, body, result)
+	return r.status, err
+}
+
+// ParseView implements cli.ApplyServices.
+func (services) ParseView(text string) (manifest.View, error) {
+	s, err := parseOne(text)
+	if err != nil {
+		return manifest.View{}, err
+	}
+	if s.Explain || s.Kind != syntax.CreateView && s.Kind != syntax.CreateTable {
+		return manifest.View{}, errors.New("expected CREATE MATERIALIZED VIEW or CREATE TABLE")
+	}
+	view := manifest.View{
+		Name:      s.Name.Text,
+		Table:     s.Kind == syntax.CreateTable,
+		SQL:       s.Source[s.Start:s.End],
+		Canonical: s.Definition(),
+		Reads:     s.Tables(),
+	}
+	if view.Table {
+		view.Reads = []string{view.Name}
+		for _, option := range s.Options {
+			if strings.EqualFold(option.Name.Text, "topic") {
+				view.Reads = []string{option.Value.Text}
+			}
+		}
+	}
+	return view, nil
+}
+
+func parseOne(text string) (syntax.Statement, error) {
+	statements, err := syntax.Parse(text)
+	if err != nil {
+		return syntax.Statement{}, err
+	}
+	if len(statements) != 1 {
+		return syntax.Statement{}, fmt.Errorf("expected one statement, but found %d", len(statements))
+	}
+	return statements[0], nil
+}
+
+// views implements apply.SQL.
+type views struct {
+	session   *session.Session
+	endpoints cli.ApplyEndpoints
+}
+
+func (v views) List(ctx context.Context) (all []manifest.View, inserts []string, _ error) {
+	entries, err := v.session.Entries(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, entry := range entries {
+		if entry.Kind == catalog.Insert {
+			inserts = append(inserts, entry.Name)
+			continue
+		}
+		view, err := services{}.ParseView(entry.Text)
+		if err != nil {
+			return nil, nil, fmt.Errorf("the statement of %s: %w", entry.Name, err)
+		}
+		view.Name = entry.Name
+		view.Dropping = entry.Dropping
+		all = append(all, view)
+	}
+	return all, inserts, nil
+}
+
+func (v views) Check(ctx context.Context, view manifest.View) error {
+	return v.run(ctx, "EXPLAIN "+view.SQL)
+}
+
+func (v views) Create(ctx context.Context, view manifest.View) error { return v.run(ctx, view.SQL) }
+
+func (v views) Drop(ctx context.Context, view manifest.View) error {
+	if view.Table {
+		return v.run(ctx, `DROP TABLE IF EXISTS "`+view.Name+`"`)
+	}
+	return v.run(ctx, `DROP MATERIALIZED VIEW IF EXISTS "`+view.Name+`"`)
+}
+
+func (v views) run(ctx context.Context, text string) error {
+	statement, err := parseOne(text)
+	if err != nil {
+		return err
+	}
+	options := sql.Options{Registry: lazyRegistry(ctx, v.endpoints.Registry)}
+	if !statement.Explain { // the same warnings come when the view is created
+		options.Warn = v.endpoints.Warn
+	}
+	discard := func([]sql.Column, bool) (sql.Output, error) { return noOutput{}, nil }
+	_, err = v.session.Execute(ctx, statement, options, discard)
+	return err
+}
+
+// noOutput discards the rows of EXPLAIN.
+type noOutput struct{}
+
+func (noOutput) Write([]sql.Change) error { return nil }
+func (noOutput) Flush() error             { return nil }

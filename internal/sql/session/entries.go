@@ -1,0 +1,32 @@
+package session
+
+import (
+	"context"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/sqlstate"
+)
+
+// Entries returns the declared tables, the materialized views and the other persistent queries.
+func (s *Session) Entries(ctx context.Context) ([]catalog.Entry, error) {
+	c, err := s.begin(sql.Options{})
+	if err != nil {
+		return nil, err
+	}
+	defer c.end()
+	switch a, err := c.access(ctx, catalog.Topic); {
+	case err != nil:
+		return nil, err
+	case !a.read:
+		return nil, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+			"permission denied: listing views and tables needs Read on the topic "+catalog.Topic)
+	case !a.exists:
+		return nil, nil
+	}
+	found, err := c.readCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return found.Entries(), nil
+}
