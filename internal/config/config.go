@@ -121,7 +121,11 @@ type loader struct {
 }
 
 func (l *loader) fail(key, val, format string, a ...any) {
-	if p, ok := Lookup(key); ok {
+	name := key
+	if o, ok := parseOverride(key); ok && val != "" {
+		name = o.property
+	}
+	if p, ok := Lookup(name); ok {
 		val = p.shown(val)
 	}
 	l.errs = append(l.errs, &ValueError{Key: key, Value: val, Want: fmt.Sprintf(format, a...)})

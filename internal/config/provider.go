@@ -162,7 +162,9 @@ func jaasOption(password string) string {
 	if line, ok := strings.CutSuffix(password, "\n"); ok {
 		password = strings.TrimSuffix(line, "\r")
 	}
-	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, `'`, `\'`, "\n", `\n`, "\r", `\r`).Replace(password)
+	// Load would take an unescaped ${ for a reference that was not resolved.
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, `'`, `\'`, "\n", `\n`, "\r", `\r`, "${", `$\{`)
+	return escape.Replace(password)
 }
 
 func (p *provider) get(ref string) (string, error) {

@@ -146,6 +146,9 @@ func TestEscapedPasswordsSurviveJAAS(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if reference.MatchString(resolved["login"]) {
+			t.Errorf("%q looks like a reference", resolved["login"])
+		}
 		login, err := ParseJAAS(resolved["login"])
 		if err != nil || !maps.Equal(login.Options, map[string]string{"a": want, "b": want}) {
 			t.Errorf("%q: got %v, %v", stored, login, err)
@@ -154,5 +157,15 @@ func TestEscapedPasswordsSurviveJAAS(t *testing.T) {
 	props["config.providers.env.param.ottla.escape"] = "json"
 	if _, err := Resolve(props, testSources); err == nil || !strings.Contains(err.Error(), "must be jaas") {
 		t.Errorf("an unknown escape: got %v", err)
+	}
+}
+
+func TestErrorsHideTheSecretsOfAListener(t *testing.T) {
+	props := Default()
+	props["config.providers"] = "env"
+	props["listener.name.plaintext.plain.sasl.jaas.config"] = `Module required a="hunter2" b="${env:B}";`
+	_, _, err := Load(props)
+	if err == nil || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("got %v", err)
 	}
 }
