@@ -50,6 +50,7 @@ apply:
     users:
       - name: billing
         password: {file: /secrets/billing/password}
+        mechanisms: [SCRAM-SHA-512, SCRAM-SHA-256]
     acls:
       - {principal: "User:billing", topic: orders, operations: [read, write]}
       - {principal: "User:connect", topic: orders, operations: [read]}

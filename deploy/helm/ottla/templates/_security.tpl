@@ -87,8 +87,10 @@ org.apache.kafka.common.security.plain.PlainLoginModule required username="{{ $o
   {{- $_ := set $file.defaults "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256" }}
   {{- $_ := set $file.fixed "sasl.mechanism.inter.broker.protocol" "PLAIN" }}
   {{- $_ := set $file.fixed "sasl.mechanism.controller.protocol" "PLAIN" }}
+  {{- $_ := set $file.fixed "listener.name.controller.sasl.enabled.mechanisms" "PLAIN" }}
+  {{- /* The job that sets the passwords uses this listener, and finds a changed one by logging in with it. */}}
+  {{- $_ := set $file.fixed "listener.name.replication.sasl.enabled.mechanisms" "PLAIN,SCRAM-SHA-512,SCRAM-SHA-256" }}
   {{- range list "replication" "controller" }}
-    {{- $_ := set $file.fixed (printf "listener.name.%s.sasl.enabled.mechanisms" .) "PLAIN" }}
     {{- $_ := set $file.fixed (printf "listener.name.%s.plain.sasl.jaas.config" .) (include "ottla.nodeLogin" $root) }}
   {{- end }}
   {{- $_ := set $file.fixed "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
