@@ -216,11 +216,16 @@ func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) 
 		if t.buffered == 0 || t.holds() {
 			continue
 		}
-		if err := t.commit(ctx); err != nil {
-			failures = append(failures, fmt.Errorf("cannot commit to table %s: %w", name, err))
+		err := t.commit(ctx)
+		if err == nil {
+			committed = append(committed, t)
 			continue
 		}
-		committed = append(committed, t)
+		failures = append(failures, fmt.Errorf("cannot commit to table %s: %w", name, err))
+		// Each further table would wait for the same catalog, while a rebalance may wait for the task.
+		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
+			break
+		}
 	}
 	if len(failures) > 0 {
 		return errors.Join(failures...)
