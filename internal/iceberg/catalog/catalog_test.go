@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -276,6 +277,45 @@ func TestTables(t *testing.T) {
 	c.expect("POST /v1/namespaces/db/register", register("back", last), 200, `"both":"yes"`)
 	c.expect("POST "+tables+"/back", setProperty("gc.enabled", "false"), 200, "")
 	c.expect("DELETE "+tables+"/back?purgeRequested=true", "", 400, "gc.enabled")
+}
+
+// Each of these has gone wrong in another catalog.
+func TestKnownFaultsOfOtherCatalogs(t *testing.T) {
+	t.Parallel()
+	c := startWithTable(t, configFor(t.TempDir(), newCluster(t).Bootstrap()...))
+
+	// Namespaces with similar names are listed as children, and a parent that is escaped twice is not found.
+	for _, levels := range []string{`"a","b","c"`, `"a","b_en","d"`, `"a_b"`} {
+		c.expect("POST /v1/namespaces", `{"namespace":[`+levels+`]}`, 200, "")
+	}
+	c.expect("GET /v1/namespaces?parent=a_b", "", 200, `"namespaces":[]`)
+	c.expect("GET /v1/namespaces?parent=a%1Fb", "", 200, `"namespaces":[["a","b","c"]]`)
+	c.expect("GET /v1/namespaces?parent=a%251Fb", "", 200, `"namespaces":[["a","b","c"]]`)
+
+	// Engines expect that the catalog does not know their metadata tables, such as db.t.files.
+	c.expect("GET /v1/namespaces/db%1Ft/tables/files", "", 404, "NoSuchTableException")
+
+	// A transaction that fails at its second table deletes the old metadata of the first.
+	const cleanup = `"properties":{"write.metadata.delete-after-commit.enabled":"true",` +
+		`"write.metadata.previous-versions-max":"1"}`
+	m := c.table("POST "+tables, table("u", cleanup)).Metadata
+	for _, value := range []string{"1", "2", "3"} {
+		c.expect("POST "+tables+"/u", setProperty("k", value), 200, "")
+	}
+	before := metadataFiles(t, m)
+	c.expect("POST /v1/transactions/commit", `{"table-changes":[{"identifier":{"namespace":["db"],"name":"u"},`+
+		setProperty("k", "4")[1:]+`,{"identifier":{"namespace":["db"],"name":"none"}}]}`, 404, "db.none")
+	if after := metadataFiles(t, m); len(before) != 2 || !slices.Equal(after, before) {
+		t.Errorf("the metadata files were %q, and are %q", before, after)
+	}
+
+	// A purge leaves the metadata files that the table's log no longer names.
+	c.expect("POST "+tables+"/t", setProperty("write.metadata.previous-versions-max", "1"), 200, "")
+	m = c.table("POST "+tables+"/t", setProperty("k", "v")).Metadata
+	c.expect("DELETE "+tables+"/t?purgeRequested=true", "", 204, "")
+	if left := metadataFiles(t, m); len(left) > 0 {
+		t.Errorf("the purge has left %q", left)
+	}
 }
 
 func TestLocationsStayInsideTheWarehouse(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"ottla.dev/ottla/internal/iceberg"
@@ -93,12 +94,24 @@ type namespaceBody struct {
 	Properties map[string]string `json:"properties"`
 }
 
-func listNamespaces(r request) (any, error) {
-	var parent []string
-	if text := r.URL.Query().Get("parent"); text != "" {
-		parent = strings.Split(text, separator)
+// parent returns the namespace to list, or nil. Some clients escape it twice.
+func (r request) parent() []string {
+	text := r.URL.Query().Get("parent")
+	if text == "" {
+		return nil
 	}
-	paths, err := r.session.listNamespaces(parent)
+	parent := strings.Split(text, separator)
+	if _, err := r.session.loadNamespace(parent); err == nil {
+		return parent
+	}
+	if unescaped, err := url.PathUnescape(text); err == nil {
+		return strings.Split(unescaped, separator)
+	}
+	return parent
+}
+
+func listNamespaces(r request) (any, error) {
+	paths, err := r.session.listNamespaces(r.parent())
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -27,7 +26,7 @@ const (
 	topic           = model.IcebergTopic
 	transactionalID = "ottla-iceberg"
 
-	maxReplicas = 3
+	usualReplicas = 3
 	// segmentBytes bounds the uncompacted part of the topic, which an instance reads when it starts.
 	segmentBytes       = "16777216"
 	transactionTimeout = 15 * time.Second
@@ -84,7 +83,7 @@ func prepareTopic(ctx context.Context, cfg Config, create bool) (exists bool, _ 
 		switch missing := errors.Is(found.Err, kerr.UnknownTopicOrPartition); {
 		case missing && create:
 			configs := map[string]*string{"cleanup.policy": new("compact"), "segment.bytes": new(segmentBytes)}
-			_, err := admin.CreateTopic(ctx, 1, replicas(ctx, admin, meta), configs, topic)
+			_, err := admin.CreateTopic(ctx, 1, replicas(len(meta.Brokers)), configs, topic)
 			exists = err == nil
 			return err
 		case missing:
@@ -102,23 +101,14 @@ func prepareTopic(ctx context.Context, cfg Config, create bool) (exists bool, _ 
 	return exists, nil
 }
 
-// replicas returns the topic's replication factor. While a cluster starts, not all brokers are listed yet, so the
-// brokers' default counts too; creating the topic then fails until enough of them are up.
-func replicas(ctx context.Context, admin *kadm.Client, meta kadm.Metadata) int16 {
-	n := len(meta.Brokers)
-	if n == 0 {
-		return 1
+// replicas returns the topic's replication factor. A cluster that is starting does not list all of its brokers yet,
+// so their number must not lower it. With the brokers' default, creation fails until enough of them are up.
+func replicas(brokers int) int16 {
+	const brokersDefault = -1
+	if brokers < usualReplicas {
+		return brokersDefault
 	}
-	brokers, _ := admin.DescribeBrokerConfigs(ctx, meta.Brokers[0].NodeID) // the ACLs need not allow this
-	for _, broker := range brokers {
-		for _, c := range broker.Configs {
-			if c.Key == "default.replication.factor" {
-				configured, _ := strconv.Atoi(c.MaybeValue())
-				n = max(n, configured)
-			}
-		}
-	}
-	return int16(min(n, maxReplicas))
+	return usualReplicas
 }
 
 func checkCompacted(ctx context.Context, admin *kadm.Client) error {
