@@ -69,6 +69,7 @@ type BufferedSink interface {
 
 // CommittingSink is a BufferedSink that writes in infrequent commits of its own. The worker counts its
 // pending records as lag, and commits their offsets soon after Flush has stopped reporting them.
+// The sink must recognize the records that it has written, because they can be delivered again.
 type CommittingSink interface {
 	BufferedSink
 	// Commit writes all buffered records now. It is called before the task gives up partitions in a

@@ -31,11 +31,15 @@ func startWorker(t *testing.T, more ...connect.Plugins) *workerRig {
 		ottlatest.Property("log.cleaner.backoff.ms", "200"),
 		ottlatest.Property("transaction.state.log.num.partitions", "1"),
 	)
-	w := &workerRig{rig: newRig(t), bootstrap: cluster.Bootstrap()[0]}
-	w.admin = kadm.NewClient(testbed.Client(t, w.bootstrap))
+	w := startWorkerOn(t, cluster, more...)
 	_, err := w.admin.CreateTopic(t.Context(), 1, 1, nil, "in")
 	must(t, err)
+	return w
+}
 
+func startWorkerOn(t *testing.T, cluster *ottlatest.Cluster, more ...connect.Plugins) *workerRig {
+	w := &workerRig{rig: newRig(t), bootstrap: cluster.Bootstrap()[0]}
+	w.admin = kadm.NewClient(testbed.Client(t, w.bootstrap))
 	plugins := Plugins()
 	plugins.Connectors[0].Validate = nil
 	plugins.Connectors[0].Sink = func(
@@ -48,6 +52,9 @@ func startWorker(t *testing.T, more ...connect.Plugins) *workerRig {
 	}
 	properties := testbed.WorkerProperties(w.bootstrap, "connect")
 	properties["offset.flush.interval.ms"] = "600000"
+	for _, kind := range []string{"config", "offset", "status"} {
+		properties[kind+".storage.replication.factor"] = "-1"
+	}
 	w.Worker = workertest.Start(t, properties, plugins)
 	return w
 }
@@ -183,6 +190,51 @@ func TestWorkerAfterAResetAndARollback(t *testing.T) {
 	})
 	w.restartFromTheBeginning()
 	w.awaitRows("[0]", "[1]", "[2]", "[3]")
+}
+
+func TestWorkerCommitsBeforeARebalance(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t)
+	_, err := w.admin.CreatePartitions(t.Context(), 1, "in")
+	must(t, err)
+	producer := testbed.Client(t, w.bootstrap, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	records := kafkaRecords(`{"n":0}`, `{"n":1}`)
+	records[1].Partition = 1
+	testbed.Eventually(t, "the new partition exists", func() error {
+		return producer.ProduceSync(t.Context(), records[1]).FirstErr()
+	})
+	must(t, producer.ProduceSync(t.Context(), records[0]).FirstErr())
+	w.Put("lake", connectorProperties())
+	w.awaitProgress(2, 0)
+
+	testbed.Client(t, w.bootstrap, kgo.ConsumerGroup("connect-lake"), kgo.ConsumeTopics("in"))
+	w.awaitRows("[0]", "[1]")
+}
+
+func TestWorkerWritesTheRecordsThatReuseTruncatedOffsets(t *testing.T) {
+	testbed.SkipIfShort(t)
+	t.Parallel()
+	cluster := ottlatest.NewCluster(t,
+		ottlatest.Nodes(testbed.UncleanNodes),
+		ottlatest.Property("min.insync.replicas", "1"),
+		ottlatest.Property("group.initial.rebalance.delay.ms", "0"),
+		ottlatest.Property("offsets.topic.num.partitions", "1"),
+	)
+	w := startWorkerOn(t, cluster)
+	topic := testbed.CreateUncleanTopic(t, cluster, testbed.Client(t, w.bootstrap), "in", "delete")
+	w.produce(`{"n":0}`)
+	w.Put("lake", connectorProperties(intervalProperty+"=100"))
+	w.awaitRows("[0]")
+	topic.StopFollower()
+	w.produce(`{"n":1}`, `{"n":2}`)
+	w.awaitProgress(0, 3)
+
+	// Only the committed epoch shows the next task that the log has changed below its offset.
+	w.stopConnector()
+	topic.ElectFollower()
+	w.produce(`{"n":11}`, `{"n":12}`, `{"n":13}`)
+	w.Do("PUT", "/connectors/lake/resume", nil, nil)
+	w.awaitRows("[0]", "[1]", "[2]", "[11]", "[12]", "[13]")
 }
 
 func TestWorkerWritesARecreatedTopic(t *testing.T) {

@@ -18,8 +18,8 @@ const (
 
 // NewWriter returns a writer for a schema with the given number of columns. It uses plain encoding
 // and version 1 pages, which every reader supports.
-func NewWriter(w io.Writer, schema *parquet.Schema, columns int, codec compress.Codec) *parquet.Writer {
-	return parquet.NewWriter(
+func NewWriter(w io.Writer, schema *parquet.Schema, columns int, codec compress.Codec) *parquet.GenericWriter[any] {
+	return parquet.NewGenericWriter[any](
 		w,
 		schema,
 		parquet.Compression(codec),

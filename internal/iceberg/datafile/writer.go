@@ -27,7 +27,7 @@ const (
 
 // A Writer writes one data file.
 type Writer struct {
-	out     *parquet.Writer
+	out     *parquet.GenericWriter[any]
 	root    *shredder
 	columns []*column
 	modes   []metricsMode // by column

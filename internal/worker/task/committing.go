@@ -33,6 +33,16 @@ func (s *sink) commitBuffered() {
 	}
 }
 
+// epochToCommit returns the leader epoch for a partition's safe offset. With it, the next consumer notices
+// if the log has been truncated meanwhile, and goes back to the records that have reused the offsets. An
+// epoch that is too old only repeats records, which a CommittingSink recognizes.
+func (s *sink) epochToCommit(p *partition) int32 {
+	if _, committing := s.sink.(connect.CommittingSink); !committing || p.safeEpoch == nil {
+		return noLeaderEpoch
+	}
+	return *p.safeEpoch
+}
+
 // startAt settles where the consumer starts in newly assigned partitions, and remembers it.
 func (s *sink) startAt(
 	ctx context.Context, offsets map[string]map[int32]kgo.Offset,

@@ -70,7 +70,10 @@ type partition struct {
 	end        int64 // the high watermark of the last fetch
 	use        topicUse
 	assignment connect.Assignment // set by the first fetch
-	fetched    bool
+	// nextEpoch is the leader epoch of the record before next, and safeEpoch what it was when safe last
+	// reached next. Both are nil until then.
+	nextEpoch, safeEpoch *int32
+	fetched              bool
 }
 
 // runSink stops in three stages: running ends the polling, work ends the connector's calls, and
@@ -376,7 +379,9 @@ func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connec
 	}
 	for i, r := range batch {
 		if i == len(batch)-1 || batch[i+1].Partition != r.Partition || batch[i+1].Topic != r.Topic {
-			s.partitions[origin(r).TopicPartition].next = r.Offset + 1
+			p := s.partitions[origin(r).TopicPartition]
+			p.next = r.Offset + 1
+			p.nextEpoch = new(r.LeaderEpoch)
 		}
 	}
 	if err := s.flush(ctx); err != nil {
@@ -442,6 +447,9 @@ func (s *sink) flush(ctx context.Context) error {
 		if first, ok := s.pending[tp]; ok {
 			p.safe = min(first, p.next)
 		}
+		if p.safe == p.next {
+			p.safeEpoch = p.nextEpoch
+		}
 	}
 	return nil
 }
@@ -455,7 +463,7 @@ func (s *sink) commit(consumer *kgo.Client) error {
 			if offsets[tp.Topic] == nil {
 				offsets[tp.Topic] = map[int32]kgo.EpochOffset{}
 			}
-			offsets[tp.Topic][tp.Partition] = kgo.EpochOffset{Epoch: noLeaderEpoch, Offset: p.safe}
+			offsets[tp.Topic][tp.Partition] = kgo.EpochOffset{Epoch: s.epochToCommit(p), Offset: p.safe}
 		}
 	}
 	if len(offsets) == 0 {
