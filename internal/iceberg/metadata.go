@@ -18,9 +18,10 @@ const (
 	FormatVersion = 2
 	// MainBranch is the branch that readers see by default.
 	MainBranch = "main"
-	// The types of a Ref.
+	// Branch is the type of a Ref that commits move.
 	Branch = "branch"
-	Tag    = "tag"
+	// Tag is the type of a Ref that stays at its snapshot.
+	Tag = "tag"
 
 	// MaxMetadataBytes is the size limit of table metadata, and of each manifest or manifest list.
 	MaxMetadataBytes = 256 << 20
