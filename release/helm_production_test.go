@@ -402,3 +402,56 @@ apply: {resources: {topics: [{name: orders, partitions: 6}]}}
 		eventually(t, page, func() error { return httpGet(e.bridge, "http://"+pods[0].ip+page) })
 	}
 }
+
+// This test turns on TLS, and then passwords, by restarting all pods together.
+func TestChartSecuresAnExistingCluster(t *testing.T) {
+	slowReleaseTest(t)
+	c := render(t)
+	e := newEngine(t, append(c.hosts(3), "job"))
+	pods := c.startPods(t, e)
+	runner := e.create(t, 3)
+	pods[0].mustExec(t, "", "/ottla", "topic", "create", "orders")
+	pods[0].mustExec(t, "an order\n", "/ottla", "produce", "orders")
+
+	ca := newAuthority(t)
+	public := newAuthority(t)
+	secrets := map[string]files{
+		"mine":      ca.secret(t, c.hosts(3)...),
+		"public":    public.secret(t, "kafka-0.example.com"),
+		"passwords": {"node": []byte("a"), "admin": []byte("b"), "connect": []byte("c"), "registry": []byte("d")},
+	}
+	const encrypted = `
+tls: {enabled: true, secret: mine}
+external: {enabled: true, host: "kafka-{id}.example.com", tlsSecret: public, allowUnauthenticated: true}
+connect: {enabled: true}
+registry: {enabled: true}
+`
+	for _, auth := range []string{"", "auth: {enabled: true, secret: passwords}"} {
+		c = render(t, encrypted+auth)
+		c.secrets = secrets
+		for _, pod := range pods {
+			pod.process.stop(t, pod.grace)
+		}
+		for _, pod := range pods {
+			c.apply(t, pod)
+			pod.run(t)
+		}
+		c.awaitReady(t, e, pods...)
+		if auth != "" {
+			_, err := c.runJob(t, runner, "users")
+			check(t, err)
+		}
+		eventually(t, "the record", func() error {
+			out, err := pods[0].exec("", "/ottla", "consume", "orders", "--end")
+			if err == nil {
+				contains(t, "the topic", out, "an order\n")
+			}
+			return err
+		})
+
+		conn, err := e.bridge.dial(t.Context(), "tcp", fmt.Sprint(pods[0].ip, ":", c.port("external")))
+		check(t, err)
+		check(t, tls.Client(conn, &tls.Config{RootCAs: public.pool(), ServerName: "kafka-0.example.com"}).Handshake())
+		check(t, conn.Close())
+	}
+}

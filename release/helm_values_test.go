@@ -230,3 +230,15 @@ func TestChartAlerts(t *testing.T) {
 	server := startProcess(t, cmd, func() error { return network.do(cmd.Start) })
 	server.await(t, "the rules to load", func() error { return httpGet(network, "http://127.0.0.1:9090/-/ready") })
 }
+
+func TestChartAcceptsTheDocumentedValues(t *testing.T) {
+	slowReleaseTest(t)
+	var values []string
+	for _, heading := range []string{
+		"TLS and passwords", "Clients outside Kubernetes", "Tiered storage and backups", "Monitoring",
+		"Topics, users and ACLs from values",
+	} {
+		values = append(values, codeBlocks(t, "docs/users/kubernetes.md", heading, "yaml")[0])
+	}
+	contains(t, "the certificate", string(render(t, values...).spec(t, "Certificate")), "kafka-2.example.com")
+}
