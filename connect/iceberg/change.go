@@ -189,7 +189,7 @@ func changeTime(r *connect.SinkRecord) int64 {
 			return written
 		}
 	}
-	const maxMillis = math.MaxInt64 / int64(time.Millisecond)
+	const maxMillis = math.MaxInt64/int64(time.Millisecond) - 1
 	return min(max(r.Timestamp.UnixMilli(), 0), maxMillis) * int64(time.Millisecond)
 }
 
@@ -304,15 +304,17 @@ func (c *change) sourcePosition() sourcePosition {
 
 func (p sourcePosition) isAfter(other sourcePosition) bool { return slices.Compare(p[:], other[:]) > 0 }
 
-// hasOnlyKey reports whether the old row of a change event may stand for the key alone. PostgreSQL sends no
+// hasOnlyKey reports whether the old row of a change may stand for the key alone. PostgreSQL sends no
 // other columns without REPLICA IDENTITY FULL, and they become nulls, defaults or zero values.
 func (c *change) hasOnlyKey() bool {
-	if !c.envelope || member(c.source, "connector") != "postgresql" {
+	if !isObject(c.key.value) || c.envelope && member(c.source, "connector") != "postgresql" {
 		return c.before.value == nil
 	}
 	onlyKey := true
 	eachField(c.before.value, func(name string, d datum) {
-		if _, inKey := field(c.key.value, name); !inKey && !isFiller(d) {
+		_, inKey := field(c.key.value, name)
+		ofTransform := !c.envelope && (strings.HasPrefix(name, "__") || name == "_cdc")
+		if !inKey && !ofTransform && !isFiller(d) {
 			onlyKey = false
 		}
 	})

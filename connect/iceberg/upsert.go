@@ -211,6 +211,7 @@ func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change,
 			return err
 		}
 		u.batch.depart(key, previous, found)
+		u.batch.moveRepeats = c.envelope && !c.sourcePosition().isAfter(u.state.Position)
 	}
 	return u.remove(key, v)
 }

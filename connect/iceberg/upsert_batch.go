@@ -32,6 +32,7 @@ type batch struct {
 	openMoves    int
 	departed     map[string]entry
 	lastDeparted []byte
+	moveRepeats  bool // the source has written the last of those deletes before
 	// partial has the keys of MongoDB's updates without a document, which a delete must follow.
 	partial   map[string]bool
 	heldSince time.Time

@@ -36,8 +36,13 @@ func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {
 	if err != nil {
 		return err
 	}
+	// A table without new rows has no commit that would store a later time.
+	caughtUpMs := k.caughtUp.UnixMilli()
 	for _, t := range tables {
-		cause, err := k.loss(ctx, t, gap)
+		caughtUpMs = max(caughtUpMs, t.mode.(*upserter).state.CaughtUpMs)
+	}
+	for _, t := range tables {
+		cause, err := k.loss(ctx, t, gap, time.UnixMilli(caughtUpMs))
 		if err != nil {
 			return err
 		}
@@ -58,7 +63,9 @@ func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {
 }
 
 // loss returns why a gap concerns a table, or "".
-func (k *upsertTask) loss(ctx context.Context, t *table, gap connect.Gap) (cause string, err error) {
+func (k *upsertTask) loss(
+	ctx context.Context, t *table, gap connect.Gap, caughtUp time.Time,
+) (cause string, err error) {
 	state := &t.mode.(*upserter).state
 	from := max(gap.From, state.Starts[gap.TopicPartition.String()], t.storedOffset(gap.TopicPartition))
 	if from >= gap.To {
@@ -73,7 +80,6 @@ func (k *upsertTask) loss(ctx context.Context, t *table, gap connect.Gap) (cause
 		return "", fmt.Errorf("cannot check whether compaction has removed tombstones from %s: %w", gap.Topic, err)
 	}
 	// A tombstone stays for delete.retention.ms after the compaction that removes the key's earlier records.
-	caughtUp := time.UnixMilli(max(state.CaughtUpMs, k.caughtUp.UnixMilli()))
 	if !topic.enabled || time.Since(caughtUp) <= topic.retention {
 		return "", nil
 	}

@@ -38,6 +38,12 @@ type lineage struct {
 }
 
 func (u *upserter) predecessor(ctx context.Context, l lineage) (_ entry, found bool, err error) {
+	if l.moved && u.batch.moveRepeats {
+		// The row has moved before, and the old key may have another one by now.
+		if e, found, err := u.current(ctx, l.key); found || err != nil {
+			return e, found, err
+		}
+	}
 	if l.moved {
 		// The ID columns need not be in the record key, and not every key survives as a header.
 		old, err := u.keyOf(parseKey(l.oldKey.schema, l.oldKey.value))

@@ -349,8 +349,8 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 		return u.keyOf(c.before)
 	case c.tombstone && u.state.Events && u.task.partition.resumed:
 		return nil, nil // the task has stopped between a delete event and its tombstone
-	case c.envelope:
-		return nil, misfit(fmt.Errorf("neither the key nor the old row of the delete event has the ID columns %q; "+
+	case !c.tombstone:
+		return nil, misfit(fmt.Errorf("neither the key nor the old row of the delete has the ID columns %q; "+
 			"use the source table's primary key, or in PostgreSQL set its REPLICA IDENTITY to FULL", names))
 	}
 	return nil, misfit(fmt.Errorf("cannot delete a row: %w %q", errKeyLacksIDs, names))

@@ -74,7 +74,7 @@ func TestUpsertMemoryDoesNotGrowWithTheKeys(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes millions of rows")
 	}
-	const keys = 500_000
+	const keys = 1_000_000
 	few := upsertAll(t, keys)
 	// The margin is for the moments at which the collector happens to measure.
 	if many := upsertAll(t, 10*keys); many > few+few/3 {

@@ -3,6 +3,7 @@ package iceberg
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg/keyindex"
@@ -10,6 +11,8 @@ import (
 
 // The worker merges the partitions by time, so changes normally arrive in order. Versions cover the rest:
 // a change that reaches its partition only after a later change of its key has been applied.
+
+const warnLateChange = "late change"
 
 // versionLifetime is the least time for which the version of a key is kept.
 const versionLifetime = time.Hour
@@ -37,6 +40,7 @@ type versions struct {
 	young, old *keyindex.Map
 	youngSince time.Time
 	highest    int64 // the time of the latest change, also of a staged one
+	forgotten  int64 // the time of the latest change that an earlier task has applied
 }
 
 func newVersions(store *keyindex.Store) versions {
@@ -73,9 +77,20 @@ func (u *upserter) lastVersion(key []byte) (_ version, found bool, err error) {
 // isSuperseded reports whether another partition has had a later change of a key. Within a partition, the
 // offsets decide.
 func (u *upserter) isSuperseded(key []byte, v version) (bool, error) {
-	if v.time >= u.versions.highest || len(u.task.partitions) == 1 {
+	if v.time >= u.versions.highest || len(u.task.partitions) == 1 && !u.hasOtherPartitions() {
 		return false, nil
 	}
 	last, found, err := u.lastVersion(key)
+	if !found && v.time < u.versions.forgotten && u.task.change.envelope {
+		u.table.warn(warnLateChange, fmt.Sprintf("%s has change events that are older than rows that an earlier task "+
+			"has written; if a key is also in another partition, its row may be outdated, so load the table again",
+			u.task.partition.id))
+	}
 	return found && last.partition != v.partition && last.time > v.time, err
+}
+
+// hasOtherPartitions reports whether the table has records of another partition than the task's only one.
+func (u *upserter) hasOtherPartitions() bool {
+	t := u.table
+	return len(t.offsets.Partitions) > 1 || len(t.offsets.Partitions) == 1 && t.lastSource.stored.Next == 0
 }

@@ -32,6 +32,8 @@ type upsertState struct {
 	// Defaults has the values that old rows got in added columns, by field ID, in Iceberg's binary form.
 	Defaults map[int][]byte `json:"defaults,omitempty"`
 
+	// Latest is the time of the latest change, in nanoseconds.
+	Latest int64 `json:"latest,omitempty"`
 	// CaughtUpMs is a time before which the table has all records.
 	CaughtUpMs int64 `json:"caught-up-ms"`
 	// Starts has the offsets before which partitions had no records, or the user has accepted their loss.
@@ -80,6 +82,8 @@ func (u *upserter) loadState() error {
 	}
 	u.state = state
 	u.storedState = text
+	u.versions.forgotten = state.Latest
+	u.versions.highest = state.Latest
 	u.columns = columnPlan{}
 	u.keys = tableKeys{}
 	u.sourceName = [3]string{}
@@ -89,6 +93,7 @@ func (u *upserter) loadState() error {
 // encodeState returns the state for a commit of all staged changes.
 func (u *upserter) encodeState() (string, error) {
 	s := &u.state
+	s.Latest = u.versions.highest
 	s.CaughtUpMs = max(s.CaughtUpMs, u.task.caughtUp.UnixMilli())
 	for tp, start := range u.task.starts {
 		if !u.table.reads(tp.Topic) {

@@ -42,6 +42,7 @@ type upsertTask struct {
 
 // An upsertPartition is a Kafka partition.
 type upsertPartition struct {
+	id      connect.TopicPartition
 	number  uint32
 	started bool
 	resumed bool // the current record is the first, and an earlier task has had the one before it
@@ -97,18 +98,21 @@ func (k *upsertTask) schemaOfType(t connect.Type) *connect.Schema {
 func (k *upsertTask) partitionOf(r *connect.SinkRecord) *upsertPartition {
 	p := k.partitions[r.Origin.TopicPartition]
 	if p == nil {
-		p = &upsertPartition{number: uint32(len(k.partitions))}
+		p = &upsertPartition{id: r.Origin.TopicPartition, number: uint32(len(k.partitions))}
 		k.partitions[r.Origin.TopicPartition] = p
 	}
 	return p
 }
 
-// Time gives the tombstone of a delete event the event's time, because its own is less precise.
+// Time corrects the order of records whose timestamps, in milliseconds, are too coarse.
 func (k *upsertTask) Time(r *connect.SinkRecord) int64 {
 	p := k.partitionOf(r)
 	at := changeTime(r)
 	if r.Value == nil && p.deletedAt != 0 {
 		at = p.deletedAt
+	}
+	if _, moved := header(r, oldKeyHeader); moved && !isEnvelope(r.Value) {
+		at += int64(time.Millisecond) - 1 // after the changes of the old key
 	}
 	p.deletedAt = 0
 	if member(r.Value, "op") == "d" {
@@ -149,7 +153,7 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	}
 	value := fieldAt(r.Value, router.field)
 	switch {
-	case c.envelope && c.op == opDelete && router.field[0] != "source":
+	case c.op == opDelete && routesByColumn(&c, router.field):
 		value = nil
 		if !c.hasOnlyKey() {
 			value = fieldAt(c.before.value, rowPath(router.field))
@@ -167,6 +171,14 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 		return nil, misfit(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
 	}
 	return k.tablesOf(ctx, r.Origin.Topic)
+}
+
+// routesByColumn reports whether a route field is a column of the source, and not a description of the change.
+func routesByColumn(c *change, path []string) bool {
+	if c.envelope {
+		return path[0] != "source"
+	}
+	return path[0] != "_cdc" && !strings.HasPrefix(path[0], "__")
 }
 
 // rowPath returns the path of a route field within the row of a change event.

@@ -2,6 +2,7 @@ package iceberg
 
 import (
 	"context"
+	"encoding/json"
 	"testing"
 	"time"
 
@@ -104,6 +105,31 @@ func TestUpsertsOfRecordsWithoutSchemas(t *testing.T) {
 			want:    []string{"[2 7]"},
 		},
 		{
+			name:       "a delete without its partition's column",
+			properties: []string{cdcFieldProperty + "=__op", defaultPrefix + partitionBySetting + "=day"},
+			records: []string{
+				`{"id":1} => {"id":1,"day":5,"__op":"r"}`, `{"id":2} => {"id":2,"day":5,"__op":"r"}`,
+				`{"id":1} => {"id":1,"day":null,"__op":"d"}`,
+			},
+			want: []string{"[2 5 r]"},
+		},
+		{
+			name: "a key that returns within a millisecond, and with a clock that goes back",
+			records: []string{
+				`1 => {"op":"c","before":null,"after":{"v":"hello"},"ts_ms":9}`,
+				`1 => {"op":"d","before":{"v":"hello"},"after":null,"ts_ms":9}`,
+				`1 => {"op":"c","before":null,"after":{"v":"hallo"},"ts_ms":9}`,
+				`1 => {"op":"u","before":null,"after":{"v":"last"},"ts_ms":8}`,
+			},
+			want: []string{"[1 last]"},
+		},
+		{
+			name:       "optional columns with an ID",
+			properties: []string{"iceberg.tables.schema-force-optional=true", "iceberg.table.db.t.id-columns=id"},
+			records:    []string{`null => {"id":1,"v":1}`, `null => {"id":1,"v":2}`, `null => {"id":1,"v":3}`},
+			want:       []string{"[1 3]"},
+		},
+		{
 			name:       "a row that moves to another table partition",
 			properties: []string{defaultPrefix + partitionBySetting + "=region"},
 			records:    []string{`1 => {"region":"eu"}`, `2 => {"region":"eu"}`, `1 => {"region":"us"}`},
@@ -148,6 +174,7 @@ func TestUpsertsRejectWhatTheyCannotApply(t *testing.T) {
 		{"id", `null => {"id":2,"v":"` + unavailable + `"}`, "REPLICA IDENTITY"},
 		{"id", `null => {"id":1,"__op":"x"}`, "unknown operation"},
 		{"id", `{"k":5} => {"op":"d","before":{"k":5,"id":0},"after":null,` + postgres + `}`, "REPLICA IDENTITY"},
+		{"id", `{"k":5} => {"k":5,"id":0,"__deleted":"true"}`, "REPLICA IDENTITY"},
 		{"id", `null => {"op":"u","before":null,"after":null}`, "no row in the field after"},
 	} {
 		r := newRig(t)
@@ -227,6 +254,60 @@ func TestLateChangeOfAnotherPartitionLoses(t *testing.T) {
 	s.write(at(1, 20, `1 => {"v":"new"}`), at(1, 21, `2 => null`), at(1, 22, `3 => {"v":"old"}`))
 	s.write(at(0, 10, `1 => null`), at(0, 11, `2 => {"v":"old"}`), at(1, 5, `3 => {"v":"new"}`))
 	r.wantLive("db.t", "[1 new]", "[3 new]")
+}
+
+func TestLateChangeEventAfterARestartIsReported(t *testing.T) {
+	r := newRig(t)
+	table := newCapturedTable(t, requiredField("id", connect.TypeInt32))
+	late := table.record("c", int32(1))
+	late.Partition = 1
+	table.clock += 1000
+	r.openUpserts().write(table.event("c", int32(2)))
+	s := r.openUpserts()
+	s.write(table.next(late))
+	r.wantLive("db.t", "[1]", "[2]")
+	if warnings := s.progress().Warnings; len(warnings) != 1 {
+		t.Errorf("got the warnings %q", warnings)
+	}
+}
+
+func TestTruncationBeforeTheIDColumnsAreKnown(t *testing.T) {
+	r := newRig(t)
+	r.openAs("earlier").write(jsonRecords(t, 0, `{"id":1}`, `{"id":2}`)...)
+	table := newCapturedTable(t, requiredField("id", connect.TypeInt64))
+	s := r.openUpserts()
+	s.write(table.event("t"), table.event("c", int64(2)))
+	s.write(table.event("c", int64(2)))
+	r.wantLive("db.t", "[2]")
+}
+
+// An update is repeated after a restart of the source, although its row has been deleted since.
+func TestRepeatedEventsWithPlaceholders(t *testing.T) {
+	r := newRig(t)
+	table := newCapturedTable(t, requiredField("id", connect.TypeInt32), optionalField("v", connect.TypeString, nil))
+	s := r.openUpserts()
+	s.write(table.event("c", int32(1), "a"), table.event("c", int32(2), "b"))
+	repeated := []connect.Record{table.record("u", int32(1), unavailable), table.record("d", int32(1))}
+	repeated = append(repeated, table.move(int32(2), int32(3), unavailable)...)
+	repeated = append(repeated, table.record("c", int32(2), "c"))
+	for range 2 {
+		for _, record := range repeated {
+			must(t, s.send(table.next(record)))
+		}
+		s.write()
+		r.wantLive("db.t", "[2 c]", "[3 b]")
+	}
+}
+
+func TestUpsertStateKeepsItsFormat(t *testing.T) {
+	const stored = `{"key-columns":["id"],"key-is-not-id":true,"events":true,"source":"a.b.c","position":[1,2],` +
+		`"truncated-at":3,"whole-updates":true,"fields":["id"],"dropped":["v"],"defaults":{"2":"YQ=="},"latest":4,` +
+		`"caught-up-ms":5,"starts":{"in-0":6}}`
+	var state upsertState
+	must(t, json.Unmarshal([]byte(stored), &state))
+	if text, _ := json.Marshal(state); string(text) != stored {
+		t.Errorf("got %s", text)
+	}
 }
 
 func TestCommitWaitsForTheEndOfAKeyChange(t *testing.T) {
@@ -330,6 +411,17 @@ func TestTombstonesFindTheirTables(t *testing.T) {
 	s.write(f.json(`1 => null`)...)
 	r.wantLive("db.eu", "[2 db.eu]")
 	r.wantLive("db.us", "[1 db.us]")
+}
+
+// Without REPLICA IDENTITY FULL, a delete has an empty string in a required column.
+func TestDeleteWithoutItsRouteColumnFindsItsTable(t *testing.T) {
+	r := newRig(t)
+	table := newCapturedTable(t, requiredField("id", connect.TypeInt32), requiredField("to", connect.TypeString))
+	s := r.openUpserts(tablesProperty+"=", dynamicProperty+"=true", routeFieldProperty+"=to")
+	s.catalog = listingCatalog{s.catalog}
+	s.write(table.event("c", int32(1), "db.eu"), table.event("c", int32(2), "db.us"), table.event("d", int32(1), ""))
+	r.wantLive("db.eu")
+	r.wantLive("db.us", "[2 db.us]")
 }
 
 func TestViewColumnsGetTheirKinds(t *testing.T) {

@@ -22,7 +22,7 @@ const (
 	// abandonedAfter is far longer than a store takes from creating its directory to locking it.
 	abandonedAfter = time.Minute
 
-	cacheBytes    = 24 << 20 // includes the memtables
+	cacheBytes    = 16 << 20 // includes the memtables
 	memTableBytes = 4 << 20
 	batchBytes    = 256 << 10
 	maxOpenFiles  = 256
