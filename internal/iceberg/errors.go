@@ -30,6 +30,11 @@ func invalid(format string, args ...any) error {
 	return invalidError{fmt.Errorf(format, args...)}
 }
 
+// A conflictError is an ErrConflict whose message starts as that of Iceberg's own catalogs.
+type conflictError struct{ error }
+
+func (conflictError) Is(target error) bool { return target == ErrConflict }
+
 func conflict(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", ErrConflict, fmt.Sprintf(format, args...))
+	return conflictError{fmt.Errorf(format, args...)}
 }

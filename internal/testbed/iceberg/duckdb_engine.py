@@ -22,26 +22,38 @@ def quote(value: Any) -> str:
     if value is None:
         return "NULL"
     text = value if isinstance(value, str) else json.dumps(value)
-    return "'" + text.replace("'", "''") + "'"
+    literals = ["'" + part.replace("'", "''") + "'" for part in text.split("\0")]
+    return literals[0] if len(literals) == 1 else "(" + " || chr(0) || ".join(literals) + ")"
 
 
 def identifier(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
+def connect() -> duckdb.DuckDBPyConnection:
+    db = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
+    packages = Path(sysconfig.get_path("purelib"))
+    for name in ("avro", "httpfs", "iceberg"):
+        (extension,) = packages.glob(f"duckdb_extension_{name}/extensions/*/*.duckdb_extension")
+        db.execute(f"LOAD {quote(str(extension))}")
+    return db
+
+
 class Engine:
-    """One database, to which each request's catalog is attached as "lake"."""
+    """A database to which each request's catalog is attached as "lake"."""
 
     def __init__(self) -> None:
-        self.db = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
-        packages = Path(sysconfig.get_path("purelib"))
-        for name in ("avro", "httpfs", "iceberg"):
-            (extension,) = packages.glob(f"duckdb_extension_{name}/extensions/*/*.duckdb_extension")
-            self.db.execute(f"LOAD {quote(str(extension))}")
+        self.db = connect()
+        self.uri: str | None = None
 
     def attach(self, request: Request) -> str:
         """Returns the SQL that names the request's table."""
         properties = request["catalog"]
+        # A database that has used another catalog can still send requests to that one.
+        if self.uri not in (None, properties.get("uri")):
+            self.db.close()
+            self.db = connect()
+        self.uri = properties.get("uri")
         self.db.execute("DETACH DATABASE IF EXISTS lake")
         if "s3.access-key-id" in properties:
             self.db.execute(f"""CREATE OR REPLACE SECRET store (TYPE s3, URL_STYLE 'path', USE_SSL false,
@@ -90,7 +102,8 @@ class Engine:
 
     def append(self, request: Request) -> None:
         values = ", ".join(f"({row['id']}, {quote(row['name'])})" for row in request["rows"])
-        self.db.execute(f"INSERT INTO {self.attach(request)} (id, name) VALUES {values}")
+        table = self.attach(request)
+        self.db.execute(f"INSERT INTO {table} (id, name) VALUES {values}")
 
     def double(self, request: Request) -> None:
         table = self.attach(request)
@@ -101,14 +114,17 @@ class Engine:
         self.db.execute(f"DELETE FROM {table} WHERE {self.condition(table, request)}")
 
     def add_column(self, request: Request) -> None:
-        self.db.execute(f"ALTER TABLE {self.attach(request)} ADD COLUMN {identifier(request['column'])} VARCHAR")
+        table = self.attach(request)
+        self.db.execute(f"ALTER TABLE {table} ADD COLUMN {identifier(request['column'])} VARCHAR")
 
     def rename(self, request: Request) -> None:
         name = request["to"].rpartition(".")[2]
-        self.db.execute(f"ALTER TABLE {self.attach(request)} RENAME TO {identifier(name)}")
+        table = self.attach(request)
+        self.db.execute(f"ALTER TABLE {table} RENAME TO {identifier(name)}")
 
     def drop(self, request: Request) -> None:
-        self.db.execute(f"DROP TABLE {self.attach(request)}")
+        table = self.attach(request)
+        self.db.execute(f"DROP TABLE {table}")
 
 
 if __name__ == "__main__":

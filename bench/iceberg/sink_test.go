@@ -1,0 +1,80 @@
+// Package iceberg_test measures Ottla's Iceberg sink, and compares it with Apache's in Kafka Connect.
+// These are Go benchmarks because they start their servers with internal/testbed. bench/README.md
+// has the commands.
+package iceberg_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"ottla.dev/ottla/internal/testbed"
+)
+
+const rows = 1_000_000
+
+// BenchmarkAppend copies one topic into a new table in each round. The workers alternate, and each
+// keeps running between its rounds.
+func BenchmarkAppend(b *testing.B) {
+	const (
+		warmUpRounds = 2
+		rounds       = 5
+	)
+	r := startRig(b)
+	r.produce("orders", rows, rows)
+	ottla := r.startOttla()
+	props := testbed.WorkerProperties(r.broker.Addr, "java")
+	props["jvm"] = "-Xms256m -Xmx512m -XX:+UseG1GC -XX:MaxGCPauseMillis=20" // the collector of Kafka's start script
+	apache := testbed.StartApacheSink(b, props)
+	java := worker{"Java", apache.REST, apache.Process}
+
+	fmt.Println("| Round | Ottla, rows per CPU second | Java | Ratio | Ottla, table size | Java |")
+	fmt.Println("|---|--:|--:|--:|--:|--:|")
+	var ours, theirs, ratios []float64
+	for round := 1 - warmUpRounds; round <= rounds; round++ {
+		o := r.copyTopic(ottla, "orders", rows, nil)
+		j := r.copyTopic(java, "orders", rows, nil)
+		fmt.Printf("| %d | %.0f | %.0f | %.1f | %d MB | %d MB |\n",
+			round, o.rate, j.rate, o.rate/j.rate, o.tableBytes/1e6, j.tableBytes/1e6)
+		if round > 0 {
+			ours = append(ours, o.rate)
+			theirs = append(theirs, j.rate)
+			ratios = append(ratios, o.rate/j.rate)
+		}
+	}
+	fmt.Printf("| median | %.0f | %.0f | %.1f | | |\n", median(ours), median(theirs), median(ratios))
+	fmt.Printf("Peak resident memory: Ottla %d MB, Java %d MB\n", r.peakMemory(ottla)/1e6, r.peakMemory(java)/1e6)
+}
+
+// BenchmarkMemory starts a new worker for each measurement.
+func BenchmarkMemory(b *testing.B) {
+	const fewKeys = 300_000
+	upserts := map[string]string{
+		"iceberg.tables.upsert-mode-enabled": "true",
+		"iceberg.tables.default-id-columns":  "id",
+	}
+	r := startRig(b)
+	fmt.Println("| Workload | Records | Records per CPU second | Peak resident memory |")
+	fmt.Println("|---|--:|--:|--:|")
+	for i, workload := range []struct {
+		name          string
+		records, keys int
+		properties    map[string]string
+	}{
+		{"1,000 open table partitions", rows, rows, map[string]string{
+			"iceberg.tables.default-partition-by": "store",
+			"iceberg.control.commit.interval-ms":  "15000",
+		}},
+		{"Upserts of 300,000 keys", 2 * fewKeys, fewKeys, upserts},
+		{"Upserts of 3,000,000 keys", 20 * fewKeys, 10 * fewKeys, upserts},
+	} {
+		topic := fmt.Sprint("orders", i)
+		r.produce(topic, workload.records, workload.keys)
+		w := r.startOttla()
+		result := r.copyTopic(w, topic, workload.keys, workload.properties)
+		fmt.Printf("| %s | %d | %.0f | %d MB |\n", workload.name, workload.records, result.rate, r.peakMemory(w)/1e6)
+		w.process.Kill()
+	}
+}
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

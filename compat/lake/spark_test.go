@@ -1,0 +1,77 @@
+package lake_test
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/testbed"
+)
+
+// Spark has its own Parquet readers: one for rows, and a vectorized one for flat columns. It copies
+// each table, and the other engines check the copies.
+func TestSpark(t *testing.T) {
+	exe := testbed.BuildOttla(t)
+	l := startWithOttlaCatalog(t, exe, startEngines(t), localWarehouse(t))
+	isTime := func(c column) bool { return c.iceberg == "time" } // Spark has no such type
+	tables := map[string][]string{}
+	for name, columns := range map[string][]column{"flat": primitiveColumns(), "nested": allColumns()} {
+		records, rows := sample(slices.DeleteFunc(columns, isTime))
+		l.produce(t, name, records...)
+		l.awaitRows(t, l.java, l.startSink(t, name, nil), rows)
+		tables[name] = rows
+	}
+	people := l.newPeople("people")
+	people.changeRandomly(t)
+	l.awaitRows(t, l.java, l.startSink(t, "people", upserts()), people.rows())
+	people.changeRandomly(t)
+	l.awaitRows(t, l.java, l.table("people"), people.rows())
+	tables["people"] = people.rows()
+
+	var statements strings.Builder
+	for name := range tables {
+		statements.WriteString("CREATE TABLE lake.lake." + name + "_copy AS SELECT * FROM lake.lake." + name + ";")
+	}
+	statements.WriteString("UPDATE lake.lake.people SET name = 'Spark';")
+
+	term := newTerminal(t, exe, l.broker.Addr, strings.TrimPrefix(l.connect, "http://"))
+	l.produce(t, "orders", `{"item":"green tea"}`)
+	printed := snippet(t, term.run(t, "ottla topic table orders --commit-interval 100ms"), "Spark")
+	// The shell joins adjacent words, so that one run of Spark has the statements and the printed query.
+	command := strings.Replace(printed, "\n-e ", "\n-e "+human.ShellWord(statements.String()), 1)
+	if got := runSpark(t, term, command); !strings.Contains(got, "green tea") {
+		t.Errorf("Spark printed:\n%s", got)
+	}
+
+	for name, rows := range tables {
+		l.expect(t, l.table(name+"_copy"), rows)
+	}
+	for id := range people.names {
+		people.names[id] = "Spark"
+	}
+	people.changeRandomly(t)
+	l.await(t, l.table("people"), people.rows())
+}
+
+// runSpark runs a spark-sql command. Maven downloads its package, so that it is cached.
+func runSpark(t *testing.T, term terminal, command string) string {
+	t.Helper()
+	python := testbed.Program(t, "python3")
+	dir := testbed.Cached(t, "pyspark-4.0.1", func(dir string) {
+		testbed.Run(t, exec.Command(python, "-m", "venv", dir))
+		pip := []string{"-m", "pip", "install", "--quiet", "--no-compile", "pyspark==4.0.1"}
+		testbed.Run(t, exec.Command(filepath.Join(dir, "bin", "python"), pip...))
+	})
+	packages := regexp.MustCompile(`--packages (\S+)`).FindStringSubmatch(command)
+	if packages == nil {
+		t.Fatalf("the command names no package: %s", command)
+	}
+	options := "--jars " + testbed.Jars(t, packages[1]) + "/*.jar --master 'local[1]' --conf spark.ui.enabled=false " +
+		"--conf spark.sql.catalogImplementation=in-memory --driver-java-options -XX:TieredStopAtLevel=1"
+	return term.run(t, "export SPARK_LOCAL_IP=127.0.0.1 PATH="+dir+"/bin:$PATH\n"+
+		strings.Replace(command, packages[0], options, 1))
+}
