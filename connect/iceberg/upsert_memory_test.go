@@ -35,10 +35,13 @@ func watchHeap() (peak func() uint64) {
 }
 
 // upsertAll inserts keys, and then updates some all over the table in a new task, which rebuilds the index.
-func upsertAll(t *testing.T, keys int64) (peakBytes uint64) {
+// It returns the heap that this task retains.
+func upsertAll(t *testing.T, keys int64) (retained uint64) {
 	const (
 		commitRows = 500_000
 		updates    = 100_000
+		// The peak varies with the moments at which the collector runs.
+		maxPeakBytes = 128 << 20
 	)
 	r := newRig(t)
 	table := newCapturedTable(t, requiredField("id", connect.TypeInt64), optionalField("v", connect.TypeInt64, nil))
@@ -60,14 +63,19 @@ func upsertAll(t *testing.T, keys int64) (peakBytes uint64) {
 	}
 	s.write()
 	rows := s.progress().Gauges["table_rows"]
+	peakBytes := peak()
+	runtime.GC()
+	runtime.GC() // the first only ages the pools
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
 	must(t, s.Close())
-	peakBytes = peak()
-	t.Logf("%d keys: %d MB of live heap; inserts %v, restart and updates %v", keys, peakBytes>>20,
+	t.Logf("%d keys: %d MB retained, %d MB at the peak; inserts %v, restart and updates %v",
+		keys, stats.HeapAlloc>>20, peakBytes>>20,
 		inserted.Sub(started).Round(time.Millisecond), time.Since(inserted).Round(time.Millisecond))
-	if rows != float64(keys) {
-		t.Errorf("got %v rows", rows)
+	if rows != float64(keys) || peakBytes > maxPeakBytes {
+		t.Errorf("got %v rows and a peak of %d MB", rows, peakBytes>>20)
 	}
-	return peakBytes
+	return stats.HeapAlloc
 }
 
 func TestUpsertMemoryDoesNotGrowWithTheKeys(t *testing.T) {
@@ -76,8 +84,9 @@ func TestUpsertMemoryDoesNotGrowWithTheKeys(t *testing.T) {
 	}
 	const keys = 1_000_000
 	few := upsertAll(t, keys)
-	// The margin is for the moments at which the collector happens to measure.
-	if many := upsertAll(t, 10*keys); many > few+few/3 {
+	// The index's cache need not be full. Two bytes for each key would exceed the margin.
+	const margin = 16 << 20
+	if many := upsertAll(t, 10*keys); many > few+margin {
 		t.Errorf("ten times the keys take %d MB instead of %d MB", many>>20, few>>20)
 	}
 }

@@ -31,13 +31,12 @@ const (
 // A Store is a temporary database on disk with a fixed memory budget, which its maps and indexes
 // share. Once a write has failed, all later calls fail too.
 type Store struct {
-	dir    string
-	disk   *pebbledisk.Disk
-	db     *pebble.DB
-	batch  *pebble.Batch // writes that no read has needed yet
-	maps   uint64        // the number of prefixes in use
-	key    []byte
-	closed bool
+	dir   string
+	disk  *pebbledisk.Disk
+	db    *pebble.DB
+	batch *pebble.Batch // writes that no read has needed yet
+	maps  uint64        // the number of prefixes in use
+	key   []byte
 }
 
 // Open creates a store in a new directory under parent. It also removes the directories that crashed
@@ -103,11 +102,14 @@ func removeAbandoned(parent string) {
 
 // Close deletes the store. It is safe to call more than once.
 func (s *Store) Close() error {
-	if s.closed {
+	if s.db == nil {
 		return nil
 	}
-	s.closed = true
-	return errors.Join(s.batch.Close(), s.db.Close(), s.disk.RemoveAll(s.dir))
+	err := errors.Join(s.batch.Close(), s.db.Close(), s.disk.RemoveAll(s.dir))
+	// A closed database still refers to its memtables.
+	s.db = nil
+	s.batch = nil
+	return err
 }
 
 // explain returns the disk's failure or else err, with the directory.
