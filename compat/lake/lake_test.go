@@ -68,6 +68,8 @@ func TestAllEngines(t *testing.T) {
 	t.Run("bounds", l.testBounds)
 	t.Run("transforms", l.testTransforms)
 	t.Run("equality deletes", l.testEqualityDeletes)
+	t.Run("awkward records", l.testAwkwardRecords)
+	t.Run("partition evolution", l.testUpsertsAcrossPartitionSpecs)
 }
 
 // A warehouse is a place for the files of tables.
