@@ -113,7 +113,7 @@ func (r *Run) problem(change *plan.Change, err error) plan.Problem {
 	if change.Kind == manifest.Topics || change.Kind == manifest.Groups {
 		near := manifest.NearConfig(change.Kind, named)
 		if near != "" && !strings.Contains(err.Error(), "did you mean") {
-			problem.Err = fmt.Errorf("%w; did you mean %s?", problem.Err, near) //nolint:staticcheck // a question
+			problem.Err = fmt.Errorf("%w; did you mean %s?", problem.Err, near)
 		}
 	}
 	return problem

@@ -233,7 +233,7 @@ func (r *reader) readGroups(ctx context.Context) error {
 	case guessed && len(r.want.Groups) == 0:
 		return nil // the cluster has no group configs at all
 	}
-	return fmt.Errorf("%w; group configs need Kafka 4.0 or newer", err)
+	return errors.New("the cluster rejects the request; group configs need Kafka 4.0 or newer")
 }
 
 // configuredGroups returns the groups that have configs. Kafka lists them since 4.1; for an older cluster, it guesses
@@ -290,9 +290,7 @@ const (
 
 func setEntityPart(entity *manifest.Entity, partType string, name *string) {
 	text := manifest.DefaultEntity
-	if name != nil && *name == "" {
-		text = manifest.EmptyEntity
-	} else if name != nil {
+	if name != nil {
 		text = *name
 	}
 	switch strings.ToLower(partType) {
@@ -314,8 +312,6 @@ func entityParts(entity manifest.Entity) (parts []kmsg.AlterClientQuotasRequestE
 			return
 		case manifest.DefaultEntity:
 			part.Name = nil
-		case manifest.EmptyEntity:
-			part.Name = new("")
 		}
 		parts = append(parts, part)
 	}

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,14 +67,14 @@ func (r *reader) readTopics(ctx context.Context) error {
 		}
 	}
 	slices.Sort(described)
-	leaving, err := r.leavingReplicas(ctx, visible, described)
+	targets, err := r.targetReplicas(ctx, visible, described)
 	if err != nil {
 		return err
 	}
 	return describe(ctx, r.via(r.broker), manifest.Topics, described, func(name string, entries []configEntry) {
 		r.have.Topics[name] = manifest.Topic{
 			Partitions:        int32(len(visible[name].Partitions)),
-			ReplicationFactor: replicationFactor(visible[name], leaving[name]),
+			ReplicationFactor: replicationFactor(visible[name], targets[name]),
 			Config:            overrides(manifest.Key{Kind: manifest.Topics, Name: name}, entries),
 		}
 		r.have.Retention[name] = inheritedRetention(entries)
@@ -169,9 +170,9 @@ func (c *Cluster) protectServiceTopics(ctx context.Context, changes []*plan.Chan
 	return found, nil
 }
 
-// leavingReplicas returns, by topic and partition, how many replicas a running reassignment will remove. It needs a
+// targetReplicas returns, by topic and partition, how many replicas a running reassignment ends with. It needs a
 // right to the cluster, so it is only requested if the numbers of replicas are not the wanted ones.
-func (r *reader) leavingReplicas(
+func (r *reader) targetReplicas(
 	ctx context.Context, visible topicMetadata, topics []string,
 ) (map[string]map[int32]int, error) {
 	if !slices.ContainsFunc(topics, func(name string) bool {
@@ -190,20 +191,20 @@ func (r *reader) leavingReplicas(
 	} else if err != nil {
 		return nil, fmt.Errorf("listing the reassignments: %w", err)
 	}
-	leaving := map[string]map[int32]int{}
+	targets := map[string]map[int32]int{}
 	for _, topic := range resp.Topics {
-		leaving[topic.Topic] = map[int32]int{}
+		targets[topic.Topic] = map[int32]int{}
 		for _, partition := range topic.Partitions {
-			leaving[topic.Topic][partition.Partition] = len(partition.RemovingReplicas)
+			targets[topic.Topic][partition.Partition] = len(partition.Replicas) - len(partition.RemovingReplicas)
 		}
 	}
-	return leaving, nil
+	return targets, nil
 }
 
 // replicationFactor returns the fewest replicas that a partition has after its reassignment.
-func replicationFactor(topic kmsg.MetadataResponseTopic, leaving map[int32]int) (factor int16) {
+func replicationFactor(topic kmsg.MetadataResponseTopic, targets map[int32]int) (factor int16) {
 	for _, partition := range topic.Partitions {
-		if n := int16(len(partition.Replicas) - leaving[partition.Partition]); factor == 0 || n < factor {
+		if n := int16(cmp.Or(targets[partition.Partition], len(partition.Replicas))); factor == 0 || n < factor {
 			factor = n
 		}
 	}

@@ -216,7 +216,11 @@ func (w *writer) updateTopics(ctx context.Context, batch []*plan.Change) (map[st
 		return results, err
 	}
 	for _, topic := range resp.Topics {
-		results[topic.Topic] = admin.ResponseError(topic.ErrorCode, topic.ErrorMessage)
+		err := admin.ResponseError(topic.ErrorCode, topic.ErrorMessage)
+		if !w.validateOnly { // an earlier attempt may have added them; the confirmation shows that
+			err = except(kerr.InvalidPartitions, err)
+		}
+		results[topic.Topic] = err
 	}
 	return results, nil
 }

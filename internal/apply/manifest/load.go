@@ -71,24 +71,28 @@ func syntaxError(name string, text []byte, err error) error {
 		return fmt.Errorf(`%s:%d: unknown anchor; put a value that starts with "*" in quotes`,
 			name, bytes.Count(before, []byte("\n"))+1)
 	}
+	line := 1 // the library omits the number of the first line
 	if rest, found := strings.CutPrefix(message, "line "); found {
-		number, cause, _ := strings.Cut(rest, ": ")
-		name += ":" + number
-		message = cause
-		if hint := spaceHint(text, number); hint != "" {
-			message += "; " + hint
-		}
+		var number string
+		number, message, _ = strings.Cut(rest, ": ")
+		line, _ = strconv.Atoi(number) // the library has printed it
+	} else if strings.Contains(message, "control characters") || strings.Contains(message, "UTF-8") { // in any line
+		return fmt.Errorf("%s: invalid YAML: %s", name, message)
 	}
-	return fmt.Errorf("%s: invalid YAML: %s", name, message)
+	return fmt.Errorf("%s:%d: invalid YAML: %s%s", name, line, message, syntaxHint(text, line))
 }
 
-// spaceHint names a tab in the indentation near a line. The library's line may be off by one.
-func spaceHint(text []byte, number string) string {
-	line, _ := strconv.Atoi(number) // 0 matches only the first line
-	for i, content := range bytes.Split(text, []byte("\n")) {
-		near := i+1 == line || i == line
-		if near && bytes.HasPrefix(bytes.TrimLeft(content, " "), []byte("\t")) {
-			return "indent with spaces, not tabs"
+// syntaxHint names a usual cause that is hard to see. The library may notice it one line early or late.
+func syntaxHint(text []byte, line int) string {
+	for i, content := range strings.Split(string(text), "\n") {
+		switch {
+		case i+1 < line-1 || i+1 > line+1:
+		case strings.HasPrefix(strings.TrimLeft(content, " "), "\t"):
+			return "; indent with spaces, not tabs"
+		case strings.Contains(content, "\u00a0"):
+			return fmt.Sprintf("; line %d has a no-break space", i+1)
+		case strings.HasPrefix(content, "```"):
+			return "; remove the Markdown fence"
 		}
 	}
 	return ""

@@ -27,8 +27,8 @@ func (f *file) addTopic(n *yaml.Node, name string, topic Topic) {
 	if name == "" {
 		return
 	}
-	if err := model.CheckTopicName(name); err != nil {
-		f.fail(n, "topic %q: %v", name, err)
+	if model.CheckTopicName(name) != nil {
+		f.fail(n, "invalid topic name %q: use up to 249 ASCII letters, digits, '.', '_' and '-'", name)
 	}
 	if f.claim(n, Topics, name) {
 		f.set.Topics[name] = topic
@@ -37,7 +37,7 @@ func (f *file) addTopic(n *yaml.Node, name string, topic Topic) {
 
 func (f *file) broker(n *yaml.Node) {
 	o := f.object(n, "a broker", "id", "config")
-	name := o.requiredText("id")
+	name := strings.ToLower(o.requiredText("id"))
 	if name != DefaultBroker && name != "" {
 		id, ok := wholeNumber(name)
 		if !ok || id < 0 || id > math.MaxInt32 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -81,7 +82,12 @@ func TestMistakesHaveTheirLine(t *testing.T) {
 		{"topics:\n  - name: a\n    config:\n      retention.ms:", `:4: retention.ms has no value`},
 		{"topics:\n  - partitions: 1", `:2: a topic needs the key "name"`},
 		{"topics:\n  -\n", `:2: a topic needs the key "name"`},
-		{"topics:\n  - name: a b", `:2: topic "a b"`},
+		{"topics:\n  - name: a b", `:2: invalid topic name "a b"`},
+		{
+			"```yaml\ntopics: []",
+			`:1: invalid YAML: found character that cannot start any token; remove the Markdown fence`,
+		},
+		{"topics:\n  - name:\u00a0a\n    partitions: 1", `line 2 has a no-break space`},
 		{"topics:\n  name: a", `:2: topics must be a list`},
 		{"topics: [{name: a, partitions: 0}]", `:1: invalid partitions "0"`},
 		{"topics: [{name: a, partitions: 1.5}]", `:1: invalid partitions "1.5"`},
@@ -313,6 +319,18 @@ func TestStrimzi(t *testing.T) {
 		if fmt.Sprint(c.got) != fmt.Sprint(c.want) {
 			t.Errorf("got  %v\nwant %v", c.got, c.want)
 		}
+	}
+}
+
+func TestExampleInTheManualHasEveryKind(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/users/apply.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(page), "```yaml\n")
+	example, _, _ := strings.Cut(rest, "```")
+	if declared := mustLoad(t, example).Declared; len(declared) != len(manifest.Kinds()) {
+		t.Errorf("the example has only %v", declared)
 	}
 }
 

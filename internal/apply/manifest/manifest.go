@@ -136,11 +136,8 @@ type User struct {
 	Mechanisms map[string]int32
 }
 
-// The names in an Entity that are no literal names.
-const (
-	DefaultEntity = "<default>"
-	EmptyEntity   = "<empty>" // the empty client ID
-)
+// DefaultEntity is the name in an Entity that stands for all without a quota of their own.
+const DefaultEntity = "<default>"
 
 // An Entity is what a quota applies to: a user, a client ID, both, or an IP address.
 type Entity struct{ User, Client, IP string }

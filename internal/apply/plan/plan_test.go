@@ -225,6 +225,16 @@ func TestInternalTopics(t *testing.T) {
 	})
 }
 
+func TestCollidingNames(t *testing.T) {
+	play(t, []scenario{
+		{
+			name:  "both new",
+			want:  "topics: [{name: a.b}, {name: a_b}]",
+			lines: []string{"create", "create", "problem topic a_b"},
+		},
+	})
+}
+
 func TestLockout(t *testing.T) {
 	rule := func(user, rest string) string { return fmt.Sprintf("  - {principal: 'User:%s', %s}\n", user, rest) }
 	const (

@@ -12,6 +12,7 @@ import (
 func number[N int | int16 | int32](n N) *string { return new(strconv.Itoa(int(n))) }
 
 func (p *planner) topics() {
+	p.checkCollisions()
 	for _, name := range names(p.want.Topics) {
 		key := manifest.Key{Kind: manifest.Topics, Name: name}
 		_, exists := p.have.Topics[name]
@@ -28,6 +29,21 @@ func (p *planner) topics() {
 	}
 	for _, name := range pruned(p, manifest.Topics, p.want.Topics, p.have.Topics) {
 		p.pruneTopic(name)
+	}
+}
+
+// checkCollisions finds wanted topics that cannot both exist. A broker validates each only against the existing ones.
+func (p *planner) checkCollisions() {
+	first := map[string]string{}
+	for _, name := range names(p.want.Topics) {
+		if _, exists := p.have.Topics[name]; exists {
+			continue
+		}
+		if other, taken := first[model.CollisionKey(name)]; taken {
+			p.problem(manifest.Key{Kind: manifest.Topics, Name: name},
+				"its name collides with topic %s, because Kafka does not distinguish '.' from '_'", other)
+		}
+		first[model.CollisionKey(name)] = name
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 
 func TestClientsWithKafkaConnect(t *testing.T) {
 	testbed.SkipIfShort(t)
-	java := testbed.StartJavaConnect(
-		t, testbed.WorkerProperties(ottlatest.NewCluster(t).Bootstrap()[0], "java"), testbed.ConnectFile,
-	)
+	broker := ottlatest.NewCluster(t).Bootstrap()[0]
+	java := testbed.StartJavaConnect(t, testbed.WorkerProperties(broker, "java"), testbed.ConnectFile)
 	p := params("testdata/java")
 	p.Setup = func(env *testscript.Env) error {
 		env.Setenv("OTTLA_CONNECT_URL", java.URL)
+		env.Setenv("OTTLA_BOOTSTRAP_SERVER", broker)
 		return nil
 	}
 	testscript.Run(t, p)
