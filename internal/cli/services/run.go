@@ -81,7 +81,7 @@ func (s services) run(
 	if err != nil {
 		return err
 	}
-	defer tables.close(context.WithoutCancel(ctx)) //nolint:errcheck // the connector's outcome is the command's
+	defer tables.close(context.WithoutCancel(ctx))
 	cfg.Iceberg = tables.catalog
 	cfg.ResetOffsets = reset
 	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
