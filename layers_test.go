@@ -27,7 +27,7 @@ const module = "ottla.dev/ottla"
 // "x/..." covers x and all packages below it; the longest matching pattern wins.
 const layers = `
 internal/model internal/columnar internal/iolock internal/logwriter internal/textfile internal/human internal/timetext internal/java internal/connectstatus
-internal/config internal/feature internal/condition
+internal/config internal/feature internal/condition internal/migrate
 internal/sql/sqlstate internal/tier/status
 internal/sql/value
 internal/decode
@@ -80,7 +80,7 @@ compat bench/... release
 // pure lists the packages without side effects: they use no clock, global randomness, network or
 // disk. The time and a *rand.Rand are passed in as arguments.
 const pure = `
-internal/model internal/config internal/feature internal/condition
+internal/model internal/config internal/feature internal/condition internal/migrate
 internal/batch internal/record internal/image internal/quota
 internal/controller internal/replication internal/tier/chain internal/trash
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry

@@ -85,6 +85,10 @@ type Config struct {
 	// Quotas sets the measurement windows of the controller mutation quota (controller.quota.*).
 	Quotas quota.Config
 
+	// Migrating reports whether the cluster may still return to Apache Kafka, so that nothing may be
+	// enabled that Kafka could not continue with. It may be nil.
+	Migrating func() bool
+
 	Configs Configs
 }
 

@@ -89,6 +89,9 @@ func (c *Controller) checkLevel(
 	if next > now && kind != upgradeOnly {
 		return invalid("Can't upgrade the version of this feature with the upgrade type of a downgrade.")
 	}
+	if next > now && c.migrating() {
+		return invalid("%s", finishMigrationFirst)
+	}
 	if need := feature.Requires(name, next); levels[feature.MetadataVersion] < need {
 		return invalid("%s could not be set to %d because it depends on %s level %d",
 			name, next, feature.MetadataVersion, need)
@@ -116,6 +119,10 @@ func (c *Controller) checkLevel(
 		next,
 	)
 }
+
+const finishMigrationFirst = "The cluster could no longer return to Apache Kafka; run `ottla migrate finish` first."
+
+func (c *Controller) migrating() bool { return c.cfg.Migrating != nil && c.cfg.Migrating() }
 
 // unsupportedBy returns a message that names a node (this controller, a broker or another
 // controller) that does not support a feature level, or "" if all support it.

@@ -31,6 +31,9 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 	if model.InternalTopic(topic) {
 		return reject(kerr.InvalidConfig, "The internal topic %s cannot use tiered storage.", topic)
 	}
+	if c.migrating() {
+		return reject(kerr.InvalidConfig, "Tiered storage cannot be enabled. %s", finishMigrationFirst)
+	}
 	if ids := brokersWithout(img, feature.Tiering); len(ids) > 0 {
 		return reject(kerr.InvalidConfig, "Tiered storage is disabled on brokers %v. Every registered broker must "+
 			"run Ottla with remote.log.storage.system.enable=true and ottla.tier.url.", ids)

@@ -69,7 +69,7 @@ func (m *Member) Run(ctx context.Context) error {
 // reconcile sends the next request that is needed, if any.
 func (m *Member) reconcile(ctx context.Context) error {
 	s := m.cfg.Quorum.Status()
-	if s.Leader == model.NoNode || s.KRaft == 0 {
+	if s.Leader == model.NoNode {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(requestTimeout, m.cfg.Active.cfg.Timeouts.Request))
@@ -77,7 +77,7 @@ func (m *Member) reconcile(ctx context.Context) error {
 	self := m.cfg.Self
 	same := func(v quorum.Voter) bool { return v.DirectoryID == self.DirectoryID }
 	if i := slices.IndexFunc(s.Voters, same); i >= 0 {
-		if s.Voters[i] == self {
+		if s.Voters[i] == self || s.KRaft == 0 { // static voters have their addresses in the configuration
 			return nil
 		}
 		return m.update(ctx, int32(s.Epoch))

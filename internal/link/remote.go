@@ -40,8 +40,9 @@ type Remote struct {
 
 	mu         sync.Mutex
 	leader     leader
-	heartbeats leaderConn // a dedicated connection, so that heartbeats are never queued
-	requests   leaderConn // the broker's other requests
+	versions   wire.Versions // of the leader that served the latest fetch
+	heartbeats leaderConn    // a dedicated connection, so that heartbeats are never queued
+	requests   leaderConn    // the broker's other requests
 	// forwards carries forwarded client requests. They may take longer than the timeout of this
 	// broker's own requests, and a timeout closes the connection for all requests on it.
 	forwards leaderConn
@@ -79,6 +80,9 @@ type RemoteConfig struct {
 	DirectoryID model.UUID // directory ID of metadata.log.dir
 	Timeouts    quorum.Timeouts
 	Log         *slog.Logger
+	// Voter is set if the node is a voter in Apache Kafka's quorum, so that its fetches count towards
+	// commits. It keeps the epoch of the requests, which must never decrease.
+	Voter *quorum.Witness
 }
 
 const (
@@ -103,8 +107,13 @@ func clientConfig(log *slog.Logger) wire.ClientConfig {
 	return wire.ClientConfig{ClientID: "ottla-broker", Negotiator: wire.NewNegotiator(log)}
 }
 
-// Versions returns the API versions of the controller that was connected last, or nil.
-func (r *Remote) Versions() wire.Versions { return r.client.Negotiator.Latest() }
+// Versions returns the API versions of the latest leader, or nil. Those of the other controllers do not
+// count: during a migration from Apache Kafka they may run the other program.
+func (r *Remote) Versions() wire.Versions {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.versions
+}
 
 // Close closes the connections. It must not be called during a fetch.
 func (r *Remote) Close() {
@@ -350,6 +359,13 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 			r.addr, len(f.Topics))
 	}
 	p := &f.Topics[0].Partitions[0]
+	if v := r.cfg.Voter; v != nil {
+		if err := v.Learn(
+			model.NodeID(p.CurrentLeader.LeaderID), model.Epoch(p.CurrentLeader.LeaderEpoch),
+		); err != nil {
+			return got, err
+		}
+	}
 	for _, b := range f.Brokers {
 		if b.NodeID == p.CurrentLeader.LeaderID {
 			r.setLeader(leader{
@@ -366,6 +382,9 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 		return got, fmt.Errorf("fetching the metadata log from %s: %w", r.addr, err)
 	}
 	r.lost = ""
+	r.mu.Lock()
+	r.versions = r.client.Negotiator.Latest()
+	r.mu.Unlock()
 	got.HighWatermark = model.Offset(p.HighWatermark)
 	got.Data = p.RecordBatches
 	switch {
@@ -382,10 +401,19 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 	return got, nil
 }
 
-func (r *Remote) fetchRequest(from model.Offset, epoch model.Epoch) *kmsg.FetchRequest {
+// currentEpoch returns the leader epoch for a request.
+func (r *Remote) currentEpoch() int32 {
+	if r.cfg.Voter != nil {
+		_, epoch := r.cfg.Voter.Leader()
+		return int32(epoch)
+	}
 	r.mu.Lock()
-	current := r.leader.epoch
-	r.mu.Unlock()
+	defer r.mu.Unlock()
+	return r.leader.epoch
+}
+
+func (r *Remote) fetchRequest(from model.Offset, epoch model.Epoch) *kmsg.FetchRequest {
+	current := r.currentEpoch()
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(17) // the first version with directory IDs
 	cluster := r.cfg.ClusterID.String()
@@ -498,9 +526,7 @@ func (s *snapshotReader) Read(b []byte) (int, error) {
 }
 
 func (s *snapshotReader) next() error {
-	s.r.mu.Lock()
-	epoch := s.r.leader.epoch
-	s.r.mu.Unlock()
+	epoch := s.r.currentEpoch()
 	req := kmsg.NewPtrFetchSnapshotRequest()
 	req.SetVersion(1)
 	cluster := s.r.cfg.ClusterID.String()

@@ -20,6 +20,7 @@ const (
 // "folder".
 func (r *Registry) gather() ([]*dto.MetricFamily, error) {
 	families, err := r.reg.Gather()
+	families = r.withPart(families)
 	for _, f := range families {
 		if strings.HasPrefix(f.GetName(), deprecatedLogDirPrefix) {
 			continue

@@ -109,6 +109,18 @@ func (c *cluster) start(ms ...*host) {
 }
 
 func (m *host) open() error {
+	cfg, err := m.config()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	defer cancel()
+	m.Node, err = node.Open(ctx, cfg)
+	return err
+}
+
+// config returns the configuration of the node's next incarnation.
+func (m *host) config() (node.Config, error) {
 	c := m.c
 	all := config.Default()
 	maps.Copy(all, map[string]string{
@@ -127,10 +139,8 @@ func (m *host) open() error {
 	maps.Copy(all, m.props)
 	settings, _, err := config.Load(all)
 	if err != nil {
-		return err
+		return node.Config{}, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	defer cancel()
 	m.starts++
 	dead := new(atomic.Bool)
 	m.dead = dead
@@ -141,10 +151,9 @@ func (m *host) open() error {
 		return c.net.Dial(ctx, m.name(), addr)
 	}
 	log := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo})).With("on", m.id)
-	m.Node, err = node.Open(ctx, node.Config{
+	return node.Config{
 		Settings: settings, FS: m.disk, Network: c.net, Dial: dial, Log: log, Seed: 100*m.starts + uint64(m.id),
-	})
-	return err
+	}, nil
 }
 
 // stop shuts the nodes down cleanly and concurrently.

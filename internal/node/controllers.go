@@ -179,7 +179,7 @@ func (n *Node) staticVoters() []quorum.Voter {
 //	otherwise                               this node is the only voter
 func (n *Node) findControllers(ctx context.Context) error {
 	s := n.cfg.Settings
-	if !s.IsController() {
+	if !s.IsController() || n.migration != nil {
 		return nil
 	}
 	path := n.metaDir
@@ -195,7 +195,7 @@ func (n *Node) findControllers(ctx context.Context) error {
 		n.voters = n.staticVoters() // this node already belongs to the quorum
 	}
 	if n.hasOtherVoters() {
-		dir, err := storage.ReserveID(n.cfg.FS, path, newIDs(n.source()))
+		dir, err := n.metadataDirID()
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.metadataKey(), err)
 		}
@@ -230,6 +230,14 @@ func (n *Node) findControllers(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// metadataDirID returns the ID of the metadata directory, and reserves one if the directory is new.
+func (n *Node) metadataDirID() (model.UUID, error) {
+	if n.host != nil {
+		return n.meta.ID(), nil // the host has opened it
+	}
+	return storage.ReserveID(n.cfg.FS, n.metaDir, newIDs(n.source()))
 }
 
 // formQuorum forms a quorum with the controllers of controller.quorum.voters, or joins the one that

@@ -75,8 +75,14 @@ func (n *Node) bind(context.Context) error {
 		}
 		return nil
 	}
+	if n.host != nil {
+		return add(s.ControllerListeners(), true)
+	}
 	if err := add(s.BrokerListeners(), false); err != nil {
 		return err
+	}
+	if n.migration != nil {
+		return n.listenHTTP() // the guest binds the controller listeners
 	}
 	if err := add(s.ControllerListeners(), true); err != nil {
 		return err
@@ -99,11 +105,13 @@ func (n *Node) listen(controller bool) error {
 
 // bindError wraps a bind error with the name of the property to change.
 func bindError(key, value string, err error) error {
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if isAddressInUse(err) {
 		return fmt.Errorf("%s: %s is in use by another process; stop it or set %s to a free port", key, value, key)
 	}
 	return fmt.Errorf("%s: cannot listen on %s: %w", key, value, err)
 }
+
+func isAddressInUse(err error) bool { return errors.Is(err, syscall.EADDRINUSE) }
 
 // start serves the port's connections until close.
 func (p *port) start(n *Node, h handler) {
@@ -191,6 +199,11 @@ func (n *Node) Addr(name string) string {
 	for _, p := range n.ports {
 		if p.Name == name {
 			return p.socket.Addr().String()
+		}
+	}
+	for _, l := range n.cfg.Settings.ControllerListeners() {
+		if l.Name == name && n.migration != nil { // the guest has bound it
+			return l.Address()
 		}
 	}
 	return ""

@@ -202,6 +202,9 @@ func (n *Node) metadataDirError(err error) error {
 // Kafka can still open a directory that is rejected here.
 func (n *Node) adopt(path string, m format.Meta) error {
 	n.log(nodeLogger).Warn("log directory was written by Apache Kafka; taking it over", "log_dir", path)
+	if n.migration != nil {
+		return nil // the guest examines the metadata log
+	}
 	if path != n.metaDir || !n.cfg.Settings.IsController() {
 		return nil // no metadata here, or only a copy that can be fetched from the controllers again
 	}

@@ -69,7 +69,7 @@ func (n *Node) findMetadata(context.Context) (err error) {
 // checkMetadata fails the startup if the log directories have been used but the metadata log is
 // empty or outdated, because their partitions would become strays. It changes nothing.
 func (n *Node) checkMetadata(context.Context) error {
-	if !n.cfg.Settings.IsController() || n.joins {
+	if !n.cfg.Settings.IsController() || n.joins || n.migration != nil {
 		return nil
 	}
 	state, err := quorum.HasState(n.cfg.FS, n.metaDir)
@@ -92,6 +92,7 @@ func (n *Node) checkMetadata(context.Context) error {
 		Dir:         n.metaDir,
 		NodeID:      meta.NodeID,
 		DirectoryID: meta.DirectoryID,
+		Voters:      n.staticVoters(),
 		Reached:     n.history.reached(),
 		Codecs:      n.codecs,
 	})

@@ -7,6 +7,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -94,6 +95,14 @@ type Node struct {
 	voters      []quorum.Voter // initial voters of a new quorum, or the configured voters
 	joins       bool           // this controller joins an existing quorum
 
+	// A controller that is being migrated from Apache Kafka consists of two Nodes; see migrator.
+	migration *migrator       // set in the host
+	host      *Node           // set in the guest
+	witness   *quorum.Witness // set in a guest that follows Kafka's quorum
+	migrated  bool            // an ordinary controller, whose migration was finished before it started
+
+	closeEpoch model.BrokerEpoch // for the clean shutdown marker, if no broker has run
+
 	metaDir   string      // the directory of the metadata log
 	history   history     // earlier runs, as recorded in a controller's directories
 	shares    descriptors // how the open file limit is divided among the components
@@ -155,22 +164,7 @@ type Node struct {
 // Open starts a node and returns when it serves clients. ctx applies only to the startup. After an
 // error, nothing is left running, listening or locked.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
-	n := &Node{
-		cfg:     cfg,
-		metrics: metric.New(),
-		codecs:  batch.NewCodecsWith(decompressionLimits(cfg.Settings)),
-		failed:  make(chan error, 8),
-	}
-	n.cfg.Settings = cfg.Settings.WithSources(providerSources())
-	n.defaults()
-	s := cfg.Settings
-	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
-	n.registerConditionMetrics()
-	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))
-	n.quotas = quota.NewMeters(clientRates(s))
-	for i := range n.limits {
-		n.limits[i] = wire.NewLimits(n.connectionLimits(s, i == 1))
-	}
+	n := newNode(cfg)
 	defer context.AfterFunc(ctx, n.shortages.end)()
 	for _, step := range n.steps() {
 		if err := step(ctx); err != nil {
@@ -191,12 +185,34 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
+// newNode returns a node of which nothing is started.
+func newNode(cfg Config) *Node {
+	n := &Node{
+		cfg:     cfg,
+		metrics: metric.New(),
+		codecs:  batch.NewCodecsWith(decompressionLimits(cfg.Settings)),
+		failed:  make(chan error, 8),
+	}
+	n.cfg.Settings = cfg.Settings.WithSources(providerSources())
+	n.defaults()
+	s := cfg.Settings
+	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
+	n.registerConditionMetrics()
+	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))
+	n.quotas = quota.NewMeters(clientRates(s))
+	for i := range n.limits {
+		n.limits[i] = wire.NewLimits(n.connectionLimits(s, i == 1))
+	}
+	return n
+}
+
 // steps returns the startup steps for the node's process.roles.
 func (n *Node) steps() []func(context.Context) error {
 	s := n.cfg.Settings
 	steps := []func(context.Context) error{
 		n.checkRestore,    // an incomplete restore must not start
 		n.findMetadata,    // locates the metadata log
+		n.findMigration,   // fails early on the directory of an Apache Kafka voter
 		n.loadSecurity,    // fails early on a wrong password or certificate
 		n.openStore,       // fails early on a malformed URL
 		n.openAuditTopic,  // before any request can be audited
@@ -208,7 +224,7 @@ func (n *Node) steps() []func(context.Context) error {
 		n.resumeClock,     // before anything can expire
 	}
 	if s.IsController() {
-		steps = append(steps, n.startQuorum) // opens the metadata log
+		steps = append(steps, n.startController) // opens the metadata log
 	} else {
 		steps = append(steps, n.startReplica) // opens a copy of the metadata log
 	}
@@ -222,6 +238,13 @@ func (n *Node) steps() []func(context.Context) error {
 			n.unfence)     // waits until the controller has unfenced the broker
 	}
 	return append(steps, n.serve) // serves clients
+}
+
+func (n *Node) startController(ctx context.Context) error {
+	if n.migration != nil {
+		return n.startMigration(ctx)
+	}
+	return n.startQuorum(ctx)
 }
 
 func (n *Node) defaults() {
@@ -330,6 +353,7 @@ func (n *Node) serveControllerAPI() error {
 				Controller:   localQuorum{n.quorum},
 				Image:        img,
 				OnController: true,
+				Operations:   n.controllerOperations(),
 				Current:      func() *config.Config { return n.dynamic.settings(n.cfg.Settings, img()) },
 			}))
 		}
@@ -345,7 +369,7 @@ func (n *Node) server(cfg api.Config) *api.Server {
 	cfg.Memory = n.cfg.Memory
 	cfg.MetadataQuarantine = func() string { return quorum.Quarantined(n.cfg.FS, n.metaDir) }
 	cfg.Tokens = token.Secret(n.cfg.Settings.String(config.DelegationTokenSecretKey))
-	cfg.Conditions = reporter{n}
+	cfg.Conditions = reporter{cmp.Or(n.host, n)}
 	cfg.KRaft = n.kraft
 	cfg.Configs = n.configs()
 	cfg.Loggers = n.loggers
@@ -455,7 +479,7 @@ func (n *Node) close(ctx context.Context) error {
 	defer cancel()
 	giveUp := time.AfterFunc(shutdownGrace, n.shortages.end) // a lasting shortage of descriptors or memory must not block the shutdown
 	defer giveUp.Stop()
-	if n.auditWriter != nil { // flush the audit log while its topic still has leaders
+	if n.auditWriter != nil && n.host == nil { // flush the audit log while its topic still has leaders
 		last, done := context.WithTimeout(grace, auditGrace)
 		n.auditWriter.Close(last)
 		done()
@@ -495,7 +519,7 @@ func (n *Node) close(ctx context.Context) error {
 		errs = append(errs, n.broker.Close())
 	} else {
 		for _, f := range n.logDirs {
-			errs = append(errs, f.Close(0))
+			errs = append(errs, f.Close(n.closeEpoch))
 		}
 	}
 	if n.quorum != nil {
@@ -504,10 +528,13 @@ func (n *Node) close(ctx context.Context) error {
 	if n.replica != nil {
 		errs = append(errs, n.replica.Close())
 	}
+	if n.witness != nil {
+		errs = append(errs, n.witness.Close())
+	}
 	if n.remote != nil {
 		n.remote.Close()
 	}
-	if n.meta != nil && !n.metadataInLogDirs() {
+	if n.meta != nil && n.host == nil && !n.metadataInLogDirs() {
 		errs = append(errs, n.meta.Close(0))
 	}
 	n.http.close()

@@ -35,6 +35,8 @@ type standIn struct {
 // nil. s is the previous result.
 func (n *Node) updateStandIn(ctx context.Context, s *standIn) *standIn {
 	switch blocked := n.metadataBlocked(); {
+	case n.migration != nil: // the broker's copy is already in memory, and must not fetch as the voter
+		return nil
 	case s == nil && blocked:
 		return n.startStandIn(ctx)
 	case s == nil:
@@ -63,14 +65,7 @@ func (n *Node) startStandIn(ctx context.Context) *standIn {
 	log := n.log(linkLogger)
 	s := &standIn{remote: link.NewRemote(cfg)}
 	var err error
-	s.replica, err = quorum.OpenReplica(quorum.ReplicaConfig{
-		FS:           vfs.NewMem(),
-		Dir:          "/metadata",
-		Upstream:     s.remote,
-		SegmentBytes: standInSegmentBytes,
-		Codecs:       n.codecs,
-		Log:          log,
-	})
+	s.replica, err = n.openMemoryReplica(s.remote)
 	if err != nil {
 		log.Error("cannot create a copy of the metadata log in memory", "error", err)
 		return nil
@@ -80,6 +75,18 @@ func (n *Node) startStandIn(ctx context.Context) *standIn {
 	ctx, s.stop = context.WithCancel(ctx)
 	n.runStandIn(ctx, s)
 	return s
+}
+
+// openMemoryReplica returns an empty copy of the metadata log in memory.
+func (n *Node) openMemoryReplica(upstream quorum.Upstream) (*quorum.Replica, error) {
+	return quorum.OpenReplica(quorum.ReplicaConfig{
+		FS:           vfs.NewMem(),
+		Dir:          "/metadata",
+		Upstream:     upstream,
+		SegmentBytes: standInSegmentBytes,
+		Codecs:       n.codecs,
+		Log:          n.log(linkLogger),
+	})
 }
 
 // runStandIn starts the goroutines that fill the stand-in and switch the broker to it.

@@ -83,7 +83,7 @@ func (q *Quorum) proposeMembers(voters []Voter, next *members, replies ...pendin
 	l := q.core.leading
 	w := newBatcher(q.cfg.Codecs, l.next, epochOf(l.term), q.cfg.Now().UnixMilli())
 	p := &proposal{base: l.next, end: l.next, last: w.now, img: l.img, members: next, replies: replies}
-	if !slices.Equal(voters, q.core.voters) {
+	if q.core.kraft > 0 && !slices.Equal(voters, q.core.voters) {
 		if err := w.controls(votersRecord(voters)); err != nil {
 			return err
 		}
@@ -93,6 +93,13 @@ func (q *Quorum) proposeMembers(voters []Voter, next *members, replies ...pendin
 	}
 	p.delta = &image.Delta{From: l.img, To: p.img}
 	return q.propose(p)
+}
+
+// mayChangeVoters reports whether voters may be added and removed. At kraft.version 0 the metadata log
+// does not list them. A static quorum of several voters, which a migration from Apache Kafka leaves, must
+// still be able to replace a lost disk, so its changes are recorded in the Raft log alone.
+func (q *Quorum) mayChangeVoters() bool {
+	return q.core.kraft > 0 || len(q.core.voters) > 1 || len(q.cfg.Voters) > 1
 }
 
 // addVoter handles AddRaftVoter v0-1, which promotes a caught-up learner to voter.
@@ -125,7 +132,7 @@ func (q *Quorum) addVoter(req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResp
 			kerr.InvalidRequest,
 			errorMessage("Add voter request didn't include the endpoint for the default listener %s", q.self.Listener),
 		)
-	case c.kraft == 0:
+	case !q.mayChangeVoters():
 		return reject(
 			kerr.UnsupportedVersion,
 			errorMessage("Cluster doesn't support adding voter because the kraft.version feature is 0"),
@@ -181,7 +188,7 @@ func (q *Quorum) removeVoter(req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaft
 	case req.VoterID < 0 || req.VoterDirectoryID == model.ZeroUUID:
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		resp.ErrorMessage = errorMessage("Remove voter request didn't include a valid voter")
-	case c.kraft == 0:
+	case !q.mayChangeVoters():
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		resp.ErrorMessage = errorMessage(
 			"Cluster doesn't support removing voter because the kraft.version feature is 0",

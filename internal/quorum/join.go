@@ -117,7 +117,7 @@ func (q *Quorum) decideJoin(j *joinRequest) (joinResponse, *members) {
 			v.DirectoryID,
 			v.ID,
 		)
-	case c.kraft == 0:
+	case !q.mayChangeVoters():
 		respond(joinRejected, "this cluster has a static voter set (kraft.version 0), so node %d cannot be added", v.ID)
 	case known, j.kind == joinProbe:
 	default:

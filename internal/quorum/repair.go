@@ -123,7 +123,9 @@ func (s *survey) successor(got *salvaged) state {
 	}
 	self := (Voter{ID: s.cfg.NodeID, DirectoryID: s.cfg.DirectoryID})
 	switch {
-	case got.end > 0 && got.kraft == 0: // taken over from Apache Kafka, always as a single voter
+	case got.end > 0 && got.kraft == 0 && len(s.cfg.Voters) > 1:
+		// A static quorum that was migrated from Apache Kafka. Only Raft entries list its voters.
+	case got.end > 0 && got.kraft == 0: // taken over from Apache Kafka as a single voter
 		st.members = members{voters: []Voter{self}}
 	case len(got.voters) > 0 && got.end >= s.raft.newestEnd || len(st.voters) == 0:
 		st.voters = got.voters

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"ottla.dev/ottla/internal/batch"
@@ -39,6 +40,9 @@ type Replica struct {
 	logged  loggedQuorum
 	newest  SnapshotID
 	grown   int64 // bytes applied since a snapshot was taken or tried
+
+	// committedQuorum is a copy of logged for other goroutines. It is set before an image is published.
+	committedQuorum atomic.Pointer[loggedQuorum]
 }
 
 // ErrOtherCluster is returned when the controllers' cluster ID differs from that of the log
@@ -183,9 +187,14 @@ func (r *Replica) begin(id SnapshotID, img *image.Image, logged loggedQuorum) {
 	r.applied = id.End
 	r.newest = id
 	r.grown = 0
-	r.meta.setKRaft(logged.kraft)
+	r.publishQuorum()
 	r.meta.setSnapshot(id)
 	r.meta.publish(img, nil, id.End)
+}
+
+func (r *Replica) publishQuorum() {
+	r.meta.setKRaft(r.logged.kraft)
+	r.committedQuorum.Store(new(r.logged))
 }
 
 // Metadata returns the local copy of the committed log.
@@ -258,7 +267,7 @@ func (r *Replica) take(ctx context.Context, got Fetched) error {
 	if got.HighWatermark >= 0 && r.applied >= got.HighWatermark {
 		r.meta.setKnown(true)
 	}
-	if r.grown >= r.cfg.SnapshotBytes {
+	if r.grown >= r.cfg.SnapshotBytes && !r.img.InTransaction() { // a snapshot cannot hold an open transaction
 		return r.snapshot()
 	}
 	return nil
@@ -339,7 +348,7 @@ func (r *Replica) apply(high model.Offset) error {
 			return nil // the high watermark lies within a batch
 		}
 		r.img = img
-		r.meta.setKRaft(r.logged.kraft)
+		r.publishQuorum()
 		r.meta.publish(img, sum, r.applied)
 	}
 	return nil

@@ -22,7 +22,12 @@ type Meta struct {
 	ClusterID   model.ClusterID
 	NodeID      model.NodeID
 	DirectoryID model.UUID
+	// Fenced keeps Apache Kafka from starting on the directory, because it cannot parse the version.
+	Fenced bool
 }
+
+// fencedVersion is the version of a fenced meta.properties. Apache Kafka prints it in its error.
+const fencedVersion = "1-taken-over-by-ottla"
 
 // PeekMeta reads a log directory's identity without opening the directory. It returns
 // fs.ErrNotExist if there is no meta.properties.
@@ -50,10 +55,11 @@ func ParseMeta(text []byte) (Meta, error) {
 			"%w: version is 0: the directory belongs to a ZooKeeper-based Kafka broker; migrate that cluster to KRaft with Kafka 3.9 first",
 			ErrForeign,
 		)
-	} else if v != "1" {
+	} else if v != "1" && v != fencedVersion {
 		return m, fmt.Errorf("%w: version is %q, only 1 is supported", ErrCorrupt, v)
 	}
 	m.Version = 1
+	m.Fenced = p["version"] == fencedVersion
 	if m.ClusterID = model.ClusterID(p["cluster.id"]); m.ClusterID == "" || !utf8.ValidString(p["cluster.id"]) {
 		return m, fmt.Errorf("%w: invalid cluster.id %q", ErrCorrupt, m.ClusterID)
 	}
@@ -73,11 +79,19 @@ func ParseMeta(text []byte) (Meta, error) {
 
 // AppendMeta encodes meta.properties, including the comment lines that Java's Properties writes.
 func AppendMeta(dst []byte, m Meta, now time.Time) []byte {
-	return fmt.Appendf(dst, "#\n#%s\ncluster.id=%s\ndirectory.id=%s\nnode.id=%d\nversion=1\n",
+	comment := ""
+	version := "1"
+	if m.Fenced {
+		comment = "Apache Kafka must not open this directory until `ottla migrate back` has released it."
+		version = fencedVersion
+	}
+	return fmt.Appendf(dst, "#%s\n#%s\ncluster.id=%s\ndirectory.id=%s\nnode.id=%d\nversion=%s\n",
+		comment,
 		now.UTC().Format("Mon Jan 02 15:04:05 MST 2006"),
 		config.EscapeValue(string(m.ClusterID)),
 		m.DirectoryID,
-		m.NodeID)
+		m.NodeID,
+		version)
 }
 
 // cleanShutdown is the content of .kafka_cleanshutdown: the broker with this epoch closed the log

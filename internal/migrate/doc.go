@@ -1,0 +1,28 @@
+// Package migrate holds the decisions of an in-place migration between Apache Kafka and Ottla. It is
+// pure: package node performs the hand-over of the metadata quorum, and package cli the other steps.
+//
+// Nodes change their program one at a time, and keep their properties and directories. The voters of
+// the quorum never change, so static quorums (kraft.version 0) and dynamic ones migrate alike:
+//
+//	voter 1   Kafka ─▶ following ─────────────────▶ sealed ─▶ Ottla's quorum
+//	voter 2   Kafka ────────────▶ following ──────▶ sealed ─▶ Ottla's quorum
+//	voter 3   Kafka, the leader ─────▶ following ─▶ sealed ─▶ Ottla's quorum
+//
+// An Ottla voter that is following takes part in Kafka's Raft protocol: it replicates, acknowledges and
+// votes, but never campaigns. When the last voter runs Ottla, they hand the quorum over (handover.go).
+// The way back is the same in reverse, and starts with a hand-over.
+//
+// Invariants:
+//
+//	M1  Kafka cannot start on a directory that Ottla may have written. The directory is fenced before
+//	    Kafka stops, and released only in the stage Following, after its journal has been replayed.
+//	M2  A sealed voter takes part in neither quorum, and its log does not change. Only a Decision that
+//	    names its seal ends that stage.
+//	M3  A Decision needs the seals of all voters, and only the voter with the most up-to-date log makes
+//	    it. So there is one for each hand-over, it has every committed record, and the old quorum has
+//	    ended before the new one starts.
+//	M4  A voter deletes its old log only after it has stored the Decision and its snapshot durably.
+//
+// Plan (plan.go) returns the steps for one node from what can be observed of the cluster and of the
+// node's directories. The commands keep no other state, so they can be interrupted and run again.
+package migrate

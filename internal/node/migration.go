@@ -1,0 +1,403 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	mathrand "math/rand/v2"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/link"
+	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// A migrator runs the controller of a node that `ottla migrate` has prepared, until the migration is
+// finished. That controller changes between Kafka's quorum and Ottla's (package migrate) while the
+// node's broker keeps running, so the node has two parts:
+//
+//	host    the Node that Open returns. It locks the directories, and runs the broker as a node without
+//	        the controller role would, with a copy of the metadata log in memory.
+//	guest   a second Node, with only the controller listeners and the metadata log on disk. It is
+//	        closed and built anew for each stage.
+type migrator struct {
+	host       *Node
+	leaving    bool           // see migrate.Report.Leaving
+	rand       *mathrand.Rand // owned by run
+	operations operation.Table
+	wake       chan struct{} // capacity 1; another voter has started a hand-over to Kafka
+
+	// storing serializes the changes of record, and is held while they are written.
+	storing sync.Mutex
+
+	mu     sync.Mutex
+	record migrate.Record
+	guest  *Node // nil between stages; only run replaces it
+}
+
+const (
+	migrationFile    = "state.json" // in quorum.HandoverDir
+	maxMigrationFile = 1 << 20
+	// handoverPoll is the interval at which a voter without a leader asks the others for their stage.
+	handoverPoll = 100 * time.Millisecond
+)
+
+// findMigration decides whether the node's controller is in a migration, and rejects the directory of a
+// Kafka voter that is not. It changes nothing.
+func (n *Node) findMigration(context.Context) error {
+	if !n.cfg.Settings.IsController() {
+		return nil
+	}
+	meta, err := format.PeekMeta(n.cfg.FS, n.metaDir)
+	if err != nil {
+		return nil // the directory is new, or the error is reported when it is opened
+	}
+	if !meta.Fenced {
+		return n.rejectKafkaVoter()
+	}
+	record, err := readMigration(n.cfg.FS, n.metaDir)
+	if err != nil {
+		return err
+	}
+	n.migrated = record.Stage == migrate.Finished
+	if n.migrated {
+		return nil
+	}
+	n.migration = &migrator{host: n, rand: n.source(), wake: make(chan struct{}, 1)}
+	n.migration.registerOperations()
+	if record.Stage.Sealed() {
+		return nil // the log may be in the middle of its replacement
+	}
+	return n.requireMetadata()
+}
+
+// requireMetadata returns an error if a fenced controller has lost its metadata log. Without it, the
+// controller would forget its votes, or hand over an empty cluster.
+func (n *Node) requireMetadata() error {
+	state, err := quorum.HasState(n.cfg.FS, n.metaDir)
+	if err != nil || state {
+		return err
+	}
+	if has, err := quorum.HasLog(n.cfg.FS, n.metaDir); err != nil || has {
+		return err
+	}
+	return fmt.Errorf(
+		"metadata log not found: %s was migrated from Apache Kafka, but its %s-0 is missing or empty. "+
+			"Nothing was changed. Restore it, or replace this controller as one that has lost its disk",
+		n.metaDir, model.MetadataTopic,
+	)
+}
+
+// rejectKafkaVoter returns an error if the metadata log is that of one of several Kafka voters.
+func (n *Node) rejectKafkaVoter() error {
+	// What cannot be read here is reported when the directory is opened.
+	state, _ := quorum.HasState(n.cfg.FS, n.metaDir)
+	started, _ := quorum.HasLog(n.cfg.FS, n.metaDir)
+	if state || !started || storage.Adopted(n.cfg.FS, n.metaDir) {
+		return nil
+	}
+	voters := n.staticVoters()
+	if len(voters) <= 1 {
+		if log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs); err == nil {
+			voters = log.Voters
+		}
+	}
+	if len(voters) <= 1 {
+		return nil
+	}
+	return fmt.Errorf(
+		"%w: %s belongs to an Apache Kafka cluster whose controllers are nodes %v. Nothing was changed. "+
+			"Start Kafka again, and move the cluster with `ottla migrate`; see docs/users/from-kafka.md",
+		quorum.ErrUnsupported, n.metaDir, migrate.VoterIDs(toMigrateVoters(voters)),
+	)
+}
+
+// readMigration returns a controller's record. It has no stage if the file does not exist.
+func readMigration(fsys vfs.FS, metaDir string) (r migrate.Record, err error) {
+	name := filepath.Join(quorum.HandoverDir(metaDir), migrationFile)
+	text, err := vfs.ReadFile(fsys, name, maxMigrationFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return r, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
+	switch {
+	case err != nil:
+		return r, fmt.Errorf("%s: %w", name, err)
+	case r.Version != migrate.RecordVersion:
+		return r, fmt.Errorf("%s has version %d, which this release does not support", name, r.Version)
+	case r.Stage.Sealed() != (r.Seal != nil), r.Stage.Next() == r.Stage && r.Stage != migrate.Finished:
+		return r, fmt.Errorf("%s: invalid stage %q", name, r.Stage)
+	}
+	return r, nil
+}
+
+// load reads the record, now that the directory is locked, or creates it.
+func (m *migrator) load() error {
+	n := m.host
+	record, err := readMigration(n.cfg.FS, n.metaDir)
+	if err != nil {
+		return err
+	}
+	if record.Stage != "" {
+		m.record = record
+		return migrate.CheckStaticVoters(toMigrateVoters(n.staticVoters()), m.kafkasVoters())
+	}
+	// An Ottla voter is prepared for a migration if it has replaced one that lost its disk.
+	ottla, err := quorum.OttlaLedLast(n.cfg.FS, n.metaDir)
+	if err != nil {
+		return err
+	}
+	record.Stage = migrate.OttlaQuorum
+	if !ottla {
+		record.Stage = migrate.Following
+		if record.StaticVoters, err = n.checkKafkaVoters(); err != nil {
+			return err
+		}
+	}
+	dir := quorum.HandoverDir(n.metaDir)
+	if err := n.cfg.FS.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := n.cfg.FS.SyncDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	return m.update(func(r *migrate.Record) error {
+		r.Stage = record.Stage
+		r.StaticVoters = record.StaticVoters
+		return nil
+	})
+}
+
+// kafkasVoters returns the IDs that controller.quorum.voters must list, or nil if it is free to change.
+func (m *migrator) kafkasVoters() []int32 {
+	if record := m.current(); record.Stage == migrate.Following {
+		return record.StaticVoters
+	}
+	return nil
+}
+
+// checkKafkaVoters compares controller.quorum.voters with Kafka's files. It returns the IDs that those
+// list, or nil if they list none or the quorum is dynamic.
+func (n *Node) checkKafkaVoters() ([]int32, error) {
+	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
+	if err != nil || log.KRaft > 0 {
+		return nil, err
+	}
+	ids := migrate.VoterIDs(toMigrateVoters(log.Voters))
+	return ids, migrate.CheckStaticVoters(toMigrateVoters(n.staticVoters()), ids)
+}
+
+// update changes the record, durably before anybody else can see the change.
+func (m *migrator) update(change func(*migrate.Record) error) error {
+	m.storing.Lock()
+	defer m.storing.Unlock()
+	record := m.current()
+	record.Version = migrate.RecordVersion
+	if err := change(&record); err != nil {
+		return err
+	}
+	text, err := json.Marshal(record)
+	if err != nil {
+		return err
+	}
+	name := filepath.Join(quorum.HandoverDir(m.host.metaDir), migrationFile)
+	if err := vfs.WriteFileSync(m.host.cfg.FS, name, text, 0o644); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.record = record
+	return nil
+}
+
+func (m *migrator) current() migrate.Record {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.record
+}
+
+// report returns the controller's state, as the other voters see it.
+func (m *migrator) report() migrate.Report {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.host.plainReport(m.record)
+	r.Leaving = m.leaving
+	switch {
+	case m.record.Seal != nil:
+		r.Voters = m.record.Seal.Voters
+	case m.guest == nil:
+	case m.guest.quorum != nil:
+		m.guest.describeQuorum(&r)
+		// After a crash the node's broker still leads partitions. They must move while there is a controller.
+		broker, registered := m.guest.quorum.Metadata().Image().Broker(m.host.cfg.Settings.NodeID())
+		r.Leaving = r.Leaving && (!registered || broker.Fenced)
+	case m.guest.witness != nil:
+		r.Voters = toMigrateVoters(m.guest.kafkaVoters())
+		r.HasLeader = m.guest.witness.HasLeader()
+	}
+	return r
+}
+
+func (n *Node) describeQuorum(r *migrate.Report) {
+	status := n.quorum.Status()
+	r.Voters = toMigrateVoters(status.Voters)
+	r.HasLeader = status.Leader != model.NoNode
+}
+
+func (n *Node) plainReport(record migrate.Record) migrate.Report {
+	return migrate.Report{
+		Record:    record,
+		Cluster:   n.clusterID.String(),
+		Node:      int32(n.cfg.Settings.NodeID()),
+		Directory: n.meta.ID().String(),
+	}
+}
+
+// startMigration is the host's replacement for startQuorum.
+func (n *Node) startMigration(ctx context.Context) error {
+	m := n.migration
+	if err := m.load(); err != nil {
+		return err
+	}
+	cfg := n.remoteConfig()
+	cfg.NodeID = model.NoNode // Kafka would take a Fetch with this node's ID as the voter's acknowledgement
+	n.remote = link.NewRemote(cfg)
+	var err error
+	if n.replica, err = n.openMemoryReplica(n.remote); err != nil {
+		return err
+	}
+	n.route = link.NewSwitch(n.remote, n.replica.Metadata())
+	n.known.Store(n.replica.Metadata())
+	if err := m.openGuest(ctx); err != nil {
+		return err
+	}
+	run, cancel := context.WithCancel(context.Background())
+	n.stop = cancel
+	n.run(run, "metadata log", n.replica.Run)
+	n.run(run, "migration", func(ctx context.Context) error { return m.run(ctx, nil) })
+	return nil
+}
+
+// run takes part in hand-overs until ctx ends or done, which may be nil, returns true. The guest must
+// be open, and is closed at the end.
+func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterSurvey) bool) (err error) {
+	defer func() { err = errors.Join(err, m.closeGuest()) }()
+	var waiting waitLog
+	for {
+		if err := m.awaitTurn(ctx); err != nil {
+			return err
+		}
+		self := m.report()
+		peers := m.host.surveyVoters(ctx, self)
+		if done != nil && done(self, peers) {
+			return nil
+		}
+		move := migrate.NextMove(self, peers.reports)
+		if move.Kind == migrate.Stay {
+			waiting.note(m, move.Why)
+			sleepFor(ctx, handoverPoll)
+			continue
+		}
+		if move.Kind == migrate.SealLog && self.Leaving && self.Stage == migrate.OttlaQuorum {
+			if err := m.checkWayBack(self, peers.reports); err != nil {
+				return fmt.Errorf("the cluster cannot return to Apache Kafka: %w; start Ottla on this node again", err)
+			}
+		}
+		if err := m.perform(ctx, self, move); err != nil {
+			return fmt.Errorf("handing over the metadata quorum: %w", err)
+		}
+		waiting = waitLog{}
+	}
+}
+
+// awaitTurn waits until a hand-over is possible. It returns an error if the guest fails or ctx ends.
+func (m *migrator) awaitTurn(ctx context.Context) error {
+	guest := m.guest
+	for ctx.Err() == nil {
+		idle := guest.quorum != nil || guest.witness != nil && guest.witness.HasLeader()
+		if (m.leaving || !idle) && len(guest.failed) == 0 {
+			return nil
+		}
+		var poll <-chan time.Time
+		if guest.witness != nil {
+			poll = time.After(handoverPoll)
+		}
+		select {
+		case err := <-guest.failed:
+			return err
+		case <-m.wake:
+			return nil
+		case <-poll:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// waitLog logs why a controller has had no leader, every waitLogInterval.
+type waitLog struct{ since, last time.Time }
+
+func (w *waitLog) note(m *migrator, why string) {
+	now := time.Now()
+	if now.Sub(w.last) > waitLogInterval { // an earlier wait has ended
+		w.since = now
+	}
+	w.last = now
+	if why == "" || now.Sub(w.since) < waitLogInterval {
+		return
+	}
+	w.since = now
+	m.host.log(quorumLogger).Warn("no active controller, and the quorum cannot be handed over yet",
+		"stage", m.current().Stage, "why", why)
+}
+
+// kafkaVoters returns the voters of the quorum that a guest with a Witness follows.
+func (n *Node) kafkaVoters() []quorum.Voter {
+	if logged := n.witness.Voters(); logged != nil {
+		return logged
+	}
+	return n.staticVoters()
+}
+
+func toMigrateVoters(voters []quorum.Voter) []migrate.Voter {
+	var out []migrate.Voter
+	for _, v := range voters {
+		voter := migrate.Voter{ID: int32(v.ID), Listener: v.Listener, Host: v.Host, Port: v.Port}
+		if v.DirectoryID != model.ZeroUUID {
+			voter.Directory = v.DirectoryID.String()
+		}
+		out = append(out, voter)
+	}
+	slices.SortFunc(out, func(a, b migrate.Voter) int { return int(a.ID - b.ID) })
+	return out
+}
+
+func toQuorumVoters(voters []migrate.Voter) ([]quorum.Voter, error) {
+	var out []quorum.Voter
+	for _, v := range voters {
+		dir, err := model.ParseUUID(v.Directory)
+		if err != nil {
+			return nil, fmt.Errorf("directory ID of voter %d: %w", v.ID, err)
+		}
+		out = append(out, quorum.Voter{
+			ID:          model.NodeID(v.ID),
+			DirectoryID: dir,
+			Listener:    v.Listener,
+			Host:        v.Host,
+			Port:        v.Port,
+		})
+	}
+	return out, nil
+}

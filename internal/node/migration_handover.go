@@ -1,0 +1,299 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	mathrand "math/rand/v2"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/api"
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/link"
+	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/quorum"
+)
+
+// perform makes one move of a hand-over. A crash at any point leaves a record from which the same
+// move, or the next one, follows.
+func (m *migrator) perform(ctx context.Context, self migrate.Report, move migrate.Move) error {
+	switch move.Kind {
+	case migrate.Decide:
+		return m.decide(self, move.Decision)
+	case migrate.Adopt:
+		return m.adopt(ctx, move)
+	}
+	if err := m.closeGuest(); err != nil {
+		return err
+	}
+	change := m.seal
+	if move.Kind == migrate.Install {
+		change = m.install
+	}
+	if err := change(self); err != nil {
+		return err
+	}
+	return m.openGuest(ctx)
+}
+
+// readLog reads the log that the controller has in a stage. The guest must not have it open.
+func (m *migrator) readLog(stage migrate.Stage) (*quorum.ClosedLog, error) {
+	n := m.host
+	if stage == migrate.OttlaQuorum || stage == migrate.SealedForKafka {
+		self := quorum.Voter{ID: n.cfg.Settings.NodeID(), DirectoryID: n.meta.ID()}
+		return quorum.ReadOttlaLog(n.cfg.FS, n.metaDir, self, n.codecs)
+	}
+	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
+	if err == nil && log.KRaft == 0 {
+		log.Voters = n.staticVoters()
+	}
+	return log, err
+}
+
+// checkWayBack returns an error if Kafka could not continue with Ottla's quorum as it is now.
+func (m *migrator) checkWayBack(self migrate.Report, peers map[int32]migrate.Report) error {
+	q := m.guest.quorum
+	img := q.Metadata().Image()
+	if tiered := controller.TieredTopics(img); len(tiered) > 0 {
+		return fmt.Errorf("topic %s is tiered", tiered[0])
+	}
+	if q.Status().KRaft == 0 {
+		configured := toMigrateVoters(m.host.staticVoters())
+		if err := migrate.CheckStaticVoters(configured, migrate.VoterIDs(self.Voters)); err != nil {
+			return err
+		}
+	}
+	return migrate.CheckFeatures(maps.Collect(img.Features()), self, peers)
+}
+
+// seal records where the closed log ends.
+func (m *migrator) seal(self migrate.Report) error {
+	log, err := m.readLog(self.Stage)
+	if err != nil {
+		return err
+	}
+	voters := toMigrateVoters(log.Voters)
+	if !slices.Equal(migrate.VoterIDs(voters), migrate.VoterIDs(self.Voters)) {
+		return nil // they have changed since they were asked; the next guest asks the new ones
+	}
+	return m.update(func(r *migrate.Record) error {
+		if r.Stage != self.Stage {
+			return nil // the migration has just been finished
+		}
+		r.Stage = r.Stage.Next()
+		r.Seal = &migrate.Seal{
+			Token:  model.RandomUUID(m.rand.Uint64).String(),
+			Term:   log.Term,
+			Index:  log.Index,
+			Epoch:  int32(log.Epoch),
+			KRaft:  log.KRaft,
+			Voters: voters,
+		}
+		return nil
+	})
+}
+
+// decide writes the snapshot from which all voters continue, and records the Decision.
+func (m *migrator) decide(self migrate.Report, d migrate.Decision) error {
+	n := m.host
+	log, err := m.readLog(self.Stage)
+	if err != nil {
+		return err
+	}
+	voters, err := toQuorumVoters(d.Voters)
+	if err != nil {
+		return err
+	}
+	id, err := log.WriteSnapshot(n.cfg.FS, n.metaDir, voters, model.Epoch(d.Epoch), n.codecs, time.Now().UnixMilli())
+	if err != nil {
+		return err
+	}
+	d.Features = maps.Collect(log.Image.Features())
+	d.SnapshotEnd = int64(id.End)
+	d.SnapshotEpoch = int32(id.Epoch)
+	return m.recordDecision(d)
+}
+
+// adopt copies another voter's Decision. That voter may be changing its stage, so a failed download is
+// only logged, and repeated in the next round.
+func (m *migrator) adopt(ctx context.Context, move migrate.Move) error {
+	if err := m.host.downloadSnapshot(ctx, move.From, snapshotOf(move.Decision)); err != nil {
+		m.host.log(quorumLogger).Info("cannot copy the snapshot of the hand-over; retrying",
+			"from", move.From.ID, "error", err)
+		sleepFor(ctx, handoverPoll)
+		return nil
+	}
+	return m.recordDecision(move.Decision)
+}
+
+func (m *migrator) recordDecision(d migrate.Decision) error {
+	return m.update(func(r *migrate.Record) error {
+		r.Decision = &d
+		return nil
+	})
+}
+
+func snapshotOf(d migrate.Decision) quorum.SnapshotID {
+	return quorum.SnapshotID{End: model.Offset(d.SnapshotEnd), Epoch: model.Epoch(d.SnapshotEpoch)}
+}
+
+// install replaces the log with the snapshot of the recorded Decision, and ends the hand-over.
+func (m *migrator) install(self migrate.Report) error {
+	n := m.host
+	d := *self.Decision
+	voters, err := toQuorumVoters(d.Voters)
+	if err != nil {
+		return err
+	}
+	handover := quorum.Handover{
+		Snapshot: snapshotOf(d),
+		Epoch:    model.Epoch(d.Epoch),
+		KRaft:    d.KRaft,
+		Voters:   voters,
+		ToKafka:  self.Stage == migrate.SealedForKafka,
+	}
+	if err := handover.Install(n.cfg.FS, n.metaDir, n.codecs); err != nil {
+		return err
+	}
+	n.log(quorumLogger).Warn("the metadata quorum was handed over",
+		"stage", self.Stage.Next(), "offset", d.SnapshotEnd, "epoch", d.Epoch)
+	return m.update(func(r *migrate.Record) error {
+		r.Stage = r.Stage.Next()
+		r.Seal = nil
+		if d.KRaft == 0 {
+			r.StaticVoters = migrate.VoterIDs(d.Voters)
+		}
+		return nil
+	})
+}
+
+// openGuest starts the controller for the current stage.
+func (m *migrator) openGuest(ctx context.Context) error {
+	guest := m.newGuest()
+	steps := []func(context.Context) error{guest.bind}
+	switch stage := m.current().Stage; {
+	case stage == migrate.Following:
+		steps = append(steps, guest.startWitness, guest.serveWitness)
+	case stage.Sealed():
+		steps = append(steps, guest.serveWitness)
+	default:
+		steps = append(steps, guest.findControllers, guest.checkMetadata, guest.startQuorum, guest.startDiskMonitor)
+	}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return errors.Join(err, guest.Close(context.WithoutCancel(ctx)))
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.guest = guest
+	return nil
+}
+
+// newGuest returns a Node that shares the host's identity, directories, limits and credentials.
+func (m *migrator) newGuest() *Node {
+	n := m.host
+	return &Node{
+		host:        n,
+		cfg:         n.cfg,
+		rand:        mathrand.New(mathrand.NewPCG(m.rand.Uint64(), m.rand.Uint64())),
+		metrics:     n.metrics.NewPart(),
+		codecs:      n.codecs,
+		clock:       n.clock,
+		clusterID:   n.clusterID,
+		metaDir:     n.metaDir,
+		history:     n.history,
+		shares:      n.shares,
+		ballast:     n.ballast,
+		meta:        n.meta,
+		budget:      n.budget,
+		limits:      n.limits,
+		security:    n.security,
+		files:       n.files,
+		loggers:     n.loggers,
+		auditWriter: n.auditWriter,
+		failed:      make(chan error, cap(n.failed)),
+	}
+}
+
+func (m *migrator) closeGuest() error {
+	m.mu.Lock()
+	guest := m.guest
+	m.guest = nil
+	m.mu.Unlock()
+	if guest == nil {
+		return nil
+	}
+	err := guest.Close(context.Background())
+	if guest.quorum != nil {
+		guest.markMetadata()
+	}
+	return err
+}
+
+// startWitness makes a guest a voter in Kafka's quorum.
+func (n *Node) startWitness(context.Context) (err error) {
+	s := n.cfg.Settings
+	n.witness, err = quorum.OpenWitness(quorum.ReplicaConfig{
+		FS:            n.ballast.forMetadata(n.meta),
+		Dir:           n.meta.Path(),
+		SnapshotBytes: s.Long(config.MetadataLogMaxRecordBytesBetweenSnapshots),
+		SegmentBytes:  s.Int(config.MetadataLogSegmentBytes),
+		Codecs:        n.codecs,
+		Metrics:       n.metrics,
+		Log:           n.log(quorumLogger),
+	}, func(w *quorum.Witness) quorum.Upstream {
+		cfg := n.remoteConfig()
+		cfg.Voter = w
+		for _, v := range w.Voters() { // controller.quorum.bootstrap.servers need not list them all
+			if !slices.Contains(cfg.Servers, v.Address()) {
+				cfg.Servers = append(cfg.Servers, v.Address())
+			}
+		}
+		n.remote = link.NewRemote(cfg)
+		return n.remote
+	})
+	if err != nil {
+		return fmt.Errorf("joining Apache Kafka's quorum: %w", err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	n.stop = cancel
+	n.run(ctx, "metadata log", func(ctx context.Context) error { return n.metadataDirError(n.witness.Run(ctx)) })
+	return nil
+}
+
+// serveWitness starts the controller listeners of a guest that has no quorum.
+func (n *Node) serveWitness(context.Context) error {
+	if err := n.listen(true); err != nil {
+		return err
+	}
+	for _, p := range n.ports {
+		p.start(n, &api.WitnessServer{
+			NodeID:      n.cfg.Settings.NodeID(),
+			ClusterID:   n.clusterID,
+			DirectoryID: n.meta.ID(),
+			Witness:     n.witness,
+			Voters:      n.kafkaVoters,
+			Operations:  n.controllerOperations(),
+			Authorizer:  n.newAuthority(n.host.knownImage),
+			Go:          n.runs.Go,
+		})
+	}
+	return nil
+}
+
+// startDiskMonitor makes a guest resign when its disk stalls. It must follow startQuorum.
+func (n *Node) startDiskMonitor(context.Context) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	stopQuorum := n.stop
+	n.stop = func() {
+		cancel()
+		stopQuorum()
+	}
+	n.run(ctx, "disk monitor", n.watchDisks)
+	return nil
+}

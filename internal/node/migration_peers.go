@@ -1,0 +1,207 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/wire"
+)
+
+// The operations of a migration. They are served on the controller listeners, to other nodes.
+const (
+	reportOperation   = "migration.report"
+	snapshotOperation = "migration.snapshot"
+	finishOperation   = "migration.finish"
+)
+
+const (
+	// migrationCallTimeout limits a connection to another voter, and each call on it.
+	migrationCallTimeout = 5 * time.Second
+	snapshotChunk        = 1 << 20
+)
+
+// reportRequest asks for a migrate.Report.
+type reportRequest struct {
+	Stage migrate.Stage `json:"stage,omitempty"` // of the caller, if it is a voter
+}
+
+// snapshotRequest asks for a chunk of a hand-over's snapshot. The response is empty at its end.
+type snapshotRequest struct {
+	ID       quorum.SnapshotID `json:"id"`
+	Position int64             `json:"position"`
+}
+
+func (m *migrator) registerOperations() {
+	operation.Handle(&m.operations, reportOperation, acl.ClusterAction, m.serveReport)
+	operation.Handle(&m.operations, snapshotOperation, acl.ClusterAction, m.serveSnapshot)
+	operation.Handle(&m.operations, finishOperation, acl.ClusterAction, m.serveFinish)
+}
+
+func (m *migrator) serveReport(_ context.Context, _ operation.Caller, req reportRequest) (migrate.Report, error) {
+	if req.Stage == migrate.SealedForKafka {
+		select {
+		case m.wake <- struct{}{}:
+		default:
+		}
+	}
+	return m.report(), nil
+}
+
+func (m *migrator) serveSnapshot(_ context.Context, _ operation.Caller, req snapshotRequest) ([]byte, error) {
+	f, err := quorum.OpenHandoverSnapshot(m.host.cfg.FS, m.host.metaDir, req.ID)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	chunk := make([]byte, snapshotChunk)
+	size, err := f.ReadAt(chunk, max(0, req.Position))
+	if err != nil && err != io.EOF {
+		return nil, err
+	}
+	return chunk[:size], nil
+}
+
+func (m *migrator) serveFinish(context.Context, operation.Caller, struct{}) (struct{}, error) {
+	return struct{}{}, m.update(func(r *migrate.Record) error {
+		if r.Stage != migrate.OttlaQuorum && r.Stage != migrate.Finished {
+			return operation.Errorf(kerr.InvalidRequest, "the controller is in the stage %s", r.Stage)
+		}
+		r.Stage = migrate.Finished
+		return nil
+	})
+}
+
+// controllerOperations returns the operations of a controller listener.
+func (n *Node) controllerOperations() *operation.Table {
+	if n.host != nil {
+		return &n.host.migration.operations
+	}
+	record := migrate.Record{Stage: migrate.Unmanaged}
+	if n.migrated {
+		record.Stage = migrate.Finished
+	}
+	table := new(operation.Table)
+	operation.Handle(table, reportOperation, acl.ClusterAction,
+		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
+			report := n.plainReport(record)
+			n.describeQuorum(&report)
+			return report, nil
+		})
+	return table
+}
+
+// migrating reports whether the cluster must stay fit to return to Apache Kafka.
+func (n *Node) migrating() bool {
+	return n.host != nil && n.host.migration.current().Stage != migrate.Finished
+}
+
+// controllerConn is a connection to a controller listener. It implements kmsg.Requestor.
+type controllerConn struct{ *wire.Client }
+
+func (c controllerConn) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, migrationCallTimeout)
+	defer cancel()
+	return c.Do(ctx, req)
+}
+
+func (n *Node) connectController(ctx context.Context, addr string) (controllerConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, migrationCallTimeout)
+	defer cancel()
+	client, err := wire.Dial(ctx, n.dialControllers(), addr, wire.ClientConfig{ClientID: "ottla-controller"})
+	return controllerConn{client}, err
+}
+
+// ErrKafka means that a controller that was asked about a migration runs Apache Kafka.
+var ErrKafka = errors.New("the controller runs Apache Kafka")
+
+// askReport requests the report of the controller at an address.
+func (n *Node) askReport(ctx context.Context, addr string, own migrate.Stage) (report migrate.Report, err error) {
+	conn, err := n.connectController(ctx, addr)
+	if err != nil {
+		return report, err
+	}
+	defer conn.Close()
+	report, err = operation.Call[migrate.Report](ctx, conn, reportOperation, reportRequest{Stage: own})
+	if errors.Is(err, operation.ErrUnsupported) {
+		return report, ErrKafka
+	}
+	if err == nil && report.Cluster != n.clusterID.String() {
+		err = fmt.Errorf("%s belongs to cluster %s, not to %s", addr, report.Cluster, n.clusterID)
+	}
+	return report, err
+}
+
+// voterSurvey is what the other voters have responded.
+type voterSurvey struct {
+	reports map[int32]migrate.Report // of those that run Ottla
+	kafka   int                      // the number of those that run Apache Kafka
+}
+
+func (n *Node) surveyVoters(ctx context.Context, self migrate.Report) voterSurvey {
+	survey := voterSurvey{reports: make(map[int32]migrate.Report)}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, v := range self.Voters {
+		if v.ID == self.Node {
+			continue
+		}
+		wg.Go(func() {
+			report, err := n.askReport(ctx, v.Address(), self.Stage)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil && report.Node == v.ID {
+				survey.reports[v.ID] = report
+			} else if errors.Is(err, ErrKafka) {
+				survey.kafka++
+			}
+		})
+	}
+	wg.Wait()
+	return survey
+}
+
+// downloadSnapshot copies the snapshot of a hand-over from another voter.
+func (n *Node) downloadSnapshot(ctx context.Context, from migrate.Voter, id quorum.SnapshotID) error {
+	conn, err := n.connectController(ctx, from.Address())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	chunks := &chunkReader{next: func(position int64) ([]byte, error) {
+		return operation.Call[[]byte](ctx, conn, snapshotOperation, snapshotRequest{ID: id, Position: position})
+	}}
+	return quorum.ReceiveHandoverSnapshot(n.cfg.FS, n.metaDir, id, chunks, n.codecs)
+}
+
+// chunkReader reads the chunks that next returns, up to an empty one.
+type chunkReader struct {
+	next     func(position int64) ([]byte, error)
+	position int64
+	unread   []byte
+}
+
+func (r *chunkReader) Read(b []byte) (size int, err error) {
+	if len(r.unread) == 0 {
+		if r.unread, err = r.next(r.position); err != nil {
+			return 0, err
+		}
+	}
+	if len(r.unread) == 0 {
+		return 0, io.EOF
+	}
+	size = copy(b, r.unread)
+	r.unread = r.unread[size:]
+	r.position += int64(size)
+	return size, nil
+}

@@ -1,0 +1,276 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/storage/format"
+)
+
+// A Site gives `ottla migrate` the directories and credentials of a node on this machine, which may be
+// running Apache Kafka, Ottla or nothing.
+type Site struct {
+	n    *Node
+	dirs []string // the metadata directory, and then the other log directories
+}
+
+// OpenSite loads a node's credentials and finds its directories. It changes and locks nothing.
+func OpenSite(ctx context.Context, cfg Config) (*Site, error) {
+	n := newNode(cfg)
+	s := &Site{n: n}
+	for _, step := range []func(context.Context) error{n.findMetadata, s.findDirs, n.findCluster, n.loadSecurity} {
+		if err := step(ctx); err != nil {
+			s.Close()
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+func (s *Site) findDirs(context.Context) error {
+	n := s.n
+	s.dirs = []string{n.metaDir}
+	for _, dir := range n.cfg.Settings.LogDirs() {
+		if !slices.Contains(s.dirs, dir) {
+			s.dirs = append(s.dirs, dir)
+		}
+	}
+	for _, dir := range s.dirs {
+		meta, err := format.PeekMeta(n.cfg.FS, dir)
+		switch {
+		case err != nil:
+			return fmt.Errorf("%w; the command must run on the machine of node %d", err, n.cfg.Settings.NodeID())
+		case meta.NodeID != n.cfg.Settings.NodeID():
+			return fmt.Errorf("%s belongs to node %d, but node.id is %d", dir, meta.NodeID, n.cfg.Settings.NodeID())
+		case meta.DirectoryID == model.ZeroUUID:
+			return fmt.Errorf("%s has no directory.id; upgrade the node to Apache Kafka 3.9 or later first", dir)
+		}
+	}
+	return nil
+}
+
+// Close releases the credentials.
+func (s *Site) Close() { _ = s.n.Close(context.Background()) } // no file is open
+
+// ClusterID returns the cluster ID in the directories.
+func (s *Site) ClusterID() model.ClusterID { return s.n.clusterID }
+
+// Dirs returns the node's directories.
+func (s *Site) Dirs() []string { return s.dirs }
+
+// Fenced reports whether Apache Kafka is kept from starting on the node.
+func (s *Site) Fenced() (bool, error) {
+	meta, err := format.PeekMeta(s.n.cfg.FS, s.n.metaDir)
+	return meta.Fenced, err
+}
+
+// Adopted reports whether Ottla has opened one of the directories, and has not released it since.
+func (s *Site) Adopted() bool {
+	return slices.ContainsFunc(s.dirs, func(dir string) bool { return storage.Adopted(s.n.cfg.FS, dir) })
+}
+
+// Running reports whether a process has locked one of the directories, or has a controller listener
+// open: Apache Kafka unlocks a combined node's directories while its controller still runs. The test
+// takes the locks for a moment, so it must not be made while a node is starting.
+func (s *Site) Running() (bool, error) {
+	for _, dir := range s.dirs {
+		if err := storage.InUse(s.n.cfg.FS, dir); err != nil {
+			if errors.Is(err, storage.ErrLocked) {
+				return true, nil
+			}
+			return false, err
+		}
+	}
+	for _, l := range s.n.cfg.Settings.ControllerListeners() {
+		socket, err := s.n.cfg.Network.Listen(l.Address())
+		if isAddressInUse(err) {
+			return true, nil
+		}
+		if err == nil {
+			socket.Close()
+		}
+	}
+	return false, nil
+}
+
+// SetFence keeps Apache Kafka from starting on the node, or lets it start again. Unless the fence was
+// never used, Release must lift it instead. The metadata directory, without which Kafka cannot start,
+// is the first to be fenced and the last to be unfenced.
+func (s *Site) SetFence(fenced bool) error {
+	dirs := slices.Clone(s.dirs)
+	if !fenced {
+		slices.Reverse(dirs)
+	}
+	for _, dir := range dirs {
+		if err := storage.SetFence(s.n.cfg.FS, dir, fenced, time.Now()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Obstacles returns the reasons why Ottla could not run on the directories that Apache Kafka uses.
+func (s *Site) Obstacles() (found []error) {
+	n := s.n
+	for _, dir := range s.dirs {
+		if err := storage.CheckMessageFormats(n.cfg.FS, dir); err != nil {
+			found = append(found, err)
+		}
+	}
+	if addr := n.cfg.Settings.String(config.OttlaHTTPListener); addr != "" {
+		if socket, err := n.cfg.Network.Listen(addr); err != nil {
+			found = append(found, bindError(string(config.OttlaHTTPListener), addr, err))
+		} else {
+			socket.Close()
+		}
+	}
+	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
+	if err != nil {
+		return append(found, err)
+	}
+	if n.cfg.Settings.IsController() {
+		if _, err := n.checkKafkaVoters(); err != nil {
+			found = append(found, err)
+		}
+	}
+	if _, err := n.cfg.Settings.Dynamic(log.Image.BrokerConfigs(n.cfg.Settings.NodeID())); err != nil {
+		found = append(found, fmt.Errorf("dynamic broker configs: %w", err))
+	}
+	return found
+}
+
+// Topics returns the topics in the node's copy of the metadata log, to which no ACL applies.
+func (s *Site) Topics() (names []string, _ error) {
+	log, err := quorum.ReadKafkaLog(s.n.cfg.FS, s.n.metaDir, s.n.codecs)
+	if err != nil {
+		return nil, err
+	}
+	for topic := range log.Image.Topics() {
+		names = append(names, topic.Name)
+	}
+	return names, nil
+}
+
+// Controllers returns the configured addresses of the controllers.
+func (s *Site) Controllers() []string { return s.n.controllers() }
+
+// StaticVoters returns the voters of controller.quorum.voters.
+func (s *Site) StaticVoters() []migrate.Voter { return toMigrateVoters(s.n.staticVoters()) }
+
+// Report returns the report of the controller at an address, or ErrKafka.
+func (s *Site) Report(ctx context.Context, addr string) (migrate.Report, error) {
+	return s.n.askReport(ctx, addr, "")
+}
+
+// Finish ends the way back on the controller at an address.
+func (s *Site) Finish(ctx context.Context, addr string) error {
+	conn, err := s.n.connectController(ctx, addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	_, err = operation.Call[struct{}](ctx, conn, finishOperation, struct{}{})
+	return err
+}
+
+// Release gives the directories of a stopped Ottla node back to Apache Kafka (invariant M1 of package
+// migrate). If the node is a voter in Ottla's quorum, all voters first hand that quorum over, and the
+// cluster has no active controller until Kafka runs on this node. With force, it does not wait for a silent
+// voter to confirm that it has completed the hand-over.
+func (s *Site) Release(ctx context.Context, force bool) error {
+	n := s.n
+	if err := s.settle(ctx, force); err != nil {
+		return err
+	}
+	for _, dir := range s.dirs { // a service manager may try to start Ottla again
+		lock, err := storage.Lock(n.cfg.FS, dir)
+		if err != nil {
+			return err
+		}
+		defer lock.Close()
+		if err := storage.CheckDisown(n.cfg.FS, dir); err != nil {
+			return err
+		}
+	}
+	if n.cfg.Settings.IsController() {
+		if err := s.forgetMigration(); err != nil {
+			return err
+		}
+	}
+	for _, dir := range s.dirs {
+		if err := storage.Disown(n.cfg.FS, dir); err != nil {
+			return err
+		}
+	}
+	return s.SetFence(false)
+}
+
+// forgetMigration removes a controller's record, after checking it again under the lock.
+func (s *Site) forgetMigration() error {
+	n := s.n
+	record, err := readMigration(n.cfg.FS, n.metaDir)
+	if err != nil {
+		return err
+	}
+	if record.Stage != migrate.Following && record.Stage != "" {
+		return fmt.Errorf("the controller was started again, and is in the stage %s", record.Stage)
+	}
+	return n.cfg.FS.RemoveAll(quorum.HandoverDir(n.metaDir))
+}
+
+// settle opens the directories, which replays their journals, and leaves a controller in the stage
+// Following.
+func (s *Site) settle(ctx context.Context, force bool) (err error) {
+	n := newNode(s.n.cfg)
+	defer func() { err = errors.Join(err, n.Close(context.WithoutCancel(ctx))) }()
+	n.closeEpoch = s.cleanEpoch()
+	steps := []func(context.Context) error{n.findMetadata, n.findMigration, n.loadSecurity, n.findCluster}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	m := n.migration
+	if n.cfg.Settings.IsController() && m == nil {
+		return errors.New("the controller is not in a migration, or that has been finished")
+	}
+	if err := n.openLogDirs(ctx); err != nil {
+		return err
+	}
+	if len(n.offline) > 0 {
+		return n.offline[0].Err
+	}
+	if m == nil {
+		return nil
+	}
+	m.leaving = true
+	if err = m.load(); err == nil {
+		err = m.openGuest(ctx)
+	}
+	if stage := m.current().Stage; errors.Is(err, quorum.ErrUnsupported) &&
+		(stage == "" || stage == migrate.Following) {
+		return nil // Ottla cannot follow Kafka's log, so this controller can be in no hand-over
+	}
+	if err != nil {
+		return err
+	}
+	return m.run(ctx, func(self migrate.Report, peers voterSurvey) bool {
+		return migrate.MayRelease(self, peers.reports, force || peers.kafka > 0)
+	})
+}
+
+// cleanEpoch returns the broker epoch of the last clean shutdown. With it, the next registration
+// proves that the broker has lost no records (KIP-966).
+func (s *Site) cleanEpoch() model.BrokerEpoch {
+	_, epoch, _ := format.ReadClean(s.n.cfg.FS, s.dirs[len(s.dirs)-1]) // -1 if it cannot be read
+	return epoch
+}
