@@ -153,7 +153,7 @@ func newRoot(h Host) *cobra.Command {
 	in(
 		useGroup, newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h), newBroker(h), newTop(h),
 		newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h), newConsume(h), sqlCommand(h),
-		streamsCommand(h), newBench(h), newProfile(h), newApply(h), newExport(h),
+		streamsCommand(h), newBench(h), newProfile(h), newMigrate(h), newApply(h), newExport(h),
 	)
 	in(serviceGroup, serviceCommands(h)...)
 	in(diskGroup, newStorage(h), newDump(h), newLog(h))
