@@ -82,6 +82,8 @@ type jsonConverter struct {
 	schemas    cache.Cache[string, *connect.Schema] // by their JSON
 	lastText   []byte
 	lastSchema *connect.Schema
+
+	shapes shapeCache
 }
 
 func newJSON(env connect.Env) (connect.Converter, error) {
@@ -141,6 +143,7 @@ func (c *jsonConverter) Decode(_ context.Context, _ connect.Target, data []byte)
 		data:      bytes.TrimPrefix(data, []byte("\xef\xbb\xbf")),
 		keepNulls: c.encoder.KeepNulls,
 		strict:    c.encoder.strict,
+		shapes:    &c.shapes,
 	}
 	switch {
 	case c.envelope && c.content == nil:

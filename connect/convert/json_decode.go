@@ -31,6 +31,9 @@ func ParseJSON(data []byte) (any, error) {
 func (r *reader) schemaless(hashOrder bool) (any, error) {
 	switch r.peek() {
 	case '{':
+		if hashOrder && r.shapes != nil {
+			return r.shapes.object(r)
+		}
 		var b MapBuilder
 		err := r.object(func(name []byte) error {
 			value, err := r.schemaless(hashOrder)

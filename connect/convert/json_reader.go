@@ -26,6 +26,8 @@ type reader struct {
 	fields    int  // in all structs so far
 	keepNulls bool // a null in an optional field is not replaced by its default
 	strict    bool // nor does a field that is required or absent get its default
+
+	shapes *shapeCache // may be nil
 }
 
 func (r *reader) expected(what string) error {
