@@ -130,7 +130,7 @@ var fences = []fence{
 	},
 	{
 		"github.com/klauspost/compress/...",
-		"internal/batch connect/...",
+		"internal/batch internal/iceberg/datafile connect/...",
 		"in the broker, only the batch package may depend on compression libraries",
 	},
 	{

@@ -51,7 +51,7 @@ func CheckProperties(properties map[string]string) error {
 func codecOf(properties map[string]string) (compress.Codec, error) {
 	switch name := properties[codecProperty]; strings.ToLower(name) {
 	case "", "zstd":
-		return &parquet.Zstd, nil
+		return &zstdCodec{Codec: &parquet.Zstd}, nil
 	case "snappy":
 		return &parquet.Snappy, nil
 	case "gzip":
