@@ -35,7 +35,7 @@ func TestTablesAtAnyDepth(t *testing.T) {
 		`WITH w AS (SELECT * FROM a) SELECT (SELECT max(x) FROM "b.c") FROM w JOIN d USING (k) UNION SELECT 1 FROM e`: {
 			"a", "b.c", "d", "e", "w",
 		},
-		"WITH a AS (SELECT * FROM a) SELECT * FROM a":                               {"a"},
+		"WITH a AS (SELECT * FROM a) SELECT * FROM a":             {"a"},
 		"SELECT count(*) FROM TUMBLE(a, at, INTERVAL '1' MINUTE)": {"a"},
 	} {
 		if got := parseView(t, query).Tables(); !slices.Equal(got, want) {
