@@ -278,14 +278,22 @@ func flatOperation(row any, cdcField []string) (operation, error) {
 	}
 }
 
+// A sourceName identifies a captured table or collection. Shards differ only in the server.
+type sourceName struct{ server, database, schema, table string }
+
+func (n sourceName) String() string {
+	return strings.Join([]string{n.server, n.database, n.schema, n.table}, ".")
+}
+
 // sourceTable returns the name of the table or collection of a change event.
-func (c *change) sourceTable() (name [3]string) {
-	name[0], _ = member(c.source, "db").(string)
-	name[1], _ = member(c.source, "schema").(string)
+func (c *change) sourceTable() (name sourceName) {
+	name.server, _ = member(c.source, "name").(string)
+	name.database, _ = member(c.source, "db").(string)
+	name.schema, _ = member(c.source, "schema").(string)
 	if c.document {
-		name[2], _ = member(c.source, "collection").(string)
+		name.table, _ = member(c.source, "collection").(string)
 	} else {
-		name[2], _ = member(c.source, "table").(string)
+		name.table, _ = member(c.source, "table").(string)
 	}
 	return name
 }

@@ -74,10 +74,7 @@ func readOffsets(m *iceberg.Metadata, property, branch string) (offsets, error) 
 	if err != nil {
 		return offsets{}, err
 	}
-	head := m.Head(branch)
-	if head == nil {
-		head = m.Head(mainBranch) // where a new branch starts
-	}
+	head := m.Base(branch)
 	if !rolledBack(m, head, latest.Sequence) {
 		return latest, nil
 	}

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
 )
 
 // maxWarnings keeps the status of a task with many tables small.
@@ -48,13 +48,15 @@ func (t *table) addGauges(gauges map[string]float64) {
 	if head == nil {
 		return
 	}
-	total := func(name string) float64 {
-		n, _ := strconv.ParseFloat(head.Summary[name], 64) // another engine may have left it out
-		return n
+	// Another engine may have left out the totals.
+	rows, known := head.Rows()
+	if !known {
+		rows, _ = head.Total(iceberg.SummaryTotalRecords)
 	}
+	bytes, _ := head.Total(iceberg.SummaryTotalBytes)
 	gauges["last_commit_ms"] = max(gauges["last_commit_ms"], float64(t.offsets.TimeMs))
-	gauges["table_rows"] += total("total-records") - total("total-position-deletes")
-	gauges["table_bytes"] += total("total-files-size")
+	gauges["table_rows"] += float64(rows)
+	gauges["table_bytes"] += float64(bytes)
 }
 
 // warnOfRollback also covers partitions without new records, for which no task fails.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg/keyindex"
@@ -80,7 +79,7 @@ type upserter struct {
 	columns  columnPlan
 	prepared preparedCommit
 
-	sourceName [3]string // of the last change event
+	sourceName sourceName // of the last change event
 }
 
 func newUpserter(t *table, task *upsertTask) (*upserter, error) {
@@ -173,25 +172,24 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 		return err
 	}
 	next := entry{version: v, shape: u.batch.shapeOf(u.table.layout.schema), row: encoded}
-	former, err := u.formerKey(c, key)
+	from, err := u.lineageOf(r, c, key)
 	if err != nil {
 		return err
 	}
-	oldKey, moved := header(r, oldKeyHeader)
 	// An insert has all values, so a placeholder in it is the user's text.
-	if !c.envelope || c.update || moved {
-		err := u.inherit(ctx, &next, row.value, lineage{key: key, former: former, moved: moved, oldKey: oldKey})
-		if errors.Is(err, errNoPredecessor) && c.envelope && !c.sourcePosition().isAfter(u.state.Position) {
+	if !c.envelope || c.update || from.moved {
+		err := u.inherit(ctx, &next, row.value, from)
+		if errors.Is(err, errNoPredecessor) && u.isRepeated(c) {
 			return nil // a repeated update of a row that a later event has deleted
 		} else if err != nil {
 			return err
 		}
 	}
-	if moved {
-		u.batch.arrive()
+	if from.moved {
+		u.batch.arrive(from.oldKey)
 	}
-	if former != nil {
-		if err := u.remove(former, v); err != nil {
+	if from.former != nil {
+		if err := u.remove(from.former, v); err != nil {
 			return err
 		}
 	}
@@ -256,10 +254,13 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 	if u.table.meta == nil {
 		return nil
 	}
-	if u.state.sourceWith(c.sourceTable()) == severalSources && c.envelope {
-		name := c.sourceTable()
+	// Another connector may have written to the table since it was loaded.
+	if err := u.table.load(ctx); err != nil {
+		return err
+	}
+	if name := c.sourceTable(); c.envelope && u.hasOtherSources(name) {
 		return misfit(fmt.Errorf("cannot apply the truncation of %s, because the table has rows of several source "+
-			"tables; delete its rows from the table, and skip the record", strings.Join(name[:], ".")))
+			"tables; delete its rows from the table, and skip the record", name))
 	}
 	if _, isCopy := header(r, connect.PartitionsHeader); isCopy && c.time == u.state.TruncatedAt {
 		return u.truncatePartition(v)

@@ -24,14 +24,16 @@ type batch struct {
 	firsts  []position // of each source; empty if there has been no record
 	shapes  []shape
 	fills   []fill
-	// mustCommit is set if the state has to be stored even if no row changes.
+	// mustCommit is set if the offsets and the state have to be stored even if no row changes.
 	mustCommit bool
 
 	// openMoves counts the deletes of key changes whose creates have not arrived; it is negative if the
 	// creates came first. departed has the rows of those deletes, and lastDeparted the newest key in it.
+	// arrived has the old keys of the creates that came first.
 	openMoves    int
 	departed     map[string]entry
 	lastDeparted []byte
+	arrived      map[string]bool
 	moveRepeats  bool // the source has written the last of those deletes before
 	// partial has the keys of MongoDB's updates without a document, which a delete must follow.
 	partial   map[string]bool
@@ -46,10 +48,12 @@ type shape struct {
 	fills  int // how many of batch.fills had been added, which the rows therefore do not need
 }
 
-// A fill is the value of an added column in all earlier rows.
+// A fill is the value of an added column in the earlier rows. It keeps the values that another writer has given them.
 type fill struct {
 	column iceberg.Field
 	value  any
+	// replaces is set if the source has dropped the column and added it again, so that its values are outdated.
+	replaces bool
 }
 
 // An entry is the state of a key after the changes of a batch.
@@ -105,6 +109,8 @@ func decodeEntry(data []byte) entry {
 func (b *batch) put(key []byte, e entry) error {
 	b.buffer = e.append(b.buffer[:0])
 	b.bytes += int64(len(key) + len(b.buffer))
+	// If the batch deletes the row again, only its offsets keep a zombie from committing it.
+	b.mustCommit = b.mustCommit || !e.deleted
 	return b.entries.Set(key, b.buffer)
 }
 
@@ -142,19 +148,31 @@ func (b *batch) depart(key []byte, row entry, found bool) {
 		b.departed = map[string]entry{}
 	}
 	b.lastDeparted = nil
-	if found && b.openMoves > 0 {
+	if b.arrived[string(key)] {
+		delete(b.arrived, string(key))
+		return
+	}
+	b.lastDeparted = slices.Clone(key)
+	if found {
 		b.departed[string(key)] = row
-		b.lastDeparted = slices.Clone(key)
+	} else if _, repeats := b.departed[string(key)]; !repeats {
+		b.departed[string(key)] = entry{deleted: true}
 	}
 }
 
-// arrive ends a change of a key.
-func (b *batch) arrive() {
+// arrive ends the change of a key, which is nil if it is unknown.
+func (b *batch) arrive(oldKey []byte) {
 	b.openMoves--
-	if b.openMoves <= 0 {
-		clear(b.departed)
+	_, hasDeparted := b.departed[string(oldKey)]
+	if hasDeparted || oldKey == nil {
+		delete(b.departed, string(oldKey))
 		b.lastDeparted = nil
+		return
 	}
+	if b.arrived == nil || len(b.arrived) >= maxOpenChanges {
+		b.arrived = map[string]bool{}
+	}
+	b.arrived[string(oldKey)] = true
 }
 
 func (b *batch) awaitDelete(key []byte) {
@@ -167,7 +185,8 @@ func (b *batch) awaitDelete(key []byte) {
 // holds reports whether a commit now would separate a record from a later one that completes it.
 func (u *upserter) holds() bool {
 	b := &u.batch
-	if b.openMoves <= 0 && (len(b.partial) == 0 || u.state.WholeUpdates) {
+	moving := b.openMoves > 0 || len(b.departed) > 0
+	if !moving && (len(b.partial) == 0 || u.state.WholeUpdates) {
 		b.heldSince = time.Time{}
 		return false
 	}
@@ -196,7 +215,7 @@ func columnIndex(fields []iceberg.Field, id int) int {
 
 func applyFills(values []any, schema *iceberg.Schema, fills []fill) {
 	for _, f := range fills {
-		if i := columnIndex(schema.Fields, f.column.ID); i >= 0 {
+		if i := columnIndex(schema.Fields, f.column.ID); i >= 0 && (values[i] == nil || f.replaces) {
 			values[i] = upgrade(f.value, &f.column.Type, &schema.Fields[i].Type)
 		}
 	}

@@ -255,7 +255,8 @@ func (u *upserter) fillColumn(f connect.Field) error {
 	t := u.table
 	i := t.layout.rules.find(t.layout.schema.Fields, f.Name)
 	// A column that the source has dropped and added again still has its former values.
-	if i < 0 || f.Schema.Default == nil && !slices.Contains(u.state.Dropped, f.Name) {
+	returns := slices.Contains(u.state.Dropped, f.Name)
+	if i < 0 || f.Schema.Default == nil && !returns {
 		return nil
 	}
 	column := t.layout.schema.Fields[i]
@@ -266,7 +267,7 @@ func (u *upserter) fillColumn(f connect.Field) error {
 		return fmt.Errorf("cannot give the old rows the default of an added column: %v", err) //nolint:errorlint // no misfit
 	}
 	value := datafile.Decode(projection, row)[0]
-	u.batch.fills = append(u.batch.fills, fill{column: column, value: value})
+	u.batch.fills = append(u.batch.fills, fill{column: column, value: value, replaces: returns})
 	u.batch.mustCommit = true
 	if value != nil && column.Type.IsPrimitive() {
 		if u.state.Defaults == nil {

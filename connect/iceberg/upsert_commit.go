@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"golang.org/x/sync/errgroup"
 
@@ -68,11 +69,23 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 		Add:        slices.Concat(p.data, p.deleteFiles),
 		Remove:     u.emptiedFiles(),
 		Properties: map[string]string{u.stateProperty(): p.state},
+		Summary:    map[string]string{iceberg.SummaryRows: strconv.FormatInt(u.rowsAfterCommit(), 10)},
 	}
 	if len(change.Add) == 0 && len(change.Remove) == 0 && u.batch.mustCommit {
 		change.Operation = iceberg.OpDelete
 	}
 	return change, err
+}
+
+func (u *upserter) rowsAfterCommit() int64 {
+	rows := u.index.Rows()
+	for _, deleted := range u.prepared.counts {
+		rows -= deleted
+	}
+	for _, file := range u.prepared.data {
+		rows += file.RecordCount
+	}
+	return rows
 }
 
 // locate finds the rows that the batch replaces. Unless the data files exist, it also spools the new rows

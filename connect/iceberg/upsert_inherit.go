@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
@@ -34,7 +35,28 @@ type lineage struct {
 	key    []byte
 	former []byte // the key before an update of the ID columns, or nil
 	moved  bool   // the record is the create of a changed record key
-	oldKey datum  // that key
+	oldKey []byte // the key before that change, or nil if it is unknown
+}
+
+// lineageOf returns the lineage of the row that a change writes.
+func (u *upserter) lineageOf(r *connect.SinkRecord, c *change, key []byte) (l lineage, err error) {
+	l.key = key
+	if l.former, err = u.formerKey(c, key); err != nil {
+		return lineage{}, err
+	}
+	old, moved := header(r, oldKeyHeader)
+	if !moved {
+		return l, nil
+	}
+	l.moved = true
+	// The ID columns need not be in the record key, and not every key survives as a header.
+	if l.oldKey, err = u.keyOf(parseKey(old.schema, old.value)); err != nil && !isMisfit(err) {
+		return lineage{}, err
+	}
+	if l.oldKey == nil {
+		l.oldKey = u.batch.lastDeparted
+	}
+	return l, nil
 }
 
 func (u *upserter) predecessor(ctx context.Context, l lineage) (_ entry, found bool, err error) {
@@ -45,18 +67,10 @@ func (u *upserter) predecessor(ctx context.Context, l lineage) (_ entry, found b
 		}
 	}
 	if l.moved {
-		// The ID columns need not be in the record key, and not every key survives as a header.
-		old, err := u.keyOf(parseKey(l.oldKey.schema, l.oldKey.value))
-		if err != nil && !isMisfit(err) {
-			return entry{}, false, err
-		}
-		if old == nil {
-			old = u.batch.lastDeparted
-		}
-		if departed, found := u.batch.departed[string(old)]; found {
+		if departed, found := u.batch.departed[string(l.oldKey)]; found && !departed.deleted {
 			return departed, true, nil
 		}
-		l.former = old
+		l.former = l.oldKey
 	}
 	if l.former != nil {
 		if e, found, err := u.current(ctx, l.former); found || err != nil {

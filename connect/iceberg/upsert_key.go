@@ -270,7 +270,23 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 		ofKey, err := u.keyOf(c.key)
 		u.state.KeyIsNotID = err != nil || !bytes.Equal(ofKey, k.key)
 	}
-	return k.row, k.key, nil
+	return k.row, k.key, u.checkKey(c, k.key)
+}
+
+// checkKey rejects a row whose ID columns are the fields of the record key, but have other values. Rows of
+// one record key would not replace each other, and its tombstone would miss them.
+func (u *upserter) checkKey(c *change, key []byte) error {
+	names := u.keys.names
+	fromKey := len(u.table.settings.idColumns) == 0 && slices.Equal(names, u.state.KeyColumns)
+	if !fromKey || !isObject(c.key.value) || c.envelope {
+		return nil
+	}
+	// A key that has another format than the value may not be comparable.
+	if ofKey, _ := u.keyOf(c.key); ofKey == nil || bytes.Equal(ofKey, key) {
+		return nil
+	}
+	return misfit(fmt.Errorf("the fields %q differ between the record's key and its value; rename them in the key, "+
+		"or set %s to identify rows by the value", names, defaultPrefix+idColumnsSetting))
 }
 
 // areIdentifiers reports whether Iceberg allows the fields of a row as identifiers. A key without a schema

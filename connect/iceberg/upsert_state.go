@@ -41,12 +41,26 @@ type upsertState struct {
 }
 
 // sourceWith returns Source after an event of a table.
-func (s *upsertState) sourceWith(table [3]string) string {
-	name := strings.Join(table[:], ".")
+func (s *upsertState) sourceWith(table sourceName) string {
+	name := table.String()
 	if s.Source == "" || s.Source == name {
 		return name
 	}
 	return severalSources
+}
+
+// hasOtherSources reports whether any connector has written change events of another source to the table.
+func (u *upserter) hasOtherSources(name sourceName) bool {
+	for property, text := range u.table.meta.Metadata.Properties {
+		var other upsertState
+		if !strings.HasPrefix(property, statePrefix) || json.Unmarshal([]byte(text), &other) != nil {
+			continue
+		}
+		if other.sourceWith(name) == severalSources {
+			return true
+		}
+	}
+	return u.state.sourceWith(name) == severalSources
 }
 
 func (u *upserter) stateProperty() string {
@@ -61,7 +75,7 @@ func (u *upserter) stateText() string {
 	}
 	m := t.meta.Metadata
 	text := m.Properties[u.stateProperty()]
-	if head := m.Head(t.settings.branch); text != "" && rolledBack(m, head, t.offsets.Sequence) {
+	if head := m.Base(t.settings.branch); text != "" && rolledBack(m, head, t.offsets.Sequence) {
 		// The old rows may lack what the property says has been filled in.
 		return ""
 	}
@@ -86,7 +100,7 @@ func (u *upserter) loadState() error {
 	u.versions.highest = state.Latest
 	u.columns = columnPlan{}
 	u.keys = tableKeys{}
-	u.sourceName = [3]string{}
+	u.sourceName = sourceName{}
 	return nil
 }
 

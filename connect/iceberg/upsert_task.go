@@ -17,6 +17,9 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
+// sourceKeyField is what Debezium's ByLogicalTableRouter adds to the keys of the tables that share a topic.
+const sourceKeyField = "__dbz__physicalTableIdentifier"
+
 // An upsertTask is what the upsert tables of a task share. It implements connect.Merger.
 type upsertTask struct {
 	sink        *sink
@@ -170,7 +173,30 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	case c.op == opUpsert:
 		return nil, misfit(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
 	}
-	return k.tablesOf(ctx, r.Origin.Topic)
+	tables, err := k.tablesOf(ctx, r.Origin.Topic)
+	if err != nil || !c.tombstone || len(tables) < 2 {
+		return tables, err
+	}
+	return k.routeTombstone(tables)
+}
+
+// routeTombstone returns those of its topic's tables in which a tombstone without a route may delete its key.
+// Tables of different sources can have unrelated rows with one ID.
+func (k *upsertTask) routeTombstone(tables []*table) ([]*table, error) {
+	path := k.sink.router.field
+	events := slices.ContainsFunc(tables, func(t *table) bool { return t.mode.(*upserter).state.Events })
+	afterDelete := events && path[0] == "source" || path[0] == "_cdc"
+	bySource := afterDelete || slices.Contains([]string{"__table", "__schema", "__db"}, path[0]) ||
+		strings.HasPrefix(path[0], "__source_")
+	sharesIDs := func(t *table) bool { return !slices.Contains(t.mode.(*upserter).idColumns(), sourceKeyField) }
+	switch {
+	case !bySource || !slices.ContainsFunc(tables, sharesIDs):
+		return tables, nil
+	case afterDelete && k.partition.resumed:
+		return nil, nil // the task has stopped between a delete event and its tombstone
+	}
+	return nil, misfit(fmt.Errorf("a tombstone without its delete event does not show which table has its row, "+
+		"because its key lacks the route field %q; give each source table its own topic", strings.Join(path, ".")))
 }
 
 // routesByColumn reports whether a route field is a column of the source, and not a description of the change.
@@ -193,7 +219,7 @@ func rowPath(path []string) []string {
 // delete before it, and must not remove a row that another partition has created since.
 func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool) {
 	p := k.partitionOf(r)
-	p.resumed = !p.started && r.Assignment.Start > 0
+	p.resumed = !p.started && r.Assignment.Start > 0 && r.Assignment.Start == r.Origin.Offset
 	p.started = true
 	accompanies = c.tombstone && p.deleted != nil && reflect.DeepEqual(p.deleted, r.Key)
 	// Debezium also writes a tombstone after the delete of a row without a key.

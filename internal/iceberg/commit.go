@@ -110,7 +110,7 @@ func newSnapshotWriter(table *Table, change Change) *snapshotWriter {
 	w := &snapshotWriter{
 		table:       table,
 		change:      change,
-		parent:      m.Head(change.Branch),
+		parent:      m.Base(change.Branch),
 		targetBytes: min(m.IntProperty(PropertyManifestBytes, defaultManifestBytes), maxManifestBytes),
 		removing:    map[string]bool{},
 		open:        map[manifestGroup]*manifestWriter{},
@@ -121,10 +121,6 @@ func newSnapshotWriter(table *Table, change Change) *snapshotWriter {
 			ManifestList:   m.MetadataDir() + "/" + m.newFileName("-snap.avro"),
 			SchemaID:       new(m.CurrentSchemaID),
 		},
-	}
-	if w.parent == nil {
-		// As in other engines, a new branch starts from the main branch.
-		w.parent = m.Head(MainBranch)
 	}
 	if w.parent != nil {
 		w.snapshot.ParentID = new(w.parent.ID)

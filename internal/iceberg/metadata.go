@@ -331,6 +331,12 @@ func (m *Metadata) Head(branch string) *Snapshot {
 	return m.SnapshotByID(ref.SnapshotID)
 }
 
+// Base returns the parent of the next commit to a branch, or nil. As in other engines, a new branch starts from the
+// main branch.
+func (m *Metadata) Base(branch string) *Snapshot {
+	return cmp.Or(m.Head(branch), m.Head(MainBranch))
+}
+
 // Ancestors yields a snapshot and then its ancestors, until one has expired.
 func (m *Metadata) Ancestors(from *Snapshot) iter.Seq[*Snapshot] {
 	return func(yield func(*Snapshot) bool) {

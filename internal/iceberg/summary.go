@@ -21,6 +21,9 @@ const (
 	SummaryTotalBytes       = "total-files-size"
 	SummaryTotalDataFiles   = "total-data-files"
 	SummaryTotalDeleteFiles = "total-delete-files"
+	// SummaryRows is the number of rows, from a writer that knows it. The totals also count the position deletes
+	// of data files that have been removed.
+	SummaryRows = "ottla.rows"
 )
 
 // A tally counts the files that a commit adds, or those that it removes.
@@ -62,6 +65,9 @@ func summarize(parent *Snapshot, change Change) map[string]string {
 	summary := map[string]string{}
 	maps.Copy(summary, change.Summary)
 	summary[SummaryOperation] = operation(change, added, removed)
+	if parent != nil && change.Operation == OpReplace && parent.Summary[SummaryRows] != "" {
+		summary[SummaryRows] = parent.Summary[SummaryRows]
+	}
 	summary["changed-partition-count"] = strconv.Itoa(len(partitions))
 	for _, metric := range []struct {
 		name           string
@@ -105,6 +111,23 @@ func operation(change Change, added, removed tally) string {
 		return OpOverwrite
 	}
 	return OpAppend
+}
+
+// Rows returns the number of rows, as far as the summary tells.
+func (s *Snapshot) Rows() (rows int64, known bool) {
+	// The summary does not tell how many rows an equality delete removes.
+	if equality, known := s.Total("total-equality-deletes"); !known || equality > 0 {
+		return 0, false
+	}
+	if rows, known := s.Total(SummaryRows); known {
+		return rows, true
+	}
+	records, hasRecords := s.Total(SummaryTotalRecords)
+	deleted, hasDeleted := s.Total("total-position-deletes")
+	if !hasRecords || !hasDeleted || records < deleted {
+		return 0, false
+	}
+	return records - deleted, true
 }
 
 // Total returns one of the totals in the summary. All are 0 for a nil snapshot.

@@ -166,11 +166,8 @@ func describe(table *iceberg.Table, topic string) TableReport {
 	report.Files = total("total-data-files")
 	report.Bytes = total("total-files-size")
 	report.Rows = -1
-	// The totals do not tell how many rows an equality delete removes.
-	records := total("total-records")
-	deleted := total("total-position-deletes")
-	if deleted >= 0 && records >= deleted && total("total-equality-deletes") == 0 {
-		report.Rows = records - deleted
+	if rows, known := head.Rows(); known {
+		report.Rows = rows
 	}
 	return report
 }

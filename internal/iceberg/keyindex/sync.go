@@ -20,9 +20,9 @@ type Options struct {
 	Progress func(done, total int64)
 }
 
-// Sync brings the index to the head of a branch. After an error it can be called again.
+// Sync brings the index to the base of the next commit to a branch. After an error it can be called again.
 func (x *Index) Sync(ctx context.Context, table *iceberg.Table, options Options) error {
-	head := table.Metadata.Head(options.Branch)
+	head := table.Metadata.Base(options.Branch)
 	if !x.canFollow(table.Metadata, head, options.FieldIDs) {
 		if err := x.reset(table.Metadata.UUID, options.FieldIDs); err != nil {
 			return err
