@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	mathrand "math/rand/v2"
 	"slices"
 	"time"
 
@@ -200,7 +199,7 @@ func (m *migrator) newGuest() *Node {
 	return &Node{
 		host:        n,
 		cfg:         n.cfg,
-		rand:        mathrand.New(mathrand.NewPCG(m.rand.Uint64(), m.rand.Uint64())),
+		rand:        split(m.rand),
 		metrics:     n.metrics.NewPart(),
 		codecs:      n.codecs,
 		clock:       n.clock,

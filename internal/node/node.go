@@ -291,8 +291,11 @@ func (n *Node) defaults() {
 func (n *Node) log(part string) *slog.Logger { return n.loggers.part(part) }
 
 // source returns a new random generator for the exclusive use of one component.
-func (n *Node) source() *mathrand.Rand {
-	return mathrand.New(mathrand.NewPCG(n.rand.Uint64(), n.rand.Uint64()))
+func (n *Node) source() *mathrand.Rand { return split(n.rand) }
+
+// split returns a new random generator that is seeded from r.
+func split(r *mathrand.Rand) *mathrand.Rand {
+	return mathrand.New(mathrand.NewPCG(r.Uint64(), r.Uint64()))
 }
 
 // run runs a component in the background until ctx ends. If the component fails, the node fails.
