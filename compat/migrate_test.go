@@ -186,7 +186,10 @@ func (o *operator) canary() {
 		o.t.Fatalf("the canary had the roles %q:\n%s", got, said)
 	}
 	m.stop(o.t)
-	o.ottla("broker unregister 4 --execute")
+	eventually(o.t, time.Minute, func() error { // the other brokers may still list it as live
+		_, err := o.try("broker unregister 4 --execute")
+		return err
+	})
 }
 
 // next returns the machine and the subcommand that the check suggests, or nil if all run Ottla.

@@ -26,6 +26,8 @@ type Cluster struct {
 	ReassignmentsErr error // the error from listing the running reassignments
 	TasksErr         error // the error from reading a live broker's rebalance task
 
+	hidesFenced bool // Brokers has only the live ones, because the cluster is older than Kafka 4.0
+
 	// factors maps each *.replication.factor broker property to its largest value on any broker.
 	factors map[string]int
 
@@ -115,6 +117,22 @@ func (s *Cluster) parseBroker(word string) *Broker {
 		return nil
 	}
 	return s.Broker(int32(id))
+}
+
+// AssumeFenced adds a broker that is not listed as a fenced one, if the cluster cannot list those.
+func (s *Cluster) AssumeFenced(word string) {
+	id, err := strconv.ParseUint(word, 10, 31)
+	if err != nil || !s.hidesFenced || s.Broker(int32(id)) != nil {
+		return
+	}
+	b := Broker{ID: int32(id), Address: "address unknown", State: "fenced"}
+	for _, p := range s.Partitions {
+		if slices.Contains(p.Replicas, b.ID) {
+			b.Replicas++
+		}
+	}
+	s.Brokers = append(s.Brokers, b)
+	sortBy(s.Brokers, func(a, b Broker) int { return int(a.ID - b.ID) })
 }
 
 // ParseBrokerIDs parses broker IDs and checks that each belongs to a registered broker.

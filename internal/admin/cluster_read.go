@@ -38,7 +38,7 @@ func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid [
 	if err != nil {
 		return nil, err
 	}
-	if s.Brokers, err = readBrokers(ctx, source); err != nil {
+	if s.Brokers, s.hidesFenced, err = readBrokers(ctx, source); err != nil {
 		return nil, err
 	}
 	minISR, err := minISRs(ctx, source, meta.Topics.Names())
@@ -127,7 +127,7 @@ func listReassignments(ctx context.Context, cl kmsg.Requestor) (
 
 // readBrokers reads the registered brokers, including fenced ones if the cluster supports listing
 // them (KIP-1073).
-func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, err error) {
+func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, hidesFenced bool, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType = 1
 	req.IncludeFencedBrokers = true
@@ -136,7 +136,7 @@ func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, err 
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("describing the cluster: %w", err)
+		return nil, false, fmt.Errorf("describing the cluster: %w", err)
 	}
 	for _, b := range resp.Brokers {
 		st := Broker{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), State: "live"}
@@ -150,7 +150,8 @@ func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, err 
 		brokers = append(brokers, st)
 	}
 	sortBy(brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
-	return brokers, nil
+	const fencedSince = 2
+	return brokers, resp.Version < fencedSince, nil
 }
 
 func (s *Cluster) addPartitions(

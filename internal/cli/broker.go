@@ -113,6 +113,7 @@ func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+				s.AssumeFenced(args[0])
 				ids, err := s.ParseBrokerIDs(args)
 				if err != nil {
 					return err
