@@ -69,6 +69,27 @@ func TestDeletesAreMergedAndThenApplied(t *testing.T) {
 	})
 }
 
+// A writer that repeats a commit lists its files twice. Readers return their rows twice, and so it must stay.
+func TestFileThatIsListedTwiceKeepsItsRows(t *testing.T) {
+	for _, deletes := range []int{0, 1, fanIn} {
+		scenario(t, func(f *fixture) {
+			twice := f.dataFile(100, 200)
+			f.add(twice)
+			for row := range deletes {
+				f.add(f.positionDeletes(twice, int64(row)))
+			}
+			f.add(twice)
+			f.addEach(0, fanIn)
+			want := f.read(f.head())
+			f.idle(time.Minute)
+			if got := f.read(f.head()); fmt.Sprint(got) != fmt.Sprint(want) {
+				f.Errorf("with %d deletes, %d rows have become %d", deletes, len(want), len(got))
+			}
+			f.wantFiles(3, deletes)
+		})
+	}
+}
+
 func TestFileWithoutLiveRowsIsDropped(t *testing.T) {
 	scenario(t, func(f *fixture) {
 		data := f.dataFile(0, 2)

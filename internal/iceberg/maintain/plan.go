@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
+
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -43,6 +45,8 @@ type deleteUse struct {
 	iceberg.Entry
 	dataFiles int
 	dataRows  int64
+	// keepsAge forbids merging the file, which would make it newer.
+	keepsAge bool
 }
 
 // A policy decides what to rewrite.
@@ -104,9 +108,15 @@ func (p policy) takeInventory(
 	slices.SortStableFunc(manifests, func(a, b iceberg.Manifest) int {
 		return cmp.Compare(b.MinSequenceNumber, a.MinSequenceNumber)
 	})
+	listings := map[uint64]int{} // by the hash of the path; a false match only leaves a file as it is
 	for entry, err := range table.LiveEntries(ctx, manifests...) {
 		if err != nil {
 			return nil, err
+		}
+		hash := xxhash.Sum64String(entry.File.Path)
+		listings[hash]++
+		if listings[hash] > 1 {
+			files.keepAgeOfDeletes(index, entry)
 		}
 		task := iceberg.ScanTask{Entry: entry.WithoutStatistics(), Deletes: index.For(entry)}
 		for _, applied := range task.Deletes {
@@ -119,7 +129,20 @@ func (p policy) takeInventory(
 			files.candidates = append(files.candidates, task)
 		}
 	}
+	// A writer that repeats a commit lists a file twice. Deletes and removals name only the path, so they cannot
+	// tell the two apart.
+	files.candidates = slices.DeleteFunc(files.candidates, func(task iceberg.ScanTask) bool {
+		return listings[xxhash.Sum64String(task.File.Path)] > 1
+	})
 	return files, nil
+}
+
+// keepAgeOfDeletes keeps the deletes of a file's earlier listing from applying to a later one.
+func (files *inventory) keepAgeOfDeletes(index *iceberg.DeleteIndex, data iceberg.Entry) {
+	data.SequenceNumber = 0
+	for _, entry := range index.For(data) {
+		files.deletes[entry.File.Path].keepsAge = true
+	}
 }
 
 // isSmall leaves out the files that another engine has sorted, since merging would lose their order.
@@ -244,7 +267,8 @@ func (p policy) deleteGroups(files *inventory) (groups [][]iceberg.Entry) {
 	for _, use := range files.deletes {
 		file := use.File
 		isSmall := file.RecordCount <= maxMergedPositions/fanIn
-		if file.Content == iceberg.PositionDeletes && use.dataFiles > 0 && isSmall && p.canReplace(file) {
+		canMerge := file.Content == iceberg.PositionDeletes && !use.keepsAge && p.canReplace(file)
+		if canMerge && use.dataFiles > 0 && isSmall {
 			key := bucket{
 				partition: file.PartitionID(),
 				sizeClass: sizeClass(file.SizeBytes),
