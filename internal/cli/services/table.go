@@ -40,6 +40,7 @@ const (
 	upsertProperty      = "iceberg.tables.upsert-mode-enabled"
 	partitionByProperty = "iceberg.tables.default-partition-by"
 	intervalProperty    = "iceberg.control.commit.interval-ms"
+	branchProperty      = "iceberg.tables.default-commit-branch"
 	catalogPrefix       = "iceberg.catalog."
 )
 
@@ -263,12 +264,34 @@ func (c *tableCommand) update(ctx context.Context, chosen map[string]string) (ch
 		fmt.Fprintf(c.h.Out, "connector %s already exists\n", output.Escape(c.connector))
 		return false, nil
 	}
+	if err := c.checkSameDestination(ctx, changes); err != nil {
+		return false, err
+	}
 	if _, err := c.worker.do(ctx, http.MethodPatch, connectorPath(c.connector, "/config"), changes, nil); err != nil {
 		return false, err
 	}
 	maps.Copy(c.config, changes)
 	fmt.Fprintf(c.h.Out, "updated connector %s\n", output.Escape(c.connector))
 	return true, nil
+}
+
+// checkSameDestination rejects changes that would send the rest of the topic to another table or branch.
+func (c *tableCommand) checkSameDestination(ctx context.Context, changes map[string]string) error {
+	destination := []string{
+		catalogPrefix + "uri", catalogPrefix + "warehouse", catalogPrefix + "prefix", branchProperty,
+	}
+	for _, name := range destination {
+		if _, changed := changes[name]; !changed {
+			continue
+		}
+		offsets, err := c.offsets(ctx)
+		if err != nil || len(offsets) == 0 {
+			return err
+		}
+		return fmt.Errorf("with another %s, the table would lack the records that the connector has already written; "+
+			"run `%s connect delete %s`, and repeat this command", name, c.h.Name(), human.ShellWord(c.connector))
+	}
+	return nil
 }
 
 // offsets returns the offsets that the connector has committed for the topic, by partition.

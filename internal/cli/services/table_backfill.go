@@ -195,7 +195,7 @@ func (b *backfill) checkWarnings(status worker.Status) error {
 // mayFilter reports whether the user has added properties that leave records out, or that hide the table's offsets.
 func (b *backfill) mayFilter() bool {
 	planned := slices.Contains([]string{"", "row", "doubles"}, b.config["transforms"])
-	return !planned || b.config["iceberg.tables.route-field"]+b.config["iceberg.tables.default-commit-branch"] != ""
+	return !planned || b.config["iceberg.tables.route-field"]+b.config[branchProperty] != ""
 }
 
 // checkOutside fails if a partition has a value before or after the offsets that the table has.
