@@ -34,8 +34,8 @@ type REST func(ctx context.Context, method, path string, body, result any) (stat
 
 // SQL manages materialized views and declared tables.
 type SQL interface {
-	// List also returns the names of the persistent INSERT queries, which files cannot describe.
-	List(ctx context.Context) (views []manifest.View, inserts []string, err error)
+	// List also returns the topics of each persistent INSERT query, which files cannot describe.
+	List(ctx context.Context) (views []manifest.View, inserts map[string][]string, err error)
 	// Check plans the statement of a view without running it.
 	Check(ctx context.Context, view manifest.View) error
 	Create(ctx context.Context, view manifest.View) error

@@ -34,8 +34,8 @@ func (c *Cluster) Prepare(ctx context.Context, want *manifest.Set, options plan.
 		return nil, err
 	}
 	var err error
-	changesACLs := len(want.ACLs) > 0 || options.Prune.Covers(manifest.ACLs)
-	if r.have.Access, err = c.access(ctx, changesACLs); err != nil {
+	mayRevoke := len(want.ACLs) > 0 || options.Prune.Covers(manifest.ACLs) || options.Prune.Covers(manifest.Users)
+	if r.have.Access, err = c.access(ctx, mayRevoke); err != nil {
 		return nil, fmt.Errorf("cannot read the settings of the authorizer: %w", err)
 	}
 	run := &Run{Plan: plan.Make(want, r.have, options), cluster: c, want: want, have: r.have}
@@ -148,9 +148,8 @@ func (r *Run) Execute(ctx context.Context) map[*plan.Change]Outcome {
 	outcomes := make(map[*plan.Change]Outcome, len(r.Changes))
 	troubled := false
 	for phase := range phases(r.Changes) {
-		final := phase[0].Action == plan.Delete || phase[0].Phase == plan.OwnPassword
 		failed := failures{}
-		if ctx.Err() != nil || troubled && final {
+		if ctx.Err() != nil || troubled && phase[0].NeedsSuccess() {
 			for _, change := range phase {
 				failed[change] = errSkipped
 			}

@@ -34,7 +34,7 @@ func (c *Cluster) Export(ctx context.Context, scope plan.Scope) (*Export, error)
 		e.HasConnect = e.HasConnect || holds == admin.ConnectConfigsTopic.Holds()
 	}
 	if scope.Covers(manifest.Views) {
-		e.Inserts = r.inserts
+		e.Inserts = names(r.have.Inserts)
 	}
 	for _, topic := range e.Topics {
 		dropThrottles(topic.Config)

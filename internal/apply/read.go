@@ -25,8 +25,6 @@ type reader struct {
 	want   *manifest.Set
 	scope  plan.Scope
 	have   *plan.State
-	// inserts has the names of the persistent INSERT queries, if views were read.
-	inserts []string
 }
 
 func (c *Cluster) newReader(broker int32, want *manifest.Set, scope plan.Scope) *reader {
@@ -326,7 +324,7 @@ func (r *reader) readViews(ctx context.Context) error {
 		return errCoreBuild
 	}
 	views, inserts, err := r.SQL.List(ctx)
-	r.inserts = inserts
+	r.have.Inserts = inserts
 	for _, view := range views {
 		r.have.Views[view.Name] = view
 		if !view.Table {

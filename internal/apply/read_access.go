@@ -116,10 +116,10 @@ func (r *reader) readACLs(ctx context.Context) error {
 	return err
 }
 
-// access returns what can be known about the client's rights. It reads a broker's config only if ACLs may change.
-func (c *Cluster) access(ctx context.Context, changesACLs bool) (plan.Access, error) {
+// access returns what can be known about the client's rights. It reads a broker's config only if rights may be lost.
+func (c *Cluster) access(ctx context.Context, mayRevoke bool) (plan.Access, error) {
 	access := plan.Access{Principal: c.Principal, Login: c.Login, MayBeOpen: true}
-	if !changesACLs {
+	if !mayRevoke {
 		return access, nil
 	}
 	ids, err := c.brokerIDs(ctx)
@@ -152,8 +152,8 @@ func readAuthorizer(access *plan.Access, entries []configEntry) {
 		case entry.Name == string(config.SuperUsers) && entry.Value == nil:
 			access.IsSuperUser = nil
 		case entry.Name == string(config.SuperUsers):
-			superUsers, _ := config.ParseSuperUsers(*entry.Value) // the broker has accepted the value
-			access.IsSuperUser = new(slices.Contains(superUsers, access.Principal))
+			access.SuperUsers, _ = config.ParseSuperUsers(*entry.Value) // the broker has accepted the value
+			access.IsSuperUser = new(slices.Contains(access.SuperUsers, access.Principal))
 		case strings.HasSuffix(entry.Name, "ssl.principal.mapping.rules") && access.Login.User == "":
 			if strings.Contains(access.Principal, "=") { // the subject of a certificate, which the rules may change
 				access.Principal = ""

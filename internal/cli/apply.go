@@ -81,7 +81,7 @@ func (a *applyCommand) run(ctx context.Context, paths []string) error {
 	if err != nil {
 		return usageError{fmt.Errorf("invalid --prune: %w", err)}
 	}
-	want, err := loadManifests(ctx, a.host, paths, a.secretsDir)
+	want, err := a.load(ctx, paths)
 	if err != nil {
 		return err
 	}

@@ -113,7 +113,7 @@ func (m *manifestFiles) expand(arguments []string) ([]string, error) {
 	return append(paths, jsonPaths...), nil
 }
 
-func loadManifests(ctx context.Context, h Host, arguments []string, secretsDir string) (*manifest.Set, error) {
+func (a *applyCommand) load(ctx context.Context, arguments []string) (*manifest.Set, error) {
 	files := &manifestFiles{seen: map[string]bool{}}
 	paths, err := files.expand(arguments)
 	if err != nil {
@@ -122,13 +122,13 @@ func loadManifests(ctx context.Context, h Host, arguments []string, secretsDir s
 	sources := manifest.Sources{
 		ReadFile:   files.read,
 		LookupEnv:  os.LookupEnv,
-		SecretsDir: secretsDir,
+		SecretsDir: a.secretsDir,
 		ParseView: func(string) (manifest.View, error) {
 			return manifest.View{}, errors.New("this binary was built without SQL (-tags core); use the full build")
 		},
-		Warn: func(text string) { h.Warn("%s", text) },
+		Warn: func(text string) { a.host.Warn("%s", text) },
 	}
-	if services, ok := h.Services.(ApplyServices); ok {
+	if services, ok := a.host.Services.(ApplyServices); ok {
 		sources.ParseView = services.ParseView
 	}
 	loader := manifest.NewLoader(sources)
@@ -137,12 +137,18 @@ func loadManifests(ctx context.Context, h Host, arguments []string, secretsDir s
 		switch {
 		case path == "-":
 			path = "stdin"
-			content, err = readLimited(path, until(ctx, h.In))
+			content, err = readLimited(path, until(ctx, a.host.In))
 		case files.visit(path):
 			content, err = files.read(path)
+		default:
+			continue
 		}
 		if err != nil {
 			return nil, err
+		}
+		if len(content) == 0 && len(a.prune) > 0 { // the command that was to write it has probably failed
+			return nil, fmt.Errorf("%s is empty, so --prune would delete what it should have; "+
+				"if that is intended, leave it out or put a comment in it", path)
 		}
 		loader.Load(path, content)
 	}

@@ -46,6 +46,14 @@ func parseOverride(key string) (o override, ok bool) {
 	return o, true
 }
 
+// WithoutListener returns the property that a listener-prefixed key overrides, or any other key itself.
+func WithoutListener(key string) string {
+	if o, ok := parseOverride(key); ok {
+		return o.property
+	}
+	return key
+}
+
 // overridable reports whether a property can be overridden per listener.
 func overridable(p *Property) bool {
 	switch p.Name {

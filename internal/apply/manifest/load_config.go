@@ -65,7 +65,7 @@ func propertyType(kind Kind, name string) config.Type {
 	case Groups:
 		p, known = config.LookupGroup(name)
 	case Brokers:
-		p, known = config.Lookup(name)
+		p, known = config.Lookup(config.WithoutListener(name))
 	}
 	if !known {
 		return 0

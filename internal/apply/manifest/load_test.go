@@ -101,6 +101,8 @@ func TestMistakesHaveTheirLine(t *testing.T) {
 		{"brokers: [{id: 1, config: {log.retension.ms: 1}}]", `did you mean log.retention.ms?`},
 		{"brokers: [{id: all}]", `expected a node ID or default`},
 		{"brokers: [{id: 1, config: {ssl.key.password: " + secret + "}}]", `must be a reference`},
+		{"brokers: [{id: 1, config: {listener.name.a.ssl.key.password: " + secret + "}}]", `must be a reference`},
+		{"brokers: [{id: 1, config: {listener.name.a.plain.sasl.jaas.config: " + secret + "}}]", `must be a reference`},
 		{"users:\n  - name: a\n    password: " + secret, `:3: password must be a reference`},
 		{"users:\n  - name: a\n    password: *" + secret, `:3: unknown anchor`},
 		{"users: [{name: a, password:" + secret + "}]", `:1: unknown key "password:…"`},

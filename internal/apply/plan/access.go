@@ -24,6 +24,8 @@ type Access struct {
 	MayBeOpen bool
 	// IsSuperUser is nil if it is not known.
 	IsSuperUser *bool
+	// SuperUsers has their principals, if the brokers reveal them.
+	SuperUsers []string
 }
 
 // Iterations returns the iterations with which to store a user's credential.
@@ -38,8 +40,13 @@ func (p *planner) users() {
 	for _, name := range pruned(p, manifest.Users, p.want.Users, p.have.Users) {
 		c := newChange(manifest.Users, name, Delete, deleteUsers)
 		c.Unset = names(p.have.Users[name].Mechanisms)
-		if name == p.have.Access.Login.User {
+		isNamed := slices.Contains(p.Prune[manifest.Users], name)
+		switch {
+		case name == p.have.Access.Login.User:
 			p.problem(c.Key, "it would be pruned, but this command logs in as that user; add the user to the files")
+		case !isNamed && slices.Contains(p.have.Access.SuperUsers, "User:"+name):
+			p.problem(c.Key, "it would be pruned, but is a super user, as which nodes may log in to each other; "+
+				"add the user to the files, or add --prune 'users:%s'", name)
 		}
 		p.add(c)
 	}

@@ -78,7 +78,11 @@ func (p *planner) checkTopicLoss(c *Change) {
 	before := inherited.with(p.have.Topics[c.Name].Config)
 	want := p.want.Topics[c.Name].Config
 	c.Loss = loss(before, inherited.with(want))
-	p.checkImpliedLoss(c, loss(before.with(want), inherited.with(want)))
+	implied := loss(before.with(want), inherited.with(want))
+	if implied != "" {
+		c.Phase = inheritDefaults
+	}
+	p.checkImpliedLoss(c, implied)
 }
 
 // checkImpliedLoss takes what the removal of overrides would delete after all stated values were set.
@@ -115,6 +119,7 @@ func (p *planner) checkBrokerLoss(c *Change) {
 	want := defaults(p.want.Brokers[c.Name])
 	if lost := loss(before, Retention{}.with(want)); lost != "" {
 		c.Loss = lost + suffix
+		c.Phase = max(c.Phase, lowerDefaults)
 	}
 	p.checkImpliedLoss(c, loss(before.with(want), Retention{}.with(want)))
 }

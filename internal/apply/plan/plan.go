@@ -30,6 +30,8 @@ type State struct {
 	Numbers map[Entry]int
 	// Latest has the latest version of each subject that exists and is wanted or referred to.
 	Latest map[string]int
+	// Inserts has the topics that each persistent INSERT query reads and writes.
+	Inserts map[string][]string
 	// Access describes the client that executes the plan.
 	Access Access
 }
@@ -104,6 +106,10 @@ const (
 	alterBrokers Phase = iota
 	createTopics
 	updateTopics
+	// A default that deletes records follows the overrides that exempt topics from it, and precedes the removal of
+	// those that it replaces.
+	lowerDefaults
+	inheritDefaults
 	alterGroups
 	alterUsers
 	grantAccess
@@ -126,6 +132,11 @@ const (
 	// OwnPassword changes the password that the client logs in with, so no request can follow it.
 	OwnPassword
 )
+
+// NeedsSuccess reports whether a change must be skipped after an earlier one has failed.
+func (c *Change) NeedsSuccess() bool {
+	return c.Action == Delete || slices.Contains([]Phase{lowerDefaults, inheritDefaults, OwnPassword}, c.Phase)
+}
 
 // A Note is a remark about a resource.
 type Note struct {

@@ -424,3 +424,45 @@ func TestPatterns(t *testing.T) {
 		}
 	}
 }
+
+func TestNoStepKeepsFewerRecordsThanTheResult(t *testing.T) {
+	const defaults = "\nbrokers: [{id: default, config: {log.retention.ms: 9000000000}}]"
+	play(t, []scenario{
+		{
+			name:  "an exception precedes the new default",
+			have:  topic(""),
+			want:  topic("retention.ms: -1") + defaults,
+			state: inheritsAWeek,
+			lines: []string{"update topic t", "update broker default"},
+		},
+		{
+			name:  "an override stays until the default replaces it",
+			have:  topic("retention.ms: 9000000000"),
+			want:  topic("") + defaults,
+			prune: "topics:*",
+			state: inheritsAWeek,
+			lines: []string{"update broker default", "update topic t"},
+		},
+	})
+}
+
+func TestTopicsOfConnectorsAreNotPruned(t *testing.T) {
+	const used = "problem topic t: it would be pruned, but connector c uses it"
+	var scenarios []scenario
+	for property, lines := range map[string][]string{
+		"topics: 's, t'":                         {used},
+		"schema.history.internal.kafka.topic: t": {used},
+		"errors.deadletterqueue.topic.name: t":   {used},
+		"topics: tt":                             nil,
+		"table: t":                               nil,
+	} {
+		scenarios = append(scenarios, scenario{
+			name:  property,
+			have:  topic(""),
+			want:  "topics: []\nconnectors: [{name: c, config: {connector.class: C, " + property + "}}]",
+			prune: "topics:*",
+			lines: append([]string{"create connector c", "delete topic t"}, lines...),
+		})
+	}
+	play(t, scenarios)
+}

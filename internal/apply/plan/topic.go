@@ -117,6 +117,33 @@ func (p *planner) pruneTopic(name string) {
 	if reader := p.remainingReader(name); reader != "" {
 		p.problem(c.Key, "it would be pruned, but view %s reads it", reader)
 	}
+	if user := p.remainingUser(name); user != "" {
+		p.problem(c.Key, "it would be pruned, but %s uses it", user)
+	}
 	c.Loss = "all records of the topic"
 	p.add(c)
+}
+
+// remainingUser returns a wanted connector or a persistent INSERT query that names a topic, or "".
+func (p *planner) remainingUser(topic string) string {
+	for _, name := range names(p.want.Connectors) {
+		for property, value := range p.want.Connectors[name].Config {
+			if namesTopics(property) && slices.Contains(listItems(property, value.Text), topic) {
+				return "connector " + name
+			}
+		}
+	}
+	for _, name := range names(p.have.Inserts) {
+		if slices.Contains(p.have.Inserts[name], topic) {
+			return "query " + name
+		}
+	}
+	return ""
+}
+
+// namesTopics reports whether a connector's property has topics, such as its dead letters or Debezium's schema history.
+func namesTopics(property string) bool {
+	return slices.ContainsFunc([]string{".topic", ".topics", ".topic.name"}, func(suffix string) bool {
+		return strings.HasSuffix("."+property, suffix)
+	})
 }

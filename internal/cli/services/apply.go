@@ -87,14 +87,15 @@ type views struct {
 	endpoints cli.ApplyEndpoints
 }
 
-func (v views) List(ctx context.Context) (all []manifest.View, inserts []string, _ error) {
+func (v views) List(ctx context.Context) (all []manifest.View, inserts map[string][]string, _ error) {
 	entries, err := v.session.Entries(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
+	inserts = map[string][]string{}
 	for _, entry := range entries {
 		if entry.Kind == catalog.Insert {
-			inserts = append(inserts, entry.Name)
+			inserts[entry.Name] = append([]string{entry.Table.Topic}, entry.Inputs...)
 			continue
 		}
 		view, err := services{}.ParseView(entry.Text)
