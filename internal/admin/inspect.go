@@ -115,7 +115,10 @@ func (c *Client) inspectBrokers(ctx context.Context) (*Cluster, kmsg.Requestor, 
 	if err != nil {
 		return nil, nil, err
 	}
-	brokers, err := hedge(ctx, func(ctx context.Context) ([]Broker, error) { return readBrokers(ctx, c.cl) })
+	brokers, err := hedge(ctx, func(ctx context.Context) ([]Broker, error) {
+		brokers, _, err := readBrokers(ctx, c.cl)
+		return brokers, err
+	})
 	if err != nil {
 		return nil, nil, err
 	}

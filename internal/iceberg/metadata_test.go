@@ -117,7 +117,7 @@ func TestInvalidUpdatesChangeNothing(t *testing.T) {
 	for update, want := range map[string]string{
 		`"add-snapshot"`: "lacks a required member",
 		`"add-snapshot", "snapshot": {"snapshot-id": 1, "manifest-list": "l"}`:                                                "already exists",
-		`"add-snapshot", "snapshot": {"snapshot-id": 3, "parent-snapshot-id": 1, "sequence-number": 2, "manifest-list": "l"}`: "commit conflict",
+		`"add-snapshot", "snapshot": {"snapshot-id": 3, "parent-snapshot-id": 1, "sequence-number": 2, "manifest-list": "l"}`: "older than last sequence number 2",
 		`"set-snapshot-ref", "ref-name": "b", "type": "branch", "snapshot-id": 3`:                                             "unknown snapshot",
 		`"set-snapshot-ref", "ref-name": "main", "type": "tag", "snapshot-id": 1`:                                             `the type "tag"`,
 		`"remove-snapshots", "snapshot-ids": [9223372036854775807]`:                                                           "branch main is at it",
@@ -139,6 +139,9 @@ func TestInvalidUpdatesChangeNothing(t *testing.T) {
 		_, err := applyText(base, "", `{"action": "set-properties", "updates": {"a": "c"}}, {"action": `+update+`}`)
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", update, err, want)
+		}
+		if strings.Contains(want, "sequence number 2") && !errors.Is(err, ErrConflict) {
+			t.Errorf("%s: got %v, want a conflict", update, err)
 		}
 	}
 	if !reflect.DeepEqual(base, must(ParseMetadata([]byte(metadataText)))) {

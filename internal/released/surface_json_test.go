@@ -20,7 +20,8 @@ type shape struct {
 // shapes returns the shapes of the structs in all packages that have json tags.
 func (m *module) shapes() (shapes []shape) {
 	for path, files := range m.files {
-		if !slices.ContainsFunc(files, hasJSONTags) {
+		// Package quorum prints nothing, but its struct for the quorum-state file would match that of ottla dump.
+		if !slices.ContainsFunc(files, hasJSONTags) || strings.HasSuffix(path, "/internal/quorum") {
 			continue
 		}
 		conf := types.Config{Importer: m.types, IgnoreFuncBodies: true}

@@ -6,7 +6,9 @@ package keystore
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -105,7 +107,7 @@ func Open(env connect.Env, prefix string, overrides map[string]string) (*Store, 
 // Reload reads the files again and reports whether they changed. After an error the Store is unchanged.
 func (s *Store) Reload() (renewed bool, err error) { return s.Refresh(s.settings) }
 
-// allowedFiles has the one method of vfs.FS that package cert calls.
+// allowedFiles has the methods of vfs.FS that package cert calls.
 type allowedFiles struct {
 	vfs.FS
 	host connect.Host
@@ -118,6 +120,9 @@ func (a allowedFiles) Open(name string) (vfs.File, error) {
 	}
 	return content{name: name, reader: bytes.NewReader(data)}, nil
 }
+
+// Stat fails, because the allow-list only opens files. A keystore is therefore never taken for a directory.
+func (allowedFiles) Stat(string) (fs.FileInfo, error) { return nil, errors.ErrUnsupported }
 
 // content has the methods of vfs.File that vfs.ReadFile calls.
 type content struct {
