@@ -61,7 +61,7 @@ type change struct {
 
 // parseChange interprets a record. cdcField is the path of the field with the operation, or nil.
 func parseChange(r *connect.SinkRecord, cdcField []string) (change, error) {
-	c := change{key: parseKey(r.KeySchema, r.Key), time: changeTime(r)}
+	c := change{key: recordKey(r), time: changeTime(r)}
 	switch {
 	case r.Value == nil:
 		c.op = opDelete

@@ -14,9 +14,24 @@ import (
 const (
 	// kindsHeader has the SQL types of the fields of a query's result that its JSON does not show.
 	kindsHeader = "ottla.kinds"
+	// viewHeader marks the records of a view whose rows change.
+	viewHeader = "ottla.view"
 	// floatDigits is the number of decimal digits that survive a JSON converter's doubles.
 	floatDigits = 15
 )
+
+// recordKey returns the key of a record. That of a view with one row, such as a total, is an object without
+// fields. It counts as text, so that it gets a column.
+func recordKey(r *connect.SinkRecord) datum {
+	key := parseKey(r.KeySchema, r.Key)
+	if fields, isMap := key.value.(connect.Map); !isMap || len(fields) > 0 {
+		return key
+	}
+	if _, ofView := header(r, viewHeader); ofView {
+		return datum{value: "{}"}
+	}
+	return key
+}
 
 // restoreKinds gives the values of a record of Ottla's SQL their types, so that a column is not inferred as
 // a long from a sum that happens to be whole.

@@ -178,3 +178,17 @@ func TestRowGaugeAfterAFileIsEmptied(t *testing.T) {
 		t.Errorf("got %v rows, want 2", rows)
 	}
 }
+
+func TestViewWithoutGroupsHasOneRow(t *testing.T) {
+	r := newRig(t)
+	s := r.openUpserts()
+	records := newFeed(t).json(`{} => {"n":1}`, `{} => {"n":2}`, `{} => null`)
+	for _, record := range records {
+		record.Headers = []connect.Header{{Name: "ottla.view"}}
+	}
+	s.write(records[0])
+	s.write(records[1])
+	r.wantLive("db.t", "[{} 2]")
+	s.write(records[2])
+	r.wantLive("db.t")
+}
