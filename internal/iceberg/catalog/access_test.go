@@ -39,6 +39,7 @@ func securedCluster(t *testing.T) (Config, func(user, prefix string, operations 
 		"listener.security.protocol.map": "USERS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name":     "PLAINTEXT",
 		"sasl.enabled.mechanisms":        "PLAIN",
+		"ottla.http.listener":            "",
 		"listener.name.users.plain.sasl.jaas.config": "org.apache.kafka.common.security.plain.PlainLoginModule " +
 			`required user_admin="admin-secret" user_ann="ann-secret" user_bob="bob-secret";`,
 		"authorizer.class.name":                "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
