@@ -466,3 +466,14 @@ func TestTopicsOfConnectorsAreNotPruned(t *testing.T) {
 	}
 	play(t, scenarios)
 }
+
+func TestTopicsOfInsertQueriesAreNotPruned(t *testing.T) {
+	play(t, []scenario{{
+		name:  "target",
+		have:  topic(""),
+		want:  "topics: []",
+		prune: "topics:*",
+		state: func(s *plan.State) { s.Inserts = map[string][]string{"q": {"t", "source"}} },
+		lines: []string{"delete topic t", "problem topic t: it would be pruned, but query q uses it"},
+	}})
+}
