@@ -50,7 +50,15 @@ func (f *osFile) invoke(c *call, op string) error {
 // regular files that attempt fails after five system calls, which took a sixth of the time that a
 // node needed to open 50,000 logs.
 func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
-	fd, err := openFD(name, flag, perm)
+	// Even with relatime, each read that follows a write would update the inode's access time.
+	noAtime := unix.O_NOATIME
+	if flag&os.O_EXCL != 0 { // a rejected attempt may have created the file, so it cannot be repeated
+		noAtime = 0
+	}
+	fd, err := openFD(name, flag|noAtime, perm)
+	if errors.Is(err, unix.EPERM) { // only the file's owner may set the flag
+		fd, err = openFD(name, flag, perm)
+	}
 	if err != nil {
 		return nil, err
 	}
