@@ -233,7 +233,7 @@ func (l *Log) accept(a *Append) error {
 			l.begin()
 			return l.accept(a) // check again: the preceding batch may have failed
 		}
-		if err := l.roll(a.Base, last); errors.Is(err, ErrOffset) {
+		if err := l.startSegment(a.Base, last); errors.Is(err, ErrOffset) {
 			return err
 		} else if err != nil {
 			return l.writeError(err)
@@ -385,6 +385,9 @@ func (l *Log) commit() {
 			end = w.next
 			flushed, sync = l.publish()
 		}
+	}
+	if l.syncRolled() {
+		sync = false
 	}
 	l.report()
 	if end == model.NoOffset {

@@ -65,6 +65,7 @@ func (l *Log) writeOut(final bool) error {
 	s := l.active()
 	l.mu.Lock()
 	busy := l.writer != nil || s.dirty != nil || l.sync.synced < l.EndOffset() || l.sync.epochs || len(l.aux) > 0 ||
+		l.sync.trimmed ||
 		l.sync.served < l.sync.asked || // a queued sync job would find the log closed
 		final && s.maxTime > s.lastTime
 	l.mu.Unlock()

@@ -50,7 +50,7 @@ func (l *Log) journalWrite(from model.Offset) bool {
 	l.mu.Lock()
 	y := &l.sync
 	guard := l.journal.guard
-	ready := guard != 0 && !y.epochs && !y.dir && !y.fresh && !y.heavy // a running job may still be syncing metadata
+	ready := guard != 0 && !y.epochs && !y.dir && !y.fresh && !y.metadata
 	synced := s.synced
 	l.mu.Unlock()
 	var e *format.JournalEntry

@@ -227,6 +227,8 @@ type owned struct {
 	stalled   bool         // Recover closed the log but did not finish, and must be retried
 	wasCut    bool         // recovery removed bytes
 	brief     bool         // the producer state may lack the earlier batches of each producer, which snapshots omit; see backfillProducers
+
+	justRolled bool // a segment was started, and the sync for that has not been requested yet
 }
 
 // auxFile is an index or snapshot file that must be synced before the recovery point passes it.

@@ -24,7 +24,7 @@ type Chunk struct {
 	src  Source // replaces h and s in a chunk that is not from a log
 	off  int64
 	n    int64
-	next model.Offset // an offset after the chunk's last batch, at most the base offset of the next batch
+	next model.Offset // an offset after the chunk's last batch; see OffsetAfter
 	gen  uint32       // the log's generation at the time of the read
 	more bool         // a larger maxBytes would have returned more data; see More
 }
@@ -171,6 +171,21 @@ func (l *Log) Read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk
 		l.waitTruncation()
 	}
 	return Chunk{}, fmt.Errorf("reading %s at %d: %w", l.dir, from, errMoved)
+}
+
+// OffsetAfter returns the offset at which to continue after a chunk that Read returned for the offset from. If
+// a batch of the chunk is unreadable, the result is at or before that batch.
+func (l *Log) OffsetAfter(c *Chunk, from model.Offset) model.Offset {
+	if !c.more {
+		return c.next
+	}
+	// The chunk may end at an index entry, whose offset can be that of a much later batch: the followers of
+	// older versions of Apache Kafka wrote one entry for a whole fetch response (KAFKA-806).
+	_ = l.scan(c.h, c.off, c.off+c.n, func(b batch.Batch, _ int64) bool {
+		from = b.NextOffset()
+		return true
+	})
+	return from
 }
 
 // maxRetries limits the attempts of a read that races with truncations.

@@ -81,7 +81,7 @@ func (l *Log) raiseStart(off model.Offset) {
 	defer l.mu.Unlock()
 	l.start.Store(int64(off))
 	if l.epochs.cutStart(off) {
-		l.sync.epochs = true
+		l.sync.trimmed = true
 	}
 }
 

@@ -72,6 +72,23 @@ func (l *Log) jitter(base model.Offset) int64 {
 //     recovery point does not pass the old segment (invariant D2), and no record in the new segment
 //     counts as flushed before its directory entry is durable (invariant D1).
 func (l *Log) roll(base, last model.Offset) error {
+	defer l.syncRolled()
+	return l.startSegment(base, last)
+}
+
+// syncRolled requests the sync that a roll needs, if there has been one. It runs on the writer.
+func (l *Log) syncRolled() (requested bool) {
+	if !l.justRolled {
+		return false
+	}
+	l.justRolled = false
+	l.wantSync(true)
+	return true
+}
+
+// startSegment is roll without syncRolled. An append calls that after its write, so that one sync job
+// covers both; otherwise its own job would wait for the syncs of the old segment's indexes.
+func (l *Log) startSegment(base, last model.Offset) error {
 	old := l.active()
 	end := l.EndOffset()
 	if int64(last-end) <= math.MaxInt32 {
@@ -83,13 +100,16 @@ func (l *Log) roll(base, last model.Offset) error {
 	if l.logDir != nil { // earlier appends with More must not wait for the syncs below
 		l.logDir.FlushJournal()
 	}
-	if err := l.seal(old, end); err != nil {
-		return err
-	}
-	if l.cfg.FlushMessages == 1 && old.size > 0 {
+	if l.cfg.FlushMessages == 1 && old.size > 0 { // before seal, whose new files would add a sync of the directory
+		if err := l.release(old); err != nil {
+			return err
+		}
 		if err := l.await(context.Background(), l.wantSync(false)); err != nil {
 			return err
 		}
+	}
+	if err := l.seal(old, end); err != nil {
+		return err
 	}
 	s := newSegment(base, l.disk.now().UnixMilli())
 	s.index.count = 0
@@ -116,7 +136,7 @@ func (l *Log) roll(base, last model.Offset) error {
 	if old.size == 0 {
 		err = l.discard(old)
 	}
-	l.wantSync(true)
+	l.justRolled = true
 	return err
 }
 

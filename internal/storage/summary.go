@@ -108,7 +108,8 @@ func hasFile(sorted []string, s *segment, suffix string) bool {
 func (l *Log) summarize() []byte {
 	end := l.EndOffset()
 	active := l.active()
-	if !l.sync.sealed || l.sync.epochs || l.suspicion != nil || l.Loss() != nil || l.noProducers || !active.known ||
+	if !l.sync.sealed || l.sync.epochs || l.sync.trimmed ||
+		l.suspicion != nil || l.Loss() != nil || l.noProducers || !active.known ||
 		end > 0 && l.snapshot != end || filepath.Base(l.dir) != l.tp.String() {
 		return nil
 	}

@@ -39,6 +39,9 @@ type syncState struct {
 	running int
 	heavy   bool
 
+	// metadata means that a running job has yet to sync metadata that new records need (invariant D1).
+	metadata bool
+
 	// primary means that a job is using the writer's file descriptor. Concurrent jobs use spares,
 	// which are additional descriptors of the active segment. Each descriptor reports a disk error
 	// only once, so of two syncs on the same descriptor one could miss the error. Spares are opened
@@ -50,6 +53,10 @@ type syncState struct {
 	epochs bool // the leader epoch checkpoint is out of date
 	dir    bool // the log's directory has unsynced entries
 	fresh  bool // the log's directory itself and partition.metadata are not yet durable
+
+	// trimmed means that the leader epoch checkpoint has entries below the log start offset. Unlike the
+	// flags above, it does not keep new records out of the journal.
+	trimmed bool
 
 	waiters chan struct{} // closed when the current job finishes; nil if there are no waiters
 
@@ -126,7 +133,7 @@ func (l *Log) takenLocked() bool { return l.sync.primary && len(l.sync.spares) =
 // segment's data.
 func (l *Log) heavyLocked() bool {
 	y := &l.sync
-	if y.epochs || y.dir || y.fresh || y.full {
+	if y.epochs || y.trimmed || y.dir || y.fresh || y.full {
 		return true
 	}
 	n := len(l.segments)
@@ -261,13 +268,15 @@ func (l *Log) takeJob(j *syncJob) bool {
 	if !heavy && len(j.files) > 0 {
 		l.pickLocked(&j.files[0])
 	}
-	if y.epochs {
+	y.metadata = y.epochs || y.dir || y.fresh
+	if y.epochs || y.trimmed {
 		j.epochs = append(make([]format.EpochStart, 0, len(l.epochs)), l.epochs.begun(j.end)...)
 	}
 	j.dir = y.dir || y.fresh
 	j.fresh = y.fresh
 	j.full = y.full
 	y.epochs = false
+	y.trimmed = false
 	y.dir = false
 	y.fresh = false
 	y.full = false
@@ -430,6 +439,7 @@ func (l *Log) settle(j *syncJob, err error) (raised bool) {
 		}
 		l.sync.synced = max(l.sync.synced, j.end)
 		l.sync.stuck = nil
+		l.sync.metadata = false
 		raised = l.cfg.FlushMessages == 1 && l.raiseLocked(j.end)
 		raised = l.releaseHeldLocked() || raised
 	}
