@@ -54,7 +54,7 @@ func durableRow(name, title string, partitions int32, batch, connections int, le
 			l.Batch = batch
 			l.Connections = connections
 		},
-		want: []want{{figure: throughput, least: least}, {figure: tail}, {figure: perRequest}},
+		want: []want{{figure: throughput, least: least}, {figure: tail}, {figure: longest}, {figure: perRequest}},
 	}
 }
 
@@ -178,6 +178,14 @@ func (b *bench) durableRow(
 		}
 	}
 	for run := range b.runs + 1 {
+		if run > 0 && b.idle > 0 {
+			fmt.Fprintf(os.Stderr, "%s: idle for %v before run %d\n", s.name, b.idle, run)
+			select {
+			case <-time.After(b.idle):
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
 		for _, d := range sides {
 			if err := b.durableRun(ctx, s, d, run); err != nil {
 				return fmt.Errorf("%s: %w", d.name, err)
@@ -210,7 +218,7 @@ func (b *bench) durableRun(ctx context.Context, s scenario, d *durableSide, run 
 		l.Time = max(b.warm/6, time.Second)
 	case run == 0 && (d.name == rig.Ottla || d.name == rig.Before): // the journal grows to the size that the minimal server's has from the start
 		l.Warm = 0
-		l.Time = 18 * time.Second
+		l.Time = b.journalWarmup
 	case run == 0:
 		l.Warm = 0
 		l.Time = 4 * time.Second

@@ -14,8 +14,8 @@ var durableSides = []string{rig.Ottla, rig.Kafka, kafkaSynced, perFile, shared, 
 
 const durableHeader = "| workload | nodes | metric | Ottla | Apache Kafka | Apache Kafka, " +
 	"flush.messages=1 | minimal, sync per file | minimal, journal | earlier binary | " +
-	"Ottla/Kafka | Ottla/Kafka with flush.messages=1 | Ottla/better minimal | target | met |\n" +
-	"|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
+	"Ottla/Kafka | Ottla/Kafka with flush.messages=1 | Ottla/better minimal | Ottla/earlier | target | met |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
 
 // nearMinimal is how far a row may be behind the minimal server if that server misses the target too.
 const nearMinimal = 0.15
@@ -67,7 +67,7 @@ func durableCells(w want, runs map[string][]float64) (cells []string) {
 		}
 		return plot.Range{Low: slices.Min(all), Mid: mid(all), High: slices.Max(all)}, true
 	}
-	for _, side := range []string{rig.Kafka, kafkaSynced, best} {
+	for _, side := range []string{rig.Kafka, kafkaSynced, best, rig.Before} {
 		cells = append(cells, "–")
 		if r, ok := ratio(rig.Ottla, side); ok {
 			cells[len(cells)-1] = spread(r)

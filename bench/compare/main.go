@@ -48,6 +48,9 @@ type bench struct {
 	// systems under test ran, the host of a virtual machine reclaimed this one's free memory, which
 	// must be faulted in again.
 	runWarmup time.Duration
+	// journalWarmup is Ottla's warm-up on each durable row.
+	journalWarmup time.Duration
+	idle          time.Duration // the pause before each turn of a durable row
 
 	profiling bool // profile Ottla instead of comparing
 	profiles  profiles
@@ -80,6 +83,8 @@ func main() {
 	flag.DurationVar(
 		&b.warm, "warm", 15*time.Second, "initial warm-up of each workload on Apache Kafka, for its JIT compiler",
 	)
+	flag.DurationVar(&b.journalWarmup, "grow", 18*time.Second, "Ottla's warm-up on each durable row, for its journal")
+	flag.DurationVar(&b.idle, "idle", 0, "pause before each turn of a durable row; with -again 0, it measures a burst")
 	flag.DurationVar(&b.runWarmup, "again", 2*time.Second, "warm-up before each measured run")
 	flag.StringVar(
 		&b.rig.Before,

@@ -36,6 +36,10 @@ const (
 
 	// tailed is the prefix of the topics that have a consumer. Their offsets start at 0 in each topic.
 	tailed = "tailed-"
+
+	// readSize lets one read return all small requests in flight. Larger ones mostly bypass the buffer.
+	readSize   = 8 << 10
+	lengthSize = 4 // the prefix of a frame
 )
 
 type minimalServer struct {
@@ -122,7 +126,8 @@ func (c *minimalConn) serve() error {
 			_ = conn.Close()
 		}
 	}()
-	in := wire.NewFrameReader(c.conn, 1<<30)
+	socket := bufio.NewReaderSize(c.conn, readSize)
+	in := wire.NewFrameReader(socket, 1<<30)
 	for {
 		frame, err := in.Next()
 		if err != nil {
@@ -134,8 +139,13 @@ func (c *minimalConn) serve() error {
 		} else {
 			err = c.produce(frame, correlation, version, body)
 		}
+		// The requests of a connection have one size. Those that arrive together share a sync and a send.
+		last := in.Buffered()+socket.Buffered() < lengthSize+len(frame)
+		if last && key != int16(kmsg.Fetch) {
+			c.store.startSync()
+		}
 		for _, f := range c.followers {
-			if err == nil && in.Buffered() == 0 {
+			if err == nil && last {
 				err = f.out.Flush()
 			}
 		}

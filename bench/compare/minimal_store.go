@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,14 +20,21 @@ const (
 	usedPerFile    = 256 << 10
 	leastUsed      = 64 << 20
 
-	block = 4096
+	block = vfs.DirectBlock
+
+	// frameBuffer is the capacity for one write of the journal. It exceeds what the workloads have in flight.
+	frameBuffer = 16 << 20
+
+	// maxCheckpointStep is the longest pause between the syncs of two files, as in Ottla.
+	maxCheckpointStep = 10 * time.Millisecond
 )
 
 // minimalStore makes appends durable: with a sync of the partition's file, or with a shared journal
 // whose halves are reused after the files have been synced in the background.
 type minimalStore struct {
-	fs  vfs.FS
-	dir string
+	fs      vfs.FS
+	dir     string
+	through bool // the journal supports vfs.WriteThrough
 
 	mu      sync.Mutex
 	files   map[int32]*minimalFile
@@ -64,10 +72,17 @@ func newMinimalStore(dir string, journal bool) (s *minimalStore, err error) {
 	if s.journal, err = s.create("journal"); err != nil {
 		return nil, err
 	}
-	zeros := make([]byte, block)
-	for at := int64(0); at < minimalJournal && err == nil; at += block {
+	// Like Ottla's journal, this one bypasses the page cache and syncs within the write where it can.
+	zeros := vfs.Aligned(block)
+	_, err = s.journal.WriteAt(zeros, 0)
+	if err == nil && vfs.BypassCache(s.journal) {
+		s.through = vfs.CanWriteThrough(s.journal)
+		zeros = vfs.Aligned(frameBuffer)
+	}
+	for at := int64(0); at < minimalJournal && err == nil; at += int64(len(zeros)) {
 		_, err = s.journal.WriteAt(zeros, at)
 	}
+	s.pending = vfs.Aligned(frameBuffer)[:0]
 	go s.flush()
 	return s, errors.Join(err, s.journal.Sync())
 }
@@ -76,7 +91,7 @@ func (s *minimalStore) create(name string) (vfs.File, error) {
 	return s.fs.OpenFile(filepath.Join(s.dir, name), os.O_RDWR|os.O_CREATE, 0o644)
 }
 
-// append writes data to a partition's file and starts to make it durable. Only one connection at a
+// append writes data to a partition's file and, with startSync, makes it durable. Only one connection at a
 // time writes to a partition.
 func (s *minimalStore) append(partition int32, data []byte) (c *commit, err error) {
 	s.mu.Lock()
@@ -88,7 +103,7 @@ func (s *minimalStore) append(partition int32, data []byte) (c *commit, err erro
 		}
 	}
 	s.mu.Unlock()
-	if end := f.size + int64(len(data)); err == nil && end > f.allocated {
+	if end := f.size + int64(len(data)); err == nil && end > f.allocated && s.journal == nil {
 		f.allocated = end + min(max(end, 64<<10), 8<<20)
 		err = f.f.Allocate(f.size, f.allocated-f.size)
 	}
@@ -112,15 +127,24 @@ func (s *minimalStore) append(partition int32, data []byte) (c *commit, err erro
 	s.pending = append(s.pending, data...)
 	if s.next == nil {
 		s.next = &commit{done: make(chan struct{})}
-		s.wake <- struct{}{} // never blocks: flush receives before it takes s.next
 	}
 	return s.next, nil
+}
+
+// startSync starts the journal's sync, which the appends since the last call share.
+func (s *minimalStore) startSync() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
 }
 
 // flush writes and syncs the journal for as long as the process runs.
 func (s *minimalStore) flush() {
 	const half = minimalJournal / 2
-	var data []byte
+	data := vfs.Aligned(frameBuffer)
+	switched := time.Now()
+	hurry := make(chan struct{})
 	var start, used int64
 	var checkpoint errgroup.Group
 	for range s.wake {
@@ -130,21 +154,38 @@ func (s *minimalStore) flush() {
 		data, s.pending = s.pending, data[:0]
 		s.next = nil
 		s.mu.Unlock()
+		if c == nil {
+			continue
+		}
 		data = append(data, make([]byte, -len(data)&(block-1))...)
 		if used+int64(len(data)) > limit {
+			close(hurry)
 			c.err = checkpoint.Wait()
 			start = half - start
 			used = 0
-			checkpoint.Go(s.syncFiles)
+			span := time.Since(switched) / 2
+			switched = time.Now()
+			hurry = make(chan struct{})
+			checkpoint.Go(func() error { return s.syncFiles(span, hurry) })
 		}
-		_, err := s.journal.WriteAt(data, start+used)
-		c.err = errors.Join(c.err, err, s.journal.Sync())
+		c.err = errors.Join(c.err, s.writeJournal(data, start+used))
 		used += int64(len(data))
 		close(c.done)
 	}
 }
 
-func (s *minimalStore) syncFiles() error {
+func (s *minimalStore) writeJournal(data []byte, at int64) error {
+	if s.through {
+		if done, err := vfs.WriteThrough(s.journal, data, at); done || err != nil {
+			return err
+		}
+	}
+	_, err := s.journal.WriteAt(data, at)
+	return errors.Join(err, s.journal.Sync())
+}
+
+// syncFiles spreads the syncs of all files over span, until hurry is closed.
+func (s *minimalStore) syncFiles(span time.Duration, hurry <-chan struct{}) error {
 	var all errgroup.Group
 	all.SetLimit(4)
 	var files []vfs.File
@@ -153,7 +194,13 @@ func (s *minimalStore) syncFiles() error {
 		files = append(files, f.f)
 	}
 	s.mu.Unlock()
-	for _, f := range files {
+	began := time.Now()
+	step := min(span/time.Duration(len(files)), maxCheckpointStep)
+	for i, f := range files {
+		select {
+		case <-time.After(time.Until(began.Add(time.Duration(i) * step))):
+		case <-hurry:
+		}
 		all.Go(f.Sync)
 	}
 	return all.Wait()

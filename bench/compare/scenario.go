@@ -88,6 +88,7 @@ const (
 	perGB      = "broker CPU, s per GB"
 	perRequest = "broker CPU, µs per request"
 	median     = "p50, ms"
+	longest    = "longest wait, ms"
 	tail       = "p99, ms"
 	requests   = "requests per second"
 	memory     = "memory under load, MB"
@@ -105,6 +106,8 @@ func figure(name string, r *load.Result) float64 {
 		return r.Latency.P50
 	case tail:
 		return r.Latency.P99
+	case longest:
+		return r.Latency.Max
 	case requests:
 		return float64(r.Requests) / r.Seconds
 	case memory:
