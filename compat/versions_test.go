@@ -22,9 +22,10 @@ const (
 	firstRelease  = "879409a"
 	secondRelease = "eac672c"
 	thirdRelease  = "4cf7c33"
+	fourthRelease = "280d1d3"
 )
 
-func releases() []string { return []string{firstRelease, secondRelease, thirdRelease} }
+func releases() []string { return []string{firstRelease, secondRelease, thirdRelease, fourthRelease} }
 
 // oldProgram returns the program of firstRelease, which has no journal and no share groups.
 func oldProgram(t *testing.T) string {

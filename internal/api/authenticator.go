@@ -139,7 +139,11 @@ const (
 
 // Serve implements wire.Handler.
 func (l *Authenticator) Serve(r *wire.Request) {
-	if p, ok := r.Conn().State.(*peer); ok && p.sasl != nil && p.sasl.serve(r) {
+	p, ok := r.Conn().State.(*peer)
+	if ok && p.pipeline != nil && r.Key != int16(kmsg.Fetch) {
+		p.pipeline.flush() // a follower acknowledges nothing while it waits to re-authenticate
+	}
+	if ok && p.sasl != nil && p.sasl.serve(r) {
 		return
 	}
 	l.cfg.Backend.Serve(r)

@@ -112,6 +112,9 @@ func (f *fetch) start() {
 		f.usage = nil // followers are exempt from client quotas
 		f.r.FromFollower()
 	}
+	if f.req.pipelined && f.pipelined() {
+		return
+	}
 	if err := f.s.sessions.begin(f); err != nil {
 		f.reject(err)
 		return

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/feature"
 	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/replication"
 )
 
 // fetchRequest is a decoded Fetch request. Its strings alias the request body.
@@ -16,6 +17,8 @@ type fetchRequest struct {
 	replica      model.NodeID
 	broker       model.BrokerEpoch // the follower's broker epoch, or -1 if not specified
 	impaired     bool              // the follower sent feature.ImpairedFollowerTag
+	pipelined    bool              // the follower sent feature.FetchPipelineTag
+	acks         []byte            // the value of that tag
 	maxWait      time.Duration
 	minBytes     int32
 	maxBytes     int32
@@ -54,6 +57,7 @@ func (q *fetchRequest) drop() {
 	q.parts = q.parts[:0]
 	q.forget = q.forget[:0]
 	q.rack = ""
+	q.acks = nil
 	if cap(q.parts) > keptPartitions {
 		q.parts = nil
 	}
@@ -121,25 +125,32 @@ func (f *fetch) parse(body []byte, version int16) bool {
 	if q.anywhere = version >= 11; q.anywhere {
 		q.rack = r.Text()
 	}
-	r.Tags(func(tag uint32, body *codec.Reader) {
-		switch tag {
-		case 0: // ClusterId
-			body.NullString()
-		case 1: // ReplicaState
-			id := model.NodeID(body.Int32())
-			epoch := model.BrokerEpoch(body.Int64())
-			body.Tags(nil)
-			body.FailIf(version < 15)
-			q.replica = id
-			q.broker = epoch
-		case feature.ImpairedFollowerTag:
-			q.impaired = true
-		}
-	})
+	r.Tags(func(tag uint32, body *codec.Reader) { q.parseTag(tag, body, version) })
 	for i := range q.parts {
 		q.setReader(&q.parts[i].read)
 	}
 	return !r.Failed()
+}
+
+// parseTag parses a tagged field at the top level of the request.
+func (q *fetchRequest) parseTag(tag uint32, body *codec.Reader, version int16) {
+	switch tag {
+	case 0: // ClusterId
+		body.NullString()
+	case 1: // ReplicaState
+		id := model.NodeID(body.Int32())
+		epoch := model.BrokerEpoch(body.Int64())
+		body.Tags(nil)
+		body.FailIf(version < 15)
+		q.replica = id
+		q.broker = epoch
+	case feature.ImpairedFollowerTag:
+		q.impaired = true
+	case feature.FetchPipelineTag:
+		q.pipelined = version >= 15 // a pipeline needs topic IDs and the replica state
+		q.acks = body.Rest()
+		body.FailIf(len(q.acks)%replication.AckSize != 0)
+	}
 }
 
 func (f *fetch) parseTopic(r *codec.Reader, version int16) (key partKey) {

@@ -20,6 +20,7 @@ type peer struct {
 	gaps      *gaps        // batches that the client has to send again; never nil
 	host      string       // replaces the connection's address; set only by call.assume
 	sasl      *saslSession // nil unless the listener uses SASL
+	pipeline  *pipeline    // nil unless the client is a follower that has opened a fetch pipeline
 }
 
 func newPeer(who model.Principal, token bool) peer {

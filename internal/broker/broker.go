@@ -123,6 +123,8 @@ type Broker struct {
 	isrs     isrs
 	fetchers fetchers
 
+	unhurried unhurried
+
 	// settings is cfg.Settings with this broker's dynamic configs applied. The metadata goroutine
 	// replaces it.
 	settings atomic.Pointer[config.Config]

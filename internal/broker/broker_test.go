@@ -260,11 +260,11 @@ func TestAFetchOfAnEarlierEpochIsIgnored(t *testing.T) {
 	role := p.Role()
 	w.lead(id, 2)
 	w.lead(id, 1)
-	p.fetched(Read{Replica: 2, Offset: 1, Broker: -1}, role)
+	p.fetched(&Read{Replica: 2, Offset: 1, Broker: -1}, role, time.Now())
 	if p.High() != 0 {
 		t.Errorf("the high watermark is %d; in this epoch the follower has said nothing yet", p.High())
 	}
-	p.fetched(Read{Replica: 2, Offset: 1, Broker: -1}, p.Role())
+	p.fetched(&Read{Replica: 2, Offset: 1, Broker: -1}, p.Role(), time.Now())
 	if p.High() != 1 {
 		t.Errorf("the high watermark is %d", p.High())
 	}

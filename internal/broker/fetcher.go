@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -27,13 +28,16 @@ import (
 //	  └────────────────────────────────────────────────────────────┘
 //
 // One request is in flight at a time. With a fetch session (KIP-227), it lists only the partitions
-// whose offsets have changed. A partition for which the leader returns an error is paused with
+// whose offsets have changed. If the leader agrees, a pipeline replaces this loop (fetchpipeline.go).
+//
+// A partition for which the leader returns an error is paused with
 // exponential backoff. The first pause is short, because after a failover the followers often learn
 // of the new leader before the leader does. A partition that cannot be synced, for example because
 // its disk is full, is paused until the sync succeeds.
 type fetcher struct {
 	source
-	b *Broker
+	b    *Broker
+	wake signal // wakes the goroutine while it runs a pipeline
 
 	mu          sync.Mutex
 	parts       map[model.TopicIDPartition]*followed
@@ -42,21 +46,23 @@ type fetcher struct {
 	cancel      context.CancelFunc // cancels the request in flight; nil if there is none
 	waits       bool               // the request may wait for data, so a new partition interrupts it
 	interrupted bool               // cancellation of the request in flight is already scheduled
+	piping      bool               // cancel ends a pipeline, which takes new partitions without an interruption
 	watch       requestWatch
 
 	// The remaining fields are owned by the fetcher's goroutine.
 
-	client  *wire.Client
-	fresh   bool          // no fetch has completed on this connection yet
-	wait    time.Duration // backoff after the next connection failure
-	session fetchSession
-	have    map[model.TopicIDPartition]*followed // the goroutine's copy of parts
-	paused  int                                  // number of partitions that are paused for a backoff
-	held    bool                                 // the last call to ready excluded partitions because of a quota
-	all     bool                                 // the next request must consider all partitions, not only those in the last response
-	touched []*followed                          // partitions in the last response
-	starts  []*storage.LogDir                    // log directories in which the current response advanced a log start offset
-	appends []storage.Append
+	client    *wire.Client
+	pipelined bool          // the leader serves a pipeline on this connection
+	fresh     bool          // no fetch has completed on this connection yet
+	wait      time.Duration // backoff after the next connection failure
+	session   fetchSession
+	have      map[model.TopicIDPartition]*followed // the goroutine's copy of parts
+	paused    int                                  // number of partitions that are paused for a backoff
+	held      bool                                 // the last call to ready excluded partitions because of a quota
+	all       bool                                 // the next request must consider all partitions, not only those in the last response
+	touched   []*followed                          // partitions in the last response
+	starts    []*storage.LogDir                    // log directories in which the current response advanced a log start offset
+	appends   []storage.Append
 }
 
 // followed is a fetcher's state for one partition. after and wait are owned by the fetcher's
@@ -67,8 +73,18 @@ type followed struct {
 	after time.Time     // do not fetch before this time; zero if not paused
 	wait  time.Duration // backoff after the next error
 
-	// fetchOffset is the offset that the leader was last asked to fetch from.
+	// fetchOffset is the offset that the leader reads the next response from.
 	fetchOffset model.Offset
+	// fetchedEnd is the offset after the last batch of the latest response, or fetchOffset if it had none.
+	fetchedEnd model.Offset
+	// knownStart is the log start offset that a pipeline reports to the leader.
+	knownStart model.Offset
+
+	// removed is set when the fetcher no longer has the partition in this epoch.
+	removed atomic.Bool
+
+	partial    bool // the latest response ended within a batch, as Apache Kafka's do at the size limit
+	appliedAll bool // the latest response had no error or divergence, and all its bytes were appended
 
 	err    error // first append error of the current round
 	seeded bool  // the leader has named the offset at which this replica starts (seed.go)
@@ -83,18 +99,27 @@ const interruptDelay = 5 * time.Millisecond
 const stalledPause = 500 * time.Millisecond
 
 func newFetcher(b *Broker, s source) *fetcher {
-	return &fetcher{source: s, b: b, parts: make(map[model.TopicIDPartition]*followed), wait: minBackoff}
+	return &fetcher{
+		source: s,
+		b:      b,
+		wake:   make(signal, 1),
+		parts:  make(map[model.TopicIDPartition]*followed),
+		wait:   minBackoff,
+	}
 }
 
 // add starts fetching a partition in the given leader epoch.
 func (f *fetcher) add(p *Partition, epoch model.Epoch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if old := f.parts[p.id()]; old != nil && old.p == p && old.epoch == epoch {
-		return
+	if old := f.parts[p.id()]; old != nil {
+		if old.p == p && old.epoch == epoch {
+			return
+		}
+		old.removed.Store(true)
 	}
 	f.parts[p.id()] = &followed{p: p, epoch: epoch, wait: minBackoff, behind: true}
-	f.stale = true
+	f.markStaleLocked()
 	if f.waits {
 		f.interruptLocked()
 	}
@@ -109,8 +134,16 @@ func (f *fetcher) remove(p *Partition) {
 	defer f.mu.Unlock()
 	if it := f.parts[p.id()]; it != nil && it.p == p {
 		delete(f.parts, p.id())
-		f.stale = true
+		it.removed.Store(true)
+		f.markStaleLocked()
 	}
+}
+
+func (f *fetcher) markStaleLocked() {
+	if f.piping && !f.stale {
+		time.AfterFunc(interruptDelay, f.wake.send)
+	}
+	f.stale = true
 }
 
 // interrupt cancels the request in flight, whether or not it is waiting for data.
@@ -135,6 +168,11 @@ func (f *fetcher) begin(limit time.Duration, waits bool) (context.Context, conte
 	ctx, cancel := context.WithTimeout(f.b.ctx, limit)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	return ctx, f.beginLocked(cancel, waits)
+}
+
+// beginLocked makes cancel available to interruptions until the returned function is called.
+func (f *fetcher) beginLocked(cancel context.CancelFunc, waits bool) context.CancelFunc {
 	f.cancel = cancel
 	f.waits = waits
 	f.watch.begun++
@@ -142,12 +180,22 @@ func (f *fetcher) begin(limit time.Duration, waits bool) (context.Context, conte
 	if f.stale && waits { // a partition was added while there was nothing to cancel
 		f.interruptLocked()
 	}
-	return ctx, func() {
+	return func() {
 		f.mu.Lock()
 		f.cancel = nil
+		f.piping = false
 		f.mu.Unlock()
 		cancel()
 	}
+}
+
+// beginPipeline is like begin, for the whole duration of a pipeline.
+func (f *fetcher) beginPipeline() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(f.b.ctx)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.piping = true
+	return ctx, f.beginLocked(cancel, false)
 }
 
 // run fetches until the fetcher has no partitions left.
@@ -164,7 +212,9 @@ func (f *fetcher) run() {
 			continue
 		}
 		err := f.connect()
-		if err == nil {
+		if err == nil && f.pipelined {
+			err = f.runPipeline()
+		} else if err == nil {
 			if ready, next = f.awaitDisk(ready, next); len(ready) == 0 {
 				continue
 			}
@@ -202,18 +252,24 @@ func (f *fetcher) refresh() bool {
 		f.running = false
 		return false
 	}
-	if f.stale {
-		f.have = maps.Clone(f.parts)
-		f.stale = false
-		f.all = true
-		f.paused = 0
-		for _, it := range f.have {
-			if !it.after.IsZero() {
-				f.paused++
-			}
+	f.copyPartsLocked()
+	return true
+}
+
+// copyPartsLocked updates f.have.
+func (f *fetcher) copyPartsLocked() {
+	if !f.stale {
+		return
+	}
+	f.have = maps.Clone(f.parts)
+	f.stale = false
+	f.all = true
+	f.paused = 0
+	for _, it := range f.have {
+		if !it.after.IsZero() {
+			f.paused++
 		}
 	}
-	return true
 }
 
 // sleep waits for d, or until a partition is added.
@@ -247,6 +303,10 @@ func (f *fetcher) connect() error {
 	})
 	f.fresh = true
 	f.resetSession()
+	if err != nil {
+		return err
+	}
+	f.pipelined, err = f.negotiatePipeline(ctx)
 	return err
 }
 
@@ -300,7 +360,6 @@ func (f *fetcher) round(ready map[model.TopicIDPartition]*followed, maxWait time
 		return err
 	}
 	f.all = false
-	f.touched = f.touched[:0]
 	if f.session.id = resp.SessionID; f.session.id == 0 {
 		f.resetSession()
 	} else {

@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/replication"
 	"ottla.dev/ottla/internal/storage"
@@ -16,6 +15,7 @@ import (
 // finish processes the rest of a response after its records have been appended.
 func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartition]*followed) error {
 	var failed error
+	f.touched = f.touched[:0]
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
 			rp := &resp.Topics[i].Partitions[j]
@@ -47,6 +47,7 @@ func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) error {
 	p := it.p
 	err := it.err
+	it.appliedAll = err == nil && !it.partial && rp.ErrorCode == 0 && rp.DivergingEpoch.EndOffset < 0
 	if errors.Is(err, storage.ErrOffset) && p.Log().EndOffset() <= model.Offset(rp.LogStartOffset) {
 		err = it.restartAtBatch(rp.RecordBatches)
 	}
@@ -155,9 +156,8 @@ func (f *fetcher) realign(it *followed) error {
 
 // leaderOffset requests the leader's log end offset (-1) or log start offset (-2).
 func (f *fetcher) leaderOffset(it *followed, which int64) (model.Offset, error) {
-	ctx, done := f.begin(f.millis(config.ReplicaSocketTimeoutMs), false)
-	defer done()
-	resp, err := f.client.Do(ctx, it.p.offsetRequest(it.epoch, which))
+	// Not on the fetcher's connection, whose goroutine is the caller in a pipeline.
+	resp, err := f.b.peers.call(f.leader, it.p.offsetRequest(it.epoch, which))
 	if err != nil {
 		return model.NoOffset, err
 	}

@@ -40,20 +40,26 @@ func (f *fetcher) each(ready map[model.TopicIDPartition]*followed, do func(model
 	}
 }
 
-// request builds a Fetch request with the partitions whose position has changed, or with all of
-// them in a new session.
-func (f *fetcher) request(ready map[model.TopicIDPartition]*followed) *kmsg.FetchRequest {
+// emptyRequest returns a Fetch request without partitions.
+func (f *fetcher) emptyRequest() *kmsg.FetchRequest {
 	s := f.b.cfg.Settings
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaState.ID = int32(f.b.cfg.NodeID)
 	req.ReplicaState.Epoch = int64(f.b.Epoch())
 	req.MinBytes = s.Int(config.ReplicaFetchMinBytes)
 	req.MaxBytes = s.Int(config.ReplicaFetchResponseMaxBytes)
-	req.SessionID = f.session.id
-	req.SessionEpoch = f.session.epoch
 	if f.impaired() || f.b.probes.cutOff.Load() {
 		req.UnknownTags.Set(feature.ImpairedFollowerTag, nil)
 	}
+	return req
+}
+
+// request builds a Fetch request with the partitions whose position has changed, or with all of
+// them in a new session.
+func (f *fetcher) request(ready map[model.TopicIDPartition]*followed) *kmsg.FetchRequest {
+	req := f.emptyRequest()
+	req.SessionID = f.session.id
+	req.SessionEpoch = f.session.epoch
 	if f.session.sent == nil {
 		f.session.sent = make(map[model.TopicIDPartition]position, len(ready))
 	}
@@ -65,41 +71,56 @@ func (f *fetcher) request(ready map[model.TopicIDPartition]*followed) *kmsg.Fetc
 			return
 		}
 		f.session.sent[id] = at
-		i, ok := topics[id.ID]
-		if !ok {
-			i = len(req.Topics)
-			topics[id.ID] = i
-			t := kmsg.NewFetchRequestTopic()
-			t.TopicID = id.ID
-			req.Topics = append(req.Topics, t)
-		}
-		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition = id.Partition
-		rp.CurrentLeaderEpoch = int32(at.epoch)
-		rp.LastFetchedEpoch = int32(at.last)
-		rp.FetchOffset = int64(at.offset)
-		rp.LogStartOffset = int64(at.start)
-		rp.PartitionMaxBytes = s.Int(config.ReplicaFetchMaxBytes)
-		rp.ReplicaDirectoryID = it.p.Log().LogDir().ID()
-		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
+		f.addPosition(req, topics, it, at)
 	})
 	if !f.all {
 		return req
 	}
-	forgotten := make(map[model.UUID][]int32)
+	var forgotten []model.TopicIDPartition
 	for id := range f.session.sent {
 		if ready[id] == nil {
 			delete(f.session.sent, id)
-			forgotten[id.ID] = append(forgotten[id.ID], id.Partition)
+			forgotten = append(forgotten, id)
 		}
 	}
-	for id, parts := range forgotten {
+	addForgotten(req, forgotten)
+	return req
+}
+
+// addPosition adds a partition to a request. topics has the index of each topic in req.Topics.
+func (f *fetcher) addPosition(req *kmsg.FetchRequest, topics map[model.UUID]int, it *followed, at position) {
+	id := it.p.id()
+	i, ok := topics[id.ID]
+	if !ok {
+		i = len(req.Topics)
+		topics[id.ID] = i
+		t := kmsg.NewFetchRequestTopic()
+		t.TopicID = id.ID
+		req.Topics = append(req.Topics, t)
+	}
+	rp := kmsg.NewFetchRequestTopicPartition()
+	rp.Partition = id.Partition
+	rp.CurrentLeaderEpoch = int32(at.epoch)
+	rp.LastFetchedEpoch = int32(at.last)
+	rp.FetchOffset = int64(at.offset)
+	rp.LogStartOffset = int64(at.start)
+	rp.PartitionMaxBytes = f.b.cfg.Settings.Int(config.ReplicaFetchMaxBytes)
+	rp.ReplicaDirectoryID = it.p.Log().LogDir().ID()
+	req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
+}
+
+// addForgotten makes a request remove partitions from the leader's session or pipeline.
+func addForgotten(req *kmsg.FetchRequest, ids []model.TopicIDPartition) {
+	byTopic := make(map[model.UUID][]int32)
+	for _, id := range ids {
+		byTopic[id.ID] = append(byTopic[id.ID], id.Partition)
+	}
+	for id, parts := range byTopic {
 		t := kmsg.NewFetchRequestForgottenTopic()
 		t.TopicID = id
 		t.Partitions = parts
 		req.ForgottenTopics = append(req.ForgottenTopics, t)
 	}
-	return req
 }
 
 func (it *followed) position() position {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -19,10 +20,10 @@ func (f *fetcher) awaitDisk(
 	f.each(ready, func(_ model.TopicIDPartition, it *followed) {
 		if end, ok := it.onDisk(); !ok {
 			if disk == nil {
-				disk = newPendingSyncs()
+				disk = new(pendingSyncs)
+				disk.start(make(signal, 1))
 			}
-			disk.left.Add(1)
-			it.p.awaitDurable(end, disk.done)
+			it.p.awaitDurable(end, disk)
 		}
 	})
 	if disk == nil {
@@ -31,16 +32,25 @@ func (f *fetcher) awaitDisk(
 	disk.done()
 	disk.wait(f.b.ctx, f.millis(config.ReplicaFetchWaitMaxMs))
 	f.each(ready, func(_ model.TopicIDPartition, it *followed) {
-		if end, ok := it.onDisk(); !ok && it.after.IsZero() {
-			f.b.cfg.Log.Debug("pausing replication of a partition until its log is synced",
-				"partition", it.p.Name().String(), "leader", f.leader, "end", end, "synced", it.p.Log().FlushedOffset())
-			f.pause(it)
+		if _, ok := it.onDisk(); !ok {
+			f.pauseUnsynced(it)
 		}
 	})
 	if f.paused == 0 {
 		return ready, next
 	}
 	return f.ready(time.Now())
+}
+
+// pauseUnsynced pauses a partition whose records are not on disk, unless it is paused already.
+func (f *fetcher) pauseUnsynced(it *followed) {
+	if !it.after.IsZero() {
+		return
+	}
+	log := it.p.Log()
+	f.b.cfg.Log.Debug("pausing replication of a partition until its log is synced",
+		"partition", it.p.Name().String(), "leader", f.leader, "end", log.EndOffset(), "synced", log.FlushedOffset())
+	f.pause(it)
 }
 
 // onDisk returns the log end offset and whether the whole log has been synced.
@@ -52,27 +62,37 @@ func (it *followed) onDisk() (end model.Offset, ok bool) {
 // pendingSyncs counts the partitions whose records are not synced yet.
 type pendingSyncs struct {
 	left atomic.Int64 // the count, plus one until all partitions have been added
-	all  chan struct{}
+	all  signal
 }
 
-func newPendingSyncs() *pendingSyncs {
-	l := &pendingSyncs{all: make(chan struct{})}
+// signal wakes one goroutine without blocking. Its capacity must be 1.
+type signal chan struct{}
+
+func (s signal) send() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// start prepares the count, whose end is sent to all. The caller must call done after adding the partitions.
+func (l *pendingSyncs) start(all signal) {
+	l.all = all
 	l.left.Store(1)
-	return l
 }
 
 func (l *pendingSyncs) done() {
 	if l.left.Add(-1) == 0 {
-		close(l.all)
+		l.all.send()
 	}
 }
 
+func (l *pendingSyncs) finished() bool { return l.left.Load() == 0 }
+
 // wait blocks until all syncs are done, limit has passed or ctx ends.
 func (l *pendingSyncs) wait(ctx context.Context, limit time.Duration) {
-	select { // fast path: usually they are done already
-	case <-l.all:
+	if l.finished() {
 		return
-	default:
 	}
 	t := time.NewTimer(limit)
 	defer t.Stop()
@@ -81,4 +101,30 @@ func (l *pendingSyncs) wait(ctx context.Context, limit time.Duration) {
 	case <-t.C:
 	case <-ctx.Done():
 	}
+}
+
+// durable is a waiter for a log's flushed offset.
+type durable struct {
+	at      model.Offset
+	pending *pendingSyncs
+}
+
+// awaitDurable counts the partition in pending until all records below at are on disk, or the leader epoch ends.
+func (p *Partition) awaitDurable(at model.Offset, pending *pendingSyncs) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lead == nil && p.role.Load().Dead == nil && p.Log().FlushedOffset() < at {
+		pending.left.Add(1)
+		p.durable = append(p.durable, durable{at: at, pending: pending})
+	}
+}
+
+func (p *Partition) wakeDurableLocked(flushed model.Offset) {
+	p.durable = slices.DeleteFunc(p.durable, func(d durable) bool {
+		if d.at > flushed {
+			return false
+		}
+		d.pending.done()
+		return true
+	})
 }

@@ -87,6 +87,11 @@ type Partition struct {
 	polls, tails map[*Poll]struct{}
 	notifiedEnd  model.Offset
 
+	// watchers holds the fetch pipelines of followers (watch.go).
+	watchers []Watcher
+	// batching is the number of calls of Write with More that are in progress.
+	batching atomic.Int32
+
 	// drops holds the DeleteRecords requests that wait for followers to advance their log start
 	// offsets.
 	drops map[*Poll]struct{}
@@ -116,8 +121,8 @@ type Partition struct {
 	// remote describes the part of a tiered partition that is in the object store (tier.go).
 	remote remote
 
-	// durable is the fetcher, if any, that waits for replicated records to be synced.
-	durable durable
+	// durable holds the rounds of a fetcher that wait for replicated records to be synced (fetchsync.go).
+	durable []durable
 }
 
 // Name returns the partition's topic name and index.
@@ -167,12 +172,6 @@ func (p *Partition) Lead(clientEpoch model.Epoch) (*Role, error) {
 	return r, nil
 }
 
-// durable is a waiter for a log's flushed offset.
-type durable struct {
-	at   model.Offset
-	done func() // nil if there is no waiter
-}
-
 // Appended implements storage.Notify. It is called when the log has grown.
 func (p *Partition) Appended(_ *storage.Log, _ model.Offset) { p.advance() }
 
@@ -192,9 +191,8 @@ func (p *Partition) advance() {
 	// Read under mu: an offset read before a role change may predate a truncation.
 	flushed := p.Log().FlushedOffset()
 	if p.lead == nil {
-		d := p.takeDurableLocked(flushed)
+		p.wakeDurableLocked(flushed)
 		p.mu.Unlock()
-		d.wake()
 		return
 	}
 	end := p.Log().EndOffset()
@@ -202,6 +200,7 @@ func (p *Partition) advance() {
 	var tails *Poll
 	if end > p.notifiedEnd {
 		p.notifiedEnd = end
+		p.announceAppendLocked()
 		tails = take(p.tails)
 	}
 	p.settle(moved)
@@ -215,6 +214,7 @@ func (p *Partition) settle(moved bool) {
 	if moved {
 		p.high.Store(int64(p.lead.High()))
 		fire = take(p.polls)
+		p.notifyWatchersLocked(p.isrs.b.selects)
 		if p.isrs.b.selects {
 			tails = take(p.tails)
 		}
@@ -290,7 +290,9 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 	if p.lead != nil {
 		p.high.Store(int64(p.lead.High()))
 	}
-	p.role.Store(r)
+	if old := p.role.Swap(r); old.Epoch != r.Epoch || r.Leading {
+		p.wakeDurableLocked(noEnd)
+	}
 	w := p.takeWaitersLocked()
 	switch {
 	case !goesOn:
@@ -307,15 +309,14 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 type waiters struct {
 	writes              writes
 	polls, tails, drops *Poll
-	durable             durable
 }
 
-// takeWaitersLocked removes and returns all waiters except writes.
+// takeWaitersLocked removes and returns all polls, and notifies the watchers.
 func (p *Partition) takeWaitersLocked() (w waiters) {
 	w.polls = take(p.polls)
 	w.tails = take(p.tails)
 	w.drops = take(p.drops)
-	w.durable = p.takeDurableLocked(noEnd)
+	p.notifyWatchersLocked(true)
 	return w
 }
 
@@ -325,37 +326,10 @@ func (w *waiters) wake(why error) {
 	firePolls(w.polls)
 	firePolls(w.tails)
 	firePolls(w.drops)
-	w.durable.wake()
 }
 
 // noEnd is greater than every offset.
 const noEnd = model.Offset(1<<63 - 1)
-
-// awaitDurable calls done when all records below at are on disk, or when the role changes. There
-// can be only one waiter at a time.
-func (p *Partition) awaitDurable(at model.Offset, done func()) {
-	p.mu.Lock()
-	if p.lead != nil || p.role.Load().Dead != nil || p.Log().FlushedOffset() >= at {
-		p.mu.Unlock()
-		done()
-		return
-	}
-	p.durable = durable{at, done}
-	p.mu.Unlock()
-}
-
-func (p *Partition) takeDurableLocked(flushed model.Offset) (d durable) {
-	if p.durable.done != nil && p.durable.at <= flushed {
-		d, p.durable = p.durable, d
-	}
-	return d
-}
-
-func (d durable) wake() {
-	if d.done != nil {
-		d.done()
-	}
-}
 
 // retire takes the replica out of service. Waiting and later requests fail with the given error.
 func (p *Partition) retire(why error) {
@@ -365,6 +339,7 @@ func (p *Partition) retire(why error) {
 	r.Dead = why
 	p.role.Store(&r)
 	p.lead = nil
+	p.wakeDurableLocked(noEnd)
 	w := p.takeWaitersLocked()
 	w.writes = p.takeWritesLocked()
 	p.mu.Unlock()

@@ -130,7 +130,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 	}
 	s.setOffsets(start, stable, high) // as in Kafka, also with ErrMovedToTier
 	if follows && !r.Again && s.Err == nil {
-		p.fetched(r, s.Role)
+		p.fetched(&r, s.Role, time.Now())
 		s.High = p.High() // this fetch may just have advanced it
 	}
 	return s
@@ -288,7 +288,7 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 
 // fetched records a follower's fetch position, which was read under the given role. It ignores the
 // position if the leader epoch has changed since, because the follower may have truncated its log.
-func (p *Partition) fetched(r Read, role *Role) {
+func (p *Partition) fetched(r *Read, role *Role, now time.Time) {
 	eligible := contains(role.ISR, r.Replica) || p.isrs.eligible(r.Replica, r.Broker) && !role.offline(r.Replica)
 	p.mu.Lock()
 	if p.lead == nil || p.role.Load().Epoch != role.Epoch {
@@ -302,7 +302,7 @@ func (p *Partition) fetched(r Read, role *Role) {
 		Start:    r.Start,
 		Eligible: eligible,
 		Impaired: r.Impaired,
-	}, time.Now())
+	}, now)
 	drops := take(p.drops)
 	p.settle(moved)
 	firePolls(drops)
@@ -355,6 +355,9 @@ func (poll *Poll) Cancel() bool { return poll.fired.CompareAndSwap(false, true) 
 // caller must hold the partition's lock. Two partitions may take the same poll concurrently, so
 // only the partition that sets fired adds the poll to its list.
 func take(set map[*Poll]struct{}) *Poll {
+	if len(set) == 0 {
+		return nil
+	}
 	var head *Poll
 	for poll := range set {
 		if poll.fired.CompareAndSwap(false, true) {

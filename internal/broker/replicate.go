@@ -33,7 +33,7 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 	if cap(f.appends) < batches {
 		f.appends = make([]storage.Append, batches)
 	}
-	free := f.appends[:cap(f.appends)]
+	free := f.appends[:batches]
 	var written sync.WaitGroup
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
@@ -43,6 +43,12 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				continue
 			}
 			it.err = nil
+			it.partial = false
+			it.fetchedEnd = it.fetchOffset
+			if it.removed.Load() { // another fetcher may have taken over
+				it.err = storage.ErrFenced
+				continue
+			}
 			if rp.ErrorCode == 0 && f.missedTombstones(it.p, rp) {
 				it.err = errMissedTombstones
 				continue
@@ -58,7 +64,7 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 	}
 	written.Wait()
 	f.b.FlushJournals() // one sync of the journal covers the whole response
-	clear(f.appends)
+	clear(f.appends[:batches])
 }
 
 // append passes one partition's batches to its log. It takes the storage.Append values from free
@@ -80,7 +86,8 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	for len(data) > 0 {
 		size, err := batch.Peek(data)
 		if errors.Is(err, batch.ErrShort) || err == nil && size > len(data) {
-			break // partial batch, truncated by the fetch size limit
+			it.partial = true
+			break
 		}
 		b := batch.Batch(nil)
 		if err == nil {
@@ -97,6 +104,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 			b = it.trim(b)
 		}
 		data = data[size:]
+		it.fetchedEnd = b.NextOffset()
 		a := &free[n]
 		n++
 		*a = storage.Append{

@@ -103,7 +103,7 @@ func (it *followed) wantsSeed(high model.Offset) bool {
 // seed restarts a follower's log at the offset that the leader names, if that is above the log's end.
 func (f *fetcher) seed(it *followed) error {
 	p := it.p
-	ctx, done := f.begin(f.millis(config.ReplicaSocketTimeoutMs), false)
+	ctx, done := context.WithTimeout(f.b.ctx, f.millis(config.ReplicaSocketTimeoutMs))
 	defer done()
 	req := seedRequest{Partition: p.id(), Epoch: it.epoch}
 	got, err := operation.Call[seed](ctx, f.b.Peer(f.leader), seedOperation, req)

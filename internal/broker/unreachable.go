@@ -138,7 +138,7 @@ func (b *Broker) probeTimesOut(id model.NodeID) bool {
 // requestWatch finds a fetcher's overdue requests without a clock reading for each request. It is
 // guarded by fetcher.mu.
 type requestWatch struct {
-	begun  uint64    // the number of requests and pauses so far
+	begun  uint64    // the number of requests, pauses and responses of a pipeline so far
 	seen   uint64    // the value of begun at seenAt
 	seenAt time.Time // when overdue first saw that value
 }

@@ -65,6 +65,8 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 	if w.More {
 		w.returned.Store(false)
 		defer w.returned.Store(true)
+		p.batching.Add(1)
+		defer p.batching.Add(-1)
 	}
 	w.p = p
 	p.outcomes.start(w)
@@ -95,11 +97,12 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 	p.Log().Append(&w.Append)
 }
 
-// FlushJournals starts the syncs of the appends that were made with More. It does not wait.
+// FlushJournals starts the syncs and the replication of the appends that were made with More. It does not wait.
 func (b *Broker) FlushJournals() {
 	for _, logDir := range b.cfg.LogDirs {
 		logDir.FlushJournal()
 	}
+	b.unhurried.hurry()
 }
 
 func (w *Write) admit(p *Partition, s *Settings, records []byte, now int64) error {

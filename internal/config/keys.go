@@ -233,6 +233,7 @@ const (
 	OttlaRegistryConfig                                  StringKey = "ottla.registry.config"
 	OttlaRegistryEnable                                  BoolKey   = "ottla.registry.enable"
 	OttlaRegistryListener                                StringKey = "ottla.registry.listener"
+	OttlaReplicaFetchMaxInFlight                         IntKey    = "ottla.replica.fetch.max.in.flight"
 	OttlaRequestMaxDecodedBytes                          LongKey   = "ottla.request.max.decoded.bytes"
 	OttlaSQLConfig                                       StringKey = "ottla.sql.config"
 	OttlaSQLEnable                                       BoolKey   = "ottla.sql.enable"

@@ -179,3 +179,8 @@ func Requires(name string, level int16) int16 {
 // OperationTag is an Ottla tagged field of DescribeCluster requests and responses. It carries the
 // requests that Kafka's protocol lacks; see package operation.
 const OperationTag = 10_070
+
+// FetchPipelineTag is an Ottla tagged field of a follower's Fetch requests. It asks for a fetch pipeline,
+// and holds a sequence of replication.Ack. A leader that agrees sets it, with no value, in its first
+// response. See docs/internals/replication.md.
+const FetchPipelineTag = 10_012

@@ -20,9 +20,10 @@ func TestReplicationGoesOnWhileTopicsAreCreated(t *testing.T) {
 		f.broker(1, vfs.NewMem(), nil)
 		f.broker(2, vfs.NewMem(), nil)
 		c := f.dial("b1:9092")
+		// The delay applies to new connections, so it must be set before the follower connects.
+		f.net.SetDelay(func(string, string) time.Duration { return 5 * time.Millisecond })
 		f.create(c, "t", 1, 2)
 		f.isr(c, "t", 1, 2)
-		f.net.SetDelay(func(string, string) time.Duration { return 5 * time.Millisecond })
 		var creating sync.WaitGroup
 		for i := range 10 {
 			c := f.dial("b1:9092")

@@ -81,6 +81,11 @@ type follower struct {
 	fetched time.Time
 	endThen model.Offset
 
+	// sentEnd was the log end offset at sentAt, when a pipeline sent the follower all records. It is
+	// NoOffset once the follower has acknowledged them.
+	sentEnd model.Offset
+	sentAt  time.Time
+
 	// caught is when the follower last had the whole log. ISR members count as caught up at the
 	// start of the epoch.
 	caught time.Time
@@ -99,7 +104,7 @@ type follower struct {
 
 // newFollower returns the state of a follower that has not fetched yet.
 func newFollower(id model.NodeID) follower {
-	return follower{id: id, offset: model.NoOffset, start: model.NoOffset, broker: -1}
+	return follower{id: id, offset: model.NoOffset, start: model.NoOffset, sentEnd: model.NoOffset, broker: -1}
 }
 
 // NewLeader starts a leader epoch. high is the last high watermark that this replica knew.
@@ -158,11 +163,18 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 	if f == nil {
 		return false, false
 	}
+	if by.Broker >= 0 && by.Broker < f.broker { // a delayed request from before the follower's restart
+		return false, false
+	}
 	switch {
 	case by.Offset >= p.local.End:
 		f.caught = now
 	case by.Offset >= f.endThen && f.offset != model.NoOffset: // it has reached the log end as of its previous fetch
 		f.caught = latest(f.caught, f.fetched)
+	}
+	if f.sentEnd != model.NoOffset && by.Offset >= f.sentEnd {
+		f.caught = latest(f.caught, f.sentAt)
+		f.sentEnd = model.NoOffset
 	}
 	if by.Offset != f.offset || by.Offset >= p.local.End {
 		f.progressed = now
@@ -177,6 +189,16 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 	p.dropStuck(now)
 	moved = p.advance()
 	return moved, p.proposed == nil && p.mayJoin(f)
+}
+
+// SentAll records that a fetch pipeline has sent a follower the log up to end, which is its end offset now.
+// Acknowledging that offset makes the follower caught up as of now. Kafka's rule would not suffice: under
+// steady load, each acknowledgement is for records that were sent before the previous one arrived.
+func (p *Leader) SentAll(id model.NodeID, end model.Offset, now time.Time) {
+	if f := p.follower(id); f != nil && f.sentEnd == model.NoOffset {
+		f.sentEnd = end
+		f.sentAt = now
+	}
 }
 
 // SetState updates the assignment, ISR and min.insync.replicas within the same leader epoch. It

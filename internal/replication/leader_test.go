@@ -300,3 +300,14 @@ func TestPauseStopsTheHighWatermarkUntilResume(t *testing.T) {
 		t.Fatalf("high watermark %d after the pause, want 10", l.High())
 	}
 }
+
+func TestAFetchFromBeforeARestartIsIgnored(t *testing.T) {
+	l := NewLeader(1, state(0, 1, ids(1, 2), ids(1, 2)), Local{10, 10}, 0, lag, begin)
+	l.Fetched(fetch(2, 4), begin)
+	stale := fetch(2, 10)
+	stale.Broker--
+	l.Fetched(stale, begin)
+	if l.High() != 4 {
+		t.Errorf("high watermark %d, want 4", l.High())
+	}
+}

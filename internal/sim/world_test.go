@@ -205,6 +205,8 @@ func (h *host) open(limit time.Duration) bool {
 	maps.Copy(all, w.props)
 	all["process.roles"] = h.roles
 	all["node.id"] = fmt.Sprint(h.id)
+	// With 1, the node replicates with Kafka's protocol, so about half of the clusters mix both protocols.
+	all["ottla.replica.fetch.max.in.flight"] = []string{"1", "2", "2", "4"}[w.stream("pipeline", h.name).IntN(4)]
 	var listeners []string
 	if h.broker() {
 		listeners = append(listeners, fmt.Sprintf("PLAINTEXT://%s:9092", h.name))

@@ -149,6 +149,18 @@ func (c *Client) Call(
 	return w.wait(ctx)
 }
 
+// Send sends a request in the version that it is set to, and does not wait for the response. The
+// connection's goroutine passes the response body to read, as in Call. If the connection breaks first,
+// read is not called; see Done.
+func (c *Client) Send(ctx context.Context, req kmsg.Request, read func(body []byte)) error {
+	w := &call{key: req.Key(), version: req.GetVersion(), done: make(chan struct{})}
+	w.read = func(body []byte) error {
+		read(body)
+		return nil
+	}
+	return c.send(ctx, w, req.AppendTo)
+}
+
 // wait waits for the response. If ctx is done first, the response is discarded when it arrives.
 func (w *call) wait(ctx context.Context) error {
 	select {
@@ -208,7 +220,7 @@ func (c *Client) lockWrite(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-c.done:
-		return c.broken()
+		return c.Err()
 	}
 }
 
@@ -217,7 +229,7 @@ func (c *Client) write(w *call, write func([]byte) []byte) error {
 	c.mu.Lock()
 	if c.err != nil {
 		c.mu.Unlock()
-		return c.broken()
+		return c.Err()
 	}
 	c.correlation++
 	w.correlation = c.correlation
@@ -312,11 +324,12 @@ func (c *Client) fail(err error) {
 	close(c.done)
 	c.nc.Close()
 	for _, w := range calls {
-		w.finish(c.broken())
+		w.finish(c.Err())
 	}
 }
 
-func (c *Client) broken() error {
+// Err returns why the connection is broken. It must be called only after that has happened.
+func (c *Client) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return fmt.Errorf("%w: %w", ErrBroken, c.err)

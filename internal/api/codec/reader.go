@@ -167,6 +167,9 @@ func (r *Reader) arrayOrNull(min int) (n int, ok bool) {
 	return n, true
 }
 
+// Rest returns all unread bytes, without a copy.
+func (r *Reader) Rest() []byte { return r.take(len(r.b)) }
+
 // MaxTags is the largest number of tagged fields that Kafka 4.4 accepts in one struct.
 const MaxTags = 10_000
 

@@ -1,0 +1,123 @@
+package broker
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ottla.dev/ottla/internal/model"
+)
+
+// This file is what a leader's partition offers to the fetch pipelines of its followers. See
+// docs/internals/replication.md.
+
+// A Watcher is notified when a follower's read of a partition would have a new result. Unlike a Poll, it
+// stays registered, so a fetch does no work for the partitions that have not changed.
+type Watcher interface {
+	// Changed is called with the partition's lock held, so it must not block or use the partition.
+	// If urgent is false, the change can wait for the next response.
+	Changed(urgent bool)
+	// Hurry makes the changes so far urgent. It must not block.
+	Hurry()
+}
+
+// Watch registers w until Unwatch is called.
+func (p *Partition) Watch(w Watcher) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.watchers = append(p.watchers, w)
+}
+
+// Unwatch ends the notifications of w.
+func (p *Partition) Unwatch(w Watcher) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.watchers = slices.DeleteFunc(p.watchers, func(have Watcher) bool { return have == w })
+}
+
+func (p *Partition) notifyWatchersLocked(urgent bool) {
+	for _, w := range p.watchers {
+		w.Changed(urgent)
+	}
+}
+
+// announceAppendLocked notifies the watchers of new records. During a write with More, they are hurried only
+// by FlushJournals, so that requests that arrive together share a response and the follower's sync.
+func (p *Partition) announceAppendLocked() {
+	if len(p.watchers) == 0 {
+		return
+	}
+	if p.batching.Load() > 0 {
+		p.notifyWatchersLocked(false)
+		p.isrs.b.unhurried.add(p.watchers)
+	}
+	// Check again: the write may belong to another goroutine, whose FlushJournals may have run by now.
+	if p.batching.Load() == 0 {
+		p.notifyWatchersLocked(true)
+	}
+}
+
+// unhurried holds the watchers that wait for FlushJournals.
+type unhurried struct {
+	any atomic.Bool // spares a broker without followers the lock
+
+	mu       sync.Mutex
+	watchers []Watcher
+	armed    bool // a timer will call expire
+}
+
+// maxUnhurried limits how long followers wait for a caller that is blocked before FlushJournals, for example
+// by the roll of another partition's segment.
+const maxUnhurried = 10 * time.Millisecond
+
+func (u *unhurried) add(watchers []Watcher) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.watchers = append(u.watchers, watchers...)
+	u.any.Store(true)
+	if !u.armed {
+		u.armed = true
+		time.AfterFunc(maxUnhurried, u.expire)
+	}
+}
+
+func (u *unhurried) expire() {
+	u.mu.Lock()
+	u.armed = false
+	u.mu.Unlock()
+	u.hurry()
+}
+
+func (u *unhurried) hurry() {
+	if !u.any.Load() {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.any.Store(false)
+	for _, w := range u.watchers {
+		w.Hurry()
+	}
+	clear(u.watchers)
+	u.watchers = u.watchers[:0]
+}
+
+// Confirm records that a follower has all records below r.Offset on its disk, without reading the log. An
+// earlier Read in the leader epoch r.Epoch must have found that the follower's log does not diverge.
+func (p *Partition) Confirm(r *Read, now time.Time) {
+	role, err := p.Lead(r.Epoch)
+	if err != nil || role.Epoch != r.Epoch || r.Broker == restoring || p.mustRebuild(r, p.StartOffset()) {
+		return
+	}
+	p.fetched(r, role, now)
+}
+
+// SentAll records that a follower is being sent the log up to its end, as the given read saw it.
+func (p *Partition) SentAll(follower model.NodeID, saw *Slice, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lead != nil && p.role.Load().Epoch == saw.Role.Epoch {
+		p.lead.SentAll(follower, saw.End, now)
+	}
+}
