@@ -124,6 +124,7 @@ func main() {
 	add("targets", targets)
 	add("survey", survey)
 	all = append(all, rig.Measurement{Name: "tools", Run: b.measureTools})
+	all = append(all, rig.Measurement{Name: "headline", Run: b.measureHeadline})
 	for _, nodes := range []int{1, 3} {
 		all = append(all, rig.Measurement{
 			Name: fmt.Sprint("durable-", nodes),
