@@ -111,8 +111,11 @@ func (h *headline) measure(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := h.warmUp(ctx, h.ottla); err != nil {
-		return err
+	const ottlaRounds = 2 // the first is sized by coldRate, which may be too short for the journal to grow
+	for range ottlaRounds {
+		if err := h.warmUp(ctx, h.ottla); err != nil {
+			return err
+		}
 	}
 	for _, p := range h.profiles {
 		if err := h.measureProfile(ctx, p); err != nil {

@@ -148,6 +148,7 @@ func (h *headline) writeCommands(page io.Writer) {
 
 The tool ran with these arguments, except for the address. All runs shared one warm JVM; throughput is from the summary of the whole run,
 and latency from the "steady state" line. The script starts a new JVM, so multiply both counts by 30 when you use it, and read the "steady state" line.
+Such a run can write tens of gigabytes.
 
 `+"```sh\n")
 	fmt.Fprintf(page, "printf %%0%dd 0 > %s\n", recordBytes, payloadFile)
@@ -171,7 +172,7 @@ func (h *headline) chart(percentile string, metric perfMetric) plot.Chart {
 	chart := plot.Chart{
 		Title: fmt.Sprintf("Produce latency, %s: one node, 1 KB records, producer %s", percentile, h.profiles[0].name),
 		X:     "requested load, thousands of records per second",
-		Y:     "ms (log scale)",
+		Y:     "ms",
 		LogY:  true,
 	}
 	ottla := plot.Line{Name: "Ottla, with fsync"}
