@@ -54,8 +54,13 @@ func TestAFullFollowerDeletesWhatTheLeaderHasDeleted(t *testing.T) {
 		f.member(2).disk = disk
 		f.start(2)
 		c := f.topic("t", []int32{1, 2}, "internal.segment.bytes", "200")
+		// Only the leader is known to have the config. Without it, the follower would put all records in one segment.
+		synctest.Wait()
 		for range 4 {
 			f.put(c, "t", strings.Repeat("x", 100))
+		}
+		if _, err := disk.Stat("/data/t-0/00000000000000000001.log"); err != nil {
+			t.Fatalf("the follower has not rolled its first segment: %v", err)
 		}
 		full := disk.Add(vfs.Rule{Kind: vfs.OpWrite, Path: "/data/t-0/*.log", Err: syscall.ENOSPC})
 		defer full.Remove()
