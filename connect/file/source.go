@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	pollInterval = 200 * time.Millisecond
-	readSize     = 64 << 10
-	headSize     = 1024 // the bytes at the start of a file that identify it
+	pollInterval  = 200 * time.Millisecond
+	maxQuietPolls = 25
+	readSize      = 64 << 10
+	headSize      = 1024 // the bytes at the start of a file that identify it
 )
 
 // offset is Kafka's offset with one more member, which Kafka ignores.
@@ -78,11 +79,35 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 	}
 }
 
+// pause waits until the next multiple of pollInterval, so that one wake-up of the process serves all sources.
 func pause(ctx context.Context) error {
+	return sleep(ctx, pollInterval-time.Duration(time.Now().UnixNano())%pollInterval)
+}
+
+// awaitChange pauses while the name refers to the open file, and that has the size and time that it had at first.
+// It returns after maxQuietPolls in any case, because a file can be overwritten without a change of either.
+func (s *source) awaitChange(ctx context.Context, opened os.FileInfo, size int64) error {
+	before, err := os.Stat(s.name)
+	if err != nil {
+		return pause(ctx)
+	}
+	for range maxQuietPolls {
+		if err := pause(ctx); err != nil {
+			return err
+		}
+		now, err := os.Stat(s.name)
+		if err != nil || !os.SameFile(now, opened) || now.Size() != size || !now.ModTime().Equal(before.ModTime()) {
+			break
+		}
+	}
+	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(pollInterval):
+	case <-time.After(d):
 		return nil
 	}
 }
@@ -116,9 +141,14 @@ func (s *source) follow(ctx context.Context, f *os.File, opened os.FileInfo) err
 			return err
 		default:
 			var other, exists bool
-			if other, exists, err = replaced(s.env.Host, s.name, opened); err == nil {
-				rotated = other && exists
-				err = pause(ctx)
+			if other, exists, err = replaced(s.env.Host, s.name, opened); err != nil {
+				return err
+			}
+			rotated = other && exists
+			if rotated {
+				err = sleep(ctx, pollInterval)
+			} else {
+				err = s.awaitChange(ctx, opened, size)
 			}
 		}
 		if err != nil {
