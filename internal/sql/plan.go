@@ -220,7 +220,10 @@ type Plan struct {
 }
 
 // DecodePlan reads what Encode has returned. It rejects a plan with anything that it does not know.
-func DecodePlan(data []byte) (*Plan, error) {
+func DecodePlan(data []byte) (*Plan, error) { return DecodePlanWith(data, function.NewIndex()) }
+
+// DecodePlanWith is DecodePlan for a caller with many plans, which can share the index of functions.
+func DecodePlanWith(data []byte, functions function.Index) (*Plan, error) {
 	// Read the version alone first, because the rest of a newer plan may not decode.
 	var version struct{ Version int }
 	err := json.Unmarshal(data, &version)
@@ -229,7 +232,7 @@ func DecodePlan(data []byte) (*Plan, error) {
 			version.Version, oldestPlanVersion, PlanVersion)
 	}
 
-	d := &planDecoder{functions: function.NewIndex()}
+	d := &planDecoder{functions: functions}
 	d.err = json.Unmarshal(data, &d.plan)
 	for _, c := range d.plan.Columns {
 		path := each(c.Path, func(c TableColumn) syntax.Name { return syntax.Name{Text: c.Name, Quoted: c.Quoted} })

@@ -83,6 +83,19 @@ func recoverAsError(err *error) {
 	}
 }
 
+// batchRows returns how many rows of a repartition topic the operators get at once. Their buffers grow to that size and
+// keep it, so it follows the task's share of the memory.
+func (t *task) batchRows() int {
+	const (
+		cacheBytesPerRow = 1 << 10
+		minRows          = 32
+	)
+	return int(min(max(t.ctx.CacheBytes()/cacheBytesPerRow, minRows), topology.MaxBatch))
+}
+
+// keepsBuffers reports whether the task has enough memory to keep the buffers of its output between commits.
+func (t *task) keepsBuffers() bool { return t.batchRows() == topology.MaxBatch }
+
 // opener returns engine.Env.Open for a step. Its stores share one changelog, and differ in their first byte.
 func (t *task) opener(name string) func() engine.Store {
 	store := &topology.Strings{Store: t.ctx.Store(name), Time: t.ctx.Now}

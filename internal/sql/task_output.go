@@ -70,6 +70,9 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 		for p := 0; p < len(w.pending) && err == nil; p++ {
 			err = w.send(p)
 		}
+		if !t.keepsBuffers() {
+			clear(w.pending)
+		}
 		return err
 	})
 	return w
@@ -103,6 +106,7 @@ func (w *exchangeWriter) Push(batch []Change) error {
 	if err := w.route(batch); err != nil {
 		return err
 	}
+	limit := w.limit * w.task.batchRows() / topology.MaxBatch // the reader cannot commit within a record
 	for i, c := range batch {
 		p := w.targets[i]
 		kind := byte(rowAdded)
@@ -116,7 +120,7 @@ func (w *exchangeWriter) Push(batch []Change) error {
 			w.pending[p] = slices.Clone(w.pending[p][:before])
 			w.task.ctx.Bad(fmt.Errorf("row too large to repartition: %d bytes; the limit is %d, so it was skipped",
 				size, maxRowBytes))
-		} else if len(w.pending[p]) >= w.limit && !w.isReplaced(batch, i) { // a reader may commit after any record
+		} else if len(w.pending[p]) >= limit && !w.isReplaced(batch, i) { // a reader may commit after any record
 			if err := w.send(p); err != nil {
 				return err
 			}
@@ -152,6 +156,7 @@ type exchangeReader struct {
 func (r *exchangeReader) read(records []topology.Record) error {
 	r.values = r.values[:0]
 	r.batch = r.batch[:0]
+	limit := r.task.batchRows()
 	for i := range records {
 		for data := view(records[i].Value); data != ""; {
 			kind := data[0]
@@ -176,7 +181,7 @@ func (r *exchangeReader) read(records []topology.Record) error {
 			}
 			n := len(r.values)
 			r.batch = append(r.batch, Change{Value: r.values[n-r.width : n : n], Retract: kind == rowRetracted})
-			if len(r.batch) >= topology.MaxBatch && kind == rowAdded { // a retraction stays with its replacement
+			if len(r.batch) >= limit && kind == rowAdded { // a retraction stays with its replacement
 				if err := r.push(); err != nil {
 					return err
 				}
@@ -312,6 +317,10 @@ func (w *resultWriter) flush() error {
 		if err := w.emit(&r); err != nil {
 			return err
 		}
+	}
+	if len(w.pending) > 0 && !w.task.keepsBuffers() {
+		w.index = map[string]int{}
+		w.pending = nil
 	}
 	clear(w.index)
 	clear(w.pending)

@@ -55,5 +55,5 @@
 // Cluster, Metadata and Topic are safe for concurrent use. A Cursor is a value that may be copied.
 // A Reader and a Decoder belong to one goroutine. A broker responds to the Fetch requests of one
 // franz-go client in order, so readers that wait for new records should each have their own client.
-// That client may be used for other kinds of requests.
+// That client may be used for other kinds of requests. Idle readers can share one through a [Watcher].
 package fetch

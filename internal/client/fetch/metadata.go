@@ -53,7 +53,10 @@ func (m *Metadata) Topic(name string) TopicMetadata { return (*m.topics.Load())[
 
 // Refresh loads the metadata once, and never creates a topic. Concurrent calls share a request, if
 // it started after they did. A missing topic is not an error; any other error code is a TopicError.
-func (m *Metadata) Refresh(ctx context.Context) error {
+func (m *Metadata) Refresh(ctx context.Context) error { return m.RefreshVia(ctx, m.cluster.Any) }
+
+// RefreshVia is like Refresh, but uses another client's connections.
+func (m *Metadata) RefreshVia(ctx context.Context, broker kmsg.Requestor) error {
 	before := m.started.Load()
 	select {
 	case m.turn <- struct{}{}:
@@ -70,7 +73,7 @@ func (m *Metadata) Refresh(ctx context.Context) error {
 	for _, name := range m.names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := send[*kmsg.MetadataResponse](ctx, m.cluster.Any, req)
+	resp, err := send[*kmsg.MetadataResponse](ctx, broker, req)
 	if err != nil {
 		return err
 	}

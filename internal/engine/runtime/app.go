@@ -78,6 +78,10 @@ func New(t *topology.Topology, cfg Config) (*App, error) {
 			MaxTaskIdle: cfg.MaxTaskIdle.Milliseconds(), IdleMarkInterval: idleMarkInterval.Milliseconds(),
 		},
 	}
+	if cfg.Shared != nil {
+		a.cfg.Client = cfg.Shared.options
+		a.codecs = cfg.Shared.codecs
+	}
 	if cfg.MaxTaskIdle < 0 {
 		a.options.MaxTaskIdle = -1
 	}
@@ -102,6 +106,8 @@ func (c *Config) complete() error {
 	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, brokerDefault)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	switch {
+	case c.Shared != nil && len(c.Client) > 0:
+		return errors.New("an application with shared connections cannot have client options of its own")
 	case c.Workers < 0 || c.Standbys < 0 || c.Memory < 0 || c.ReplicationFactor < brokerDefault:
 		return errors.New("the numbers of workers, standbys, bytes of memory and replicas must not be negative")
 	case min(c.CommitInterval, c.SessionTimeout, c.TransactionTimeout, cmp.Or(c.Idle, time.Second)) < time.Millisecond:

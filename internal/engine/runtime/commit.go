@@ -70,6 +70,10 @@ func (w *worker) commit() error {
 		return w.member.explain(needs("Read", err))
 	}
 	w.aborts = 0
+	w.promptCommits = max(w.promptCommits-1, 0)
+	if w.fetcher.crowded() {
+		w.producer.releaseBuffers()
+	}
 	w.noteWork()
 	w.count(func(s *Status) { s.Commits++ })
 	for s, positions := range prepared {
@@ -101,6 +105,9 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 		if in.Internal {
 			s.purge[i] = positions[i].Offset
 		}
+	}
+	if w.fetcher.crowded() {
+		s.task.ReleaseBuffers() // or each task would keep as much as all of the worker's may use together
 	}
 	counts := s.task.Committed()
 	lastBad := s.task.Status().LastBad

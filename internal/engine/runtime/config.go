@@ -15,12 +15,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Config configures an instance of an application. Only ID and Client are required.
+// Config configures an instance of an application. Only ID, and Client or Shared, are required.
 type Config struct {
 	// ID names the application: it is the group ID, and the prefix of internal topics and transactional IDs.
 	ID string
 	// Client has the options to connect: seed brokers, TLS, SASL, and optionally compression.
 	Client []kgo.Opt
+	// Shared replaces Client for applications that share connections. They all act as its principal.
+	Shared *Shared
 	// Storage holds the local state. If it is nil, Run opens one from StateDir and Memory, and closes it.
 	Storage *Storage
 	// StateDir is the state directory. The default is ottla/streams/<ID> in the user's cache directory.

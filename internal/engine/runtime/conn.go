@@ -202,6 +202,8 @@ type coordinator struct {
 	key  string
 	kind int8
 	node atomic.Pointer[kgo.Broker]
+	// nodeID is that of the last coordinator that was found.
+	nodeID atomic.Int32
 }
 
 const (
@@ -226,6 +228,7 @@ func (co *coordinator) call(ctx context.Context, f func(*kgo.Broker) error) erro
 			}
 			node = co.conn.cl.Broker(int(resp.NodeID))
 			co.node.Store(node)
+			co.nodeID.Store(resp.NodeID)
 		}
 		err := f(node)
 		if errors.As(err, new(transportError)) || isAny(err, kerr.NotCoordinator, kerr.CoordinatorNotAvailable) {

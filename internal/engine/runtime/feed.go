@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -14,9 +15,11 @@ import (
 const (
 	unknownOffset = -1
 
-	// maxUnpausedRecords is the size of a compressed batch that is still decoded in one call, because a
+	// maxUnpausedSteps is the size of a compressed batch that is still decoded in one call, because a
 	// paused decompressor takes more memory than a few thousand records.
-	maxUnpausedRecords = 8 * topology.MaxBatch
+	maxUnpausedSteps   = 8
+	smallSlabBytes     = 4 << 10
+	fillBytesPerRecord = fillBytes / topology.MaxBatch
 	maxSlabBytes       = 64 << 10
 	maxSlabHeaders     = 256
 )
@@ -39,10 +42,32 @@ type feed struct {
 	served    int64 // orders the partitions in a request, so that each gets to be first
 	err       error
 
-	decoded int64 // the bytes of all keys and values that have been read
+	batchRecords int // see step
+	// detach makes the records copies. Otherwise the last ones in a task's buffers keep their whole response in memory.
+	detach bool
+
+	decoded int64 // the cost of all records that have been read
 	// resume and stop control the decoding of a large batch; they are nil between batches.
 	resume func() (error, bool)
 	stop   func()
+}
+
+// step returns the number of records after which the decoding of a large batch pauses.
+func (f *feed) step() int { return cmp.Or(f.batchRecords, topology.MaxBatch) }
+
+// cost returns what a record counts towards fillBytes: the size of its key and value. With a smaller step it counts
+// more, so that a task gets fewer records and fewer bytes at once.
+func (f *feed) cost(r *topology.Record) int64 {
+	size := int64(len(r.Key) + len(r.Value))
+	if f.step() == topology.MaxBatch {
+		return size
+	}
+	return max(size, fillBytesPerRecord)*topology.MaxBatch/int64(f.step()) + 1 // rounds up
+}
+
+// behind reports whether the leader may have records that have not been fetched.
+func (f *feed) behind() bool {
+	return f.lastStable == unknownOffset || f.cursor.Position().Offset < f.lastStable
 }
 
 // drained reports whether everything that the broker had at its last response has been read.
@@ -109,7 +134,7 @@ func (f *feed) truncate(cursor fetch.Cursor, truncation *fetch.TruncationError) 
 // yield is then reused, so callers must pass the same function. yield may keep a record's bytes.
 func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) error {
 	if f.resume == nil {
-		if !isLarge(f.batches[0]) {
+		if !f.isLarge(f.batches[0]) {
 			return f.decode(codecs, yield, func(error) bool { return true })
 		}
 		f.resume, f.stop = iter.Pull(func(pause func(error) bool) {
@@ -125,14 +150,14 @@ func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) er
 	return err
 }
 
-func isLarge(b fetch.Batch) bool {
+func (f *feed) isLarge(b fetch.Batch) bool {
 	switch {
 	case b.Legacy():
 		return false // decoding it fails
 	case b.Data.Codec() == batch.None:
-		return b.Data.Count() > topology.MaxBatch
+		return int(b.Data.Count()) > f.step() || f.detach && len(b.Data) > f.step()*fillBytesPerRecord
 	}
-	return b.Data.Count() > maxUnpausedRecords
+	return int(b.Data.Count()) > maxUnpausedSteps*f.step()
 }
 
 // release ends the decoding of a large batch.
@@ -144,16 +169,19 @@ func (f *feed) release() {
 	f.stop = nil
 }
 
-// decode passes the records of the first batch to yield, and calls pause after each MaxBatch of them.
+// decode passes the records of the first batch to yield, and calls pause after each step.
 func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, pause func(error) bool) error {
 	b := f.batches[0]
 	var (
 		r       topology.Record
 		count   int
+		resumed = f.decoded
 		copies  slab
 		headers []topology.Header // allocated for many records at once
 	)
-	if !b.Legacy() && b.Data.Codec() != batch.None { // the decompressor reuses its buffer
+	if f.detach {
+		copies.size = min(len(b.Data), smallSlabBytes)
+	} else if !b.Legacy() && b.Data.Codec() != batch.None { // the decompressor reuses its buffer
 		copies.size = min(4*len(b.Data), maxSlabBytes)
 	}
 	for record, err := range b.Records(codecs, 0) {
@@ -184,9 +212,14 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 			return err
 		}
 		f.position = r.Offset + 1
-		f.decoded += int64(len(r.Key) + len(r.Value))
+		f.decoded += f.cost(&r)
 		count++
-		if count%topology.MaxBatch == 0 && !pause(nil) {
+		if count < f.step() && (!f.detach || f.decoded-resumed < fillBytes) {
+			continue
+		}
+		count = 0
+		resumed = f.decoded
+		if !pause(nil) {
 			return nil
 		}
 	}

@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -13,14 +14,35 @@ import (
 
 // A fetcher keeps feeds filled, with at most one request to each broker. Only its loop uses it.
 type fetcher struct {
-	loop   *loop
-	budget func() int64 // for the bytes of all feeds
-	feeds  []*feed
-	busy   map[int32]bool // by broker; fetch.NoLeader stands for the partitions without a leader
-	serial int64          // the last value of feed.served
+	loop    *loop
+	storage *Storage
+	shared  *Shared // may be nil
+	watches bool    // while it rests, it waits for records through shared
+	loans   []loan
+	feeds   []*feed
+	rounds  map[int32]*fetchRound // by broker; fetch.NoLeader stands for the partitions without a leader
+	serial  int64                 // the last value of feed.served
 	// nextRefresh is when the leaders are checked, since a former one may keep responding without records.
 	nextRefresh time.Time
 	resting     bool // see Config.RestAfter
+}
+
+// A fetchRound is a request in flight.
+type fetchRound struct {
+	leader   int32
+	requests []fetch.Request
+	opts     fetch.Options
+	behind   bool // the leader is expected to have records
+	// idle is set if the round uses the shared watcher. It then has no time limit, and lasts until wake is called.
+	idle context.Context
+	wake context.CancelFunc
+}
+
+// interrupt ends the round if it has no time limit.
+func (r *fetchRound) interrupt() {
+	if r.wake != nil {
+		r.wake()
+	}
 }
 
 const (
@@ -36,6 +58,34 @@ const (
 	maxPartitionBytes = 1 << 20
 	maxResponseBytes  = 32 << 20
 )
+
+func newFetcher(l *loop, storage *Storage, shared *Shared) *fetcher {
+	return &fetcher{loop: l, storage: storage, shared: shared, rounds: map[int32]*fetchRound{}}
+}
+
+// budget returns the bytes that all feeds may hold without a loan.
+func (f *fetcher) budget() int64 {
+	if f.crowded() {
+		return f.storage.fetchBytes() / 2
+	}
+	return f.storage.fetchBytes()
+}
+
+func (f *fetcher) setResting(resting bool) {
+	if f.resting && !resting {
+		for _, round := range f.rounds {
+			round.interrupt()
+		}
+	}
+	f.resting = resting
+}
+
+func (f *fetcher) repayAll() {
+	for _, l := range f.loans {
+		l.repay()
+	}
+	f.loans = nil
+}
 
 // open adds a feed. If its log is truncated, the feed moves back to the divergence and calls truncated.
 func (f *fetcher) open(cursor fetch.Cursor, truncated func(*fetch.TruncationError)) *feed {
@@ -63,11 +113,9 @@ func (f *fetcher) close(fd *feed) {
 func (f *fetcher) poll() {
 	if now := time.Now(); now.After(f.nextRefresh) {
 		f.nextRefresh = now.Add(refreshInterval)
-		f.loop.background(func() func() error {
-			_ = f.loop.conn.refresh() // the fetches report failures
-			return nil
-		})
+		f.refreshLeaders()
 	}
+	f.loans = slices.DeleteFunc(f.loans, loan.repayIfRead)
 	// A feed holds at most two responses: it is fetched again as soon as it has less than one.
 	share := f.budget() / int64(2*max(len(f.feeds), 1))
 	limit := min(max(share, minPartitionBytes), maxPartitionBytes)
@@ -75,10 +123,36 @@ func (f *fetcher) poll() {
 		if !fd.needsFetch(limit) {
 			continue
 		}
-		if leader := f.loop.conn.leader(fd.partitionID); !f.busy[leader.ID] {
-			f.start(leader.ID, limit)
+		leader := f.loop.conn.leader(fd.partitionID).ID
+		if round := f.rounds[leader]; round != nil {
+			round.interrupt() // it lacks this feed
+		} else {
+			f.start(leader, limit)
 		}
 	}
+}
+
+// refreshLeaders loads the metadata in the background, and ends the rounds that wait at a former leader.
+func (f *fetcher) refreshLeaders() {
+	c := f.loop.conn
+	broker := c.cluster.Any
+	if f.resting && f.shared != nil {
+		broker = f.shared.conn.cluster.Any
+	}
+	moved := func(r fetch.Request) bool {
+		return c.leader(partitionID{r.Cursor.Topic, r.Cursor.Partition}).Epoch != r.LeaderEpoch
+	}
+	f.loop.background(func() func() error {
+		_ = c.metadata.RefreshVia(c.ctx, broker) // the fetches report failures
+		return func() error {
+			for _, round := range f.rounds {
+				if slices.ContainsFunc(round.requests, moved) {
+					round.interrupt()
+				}
+			}
+			return nil
+		}
+	})
 }
 
 // start fetches up to limit bytes for each feed of a leader that needs them.
@@ -112,25 +186,73 @@ func (f *fetcher) start(leader int32, limit int64) {
 		MaxBytes:          int32(min(limit*int64(len(feeds)), maxResponseBytes)),
 		PartitionMaxBytes: int32(limit),
 	}
-	f.busy[leader] = true
+	round := &fetchRound{
+		leader:   leader,
+		requests: requests,
+		opts:     opts,
+		behind:   slices.ContainsFunc(feeds, (*feed).behind),
+	}
+	if f.watches && wait == restingFetchWait && !round.behind {
+		round.idle, round.wake = context.WithCancel(f.loop.conn.ctx)
+	}
+	f.rounds[leader] = round
 	sent := time.Now().UnixMilli()
 	f.loop.background(func() func() error {
-		results := f.fetch(leader, requests, opts)
+		results, repay := f.fetchWithinBudget(round)
+		f.pauseAfterErrors(results)
 		return func() error {
-			f.busy[leader] = false
+			round.interrupt()
+			delete(f.rounds, leader)
 			for i, fd := range feeds {
 				fd.noteQuiet(&results[i], sent)
 				f.deliver(fd, &results[i])
+			}
+			if repay != nil {
+				f.loans = append(f.loans, newLoan(feeds, repay))
 			}
 			return nil
 		}
 	})
 }
 
-// fetch runs in the background. After an error that will be retried, it refreshes the leaders and pauses.
-func (f *fetcher) fetch(leader int32, requests []fetch.Request, opts fetch.Options) []fetch.Result {
+// fetchWithinBudget runs in the background. repay is nil unless the response needs a loan.
+func (f *fetcher) fetchWithinBudget(round *fetchRound) (results []fetch.Result, repay func()) {
+	if !f.crowded() {
+		return f.fetch(round), nil
+	}
+	// A request that waits for records must not hold a loan meanwhile. If its response is too large and no loan is
+	// free, it is dropped and fetched again.
+	if !round.behind {
+		results = f.fetch(round)
+		if weigh(results) <= f.budget() {
+			return results, nil
+		}
+		if repay = f.shared.lender.tryBorrow(); repay != nil {
+			return results, repay
+		}
+	}
 	c := f.loop.conn
-	results := c.cluster.Fetch(c.ctx, leader, requests, opts)
+	repay = f.shared.lender.borrow(c.ctx)
+	opts := fetch.Options{Isolation: fetch.ReadCommitted, MaxBytes: loanBytes}
+	results = c.cluster.Fetch(c.ctx, round.leader, round.requests, opts)
+	if weigh(results) <= f.budget() {
+		repay()
+		return results, nil
+	}
+	return results, repay
+}
+
+func (f *fetcher) fetch(round *fetchRound) []fetch.Result {
+	c := f.loop.conn
+	if round.idle != nil {
+		return f.shared.watcher.Fetch(c.ctx, round.idle, c.cluster, round.leader, round.requests, round.opts)
+	}
+	return c.cluster.Fetch(c.ctx, round.leader, round.requests, round.opts)
+}
+
+// pauseAfterErrors runs in the background. After an error that will be retried, it refreshes the leaders and pauses.
+func (f *fetcher) pauseAfterErrors(results []fetch.Result) {
+	c := f.loop.conn
 	var retried error
 	for i := range results {
 		r := &results[i]
@@ -143,7 +265,6 @@ func (f *fetcher) fetch(leader int32, requests []fetch.Request, opts fetch.Optio
 		c.report(c.refreshAfter(retried))
 		_ = sleep(c.ctx, fetchBackoff) // it fails only when the loop is closing
 	}
-	return results
 }
 
 // deliver applies the result of a fetch to its feed.
@@ -157,6 +278,8 @@ func (f *fetcher) deliver(fd *feed, r *fetch.Result) {
 			f.serial++
 			fd.served = f.serial
 		}
+		fd.batchRecords = f.batchRecords()
+		fd.detach = f.crowded()
 		fd.add(r)
 	case isTruncation:
 		fd.truncate(r.Cursor, truncation)

@@ -20,7 +20,7 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 	defer l.close()
 	s.storage.workers.Add(1)
 	defer s.storage.workers.Add(-1)
-	f := &fetcher{loop: l, budget: s.storage.fetchBytes, busy: map[int32]bool{}}
+	f := newFetcher(l, s.storage, nil)
 	defer func() {
 		for _, fd := range f.feeds {
 			fd.release()

@@ -243,7 +243,9 @@ type instance struct {
 func (b *bed) start(t *topology.Topology, cfg Config) *instance {
 	b.Helper()
 	cfg.ID = cmp.Or(cfg.ID, "app")
-	cfg.Client = append(cfg.Client, b.seeds)
+	if cfg.Shared == nil {
+		cfg.Client = append(cfg.Client, b.seeds)
+	}
 	if cfg.StateDir == "" {
 		cfg.StateDir = b.TempDir()
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -32,6 +33,9 @@ type member struct {
 	id             string
 	generation     int32 // 0 before the first
 	leads          bool
+
+	shared  *Shared     // may be nil
+	resting atomic.Bool // the heartbeats use shared
 }
 
 // lostMembership reports whether an error shows that the member's tasks may belong to others.
@@ -196,7 +200,11 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 	id := m.id
 	generation := m.generation
 	l.background(func() func() error {
-		for signaled := false; sleep(ctx, interval) == nil; {
+		for signaled := false; sleep(ctx, m.shared.UntilNext(interval)) == nil; {
+			if m.shared != nil && m.resting.Load() &&
+				m.shared.heartbeat(ctx, m.nodeID.Load(), m.heartbeatRequest(id, generation), interval) {
+				continue
+			}
 			err := m.heartbeat(ctx, id, generation)
 			if err != nil && !signaled {
 				signaled = true
@@ -214,14 +222,18 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 	})
 }
 
+func (m *member) heartbeatRequest(id string, generation int32) *kmsg.HeartbeatRequest {
+	req := kmsg.NewPtrHeartbeatRequest()
+	req.Group = m.key
+	req.Generation = generation
+	req.MemberID = id
+	req.InstanceID = &m.name
+	return req
+}
+
 func (m *member) heartbeat(ctx context.Context, id string, generation int32) error {
 	return m.call(ctx, func(node *kgo.Broker) error {
-		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group = m.key
-		req.Generation = generation
-		req.MemberID = id
-		req.InstanceID = &m.name
-		resp, err := send[*kmsg.HeartbeatResponse](m.conn.ctx, node, req)
+		resp, err := send[*kmsg.HeartbeatResponse](m.conn.ctx, node, m.heartbeatRequest(id, generation))
 		if err != nil {
 			return err
 		}

@@ -203,6 +203,17 @@ func (p *producer) flush() error {
 	return p.failed
 }
 
+// releaseBuffers drops the builders that are kept for reuse.
+func (p *producer) releaseBuffers() {
+	for _, partitions := range p.partitions {
+		for _, out := range partitions {
+			if out != nil {
+				out.spare = nil
+			}
+		}
+	}
+}
+
 // deliver runs in the background. In each round it sends the next batch of every partition.
 func (p *producer) deliver(pending []*partitionBatches) error {
 	if p.txn != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ottla.dev/ottla/internal/engine/task"
@@ -18,10 +19,16 @@ var errFinished = errors.New("all tasks have ended")
 // maxFailedChecks is the number of consecutive failed checks of the topics that ends a session.
 const maxFailedChecks = 3
 
+// idleMeasureInterval is how often the local state is measured without any work, since compactions change its size.
+const idleMeasureInterval = time.Minute
+
 // A session is the part of a run during which the partition counts stay the same.
 type session struct {
 	*App
 	plan *plan
+
+	worked   atomic.Bool // a worker may have changed the local state since it was measured
+	measured time.Time   // only the monitor uses it
 
 	// The rest is guarded by App.mu.
 	claims  map[taskID]*claim
@@ -112,7 +119,12 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 	if s.options.Bounded {
 		pause = min(pause, tickInterval)
 	}
-	for checked := time.Now(); sleep(ctx, pause) == nil; {
+	refresh := c.refresh
+	if s.cfg.Shared != nil && !s.options.Bounded {
+		c.cl.Close() // only the setup needed it
+		refresh = func() error { return needs("Describe", c.metadata.RefreshVia(ctx, s.cfg.Shared.metadata)) }
+	}
+	for checked := time.Now(); sleep(ctx, s.cfg.Shared.UntilNext(pause)) == nil; {
 		if s.options.Bounded && s.endedHere() && isClosed(loaded) {
 			if ended, err := s.ended(ctx, group); err != nil {
 				return err
@@ -120,14 +132,14 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 				return errFinished
 			}
 		}
-		if time.Since(checked) < s.timing.check {
+		if s.options.Bounded && time.Since(checked) < s.timing.check {
 			continue
 		}
 		checked = time.Now()
 		if err := s.retire(unclaimed, checked); err != nil {
 			return err
 		}
-		if err := c.retry(ctx, c.refresh); err != nil {
+		if err := c.retry(ctx, refresh); err != nil {
 			return err
 		}
 		// One broker's metadata may lag, and an operator alters co-partitioned topics one after the other.
@@ -184,6 +196,11 @@ func (s *session) ended(ctx context.Context, group *coordinator) (bool, error) {
 
 // retire measures the local state, and deletes the stores that no task has used for timing.retire.
 func (s *session) retire(unclaimed map[storeID]time.Time, now time.Time) error {
+	changed := s.worked.Swap(false) || len(s.plan.Globals) > 0
+	if !changed && len(unclaimed) == 0 && now.Sub(s.measured) < idleMeasureInterval {
+		return s.storage.failure()
+	}
+	s.measured = now
 	stores, err := s.storage.list(s.cfg.ID)
 	if err = cmp.Or(s.storage.failure(), err); err != nil {
 		return err
@@ -203,6 +220,7 @@ func (s *session) retire(unclaimed map[storeID]time.Time, now time.Time) error {
 			unclaimed[store.id] = now
 		case now.Sub(since) > s.timing.retire:
 			delete(unclaimed, store.id)
+			s.worked.Store(true)
 			if err := store.drop(); err != nil {
 				return err
 			}

@@ -44,6 +44,9 @@ type worker struct {
 	nextTick, nextCommit, nextPurge time.Time
 	lastWork                        time.Time // of the last record, commit or rebalance
 	aborts                          int       // since the last commit
+	// promptCommits is the number of commits that do not wait for the interval once the tasks have run out of records.
+	// After a rest there is one for each sub-topology, which makes up for the time that it takes to connect again.
+	promptCommits int
 }
 
 // runWorker runs a worker until ctx ends. Requests may continue until grace ends.
@@ -64,6 +67,7 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 			coordinator:    coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator},
 			name:           name,
 			sessionTimeout: s.cfg.SessionTimeout,
+			shared:         s.cfg.Shared,
 		},
 		producer: &producer{
 			conn:   c,
@@ -75,10 +79,13 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 		nextPurge: time.Now().Add(purgeInterval),
 		fresh:     map[taskID]bool{},
 	}
-	w.fetcher = &fetcher{loop: w.loop, budget: s.storage.fetchBytes, busy: map[int32]bool{}}
+	w.fetcher = newFetcher(w.loop, s.storage, s.cfg.Shared)
+	w.fetcher.watches = s.cfg.Shared != nil && s.cfg.Idle == 0 // an input becomes idle only through regular responses
 	if !s.cfg.AtLeastOnce {
 		w.producer.txn = newTransaction(c, name, s.cfg.TransactionTimeout)
 	}
+	s.cfg.Shared.noteResting(false)
+	defer w.setResting(true)
 	s.storage.workers.Add(1)
 	defer s.storage.workers.Add(-1)
 	defer func() {
@@ -120,6 +127,7 @@ func (w *worker) shutDown() {
 	defer timer.Stop()
 	w.stopHeartbeats()
 	w.closeAll()
+	w.fetcher.repayAll()
 	w.producer.awaitInFlight()
 	if w.producer.txn != nil {
 		_ = w.producer.txn.end(false) // otherwise it times out
@@ -137,6 +145,7 @@ func (w *worker) closeAll() {
 // iterate gives each slot one turn, and does what is due.
 func (w *worker) iterate(ctx context.Context) error {
 	if w.signal != nil {
+		w.noteWork()
 		defer w.noteWork()
 		return w.rebalance(ctx)
 	}
@@ -157,15 +166,17 @@ func (w *worker) iterate(ctx context.Context) error {
 	}
 	if progress {
 		w.noteWork()
+	} else {
+		w.fetcher.repayAll() // a task may be waiting for another input, which needs a loan too
 	}
-	w.fetcher.resting = w.cfg.RestAfter > 0 && time.Since(w.lastWork) > w.cfg.RestAfter
+	w.setResting(w.cfg.RestAfter > 0 && time.Since(w.lastWork) > w.cfg.RestAfter)
 	w.fetcher.poll()
 	if now := time.Now(); !now.Before(w.nextTick) {
 		if err := w.tick(now); err != nil {
 			return err
 		}
 	}
-	if due || w.commitIsDue() {
+	if due || w.commitIsDue() || !progress && w.promptCommits > 0 {
 		if err := w.commit(); err != nil {
 			return err
 		}
@@ -175,7 +186,7 @@ func (w *worker) iterate(ctx context.Context) error {
 	case progress:
 		wait = 0
 	case w.fetcher.resting:
-		wait = restingTickInterval
+		wait = w.cfg.Shared.UntilNext(restingTickInterval)
 	}
 	return w.loop.collect(wait, ctx.Done())
 }
@@ -183,7 +194,18 @@ func (w *worker) iterate(ctx context.Context) error {
 // noteWork ends the worker's rest, and postpones the next one.
 func (w *worker) noteWork() {
 	w.lastWork = time.Now()
-	w.fetcher.resting = false
+	w.worked.Store(true)
+	w.setResting(false)
+}
+
+func (w *worker) setResting(resting bool) {
+	w.fetcher.setResting(resting)
+	if w.member.resting.Swap(resting) != resting {
+		w.cfg.Shared.noteResting(resting)
+	}
+	if resting {
+		w.promptCommits = len(w.plan.Subs)
+	}
 }
 
 func (w *worker) tick(now time.Time) error {

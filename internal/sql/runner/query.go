@@ -103,7 +103,8 @@ func (q *query) attempt() (err error) {
 	app, timed, err := q.open()
 	if err == nil {
 		// A broker may not know a new topic yet, so a missing one counts only if it has stopped the query before.
-		if err = q.checkTopics(q.ctx); errors.As(err, new(missingError)) && !errors.As(q.failure, new(topicError)) {
+		if err = q.checkTopics(q.ctx, q.runner.client); errors.As(err, new(missingError)) &&
+			!errors.As(q.failure, new(topicError)) {
 			err = nil
 		}
 	}
@@ -145,8 +146,14 @@ func (q *query) runWatched(app *runtime.App) error {
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		defer cancel()
-		for seen := false; ctx.Err() == nil; sleep(ctx, catalog.ReportInterval) {
-			err := q.checkTopics(ctx)
+		shared := q.runner.shared
+		for seen := false; ctx.Err() == nil; sleep(ctx, shared.UntilNext(catalog.ReportInterval)) {
+			broker := shared.Metadata()
+			if seen { // the second check must be a later one, and not come from the cache
+				sleep(ctx, pollInterval)
+				broker = q.runner.client
+			}
+			err := q.checkTopics(ctx, broker)
 			before := seen // one broker's metadata may be behind
 			if seen = errors.As(err, new(topicError)); seen && before {
 				q.mu.Lock()
@@ -162,7 +169,7 @@ func (q *query) runWatched(app *runtime.App) error {
 	cancel()
 	watcher.Wait()
 	if lost == nil && err != nil {
-		lost = q.checkTopics(q.ctx)
+		lost = q.checkTopics(q.ctx, q.runner.client)
 	}
 	if errors.As(lost, new(topicError)) {
 		return lost
@@ -173,7 +180,7 @@ func (q *query) runWatched(app *runtime.App) error {
 // checkTopics returns a topicError if the output or an input does not exist. It also rejects a topic
 // that has only the name of the view: it may be another user's, and it lacks the rows that the query
 // has written so far.
-func (q *query) checkTopics(ctx context.Context) error {
+func (q *query) checkTopics(ctx context.Context, broker kmsg.Requestor) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	output := cmp.Or(q.Table.Topic, q.Name)
@@ -181,7 +188,7 @@ func (q *query) checkTopics(ctx context.Context) error {
 	for _, topic := range slices.Compact(slices.Sorted(slices.Values(append([]string{output}, q.Inputs...)))) {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
 	}
-	resp, err := req.RequestWith(ctx, q.runner.client)
+	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
 		return fmt.Errorf("cannot describe the topics of the query: %w", err)
 	}
@@ -227,7 +234,7 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 		return nil, false, fmt.Errorf("unsupported catalog version %d: this runner supports version %d; upgrade it",
 			q.Version, catalog.Version)
 	}
-	plan, err := sql.DecodePlan(q.Plan)
+	plan, err := sql.DecodePlanWith(q.Plan, q.runner.functions())
 	if err != nil {
 		return nil, false, err
 	}
@@ -247,7 +254,7 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 	}
 	config := runtime.Config{
 		ID:                q.Application(),
-		Client:            cfg.Client,
+		Shared:            q.runner.shared,
 		Storage:           storage,
 		Workers:           cfg.Workers,
 		Logger:            q.log,

@@ -22,8 +22,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/kafka"
 )
 
@@ -51,10 +53,13 @@ const (
 type Runner struct {
 	cfg    Config
 	client *kgo.Client
+	shared *runtime.Shared // all queries run as the runner's principal
 	state  *stateDir
 	stop   context.CancelFunc
 	done   chan struct{}
 	wake   chan struct{} // requests a report
+
+	functions func() function.Index // builds it for the first query
 
 	mu      sync.Mutex
 	queries map[string]*query // by their keys in the catalog, until they have stopped
@@ -72,8 +77,13 @@ func Start(cfg Config) (*Runner, error) {
 		wake:    make(chan struct{}, 1),
 	}
 	r.state = &stateDir{parent: cfg.StateDir, memory: cfg.Memory}
+	r.functions = sync.OnceValue(function.NewIndex)
 	var err error
 	if r.client, err = r.connect(); err != nil {
+		return nil, err
+	}
+	if r.shared, err = runtime.NewShared(cfg.Client, cfg.Memory); err != nil {
+		r.client.Close()
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background())
@@ -106,6 +116,7 @@ func (r *Runner) Close(ctx context.Context) error {
 func (r *Runner) run(ctx context.Context) {
 	defer close(r.done)
 	defer r.client.Close()
+	defer r.shared.Close()
 	var running sync.WaitGroup
 	id := []byte(rand.Text())
 	running.Go(func() { r.reportAll(ctx, id) })
@@ -229,10 +240,14 @@ func (r *Runner) snapshot() (queries []*query, applied int64, readErr error) {
 func (r *Runner) reportAll(ctx context.Context, id []byte) {
 	var sent time.Time
 	var last catalog.Report
+	due := func() bool { return time.Since(sent) >= catalog.ReportInterval-pollInterval }
 	for failing := false; ctx.Err() == nil; {
 		select {
 		case <-r.wake:
-		case <-time.After(pollInterval):
+		case <-time.After(r.shared.UntilNext(pollInterval)):
+			if r.shared.Resting() && !due() {
+				continue
+			}
 		case <-ctx.Done():
 		}
 		queries, applied, _ := r.snapshot()
@@ -243,7 +258,7 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 		same := maps.EqualFunc(report.Queries, last.Queries, func(a, b catalog.Progress) bool {
 			return a.State == b.State && (a.Lag == 0) == (b.Lag == 0)
 		})
-		if applied < 0 || same && applied == last.Applied && time.Since(sent) < catalog.ReportInterval-pollInterval {
+		if applied < 0 || same && applied == last.Applied && !due() {
 			continue
 		}
 		data, err := json.Marshal(report)

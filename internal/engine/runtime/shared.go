@@ -1,0 +1,91 @@
+package runtime
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/fetch"
+)
+
+// sharedMetadataAge is shorter than the interval of any check, so that two consecutive checks never see one response.
+const sharedMetadataAge = 1500 * time.Millisecond
+
+// Shared has the connections on which the applications of one principal check their topics, and on which their
+// resting workers send heartbeats and wait for records. Requests that a broker may hold up, such as those of a
+// transaction or a rebalance, stay on each worker's own connections. It is safe for concurrent use.
+type Shared struct {
+	options  []kgo.Opt
+	conn     *conn
+	watcher  *fetch.Watcher
+	metadata *fetch.RecentMetadata
+	codecs   *batch.Codecs
+	created  time.Time
+	lender   lender
+
+	awake atomic.Int64 // the number of workers that do not rest
+}
+
+// NewShared takes the options of Config.Client, and the memory budget of the applications' Storage. It connects when
+// it is first used.
+func NewShared(options []kgo.Opt, memory int64) (*Shared, error) {
+	c, err := dial(context.Background(), options, nil, func(error) {})
+	if err != nil {
+		return nil, err
+	}
+	return &Shared{
+		options:  options,
+		conn:     c,
+		watcher:  fetch.NewWatcher(c.ctx, c.cluster, restingFetchWait),
+		metadata: fetch.NewRecentMetadata(c.cluster.Any, sharedMetadataAge),
+		codecs:   batch.NewCodecs(),
+		created:  time.Now(),
+		lender:   newLender(cmp.Or(memory, defaultMemory)),
+	}, nil
+}
+
+// Close closes the connections, after all applications have stopped.
+func (s *Shared) Close() {
+	s.conn.close()
+	s.watcher.Wait()
+}
+
+// Metadata serves the Metadata requests of periodic checks; see fetch.RecentMetadata.
+func (s *Shared) Metadata() kmsg.Requestor { return s.metadata }
+
+// Resting reports whether all workers rest, so that the status of their applications does not change.
+func (s *Shared) Resting() bool { return s.awake.Load() == 0 }
+
+// noteResting counts a worker that starts or ends a rest. s may be nil.
+func (s *Shared) noteResting(resting bool) {
+	switch {
+	case s == nil:
+	case resting:
+		s.awake.Add(-1)
+	default:
+		s.awake.Add(1)
+	}
+}
+
+// UntilNext returns the time until periodic work is next due, which is at most its interval. The work of all
+// applications is due at the same instants, because waking the process costs more than that work. s may be nil.
+func (s *Shared) UntilNext(interval time.Duration) time.Duration {
+	if s == nil || interval <= 0 {
+		return interval
+	}
+	return interval - time.Since(s.created)%interval
+}
+
+// heartbeat reports whether a coordinator has accepted a heartbeat within a timeout. If not, the caller repeats it
+// on its own connection, where no other group's request can be ahead of it.
+func (s *Shared) heartbeat(ctx context.Context, node int32, req *kmsg.HeartbeatRequest, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	resp, err := req.RequestWith(ctx, s.conn.cl.Broker(int(node)))
+	return err == nil && resp.ErrorCode == 0
+}
