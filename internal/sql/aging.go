@@ -106,6 +106,16 @@ func (a *aging) start(r *run, out sink) {
 	a.input.start(r, in)
 }
 
+// FollowsClock reports whether the plan compares rows with now(), so that its result can change without a record.
+func (p *Plan) FollowsClock() (follows bool) {
+	walk(p.root, func(n node) {
+		if _, ok := n.(*aging); ok {
+			follows = true
+		}
+	})
+	return follows
+}
+
 // lastWallTime is in the year 2248. What changes only after it is taken never to change.
 const lastWallTime = 1 << 43
 

@@ -102,6 +102,7 @@ func (c *Config) complete() error {
 	c.CommitInterval = cmp.Or(c.CommitInterval, 100*time.Millisecond)
 	c.SessionTimeout = cmp.Or(c.SessionTimeout, 10*time.Second)
 	c.TransactionTimeout = cmp.Or(c.TransactionTimeout, 30*time.Second)
+	c.RestInterval = cmp.Or(c.RestInterval, time.Second)
 	c.Workers = cmp.Or(c.Workers, 1)
 	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, brokerDefault)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))

@@ -62,8 +62,10 @@ type Config struct {
 	// before it processes its other inputs. If it is negative, a task never waits for an input.
 	MaxTaskIdle time.Duration
 	// RestAfter is how long a worker must be without work before it rests: it then passes the wall time to its
-	// tasks only once a second, and its fetches wait longer. A new record still wakes it at once. 0 means never.
+	// tasks only every RestInterval, and its fetches wait longer. A new record still wakes it at once. 0 means never.
 	RestAfter time.Duration
+	// RestInterval is 1 s by default.
+	RestInterval time.Duration
 
 	// Logger gets assignments, restore progress and retried errors. If it is nil, nothing is logged.
 	Logger *slog.Logger

@@ -36,6 +36,7 @@ type member struct {
 
 	shared  *Shared     // may be nil
 	resting atomic.Bool // the heartbeats use shared
+	alone   atomic.Bool // the group has no other instance
 }
 
 // lostMembership reports whether an error shows that the member's tasks may belong to others.
@@ -200,7 +201,7 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 	id := m.id
 	generation := m.generation
 	l.background(func() func() error {
-		for signaled := false; sleep(ctx, m.shared.UntilNext(interval)) == nil; {
+		for signaled := false; sleep(ctx, m.untilHeartbeat(interval)) == nil; {
 			if m.shared != nil && m.resting.Load() &&
 				m.shared.heartbeat(ctx, m.nodeID.Load(), m.heartbeatRequest(id, generation), interval) {
 				continue
@@ -220,6 +221,16 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 		}
 		return nil
 	})
+}
+
+// untilHeartbeat returns the pause before the next heartbeat. Frequent ones show early that another instance has left
+// its tasks. A resting member without other instances only has to keep its session, and to let new ones join.
+func (m *member) untilHeartbeat(interval time.Duration) time.Duration {
+	const slowdown = 3 // leaves three heartbeats in a session timeout, as Kafka recommends
+	if m.resting.Load() && m.alone.Load() {
+		interval *= slowdown
+	}
+	return m.shared.UntilNext(interval)
 }
 
 func (m *member) heartbeatRequest(id string, generation int32) *kmsg.HeartbeatRequest {

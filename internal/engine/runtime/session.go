@@ -20,7 +20,7 @@ var errFinished = errors.New("all tasks have ended")
 const maxFailedChecks = 3
 
 // idleMeasureInterval is how often the local state is measured without any work, since compactions change its size.
-const idleMeasureInterval = time.Minute
+const idleMeasureInterval = 10 * time.Minute
 
 // A session is the part of a run during which the partition counts stay the same.
 type session struct {

@@ -13,7 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
-// sharedMetadataAge is shorter than the interval of any check, so that two consecutive checks never see one response.
+// sharedMetadataAge is long enough for the checks that are due together, and shorter than their interval.
 const sharedMetadataAge = 1500 * time.Millisecond
 
 // Shared has the connections on which the applications of one principal check their topics, and on which their

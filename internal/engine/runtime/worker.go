@@ -13,8 +13,6 @@ import (
 
 const (
 	tickInterval = 100 * time.Millisecond
-	// restingTickInterval is how long a resting worker sleeps, unless a response arrives.
-	restingTickInterval = time.Second
 	// heartbeatsPerSession is the least number of heartbeats within a session timeout.
 	heartbeatsPerSession = 10
 	// After consecutive aborts a worker pauses for abortBackoff times their number.
@@ -186,7 +184,7 @@ func (w *worker) iterate(ctx context.Context) error {
 	case progress:
 		wait = 0
 	case w.fetcher.resting:
-		wait = w.cfg.Shared.UntilNext(restingTickInterval)
+		wait = w.cfg.Shared.UntilNext(w.cfg.RestInterval)
 	}
 	return w.loop.collect(wait, ctx.Done())
 }
@@ -296,6 +294,8 @@ func (w *worker) rebalance(ctx context.Context) error {
 	var heartbeatCtx context.Context
 	heartbeatCtx, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
 	w.signal = nil
+	isRemote := func(peer share) bool { return peer.Instance != w.storage.instance }
+	w.member.alone.Store(!slices.ContainsFunc(a.Workers, isRemote))
 	interval := min(w.cfg.SessionTimeout/heartbeatsPerSession, w.timing.heartbeat)
 	w.member.heartbeats(heartbeatCtx, w.loop, interval, func(err error) { w.signal = err })
 	previous := w.share

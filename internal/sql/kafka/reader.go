@@ -28,6 +28,7 @@ const (
 type reader struct {
 	sql.Request
 	timeout     time.Duration
+	idleWait    time.Duration
 	topic       *fetch.Topic
 	fetcher     *fetch.Reader
 	closeClient func()
@@ -59,7 +60,9 @@ func (r *reader) newPartition(id int32) *partition {
 // start creates the fetcher, once the history of each partition is known.
 func (r *reader) start(topic *fetch.Topic) {
 	cfg := fetch.Config{Select: r.selectRange, MaxWait: maxWait, Timeout: r.timeout}
-	if r.Follow {
+	if r.idleWait > 0 {
+		cfg.MaxWait = r.idleWait
+	} else if r.Follow {
 		cfg.MetadataAge = metadataAge
 	}
 	r.topic = topic

@@ -25,6 +25,13 @@ const (
 	maxBackoff = time.Minute
 	restAfter  = 5 * time.Second
 	maxMessage = 500 // bytes of an error in a report
+
+	// restInterval is how often a resting query wakes if it has no use for the time.
+	restInterval = 15 * time.Second
+	// checkInterval is that of the runtime's own check of the topics, so that both share a request.
+	checkInterval = 3 * time.Second
+	// confirmAfter is how long a broker's metadata may be behind.
+	confirmAfter = 2 * time.Second
 )
 
 var errDropped = errors.New("the query was dropped")
@@ -147,15 +154,12 @@ func (q *query) runWatched(app *runtime.App) error {
 	watcher.Go(func() {
 		defer cancel()
 		shared := q.runner.shared
-		for seen := false; ctx.Err() == nil; sleep(ctx, shared.UntilNext(catalog.ReportInterval)) {
-			broker := shared.Metadata()
-			if seen { // the second check must be a later one, and not come from the cache
-				sleep(ctx, pollInterval)
-				broker = q.runner.client
+		for ; ctx.Err() == nil; sleep(ctx, shared.UntilNext(checkInterval)) {
+			if !errors.As(q.checkTopics(ctx, shared.Metadata()), new(topicError)) {
+				continue
 			}
-			err := q.checkTopics(ctx, broker)
-			before := seen // one broker's metadata may be behind
-			if seen = errors.As(err, new(topicError)); seen && before {
+			sleep(ctx, confirmAfter)
+			if err := q.checkTopics(ctx, q.runner.client); errors.As(err, new(topicError)) {
 				q.mu.Lock()
 				lost = err
 				q.failure = err
@@ -266,6 +270,9 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 		config.Idle = time.Duration(q.Settings.Idle) * time.Millisecond
 	} else {
 		config.RestAfter = restAfter // watermarks follow the wall clock, so a query with them is never without work
+	}
+	if !plan.FollowsClock() {
+		config.RestInterval = restInterval
 	}
 	app, err := runtime.New(t, config)
 	return app, t.Watermarks, err

@@ -46,6 +46,7 @@ type Config struct {
 
 const (
 	pollInterval   = 400 * time.Millisecond
+	catalogWait    = 3 * time.Second
 	requestTimeout = 15 * time.Second
 )
 
@@ -155,7 +156,8 @@ func sleep(ctx context.Context, d time.Duration) {
 func (r *Runner) follow(ctx context.Context, running *sync.WaitGroup) error {
 	req := catalog.Request(catalog.Topic)
 	req.Follow = true
-	reader, err := (&kafka.Source{Client: r.client, Connect: r.connect, Timeout: requestTimeout}).Open(ctx, req)
+	source := kafka.Source{Client: r.client, Connect: r.connect, Timeout: requestTimeout, IdleWait: catalogWait}
+	reader, err := source.Open(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -177,8 +179,6 @@ func (r *Runner) follow(ctx context.Context, running *sync.WaitGroup) error {
 		if f.Remaining == 0 && c.Next != applied {
 			applied = c.Next
 			r.apply(ctx, &c, running)
-		} else if len(f.Records) == 0 {
-			sleep(ctx, pollInterval)
 		}
 	}
 }
