@@ -4,11 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc64"
-	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -33,50 +31,24 @@ func (g *rig) libraries() []library {
 	}
 }
 
-// fillWords writes lines of four words. The first quarter of the possible words makes half of the text.
-func (g *rig) fillWords(topic string, lines, vocabulary int) {
-	g.create(topic)
-	r := rand.New(rand.NewPCG(3, 4))
-	word := func() int {
-		f := r.Float64()
-		return int(f * f * float64(vocabulary))
-	}
-	g.fill(lines, func(i int) *kgo.Record {
-		return &kgo.Record{
-			Topic: topic,
-			Key:   strconv.AppendInt(nil, int64(i), 10),
-			Value: fmt.Appendf(nil, "word%d word%d word%d word%d", word(), word(), word(), word()),
-		}
-	})
-}
-
 // BenchmarkLibrary prints a row for each job, with the medians of package streams and of Kafka Streams.
 func BenchmarkLibrary(b *testing.B) {
 	g := newRig(b)
 	libraries := g.libraries()
-	bids := g.fillNexmark()
-	g.fillWords("words", *events/4, 10_000)
-	g.fillWords("rare", *events/8, 20_000_000)
 	fmt.Println(
 		"| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: " +
 			"Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |",
 	)
 	fmt.Println("|---|---|---|---|---|---|---|---|---|")
-	for _, j := range []struct {
-		name, job, input string
-		records, total   int
-	}{
-		{"Count in windows", "windows", "bid", bids, bids},
-		{"Word count", "words", "words", *events / 4, *events / 4 * 4},
-		{"Word count, large state", "words", "rare", *events / 8, *events / 8 * 4},
-	} {
+	for _, j := range g.jobs() {
 		if !selected(j.name) {
 			continue
 		}
+		records, total := j.fill(j.input)
 		ottla := g.serve(libraries[0].program, libraries[0].args...)
 		java := g.serve(libraries[1].program, libraries[1].args...)
-		runs := g.alternate(j.name, func() result { return g.count(ottla, j.job, j.input, j.total) }, func() result {
-			return g.count(java, j.job, j.input, j.total)
+		runs := g.alternate(j.name, func() result { return g.count(ottla, j.program, j.input, total) }, func() result {
+			return g.count(java, j.program, j.input, total)
 		})
 		ottla.Kill()
 		java.Kill()
@@ -84,8 +56,8 @@ func BenchmarkLibrary(b *testing.B) {
 			seconds := func(r result) float64 { return of(r).Seconds() }
 			return fmt.Sprintf("%.1f and %.1f", median(runs[0], seconds), median(runs[1], seconds))
 		}
-		ours := rate(j.records, runs[0])
-		theirs := rate(j.records, runs[1])
+		ours := rate(records, runs[0])
+		theirs := rate(records, runs[1])
 		fmt.Printf(
 			"| %s | %.0f | %.0f | %.1f | %.0f | %.0f | %.2f | %s | %s |\n",
 			j.name,
@@ -103,7 +75,7 @@ func BenchmarkLibrary(b *testing.B) {
 	}
 }
 
-// count runs a job until its counts add up to total. The digest is that of the last count of each key.
+// count runs a job until the last results of all keys add up to total. The digest is that of those results.
 func (g *rig) count(s *server, job, input string, total int) (r result) {
 	out := g.output()
 	pid := s.Cmd.Process.Pid

@@ -1,5 +1,6 @@
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.ObjectReader;
+import com.fasterxml.jackson.databind.ObjectWriter;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -14,7 +15,9 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Consumed;
 import org.apache.kafka.streams.kstream.Grouped;
+import org.apache.kafka.streams.kstream.JoinWindows;
 import org.apache.kafka.streams.kstream.Produced;
+import org.apache.kafka.streams.kstream.StreamJoined;
 import org.apache.kafka.streams.kstream.TimeWindows;
 
 /** The jobs of app/main.go for Kafka Streams, with the same arguments and commands. */
@@ -25,28 +28,52 @@ public final class Jobs {
         public String channel, extra;
     }
 
+    /** A value of either side of a join. */
+    public static final class Row {
+        public long id, amount, millis;
+        public String extra;
+    }
+
     private Jobs() {}
 
-    private static Serde<Bid> bids() {
-        ObjectReader reader = new ObjectMapper().readerFor(Bid.class);
-        return Serdes.serdeFrom((topic, bid) -> {
-            throw new UnsupportedOperationException("no job writes bids");
+    private static <T> Serde<T> json(Class<T> type) {
+        ObjectReader reader = new ObjectMapper().readerFor(type);
+        ObjectWriter writer = new ObjectMapper().writerFor(type);
+        return Serdes.serdeFrom((topic, value) -> {
+            try {
+                return value == null ? null : writer.writeValueAsBytes(value);
+            } catch (IOException e) {
+                throw new UncheckedIOException(e);
+            }
         }, (topic, data) -> {
             try {
-                return reader.readValue(data);
+                return data == null ? null : reader.readValue(data);
             } catch (IOException e) {
                 throw new UncheckedIOException(e);
             }
         });
     }
 
+    private static Long addAmounts(Row left, Row right) {
+        return left.amount + right.amount;
+    }
+
     private static StreamsBuilder build(String job, String input, String output) {
         StreamsBuilder b = new StreamsBuilder();
         Produced<String, Long> counts = Produced.with(Serdes.String(), Serdes.Long());
+        Serde<Row> row = json(Row.class);
+        Consumed<String, Row> rows = Consumed.with(Serdes.String(), row);
         if (job.equals("windows")) {
-            b.stream(input, Consumed.with(Serdes.String(), bids())).filter((auction, bid) -> bid.price > 0)
+            b.stream(input, Consumed.with(Serdes.String(), json(Bid.class))).filter((auction, bid) -> bid.price > 0)
                 .groupByKey().windowedBy(TimeWindows.ofSizeAndGrace(Duration.ofSeconds(10), Duration.ofSeconds(1))).count()
                 .toStream((key, count) -> key.key() + "@" + key.window().start()).to(output, counts);
+        } else if (job.equals("join-streams")) {
+            JoinWindows window = JoinWindows.ofTimeDifferenceAndGrace(Duration.ofMinutes(2), Duration.ofSeconds(1));
+            b.stream(input + "-left", rows)
+                .join(b.stream(input + "-right", rows), Jobs::addAmounts, window, StreamJoined.with(Serdes.String(), row, row))
+                .to(output, counts);
+        } else if (job.equals("join-tables")) {
+            b.table(input + "-left", rows).join(b.table(input + "-right", rows), Jobs::addAmounts).toStream().to(output, counts);
         } else {
             b.stream(input, Consumed.with(Serdes.ByteArray(), Serdes.String())).flatMapValues(line -> Arrays.asList(line.split(" ")))
                 .groupBy((key, word) -> word, Grouped.with(Serdes.String(), Serdes.String())).count().toStream().to(output, counts);
