@@ -21,8 +21,8 @@ const (
 	SummaryTotalBytes       = "total-files-size"
 	SummaryTotalDataFiles   = "total-data-files"
 	SummaryTotalDeleteFiles = "total-delete-files"
-	// SummaryRows is the number of rows, from a writer that knows it. The totals also count the position deletes
-	// of data files that have been removed.
+	// SummaryRows is the number of rows without a position delete, from a writer that knows it. The totals also
+	// count repeated position deletes, and those of data files that have been removed.
 	SummaryRows = "ottla.rows"
 )
 
@@ -65,8 +65,13 @@ func summarize(parent *Snapshot, change Change) map[string]string {
 	summary := map[string]string{}
 	maps.Copy(summary, change.Summary)
 	summary[SummaryOperation] = operation(change, added, removed)
-	if parent != nil && change.Operation == OpReplace && parent.Summary[SummaryRows] != "" {
-		summary[SummaryRows] = parent.Summary[SummaryRows]
+	if rows, known := parent.Rows(); known && summary[SummaryRows] == "" && parent.hasPositionDeletes() {
+		switch summary[SummaryOperation] {
+		case OpReplace:
+			summary[SummaryRows] = strconv.FormatInt(rows, 10)
+		case OpAppend:
+			summary[SummaryRows] = strconv.FormatInt(rows+added.records, 10)
+		}
 	}
 	summary["changed-partition-count"] = strconv.Itoa(len(partitions))
 	for _, metric := range []struct {
@@ -119,15 +124,16 @@ func (s *Snapshot) Rows() (rows int64, known bool) {
 	if equality, known := s.Total("total-equality-deletes"); !known || equality > 0 {
 		return 0, false
 	}
-	if rows, known := s.Total(SummaryRows); known {
-		return rows, true
+	if s.hasPositionDeletes() {
+		return s.Total(SummaryRows)
 	}
-	records, hasRecords := s.Total(SummaryTotalRecords)
-	deleted, hasDeleted := s.Total("total-position-deletes")
-	if !hasRecords || !hasDeleted || records < deleted {
-		return 0, false
-	}
-	return records - deleted, true
+	return s.Total(SummaryTotalRecords)
+}
+
+// hasPositionDeletes reports whether the summary fails to rule out position deletes.
+func (s *Snapshot) hasPositionDeletes() bool {
+	deletes, known := s.Total("total-position-deletes")
+	return !known || deletes > 0
 }
 
 // Total returns one of the totals in the summary. All are 0 for a nil snapshot.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -227,6 +228,9 @@ func (r *rewrite) change(branch string, parent *iceberg.Snapshot) iceberg.Change
 		if strings.HasPrefix(key, summaryPrefix) {
 			summary[key] = value
 		}
+	}
+	if rows, known := parent.Total(iceberg.SummaryRows); known {
+		summary[iceberg.SummaryRows] = strconv.FormatInt(rows-r.equalityDeleted, 10)
 	}
 	return iceberg.Change{
 		Branch:             branch,

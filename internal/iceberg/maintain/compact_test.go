@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -297,4 +298,31 @@ func TestMaintenanceCanBeTurnedOff(t *testing.T) {
 			f.Error("the table has changed")
 		}
 	}, PropertyEnabled, "false")
+}
+
+func TestRowCountFollowsAppliedEqualityDeletes(t *testing.T) {
+	scenario(t, func(f *fixture) {
+		f.addEach(0, fanIn)
+		f.add(f.equalityDelete(1))
+		f.commit(iceberg.Change{
+			Add:     []iceberg.DataFile{f.dataFile(fanIn, fanIn+1)},
+			Summary: map[string]string{iceberg.SummaryRows: strconv.Itoa(fanIn + 1)},
+		})
+		f.step()
+		stored, _ := f.head().Total(iceberg.SummaryRows)
+		if rows, known := f.head().Rows(); !known || rows != fanIn || stored != fanIn {
+			f.Errorf("got %d rows (known: %t) and %d in the summary, want %d", rows, known, stored, fanIn)
+		}
+	})
+}
+
+func TestRowCountIsNotGuessedFromPositionDeletes(t *testing.T) {
+	scenario(t, func(f *fixture) {
+		file := f.dataFile(0, 3)
+		f.add(file)
+		f.add(f.positionDeletes(file, 0), f.positionDeletes(file, 0))
+		if rows, known := f.head().Rows(); known && rows != 2 {
+			f.Errorf("got %d rows, want 2", rows)
+		}
+	})
 }

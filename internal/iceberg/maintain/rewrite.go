@@ -35,6 +35,8 @@ type rewrite struct {
 	removed []iceberg.Entry
 	added   []iceberg.DataFile
 	skipped error
+	// equalityDeleted counts the rows of inputs that only an equality delete has removed.
+	equalityDeleted int64
 }
 
 // discard removes the new files of a rewrite that is known not to be committed. What it misses becomes an orphan.
@@ -108,7 +110,11 @@ func (r *rewrite) rewriteData(ctx context.Context, group []iceberg.ScanTask) err
 				return err
 			}
 			position++
-			if deleted.has(position) || equality.matches(row) {
+			if deleted.has(position) {
+				continue
+			}
+			if equality.matches(row) {
+				r.equalityDeleted++
 				continue
 			}
 			if err := out.write(ctx, row); err != nil {
