@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/internal/worker/workertest"
 	"ottla.dev/ottla/ottlatest"
@@ -161,7 +162,9 @@ func stable(r *kgo.Record) string {
 	}
 	text := fmt.Sprintf("%s\n%s\n", r.Key, value)
 	for _, h := range r.Headers {
-		text += h.Key + "=" + string(h.Value) + ";"
+		if h.Key != cdc.OldValuesHeader { // Debezium has none
+			text += h.Key + "=" + string(h.Value) + ";"
+		}
 	}
 	varying := `runId=[-0-9a-f]{36}|"ts_ms":\d+,"ts_us":\d+,"ts_ns":\d+}}\n|"ts_ms":\d+(,"databaseName"|}\n)|"ts_sec":\d+`
 	text = regexp.MustCompile(`"transaction_id":"[-:\w]+",|"ottla_stale_gtids":true,`).ReplaceAllString(text, "") // in one side's positions only

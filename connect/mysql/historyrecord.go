@@ -72,6 +72,13 @@ type storedColumn struct {
 	Default       *string  `json:"defaultValueExpression,omitempty"`
 	Labels        []string `json:"enumValues"`
 	ExactLabels   bool     `json:"ottla_exact_labels,omitempty"`
+
+	Added *storedOldValue `json:"ottla_old_value,omitempty"`
+}
+
+type storedOldValue struct {
+	Null    bool    `json:"null,omitempty"`
+	Literal *string `json:"literal,omitempty"`
 }
 
 // storedID is the name of a table, which is stored as "database"."table".
@@ -159,6 +166,7 @@ func newStoredTable(t *ddl.Table) *storedTable {
 			Default:       c.Default,
 			Labels:        append([]string{}, c.Labels...),
 			ExactLabels:   c.ExactLabels && slices.ContainsFunc(c.Labels, hasQuestionMark),
+			Added:         (*storedOldValue)(c.Added),
 		}
 		if c.Charset != "" {
 			column.Charset = &c.Charset
@@ -186,6 +194,7 @@ func (s *storedTable) table(id cdc.TableID) *ddl.Table {
 			Default:       c.Default,
 			Labels:        c.Labels,
 			ExactLabels:   c.ExactLabels,
+			Added:         (*ddl.OldValue)(c.Added),
 		}
 		if c.Charset != nil {
 			column.Charset = *c.Charset

@@ -36,7 +36,7 @@ func (t *task) newTable(definition *ddl.Table, source *connect.Schema) (*table, 
 		}
 	}
 	t.checkKey(table)
-	return table, nil
+	return table, table.announceOldValues()
 }
 
 // describeTable returns a table with its schemas, without asking the server.

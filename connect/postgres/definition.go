@@ -73,12 +73,16 @@ func (r relation) orderBy(key []string) (columns []string, order string) {
 }
 
 // Printing a default locks its table in recent releases, so that is optional. The system column with the
-// number -1 dates from the creation of the table.
+// number -1 dates from the creation of the table. The missing values of a partitioned table are in its partitions.
 const columnsQuery = `SELECT attrelid, attname, attnum, atttypid, atttypmod, attnotnull OR typtype = 'd' AND typnotnull,
 		attgenerated::text, coalesce(CASE WHEN $2 THEN pg_get_expr(adbin, adrelid) END, ''),
 		NOT EXISTS (SELECT FROM pg_attribute s WHERE s.attrelid = a.attrelid AND s.attnum = -1 AND s.xmin = a.xmin),
-		CASE WHEN $2 AND atthasmissing THEN array_to_string(attmissingval, '') END,
-		EXISTS (SELECT FROM pg_class c WHERE c.oid = attrelid AND relkind = 'p')
+		CASE WHEN NOT $2 THEN NULL WHEN atthasmissing THEN array_to_string(attmissingval, '')
+			WHEN EXISTS (SELECT FROM pg_class c WHERE c.oid = attrelid AND relkind = 'p') THEN
+			(WITH RECURSIVE part(id) AS (SELECT a.attrelid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id)
+			SELECT min(missing) FROM (SELECT array_to_string(p.attmissingval, '') AS missing FROM part
+				JOIN pg_attribute p ON p.attrelid = id AND p.attname = a.attname AND p.atthasmissing) m
+			HAVING min(missing) = max(missing)) END
 	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
 	WHERE attrelid = ANY ($1) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum`
 
@@ -102,7 +106,7 @@ func describeAll(ctx context.Context, conn *pgx.Conn, oids []uint32, defaults bo
 	rows, _ := conn.Query(ctx, columnsQuery, oids, defaults) // ForEachRow returns the error
 	fields := []any{
 		&oid, &a.name, &a.number, &a.typ, &a.typmod, &a.notNull, &a.generated, &a.expression,
-		&a.altered, &a.missing, &a.partitioned,
+		&a.altered, &a.missing,
 	}
 	_, err := pgx.ForEachRow(rows, fields, func() error {
 		all[oid] = relation{oid: oid, columns: append(all[oid].columns, a)}

@@ -8,12 +8,10 @@ type columnHistory struct {
 	altered bool
 	// missing is the value of the older rows, if ADD COLUMN has stored one instead of rewriting them.
 	missing *string
-	// partitioned is set for a column of a partitioned table, whose partitions have the missing values.
-	partitioned bool
 }
 
 // announceOldValues tells sinks what older rows have in the columns that may have been added.
-func (t *task) announceOldValues(table *table, described []cdc.Column) error {
+func (t *task) announceOldValues(table *table) error {
 	values := map[int]any{}
 	for i, a := range table.relation.columns {
 		decode := table.columns[i].decode
@@ -25,8 +23,10 @@ func (t *task) announceOldValues(table *table, described []cdc.Column) error {
 				value = nil
 			}
 			values[i] = value
+		case a.expression == "" && a.notNull:
 		case a.expression == "":
-		case !a.partitioned || described[i].Schema.Default == nil || t.types.function.MatchString(a.expression):
+			values[i] = cdc.OldNull{}
+		default:
 			// The default is volatile, or was set after the column was added.
 			values[i] = nil
 		}

@@ -126,7 +126,7 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		return mode != "fail"
 	}
 	if rel.streamed {
-		return result, t.announceOldValues(result, described)
+		return result, t.announceOldValues(result)
 	}
 	return result, nil
 }

@@ -16,9 +16,19 @@ import (
 // need not be their value.
 //
 // The header is a struct with those columns. Each has the value of the older rows, or null if that is
-// unknown. It is encoded as by JsonConverter with schemas, and then in base64, because header converters
-// do not keep types.
+// unknown. A column in which they have null is not a field, but a parameter of the struct's schema. The struct is
+// encoded as by JsonConverter with schemas, and then in base64, because header converters do not keep types.
 const OldValuesHeader = "__ottla.old.values"
+
+// OldNull stands for null in SetOldValues, where nil is an unknown value.
+type OldNull struct{}
+
+const nullParameter = "null"
+
+// HasOldNulls reports whether an OldValuesHeader says that the older rows have null in a column.
+func HasOldNulls(announced *connect.Struct, column string) bool {
+	return announced.Schema.Parameter(column) == nullParameter
+}
 
 // SetOldValues gives the table's next row the OldValuesHeader. values has them by the positions of
 // their columns in a row.
@@ -27,6 +37,11 @@ func (t *Table) SetOldValues(values map[int]any) error {
 	for i, column := range t.values {
 		value, found := values[column]
 		if !found || slices.Contains(t.KeyColumns, column) {
+			continue
+		}
+		if _, isNull := value.(OldNull); isNull {
+			parameter := connect.Parameter{Name: t.Value.Fields[i].Name, Value: nullParameter}
+			announced.Schema.Parameters = append(announced.Schema.Parameters, parameter)
 			continue
 		}
 		if value != nil && t.masks[i] != nil {
@@ -39,7 +54,7 @@ func (t *Table) SetOldValues(values map[int]any) error {
 		announced.Schema.Fields = append(announced.Schema.Fields, field)
 		announced.Values = append(announced.Values, value)
 	}
-	if len(announced.Values) == 0 {
+	if len(announced.Values) == 0 && len(announced.Schema.Parameters) == 0 {
 		return nil
 	}
 	converter, err := jsonConverter()

@@ -17,7 +17,32 @@ type definition struct {
 	primary, unique bool
 	first, moved    bool
 	generated       bool
+	nullDefault     bool // it has DEFAULT NULL
+	bitsDefault     bool // Default has binary digits
 	after           string
+}
+
+// oldValue returns what the rows of a table get when the column is added.
+func (d *definition) oldValue() *OldValue {
+	switch {
+	case d.generated, d.AutoIncrement && !d.HasDefault, d.bitsDefault != (d.JDBCType == Bit) && d.Default != nil:
+		return &OldValue{}
+	case d.nullDefault, !d.HasDefault:
+		return &OldValue{Null: d.Optional}
+	}
+	return &OldValue{Literal: d.Default}
+}
+
+// oldValueAs returns Added for a new definition of the column, which may convert its values.
+func (c *Column) oldValueAs(d definition) *OldValue {
+	if c.Added == nil {
+		return nil
+	}
+	sameType := d.Type == c.Type && d.Length == c.Length && d.Scale == c.Scale
+	if d.generated || c.Added.Null && !d.Optional || !c.Added.Null && !sameType {
+		return &OldValue{}
+	}
+	return c.Added
 }
 
 func (p *parser) column() (d definition) {
@@ -49,6 +74,8 @@ func (p *parser) attribute(d *definition) {
 		d.Optional = true
 	case p.accept("DEFAULT"):
 		d.HasDefault = true
+		d.nullDefault = p.sees("NULL")
+		d.bitsDefault = p.sees("B") || strings.HasPrefix(p.word(), "0B")
 		d.Default = p.literal()
 	case p.accept("AUTO_INCREMENT"), !p.catalog.MariaDB && p.accept("ON", "UPDATE"):
 		d.AutoIncrement = true

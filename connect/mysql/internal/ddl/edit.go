@@ -160,6 +160,7 @@ func (e *edit) redefine() {
 		return
 	}
 	d.AutoIncrement = d.AutoIncrement || renames && c.AutoIncrement // as in Debezium
+	d.Added = c.oldValueAs(d)
 	*c = d.Column
 	if d.first || d.after != "" {
 		d.moved = true
@@ -220,6 +221,9 @@ func (e *edit) element() {
 		e.skipItemOptions()
 	default:
 		d := e.column()
+		if len(e.old.Columns) > 0 {
+			d.Added = d.oldValue()
+		}
 		e.placed = append(e.placed, d)
 		e.inlineIndex(d)
 	}

@@ -45,6 +45,14 @@ type Column struct {
 	// ExactLabels is set unless the labels are as the server prints them, with a question mark for
 	// each character beyond U+FFFF.
 	ExactLabels bool
+	// Added is set if ALTER TABLE has added the column.
+	Added *OldValue
+}
+
+// An OldValue is what ADD COLUMN has given the rows that a table had. The zero value is unknown.
+type OldValue struct {
+	Null    bool
+	Literal *string // as in Column.Default
 }
 
 // The constants of java.sql.Types that columns have.
