@@ -47,6 +47,11 @@ func (s *sink) epochToCommit(p *partition) int32 {
 func (s *sink) startAt(
 	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
 ) (map[string]map[int32]kgo.Offset, error) {
+	if s.audit != nil {
+		if err := s.audit.assign(ctx, offsets); err != nil {
+			return nil, err
+		}
+	}
 	offsets, err := s.pinLatest(ctx, offsets)
 	s.mu.Lock()
 	defer s.mu.Unlock()

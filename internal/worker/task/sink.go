@@ -42,6 +42,7 @@ type sink struct {
 	lag          lag
 	fetch        *fetchSizer
 	merge        *merge // nil unless the sink has a Merger; guarded by mu
+	audit        *audit // nil unless it is an AuditingSink
 
 	// mu is held by the poll loop and by the consumer's rebalance callbacks.
 	mu         sync.Mutex
@@ -111,6 +112,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		s.CommitInterval = min(s.CommitInterval, committingInterval)
 	}
 	s.merge = newMerge(s)
+	s.audit = newAudit(s)
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
 	consumer, err := cfg.Consumer.Open(append(
 		slices.Concat(consumerOptions(cfg), s.fetch.options()),
@@ -200,14 +202,22 @@ func nextPollLimit(limit, most, n int, elapsed, budget time.Duration) int {
 func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.audit != nil {
+		if err := s.audit.process(ctx, fetches); err != nil {
+			return err
+		}
+	}
 	now := time.Now()
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		if len(f.Records) == 0 {
 			return
 		}
 		tp := connect.TopicPartition{Topic: f.Topic, Partition: f.Partition}
-		first := f.Records[0].Offset
 		if s.partitions[tp] == nil {
+			first := f.Records[0].Offset
+			if s.audit != nil {
+				first = s.audit.startOf(tp, first)
+			}
 			s.partitions[tp] = &partition{next: first, safe: first, committed: notCommitted}
 		}
 		s.partitions[tp].end = f.HighWatermark
@@ -313,27 +323,41 @@ func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*con
 		if in.Attrs.IsControl() {
 			continue
 		}
-		out := &connect.SinkRecord{
-			Origin:      origin(in),
-			Size:        int(size(in)),
-			LeaderEpoch: in.LeaderEpoch,
-			Assignment:  assignment,
-		}
-		keep, failure := s.pipeline.decode(ctx, in, out)
-		if failure != nil {
-			keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
-				return s.pipeline.decode(ctx, in, out)
-			})
-		}
+		out, failure := s.decode(ctx, in, assignment)
 		if failure != nil {
 			if err := s.skip(ctx, in, failure); err != nil {
 				return records, i, err
 			}
-		} else if keep {
+			if s.audit != nil {
+				s.audit.sink.Skipped(origin(in))
+			}
+		} else if out != nil {
 			records = append(records, out)
 		}
 	}
 	return records, len(batch), nil
+}
+
+// decode runs the converters and transforms. It returns no record if one fails or filters it out.
+func (s *sink) decode(
+	ctx context.Context, in *kgo.Record, assignment connect.Assignment,
+) (*connect.SinkRecord, *RecordError) {
+	out := &connect.SinkRecord{
+		Origin:      origin(in),
+		Size:        int(size(in)),
+		LeaderEpoch: in.LeaderEpoch,
+		Assignment:  assignment,
+	}
+	keep, failure := s.pipeline.decode(ctx, in, out)
+	if failure != nil {
+		keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
+			return s.pipeline.decode(ctx, in, out)
+		})
+	}
+	if failure != nil || !keep {
+		return nil, failure
+	}
+	return out, nil
 }
 
 // deliver writes a batch. The records before a bad one are still written, so that the task
@@ -457,22 +481,31 @@ func (s *sink) flush(ctx context.Context) error {
 // commit stores the safe offsets. A failure only causes duplicates later, so it does not fail the
 // task. The coordinator rejects the commit of a zombie. The caller holds s.mu.
 func (s *sink) commit(consumer *kgo.Client) error {
-	offsets := map[string]map[int32]kgo.EpochOffset{}
+	changed := map[connect.TopicPartition]kgo.EpochOffset{}
 	for tp, p := range s.partitions {
 		if p.safe != p.committed {
-			if offsets[tp.Topic] == nil {
-				offsets[tp.Topic] = map[int32]kgo.EpochOffset{}
-			}
-			offsets[tp.Topic][tp.Partition] = kgo.EpochOffset{Epoch: s.epochToCommit(p), Offset: p.safe}
+			changed[tp] = kgo.EpochOffset{Epoch: s.epochToCommit(p), Offset: p.safe}
 		}
 	}
-	if len(offsets) == 0 {
+	ctx := s.graceCtx
+	committed := func() {}
+	if s.audit != nil {
+		ctx, committed = s.audit.extend(ctx, changed)
+	}
+	if len(changed) == 0 {
 		return nil
+	}
+	offsets := map[string]map[int32]kgo.EpochOffset{}
+	for tp, offset := range changed {
+		if offsets[tp.Topic] == nil {
+			offsets[tp.Topic] = map[int32]kgo.EpochOffset{}
+		}
+		offsets[tp.Topic][tp.Partition] = offset
 	}
 
 	var failed error
 	consumer.CommitOffsetsSync(
-		s.graceCtx,
+		ctx,
 		offsets,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 			failed = err
@@ -497,6 +530,7 @@ func (s *sink) commit(consumer *kgo.Client) error {
 	for _, p := range s.partitions {
 		p.committed = p.safe
 	}
+	committed()
 	s.Meter.lastCommit.Store(time.Now().UnixMilli())
 	return nil
 }
@@ -567,6 +601,9 @@ func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32)
 			all = append(all, tp)
 			delete(s.partitions, tp)
 			delete(s.starts, tp)
+			if s.audit != nil {
+				delete(s.audit.partitions, tp)
+			}
 			if s.merge != nil {
 				s.merge.forget(tp)
 			}

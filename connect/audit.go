@@ -1,0 +1,41 @@
+package connect
+
+import "context"
+
+// AuditingSink is a CommittingSink that checks that its destination has all records up to the consumer
+// group's offsets. The worker tells it where each partition resumes, and which records Put does not get.
+type AuditingSink interface {
+	CommittingSink
+	// Resume is called once for each assigned partition, before its records, and also if it has none.
+	// An error fails the task, and leaves the partition's offset as it is.
+	Resume(ctx context.Context, at Resumption) error
+	// Deleted reports offsets that were deleted before the task had read them. An error is treated as
+	// one of Resume.
+	Deleted(ctx context.Context, gap Gap) error
+	// Skipped reports a record that errors.tolerance has skipped after the error of a converter or a
+	// transform. Its offset is not committed before the next Flush has succeeded.
+	Skipped(record Origin)
+	// OffsetMetadata returns the text to commit with the offset of a resumed partition. By default,
+	// brokers accept 4,096 bytes.
+	OffsetMetadata(partition TopicPartition) string
+}
+
+// A Resumption is the state of a partition when it is assigned to a task.
+type Resumption struct {
+	TopicPartition
+	TopicID  [16]byte // as in Assignment
+	LogStart int64
+	Offset   int64 // of the consumer group; negative if it has none
+	// Metadata was committed with Offset. Tools that set offsets leave it empty.
+	Metadata string
+}
+
+// A Rereader is a SinkTask that can read earlier records again. The worker's is one.
+type Rereader interface {
+	// Reread calls each for the records of a partition at the offsets from from to before to, after the
+	// converters and transforms. It leaves out those that these reject. It returns the log start offset,
+	// before which the records have been deleted. It may be called only by the goroutine of a running Put.
+	Reread(
+		ctx context.Context, partition TopicPartition, from, to int64, each func(*SinkRecord) error,
+	) (logStart int64, err error)
+}

@@ -1,0 +1,48 @@
+package task
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/fetch"
+)
+
+// Reread implements connect.Rereader.
+func (s *sink) Reread(
+	ctx context.Context, tp connect.TopicPartition, from, to int64, each func(*connect.SinkRecord) error,
+) (logStart int64, _ error) {
+	// On the consumer's connections, each fetch would wait behind one that waits for new records.
+	client, err := s.Consumer.Open(kgo.BrokerMaxReadBytes(maxResponseBytes))
+	if err != nil {
+		return 0, err
+	}
+	defer client.Close()
+	admin := kadm.NewClient(client)
+	starts, err := offsetsOf(admin.ListStartOffsets(ctx, tp.Topic))
+	if err != nil {
+		return 0, err
+	}
+	logStart, exists := starts[tp]
+	if !exists {
+		return to, nil
+	}
+	ends, err := offsetsOf(admin.ListCommittedOffsets(ctx, tp.Topic))
+	if err != nil {
+		return 0, err
+	}
+	bounds := fetch.Range{From: fetch.At(max(from, logStart)), To: min(to, ends[tp])}
+	topic := fetch.NewTopic(fetch.Via(client), tp.Topic)
+	return logStart, fetch.ReadRange(ctx, topic, tp.Partition, bounds, fetch.Config{}, func(in *kgo.Record) error {
+		out, failure := s.decode(ctx, in, connect.Assignment{})
+		switch {
+		case failure != nil && isRetriable(failure.Err):
+			return failure.Err
+		case out == nil:
+			return ctx.Err()
+		}
+		return each(out)
+	})
+}
