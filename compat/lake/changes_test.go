@@ -224,3 +224,22 @@ func (l *lake) testMaintenance(t *testing.T) {
 		t.Errorf("want %d records and no deletes, got %+v", len(rows), totals)
 	}
 }
+
+// A new task lists the catalog to find the tables that may have a key.
+func (l *lake) testRoutedUpserts(t *testing.T) {
+	l.produce(t, "routed", `{"id":1,"to":"lake.east"}`, `{"id":2,"to":"lake.east"}`)
+	l.startSink(t, "routed", map[string]string{
+		"value.converter.schemas.enable":     "false",
+		"iceberg.tables":                     "",
+		"iceberg.tables.dynamic-enabled":     "true",
+		"iceberg.tables.route-field":         "to",
+		"iceberg.tables.route-change":        "move",
+		"iceberg.tables.upsert-mode-enabled": "true",
+		"iceberg.tables.default-id-columns":  "id",
+	})
+	l.awaitRows(t, l.python, l.table("east"), []string{`{"id":1,"to":"lake.east"}`, `{"id":2,"to":"lake.east"}`})
+	l.rest(t).Do("POST", "/connectors/routed/tasks/0/restart", nil, nil)
+	l.produce(t, "routed", `{"id":1,"to":"lake.west"}`)
+	l.awaitRows(t, l.python, l.table("west"), []string{`{"id":1,"to":"lake.west"}`})
+	l.awaitRows(t, l.python, l.table("east"), []string{`{"id":2,"to":"lake.east"}`})
+}

@@ -68,6 +68,7 @@ func TestAllEngines(t *testing.T) {
 	t.Run("bounds", l.testBounds)
 	t.Run("transforms", l.testTransforms)
 	t.Run("equality deletes", l.testEqualityDeletes)
+	t.Run("routed upserts", l.testRoutedUpserts)
 	t.Run("awkward records", l.testAwkwardRecords)
 	t.Run("partition evolution", l.testUpsertsAcrossPartitionSpecs)
 }

@@ -52,6 +52,8 @@ type change struct {
 	time int64
 
 	tombstone bool
+	// leaves is set while the change is added to the tables that its row has moved out of.
+	leaves bool
 	// envelope marks a change event of Debezium, which has the fields that follow.
 	envelope bool
 	document bool // of MongoDB

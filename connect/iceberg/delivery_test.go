@@ -262,10 +262,15 @@ func TestADroppedTableIsReported(t *testing.T) {
 	must(t, s.send(numbered(0, 2, 3)...))
 	wantError(t, s.Commit(t.Context()), "was dropped")
 
-	restarted := r.open()
+	// Earlier releases committed the ID of the group's member with an offset.
+	at := connect.Resumption{TopicPartition: partitionOfIn(0), Offset: 2, Metadata: "member"}
+	wantError(t, r.open().Resume(t.Context(), at), "lacks the earlier records")
+
+	restarted := r.open(lostRecordsProperty + "=continue")
+	must(t, restarted.Resume(t.Context(), at))
 	restarted.write(resumed(2, 3)...)
 	wantError(t, s.Commit(t.Context()), "was dropped")
-	if warnings := fmt.Sprint(restarted.progress().Warnings); !strings.Contains(warnings, "lacks the earlier records") {
+	if warnings := fmt.Sprint(r.open().progress().Warnings); !strings.Contains(warnings, "lacks the earlier records") {
 		t.Errorf("warnings: %s", warnings)
 	}
 }
@@ -274,6 +279,7 @@ func TestTakeOverContinuesAtTheGroupsOffsets(t *testing.T) {
 	r := newRig(t)
 	r.openAs("apache").write(numbered(0, 0, 5)...)
 	s := r.open()
+	must(t, s.Resume(t.Context(), connect.Resumption{TopicPartition: partitionOfIn(0), Offset: 5}))
 	s.write(resumed(5, 7)...)
 	r.wantRows("db.t", numberedRows(7)...)
 	if warnings := s.progress().Warnings; warnings != nil {

@@ -228,6 +228,9 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 			}
 			return nil
 		}
+		if err := t.meta.Metadata.Spec().CheckNames(next); err != nil {
+			return misfit(fmt.Errorf("cannot add a column: %w; rename one of them", err))
+		}
 		if _, err := t.encodeWith(newRoot(&next, current.rules), schema, value); err != nil {
 			return err
 		}

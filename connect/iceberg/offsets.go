@@ -5,6 +5,8 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
@@ -54,6 +56,13 @@ func offsetsProperty(connector, branch string) string {
 // partitionKey has the topic's ID, so that a topic that is created again starts without a mark.
 func partitionKey(tp connect.TopicPartition, topicID [16]byte) string {
 	return fmt.Sprintf("%s/%s/%d", tp.Topic, base64.RawURLEncoding.EncodeToString(topicID[:]), tp.Partition)
+}
+
+// partitionOfKey is the inverse of partitionKey.
+func partitionOfKey(key string) connect.TopicPartition {
+	topic, _, _ := strings.Cut(key, "/")
+	partition, _ := strconv.ParseInt(key[strings.LastIndexByte(key, '/')+1:], 10, 32)
+	return connect.TopicPartition{Topic: topic, Partition: int32(partition)}
 }
 
 func parseOffsets(property, text string) (offsets, error) {

@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"ottla.dev/ottla/connect"
@@ -121,6 +122,12 @@ func (c *column) number(schema *connect.Schema, value any) (connect.Decimal, err
 		text = strconv.FormatFloat(float64(v), 'e', -1, 32)
 	case string:
 		text = v
+	case time.Time:
+		n, err := convert.TimeNumber(schema, v)
+		if err != nil || v.Nanosecond()%int(time.Millisecond) != 0 {
+			return connect.Decimal{}, c.mismatch(schema, value, wouldRound)
+		}
+		return connect.Decimal{Unscaled: big.NewInt(n)}, nil
 	case *connect.Struct:
 		if d, ok := variableDecimal(v); ok {
 			return d, nil

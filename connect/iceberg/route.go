@@ -56,7 +56,7 @@ func (s *sink) tablesFor(ctx context.Context, value string) ([]*table, error) {
 		router.matched = append(router.matched, t)
 	}
 	for _, t := range router.static {
-		if regex := t.settings.routeRegex; regex != nil && regex.MatchString(value) {
+		if t.matchesRoute(value) {
 			router.matched = append(router.matched, t)
 		}
 	}
@@ -64,6 +64,10 @@ func (s *sink) tablesFor(ctx context.Context, value string) ([]*table, error) {
 		s.unrouted++
 	}
 	return router.matched, nil
+}
+
+func (t *table) matchesRoute(value string) bool {
+	return t.settings.routeRegex != nil && t.settings.routeRegex.MatchString(value)
 }
 
 // fieldAt returns the value at a path through structs and maps, or nil.

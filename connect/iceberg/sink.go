@@ -23,7 +23,7 @@ const (
 	reportInterval = 250 * time.Millisecond
 )
 
-// sink implements connect.CommittingSink.
+// sink implements connect.AuditingSink.
 type sink struct {
 	env      connect.Env
 	task     connect.SinkTask
@@ -33,7 +33,9 @@ type sink struct {
 	upserts  *upsertTask // nil if the sink appends
 
 	tables     map[string]*table // by name
-	lastCommit time.Time         // when the last round of commits started, or the task
+	discovered bool              // all tables of the connector are open
+	resumed    map[connect.TopicPartition]*resumption
+	lastCommit time.Time // when the last round of commits started, or the task
 	lastReport time.Time
 	unrouted   int64 // records whose route field matched no table
 }
@@ -51,6 +53,7 @@ func newSink(
 		router:     newRouter(env.Config),
 		interval:   env.Config.Millis(intervalProperty),
 		tables:     map[string]*table{},
+		resumed:    map[connect.TopicPartition]*resumption{},
 		lastCommit: time.Now(),
 	}
 	if isUpsert(env.Config) {
@@ -86,12 +89,17 @@ func (s *sink) table(ctx context.Context, name string) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, p := range s.resumed {
+		if err := t.checkReceipt(ctx, p); err != nil {
+			return nil, err
+		}
+	}
 	if s.upserts != nil {
 		if t.mode, err = newUpserter(t, s.upserts); err != nil {
 			return nil, fmt.Errorf("table %s: %w", name, err)
 		}
 	}
-	t.onRetry = s.report
+	t.report = s.report
 	s.tables[name] = t
 	return t, nil
 }
@@ -106,10 +114,13 @@ func misfit(err error) error { return misfitError{err} }
 func isMisfit(err error) bool { return errors.As(err, new(misfitError)) }
 
 func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
+	if s.upserts != nil {
+		clear(s.upserts.tablesByTopic)
+	}
 	for _, r := range records {
 		err := s.put(ctx, r)
 		if err != nil && isMisfit(err) {
-			err = s.task.Reject(ctx, r, err)
+			err = s.reject(ctx, r, err)
 		}
 		if err != nil {
 			return err
@@ -118,7 +129,29 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	return s.limitMemory()
 }
 
-// put adds a record to each of its tables. One that rejects it does not keep it from the others.
+// A rejection is the misfit of a record in some of its tables.
+type rejection struct {
+	error
+	tables []*table
+}
+
+func (e rejection) Unwrap() error { return e.error }
+
+// reject follows errors.tolerance, and marks the tables that lack the record if it is skipped.
+func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, cause error) error {
+	if err := s.task.Reject(ctx, r, cause); err != nil {
+		return err
+	}
+	rejected, wasRouted := errors.AsType[rejection](cause)
+	if !wasRouted {
+		s.Skipped(r.Origin)
+	}
+	for _, t := range rejected.tables {
+		t.markSkipped(r.Origin)
+	}
+	return nil
+}
+
 func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
 	if err := restoreKinds(r); err != nil {
 		return err
@@ -127,7 +160,15 @@ func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
 	if err != nil {
 		return err
 	}
-	var misfits error
+	if s.upserts != nil {
+		return s.upserts.put(ctx, r, tables)
+	}
+	return addToAll(ctx, r, tables)
+}
+
+// addToAll adds a record to tables. One that rejects it does not keep it from the others.
+func addToAll(ctx context.Context, r *connect.SinkRecord, tables []*table) error {
+	var misfits rejection
 	for _, t := range tables {
 		err := t.add(ctx, r)
 		if err == nil {
@@ -137,7 +178,11 @@ func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
 		if !isMisfit(err) {
 			return err
 		}
-		misfits = errors.Join(misfits, err)
+		misfits.error = errors.Join(misfits.error, err)
+		misfits.tables = append(misfits.tables, t)
+	}
+	if misfits.error == nil {
+		return nil
 	}
 	return misfits
 }
@@ -159,6 +204,9 @@ func (s *sink) limitMemory() error {
 }
 
 func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, error) {
+	if err := s.storeLosses(ctx); err != nil {
+		return nil, err
+	}
 	if s.commitDue() {
 		if err := s.commit(ctx, (*table).maintain); err != nil {
 			return nil, err
@@ -237,8 +285,9 @@ func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) 
 }
 
 func (s *sink) Revoke(partitions []connect.TopicPartition) {
-	for _, t := range s.tables {
-		for _, tp := range partitions {
+	for _, tp := range partitions {
+		delete(s.resumed, tp)
+		for _, t := range s.tables {
 			t.revoke(tp)
 		}
 	}

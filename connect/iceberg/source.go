@@ -25,6 +25,7 @@ type source struct {
 	seen     mark  // after the last record that was accepted
 	first    int64 // the lowest buffered offset
 	buffered int64 // records
+	latest   int64 // in upserts, the time of the latest change
 	revoked  bool
 	skipping bool // the last record was a duplicate
 }
@@ -64,12 +65,6 @@ func (t *table) assign(ctx context.Context, r *connect.SinkRecord) (*source, err
 		}
 		// Until a commit clears the flag, a restart at a later offset would be taken for a gap.
 		t.urgent = true
-	}
-	isEmpty := t.meta == nil || len(t.meta.Metadata.Snapshots) == 0
-	if start > 0 && isEmpty && t.env.Config.String(routeFieldProperty) == "" {
-		t.warn(warnLateStart, fmt.Sprintf("the table was empty when the connector continued at offset %d of %s, so "+
-			"it lacks the earlier records; to load them, stop the connector, drop the table and reset the offsets",
-			start, src.partition))
 	}
 	t.sources = append(t.sources, src)
 	t.assigned[src.partition] = src

@@ -18,7 +18,6 @@ const (
 	warnRetry       = "retry"
 	warnMaintenance = "maintenance"
 	warnRollback    = "rollback"
-	warnLateStart   = "late start"
 )
 
 // report publishes the task's gauges and warnings.
@@ -26,37 +25,49 @@ func (s *sink) report() {
 	s.lastReport = time.Now()
 	gauges := map[string]float64{"buffered_records": 0, "unrouted_records": float64(s.unrouted)}
 	progress := connect.Progress{Gauges: gauges}
+	rowsKnown := true
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		t := s.tables[name]
-		t.addGauges(gauges)
-		for _, cause := range slices.Sorted(maps.Keys(t.warnings)) {
+		if !t.addGauges(gauges) {
+			rowsKnown = false
+		}
+		for _, warning := range t.allWarnings() {
 			if len(progress.Warnings) < maxWarnings {
-				progress.Warnings = append(progress.Warnings, fmt.Sprintf("table %s: %s", name, t.warnings[cause]))
+				progress.Warnings = append(progress.Warnings, fmt.Sprintf("table %s: %s", name, warning))
 			}
 		}
+	}
+	if !rowsKnown {
+		delete(gauges, "table_rows")
 	}
 	s.env.Host.Report(progress)
 }
 
-func (t *table) addGauges(gauges map[string]float64) {
+func (t *table) allWarnings() []string {
+	warnings := slices.Clone(t.incomplete)
+	for _, cause := range slices.Sorted(maps.Values(t.losses)) {
+		warnings = append(warnings, "it "+iceberg.IncompletePhrase+": "+cause)
+	}
+	return append(warnings, slices.Sorted(maps.Values(t.warnings))...)
+}
+
+// addGauges reports whether the table's metadata shows its number of rows.
+func (t *table) addGauges(gauges map[string]float64) (rowsKnown bool) {
 	gauges["buffered_records"] += float64(t.buffered)
 	gauges["duplicate_records"] += float64(t.duplicates)
 	if t.meta == nil {
-		return
+		return true
 	}
 	head := t.meta.Metadata.Head(t.settings.branch)
 	if head == nil {
-		return
+		return true
 	}
-	// Another engine may have left out the totals.
-	rows, known := head.Rows()
-	if !known {
-		rows, _ = head.Total(iceberg.SummaryTotalRecords)
-	}
+	rows, rowsKnown := head.Rows()
 	bytes, _ := head.Total(iceberg.SummaryTotalBytes)
 	gauges["last_commit_ms"] = max(gauges["last_commit_ms"], float64(t.offsets.TimeMs))
 	gauges["table_rows"] += float64(rows)
 	gauges["table_bytes"] += float64(bytes)
+	return rowsKnown
 }
 
 // warnOfRollback also covers partitions without new records, for which no task fails.

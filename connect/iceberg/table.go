@@ -46,7 +46,7 @@ type table struct {
 	offsetsProperty string
 	mode            mode
 	maintainer      *maintain.Maintainer // nil if maintenance is off
-	onRetry         func()
+	report          func()               // publishes the status of the task
 
 	meta     *iceberg.Table // nil until the table exists
 	loadedAt time.Time
@@ -68,6 +68,8 @@ type table struct {
 	maintainedAt time.Time
 	duplicates   int64
 	warnings     map[string]string // by cause
+	losses       map[string]string // the properties that storeLosses has yet to set
+	incomplete   []string          // the warnings for those that meta has
 }
 
 func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s settings) (*table, error) {
@@ -79,10 +81,11 @@ func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s 
 		autoCreate:      env.Config.Bool(autoCreateProperty),
 		offsetsProperty: offsetsProperty(env.Connector, s.branch),
 		maintainer:      newMaintainer(env, catalog, s.branch),
-		onRetry:         func() {},
+		report:          func() {},
 		rows:            &rowSpool{},
 		assigned:        map[connect.TopicPartition]*source{},
 		maintainedAt:    time.Now(),
+		losses:          map[string]string{},
 		warnings:        map[string]string{},
 	}
 	if err := t.load(ctx); err != nil {
@@ -155,14 +158,14 @@ func (t *table) blameName(err error) error {
 }
 
 func errDropped() error {
-	return errors.New("the table was dropped or renamed; a new table gets the records from the connector's " +
-		"offsets on, so reset those to load it from the start")
+	return errors.New("the table was dropped, renamed or restored to an earlier state; to load it again, stop the " +
+		"connector and reset its offsets")
 }
 
 // adopt makes a version of the table the current one. After an error, nothing has changed.
 func (t *table) adopt(next *iceberg.Table) error {
 	m := next.Metadata
-	if t.meta != nil && t.meta.Metadata.UUID != m.UUID {
+	if t.meta != nil && (m.UUID != t.meta.Metadata.UUID || m.LastSequenceNumber < t.meta.Metadata.LastSequenceNumber) {
 		return errDropped()
 	}
 	if err := m.CheckWritable(); err != nil {
@@ -185,8 +188,21 @@ func (t *table) adopt(next *iceberg.Table) error {
 	t.meta = next
 	t.loadedAt = time.Now()
 	t.adoptOffsets(stored)
+	t.incomplete = m.Incomplete()[t.writer()]
 	t.warnOfRollback()
 	return nil
+}
+
+// setProperties makes one attempt to set properties of the table, without a snapshot.
+func (t *table) setProperties(ctx context.Context, properties map[string]string, also ...iceberg.Requirement) error {
+	next, err := t.catalog.CommitTable(ctx, t.meta, iceberg.CommitRequest{
+		Requirements: append(also, iceberg.AssertUUID(t.meta.Metadata.UUID)),
+		Updates:      []iceberg.Update{iceberg.SetProperties(properties)},
+	})
+	if err != nil {
+		return err
+	}
+	return t.adopt(next)
 }
 
 // writeProperties returns the table's properties with the connector's replacements.
@@ -214,7 +230,7 @@ func (t *table) retry(ctx context.Context, operation func() error) error {
 		}
 		if !conflict {
 			t.warn(warnRetry, "retrying after an error of the catalog: "+err.Error())
-			t.onRetry()
+			t.report()
 		}
 		select {
 		case <-ctx.Done():

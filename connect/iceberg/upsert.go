@@ -15,6 +15,7 @@ const (
 	placeholderProperty  = "unavailable.value.placeholder"
 	lostRecordsProperty  = "iceberg.tables.lost-records"
 	addedColumnsProperty = "iceberg.tables.unknown-old-values"
+	routeChangeProperty  = "iceberg.tables.route-change"
 )
 
 // failSetting is the default of the properties that can accept a table that differs from its source.
@@ -44,14 +45,21 @@ func upsertProperties() connect.ConfigDef {
 			Name:    lostRecordsProperty,
 			Default: failSetting,
 			Values:  []string{failSetting, "continue"},
-			Doc:     "Whether the task fails if retention or compaction may have removed changes before it has read them.",
+			Doc: "Whether the task fails if a table was dropped, or in upserts, if retention or compaction may have " +
+				"removed changes that it needs.",
 		},
 		{
 			Name:    addedColumnsProperty,
 			Default: failSetting,
-			Values:  []string{failSetting, "null"},
+			Values:  []string{failSetting, "null", trustDefaults},
 			Doc: "Whether the task fails if a captured table gets a column whose values in the old rows are unknown, " +
-				"or leaves them null.",
+				"leaves them null, or takes the default in the record's schema.",
+		},
+		{
+			Name:    routeChangeProperty,
+			Default: routeChangeAuto,
+			Values:  []string{routeChangeAuto, routeChangeMove, routeChangeKeep},
+			Doc:     "Whether a row is deleted from its table when a record with its ID is routed elsewhere.",
 		},
 	}
 }
@@ -99,27 +107,34 @@ func (u *upserter) add(ctx context.Context, r *connect.SinkRecord, at position) 
 		return err
 	}
 	c := &u.task.change
-	v := version{time: c.time, partition: u.task.partition.number}
-	var err error
-	switch c.op {
-	case opUpsert:
-		err = u.upsert(ctx, r, c, v)
-	case opDelete:
-		err = u.delete(ctx, r, c, v)
-	case opTruncate:
-		err = u.truncate(ctx, r, c, v)
-	case opPartial:
-		err = u.awaitDelete(c)
-	case opNone:
-	}
-	if err != nil {
+	if err := u.apply(ctx, r, c, u.task.version()); err != nil {
 		return err
 	}
 	u.batch.accept(at)
+	src := u.table.sources[at.source]
+	src.latest = max(src.latest, c.time)
 	if c.envelope {
 		u.noteEvent(c)
 	}
 	u.table.urgent = u.table.urgent || u.batch.bytes >= maxStagedBytes
+	return nil
+}
+
+func (u *upserter) apply(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
+	if c.leaves {
+		return u.leave(ctx, c, v)
+	}
+	switch c.op {
+	case opUpsert:
+		return u.upsert(ctx, r, c, v)
+	case opDelete:
+		return u.delete(ctx, r, c, v)
+	case opTruncate:
+		return u.truncate(ctx, r, c, v)
+	case opPartial:
+		return u.awaitDelete(c)
+	case opNone:
+	}
 	return nil
 }
 
@@ -165,7 +180,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err := u.adoptColumns(c, fields, added); err != nil {
 		return err
 	}
-	if superseded, err := u.isSuperseded(key, v); superseded || err != nil {
+	if superseded, err := u.isSuperseded(ctx, key, v); superseded || err != nil {
 		return err
 	}
 	if encoded, err = u.withDefaults(encoded); err != nil {
@@ -189,7 +204,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 		u.batch.arrive(from.oldKey)
 	}
 	if from.former != nil {
-		if err := u.remove(from.former, v); err != nil {
+		if err := u.remove(ctx, from.former, v); err != nil {
 			return err
 		}
 	}
@@ -211,11 +226,11 @@ func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change,
 		u.batch.depart(key, previous, found)
 		u.batch.moveRepeats = c.envelope && !c.sourcePosition().isAfter(u.state.Position)
 	}
-	return u.remove(key, v)
+	return u.remove(ctx, key, v)
 }
 
-func (u *upserter) remove(key []byte, v version) error {
-	if superseded, err := u.isSuperseded(key, v); superseded || err != nil {
+func (u *upserter) remove(ctx context.Context, key []byte, v version) error {
+	if superseded, err := u.isSuperseded(ctx, key, v); superseded || err != nil {
 		return err
 	}
 	return u.stage(key, entry{version: v, deleted: true})
@@ -263,16 +278,17 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 			"tables; delete its rows from the table, and skip the record", name))
 	}
 	if _, isCopy := header(r, connect.PartitionsHeader); isCopy && c.time == u.state.TruncatedAt {
-		return u.truncatePartition(v)
+		return u.truncatePartition(ctx, v)
 	}
 	if err := u.sync(ctx); err != nil {
 		return err
 	}
-	err := u.batch.entries.Scan(nil, func(key, _ []byte) error { return u.remove(key, v) })
+	err := u.batch.entries.Scan(nil, func(key, _ []byte) error { return u.remove(ctx, key, v) })
 	if err != nil {
 		return err
 	}
-	if err := u.index.Scan(func(key []byte, _ keyindex.Location) error { return u.remove(key, v) }); err != nil {
+	err = u.index.Scan(func(key []byte, _ keyindex.Location) error { return u.remove(ctx, key, v) })
+	if err != nil {
 		return err
 	}
 	u.state.TruncatedAt = c.time
@@ -282,13 +298,13 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 
 // truncatePartition applies a further copy of a truncation. It only has work if its partition was written
 // late, so that earlier changes came after the first copy.
-func (u *upserter) truncatePartition(v version) error {
+func (u *upserter) truncatePartition(ctx context.Context, v version) error {
 	removeIfEarlier := func(key, _ []byte) error {
 		last, found, err := u.lastVersion(key)
 		if err != nil || !found || last.partition != v.partition || last.time >= v.time {
 			return err
 		}
-		return u.remove(key, v)
+		return u.remove(ctx, key, v)
 	}
 	if !u.task.partition.late {
 		return nil

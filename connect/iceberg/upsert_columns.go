@@ -15,9 +15,14 @@ import (
 
 // A database writes no events for the old rows when a table gets a column, and Iceberg's format version 2
 // has no defaults. So the sink compares the fields of each record schema with the earlier ones, and
-// rewrites the old rows with the default of a field that is new.
+// rewrites the old rows with the value that the source announces for a field that is new.
 
-const warnOldValues = "old values"
+// trustDefaults is the value of addedColumnsProperty that takes a field's default for the old rows' value.
+const trustDefaults = "default"
+
+// unannounced is the reason for which that value is unknown without trustDefaults.
+const unannounced = "the source does not state them, and the column may have been added with another default than " +
+	"its events show; if it was not, set " + addedColumnsProperty + "=" + trustDefaults
 
 // A columnPlan is what follows from the schema of the last record.
 type columnPlan struct {
@@ -116,9 +121,9 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 		return nil
 	}
 	var announced *connect.Struct
-	if h, found := header(r, cdc.OldValuesHeader); found {
+	if h, found := u.task.oldValues[r.Origin.Topic]; found {
 		var err error
-		if announced, err = cdc.ParseOldValues(h.value); err != nil {
+		if announced, err = cdc.ParseOldValues(h); err != nil {
 			return fmt.Errorf("invalid header %s: %w", cdc.OldValuesHeader, err)
 		}
 	}
@@ -138,11 +143,12 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 			continue
 		}
 		message := fmt.Sprintf("the old rows' values of the added column %.200q are unknown: %s", f.Name, reason)
-		if t.env.Config.String(addedColumnsProperty) == failSetting {
+		if t.env.Config.String(addedColumnsProperty) != "null" {
 			return fmt.Errorf("%s; to continue with nulls, set %s=null, and then take an incremental snapshot of "+
 				"the source table", message, addedColumnsProperty)
 		}
-		t.warn(warnOldValues, message+"; they are null until an incremental snapshot of the source table")
+		t.markIncomplete(lossOldValues, fmt.Sprintf("the old rows have null in the added column %.200q until an "+
+			"incremental snapshot of the source table", f.Name))
 	}
 	diff.added = known
 	return nil
@@ -153,10 +159,15 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 func (u *upserter) withOldValue(
 	c *change, f connect.Field, announced *connect.Struct,
 ) (_ connect.Field, reason string) {
+	if announced != nil && cdc.HasOldNulls(announced, f.Name) {
+		f.Schema = f.Schema.Clone()
+		f.Schema.Default = nil
+		return f, ""
+	}
 	if announced != nil && announced.Schema.Index(f.Name) >= 0 {
 		old, _ := field(announced, f.Name)
 		if old.value == nil {
-			return f, "its default differs for each row, or was set after the column was added"
+			return f, "its default differs for each row, was set after the column was added, or is not a plain literal"
 		}
 		// Without schemas, the column gets the type of the value's JSON.
 		isPlain := old.schema.Type <= connect.TypeString && !strings.HasPrefix(old.schema.Name, "org.apache.")
@@ -171,14 +182,17 @@ func (u *upserter) withOldValue(
 		return connect.Field{Name: f.Name, Schema: schema}, ""
 	}
 	switch {
-	case !u.isCaptured(c):
+	case !c.envelope && (!u.isCaptured(c) || strings.HasPrefix(f.Name, "__")):
+		// Outside a database, a field's default is by definition its value in older records.
+	case !u.isCaptured(c) && f.Schema.Default == nil: // other documents or source tables lack the field
 	case f.Schema.Default == nil && !f.Schema.Optional:
 		reason = "it is NOT NULL, and its events show no default"
 	case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}):
 		reason = "its default is a function"
-	case f.Schema == u.task.untyped && member(c.source, "connector") != "postgresql":
-		u.table.warn(warnOldValues, fmt.Sprintf("the old rows have null in the added column %.200q, because events "+
-			"without schemas show no default; if it has one, take an incremental snapshot", f.Name))
+	case f.Schema.Default == nil && member(c.source, "connector") == "postgresql":
+		// Ottla's source has not always announced nulls.
+	case u.table.env.Config.String(addedColumnsProperty) != trustDefaults:
+		reason = unannounced
 	}
 	return f, reason
 }

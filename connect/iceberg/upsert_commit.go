@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -332,12 +333,17 @@ func (u *upserter) finish(ctx context.Context, committed bool) error {
 			return err
 		}
 	}
+	if !committed && len(p.counts) == 0 && !u.batch.mustCommit {
+		if err := u.storeState(ctx); err != nil {
+			return err
+		}
+	}
 	if err := u.keepVersions(); err != nil {
 		return err
 	}
 	// The state is that of records that will be delivered again, if their partitions were revoked.
 	if !committed && slices.ContainsFunc(u.table.sources, func(src *source) bool { return src.revoked }) {
-		if err := errors.Join(u.loadState(), u.versions.young.Clear(), u.versions.old.Clear()); err != nil {
+		if err := u.loadState(); err != nil {
 			return err
 		}
 	}
@@ -369,10 +375,10 @@ func (u *upserter) adoptCommit(ctx context.Context) error {
 }
 
 func (u *upserter) keepVersions() error {
-	if err := u.versions.expire(); err != nil {
+	v := &u.versions
+	err := u.batch.entries.Scan(nil, func(key, data []byte) error { return v.young.Set(key, data[:versionBytes]) })
+	if err != nil || time.Since(v.youngSince) < versionLifetime {
 		return err
 	}
-	return u.batch.entries.Scan(nil, func(key, data []byte) error {
-		return u.versions.young.Set(key, data[:versionBytes])
-	})
+	return v.rotate(&u.state)
 }

@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	warnLostRecords = "lost records"
 	// compactionLifetime is how long the configuration of a topic is used.
 	compactionLifetime = time.Minute
 	describeTimeout    = 30 * time.Second
@@ -24,6 +23,7 @@ const (
 // compaction is the part of a topic's configuration that decides when tombstones are removed.
 type compaction struct {
 	enabled   bool
+	only      bool          // retention deletes nothing
 	retention time.Duration // delete.retention.ms
 	readAt    time.Time
 }
@@ -32,7 +32,7 @@ func (k *upsertTask) CaughtUp(at time.Time) { k.caughtUp = at }
 
 // Missing fails if a table may lack a change, because the offsets of a gap had not been read.
 func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {
-	tables, err := k.tablesOf(ctx, gap.Topic)
+	tables, err := k.sink.tablesOf(ctx, gap.Topic)
 	if err != nil {
 		return err
 	}
@@ -49,17 +49,14 @@ func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {
 		if cause == "" {
 			continue
 		}
-		if t.env.Config.String(lostRecordsProperty) == failSetting {
-			return fmt.Errorf("table %s may differ from its topic: %s; to load it again, stop the connector, drop "+
-				"the table and reset the offsets, or to accept that, set %s=continue",
-				t.settings.name, cause, lostRecordsProperty)
+		if err := t.lose(lossDeleted, cause); err != nil {
+			return err
 		}
-		t.warn(warnLostRecords, "it may differ from its topic: "+cause)
 	}
 	if gap.Deleted {
 		k.starts[gap.TopicPartition] = gap.To
 	}
-	return nil
+	return k.sink.storeLosses(ctx)
 }
 
 // loss returns why a gap concerns a table, or "".
@@ -67,13 +64,13 @@ func (k *upsertTask) loss(
 	ctx context.Context, t *table, gap connect.Gap, caughtUp time.Time,
 ) (cause string, err error) {
 	state := &t.mode.(*upserter).state
-	from := max(gap.From, state.Starts[gap.TopicPartition.String()], t.storedOffset(gap.TopicPartition))
+	from := max(gap.From, state.Starts[gap.TopicPartition.String()], k.sink.storedOffset(t, gap.TopicPartition))
 	if from >= gap.To {
 		return "", nil
 	}
 	offsets := fmt.Sprintf("offsets %d to %d of %s", from, gap.To-1, gap.TopicPartition)
 	if gap.Deleted {
-		return offsets + " were deleted before the sink had read them", nil
+		return deletedCause(gap.TopicPartition, from, gap.To), nil
 	}
 	topic, err := k.compactionOf(ctx, gap.Topic)
 	if err != nil {
@@ -86,16 +83,6 @@ func (k *upsertTask) loss(
 	return fmt.Sprintf("compaction may have removed tombstones from %s, because the sink last had all records at "+
 		"%s, which is longer ago than the topic's delete.retention.ms",
 		offsets, caughtUp.UTC().Format(time.RFC3339)), nil
-}
-
-// storedOffset returns the offset before which the table has the records of a partition.
-func (t *table) storedOffset(tp connect.TopicPartition) (next int64) {
-	for key, m := range t.offsets.Partitions {
-		if strings.HasPrefix(key, tp.Topic+"/") && strings.HasSuffix(key, fmt.Sprintf("/%d", tp.Partition)) {
-			next = max(next, m.Next)
-		}
-	}
-	return next
 }
 
 func (k *upsertTask) compactionOf(ctx context.Context, topic string) (compaction, error) {
@@ -126,6 +113,7 @@ func (k *upsertTask) compactionOf(ctx context.Context, topic string) (compaction
 		switch config.Key {
 		case "cleanup.policy":
 			read.enabled = strings.Contains(config.MaybeValue(), "compact")
+			read.only = read.enabled && !strings.Contains(config.MaybeValue(), "delete")
 		case "delete.retention.ms":
 			const maxMillis = int64(1<<63-1) / int64(time.Millisecond)
 			millis, _ := strconv.ParseInt(config.MaybeValue(), 10, 64)

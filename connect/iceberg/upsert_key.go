@@ -122,6 +122,14 @@ func (u *upserter) idField(object any, path string) (d datum, found bool) {
 			}
 		})
 	}
+	if !found && u.table.rules.ignoreCase { // the table or the column may not exist yet
+		eachField(object, func(name string, candidate datum) {
+			if strings.EqualFold(name, path) {
+				d = candidate
+				found = true
+			}
+		})
+	}
 	if name, rest, nested := strings.Cut(path, "."); nested && !found {
 		return u.idField(member(object, name), rest)
 	}
@@ -370,6 +378,25 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 			"use the source table's primary key, or in PostgreSQL set its REPLICA IDENTITY to FULL", names))
 	}
 	return nil, misfit(fmt.Errorf("cannot delete a row: %w %q", errKeyLacksIDs, names))
+}
+
+// changedKey returns the key of the row that a change writes or deletes, without applying the change. It
+// returns nil if no row of the table can have it.
+func (u *upserter) changedKey(ctx context.Context, c *change) (key []byte, err error) {
+	switch {
+	case u.table.meta == nil || len(u.idColumns()) == 0:
+	case c.op == opDelete:
+		key, err = u.deletedKey(ctx, c)
+	case c.op == opUpsert:
+		var row datum
+		if row, err = u.rowWithIDs(c); err == nil {
+			key, err = u.keyOf(row)
+		}
+	}
+	if err != nil && isMisfit(err) {
+		return nil, nil
+	}
+	return key, err
 }
 
 func (u *upserter) hasColumns(names []string) bool {

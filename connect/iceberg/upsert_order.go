@@ -1,9 +1,9 @@
 package iceberg
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg/keyindex"
@@ -11,8 +11,6 @@ import (
 
 // The worker merges the partitions by time, so changes normally arrive in order. Versions cover the rest:
 // a change that reaches its partition only after a later change of its key has been applied.
-
-const warnLateChange = "late change"
 
 // versionLifetime is the least time for which the version of a key is kept.
 const versionLifetime = time.Hour
@@ -39,22 +37,52 @@ func decodeVersion(data []byte) version {
 type versions struct {
 	young, old *keyindex.Map
 	youngSince time.Time
-	highest    int64 // the time of the latest change, also of a staged one
-	forgotten  int64 // the time of the latest change that an earlier task has applied
+	youngFrom  map[string]checkpoint // where young starts in each partition, by partitionKey
+	youngTime  int64                 // the time of the latest change before that
+	highest    int64                 // the time of the latest change, also of a staged one
+
+	// recalled has versions from before old, which were read from Kafka again.
+	recalled *keyindex.Map
+	// forgotten has the checkpoint of each partition before which no map has its versions. None is later
+	// than forgottenTime.
+	forgotten     map[string]checkpoint
+	forgottenTime int64
+	// lost has the time before which a partition had changes that could not be recalled.
+	lost map[string]int64
 }
 
 func newVersions(store *keyindex.Store) versions {
-	return versions{young: store.NewMap(), old: store.NewMap(), youngSince: time.Now()}
+	return versions{young: store.NewMap(), old: store.NewMap(), recalled: store.NewMap()}
 }
 
-// expire drops the older of the two generations when it is due.
-func (v *versions) expire() error {
-	if time.Since(v.youngSince) < versionLifetime {
-		return nil
-	}
+// reset forgets all versions, for a table with a state.
+func (v *versions) reset(state *upsertState) error {
+	v.highest = state.Latest
+	return errors.Join(v.rotate(state), v.rotate(state)) // once for each generation
+}
+
+// rotate drops the older of the two generations, and starts one after the changes of a state.
+func (v *versions) rotate(state *upsertState) error {
+	v.forgotten = v.youngFrom
+	v.forgottenTime = v.youngTime
+	v.lost = map[string]int64{}
 	v.young, v.old = v.old, v.young
 	v.youngSince = time.Now()
-	return v.young.Clear()
+	v.youngTime = v.highest
+	v.youngFrom = map[string]checkpoint{}
+	for key, l := range state.Timelines {
+		v.youngFrom[key] = l.last()
+	}
+	return errors.Join(v.young.Clear(), v.recalled.Clear())
+}
+
+// addRecalled keeps the latest version of a key, because partitions are not recalled in order.
+func (v *versions) addRecalled(key []byte, recalled version) error {
+	data, found, err := v.recalled.Get(key)
+	if err != nil || found && decodeVersion(data).time > recalled.time {
+		return err
+	}
+	return v.recalled.Set(key, recalled.append(nil))
 }
 
 func (v *versions) scan(f func(key, version []byte) error) error {
@@ -62,7 +90,7 @@ func (v *versions) scan(f func(key, version []byte) error) error {
 }
 
 func (u *upserter) lastVersion(key []byte) (_ version, found bool, err error) {
-	for _, m := range []*keyindex.Map{u.batch.entries, u.versions.young, u.versions.old} {
+	for _, m := range []*keyindex.Map{u.batch.entries, u.versions.young, u.versions.old, u.versions.recalled} {
 		data, found, err := m.Get(key)
 		if err != nil {
 			return version{}, false, err
@@ -76,21 +104,50 @@ func (u *upserter) lastVersion(key []byte) (_ version, found bool, err error) {
 
 // isSuperseded reports whether another partition has had a later change of a key. Within a partition, the
 // offsets decide.
-func (u *upserter) isSuperseded(key []byte, v version) (bool, error) {
+func (u *upserter) isSuperseded(ctx context.Context, key []byte, v version) (bool, error) {
+	if u.precedesTruncation(v) {
+		return true, nil
+	}
 	if v.time >= u.versions.highest || len(u.task.partitions) == 1 && !u.hasOtherPartitions() {
 		return false, nil
 	}
-	last, found, err := u.lastVersion(key)
-	if !found && v.time < u.versions.forgotten && u.task.change.envelope {
-		u.table.warn(warnLateChange, fmt.Sprintf("%s has change events that are older than rows that an earlier task "+
-			"has written; if a key is also in another partition, its row may be outdated, so load the table again",
-			u.task.partition.id))
+	if v.time < u.versions.youngTime {
+		u.versions.youngSince = time.Now() // a rotation would drop versions that are still needed
 	}
-	return found && last.partition != v.partition && last.time > v.time, err
+	if err := u.recall(ctx, v.time); err != nil {
+		return false, err
+	}
+	last, found, err := u.lastVersion(key)
+	if err != nil {
+		return false, err
+	}
+	if !found {
+		return false, u.checkRecalled(v.time)
+	}
+	return last.partition != v.partition && last.time > v.time, nil
 }
 
-// hasOtherPartitions reports whether the table has records of another partition than the task's only one.
+// precedesTruncation reports whether another partition has had a later truncation. That has left no version for
+// the keys that had no row.
+func (u *upserter) precedesTruncation(v version) bool {
+	truncatedAt := u.state.TruncatedAt
+	if v.time >= truncatedAt {
+		return false
+	}
+	p := u.task.partition
+	if src := u.table.assigned[p.id]; src != nil && src.latest >= truncatedAt {
+		return false
+	}
+	l := u.state.Timelines[p.key]
+	return len(l) == 0 || l.last().Time < truncatedAt
+}
+
+// hasOtherPartitions reports whether the table has records of another partition than the current record's.
 func (u *upserter) hasOtherPartitions() bool {
-	t := u.table
-	return len(t.offsets.Partitions) > 1 || len(t.offsets.Partitions) == 1 && t.lastSource.stored.Next == 0
+	for key := range u.state.Timelines {
+		if key != u.task.partition.key {
+			return true
+		}
+	}
+	return false
 }

@@ -30,6 +30,10 @@ func startCapture(t *testing.T, rows int, properties ...string) *captureRig {
 		"ALTER TABLE t ALTER large SET STORAGE EXTERNAL",
 		fmt.Sprintf(`INSERT INTO t SELECT n, 'name ' || n, n %% 97, CASE WHEN n %% 500 = 0 THEN repeat(md5(n::text), 200) END
 			FROM generate_series(1, %d) n`, rows))
+	return startCaptureOf(t, pg, rows, properties...)
+}
+
+func startCaptureOf(t *testing.T, pg *testbed.Postgres, rows int, properties ...string) *captureRig {
 	c := &captureRig{
 		workerRig: startWorker(t, postgres.Plugins()),
 		pg:        pg,
@@ -183,6 +187,18 @@ func TestUpsertsEqualPostgresWithoutSchemas(t *testing.T) {
 		"key.converter="+converter, "key.converter.schemas.enable=false",
 		"value.converter="+converter, "value.converter.schemas.enable=false")
 	c.change(rows)
+}
+
+func TestUpsertsEqualAPartitionedTableOfPostgres(t *testing.T) {
+	pg := testbed.StartPostgres(t)
+	pg.Exec("postgres",
+		"CREATE TABLE t (id bigint PRIMARY KEY, name text, amount int, large text) PARTITION BY RANGE (id)",
+		"CREATE TABLE rest PARTITION OF t DEFAULT",
+		"INSERT INTO t VALUES (1), (2)")
+	c := startCaptureOf(t, pg, 2, "publish.via.partition.root=true")
+	c.apply()
+	c.columns = append(c.columns, "n")
+	c.apply("ALTER TABLE t ADD n int DEFAULT 7", "ALTER TABLE t ALTER n SET DEFAULT 8", "INSERT INTO t VALUES (3)")
 }
 
 func TestUpsertsEqualAMillionRowsOfPostgres(t *testing.T) {

@@ -3,6 +3,7 @@ package iceberg
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +11,9 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
@@ -185,6 +188,7 @@ type capturedTable struct {
 	name               string
 	key, row, envelope *connect.Schema
 	lsn                int64
+	headers            []connect.Header // of the next event
 }
 
 func requiredField(name string, t connect.Type) connect.Field {
@@ -213,7 +217,16 @@ func (c *capturedTable) alter(columns ...connect.Field) {
 	}}
 }
 
+// add adds a column, whose default the next event announces as the value of the old rows.
 func (c *capturedTable) add(column connect.Field) {
+	if column.Schema.Default != nil {
+		schema := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{column}}
+		converter := connecttest.New(c.tb, convert.JSON(), nil)
+		values := &connect.Struct{Schema: schema, Values: []any{column.Schema.Default}}
+		text, err := converter.Encode(c.tb.Context(), connect.Target{}, schema, values)
+		must(c.tb, err)
+		c.headers = []connect.Header{{Name: cdc.OldValuesHeader, Value: base64.StdEncoding.EncodeToString(text)}}
+	}
 	c.alter(append(slices.Clone(c.row.Fields), column)...)
 }
 
@@ -227,7 +240,8 @@ func (c *capturedTable) record(op string, row ...any) connect.Record {
 		{Key: "lsn", Value: c.lsn},
 	}
 	value := connect.NewStruct(c.envelope).Set("source", source).Set("op", op).Set("ts_ms", c.clock+1)
-	r := connect.Record{ValueSchema: c.envelope, Value: value}
+	r := connect.Record{ValueSchema: c.envelope, Value: value, Headers: c.headers}
+	c.headers = nil
 	if op == "t" {
 		return r
 	}

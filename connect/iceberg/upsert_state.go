@@ -1,9 +1,13 @@
 package iceberg
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
+
+	"ottla.dev/ottla/internal/iceberg"
 )
 
 const statePrefix = "ottla.upserts."
@@ -34,6 +38,8 @@ type upsertState struct {
 
 	// Latest is the time of the latest change, in nanoseconds.
 	Latest int64 `json:"latest,omitempty"`
+	// Timelines show from where to read each partition again for the changes after a time, by partitionKey.
+	Timelines map[string]timeline `json:"timelines,omitempty"`
 	// CaughtUpMs is a time before which the table has all records.
 	CaughtUpMs int64 `json:"caught-up-ms"`
 	// Starts has the offsets before which partitions had no records, or the user has accepted their loss.
@@ -64,7 +70,7 @@ func (u *upserter) hasOtherSources(name sourceName) bool {
 }
 
 func (u *upserter) stateProperty() string {
-	return statePrefix + strings.TrimPrefix(u.table.offsetsProperty, offsetsPrefix)
+	return statePrefix + u.table.writer()
 }
 
 // stateText returns the state that the loaded table has, or "".
@@ -94,20 +100,33 @@ func (u *upserter) loadState() error {
 			return fmt.Errorf("invalid table property %s: %w", u.stateProperty(), err)
 		}
 	}
+	state.completeTimelines(u.table.offsets)
 	u.state = state
 	u.storedState = text
-	u.versions.forgotten = state.Latest
-	u.versions.highest = state.Latest
 	u.columns = columnPlan{}
 	u.keys = tableKeys{}
 	u.sourceName = sourceName{}
-	return nil
+	return u.versions.reset(&u.state)
+}
+
+// completeTimelines gives a timeline to each partition that was committed without one.
+func (s *upsertState) completeTimelines(o offsets) {
+	if s.Timelines == nil {
+		s.Timelines = map[string]timeline{}
+	}
+	maps.DeleteFunc(s.Timelines, func(_ string, l timeline) bool { return len(l) == 0 })
+	for key, m := range o.Partitions {
+		if s.Timelines[key] == nil {
+			s.Timelines[key] = timeline{{Offset: m.From}, {Offset: m.Next, Time: s.Latest}}
+		}
+	}
 }
 
 // encodeState returns the state for a commit of all staged changes.
 func (u *upserter) encodeState() (string, error) {
 	s := &u.state
 	s.Latest = u.versions.highest
+	u.extendTimelines()
 	s.CaughtUpMs = max(s.CaughtUpMs, u.task.caughtUp.UnixMilli())
 	for tp, start := range u.task.starts {
 		if !u.table.reads(tp.Topic) {
@@ -120,4 +139,29 @@ func (u *upserter) encodeState() (string, error) {
 	}
 	text, err := json.Marshal(s)
 	return string(text), err
+}
+
+// storeState stores the state of a prepared commit that has needed no snapshot, because it only deletes keys
+// without rows. The next task must know of those deletes, in case their rows arrive late in another partition.
+func (u *upserter) storeState(ctx context.Context) error {
+	t := u.table
+	text := u.prepared.state
+	if text == "" {
+		return nil
+	}
+	return t.retry(ctx, func() error {
+		if err := t.loadOnce(ctx); err != nil || u.stateText() != u.storedState {
+			return err
+		}
+		var headID *int64
+		if head := t.meta.Metadata.Head(t.settings.branch); head != nil {
+			headID = &head.ID
+		}
+		unchanged := iceberg.AssertRef(t.settings.branch, headID)
+		if err := t.setProperties(ctx, map[string]string{u.stateProperty(): text}, unchanged); err != nil {
+			return err
+		}
+		u.storedState = u.stateText()
+		return nil
+	})
 }

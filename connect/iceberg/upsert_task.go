@@ -2,9 +2,7 @@ package iceberg
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"reflect"
 	"slices"
@@ -13,7 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
@@ -25,6 +23,7 @@ type upsertTask struct {
 	sink        *sink
 	store       *keyindex.Store
 	cdcField    []string
+	routeChange string
 	placeholder placeholder
 	noFields    *connect.Schema
 	untyped     *connect.Schema // of the fields of a row without a schema
@@ -35,17 +34,24 @@ type upsertTask struct {
 	// change and partition are those of the record that is being added.
 	change    change
 	partition *upsertPartition
+	routed    bool // the record has a value in the route field
 
 	startedAt  time.Time
 	caughtUp   time.Time
 	starts     map[connect.TopicPartition]int64 // the ends of the deleted ranges that have been accepted
 	compaction map[string]compaction            // by topic
-	discovered bool                             // all tables of the connector are open
+	// oldValues has the last cdc.OldValuesHeader of each topic. Only one record has it, but every table to which
+	// the topic is routed needs it.
+	oldValues map[string]any
+	// tablesByTopic caches sink.tablesOf during one Put.
+	tablesByTopic map[string][]*table
 }
 
 // An upsertPartition is a Kafka partition.
 type upsertPartition struct {
 	id      connect.TopicPartition
+	topicID [16]byte
+	key     string // in offsets.Partitions
 	number  uint32
 	started bool
 	resumed bool // the current record is the first, and an earlier task has had the one before it
@@ -62,16 +68,19 @@ func newUpsertTask(s *sink) (*upsertTask, error) {
 		return nil, err
 	}
 	task := &upsertTask{
-		sink:        s,
-		store:       store,
-		placeholder: newPlaceholder(s.env.Config.String(placeholderProperty)),
-		noFields:    &connect.Schema{Type: connect.TypeStruct},
-		untyped:     &connect.Schema{Type: connect.TypeString, Optional: true},
-		plainTypes:  map[connect.Type]*connect.Schema{},
-		partitions:  map[connect.TopicPartition]*upsertPartition{},
-		startedAt:   time.Now(),
-		starts:      map[connect.TopicPartition]int64{},
-		compaction:  map[string]compaction{},
+		sink:          s,
+		store:         store,
+		placeholder:   newPlaceholder(s.env.Config.String(placeholderProperty)),
+		noFields:      &connect.Schema{Type: connect.TypeStruct},
+		untyped:       &connect.Schema{Type: connect.TypeString, Optional: true},
+		plainTypes:    map[connect.Type]*connect.Schema{},
+		partitions:    map[connect.TopicPartition]*upsertPartition{},
+		routeChange:   s.env.Config.String(routeChangeProperty),
+		tablesByTopic: map[string][]*table{},
+		oldValues:     map[string]any{},
+		startedAt:     time.Now(),
+		starts:        map[connect.TopicPartition]int64{},
+		compaction:    map[string]compaction{},
 	}
 	if path := s.env.Config.String(cdcFieldProperty); path != "" {
 		task.cdcField = strings.Split(path, ".")
@@ -98,18 +107,18 @@ func (k *upsertTask) schemaOfType(t connect.Type) *connect.Schema {
 	return k.plainTypes[t]
 }
 
-func (k *upsertTask) partitionOf(r *connect.SinkRecord) *upsertPartition {
-	p := k.partitions[r.Origin.TopicPartition]
+func (k *upsertTask) partitionOf(tp connect.TopicPartition) *upsertPartition {
+	p := k.partitions[tp]
 	if p == nil {
-		p = &upsertPartition{id: r.Origin.TopicPartition, number: uint32(len(k.partitions))}
-		k.partitions[r.Origin.TopicPartition] = p
+		p = &upsertPartition{id: tp, number: uint32(len(k.partitions))}
+		k.partitions[tp] = p
 	}
 	return p
 }
 
 // Time corrects the order of records whose timestamps, in milliseconds, are too coarse.
 func (k *upsertTask) Time(r *connect.SinkRecord) int64 {
-	p := k.partitionOf(r)
+	p := k.partitionOf(r.Origin.TopicPartition)
 	at := changeTime(r)
 	if r.Value == nil && p.deletedAt != 0 {
 		at = p.deletedAt
@@ -130,16 +139,6 @@ func (t *table) holds() bool {
 	return isUpserter && u.holds()
 }
 
-// reads reports whether a table has had records of a topic.
-func (t *table) reads(topic string) bool {
-	for key := range t.offsets.Partitions {
-		if strings.HasPrefix(key, topic+"/") {
-			return true
-		}
-	}
-	return slices.ContainsFunc(t.sources, func(src *source) bool { return src.partition.Topic == topic })
-}
-
 // route interprets a record, and returns its tables.
 func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table, error) {
 	c, err := parseChange(r, k.cdcField)
@@ -154,30 +153,58 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	case router.field == nil:
 		return router.static, nil
 	}
-	value := fieldAt(r.Value, router.field)
-	switch {
-	case c.op == opDelete && routesByColumn(&c, router.field):
-		value = nil
-		if !c.hasOnlyKey() {
-			value = fieldAt(c.before.value, rowPath(router.field))
-		}
-	case value == nil:
-		value = fieldAt(c.row.value, router.field)
-	}
-	if value == nil {
-		value = fieldAt(c.key.value, rowPath(router.field))
-	}
+	value := routeValue(r, &c, router.field)
+	k.routed = value != nil
 	switch {
 	case value != nil:
 		return k.sink.tablesFor(ctx, convert.ToString(value))
 	case c.op == opUpsert:
 		return nil, misfit(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
 	}
-	tables, err := k.tablesOf(ctx, r.Origin.Topic)
+	tables, err := k.sink.tablesOf(ctx, r.Origin.Topic)
 	if err != nil || !c.tombstone || len(tables) < 2 {
 		return tables, err
 	}
 	return k.routeTombstone(tables)
+}
+
+// routeValue returns the value of the route field for a change, or nil.
+func routeValue(r *connect.SinkRecord, c *change, path []string) any {
+	value := fieldAt(r.Value, path)
+	switch {
+	case c.op == opDelete && routesByColumn(c, path):
+		value = nil
+		if !c.hasOnlyKey() {
+			value = fieldAt(c.before.value, rowPath(path))
+		}
+	case value == nil:
+		value = fieldAt(c.row.value, path)
+	}
+	if value == nil {
+		value = fieldAt(c.key.value, rowPath(path))
+	}
+	return value
+}
+
+// concerns reports whether an earlier record was routed to a table that reads its topic.
+func (k *upsertTask) concerns(t *table, r *connect.SinkRecord, c *change) bool {
+	router := &k.sink.router
+	if router.field == nil {
+		return true
+	}
+	value := routeValue(r, c, router.field)
+	switch {
+	case value == nil:
+		return c.op == opDelete
+	case router.dynamic:
+		return k.sink.tables[strings.ToLower(convert.ToString(value))] == t
+	}
+	return t.matchesRoute(convert.ToString(value))
+}
+
+// version returns that of the current record.
+func (k *upsertTask) version() version {
+	return version{time: k.change.time, partition: k.partition.number}
 }
 
 // routeTombstone returns those of its topic's tables in which a tombstone without a route may delete its key.
@@ -218,9 +245,16 @@ func rowPath(path []string) []string {
 // follow makes a change the current one. It reports whether it is a tombstone that only accompanies the
 // delete before it, and must not remove a row that another partition has created since.
 func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool) {
-	p := k.partitionOf(r)
+	p := k.partitionOf(r.Origin.TopicPartition)
 	p.resumed = !p.started && r.Assignment.Start > 0 && r.Assignment.Start == r.Origin.Offset
+	if !p.started || p.topicID != r.Assignment.TopicID {
+		p.topicID = r.Assignment.TopicID
+		p.key = partitionKey(p.id, p.topicID)
+	}
 	p.started = true
+	if h, found := header(r, cdc.OldValuesHeader); found {
+		k.oldValues[r.Origin.Topic] = h.value
+	}
 	accompanies = c.tombstone && p.deleted != nil && reflect.DeepEqual(p.deleted, r.Key)
 	// Debezium also writes a tombstone after the delete of a row without a key.
 	accompanies = accompanies || c.tombstone && r.Key == nil
@@ -234,75 +268,6 @@ func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool)
 	}
 	k.change = *c
 	k.partition = p
+	k.routed = false
 	return accompanies
-}
-
-// tablesOf returns the tables that have had records of a topic.
-func (k *upsertTask) tablesOf(ctx context.Context, topic string) (tables []*table, err error) {
-	s := k.sink
-	if s.router.dynamic && !k.discovered {
-		if err := k.discover(ctx); err != nil {
-			return nil, fmt.Errorf("cannot find the connector's tables in the catalog: %w", err)
-		}
-		k.discovered = true
-	}
-	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
-		if t := s.tables[name]; t.meta != nil && t.reads(topic) {
-			tables = append(tables, t)
-		}
-	}
-	return tables, nil
-}
-
-// A tableLister is a catalog that can list its tables.
-type tableLister interface {
-	ListNamespaces(ctx context.Context, parent []string) ([][]string, error)
-	ListTables(ctx context.Context, namespace []string) ([]iceberg.Identifier, error)
-}
-
-// discover opens the tables to which earlier tasks have routed records.
-func (k *upsertTask) discover(ctx context.Context) error {
-	lister, canList := k.sink.catalog.(tableLister)
-	if !canList {
-		return errors.New("it cannot list tables")
-	}
-	namespaces, err := lister.ListNamespaces(ctx, nil)
-	for i := 0; i < len(namespaces) && err == nil; i++ {
-		var children [][]string
-		if children, err = lister.ListNamespaces(ctx, namespaces[i]); err != nil {
-			break
-		}
-		// A catalog without nested namespaces may ignore the parent.
-		namespaces = append(namespaces, slices.DeleteFunc(children, func(child []string) bool {
-			return len(child) <= len(namespaces[i])
-		})...)
-		err = k.discoverIn(ctx, lister, namespaces[i])
-	}
-	return err
-}
-
-func (k *upsertTask) discoverIn(ctx context.Context, lister tableLister, namespace []string) error {
-	s := k.sink
-	names, err := lister.ListTables(ctx, namespace)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		settings, err := settingsOf(s.env.Config, name.String())
-		if err != nil {
-			continue // no record can name it
-		}
-		loaded, err := s.catalog.LoadTable(ctx, name)
-		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
-			return errors.Join(err, ctx.Err())
-		}
-		// A table that the connector may not read is not one of its own.
-		if err != nil || loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)] == "" {
-			continue
-		}
-		if _, err := s.table(ctx, name.String()); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -3,6 +3,7 @@ package iceberg
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"testing"
 	"time"
 
@@ -256,21 +257,6 @@ func TestLateChangeOfAnotherPartitionLoses(t *testing.T) {
 	r.wantLive("db.t", "[1 new]", "[3 new]")
 }
 
-func TestLateChangeEventAfterARestartIsReported(t *testing.T) {
-	r := newRig(t)
-	table := newCapturedTable(t, requiredField("id", connect.TypeInt32))
-	late := table.record("c", int32(1))
-	late.Partition = 1
-	table.clock += 1000
-	r.openUpserts().write(table.event("c", int32(2)))
-	s := r.openUpserts()
-	s.write(table.next(late))
-	r.wantLive("db.t", "[1]", "[2]")
-	if warnings := s.progress().Warnings; len(warnings) != 1 {
-		t.Errorf("got the warnings %q", warnings)
-	}
-}
-
 func TestTruncationBeforeTheIDColumnsAreKnown(t *testing.T) {
 	r := newRig(t)
 	r.openAs("earlier").write(jsonRecords(t, 0, `{"id":1}`, `{"id":2}`)...)
@@ -302,7 +288,7 @@ func TestRepeatedEventsWithPlaceholders(t *testing.T) {
 func TestUpsertStateKeepsItsFormat(t *testing.T) {
 	const stored = `{"key-columns":["id"],"key-is-not-id":true,"events":true,"source":"a.b.c","position":[1,2],` +
 		`"truncated-at":3,"whole-updates":true,"fields":["id"],"dropped":["v"],"defaults":{"2":"YQ=="},"latest":4,` +
-		`"caught-up-ms":5,"starts":{"in-0":6}}`
+		`"timelines":{"in/id/0":[{"offset":1,"time":2}]},"caught-up-ms":5,"starts":{"in-0":6}}`
 	var state upsertState
 	must(t, json.Unmarshal([]byte(stored), &state))
 	if text, _ := json.Marshal(state); string(text) != stored {
@@ -403,6 +389,7 @@ func TestTombstonesFindTheirTables(t *testing.T) {
 	other := newFeed(t)
 	other.topic = "other"
 	s := r.openUpserts(properties...)
+	s.catalog = listingCatalog{s.catalog}
 	s.write(f.json(`1 => {"to":"db.eu"}`, `2 => {"to":"db.eu"}`)...)
 	s.write(other.json(`1 => {"to":"db.us"}`)...)
 
@@ -466,5 +453,24 @@ func TestLostRecordsAreNoticed(t *testing.T) {
 	must(t, s.upserts.Missing(t.Context(), gap(6, 8, true)))
 	if len(s.progress().Warnings) != 1 {
 		t.Errorf("got the warnings %q", s.progress().Warnings)
+	}
+}
+
+// The default can change between ADD COLUMN and the first event.
+func TestSchemaDefaultIsNotTakenForTheOldRowsValue(t *testing.T) {
+	for _, defaultValue := range []any{"later", nil} {
+		r := newRig(t)
+		table := newCapturedTable(t, requiredField("id", connect.TypeInt32))
+		ofMySQL := func(record *connect.SinkRecord) *connect.SinkRecord {
+			member(record.Value, "source").(connect.Map)[0].Value = "mysql"
+			return record
+		}
+		r.openUpserts().write(ofMySQL(table.event("c", int32(1))))
+		table.alter(table.row.Fields[0], optionalField("state", connect.TypeString, defaultValue))
+		event := ofMySQL(table.event("c", int32(2), "paid"))
+		wantError(t, r.openUpserts().send(event), addedColumnsProperty+"=default")
+
+		r.openUpserts(addedColumnsProperty + "=default").write(event)
+		r.wantLive("db.t", fmt.Sprint([]any{1, defaultValue}), "[2 paid]")
 	}
 }

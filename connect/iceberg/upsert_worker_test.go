@@ -87,7 +87,7 @@ func TestUpsertWorkerMergesPartitionsAndStopsAtLostRecords(t *testing.T) {
 	_, err = w.admin.DeleteRecords(t.Context(), before)
 	must(t, err)
 	w.Do("PUT", "/connectors/lake/resume", nil, nil)
-	w.awaitFailure("lake", "offsets 3 to 3 of in-0 were deleted")
+	w.awaitLastingFailure("offsets 3 to 3 of in-0 were deleted")
 	w.wantLive("db.t", "[a new kept]", "[c new x]")
 
 	properties[lostRecordsProperty] = "continue"
@@ -128,5 +128,31 @@ func TestUpsertWorkerStopsAtACompactionGapAfterALongAbsence(t *testing.T) {
 		return nil
 	})
 	w.Do("PUT", "/connectors/lake/resume", nil, nil)
-	w.awaitFailure("lake", "may differ from its topic")
+	w.awaitLastingFailure("may differ from its topic")
+}
+
+func TestUpsertWorkerIgnoresALateChangeAfterARestart(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t)
+	_, err := w.admin.UpdatePartitions(t.Context(), 2, "in")
+	must(t, err)
+	produce := w.producer()
+	produce(0, 10, "a", `{"v":"new"}`)
+	produce(0, 11, "b", "")
+	w.Put("lake", connectorProperties(upsertProperty+"=true", intervalProperty+"=0"))
+	w.awaitProgress(0, 2)
+
+	w.stopConnector()
+	produce(1, 1, "a", `{"v":"old"}`)
+	produce(1, 2, "b", `{"v":"old"}`)
+	produce(1, 3, "c", `{"v":"only"}`)
+	w.resumeConnector()
+	w.awaitLive("[a new]", "[c only]")
+
+	w.stopConnector()
+	w.deleteRecords(0, 2)
+	produce(1, 4, "b", `{"v":"old"}`)
+	w.resumeConnector()
+	w.awaitLastingFailure("no longer has")
+	w.wantLive("db.t", "[a new]", "[c only]")
 }

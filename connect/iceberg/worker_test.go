@@ -45,13 +45,14 @@ func startWorkerOn(t *testing.T, cluster *ottlatest.Cluster, more ...connect.Plu
 	plugins.Connectors[0].Sink = func(
 		ctx context.Context, env connect.Env, task connect.SinkTask,
 	) (connect.Sink, error) {
-		return newSink(ctx, env, task, w.catalog)
+		return newSink(ctx, env, task, listingCatalog{w.catalog})
 	}
 	for _, p := range more {
 		plugins = plugins.With(p)
 	}
 	properties := testbed.WorkerProperties(w.bootstrap, "connect")
 	properties["offset.flush.interval.ms"] = "600000"
+	properties["ottla.restart.backoff.ms"] = "100"
 	for _, kind := range []string{"config", "offset", "status"} {
 		properties[kind+".storage.replication.factor"] = "-1"
 	}

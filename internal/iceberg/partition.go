@@ -108,13 +108,24 @@ func (s PartitionSpec) validate(schema Schema) error {
 		if field.Name == "" || slices.ContainsFunc(s.Fields[:i], clashes) {
 			return invalid("partition field %q needs a name and an ID of its own", field.Name)
 		}
+	}
+	if err := s.CheckNames(schema); err != nil {
+		return err
+	}
+	_, err := s.Bind(schema)
+	return err
+}
+
+// CheckNames returns an ErrInvalid if a field has the name of a column other than its source. Iceberg's Java
+// library rejects such a spec.
+func (s PartitionSpec) CheckNames(schema Schema) error {
+	for _, field := range s.Fields {
 		column, isColumn := schema.FieldByName(field.Name)
 		if isColumn && column.ID != field.SourceID && field.Transform != Void {
 			return invalid("partition field %q has the name of a different column", field.Name)
 		}
 	}
-	_, err := s.Bind(schema)
-	return err
+	return nil
 }
 
 // A Partition has one single value for each field of a spec.

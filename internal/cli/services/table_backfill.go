@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -38,9 +39,6 @@ func (b *backfill) run(ctx context.Context) error {
 	b.started = time.Now()
 	b.progress = &progress{w: b.h.Err, terminal: output.IsTerminal(b.h.Err), now: time.Now}
 	defer b.progress.clear()
-	if err := b.checkNothingExpired(ctx); err != nil {
-		return err
-	}
 	for {
 		status, done, err := b.poll(ctx)
 		if ctx.Err() != nil {
@@ -132,23 +130,24 @@ func (b *backfill) marks(ctx context.Context) (map[int32]catalog.Source, catalog
 	return marks, table, err
 }
 
-// checkNothingExpired fails if retention has deleted records that the connector had yet to read. That cannot be seen
-// once the connector has moved on.
-func (b *backfill) checkNothingExpired(ctx context.Context) error {
-	marks, _, err := b.marks(ctx)
-	if err != nil || isTrue(b.config[upsertProperty]) { // compaction deletes records too, and the sink tells these apart
-		return err
-	}
-	offsets, err := b.offsets(ctx)
+// checkNothingExpired fails if retention has deleted records that the connector has yet to read. Once the connector
+// has noticed that, the table says so.
+func (b *backfill) checkNothingExpired(offsets map[int32]int64, marks map[int32]catalog.Source) error {
 	for _, p := range b.source.partitions {
 		mark, written := marks[p.partition]
+		_, committed := offsets[p.partition]
 		next := max(mark.Next, offsets[p.partition])
-		if err == nil && written && next < p.start {
+		if (written || committed) && next < p.start {
 			return fmt.Errorf("table %s lacks offsets %d to %d of %s-%d, which were deleted before the connector "+
-				"read them; it continues after them", b.table, next, p.start-1, b.topic, p.partition)
+				"read them\n%s", b.table, next, p.start-1, b.topic, p.partition, b.reloadRemedy())
 		}
 	}
-	return err
+	return nil
+}
+
+func (b *backfill) reloadRemedy() string {
+	return fmt.Sprintf("To load the topic again, drop the table, run `%s connect delete %s`, and repeat this command",
+		b.h.Name(), human.ShellWord(b.connector))
 }
 
 func isTrue(value string) bool { return strings.EqualFold(value, "true") }
@@ -161,14 +160,22 @@ func (b *backfill) checkComplete(ctx context.Context, status worker.Status) erro
 				human.Count(status.Total().Skipped, "record", "records"), escapeLines(task.Details.LastError))
 		}
 	}
-	if !b.usesOwnCatalog() {
-		return b.checkWarnings(status)
-	}
-	if b.mayFilter() {
-		return nil
+	// The offsets come first, because the sink marks a table before they pass its gap.
+	offsets, err := b.offsets(ctx)
+	if err != nil {
+		return err
 	}
 	marks, table, err := b.marks(ctx)
 	if err != nil {
+		return err
+	}
+	if err := b.checkNothingExpired(offsets, marks); err != nil {
+		return err
+	}
+	if !b.usesOwnCatalog() {
+		return b.checkWarnings(status)
+	}
+	if err := b.checkMarked(table, marks); err != nil || b.mayFilter() {
 		return err
 	}
 	for _, p := range b.source.partitions {
@@ -182,10 +189,29 @@ func (b *backfill) checkComplete(ctx context.Context, status worker.Status) erro
 	return nil
 }
 
+// checkMarked fails if the table's metadata shows that it lacks records.
+func (b *backfill) checkMarked(table catalog.TableReport, marks map[int32]catalog.Source) error {
+	writer := b.connector
+	if branch := b.config[branchProperty]; branch != "" && branch != "main" {
+		writer += "/" + branch
+	}
+	if causes := table.Incomplete[writer]; len(causes) > 0 {
+		return fmt.Errorf("table %s lacks changes, so %s", b.table, escapeLines(strings.Join(causes, "\nAlso, ")))
+	}
+	for _, p := range b.source.partitions {
+		if marks[p.partition].RolledBack {
+			return fmt.Errorf("table %s was rolled back, and lacks records of %s-%d; to write them again, run "+
+				"`%s connect delete %s`, and repeat this command",
+				b.table, b.topic, p.partition, b.h.Name(), human.ShellWord(b.connector))
+		}
+	}
+	return nil
+}
+
 // checkWarnings is for a catalog that only the sink can read.
 func (b *backfill) checkWarnings(status worker.Status) error {
 	for _, warning := range status.Total().Warnings {
-		if strings.Contains(warning, "lacks the earlier records") {
+		if strings.Contains(warning, iceberg.IncompletePhrase) || strings.Contains(warning, "was rolled back") {
 			return errors.New(escapeLines(warning))
 		}
 	}
@@ -200,11 +226,6 @@ func (b *backfill) mayFilter() bool {
 
 // checkOutside fails if a partition has a value before or after the offsets that the table has.
 func (b *backfill) checkOutside(ctx context.Context, p offsetRange, mark catalog.Source) error {
-	if mark.RolledBack {
-		return fmt.Errorf("table %s was rolled back, and lacks records of %s-%d; to write them again, run "+
-			"`%s connect delete %s`, and repeat this command",
-			b.table, b.topic, p.partition, b.h.Name(), human.ShellWord(b.connector))
-	}
 	for _, outside := range []offsetRange{
 		{partition: p.partition, start: p.start, end: min(mark.From, p.end)},
 		{partition: p.partition, start: max(mark.Next, p.start), end: p.end},
@@ -221,9 +242,8 @@ func (b *backfill) checkOutside(ctx context.Context, p offsetRange, mark catalog
 		}
 		if missing != nil {
 			return fmt.Errorf("table %s lacks the record at offset %d of %s-%d, which the connector has passed: it "+
-				"was skipped, the table was dropped or renamed, or the offsets were changed\nTo load the topic again, "+
-				"drop the table, run `%s connect delete %s`, and repeat this command",
-				b.table, missing.Offset, b.topic, p.partition, b.h.Name(), human.ShellWord(b.connector))
+				"was skipped, the table was dropped or renamed, or the offsets were changed\n%s",
+				b.table, missing.Offset, b.topic, p.partition, b.reloadRemedy())
 		}
 	}
 	return nil
@@ -234,7 +254,7 @@ func (b *backfill) makesRow(r *kgo.Record) bool {
 	return b.source.hasValue(r) && !(isTrue(b.config[upsertProperty]) && isDeletion(membersOf(&p)))
 }
 
-// checkTolerated counts the topic's values, because a task forgets at a restart how many records it has skipped.
+// checkTolerated counts the topic's values, because the sink has not always marked a table when it skipped a record.
 func (b *backfill) checkTolerated(ctx context.Context, table catalog.TableReport) error {
 	if isTrue(b.config[upsertProperty]) || table.Rows < 0 {
 		b.h.Warn("with errors.tolerance=all, the table may lack records that were skipped before the last restart")

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -81,10 +83,27 @@ func (t *topic) tableFigures() []ui.Figure {
 			stalest = f
 		}
 	}
-	return []ui.Figure{
+	figures := []ui.Figure{
 		{Label: "Table size", Value: known(size, ui.Bytes)},
 		{Label: "Table commit", Value: stalest.lastCommit()},
 	}
+	if slices.ContainsFunc(report.Tables, func(table catalog.TableReport) bool { return len(gapsOf(table)) > 0 }) {
+		figures = append(figures, ui.Figure{Label: "Table state", Value: ui.Badge(ui.Warn, "Incomplete")})
+	}
+	return figures
+}
+
+// gapsOf returns why a table may lack changes from before its last commit.
+func gapsOf(table catalog.TableReport) (gaps []string) {
+	for _, writer := range slices.Sorted(maps.Keys(table.Incomplete)) {
+		for _, warning := range table.Incomplete[writer] {
+			gaps = append(gaps, "Connector "+writer+" reports that "+warning)
+		}
+	}
+	if slices.ContainsFunc(table.Sources, func(s catalog.Source) bool { return s.RolledBack }) {
+		gaps = append(gaps, "It was rolled back; to write the lost records again, reset the connector's offsets")
+	}
+	return gaps
 }
 
 // icebergTables is the tab of a topic that has Iceberg tables.
@@ -127,18 +146,25 @@ func (t *topic) tableCard(report catalog.Report, table catalog.TableReport) ui.N
 			facts = append(facts, example.Engine, ui.Code(example.Text))
 		}
 	}
-	return ui.Card(table.Name, nil, ui.Facts(facts...))
+	notices := ui.Map(gapsOf(table), func(gap string) ui.Node {
+		return ui.Notice(ui.Warn, "The table is incomplete", gap)
+	})
+	return ui.Card(table.Name, nil, notices, ui.Facts(facts...))
 }
 
 // offsetsAfter returns how many of the topic's offsets follow those of a table, or -1. They include the markers of
-// transactions.
+// transactions, and records that were deleted unread.
 func (t *topic) offsetsAfter(f freshness) (n int64) {
 	u := t.usage().Topic(t.Name)
 	if u.Records < 0 {
 		return -1
 	}
 	for partition, end := range u.Ends {
-		n += max(0, end.Offset-max(f.next[int32(partition)], u.Starts[partition].Offset))
+		next, written := f.next[int32(partition)]
+		if !written {
+			next = u.Starts[partition].Offset
+		}
+		n += max(0, end.Offset-next)
 	}
 	return n
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/console/consoletest"
@@ -26,13 +27,18 @@ func TestIcebergTables(t *testing.T) {
 	for range 5 {
 		must(t, b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 	}
+	var unread kadm.Offsets
+	unread.AddOffset("orders", 0, 5, -1)
+	_, err = b.Kadm.DeleteRecords(t.Context(), unread)
+	must(t, err)
 	id := created["orders"].ID
 	committed := time.Now().Add(-3 * time.Hour).UnixMilli()
 	report := catalog.Report{URI: "http://127.0.0.1:8181", Tables: []catalog.TableReport{{
-		Name:  "default." + consoletest.Markup,
-		Rows:  3,
-		Files: 1,
-		Bytes: 2_500_000,
+		Name:       "default." + consoletest.Markup,
+		Rows:       3,
+		Files:      1,
+		Bytes:      2_500_000,
+		Incomplete: map[string][]string{"sink": {"offsets were deleted"}},
 		Sources: []catalog.Source{
 			{Connector: "sink", TopicID: base64.RawURLEncoding.EncodeToString(id[:]), Next: 3, CommittedMs: committed},
 			{Connector: "earlier", TopicID: "of a deleted topic", Next: 100, CommittedMs: committed + 1},
@@ -42,8 +48,8 @@ func TestIcebergTables(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(report)
 	})
 
-	b.Await("/topics/orders", "Table size 2.5 MB", "Table commit 3", "Iceberg")
-	b.Await("/topics/orders/iceberg", "Rows 3", "Offsets since then 2", "Connector sink", "ATTACH")
+	b.Await("/topics/orders", "Table size 2.5 MB", "Table commit 3", "Table state Incomplete", "Iceberg")
+	b.Await("/topics/orders/iceberg", "Rows 3", "Offsets since then 2", "Connector sink", "ATTACH", "were deleted")
 	b.Await("/topics/notes/iceberg", "No Iceberg tables", "topic table notes")
 	b.Get("/topics/notes").Lacks("Table size")
 }

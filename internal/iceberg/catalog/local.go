@@ -41,6 +41,31 @@ func (l local) CreateNamespace(ctx context.Context, namespace []string) error {
 	return err
 }
 
+// ListNamespaces returns the children of a namespace, or those at the top level.
+func (l local) ListNamespaces(ctx context.Context, parent []string) (namespaces [][]string, err error) {
+	_, err = l.run(ctx, func(_ context.Context, s *session) (*iceberg.Table, error) {
+		paths, err := s.listNamespaces(parent)
+		for _, path := range paths {
+			id := identifierOf(path)
+			namespaces = append(namespaces, append(id.Namespace, id.Name))
+		}
+		return nil, err
+	})
+	return namespaces, err
+}
+
+// ListTables returns the tables of a namespace.
+func (l local) ListTables(ctx context.Context, namespace []string) (tables []iceberg.Identifier, err error) {
+	_, err = l.run(ctx, func(ctx context.Context, s *session) (*iceberg.Table, error) {
+		paths, err := s.listTables(ctx, caller{}, namespace)
+		for _, path := range paths {
+			tables = append(tables, identifierOf(path))
+		}
+		return nil, err
+	})
+	return tables, err
+}
+
 func (l local) CreateTable(ctx context.Context, namespace []string, req iceberg.CreateRequest) (*iceberg.Table, error) {
 	return l.run(ctx, func(ctx context.Context, s *session) (*iceberg.Table, error) {
 		return s.createTable(ctx, caller{}, namespace, req)

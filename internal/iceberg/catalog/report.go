@@ -37,6 +37,8 @@ type TableReport struct {
 	Files   int64    `json:"files"`
 	Bytes   int64    `json:"bytes"`
 	Sources []Source `json:"sources"`
+	// Incomplete says why the table may differ from its topics, by Source.Connector.
+	Incomplete map[string][]string `json:"incomplete,omitempty"`
 }
 
 // A Source is a partition whose records a connector has written to a table.
@@ -152,6 +154,7 @@ func (s *store) tablesOf(topic string) (tables []iceberg.Identifier) {
 func describe(table *iceberg.Table, topic string) TableReport {
 	report := TableReport{Name: table.Identifier.String(), Metadata: table.MetadataLocation}
 	report.Sources = slices.DeleteFunc(sourcesOf(table.Metadata), func(s Source) bool { return s.Topic != topic })
+	report.Incomplete = table.Metadata.Incomplete()
 	head := table.Metadata.Head("")
 	if head == nil {
 		return report

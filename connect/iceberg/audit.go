@@ -1,0 +1,192 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/connect"
+)
+
+// The group's offsets decide where reading starts. The methods here check that the tables have the records
+// before those.
+var _ connect.AuditingSink = (*sink)(nil)
+
+// A resumption is an assigned partition.
+type resumption struct {
+	connect.Resumption
+	key      string // in offsets.Partitions
+	audited  bool   // the group's offset was committed with receipts, even if with none
+	receipts []receipt
+}
+
+func (s *sink) Resume(ctx context.Context, at connect.Resumption) error {
+	p := &resumption{Resumption: at, key: partitionKey(at.TopicPartition, at.TopicID)}
+	p.receipts, p.audited = parseReceipts(at.Metadata)
+	s.resumed[at.TopicPartition] = p
+	for _, t := range s.tables {
+		if err := t.checkReceipt(ctx, p); err != nil {
+			return err
+		}
+	}
+	if err := s.checkStart(ctx, p); err != nil {
+		return err
+	}
+	return s.storeLosses(ctx)
+}
+
+// checkReceipt checks that a table is still the one that got the earlier records of a partition.
+func (t *table) checkReceipt(ctx context.Context, p *resumption) error {
+	i := slices.IndexFunc(p.receipts, t.receipt().hasSameName)
+	if i < 0 || t.receipt().continues(p.receipts[i]) {
+		return nil
+	}
+	// The partition's last owner may have committed since the table was loaded.
+	if err := t.load(ctx); err != nil || t.receipt().continues(p.receipts[i]) {
+		return err
+	}
+	return t.lose(lossDropped, fmt.Sprintf("the table that had the records of %s before offset %d was dropped, "+
+		"renamed or restored to an earlier state", p.TopicPartition, p.Offset))
+}
+
+// checkStart looks for a gap before an offset that its receipts do not account for.
+func (s *sink) checkStart(ctx context.Context, p *resumption) error {
+	if p.Offset > p.LogStart && p.Metadata != "" {
+		return s.checkEmptyTables(ctx, p)
+	}
+	if p.Metadata != "" || max(p.Offset, p.LogStart) <= 0 {
+		return nil
+	}
+	// A tool has set or removed the offset, so only the tables show how far the connector had read.
+	tables, err := s.destinationsOf(ctx, p.Topic)
+	if err != nil {
+		return err
+	}
+	var read int64
+	for _, t := range tables {
+		if err := t.refresh(ctx); err != nil {
+			return err
+		}
+		read = max(read, t.offsets.Partitions[p.key].Next)
+	}
+	for _, t := range tables {
+		// Apache's sink commits its offsets without metadata too.
+		takenOver := t.offsets.Sequence == 0 && !t.isEmpty()
+		switch {
+		case takenOver:
+		case p.Offset > max(read, p.LogStart):
+			t.markIncomplete(lossOffsets, fmt.Sprintf("the connector's offset of %s was set to %d, so the table "+
+				"lacks the earlier records from offset %d on", p.TopicPartition, p.Offset, max(read, p.LogStart)))
+		case read > 0 && read < p.LogStart:
+			t.markIncomplete(lossDeleted, deletedCause(p.TopicPartition, read, p.LogStart))
+		}
+	}
+	return nil
+}
+
+// checkEmptyTables finds a table that gets every record, and has none although the connector has read some.
+func (s *sink) checkEmptyTables(ctx context.Context, p *resumption) error {
+	madeNoRows := p.audited && len(p.receipts) == 0
+	if s.router.field != nil || madeNoRows {
+		return nil
+	}
+	for _, t := range s.router.static {
+		if !t.isEmpty() || slices.ContainsFunc(p.receipts, t.receipt().hasSameName) {
+			continue
+		}
+		if err := t.load(ctx); err != nil {
+			return err
+		}
+		cause := fmt.Sprintf("it was empty when the connector continued at offset %d of %s, so it lacks the "+
+			"earlier records", p.Offset, p.TopicPartition)
+		switch {
+		case !t.isEmpty():
+		case p.audited: // the table was added to the connector
+			t.markIncomplete(lossOffsets, cause)
+		default:
+			if err := t.lose(lossDropped, cause); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (t *table) isEmpty() bool { return t.meta == nil || len(t.meta.Metadata.Snapshots) == 0 }
+
+// destinationsOf returns the tables to which an unknown record of a topic may belong.
+func (s *sink) destinationsOf(ctx context.Context, topic string) ([]*table, error) {
+	if s.router.dynamic {
+		return s.tablesOf(ctx, topic)
+	}
+	return s.router.static, nil
+}
+
+// Deleted does not fail a task that appends: its rows are still right, and while it waited for the user,
+// retention would delete more records.
+func (s *sink) Deleted(ctx context.Context, gap connect.Gap) error {
+	if s.upserts != nil {
+		return s.upserts.Missing(ctx, gap)
+	}
+	tables, err := s.destinationsOf(ctx, gap.Topic)
+	if err != nil {
+		return err
+	}
+	for _, t := range tables {
+		if err := t.refresh(ctx); err != nil {
+			return err
+		}
+		if from := max(gap.From, s.storedOffset(t, gap.TopicPartition)); from < gap.To {
+			t.markIncomplete(lossDeleted, deletedCause(gap.TopicPartition, from, gap.To))
+		}
+	}
+	return s.storeLosses(ctx)
+}
+
+func deletedCause(tp connect.TopicPartition, from, to int64) string {
+	return fmt.Sprintf("offsets %d to %d of %s were deleted before the sink had read them", from, to-1, tp)
+}
+
+func (s *sink) Skipped(record connect.Origin) {
+	for _, t := range s.tables {
+		mayBelong := !s.router.dynamic || t.reads(record.Topic)
+		if mayBelong && record.Offset >= s.storedOffset(t, record.TopicPartition) {
+			t.markSkipped(record)
+		}
+	}
+}
+
+// storedOffset returns the offset before which a table has the records of a partition.
+func (s *sink) storedOffset(t *table, tp connect.TopicPartition) (next int64) {
+	if p := s.resumed[tp]; p != nil {
+		return t.offsets.Partitions[p.key].Next
+	}
+	// The topic's ID is not known yet.
+	for key, m := range t.offsets.Partitions {
+		if partitionOfKey(key) == tp {
+			next = max(next, m.Next)
+		}
+	}
+	return next
+}
+
+func (s *sink) OffsetMetadata(tp connect.TopicPartition) string {
+	p := s.resumed[tp]
+	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
+		t := s.tables[name]
+		// Until a table has stored a loss, the next task must be able to find it again.
+		if len(t.losses) > 0 && !p.audited && s.router.field == nil {
+			return p.Metadata
+		}
+		if len(t.losses) > 0 || t.meta == nil {
+			continue
+		}
+		current := t.receipt()
+		if _, written := t.offsets.Partitions[p.key]; written || slices.ContainsFunc(p.receipts, current.hasSameName) {
+			p.receipts = withReceipt(p.receipts, current)
+		}
+	}
+	p.audited = true
+	return formatReceipts(p.receipts)
+}

@@ -1,0 +1,90 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+// reads reports whether a table has had records of a topic.
+func (t *table) reads(topic string) bool {
+	for key := range t.offsets.Partitions {
+		if strings.HasPrefix(key, topic+"/") {
+			return true
+		}
+	}
+	return slices.ContainsFunc(t.sources, func(src *source) bool { return src.partition.Topic == topic })
+}
+
+// tablesOf returns the tables that have had records of a topic.
+func (s *sink) tablesOf(ctx context.Context, topic string) (tables []*table, err error) {
+	if s.router.dynamic && !s.discovered {
+		if err := s.discover(ctx); err != nil {
+			return nil, fmt.Errorf("cannot find the connector's tables in the catalog: %w", err)
+		}
+		s.discovered = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
+		if t := s.tables[name]; t.meta != nil && t.reads(topic) {
+			tables = append(tables, t)
+		}
+	}
+	return tables, nil
+}
+
+// A tableLister is a catalog that can list its tables.
+type tableLister interface {
+	ListNamespaces(ctx context.Context, parent []string) ([][]string, error)
+	ListTables(ctx context.Context, namespace []string) ([]iceberg.Identifier, error)
+}
+
+// discover opens the tables to which earlier tasks have routed records.
+func (s *sink) discover(ctx context.Context) error {
+	lister, canList := s.catalog.(tableLister)
+	if !canList {
+		return errors.New("it cannot list tables")
+	}
+	namespaces, err := lister.ListNamespaces(ctx, nil)
+	for i := 0; i < len(namespaces) && err == nil; i++ {
+		var children [][]string
+		if children, err = lister.ListNamespaces(ctx, namespaces[i]); err != nil {
+			break
+		}
+		// A catalog without nested namespaces may ignore the parent.
+		namespaces = append(namespaces, slices.DeleteFunc(children, func(child []string) bool {
+			return len(child) <= len(namespaces[i])
+		})...)
+		err = s.discoverIn(ctx, lister, namespaces[i])
+	}
+	return err
+}
+
+func (s *sink) discoverIn(ctx context.Context, lister tableLister, namespace []string) error {
+	names, err := lister.ListTables(ctx, namespace)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		settings, err := settingsOf(s.env.Config, name.String())
+		if err != nil {
+			continue // no record can name it
+		}
+		loaded, err := s.catalog.LoadTable(ctx, name)
+		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+		// A table that the connector may not read is not one of its own.
+		if err != nil || loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)] == "" {
+			continue
+		}
+		if _, err := s.table(ctx, name.String()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,162 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/connect"
+)
+
+// If the route field is a column, a change can move a row to another table, and the former table must delete it.
+// But a topic can also have unrelated rows with one ID for different tables, which must all stay.
+
+// The values of routeChangeProperty.
+const (
+	routeChangeAuto = "auto"
+	routeChangeMove = "move"
+	routeChangeKeep = "keep"
+)
+
+// A move is the effect of a record on the tables to which it is not routed.
+type move struct {
+	from []*table // have its row
+	// superseded is set if one of the tables has had a later change of the row.
+	superseded bool
+}
+
+// mayMove reports whether the current record can have another route than earlier ones of its row.
+func (k *upsertTask) mayMove() bool {
+	c := &k.change
+	path := k.sink.router.field
+	if !k.routed || k.routeChange == routeChangeKeep || c.op != opUpsert && c.op != opDelete {
+		return false
+	}
+	return routesByColumn(c, path) && fieldAt(c.key.value, rowPath(path)) == nil
+}
+
+// planMove looks for the row of the current record outside its destinations.
+func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destinations []*table) (m move, _ error) {
+	if !k.mayMove() {
+		return move{}, nil
+	}
+	tables, err := k.tablesWith(ctx, r.Origin.Topic, destinations)
+	if err != nil || len(tables) == len(destinations) {
+		return move{}, err
+	}
+	if k.sink.router.dynamic {
+		// A row is in one table, so most updates need no search.
+		if stays, _, err := destinations[0].mode.(*upserter).find(ctx, r); stays || err != nil {
+			return move{}, err
+		}
+	}
+	for _, t := range tables {
+		u := t.mode.(*upserter)
+		if slices.Contains(destinations, t) || u.isOfOtherSource() {
+			continue
+		}
+		hasRow, superseded, err := u.find(ctx, r)
+		if err == nil && (hasRow || superseded) {
+			err = u.checkSameRow(ctx, r)
+		}
+		if err != nil {
+			return move{}, fmt.Errorf("table %s: %w", t.settings.name, err)
+		}
+		m.superseded = m.superseded || superseded
+		if hasRow {
+			m.from = append(m.from, t)
+		}
+	}
+	return m, nil
+}
+
+// tablesWith returns the tables that have had records of a topic, including those that are getting one.
+func (k *upsertTask) tablesWith(ctx context.Context, topic string, destinations []*table) (_ []*table, err error) {
+	tables, cached := k.tablesByTopic[topic]
+	if !cached {
+		if tables, err = k.sink.tablesOf(ctx, topic); err != nil {
+			return nil, err
+		}
+	}
+	for _, t := range destinations {
+		if !slices.Contains(tables, t) {
+			tables = append(tables, t)
+		}
+	}
+	k.tablesByTopic[topic] = tables
+	return tables, nil
+}
+
+// find reports whether the table has a row that the current record changes, or a later change of its key.
+func (u *upserter) find(ctx context.Context, r *connect.SinkRecord) (hasRow, superseded bool, err error) {
+	if err := u.start(); err != nil {
+		return false, false, err
+	}
+	key, err := u.changedKey(ctx, &u.task.change)
+	if key == nil || err != nil {
+		return false, false, err
+	}
+	if superseded, err = u.isSuperseded(ctx, key, u.task.version()); superseded || err != nil {
+		return false, superseded, err
+	}
+	// Tables are committed one by one, so after a crash the rows of this one can be ahead of the record.
+	at := position{offset: r.Origin.Offset, epoch: max(r.LeaderEpoch, 0)}
+	if u.table.offsets.Partitions[u.task.partition.key].covers(at) {
+		return false, false, nil
+	}
+	_, hasRow, err = u.current(ctx, key)
+	return hasRow, false, err
+}
+
+// isOfOtherSource reports whether all rows come from another captured table than the current record.
+func (u *upserter) isOfOtherSource() bool {
+	c := &u.task.change
+	if !c.envelope || u.task.routeChange == routeChangeMove || u.state.Source == severalSources {
+		return false
+	}
+	return u.state.sourceWith(c.sourceTable()) == severalSources
+}
+
+// checkSameRow fails unless the table's row with the ID of the current record is known to be that record's.
+func (u *upserter) checkSameRow(ctx context.Context, r *connect.SinkRecord) error {
+	c := &u.task.change
+	if u.task.routeChange == routeChangeMove {
+		return nil
+	}
+	_, keyIsID := u.keyObject(c.key, u.keys.names)
+	if keyIsID && !u.state.KeyIsNotID && countMembers(c.key.value) <= len(u.keys.names) {
+		if c.envelope && u.state.Source != severalSources {
+			return nil
+		}
+		if topic, err := u.task.compactionOf(ctx, r.Origin.Topic); topic.enabled || err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("it has had a row with the ID of %s, which is routed elsewhere; set %s=%s if that is the "+
+		"same row with a new route, or %[2]s=%[4]s if each table has IDs of its own",
+		r.Origin, routeChangeProperty, routeChangeMove, routeChangeKeep)
+}
+
+// put adds the current record to its destinations, and then deletes its row from its former tables.
+func (k *upsertTask) put(ctx context.Context, r *connect.SinkRecord, destinations []*table) error {
+	m, err := k.planMove(ctx, r, destinations)
+	if err != nil {
+		return err
+	}
+	if !m.superseded {
+		if err := addToAll(ctx, r, destinations); err != nil {
+			return err
+		}
+	}
+	k.change.leaves = true
+	return addToAll(ctx, r, m.from)
+}
+
+// leave deletes the row of a change that is routed to other tables.
+func (u *upserter) leave(ctx context.Context, c *change, v version) error {
+	key, err := u.changedKey(ctx, c)
+	if key == nil || err != nil {
+		return err
+	}
+	return u.remove(ctx, key, v)
+}
