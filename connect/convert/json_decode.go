@@ -285,6 +285,9 @@ func Integer(t connect.Type, n int64) any {
 // parseInteger parses a JSON number that is an integer in any notation, such as 12, 12.0 or 1.2e1.
 func parseInteger(text []byte, t connect.Type) (int64, error) {
 	bits := 8 << (t - connect.TypeInt8)
+	if n, ok := parseDigits(text); ok && n>>(bits-1) == 0 {
+		return n, nil
+	}
 	n, err := strconv.ParseInt(string(text), 10, bits)
 	if err == nil {
 		return n, nil
@@ -297,6 +300,18 @@ func parseInteger(text []byte, t connect.Type) (int64, error) {
 		}
 	}
 	return 0, fmt.Errorf("number does not fit the type %v", t)
+}
+
+// parseDigits is the fast path of parseInteger, for digits that are too few to overflow.
+func parseDigits(text []byte) (n int64, ok bool) {
+	const maxDigits = 18
+	for _, c := range text {
+		if c < '0' || c > '9' {
+			return 0, false
+		}
+		n = 10*n + int64(c-'0')
+	}
+	return n, len(text) > 0 && len(text) <= maxDigits
 }
 
 // parseFloat parses a valid number as Kafka does, through a decimal, which has no negative zero.

@@ -32,6 +32,8 @@ type column struct {
 	plans    cache.Cache[*connect.Schema, *plan]
 	lastPlan *plan
 	entries  []int // for each child, its index in the map that is being encoded
+	// guesses has the child that the member at each position of the last object had.
+	guesses []int
 }
 
 // A plan matches the fields of one Connect schema with the children of a struct column.
@@ -55,6 +57,7 @@ func newColumn(f iceberg.Field, path string, rules *schemaRules) *column {
 	case iceberg.Struct:
 		c.appendValue = (*column).appendStruct
 		c.entries = make([]int, len(c.children))
+		c.guesses = make([]int, len(c.children))
 		c.byName = map[string]int{}
 		for i, child := range f.Type.Fields {
 			c.byName[child.Name] = i
@@ -205,6 +208,18 @@ func (c *column) childFor(name string) int {
 	return c.rules.find(c.field.Type.Fields, name)
 }
 
+// childAt is childFor for the member at a position of an object. Most objects have their members in the same
+// order as the last one, which saves the lookup.
+func (c *column) childAt(position int, name string) int {
+	if position >= len(c.guesses) {
+		return c.childFor(name)
+	}
+	if guess := c.guesses[position]; guess == absent || c.field.Type.Fields[guess].Name != name {
+		c.guesses[position] = c.childFor(name)
+	}
+	return c.guesses[position]
+}
+
 func (c *column) ambiguous(first, second string) error {
 	return fmt.Errorf("fields %.200q and %.200q both match column %.200q", first, second, c.path)
 }
@@ -259,7 +274,7 @@ func (c *column) appendEntries(
 	}
 	for i, e := range value {
 		name := keyName(e.Key)
-		switch child := c.childFor(name); {
+		switch child := c.childAt(i, name); {
 		case child == absent:
 			if err := c.checkUnknown(name, schema, e.Value); err != nil {
 				return nil, err
