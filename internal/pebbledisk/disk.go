@@ -70,7 +70,13 @@ func (d *Disk) create(open func() (vfs.File, error)) (f vfs.File, err error) {
 }
 
 func (d *Disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	return d.create(func() (vfs.File, error) { return d.FS.Create(name, category) })
+	return d.create(func() (vfs.File, error) {
+		f, err := d.FS.Create(name, category)
+		if err == nil && strings.HasSuffix(name, tableSuffix) {
+			f = newTableFile(f)
+		}
+		return f, err
+	})
 }
 
 func (d *Disk) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -86,7 +92,7 @@ func (d *Disk) OpenDir(name string) (vfs.File, error) {
 }
 
 func (d *Disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	if d.Err() != nil && strings.HasSuffix(name, ".sst") {
+	if d.Err() != nil && strings.HasSuffix(name, tableSuffix) {
 		return nil, errDiskFailed
 	}
 	return d.FS.Open(name, opts...)
