@@ -14,7 +14,8 @@ import (
 //	join        segment | length | key | time | sequence   key | time | sequence
 //	session     length | key | end | start                 key | end | start
 //
-// Times take eight bytes, lengths and sequence numbers four. Logged times are plain big-endian integers.
+// Times take eight bytes, lengths and sequence numbers four. Logged times are plain big-endian integers. The runtime
+// recognizes "segment | length | key", and has Bloom filters for the scans within it.
 
 // windowSuffix is the length of the time and the sequence number that end a key of a window store.
 const windowSuffix = timeSize + 4

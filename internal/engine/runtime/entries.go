@@ -26,6 +26,9 @@ type entries struct {
 	gaps     [4]gap
 	nextGap  int
 	findGaps bool
+	// fewKeys is set if the filters of Pebble's last level are known to fit into its block cache. Otherwise a scan
+	// might load a whole filter in order to skip one block.
+	fewKeys bool
 }
 
 type gap struct{ from, to []byte }
@@ -88,7 +91,11 @@ func (e *entries) Cursor(from, to []byte, reverse bool) task.Cursor {
 	switch c.empty = bytes.Compare(c.lower, c.upper) >= 0; {
 	case c.empty:
 	case c.it == nil:
-		c.it, c.err = e.reader.NewIter(&pebble.IterOptions{LowerBound: c.lower, UpperBound: c.upper})
+		c.it, c.err = e.reader.NewIter(&pebble.IterOptions{
+			LowerBound:   c.lower,
+			UpperBound:   c.upper,
+			UseL6Filters: e.fewKeys,
+		})
 	default:
 		c.it.SetBounds(c.lower, c.upper)
 	}
@@ -143,7 +150,7 @@ func (c *cursor) first() bool {
 	const manySteps = 32
 	e := c.entries
 	c.it.ResetStats()
-	ok := c.it.First()
+	ok := c.seekLower()
 	if !e.findGaps || c.it.Error() != nil ||
 		c.gap == nil && c.it.Stats().ForwardStepCount[pebble.InternalIterCall] < manySteps {
 		return ok
@@ -161,6 +168,14 @@ func (c *cursor) first() bool {
 	return ok
 }
 
+// seekLower moves to the first entry. Within a scan prefix, that reads only the tables whose filters have it.
+func (c *cursor) seekLower() bool {
+	if sharedPrefix(storeKey(c.lower), storeKey(c.upper)) != nil {
+		return c.it.SeekPrefixGE(c.lower)
+	}
+	return c.it.First()
+}
+
 func (c *cursor) Close() error {
 	c.entries.idle = append(c.entries.idle, c)
 	if c.err == nil && c.it != nil {
@@ -176,6 +191,7 @@ type localStore struct {
 	storage *Storage
 	id      storeID
 	batch   *pebble.Batch
+	filter  *filteredStore // nil unless a task runs on the store
 }
 
 func (l *localStore) Set(key, value []byte, time int64) error {
@@ -187,6 +203,9 @@ func (l *localStore) Set(key, value []byte, time int64) error {
 		if g := &l.gaps[i]; g.contains(l.key) {
 			g.to = append(g.to[:0], l.key...)
 		}
+	}
+	if l.filter != nil {
+		l.filter.noteWrite(key)
 	}
 	l.highest = max(l.highest, time)
 	op := l.batch.SetDeferred(len(l.key), timeSize+len(value))

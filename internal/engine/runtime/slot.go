@@ -82,13 +82,19 @@ func (w *worker) close(s *slot) {
 		w.fetcher.close(fd)
 	}
 	s.release()
+	for _, store := range s.stores {
+		store.dropFilter()
+	}
 	w.unclaim(s)
 }
 
-// release closes the iterators of the slot's stores.
+// release closes the iterators of the slot's stores, and frees what their filters have above the budget.
 func (s *slot) release() {
 	for _, store := range s.stores {
 		store.release()
+		if store.filter != nil {
+			store.filter.fitBudget()
+		}
 	}
 	for _, g := range s.globals {
 		g.release()
@@ -218,7 +224,7 @@ func (w *worker) start(s *slot) (err error) {
 	}
 	for _, store := range s.stores {
 		store.findGaps = true
-		cfg.Bases = append(cfg.Bases, store)
+		cfg.Bases = append(cfg.Bases, store.filtered())
 	}
 	for _, number := range w.globals {
 		g := newEntries(w.storage.db, number)

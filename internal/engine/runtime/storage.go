@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"ottla.dev/ottla/internal/pebbledisk"
@@ -36,6 +36,9 @@ const (
 	syncInterval = time.Second
 	// maxSublevels is the number of overlapping tables in level 0 at which writes wait for compactions.
 	maxSublevels = 24
+	// l0CompactionThreshold is twice Pebble's default. With random keys, each compaction of level 0 rewrites all of
+	// the next level, which costs more than the reads of a few more tables.
+	l0CompactionThreshold = 8
 )
 
 // A Storage is a locked state directory with one Pebble database and one memory budget. It is safe for
@@ -54,6 +57,7 @@ type Storage struct {
 	stop, stopped chan struct{}
 
 	tasks, workers atomic.Int64 // that share the budget
+	filters        atomic.Int64 // likewise; see filteredStore
 	unsynced       atomic.Bool
 	flushed        atomic.Bool // level 0 has grown since it was checked
 
@@ -116,16 +120,25 @@ func (s *Storage) closeDB() error {
 func (s *Storage) options() *pebble.Options {
 	o := &pebble.Options{
 		FS: s.disk, Lock: s.lock, Logger: pebbledisk.Logger{}, FormatMajorVersion: pebble.FormatVirtualSSTables,
-		CacheSize: s.memory * 3 / 8, MemTableSize: uint64(min(max(s.memory/16, 256<<10), 128<<20)),
-		MemTableStopWritesThreshold: 3, L0CompactionThreshold: 4, L0StopWritesThreshold: math.MaxInt32, // see throttle
+		CacheSize: s.memory * 3 / 8, MemTableSize: uint64(min(max(s.memory*3/32, 256<<10), 128<<20)),
+		MemTableStopWritesThreshold: 3, L0CompactionThreshold: l0CompactionThreshold,
+		L0StopWritesThreshold: math.MaxInt32, // see throttle
 		EventListener: &pebble.EventListener{
 			BackgroundError: s.disk.Fail,
 			FlushEnd:        func(pebble.FlushInfo) { s.flushed.Store(true) },
 			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
 		},
 	}
-	o.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // the other levels inherit it
+	filterByPrefix(o)
+	compressLastLevel(o)
 	return o
+}
+
+// compressLastLevel leaves the other levels uncompressed. They have a small part of a large store, but most of its
+// reads and rewrites.
+func compressLastLevel(o *pebble.Options) {
+	o.Levels[0].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
+	o.Levels[len(o.Levels)-1].Compression = func() *sstable.CompressionProfile { return sstable.SnappyCompression }
 }
 
 // explain adds the directory and the remedy to an error of Pebble.
@@ -279,8 +292,11 @@ func (s *Storage) Remove(id string) error {
 	return err
 }
 
+// filterBytes returns the share of one store's filter.
+func (s *Storage) filterBytes() int64 { return s.memory / 16 / max(s.filters.Load(), 1) }
+
 // The shares of the budget that Pebble leaves.
 func (s *Storage) cacheBytes() int64 { return s.memory / 4 / max(s.tasks.Load(), 1) }
 func (s *Storage) dirtyBytes() int64 { return s.memory / 8 / max(s.workers.Load(), 1) }
-func (s *Storage) fetchBytes() int64 { return s.memory * 3 / 16 / max(s.workers.Load(), 1) }
+func (s *Storage) fetchBytes() int64 { return s.memory / 8 / max(s.workers.Load(), 1) }
 func (s *Storage) sendBytes() int64  { return s.memory / 32 / max(s.workers.Load(), 1) }
