@@ -190,7 +190,7 @@ type GroupedTable[K, V any] struct{ port *port[K, V] }
 
 // GroupTableBy groups the rows by the result of key, through the repartition topic name.
 func GroupTableBy[K, V, K2 any](t Table[K, V], name string, key func(K, V) K2) GroupedTable[K2, V] {
-	out := withKeys[K2, V](t.port, t.port.add(graph.Node{Step: "GroupTableBy"}, key))
+	out := withKeys[K2, V](t.port, t.port.add(graph.Node{Step: "GroupTableBy", ReadsOld: true}, key))
 	out.keys = serdeOr(out.b, out.keys)
 	keys := formatOf(out.keys)
 	t.port.read(func(task *graph.Task) engine.Flow[K, V] {

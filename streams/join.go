@@ -251,9 +251,8 @@ func joinForeignKey[K, L, F, R, V any](
 	g.AddRepartition(topology.Repartition{Name: subscriptions.Topic})
 	g.AddRepartition(topology.Repartition{Name: responses.Topic})
 
-	direct := withValues[V](
-		left.port, left.port.add(graph.Node{Step: "Subscribe", Name: name, Sink: &subscriptions}, j.ForeignKey, given),
-	)
+	subscriber := graph.Node{Step: "Subscribe", Name: name, Sink: &subscriptions, ReadsOld: true}
+	direct := withValues[V](left.port, left.port.add(subscriber, j.ForeignKey, given))
 	left.port.read(func(t *graph.Task) engine.Flow[K, L] {
 		return j.Subscriber(t.Scope, t.Output(subscriptions), direct.flow(t))
 	})

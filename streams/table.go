@@ -85,7 +85,8 @@ func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[
 		name,
 	)
 	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		return engine.Materialize(t.Scope, rows(t), formatOf(in.keys), quiet, table.port.flow(t))
+		options := engine.TableOptions{Quiet: quiet, OmitOld: !t.NeedsOld(table.port.node)}
+		return engine.Materialize(t.Scope, rows(t), formatOf(in.keys), options, table.port.flow(t))
 	})
 	return table
 }
@@ -116,7 +117,7 @@ func (t Table[K, V]) Stream() Stream[K, V] {
 
 // Filter returns the table with the rows for which keep returns true.
 func (t Table[K, V]) Filter(keep func(K, V) bool) Table[K, V] {
-	out := withValues[V](t.port, t.port.add(graph.Node{Step: "Filter"}, keep))
+	out := withValues[V](t.port, t.port.add(graph.Node{Step: "Filter", ReadsOld: true}, keep))
 	connect(t.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
 		change := *e
 		if !e.Null && !keep(e.Key, e.Value) {
@@ -185,10 +186,11 @@ func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (
 	values := serdeOr(in.b, in.values)
 	in.b.graph().CheckName("step", name)
 	out := withValues[V](in, in.add(graph.Node{
-		Step:   "Suppress",
-		Name:   name,
-		Delay:  ms,
-		Stores: plainStores(in.b, store, engine.TimersOf(store)),
+		Step:     "Suppress",
+		Name:     name,
+		Delay:    ms,
+		ReadsOld: true,
+		Stores:   plainStores(in.b, store, engine.TimersOf(store)),
 	}))
 	open := func(t *graph.Task) *engine.Suppressor[K, V] {
 		return graph.Once(t, out.node, func() *engine.Suppressor[K, V] {
@@ -215,7 +217,7 @@ func (t Table[K, V]) Coalesce() Table[K, V] {
 }
 
 func coalesce[K, V any](in *port[K, V]) (*port[K, V], func(*graph.Task) *engine.Coalescer[K, V]) {
-	out := withValues[V](in, in.add(graph.Node{Step: "Coalesce"}))
+	out := withValues[V](in, in.add(graph.Node{Step: "Coalesce", ReadsOld: true}))
 	open := func(t *graph.Task) *engine.Coalescer[K, V] {
 		return graph.Once(t, out.node, func() *engine.Coalescer[K, V] {
 			return engine.NewCoalescer[K, V](t.Scope, formatOf(in.keys))

@@ -34,6 +34,9 @@ func (s *share) grow(n int) {
 }
 
 // full reports whether the cache must be emptied.
-func (s *share) full() bool { return s.used*s.budget.shares > s.budget.limit/2 }
+func (s *share) full() bool { return s.exceeds(1) }
+
+// exceeds reports whether the cache uses more than its share divided by divisor.
+func (s *share) exceeds(divisor int64) bool { return s.used*divisor*s.budget.shares > s.budget.limit/2 }
 
 func (s *share) release() { s.grow(int(-s.used)) }

@@ -19,7 +19,7 @@ type cached[V any] struct {
 	value   V
 	size    int  // the estimated memory of value, as charged to the share
 	present bool // the key exists, counting changes that have not been flushed
-	stored  bool // the store has the key
+	stored  bool // the store has the key, or may have it
 	dirty   bool
 }
 
@@ -65,6 +65,16 @@ func (c *cache[V]) getNew(key []byte) *cached[V] {
 		e = &cached[V]{key: string(key)}
 		c.entries[e.key] = e
 		c.share.grow(cachedOverhead + len(key))
+	}
+	return e
+}
+
+// getUnread is get for a caller that replaces the value without looking at it. It does not read the store.
+func (c *cache[V]) getUnread(key []byte) *cached[V] {
+	cachedBefore := len(c.entries)
+	e := c.getNew(key)
+	if len(c.entries) > cachedBefore {
+		e.stored = true // it may be, so a deletion must reach the store
 	}
 	return e
 }

@@ -20,7 +20,7 @@ import (
 type Event[K, V any] struct {
 	Key   K
 	Value V
-	// Old is the value that a change of a table replaces, or nil.
+	// Old is the value that a change of a table replaces, or nil. See also TableOptions.OmitOld.
 	Old *V
 	Meta
 }

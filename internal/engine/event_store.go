@@ -61,7 +61,8 @@ func (s *stamped) Delete(key string) error {
 }
 
 func (s *stamped) Scan(from, to string, f func(key, value string) (bool, error)) error {
-	return s.store.Scan([]byte(from), []byte(to), func(key, value []byte, t int64) (bool, error) {
+	s.key = append(append(s.key[:0], from...), to...) // the store copies the bounds, so f may reuse the buffer
+	return s.store.Scan(s.key[:len(from)], s.key[len(from):], func(key, value []byte, t int64) (bool, error) {
 		return f(string(key), s.stamp(value, t))
 	})
 }
@@ -139,6 +140,7 @@ type row[V any] struct {
 type Rows[V any] struct {
 	store  *stamped
 	cache  *cache[row[V]]
+	sizer  cacheSizer
 	format Format[V]
 	size   int // of a V itself
 }
@@ -162,18 +164,37 @@ func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 	return r
 }
 
-// entry returns the entry of a key, which is valid until the next call.
-func (r *Rows[V]) entry(key []byte) (*cached[row[V]], error) {
-	// The cache is emptied before the lookup and not after a change, so that the returned entry stays in it.
-	if !r.store.sealed || r.cache.share.full() {
+// beginAccess empties the cache if it is full. That is done before an access and not after a change, so that the
+// entry stays in the cache.
+func (r *Rows[V]) beginAccess() error {
+	if !r.store.sealed || r.sizer.full(r.cache.share) {
+		r.sizer.adapt(len(r.cache.entries))
 		if err := r.cache.empty(); err != nil {
-			return nil, err
+			return err
 		}
 		if err := r.store.seal(); err != nil {
-			return nil, err
+			return err
 		}
 	}
+	r.sizer.accesses++
+	return nil
+}
+
+// entry returns the entry of a key, which is valid until the next call.
+func (r *Rows[V]) entry(key []byte) (*cached[row[V]], error) {
+	if err := r.beginAccess(); err != nil {
+		return nil, err
+	}
 	return r.cache.get(key)
+}
+
+// replace is set without a read of the key's earlier value.
+func (r *Rows[V]) replace(key []byte, v V, t int64, size int) error {
+	if err := r.beginAccess(); err != nil {
+		return err
+	}
+	r.set(r.cache.getUnread(key), v, t, size)
+	return nil
 }
 
 // set changes an entry. size estimates the memory of the value until it is encoded.
@@ -202,13 +223,7 @@ func (r *Rows[V]) Get(key []byte) (v V, found bool, err error) {
 }
 
 // Put sets the value of a key, which must not be modified afterwards.
-func (r *Rows[V]) Put(key []byte, v V, t int64) error {
-	e, err := r.entry(key)
-	if err == nil {
-		r.set(e, v, t, 0)
-	}
-	return err
-}
+func (r *Rows[V]) Put(key []byte, v V, t int64) error { return r.replace(key, v, t, 0) }
 
 // Delete removes a key.
 func (r *Rows[V]) Delete(key []byte, t int64) error {

@@ -33,9 +33,16 @@ func LookupRows[K, V any](rows *Rows[V], keys Format[K]) Lookup[K, V] {
 	}
 }
 
-// Materialize returns an operator that stores the last value of each key, and emits the changes. If
-// quiet is set, it drops the tombstones of keys that have no row.
-func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], quiet bool, next Flow[K, V]) Flow[K, V] {
+// TableOptions select the changes that Materialize emits.
+type TableOptions struct {
+	// Quiet drops the tombstones of keys that have no row.
+	Quiet bool
+	// OmitOld sets Event.Old only in tombstones, which saves a read of the store for every other change.
+	OmitOld bool
+}
+
+// Materialize returns an operator that stores the last value of each key, and emits the changes.
+func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], o TableOptions, next Flow[K, V]) Flow[K, V] {
 	out := NewOutlet(s, next)
 	k := keyEncoder[K]{scope: s, format: keys}
 	return Each(out, func(e *Event[K, V]) error {
@@ -43,12 +50,19 @@ func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], quiet bool, 
 		if key == nil || e.Stale {
 			return err
 		}
-		entry, err := rows.entry(key)
-		if err != nil || quiet && e.Null && !entry.present {
-			return err
-		}
 		change := *e
 		change.Old = nil
+		if o.OmitOld && !e.Null {
+			if err := rows.replace(key, e.Value, e.Time, len(e.RawValue)); err != nil {
+				return err
+			}
+			return out.Add(change)
+		}
+
+		entry, err := rows.entry(key)
+		if err != nil || o.Quiet && e.Null && !entry.present {
+			return err
+		}
 		if entry.present {
 			change.Old = out.Keep(entry.value.value)
 		}

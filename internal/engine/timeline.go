@@ -14,10 +14,13 @@ type timeline struct {
 
 // at returns the prefix of the entries of a key at a time.
 func (l timeline) at(key string, t int64) string {
-	if l.width == 0 {
-		return timeKey(key, t)
+	var buf [64]byte // on the stack, so that a short key costs one allocation
+	prefix := buf[:0]
+	if l.width != 0 {
+		prefix = appendTime(prefix, l.segment(t))
 	}
-	return timeKey(timeKey("", l.segment(t))+key, t)
+	prefix = append(prefix, key...)
+	return string(appendTime(prefix, t))
 }
 
 // segment returns the last time of the segment that contains t. Keys start with that time, so a segment
@@ -30,13 +33,14 @@ func (l timeline) between(key string, from, to int64, f func(stored, data string
 	if l.width == 0 {
 		return l.Scan(l.at(key, from), after(l.at(key, to)), f)
 	}
-	for more := from <= to; more; {
+	more := from <= to
+	visit := func(stored, data string) (_ bool, err error) {
+		more, err = f(stored, data)
+		return more, err
+	}
+	for more {
 		last := min(l.segment(from), to)
-		err := l.Scan(l.at(key, from), after(l.at(key, last)), func(stored, data string) (_ bool, err error) {
-			more, err = f(stored, data)
-			return more, err
-		})
-		if err != nil {
+		if err := l.Scan(l.at(key, from), after(l.at(key, last)), visit); err != nil {
 			return err
 		}
 		from = last + 1

@@ -28,6 +28,8 @@ type Node struct {
 	Parents, Reads []*Node
 	// Keyed means that all inputs above the node must be co-partitioned.
 	Keyed bool
+	// ReadsOld is set if the result depends on the values that the updates of a table replace.
+	ReadsOld bool
 	// Delay is how far the times of the node's records can be behind its watermark.
 	Delay int64
 	// Stores returns the stores that the node owns. Shares names those that other nodes may use too.

@@ -99,6 +99,21 @@ func (t *Task) Check(err error) { t.err = cmp.Or(t.err, err) }
 // Hooks returns the hooks of a node.
 func (t *Task) Hooks(n *Node) *Hooks { return t.hooks[n] }
 
+// NeedsOld reports whether the events of a node can reach one with ReadsOld.
+func (t *Task) NeedsOld(from *Node) bool {
+	reached := map[*Node]bool{from: true}
+	for _, n := range t.plan.nodes { // parents precede their children
+		if !slices.ContainsFunc(n.Parents, func(parent *Node) bool { return reached[parent] }) {
+			continue
+		}
+		if n.ReadsOld {
+			return true
+		}
+		reached[n] = true
+	}
+	return false
+}
+
 // Output returns the index of an output.
 func (t *Task) Output(o topology.Output) int { return slices.Index(t.plan.Outputs, o) }
 
