@@ -34,7 +34,10 @@ func (g *rig) libraries() []library {
 // BenchmarkLibrary prints a row for each job, with the medians of package streams and of Kafka Streams.
 func BenchmarkLibrary(b *testing.B) {
 	g := newRig(b)
-	libraries := g.libraries()
+	g.compare(g.libraries())
+}
+
+func (g *rig) compare(libraries []library) {
 	fmt.Println(
 		"| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: " +
 			"Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |",
