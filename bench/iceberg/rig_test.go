@@ -1,6 +1,7 @@
 package iceberg_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -135,7 +136,8 @@ func (r *rig) copyTopic(w worker, topic string, rows int, properties map[string]
 	var summary map[string]int64
 	w.process.Await(r.b, "the table has all rows", func() (err error) {
 		summary, err = r.summary(name)
-		if live := summary["total-records"] - summary["total-position-deletes"]; err == nil && live != int64(rows) {
+		// With upserts the totals do not give the rows, because they include deletes of files that were merged.
+		if live := cmp.Or(summary["ottla.rows"], summary["total-records"]); err == nil && live != int64(rows) {
 			err = fmt.Errorf("it has %d of %d", live, rows)
 		}
 		return err
@@ -152,15 +154,19 @@ func (r *rig) awaitCommittedOffsets(w worker, connector, topic string) int64 {
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.broker.Addr))
 	r.check(err)
 	defer client.Close()
-	w.process.Await(r.b, "the connector commits all offsets", func() error {
-		offsets, err := kadm.NewClient(client).FetchOffsets(r.b.Context(), "connect-"+connector)
-		var committed int64
-		offsets.Each(func(o kadm.OffsetResponse) { committed += o.At })
-		if err == nil && committed < records {
-			err = fmt.Errorf("it has committed %d of %d", committed, records)
-		}
-		return err
-	})
+	// Each commit has its own timeout.
+	for committed := int64(0); committed < records; {
+		before := committed
+		w.process.Await(r.b, "the connector commits more offsets", func() error {
+			offsets, err := kadm.NewClient(client).FetchOffsets(r.b.Context(), "connect-"+connector)
+			committed = 0
+			offsets.Each(func(o kadm.OffsetResponse) { committed += o.At })
+			if err == nil && committed <= before {
+				err = fmt.Errorf("it has committed %d of %d", committed, records)
+			}
+			return err
+		})
+	}
 	return records
 }
 

@@ -116,3 +116,18 @@ func TestTaskRemovesTheFilesThatItExpiredAfterAnotherTookOver(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowCommitsLeaveTimeToRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		s := r.open(intervalProperty+"=1000", uncompressed)
+		r.beforeNextCommit(func() { time.Sleep(2 * time.Second) })
+		s.write(numbered(0, 0, 1)...)
+		must(t, s.send(numbered(0, 1, 2)...))
+		if len(s.pending()) == 0 {
+			t.Error("the next commit followed at once")
+		}
+		idleFor(2*time.Second, s)
+		r.wantRows("db.t", numberedRows(2)...)
+	})
+}

@@ -35,7 +35,8 @@ type sink struct {
 	tables     map[string]*table // by name
 	discovered bool              // all tables of the connector are open
 	resumed    map[connect.TopicPartition]*resumption
-	lastCommit time.Time // when the last round of commits started, or the task
+	lastCommit time.Time     // when the last round of commits started, or the task
+	commitTook time.Duration // that round, with its maintenance
 	lastReport time.Time
 	unrouted   int64 // records whose route field matched no table
 }
@@ -244,8 +245,15 @@ func (s *sink) commitDue() bool {
 		streams += len(t.rows.streams)
 	}
 	full := bytes >= maxSpoolBytes || streams >= maxSpoolStreams
-	due := records > 0 && (urgent || full || time.Since(s.lastCommit) >= s.interval)
+	due := records > 0 && (urgent || full || time.Since(s.lastCommit) >= s.currentInterval())
 	return due && !slices.ContainsFunc(slices.Collect(maps.Values(s.tables)), (*table).holds)
+}
+
+// currentInterval gives a task with slow commits as much time to read as the last round took, within a limit.
+// Otherwise the next round would be due at once, and spend that time again on a few records.
+func (s *sink) currentInterval() time.Duration {
+	const maxIntervals = 4
+	return max(s.interval, s.commitTook+min(s.commitTook, maxIntervals*s.interval))
 }
 
 // Commit leaves out maintenance, because a rebalance or a stop is waiting.
@@ -256,6 +264,7 @@ func (s *sink) Commit(ctx context.Context) error {
 // commit commits each table that has records, even after another has failed, and then calls after for them.
 func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
 	s.lastCommit = time.Now()
+	defer func() { s.commitTook = time.Since(s.lastCommit) }()
 	defer s.report()
 	var committed []*table
 	var failures []error

@@ -121,10 +121,13 @@ func (u *upserter) isSuperseded(ctx context.Context, key []byte, v version) (boo
 	if err != nil {
 		return false, err
 	}
-	if !found {
-		return false, u.checkRecalled(v.time)
+	switch {
+	case found && last.partition == v.partition:
+		return false, nil
+	case found && last.time > v.time:
+		return true, nil
 	}
-	return last.partition != v.partition && last.time > v.time, nil
+	return false, u.checkRecalled(v.time)
 }
 
 // precedesTruncation reports whether another partition has had a later truncation. That has left no version for

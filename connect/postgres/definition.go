@@ -79,7 +79,8 @@ const columnsQuery = `SELECT attrelid, attname, attnum, atttypid, atttypmod, att
 		NOT EXISTS (SELECT FROM pg_attribute s WHERE s.attrelid = a.attrelid AND s.attnum = -1 AND s.xmin = a.xmin),
 		CASE WHEN NOT $2 THEN NULL WHEN atthasmissing THEN array_to_string(attmissingval, '')
 			WHEN EXISTS (SELECT FROM pg_class c WHERE c.oid = attrelid AND relkind = 'p') THEN
-			(WITH RECURSIVE part(id) AS (SELECT a.attrelid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id)
+			(WITH RECURSIVE part(id) AS (SELECT a.attrelid
+				UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id)
 			SELECT min(missing) FROM (SELECT array_to_string(p.attmissingval, '') AS missing FROM part
 				JOIN pg_attribute p ON p.attrelid = id AND p.attname = a.attname AND p.atthasmissing) m
 			HAVING min(missing) = max(missing)) END

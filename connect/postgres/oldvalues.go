@@ -23,11 +23,10 @@ func (t *task) announceOldValues(table *table) error {
 				value = nil
 			}
 			values[i] = value
-		case a.expression == "" && a.notNull:
-		case a.expression == "":
+		case a.expression == "" && !a.notNull:
 			values[i] = cdc.OldNull{}
 		default:
-			// The default is volatile, or was set after the column was added.
+			// The default is volatile, or was set or dropped after the column was added.
 			values[i] = nil
 		}
 	}

@@ -1,6 +1,7 @@
 package keyindex
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -224,6 +225,8 @@ func (m *Map) Scan(prefix []byte, f func(key, value []byte) error) error {
 type cursor struct {
 	m    *Map
 	iter *pebble.Iterator
+	// passed is the stored prefix of the last complete scan, after whose keys iter is. It is empty if there is none.
+	passed []byte
 }
 
 func (m *Map) cursor() (cursor, error) {
@@ -235,11 +238,26 @@ func (m *Map) cursor() (cursor, error) {
 	if err != nil {
 		return cursor{}, m.store.explain(err)
 	}
-	return cursor{m, iter}, nil
+	return cursor{m: m, iter: iter}, nil
 }
 
-func (c cursor) scan(prefix []byte, f func(key, value []byte) error) error {
-	for valid := c.iter.SeekGE(c.m.stored(prefix)); valid; valid = c.iter.Next() {
+// seek moves to the first key from a stored one on. It steps to a key that is near, because a seek searches
+// the index blocks of every level.
+func (c *cursor) seek(target []byte) (valid bool) {
+	const maxSteps = 32
+	ahead := len(c.passed) > 0 && bytes.Compare(target, c.passed) > 0 && !bytes.HasPrefix(target, c.passed)
+	c.passed = c.passed[:0]
+	for step := 0; ahead && step < maxSteps; step++ {
+		if !c.iter.Valid() || bytes.Compare(c.iter.Key(), target) >= 0 {
+			return c.iter.Valid()
+		}
+		c.iter.Next()
+	}
+	return c.iter.SeekGE(target)
+}
+
+func (c *cursor) scan(prefix []byte, f func(key, value []byte) error) error {
+	for valid := c.seek(c.m.stored(prefix)); valid; valid = c.iter.Next() {
 		key := c.iter.Key()[prefixBytes:]
 		if len(key) < len(prefix) || string(key[:len(prefix)]) != string(prefix) {
 			break
@@ -252,10 +270,11 @@ func (c cursor) scan(prefix []byte, f func(key, value []byte) error) error {
 			return err
 		}
 	}
+	c.passed = append(c.passed, c.m.stored(prefix)...)
 	return c.m.store.explain(c.iter.Error())
 }
 
-func (c cursor) close() error {
+func (c *cursor) close() error {
 	if err := c.iter.Close(); err != nil {
 		return c.m.store.explain(err)
 	}
