@@ -2,11 +2,13 @@ package iceberg
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
 )
 
 // The group's offsets decide where reading starts. The methods here check that the tables have the records
@@ -39,6 +41,11 @@ func (s *sink) Resume(ctx context.Context, at connect.Resumption) error {
 // checkReceipt checks that a table is still the one that got the earlier records of a partition.
 func (t *table) checkReceipt(ctx context.Context, p *resumption) error {
 	i := slices.IndexFunc(p.receipts, t.receipt().hasSameName)
+	if i >= 0 && p.receipts[i].precedesTable() {
+		t.markIncomplete(lossSkipped, fmt.Sprintf("records of %s were skipped or deleted before the table existed",
+			p.TopicPartition))
+		return nil
+	}
 	if i < 0 || t.receipt().continues(p.receipts[i]) {
 		return nil
 	}
@@ -60,6 +67,11 @@ func (s *sink) checkStart(ctx context.Context, p *resumption) error {
 	}
 	// A tool has set or removed the offset, so only the tables show how far the connector had read.
 	tables, err := s.destinationsOf(ctx, p.Topic)
+	if err != nil && s.upserts == nil && p.Offset < 0 && !errors.Is(err, iceberg.ErrUnavailable) && ctx.Err() == nil {
+		// This is usually a new connector, and appends have no other need to list the catalog.
+		s.env.Log.Warn("cannot check the tables for deleted records", "partition", p.TopicPartition, "error", err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -100,14 +112,9 @@ func (s *sink) checkEmptyTables(ctx context.Context, p *resumption) error {
 		}
 		cause := fmt.Sprintf("it was empty when the connector continued at offset %d of %s, so it lacks the "+
 			"earlier records", p.Offset, p.TopicPartition)
-		switch {
-		case !t.isEmpty():
-		case p.audited: // the table was added to the connector
+		// This does not fail the task: the table may be new to the connector, or a filter may have dropped all.
+		if t.isEmpty() {
 			t.markIncomplete(lossOffsets, cause)
-		default:
-			if err := t.lose(lossDropped, cause); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
@@ -176,6 +183,10 @@ func (s *sink) OffsetMetadata(tp connect.TopicPartition) string {
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		t := s.tables[name]
 		// Until a table has stored a loss, the next task must be able to find it again.
+		if len(t.losses) > 0 && t.meta == nil && !slices.ContainsFunc(p.receipts, t.receipt().hasSameName) {
+			p.receipts = withReceipt(p.receipts, t.receipt())
+			p.audited = true
+		}
 		if len(t.losses) > 0 && !p.audited && s.router.field == nil {
 			return p.Metadata
 		}

@@ -264,9 +264,7 @@ func TestADroppedTableIsReported(t *testing.T) {
 
 	// Earlier releases committed the ID of the group's member with an offset.
 	at := connect.Resumption{TopicPartition: partitionOfIn(0), Offset: 2, Metadata: "member"}
-	wantError(t, r.open().Resume(t.Context(), at), "lacks the earlier records")
-
-	restarted := r.open(lostRecordsProperty + "=continue")
+	restarted := r.open()
 	must(t, restarted.Resume(t.Context(), at))
 	restarted.write(resumed(2, 3)...)
 	wantError(t, s.Commit(t.Context()), "was dropped")

@@ -127,6 +127,13 @@ func TestWorkerNoticesDeletedRecordsOfAPartitionThatWasEmpty(t *testing.T) {
 	w.deleteRecords(0, 1) // before the connector exists, so it is no gap
 	w.Put("lake", connectorProperties(intervalProperty+"=0"))
 	w.awaitRows("[1]")
+	testbed.Eventually(t, "the empty partition has an offset", func() error {
+		offsets, err := w.admin.FetchOffsets(t.Context(), "connect-lake")
+		if p, found := offsets.Lookup("in", 1); !found || p.At < 0 {
+			return fmt.Errorf("it has none: %v", err)
+		}
+		return nil
+	})
 	w.stopConnector()
 	produce(1, 3, "b", `{"n":2}`)
 	w.deleteRecords(1, 1)

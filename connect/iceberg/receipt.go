@@ -39,6 +39,9 @@ func (t *table) receipt() receipt {
 
 func (r receipt) hasSameName(other receipt) bool { return r.Name == other.Name }
 
+// precedesTable reports whether the receipt records a loss of a table that did not exist yet.
+func (r receipt) precedesTable() bool { return r == receipt{Name: r.Name} }
+
 // continues reports whether r is the same table as earlier, in the same state or a later one.
 func (r receipt) continues(earlier receipt) bool {
 	return r.UUID == earlier.UUID && int32(r.Sequence-earlier.Sequence) >= 0

@@ -120,12 +120,9 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 		diff.added = nil
 		return nil
 	}
-	var announced *connect.Struct
-	if h, found := u.task.oldValues[r.Origin.Topic]; found {
-		var err error
-		if announced, err = cdc.ParseOldValues(h); err != nil {
-			return fmt.Errorf("invalid header %s: %w", cdc.OldValuesHeader, err)
-		}
+	announced, err := u.task.announcedOldValues(ctx, r.Origin.Topic)
+	if err != nil {
+		return err
 	}
 	renamedInTable := slices.ContainsFunc(diff.dropped, func(name string) bool { return !u.hasColumns([]string{name}) })
 	var known []connect.Field

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
 )
 
 // If the route field is a column, a change can move a row to another table, and the former table must delete it.
@@ -32,6 +33,11 @@ func (k *upsertTask) mayMove() bool {
 	if !k.routed || k.routeChange == routeChangeKeep || c.op != opUpsert && c.op != opDelete {
 		return false
 	}
+	return routeCanChange(c, path)
+}
+
+// routeCanChange reports whether the route field is a column that is not part of the key.
+func routeCanChange(c *change, path []string) bool {
 	return routesByColumn(c, path) && fieldAt(c.key.value, rowPath(path)) == nil
 }
 
@@ -46,7 +52,7 @@ func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destin
 	}
 	if k.sink.router.dynamic {
 		// A row is in one table, so most updates need no search.
-		if stays, _, err := destinations[0].mode.(*upserter).find(ctx, r); stays || err != nil {
+		if stays, _, err := destinations[0].mode.(*upserter).find(ctx); stays || err != nil {
 			return move{}, err
 		}
 	}
@@ -55,7 +61,7 @@ func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destin
 		if slices.Contains(destinations, t) || u.isOfOtherSource() {
 			continue
 		}
-		hasRow, superseded, err := u.find(ctx, r)
+		hasRow, superseded, err := u.find(ctx)
 		if err == nil && (hasRow || superseded) {
 			err = u.checkSameRow(ctx, r)
 		}
@@ -88,7 +94,7 @@ func (k *upsertTask) tablesWith(ctx context.Context, topic string, destinations 
 }
 
 // find reports whether the table has a row that the current record changes, or a later change of its key.
-func (u *upserter) find(ctx context.Context, r *connect.SinkRecord) (hasRow, superseded bool, err error) {
+func (u *upserter) find(ctx context.Context) (hasRow, superseded bool, err error) {
 	if err := u.start(); err != nil {
 		return false, false, err
 	}
@@ -100,12 +106,38 @@ func (u *upserter) find(ctx context.Context, r *connect.SinkRecord) (hasRow, sup
 		return false, superseded, err
 	}
 	// Tables are committed one by one, so after a crash the rows of this one can be ahead of the record.
-	at := position{offset: r.Origin.Offset, epoch: max(r.LeaderEpoch, 0)}
-	if u.table.offsets.Partitions[u.task.partition.key].covers(at) {
+	if u.hasPassed() {
 		return false, false, nil
 	}
 	_, hasRow, err = u.current(ctx, key)
 	return hasRow, false, err
+}
+
+// hasPassed reports whether the table's committed offsets are beyond the current record.
+func (u *upserter) hasPassed() bool {
+	return u.table.offsets.Partitions[u.task.partition.key].covers(u.task.at)
+}
+
+// leftAllTables reports whether an earlier record has given a row of this table a route that matches no table. No
+// other table then has its version.
+func (u *upserter) leftAllTables(ctx context.Context, r *connect.SinkRecord, c *change) bool {
+	k := u.task
+	router := &k.sink.router
+	if router.dynamic || k.routeChange == routeChangeKeep || !routeCanChange(c, router.field) {
+		return false
+	}
+	value := routeValue(r, c, router.field)
+	matches := func(t *table) bool { return t.matchesRoute(convert.ToString(value)) }
+	switch {
+	case value == nil || slices.ContainsFunc(router.static, matches):
+		return false
+	case k.routeChange == routeChangeMove:
+		return true
+	case c.envelope:
+		return u.state.sourceWith(c.sourceTable()) != severalSources
+	}
+	topic, _ := k.compactionOf(ctx, r.Origin.Topic) // as in reread, an unknown topic is not compacted
+	return topic.enabled
 }
 
 // isOfOtherSource reports whether all rows come from another captured table than the current record.

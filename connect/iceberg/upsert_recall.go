@@ -99,6 +99,9 @@ func (u *upserter) recall(ctx context.Context, at int64) error {
 
 // reread recalls the versions between two checkpoints of a partition, and notes if some are lost.
 func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) error {
+	if from.Offset >= to.Offset {
+		return nil
+	}
 	s := u.task.sink
 	tp := partitionOfKey(key)
 	if p := s.resumed[tp]; p != nil && p.key != key {
@@ -124,7 +127,10 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 		if c.op == opDelete && !c.tombstone {
 			deleted = r.Key
 		}
-		if invalidKinds != nil || invalid != nil || c.tombstone && afterDelete || !u.task.concerns(u.table, r, &c) {
+		if invalidKinds != nil || invalid != nil || c.tombstone && afterDelete {
+			return nil
+		}
+		if !u.task.concerns(u.table, r, &c) && !u.leftAllTables(ctx, r, &c) {
 			return nil
 		}
 		return u.recallChange(ctx, &c, version{time: c.time, partition: number})
@@ -161,6 +167,9 @@ func (u *upserter) recallChange(ctx context.Context, c *change, v version) error
 
 // checkRecalled fails if a change that Kafka no longer has may supersede the current record.
 func (u *upserter) checkRecalled(at int64) error {
+	if u.hasPassed() { // the record does not change this table
+		return nil
+	}
 	for key, lostTime := range u.versions.lost {
 		if at < lostTime && key != u.task.partition.key {
 			return u.table.lose(lossOrder, fmt.Sprintf("a change in %s is older than changes that the table has "+

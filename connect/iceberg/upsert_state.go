@@ -35,6 +35,8 @@ type upsertState struct {
 	Dropped []string `json:"dropped,omitempty"`
 	// Defaults has the values that old rows got in added columns, by field ID, in Iceberg's binary form.
 	Defaults map[int][]byte `json:"defaults,omitempty"`
+	// OldValues is upsertTask.oldValues, for the tables that get an added column only after a restart.
+	OldValues map[string]announcement `json:"old-values,omitempty"`
 
 	// Latest is the time of the latest change, in nanoseconds.
 	Latest int64 `json:"latest,omitempty"`
@@ -109,7 +111,8 @@ func (u *upserter) loadState() error {
 	return u.versions.reset(&u.state)
 }
 
-// completeTimelines gives a timeline to each partition that was committed without one.
+// completeTimelines gives a timeline to each partition that was committed without one. It starts at the end:
+// the times of the earlier changes are unknown, so any that retention has deleted would seem to supersede a late one.
 func (s *upsertState) completeTimelines(o offsets) {
 	if s.Timelines == nil {
 		s.Timelines = map[string]timeline{}
@@ -117,7 +120,7 @@ func (s *upsertState) completeTimelines(o offsets) {
 	maps.DeleteFunc(s.Timelines, func(_ string, l timeline) bool { return len(l) == 0 })
 	for key, m := range o.Partitions {
 		if s.Timelines[key] == nil {
-			s.Timelines[key] = timeline{{Offset: m.From}, {Offset: m.Next, Time: s.Latest}}
+			s.Timelines[key] = timeline{{Offset: m.Next, Time: s.TruncatedAt}}
 		}
 	}
 }
@@ -127,6 +130,7 @@ func (u *upserter) encodeState() (string, error) {
 	s := &u.state
 	s.Latest = u.versions.highest
 	u.extendTimelines()
+	u.keepAnnouncements()
 	s.CaughtUpMs = max(s.CaughtUpMs, u.task.caughtUp.UnixMilli())
 	for tp, start := range u.task.starts {
 		if !u.table.reads(tp.Topic) {

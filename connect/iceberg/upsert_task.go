@@ -31,9 +31,10 @@ type upsertTask struct {
 
 	partitions map[connect.TopicPartition]*upsertPartition
 	highest    int64 // the time of the latest record
-	// change and partition are those of the record that is being added.
+	// change, partition and at are those of the record that is being added.
 	change    change
 	partition *upsertPartition
+	at        position
 	routed    bool // the record has a value in the route field
 
 	startedAt  time.Time
@@ -42,7 +43,7 @@ type upsertTask struct {
 	compaction map[string]compaction            // by topic
 	// oldValues has the last cdc.OldValuesHeader of each topic. Only one record has it, but every table to which
 	// the topic is routed needs it.
-	oldValues map[string]any
+	oldValues map[string]announcement
 	// tablesByTopic caches sink.tablesOf during one Put.
 	tablesByTopic map[string][]*table
 }
@@ -77,7 +78,7 @@ func newUpsertTask(s *sink) (*upsertTask, error) {
 		partitions:    map[connect.TopicPartition]*upsertPartition{},
 		routeChange:   s.env.Config.String(routeChangeProperty),
 		tablesByTopic: map[string][]*table{},
-		oldValues:     map[string]any{},
+		oldValues:     map[string]announcement{},
 		startedAt:     time.Now(),
 		starts:        map[connect.TopicPartition]int64{},
 		compaction:    map[string]compaction{},
@@ -253,7 +254,7 @@ func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool)
 	}
 	p.started = true
 	if h, found := header(r, cdc.OldValuesHeader); found {
-		k.oldValues[r.Origin.Topic] = h.value
+		k.oldValues[r.Origin.Topic] = announcement{Header: fmt.Sprintf("%s", h.value), Time: c.time} // text or bytes
 	}
 	accompanies = c.tombstone && p.deleted != nil && reflect.DeepEqual(p.deleted, r.Key)
 	// Debezium also writes a tombstone after the delete of a row without a key.
@@ -268,6 +269,7 @@ func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool)
 	}
 	k.change = *c
 	k.partition = p
+	k.at = position{offset: r.Origin.Offset, epoch: max(r.LeaderEpoch, 0)}
 	k.routed = false
 	return accompanies
 }

@@ -1,0 +1,56 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
+)
+
+// An announcement is a cdc.OldValuesHeader, and the time of its change.
+type announcement struct {
+	Header string `json:"header"`
+	Time   int64  `json:"time"`
+}
+
+// keepAnnouncements adds the task's announcements for the table's topics to the state.
+func (u *upserter) keepAnnouncements() {
+	for topic, a := range u.task.oldValues {
+		if !u.table.reads(topic) {
+			continue
+		}
+		if u.state.OldValues == nil {
+			u.state.OldValues = map[string]announcement{}
+		}
+		u.state.OldValues[topic] = a
+	}
+}
+
+// announcedOldValues returns the last announcement of a topic, which an earlier task may have read, or nil.
+func (k *upsertTask) announcedOldValues(ctx context.Context, topic string) (*connect.Struct, error) {
+	last, found := k.oldValues[topic]
+	if !found {
+		tables, err := k.sink.tablesOf(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range tables {
+			u := t.mode.(*upserter)
+			if err := u.start(); err != nil {
+				return nil, err
+			}
+			if stored, ok := u.state.OldValues[topic]; ok && stored.Time >= last.Time {
+				last = stored
+			}
+		}
+	}
+	if last.Header == "" {
+		return nil, nil
+	}
+	announced, err := cdc.ParseOldValues(last.Header)
+	if err != nil {
+		return nil, fmt.Errorf("invalid header %s: %w", cdc.OldValuesHeader, err)
+	}
+	return announced, nil
+}
