@@ -22,7 +22,7 @@ func (b oneBatch) Request(context.Context, kmsg.Request) (kmsg.Response, error) 
 
 func TestWorkersTakeTurnsWithLargeBatches(t *testing.T) {
 	const workers = 20
-	const loans = 3
+	const loans = 2 // half of the memory for fetches
 	var builder batch.Builder
 	builder.Reset(batch.Plain(0, 0))
 	builder.Add(0, nil, make([]byte, loanBytes/2))
