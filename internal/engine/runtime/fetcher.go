@@ -233,8 +233,15 @@ func (f *fetcher) fetchWithinBudget(round *fetchRound) (results []fetch.Result, 
 	}
 	c := f.loop.conn
 	repay = f.shared.lender.borrow(c.ctx)
-	opts := fetch.Options{Isolation: fetch.ReadCommitted, MaxBytes: loanBytes}
+	opts := fetch.Options{
+		Isolation: fetch.ReadCommitted,
+		MaxBytes:  loanBytes,
+		// A join keeps one input's records without a loan while it waits for the other's.
+		PartitionMaxBytes: round.opts.PartitionMaxBytes,
+	}
+	slow := time.AfterFunc(slowResponse, repay)
 	results = c.cluster.Fetch(c.ctx, round.leader, round.requests, opts)
+	slow.Stop()
 	if weigh(results) <= f.budget() {
 		repay()
 		return results, nil

@@ -17,6 +17,8 @@ const (
 	loanBytes = 1 << 20
 	// loanTerm is how long a worker that is stuck can keep another one waiting.
 	loanTerm = 2 * time.Second
+	// slowResponse is how long a request to a broker that hangs can keep the readers of other brokers waiting.
+	slowResponse = 250 * time.Millisecond
 	// decodedRecordBytes estimates what a record takes in the buffers of a task and of its operators.
 	decodedRecordBytes = 512
 	minBatchRecords    = 32

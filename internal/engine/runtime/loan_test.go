@@ -58,3 +58,36 @@ func TestWorkersTakeTurnsWithLargeBatches(t *testing.T) {
 		expect("after the term", 2*loans)
 	})
 }
+
+// hungBroker never responds, and notes the limit of the first partition in a fetch.
+type hungBroker chan int32
+
+func (b hungBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	b <- req.(*kmsg.FetchRequest).Topics[0].Partitions[0].PartitionMaxBytes
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestALoanKeepsThePartitionLimitAndDoesNotWaitForAHungBroker(t *testing.T) {
+	const limit = 1000
+	synctest.Test(t, func(t *testing.T) {
+		storage := &Storage{memory: minMemory}
+		storage.workers.Store(20)
+		shared := &Shared{lender: newLender(storage.memory)}
+		broker := make(hungBroker, 1)
+		c := &conn{ctx: t.Context()}
+		c.cluster.Broker = func(int32) kmsg.Requestor { return broker }
+		go newFetcher(newLoop(c), storage, shared).fetchWithinBudget(&fetchRound{
+			requests: []fetch.Request{{Cursor: fetch.NewCursor("in", [16]byte{}, 0, fetch.At(0))}},
+			opts:     fetch.Options{PartitionMaxBytes: limit},
+			behind:   true,
+		})
+		if got := <-broker; got != limit {
+			t.Errorf("the partition's limit is %d bytes, want %d", got, limit)
+		}
+		time.Sleep(loanTerm / 2)
+		if len(shared.lender) > 0 {
+			t.Error("the request still holds its loan")
+		}
+	})
+}
