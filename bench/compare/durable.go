@@ -107,7 +107,10 @@ func (b *bench) durableGroup(ctx context.Context, rows []scenario, names []strin
 			continue
 		}
 		// Otherwise a row would compete with the deletion of the previous topic.
-		settings := []string{"log.segment.delete.delay.ms=0", "ottla.topic.undelete.ms=0"}
+		settings := []string{"log.segment.delete.delay.ms=0"}
+		if kind != rig.Before { // an earlier release may reject the property
+			settings = append(settings, "ottla.topic.undelete.ms=0")
+		}
 		if rows[0].needsRetention() {
 			settings = append(settings, "log.retention.check.interval.ms=500", "log.initial.task.delay.ms=500")
 		}
