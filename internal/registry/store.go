@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/follower"
 	"ottla.dev/ottla/internal/model"
@@ -363,7 +364,7 @@ func (s *store) attempt(ctx context.Context, d decision) (_ any, err error) {
 	if err := writer.ProduceSync(ctx, all...).FirstErr(); err != nil {
 		return nil, err
 	}
-	if err := writer.EndTransaction(ctx, kgo.TryCommit); err != nil {
+	if err := client.Commit(ctx, writer); err != nil {
 		return nil, err
 	}
 	if len(records) == 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/follower"
 	"ottla.dev/ottla/internal/iceberg"
@@ -310,7 +311,7 @@ func (s *store) attempt(ctx context.Context, t *transaction) (rejection, err err
 		return nil, fmt.Errorf("writing to topic %s: %w", topic, err)
 	}
 	t.undecided = s.lastChange
-	if err := writer.EndTransaction(ctx, kgo.TryCommit); err != nil {
+	if err := client.Commit(ctx, writer); err != nil {
 		return nil, err
 	}
 	// Only once the records can be read does every instance serve them.

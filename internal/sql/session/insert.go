@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -31,38 +32,38 @@ func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (Re
 	if err != nil {
 		return Result{}, err
 	}
-	client, timeout, err := c.transactionalProducer(ctx)
+	producer, timeout, err := c.transactionalProducer(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	defer client.Close()
+	defer producer.Close()
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	w := &topicWriter{ctx: running, client: client, topic: q.Target, encoder: sql.NewEncoder(q.Columns)}
+	w := &topicWriter{ctx: running, client: producer, topic: q.Target, encoder: sql.NewEncoder(q.Columns)}
 	w.done = func(_ *kgo.Record, err error) {
 		if err != nil {
 			fail(fmt.Errorf("cannot write to topic %s: %w", q.Target, err))
 		}
 	}
-	if err = client.BeginTransaction(); err == nil {
+	if err = producer.BeginTransaction(); err == nil {
 		err = q.Run(running, w)
 	}
 	if err == nil {
-		err = client.Flush(running)
+		err = producer.Flush(running)
 	}
 	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timeout)
 	defer cancel()
 	if err = cmp.Or(context.Cause(running), err); err != nil {
-		if client.AbortBufferedRecords(ending) == nil {
-			_ = client.EndTransaction(ending, kgo.TryAbort) // otherwise the broker aborts it after its timeout
+		if producer.AbortBufferedRecords(ending) == nil {
+			_ = producer.EndTransaction(ending, kgo.TryAbort) // otherwise the broker aborts it after its timeout
 		}
 		return Result{}, fmt.Errorf("%w%s\nNo rows were inserted", err, timeoutHint(err, timeout))
 	}
-	if err := client.EndTransaction(ending, kgo.TryCommit); err != nil {
+	if err := client.Commit(ending, producer); err != nil {
 		return Result{}, fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none",
 			err, timeoutHint(err, timeout))
 	}
-	awaitMarkers(ending, client)
+	awaitMarkers(ending, producer)
 	done := fmt.Sprintf("Inserted %s into %s.", human.Count(w.rows, "row", "rows"), q.Target)
 	return Result{Done: done, Inserted: w.rows}, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
@@ -399,9 +400,10 @@ func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) erro
 	}
 	if err = producer.BeginTransaction(); err == nil {
 		err = producer.ProduceSync(ctx, batch.records...).FirstErr()
-		end := producer.EndTransaction(ctx, kgo.TransactionEndTry(err == nil))
 		if err == nil {
-			err = end
+			err = client.Commit(ctx, producer)
+		} else {
+			_ = producer.EndTransaction(ctx, kgo.TryAbort) // the write's error is the cause
 		}
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -263,7 +264,7 @@ func (s *source) commitTransaction() error {
 			err = s.producer.ProduceSync(s.graceCtx, s.Offsets.Records(s.Env.Connector, offsets)...).FirstErr()
 		}
 		if err == nil {
-			err = s.producer.EndTransaction(s.graceCtx, kgo.TryCommit)
+			err = client.Commit(s.graceCtx, s.producer)
 		}
 		if err != nil {
 			err = s.abort(fmt.Errorf("cannot commit the transaction: %w", s.writing(s.Offsets.Topic()).Explain(err)))

@@ -1,0 +1,41 @@
+package session_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/ottlatest"
+)
+
+func TestCommitWhileTheClientStillLoadsTheTopic(t *testing.T) {
+	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
+	u.createTopic("t", 1)
+	// The record without a value holds up the goroutine that loads the topic, and is then rejected.
+	release := make(chan struct{})
+	partition := func(r *kgo.Record, _ int) int {
+		if r.Value != nil {
+			return 0
+		}
+		<-release
+		return -1
+	}
+	partitioner := kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int { return partition })
+	producer, err := u.Connect(kgo.TransactionalID("x"), kgo.RecordPartitioner(partitioner), kgo.ProducerLinger(0))
+	u.must(nil, err)
+	defer producer.Close()
+	u.must(nil, producer.BeginTransaction())
+
+	acknowledged := make(chan error, 1)
+	producer.Produce(t.Context(), &kgo.Record{Topic: "t", Value: []byte(`{"n":42}`)}, func(_ *kgo.Record, err error) {
+		time.AfterFunc(100*time.Millisecond, func() { close(release) })
+		acknowledged <- err
+	})
+	producer.Produce(t.Context(), &kgo.Record{Topic: "t"}, nil)
+	u.must(nil, <-acknowledged)
+	u.must(nil, client.Commit(t.Context(), producer))
+	u.await("the committed record", func() bool { return strings.Contains(u.query("SELECT n FROM t"), "42") })
+}
