@@ -55,7 +55,7 @@ internal/api/codec
 internal/api
 internal/client/fetch
 internal/client internal/client/follower internal/admin internal/dump internal/cli/output
-internal/apply/...
+internal/apply/... internal/client/clienttest
 internal/engine/topology internal/pebbledisk
 internal/engine internal/engine/task
 internal/engine/driver internal/engine/runtime
@@ -100,7 +100,7 @@ type fence struct {
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... " +
-	"internal/load internal/cli/... internal/decode internal/apply " +
+	"internal/load internal/cli/... internal/decode internal/apply internal/client/clienttest " +
 	"internal/client/fetch internal/client/follower internal/engine/runtime internal/iceberg/catalog " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/streams"
 )
 
@@ -34,7 +35,7 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 				})
 			}
 			if err := errors.Join(writer.BeginTransaction(), writer.ProduceSync(t.Context(), records...).FirstErr(),
-				writer.EndTransaction(t.Context(), commit)); err != nil {
+				clienttest.End(t.Context(), writer, commit)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/model"
 )
 
@@ -593,7 +594,7 @@ func transact(t *testing.T, cl *kgo.Client, n int, end kgo.TransactionEndTry) {
 			t.Fatal(err)
 		}
 	}
-	if err := cl.EndTransaction(context.Background(), end); err != nil {
+	if err := clienttest.End(context.Background(), cl, end); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/clienttest"
 )
 
 // TestKafkaBrokerJoins checks that an Apache Kafka broker can join an Ottla controller. The broker
@@ -388,7 +390,7 @@ func commitAcross(t *testing.T, guest *broker) {
 			err = cl.ProduceSync(ctx, &kgo.Record{Partition: 0}, &kgo.Record{Partition: 1}).FirstErr()
 		}
 		if err == nil {
-			err = cl.EndTransaction(ctx, kgo.TryCommit)
+			err = clienttest.End(ctx, cl, kgo.TryCommit)
 		}
 		cl.Close()
 		if err != nil {

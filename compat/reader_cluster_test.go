@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/clienttest"
 )
 
 // readerTimeout limits each wait in the partition reader's suite.
@@ -311,7 +312,7 @@ func (p testProducer) write(t *testing.T, value string) {
 func (p testProducer) end(t *testing.T, outcome kgo.TransactionEndTry) {
 	t.Helper()
 	before := len(p.topic.batches(t))
-	if err := p.client.EndTransaction(t.Context(), outcome); err != nil {
+	if err := clienttest.End(t.Context(), p.client, outcome); err != nil {
 		t.Fatal(err)
 	}
 	persist(t, func(context.Context) error {

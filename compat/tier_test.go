@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/testbed"
 )
 
@@ -235,7 +236,7 @@ func writeTransaction(ctx context.Context, cl *kgo.Client, number int) txnOutcom
 		return outcomeUnknown
 	}
 	commit := number%4 != 3
-	switch err := cl.EndTransaction(ctx, kgo.TransactionEndTry(commit)); {
+	switch err := clienttest.End(ctx, cl, kgo.TransactionEndTry(commit)); {
 	case err != nil:
 		return outcomeUnknown
 	case commit:

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/clienttest"
 )
 
 // Kafka's tools and its Java consumer give the same answers about a tiered topic on Ottla as on Apache Kafka
@@ -136,7 +138,7 @@ func fillTiered(t *testing.T, b *broker) {
 		for i := range 3 {
 			check(cl.ProduceSync(t.Context(), record(3*transaction+i, valueBytes)).FirstErr())
 		}
-		check(cl.EndTransaction(t.Context(), transaction != 1))
+		check(clienttest.End(t.Context(), cl, transaction != 1))
 	}
 	awaitRecords(t, b.addr, tierTopic, tieredLocalStart) // the last marker
 	last := newClient(t, b.addr, plain)

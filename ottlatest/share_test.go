@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -293,14 +294,14 @@ func TestShareReadCommittedSkipsAbortedRecords(t *testing.T) {
 	for i, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit, kgo.TryAbort} {
 		q.check(txn.BeginTransaction())
 		q.produce(txn, 2*i, 2*i+2)
-		q.check(txn.EndTransaction(q.ctx, end))
+		q.check(clienttest.End(q.ctx, txn, end))
 	}
 	q.check(txn.BeginTransaction())
 	q.produce(txn, 6, 7)
 	cl := q.worker()
 	q.want(q.take(cl, 2, accept), "2/1", "3/1")
 	q.awaitPosition(9, 1)
-	q.check(txn.EndTransaction(q.ctx, kgo.TryCommit))
+	q.check(clienttest.End(q.ctx, txn, kgo.TryCommit))
 	q.want(q.take(cl, 1, accept), "6/1")
 }
 

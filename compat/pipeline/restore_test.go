@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/testbed"
 )
 
@@ -286,7 +287,7 @@ func (l *transfers) transfer(ctx context.Context, client *kgo.Client) error {
 	if err := l.write(ctx, client, n); err != nil {
 		return err
 	}
-	if err := client.EndTransaction(ctx, kgo.TransactionEndTry(!aborts(n))); err != nil || aborts(n) {
+	if err := clienttest.End(ctx, client, kgo.TransactionEndTry(!aborts(n))); err != nil || aborts(n) {
 		return err
 	}
 	l.mu.Lock()
@@ -425,7 +426,7 @@ func destroyAndRestore(t *testing.T, exe string) {
 	// The producers, the view and the connector continue, and count everything once.
 	producer := load.producer("transfer-0")
 	s.check(load.write(t.Context(), producer, neverEnds+2))
-	s.check(producer.EndTransaction(t.Context(), kgo.TryCommit))
+	s.check(clienttest.End(t.Context(), producer, kgo.TryCommit))
 	sum := int64(neverEnds + 2)
 	for _, n := range numbers {
 		sum += n

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/internal/worker/workertest"
 )
@@ -182,7 +183,7 @@ func TestExactlyOnceCopiesOnlyCommittedRecords(t *testing.T) {
 	transact := func(prefix string, end kgo.TransactionEndTry) {
 		must(0, producer.BeginTransaction())(t)
 		must(0, producer.ProduceSync(ctx, numbered("t", 0, prefix, 0, 3)...).FirstErr())(t)
-		must(0, producer.EndTransaction(ctx, end))(t)
+		must(0, clienttest.End(ctx, producer, end))(t)
 	}
 	transact("first", kgo.TryCommit)
 	transact("aborted", kgo.TryAbort)

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/model"
 )
 
@@ -130,7 +131,7 @@ func (c *clients) transaction(ts *testscript.TestScript, neg bool, args []string
 func (c *clients) end(ts *testscript.TestScript, _ bool, args []string) {
 	ctx := context.Background()
 	client := c.get(ts, args[0])
-	ts.Check(client.EndTransaction(ctx, kgo.TransactionEndTry(strings.EqualFold(args[1], "commit"))))
+	ts.Check(clienttest.End(ctx, client, kgo.TransactionEndTry(strings.EqualFold(args[1], "commit"))))
 	poll(ts, args[0]+" does not end", func() bool {
 		txns, err := kadm.NewClient(client).ListTransactions(ctx, nil, []string{"CompleteCommit", "CompleteAbort"})
 		ts.Check(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -181,10 +182,10 @@ func TestAbortAppliesOnlyToThePreviewedTransaction(t *testing.T) {
 	s.Get("/hanging/abort?partition=orders-0&offset=10").Has("has no hanging transaction")
 	preview := s.Get("/transactions/till/abort").Has("ottla txn abort till")
 
-	s.must(producer.EndTransaction(t.Context(), kgo.TryCommit))
+	s.must(clienttest.End(t.Context(), producer, kgo.TryCommit))
 	begin()
 	preview.Confirm("").Has("the cluster has changed since the preview").Confirm("").Has("Aborted the transaction.")
-	if producer.EndTransaction(t.Context(), kgo.TryCommit) == nil {
+	if clienttest.End(t.Context(), producer, kgo.TryCommit) == nil {
 		t.Error("the producer could still commit")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/vfs"
 )
 
@@ -60,7 +61,7 @@ func TestAGroupReadsFromAFullDisk(t *testing.T) {
 		for c.produce("filler", -1, build(plain(), strings.Repeat("x", size))).ErrorCode == 0 {
 		}
 	}
-	if err := writer.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
+	if err := clienttest.End(t.Context(), writer, kgo.TryCommit); err != nil {
 		t.Fatal(err)
 	}
 	m := f.consume("readers", "t", kgo.FetchIsolationLevel(kgo.ReadCommitted()))

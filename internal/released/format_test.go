@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/memnet"
 	"ottla.dev/ottla/internal/node"
@@ -160,7 +161,7 @@ func continueTransactions(c *client) {
 
 	producer := c.begin("aborted")
 	producer.produce("payments", 0, "key", "new")
-	check(c.t, producer.kgo.EndTransaction(c.ctx, kgo.TryCommit))
+	check(c.t, clienttest.End(c.ctx, producer.kgo, kgo.TryCommit))
 	c.awaitTransaction("aborted", "CompleteCommit")
 	var values []string
 	for _, r := range c.read("payments", 0, 0, c.end("payments"), kgo.ReadCommitted()) {

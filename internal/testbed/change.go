@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
@@ -27,7 +28,7 @@ func Transact(tb testing.TB, bootstrap string, outcome kgo.TransactionEndTry, re
 	cl := Client(tb, bootstrap, kgo.TransactionalID("testbed"))
 	check(tb, cl.BeginTransaction())
 	check(tb, cl.ProduceSync(tb.Context(), records...).FirstErr())
-	check(tb, cl.EndTransaction(tb.Context(), outcome))
+	check(tb, clienttest.End(tb.Context(), cl, outcome))
 }
 
 // Client returns a client that is closed when the test ends.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/tier/tiertest"
 	"ottla.dev/ottla/internal/trash"
 )
@@ -101,7 +102,7 @@ func (c cluster) writePairs(ctx context.Context, id string) (committed []string)
 		}
 		commit := number%3 != 0
 		if err == nil {
-			err = client.EndTransaction(attempt, kgo.TransactionEndTry(commit))
+			err = clienttest.End(attempt, client, kgo.TransactionEndTry(commit))
 		}
 		inTime := giveUp()
 		cancel()

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/tier/tiertest"
 	"ottla.dev/ottla/internal/trash"
 )
@@ -50,7 +51,7 @@ func (x txnCase) run(t *testing.T, c cluster) {
 	}
 	c.commitInTxn(producer, "billing", 2)
 	end := func() {
-		if err := producer.EndTransaction(c.Context(), kgo.TransactionEndTry(x.commit)); err != nil {
+		if err := clienttest.End(c.Context(), producer, kgo.TransactionEndTry(x.commit)); err != nil {
 			t.Fatal(err)
 		}
 		c.Await("the end of the transaction", func() bool {

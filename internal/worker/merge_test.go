@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/testbed"
 	"ottla.dev/ottla/internal/worker/workertest"
 	"ottla.dev/ottla/ottlatest"
@@ -110,7 +111,7 @@ func TestMergeWaitsForAnOpenTransaction(t *testing.T) {
 	r.produceTo(client, 0, "3")
 	r.startMerging("consumer.override.isolation.level", "read_committed")
 	r.awaitReceived("1")
-	if err := writer.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
+	if err := clienttest.End(t.Context(), writer, kgo.TryCommit); err != nil {
 		t.Fatal(err)
 	}
 	r.awaitReceived("1", "2", "3")

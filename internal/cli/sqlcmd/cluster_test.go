@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/ottlatest"
@@ -138,7 +139,7 @@ func TestHistoryEndsAtTheLastStableOffset(t *testing.T) {
 
 	out, wait, _ := c.start("--follow", "SELECT s FROM t LIMIT 2")
 	out.await(t, "1\n")
-	check(t, open.EndTransaction(t.Context(), kgo.TryCommit))
+	check(t, clienttest.End(t.Context(), open, kgo.TryCommit))
 	if code := wait(); code != 0 || out.String() != "1\n4\n" {
 		t.Errorf("exit code %d, printed %q", code, out)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/console/browse"
 	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
@@ -139,7 +140,7 @@ func TestTransactionStates(t *testing.T) {
 		must(t, cl.BeginTransaction())
 		must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
 		if value != "open" {
-			must(t, cl.EndTransaction(t.Context(), value == "kept"))
+			must(t, clienttest.End(t.Context(), cl, value == "kept"))
 		}
 	}
 	b.Await("/topics/orders", "0 4 null undecided open", "0 2 null aborted undone", "0 0 null kept")

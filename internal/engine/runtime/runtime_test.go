@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -305,7 +306,7 @@ func TestInputsAreMergedByTimeAndSeeGlobalStores(t *testing.T) {
 				Timestamp: at,
 			}).FirstErr(),
 		)
-		must(t, txn.EndTransaction(t.Context(), i%2 == 0))
+		must(t, clienttest.End(t.Context(), txn, i%2 == 0))
 	}
 	b.send(n, 1)
 	top := &topology.Topology{

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/ottlatest"
@@ -132,7 +133,7 @@ func (h *history) transact(end kgo.TransactionEndTry) {
 	}
 	h.must(nil, h.transactions.BeginTransaction())
 	h.must(nil, h.transactions.ProduceSync(ctx, records...).FirstErr())
-	h.must(nil, h.transactions.EndTransaction(ctx, end))
+	h.must(nil, clienttest.End(ctx, h.transactions, end))
 	h.await("the markers", func() bool {
 		stable, _ := h.admin.ListCommittedOffsets(ctx, "r") // a failure is retried
 		for _, r := range records {

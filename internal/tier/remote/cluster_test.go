@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/objstore"
@@ -224,7 +225,7 @@ func TestAbortedRecordsStayHidden(t *testing.T) {
 					want = append(want, value)
 				}
 			}
-			c.must(producer.EndTransaction(c.Context(), txn%2 == 1))
+			c.must(clienttest.End(c.Context(), producer, txn%2 == 1))
 		}
 		c.awaitRemote(0, 130)
 		var got []string

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/record"
 	"ottla.dev/ottla/internal/tier/backupop"
@@ -88,7 +89,7 @@ func TestTransactionsEndAsAWhole(t *testing.T) {
 		old := tiertest.Start(t, 1, nil)
 		old.CreateTopic("a", 1, nil)
 		old.CreateTopic("b", 1, nil)
-		check(t, begin(old, "done", "done", "a", "b").EndTransaction(old.Context(), kgo.TryCommit))
+		check(t, clienttest.End(old.Context(), begin(old, "done", "done", "a", "b"), kgo.TryCommit))
 		check(t, begin(old, "undone", "undone", "a", "b").EndTransaction(old.Context(), kgo.TryAbort))
 		time.Sleep(time.Second) // for the markers
 		open := begin(old, "open", "open", "a", "b")
@@ -120,7 +121,7 @@ func TestTransactionsEndAsAWhole(t *testing.T) {
 				t.Errorf("the old producer got %v in epoch %d", kerr.ErrorForCode(code), epoch)
 			}
 		}
-		check(t, begin(c, "open", "new", "a").EndTransaction(c.Context(), kgo.TryCommit))
+		check(t, clienttest.End(c.Context(), begin(c, "open", "new", "a"), kgo.TryCommit))
 		expect(c, "a", "0 =done", "5 =decided", "8 =new")
 
 		// A copy into the running cluster has the same committed records.
