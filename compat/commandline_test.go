@@ -11,6 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// notOnKafka is in the error of a command that needs a broker of Ottla.
+const notOnKafka = "the broker does not support this operation: it is Apache Kafka"
+
 // The ./ottla examples from the docs, and some additional commands, run against an Apache Kafka
 // node. Each must print its essential result.
 func TestCommandLineWorksWithKafka(t *testing.T) {
@@ -37,7 +40,8 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		cmd.Env = append(os.Environ(), "OTTLA_BOOTSTRAP_SERVER="+b.addr,
 			"HOME="+dir, "XDG_CONFIG_HOME="+filepath.Join(dir, ".config"))
 		out, err := cmd.CombinedOutput()
-		if err != nil || !strings.Contains(string(out), want) {
+		failed := err != nil
+		if failed != (want == notOnKafka) || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v; it printed\n%s\nand should %q", line, err, out, want)
 		}
 	}
@@ -53,7 +57,7 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		"./ottla top --every 1s":         "\ntopic\tload\t1\t",
 		"./ottla doctor ottla-data":      "checked: 1 broker, ",
 		"./ottla group list":             "readers\tclassic\t-\tEmpty\t1\n",
-		"./ottla group describe billing": "group\tbilling\tclassic\tEmpty\t-\t1\t102\t0\t3\n",
+		"./ottla group describe billing": "group\tbilling\tclassic\tEmpty\t-\t1\t102\t0\t4\n",
 		"./ottla group reset-offsets billing --all-topics --shift-by 10 --execute": "\t0\t10\n", // the offset moves only in the partition that has the 100 records
 		"./ottla group explain billing": "The group has no members, " +
 			"so it is not consuming; it is 9",
@@ -62,11 +66,16 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		"./ottla group delete billing":         "deleted billing\n",
 		"./ottla config describe topic clicks": "retention.ms\t86400000\ttopic\t604800000\n",
 		"./ottla topic delete clicks":          "deleted clicks\n",
+		"./ottla topic list --deleted":         notOnKafka,
+		"./ottla topic undelete clicks":        notOnKafka,
 	}
 	for _, page := range []string{"command-line.md", "groups.md", "retention.md"} {
 		for _, line := range commandsOnPage(t, page) {
 			typed(strings.ReplaceAll(line, "localhost:9092", b.addr), wants[line])
 			delete(wants, line)
+			if line == "./ottla topic undelete clicks" { // the page goes on with that topic
+				typed("./ottla topic create clicks", "clicks")
+			}
 		}
 	}
 	for line := range wants {
