@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/seed"
 )
 
 // A rereadingTask is a worker that has all records of a topic.
@@ -33,11 +34,11 @@ func (w *rereadingTask) Reread(
 // Each partition has its own clock, so some are far behind the others.
 func TestLatestChangeWinsAcrossRestartsAndExpiredVersions(t *testing.T) {
 	const partitions = 3
-	seeds := uint64(30)
+	seeds := 30
 	if testing.Short() {
 		seeds = 1
 	}
-	for seed := range seeds {
+	for _, seed := range seed.Each(seeds) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		r := newRig(t)
 		r.create("_key long", "at long")

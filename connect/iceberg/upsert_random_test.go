@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/seed"
 )
 
 // An upsertModel is a source table with random changes, and a sink that suffers random faults.
@@ -29,11 +30,11 @@ type upsertModel struct {
 const modelKeys = 30
 
 func TestUpsertsFollowARandomSource(t *testing.T) {
-	seeds := uint64(100)
+	seeds := 100
 	if testing.Short() {
 		seeds = 3
 	}
-	for seed := range seeds {
+	for _, seed := range seed.Each(seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &upsertModel{
 				rig:    newRig(t),
