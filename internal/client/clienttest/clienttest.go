@@ -1,4 +1,7 @@
-// Package clienttest helps tests that use a franz-go client.
+// Package clienttest helps tests that use a franz-go client. It ends their transactions in the way
+// that the product does, so that a commit cannot turn into an abort.
+//
+// Only tests and their helpers import this package.
 package clienttest
 
 import (
