@@ -70,11 +70,9 @@ func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	var controllers []nodeState
-	var wg sync.WaitGroup
-	wg.Go(func() { controllers = askControllers(ctx, source) })
+	// A broker responds in order, so this request must precede those that wait for the active controller.
+	controllers := askControllers(ctx, source)
 	full, err := c.readCluster(ctx, source, silentNodes(s.nodes))
-	wg.Wait()
 	if err != nil {
 		return nil, err
 	}
