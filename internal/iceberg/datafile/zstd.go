@@ -19,6 +19,8 @@ func (c *zstdCodec) Encode(dst, src []byte) ([]byte, error) {
 	if c.encoder == nil {
 		encoder, err := zstd.NewWriter(nil,
 			zstd.WithEncoderLevel(zstd.SpeedFastest),
+			// By default, this level stores text without repetitions as it is, such as hashes and UUIDs.
+			zstd.WithAllLitEntropyCompression(true),
 			zstd.WithWindowSize(zstdWindowBytes),
 			zstd.WithEncoderConcurrency(1),
 			zstd.WithZeroFrames(true), // readers expect a frame also for an empty page
