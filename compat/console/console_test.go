@@ -69,20 +69,17 @@ func walk(t *testing.T, s site) (checked []string) {
 	check(t, err)
 	cmd := exec.CommandContext(t.Context(), "node", "walk.mjs", string(argument))
 	cmd.Stderr = t.Output()
-	out, err := cmd.Output()
-	if err != nil {
-		t.Errorf("walk.mjs: %v", err)
-	}
-	if len(out) == 0 {
-		t.Errorf("no scenario has run; OTTLA_PAGES is %q", s.Only)
-	}
-	for line := range bytes.Lines(out) {
+	out, err := cmd.StdoutPipe()
+	check(t, err)
+	check(t, cmd.Start())
+	scenarios := 0
+	for results := json.NewDecoder(out); results.More(); scenarios++ {
 		var result struct {
 			Name              string
 			Problems, Checked []string
 			Ms                int
 		}
-		check(t, json.Unmarshal(line, &result))
+		check(t, results.Decode(&result))
 		checked = append(checked, result.Checked...)
 		t.Run(result.Name, func(t *testing.T) {
 			t.Logf("%d ms", result.Ms)
@@ -90,6 +87,12 @@ func walk(t *testing.T, s site) (checked []string) {
 				t.Error(p)
 			}
 		})
+	}
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("walk.mjs: %v", err)
+	}
+	if scenarios == 0 {
+		t.Errorf("no scenario has run; OTTLA_PAGES is %q", s.Only)
 	}
 	return checked
 }

@@ -7,9 +7,18 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { launch, Tab } from "./browser.mjs";
 
+const SCENARIO_LIMIT_MS = 300_000;
+
 const site = JSON.parse(process.argv[2]);
 const selected = new RegExp(site.only);
 const browser = await launch(site.chromium);
+
+// describe returns what a page shows after its scenario has failed.
+async function describe(name, page) {
+  if (site.screenshots) await page.screenshot({ path: join(site.screenshots, `${name}-failed.png`), caret: "initial" });
+  const text = await page.locator("body").innerText();
+  return `${page.url()} shows:\n${text.slice(0, 1500)}`;
+}
 
 async function run(name, scenario) {
   const tabs = [];
@@ -19,13 +28,19 @@ async function run(name, scenario) {
   };
   const problems = [];
   const started = Date.now();
+  // Some of Playwright's calls have no timeout. Closing the tabs makes them fail, with their stack.
+  const limit = setTimeout(() => {
+    problems.push(`the scenario has not ended after ${SCENARIO_LIMIT_MS} ms`);
+    for (const t of tabs) t.context.close();
+  }, SCENARIO_LIMIT_MS);
   try {
     await scenario(await tab(site.open), { ...site, tab });
   } catch (e) {
+    problems.push(e.stack);
     const { page } = tabs.at(-1);
-    problems.push(`${e.stack}\n${page.url()} shows:\n${(await page.locator("body").innerText()).slice(0, 1500)}`);
-    if (site.screenshots) await page.screenshot({ path: join(site.screenshots, `${name}-failed.png`), caret: "initial" });
+    if (!page.isClosed()) problems.push(await describe(name, page));
   }
+  clearTimeout(limit);
   for (const t of tabs) {
     problems.push(...t.problems);
     await t.context.close();
