@@ -46,35 +46,32 @@ func BenchmarkAppend(b *testing.B) {
 	fmt.Printf("Peak resident memory: Ottla %d MB, Java %d MB\n", r.peakMemory(ottla)/1e6, r.peakMemory(java)/1e6)
 }
 
-// BenchmarkMemory starts a new worker for each measurement.
+// BenchmarkMemory starts a new broker and worker for each workload.
 func BenchmarkMemory(b *testing.B) {
-	const fewKeys = 300_000
-	upserts := map[string]string{
-		"iceberg.tables.upsert-mode-enabled": "true",
-		"iceberg.tables.default-id-columns":  "id",
-	}
-	r := startRig(b)
-	fmt.Println("| Workload | Records | Records per CPU second | Peak resident memory |")
-	fmt.Println("|---|--:|--:|--:|")
-	for i, workload := range []struct {
-		name          string
-		records, keys int
-		properties    map[string]string
-	}{
-		{"1,000 open table partitions", rows, rows, map[string]string{
+	b.Run("partitions=1000", func(b *testing.B) {
+		measureMemory(b, rows, rows, map[string]string{
 			"iceberg.tables.default-partition-by": "store",
 			"iceberg.control.commit.interval-ms":  "15000",
-		}},
-		{"Upserts of 300,000 keys", 2 * fewKeys, fewKeys, upserts},
-		{"Upserts of 3,000,000 keys", 20 * fewKeys, 10 * fewKeys, upserts},
-	} {
-		topic := fmt.Sprint("orders", i)
-		r.produce(topic, workload.records, workload.keys)
-		w := r.startOttla()
-		result := r.copyTopic(w, topic, workload.keys, workload.properties)
-		fmt.Printf("| %s | %d | %.0f | %d MB |\n", workload.name, workload.records, result.rate, r.peakMemory(w)/1e6)
-		w.process.Kill()
+		})
+	})
+	// The smallest table does not fill the buffers of a merge, so two sizes could not show whether memory has a bound.
+	for _, keys := range []int{300_000, 3_000_000, 30_000_000} {
+		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
+			measureMemory(b, 2*keys, keys, map[string]string{
+				"iceberg.tables.upsert-mode-enabled": "true",
+				"iceberg.tables.default-id-columns":  "id",
+			})
+		})
 	}
+}
+
+func measureMemory(b *testing.B, records, keys int, properties map[string]string) {
+	r := startRig(b)
+	r.produce("orders", records, keys)
+	w := r.startOttla()
+	result := r.copyTopic(w, "orders", keys, properties)
+	b.ReportMetric(result.rate, "records/CPU-s")
+	b.ReportMetric(float64(r.peakMemory(w))/1e6, "peak-MB")
 }
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
