@@ -157,7 +157,10 @@ func (m *Mem) parentLocked(name string) (d *dirNode, base string, err error) {
 		return nil, "", syscall.ENOENT
 	}
 	const sep = string(filepath.Separator)
-	rest := strings.TrimPrefix(filepath.Clean(sep+name), sep)
+	if !strings.HasPrefix(name, sep) {
+		name = sep + name
+	}
+	rest := strings.TrimPrefix(filepath.Clean(name), sep)
 	d = m.root
 	for {
 		part, more, found := strings.Cut(rest, sep)

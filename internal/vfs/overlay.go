@@ -557,8 +557,8 @@ func (o *Overlay) isPrefixOfBase(path string, n *overNode) (bool, error) {
 		}
 		defer from.Close()
 	}
-	a := make([]byte, 16*overPage)
-	b := make([]byte, 16*overPage)
+	a := make([]byte, min(16*overPage, n.size))
+	b := make([]byte, len(a))
 	for off := int64(0); off < n.size; off += int64(len(a)) {
 		k := min(int64(len(a)), n.size-off)
 		if got, err := n.readLocked(from, a[:k], off); int64(got) < k {
