@@ -119,6 +119,18 @@ func (f *LogDir) openCopy(l *Log, o LogOptions) (c *Log, found bool, err error) 
 	return c, found, nil
 }
 
+// forgetPredecessor removes what the log directory has recorded about an earlier log, before a new
+// partition directory is created. After a crash, that directory may lack the topic ID that tells them apart.
+func (f *LogDir) forgetPredecessor(tp model.TopicPartition, id model.UUID) error {
+	// The entry of a log whose directory was lost must stay, because it shows the loss.
+	if !f.Expects(tp, id) {
+		if err := f.forgetExtent(tp); err != nil {
+			return err
+		}
+	}
+	return f.forget(tp)
+}
+
 // forget removes the checkpoint entries of an earlier log with the same name (invariant D7). After
 // an error the entries remain, on disk and in memory, and the caller must retry.
 func (f *LogDir) forget(tp model.TopicPartition) error {
