@@ -1,6 +1,7 @@
 package storage_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,7 +103,8 @@ func filesIn(fsys vfs.FS, dir string) (map[string]string, error) {
 // checkPredictsRecovery compares the offline check of a crashed disk with the result of the
 // subsequent recovery. They must agree on the end offset and the changed files, and the check must
 // report nothing for an unchanged log. Every finding on such a disk must be recoverable.
-func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) error {
+// id is the topic ID that a node would take from the metadata if the directory has lost its own.
+func checkPredictsRecovery(mem *vfs.Mem, root string, id model.UUID, cfg storage.LogConfig) error {
 	disk := mem.CrashClone(nil) // everything that survived the crash is durable
 	dir := filepath.Join(root, storage.SamplePartition.String())
 	before, err := filesIn(disk, dir)
@@ -124,7 +126,7 @@ func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) err
 	if c.Loss != nil { // the crash tore an unsynced batch but kept a later one; dropTorn verifies that this is the cause
 		return nil
 	}
-	if err := repairMatchesRecovery(disk.CrashClone(nil), root, cfg); err != nil {
+	if err := repairMatchesRecovery(disk.CrashClone(nil), root, id, cfg); err != nil {
 		return fmt.Errorf("%w; the check says\n%s", err, checkReport(r))
 	}
 	fc := storage.ConfigFor(disk)
@@ -135,7 +137,7 @@ func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) err
 	}
 	defer f.Close(-1)
 	d, _ := f.Partition(storage.SamplePartition)
-	l, err := f.Open(storage.SamplePartition, d.TopicID, storage.LogOptions{Config: cfg})
+	l, err := f.Open(storage.SamplePartition, cmp.Or(d.TopicID, id), storage.LogOptions{Config: cfg})
 	if err != nil {
 		return fmt.Errorf("opening: %w; the check says\n%s", err, checkReport(r))
 	}
@@ -187,7 +189,7 @@ func checkPredictsRecovery(mem *vfs.Mem, root string, cfg storage.LogConfig) err
 
 // repairMatchesRecovery checks that an offline repair leaves the same log as recovery does, and
 // that a check after the repair finds nothing.
-func repairMatchesRecovery(disk *vfs.Mem, root string, cfg storage.LogConfig) error {
+func repairMatchesRecovery(disk *vfs.Mem, root string, id model.UUID, cfg storage.LogConfig) error {
 	other := disk.CrashClone(nil)
 	k, err := check.New(check.Options{
 		FS:     disk,
@@ -216,11 +218,11 @@ func repairMatchesRecovery(disk *vfs.Mem, root string, cfg storage.LogConfig) er
 	if again.Severity() > check.Note {
 		return fmt.Errorf("after a repair the check says\n%s", checkReport(again))
 	}
-	repaired, err := opened(disk, root, cfg)
+	repaired, err := opened(disk, root, id, cfg)
 	if err != nil {
 		return fmt.Errorf("after a repair: %w", err)
 	}
-	recovered, err := opened(other, root, cfg)
+	recovered, err := opened(other, root, id, cfg)
 	if err != nil {
 		return err
 	}
@@ -231,7 +233,7 @@ func repairMatchesRecovery(disk *vfs.Mem, root string, cfg storage.LogConfig) er
 }
 
 // opened opens the log and returns its observable state as text.
-func opened(disk *vfs.Mem, root string, cfg storage.LogConfig) (string, error) {
+func opened(disk *vfs.Mem, root string, id model.UUID, cfg storage.LogConfig) (string, error) {
 	fc := storage.ConfigFor(disk)
 	fc.Path = root
 	f, err := storage.OpenLogDir(fc)
@@ -240,7 +242,7 @@ func opened(disk *vfs.Mem, root string, cfg storage.LogConfig) (string, error) {
 	}
 	defer f.Close(-1)
 	d, _ := f.Partition(storage.SamplePartition)
-	l, err := f.Open(storage.SamplePartition, d.TopicID, storage.LogOptions{Config: cfg})
+	l, err := f.Open(storage.SamplePartition, cmp.Or(d.TopicID, id), storage.LogOptions{Config: cfg})
 	if err != nil {
 		return "", err
 	}

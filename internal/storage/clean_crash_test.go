@@ -286,7 +286,7 @@ func (c *cleanCrash) fail(r *rand.Rand, at int64) (again bool, err error) {
 // verify opens a crash clone of the disk and checks it.
 func (c *cleanCrash) verify(mem *vfs.Mem) error {
 	if c.clones%5 != 0 { // the offline check is slow
-	} else if err := CheckPredictsRecovery(mem, testRoot, c.cfg); err != nil {
+	} else if err := CheckPredictsRecovery(mem, testRoot, testTopic, c.cfg); err != nil {
 		return fmt.Errorf("CHECK 5: %w", err)
 	}
 	var end model.Offset

@@ -63,7 +63,7 @@ func TestPowerFailureAtAnyMomentLosesNothingThatWasFlushed(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			clones := 0
-			for seed := range seeds(12) {
+			for seed := range seeds(12, 5002) {
 				clones += runCrashes(t, c.cfg, seed)
 			}
 			t.Logf("%d power failures", clones)
@@ -479,7 +479,7 @@ func (c *crashTest) hook(op vfs.Op) {
 // verify opens a crash clone of the disk and checks it.
 func (c *crashTest) verify(mem *vfs.Mem, acked model.Offset) error {
 	if c.clones%5 != 0 { // the offline check is slow
-	} else if err := CheckPredictsRecovery(mem, testRoot, c.cfg); err != nil {
+	} else if err := CheckPredictsRecovery(mem, testRoot, c.id, c.cfg); err != nil {
 		return fmt.Errorf("CHECK 4: %w", err)
 	}
 	cfg := testLogDirConfig(mem)

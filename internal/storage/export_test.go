@@ -1,13 +1,14 @@
 package storage
 
 import (
+	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/vfs"
 )
 
 // Package check imports this package, so the tests here reach it through these variables, which
 // check_test.go sets.
 var (
-	CheckPredictsRecovery func(mem *vfs.Mem, root string, cfg LogConfig) error
+	CheckPredictsRecovery func(mem *vfs.Mem, root string, id model.UUID, cfg LogConfig) error
 	ChecksHealthy         func(fsys vfs.FS, root string) error
 	RepairOffline         func(fsys vfs.FS, root string) error
 )

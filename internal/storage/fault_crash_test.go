@@ -607,7 +607,7 @@ func (r *faultRun) examine(mem *vfs.Mem, check bool) error {
 	r.clones++
 	if check {
 		for _, root := range []string{testRoot, otherRoot} {
-			if err := CheckPredictsRecovery(mem, root, r.cfg); err != nil {
+			if err := CheckPredictsRecovery(mem, root, r.may[len(r.may)-1].id, r.cfg); err != nil {
 				return fmt.Errorf("CHECK 3: %w", err)
 			}
 		}
