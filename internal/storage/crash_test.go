@@ -50,6 +50,14 @@ type crashTest struct {
 	every   bool          // simulate a power failure before every operation
 	clones  int
 	problem error
+
+	dropping atomic.Pointer[Loss] // set while verify truncates a crash clone at this loss
+}
+
+// A crashedDisk is what a power failure leaves.
+type crashedDisk struct {
+	mem      *vfs.Mem
+	dropping *Loss // the loss whose truncation the power failure has interrupted, if any
 }
 
 func TestPowerFailureAtAnyMomentLosesNothingThatWasFlushed(t *testing.T) {
@@ -63,7 +71,7 @@ func TestPowerFailureAtAnyMomentLosesNothingThatWasFlushed(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			clones := 0
-			for seed := range seeds(12, 5002) {
+			for seed := range seeds(12, 5002, 5066) {
 				clones += runCrashes(t, c.cfg, seed)
 			}
 			t.Logf("%d power failures", clones)
@@ -453,20 +461,20 @@ func (c *crashTest) hook(op vfs.Op) {
 	c.clones++
 	clone := c.mem.CrashClone(r)
 	// Simulate a second power failure before the n-th operation of recovery.
-	var second atomic.Pointer[vfs.Mem]
+	var second atomic.Pointer[crashedDisk]
 	var n atomic.Int64
 	again := rand.New(rand.NewPCG(c.hookRng.Uint64(), 3))
 	n.Store(int64(again.IntN(60)))
 	clone.OnOp(func(vfs.Op) {
 		if n.Add(-1) == 0 {
-			second.Store(clone.CrashClone(again))
+			second.Store(&crashedDisk{mem: clone.CrashClone(again), dropping: c.dropping.Load()})
 		}
 	})
-	err := c.verify(clone, acked)
+	err := c.verify(crashedDisk{mem: clone}, acked)
 	clone.OnOp(nil)
-	if mem := second.Load(); err == nil && mem != nil {
+	if disk := second.Load(); err == nil && disk != nil {
 		c.clones++
-		if err = c.verify(mem, acked); err != nil {
+		if err = c.verify(*disk, acked); err != nil {
 			err = fmt.Errorf("and again while opening: %w", err)
 		}
 	}
@@ -477,7 +485,8 @@ func (c *crashTest) hook(op vfs.Op) {
 }
 
 // verify opens a crash clone of the disk and checks it.
-func (c *crashTest) verify(mem *vfs.Mem, acked model.Offset) error {
+func (c *crashTest) verify(disk crashedDisk, acked model.Offset) error {
+	mem := disk.mem
 	if c.clones%5 != 0 { // the offline check is slow
 	} else if err := CheckPredictsRecovery(mem, testRoot, c.id, c.cfg); err != nil {
 		return fmt.Errorf("CHECK 4: %w", err)
@@ -505,7 +514,7 @@ func (c *crashTest) verify(mem *vfs.Mem, acked model.Offset) error {
 	if err != nil {
 		return err
 	}
-	if err := dropTorn(l, acked); err != nil {
+	if err := c.dropLoss(l, acked, disk.dropping); err != nil {
 		return err
 	}
 	if err := c.checkLog(l, acked); err != nil {
@@ -531,6 +540,21 @@ func (c *crashTest) verify(mem *vfs.Mem, acked model.Offset) error {
 		return fmt.Errorf("after a clean stop: %w", err)
 	}
 	return nil
+}
+
+// dropLoss is dropTorn, but it also resumes an interrupted truncation. That removes the last segments
+// first, so it may leave a log that ends with the loss.
+func (c *crashTest) dropLoss(l *Log, acked model.Offset, interrupted *Loss) error {
+	loss := l.Loss()
+	c.dropping.Store(loss)
+	defer c.dropping.Store(nil)
+	if loss == nil || interrupted == nil {
+		return dropTorn(l, acked)
+	}
+	if loss.Refill > 0 || !slices.Equal(loss.Holes, without(interrupted.Holes, l.EndOffset(), noLimit)) {
+		return fmt.Errorf("an interrupted truncation turns the loss %+v into %+v", *interrupted, *loss)
+	}
+	return truncateAtLoss(l)
 }
 
 func (c *crashTest) checkLog(l *Log, acked model.Offset) error {

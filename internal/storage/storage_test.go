@@ -270,8 +270,13 @@ func dropTorn(l *Log, acked model.Offset) error {
 	if x.Refill > 0 || x.Holes[0].From < acked || x.Holes[len(x.Holes)-1].To >= l.EndOffset() {
 		return fmt.Errorf("a power failure counts as the loss %+v; acknowledged %d, end %d", *x, acked, l.EndOffset())
 	}
-	if start := l.StartOffset(); x.Holes[0].From <= start {
+	return truncateAtLoss(l)
+}
+
+func truncateAtLoss(l *Log) error {
+	first := l.Loss().Holes[0].From
+	if start := l.StartOffset(); first <= start {
 		return l.TruncateAll(start)
 	}
-	return l.TruncateTo(x.Holes[0].From)
+	return l.TruncateTo(first)
 }
