@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -69,7 +68,11 @@ func (rt *runtime) withGroup(p *prepared, f func(admin *kadm.Client, group strin
 
 func (w *Worker) getOffsets(r request) (int, any, error) {
 	var body offsetsBody
-	err := w.withConnector(r, func(_ store.Connector, p *prepared) (err error) {
+	err := w.withConnector(r, func(c store.Connector, p *prepared) (err error) {
+		// The offsets of a stopped connector are used to continue elsewhere, so they must be final.
+		if _, err := w.awaitLastCommits(r.Context(), c.Name); err != nil {
+			return err
+		}
 		body.Offsets, err = w.readOffsets(r.Context(), p)
 		return err
 	})
@@ -154,34 +157,28 @@ func (rt *runtime) alter(ctx context.Context, c store.Connector, p *prepared, ch
 // awaitStopped waits until no worker runs a task of a stopped connector, whose last commit would
 // overwrite the new offsets.
 func (w *Worker) awaitStopped(ctx context.Context, name string) error {
-	isTask := func(u store.Unit) bool { return u.Connector == name && u.IsTask() }
+	stopped, err := w.awaitLastCommits(ctx, name)
+	if err != nil || stopped {
+		return err
+	}
+	return reject(
+		http.StatusBadRequest,
+		"Connectors must be in the STOPPED state before their offsets can be modified: call PUT /connectors/%s/stop first",
+		name,
+	)
+}
+
+// awaitLastCommits reports whether a connector is stopped. If so, it first waits until its tasks have ended.
+func (w *Worker) awaitLastCommits(ctx context.Context, name string) (stopped bool, _ error) {
 	for {
 		if c, _ := w.configs.Get(name); c.Target != store.Stopped {
-			return reject(
-				http.StatusBadRequest,
-				"Connectors must be in the STOPPED state before their offsets can be modified: call PUT /connectors/%s/stop first",
-				name,
-			)
+			return false, nil
 		}
-
-		// A task may still run if this worker holds it or the plan mentions it. Without a plan, this
-		// worker knows nothing about the others.
-		busy := slices.ContainsFunc(w.claim().Units, isTask)
-		w.mu.Lock()
-		busy = busy || w.plan.Member == ""
-		for u := range w.plan.Owners {
-			busy = busy || isTask(u)
-		}
-		for _, units := range w.plan.Draining {
-			busy = busy || slices.ContainsFunc(units, isTask)
-		}
-		w.mu.Unlock()
-
-		if !busy {
-			return nil
+		if tasks, known := w.liveTasks(name); known && len(tasks) == 0 {
+			return true, nil
 		}
 		if !store.Sleep(ctx, stopCheckInterval) {
-			return fmt.Errorf("timeout waiting for the tasks of connector %s to stop", name)
+			return false, fmt.Errorf("timeout waiting for the tasks of connector %s to stop", name)
 		}
 	}
 }

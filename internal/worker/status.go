@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -30,8 +31,34 @@ func (w *Worker) status(c store.Connector) Status {
 	for i := range taskCount(c) {
 		s.Tasks = append(s.Tasks, TaskStatus{ID: i, State: w.state(c, i)})
 	}
+	if c.Target == store.Stopped {
+		// As in Kafka Connect, a task is listed until it has ended.
+		stopping, _ := w.liveTasks(c.Name)
+		for _, i := range stopping {
+			s.Tasks = append(s.Tasks, TaskStatus{ID: i, State: w.state(c, i)})
+		}
+	}
 	s.Runtime = w.ownRuntime()
 	return w.withWarnings(s)
+}
+
+// liveTasks returns the IDs of a connector's tasks that may run, because this worker holds them or the
+// plan mentions them. Without a plan, known is false: this worker knows nothing about the others.
+func (w *Worker) liveTasks(connector string) (tasks []int, known bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	units := slices.Collect(maps.Keys(w.local))
+	units = slices.AppendSeq(units, maps.Keys(w.plan.Owners))
+	for _, draining := range w.plan.Draining {
+		units = append(units, draining...)
+	}
+	for _, u := range units {
+		if u.Connector == connector && u.IsTask() {
+			tasks = append(tasks, u.Task)
+		}
+	}
+	slices.Sort(tasks)
+	return slices.Compact(tasks), w.plan.Member != ""
 }
 
 // state returns the status of a unit: the runner's if it is on this worker, and otherwise the one
