@@ -131,12 +131,14 @@ func TestKerberos(t *testing.T) {
 	ottla := program(t)
 	alice := k.client(t, "Alice")
 	controllers := []string{onLocalhost(t), onLocalhost(t)}
-	var b *broker
+	var nodes []*broker
 	for id := range controllers {
-		b = k.node(t, "ottla", id+1, controllers)
-		b.in = []string{"env", "KAFKA_OPTS=" + jaas + " " + krb5}
-		b.launch(t)
+		node := k.node(t, "ottla", id+1, controllers)
+		node.in = []string{"env", "KAFKA_OPTS=" + jaas + " " + krb5}
+		node.launch(t)
+		nodes = append(nodes, node)
 	}
+	b := nodes[len(nodes)-1]
 	// The topic needs both brokers, and acks=all needs replication between them.
 	eventually(t, 2*time.Minute, func() error {
 		_, err := k.run(
@@ -176,8 +178,13 @@ func TestKerberos(t *testing.T) {
 	})
 	t.Run("ACLs apply to the short name", func(t *testing.T) {
 		_, err := k.run(ottla, "topic", "create", "bobs", "-b", b.addr, "--command-config", k.client(t, "bob"))
-		if err == nil || !strings.Contains(b.output(), "User:bob") {
+		if err == nil || !strings.Contains(err.Error(), "TOPIC_AUTHORIZATION_FAILED") {
 			t.Errorf("bob was not denied: %v", err)
+		}
+		// The active controller logs the denial, and either node can win the election.
+		namesBob := func(node *broker) bool { return strings.Contains(node.output(), "User:bob") }
+		if !slices.ContainsFunc(nodes, namesBob) {
+			t.Error("no node has logged a denial of User:bob")
 		}
 	})
 	t.Run("against Apache Kafka", func(t *testing.T) {
