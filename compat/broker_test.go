@@ -93,7 +93,7 @@ func (b *broker) start(t *testing.T) {
 	b.awaitPort(t, b.addr)
 	cl := newClient(t, b.addr)
 	defer cl.Close()
-	eventually(t, time.Minute, func() error {
+	eventually(t, startTimeout, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)

@@ -91,10 +91,13 @@ func (p *process) tail() string {
 	return text[max(0, len(text)-4000):]
 }
 
+// startTimeout limits the start of a server. On a busy machine, Apache Kafka can take over a minute.
+const startTimeout = 3 * time.Minute
+
 // awaitPort waits until addr accepts connections.
 func (p *process) awaitPort(t *testing.T, addr string) {
 	t.Helper()
-	eventually(t, time.Minute, func() error {
+	eventually(t, startTimeout, func() error {
 		select {
 		case <-p.done:
 			t.Fatalf("%s ended before it listened at %s: %v", p.cmd.Path, addr, p.err)
