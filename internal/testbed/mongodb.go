@@ -44,7 +44,10 @@ func StartMongoDB(tb testing.TB, members int, serverOptions ...string) *MongoDB 
 		m.Addrs = append(m.Addrs, addr)
 		m.commands = append(m.commands, append([]string{
 			mongod, "--replSet=rs0", "--bind_ip=" + host, "--port=" + port, "--dbpath=" + tb.TempDir(),
-			"--nounixsocket", "--quiet", "--wiredTigerCacheSizeGB=0.25",
+			"--nounixsocket", "--quiet",
+			// The server may roll a write back once updates fill a tenth of its cache. Tests write
+			// documents of 16 MiB, each with a copy in the oplog.
+			"--wiredTigerCacheSizeGB=2",
 			"--setParameter=diagnosticDataCollectionEnabled=false",
 		}, serverOptions...))
 	}
