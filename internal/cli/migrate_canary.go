@@ -94,7 +94,7 @@ func (k *canary) run(ctx context.Context, h Host, a *admin.Client, s *admin.Clus
 	if err := a.AwaitReassignment(ctx, plan, progress); err != nil {
 		return err
 	}
-	if err := k.elect(ctx, a); err != nil {
+	if err := k.elect(ctx, a, plan.Moves); err != nil {
 		return err
 	}
 	fmt.Fprintf(h.Out, "broker %d has the role %s\n", k.broker, k.role)
@@ -138,15 +138,39 @@ func (k *canary) plan(s *admin.Cluster) (*admin.Reassignment, error) {
 }
 
 // elect gives the canary the leaderships that it should have, and takes away the others.
-func (k *canary) elect(ctx context.Context, a *admin.Client) error {
+func (k *canary) elect(ctx context.Context, a *admin.Client, moves []admin.Move) error {
 	s, err := a.DescribeCluster(ctx)
 	if err != nil {
 		return err
 	}
-	plan, _, err := s.PlanElections(nil, false)
-	if err != nil {
-		return err
+	return a.Elect(ctx, k.elections(s, moves), false)
+}
+
+// elections returns the elections that remain after the moves have completed. s may come from a broker
+// that has not seen them yet. An election that the role needs is requested even if it seems impossible,
+// so that the controller either holds it or reports why it cannot.
+func (k *canary) elections(s *admin.Cluster, moves []admin.Move) (plan []admin.Election) {
+	if k.role == migrate.NoRole { // a broker without replicas leads nothing
+		return nil
 	}
-	unrelated := func(e admin.Election) bool { return e.Leader != k.broker && e.Candidates[0] != k.broker }
-	return a.Elect(ctx, slices.DeleteFunc(plan, unrelated), false)
+	targets := make(map[model.TopicPartition][]int32)
+	for _, move := range moves {
+		targets[model.TopicPartition{Topic: move.Topic, Partition: move.Partition}] = move.To
+	}
+	for _, p := range s.Partitions {
+		replicas, moved := targets[p.TopicPartition]
+		if !moved {
+			replicas = p.Replicas
+		}
+		preferred := replicas[0]
+		leads := p.Leader == k.broker
+		shouldLead := preferred == k.broker
+		needed := moved || slices.Contains(k.topics, p.Topic) || shouldLead
+		if leads != shouldLead && (needed || slices.Contains(p.ISR, preferred)) {
+			plan = append(plan, admin.Election{
+				Topic: p.Topic, Partition: p.Partition, Leader: p.Leader, Candidates: []int32{preferred},
+			})
+		}
+	}
+	return plan
 }
