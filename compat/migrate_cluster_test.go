@@ -76,7 +76,9 @@ func newFleet(t *testing.T, layout kafkaLayout) *fleet {
 		for _, m := range f.brokers() {
 			m.awaitPort(t, m.client)
 		}
-		_, err := f.try("topic create orders --partitions 3 --replication-factor 3 --config retention.ms=86400000")
+		// An attempt that has timed out may have created the topic.
+		_, err := f.try("topic create orders --if-not-exists --partitions 3 --replication-factor 3 " +
+			"--config retention.ms=86400000")
 		return err
 	})
 	return f
@@ -242,4 +244,21 @@ func (f *fleet) try(line string) (string, error) {
 func (f *fleet) ottla(line string) string {
 	f.t.Helper()
 	return output(f.t, "sh", f.shell(f.machines[0], "ottla "+line)...)
+}
+
+// awaitSameMetadata waits until each broker has applied the metadata that any of them has now. It needs
+// plaintext listeners.
+func (f *fleet) awaitSameMetadata(brokers []*machine) {
+	var newest int64
+	for _, m := range slices.Concat(brokers, brokers) { // the first round finds the newest offset
+		peer := &peerBroker{broker: &broker{dir: m.dir}, listeners: map[string]string{"broker": m.client}}
+		s := peer.side("")
+		eventually(f.t, time.Minute, func() error { return s.reach(newest, time.Second) })
+		offset, err := s.metadataOffset("broker")
+		s.close()
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		newest = max(newest, offset)
+	}
 }

@@ -138,11 +138,30 @@ func (o *operator) follow(m *machine, name string) (said string) {
 	return said
 }
 
+// followWhenSettled is like follow, but retries, because a broker's metadata may lag. A difference in
+// the data is final.
+func (o *operator) followWhenSettled(m *machine, name string) (said string) {
+	o.t.Helper()
+	for _, line := range o.documented(name) {
+		eventually(o.t, time.Minute, func() error {
+			out, err := try("sh", o.shell(m, line)...)
+			if strings.Contains(out, "differs: ") {
+				o.t.Fatalf("%s printed:\n%s", name, out)
+			}
+			if err == nil {
+				said += out
+			}
+			return err
+		})
+	}
+	return said
+}
+
 // check runs the check on each machine, when the replicas of the new internal topics are in sync.
 func (o *operator) check() {
 	o.status()
 	for _, m := range o.machines {
-		if said := o.follow(m, "check"); !strings.Contains(said, "phase: no node runs Ottla") {
+		if said := o.followWhenSettled(m, "check"); !strings.Contains(said, "phase: no node runs Ottla") {
 			o.t.Fatalf("check on node %d printed:\n%s", m.id, said)
 		}
 	}
@@ -160,7 +179,7 @@ func (o *operator) status() (said string) {
 
 func (o *operator) verify() {
 	o.t.Helper()
-	said := o.follow(o.machines[0], "verify")
+	said := o.followWhenSettled(o.machines[0], "verify")
 	if !regexp.MustCompile(`6 samples of the baseline and 12 followers`).MatchString(said) {
 		o.t.Fatalf("verify printed:\n%s", said)
 	}
@@ -178,7 +197,11 @@ func (o *operator) canary() {
 		_, err := o.try("migrate canary 4 orders")
 		return err
 	})
-	said := o.follow(m, "canary")
+	var said string
+	for _, line := range o.documented("canary") {
+		o.awaitSameMetadata(append(o.brokers(), m)) // each run derives the next role from any broker's metadata
+		said += output(o.t, "sh", o.shell(m, line)...)
+	}
 	roles := regexp.MustCompile(`has the role (\w+)`).FindAllString(said, -1)
 	if got := strings.ReplaceAll(
 		strings.Join(roles, " "), "has the role ", "",

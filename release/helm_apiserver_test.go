@@ -277,7 +277,10 @@ func TestChartScaleDown(t *testing.T) {
 	_, err = smaller.runJob(t, runner, "drain")
 	check(t, err)
 	pods[3].process.stop(t, pods[3].grace)
-	ottla("", "broker unregister 3 --execute")
+	eventually(t, "broker 3 to be unregistered", func() error { // another broker may still list it as live
+		_, err := pods[0].exec("", "/ottla", "broker", "unregister", "3", "--execute")
+		return err
+	})
 	ottla("", "cluster health")
 	if got := strings.Count(ottla("", "consume single --end"), "record\n"); got != records {
 		t.Errorf("got %d records after scaling down, want %d", got, records)

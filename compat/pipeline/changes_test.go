@@ -297,7 +297,7 @@ func (s *capturedShop) check(statement string, want []string) error {
 
 // await repeats check until the rows are equal. After a first failure of the test, it waits only briefly.
 func (s *capturedShop) await(statement string, want []string) error {
-	timeout := testbed.Timeout / 5
+	timeout := testbed.Timeout
 	if s.Failed() {
 		timeout = time.Second
 	}

@@ -56,7 +56,8 @@ func unusualDocuments(d *database) {
 		},
 		{`{_id: 5, f: {$code: "n", $scope: {n: 1}}}`, `{"_id":5,"f":{"code":"n","scope":{"n":1}}}`},
 	}
-	source := d.start(captureClass, d.captureConfig(), nil)
+	// A snapshot could also see the first insert.
+	source := d.start(captureClass, d.captureConfig(properties{"snapshot.mode": "no_data"}), nil)
 	for _, c := range cases {
 		d.insert("c", c.stored)
 		d.expectUnwrapped(source, properties{"add.headers": "op,source.unknown"}, c.want)
@@ -109,7 +110,10 @@ func updateOfDeletedDocument(d *database) {
 // Without a lookup, the document follows from its former version and the update.
 func updateWithoutLookup(d *database) {
 	d.command("{create: 'c', changeStreamPreAndPostImages: {enabled: true}}")
-	source := d.start(captureClass, d.captureConfig(properties{"capture.mode": "change_streams_with_pre_image"}), nil)
+	source := d.start(captureClass, d.captureConfig(properties{
+		"capture.mode":  "change_streams_with_pre_image",
+		"snapshot.mode": "no_data", // a snapshot could also see the insert
+	}), nil)
 	text := strings.Repeat("x", 200) // so that the server describes the update, and does not replace the document
 	d.insert("c", `{_id: 1, text: "`+text+`", o: {a: 1, b: 1}, l: [1, 2, 3]}`)
 	source.Next()

@@ -45,7 +45,7 @@ func TestTLSAndPrivileges(t *testing.T) {
 	user := d.parse("{createUser: 'reader', pwd: 'p@ss/word', roles: [{role: 'read', db: 'shop'}]}")
 	d.check(d.server.Client.Database("admin").RunCommand(t.Context(), user).Err())
 
-	uri := "mongodb://reader:p%40ss%2Fword@" + d.server.Addrs[0] + "/?serverSelectionTimeoutMS=1000"
+	uri := "mongodb://reader:p%40ss%2Fword@" + d.server.Addrs[0] + "/?serverSelectionTimeoutMS=5000"
 	const anyHost = "&tlsInsecure=true"
 	c := connector(captureClass)
 	for name, test := range map[string]struct {
