@@ -1,7 +1,10 @@
 package storage
 
 import (
+	"bytes"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"ottla.dev/ottla/internal/batch"
@@ -52,5 +55,87 @@ func TestConsecutiveCorruptBaseOffsets(t *testing.T) {
 				v.whole()
 			})
 		}
+	}
+}
+
+// A lost sector can end between a batch's base offset and its length. The batch is then valid, but
+// claims the first of the lost offsets.
+func TestZerosThatEndInABatchHeader(t *testing.T) {
+	const baseOffsetSize = 8
+	for _, last := range []int{1, 4, 8} { // 8 is the last batch of the first segment
+		for _, reach := range []int{0, baseOffsetSize - 1, baseOffsetSize, batch.LengthEnd - 1, batch.LengthEnd} {
+			for _, when := range []string{"running", "clean stop", "crash"} {
+				t.Run(fmt.Sprintf("%d bytes of batch %d, %s", reach, last, when), func(t *testing.T) {
+					v := newVictim(t)
+					start := len(slices.Concat(v.batches[:last]...))
+					v.suffer(when, func() {
+						alter(t, v.mem, v.l.name(0, ".log"), func(data []byte) []byte {
+							clear(data[:start+reach])
+							return data
+						})
+					})
+					want := last
+					if reach >= baseOffsetSize {
+						want++
+					}
+					if lost := v.lost(); len(lost) != want {
+						t.Fatalf("offsets %v are lost, want the first %d", lost, want)
+					}
+					v.patch(want)
+					v.whole()
+				})
+			}
+		}
+	}
+}
+
+func TestBatchesAfterZerosKeepTheirOffsets(t *testing.T) {
+	const lostBytes = 4096
+	for _, c := range []struct {
+		name    string
+		offsets []model.Offset // of the batches after the lost bytes
+		reach   int            // the number of bytes that the first of them loses
+		durable model.Offset
+		want    model.Offset // the first batch to be accepted
+	}{
+		{name: "the low byte remains", offsets: []model.Offset{0x305, 0x306}, reach: 7, want: 0x306},
+		{name: "only zeros are overwritten", offsets: []model.Offset{0x305, 0x306}, reach: 6, want: 0x305},
+		{name: "a compaction gap follows", offsets: []model.Offset{0x305, 0x900}, want: 0x305},
+		{name: "the last batch has lost its offset", offsets: []model.Offset{0x305}, reach: 8, want: model.NoOffset},
+		{name: "the last batch has lost a byte", offsets: []model.Offset{0x305}, reach: 7, want: model.NoOffset},
+		{name: "the last batch is intact", offsets: []model.Offset{0x305}, want: 0x305},
+		{name: "the recorded end confirms the last batch", offsets: []model.Offset{5}, durable: 6, want: 5},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			data := make([]byte, lostBytes)
+			for _, offset := range c.offsets {
+				data = append(data, Placeholder(offset, offset+1, 0)...)
+			}
+			clear(data[:lostBytes+c.reach])
+			known := &expectation{durable: c.durable, epoch: model.NoEpoch}
+			v := newVerifier(bytes.NewReader(data), 0, int64(len(data)), noLimit, known)
+			found, err := v.skip()
+			if err != nil {
+				t.Fatal(err)
+			}
+			got := model.NoOffset
+			if found {
+				got = v.following().BaseOffset()
+			}
+			if got != c.want {
+				t.Errorf("the scan resumes at offset %d, want %d", got, c.want)
+			}
+		})
+	}
+}
+
+// Rejecting the last batch would turn the corruption before it into a torn tail, which is not reported.
+func TestHeaderOfACorruptBatchConfirmsTheNextOffset(t *testing.T) {
+	first := plain(1, 0, strings.Repeat("x", 1000))
+	clear(first[batch.HeaderSize:])
+	data := slices.Concat(first, Placeholder(1, 2, 0))
+	v := newVerifier(bytes.NewReader(data), 0, int64(len(data)), noLimit, &expectation{epoch: model.NoEpoch})
+	if found, err := v.skip(); !found || v.pos != int64(len(first)) {
+		t.Errorf("the scan resumes at byte %d, want %d; error: %v", v.pos, len(first), err)
 	}
 }
