@@ -90,7 +90,7 @@ type journal struct {
 	overdue  bool // it could not, and must do so when the running checkpoint ends
 	used     bool // an entry was added since the last sweep
 
-	hurry chan struct{} // closed to end the pauses of the latest checkpoint, and nil afterwards
+	pace checkpointPace // of the latest checkpoint
 
 	journalFiles
 

@@ -30,12 +30,14 @@ func checkpointSize(logs int) int64 { return max(minCheckpoint, checkpointPerLog
 func (j *journal) makeRoom(n int64) bool {
 	end := j.current().end + n
 	limit := min(j.checkpointAt(len(j.current().logs)), j.capacity)
-	if end <= limit/2 || end > limit && j.rotate(false) {
+	if end > limit && j.rotate(false) {
 		return true
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.hurryLocked() // the current file is halfway to its own checkpoint
+	// The load may have risen since the checkpoint chose its pace. It must be done when the current file
+	// is halfway to its own.
+	j.pace.advance(2*end, limit)
 	if end > j.capacity {
 		j.blocked = j.cleaning
 	}
@@ -57,28 +59,22 @@ func (j *journal) rotate(aged bool) bool {
 	j.switched = time.Now()
 	j.sequence++
 	sequence := j.sequence
-	hurry := make(chan struct{})
+	pace := newCheckpointPace(len(file.logs), span)
 	j.cleaning = true
-	j.hurry = hurry
+	j.pace = pace
 	if j.blocked {
 		j.hurryLocked()
 	}
-	j.tasks.Go(func() { j.checkpoint(file, sequence, span, hurry) })
+	j.tasks.Go(func() { j.checkpoint(file, sequence, pace) })
 	return true
 }
 
-// checkpoint syncs the segments that a file covers, and then empties the file (invariant J1). It spreads
-// the syncs over span, because many at once would delay the journal's frames, until hurry is closed.
-func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Duration, hurry <-chan struct{}) {
-	began := time.Now()
-	step := min(span/time.Duration(max(len(file.logs), 1)), maxCheckpointStep)
+// checkpoint syncs the segments that a file covers, and then empties the file (invariant J1).
+func (j *journal) checkpoint(file *journalFile, sequence uint64, pace checkpointPace) {
 	errs := make([]error, len(file.logs))
 	each(checkpointSyncs, len(file.logs), func(i int) {
 		if l := file.logs[i]; l.needsJournal() {
-			select {
-			case <-time.After(time.Until(began.Add(time.Duration(i) * step))):
-			case <-hurry:
-			}
+			pace.await(i)
 			errs[i] = l.await(context.Background(), l.wantSync(false))
 		}
 	})
@@ -108,15 +104,47 @@ func (j *journal) checkpoint(file *journalFile, sequence uint64, span time.Durat
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		if !j.closed {
-			j.tasks.Go(func() { j.checkpoint(file, sequence, 0, nil) })
+			j.tasks.Go(func() { j.checkpoint(file, sequence, newCheckpointPace(len(file.logs), 0)) })
 		}
 	})
 }
 
 // hurryLocked makes a running checkpoint finish without further pauses.
-func (j *journal) hurryLocked() {
-	if j.hurry != nil {
-		close(j.hurry)
-		j.hurry = nil
+func (j *journal) hurryLocked() { j.pace.advance(1, 1) }
+
+// checkpointPace spreads the syncs of a checkpoint, because many at once would delay the journal's frames.
+// A sync starts at its scheduled time, or when advance releases it.
+type checkpointPace struct {
+	began    time.Time
+	step     time.Duration
+	turns    []chan struct{} // one for each sync, closed to release it
+	released int             // the number of closed turns
+}
+
+func newCheckpointPace(syncs int, span time.Duration) checkpointPace {
+	turns := make([]chan struct{}, syncs)
+	for i := range turns {
+		turns[i] = make(chan struct{})
+	}
+	step := min(span/time.Duration(max(syncs, 1)), maxCheckpointStep)
+	return checkpointPace{began: time.Now(), step: step, turns: turns}
+}
+
+// await waits until the i-th sync is due.
+func (p *checkpointPace) await(i int) {
+	select {
+	case <-time.After(time.Until(p.began.Add(time.Duration(i) * p.step))):
+	case <-p.turns[i]:
+	}
+}
+
+// advance releases the first part/whole of the syncs.
+func (p *checkpointPace) advance(part, whole int64) {
+	due := len(p.turns)
+	if part < whole {
+		due = int(int64(due) * part / whole)
+	}
+	for ; p.released < due; p.released++ {
+		close(p.turns[p.released])
 	}
 }

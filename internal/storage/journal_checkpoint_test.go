@@ -66,14 +66,15 @@ func TestACheckpointIsSpreadOverHalfTheTimeThatItsFileWasInUse(t *testing.T) {
 	}
 }
 
-func TestACheckpointHurriesWhenTheOtherFileIsHalfwayToItsOwn(t *testing.T) {
+func TestACheckpointKeepsPaceWithTheOtherFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := checkpointing(t, time.Minute)
-		for range 4 { // 80 of 128 blocks
+		// A round takes 20 of the file's 128 blocks, and all 20 segments are due at 64.
+		for round, want := range []int64{6, 12, 19, 20} {
 			r.settledRound()
-		}
-		if got := r.segmentSyncs.Load(); got != 20 {
-			t.Errorf("%d segments are synced, want all 20", got)
+			if got := r.segmentSyncs.Load(); got != want {
+				t.Errorf("after %d rounds, %d segments are synced, want %d", round+1, got, want)
+			}
 		}
 	})
 }
