@@ -24,7 +24,8 @@ type library struct {
 func (g *rig) libraries() []library {
 	app := filepath.Join(g.b.TempDir(), "app")
 	testbed.Run(g.b, exec.Command("go", "build", "-o", app, "./app"))
-	jvm := append([]string{"-Xmx256m"}, g.java("Jobs", "org.apache.kafka:kafka-streams:4.4.0")...)
+	jvm := []string{"-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"} // a failed job logs its cause
+	jvm = append(jvm, g.java("Jobs", "org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-simple:1.7.36")...)
 	return []library{
 		{"Ottla", app, []string{g.broker.Addr, g.b.TempDir()}},
 		{"Kafka Streams", testbed.Program(g.b, "java"), append(jvm, g.broker.Addr, g.b.TempDir())},
