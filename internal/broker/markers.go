@@ -98,6 +98,7 @@ func (m *markers) take(state model.TopicPartition, epoch model.Epoch, t txn.Mark
 // write makes one attempt to write markers to the partitions, with one request to each remote
 // leader.
 func (m *markers) write(e *ending, list []model.TopicPartition) {
+	coord.GrowStack()
 	img := m.b.Image()
 	marker := coord.Marker{
 		Producer:         e.txn.Producer,

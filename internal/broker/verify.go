@@ -51,8 +51,8 @@ func (e *VerifyError) Unwrap() error { return e.Err }
 type verifier struct {
 	coordinator TxnCoordinator
 
-	// backoff is the delay before a retry after CONCURRENT_TRANSACTIONS, and timeout is how long
-	// such retries continue.
+	// backoff is the longest delay before a retry after CONCURRENT_TRANSACTIONS, and timeout is how
+	// long such retries continue.
 	backoff, timeout time.Duration
 
 	mu      sync.Mutex
@@ -141,10 +141,17 @@ func (v *verifier) handleResponse(key verifyKey, list []partitionCheck, resp kms
 		q.done(err)
 	}
 	if len(again) > 0 {
-		time.AfterFunc(v.backoff, func() { v.next(key, again) })
+		waited := now.Sub(again[0].since)
+		time.AfterFunc(v.retryDelay(waited), func() { v.next(key, again) })
 		return
 	}
 	v.next(key, nil)
+}
+
+// retryDelay doubles the time that a check has waited, up to the backoff. The previous transaction
+// usually completes within two syncs, so the full backoff would dominate a short transaction.
+func (v *verifier) retryDelay(waited time.Duration) time.Duration {
+	return min(max(waited, time.Millisecond), v.backoff)
 }
 
 // next sends the given checks together with the queued ones, if there are any.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -339,6 +340,30 @@ func TestConcurrentTransactionsIsRetried(t *testing.T) {
 	})
 	s.write()
 	s.want("0 " + kerr.ConcurrentTransactions.Error())
+}
+
+func TestRetriesOfConcurrentTransactionsBackOffGradually(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		var attempts []int64
+		o := &fakeCoordinator{code: func(model.TopicPartition) int16 {
+			attempts = append(attempts, time.Since(began).Milliseconds())
+			return kerr.ConcurrentTransactions.Code
+		}}
+		v := verifier{
+			coordinator: o,
+			backoff:     20 * time.Millisecond,
+			timeout:     100 * time.Millisecond,
+			pending:     make(map[verifyKey]*inFlight),
+		}
+		failed := make(chan error)
+		v.verify(verifyKey{id: "orders"}, model.TopicPartition{Topic: "orders"}, func(err error) { failed <- err })
+		err := <-failed
+		want := []int64{0, 1, 2, 4, 8, 16, 32, 52, 72, 92, 112}
+		if !errors.Is(err, kerr.ConcurrentTransactions) || !slices.Equal(attempts, want) {
+			t.Errorf("got %v after attempts at %v ms, want attempts at %v ms", err, attempts, want)
+		}
+	})
 }
 
 // Transaction verifications that arrive while a request is in flight are batched into the next

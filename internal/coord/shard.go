@@ -210,6 +210,7 @@ func (s *Shard) loadAndServe() {
 
 // run is the worker goroutine that is started when an idle Shard has work.
 func (s *Shard) run() {
+	GrowStack()
 	if !s.serve() {
 		s.pause(reloadPause)
 		s.loadAndServe()
