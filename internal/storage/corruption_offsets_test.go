@@ -61,7 +61,6 @@ func TestConsecutiveCorruptBaseOffsets(t *testing.T) {
 // A lost sector can end between a batch's base offset and its length. The batch is then valid, but
 // claims the first of the lost offsets.
 func TestZerosThatEndInABatchHeader(t *testing.T) {
-	const baseOffsetSize = 8
 	for _, last := range []int{1, 4, 8} { // 8 is the last batch of the first segment
 		for _, reach := range []int{0, baseOffsetSize - 1, baseOffsetSize, batch.LengthEnd - 1, batch.LengthEnd} {
 			for _, when := range []string{"running", "clean stop", "crash"} {
@@ -100,18 +99,18 @@ func TestBatchesAfterZerosKeepTheirOffsets(t *testing.T) {
 	}{
 		{name: "the low byte remains", offsets: []model.Offset{0x305, 0x306}, reach: 7, want: 0x306},
 		{name: "only zeros are overwritten", offsets: []model.Offset{0x305, 0x306}, reach: 6, want: 0x305},
-		{name: "a compaction gap follows", offsets: []model.Offset{0x305, 0x900}, want: 0x305},
+		{name: "a compaction gap follows", offsets: []model.Offset{5, 0x900}, want: 5},
 		{name: "the last batch has lost its offset", offsets: []model.Offset{0x305}, reach: 8, want: model.NoOffset},
 		{name: "the last batch has lost a byte", offsets: []model.Offset{0x305}, reach: 7, want: model.NoOffset},
-		{name: "the last batch is intact", offsets: []model.Offset{0x305}, want: 0x305},
-		{name: "the recorded end confirms the last batch", offsets: []model.Offset{5}, durable: 6, want: 5},
+		{name: "the last batch is intact", offsets: []model.Offset{5}, reach: 6, want: 5},
+		{name: "the recorded end confirms the last batch", offsets: []model.Offset{5}, reach: 7, durable: 6, want: 5},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			data := make([]byte, lostBytes)
+			data := make([]byte, lostBytes-c.reach)
 			for _, offset := range c.offsets {
 				data = append(data, Placeholder(offset, offset+1, 0)...)
 			}
-			clear(data[:lostBytes+c.reach])
+			clear(data[:lostBytes])
 			known := &expectation{durable: c.durable, epoch: model.NoEpoch}
 			v := newVerifier(bytes.NewReader(data), 0, int64(len(data)), noLimit, known)
 			found, err := v.skip()
@@ -131,7 +130,10 @@ func TestBatchesAfterZerosKeepTheirOffsets(t *testing.T) {
 
 // Rejecting the last batch would turn the corruption before it into a torn tail, which is not reported.
 func TestHeaderOfACorruptBatchConfirmsTheNextOffset(t *testing.T) {
-	first := plain(1, 0, strings.Repeat("x", 1000))
+	first := plain(1, 0, "")
+	for n := 1; len(first) != 2*sectorSize-(baseOffsetSize-1); n++ { // a sector ends within the next base offset
+		first = plain(1, 0, strings.Repeat("x", n))
+	}
 	clear(first[batch.HeaderSize:])
 	data := slices.Concat(first, Placeholder(1, 2, 0))
 	v := newVerifier(bytes.NewReader(data), 0, int64(len(data)), noLimit, &expectation{epoch: model.NoEpoch})

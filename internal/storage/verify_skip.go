@@ -2,13 +2,17 @@ package storage
 
 import (
 	"math"
-	"math/bits"
+	"slices"
 
 	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/model"
 )
 
-const bitsPerByte = 8
+const (
+	bitsPerByte    = 8
+	baseOffsetSize = 8   // bytes at the start of a batch
+	sectorSize     = 512 // the smallest unit that a disk loses
+)
 
 // skip moves from invalid bytes to the next valid batch and reports whether there is one.
 // Otherwise pos is the end of the file.
@@ -56,39 +60,37 @@ func (v *verifier) skip() (bool, error) {
 	return false, nil
 }
 
-// resumesAt is like validAt for the first batch after the invalid bytes that start at bad. If those are
-// zeros, as in a lost sector, they may extend into the batch's base offset, which no checksum covers.
-// The batch then counts as invalid, unless there is no room for it at a higher offset.
+// resumesAt is like validAt for the first batch after the invalid bytes that start at bad. The zeros of a
+// lost sector may extend into its base offset, which no checksum covers. The batch then counts as invalid,
+// unless there is no room for it at the higher offset that it would have had.
 func (v *verifier) resumesAt(bad, pos int64, exact model.Offset) (bool, error) {
 	if ok, err := v.validAt(pos, exact); !ok {
-		return false, err
-	}
-	zeros, err := v.zerosBefore(pos)
-	if err != nil {
 		return false, err
 	}
 	h := v.following()
 	if h == nil {
 		return false, nil
 	}
-	if !zeros && h.BaseOffset() > 0 {
+	base := h.BaseOffset()
+	room := v.roomAfter(h, pos-bad)
+	if base == 0 {
+		return room <= 0, nil
+	}
+	inLostSector := sectorSize - pos%sectorSize
+	if inLostSector >= baseOffsetSize {
 		return true, nil
 	}
-	// The true base offset would differ in one of the leading zero bytes.
-	significantBytes := (bits.Len64(uint64(h.BaseOffset())) + bitsPerByte - 1) / bitsPerByte
-	room := v.roomAfter(h, pos-bad)
-	return room>>(significantBytes*bitsPerByte) <= 0, nil
-}
-
-// zerosBefore reports whether a run of zeros precedes pos.
-func (v *verifier) zerosBefore(pos int64) (bool, error) {
-	const length = 16 // intact batches often end with fewer: markers, and the trailers of gzip and LZ4
-	if pos < length {
-		return false, nil
+	lostUnit := model.Offset(1) << ((baseOffsetSize - inLostSector) * bitsPerByte)
+	if base >= lostUnit || room < lostUnit {
+		return true, nil
 	}
-	var before [length]byte
-	_, err := v.f.ReadAt(before[:], pos-length)
-	return before == [length]byte{}, err
+	sector := make([]byte, sectorSize)
+	if _, err := v.f.ReadAt(sector, pos+inLostSector-sectorSize); err != nil {
+		return false, err
+	}
+	// A sector that was not written still has the valid bytes that preceded the write.
+	invalid := sector[max(0, pos%sectorSize-(pos-bad)):]
+	return slices.Max(invalid) != 0, nil
 }
 
 // roomAfter returns by how much the offsets of the batch at pos could be higher. h is its header, and
