@@ -107,8 +107,11 @@ func readKafkaLog(fsys vfs.FS, dir string, codecs *batch.Codecs) (*kafkaLog, err
 // invalid bytes at that point are then corruption, not a torn write.
 func checkEnd(fsys vfs.FS, dir string, end model.Offset) error {
 	beyond := end
+	var next model.Offset
 	f, err := scanLog(fsys, dir, func(b batch.Batch, _ bool) error {
-		beyond = max(beyond, b.NextOffset())
+		base := max(b.BaseOffset(), next) // the corruption may have zeroed the base offset
+		next = base + model.Offset(b.LastOffsetDelta()) + 1
+		beyond = max(beyond, next)
 		return nil
 	})
 	if err != nil || f == nil || beyond == end {

@@ -62,7 +62,12 @@ func salvage(cfg *Config, dir string, limit model.Offset) (salvaged, error) {
 			return eachBatch(data, take)
 		})
 		if err == nil {
-			_, err = scanLog(cfg.FS, dir, func(b batch.Batch, _ bool) error { return take(b) })
+			_, err = scanLog(cfg.FS, dir, func(b batch.Batch, intact bool) error {
+				if !intact && b.BaseOffset() == 0 { // the corruption has zeroed its base offset
+					return nil
+				}
+				return take(b)
+			})
 		}
 		if err != nil {
 			return whole, err
