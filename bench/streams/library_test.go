@@ -1,9 +1,12 @@
 package streams_test
 
 import (
+	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc64"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -51,9 +54,9 @@ func (g *rig) compare(libraries []library) {
 		records, total := j.fill(j.input)
 		ottla := g.serve(libraries[0].program, libraries[0].args...)
 		java := g.serve(libraries[1].program, libraries[1].args...)
-		runs := g.alternate(j.name, func() result { return g.count(ottla, j.program, j.input, total) }, func() result {
-			return g.count(java, j.program, j.input, total)
-		})
+		runs := g.alternate(j.name,
+			func() result { return g.complete(1, ottla, j, total) },
+			func() result { return g.complete(javaAttempts, java, j, total) })
 		ottla.Kill()
 		java.Kill()
 		pair := func(of func(result) time.Duration) string {
@@ -79,8 +82,25 @@ func (g *rig) compare(libraries []library) {
 	}
 }
 
+// javaAttempts allows for the table join of Kafka Streams, which sometimes ends with a few stale rows.
+const javaAttempts = 3
+
+// complete returns the first run of a job whose results add up to total.
+func (g *rig) complete(attempts int, s *server, j job, total int) result {
+	r, err := g.count(s, j.program, j.input, total)
+	for ; attempts > 1 && errors.Is(err, context.DeadlineExceeded); attempts-- {
+		fmt.Fprintf(os.Stderr, "%s: repeating a run: %v\n", j.name, err)
+		r, err = g.count(s, j.program, j.input, total)
+	}
+	g.must(err)
+	return r
+}
+
+// maxSilence is the time without output after which a job counts as finished.
+const maxSilence = 30 * time.Second
+
 // count runs a job until the last results of all keys add up to total. The digest is that of those results.
-func (g *rig) count(s *server, job, input string, total int) (r result) {
+func (g *rig) count(s *server, job, input string, total int) (r result, err error) {
 	out := g.output()
 	pid := s.Cmd.Process.Pid
 	broker := g.broker.Cmd.Process.Pid
@@ -91,7 +111,8 @@ func (g *rig) count(s *server, job, input string, total int) (r result) {
 	s.send(job, out, input, out)
 	counts := map[string]uint64{}
 	sum := uint64(0)
-	g.read(out, func(record *kgo.Record) bool {
+	cl := g.newClient(kgo.ConsumeTopics(out), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	err = g.pollWithin(maxSilence, cl, func(record *kgo.Record) bool {
 		if r.first == 0 {
 			r.first = time.Since(start)
 		}
@@ -100,18 +121,22 @@ func (g *rig) count(s *server, job, input string, total int) (r result) {
 		counts[string(record.Key)] = n
 		return sum >= uint64(total)
 	})
+	cl.Close()
 	r.cpu = g.cpu(pid) - cpu
 	r.broker = g.cpu(broker) - brokerCPU
 	r.memory = g.peakMemory(pid)
 	s.send("stop")
 	s.await("stopped " + out)
 	g.discard(out)
+	if err != nil {
+		return r, fmt.Errorf("the results add up to %d, want %d: %w", sum, total, err)
+	}
 	var digest uint64
 	for key, n := range counts {
 		digest += crc64.Checksum(binary.BigEndian.AppendUint64([]byte(key), n), crc64.MakeTable(crc64.ECMA))
 	}
 	r.digest = fmt.Sprintf("%d keys, %x", len(counts), digest)
-	return r
+	return r, nil
 }
 
 // BenchmarkLatency prints, for a word count with large state, the time from a record to its committed

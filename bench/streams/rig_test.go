@@ -150,13 +150,21 @@ func (g *rig) read(topic string, f func(*kgo.Record) (done bool)) {
 }
 
 func (g *rig) poll(cl *kgo.Client, f func(*kgo.Record) (done bool)) {
+	g.must(g.pollWithin(3*time.Minute, cl, f))
+}
+
+// pollWithin returns context.DeadlineExceeded if no record arrives for the given time.
+func (g *rig) pollWithin(silence time.Duration, cl *kgo.Client, f func(*kgo.Record) (done bool)) error {
 	for done := false; !done; {
-		ctx, cancel := context.WithTimeout(g.b.Context(), 3*time.Minute)
+		ctx, cancel := context.WithTimeout(g.b.Context(), silence)
 		fetches := cl.PollFetches(ctx)
 		cancel()
-		g.must(fetches.Err())
+		if err := fetches.Err(); err != nil {
+			return err
+		}
 		fetches.EachRecord(func(r *kgo.Record) { done = f(r) })
 	}
+	return nil
 }
 
 // server is a process that takes commands on its standard input.
