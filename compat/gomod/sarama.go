@@ -84,11 +84,20 @@ func (c saramaClient) consume(topic, level string) (rs []record, err error) {
 	if err != nil {
 		return nil, err
 	}
+	// sarama marks a broker as open before it starts to connect, so concurrent first requests can fail
+	// with ErrNotConnected. Asking for the end offsets one at a time opens every connection.
+	ends := map[int32]int64{}
+	for _, p := range partitions {
+		ends[p], err = cl.GetOffset(topic, p, sarama.OffsetNewest)
+		if err != nil {
+			return nil, err
+		}
+	}
 	var mu sync.Mutex // guards rs and err
 	var reading sync.WaitGroup
 	for _, p := range partitions {
 		reading.Go(func() {
-			some, e := saramaRead(cl, consumer, topic, p)
+			some, e := saramaRead(consumer, topic, p, ends[p])
 			mu.Lock()
 			defer mu.Unlock()
 			rs = append(rs, some...)
@@ -101,10 +110,9 @@ func (c saramaClient) consume(topic, level string) (rs []record, err error) {
 
 // saramaRead reads a partition up to its end offset. The last offset may be a transaction marker,
 // which consumers do not see, so it stops at the last offset or when no more records arrive.
-func saramaRead(cl sarama.Client, consumer sarama.Consumer, topic string, p int32) (rs []record, err error) {
-	end, err := cl.GetOffset(topic, p, sarama.OffsetNewest)
-	if err != nil || end == 0 {
-		return nil, err
+func saramaRead(consumer sarama.Consumer, topic string, p int32, end int64) (rs []record, err error) {
+	if end == 0 {
+		return nil, nil
 	}
 	pc, err := consumer.ConsumePartition(topic, p, sarama.OffsetOldest)
 	if err != nil {
