@@ -129,17 +129,16 @@ func (o *operator) documented(name string) []string {
 	return lines
 }
 
-// follow runs the page's commands for a subcommand on a machine, and returns their output.
-func (o *operator) follow(m *machine, name string) (said string) {
+// follow runs the page's commands for a subcommand on a machine.
+func (o *operator) follow(m *machine, name string) {
 	o.t.Helper()
 	for _, line := range o.documented(name) {
-		said += output(o.t, "sh", o.shell(m, line)...)
+		output(o.t, "sh", o.shell(m, line)...)
 	}
-	return said
 }
 
-// followWhenSettled is like follow, but retries, because a broker's metadata may lag. A difference in
-// the data is final.
+// followWhenSettled is like follow, but returns the output, and retries because a broker's metadata may
+// lag. A difference in the data is final.
 func (o *operator) followWhenSettled(m *machine, name string) (said string) {
 	o.t.Helper()
 	for _, line := range o.documented(name) {

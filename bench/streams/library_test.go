@@ -54,6 +54,10 @@ func (g *rig) compare(libraries []library) {
 		records, total := j.fill(j.input)
 		ottla := g.serve(libraries[0].program, libraries[0].args...)
 		java := g.serve(libraries[1].program, libraries[1].args...)
+		javaAttempts := 1
+		if j.program == "join-tables" { // Kafka Streams sometimes ends this job with a few stale rows
+			javaAttempts = 3
+		}
 		runs := g.alternate(j.name,
 			func() result { return g.complete(1, ottla, j, total) },
 			func() result { return g.complete(javaAttempts, java, j, total) })
@@ -81,9 +85,6 @@ func (g *rig) compare(libraries []library) {
 		)
 	}
 }
-
-// javaAttempts allows for the table join of Kafka Streams, which sometimes ends with a few stale rows.
-const javaAttempts = 3
 
 // complete returns the first run of a job whose results add up to total.
 func (g *rig) complete(attempts int, s *server, j job, total int) result {

@@ -106,15 +106,13 @@ func readKafkaLog(fsys vfs.FS, dir string, codecs *batch.Codecs) (*kafkaLog, err
 // checkEnd returns an error if valid batches follow the point at which reading the log stopped. The
 // invalid bytes at that point are then corruption, not a torn write.
 func checkEnd(fsys vfs.FS, dir string, end model.Offset) error {
-	beyond := end
-	var next model.Offset
+	var beyond model.Offset
 	f, err := scanLog(fsys, dir, func(b batch.Batch, _ bool) error {
-		base := max(b.BaseOffset(), next) // the corruption may have zeroed the base offset
-		next = base + model.Offset(b.LastOffsetDelta()) + 1
-		beyond = max(beyond, next)
+		base := max(b.BaseOffset(), beyond) // the corruption may have zeroed the base offset
+		beyond = base + model.Offset(b.LastOffsetDelta()) + 1
 		return nil
 	})
-	if err != nil || f == nil || beyond == end {
+	if err != nil || f == nil || beyond <= end {
 		return err
 	}
 	return fmt.Errorf("%w: %s, and valid records follow, from offset %d up to %d",
