@@ -134,7 +134,8 @@ const stillOpen = "open"
 // still accurate, and removed otherwise.
 func (f *LogDir) saveExtentsLocked(closedBy string) error {
 	f.mu.Lock()
-	now := maps.Clone(f.unopened)
+	now := make(map[model.TopicPartition]extent, len(f.recorded))
+	maps.Copy(now, f.unopened)
 	logs := maps.Clone(f.logs)
 	f.mu.Unlock()
 	for tp, l := range logs {

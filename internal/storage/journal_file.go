@@ -34,6 +34,7 @@ type journalFiles struct {
 	capacity int64     // maximum size of a file
 	switched time.Time // when the current file became current
 	sequence uint64    // the highest sequence number that has been assigned
+	zeros    []byte    // what grow writes; a buffer for each call would be most of a burst's garbage
 }
 
 type journalFile struct {
@@ -184,9 +185,11 @@ func (j *journal) grow(file *journalFile, end int64) error {
 	if file.direct {
 		step = size - end
 	}
-	zeros := vfs.Aligned(int(step))
+	if int64(len(j.zeros)) < step {
+		j.zeros = vfs.Aligned(int(step))
+	}
 	for at := end; at < size; at += step {
-		if _, err := file.f.WriteAt(zeros, at); err != nil {
+		if _, err := file.f.WriteAt(j.zeros[:step], at); err != nil {
 			return err
 		}
 	}
@@ -208,6 +211,7 @@ func (j *journal) closeFiles() {
 		}
 		j.files[i] = journalFile{}
 	}
+	j.zeros = nil
 	j.size.Set(0)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"slices"
@@ -94,7 +95,8 @@ func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
 	return l.verifyFile(ctx, v, f, pace, func(batch.Batch) {})
 }
 
-// verifyFile verifies a segment's open file and its indexes, and calls visit with each valid batch.
+// verifyFile verifies a segment's open file and its indexes, and calls visit with each valid batch,
+// whose memory is reused afterwards.
 func (l *Log) verifyFile(ctx context.Context, v view, f vfs.File, pace *Throttle, visit func(batch.Batch)) error {
 	l.mu.Lock()
 	want := l.expectLocked()
@@ -114,8 +116,10 @@ func (l *Log) verifyFile(ctx context.Context, v view, f vfs.File, pace *Throttle
 	if err := c.load(l, want.dense && l.loss.Load() == nil); err != nil {
 		return err
 	}
-	r := newVerifier(f, v.s.base, v.size, v.next, &want)
-	r.window = scrubWindow
+	r := l.newReadCheck()
+	defer l.disk.readChecks.Put(r)
+	r.want = want
+	r.start(f, v, 0, scrubWindow)
 	epochs := epochCheck{epochs: want.epochs, from: l.StartOffset(), to: v.next}
 	for paid := int64(0); r.pos < v.size; {
 		pos := r.pos
@@ -248,16 +252,24 @@ func (c *indexCheck) end(closed bool) error {
 	return nil
 }
 
-// readCheck is the reusable state of VerifyChunk.
+// readCheck is the reusable state of a verification.
 type readCheck struct {
 	verifier
 	want expectation
 }
 
+// newReadCheck returns a readCheck, which the caller puts into l.disk.readChecks after use.
+func (l *Log) newReadCheck() *readCheck {
+	if r, ok := l.disk.readChecks.Get().(*readCheck); ok {
+		return r
+	}
+	return new(readCheck)
+}
+
 // start prepares r to verify a segment from pos on, reading window bytes at a time.
-func (r *readCheck) start(h *handle, v view, pos int64, window int) {
+func (r *readCheck) start(f io.ReaderAt, v view, pos int64, window int) {
 	r.verifier = verifier{
-		batches: batches{f: h.f, size: v.size, pos: pos, buf: r.buf[:0], window: window},
+		batches: batches{f: f, size: v.size, pos: pos, buf: r.buf[:0], window: window},
 		want:    &r.want, base: v.s.base, limit: v.next, end: v.s.base, epoch: model.NoEpoch,
 	}
 }
@@ -294,10 +306,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	if c.n == 0 {
 		return nil
 	}
-	r, _ := l.disk.readChecks.Get().(*readCheck)
-	if r == nil {
-		r = new(readCheck)
-	}
+	r := l.newReadCheck()
 	defer l.disk.readChecks.Put(r)
 	l.mu.Lock()
 	own := r.want.epochs[:0]
@@ -311,12 +320,12 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	if !ok || v.s != c.s || gen != c.gen {
 		return l.usable() // the segments have changed since the read, perhaps to repair these batches
 	}
-	r.start(c.h, v, c.off, int(min(c.n+batch.HeaderSize, scrubWindow)))
+	r.start(c.h.f, v, c.off, int(min(c.n+batch.HeaderSize, scrubWindow)))
 	if first := r.following(); first != nil && first.BaseOffset() > from {
 		if err := l.verifySkipped(r, c.gen, from); err != nil {
 			return err
 		}
-		r.start(c.h, v, c.off, int(min(c.n+batch.HeaderSize, scrubWindow)))
+		r.start(c.h.f, v, c.off, int(min(c.n+batch.HeaderSize, scrubWindow)))
 	}
 	gap := false
 	for r.pos < c.off+c.n {

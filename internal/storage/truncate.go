@@ -165,7 +165,7 @@ func (l *Log) boundary(r *readCheck, h *handle, v view, off model.Offset) (end m
 		return 0, 0, fmt.Errorf("%w: index of segment %d points to byte %d of %d",
 			format.ErrCorrupt, v.s.base, entry.pos, v.size)
 	}
-	r.start(h, v, entry.pos, scanBuffer)
+	r.start(h.f, v, entry.pos, scanBuffer)
 	for r.pos < v.size && r.end < off {
 		pos = r.pos
 		b, err := r.next()
