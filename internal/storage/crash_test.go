@@ -51,7 +51,7 @@ type crashTest struct {
 	clones  int
 	problem error
 
-	dropping atomic.Pointer[Loss] // set while verify truncates a crash clone at this loss
+	lossDropper
 }
 
 // A crashedDisk is what a power failure leaves.
@@ -540,21 +540,6 @@ func (c *crashTest) verify(disk crashedDisk, acked model.Offset) error {
 		return fmt.Errorf("after a clean stop: %w", err)
 	}
 	return nil
-}
-
-// dropLoss is dropTorn, but it also resumes an interrupted truncation. That removes the last segments
-// first, so it may leave a log that ends with the loss.
-func (c *crashTest) dropLoss(l *Log, acked model.Offset, interrupted *Loss) error {
-	loss := l.Loss()
-	c.dropping.Store(loss)
-	defer c.dropping.Store(nil)
-	if loss == nil || interrupted == nil {
-		return dropTorn(l, acked)
-	}
-	if loss.Refill > 0 || !slices.Equal(loss.Holes, without(interrupted.Holes, l.EndOffset(), noLimit)) {
-		return fmt.Errorf("an interrupted truncation turns the loss %+v into %+v", *interrupted, *loss)
-	}
-	return truncateAtLoss(l)
 }
 
 func (c *crashTest) checkLog(l *Log, acked model.Offset) error {

@@ -39,6 +39,9 @@ type faultRun struct {
 	f   [2]*LogDir
 	l   *Log
 
+	lossDropper
+	interrupted *Loss // the loss whose truncation a power failure has interrupted, until the log is opened
+
 	// mu guards the fields that the hook reads, because a log directory's background work also
 	// calls the hook. Only the test goroutine writes these fields, so it may read them without mu,
 	// except for those that the hook writes.
@@ -81,7 +84,7 @@ var faultOps = []struct {
 func TestEveryOperationMayFailAndThePowerToo(t *testing.T) {
 	met := map[string]int{}
 	clones := 0
-	for seed := range seeds(39, 6000249) {
+	for seed := range seeds(39, 6000249, 21905) {
 		r := &faultRun{
 			t: t, mem: vfs.NewMem(), now: 10_000, seq: 1,
 			rng: rand.New(rand.NewPCG(seed, 11)), hookRng: rand.New(rand.NewPCG(seed, 12)),
@@ -220,9 +223,11 @@ func (r *faultRun) open() error {
 	if err != nil {
 		return err
 	}
-	if err := dropTorn(l, 0); err != nil { // adopt compares the remaining records with the acknowledged ones
+	// adopt compares the remaining records with the acknowledged ones.
+	if err := r.dropLoss(l, 0, r.interrupted); err != nil {
 		return err
 	}
+	r.interrupted = nil
 	r.live(l)
 	for _, f := range r.f {
 		if err := f.DropFuture(testPart); err != nil {
@@ -622,6 +627,8 @@ func (r *faultRun) examine(mem *vfs.Mem, check bool) error {
 		now:  r.now,
 		term: r.term,
 		may:  slices.Clone(r.may),
+
+		interrupted: r.dropping.Load(),
 	}
 	if err := x.open(); err != nil {
 		return fmt.Errorf("CHECK 1, 2: %w", err)

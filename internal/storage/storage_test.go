@@ -273,6 +273,26 @@ func dropTorn(l *Log, acked model.Offset) error {
 	return truncateAtLoss(l)
 }
 
+// lossDropper truncates logs at their loss, in a test that may simulate a power failure meanwhile.
+type lossDropper struct {
+	dropping atomic.Pointer[Loss] // set during the truncation
+}
+
+// dropLoss is dropTorn, but it also resumes an interrupted truncation. That removes the last segments
+// first, so it may leave a log that ends with the loss.
+func (d *lossDropper) dropLoss(l *Log, acked model.Offset, interrupted *Loss) error {
+	loss := l.Loss()
+	d.dropping.Store(loss)
+	defer d.dropping.Store(nil)
+	if loss == nil || interrupted == nil {
+		return dropTorn(l, acked)
+	}
+	if loss.Refill > 0 || !slices.Equal(loss.Holes, without(interrupted.Holes, l.EndOffset(), noLimit)) {
+		return fmt.Errorf("an interrupted truncation turns the loss %+v into %+v", *interrupted, *loss)
+	}
+	return truncateAtLoss(l)
+}
+
 func truncateAtLoss(l *Log) error {
 	first := l.Loss().Holes[0].From
 	if start := l.StartOffset(); first <= start {
