@@ -131,7 +131,7 @@ func (c *crash) dir(d *dirNode) *dirNode {
 // file returns a copy of a file in its post-crash state.
 func (c *crash) file(n *fileNode) *fileNode {
 	out := &fileNode{disk: n.survivor(c.r), mode: n.mode, mod: n.mod, links: 1}
-	out.cur = out.disk
+	out.cur = out.disk.snapshot()
 	c.out.used.Add(out.usage())
 	return out
 }

@@ -465,3 +465,17 @@ func BenchmarkCrashClone(b *testing.B) {
 		m.CrashClone(r)
 	}
 }
+
+func TestUnsyncedWritesToATornFileAreLostInASecondCrash(t *testing.T) {
+	m := newMem(t)
+	put(t, m, "/f", "old")
+	must(t, m.SyncDir("/"))
+	_, err := open(t, m, "/f", os.O_RDWR).WriteAt([]byte("new"), 0)
+	must(t, err)
+	got := outcomes(m, 100, func(c *Mem) string {
+		_, err := open(t, c, "/f", os.O_RDWR).WriteAt([]byte("bad"), 0)
+		must(t, err)
+		return contents(c.CrashClone(nil), "/f")
+	})
+	wantOnlyOutcomes(t, got, "old", "new")
+}
