@@ -279,7 +279,7 @@ type lossDropper struct {
 }
 
 // dropLoss is dropTorn, but it also resumes an interrupted truncation. That removes the last segments
-// first, so it may leave a log that ends with the loss.
+// first, so it may leave a log that ends with the loss. It may also zero some of the batches that it removes.
 func (d *lossDropper) dropLoss(l *Log, acked model.Offset, interrupted *Loss) error {
 	loss := l.Loss()
 	d.dropping.Store(loss)
@@ -287,7 +287,12 @@ func (d *lossDropper) dropLoss(l *Log, acked model.Offset, interrupted *Loss) er
 	if loss == nil || interrupted == nil {
 		return dropTorn(l, acked)
 	}
-	if loss.Refill > 0 || !slices.Equal(loss.Holes, without(interrupted.Holes, l.EndOffset(), noLimit)) {
+	forgotten := without(interrupted.Holes, l.EndOffset(), noLimit)
+	for _, h := range loss.Holes {
+		forgotten = without(forgotten, h.From, h.To)
+	}
+	firstLost := func(x *Loss) model.Offset { return max(x.Holes[0].From, l.StartOffset()) }
+	if loss.Refill > 0 || len(forgotten) > 0 || firstLost(loss) != firstLost(interrupted) {
 		return fmt.Errorf("an interrupted truncation turns the loss %+v into %+v", *interrupted, *loss)
 	}
 	return truncateAtLoss(l)
