@@ -346,67 +346,6 @@ func (l *Log) lookupBatch(s *segment, key func([]byte) int64, target int64) (hin
 	return hint{offset: s.base + model.Offset(format.IndexOffset(e)), pos: format.IndexPos(e), s: s, last: true}, nil
 }
 
-// locate returns the position of the batch that contains offset, or of the first batch after it. If
-// there is none, it returns the segment's size.
-func (l *Log) locate(v view, h *handle, offset model.Offset) (int64, error) {
-	if offset <= v.s.base {
-		return 0, nil
-	}
-	if pos, ok := l.hinted(v, h, offset); ok {
-		return pos, nil
-	}
-	pos, err := l.indexed(v, offset)
-	if err != nil {
-		return 0, err
-	}
-	at := v.size
-	skips := false
-	err = l.scan(h, pos, v.size, func(b batch.Batch, p int64) bool {
-		if b.LastOffset() < offset {
-			return true
-		}
-		at = p
-		skips = p == pos && pos > 0 && b.BaseOffset() > offset
-		return false
-	})
-	if skips {
-		return 0, fmt.Errorf("%w: index of segment %d points past offset %d", format.ErrCorrupt, v.s.base, offset)
-	}
-	return at, err
-}
-
-// hinted is like locate, but uses only the cached hints.
-func (l *Log) hinted(v view, h *handle, offset model.Offset) (pos int64, ok bool) {
-	l.mu.Lock()
-	near, found := l.findHintLocked(v.s, offset)
-	l.mu.Unlock()
-	if !found || !near.last {
-		return near.pos, found && near.pos <= v.size
-	}
-	err := l.scan(h, near.pos, v.size, func(b batch.Batch, _ int64) bool {
-		ok = b.BaseOffset() <= offset && offset <= b.LastOffset()
-		return false
-	})
-	return near.pos, ok && err == nil // ignore read errors: the hint may point outside the requested range
-}
-
-// indexed uses the offset index to return a position from which to scan for offset: that of a batch
-// that ends at or before offset.
-func (l *Log) indexed(v view, offset model.Offset) (int64, error) {
-	entry, err := l.lookupBatch(v.s, format.IndexOffset, int64(offset-v.s.base))
-	pos := entry.pos
-	if err != nil || pos >= 0 && pos <= v.size {
-		return pos, err
-	}
-	l.mu.Lock()
-	size := v.s.size
-	l.mu.Unlock()
-	if pos >= 0 && pos <= size { // the segment grew since the view was taken
-		return v.size, nil
-	}
-	return 0, fmt.Errorf("%w: index of segment %d points to byte %d of %d", format.ErrCorrupt, v.s.base, pos, size)
-}
-
 // scan calls f for each batch in [pos, size) until f returns false. The Batch passed to f contains
 // only the header.
 func (l *Log) scan(h *handle, pos, size int64, f func(b batch.Batch, pos int64) (more bool)) error {

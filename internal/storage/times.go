@@ -217,7 +217,7 @@ func (l *Log) firstSince(v view, ts int64, limit model.Offset) (found OffsetTime
 	for pos < v.size && !ok {
 		candidate := int64(-1)
 		next := v.size
-		err = l.scan(h, pos, v.size, func(b batch.Batch, p int64) bool {
+		err = l.scanInOrder(v, h, pos, func(b batch.Batch, p int64) bool {
 			if b.BaseOffset() >= limit {
 				return false
 			}
@@ -257,6 +257,9 @@ func (l *Log) firstInBatch(
 	h *handle, pos, size, ts int64, start, limit model.Offset,
 ) (found OffsetTime, ok bool, err error) {
 	b, err := l.readBatch(h, pos, size)
+	if err == nil {
+		err = b.Check()
+	}
 	if err != nil {
 		return found, false, err
 	}
@@ -283,7 +286,7 @@ func (l *Log) maxBelow(v view, limit model.Offset) (int64, error) {
 	}
 	defer h.unpin()
 	maxTime := int64(noTime)
-	err = l.scan(h, 0, v.size, func(b batch.Batch, _ int64) bool {
+	err = l.scanInOrder(v, h, 0, func(b batch.Batch, _ int64) bool {
 		if b.LastOffset() >= limit {
 			return false
 		}
