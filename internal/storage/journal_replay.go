@@ -260,7 +260,7 @@ func (r *Replay) replay(fsys vfs.FS, s *segmentReplay, preview bool) error {
 	if err != nil {
 		return err
 	}
-	if err = s.apply(f, preview); err == nil {
+	if err = s.apply(fsys, f, preview); err == nil {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
@@ -276,13 +276,14 @@ func (s *segmentReplay) countUnreplayed(fsys vfs.FS, name string) {
 	}
 }
 
-func (s *segmentReplay) apply(f vfs.File, preview bool) error {
+func (s *segmentReplay) apply(fsys vfs.FS, f vfs.File, preview bool) error {
 	var want, have []byte
 	for _, e := range s.entries {
 		// The bytes before the entry may belong to a write that bypassed the journal. If they are
 		// torn, their sync did not complete, so the entry was not acknowledged either (invariant J3).
 		// Writing it would make a torn tail look like corruption.
 		pos := int64(e.pos)
+		followsUnverified := s.valid < pos && e.synced == e.pos
 		err := error(nil)
 		if s.valid, err = validUpTo(f, max(s.valid, int64(e.synced)), pos); err != nil {
 			return err
@@ -302,6 +303,11 @@ func (s *segmentReplay) apply(f vfs.File, preview bool) error {
 		same := bytes.Equal(have[:n], want)
 		if !same {
 			s.restored += int64(e.size)
+		}
+		if !same && followsUnverified {
+			if err := s.markGap(fsys, f, pos); err != nil {
+				return err
+			}
 		}
 		if !same || !preview { // after a failed sync, bytes that read correctly may be only in the page cache
 			if _, err := f.WriteAt(want, pos); err != nil {

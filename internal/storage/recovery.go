@@ -21,7 +21,7 @@ import (
 //  2. After an unclean shutdown, scan every batch, starting with the segment that contains the
 //     recovery point, and check its magic, size, CRC, and that offsets and epochs ascend. The scan
 //     rebuilds indexes, leader epochs and producer state. A torn tail is truncated. Any other fault
-//     is corruption (inquiry.go): a partition's log is then salvaged (salvage.go) and opened again.
+//     is corruption (recovery_check.go): a partition's log is then salvaged (salvage.go) and opened again.
 //  3. Also scan any segment whose index files are missing or corrupt, and any log that is smaller
 //     than its recorded extent (durable.go).
 //  4. Sync the scanned segments, which may be only in the page cache (invariant D3). After a failed
@@ -107,6 +107,7 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	if names, err = l.cleanUp(names, q); err != nil {
 		return err
 	}
+	q.gaps = markedGaps(names)
 	fresh := l.listSegments(names)
 	if fresh {
 		if err := l.createFirst(max(o.Start, 0)); err != nil {
@@ -138,6 +139,9 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 		return err
 	}
 	if err := l.settleOpen(o, q, end, scanned, fresh, format.SnapshotsIn(maps.Keys(names))); err != nil {
+		return err
+	}
+	if err := l.unmarkGaps(q.gaps); err != nil {
 		return err
 	}
 	if unknown { // the list of lost offsets is corrupt, so any offset may be lost

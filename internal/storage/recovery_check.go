@@ -37,6 +37,7 @@ type recoveryCheck struct {
 	unsure model.Offset // segments with at least this base offset may have been torn by a crash
 	whole  model.Offset // offset gaps are expected before segments with at most this base offset
 	shrunk bool         // the inactive segments are smaller than .ottla_durable records
+	gaps   []format.Gap // marked by the journal's replay
 }
 
 func newRecoveryCheck(o *LogOptions) *recoveryCheck {

@@ -202,6 +202,9 @@ func (l *Log) recordFlaws(q *recoveryCheck, flaws []flaw) error {
 			h.Epoch = model.NoEpoch
 			x.Refill = 0
 		}
+		if f.s == l.active() && slices.ContainsFunc(q.gaps, f.reaches) { // the log may have been longer
+			h.Epoch = model.NoEpoch
+		}
 		if h.To > h.From {
 			x.Holes = with(x.Holes, h)
 		}

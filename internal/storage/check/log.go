@@ -134,6 +134,9 @@ func (w *logWalk) name(e fs.DirEntry) {
 	if ok || format.KindOf(name) != format.OtherFile || name == format.LostName || name == format.QuarantineDir {
 		return
 	}
+	if _, ok := format.ParseGap(name); ok {
+		return
+	}
 	// The metadata log's directory also contains the Raft quorum's files.
 	if w.task.options.NoProducers &&
 		(name == raftDir || strings.Contains(name, "quorum-state") || strings.Contains(name, ".checkpoint")) {

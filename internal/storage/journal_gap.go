@@ -1,0 +1,65 @@
+package storage
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// If a disk has lost the end of a segment, replay still restores the journaled batches in it. The
+// rest would then look like corruption in the middle of a log whose end is intact, although writes
+// that bypassed the journal may have followed. Replay therefore marks the gap before it writes. The
+// marker is a file, because the node may stop again before it opens the log.
+
+// markGap durably marks pos if the synced bytes before it are missing or zeros. An intact batch may
+// end with zeros too, so a marker counts only if recovery finds invalid bytes there.
+func (s *segmentReplay) markGap(fsys vfs.FS, segment vfs.File, pos int64) error {
+	var before [batch.HeaderSize]byte
+	n, err := segment.ReadAt(before[:], max(0, pos-batch.HeaderSize))
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if n == len(before) && slices.Max(before[:]) != 0 {
+		return nil
+	}
+	gap := format.Gap{Segment: s.base, Pos: pos}
+	marker, err := fsys.OpenFile(filepath.Join(s.dir, gap.Name()), os.O_WRONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	return errors.Join(marker.Close(), fsys.SyncDir(s.dir))
+}
+
+// markedGaps returns the gaps that files in a partition's directory mark.
+func markedGaps(names map[string]bool) (gaps []format.Gap) {
+	for name := range names {
+		if gap, ok := format.ParseGap(name); ok {
+			gaps = append(gaps, gap)
+		}
+	}
+	return gaps
+}
+
+// reaches reports whether the flaw's invalid bytes extend to the gap. f.s must not be nil.
+func (f flaw) reaches(gap format.Gap) bool {
+	return f.s.base == gap.Segment && f.pos < gap.Pos && gap.Pos <= f.pos+f.size
+}
+
+// unmarkGaps durably removes the markers, after recovery has recorded what they mean.
+func (l *Log) unmarkGaps(gaps []format.Gap) error {
+	if len(gaps) == 0 {
+		return nil
+	}
+	for _, gap := range gaps {
+		if err := removeFile(l.disk.fs, filepath.Join(l.dir, gap.Name())); err != nil {
+			return err
+		}
+	}
+	return l.disk.fs.SyncDir(l.dir)
+}
