@@ -84,7 +84,7 @@ var faultOps = []struct {
 func TestEveryOperationMayFailAndThePowerToo(t *testing.T) {
 	met := map[string]int{}
 	clones := 0
-	for seed := range seeds(39, 6000249, 21905) {
+	for seed := range seeds(39, 6000249, 21741, 21905) {
 		r := &faultRun{
 			t: t, mem: vfs.NewMem(), now: 10_000, seq: 1,
 			rng: rand.New(rand.NewPCG(seed, 11)), hookRng: rand.New(rand.NewPCG(seed, 12)),

@@ -508,7 +508,10 @@ func (l *Log) settleOpen(
 		l.sync.fresh = true
 		l.sync.dir = true
 	}
-	if fresh || scanned == 0 || l.Size() == 0 && !l.wasCut {
+	// A log that has leader epochs may have been emptied by a truncation that is only in the page cache.
+	// It must be synced before the next append (invariant D6).
+	neverWritten := l.Size() == 0 && !l.wasCut && len(q.epochs) == 0
+	if fresh || scanned == 0 || neverWritten {
 		l.mu.Lock()
 		for _, s := range l.segments {
 			if s.dirty != nil {
