@@ -297,6 +297,11 @@ func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
 		}
 	}
 	if s != nil {
+		// A new segment may put this one below the recovery point, although its indexes may be torn.
+		// Without an offset index it is scanned even after another crash.
+		if err := removeFile(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
+			return err
+		}
 		q.walk[s.base] = true
 	}
 	for end := last.hole.To; last.trailing && last.hole.From < end; last.hole.From = last.hole.To {
