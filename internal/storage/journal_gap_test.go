@@ -48,7 +48,8 @@ func TestReplayDoesNotHideThatASegmentLostItsEnd(t *testing.T) {
 				got, _ := r.reopened(disk)
 				want := []Hole{{From: lost, To: lost + 1, Epoch: c.epoch}}
 				if loss := got.Loss(); loss == nil || !slices.Equal(loss.Holes, want) || got.EndOffset() != c.end {
-					t.Fatalf("the log ends at %d with the loss %+v, want %d and %+v", got.EndOffset(), loss, c.end, want)
+					t.Fatalf("the log ends at %d with the loss %+v, want %d and %+v",
+						got.EndOffset(), loss, c.end, want)
 				}
 				names, err := vfs.Names(disk, l.dir)
 				r.must(err)

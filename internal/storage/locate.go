@@ -54,7 +54,8 @@ func (l *Log) scanInOrder(v view, h *handle, pos int64, f func(b batch.Batch, po
 		return true
 	})
 	if err == nil && successor < end {
-		return fmt.Errorf("%w: offset %d follows offset %d in segment %d", format.ErrCorrupt, successor, end-1, v.s.base)
+		return fmt.Errorf("%w: offset %d follows offset %d in segment %d",
+			format.ErrCorrupt, successor, end-1, v.s.base)
 	}
 	return err
 }
