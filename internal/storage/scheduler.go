@@ -9,7 +9,7 @@ import (
 // scheduler runs delayed tasks: unlinking files, closing idle files and flush.ms syncs. It has one
 // goroutine while tasks are pending and none otherwise. Slow tasks run on their own goroutines.
 type scheduler struct {
-	slow chan struct{} // semaphore that limits concurrent slow tasks
+	unlinking chan struct{} // semaphore that limits the concurrent tasks of unlinkAfter
 
 	mu      sync.Mutex
 	tasks   taskHeap
@@ -61,14 +61,20 @@ func (k *scheduler) add(t task) {
 	go k.run()
 }
 
-// afterAsync is like after, but runs a slow task on its own goroutine. Unlinking a large file can block
-// until the disk has finished its pending writes. Several such tasks run concurrently, so that
-// deletion keeps up with new writes.
+// afterAsync is like after, but runs a slow task on its own goroutine.
 func (k *scheduler) afterAsync(d time.Duration, do func()) { k.after(d, k.async(do)) }
 
-// unlinkAfter is like afterAsync, for a task that unlinkNow runs early.
+// unlinkAfter is like afterAsync, for a task that unlinkNow runs early. Unlinking a large file takes
+// long, so several such tasks run concurrently to keep up with new writes. Other tasks do not wait for them.
 func (k *scheduler) unlinkAfter(d time.Duration, do func()) {
-	k.add(task{at: time.Now().Add(d), do: k.async(do), unlinks: true})
+	limited := func() {
+		k.unlinking <- struct{}{}
+		defer func() { <-k.unlinking }()
+		if !k.isStopped() {
+			do()
+		}
+	}
+	k.add(task{at: time.Now().Add(d), do: k.async(limited), unlinks: true})
 }
 
 // unlinkNow makes all tasks of unlinkAfter due.
@@ -99,12 +105,7 @@ func (k *scheduler) async(do func()) func() {
 		k.done.Add(1) // safe: run is still counted, so Wait cannot have returned
 		go func() {
 			defer k.done.Done()
-			k.slow <- struct{}{}
-			defer func() { <-k.slow }()
-			k.mu.Lock()
-			stopped := k.stopped
-			k.mu.Unlock()
-			if !stopped {
+			if !k.isStopped() {
 				do()
 			}
 		}()
@@ -136,6 +137,12 @@ func (k *scheduler) run() {
 		case <-k.wake:
 		}
 	}
+}
+
+func (k *scheduler) isStopped() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.stopped
 }
 
 // stop discards the pending tasks and waits for the running ones.

@@ -147,7 +147,7 @@ func NewSyncer(c SyncerConfig) *Syncer {
 		files: files{fs: c.FS, max: c.Open, limit: c.Files, left: make(chan struct{}, 1)},
 		pool:  pool{syncs: c.Syncs},
 	}
-	s.scheduler.slow = make(chan struct{}, unlinksAtOnce)
+	s.scheduler.unlinking = make(chan struct{}, unlinksAtOnce)
 	s.reserve = c.Reserve
 	if c.Mark != "" {
 		s.mark = filepath.Join(c.Path, c.Mark)
@@ -421,38 +421,6 @@ func (s *Syncer) sweep() {
 	if again {
 		s.scheduler.afterAsync(sweepEvery, s.sweep)
 	}
-}
-
-// unlinksAtOnce limits how many deleted segments or logs are unlinked concurrently.
-const unlinksAtOnce = 4
-
-// unlinkLater removes files after a delay. If the process stops first, their suffix causes them to
-// be removed when their directory is next opened.
-func (s *Syncer) unlinkLater(delay time.Duration, names []string) {
-	if len(names) == 0 {
-		return
-	}
-	s.scheduler.unlinkAfter(delay, func() {
-		for _, name := range names {
-			if err := s.fs.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				s.log.Warn("cannot remove a deleted file", "name", name, "error", err)
-			}
-		}
-	})
-}
-
-// unlinkDir removes, after a delay, a partition directory that was renamed for deletion. It syncs
-// the rename first. Otherwise a crash could restore the old name with only some of the files.
-func (s *Syncer) unlinkDir(delay time.Duration, name string) {
-	s.scheduler.unlinkAfter(delay, func() {
-		err := s.fs.SyncDir(filepath.Dir(name))
-		if err == nil {
-			err = s.fs.RemoveAll(name)
-		}
-		if err != nil {
-			s.log.Warn("cannot remove a deleted log", "name", name, "error", err)
-		}
-	})
 }
 
 // sequential is a buffered reader for scanning the batches of a file in order.

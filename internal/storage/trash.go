@@ -330,15 +330,36 @@ func (f *LogDir) revive(tp model.TopicPartition, k keptLog) error {
 	return nil
 }
 
-// Erase removes the selected kept logs of a topic.
+// Erase removes the selected kept logs of a topic. The space of large logs is freed in the background.
 func (f *LogDir) Erase(topic model.UUID, selected func(partition int32) bool) {
 	for _, k := range f.keptLogs(topic) {
 		if selected(k.note.partition) {
 			f.moving.Lock() // for one log at a time, so that a large topic does not delay another's revival
-			f.eraseLocked(k)
+			if !f.eraseLaterLocked(k) {
+				f.eraseLocked(k)
+			}
 			f.moving.Unlock()
 		}
 	}
+}
+
+// eraseLaterLocked turns a large kept log into an ordinary deleted one, which is removed without delaying
+// syncs, and reports whether it did. The caller must hold f.moving.
+func (f *LogDir) eraseLaterLocked(k keptLog) bool {
+	if k.note.size <= largeSegment || !f.Keeps(k.note.topic, k.note.partition) {
+		return false
+	}
+	// The note has no effect in a directory that is not named after the topic's ID (keptAt).
+	id := f.newID()
+	to := strings.TrimSuffix(k.path, filepath.Ext(k.path)) + "." + hex.EncodeToString(id[:]) + format.DeleteSuffix
+	if f.disk.fs.Rename(k.path, to) != nil {
+		return false
+	}
+	f.mu.Lock()
+	f.removeKeptLocked(k)
+	f.mu.Unlock()
+	f.disk.unlinkDir(0, to)
+	return true
 }
 
 // eraseLocked removes a log if it is still kept. The caller must hold f.moving.

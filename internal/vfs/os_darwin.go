@@ -28,6 +28,8 @@ func (f *osFile) Allocate(off, n int64) error { return nil }
 
 func setDirect(*os.File, bool) error { return errors.ErrUnsupported }
 
+func shrinkStep(*os.File) int64 { return 0 }
+
 func honorsDsync(*os.File) bool { return false }
 
 func writeThrough(*os.File, []byte, int64) (bool, error) { return false, nil }

@@ -1,0 +1,146 @@
+package storage
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/vfs"
+)
+
+// Deleted segments and logs are removed in the background. On ext4, freeing all blocks of a large file
+// at once delays every sync on the disk, most of all if it is mounted with discard. So a large segment
+// is unlinked while it is open, and then truncated in steps.
+
+const (
+	// unlinksAtOnce limits how many deleted segments or logs are unlinked concurrently.
+	unlinksAtOnce = 4
+
+	// largeSegment is the size above which a segment's blocks are freed in steps.
+	largeSegment = 8 << 20
+
+	// shrinkPause is the time between two steps, in which syncs have the disk to themselves.
+	shrinkPause = 16 * time.Millisecond
+
+	// shrinkTime limits how long after it was due a removal may still pause, so that no backlog grows.
+	shrinkTime = time.Minute
+
+	// A removal pauses only while 1/shrinkSpaceShare of the disk is free, beyond the reserve. That is
+	// more than keptHeadroom, so a pause never causes a kept log to be erased.
+	shrinkSpaceShare = 16
+)
+
+// unlinkLater removes files after a delay. If the process stops first, their suffix causes them to
+// be removed when their directory is next opened.
+func (s *Syncer) unlinkLater(delay time.Duration, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	deadline := time.Now().Add(delay).Add(shrinkTime)
+	s.scheduler.unlinkAfter(delay, func() {
+		for _, name := range names {
+			if err := s.unlinkFile(name, deadline); err != nil {
+				s.log.Warn("cannot remove a deleted file", "name", name, "error", err)
+			}
+		}
+	})
+}
+
+// unlinkDir removes, after a delay, a partition directory that was renamed for deletion.
+func (s *Syncer) unlinkDir(delay time.Duration, name string) {
+	deadline := time.Now().Add(delay).Add(shrinkTime)
+	s.scheduler.unlinkAfter(delay, func() {
+		if err := s.unlinkLog(name, deadline); err != nil {
+			s.log.Warn("cannot remove a deleted log", "name", name, "error", err)
+		}
+	})
+}
+
+// unlinkLog removes a partition directory that was renamed for deletion. It syncs the rename first.
+// Otherwise a crash could restore the old name with only some of the files.
+func (s *Syncer) unlinkLog(dir string, deadline time.Time) error {
+	if err := s.fs.SyncDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	// RemoveAll repeats and reports whatever fails here.
+	entries, _ := s.fs.ReadDir(dir)
+	for _, entry := range entries {
+		if name := filepath.Join(dir, entry.Name()); s.isLargeSegment(name) {
+			_ = s.unlinkGradually(name, deadline)
+		}
+	}
+	return s.fs.RemoveAll(dir)
+}
+
+// unlinkFile removes a file of a deleted segment. A missing file is not an error.
+func (s *Syncer) unlinkFile(name string, deadline time.Time) error {
+	if s.isLargeSegment(name) {
+		return s.unlinkGradually(name, deadline)
+	}
+	return removeFile(s.fs, name)
+}
+
+func (s *Syncer) isLargeSegment(name string) bool {
+	if filepath.Ext(strings.TrimSuffix(name, format.DeletedSuffix)) != format.LogSuffix {
+		return false
+	}
+	info, err := s.fs.Stat(name)
+	return err == nil && info.Size() > largeSegment
+}
+
+// unlinkGradually removes a file, and frees its blocks in steps for as long as mayPause allows.
+func (s *Syncer) unlinkGradually(name string, deadline time.Time) error {
+	if !s.mayPause(deadline) {
+		return removeFile(s.fs, name)
+	}
+	f, err := s.fs.OpenFile(name, os.O_RDWR, 0)
+	if err != nil { // for example, no descriptor is free
+		return removeFile(s.fs, name)
+	}
+	defer f.Close() // frees the remaining blocks
+	if err := removeFile(s.fs, name); err != nil {
+		return err
+	}
+	step := vfs.ShrinkStep(f)
+	if step == 0 {
+		return nil
+	}
+	// A crash must not bring the segment back with a part of its data.
+	err = s.fs.SyncDir(filepath.Dir(name))
+	if errors.Is(err, fs.ErrNotExist) { // the log has just been deleted or moved
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	s.shrink(f, step, deadline)
+	return nil
+}
+
+// shrink truncates an unlinked file to ever smaller multiples of step. It stops at the first error,
+// which is harmless, because closing the file frees the rest.
+func (s *Syncer) shrink(f vfs.File, step int64, deadline time.Time) {
+	size, err := f.Size()
+	if err != nil {
+		return
+	}
+	for steps := (size - 1) / step; steps > 0 && s.mayPause(deadline); steps-- {
+		if f.Truncate(steps*step) != nil {
+			return
+		}
+		time.Sleep(shrinkPause)
+	}
+}
+
+// mayPause reports whether there is enough time and free space for a removal to pause.
+func (s *Syncer) mayPause(deadline time.Time) bool {
+	if s.Full() || s.scheduler.isStopped() || !time.Now().Before(deadline) {
+		return false
+	}
+	total, usable, err := s.fs.Space(s.path)
+	return err == nil && usable-s.reserveOf(total) >= total/shrinkSpaceShare
+}
