@@ -77,6 +77,20 @@ func (k *scheduler) unlinkAfter(d time.Duration, do func()) {
 	k.add(task{at: time.Now().Add(d), do: k.async(limited), unlinks: true})
 }
 
+// unlinkBeforeStop is like unlinkAfter without a delay, but stop waits for the task instead of discarding it.
+func (k *scheduler) unlinkBeforeStop(do func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.stopped {
+		return
+	}
+	k.done.Go(func() {
+		k.unlinking <- struct{}{}
+		defer func() { <-k.unlinking }()
+		do()
+	})
+}
+
 // unlinkNow makes all tasks of unlinkAfter due.
 func (k *scheduler) unlinkNow() {
 	k.mu.Lock()

@@ -346,7 +346,7 @@ func (f *LogDir) Erase(topic model.UUID, selected func(partition int32) bool) {
 // eraseLaterLocked turns a large kept log into an ordinary deleted one, which is removed without delaying
 // syncs, and reports whether it did. The caller must hold f.moving.
 func (f *LogDir) eraseLaterLocked(k keptLog) bool {
-	if k.note.size <= largeSegment || !f.Keeps(k.note.topic, k.note.partition) {
+	if k.note.size <= largeSegment || !f.disk.mayShrink() || !f.Keeps(k.note.topic, k.note.partition) {
 		return false
 	}
 	// The note has no effect in a directory that is not named after the topic's ID (keptAt).
@@ -358,7 +358,7 @@ func (f *LogDir) eraseLaterLocked(k keptLog) bool {
 	f.mu.Lock()
 	f.removeKeptLocked(k)
 	f.mu.Unlock()
-	f.disk.unlinkDir(0, to)
+	f.disk.eraseDir(to)
 	return true
 }
 

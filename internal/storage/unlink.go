@@ -1,8 +1,6 @@
 package storage
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,8 +27,8 @@ const (
 	// shrinkTime limits how long after it was due a removal may still pause, so that no backlog grows.
 	shrinkTime = time.Minute
 
-	// A removal pauses only while 1/shrinkSpaceShare of the disk is free, beyond the reserve. That is
-	// more than keptHeadroom, so a pause never causes a kept log to be erased.
+	// Blocks are freed in steps only while 1/shrinkSpaceShare of the disk is free, beyond the reserve.
+	// That is more than keptHeadroom, so the delay does not cause a kept log to be erased.
 	shrinkSpaceShare = 16
 )
 
@@ -52,12 +50,21 @@ func (s *Syncer) unlinkLater(delay time.Duration, names []string) {
 
 // unlinkDir removes, after a delay, a partition directory that was renamed for deletion.
 func (s *Syncer) unlinkDir(delay time.Duration, name string) {
+	s.scheduler.unlinkAfter(delay, s.unlinkDirTask(delay, name))
+}
+
+// eraseDir is like unlinkDir without a delay, except that the directory is gone when Close returns.
+func (s *Syncer) eraseDir(name string) {
+	s.scheduler.unlinkBeforeStop(s.unlinkDirTask(0, name))
+}
+
+func (s *Syncer) unlinkDirTask(delay time.Duration, name string) func() {
 	deadline := time.Now().Add(delay).Add(shrinkTime)
-	s.scheduler.unlinkAfter(delay, func() {
+	return func() {
 		if err := s.unlinkLog(name, deadline); err != nil {
 			s.log.Warn("cannot remove a deleted log", "name", name, "error", err)
 		}
-	})
+	}
 }
 
 // unlinkLog removes a partition directory that was renamed for deletion. It syncs the rename first.
@@ -92,53 +99,71 @@ func (s *Syncer) isLargeSegment(name string) bool {
 	return err == nil && info.Size() > largeSegment
 }
 
-// unlinkGradually removes a file, and frees its blocks in steps for as long as mayPause allows.
+// unlinkGradually removes a file, and frees its blocks in steps for as long as mayShrink allows.
 func (s *Syncer) unlinkGradually(name string, deadline time.Time) error {
-	if !s.mayPause(deadline) {
-		return removeFile(s.fs, name)
-	}
-	f, err := s.fs.OpenFile(name, os.O_RDWR, 0)
-	if err != nil { // for example, no descriptor is free
+	f, step := s.openToShrink(name)
+	if f == nil {
 		return removeFile(s.fs, name)
 	}
 	defer f.Close() // frees the remaining blocks
 	if err := removeFile(s.fs, name); err != nil {
 		return err
 	}
-	step := vfs.ShrinkStep(f)
-	if step == 0 {
+	if !vfs.Unreachable(f) {
 		return nil
 	}
 	// A crash must not bring the segment back with a part of its data.
-	err = s.fs.SyncDir(filepath.Dir(name))
-	if errors.Is(err, fs.ErrNotExist) { // the log has just been deleted or moved
-		return nil
+	err := s.fs.SyncDir(filepath.Dir(name))
+	if err == nil {
+		err = s.shrink(f, step, deadline)
 	}
+	if isDeviceError(err) { // a later sync of the directory may not report it again
+		return s.fail(err)
+	}
+	return nil // other errors are harmless, because the file is gone
+}
+
+// openToShrink opens a file and returns its vfs.ShrinkStep, or nil if it must be removed at once.
+func (s *Syncer) openToShrink(name string) (f vfs.File, step int64) {
+	if !s.mayShrink() || s.files.scarce() {
+		return nil, 0
+	}
+	f, err := s.fs.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return nil, 0
+	}
+	step = vfs.ShrinkStep(f)
+	if step == 0 {
+		_ = f.Close() // nothing was written
+		return nil, 0
+	}
+	return f, step
+}
+
+// shrink truncates an unlinked file to ever smaller multiples of step. It pauses only before the deadline.
+func (s *Syncer) shrink(f vfs.File, step int64, deadline time.Time) error {
+	size, err := f.Size()
 	if err != nil {
 		return err
 	}
-	s.shrink(f, step, deadline)
+	for steps := (size - 1) / step; steps > 0 && s.mayShrink(); steps-- {
+		if err := f.Truncate(steps * step); err != nil {
+			return err
+		}
+		// Otherwise the file system's journal would collect many steps, and discard their blocks together.
+		if err := f.Sync(); err != nil {
+			return err
+		}
+		if time.Now().Before(deadline) {
+			time.Sleep(shrinkPause)
+		}
+	}
 	return nil
 }
 
-// shrink truncates an unlinked file to ever smaller multiples of step. It stops at the first error,
-// which is harmless, because closing the file frees the rest.
-func (s *Syncer) shrink(f vfs.File, step int64, deadline time.Time) {
-	size, err := f.Size()
-	if err != nil {
-		return
-	}
-	for steps := (size - 1) / step; steps > 0 && s.mayPause(deadline); steps-- {
-		if f.Truncate(steps*step) != nil {
-			return
-		}
-		time.Sleep(shrinkPause)
-	}
-}
-
-// mayPause reports whether there is enough time and free space for a removal to pause.
-func (s *Syncer) mayPause(deadline time.Time) bool {
-	if s.Full() || s.scheduler.isStopped() || !time.Now().Before(deadline) {
+// mayShrink reports whether a removal may take its time: the disk has space, and is not being closed.
+func (s *Syncer) mayShrink() bool {
+	if s.Full() || s.scheduler.isStopped() {
 		return false
 	}
 	total, usable, err := s.fs.Space(s.path)

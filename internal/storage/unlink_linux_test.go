@@ -30,6 +30,10 @@ type shrinkFS struct {
 	mu     sync.Mutex
 	usable int64
 	sizes  []int64
+
+	unsynced bool  // a segment was removed, and no directory has been synced since
+	tooEarly bool  // a file was truncated in that state
+	syncErr  error // the result of SyncDir in that state
 }
 
 const shrinkDiskSize = 1 << 40
@@ -44,6 +48,23 @@ func (s *shrinkFS) setUsable(n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.usable = n
+}
+
+func (s *shrinkFS) Remove(name string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unsynced = s.unsynced || strings.Contains(filepath.Base(name), format.LogSuffix)
+	return s.FS.Remove(name)
+}
+
+func (s *shrinkFS) SyncDir(name string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsynced && s.syncErr != nil {
+		return s.syncErr
+	}
+	s.unsynced = false
+	return s.FS.SyncDir(name)
 }
 
 func (s *shrinkFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
@@ -63,6 +84,7 @@ type shrinkFile struct {
 func (f shrinkFile) Truncate(size int64) error {
 	f.fsys.mu.Lock()
 	f.fsys.sizes = append(f.fsys.sizes, size)
+	f.fsys.tooEarly = f.fsys.tooEarly || f.fsys.unsynced
 	f.fsys.mu.Unlock()
 	return f.File.Truncate(size)
 }
@@ -83,6 +105,9 @@ func withLargeLog(t *testing.T, name string, test func(x *largeLog)) {
 		var stat unix.Statfs_t
 		if unix.Statfs(root, &stat) != nil || stat.Type != unix.EXT4_SUPER_MAGIC || os.Getpagesize() != 4096 {
 			t.Skip("needs ext4 and pages of 4 KiB")
+		}
+		if leases, _ := os.ReadFile("/proc/sys/fs/leases-enable"); string(leases) != "1\n" {
+			t.Skip("needs file leases")
 		}
 		synctest.Test(t, func(t *testing.T) { test(newLargeLog(t, root)) })
 	})
@@ -121,6 +146,20 @@ func (x *largeLog) expire() {
 	synctest.Wait()
 }
 
+func (x *largeLog) erase() {
+	x.must(x.dir.Keep(x.log, x.log.EndOffset(), false))
+	x.dir.Erase(testTopic, func(int32) bool { return true })
+}
+
+// occupyWorkers keeps all removals waiting until the returned time.
+func (x *largeLog) occupyWorkers() time.Time {
+	for range unlinksAtOnce {
+		x.dir.disk.scheduler.unlinkAfter(0, func() { time.Sleep(2 * shrinkTime) })
+	}
+	synctest.Wait()
+	return time.Now().Add(2 * shrinkTime)
+}
+
 // wantRemoved checks that the segment disappears after truncations to the given sizes.
 func (x *largeLog) wantRemoved(sizes ...int64) {
 	x.t.Helper()
@@ -128,6 +167,9 @@ func (x *largeLog) wantRemoved(sizes ...int64) {
 	synctest.Wait()
 	if !slices.Equal(x.fsys.sizes, sizes) {
 		x.t.Errorf("truncated to %v, want %v", x.fsys.sizes, sizes)
+	}
+	if x.fsys.tooEarly {
+		x.t.Error("truncated before the removal was durable")
 	}
 	for _, pattern := range []string{x.segment + "*", filepath.Join(x.dir.path, "*"+format.DeleteSuffix)} {
 		left, err := filepath.Glob(pattern)
@@ -160,8 +202,7 @@ func TestLargeSegmentsAreFreedInSteps(t *testing.T) {
 		x.wantRemoved(2*testStep, testStep)
 	})
 	withLargeLog(t, "kept log", func(x *largeLog) {
-		x.must(x.dir.Keep(x.log, x.log.EndOffset(), false))
-		x.dir.Erase(testTopic, func(int32) bool { return true })
+		x.erase()
 		if x.dir.Keeps(testTopic, testPart.Partition) {
 			x.t.Error("the log is still kept")
 		}
@@ -213,12 +254,37 @@ func TestUrgentRemovalDoesNotPause(t *testing.T) {
 		x.wantRemoved(2 * testStep)
 	})
 	withLargeLog(t, "backlog", func(x *largeLog) {
-		for range unlinksAtOnce {
-			x.dir.disk.scheduler.unlinkAfter(0, func() { time.Sleep(2 * shrinkTime) })
-		}
+		free := x.occupyWorkers()
 		x.expire()
-		time.Sleep(2 * shrinkTime)
+		time.Sleep(time.Until(free))
+		synctest.Wait()
+		if len(x.fsys.sizes) != 2 {
+			x.t.Errorf("paused after the truncations to %v", x.fsys.sizes)
+		}
+		x.wantRemoved(2*testStep, testStep)
+	})
+	withLargeLog(t, "erasure with little space", func(x *largeLog) {
+		x.occupyWorkers()
+		x.fsys.setUsable(shrinkDiskSize / 100)
+		x.erase()
 		x.wantRemoved()
+	})
+	withLargeLog(t, "erasure before a shutdown", func(x *largeLog) {
+		x.occupyWorkers()
+		x.erase()
+		closeLogDir(x.t, x.dir)
+		x.wantRemoved()
+	})
+}
+
+func TestFailedSyncOfARemovalFailsTheDisk(t *testing.T) {
+	withLargeLog(t, "retention", func(x *largeLog) {
+		x.fsys.syncErr = unix.EIO
+		x.expire()
+		x.wantRemoved()
+		if x.dir.Failed() == nil {
+			x.t.Error("the log directory counts as healthy")
+		}
 	})
 }
 

@@ -30,6 +30,8 @@ func setDirect(*os.File, bool) error { return errors.ErrUnsupported }
 
 func shrinkStep(*os.File) int64 { return 0 }
 
+func unreachable(*os.File) bool { return false }
+
 func honorsDsync(*os.File) bool { return false }
 
 func writeThrough(*os.File, []byte, int64) (bool, error) { return false, nil }

@@ -16,19 +16,15 @@ func shrinkStep(f *os.File) int64 {
 	if unix.Fstatfs(int(f.Fd()), &fsys) != nil || fsys.Type != unix.EXT4_SUPER_MAGIC {
 		return 0
 	}
-	var file unix.Stat_t
-	if unix.Fstat(int(f.Fd()), &file) != nil || file.Nlink > 0 {
-		return 0
-	}
-	if !onlyOpenHere(f) {
-		return 0
-	}
 	return maxFolioPages * int64(os.Getpagesize())
 }
 
-// onlyOpenHere reports whether f is known to be the only open instance of its file. The kernel grants a
-// write lease only then.
-func onlyOpenHere(f *os.File) bool {
+func unreachable(f *os.File) bool {
+	var file unix.Stat_t
+	if unix.Fstat(int(f.Fd()), &file) != nil || file.Nlink > 0 {
+		return false
+	}
+	// The kernel grants a write lease only to the sole open instance of a file.
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
 		return false
 	}
