@@ -10,6 +10,7 @@ import (
 // goroutine while tasks are pending and none otherwise. Slow tasks run on their own goroutines.
 type scheduler struct {
 	unlinking chan struct{} // semaphore that limits the concurrent tasks of unlinkAfter
+	stopping  chan struct{} // closed by stop
 
 	mu      sync.Mutex
 	tasks   taskHeap
@@ -153,6 +154,14 @@ func (k *scheduler) run() {
 	}
 }
 
+// pause lets a slow task wait for d, or until the scheduler is stopped.
+func (k *scheduler) pause(d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-k.stopping:
+	}
+}
+
 func (k *scheduler) isStopped() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -162,6 +171,9 @@ func (k *scheduler) isStopped() bool {
 // stop discards the pending tasks and waits for the running ones.
 func (k *scheduler) stop() {
 	k.mu.Lock()
+	if !k.stopped {
+		close(k.stopping)
+	}
 	k.stopped = true
 	k.tasks = nil
 	if k.running {

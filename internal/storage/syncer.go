@@ -148,6 +148,7 @@ func NewSyncer(c SyncerConfig) *Syncer {
 		pool:  pool{syncs: c.Syncs},
 	}
 	s.scheduler.unlinking = make(chan struct{}, unlinksAtOnce)
+	s.scheduler.stopping = make(chan struct{})
 	s.reserve = c.Reserve
 	if c.Mark != "" {
 		s.mark = filepath.Join(c.Path, c.Mark)

@@ -155,7 +155,7 @@ func (s *Syncer) shrink(f vfs.File, step int64, deadline time.Time) error {
 			return err
 		}
 		if time.Now().Before(deadline) {
-			time.Sleep(shrinkPause)
+			s.scheduler.pause(shrinkPause)
 		}
 	}
 	return nil
