@@ -9,7 +9,7 @@ import (
 // scheduler runs delayed tasks: unlinking files, closing idle files and flush.ms syncs. It has one
 // goroutine while tasks are pending and none otherwise. Slow tasks run on their own goroutines.
 type scheduler struct {
-	unlinking chan struct{} // semaphore that limits the concurrent tasks of unlinkAfter
+	unlinking chan struct{} // semaphore that limits the concurrent tasks that unlink files
 	stopping  chan struct{} // closed by stop
 
 	mu      sync.Mutex

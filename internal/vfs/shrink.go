@@ -10,6 +10,6 @@ func ShrinkStep(f File) int64 {
 	return shrinkStep(f.OSFile())
 }
 
-// Unreachable reports whether it is certain that nobody else can read f: it has no name, such as a
-// backup's hard link, and no process has opened it a second time.
+// Unreachable reports whether it is certain that f is the only way to read its file: the file has no name,
+// such as a backup's hard link, and no process has opened it a second time.
 func Unreachable(f File) bool { return f.OSFile() != nil && unreachable(f.OSFile()) }
