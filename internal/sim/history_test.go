@@ -25,6 +25,7 @@ type history struct {
 	commits       map[string]int64          // the last acknowledged offset commit of each group
 	txns          map[string]*txnEntry      // by transaction name
 	leaders       map[epochOf]model.NodeID
+	noted         map[part]int32 // the last partition epoch that the journal shows
 }
 
 type epochOf struct {
@@ -63,6 +64,7 @@ func newHistory(w *world) *history {
 		commits:       map[string]int64{},
 		txns:          map[string]*txnEntry{},
 		leaders:       map[epochOf]model.NodeID{},
+		noted:         map[part]int32{},
 	}
 }
 
@@ -156,6 +158,7 @@ func (b *history) checkLeaders() {
 		}
 		for topic := range n.Image().Topics() {
 			for i, p := range topic.Partitions() {
+				b.noteChangeLocked(part{topic.Name, i}, p)
 				if p.Leader == model.NoNode {
 					continue
 				}

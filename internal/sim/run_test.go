@@ -61,6 +61,9 @@ func (r *seedRun) run(t *testing.T, simulate func(*world)) {
 		wg.Go(h.stop)
 	}
 	wg.Wait()
+	if t.Failed() {
+		w.noteRecords()
+	}
 }
 
 // countSeconds counts fake time until ctx ends, and aborts a simulation that does not finish.
