@@ -232,6 +232,7 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 		Dirs:       part.Dirs,
 		Recovering: part.RecoveryState == recovering,
 		Moving:     len(part.Adding)+len(part.Removing) > 0,
+		awaited:    awaitedReplicas(part),
 	}
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)

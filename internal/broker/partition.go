@@ -40,6 +40,8 @@ type Role struct {
 	ISR      []model.NodeID
 	Dirs     []model.UUID // log directory of each replica, in the order of Replicas
 	Dead     error        // if set, the replica is deleted or offline and all operations fail with this error
+
+	awaited []model.NodeID // see awaitedReplicas
 }
 
 // Partition is a replica on this node.

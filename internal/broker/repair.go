@@ -23,7 +23,8 @@ import (
 //   - It restores the records from other replicas (restore.go) and then reports its real
 //     directory again.
 //
-// A goroutine repairs one replica and exists only while that is corrupt or incomplete.
+// A goroutine repairs one replica and exists only while that is corrupt or incomplete, or may catch up
+// with an incomplete one (catchup.go).
 
 // ErrLost means that the records at an offset are lost and no other replica can have them.
 var ErrLost = errors.New("records are lost")
@@ -99,12 +100,14 @@ type repair struct {
 func (r *repair) run() {
 	b := r.b
 	p := r.p
+	damaged := p.damaged()
 	for pause := minBackoff; p.Role().Dead == nil; pause = min(2*pause, maxBackoff) {
 		select {
 		case b.repairs <- struct{}{}:
 		case <-b.ctx.Done():
 			return
 		}
+		damaged = damaged || p.damaged()
 		progress, err := r.step()
 		<-b.repairs
 		if err != nil {
@@ -114,10 +117,12 @@ func (r *repair) run() {
 			r.since = time.Now()
 			pause = minBackoff
 		}
-		if !p.needsRepair() {
+		if !p.needsRepair() || damaged && !p.damaged() { // a repair is reported before any catching up
 			break
 		}
-		r.explain(err)
+		if p.damaged() {
+			r.explain(err)
+		}
 		if !sleepUntil(b.ctx, time.Now().Add(pause)) {
 			return
 		}
@@ -127,12 +132,15 @@ func (r *repair) run() {
 		b.cfg.Log.Info("replica is complete again", "partition", p.Name().String())
 	}
 	p.repairing.Store(false)
-	if p.Role().Dead == nil && p.needsRepair() { // new corruption was found meanwhile
+	if p.Role().Dead == nil && p.needsRepair() { // it may catch up now, or new corruption was found
 		b.repair(p)
 	}
 }
 
-func (p *Partition) needsRepair() bool { return p.Log().Suspect() || p.Log().Loss() != nil }
+func (p *Partition) needsRepair() bool { return p.damaged() || p.mayCatchUp() }
+
+// damaged reports whether the replica is corrupt or incomplete.
+func (p *Partition) damaged() bool { return p.Log().Suspect() || p.Log().Loss() != nil }
 
 // step makes one repair attempt and reports whether the log has changed.
 func (r *repair) step() (progress bool, err error) {
@@ -151,7 +159,8 @@ func (r *repair) step() (progress bool, err error) {
 	}
 	loss := log.Loss()
 	if loss == nil {
-		return true, nil
+		r.since = time.Now()
+		return r.catchUp(log)
 	}
 	r.lost = true
 	progress, uploaded, storeErr := r.fromStore(log, part)

@@ -161,7 +161,7 @@ func atEnd(holes []storage.Hole, end model.Offset) bool {
 // the leader.
 func (r *repair) fromPeers(log *storage.Log, part *image.Partition) (progress bool, err error) {
 	for _, id := range part.Replicas {
-		if id == r.p.self || !r.b.peers.serves(id) || !r.patchable(id) {
+		if !r.canCopyFrom(id) {
 			continue
 		}
 		if progress, err = r.patch(log, part, id); progress {
@@ -169,6 +169,11 @@ func (r *repair) fromPeers(log *storage.Log, part *image.Partition) (progress bo
 		}
 	}
 	return false, err
+}
+
+// canCopyFrom reports whether another replica can be read although it does not lead.
+func (r *repair) canCopyFrom(id model.NodeID) bool {
+	return id != r.p.self && r.b.peers.serves(id) && r.patchable(id)
 }
 
 // patchable reports whether a broker runs Ottla. Apache Kafka rejects the special Fetch that reads
@@ -201,7 +206,14 @@ func (r *repair) patchFrom(
 	patch := log.NewPatch()
 	defer patch.Close()
 	for i, h := range loss.Holes {
-		err := r.fetchHole(patch, h, max(h.From, log.StartOffset()), source)
+		from := max(h.From, log.StartOffset())
+		staged := patch.Len()
+		err := r.fetchHole(patch, h, from, source)
+		if errors.Is(err, storage.ErrMisfit) && patch.Len() == staged {
+			if oldest, ok := log.OldestPart(h); ok { // a lagging source may lack only the later epochs
+				err = r.fetchHole(patch, oldest, from, source)
+			}
+		}
 		if i == 0 {
 			first = err
 		}

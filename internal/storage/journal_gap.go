@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/vfs"
 )
@@ -46,9 +47,23 @@ func markedGaps(names map[string]bool) (gaps []format.Gap) {
 	return gaps
 }
 
-// reaches reports whether the flaw's invalid bytes extend to the gap. f.s must not be nil.
-func (f flaw) reaches(gap format.Gap) bool {
-	return f.s.base == gap.Segment && f.pos < gap.Pos && gap.Pos <= f.pos+f.size
+// reachesGap reports whether the flaw's invalid bytes extend to a marked gap. f.s must not be nil.
+func (q *recoveryCheck) reachesGap(f flaw) bool {
+	return slices.ContainsFunc(q.gaps, func(gap format.Gap) bool {
+		return f.s.base == gap.Segment && f.pos < gap.Pos && gap.Pos <= f.pos+f.size
+	})
+}
+
+var errEndUnknown = errors.New("the segment has lost its end, and may have had more records than the journal restored")
+
+// doubtEnd makes the flaw at the end of a log stand for the records that may have followed. It then
+// covers at least one offset, which keeps the log incomplete after the earlier holes are restored.
+func (f *flaw) doubtEnd() {
+	f.hole.Epoch = model.NoEpoch
+	if f.hole.To == f.hole.From {
+		f.hole.To++
+		f.cause = errEndUnknown
+	}
 }
 
 // unmarkGaps durably removes the markers, after recovery has recorded what they mean.

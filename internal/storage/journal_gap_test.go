@@ -32,24 +32,25 @@ func TestReplayDoesNotHideThatASegmentLostItsEnd(t *testing.T) {
 		clear(out[from:to])
 		return out
 	}
+	end := l.EndOffset()
+	restorable := Hole{From: lost, To: lost + 1}
+	unknownEnd := Hole{From: end - 1, To: end, Epoch: model.NoEpoch}
 
 	for name, c := range map[string]struct {
 		content []byte
-		epoch   model.Epoch
-		end     model.Offset
+		holes   []Hole
 	}{
-		"truncated before a batch": {content[:lostAt], model.NoEpoch, lost + 2},
-		"truncated within a batch": {content[:middle], model.NoEpoch, lost + 2},
-		"zeroed to the end":        {zeroed(middle, l.Size()), model.NoEpoch, lost + 2},
-		"zeroed in the middle":     {zeroed(middle, middle+sectorSize), 0, lost + 3},
+		"truncated before a batch": {content[:lostAt], []Hole{restorable, unknownEnd}},
+		"truncated within a batch": {content[:middle], []Hole{restorable, unknownEnd}},
+		"zeroed to the end":        {zeroed(middle, l.Size()), []Hole{restorable, unknownEnd}},
+		"zeroed in the middle":     {zeroed(middle, middle+sectorSize), []Hole{restorable}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			check := func(disk *vfs.Mem) {
 				got, _ := r.reopened(disk)
-				want := []Hole{{From: lost, To: lost + 1, Epoch: c.epoch}}
-				if loss := got.Loss(); loss == nil || !slices.Equal(loss.Holes, want) || got.EndOffset() != c.end {
+				if loss := got.Loss(); loss == nil || !slices.Equal(loss.Holes, c.holes) || got.EndOffset() != end {
 					t.Fatalf("the log ends at %d with the loss %+v, want %d and %+v",
-						got.EndOffset(), loss, c.end, want)
+						got.EndOffset(), loss, end, c.holes)
 				}
 				names, err := vfs.Names(disk, l.dir)
 				r.must(err)

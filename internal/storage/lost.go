@@ -29,6 +29,21 @@ type Hole struct {
 	Epoch model.Epoch
 }
 
+// OldestPart returns the part of a hole that belongs to its first leader epoch. ok is false unless the
+// hole is known to span several epochs.
+func (l *Log) OldestPart(h Hole) (part Hole, ok bool) {
+	// The epochs within a hole come from the checkpoint, which is stale if it lacks the last one.
+	if last, known := l.EpochOf(h.To - 1); !known || last != h.Epoch {
+		return Hole{}, false
+	}
+	first, known := l.EpochOf(max(h.From, l.StartOffset()))
+	if !known || first >= h.Epoch {
+		return Hole{}, false
+	}
+	_, end := l.EpochEnd(first)
+	return Hole{From: h.From, To: end, Epoch: first}, true
+}
+
 // Loss describes the records that a log is missing. It is immutable.
 type Loss struct {
 	Holes []Hole // ascending and disjoint

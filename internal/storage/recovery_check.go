@@ -38,6 +38,10 @@ type recoveryCheck struct {
 	whole  model.Offset // offset gaps are expected before segments with at most this base offset
 	shrunk bool         // the inactive segments are smaller than .ottla_durable records
 	gaps   []format.Gap // marked by the journal's replay
+
+	// salvagedEnd is the end of the recorded holes while gaps are marked. A crash during salvage may have
+	// left no other trace of the hole that doubtEnd added.
+	salvagedEnd model.Offset
 }
 
 func newRecoveryCheck(o *LogOptions) *recoveryCheck {
@@ -79,6 +83,9 @@ func (q *recoveryCheck) compare(l *Log) error {
 	q.epochs = slices.Clone(l.epochs)
 	if x := l.loss.Load(); x != nil {
 		q.refill = max(q.refill, x.Refill)
+		if len(q.gaps) > 0 && len(x.Holes) > 0 {
+			q.salvagedEnd = x.Holes[len(x.Holes)-1].To
+		}
 	}
 	e := q.recorded
 	if e == (extent{}) {
@@ -135,7 +142,7 @@ func (q *recoveryCheck) missing(l *Log, i int, end model.Offset, invalid bool) (
 	next := l.limit(i)
 	switch {
 	case next == noLimit:
-		return max(end, q.durable, q.refill), nil
+		return max(end, q.durable, q.refill, q.salvagedEnd), nil
 	case next <= end, !invalid && !q.shrunk && next-end > math.MaxInt32/2: // a gap this large comes from a roll that avoided overflowing a relative offset
 		return end, nil
 	case !invalid && !(q.shrunk && next > q.recorded.start) && (next <= q.whole || l.cfg.Compact):

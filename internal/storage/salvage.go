@@ -170,6 +170,9 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 			// this hole would not make the log complete.
 			f.hole.Epoch = model.NoEpoch
 		}
+		if v.limit == noLimit && (q.reachesGap(f) || slices.ContainsFunc(flaws, q.reachesGap)) {
+			f.doubtEnd()
+		}
 		if f.hole.To > f.hole.From || f.size > 0 && s.base < q.unsure { // otherwise a torn tail, which recovery truncates
 			flaws = append(flaws, f)
 		}
@@ -201,9 +204,6 @@ func (l *Log) recordFlaws(q *recoveryCheck, flaws []flaw) error {
 		if f.s == l.active() && f.trailing && q.refill > q.durable { // the leader epochs up to the refill's target offset are unknown
 			h.Epoch = model.NoEpoch
 			x.Refill = 0
-		}
-		if f.s == l.active() && slices.ContainsFunc(q.gaps, f.reaches) { // the log may have been longer
-			h.Epoch = model.NoEpoch
 		}
 		if h.To > h.From {
 			x.Holes = with(x.Holes, h)
