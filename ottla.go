@@ -48,8 +48,9 @@ type Node struct{ n *node.Node }
 // Open starts a node and returns when it serves clients. ctx applies only to the startup. If a
 // property causes an error, the error names it.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
-	props := config.Default()
+	props := make(map[string]string)
 	maps.Copy(props, cfg.Properties)
+	config.AddDefaults(props, false)
 	props, err := config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: readSource})
 	if err != nil {
 		return nil, err

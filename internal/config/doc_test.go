@@ -155,7 +155,8 @@ func documentation() []byte {
 			fmt.Fprintf(&b, "%s=%s\n", p.Name, v)
 		}
 	}
-	b.WriteString("```\n\n## Brokers and controllers\n")
+	b.WriteString("```\n\nEach `min.isr` is 2 instead if you set its topic's replication factor to 3 or more.\n")
+	b.WriteString("\n## Brokers and controllers\n")
 	section := ""
 	for p := range Properties() {
 		if p.Internal {

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -27,6 +28,9 @@ func Default() map[string]string {
 	}
 }
 
+// faultTolerantReplicas is the smallest replication factor that has two in-sync replicas after a failure.
+const faultTolerantReplicas = 3
+
 // AddDefaults adds the properties of Default that are not set, and returns their keys. If public
 // is set, a node whose listeners are not set accepts clients on all interfaces.
 func AddDefaults(props map[string]string, public bool) (added map[string]bool) {
@@ -34,6 +38,13 @@ func AddDefaults(props map[string]string, public bool) (added map[string]bool) {
 	defaults := Default()
 	if props["broker.id"] != "" {
 		delete(defaults, "node.id")
+	}
+	// A replicated topic gets Kafka's default, so that one disk never has the only copy of a commit.
+	for _, topic := range []string{"transaction.state.log", "share.coordinator.state.topic"} {
+		replicas, err := strconv.Atoi(props[topic+".replication.factor"])
+		if err == nil && replicas >= faultTolerantReplicas {
+			delete(defaults, topic+".min.isr")
+		}
 	}
 	if public && props["listeners"] == "" {
 		defaults["listeners"] = "PLAINTEXT://0.0.0.0:9092,CONTROLLER://127.0.0.1:9093"
