@@ -39,6 +39,19 @@ func TestClusters(t *testing.T) {
 	})
 }
 
+// TestDefaultTransactionMinISR is TestClusters with Kafka's default for __transaction_state. There, a
+// coordinator commits alone; here, it must wait for a follower.
+func TestDefaultTransactionMinISR(t *testing.T) {
+	n := 4
+	if raceEnabled || testing.Short() {
+		n = 1
+	}
+	runSeeds(t, seed.Each(n), func(w *world) {
+		w.props["transaction.state.log.min.isr"] = "2"
+		w.simulate()
+	})
+}
+
 // parts returns the partitions that the workloads use.
 func (w *world) parts() []part {
 	return []part{{"p", 0}, {"p", 1}, {"x", 0}, {"y", 0}}
