@@ -58,7 +58,7 @@ func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
 }
 
 // extend appends the result of one fetch from the source. It never truncates, because the source's
-// history is in doubt. The log rejects the batches if a leader has been elected after the given epoch.
+// history is in doubt. The log rejects the batches once this node has seen an election after the given epoch.
 func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch) error {
 	end := log.EndOffset()
 	lastEpoch, known := log.EpochOf(end - 1)
@@ -68,36 +68,75 @@ func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch
 		}
 		lastEpoch = model.NoEpoch
 	}
-	data, err := r.fetch(source, end, lastEpoch)
+	rule := catchUpRule{maxEpoch: epoch, gaps: r.b.tombstonesKeptFor(r.p)}
+	rule.minEpoch, _ = log.LatestEpoch()
+	if err := r.verifyRest(source, end, rule); err != nil {
+		return err
+	}
+	fetched, err := r.fetchPartition(source, end, lastEpoch)
 	if err != nil {
 		return err
 	}
-	// If this replica has led since its last record, later records of older epochs were never committed.
-	minEpoch, _ := log.LatestEpoch()
-	size, count := continuation(data, end, minEpoch)
+	count, err := rule.check(fetched.RecordBatches, end)
+	if err != nil {
+		return err
+	}
 	follower := followed{p: r.p, epoch: epoch, fetchOffset: end}
 	var written sync.WaitGroup
-	follower.append(data[:size], make([]storage.Append, count), &written, false)
+	follower.append(fetched.RecordBatches, make([]storage.Append, count), &written, false)
 	written.Wait()
+	r.p.follow(epoch, model.NoOffset, model.Offset(fetched.LogStartOffset)) // deleted records stay deleted
 	return follower.err
 }
 
-// continuation returns the size and number of the first batches in data that have every offset from
-// next on, and are not older than minEpoch. It stops where compaction has removed a record, because
-// that may have been the tombstone of an earlier one.
-func continuation(data []byte, next model.Offset, minEpoch model.Epoch) (size, count int) {
+// verifyRest returns an error unless the source's log can be copied from an offset to its end. A part
+// of it could have the records of a transaction without their abort marker. The next call resumes
+// where this one stopped.
+func (r *repair) verifyRest(source model.NodeID, from model.Offset, rule catchUpRule) error {
+	v, ok := r.copyable[source]
+	if !ok || v.epoch != rule.maxEpoch || from < v.from || from > v.to {
+		v = &verified{epoch: rule.maxEpoch, from: from, to: from}
+		r.copyable[source] = v
+	}
 	for {
-		length, err := batch.Peek(data[size:])
-		if err != nil || length > len(data)-size {
-			return size, count
+		data, err := r.fetch(source, v.to, model.NoEpoch)
+		if err != nil || len(data) == 0 {
+			return err
 		}
-		b := batch.Batch(data[size : size+length])
-		compacted := b.BaseOffset() != next || b.Count() <= b.LastOffsetDelta()
-		if compacted || b.LeaderEpoch() < minEpoch {
-			return size, count
+		if _, err := rule.check(data, v.to); err != nil {
+			return err
 		}
-		next = b.NextOffset()
-		size += length
-		count++
+		if v.to, err = checkBatches(data, v.to); err != nil {
+			return err
+		}
+	}
+}
+
+// catchUpRule decides which batches a replica may copy from one that does not lead.
+type catchUpRule struct {
+	// minEpoch is the log's latest epoch. If the replica has led since its last record, later records of
+	// older epochs were never committed.
+	minEpoch model.Epoch
+	// maxEpoch is the partition's leader epoch, as far as this node knows.
+	maxEpoch model.Epoch
+	// gaps is set if compaction cannot have removed a tombstone or marker that the replica needs.
+	gaps bool
+}
+
+// check returns the number of whole batches in data, which was fetched at the given offset. It returns
+// storage.ErrMisfit if any of them must not be copied.
+func (rule catchUpRule) check(data []byte, from model.Offset) (count int, err error) {
+	if !rule.gaps && hasGap(data, from) {
+		return 0, storage.ErrMisfit
+	}
+	for ; ; count++ {
+		size, err := batch.Peek(data)
+		if err != nil || size > len(data) {
+			return count, nil
+		}
+		if epoch := batch.Batch(data).LeaderEpoch(); epoch < rule.minEpoch || epoch > rule.maxEpoch {
+			return 0, storage.ErrMisfit
+		}
+		data = data[size:]
 	}
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -10,7 +11,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-func TestCatchingUpStopsAtABatchThatDoesNotContinueTheLog(t *testing.T) {
+func TestCatchingUpRejectsBatchesThatDoNotContinueTheLog(t *testing.T) {
 	const epoch = 3
 	build := func(e model.Epoch, offsets ...model.Offset) batch.Batch {
 		builder := batch.NewCodecs().NewBuilder(batch.Plain(offsets[0], e))
@@ -24,16 +25,23 @@ func TestCatchingUpStopsAtABatchThatDoesNotContinueTheLog(t *testing.T) {
 		return b
 	}
 	valid := slices.Concat(build(epoch, 10, 11), build(epoch, 12))
-	for name, rest := range map[string]batch.Batch{
-		"nothing":        nil,
-		"partial batch":  build(epoch, 13)[:batch.HeaderSize],
-		"removed batch":  build(epoch, 14),
-		"removed record": build(epoch, 13, 15),
-		"empty batch":    storage.Placeholder(13, 14, epoch),
-		"older epoch":    build(epoch-1, 13),
+	for name, c := range map[string]struct {
+		rest batch.Batch
+		gaps bool
+		want int // 0 if the batches are rejected
+	}{
+		"nothing":         {want: 2},
+		"partial batch":   {rest: build(epoch, 13)[:batch.HeaderSize], want: 2},
+		"removed batch":   {rest: build(epoch, 14)},
+		"removed record":  {rest: build(epoch, 13, 15)},
+		"kept tombstones": {rest: build(epoch, 14), gaps: true, want: 3},
+		"older epoch":     {rest: build(epoch-1, 13)},
+		"unknown epoch":   {rest: build(epoch+1, 13)},
 	} {
-		if size, count := continuation(slices.Concat(valid, rest), 10, epoch); size != len(valid) || count != 2 {
-			t.Errorf("%s: %d batches of %d bytes, want 2 of %d", name, count, size, len(valid))
+		rule := catchUpRule{minEpoch: epoch, maxEpoch: epoch, gaps: c.gaps}
+		count, err := rule.check(slices.Concat(valid, c.rest), 10)
+		if count != c.want || errors.Is(err, storage.ErrMisfit) != (c.want == 0) {
+			t.Errorf("%s: %d batches and error %v, want %d", name, count, err, c.want)
 		}
 	}
 }

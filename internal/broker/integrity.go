@@ -50,11 +50,14 @@ func (b *Broker) Integrity(tp model.TopicPartition) *Integrity {
 }
 
 // MostComplete returns the index of the replica that has the most records of the partition's
-// latest history. Records that a later leader has overwritten do not count.
+// latest history. Records that a later leader has overwritten do not count. Of equally complete replicas,
+// the longer one wins, so that its lost offsets are not reused.
 func MostComplete(replicas []Integrity) (best int) {
 	latest := slices.MaxFunc(replicas, func(a, b Integrity) int { return int(a.lastEpoch() - b.lastEpoch()) })
 	for i, r := range replicas {
-		if r.intact(latest) > replicas[best].intact(latest) {
+		lead := r.intact(latest) - replicas[best].intact(latest)
+		longer := r.lastEpoch() >= replicas[best].lastEpoch() && r.End > replicas[best].End
+		if lead > 0 || lead == 0 && longer {
 			best = i
 		}
 	}

@@ -80,7 +80,7 @@ func (p *Partition) hasHoles() bool {
 // repair starts the replica's repair unless it is running.
 func (b *Broker) repair(p *Partition) {
 	if b.ctx.Err() == nil && p.repairing.CompareAndSwap(false, true) {
-		r := &repair{b: b, p: p, since: time.Now()}
+		r := &repair{b: b, p: p, since: time.Now(), copyable: make(map[model.NodeID]*verified)}
 		b.tasks.Go(r.run)
 	}
 }
@@ -95,6 +95,8 @@ type repair struct {
 	lost   bool      // the log had lost records
 
 	verified verified // leader offsets already verified, for the next attempt to truncate and refetch the log
+
+	copyable map[model.NodeID]*verified // the same for each replica that this one may catch up with
 }
 
 func (r *repair) run() {

@@ -77,8 +77,8 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	return err == nil, err
 }
 
-// verified is the offset range, [from, to), that has been read from the leader of one epoch and
-// found intact.
+// verified is the offset range, [from, to), that has been read from another replica in one leader
+// epoch and found intact.
 type verified struct {
 	epoch    model.Epoch
 	from, to model.Offset
@@ -273,6 +273,17 @@ func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offs
 
 // fetch reads batches from a replica, provided that it has records of the given epoch.
 func (r *repair) fetch(source model.NodeID, from model.Offset, epoch model.Epoch) ([]byte, error) {
+	got, err := r.fetchPartition(source, from, epoch)
+	if err != nil {
+		return nil, err
+	}
+	return got.RecordBatches, nil
+}
+
+// fetchPartition is like fetch, but also returns the replica's offsets.
+func (r *repair) fetchPartition(
+	source model.NodeID, from model.Offset, epoch model.Epoch,
+) (*kmsg.FetchResponseTopicPartition, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(fetchVersion)
 	req.ReplicaState.ID = int32(r.p.self)
@@ -301,7 +312,7 @@ func (r *repair) fetch(source model.NodeID, from model.Offset, epoch model.Epoch
 	if got.ErrorCode == kerr.OffsetOutOfRange.Code || got.ErrorCode == 0 && got.DivergingEpoch.EndOffset >= 0 {
 		return nil, storage.ErrMisfit
 	}
-	return got.RecordBatches, kerr.ErrorForCode(got.ErrorCode)
+	return got, kerr.ErrorForCode(got.ErrorCode)
 }
 
 // leaderOffset returns the leader's log end offset (-1) or log start offset (-2).

@@ -1,57 +1,19 @@
 package sim
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/model"
 )
 
-// In these tests the leader alone has the newest records, and loses older ones that a follower has.
-// Only an operator can end the wait, which must not cost a record that any replica has.
-
-// awaitOperator starts all nodes, checks that the partition waits, and accepts the loss.
-func (s *scenario) awaitOperator() {
-	s.t.Helper()
-	s.startAll()
-	s.watchFor(8 * time.Second)
-	if meta := s.partition(s.p); meta.Leader != model.NoNode {
-		s.t.Fatalf("the partition does not wait: %+v", meta)
-	}
-	s.must("all in sync", s.inSync)
-}
-
-// activeBatches returns the number of batches in the last segment of a replica.
-func (s *scenario) activeBatches(h *host) int {
-	all := s.batches(h.disk, s.p)
-	active := all[len(all)-1].file
-	return len(all) - slices.IndexFunc(all, func(b stored) bool { return b.file == active })
-}
-
-// lastBatch returns the index of a replica's last batch.
-func (s *scenario) lastBatch(h *host) int { return len(s.batches(h.disk, s.p)) - 1 }
-
-// stopAll stops the followers and then the leader, which remains the only eligible replica.
-func (s *scenario) stopAll() {
-	for _, h := range slices.Backward(s.replicas) {
-		h.stop()
-	}
-}
-
-// expectRecords checks that a consumer reads exactly the given records.
-func (s *scenario) expectRecords(want []rec) {
-	s.t.Helper()
-	if got := s.readRecords(); !slices.Equal(got, want) {
-		s.t.Errorf("%d records can be read, up to offset %d; want %d, up to offset %d",
-			len(got), got[len(got)-1].offset, len(want), want[len(want)-1].offset)
-	}
-}
-
-func (s *scenario) readRecords() []rec {
-	all, _ := s.readFinal([]part{s.p})
-	return all[s.p]
-}
+// In these tests the leader alone has the newest records, and is corrupt. Only an operator can end
+// the wait for a complete replica.
 
 func TestAcceptingALossKeepsWhatTheJournalRestored(t *testing.T) {
 	props := map[string]string{
@@ -80,19 +42,9 @@ func TestAcceptingALossKeepsWhatTheJournalRestored(t *testing.T) {
 }
 
 func TestAcceptingALossInTheCompactedPartKeepsTheNewestRecords(t *testing.T) {
-	props := map[string]string{
-		"min.insync.replicas":             "1",
-		"log.cleanup.policy":              "compact",
-		"log.cleaner.backoff.ms":          "500",
-		"log.cleaner.min.cleanable.ratio": "0",
-		"log.cleaner.dedupe.buffer.size":  "1048576",
-	}
-	runScenario(t, props, func(s *scenario) {
+	runScenario(t, singleCompactedCopy(), func(s *scenario) {
 		leader := s.replicas[0]
-		for s.activeBatches(leader) != 1 {
-			s.produce(1)
-		}
-		s.watchFor(2 * time.Second) // for the cleaner
+		s.rollAndClean(leader)
 		s.replicas[1].stop()
 		s.replicas[2].stop()
 		s.produce(2)
@@ -106,7 +58,7 @@ func TestAcceptingALossInTheCompactedPartKeepsTheNewestRecords(t *testing.T) {
 
 // The lost range ends with a batch from a leader epoch that the followers have never seen.
 func TestAcceptingALossGivesUpOnlyTheBatchThatNoReplicaHas(t *testing.T) {
-	runScenario(t, map[string]string{"min.insync.replicas": "1"}, func(s *scenario) {
+	runScenario(t, singleCopy(), func(s *scenario) {
 		leader := s.replicas[0]
 		for s.activeBatches(leader) != 2 {
 			s.produce(1)
@@ -125,5 +77,124 @@ func TestAcceptingALossGivesUpOnlyTheBatchThatNoReplicaHas(t *testing.T) {
 		})
 		s.awaitOperator()
 		s.expectRecords(want)
+	})
+}
+
+// KIP-279: the former leader has an uncommitted tail. The third replica is far behind.
+func TestAcceptingALossRestoresNothingFromADivergentTail(t *testing.T) {
+	runScenario(t, singleCopy(), func(s *scenario) {
+		first := s.replicas[0]
+		second := s.replicas[1]
+		s.replicas[2].stop()
+		s.rollAndClean(first)
+		shared := s.lastBatch(first)
+		s.isolate(first, true, false)
+		data := build(batch.Plain(0, model.NoEpoch), []rec{plainRecord("uncommitted")})
+		if _, err := s.admin.request(first.name+":9092", 11, s.produceRequest(s.p, 1, data)); err != nil {
+			s.t.Fatal(err)
+		}
+		s.watchFor(15 * time.Second)
+		first.crash(nil)
+		s.heal()
+		if s.lastBatch(first) == s.lastBatch(second) {
+			s.t.Fatal("the logs have not diverged")
+		}
+		s.produce(3)
+		all := s.batches(second.disk, s.p)
+		unique := all[shared+1]
+		want := slices.Delete(s.readRecords(), int(unique.BaseOffset()), int(unique.NextOffset()))
+		second.stop()
+		second.edit(unique.file, func(content []byte) []byte {
+			clear(content[all[shared].pos : unique.pos+len(unique.Batch)])
+			return content
+		})
+		s.awaitOperator()
+		s.expectRecords(want)
+		s.compareReplicas([]part{s.p})
+	})
+}
+
+func TestAcceptingALossKeepsWhatWasCompactedWithoutTheFollowers(t *testing.T) {
+	runScenario(t, singleCompactedCopy(), func(s *scenario) {
+		s.distinctKeys(20)
+		leader := s.isolateSecond()
+		s.appendKey(batch.Plain(0, model.NoEpoch), "k", "old")
+		s.appendKey(batch.Plain(0, model.NoEpoch), "unique", "new")
+		s.rollAndClean(leader)
+		want := s.latestValues()
+		leader.stop()
+		s.corruptBatch(leader, 0, truncated)
+		s.awaitOperator()
+		if got := s.latestValues(); !maps.Equal(got, want) {
+			s.t.Errorf("the values are %v, want %v", got, want)
+		}
+	})
+}
+
+func TestAcceptingALossDoesNotSeparateRecordsFromTheirAbortMarker(t *testing.T) {
+	props := singleCompactedCopy()
+	props["transaction.partition.verification.enable"] = "false"
+	runScenario(t, props, func(s *scenario) {
+		s.rollAndClean(s.replicas[0])
+		leader := s.isolateSecond()
+		o := batch.Plain(0, model.NoEpoch)
+		o.Producer = model.Producer{ID: 77}
+		o.Sequence = 0
+		o.Transactional = true
+		s.appendKey(o, "a", "aborted")
+		s.endTxn(o.Producer, false)
+		leader.stop()
+		s.corruptBatch(leader, s.lastBatch(leader), truncated)
+		s.corruptBatch(leader, 0, truncated)
+		s.awaitOperator()
+		o.Sequence = 1
+		s.appendKey(o, "b", "committed")
+		s.endTxn(o.Producer, true)
+		_, visible := s.readFinal([]part{s.p})
+		for _, r := range visible[s.p] {
+			if r.value == "aborted" {
+				s.t.Errorf("read_committed returns %+v", r)
+			}
+		}
+	})
+}
+
+func TestAcceptingALossSkipsOffsetsRatherThanReusingThem(t *testing.T) {
+	runScenario(t, singleCopy(), func(s *scenario) {
+		leader := s.isolateSecond()
+		s.produce(1)
+		end := s.records
+		leader.stop()
+		s.corruptBatch(leader, s.lastBatch(leader), truncated)
+		s.awaitOperator()
+		report, _ := s.integrity(leader, s.p)
+		if int(report.End) != end {
+			s.t.Errorf("the end offset went from %d to %d", end, report.End)
+		}
+	})
+}
+
+func TestAcceptingALossDoesNotBringDeletedRecordsBack(t *testing.T) {
+	runScenario(t, singleCompactedCopy(), func(s *scenario) {
+		s.rollAndClean(s.replicas[0])
+		leader := s.isolateSecond()
+		s.produce(2)
+		req := kmsg.NewPtrDeleteRecordsRequest()
+		req.TimeoutMillis = 1000
+		req.Topics = []kmsg.DeleteRecordsRequestTopic{{
+			Topic:      "p",
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 100}},
+		}}
+		resp, err := one[*kmsg.DeleteRecordsResponse](s.admin, leader.name+":9092", 2, req)
+		if err != nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			s.t.Fatal(resp, err)
+		}
+		leader.stop()
+		s.corruptBatch(leader, 0, truncated)
+		s.awaitOperator()
+		report, _ := s.integrity(s.host(s.partition(s.p).Leader), s.p)
+		if report.Start != 100 {
+			s.t.Errorf("the log starts at %d, and %d records can be read", report.Start, len(s.readRecords()))
+		}
 	})
 }
