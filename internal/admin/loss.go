@@ -29,6 +29,9 @@ type Loss struct {
 	Best        Replica   // the replica that becomes the leader
 	Replicas    []Replica // all replicas that responded
 	Unavailable []int32   // brokers whose replicas could not be queried
+
+	// Surplus has, for each of Replicas, the number of its intact offsets that Best lacks.
+	Surplus []model.Offset
 }
 
 // PlanLoss chooses the replica that leads a partition if its data loss is accepted, which
@@ -69,13 +72,15 @@ func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, 
 			tp,
 			plan.Unavailable,
 		)
-	case best < 0:
-		var reports []broker.Integrity
-		for _, r := range plan.Replicas {
-			reports = append(reports, r.Integrity)
-		}
+	}
+	var reports []broker.Integrity
+	for _, r := range plan.Replicas {
+		reports = append(reports, r.Integrity)
+	}
+	if best < 0 {
 		best = broker.MostComplete(reports)
 	}
+	plan.Surplus = broker.Surplus(reports, best)
 	plan.Best = plan.Replicas[best]
 	return plan, nil
 }

@@ -53,7 +53,7 @@ func (b *Broker) Integrity(tp model.TopicPartition) *Integrity {
 // latest history. Records that a later leader has overwritten do not count. Of equally complete replicas,
 // the longer one wins, so that its lost offsets are not reused.
 func MostComplete(replicas []Integrity) (best int) {
-	latest := slices.MaxFunc(replicas, func(a, b Integrity) int { return int(a.lastEpoch() - b.lastEpoch()) })
+	latest := latestOf(replicas)
 	for i, r := range replicas {
 		lead := r.intact(latest) - replicas[best].intact(latest)
 		longer := r.lastEpoch() >= replicas[best].lastEpoch() && r.End > replicas[best].End
@@ -71,18 +71,47 @@ func (in Integrity) lastEpoch() int64 {
 	return in.Epochs[len(in.Epochs)-1][0]
 }
 
-// intact returns the offset up to which this replica's log matches that of latest, minus the number
-// of lost offsets below it.
-func (in Integrity) intact(latest Integrity) model.Offset {
-	end := in.End
+// latestOf returns a replica that has the partition's latest leader epoch.
+func latestOf(replicas []Integrity) Integrity {
+	return slices.MaxFunc(replicas, func(a, b Integrity) int { return int(a.lastEpoch() - b.lastEpoch()) })
+}
+
+// commonEnd returns the offset up to which this replica's log matches that of latest.
+func (in Integrity) commonEnd(latest Integrity) model.Offset {
 	// A replica reports only its recent leader epochs, so the first reported epoch cannot show
 	// where an older epoch ends.
 	if i := slices.IndexFunc(latest.Epochs, func(e [2]int64) bool { return e[0] > in.lastEpoch() }); i > 0 {
-		end = min(end, model.Offset(latest.Epochs[i][1]))
+		return min(in.End, model.Offset(latest.Epochs[i][1]))
 	}
-	n := end
+	return in.End
+}
+
+// intact returns the number of offsets below commonEnd that are not lost.
+func (in Integrity) intact(latest Integrity) model.Offset {
+	return in.intactWithin(0, in.commonEnd(latest))
+}
+
+// intactWithin returns the number of offsets in [from, to) that are not lost.
+func (in Integrity) intactWithin(from, to model.Offset) model.Offset {
+	n := max(0, to-from)
 	for _, lost := range in.Lost {
-		n -= max(0, min(lost[1], end)-lost[0])
+		n -= max(0, min(lost[1], to)-max(lost[0], from))
 	}
 	return n
+}
+
+// Surplus returns, for each replica, how many offsets of the partition's latest history it has that
+// the replica with the index chosen lacks.
+func Surplus(replicas []Integrity, chosen int) []model.Offset {
+	latest := latestOf(replicas)
+	chosenEnd := replicas[chosen].commonEnd(latest)
+	surplus := make([]model.Offset, len(replicas))
+	for i, r := range replicas {
+		end := r.commonEnd(latest)
+		surplus[i] = r.intactWithin(max(chosenEnd, r.Start), end)
+		for _, lost := range replicas[chosen].Lost {
+			surplus[i] += r.intactWithin(max(lost[0], r.Start), min(lost[1], chosenEnd, end))
+		}
+	}
+	return surplus
 }

@@ -34,6 +34,28 @@ func TestReadsAreVerifiedWithinABudgetAndWhenTheyRepeat(t *testing.T) {
 	})
 }
 
+func TestSurplus(t *testing.T) {
+	one := [][2]int64{{0, 0}}
+	two := [][2]int64{{0, 0}, {1, 50}}
+	hole := [][2]model.Offset{{20, 30}}
+	for name, c := range map[string]struct {
+		chosen, other Integrity
+		want          model.Offset
+	}{
+		"lagging":              {Integrity{End: 90}, Integrity{End: 80}, 0},
+		"after a hole":         {Integrity{End: 20}, Integrity{End: 36, Lost: hole}, 6},
+		"within a hole":        {Integrity{End: 90, Lost: hole}, Integrity{Start: 21, End: 25}, 4},
+		"the same hole":        {Integrity{End: 90, Lost: hole}, Integrity{End: 90, Lost: hole}, 0},
+		"not refilled":         {Integrity{End: 20, Lost: hole}, Integrity{End: 30}, 10},
+		"overwritten":          {Integrity{End: 60, Epochs: two}, Integrity{End: 200, Epochs: one}, 0},
+		"the chosen one forks": {Integrity{End: 200, Epochs: one}, Integrity{End: 60, Epochs: two}, 10},
+	} {
+		if got := Surplus([]Integrity{c.chosen, c.other}, 0); got[0] != 0 || got[1] != c.want {
+			t.Errorf("%s: %v, want [0 %d]", name, got, c.want)
+		}
+	}
+}
+
 func TestMostComplete(t *testing.T) {
 	one := [][2]int64{{0, 0}}
 	two := [][2]int64{{0, 0}, {1, 50}}

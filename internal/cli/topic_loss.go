@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/model"
 )
 
@@ -15,14 +17,21 @@ const acceptLossLong = `Brings a partition back into service although records ar
 has corrupted its only complete replica. ` + "`ottla doctor`" + ` lists the partitions that need this.
 
 Of the replicas that are running, the one with the most records becomes the leader, and
-consumers skip the offsets that it lacks. Records that only other replicas have are given
-up too, so start every broker that can be started first: replicas repair each other.
+consumers skip the offsets that it lacks. Start every broker that can be started first:
+replicas repair each other. While another running replica has records that this one lacks,
+the command refuses to give them up without --discard-intact.
 
 Without --execute the command only prints what would be lost. A partition that has a
 complete leader is left unchanged.`
 
+// lossOptions holds the flags of accept-loss.
+type lossOptions struct {
+	execute       bool
+	discardIntact bool
+}
+
 func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
-	var execute bool
+	var opts lossOptions
 	cmd := &cobra.Command{
 		Use:   "accept-loss TOPIC-PARTITION…",
 		Short: "Accept the loss of records and make a partition available again",
@@ -44,17 +53,19 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 			var errs []error
 			for _, tp := range parts {
 				errs = append(errs, c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-					return acceptLoss(ctx, h, a, tp, execute)
+					return acceptLoss(ctx, h, a, tp, opts)
 				}))
 			}
 			return errors.Join(errs...)
 		},
 	}
-	cmd.Flags().BoolVar(&execute, "execute", false, "accept the loss instead of only printing it")
+	cmd.Flags().BoolVar(&opts.execute, "execute", false, "accept the loss instead of only printing it")
+	cmd.Flags().BoolVar(&opts.discardIntact, "discard-intact", false,
+		"also give up records that another running replica still has")
 	return cmd
 }
 
-func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPartition, execute bool) error {
+func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPartition, opts lossOptions) error {
 	plan, err := a.PlanLoss(ctx, tp)
 	if err != nil {
 		return err
@@ -69,7 +80,10 @@ func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPart
 		return nil
 	}
 	printLoss(h, plan)
-	if !execute {
+	if err := checkSurplus(h, plan, opts); err != nil {
+		return err
+	}
+	if !opts.execute {
 		fmt.Fprintln(h.Err, "nothing was changed; add --execute to accept the loss")
 		return nil
 	}
@@ -78,6 +92,23 @@ func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPart
 		fmt.Fprintf(h.Out, "%s: loss accepted; broker %d is the leader\n", tp, leader)
 	}
 	return err
+}
+
+// checkSurplus warns of the intact records that the plan gives up, and returns an error if it is to be
+// executed without consent to that.
+func checkSurplus(h Host, plan *admin.Loss, opts lossOptions) error {
+	tp := plan.Best.TopicPartition
+	for i, n := range plan.Surplus {
+		if n > 0 {
+			fmt.Fprintf(h.Err, "%s: broker %d has %s that broker %d lacks\n",
+				tp, plan.Replicas[i].Broker, human.Count(int(n), "intact offset", "intact offsets"), plan.Best.Broker)
+		}
+	}
+	if slices.Max(plan.Surplus) == 0 || !opts.execute || opts.discardIntact {
+		return nil
+	}
+	return fmt.Errorf("%s: nothing was changed, because intact records would be lost; retry when the replicas "+
+		"have exchanged them, or copy the partition's directories and add --discard-intact", tp)
 }
 
 // printLoss prints which records are lost if the plan is accepted.
