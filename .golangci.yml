@@ -105,28 +105,28 @@ linters:
       - linters: [revive]
         text: exported method|should be of the form
       # the seam to the system: its interfaces are as wide as a file system, its errors are raw, its widths differ by system
-      - path: ^internal/vfs/
+      - path: ^internal/sys/vfs/
         linters: [errorlint, interfacebloat, unconvert]
-      - path: ^internal/vfs/inject\.go
+      - path: ^internal/sys/vfs/inject\.go
         linters: [forbidigo] # a slow disk is a fault to inject
         text: time.Sleep
       # strings that lie in a request's buffer, and the system calls that write many buffers at once
-      - path: ^internal/(api/codec/reader|vfs/os_linux)\.go
+      - path: ^internal/(broker/api/codec/reader|sys/vfs/os_linux)\.go
         linters: [gosec]
         text: G103
       # ids and choices, which a seed repeats in tests; what must not be guessed comes from crypto/rand
-      - path: ^internal/(node/node|vfs/crash|broker/coordinator|cli/bench|load/producer)\.go
+      - path: ^internal/(node/node|sys/vfs/crash|broker/coordinator|cli/bench|client/load/producer)\.go
         linters: [gosec]
         text: G404
       # names of properties, and what the protocol says of a token
-      - path: ^internal/(config/keys|security/sasl/oauth)\.go
+      - path: ^internal/(kafka/config/keys|security/sasl/oauth)\.go
         linters: [gosec]
         text: G101
       # run the nodes that they try or measure
-      - path: ^(bench/|internal/testbed/|internal/cli/dev\.go)
+      - path: ^(bench/|internal/test/testbed/|internal/cli/dev\.go)
         linters: [gosec]
         text: G204|G404
-      - path: ^(cmd|internal/cli|internal/record/gen|bench)/
+      - path: ^(cmd|internal/cli|internal/kafka/record/gen|bench)/
         linters: [forbidigo]
         text: fmt.Print
 issues:

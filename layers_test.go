@@ -26,50 +26,50 @@ const module = "ottla.dev/ottla"
 //
 // "x/..." covers x and all packages below it; the longest matching pattern wins.
 const layers = `
-internal/model internal/columnar internal/iolock internal/logwriter internal/textfile internal/human internal/timetext internal/java internal/connectstatus
-internal/config internal/feature internal/condition internal/migrate
-internal/sql/sqlstate internal/tier/status
-internal/sql/value
-internal/decode
-internal/clock internal/vfs internal/memnet internal/socket internal/loopback internal/leak internal/seed internal/metric internal/schema/...
-internal/batch internal/record/... internal/objstore/...
-internal/security/... internal/quota
-internal/image internal/operation
-internal/trash
-internal/storage/format internal/tier/backupop
+internal/kafka/model internal/data/columnar internal/sys/iolock internal/sys/logwriter internal/text/textfile internal/text/human internal/text/timetext internal/text/java internal/client/connectstatus
+internal/kafka/config internal/kafka/feature internal/kafka/condition internal/metadata/migrate
+internal/data/sqlstate internal/metadata/status
+internal/data/value
+internal/data/decode
+internal/sys/clock internal/sys/vfs internal/test/memnet internal/sys/socket internal/sys/loopback internal/test/leak internal/test/seed internal/sys/metric internal/data/schema/...
+internal/kafka/batch internal/kafka/record/... internal/sys/objstore/...
+internal/security/... internal/kafka/quota
+internal/metadata/image internal/metadata/operation
+internal/metadata/trash
+internal/storage/format internal/metadata/backupop
 internal/storage/producer
 internal/storage
 internal/storage/check
-internal/wire
-internal/controller
+internal/kafka/wire
+internal/metadata/controller
 internal/coord internal/coord/group/assign
-internal/coord/group internal/coord/txn internal/coord/share internal/tier/chain
-internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry internal/tier/segment
-internal/replication internal/tier/point
-internal/quorum
-internal/link internal/audit internal/tier/restore
+internal/coord/group internal/coord/txn internal/coord/share internal/coord/chain
+internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry internal/tier/segment
+internal/broker/replication internal/tier/point
+internal/metadata/quorum
+internal/metadata/link internal/broker/audit internal/tier/restore
 internal/broker
 internal/tier/remote
-internal/tier internal/tier/backup internal/queue internal/undelete
-internal/api/codec
-internal/api
+internal/tier internal/tier/backup internal/broker/queue internal/broker/undelete
+internal/broker/api/codec
+internal/broker/api
 internal/client/fetch
-internal/client internal/client/follower internal/admin internal/dump internal/cli/output
-internal/apply/... internal/client/clienttest
-internal/engine/topology internal/pebbledisk
+internal/client internal/client/follower internal/client/admin internal/storage/dump internal/cli/output
+internal/client/apply/... internal/test/clienttest
+internal/engine/topology internal/sys/pebbledisk
 internal/engine internal/engine/task
 internal/engine/driver internal/engine/runtime
 internal/sql/...
-internal/httpauth internal/testbed
+internal/client/httpauth internal/test/testbed
 internal/iceberg/...
-internal/registry/... internal/plot
+internal/registry/... internal/text/plot
 connect/...
 internal/worker/...
-internal/load internal/console/... internal/cli/kafkatool
+internal/client/load internal/console/... internal/cli/kafkatool
 internal/node
-internal/cli internal/tier/tiertest
+internal/cli internal/test/tiertest
 internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd
-internal/sim
+internal/test/sim
 .
 ottlatest ottlas3
 streams/... connect/connectmain/...
@@ -80,14 +80,14 @@ compat bench/... release
 // pure lists the packages without side effects: they use no clock, global randomness, network or
 // disk. The time and a *rand.Rand are passed in as arguments.
 const pure = `
-internal/model internal/config internal/feature internal/condition internal/migrate
-internal/batch internal/record internal/image internal/quota
-internal/controller internal/replication internal/tier/chain internal/trash
-internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/delivery internal/telemetry
-internal/security/acl internal/security/token internal/plot internal/human internal/timetext
-internal/engine internal/sql/syntax internal/sql/sqlstate internal/sql/value internal/connectstatus internal/sql/exact internal/sql/function
+internal/kafka/model internal/kafka/config internal/kafka/feature internal/kafka/condition internal/metadata/migrate
+internal/kafka/batch internal/kafka/record internal/metadata/image internal/kafka/quota
+internal/metadata/controller internal/broker/replication internal/coord/chain internal/metadata/trash
+internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry
+internal/security/acl internal/security/token internal/text/plot internal/text/human internal/text/timetext
+internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
 internal/engine/topology internal/engine/task internal/engine/driver
-internal/apply/plan internal/apply/manifest
+internal/client/apply/plan internal/client/apply/manifest
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few
@@ -99,23 +99,23 @@ type fence struct {
 }
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
-const kafkaClients = "internal/admin internal/client internal/httpauth internal/registry/... internal/worker/... " +
-	"internal/load internal/cli/... internal/decode internal/apply internal/client/clienttest " +
+const kafkaClients = "internal/client/admin internal/client internal/client/httpauth internal/registry/... internal/worker/... " +
+	"internal/client/load internal/cli/... internal/data/decode internal/client/apply internal/test/clienttest " +
 	"internal/client/fetch internal/client/follower internal/engine/runtime internal/iceberg/catalog " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
-	"internal/console/... internal/sql internal/sql/kafka internal/sim internal/testbed streams/... examples/... " +
-	"internal/tier/tiertest connect/... compat bench/..."
+	"internal/console/... internal/sql internal/sql/kafka internal/test/sim internal/test/testbed streams/... examples/... " +
+	"internal/test/tiertest connect/... compat bench/..."
 
 var fences = []fence{
 	{
-		"go.etcd.io/raft/...", "internal/quorum",
+		"go.etcd.io/raft/...", "internal/metadata/quorum",
 		"only the quorum package may depend on the Raft library",
 	},
 	{
 		"github.com/twmb/franz-go/pkg/kmsg",
-		"internal/wire internal/controller internal/coord/... internal/replication internal/quorum internal/link " +
-			"internal/audit internal/broker internal/tier/... internal/queue internal/api/... " +
-			"internal/operation internal/dump internal/node ottlatest " + kafkaClients,
+		"internal/kafka/wire internal/metadata/controller internal/coord/... internal/broker/replication internal/metadata/quorum internal/metadata/link " +
+			"internal/broker/audit internal/broker internal/tier/... internal/broker/queue internal/broker/api/... " +
+			"internal/metadata/operation internal/storage/dump internal/node ottlatest " + kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},
 	{
@@ -130,7 +130,7 @@ var fences = []fence{
 	},
 	{
 		"github.com/klauspost/compress/...",
-		"internal/batch internal/iceberg/datafile connect/...",
+		"internal/kafka/batch internal/iceberg/datafile connect/...",
 		"in the broker, only the batch package may depend on compression libraries",
 	},
 	{
@@ -138,29 +138,29 @@ var fences = []fence{
 		"internal/security/kerberos",
 		"only the kerberos package may depend on the Kerberos library",
 	},
-	{"github.com/pierrec/lz4/...", "internal/batch", "only the batch package may depend on compression libraries"},
+	{"github.com/pierrec/lz4/...", "internal/kafka/batch", "only the batch package may depend on compression libraries"},
 	{
-		module + "/internal/schema/...",
-		"internal/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/... " +
+		module + "/internal/data/schema/...",
+		"internal/data/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/... " +
 			"streams/formats",
 		"its libraries are too large for the core build",
 	},
 	{
 		"github.com/minio/...",
-		"internal/objstore/s3 connect/s3",
+		"internal/sys/objstore/s3 connect/s3",
 		"only the S3 back end and the S3 sink use the S3 client",
 	},
 	{
-		module + "/internal/objstore/s3", "cmd/... connect/s3 connect/iceberg connect/connectmain ottlas3",
+		module + "/internal/sys/objstore/s3", "cmd/... connect/s3 connect/iceberg connect/connectmain ottlas3",
 		"a program that embeds a node must not link the S3 client unless it asks for it",
 	},
 	{module + "/ottlas3", "examples/...", "it links the S3 client"},
-	{"go.mongodb.org/...", "connect/... internal/testbed", "it is too large for the core build"},
+	{"go.mongodb.org/...", "connect/... internal/test/testbed", "it is too large for the core build"},
 	{
-		"github.com/twmb/avro/...", "internal/schema/... internal/iceberg/... connect/...",
+		"github.com/twmb/avro/...", "internal/data/schema/... internal/iceberg/... connect/...",
 		"it is too large for the core build",
 	},
-	{"github.com/bufbuild/protocompile/...", "internal/schema/... connect/...", "it is too large for the core build"},
+	{"github.com/bufbuild/protocompile/...", "internal/data/schema/... connect/...", "it is too large for the core build"},
 	{
 		"github.com/spf13/cobra",
 		"internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...",
@@ -169,34 +169,34 @@ var fences = []fence{
 	{
 		module + "/internal/sql/...",
 		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
-			"internal/decode internal/schema streams/formats",
+			"internal/data/decode internal/data/schema streams/formats",
 		"SQL is not part of the core build",
 	},
 	{
-		module + "/internal/decode",
-		"internal/schema/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
+		module + "/internal/data/decode",
+		"internal/data/schema/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
 			"streams/formats",
 		"it imports the values of SQL, which is not part of the core build",
 	},
 	{
-		"github.com/cockroachdb/pebble/...", "internal/pebbledisk internal/engine/runtime internal/iceberg/keyindex",
+		"github.com/cockroachdb/pebble/...", "internal/sys/pebbledisk internal/engine/runtime internal/iceberg/keyindex",
 		"it is too large for the core build",
 	},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
 	{
 		"testing/...",
-		"internal/cli internal/leak internal/testbed internal/worker/workertest internal/console/consoletest " +
-			"internal/tier/tiertest connect/connecttest ottlatest streams/streamstest",
+		"internal/cli internal/test/leak internal/test/testbed internal/test/workertest internal/test/consoletest " +
+			"internal/test/tiertest connect/connecttest ottlatest streams/streamstest",
 		"production code must not import the testing packages",
 	},
-	{module + "/internal/leak", "", "only tests may import it"},
-	{module + "/internal/seed", "", "only tests may import it"},
+	{module + "/internal/test/leak", "", "only tests may import it"},
+	{module + "/internal/test/seed", "", "only tests may import it"},
 }
 
 // directDiskAccess lists the packages that may access files without going through vfs.
 // Package socket only wraps a socket in an os.File, as net.FileListener requires.
-const directDiskAccess = "internal/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/testbed " +
-	"internal/worker/... connect/... ottlatest cmd/... internal/record/gen compat bench/... release internal/socket"
+const directDiskAccess = "internal/sys/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/test/testbed " +
+	"internal/worker/... connect/... ottlatest cmd/... internal/kafka/record/gen compat bench/... release internal/sys/socket"
 
 // diskCalls lists the functions of package os that access the disk. Any package may use the types,
 // errors and flags of os.
@@ -412,8 +412,8 @@ func TestRestrictedImports(t *testing.T) {
 
 // fetchBuilders lists the packages that may name the types of a Fetch request: the partition reader,
 // the broker's side of the protocol, and the load generators, which measure the protocol itself.
-const fetchBuilders = "internal/client/fetch internal/api/... internal/broker internal/link internal/quorum " +
-	"internal/load bench/..."
+const fetchBuilders = "internal/client/fetch internal/broker/api/... internal/broker internal/metadata/link internal/metadata/quorum " +
+	"internal/client/load bench/..."
 
 // forbiddenFetches returns the places where a file of the package in dir builds a Fetch request but may not.
 func forbiddenFetches(dir string, f *ast.File) (found []token.Pos) {
@@ -446,11 +446,11 @@ func TestFetchRuleRejectsFetchRequests(t *testing.T) {
 		dir, expr string
 		forbidden bool
 	}{
-		{"internal/admin", "k.FetchRequest{}", true},
+		{"internal/client/admin", "k.FetchRequest{}", true},
 		{"internal/client", "k.NewPtrFetchRequest()", true},
 		{"internal/client/follower", "k.NewFetchRequest()", true},
 		{"connect/mirror", "k.NewFetchRequestTopicPartition()", true},
-		{"internal/admin", "k.NewPtrOffsetFetchRequest()", false},
+		{"internal/client/admin", "k.NewPtrOffsetFetchRequest()", false},
 		{"internal/client/fetch", "k.NewPtrFetchRequest()", false},
 	} {
 		source := `package p; import k "github.com/twmb/franz-go/pkg/kmsg"; var _ = ` + c.expr
@@ -544,12 +544,12 @@ func TestLayerRulesRejectBadImports(t *testing.T) {
 		pkg, dep string
 		may      bool
 	}{
-		{"internal/storage", "internal/batch", true},
-		{"internal/storage", "internal/wire", false},
-		{"internal/config", "internal/feature", false},
+		{"internal/storage", "internal/kafka/batch", true},
+		{"internal/storage", "internal/kafka/wire", false},
+		{"internal/kafka/config", "internal/kafka/feature", false},
 		{"internal/coord/group", "internal/coord", true},
 		{"internal/coord", "internal/coord/group", false},
-		{"internal/record/gen", "internal/record", true},
+		{"internal/kafka/record/gen", "internal/kafka/record", true},
 		{"cmd/ottla", "internal/cli", true},
 	} {
 		line, pat, ok := rank(c.pkg)
@@ -558,7 +558,7 @@ func TestLayerRulesRejectBadImports(t *testing.T) {
 			t.Errorf("may %s import %s? got %v, want %v", c.pkg, c.dep, may, c.may)
 		}
 	}
-	if matches(fences[0].only, "internal/storage") || !matches(fences[0].only, "internal/quorum") {
-		t.Error("the Raft import restriction does not allow exactly internal/quorum")
+	if matches(fences[0].only, "internal/storage") || !matches(fences[0].only, "internal/metadata/quorum") {
+		t.Error("the Raft import restriction does not allow exactly internal/metadata/quorum")
 	}
 }

@@ -11,7 +11,7 @@ import (
 // the same patterns as layers. Some of these packages do not exist yet.
 const notEmbedded = `
 connect/... streams/... internal/worker/... internal/sql/... internal/console/...
-internal/registry/... internal/schema/... internal/cli/... internal/objstore/s3
+internal/registry/... internal/data/schema/... internal/cli/... internal/sys/objstore/s3
 `
 
 // linkedExtras returns the packages of notEmbedded that pkg links, directly or indirectly.
@@ -43,7 +43,7 @@ func TestEmbeddingLinksOnlyTheNode(t *testing.T) {
 // there, which shows that the check can fail.
 func TestTheLinkCheckFindsExtrasInTheProgram(t *testing.T) {
 	extras := linkedExtras(t, module+"/cmd/ottla")
-	for _, want := range []string{"internal/cli", "internal/schema", "internal/objstore/s3"} {
+	for _, want := range []string{"internal/cli", "internal/data/schema", "internal/sys/objstore/s3"} {
 		if !slices.Contains(extras, want) {
 			t.Errorf("%s is not among %v", want, extras)
 		}

@@ -19,9 +19,9 @@ import (
 	"maps"
 	"os"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Config configures a node. The zero value runs the same node as `ottla serve` without a properties

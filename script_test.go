@@ -235,7 +235,7 @@ func TestScriptInstallsTheServersOrRecordsNoPass(t *testing.T) {
 func TestScriptRunsEachPackageOnceInFull(t *testing.T) {
 	r := newScriptRepo(t)
 	r.standIn(r.bin, "go", `case "$1 $2" in
-		"list -f") echo plain; echo database ottla.dev/ottla/internal/testbed ;;
+		"list -f") echo plain; echo database ottla.dev/ottla/internal/test/testbed ;;
 		"list ./...") echo plain; echo database ;;
 		esac`)
 	r.tool("gotestsum", `echo "$*"`)

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // newCluster creates n combined broker and controller nodes. It starts them together, because a new

@@ -22,7 +22,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/loopback"
+	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 // Versions of the Apache Kafka artifacts that the tests download.

@@ -13,8 +13,8 @@ import (
 
 	coordinators "ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/share"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // coordinator waits until the group has a coordinator that knows all topics created so far. Apache

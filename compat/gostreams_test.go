@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/clienttest"
+	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/streams"
 )
 

@@ -17,9 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/client/clienttest"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/clienttest"
 )
 
 // interopSettings make compaction, retention and metadata snapshots happen in seconds.

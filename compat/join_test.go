@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/client/clienttest"
+	"ottla.dev/ottla/internal/test/clienttest"
 )
 
 // TestKafkaBrokerJoins checks that an Apache Kafka broker can join an Ottla controller. The broker

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/client/clienttest"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/test/clienttest"
 )
 
 // readerTimeout limits each wait in the partition reader's suite.

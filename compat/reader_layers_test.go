@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/batch"
 	reader "ottla.dev/ottla/internal/client/fetch" // this package has a function named fetch
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 const (

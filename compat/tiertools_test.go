@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/clienttest"
+	"ottla.dev/ottla/internal/test/clienttest"
 )
 
 // Kafka's tools and its Java consumer give the same answers about a tiered topic on Ottla as on Apache Kafka

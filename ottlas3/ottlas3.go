@@ -10,7 +10,7 @@ package ottlas3
 import (
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/objstore/s3"
+	"ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 // Client returns the S3 client for ottla.Config. It finds its credentials as the ottla program does: in the

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/client/clienttest"
+	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/ottlatest"
 )
 

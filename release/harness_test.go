@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/loopback"
+	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 // pollTimeout bounds every wait. It is long because the machine may be heavily loaded.

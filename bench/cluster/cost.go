@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 const loaded = "loaded"

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 // cluster is three nodes with the broker and controller roles. nodes[i] has node ID i+1.

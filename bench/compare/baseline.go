@@ -14,15 +14,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 // baseline is the name of the baseline server, and the argument that makes this program run it. For
 // a Produce request, the server verifies the CRC, decodes the records if they are compressed,
 // appends the batch to a file and responds. For a Fetch request, it waits for data and sends it
-// from the page cache. It supports only the requests that internal/load sends, with one partition
+// from the page cache. It supports only the requests that internal/client/load sends, with one partition
 // each.
 const baseline = "baseline"
 

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // This file compares the brokers with their default durability, on a disk. Starting Apache Kafka and

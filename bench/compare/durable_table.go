@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/plot"
+	"ottla.dev/ottla/internal/text/plot"
 )
 
 // durableSides lists the sides of the durable rows, in the order of the table's columns.

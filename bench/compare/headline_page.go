@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/plot"
+	"ottla.dev/ottla/internal/text/plot"
 )
 
 // sustained is the fraction of the requested rate below which a broker has not kept up with it.

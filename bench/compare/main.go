@@ -11,7 +11,7 @@
 //	kafka    ─┼ warm up ─▶│ o k b │ o k b │     median and range of o/k and o/b
 //	baseline ─┘           └───────┴───────┴ …
 //
-// The workloads come from internal/load, as in `ottla bench`, and from Apache Kafka's own tools
+// The workloads come from internal/client/load, as in `ottla bench`, and from Apache Kafka's own tools
 // (tools.go). Run the command from the repository root:
 //
 //	go run ./bench/compare -what durable -warm 240s -again 500ms -time 3s
@@ -32,7 +32,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // bench holds the program's settings and its results so far.

@@ -16,14 +16,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 // The minimal durable server shows what the disk allows. It verifies a batch's CRC, appends it to a
 // file per partition, sends it to the other nodes, and responds once every node has synced it. It has
-// no indexes, producer state or metadata, and supports only the requests that internal/load sends.
+// no indexes, producer state or metadata, and supports only the requests that internal/client/load sends.
 const (
 	minimal = "minimal" // the argument that makes this program run the server
 

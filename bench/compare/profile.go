@@ -24,7 +24,7 @@ import (
 
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // profileSocket is the name of the Unix socket on which a profiled node serves pprof, in the
@@ -62,9 +62,9 @@ var categories = []struct {
 	{"file to socket", regexp.MustCompile(`\.sendSocket$`)},
 	{"socket in", regexp.MustCompile(`\.readSocket$|^net\.\(\*conn\)\.Read$`)},
 	{"socket out", regexp.MustCompile(`\.writeSocket$|^net\.\(\*conn\)\.Write$`)},
-	{"files", regexp.MustCompile(`/internal/vfs\.|^os\.`)},
+	{"files", regexp.MustCompile(`/internal/sys/vfs\.|^os\.`)},
 	{"TLS", regexp.MustCompile(`^crypto/`)},
-	{"CRC, codecs", regexp.MustCompile(`/internal/batch\.|klauspost|pierrec`)},
+	{"CRC, codecs", regexp.MustCompile(`/internal/kafka/batch\.|klauspost|pierrec`)},
 	{"other", regexp.MustCompile(``)},
 }
 

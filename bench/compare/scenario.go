@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // scenario is a workload and Ottla's performance targets for it.

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // side is a system under test: a broker or the baseline server.

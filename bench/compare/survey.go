@@ -2,7 +2,7 @@ package main
 
 import (
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // survey lists workloads that have no performance target. Each exercises a code path that the

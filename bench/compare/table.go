@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/load"
-	"ottla.dev/ottla/internal/plot"
+	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/text/plot"
 )
 
 // line identifies a table row: a workload, a metric and its target.

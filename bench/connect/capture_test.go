@@ -1,6 +1,6 @@
 // Package connect_test measures PostgreSQL change capture in an Ottla worker and in Apache Kafka
 // Connect with Debezium, on the same table and broker. It is a Go benchmark because it starts its
-// servers with internal/testbed. bench/README.md has the command.
+// servers with internal/test/testbed. bench/README.md has the command.
 package connect_test
 
 import (
@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/load"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const (

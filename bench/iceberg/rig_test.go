@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/load"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A rig is a broker that also serves the catalog, with its warehouse in a local directory.

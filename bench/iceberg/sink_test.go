@@ -1,5 +1,5 @@
 // Package iceberg_test measures Ottla's Iceberg sink, and compares it with Apache's in Kafka Connect.
-// These are Go benchmarks because they start their servers with internal/testbed. bench/README.md
+// These are Go benchmarks because they start their servers with internal/test/testbed. bench/README.md
 // has the commands.
 package iceberg_test
 
@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const rows = 1_000_000

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // partitionRuns holds one broker's results with many partitions.

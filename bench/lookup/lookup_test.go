@@ -1,6 +1,6 @@
 // Package lookup_test measures lookups by key through the PostgreSQL protocol, in a materialized view of Ottla and in
 // an indexed table of PostgreSQL, while their rows are updated. It is a Go benchmark because it starts its servers
-// with internal/testbed. docs/users/sql-lookups.md has the command.
+// with internal/test/testbed. docs/users/sql-lookups.md has the command.
 package lookup_test
 
 import (
@@ -20,8 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/load"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 var (

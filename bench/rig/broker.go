@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
 )
 
 // The kinds of broker that a Rig can start.

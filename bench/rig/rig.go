@@ -19,7 +19,7 @@ import (
 	"strings"
 	"syscall"
 
-	"ottla.dev/ottla/internal/loopback"
+	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 // Rig starts the brokers for a benchmark program.

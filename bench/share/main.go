@@ -33,8 +33,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/delivery"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/broker/delivery"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 const topic = "jobs"

@@ -1,6 +1,6 @@
 // Package streams_test measures stream processing: package streams beside Kafka Streams, SQL beside
 // Flink SQL, and a scan beside a bare consumer. They are Go benchmarks because they start their servers
-// with internal/testbed. bench/README.md has the commands and the method.
+// with internal/test/testbed. bench/README.md has the commands and the method.
 package streams_test
 
 import (
@@ -23,8 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/load"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 var (

@@ -15,7 +15,7 @@ import (
 	"github.com/buger/jsonparser"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // query is a query of the Nexmark benchmark in Ottla's SQL. columns declares its result for Flink.

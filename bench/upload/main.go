@@ -24,9 +24,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/status"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"os"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/objstore/s3"
+	"ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 func main() {

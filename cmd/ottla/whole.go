@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/cli/streamscmd"
-	"ottla.dev/ottla/internal/schema"
+	"ottla.dev/ottla/internal/data/schema"
 )
 
 // schemas returns the schema formats that the consume and produce commands support.

@@ -20,7 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // markup is in every string that a user can supply. If a page fails to escape it, in text or in an

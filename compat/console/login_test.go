@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // startLoginNode starts a node whose console requires login, and returns the console's address. The

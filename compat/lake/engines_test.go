@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // engines are the three independent implementations that judge a table.

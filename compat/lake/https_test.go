@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func TestCatalogOverHTTPS(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const plainLogin = `org.apache.kafka.common.security.plain.PlainLoginModule required ` +

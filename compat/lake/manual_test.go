@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A terminal runs commands in one directory, against one node.

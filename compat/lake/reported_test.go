@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // Other writers have produced unreadable tables from these records.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Spark has its own Parquet readers: one for rows, and a vectorized one for flat columns. It copies

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func (l *lake) testTypes(t *testing.T) {

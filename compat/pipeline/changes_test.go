@@ -16,8 +16,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ottla.dev/ottla/internal/seed"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const queriesPerSeed = 10

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 var update = flag.Bool("update", false, "rewrite the committed results")

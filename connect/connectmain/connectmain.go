@@ -20,8 +20,8 @@ import (
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/cli/streamscmd"
-	"ottla.dev/ottla/internal/objstore/s3"
-	"ottla.dev/ottla/internal/schema"
+	"ottla.dev/ottla/internal/data/schema"
+	"ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 // Main runs the command in os.Args with the built-in plugins and the given ones, and exits.

@@ -14,7 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cache"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 const (

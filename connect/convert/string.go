@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // String returns Kafka's StringConverter.

@@ -11,8 +11,8 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/codec"
-	"ottla.dev/ottla/internal/schema/format"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // The limits of one record.

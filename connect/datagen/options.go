@@ -11,8 +11,8 @@ import (
 	"strconv"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // options chooses among the values of a list, or of a file.

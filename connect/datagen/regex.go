@@ -7,7 +7,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/java"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // The values of cleanup.policy.

@@ -16,7 +16,7 @@ import (
 	"syscall"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // progressBytes is how much of a file is read between reports of progress.

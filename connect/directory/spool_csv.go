@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // spoolFormat is how the SpoolDir CSV connector reads files.

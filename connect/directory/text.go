@@ -8,7 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // texts reads entries that are one piece of text: lines or JSON values.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
 

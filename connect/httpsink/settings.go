@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/connect/internal/keystore"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // settings is the parsed configuration. Its problems do not quote URLs or headers, which may be secret.

@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/httpclient"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 const maxURLBytes = 64 << 10

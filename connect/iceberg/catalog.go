@@ -8,7 +8,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/rest"
-	"ottla.dev/ottla/internal/objstore/s3"
+	"ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 const defaultRegion = "us-east-1"

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect/mysql"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func TestOldRowsOfMySQLGetTheValuesOfAddedColumns(t *testing.T) {

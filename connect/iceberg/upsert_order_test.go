@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // A rereadingTask is a worker that has all records of a topic.

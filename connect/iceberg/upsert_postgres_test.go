@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ottla.dev/ottla/connect/postgres"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A captureRig copies the table t of a PostgreSQL server to db.t, with the defaults of both connectors.

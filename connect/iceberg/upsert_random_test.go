@@ -10,7 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // An upsertModel is a source table with random changes, and a sink that suffers random faults.

@@ -11,8 +11,8 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect/postgres"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func links(name string) topic {

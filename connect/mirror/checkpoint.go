@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // checkpointTasks gives each task a share of the hash values of group names. New groups therefore

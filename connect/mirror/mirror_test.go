@@ -13,9 +13,9 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
-	"ottla.dev/ottla/internal/client/clienttest"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 )
 
 func TestRecordsTopicsAndConfigsAreMirrored(t *testing.T) {

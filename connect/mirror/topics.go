@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // sourceTasks finds the topics to mirror, creates their remote topics and partitions, and deals the

@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // This is the short scenario for the default tier of ./test.

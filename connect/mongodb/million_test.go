@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"ottla.dev/ottla/internal/connectstatus"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // Each source moves a million documents, half of them from its snapshot, in a worker of its own. The

@@ -21,8 +21,8 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/internal/seed"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // Each seed mixes writes, drops, renames, restarts, crashes and step-downs with a source that reads

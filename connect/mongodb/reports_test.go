@@ -8,7 +8,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/debezium"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // These are situations in which Debezium's connector or MongoDB's has failed for its users.

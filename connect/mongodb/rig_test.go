@@ -14,7 +14,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 type properties = map[string]string

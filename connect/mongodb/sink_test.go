@@ -9,7 +9,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const (

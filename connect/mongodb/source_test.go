@@ -7,7 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func (d *database) sourceConfig(more ...properties) properties {

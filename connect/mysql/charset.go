@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // decoder converts text in a character set to what a query returns for it.

@@ -3,7 +3,7 @@ package mysql
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // eachServer runs a test for MySQL 8.4 and for MariaDB, with a function that starts a server with GTIDs.

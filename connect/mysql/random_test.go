@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/seed"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 

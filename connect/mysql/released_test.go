@@ -12,10 +12,10 @@ import (
 )
 
 // releasedValues returns the values of a topic's records in the test data that a released worker wrote.
-// Package internal/released describes the file. Only records whose key contains keyPart count.
+// Package internal/test/released describes the file. Only records whose key contains keyPart count.
 func releasedValues(t *testing.T, topic, keyPart string) (values [][]byte) {
 	t.Helper()
-	text, err := os.ReadFile("../../internal/released/testdata/sources1.txt")
+	text, err := os.ReadFile("../../internal/test/released/testdata/sources1.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 const newHistoryRemedy = "If no captured table has changed since the offset, " +

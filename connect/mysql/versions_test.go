@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect/connecttest"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 

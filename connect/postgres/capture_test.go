@@ -3,7 +3,7 @@ package postgres
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // This is the short scenario that ./test runs in its postgres step. TestOperation has the long ones.

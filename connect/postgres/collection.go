@@ -9,7 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // array maps an array with one dimension.

@@ -14,7 +14,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const signalTable = "CREATE TABLE signals (id serial PRIMARY KEY, type text NOT NULL, data text)"

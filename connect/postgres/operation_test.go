@@ -13,7 +13,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/cdc"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // database is a database of its own on a shared server, with a connector's configuration.

@@ -16,8 +16,8 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
-	"ottla.dev/ottla/internal/seed"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // The ways in which a seed may end.

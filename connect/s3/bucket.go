@@ -20,8 +20,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/tags"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/objstore"
-	s3client "ottla.dev/ottla/internal/objstore/s3"
+	"ottla.dev/ottla/internal/sys/objstore"
+	s3client "ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 // bucket is the client of the store. It is safe for concurrent use.

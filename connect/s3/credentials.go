@@ -8,7 +8,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"ottla.dev/ottla/connect"
-	s3client "ottla.dev/ottla/internal/objstore/s3"
+	s3client "ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 const assumeRoleClass = "AwsAssumeRoleCredentialsProvider"

@@ -15,7 +15,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/connect/internal/codec"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress"
 
-	"ottla.dev/ottla/internal/columnar"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/columnar"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 const (

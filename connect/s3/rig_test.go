@@ -24,7 +24,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // fakeS3 has as much of S3 as the short tests need. TestRealStore runs their scenarios on a real one.

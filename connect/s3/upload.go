@@ -18,8 +18,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/objstore"
-	s3client "ottla.dev/ottla/internal/objstore/s3"
+	"ottla.dev/ottla/internal/sys/objstore"
+	s3client "ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 func newClient(env connect.Env) (*sr.Client, error) {

@@ -26,8 +26,8 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/registry"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/reshape"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 const patternDoc = " It has Java's syntax, without lookaround, backreferences and possessive quantifiers, and must match the whole name."

@@ -9,7 +9,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/reshape"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 func timestampConverter() []plugin {

@@ -20,8 +20,8 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
 

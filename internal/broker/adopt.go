@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A leader that was elected uncleanly, or whose disk has lost data, may have less than the object store.

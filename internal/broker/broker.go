@@ -28,16 +28,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/clock"
-	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/iolock"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/clock"
+	"ottla.dev/ottla/internal/sys/iolock"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // Controller sends the broker's requests to the active controller. Package node implements it.

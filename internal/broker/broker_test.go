@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // fixture is a broker on an in-memory disk, whose metadata the test supplies.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
 )
 

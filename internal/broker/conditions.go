@@ -6,9 +6,9 @@ import (
 	"time"
 	"weak"
 
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Nothing in this file waits for I/O or takes a lock that is held across I/O, so the conditions are

@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/wire"
 )
 
 // fetcher replicates partitions from one leader. It sends Kafka's Fetch request for the records

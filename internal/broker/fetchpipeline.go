@@ -9,11 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/iolock"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/replication"
+	"ottla.dev/ottla/internal/broker/replication"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/iolock"
 )
 
 // pipeline is the follower's end of a fetch pipeline: several rounds are in flight on one connection, so

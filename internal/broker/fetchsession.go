@@ -3,9 +3,9 @@ package broker
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // fetchSession mirrors the fetch session that the leader keeps for this fetcher.

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // awaitDisk waits until all records that the next request would acknowledge are on disk, and pauses

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A restore point needs two things of a partition. It is frozen for one round trip, during which no

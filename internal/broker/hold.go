@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/producer"
 )

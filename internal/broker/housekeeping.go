@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/storage"
 )
 

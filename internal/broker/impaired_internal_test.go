@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/metadata/controller"
 )
 
 // A disk that keeps relapsing stays impaired for longer each time, until it has worked for a while.

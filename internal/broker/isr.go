@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/replication"
+	"ottla.dev/ottla/internal/broker/replication"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // recovering is LeaderRecoveryState 1 (KIP-704).

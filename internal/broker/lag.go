@@ -10,8 +10,8 @@ import (
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // Consumer group lag is computed at scrape time, from the committed offsets of the local group

@@ -3,9 +3,9 @@ package broker
 import (
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // WriteMarker ends a producer's transaction on a partition that this node leads. done is called

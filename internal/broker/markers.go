@@ -13,8 +13,8 @@ import (
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/txn"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage/producer"
 )
 

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/trash"
 )
 
 // openersPerScan is the number of logs opened concurrently for each recovery thread.

@@ -4,9 +4,9 @@ import (
 	"strconv"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // registerMetrics registers the broker's metrics. All values are collected at scrape time.

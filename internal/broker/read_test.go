@@ -3,7 +3,7 @@ package broker
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A parked fetch does not reread a partition that is unchanged.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/tier/chain"
 )
 
 // This file serves the offsets of a tiered partition that are below the local start.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/tier/chain"
 )
 
 // This file has the lookups by leader epoch and by time that cover the whole log. For a partition that

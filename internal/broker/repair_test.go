@@ -3,8 +3,8 @@ package broker
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 func TestAnAddedReplicaThatHasCaughtUpCanRepairTheOriginalOne(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"io"
 	"time"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/tier/chain"
 )
 
 // storeReadTimeout bounds one read of a repair, so that a store that is down does not keep the other

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/storage"
 )
 

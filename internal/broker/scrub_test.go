@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func TestReadsAreVerifiedWithinABudgetAndWhenTheyRepeat(t *testing.T) {

@@ -1,8 +1,8 @@
 package broker
 
 import (
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // Settings returns the node's properties with the dynamic configs applied.

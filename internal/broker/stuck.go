@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/trash"
 )
 
 // A disk may hang without returning an error. Metadata must still be applied to the other log

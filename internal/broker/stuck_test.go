@@ -6,10 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // An unresponsive disk does not block the application of metadata. When the disk responds again,

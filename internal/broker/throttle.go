@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/replication"
+	"ottla.dev/ottla/internal/broker/replication"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // quota is a replication.Quota that is safe for concurrent use. There is one for the bytes that

@@ -4,8 +4,8 @@ import (
 	"iter"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // remote is what a replica knows about the part of its log that is in the object store. The log in

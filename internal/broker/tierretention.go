@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 )
 

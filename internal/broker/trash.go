@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/trash"
 )
 
 // While the metadata has an entry for a deleted topic (package trash), the broker keeps the topic's logs.

@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/trash"
 )
 
 // deletedTopics indexes the metadata's entries of deleted topics. It is updated before an image is applied,

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/trash"
 )
 
 // A transaction that is open when one of its topics is deleted may still commit or abort, as in Apache

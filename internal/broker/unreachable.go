@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/controller"
 )
 
 // When a request to another broker is overdue, that broker may only be busy with the request. The

@@ -1,6 +1,6 @@
 package broker
 
-import "ottla.dev/ottla/internal/model"
+import "ottla.dev/ottla/internal/kafka/model"
 
 // While a partition is tiered, each replica has its own local start, and one that joined late has only
 // the tail of the log. When tiering is switched off, the leader's local start becomes the log start

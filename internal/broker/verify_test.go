@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // fakeCoordinator is a transaction coordinator whose responses, and their timing, the test

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // This file is what a leader's partition offers to the fetch pipelines of its followers. See

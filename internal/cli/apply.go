@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/apply"
-	"ottla.dev/ottla/internal/apply/manifest"
-	"ottla.dev/ottla/internal/apply/plan"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/apply"
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const applyLong = `Makes topics, configs, users, ACLs, quotas, schemas, connectors and views match YAML files. It

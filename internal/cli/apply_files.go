@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/manifest"
 )
 
 // maxManifestBytes limits a file of `ottla apply`, and each file that it refers to.

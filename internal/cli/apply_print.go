@@ -6,10 +6,10 @@ import (
 	"io"
 	"strings"
 
-	"ottla.dev/ottla/internal/apply"
-	"ottla.dev/ottla/internal/apply/plan"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/apply"
+	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 func printPlan(w io.Writer, p *plan.Plan) {

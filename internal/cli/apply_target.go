@@ -11,13 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"ottla.dev/ottla/internal/apply"
-	"ottla.dev/ottla/internal/apply/manifest"
-	"ottla.dev/ottla/internal/apply/plan"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/apply"
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // ApplyServices are the methods of the full build's Services that `ottla apply` and `ottla export` use.

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 func newClusterBackup(h Host, c *cluster) *cobra.Command {

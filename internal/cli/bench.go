@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/load"
-	"ottla.dev/ottla/internal/plot"
+	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/plot"
 )
 
 const benchLong = `Generates load on an Ottla or Apache Kafka cluster and reports throughput and latency.

@@ -18,10 +18,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Host is the environment that a command runs in.

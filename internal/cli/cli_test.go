@@ -19,8 +19,8 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/loopback"
-	"ottla.dev/ottla/internal/schema"
+	"ottla.dev/ottla/internal/data/schema"
+	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 // TestMain makes the test binary act as the `ottla` command for the testscript transcripts in

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // clientConfig holds the connection settings from a Kafka client properties file, the file that

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/memnet"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 func TestACommandWaitsBrieflyForAStartingNode(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 func brokerAddress(b kgo.BrokerMetadata) string {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 func newClusterFeature(h Host, c *cluster) *cobra.Command {

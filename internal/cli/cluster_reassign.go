@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const reassignLong = `Reassigns partitions of a topic to other brokers, changes their replication factor, or cancels

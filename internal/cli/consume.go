@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/timetext"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/timetext"
 )
 
 const consumeLong = `Prints the records of topics from the beginning, and waits for more.

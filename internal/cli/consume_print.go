@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/dump"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage/dump"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // consumed is a record in the output of consume.

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const shareLong = `

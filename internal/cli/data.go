@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // Schema reads a schema file. It returns a function that decodes a key or value to JSON, a function

@@ -3,7 +3,7 @@ package cli
 import (
 	"time"
 
-	"ottla.dev/ottla/internal/timetext"
+	"ottla.dev/ottla/internal/text/timetext"
 )
 
 // dayDuration is a duration flag that also accepts days: 90m, 24h, 7d, 1d12h.

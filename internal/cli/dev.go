@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"ottla.dev/ottla/internal/loopback"
+	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 const devClusterLong = `Runs a cluster on this machine until SIGTERM or Ctrl-C. Each node is a combined broker and

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // The ./ottla examples of the page are run in order, as a reader would run them, in an empty

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const doctorLong = `Checks an Ottla or Apache Kafka cluster and this machine. Prints one line per problem: its

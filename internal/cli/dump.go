@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/dump"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/storage/dump"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const dumpLong = `Decodes and prints the files of a log directory: segments, indexes, snapshots, checkpoints,

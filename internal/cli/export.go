@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/apply"
-	"ottla.dev/ottla/internal/apply/manifest"
-	"ottla.dev/ottla/internal/apply/plan"
+	"ottla.dev/ottla/internal/client/apply"
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
 )
 
 const exportLong = `Writes the topics, configs, users, ACLs, quotas, schemas, connectors and views of a cluster in the

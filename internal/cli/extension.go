@@ -15,13 +15,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // This file is the interface to packages services, sqlcmd and streamscmd, which the core build does not link.

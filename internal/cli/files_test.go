@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 func saved(t *testing.T, dir, name, content string) string {

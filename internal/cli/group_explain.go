@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 const groupExplainLong = `Explains why a group makes no progress, and suggests a fix. It detects a group without members,

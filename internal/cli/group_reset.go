@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/timetext"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/timetext"
 )
 
 const resetLong = `Resets the committed offsets of a group. Its consumers must be stopped.

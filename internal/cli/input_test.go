@@ -14,7 +14,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/schema"
+	"ottla.dev/ottla/internal/data/schema"
 )
 
 func oneNode(t *testing.T, props ...string) *testCluster {

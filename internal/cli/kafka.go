@@ -17,10 +17,10 @@ import (
 
 	"ottla.dev/ottla/internal/cli/kafkatool"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/feature"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file connects package kafkatool to the command line.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/node"
 )
 

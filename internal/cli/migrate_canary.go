@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/migrate"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/migrate"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const canaryLong = `Tries Ottla in a Kafka cluster with one additional broker, which you have started with a new

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/metadata/migrate"
 )
 
 func TestCanaryElections(t *testing.T) {

@@ -13,12 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // oldestKafka is the first release whose Raft requests a migrating controller supports.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"sync"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/node"
 )
 

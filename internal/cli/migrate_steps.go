@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/storage/format"
 )
 

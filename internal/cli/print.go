@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 // form is the -o flag of a command.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // inputFlags holds the flags that control how standard input is parsed into records.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // envelope is a record in the JSON format of `ottla consume -o json`, or of `kcat -J`, which uses

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // fieldSource is an input item whose fields a template can refer to.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // profiles holds the user's connection profiles. They are stored as a JSON file in the user's

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 func newQuota(h Host) *cobra.Command {

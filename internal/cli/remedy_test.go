@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 func TestRebalanceReportsReplicasThatItCannotReplace(t *testing.T) {

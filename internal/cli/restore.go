@@ -12,13 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
-	"ottla.dev/ottla/internal/vfs"
 )
 
 const restoreLong = `Restores a cluster from a restore point that ` + "`ottla cluster backup`" + ` wrote. URL is the old

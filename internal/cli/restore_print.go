@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
 )

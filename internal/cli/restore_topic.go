@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
 )

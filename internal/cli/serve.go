@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/logwriter"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/sys/logwriter"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const serveLong = `Runs a node until it receives SIGTERM or Ctrl-C.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 func TestTheDefaultLogDirectoryIsOnTheUsersVolume(t *testing.T) {

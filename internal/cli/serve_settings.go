@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // containerVariable is set by Ottla's container image.

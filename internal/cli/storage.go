@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 func newStorage(h Host) *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/feature"
+	"ottla.dev/ottla/internal/kafka/feature"
 )
 
 // The first metadata.version levels that can store SCRAM users and a dynamic quorum.

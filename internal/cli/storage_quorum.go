@@ -10,14 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/quorum"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // quorumBootstrap holds the flags of `storage format` that define the initial controller quorum

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/security/sasl"
 )
 

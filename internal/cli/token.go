@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func newToken(h Host) *cobra.Command {

@@ -12,11 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/trash"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/trash"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const topicDeleteLong = `Deletes topics and their records. On Ottla, "ottla topic undelete" can bring a topic back until

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // topicState is the output of `topic describe` for one topic.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const acceptLossLong = `Brings a partition back into service although records are lost, for example after a disk

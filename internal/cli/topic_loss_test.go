@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func TestAcceptLossGivesUpIntactRecordsOnlyWithConsent(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // tierRow is the state of a tiered partition on its leader. The pointers are null while the leader is loading it.

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/trash"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/trash"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const topicUndeleteLong = `Brings back a deleted topic with its records, offsets, configs and the offsets of its groups.

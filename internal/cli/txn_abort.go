@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 func newTxnFindHanging(h Host, c *cluster) *cobra.Command {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 const txnExplainLong = `For a transactional ID, explains what its transaction blocks and since when, which producer

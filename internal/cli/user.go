@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 func newUser(h Host) *cobra.Command {

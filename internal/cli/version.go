@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/feature"
+	"ottla.dev/ottla/internal/kafka/feature"
 )
 
 // kafkaRelease is the Apache Kafka release whose protocol and formats Ottla implements.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/kerberos"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // javaSettings returns the Java system properties in KAFKA_OPTS, and their JAAS file.

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 func TestTheTokenEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {

@@ -3,7 +3,7 @@ package console_test
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/console/consoletest"
+	"ottla.dev/ottla/internal/test/consoletest"
 )
 
 func TestUsersACLsAndQuotas(t *testing.T) {

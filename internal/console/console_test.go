@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/internal/console"
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/consoletest"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"ottla.dev/ottla/connect/datagen"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/workertest"
 )
 
 func TestConnectorFormsTakeJSON(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/test/consoletest"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/client/clienttest"
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/consoletest"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 

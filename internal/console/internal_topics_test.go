@@ -8,11 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/registry"
 	"ottla.dev/ottla/internal/sql/catalog"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/workertest"
 )
 
 func TestTopicsOfServicesAreInternal(t *testing.T) {

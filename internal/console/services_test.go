@@ -10,12 +10,12 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/datagen"
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/registry"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/consoletest"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 )
 
 func TestConnectorsFromFormToDeletion(t *testing.T) {

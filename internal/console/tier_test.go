@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/test/consoletest"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -1,8 +1,8 @@
 package coord
 
 import (
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // drain accumulates the records and responses of the events that were taken from a Shard's queue

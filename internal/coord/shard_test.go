@@ -13,9 +13,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // play runs a test in a synctest bubble. wait returns when all goroutines are blocked.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func TestRecordsOfTransactionsAreBatchesOfTheirOwn(t *testing.T) {

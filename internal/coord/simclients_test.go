@@ -13,7 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/txn"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 var errSilent = errors.New("no answer in time")

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // The tests of package sql hold the operators against PostgreSQL. These cover what it cannot see.

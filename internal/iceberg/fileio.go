@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // dirMode is that of the directories of the object store.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 func TestLocalFiles(t *testing.T) {

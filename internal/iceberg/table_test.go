@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // must returns a function's result, and panics on its error.

@@ -13,12 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/memnet"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // withACLs returns the properties of a node with an authorizer. The nodes connect to each other

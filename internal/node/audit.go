@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
-	"ottla.dev/ottla/internal/audit"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/broker/audit"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // auditGrace is how long a shutdown waits for the last audit records to be written.

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // audited polls the audit topic until a record contains all the given substrings, and returns all

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"strings"
 
-	"ottla.dev/ottla/internal/iolock"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/iolock"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A node cannot start without writing: recovery rebuilds indexes, the controller holds an election,

@@ -13,16 +13,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/vfs"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // The benchmarks send pre-encoded requests through a whole node on one connection, with up to
 // window requests in flight. The client only copies bytes and does not allocate, so the allocation
 // counts are exactly the broker's, while the times include the client's share. The best possible
-// result is internal/wire's echo benchmark plus internal/storage's append benchmark.
+// result is internal/kafka/wire's echo benchmark plus internal/storage's append benchmark.
 
 const window = 16
 

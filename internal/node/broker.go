@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/controller"
+	"ottla.dev/ottla/internal/broker/undelete"
 	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/coord/group"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/chain"
-	"ottla.dev/ottla/internal/undelete"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/link"
 )
 
 // startBroker registers the broker and opens its partitions.

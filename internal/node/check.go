@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/kerberos"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // CheckFiles returns the errors in the keystores, truststores and keytabs that a node would read at

@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/clock"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/clock"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const (

@@ -12,13 +12,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/clock"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/sys/clock"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // alter sets configs of a resource, given as alternating keys and values. The value "-" deletes a

@@ -10,8 +10,8 @@ import (
 	"net/netip"
 	"sync"
 
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/security/cert"
 )
 

@@ -14,16 +14,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/api"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/wire"
 )
 
 // controllerHandler serves a controller listener. It handles Raft messages between voters as soon

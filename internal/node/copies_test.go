@@ -14,10 +14,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // copies wraps the operating system's network and file system to detect when a node copies record

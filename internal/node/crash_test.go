@@ -17,14 +17,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/leak"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/seed"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // These tests simulate power failures of a whole node. A scripted client runs against a node on an

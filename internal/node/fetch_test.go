@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 // one returns the only partition of a Fetch response.

@@ -12,12 +12,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/replication"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/broker/replication"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // replicaPair is a topic "t" that broker 1 leads and broker 2 follows, with one committed record.

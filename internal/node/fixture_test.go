@@ -16,13 +16,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // fixture is a node with an in-memory network and, by default, an in-memory file system.

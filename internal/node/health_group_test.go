@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 // diagnoseGroup returns the output of `ottla group explain g` and `ottla doctor`, with their default

@@ -21,8 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/leak"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/test/leak"
 )
 
 // These tests run misbehaving clients against a whole node. In every test a well-behaved client,

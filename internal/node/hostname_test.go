@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // fakeDNS maps names to addresses and addresses to names.

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // httpServer serves the monitoring endpoints: /metrics for Prometheus, and for orchestrators

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/kerberos"
 	"ottla.dev/ottla/internal/security/sasl"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // kerberosConfig returns the Kerberos login of a listener.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/leak"
+	"ottla.dev/ottla/internal/test/leak"
 )
 
 // largeGroupSize returns the number of members in the large groups.

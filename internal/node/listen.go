@@ -12,16 +12,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/api"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/quorum"
-	"ottla.dev/ottla/internal/socket"
-	"ottla.dev/ottla/internal/trash"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/metadata/trash"
+	"ottla.dev/ottla/internal/sys/socket"
 )
 
 // osNetwork listens on the operating system's sockets.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/link"
 )
 
 // The active controller keeps a connection to every other unfenced broker. When a broker's process

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/api"
+	"ottla.dev/ottla/internal/broker/api"
 )
 
 // Logger names of a node's components. They are the names of the corresponding Apache Kafka

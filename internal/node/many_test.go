@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/leak"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // A node has no global state: many nodes can run in one process and on one network, each with its

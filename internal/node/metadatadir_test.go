@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // tree returns the contents of all files below a directory, by path.

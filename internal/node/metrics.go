@@ -1,7 +1,7 @@
 package node
 
 import (
-	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // registerClusterMetrics registers the cluster-wide metrics. Only the active controller reports

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"ottla.dev/ottla/internal/memnet"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // page is the text of one scrape.

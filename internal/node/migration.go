@@ -12,14 +12,14 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/migrate"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/migrate"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A migrator runs the controller of a node that `ottla migrate` has prepared, until the migration is

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/api"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/migrate"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/migrate"
+	"ottla.dev/ottla/internal/metadata/quorum"
 )
 
 // perform makes one move of a hand-over. A crash at any point leaves a record from which the same

@@ -11,14 +11,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/migrate"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/metadata/migrate"
+	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // These tests cover the hand-overs between Ottla controllers. Voting in a real Kafka quorum is tested by

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 // The log messages for clients that connect to the wrong port or with the wrong security protocol.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // A follower interrupts its fetch to add new partitions. This must not starve the existing

@@ -7,13 +7,13 @@ import (
 	"strconv"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/quorum"
-	"ottla.dev/ottla/internal/quota"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/quota"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/security/token"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // KIP-704: after an unclean election, a partition stays RECOVERING until its leader reports that it

@@ -1,6 +1,6 @@
 package node
 
-import "ottla.dev/ottla/internal/objstore"
+import "ottla.dev/ottla/internal/sys/objstore"
 
 // S3Client carries an objstore.Opener through the public API, which thereby does not expose objstore.
 type S3Client struct{ open objstore.Opener }

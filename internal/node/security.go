@@ -12,17 +12,17 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"ottla.dev/ottla/internal/api"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/quorum"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/security/token"
-	"ottla.dev/ottla/internal/vfs"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // listenerSecurity holds the TLS and SASL state for one listener name. It applies both to incoming

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // A listener's SASL server has state that takes time to load, such as token signing keys. An

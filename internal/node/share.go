@@ -5,13 +5,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/api"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/broker/queue"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/coord/sharegroup"
-	"ottla.dev/ottla/internal/queue"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // shareGroups returns the group coordinator's part of share groups.

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/delivery"
+	"ottla.dev/ottla/internal/broker/delivery"
 )
 
 // shareSession sends the ShareFetch requests of one member for partition 0 of "jobs".

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // descriptors divides the process's limit of open files. A share of 0 means no limit.

@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/quorum"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/quorum"
 )
 
 // This file applies the timeouts and buffer sizes that operators raise for slow links. Kafka's

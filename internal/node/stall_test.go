@@ -16,11 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // stallTimeout is how long a reader may receive nothing while records are available. It is far

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"ottla.dev/ottla/internal/api"
+	"ottla.dev/ottla/internal/broker/api"
 )
 
 const (

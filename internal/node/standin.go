@@ -6,10 +6,10 @@ import (
 	"net"
 	"sync"
 
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/quorum"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // standInSegmentBytes is the segment size of a stand-in's log. Small segments let it release the

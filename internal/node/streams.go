@@ -1,9 +1,9 @@
 package node
 
 import (
-	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/streamsgroup"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // streamsGroups returns the group coordinator's part of streams groups.

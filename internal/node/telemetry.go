@@ -3,9 +3,9 @@ package node
 import (
 	"time"
 
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/telemetry"
+	"ottla.dev/ottla/internal/broker/telemetry"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // newTelemetry returns the receiver of the clients' metrics, which it exports with the node's own.

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // inUse is a topic whose config changes while it is used.
@@ -364,7 +364,7 @@ var topicConfigs = map[string]struct {
 	"segment.jitter.ms":                       {shown: "../storage/setting_test.go: TestJitterSpreadsRolls"},
 	"leader.replication.throttled.replicas":   {shown: "throttle_test.go: TestAThrottledReplicaWaitsForItsQuota"},
 	"follower.replication.throttled.replicas": {shown: "throttle_test.go: TestAThrottledReplicaWaitsForItsQuota"},
-	"unclean.leader.election.enable":          {shown: "../controller/script_test.go: TestScripts"}, // testdata/elections.txt
+	"unclean.leader.election.enable":          {shown: "../metadata/controller/script_test.go: TestScripts"}, // testdata/elections.txt
 	"errors.deadletterqueue.group.enable": {
 		shown: "../../ottlatest/share_test.go: TestShareGroupContinuesWithAnUnusableDeadLetterTopic",
 	},

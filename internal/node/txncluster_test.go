@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/leak"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // The transaction coordinator, the partitions and the group are spread over two brokers, so

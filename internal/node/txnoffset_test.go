@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/leak"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/leak"
 )
 
 // txnOffset commits an offset of partition 0 in a producer's transaction.

@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // failoverLimit is the maximum time until an unresponsive node loses its leaderships.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/wire"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 // wideValue returns the value of the record that wide writes to a partition.

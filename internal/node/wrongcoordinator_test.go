@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/leak"
-	"ottla.dev/ottla/internal/memnet"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // coordinated lists the requests that are handled by the coordinator of one group or transactional

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 // Each context has its own IDs, and a record does not say which context its ID is of. So clients send the

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 // This file decides whether a request has a stored schema. Another registry may have stored another

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 // validate applies the checks that only a new schema must pass.

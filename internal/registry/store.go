@@ -18,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/follower"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // refreshTimeout is how long a request that changes nothing waits for the cluster.

@@ -3,9 +3,9 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // aggregate is GROUP BY, or DISTINCT if it has no calls.

@@ -3,8 +3,8 @@ package sql
 import (
 	"github.com/tidwall/btree"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // runningAggregate is one aggregate over rows that are added, and removed in the same order. It keeps any values

@@ -3,8 +3,8 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // aging adds the results of comparisons with now() to each row, and updates the row when one of them changes.

@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ottla.dev/ottla/internal/engine/driver"
-	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // changing has the columns of t, and rows that are updated and deleted as records arrive.

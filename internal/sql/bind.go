@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Limits of a plan. A query in WITH counts once for each use.

@@ -3,10 +3,10 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // filterArgument is the place of FILTER among the args of an aggregate. The first argument precedes it, and the

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 func (b *binder) call(s scope, e *syntax.Expr) *expr {

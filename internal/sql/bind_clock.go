@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // currentTime returns the value of now(). It is a constant unless the query is persistent.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // scalar binds an expression of a clause that allows neither aggregates nor rankings.

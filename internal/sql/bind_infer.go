@@ -3,9 +3,9 @@ package sql
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // This file finds the types of operators. An operand of unknown type, or of JSON, may have any kind, so nothing

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {

@@ -3,7 +3,7 @@ package sql
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // comparedAsJSON prepares the constants among the operands of a comparison with a jsonb value. Against a field

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // A parameter becomes a constant when its statement is bound, so its value never passes through the parser. To find

@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Drivers follow the chains between types with WITH RECURSIVE. Like a repetition, it runs a part of the query many

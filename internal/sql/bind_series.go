@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // This file binds the functions that return several rows. Each is an array, which an unnest node expands.

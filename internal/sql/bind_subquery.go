@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // opSubquery stands for a subquery until joinSubqueries replaces it. Its value is an index of binder.subqueries, and

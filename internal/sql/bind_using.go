@@ -3,7 +3,7 @@ package sql
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 

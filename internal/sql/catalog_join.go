@@ -3,9 +3,9 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // maxObservedKeys limits the values that an observer keeps of one key. With more, that key rejects nothing.

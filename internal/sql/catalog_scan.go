@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // describedTogether is the number of tables whose records a scan samples at the same time.

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // combine is the first half of an aggregation. It folds rows into partial states, which the

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // maxConditionBytes limits the text that the functions of a Condition build for one row.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // decoder turns records into the rows of a scan. Each goroutine has its own. Text in the rows is a

@@ -3,7 +3,7 @@ package sql
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // The headers of the records that queries write.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // eval computes an expression for a row. It is not safe for concurrent use.

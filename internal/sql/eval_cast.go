@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // The operations that convert between types. Their names are part of stored plans.

@@ -3,8 +3,8 @@ package sql
 import (
 	"encoding/base64"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // The operations that only the planner writes.

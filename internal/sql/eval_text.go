@@ -1,8 +1,8 @@
 package sql
 
 import (
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // The operations on enums and chars. Their names are part of stored plans.

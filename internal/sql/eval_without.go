@@ -3,8 +3,8 @@ package sql
 import (
 	"strings"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // opWithoutField removes a field from a record. Its arguments are the record, the name, and whether its case counts.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/engine/driver"
-	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // unfolded returns the view with a window that passes on each partial row, instead of merging them.

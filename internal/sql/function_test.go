@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 func TestExamplesOfTheReferencePage(t *testing.T) {

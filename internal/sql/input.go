@@ -10,10 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // maxDecoders limits the goroutines that decode for the one that runs the operators.

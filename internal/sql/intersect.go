@@ -3,9 +3,9 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // intersect turns the union of two inputs into their INTERSECT or EXCEPT. It counts each row's occurrences in either

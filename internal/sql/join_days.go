@@ -1,9 +1,9 @@
 package sql
 
 import (
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // An integer in the bound of a join counts days if it is added to a date. If the times have no type, only their

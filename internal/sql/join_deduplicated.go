@@ -3,10 +3,10 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // A subquery that keeps the latest row of each key is a table with versions: the rows before the deduplication. Their

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine/driver"
-	"ottla.dev/ottla/internal/seed"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 func numbered(records ...*kgo.Record) []*kgo.Record {

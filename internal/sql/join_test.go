@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // keyedTables returns tables of the columns id, k and v, of which id is the primary key.

@@ -3,8 +3,8 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // dependency says that rows with equal values in some columns have equal values in others. NULL equals NULL here.

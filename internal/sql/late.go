@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine/topology"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // LateTopic returns the topic with the dropped late rows of the persistent query that has an application ID.

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine/driver"
-	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // clockedView is a view over the topic t, with three partitions and the default idle time, on a controlled clock.

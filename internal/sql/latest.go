@@ -3,8 +3,8 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // latest keeps the last row of each key, and applies tombstones.

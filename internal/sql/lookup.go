@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // A lookup only narrows what a scan reads. An index returns the records that decide the rows of some keys, and may

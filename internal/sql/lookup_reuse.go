@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Planning takes longer than a lookup, so the plan of a simple one can run again with other parameters. In general a

@@ -3,9 +3,9 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // over computes the functions that share a PARTITION BY and an ORDER BY, each over its frame.

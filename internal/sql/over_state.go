@@ -1,8 +1,8 @@
 package sql
 
 import (
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 type frameState = engine.FrameState[value.Row]

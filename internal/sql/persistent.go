@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 

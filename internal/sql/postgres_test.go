@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"ottla.dev/ottla/internal/seed"
-	"ottla.dev/ottla/internal/sql/value"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // With one byte of memory, every entry of every store goes to a file.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // The reasons why an expression has no value.

@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Options are the settings of a query.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Rounds keep a row from vanishing from a view while it is updated. If the update changes a column by which rows

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Status is the progress of a query.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // scan reads a topic.

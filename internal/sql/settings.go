@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Settings are the options of a persistent query, in the form in which the catalog stores them.

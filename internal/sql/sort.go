@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // sort is ORDER BY, or a ranking function. It keeps the rows with a rank in (offset, limit].

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 var small = topics{

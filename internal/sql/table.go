@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // Table describes a materialized view or a declared table. It is stored in the catalog as JSON.

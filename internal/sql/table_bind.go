@@ -3,8 +3,8 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // The pseudo-columns of a table's scan. A query cannot name them.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // unavailableValue stands for an unchanged TOAST value between the scan of a table and its latest step.

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // A gap is a value of a change table that the topic does not show, or that SQL cannot hold. It matters only in a

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 const notNullViolation sqlstate.Code = "23502"

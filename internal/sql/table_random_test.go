@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // capturedChange is a change in the log of a simulated database.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // The numbers of offsets that are read at the end of each partition to learn about a topic.

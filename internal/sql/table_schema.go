@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
 )
 
 // written is what the schema of a record shows of a column.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/topology"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // task runs the operators of a stage for one partition. All that it needs to continue after a commit

@@ -7,8 +7,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine/topology"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // A larger row is skipped and counted. Otherwise a broker would reject its record at every attempt.

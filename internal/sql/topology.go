@@ -3,7 +3,7 @@ package sql
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 

@@ -18,9 +18,9 @@ import (
 
 	"ottla.dev/ottla/internal/engine/driver"
 	"ottla.dev/ottla/internal/engine/topology"
-	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // view is a planned CREATE MATERIALIZED VIEW.

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // maxLead is how far a time may be ahead of the wall clock, in milliseconds, before its clock is taken to be wrong.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // window is TUMBLE, HOP or SESSION.

@@ -1,6 +1,6 @@
 package storage
 
-import "ottla.dev/ottla/internal/model"
+import "ottla.dev/ottla/internal/kafka/model"
 
 // OnActive reports whether the record at offset is, or will be, in the active segment. A read from
 // any other segment returns at most the rest of that segment, however much data follows it in the

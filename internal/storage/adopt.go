@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file adopts a log directory written by Apache Kafka. Its logs, indexes, snapshots and

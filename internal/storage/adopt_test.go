@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // oldMessageOf is one message of format v0 (magic 0) or v1, with a value.

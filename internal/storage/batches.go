@@ -5,7 +5,7 @@ import (
 	"io"
 	"slices"
 
-	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/storage/format"
 )
 

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"testing"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // bytesPerRun returns the average number of bytes that f allocates after its first call.

@@ -12,11 +12,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/clock"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/clock"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // Compaction keeps the newest record of each key. It works on segments that are inactive, below the

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // BenchmarkCompaction measures one compaction of a fully dirty 64 MiB log, in log bytes per second.

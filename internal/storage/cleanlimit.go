@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A tombstone or a transaction marker gives earlier records their meaning. Each replica compacts on

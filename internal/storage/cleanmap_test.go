@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func TestKeyMapAgainstAMap(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Consecutive batches with corrupt base offsets can agree with each other, so that only the batches

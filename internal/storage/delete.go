@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 )
 

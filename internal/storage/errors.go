@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Errors returned by appends and other log operations. internal/api maps them to Kafka error codes.
+// Errors returned by appends and other log operations. internal/broker/api maps them to Kafka error codes.
 var (
 	// ErrFenced means that the operation's leader epoch is not the log's current epoch.
 	ErrFenced = errors.New("fenced leader epoch")

@@ -1,8 +1,8 @@
 package storage
 
 import (
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Package check imports this package, so the tests here reach it through these variables, which

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // SetFence sets or clears format.Meta.Fenced in a log directory. A process that has the directory open

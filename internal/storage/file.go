@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // handle is a reference-counted open file in the descriptor cache. Users pin it, and an unpinned

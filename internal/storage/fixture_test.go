@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // sink writes data to a file in fsys.

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // noteFuture registers a future replica found while opening the log directory.

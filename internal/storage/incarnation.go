@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"ottla.dev/ottla/internal/iolock"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/iolock"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // incarnation describes the last broker process that used a log directory.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // After a crash, a log directory reports itself complete only if no acknowledged record was lost:

@@ -10,7 +10,7 @@ import (
 	"sort"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A table is an index file of fixed-size entries in ascending order. Its last entries may exist

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 func TestTheCheckpointSizeGrowsWithTheNumberOfLogs(t *testing.T) {

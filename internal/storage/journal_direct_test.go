@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // On a real disk the journal bypasses the page cache, where a misaligned write fails.

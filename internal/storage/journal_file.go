@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file manages the journal's two files. The flusher writes frames to one while the segments

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 func TestReplayDoesNotHideThatASegmentLostItsEnd(t *testing.T) {

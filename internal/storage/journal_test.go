@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // journalRig is a log directory with a journal, on a disk that counts syncs.

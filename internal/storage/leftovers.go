@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // cleanUp completes or rolls back file operations that a crash interrupted, and returns the

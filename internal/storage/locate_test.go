@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Reads of recent records are not verified, but the search for them passes over older batches.

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/iolock"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/producer"
+	"ottla.dev/ottla/internal/sys/iolock"
 )
 
 // Never is the value of flush.messages or flush.ms that leaves flushing to the operating system. It

@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file maintains a log directory's checkpoints. Each checkpoint file covers all of its logs.

@@ -14,10 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/leak"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/leak"
 )
 
 func TestMain(m *testing.M) { leak.Main(m) }

@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // together submits a list of appends at once and waits for all of them.

@@ -3,7 +3,7 @@ package storage
 import (
 	"time"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/producer"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 )
 

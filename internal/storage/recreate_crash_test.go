@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // After a power failure, a new partition directory may lack its topic ID. The offline check then

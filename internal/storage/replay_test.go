@@ -3,8 +3,8 @@ package storage
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A crash can lose the responses to all five in-flight batches of a producer, which then retries

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // reservedFile holds, as one line of text, the directory.id reserved for a log directory. A

@@ -3,8 +3,8 @@ package storage
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A reserved directory ID must survive a power failure, even if ReserveID had to create the parent

@@ -8,9 +8,9 @@ import (
 	"os"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 )
 

@@ -3,7 +3,7 @@ package storage
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 func TestAppendsAfterARollDoNotWaitForTheOldIndexes(t *testing.T) {

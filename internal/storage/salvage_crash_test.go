@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // The offsets missing at the end of a segment get a segment of their own. If that starts at the

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"os"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A tiered log loses its local segments soon after they are closed, while producers may still retry their

@@ -4,7 +4,7 @@ import (
 	"math"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Stalled returns how long the directory's I/O has made no progress, once that exceeds

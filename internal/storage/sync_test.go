@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Invariant D1: a sync that started before a write does not cover it, even if the sync finishes

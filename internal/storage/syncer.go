@@ -14,9 +14,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const (

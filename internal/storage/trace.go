@@ -4,9 +4,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // WasUsed reports whether a log directory has partitions, or a broker has registered with it.

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/iolock"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/iolock"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A log directory keeps the logs of deleted topics, so that the topics can be undeleted. A kept log is

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // keptNoteName is the file in a kept log's directory that holds its keptNote (docs/formats/ottla.md).

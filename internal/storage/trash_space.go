@@ -3,7 +3,7 @@ package storage
 import (
 	"time"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Kept logs (trash.go) never cost a producer its space. They are erased, the topic that was deleted first

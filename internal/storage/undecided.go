@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A transaction that is open where lost offsets begin may have its marker among them. The transaction

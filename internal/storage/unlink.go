@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Deleted segments and logs are removed in the background. On ext4, freeing all blocks of a large file

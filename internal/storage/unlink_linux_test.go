@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // testStep is vfs.ShrinkStep with pages of 4 KiB.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 func TestTrimmingALogWithoutItsDirectoryAffectsOnlyThatLog(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/tier/chain"
 )
 
 // ErrStale means that a commit was refused, because the chain has changed or has a later leader.

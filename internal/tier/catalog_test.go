@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/status"
-	"ottla.dev/ottla/internal/tier/tiertest"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/test/tiertest"
 )
 
 // In Apache Kafka, a failed initialization stopped all uploads silently until a restart (KAFKA-19425).

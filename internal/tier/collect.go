@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/trash"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/segment"
-	"ottla.dev/ottla/internal/trash"
 )
 
 // heldRetry is the time between attempts to delete the objects of a deleted topic that a restore point needs.

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/segment"
-	"ottla.dev/ottla/internal/tier/tiertest"
 )
 
 // remoteSegments returns the keys of the .meta objects, which only remote segments have.

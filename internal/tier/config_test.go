@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/tiertest"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/tiertest"
 )
 
 // changeConfigs sets configs of a topic, and returns the error with its message.

@@ -7,9 +7,9 @@ import (
 	"math"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/tier/chain"
 )
 
 // Results of a change, besides its own errors.

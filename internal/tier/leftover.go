@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A topic's configs do not show that it was once tiered: remote.log.delete.on.disable may be removed

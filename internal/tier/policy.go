@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/tier/chain"
 )
 
 // The functions in this file are pure. They decide what a leader cuts, expires, uploads and spills.

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 const (

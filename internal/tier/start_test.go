@@ -6,10 +6,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/tier/chain"
-	"ottla.dev/ottla/internal/tier/tiertest"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/test/tiertest"
 )
 
 // advanceChain commits a log start offset for t-0 of which no replica knows. The catalog is in that state

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/tier/status"
-	"ottla.dev/ottla/internal/tier/tiertest"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/test/tiertest"
 )
 
 // The service begins its work on a new leader's partition a moment after the broker does.

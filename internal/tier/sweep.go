@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/segment"
-	"ottla.dev/ottla/internal/tier/status"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/status"
 )
 
 // A step is a kind of work for a partition. The names are the label values of a metric.

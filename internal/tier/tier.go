@@ -15,13 +15,13 @@ import (
 	"math/rand/v2"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // Config holds the dependencies of a Service.

@@ -13,14 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/segment"
-	"ottla.dev/ottla/internal/tier/status"
-	"ottla.dev/ottla/internal/tier/tiertest"
-	"ottla.dev/ottla/internal/vfs"
 )
 
 // uploads is a cluster with the tiered topic "t", which has one partition.

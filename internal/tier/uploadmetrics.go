@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // uploadCounters count the work of a broker's leaders.

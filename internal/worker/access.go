@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // maxLinks ends a cycle of symbolic links. It is the limit that Linux has.

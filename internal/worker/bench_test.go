@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func TestARecordForAllPartitions(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 )
 
 func TestWorkerFailsWhenAnInternalTopicIsRecreated(t *testing.T) {

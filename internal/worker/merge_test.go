@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/client/clienttest"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/worker/workertest"
+	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 )
 
 // failingOnce fails at the value "c" the first time that it sees it.

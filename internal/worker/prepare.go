@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 )
 
 // Source partition 1 moves from task 1, which is slow to stop, to task 0.

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/store"
 )

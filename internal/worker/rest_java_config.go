@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/spec"
 )

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 )
 
 // scriptedJava is a worker whose Java cluster has only the running connector j, and fails every change.

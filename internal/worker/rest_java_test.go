@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 )
 
 const stringConverter = "org.apache.kafka.connect.storage.StringConverter"

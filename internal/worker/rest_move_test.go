@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 )
 
 // pipe is a source and a sink that copy the lines of one file to another.

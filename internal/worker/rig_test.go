@@ -19,9 +19,9 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/file"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
 

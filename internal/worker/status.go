@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker/store"
 )
 

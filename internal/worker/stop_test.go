@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
-	"ottla.dev/ottla/internal/worker/workertest"
 )
 
 // Users read the offsets of a stopped connector to continue elsewhere, so they must be final by then.

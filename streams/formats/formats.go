@@ -23,10 +23,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/schema/lookup"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine/topology"
-	"ottla.dev/ottla/internal/schema/lookup"
-	"ottla.dev/ottla/internal/sql/value"
 	"ottla.dev/ottla/streams"
 	"ottla.dev/ottla/streams/internal/graph"
 )

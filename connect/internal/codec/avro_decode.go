@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 // avroInput is data being decoded. After the first error, reads return zeros.

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 func (c avroCodec) encoder(s *connect.Schema, target format.Schema) (encoder, error) {

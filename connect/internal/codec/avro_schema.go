@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/java"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // The names with which Confluent's converter marks what one of the two type systems lacks.

@@ -8,7 +8,7 @@ package codec
 
 import (
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 type (

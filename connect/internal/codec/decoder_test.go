@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/schema"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/schema"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 // SQL must read what the converters write, with the same types in every format.

@@ -11,7 +11,7 @@ import (
 	js "github.com/santhosh-tekuri/jsonschema/v6"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 type jsonCodec struct {

@@ -8,7 +8,7 @@ import (
 	pr "google.golang.org/protobuf/reflect/protoreflect"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 // A connector's defaults can ask for another form of a schema than the converter's own defaults.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 // jsonUnion names the struct that stands for a oneOf, with one field for each branch.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect/internal/cdc"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // WatermarkPrefix starts the types of the rows that a connector writes into a signaling table for itself.

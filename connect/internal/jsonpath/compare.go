@@ -10,7 +10,7 @@ import (
 	"unicode/utf16"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // A condition tests the current value of a filter.

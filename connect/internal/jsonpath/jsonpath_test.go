@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 var update = flag.Bool("update", false, "record Jayway's results in "+recorded)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf16"
 
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // maxBytes limits an expression, and with it the depth of the parser's recursion.

@@ -20,7 +20,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/debezium"
 	"ottla.dev/ottla/connect/transform"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 var update = flag.Bool("update", false, "record Java's results in "+recorded)

@@ -2,7 +2,7 @@ package reshape
 
 import (
 	"ottla.dev/ottla/connect/internal/cache"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // Router rewrites names with a regular expression, and remembers the results.

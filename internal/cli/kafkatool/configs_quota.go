@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // This file is the part of kafka-configs for users, clients and IP addresses: quotas and SCRAM

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/java"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 const consumerOptions = `bootstrap-server= command-config|consumer.config= command-property|consumer-property= topic= include|whitelist=

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // formatter prints records as Kafka's DefaultMessageFormatter does.

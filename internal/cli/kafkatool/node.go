@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/feature"
+	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/storage/format"
 )
 

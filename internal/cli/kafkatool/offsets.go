@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 const offsetOptions = "bootstrap-server|broker-list= command-config= topic= partitions= topic-partitions= time= exclude-internal-topics"

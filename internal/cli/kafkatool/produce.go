@@ -15,8 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/java"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // producerOptions ends with those that tune Java's client and do not change the records.

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/java"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 const topicOptions = connection + `list create alter describe delete topic= topic-id= partitions= replication-factor= replica-assignment=

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/java"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 func (c *call) describeTopics(ctx context.Context, topics []kadm.TopicDetail, names []string) error {

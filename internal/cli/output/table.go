@@ -10,7 +10,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // field describes a struct field that is printed in a table.

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode"
 
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Text formats a value for a table cell or a layout. It returns "" for nil.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/worker"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/apply"
-	"ottla.dev/ottla/internal/apply/manifest"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/apply"
+	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"

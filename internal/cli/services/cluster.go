@@ -14,7 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // reach checks that the cluster accepts a client with the given properties, so that a wrong address

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/textfile"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 

@@ -18,11 +18,11 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const oidcSecretEnv = "OTTLA_OIDC_CLIENT_SECRET" //nolint:gosec // the name of a variable

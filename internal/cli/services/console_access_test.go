@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/link"
 )
 
 func TestConsoleActsForAUserOnlyAsASuperUserWithoutAnAuthorizer(t *testing.T) {

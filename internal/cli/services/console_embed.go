@@ -17,13 +17,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // nodeConsole is the web console on a node's HTTP listener. Its methods are safe to call on nil.

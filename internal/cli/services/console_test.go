@@ -32,13 +32,13 @@ import (
 	"golang.org/x/oauth2"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/console/consoletest"
-	"ottla.dev/ottla/internal/link"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/consoletest"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func noError(t *testing.T, err error) {

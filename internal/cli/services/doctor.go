@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // DiagnoseQueries reports the persistent queries that have dropped late rows.

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // embedded are the servers inside a node.

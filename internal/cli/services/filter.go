@@ -8,7 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/console/payload"
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/sql/filter"
 )
 

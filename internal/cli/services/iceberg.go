@@ -16,12 +16,12 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg/catalog"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker"
 )
 

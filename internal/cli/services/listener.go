@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // kind describes how the worker and the registry differ in their listener's properties.

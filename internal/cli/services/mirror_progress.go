@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/connectstatus"
 )
 
 const moveLong = `Moves a connector between Ottla's workers and the Java cluster in their property

@@ -12,9 +12,9 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/schema/format"
-	"ottla.dev/ottla/internal/schema/schematext"
+	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/data/schema/schematext"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // exitDifferent is the exit code of `ottla schema compare --exit-code` for schemas that differ.

@@ -11,7 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const schemaDeleteLong = `Deletes subjects, or one version of each. The deletion is soft: consumers can still fetch the schemas

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 const schemaFileLong = `FILE is a schema in Avro (.avsc), Protobuf (.proto) or JSON Schema, or - for standard input. It may

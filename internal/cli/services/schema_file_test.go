@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/schema/format"
+	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 func TestSchemaFilesAsUsersSaveThem(t *testing.T) {

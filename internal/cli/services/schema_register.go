@@ -11,7 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/schema/schematext"
+	"ottla.dev/ottla/internal/data/schema/schematext"
 )
 
 // exitIncompatible is the exit code for a schema that breaks its subject's compatibility level.

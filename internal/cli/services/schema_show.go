@@ -14,8 +14,8 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/schema/format"
-	"ottla.dev/ottla/internal/schema/schematext"
+	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/data/schema/schematext"
 )
 
 // versionRow is a line of `ottla schema list`.

@@ -14,9 +14,9 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/console/payload"
-	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/schema/lookup"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/schema/lookup"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // This file lets produce and consume use the schemas in a registry.

@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 const (

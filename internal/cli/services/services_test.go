@@ -20,7 +20,7 @@ import (
 	"ottla.dev/ottla/connect/transform"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
-	"ottla.dev/ottla/internal/loopback"
+	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 // TestMain makes the test binary act as `ottla`, and as its core build, for the transcripts.

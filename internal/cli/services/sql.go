@@ -18,11 +18,11 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sql/runner"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const sqlLong = `Runs the materialized views and other persistent queries of a cluster until it receives SIGTERM or

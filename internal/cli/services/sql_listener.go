@@ -18,18 +18,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
 
-	"ottla.dev/ottla/internal/api"
+	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/pgwire"
 	"ottla.dev/ottla/internal/sql/runner"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const (

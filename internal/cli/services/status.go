@@ -11,8 +11,8 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/connectstatus"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const tableLong = `Keeps an Apache Iceberg table equal to a topic. It creates a sink connector that starts at the

@@ -16,8 +16,8 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/worker"
 )
 

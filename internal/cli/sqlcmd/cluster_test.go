@@ -15,9 +15,9 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
-	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/kafka"
+	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/ottlatest"
 )
 

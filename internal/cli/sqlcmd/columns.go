@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // maxColumns limits the columns of a table, which * adds as it finds fields.

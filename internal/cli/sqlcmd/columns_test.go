@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 func TestRepeatedNameGetsASuffixWhateverItsType(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"time"
 	"unicode"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 const keywords = `ALL AND AS ASC BETWEEN BY CASE CAST CROSS DESC DISTINCT ELSE END EXPLAIN FALSE FILTER FIRST FROM FULL GROUP HAVING HOP

@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/csvrow"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // spoolMemory is how much of a result stays in memory while its header is unknown.

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // layout writes rows in one format.

@@ -20,7 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 const long = `Runs a query in a subset of PostgreSQL's SQL. A topic is a table, and the fields of its JSON

@@ -18,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
-	"ottla.dev/ottla/internal/loopback"
+	"ottla.dev/ottla/internal/sys/loopback"
 	"ottla.dev/ottla/ottlatest"
 )
 

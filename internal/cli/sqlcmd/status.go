@@ -11,8 +11,8 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // statusLine shows the progress of a query after its first second, and only on a terminal.

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/text/width"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const (

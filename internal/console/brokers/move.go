@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const listedMoves = 10

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 )

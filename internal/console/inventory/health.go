@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/web"
 )
 

@@ -7,10 +7,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/dump"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sql/filter"
+	"ottla.dev/ottla/internal/storage/dump"
 )
 
 var errUnknownFormat = errors.New("it is binary data in an unknown format; choose its format, or hex")

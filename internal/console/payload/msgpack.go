@@ -8,8 +8,8 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // maxYear is the last year of the timestamps of SQL.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"unicode"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
 )
 
 // Format is how bytes are read.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/console/ui"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 const (

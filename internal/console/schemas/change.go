@@ -12,7 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/schema/schematext"
+	"ottla.dev/ottla/internal/data/schema/schematext"
 )
 
 // registerForm is the form for a new subject or, if the path names one, for its next version.

@@ -2,7 +2,7 @@ package schemas
 
 import (
 	"ottla.dev/ottla/internal/console/ui"
-	"ottla.dev/ottla/internal/schema/schematext"
+	"ottla.dev/ottla/internal/data/schema/schematext"
 )
 
 // difference shows the changed lines between two schemas, with some context.

@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/schema/schematext"
+	"ottla.dev/ottla/internal/data/schema/schematext"
 )
 
 //go:embed schemas.css

@@ -15,8 +15,8 @@ import (
 	"ottla.dev/ottla/internal/console/browse"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql/csvrow"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // skipUnchecked is the parameter with which the user accepts an export without the records that cannot be checked.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/consoletest"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/console/browse"
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/consoletest"
 	"ottla.dev/ottla/ottlatest"
 )
 

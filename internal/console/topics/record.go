@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
 )
 
 // What a record shows before the user asks for all of it.

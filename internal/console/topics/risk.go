@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"strings"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // guard returns a plan with what its change would cost an internal topic at the top of the preview. Such a

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/console/consoletest"
+	"ottla.dev/ottla/internal/test/consoletest"
 )
 
 const changeEvent = `{"before":{"id":1,"state":"open"},"after":{"id":1,"state":"paid"},"source":{},"op":"u"}`

@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/console/consoletest"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/iceberg/catalog"
+	"ottla.dev/ottla/internal/test/consoletest"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"time"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/tier/status"
+	"ottla.dev/ottla/internal/metadata/status"
 )
 
 // tiered returns the state of the topic's partitions if it is tiered, as far as their leaders report it.

@@ -1,6 +1,6 @@
 package ui
 
-import "ottla.dev/ottla/internal/admin"
+import "ottla.dev/ottla/internal/client/admin"
 
 // Findings shows an explanation: first what has a remedy, in the given tone, then the observations. All
 // but the given number are folded away.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Int formats an exact number with thousands separators.

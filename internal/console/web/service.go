@@ -10,9 +10,9 @@ import (
 	"net/http"
 	"net/url"
 
-	"ottla.dev/ottla/internal/decode"
-	"ottla.dev/ottla/internal/httpauth"
-	"ottla.dev/ottla/internal/schema/lookup"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/schema/lookup"
 )
 
 const maxServiceBytes = 64 << 20

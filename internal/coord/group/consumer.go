@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/coord/group/assign"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // memberState is the reconciliation state of a consumer group member (KIP-848). The values are

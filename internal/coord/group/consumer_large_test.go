@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // largeHarness returns a harness with the given topics and no limit on the group size.

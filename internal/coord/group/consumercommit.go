@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // committer determines the partitions for which an offset commit is valid. The zero value allows

@@ -8,12 +8,12 @@ import (
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group/assign"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // Record types of consumer groups. A key starts with its type and a value with its version, which
-// is always 0. Package internal/record encodes the remaining fields.
+// is always 0. Package internal/kafka/record encodes the remaining fields.
 //
 //	key 3   group          → group epoch, metadata hash
 //	key 4   group          → topic metadata; written up to Kafka 4.0, now only as a tombstone

@@ -7,7 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // A group's metadata hash detects changes to its subscribed topics. It matches Kafka's, so that a

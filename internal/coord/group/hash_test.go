@@ -4,8 +4,8 @@ import (
 	"encoding/hex"
 	"testing"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // The expected hashes were written by Apache Kafka 4.4.0 for topics with these IDs on one broker in

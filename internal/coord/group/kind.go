@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // Kind is a type of group that another package implements, such as share groups. The Machine keeps

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // toyKind is a type of group with at most one member, whose epoch is 1. Its only record has the

@@ -38,9 +38,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/trash"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // Config is the static configuration of a Machine. All fields except CanDescribe, Undeleting and Kinds are

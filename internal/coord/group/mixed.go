@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/image"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // This file handles classic protocol requests in a consumer group (KIP-848), from members that have

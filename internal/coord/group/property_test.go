@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // client simulates a correct classic member: it joins, syncs, sends heartbeats and commits.

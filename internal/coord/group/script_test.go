@@ -13,8 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the scripts' outputs anew; read the difference before you commit it")

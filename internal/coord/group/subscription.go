@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/coord/group/assign"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // change describes how an operation changes a group's members: it may remove several and add one.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A state refers to the log as it was in the state's leader epoch. An unclean election can truncate

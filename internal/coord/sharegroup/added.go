@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/coord/group"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
-	"ottla.dev/ottla/internal/trash"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // share.auto.offset.reset applies only to the partitions that a topic has when the group first uses it.

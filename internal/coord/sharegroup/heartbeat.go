@@ -13,7 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/group/assign"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // Member epochs with a special meaning.

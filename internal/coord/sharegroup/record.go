@@ -4,7 +4,7 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/group/assign"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // Key types of the records of share groups. Package record has their fields.

@@ -10,10 +10,10 @@ import (
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/group/assign"
 	"ottla.dev/ottla/internal/coord/share"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
-	"ottla.dev/ottla/internal/trash"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // Task is the effect that sends requests to share coordinators. Its executor must submit a

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // candidate is a member as the assignor sees it.

@@ -3,7 +3,7 @@ package streamsgroup
 import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // Key types of the records of streams groups. Package record has their fields.

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
 	"ottla.dev/ottla/internal/coord/group"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // heartbeat is the handling of a heartbeat with which a member joins or stays. It changes the soft

@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // Limits of a topology, far above those of real applications. They bound the coordinator's work.

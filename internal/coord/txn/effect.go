@@ -3,7 +3,7 @@ package txn
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // This file defines the messages between the state machine and the broker's request handlers and

@@ -2,8 +2,8 @@ package txn
 
 import (
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // Records of __transaction_state, one per transactional ID:

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // The encoded records match Kafka's byte for byte.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the scripts' outputs anew; read the difference before you commit it")

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // state is the state of a transactional ID. The values are those stored in records.

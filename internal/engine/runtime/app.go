@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 const (

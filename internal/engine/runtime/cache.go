@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"ottla.dev/ottla/internal/pebbledisk"
+	"ottla.dev/ottla/internal/sys/pebbledisk"
 )
 
 // A Cache is an ordered store on disk that starts empty, and is deleted when it is closed. It is safe for concurrent

@@ -6,10 +6,10 @@ import (
 	"iter"
 	"slices"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 const (

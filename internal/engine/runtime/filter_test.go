@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"ottla.dev/ottla/internal/engine/task"
-	"ottla.dev/ottla/internal/pebbledisk"
+	"ottla.dev/ottla/internal/sys/pebbledisk"
 )
 
 func plainKey(id int) []byte { return fmt.Append(nil, "key", id) }

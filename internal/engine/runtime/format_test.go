@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/pebbledisk"
+	"ottla.dev/ottla/internal/sys/pebbledisk"
 )
 
 // The fixtures in this file follow docs/formats/streams.md. They are released, and must not change.

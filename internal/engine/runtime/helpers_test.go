@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/engine/topology"
-	"ottla.dev/ottla/internal/leak"
+	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/ottlatest"
 )
 

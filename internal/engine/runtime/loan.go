@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 // A broker returns at least one whole batch, whatever the limit of the request. With many workers on a Storage, a batch

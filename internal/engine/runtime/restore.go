@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 const (

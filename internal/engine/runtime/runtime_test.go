@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/test/clienttest"
 )
 
 func restored(s Status) (n int64) {

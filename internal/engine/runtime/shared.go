@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 // sharedMetadataAge is long enough for the checks that are due together, and shorter than their interval.

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"ottla.dev/ottla/internal/pebbledisk"
+	"ottla.dev/ottla/internal/sys/pebbledisk"
 )
 
 // The first byte of each key in Pebble; see docs/formats/streams.md.

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla"
-	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/client/httpauth"
 )
 
 func (c instance) as(user string) instance {

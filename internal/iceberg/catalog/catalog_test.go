@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/ottlatest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const (

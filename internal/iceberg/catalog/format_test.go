@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/testbed"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // version1 returns the frozen records of format version 1. The file has a key and a value on each line.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // untilStable repeats an operation that has found a table changed by another.

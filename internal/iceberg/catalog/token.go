@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/httpauth"
+	"ottla.dev/ottla/internal/client/httpauth"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"unicode"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"ottla.dev/ottla/internal/columnar"
+	"ottla.dev/ottla/internal/data/columnar"
 	"ottla.dev/ottla/internal/iceberg"
 )
 

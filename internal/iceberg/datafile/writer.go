@@ -9,7 +9,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress"
 
-	"ottla.dev/ottla/internal/columnar"
+	"ottla.dev/ottla/internal/data/columnar"
 	"ottla.dev/ottla/internal/iceberg"
 )
 

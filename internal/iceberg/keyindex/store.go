@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/pebbledisk"
+	"ottla.dev/ottla/internal/sys/pebbledisk"
 )
 
 const (

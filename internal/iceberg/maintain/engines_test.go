@@ -8,7 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/rest"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // Each engine writes a table through Iceberg's Java catalog. All must read the same rows after its maintenance.

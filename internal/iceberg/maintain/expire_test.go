@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 const day = 24 * time.Hour

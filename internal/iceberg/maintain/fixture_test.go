@@ -12,7 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 const bucketURL = "s3://lake/"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // peakLiveHeap returns the most memory that a garbage collection has found in use during work.

@@ -10,7 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 const (

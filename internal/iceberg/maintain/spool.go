@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // spoolMemoryBytes is the size up to which a new file stays in memory.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // A fakeCatalog responds without a network. It serves the configuration and tokens itself.

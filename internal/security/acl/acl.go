@@ -15,7 +15,7 @@
 // The maps are sharded and unchanged shards are shared, so an update copies only the shards that it
 // touches (index.go).
 //
-// Concurrency: an Authorizer is immutable and safe for concurrent use. Package internal/api calls
+// Concurrency: an Authorizer is immutable and safe for concurrent use. Package internal/broker/api calls
 // it for every request, and `ottla acl explain` uses it to show the reason for a result.
 package acl
 
@@ -24,7 +24,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // ResourceType is the type of resource that an ACL applies to. The values are those of the Kafka

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // disk returns an in-memory file system with the given files.

@@ -14,7 +14,7 @@ import (
 	"unicode/utf16"
 
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // mutual opens a Store and performs a mutual TLS handshake in which that Store is both client and

@@ -8,7 +8,7 @@ import (
 
 	"github.com/xdg-go/scram"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // Conversation is the client side of an exchange with any mechanism; see Client.Next.

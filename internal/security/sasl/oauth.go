@@ -9,7 +9,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // tokens implements OAUTHBEARER (RFC 7628): the client presents a JWT that names its principal and

@@ -1,8 +1,8 @@
 package sasl
 
 import (
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // scramNames lists the SCRAM mechanisms by their ID in metadata records and requests, starting at

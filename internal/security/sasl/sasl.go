@@ -25,8 +25,8 @@ import (
 	"log/slog"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Identity is the result of a successful authentication.

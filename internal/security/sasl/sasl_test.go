@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/sasl"
 )
 

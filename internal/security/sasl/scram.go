@@ -16,8 +16,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Limits of the SCRAM iteration count.

@@ -9,7 +9,7 @@ import (
 	"errors"
 	"strings"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // ScramProxy verifies SCRAM-SHA-256 logins for a service that then connects to the brokers as the same user. A valid

@@ -16,8 +16,8 @@ import (
 	"encoding/base64"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // Secret is delegation.token.secret.key. It is empty if delegation tokens are disabled.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/security/token"
 )
 

@@ -3,8 +3,8 @@ package csvrow_test
 import (
 	"testing"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/csvrow"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 func TestNoFormulaStartsInAnyField(t *testing.T) {

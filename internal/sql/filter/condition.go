@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // maxCombinations limits the evaluations of one condition for a record with repeated headers.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // Record is a decoded record.

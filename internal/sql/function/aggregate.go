@@ -3,8 +3,8 @@ package function
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/exact"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/exact"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // Call describes a call of an aggregate.

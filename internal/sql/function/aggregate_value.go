@@ -3,7 +3,7 @@ package function
 import (
 	"encoding/binary"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 func valueAggregates() []Signature {

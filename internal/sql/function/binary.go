@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 func binaryFunctions() []Signature {

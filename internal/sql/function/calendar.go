@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 const errDateField = ArgumentError("date or time field out of range")

@@ -1,6 +1,6 @@
 package function
 
-import "ottla.dev/ottla/internal/sql/value"
+import "ottla.dev/ottla/internal/data/value"
 
 func conditionalFunctions() []Signature {
 	return []Signature{

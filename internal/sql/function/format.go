@@ -4,9 +4,9 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/exact"
+	"ottla.dev/ottla/internal/data/exact"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 func formattingFunctions() []Signature {

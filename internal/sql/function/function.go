@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // Implementation computes a function from arguments that its signature has accepted and converted.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 func jsonFunctions() []Signature {

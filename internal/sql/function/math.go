@@ -4,8 +4,8 @@ import (
 	"math"
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/exact"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/exact"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 const (

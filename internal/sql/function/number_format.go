@@ -3,8 +3,8 @@ package function
 import (
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/exact"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/exact"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // numberToChar formats a number or, with the format of a time, epoch milliseconds.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 var write = flag.Bool("write", false, "write the reference page")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 func timeFormatFunctions() []Signature {

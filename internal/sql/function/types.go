@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // Param is what a signature accepts as one argument.

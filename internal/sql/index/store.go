@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/engine/runtime"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // The defaults of Config.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"ottla.dev/ottla/internal/admin"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // maxExtensions ends a query that reads more slowly than its table is written and compacted.

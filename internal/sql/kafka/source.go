@@ -16,10 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/admin"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/human"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Source is a cluster as one query sees it. It is not safe for concurrent use.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // postgres15 is the output of postgres15.sql. The first field of a line says what the others describe.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Function is one form of a function that inspects the catalog or the session.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // This file converts between the OIDs of objects and their names, as the types regclass, regtype and so on do.

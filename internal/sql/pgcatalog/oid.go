@@ -1,6 +1,6 @@
 package pgcatalog
 
-import "ottla.dev/ottla/internal/sql/value"
+import "ottla.dev/ottla/internal/data/value"
 
 // typeOIDs are the OIDs of a type and of its arrays.
 type typeOIDs struct {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Cost says how much a relation may have to read from the cluster.

@@ -1,8 +1,8 @@
 package pgcatalog
 
 import (
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // catalogContents returns the rows of a relation in pg_catalog. Those that it does not name are empty.

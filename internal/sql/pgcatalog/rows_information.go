@@ -3,8 +3,8 @@ package pgcatalog
 import (
 	"maps"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // informationContents returns the rows of a view in information_schema. Those that it does not name are empty.

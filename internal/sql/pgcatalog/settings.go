@@ -3,8 +3,8 @@ package pgcatalog
 import (
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 type setting struct{ name, fallback string }

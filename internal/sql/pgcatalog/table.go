@@ -7,7 +7,7 @@
 // asks about. docs/users/sql-catalog.md describes what a user sees.
 package pgcatalog
 
-import "ottla.dev/ottla/internal/sql/value"
+import "ottla.dev/ottla/internal/data/value"
 
 // Table is a topic, a declared table or a materialized view that the user may describe.
 type Table struct {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // maxDimensions is PostgreSQL's limit.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // Append appends a value that is not NULL. It fails with DatatypeMismatch if the type cannot hold the value.

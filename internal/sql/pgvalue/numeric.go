@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/sql/value"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // A binary numeric has 16-bit fields: the number of digits, the weight of the first digit, the sign, the scale, and

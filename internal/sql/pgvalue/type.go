@@ -8,8 +8,8 @@ package pgvalue
 import (
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Format is the encoding of a value.

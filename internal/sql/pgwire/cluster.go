@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/session"

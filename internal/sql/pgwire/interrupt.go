@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // hostCheckInterval is how often a connection checks whether its user has got an ACL for an address.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
 )
 
 // The parameters that the server itself reads.

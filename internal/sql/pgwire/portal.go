@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // shortestFetch replaces a shorter timeout of FETCH. A stream's goroutine needs a moment to hand over rows that it has.

@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/index"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
 // The defaults of Config.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // These limit an application's own parameters, whose names have a dot.

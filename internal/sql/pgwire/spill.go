@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/sqlstate"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // configurationLimitExceeded is the code that PostgreSQL has for its temp_file_limit.

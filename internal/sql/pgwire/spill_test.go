@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/pgwire"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
 func TestQueriesSpillWithinTheLimitOfTheDisk(t *testing.T) {

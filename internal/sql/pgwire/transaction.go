@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // A transaction scopes cursors and settings as in PostgreSQL, but each statement that writes commits by itself. Three

@@ -1,8 +1,8 @@
 package runner
 
 import (
-	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 func (r *Runner) registerMetrics() {

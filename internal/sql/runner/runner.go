@@ -21,12 +21,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/decode"
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/runtime"
-	"ottla.dev/ottla/internal/metric"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/kafka"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // Config configures a runner. Zero values of the numbers mean the defaults of package runtime.

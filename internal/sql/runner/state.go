@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/engine/runtime"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // stateDir is the runner's local state, which is only a copy of the changelogs. It takes the first

@@ -3,9 +3,9 @@ package session
 import (
 	"context"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
 // Columns describes the topic, table or view that has exactly this name. Unlike DESCRIBE, it also has

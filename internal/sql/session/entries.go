@@ -3,9 +3,9 @@ package session
 import (
 	"context"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 )
 
 // Entries returns the declared tables, the materialized views and the other persistent queries.

@@ -11,13 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/admin"
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/human"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
-	"ottla.dev/ottla/internal/sql/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // insertTimeout is the transaction timeout of an INSERT: the most that brokers allow by default.

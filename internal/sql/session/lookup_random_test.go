@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/clienttest"
-	"ottla.dev/ottla/internal/seed"
 	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/ottlatest"
 )
 

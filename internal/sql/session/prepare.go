@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // Description is what a statement takes and returns.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/sql/value"
 	"ottla.dev/ottla/ottlatest"
 )
 

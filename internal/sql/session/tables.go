@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sql/value"
 )
 
 // plainTopic is the kind of a relation without an entry in the catalog.

@@ -12,7 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
 )
 
 // Limits of a text.

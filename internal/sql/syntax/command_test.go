@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"ottla.dev/ottla/internal/sql/sqlstate"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // storedBatches returns the batches in the segments of the test's log, valid or not.

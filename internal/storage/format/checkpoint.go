@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Checkpoints are text files, so that an operator can read them:

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"iter"
 	"math"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Consequences of corruption in an index, for CorruptionError.Means.

@@ -10,8 +10,8 @@ import (
 	"iter"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const meansSnapshot = "the next start replays the log from an older snapshot, or from the log start offset"

@@ -8,8 +8,8 @@ import (
 	"io"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file encodes the write-ahead journal of a log directory; see docs/formats/journal.md. A

@@ -11,9 +11,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Meta is a log directory's identity, from meta.properties.

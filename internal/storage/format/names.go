@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Suffixes of a segment's files. The name before the suffix is the base offset in 20 digits.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // A producer snapshot (NNN.snapshot) holds the state of all producers after the records below

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // AbortedTxn is a transaction whose records a read_committed consumer skips. It is stored, big

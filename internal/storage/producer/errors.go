@@ -4,7 +4,7 @@ import (
 	"errors"
 )
 
-// Errors with which a batch is rejected. internal/api maps them to Kafka error codes.
+// Errors with which a batch is rejected. internal/broker/api maps them to Kafka error codes.
 var (
 	// ErrSequence means that the batch's sequence number does not follow the producer's last one
 	// (OUT_OF_ORDER_SEQUENCE_NUMBER).

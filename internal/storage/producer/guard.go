@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"math"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Transaction verification (KIP-890). The first records of a transaction are appended to a log only

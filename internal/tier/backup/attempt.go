@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/tier/point"
 )
 

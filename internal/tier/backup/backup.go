@@ -23,15 +23,15 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
 )
 

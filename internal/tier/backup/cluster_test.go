@@ -15,13 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
-	"ottla.dev/ottla/internal/tier/tiertest"
 )
 
 type props = tiertest.Props

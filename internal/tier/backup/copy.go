@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/tier/point"
 )

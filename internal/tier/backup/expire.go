@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/tier/point"
 )
 

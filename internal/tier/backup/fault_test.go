@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/operation"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
-	"ottla.dev/ottla/internal/tier/tiertest"
 )
 
 // The test plays a coordinator that dies after it has frozen a broker.

@@ -7,8 +7,8 @@ import (
 	"path"
 	"slices"
 
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/segment"
 )

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
 )
 

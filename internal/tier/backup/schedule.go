@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/operation"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/tier/point"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 // LeftOut begins the text that replaces a connector's secret. The rest is random, so that a restored

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // ID identifies a point within its cluster: a sequence number, a hyphen and a random part. The sequence

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // envelope is the stored form of a Point. CRC covers the bytes of Point.

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strings"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/record"
-	"ottla.dev/ottla/internal/trash"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // EncodeMetadata encodes the records of an image in two lists: those that anybody with access to the store

@@ -9,8 +9,8 @@ import (
 	"io"
 	"iter"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // line is the stored form of a Partition, with the topic ID as text.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // Pin keeps a point from expiring, because a restored cluster reads the remote segments that it names.

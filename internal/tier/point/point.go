@@ -20,8 +20,8 @@ import (
 	"hash/crc32"
 	"time"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Version is the version of the format that this release writes, and the highest that it reads.

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 const (

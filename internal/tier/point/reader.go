@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"iter"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // Reader reads the content of a point. It is safe for concurrent use.

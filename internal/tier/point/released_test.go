@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // The file has the objects of sample as version 1 wrote them. It never changes.

@@ -9,7 +9,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 const (

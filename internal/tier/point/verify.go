@@ -7,9 +7,9 @@ import (
 	"io"
 	"slices"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 

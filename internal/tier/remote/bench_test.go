@@ -15,14 +15,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/load"
+	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/objstore/s3"
-	"ottla.dev/ottla/internal/testbed"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/objstore/s3"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/segment"
-	"ottla.dev/ottla/internal/tier/tiertest"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 

@@ -16,13 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/client/clienttest"
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/segment"
-	"ottla.dev/ottla/internal/tier/tiertest"
 )
 
 const (

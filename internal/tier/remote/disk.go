@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // LogDir is a log directory in which the cache may keep files. *storage.LogDir implements it.

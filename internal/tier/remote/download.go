@@ -12,9 +12,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/metric"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // lastingFailures is the number of consecutive failures that make a condition. A single one may be a

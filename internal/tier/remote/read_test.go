@@ -12,15 +12,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/condition"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/tier/segment"
-	"ottla.dev/ottla/internal/vfs"
 )
 
 // bigRecord makes a block have three batches, and a chunk about 42.

@@ -23,11 +23,11 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/metric"
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/vfs"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Config holds the dependencies of a Reader. Dirs, Memory and Metrics are optional.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"io"
 
-	"ottla.dev/ottla/internal/batch"
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 )

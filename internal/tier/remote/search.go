@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/tier/chain"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 

@@ -9,11 +9,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/restore"
-	"ottla.dev/ottla/internal/tier/tiertest"
-	"ottla.dev/ottla/internal/vfs"
 )
 
 // backedUp returns a running node whose topic t had 5 records at its only restore point.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/batch"
+	"ottla.dev/ottla/internal/kafka/batch"
 )
 
 // Key types of __consumer_offsets.

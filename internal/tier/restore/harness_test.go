@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/tier/backupop"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/restore"
-	"ottla.dev/ottla/internal/tier/tiertest"
 )
 
 func must[T any](value T, err error) T {

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strconv"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Controller is a voter of the new cluster's quorum.

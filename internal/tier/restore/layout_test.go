@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func TestLayoutFollowsThePropertiesAndTheOldCluster(t *testing.T) {

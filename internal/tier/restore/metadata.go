@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/feature"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 const (

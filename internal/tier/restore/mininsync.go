@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/record"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // A cluster of another size has other replication factors, and min.insync.replicas must suit them.

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/tiertest"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/test/tiertest"
 )
 
 func TestFewerNodesGetALowerMinInsync(t *testing.T) {

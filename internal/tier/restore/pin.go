@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
 )
 

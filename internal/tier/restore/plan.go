@@ -9,14 +9,14 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/config"
-	"ottla.dev/ottla/internal/controller"
-	"ottla.dev/ottla/internal/human"
-	"ottla.dev/ottla/internal/image"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/point"
-	"ottla.dev/ottla/internal/vfs"
 )
 
 // Request asks for the restore of one node. Store, FS and Settings are required. If another node has

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"iter"
 
-	"ottla.dev/ottla/internal/objstore"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // EncodeIndex returns the contents of an .index object that lists consecutive entries.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Suffixes that turn the key of a chain entry into the keys of its objects.

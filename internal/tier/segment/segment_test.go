@@ -11,11 +11,11 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/batch"
-	"ottla.dev/ottla/internal/model"
-	"ottla.dev/ottla/internal/objstore"
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/tier/chain"
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // sample returns a .log object of ten batches of 100 KiB, from offset 50 on, and its Meta.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 

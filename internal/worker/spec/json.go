@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/textfile"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // Creation is a connector in the form of POST /connectors.

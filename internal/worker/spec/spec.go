@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/worker/store"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/connectstatus"
+	"ottla.dev/ottla/internal/client/connectstatus"
 )
 
 // Unit is what the group assigns to a worker: a task, or the connector itself, which divides the

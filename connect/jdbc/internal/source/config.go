@@ -10,7 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // timeout is how long a connection may be silent unless the URL sets socketTimeout. It allows for

@@ -10,7 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // unconstrainedScale is the scale for PostgreSQL's numeric without one, because a Decimal schema

@@ -15,7 +15,7 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // idStrategy returns the _id of a record's document.

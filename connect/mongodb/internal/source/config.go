@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // settings are the parsed properties.

@@ -11,7 +11,7 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
-	"ottla.dev/ottla/internal/java"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // topicMapper names the topic of each namespace.

@@ -21,7 +21,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Partitions maps each topic to its partitions in ascending order. Topics without partitions are

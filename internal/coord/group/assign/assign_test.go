@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func id(n int) model.UUID { return model.UUID{14: byte(n >> 8), 15: byte(n)} }

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // With returns the union of p and q.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 func TestSimpleCoversAllPartitionsAndMembersEvenly(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"container/heap"
 	"slices"
 
-	"ottla.dev/ottla/internal/model"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // unassigned is the owner of a partition that has not been assigned yet.

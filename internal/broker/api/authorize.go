@@ -1,0 +1,268 @@
+package api
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+// Authorization. Handlers call call.may before they perform an operation. Requests that a broker
+// forwards are authorized only by the active controller.
+
+// Authorizer checks the requests of broker or controller listeners against the ACLs in the metadata
+// image. The first check after the ACLs change derives the new index from the previous one
+// (acl.Authorizer.Update), so a result is never older than the image that the request sees. It is
+// safe for concurrent use.
+type Authorizer struct {
+	image func() *image.Image
+	// audit logs every check: denials at INFO, allowed operations at DEBUG, and checks that only
+	// filter a response at TRACE.
+	audit *slog.Logger
+	// closed is an authorizer that allows only super users. It is used until the first metadata
+	// image arrives, because the ACLs are unknown before that.
+	closed *acl.Authorizer
+
+	index atomic.Pointer[aclIndex]
+	mu    sync.Mutex // held while the next aclIndex is built
+}
+
+// aclIndex is the index of the ACLs in one image.
+type aclIndex struct {
+	img *image.Image
+	acl *acl.Authorizer
+}
+
+// NewAuthorizer returns an Authorizer that follows the ACLs in the image returned by img.
+func NewAuthorizer(cfg acl.Config, img func() *image.Image, audit *slog.Logger) *Authorizer {
+	y := &Authorizer{image: img, audit: audit, closed: acl.New(acl.Config{SuperUsers: cfg.SuperUsers})}
+	y.index.Store(&aclIndex{image.Empty(), acl.New(cfg)})
+	return y
+}
+
+// current returns the ACL index of the current image.
+func (y *Authorizer) current() *acl.Authorizer {
+	have := y.index.Load()
+	img := y.image()
+	if img.Offset() < 0 {
+		return y.closed
+	}
+	if have.img == img {
+		return have.acl
+	}
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	have = y.index.Load()
+	img = y.image() // reload: another goroutine may have indexed a newer image
+	if have.img == img {
+		return have.acl
+	}
+	next := &aclIndex{img, have.acl}
+	if !img.SameACLs(have.img) {
+		added, removed := img.ACLsSince(have.img)
+		next.acl = have.acl.Update(bindings(added), bindings(removed))
+	}
+	y.index.Store(next)
+	return next.acl
+}
+
+func bindings(recs []*record.AccessControlEntryRecord) []acl.Binding {
+	out := make([]acl.Binding, len(recs))
+	for i, r := range recs {
+		out[i] = acl.FromRecord(r)
+	}
+	return out
+}
+
+// IsMember reports whether the peer of a connection is a node of this cluster, that is, whether it
+// has the ClusterAction permission. A nil Authorizer returns true for every peer.
+func (y *Authorizer) IsMember(c *wire.Conn, request string) bool {
+	if y == nil {
+		return true
+	}
+	p := peerOf(c)
+	who := acl.NewSubject(p.text, acl.ParseHost(hostOf(c)))
+	d := y.current().Explain(who, acl.ClusterAction, acl.Cluster, acl.ClusterName)
+	y.logDecision(d, auditAttempt, who, acl.ClusterAction, acl.Cluster, acl.ClusterName, request)
+	return d.Allowed
+}
+
+// CanDescribe reports whether a principal may describe a topic. It is for components that match
+// topics on a client's behalf. principal and host are in the string formats of model.Principal and
+// package net.
+func (y *Authorizer) CanDescribe(principal, host, topic string) bool {
+	who := acl.NewSubject(principal, acl.ParseHost(host))
+	d := y.current().Explain(who, acl.Describe, acl.Topic, topic)
+	y.logDecision(d, auditFilter, who, acl.Describe, acl.Topic, topic, "ConsumerGroupHeartbeat")
+	return d.Allowed
+}
+
+// auditMode determines how the result of a check is logged, like the logIfAllowed and logIfDenied
+// flags of Kafka's Action.
+type auditMode int8
+
+const (
+	auditAttempt auditMode = iota // the client is attempting the operation
+	auditFilter                   // a denial only filters the response, or another permission may suffice
+	auditList                     // the check only computes the authorized operations for a response
+)
+
+// levelTrace corresponds to Kafka's TRACE level.
+const levelTrace = slog.LevelDebug - 4
+
+// logDecision writes the audit log line for one check.
+func (y *Authorizer) logDecision(
+	d acl.Decision, t auditMode, who acl.Subject, op acl.Operation, kind acl.ResourceType, name, request string,
+) {
+	level := slog.LevelInfo
+	msg := "denied"
+	if d.Allowed {
+		level = slog.LevelDebug
+		msg = "allowed"
+	}
+	if t == auditList || t == auditFilter && !d.Allowed {
+		level = levelTrace
+	}
+	if !y.audit.Enabled(context.Background(), level) {
+		return
+	}
+	y.audit.LogAttrs(context.Background(), level, msg,
+		slog.String("principal", who.Principal()),
+		slog.String("operation", op.String()),
+		slog.String("host", who.Host().String()),
+		slog.String("resourceType", kind.String()), slog.String("resource", strings.Clone(name)),
+		slog.String("request", request), slog.String("rule", d.String()))
+}
+
+// authorize performs one ACL check and logs it. A node without an authorizer allows everything.
+func (c call) authorize(t auditMode, op acl.Operation, kind acl.ResourceType, name string) bool {
+	y := c.s.cfg.Authorizer
+	if y == nil {
+		return true
+	}
+	who := c.subject()
+	d := y.current().Explain(who, op, kind, name)
+	y.logDecision(d, t, who, op, kind, name, kmsg.NameForKey(c.Key))
+	return d.Allowed
+}
+
+// may reports whether the client may perform op on a resource. A denial is audited as a denied
+// attempt.
+func (c call) may(op acl.Operation, kind acl.ResourceType, name string) bool {
+	return c.authorize(auditAttempt, op, kind, name)
+}
+
+// mayQuiet is like may, but does not audit a denial as an attempt. Use it to filter a list, or when
+// another permission may suffice.
+func (c call) mayQuiet(op acl.Operation, kind acl.ResourceType, name string) bool {
+	return c.authorize(auditFilter, op, kind, name)
+}
+
+// mayCluster calls may for the cluster resource.
+func (c call) mayCluster(op acl.Operation) bool { return c.may(op, acl.Cluster, acl.ClusterName) }
+
+// mayClusterQuiet calls mayQuiet for the cluster resource.
+func (c call) mayClusterQuiet(op acl.Operation) bool {
+	return c.mayQuiet(op, acl.Cluster, acl.ClusterName)
+}
+
+// maySome reports whether the client may perform op on at least one resource of a type.
+func (c call) maySome(op acl.Operation, kind acl.ResourceType) bool {
+	y := c.s.cfg.Authorizer
+	return y == nil || y.current().AllowsSome(c.subject(), op, kind)
+}
+
+// operations returns the client's authorized operations on a resource, as a bit set indexed by
+// operation code.
+func (c call) operations(kind acl.ResourceType, name string) (set int32) {
+	for _, op := range acl.Operations(kind) {
+		if c.authorize(auditList, op, kind, name) {
+			set |= 1 << op
+		}
+	}
+	return set
+}
+
+// clusterOperations returns the client's authorized operations on the cluster, or 0 if it may not
+// describe the cluster.
+func (c call) clusterOperations() int32 {
+	if !c.mayCluster(acl.Describe) {
+		return 0
+	}
+	return c.operations(acl.Cluster, acl.ClusterName)
+}
+
+func (c call) subject() acl.Subject { return acl.NewSubject(c.peer().text, acl.ParseHost(c.host())) }
+
+// denied returns the authorization error for a resource type.
+func denied(kind acl.ResourceType) *kerr.Error {
+	switch kind {
+	case acl.Topic:
+		return kerr.TopicAuthorizationFailed
+	case acl.Group:
+		return kerr.GroupAuthorizationFailed
+	case acl.TransactionalID:
+		return kerr.TransactionalIDAuthorizationFailed
+	case acl.DelegationToken, acl.User:
+		return kerr.DelegationTokenAuthorizationFailed
+	}
+	return kerr.ClusterAuthorizationFailed
+}
+
+// maxCachedACLs and maxCachedName limit a connection's aclCache: the number of entries, and the
+// length of a cached resource name. Every valid topic name fits.
+const (
+	maxCachedACLs = 256
+	maxCachedName = 256
+)
+
+// aclCache caches the authorization results of one connection, for APIs that repeat the same checks
+// in every request. Only the connection's reader goroutine uses it.
+type aclCache struct {
+	of    *acl.Authorizer // the index that produced the results; they are discarded when it changes
+	who   acl.Subject
+	known map[aclKey]acl.Decision
+}
+
+type aclKey struct {
+	op   acl.Operation
+	kind acl.ResourceType
+	name string
+}
+
+// mayCached is like may, but uses the connection's aclCache. It must be called on the connection's
+// reader goroutine. It does not allocate on a cache hit and does not retain name.
+func (c call) mayCached(op acl.Operation, kind acl.ResourceType, name string) bool {
+	y := c.s.cfg.Authorizer
+	if y == nil {
+		return true
+	}
+	a := y.current()
+	r := peerOf(c.Conn()).acls
+	if r.of != a {
+		*r = aclCache{a, c.subject(), make(map[aclKey]acl.Decision)}
+	}
+	k := aclKey{op, kind, name}
+	d, ok := r.known[k]
+	if !ok {
+		d = a.Explain(r.who, op, kind, name)
+		if len(r.known) == maxCachedACLs {
+			clear(r.known)
+		}
+		k.name = strings.Clone(name)
+		if len(name) <= maxCachedName {
+			r.known[k] = d
+		}
+	}
+	y.logDecision(d, auditAttempt, r.who, op, kind, name, kmsg.NameForKey(c.Key))
+	return d.Allowed
+}

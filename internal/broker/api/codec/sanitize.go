@@ -1,0 +1,35 @@
+package codec
+
+import (
+	"reflect"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/wire"
+)
+
+// SanitizeStrings replaces invalid UTF-8 in every string of a decoded request, as Kafka does when
+// it reads a request.
+func SanitizeStrings(req kmsg.Request) { sanitize(reflect.ValueOf(req)) }
+
+func sanitize(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		if !v.IsNil() {
+			sanitize(v.Elem())
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			sanitize(v.Field(i))
+		}
+	case reflect.Slice:
+		if v.Type().Elem().Kind() == reflect.Uint8 {
+			return
+		}
+		for i := range v.Len() {
+			sanitize(v.Index(i))
+		}
+	case reflect.String:
+		v.SetString(wire.Text([]byte(v.String())))
+	}
+}

@@ -1,0 +1,97 @@
+package api
+
+import (
+	"reflect"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/sys/metric"
+)
+
+// errorCounter counts the error codes in responses, at any nesting depth, so that handlers do not
+// have to. It skips the partition errors of Metadata. Produce and Fetch encode their own responses
+// and report errors by calling add.
+type errorCounter struct {
+	errors *prometheus.CounterVec
+	// places caches, by API key, the positions of the error code fields in the response. It is
+	// filled on first use.
+	places [lastKey + 1]atomic.Pointer[errorPlace]
+}
+
+func newErrorCounter(m *metric.Registry) *errorCounter {
+	return &errorCounter{
+		errors: m.Counter(
+			"ottla_request_errors_total",
+			"Number of error codes in responses. A response can have one for each topic, partition or other item in the request.",
+			"api",
+			"error",
+		),
+	}
+}
+
+// add counts one error.
+func (f *errorCounter) add(key, code int16) {
+	f.errors.WithLabelValues(kmsg.NameForKey(key), kerr.TypedErrorForCode(code).Message).Inc()
+}
+
+// count counts the errors in a response.
+func (f *errorCounter) count(resp kmsg.Response) {
+	key := resp.Key()
+	v := reflect.ValueOf(resp).Elem()
+	if key < 0 || int(key) >= len(f.places) {
+		return
+	}
+	at := f.places[key].Load()
+	if at == nil {
+		at = findErrors(v.Type())
+		f.places[key].Store(at)
+	}
+	f.walk(key, v, at)
+}
+
+func (f *errorCounter) walk(key int16, v reflect.Value, at *errorPlace) {
+	if at.code >= 0 {
+		if code := v.Field(at.code).Int(); code != 0 {
+			f.add(key, int16(code))
+		}
+	}
+	for _, l := range at.lists {
+		list := v.Field(l.field)
+		for i := range list.Len() {
+			f.walk(key, list.Index(i), l.errorPlace)
+		}
+	}
+}
+
+// errorPlace describes the positions of the error code fields in a response struct.
+type errorPlace struct {
+	code  int // index of the ErrorCode field, or -1
+	lists []errorList
+}
+
+// errorList is a slice field whose elements contain error codes.
+type errorList struct {
+	field int
+	*errorPlace
+}
+
+func findErrors(t reflect.Type) *errorPlace {
+	at := &errorPlace{code: -1}
+	for i := range t.NumField() {
+		switch f := t.Field(i); {
+		case f.Name == "ErrorCode" && f.Type.Kind() == reflect.Int16:
+			at.code = i
+		case t == reflect.TypeFor[kmsg.MetadataResponseTopic]():
+			// A Metadata response for all topics can have 100,000 partitions. Checking each one for
+			// errors would add 50% to the cost of encoding them.
+		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
+			if in := findErrors(f.Type.Elem()); in.code >= 0 || len(in.lists) > 0 {
+				at.lists = append(at.lists, errorList{i, in})
+			}
+		}
+	}
+	return at
+}

@@ -1,0 +1,197 @@
+package api
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/api/codec"
+	"ottla.dev/ottla/internal/broker/replication"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// fetchRequest is a decoded Fetch request. Its strings alias the request body.
+type fetchRequest struct {
+	replica      model.NodeID
+	broker       model.BrokerEpoch // the follower's broker epoch, or -1 if not specified
+	impaired     bool              // the follower sent feature.ImpairedFollowerTag
+	pipelined    bool              // the follower sent feature.FetchPipelineTag
+	acks         []byte            // the value of that tag
+	maxWait      time.Duration
+	minBytes     int32
+	maxBytes     int32
+	committed    bool
+	anywhere     bool // a follower may serve the request
+	sessionID    int32
+	sessionEpoch int32
+	parts        []fetchPart
+	forget       []partKey
+	rack         string
+	memory       int64 // estimated memory of the partitions; parsing stops above Server.maxDecoded
+}
+
+// fetchPart is one partition that the request adds or changes.
+type fetchPart struct {
+	key  partKey
+	read broker.Read
+	max  int32
+}
+
+// partKey identifies a partition within a session: by topic name up to v12, by
+// id from v13.
+type partKey struct {
+	name      string
+	id        model.UUID
+	partition int32
+}
+
+// keptPartitions is the largest number of partitions whose slices a pooled request keeps for reuse.
+const keptPartitions = 4096
+
+// drop clears all references to the request body.
+func (q *fetchRequest) drop() {
+	clear(q.parts)
+	clear(q.forget)
+	q.parts = q.parts[:0]
+	q.forget = q.forget[:0]
+	q.rack = ""
+	q.acks = nil
+	if cap(q.parts) > keptPartitions {
+		q.parts = nil
+	}
+	if cap(q.forget) > keptPartitions {
+		q.forget = nil
+	}
+}
+
+// setReader copies the reader's identity and isolation level into a partition read. They always
+// come from the current request, even for partitions cached in a session.
+func (q *fetchRequest) setReader(r *broker.Read) {
+	r.Replica = q.replica
+	r.Broker = q.broker
+	r.Impaired = q.impaired
+	r.Committed = q.committed
+	r.Anywhere = q.anywhere
+}
+
+// parse decodes a Fetch request (versions 4 to 18) in place.
+func (f *fetch) parse(body []byte, version int16) bool {
+	r := codec.NewReader(body, version >= 12)
+	q := &f.req
+	*q = fetchRequest{replica: -1, broker: -1, sessionEpoch: -1, parts: q.parts[:0], forget: q.forget[:0]}
+	if version <= 14 {
+		q.replica = model.NodeID(r.Int32())
+	}
+	q.maxWait = time.Duration(max(0, r.Int32())) * time.Millisecond
+	q.minBytes = r.Int32()
+	q.maxBytes = r.Int32()
+	q.committed = r.Int8() == 1
+	if version >= 7 {
+		q.sessionID = r.Int32()
+		q.sessionEpoch = r.Int32()
+	}
+	for range r.Array(minTopic(r.Flexible())) {
+		key := f.parseTopic(&r, version)
+		n := r.Array(16)
+		// A session keeps a copy of the topic's name for each partition.
+		if q.memory += int64(n) * int64(fetchPartMemory+len(key.name)); q.memory > f.s.maxDecoded {
+			return false
+		}
+		q.parts = slices.Grow(q.parts, n)
+		for range n {
+			f.parsePartition(&r, version, key)
+			if r.Failed() {
+				return false
+			}
+		}
+		r.Tags(nil)
+	}
+	if version >= 7 {
+		for range r.Array(minTopic(r.Flexible())) {
+			key := f.parseTopic(&r, version)
+			n := r.Array(4)
+			if q.memory += int64(n) * int64(forgetPartMemory+len(key.name)); q.memory > f.s.maxDecoded {
+				return false
+			}
+			for range n {
+				key.partition = r.Int32()
+				q.forget = append(q.forget, key)
+			}
+			r.Tags(nil)
+		}
+	}
+	if q.anywhere = version >= 11; q.anywhere {
+		q.rack = r.Text()
+	}
+	r.Tags(func(tag uint32, body *codec.Reader) { q.parseTag(tag, body, version) })
+	for i := range q.parts {
+		q.setReader(&q.parts[i].read)
+	}
+	return !r.Failed()
+}
+
+// parseTag parses a tagged field at the top level of the request.
+func (q *fetchRequest) parseTag(tag uint32, body *codec.Reader, version int16) {
+	switch tag {
+	case 0: // ClusterId
+		body.NullString()
+	case 1: // ReplicaState
+		id := model.NodeID(body.Int32())
+		epoch := model.BrokerEpoch(body.Int64())
+		body.Tags(nil)
+		body.FailIf(version < 15)
+		q.replica = id
+		q.broker = epoch
+	case feature.ImpairedFollowerTag:
+		q.impaired = true
+	case feature.FetchPipelineTag:
+		q.pipelined = version >= 15 // a pipeline needs topic IDs and the replica state
+		q.acks = body.Rest()
+		body.FailIf(len(q.acks)%replication.AckSize != 0)
+	}
+}
+
+func (f *fetch) parseTopic(r *codec.Reader, version int16) (key partKey) {
+	if version >= 13 {
+		key.id = r.UUID()
+	} else {
+		key.name = r.Text()
+	}
+	return key
+}
+
+func (f *fetch) parsePartition(r *codec.Reader, version int16, key partKey) {
+	p := fetchPart{key: key}
+	p.read = broker.Read{Epoch: model.NoEpoch, LastEpoch: model.NoEpoch, Start: model.NoOffset}
+	p.key.partition = r.Int32()
+	if version >= 9 {
+		p.read.Epoch = model.Epoch(r.Int32())
+	}
+	p.read.Offset = model.Offset(r.Int64())
+	if version >= 12 {
+		p.read.LastEpoch = model.Epoch(r.Int32())
+	}
+	if version >= 5 {
+		p.read.Start = model.Offset(r.Int64())
+	}
+	if p.max = r.Int32(); p.max < 0 {
+		p.max = math.MaxInt32
+	}
+	r.Tags(func(tag uint32, body *codec.Reader) { checkPartTag(tag, body, version) })
+	f.req.parts = append(f.req.parts, p)
+}
+
+// checkPartTag parses a partition's tagged fields. They are unused here, but a request that Kafka
+// could not decode must be rejected.
+func checkPartTag(tag uint32, body *codec.Reader, version int16) {
+	switch tag {
+	case 0: // ReplicaDirectoryId
+		body.FailIf(version < 17)
+		body.UUID()
+	case 1: // HighWatermark
+		body.FailIf(version < 18)
+		body.Int64()
+	}
+}

@@ -1,0 +1,87 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+// onController reports whether the request is being served on a controller listener. Forwarded
+// requests are authorized there, not on the forwarding broker.
+func (c call) onController() bool { return c.s.cfg.OnController }
+
+// Forwarded reports whether a broker passes the requests of an API on to the active controller.
+func Forwarded(key int16) bool {
+	return slices.ContainsFunc(entries, func(e entry) bool { return e.key.Int16() == key && e.forwarded })
+}
+
+// forward sends the request to the active controller, waits until this node has applied the result,
+// and responds. timeout is in milliseconds. failed builds the response if the controller returns
+// none.
+func (c call) forward(timeout int32, failed func(code int16, why *string) kmsg.Response) {
+	c.reply(c.forwardOrFail(timeout, failed))
+}
+
+// forwardAs is like forward, for requests that need permission for op on the cluster.
+func (c call) forwardAs(op acl.Operation, timeout int32, failed func(code int16, why *string) kmsg.Response) {
+	if c.onController() && !c.mayCluster(op) {
+		why := denied(acl.Cluster)
+		c.reply(failed(why.Code, errorMessage(why)))
+		return
+	}
+	c.forward(timeout, failed)
+}
+
+func (c call) forwardOrFail(timeout int32, failed func(code int16, why *string) kmsg.Response) kmsg.Response {
+	resp, err := c.forwardWithTimeout(timeout)
+	if err != nil {
+		return failed(code(err), errorMessage(err))
+	}
+	return resp
+}
+
+// requester returns the client's identity in the form that is sent to the controller.
+func (c call) requester() controller.Requester {
+	p := c.peer()
+	return controller.Requester{Principal: p.principal, Token: p.token, Host: c.host(), ClientID: c.ClientID}
+}
+
+func (c call) forwardWithTimeout(timeout int32) (kmsg.Response, error) {
+	if timeout <= 0 {
+		return nil, kerr.RequestTimedOut
+	}
+	ctx, cancel := context.WithTimeout(c.s.ctx, max(time.Duration(timeout)*time.Millisecond, time.Second))
+	defer cancel()
+	if c.within != nil {
+		stop := context.AfterFunc(c.within, cancel)
+		defer stop()
+	}
+	resp, err := c.forwardAndWait(ctx)
+	if err != nil {
+		if ctx.Err() != nil {
+			return nil, kerr.RequestTimedOut
+		}
+		return nil, err
+	}
+	return resp, nil
+}
+
+// forwardAndWait forwards the request to the active controller and waits until this broker has
+// applied the result.
+func (c call) forwardAndWait(ctx context.Context) (resp kmsg.Response, err error) {
+	c.usage.exclude(func() {
+		if resp, err = c.s.cfg.Controller.Forward(ctx, c.msg, c.requester()); err != nil {
+			return
+		}
+		if err := c.s.cfg.Controller.WaitCaughtUp(ctx); err != nil {
+			c.s.cfg.Log.Warn("controller committed the change, but this broker has not applied it yet", "error", err)
+		}
+	})
+	return resp, err
+}

@@ -1,0 +1,41 @@
+package api
+
+import (
+	"bytes"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+// serveOperation starts the operation that a request carries, and reports whether it carries one. The
+// connection's later requests start without waiting for it.
+func (c call) serveOperation(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) bool {
+	value, ok := operation.Tagged(&req.UnknownTags)
+	// Another client might use the tag number for its own purpose.
+	if !ok || !bytes.HasPrefix(value, []byte("{")) || c.s.cfg.Operations == nil || c.sender != nil {
+		return false
+	}
+	value = bytes.Clone(value) // the request's buffer is reused
+	// A later request may authenticate the connection again while the handler reads its identity.
+	who := c
+	who.sender = &sender{peer: c.peer(), host: c.host()}
+	go func() {
+		resp.UnknownTags.Set(feature.OperationTag, c.s.cfg.Operations.Serve(c.s.ctx, caller{who}, value))
+		c.reply(resp)
+	}()
+	return true
+}
+
+// caller implements operation.Caller.
+type caller struct{ c call }
+
+func (x caller) May(op acl.Operation, kind acl.ResourceType, name string) bool {
+	return x.c.may(op, kind, name)
+}
+
+func (x caller) MaySee(op acl.Operation, kind acl.ResourceType, name string) bool {
+	return x.c.mayQuiet(op, kind, name)
+}

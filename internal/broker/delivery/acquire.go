@@ -1,0 +1,156 @@
+package delivery
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// Want is what a member requests from one partition.
+type Want struct {
+	Member  string
+	Records int64 // at least 1
+	// Strict makes Records a hard limit (share.acquire.mode=record_limit). Otherwise the last batch
+	// is acquired to its end.
+	Strict bool
+}
+
+// Batch describes a record batch in the log.
+type Batch struct {
+	First, Last model.Offset
+	Skip        bool // it has nothing to deliver, like a transaction marker or an aborted batch
+}
+
+func (s *span) acquirable() bool { return s.status == share.Available && s.write == 0 }
+
+// suspect reports whether records have failed so often that one of them may crash its consumer. As
+// in Kafka, they are then delivered in ever smaller sets, and alone on the last attempt, so that
+// the others do not reach the limit with it.
+func (r Rules) suspect(count int16) bool { return int(count) >= max(2, (r.Limit+1)/2) }
+
+func (r Rules) lastAttempt(count int16) bool { return r.Limit > 2 && int(count) >= r.Limit-1 }
+
+// Next returns the offsets to read so that up to records records can be acquired. They may lie
+// beyond the end of the log. ok is false if nothing can be acquired until the state changes.
+func (p *Partition) Next(records int64, rules Rules) (from, through model.Offset, ok bool) {
+	from, through, _ = p.plan(p.start, records, rules)
+	return from, through, from <= through
+}
+
+// plan implements Next for the offsets from lowest on. exact means that through must not be rounded
+// up to the end of a batch.
+func (p *Partition) plan(lowest model.Offset, records int64, rules Rules) (from, through model.Offset, exact bool) {
+	if p.durable == model.NoOffset {
+		return 0, -1, false
+	}
+	from = 0
+	through = -1
+	take := func(first, last model.Offset) {
+		if from > through {
+			from = first
+		}
+		through = first + model.Offset(min(records-1, int64(last-first)))
+		records -= int64(through-first) + 1
+	}
+	for i := 0; i < len(p.spans) && records > 0; i++ {
+		s := &p.spans[i]
+		if !s.acquirable() || s.last < lowest {
+			continue
+		}
+		switch started := from <= through; {
+		case started && (rules.lastAttempt(s.count) || rules.suspect(s.count) != exact):
+			return from, through, true
+		case rules.lastAttempt(s.count):
+			exact = true
+			records = 1
+		case !started && rules.suspect(s.count):
+			exact = true
+			records = min(records, p.suspectShare(s.count, rules))
+		}
+		take(max(s.first, lowest), s.last)
+	}
+	// The window starts at the durable start offset, which bounds what a leader change delivers again.
+	room := int64(rules.Window) - int64(p.end-p.durable)
+	if records > 0 && room > 0 && !exact && p.end+model.Offset(room) > p.end {
+		take(p.end, p.end+model.Offset(room)-1)
+	}
+	return from, through, exact
+}
+
+// suspectShare returns how many suspect records with a delivery count to deliver together: half of
+// those that wait, and half again for each further failure.
+func (p *Partition) suspectShare(count int16, rules Rules) int64 {
+	var n int64
+	for i := range p.spans {
+		if s := &p.spans[i]; s.acquirable() && rules.suspect(s.count) {
+			n += s.len()
+		}
+	}
+	for ; rules.suspect(count); count-- {
+		n /= 2
+	}
+	return max(1, n)
+}
+
+// Acquire locks records for a member, and returns them with their delivery counts. batches are the
+// consecutive batches that a read at offset from returned; there must be at least one. Offsets that
+// they skip, because compaction removed them or they have nothing to deliver, are archived.
+func (p *Partition) Acquire(
+	want Want, from model.Offset, batches []Batch, rules Rules, now time.Time,
+) (acquired []share.Range) {
+	first, through, exact := p.plan(from, want.Records, rules)
+	last := batches[len(batches)-1].Last
+	if first > through {
+		return nil
+	}
+	var skipped []edit
+	at := from
+	for _, b := range batches {
+		if b.Skip {
+			skipped = append(skipped, edit{first: at, last: b.Last})
+		} else if b.First > at {
+			skipped = append(skipped, edit{first: at, last: b.First - 1})
+		}
+		if !want.Strict && !exact && b.First <= through && through < b.Last {
+			through = b.Last
+		}
+		at = b.Last + 1
+	}
+	p.extend(last)
+	p.archiveAvailable(skipped)
+	until := p.lockEnd(rules, now)
+	p.update([]edit{{first: first, last: min(through, last)}}, func(s *span, _ Ack) {
+		switch {
+		case !s.acquirable() || !exact && rules.suspect(s.count):
+		case int(s.count) >= rules.Limit: // the limit was lowered
+			p.release(s, rules)
+		default:
+			s.mark = mark{status: share.Acquired, count: s.count + 1, owner: want.Member, until: until}
+			acquired = share.Append(acquired, s.export())
+			p.Stats.Acquired += s.len()
+		}
+	})
+	p.tidy()
+	return acquired
+}
+
+// Truncate archives the available records below the log start offset.
+func (p *Partition) Truncate(logStart model.Offset) {
+	if logStart > p.start {
+		p.extend(logStart - 1)
+		p.archiveAvailable([]edit{{first: p.start, last: logStart - 1}})
+		p.tidy()
+	}
+}
+
+func (p *Partition) archiveAvailable(edits []edit) {
+	if len(edits) == 0 {
+		return
+	}
+	p.update(edits, func(s *span, _ Ack) {
+		if s.status == share.Available {
+			p.set(s, share.Archived)
+		}
+	})
+}

@@ -1,0 +1,236 @@
+package delivery
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+	"unsafe"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/seed"
+)
+
+// fixture is a Partition over a log of batches of ten records.
+type fixture struct {
+	*Partition
+	t     *testing.T
+	rules Rules
+	now   time.Time
+	end   model.Offset
+}
+
+func newFixture(t *testing.T) *fixture {
+	rules := Rules{Lock: time.Minute, Limit: 5, Window: 100, Renew: true}
+	return &fixture{New(share.State{}, 0, rules), t, rules, time.Unix(1000, 0), 1000}
+}
+
+func (f *fixture) acquire(member string, n int64, strict bool) []share.Range {
+	from, through, ok := f.Next(n, f.rules)
+	if !ok || from >= f.end {
+		return nil
+	}
+	var batches []Batch
+	for at := from / 10 * 10; at <= through && at < f.end; at += 10 {
+		batches = append(batches, Batch{First: at, Last: at + 9})
+	}
+	return f.Acquire(Want{member, n, strict}, from, batches, f.rules, f.now)
+}
+
+func (f *fixture) ack(member string, first, last model.Offset, types ...Ack) error {
+	_, err := f.Acknowledge(member, []Acks{{first, last, types}}, f.rules, f.now)
+	return err
+}
+
+func (f *fixture) flush() Write {
+	w, ok := f.TakeWrite()
+	if ok {
+		f.Written(w)
+	}
+	return w
+}
+
+func (f *fixture) want(got any, want string) {
+	f.t.Helper()
+	if fmt.Sprint(got) != want {
+		f.t.Fatalf("got %v, want %s", got, want)
+	}
+}
+
+func TestAcquisitionRoundsUpToBatchesUnlessStrict(t *testing.T) {
+	f := newFixture(t)
+	f.want(f.acquire("a", 3, true), "[{0 2 1 1}]")
+	f.want(f.acquire("b", 12, false), "[{3 19 1 1}]")
+	f.want(f.acquire("b", 500, true), "[{20 99 1 1}]")
+	f.want(f.acquire("c", 1, false), "[]")
+}
+
+func TestNothingMovesBeforeItIsDurable(t *testing.T) {
+	f := newFixture(t)
+	f.acquire("a", 100, false)
+	f.want(f.ack("a", 0, 2, Accept, Release, Accept), "<nil>")
+	f.want(f.acquire("b", 10, true), "[]")
+	f.want(f.flush(), "{1 {0 0 1 1 [{1 1 0 1} {2 2 2 1}]}}")
+	f.want(f.acquire("b", 10, true), "[{1 1 1 2} {100 100 1 1}]")
+
+	f.Partition = New(share.State{Start: model.NoOffset}, 7, f.rules)
+	f.want(f.acquire("a", 1, true), "[]")
+	f.want(f.flush().Start, "7")
+	f.want(f.acquire("a", 1, true), "[{7 7 1 1}]")
+}
+
+func TestAcknowledgementsApplyAllOrNothing(t *testing.T) {
+	f := newFixture(t)
+	f.acquire("a", 10, false)
+	f.acquire("b", 10, false)
+	if err := f.ack("a", 0, 10, Accept); !errors.Is(err, kerr.InvalidRecordState) {
+		t.Errorf("acknowledging another member's record: %v", err)
+	}
+	if err := f.ack("b", 10, 20, Accept); !errors.Is(err, kerr.InvalidRequest) {
+		t.Errorf("acknowledging an undelivered record: %v", err)
+	}
+	f.want(f.Count(share.Acquired), "20")
+}
+
+func TestRenewalPostponesExpiry(t *testing.T) {
+	f := newFixture(t)
+	f.acquire("a", 10, false)
+	f.now = f.now.Add(40 * time.Second)
+	f.want(f.ack("a", 4, 4, Renew), "<nil>")
+	f.want(f.Expire(f.rules, f.now.Add(20*time.Second)).Sub(f.now), "1m0s")
+	f.want(f.flush().Ranges, "[{0 3 0 1} {5 9 0 1}]")
+}
+
+func TestAPoisonRecordTakesNoOtherWithIt(t *testing.T) {
+	f := newFixture(t)
+	f.end = 50
+	f.rules.DeadLetters = true
+	for got := f.acquire("a", 50, false); got != nil; got = f.acquire("a", 50, false) {
+		crashes := false
+		for _, r := range got {
+			crashes = crashes || r.First <= 17 && 17 <= r.Last
+		}
+		for _, r := range got {
+			if !crashes {
+				f.want(f.ack("a", r.First, r.Last, Accept), "<nil>")
+			}
+		}
+		f.ReleaseAll("a", f.rules)
+		f.flush()
+	}
+	f.want(f.DeadLetters(), "[{{17 17 3 5} false}]")
+	f.Archive(f.DeadLetters())
+	f.want(f.flush().Start, "50")
+}
+
+func TestOffsetsWithoutRecordsAreArchived(t *testing.T) {
+	f := newFixture(t)
+	f.want(
+		f.Acquire(Want{"a", 100, false}, 0, []Batch{{5, 6, false}, {7, 7, true}, {20, 21, false}}, f.rules, f.now),
+		"[{5 6 1 1} {20 21 1 1}]",
+	)
+	f.Truncate(1 << 40)
+	f.want(f.ack("a", 5, 6, Accept), "<nil>")
+	f.want(f.ack("a", 20, 21, Release), "<nil>")
+	f.Truncate(1 << 40)
+	f.want(f.flush().State, "{0 0 1099511627776 0 []}")
+}
+
+func TestSpanHasItsDocumentedSize(t *testing.T) {
+	if size := unsafe.Sizeof(span{}); size > 56 {
+		t.Errorf("a span has %d bytes", size)
+	}
+}
+
+// TestRandomHistories checks the invariants against a model with one entry per record, while the
+// leader changes and loses the writes in flight.
+func TestRandomHistories(t *testing.T) {
+	for _, s := range seed.Each(200) {
+		f := newFixture(t)
+		rng := rand.New(rand.NewPCG(s, 0))
+		f.end = 300
+		f.rules.Limit = 2 + rng.IntN(4)
+		f.rules.DeadLetters = true
+		stored := make([]share.Range, f.end)
+		start := model.Offset(0)
+		deliveries := make([]int, f.end)
+		changes := make([]int, f.end)
+		done := make([]bool, f.end)
+		var held []share.Range
+		for step := 0; start < f.end; step++ {
+			switch n := rng.IntN(100); {
+			case step > 100_000:
+				t.Fatalf("seed %d: stuck at %d: %+v", s, start, f.spans)
+			case n < 30:
+				for _, r := range f.acquire("a", 1+rng.Int64N(30), n%2 == 0) {
+					for o := r.First; o <= r.Last; o++ {
+						held = append(held, share.Range{First: o})
+						deliveries[o]++
+						if deliveries[o] > f.rules.Limit+changes[o] || o < start ||
+							stored[o].Status != share.Available {
+							t.Fatalf("seed %d: delivery %d of offset %d, which is stored as %v",
+								s, deliveries[o], o, stored[o])
+						}
+					}
+				}
+			case n < 70:
+				for ; len(held) > 0 && rng.IntN(8) > 0; held = held[1:] {
+					o := held[0].First
+					kind := []Ack{Accept, Accept, Accept, Release, Reject}[rng.IntN(5)]
+					done[o] = f.ack("a", o, o, kind) == nil && kind == Accept || done[o]
+				}
+			case n < 88:
+				if w := f.flush(); w.Number > 0 {
+					for _, r := range w.Ranges {
+						for o := r.First; o <= r.Last; o++ {
+							stored[o] = share.Range{First: o, Last: o, Status: r.Status, Count: r.Count}
+						}
+					}
+					start = w.Start
+				}
+			case n < 96:
+				letters := f.DeadLetters()
+				for _, l := range letters {
+					for o := l.First; o <= l.Last; o++ {
+						done[o] = true
+					}
+				}
+				f.Archive(letters)
+			case n < 99:
+				f.now = f.now.Add(time.Hour)
+				held = nil
+				f.Expire(f.rules, f.now)
+			default:
+				f.Partition = New(share.State{Start: start, Ranges: stored}, 0, f.rules)
+				held = nil
+				for o := range changes {
+					changes[o] += min(1, deliveries[o])
+				}
+			}
+			if len(f.spans) > f.rules.Window+10 {
+				t.Fatalf("seed %d: %d spans", s, len(f.spans))
+			}
+		}
+		for o, ok := range done {
+			if !ok {
+				t.Fatalf("seed %d: offset %d was neither accepted nor dead-lettered", s, o)
+			}
+		}
+	}
+}
+
+func TestAnOversizedAcknowledgementAllocatesLittle(t *testing.T) {
+	f := newFixture(t)
+	f.acquire("a", 2, true)
+	types := slices.Repeat([]Ack{Accept, Release}, 1<<16)
+	var err error
+	allocations := testing.AllocsPerRun(1, func() { err = f.ack("a", 0, model.Offset(len(types)-1), types...) })
+	if !errors.Is(err, kerr.InvalidRequest) || allocations > 5 {
+		t.Errorf("%v after %v allocations", err, allocations)
+	}
+}

@@ -1,0 +1,296 @@
+// Package delivery holds the rules by which the leader of a partition delivers its records to a share
+// group (KIP-932): acquisition locks, acknowledgements, delivery counts and their limits.
+//
+//	            ┌─────── release, lock timeout ───────┐
+//	            ▼                                     │
+//	new ──▶ Available ──────────acquire──────────▶ Acquired ──accept──▶ Acknowledged
+//	                                                  │ reject, or released at the delivery limit
+//	                                                  ▼
+//	                       Archived ◀──dead letter── Archiving (only with a dead-letter topic)
+//
+// A Partition keeps ranges of records that are in the same state, so its work and memory depend on
+// the number of requests in flight, not on the number of records. In the worst case each record in
+// flight is a range of 56 bytes.
+//
+// Every transition except acquisition is written to the share coordinator. Changes accumulate while a
+// write is in flight, and none is ever rolled back: a failed write is repeated. A record is acquired
+// again only after its release is durable, so a leader change forgets at most one delivery of it.
+//
+// The package is pure. A Partition is not safe for concurrent use.
+package delivery
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// Rules are the group configs that govern delivery.
+type Rules struct {
+	Lock        time.Duration // share.record.lock.duration.ms
+	Limit       int           // share.delivery.count.limit
+	Window      int           // share.partition.max.record.locks
+	Renew       bool          // share.renew.acknowledge.enable
+	DeadLetters bool          // the group has a dead-letter topic
+}
+
+// span is a range of records in flight.
+type span struct {
+	first, last model.Offset
+	mark
+}
+
+// mark is the state that the records of a span have in common.
+type mark struct {
+	owner    string        // the member that holds the lock, if Acquired
+	until    time.Duration // when the lock expires, counted from Partition.origin
+	write    uint64        // the write that makes this state durable; 0 if it is
+	count    int16
+	status   share.Status
+	rejected bool // Archiving because of a rejection, not the delivery limit
+}
+
+func (s *span) len() int64 { return int64(s.last-s.first) + 1 }
+
+func (s *span) export() share.Range {
+	return share.Range{First: s.first, Last: s.last, Status: s.status, Count: s.count}
+}
+
+// Stats counts records by what happened to them.
+type Stats struct {
+	Acquired, Accepted, Released, Rejected, Renewed int64
+	Expired                                         int64 // locks that timed out
+	Exhausted                                       int64 // records that reached the delivery limit
+}
+
+// Partition is the delivery state of one share-partition.
+type Partition struct {
+	// Stats is only ever incremented. The caller may reset it.
+	Stats Stats
+
+	// spans covers the offsets from start to end without gaps. The records below start are complete,
+	// and those from end on have never been delivered.
+	start, end model.Offset
+	spans      []span
+	spare      []span
+
+	durable model.Offset // the start offset in the share coordinator; -1 if it has none
+	taken   uint64       // number of the last write that TakeWrite returned
+	written uint64       // number of the last write that is durable
+	dirty   bool         // something has changed since the last TakeWrite
+
+	// origin is the time of the first lock. Unlike Unix times, durations since origin use the monotonic
+	// clock, so a jump of the wall clock neither ends nor extends a lock.
+	origin time.Time
+}
+
+// lockEnd returns mark.until for a lock that starts now.
+func (p *Partition) lockEnd(rules Rules, now time.Time) time.Duration {
+	if p.origin.IsZero() {
+		p.origin = now
+	}
+	return now.Sub(p.origin) + rules.Lock
+}
+
+// New returns the Partition for a stored state. If that has no start offset, initial is used, and
+// nothing is delivered until it is durable.
+func New(stored share.State, initial model.Offset, rules Rules) *Partition {
+	p := &Partition{start: stored.Start, durable: stored.Start}
+	if stored.Start < 0 {
+		p.start = initial
+		p.durable = model.NoOffset
+		p.dirty = true
+	}
+	p.end = p.start
+	for _, r := range stored.Ranges {
+		if r.Last < p.end {
+			continue
+		}
+		p.extend(r.First - 1)
+		m := mark{status: r.Status, count: r.Count, rejected: r.Status == share.Archiving && int(r.Count) < rules.Limit}
+		if !r.Status.Complete() && r.Status != share.Archiving {
+			m.status = share.Available
+		}
+		p.spans = append(p.spans, span{p.end, r.Last, m})
+		p.end = r.Last + 1
+	}
+	p.tidy()
+	return p
+}
+
+// Start returns the start offset: the first record that is not complete.
+func (p *Partition) Start() model.Offset { return p.start }
+
+// Durable returns the start offset that the share coordinator is known to have, or -1.
+func (p *Partition) Durable() model.Offset { return p.durable }
+
+// Count returns the number of records in flight that have a status.
+func (p *Partition) Count(status share.Status) (n int64) {
+	for i := range p.spans {
+		if p.spans[i].status == status {
+			n += p.spans[i].len()
+		}
+	}
+	return n
+}
+
+// Idle reports whether the Partition can be discarded and later loaded again without any loss.
+func (p *Partition) Idle() bool {
+	return p.Pending() == 0 && p.Count(share.Acquired) == 0 && p.Count(share.Archiving) == 0
+}
+
+// extend adds undelivered records up to last to the spans.
+func (p *Partition) extend(last model.Offset) {
+	if last >= p.end {
+		p.spans = append(p.spans, span{first: p.end, last: last})
+		p.end = last + 1
+	}
+}
+
+// edit selects a range of offsets for update. kind is for the caller's use.
+type edit struct {
+	first, last model.Offset
+	kind        Ack
+}
+
+// update calls f, in one pass, for each part of a span that lies within one of the edits, which must
+// be ascending and disjoint. f may change the part's mark.
+func (p *Partition) update(edits []edit, f func(s *span, kind Ack)) {
+	out := p.spare[:0]
+	for _, rest := range p.spans {
+		for rest.first <= rest.last {
+			for len(edits) > 0 && edits[0].last < rest.first {
+				edits = edits[1:]
+			}
+			out = append(out, rest)
+			part := &out[len(out)-1]
+			if len(edits) > 0 && edits[0].first > part.first {
+				part.last = min(part.last, edits[0].first-1)
+			} else if len(edits) > 0 {
+				part.last = min(part.last, edits[0].last)
+				f(part, edits[0].kind)
+			}
+			rest.first = part.last + 1
+		}
+	}
+	p.spans, p.spare = out, p.spans
+}
+
+// tidy merges equal neighbors, advances the start offset over complete records, and drops undelivered
+// records from the end.
+func (p *Partition) tidy() {
+	out := p.spans[:0]
+	for _, s := range p.spans {
+		switch n := len(out); {
+		case n == 0 && s.status.Complete():
+			p.start = s.last + 1
+			p.dirty = true
+		case n > 0 && out[n-1].mark == s.mark:
+			out[n-1].last = s.last
+		default:
+			out = append(out, s)
+		}
+	}
+	if n := len(out) - 1; n >= 0 && out[n].mark == (mark{}) {
+		p.end = out[n].first
+		out = out[:n]
+	}
+	p.spans = out
+	if cap(out) > 64 && len(out) < cap(out)/4 {
+		p.spans = slices.Clone(out)
+		p.spare = nil
+	}
+}
+
+// set moves a span to a status that must be written.
+func (p *Partition) set(s *span, status share.Status) {
+	s.mark = mark{status: status, count: s.count, write: p.taken + 1}
+	p.dirty = true
+}
+
+// Write is a change for the share coordinator.
+type Write struct {
+	Number uint64
+	share.State
+}
+
+// Pending returns the number of the write that makes all changes so far durable, or 0 if they are.
+func (p *Partition) Pending() uint64 {
+	switch {
+	case p.dirty:
+		return p.taken + 1
+	case p.written < p.taken:
+		return p.taken
+	}
+	return 0
+}
+
+// TakeWrite returns the changes since the previous write. ok is false if there are none, or if that
+// write is not durable yet. Records below the start offset need no range, so a group that accepts its
+// records in order writes nothing but offsets.
+func (p *Partition) TakeWrite() (w Write, ok bool) {
+	if !p.dirty || p.written < p.taken {
+		return Write{}, false
+	}
+	p.taken = p.taken + 1
+	p.dirty = false
+	w.Number = p.taken
+	w.Start = p.start
+	var complete int64
+	for i := range p.spans {
+		s := &p.spans[i]
+		if s.write != 0 {
+			w.Ranges = share.Append(w.Ranges, s.export())
+		}
+		if s.status.Complete() {
+			complete += s.len()
+		}
+	}
+	w.Complete = int32(min(complete, math.MaxInt32))
+	return w, true
+}
+
+// Written reports that a write is durable.
+func (p *Partition) Written(w Write) {
+	p.written = w.Number
+	p.durable = w.Start
+	for i := range p.spans {
+		if p.spans[i].write == w.Number {
+			p.spans[i].write = 0
+		}
+	}
+	p.tidy()
+}
+
+// DeadLetter is a range of records for the dead-letter topic.
+type DeadLetter struct {
+	share.Range
+	Rejected bool // a member rejected them; otherwise they reached the delivery limit
+}
+
+// DeadLetters returns the records that are durably Archiving, in ascending order.
+func (p *Partition) DeadLetters() (out []DeadLetter) {
+	for i := range p.spans {
+		if s := &p.spans[i]; s.status == share.Archiving && s.write == 0 {
+			out = append(out, DeadLetter{s.export(), s.rejected})
+		}
+	}
+	return out
+}
+
+// Archive completes records that DeadLetters returned. They must be in ascending order.
+func (p *Partition) Archive(letters []DeadLetter) {
+	edits := make([]edit, len(letters))
+	for i, l := range letters {
+		edits[i] = edit{first: l.First, last: l.Last}
+	}
+	p.update(edits, func(s *span, _ Ack) {
+		if s.status == share.Archiving {
+			p.set(s, share.Archived)
+		}
+	})
+	p.tidy()
+}

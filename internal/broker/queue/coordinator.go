@@ -1,0 +1,324 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/group"
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/coord/sharegroup"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+func unavailable(why error) *share.Response {
+	return &share.Response{
+		Err:     kerr.CoordinatorNotAvailable,
+		Message: "the share coordinator is not available: " + why.Error(),
+	}
+}
+
+// send sends a request to its share coordinator once. done may be called from any goroutine,
+// including the caller's, and must not block.
+func (s *Service) send(req *share.Request, done func(*share.Response)) {
+	b := s.cfg.Broker
+	t, ok := b.Image().Topic(model.ShareStateTopic)
+	if !ok {
+		done(unavailable(broker.ErrNoCoordinator))
+		return
+	}
+	tp := model.TopicPartition{
+		Topic:     t.Name,
+		Partition: broker.CoordinatorPartition(req.Of.String(), t.NumPartitions()),
+	}
+	got := func(resp kmsg.Response, err error) {
+		if err != nil {
+			done(unavailable(fmt.Errorf("%s: %w", tp, err)))
+		} else if r, local := resp.(*share.Response); local {
+			done(r)
+		} else {
+			done(share.Decode(resp))
+		}
+	}
+	switch p, _ := t.Partition(tp.Partition); p.Leader {
+	case b.NodeID():
+		shard, err := b.CoordinatorOf(tp)
+		broker.Decide(shard, err, req, coord.Client{}, withTimeout(s.writeTimeout(), got))
+	case model.NoNode:
+		got(nil, errors.New("the partition has no leader"))
+	default:
+		b.Send(p.Leader, req.Encode(), got)
+	}
+}
+
+// withTimeout returns a callback for a coordinator on this node, which calls done once: with the
+// response, or with an error after the timeout. A coordinator that is blocked by its disk never
+// responds, even when another node has replaced it and this node's other disks still work.
+func withTimeout(timeout time.Duration, done func(kmsg.Response, error)) func(kmsg.Response, error) {
+	timer := time.AfterFunc(timeout, func() { done(nil, kerr.RequestTimedOut) })
+	return func(resp kmsg.Response, err error) {
+		if timer.Stop() {
+			done(resp, err)
+		}
+	}
+}
+
+// retriable reports whether a request that got a response may still succeed.
+func (s *Service) retriable(req *share.Request, r *share.Response) bool {
+	switch r.Err {
+	case nil, kerr.FencedLeaderEpoch, kerr.FencedStateEpoch, kerr.InvalidRequest:
+		return false
+	case kerr.UnknownTopicOrPartition: // the coordinator's metadata may lag
+		t, ok := s.cfg.Broker.Image().TopicByID(req.Of.Topic)
+		return ok && req.Of.Partition >= 0 && int(req.Of.Partition) < t.NumPartitions()
+	}
+	return true
+}
+
+// quietFailures is the number of consecutive failures, about 12 seconds' worth, that an election of
+// a coordinator or the creation of its topic explains.
+const quietFailures = 30
+
+func (s *Service) noteRetry(req *share.Request, r *share.Response, failures int) {
+	if failures >= quietFailures {
+		s.stateLog.Do(func() {
+			s.cfg.Log.Warn("share coordinator request failed; retrying",
+				"share_partition", req.Of.String(), "error", failure(r))
+		})
+	}
+}
+
+// failure returns a response's error with its message, or nil.
+func failure(r *share.Response) error {
+	if _, why := r.Failure(); why != nil {
+		return &Error{Code: r.Err, Message: *why}
+	}
+	return nil
+}
+
+// call sends a request until it gets a final response or ctx ends. wanted, if not nil, ends the
+// retries by returning false.
+func (s *Service) call(ctx context.Context, req *share.Request, wanted func() bool) *share.Response {
+	var last *share.Response
+	for failures := 0; ; failures++ {
+		if wanted != nil && !wanted() {
+			return &share.Response{Err: kerr.NotCoordinator}
+		}
+		got := make(chan *share.Response, 1)
+		if ctx.Err() == nil {
+			s.send(req, func(r *share.Response) { got <- r })
+		}
+		select {
+		case last = <-got:
+		case <-ctx.Done():
+			if last == nil {
+				last = unavailable(ctx.Err())
+			}
+			return last
+		}
+		if !s.retriable(req, last) || !pause(ctx, backoff(failures)) {
+			return last
+		}
+		s.noteRetry(req, last, failures)
+	}
+}
+
+// concurrentCalls limits the requests that one caller has in flight to share coordinators.
+const concurrentCalls = 64
+
+// callAll calls call for each request, and returns the responses in the same order.
+func (s *Service) callAll(ctx context.Context, reqs []*share.Request, wanted func() bool) []*share.Response {
+	results := make([]*share.Response, len(reqs))
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	for range min(len(reqs), concurrentCalls) {
+		wg.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(reqs)); i = next.Add(1) - 1 {
+				results[i] = s.call(ctx, reqs[i], wanted)
+			}
+		})
+	}
+	wg.Wait()
+	return results
+}
+
+// Effect performs an effect that the coordinator of tp requested in the given leader epoch, and
+// reports whether it is one of share groups. It does not block.
+func (s *Service) Effect(tp model.TopicPartition, epoch model.Epoch, effect any) bool {
+	switch e := effect.(type) {
+	case *sharegroup.Task:
+		s.spawn(func() { s.runTask(tp, epoch, e) })
+	case share.Rewind:
+		s.spawn(func() { s.reportRewind(e) })
+	case share.Prune:
+		s.spawn(func() {
+			err := s.cfg.Broker.Prune(s.ctx, tp, epoch, e)
+			if err != nil && s.cfg.Broker.Coordinates(tp, epoch) && s.ctx.Err() == nil {
+				s.cfg.Log.Warn("cannot prune the share coordinator's log", "partition", tp.String(), "error", err)
+			}
+		})
+	default:
+		return false
+	}
+	return true
+}
+
+// runTask sends the requests of a group coordinator, and reports their results to it.
+func (s *Service) runTask(tp model.TopicPartition, epoch model.Epoch, t *sharegroup.Task) {
+	ctx, cancel := context.WithTimeout(s.ctx, s.stateTimeout())
+	defer cancel()
+	b := s.cfg.Broker
+	result := &sharegroup.TaskResult{Task: t}
+	if err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{Topic: model.ShareStateTopic}); err != nil {
+		s.stateLog.Do(func() {
+			s.cfg.Log.Warn("share coordinator not available: cannot create its internal topic; "+
+				"share.coordinator.state.topic.replication.factor must not exceed the number of brokers", "topic", model.ShareStateTopic,
+				"error", err)
+		})
+		for range t.Requests {
+			result.Results = append(result.Results, unavailable(err))
+		}
+	} else {
+		// A former coordinator must not undo the work of its successor.
+		result.Results = s.callAll(ctx, t.Requests, func() bool { return b.Coordinates(tp, epoch) })
+	}
+	shard, err := b.CoordinatorOf(tp)
+	broker.Decide(shard, err, result, coord.Client{}, func(kmsg.Response, error) {}) // a failure discards the task too
+}
+
+// Position is the progress of a share group in one partition.
+type Position struct {
+	model.TopicPartition
+	Start       model.Offset // the start offset; -1 if the group has none
+	LeaderEpoch model.Epoch
+	Lag         int64 // the records that the group has not finished with; -1 if unknown
+	Err         error
+
+	key      share.Key
+	complete int32
+}
+
+// take sets the position from the share coordinator's summary.
+func (p *Position) take(r *share.Response) {
+	if r.Err != nil {
+		p.Start = model.NoOffset
+		p.Err = failure(r)
+		return
+	}
+	p.Start = r.Start
+	p.LeaderEpoch = r.LeaderEpoch
+	p.complete = r.Complete
+}
+
+// Partitions returns the partitions in which a group has state. This node must be the group's
+// coordinator.
+func (s *Service) Partitions(ctx context.Context, id string) ([]model.TopicPartition, error) {
+	type outcome struct {
+		resp kmsg.Response
+		err  error
+	}
+	got := make(chan outcome, 1)
+	shard, err := s.cfg.Broker.Coordinator(model.OffsetsTopic, id)
+	broker.Decide(
+		shard,
+		err,
+		&sharegroup.PartitionsRequest{Group: id},
+		coord.Client{},
+		func(r kmsg.Response, err error) { got <- outcome{r, err} },
+	)
+	select {
+	case <-ctx.Done():
+		return nil, coord.ErrFailed
+	case o := <-got:
+		if o.err != nil {
+			return nil, o.err
+		}
+		var list []model.TopicPartition
+		all := o.resp.(*sharegroup.PartitionsResponse).Partitions
+		img := s.cfg.Broker.Image()
+		for _, topic := range all.Topics() {
+			if t, ok := img.TopicByID(topic); ok {
+				for _, p := range all[topic] {
+					list = append(list, model.TopicPartition{Topic: t.Name, Partition: p})
+				}
+			}
+		}
+		return list, nil
+	}
+}
+
+// starts returns the positions of a group without their lag. As in Kafka, the group has no start
+// offset in a partition that does not exist.
+func (s *Service) starts(ctx context.Context, id string, list []model.TopicPartition) []Position {
+	img := s.cfg.Broker.Image()
+	out := make([]Position, len(list))
+	_, used := img.Topic(model.ShareStateTopic)
+	var reqs []*share.Request
+	var asked []*Position
+	for i, tp := range list {
+		out[i] = Position{TopicPartition: tp, Start: model.NoOffset, Lag: -1}
+		if t, ok := img.Topic(tp.Topic); ok && used && tp.Partition >= 0 && int(tp.Partition) < t.NumPartitions() {
+			out[i].key = share.Key{Group: id, Topic: t.ID, Partition: tp.Partition}
+			reqs = append(reqs, &share.Request{Op: share.Summarize, Of: out[i].key})
+			asked = append(asked, &out[i])
+		}
+	}
+	for i, r := range s.callAll(ctx, reqs, nil) {
+		asked[i].take(r)
+	}
+	s.allowForTruncation(ctx, asked)
+	return out
+}
+
+// Positions returns the progress of a group in each of the listed partitions.
+func (s *Service) Positions(ctx context.Context, id string, list []model.TopicPartition) []Position {
+	ctx, cancel := context.WithTimeout(ctx, s.stateTimeout())
+	defer cancel()
+	out := s.starts(ctx, id, list)
+	var started []model.TopicPartition
+	for _, p := range out {
+		if p.Start >= 0 {
+			started = append(started, p.TopicPartition)
+		}
+	}
+	ends := s.cfg.Broker.Ends(ctx, started)
+	for i := range out {
+		if end, ok := ends[out[i].TopicPartition]; ok && out[i].Start >= 0 && out[i].complete >= 0 {
+			out[i].Lag = max(0, int64(end-out[i].Start)-int64(out[i].complete))
+		}
+	}
+	return out
+}
+
+// Survey gives each share group the committed offsets that a consumer group with the same lag would
+// have. It leaves out a topic in which the position of some partition is unknown.
+func (s *Service) Survey(ctx context.Context, groups []group.Summary) {
+	for i := range groups {
+		g := &groups[i]
+		if g.Kind != sharegroup.Type {
+			continue
+		}
+		list, _ := s.Partitions(ctx, g.ID)
+		positions := s.starts(ctx, g.ID, list)
+		unknown := map[string]bool{}
+		for _, p := range positions {
+			unknown[p.Topic] = unknown[p.Topic] || p.Err != nil
+		}
+		for _, p := range positions {
+			if p.Start >= 0 && !unknown[p.Topic] {
+				g.Committed = append(g.Committed, group.Committed{
+					TopicPartition: p.TopicPartition,
+					Offset:         p.Start + model.Offset(max(0, p.complete)),
+				})
+			}
+		}
+	}
+}

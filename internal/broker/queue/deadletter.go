@@ -1,0 +1,355 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/delivery"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/storage"
+)
+
+// Dead letters (KIP-1191) take three steps: the records become Archiving in the share coordinator,
+// they are written to the dead-letter topic, and they become Archived. A new leader resumes at the
+// second step, so a dead letter can be written twice but is not lost.
+
+// errUndeliverable marks a failure that no retry resolves. As in Kafka, the records are then archived
+// without dead letters, so that a wrong config does not stop the group.
+var errUndeliverable = errors.New("the dead-letter topic cannot be used")
+
+// errDownloading makes the writer of dead letters try again after a pause.
+var errDownloading = errors.New("the original records are being read from the object store")
+
+// letterBytes limits a batch of dead letters, unless it has only one, and a read of their originals.
+const letterBytes = 1 << 20
+
+// writeDeadLetters runs until no record waits for the dead-letter topic.
+func (p *partition) writeDeadLetters() {
+	for failures := 0; ; {
+		p.mu.Lock()
+		letters := p.state.DeadLetters()
+		if len(letters) == 0 || !p.alive() {
+			p.lettering = false
+			p.mu.Unlock()
+			return
+		}
+		p.mu.Unlock()
+		done, err := p.sendDeadLetters(letters)
+		switch {
+		case err == nil:
+			p.s.counts.letters.Add(total(done))
+		case errors.Is(err, errUndeliverable):
+			p.s.counts.droppedLetters.Add(total(done))
+			p.s.cfg.Log.Error(
+				"share group archived records without dead letters",
+				"group", p.key.Group,
+				"partition", p.local.Name().String(),
+				"first_offset", done[0].First,
+				"last_offset", done[len(done)-1].Last,
+				"records", total(done),
+				"error", err,
+			)
+		default:
+			if failures >= quietFailures {
+				p.s.letterLog.Do(func() {
+					p.s.cfg.Log.Warn("cannot write to the dead-letter topic; retrying",
+						"group", p.key.Group, "partition", p.local.Name().String(), "error", err)
+				})
+			}
+			if !pause(p.s.ctx, backoff(failures)) {
+				return
+			}
+			failures++
+			continue
+		}
+		failures = 0
+		p.mu.Lock()
+		p.state.Archive(done)
+		p.commitLocked()
+	}
+}
+
+func total(letters []delivery.DeadLetter) (n int64) {
+	for _, l := range letters {
+		n += l.Len()
+	}
+	return n
+}
+
+// sendDeadLetters writes one batch, and returns the leading part of letters that its outcome concerns.
+func (p *partition) sendDeadLetters(letters []delivery.DeadLetter) ([]delivery.DeadLetter, error) {
+	ctx, cancel := context.WithTimeout(p.s.ctx, p.s.stateTimeout())
+	defer cancel()
+	settings := p.s.settings(p.s.cfg.Broker.Image(), p.key.Group)
+	topic, limit, err := p.s.deadLetterTopic(ctx, settings.DeadLetterTopic)
+	if err != nil {
+		return letters, err
+	}
+	// After a jump of this node's clock, the topic's leader decides which time is the right one.
+	now := p.s.cfg.Broker.Clock().Read()
+	var done []delivery.DeadLetter
+	for _, at := range []time.Time{now.Latest, now.Earliest} {
+		var b batch.Batch
+		b, done, err = p.buildDeadLetters(letters, settings.DeadLetterCopy, limit, at)
+		if err != nil {
+			return letters, err
+		}
+		err = p.s.produce(ctx, topic, p.key.Partition%int32(topic.NumPartitions()), b)
+		if !isWrongTime(err) {
+			break
+		}
+	}
+	if isWrongTime(err) { // the letters wait until the clocks agree
+		return done, err
+	}
+	var k *kerr.Error
+	if errors.As(err, &k) && (!k.Retriable || k == kerr.CorruptMessage) && k != kerr.UnknownServerError ||
+		errors.Is(err, broker.ErrTooLarge) ||
+		errors.Is(err, batch.ErrInvalid) || errors.Is(err, batch.ErrTooLarge) ||
+		errors.Is(err, storage.ErrTooLarge) {
+		err = fmt.Errorf("%w: %s rejected the records: %w", errUndeliverable, topic.Name, err)
+	}
+	return done, err
+}
+
+func isWrongTime(err error) bool {
+	return errors.Is(err, kerr.InvalidTimestamp) || errors.Is(err, batch.ErrTimestamp)
+}
+
+// deadLetterTopic returns a usable dead-letter topic and its max.message.bytes. It creates the topic
+// if the broker's config allows that.
+func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.Topic, limit int, _ error) {
+	b := s.cfg.Broker
+	prefix := b.Settings().String(config.ErrorsDeadletterqueueTopicNamePrefix)
+	if name == "" {
+		return nil, 0, fmt.Errorf("%w: the group no longer has one", errUndeliverable)
+	}
+	if !strings.HasPrefix(name, prefix) {
+		return nil, 0, fmt.Errorf("%w: the name %s does not start with %q (%s)",
+			errUndeliverable, name, prefix, config.ErrorsDeadletterqueueTopicNamePrefix)
+	}
+	if _, ok := b.Image().Topic(name); !ok {
+		if !b.Settings().Bool(config.ErrorsDeadletterqueueAutoCreateTopicsEnable) {
+			return nil, 0, fmt.Errorf("%w: %s does not exist; create it, or set %s=true",
+				errUndeliverable, name, config.ErrorsDeadletterqueueAutoCreateTopicsEnable)
+		}
+		err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{
+			Topic:             name,
+			NumPartitions:     -1,
+			ReplicationFactor: -1,
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{
+				{Name: "errors.deadletterqueue.group.enable", Value: new("true")},
+				{Name: "message.timestamp.type", Value: new("CreateTime")},
+			},
+		})
+		if errors.Is(err, kerr.InvalidTopicException) {
+			err = fmt.Errorf("%w: creating %s: %w", errUndeliverable, name, err)
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+	}
+	img := b.Image()
+	t, ok := img.Topic(name)
+	if !ok || t.NumPartitions() == 0 {
+		return nil, 0, kerr.UnknownTopicOrPartition
+	}
+	settings := b.Settings().Topic(img.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
+	if !settings.DeadLetter {
+		return nil, 0, fmt.Errorf("%w: set errors.deadletterqueue.group.enable=true on %s", errUndeliverable, name)
+	}
+	return t, int(settings.MaxMessageBytes), nil
+}
+
+// buildDeadLetters returns a batch for a leading part of letters, and that part. A record whose
+// original is missing or does not fit within limit gets a dead letter without key and value.
+func (p *partition) buildDeadLetters(
+	letters []delivery.DeadLetter, copies bool, limit int, now time.Time,
+) (_ batch.Batch, done []delivery.DeadLetter, err error) {
+	var originals map[model.Offset]batch.Record
+	end := letters[len(letters)-1].Last + 1
+	if copies {
+		if originals, end, err = p.originals(letters, limit); err != nil {
+			return nil, nil, err
+		}
+	}
+	// upper bounds on the encoded lengths and deltas
+	const (
+		recordOverhead = 32
+		headerOverhead = 8
+	)
+	b := p.s.cfg.Codecs.NewBuilder(batch.Plain(0, model.NoEpoch))
+	for _, l := range letters {
+		at := l.First
+		for ; at <= l.Last && at < end; at++ {
+			headers := p.headers(l, at)
+			r := originals[at]
+			size := recordOverhead
+			for _, h := range headers {
+				size += len(h.Key) + len(h.Value) + headerOverhead
+			}
+			if batch.HeaderSize+size+len(r.Key)+len(r.Value) > limit {
+				r = batch.Record{}
+			}
+			if b.Len() > 0 && batch.HeaderSize+b.Size()+size+len(r.Key)+len(r.Value) > min(limit, letterBytes) {
+				end = at
+				break
+			}
+			b.Add(now.UnixMilli(), r.Key, r.Value, headers...)
+		}
+		if at > l.First {
+			l.Last = at - 1
+			done = append(done, l)
+		}
+	}
+	built, err := b.Build()
+	return built, done, err
+}
+
+// headers returns Kafka's headers for the dead letter of one record.
+func (p *partition) headers(l delivery.DeadLetter, at model.Offset) []batch.Header {
+	cause := "Offset delivery count exceeded the threshold."
+	if l.Rejected {
+		cause = "Offset rejected by client."
+	}
+	return []batch.Header{
+		{Key: "__dlq.errors.topic", Value: []byte(p.local.Topic.Name)},
+		{Key: "__dlq.errors.partition", Value: strconv.AppendInt(nil, int64(p.key.Partition), 10)},
+		{Key: "__dlq.errors.offset", Value: strconv.AppendInt(nil, int64(at), 10)},
+		{Key: "__dlq.errors.group", Value: []byte(p.key.Group)},
+		{Key: "__dlq.errors.delivery.count", Value: strconv.AppendInt(nil, int64(l.Count), 10)},
+		{Key: "__dlq.errors.message", Value: []byte(cause)},
+	}
+}
+
+// originals reads the keys and values of the first of letters, except those larger than limit. The
+// result covers the offsets below end, which is above the first.
+func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
+	found map[model.Offset]batch.Record, end model.Offset, _ error,
+) {
+	from := letters[0].First
+	through := letters[len(letters)-1].Last
+	if err := p.leads(); err != nil {
+		return nil, 0, err
+	}
+	if start := p.local.StartOffset(); from < start {
+		return nil, start, nil
+	}
+	high := p.local.High()
+	if from >= high && !p.local.Settled() {
+		return nil, 0, errUnsettled
+	}
+	got, batches := p.local.ReadBatches(storage.BatchRead{
+		From:     min(from, high),
+		Through:  through,
+		Limit:    high,
+		MaxBytes: letterBytes,
+		MinOne:   true,
+	})
+	if got.Pending != nil {
+		return nil, 0, cmp.Or(got.Pending.Err, errDownloading)
+	}
+	if got.Err != nil || len(batches) == 0 {
+		return nil, through + 1, got.Err
+	}
+	defer got.Chunk.Close()
+	data := make([]byte, got.Chunk.Len())
+	if _, err := got.Chunk.ReadAt(data, 0); err != nil {
+		return nil, 0, err
+	}
+	found = map[model.Offset]batch.Record{}
+	for kept := 0; len(data) > 0; {
+		size, err := batch.Peek(data)
+		if err != nil || size > len(data) {
+			return nil, 0, errors.Join(batch.ErrShort, err)
+		}
+		b := batch.Batch(data[:size])
+		data = data[size:]
+		if b.Check() != nil {
+			continue // the record may have been rejected because of this very corruption
+		}
+		for r, err := range p.s.cfg.Codecs.Records(b, 0) {
+			for len(letters) > 0 && letters[0].Last < r.Offset {
+				letters = letters[1:]
+			}
+			if err != nil || len(letters) == 0 {
+				break
+			}
+			if r.Offset < letters[0].First || len(r.Key)+len(r.Value) > limit {
+				continue
+			}
+			found[r.Offset] = batch.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
+			if kept += len(r.Key) + len(r.Value); kept >= letterBytes {
+				return found, r.Offset + 1, nil
+			}
+		}
+	}
+	return found, batches[len(batches)-1].Last + 1, nil
+}
+
+// produce appends a batch to a partition on any broker, with acks=all.
+func (s *Service) produce(ctx context.Context, t *image.Topic, index int32, records batch.Batch) error {
+	b := s.cfg.Broker
+	got := make(chan error, 1)
+	switch part, _ := t.Partition(index); part.Leader {
+	case model.NoNode:
+		return kerr.LeaderNotAvailable
+	case b.NodeID():
+		local := b.TopicByID(t.ID)
+		if local == nil || local.Partition(index) == nil {
+			return broker.ErrNotLeader
+		}
+		// The append may block in the kernel, on a disk other than that of the share-partition.
+		go func() { got <- s.writeLocally(ctx, local.Partition(index), records) }()
+	default:
+		req := &kmsg.ProduceRequest{
+			Version:       12,
+			Acks:          broker.AcksAll,
+			TimeoutMillis: int32(s.writeTimeout().Milliseconds()),
+			Topics: []kmsg.ProduceRequestTopic{{
+				Topic: t.Name, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: index, Records: records}},
+			}},
+		}
+		b.Send(part.Leader, req, func(resp kmsg.Response, err error) {
+			if r, ok := resp.(*kmsg.ProduceResponse); ok && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 {
+				got <- kerr.ErrorForCode(r.Topics[0].Partitions[0].ErrorCode)
+			} else { // not wrapped: a Kafka error of the connection does not make the records undeliverable
+				got <- fmt.Errorf("no response from broker %d: %s", part.Leader, fmt.Sprint(err))
+			}
+		})
+	}
+	select {
+	case err := <-got:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// writeLocally appends a batch to a partition that this broker leads, with acks=all.
+func (s *Service) writeLocally(ctx context.Context, to *broker.Partition, records batch.Batch) error {
+	got := make(chan error, 1)
+	w := broker.NewWrite(func(w *broker.Write) { got <- w.Err })
+	w.Acks = broker.AcksAll
+	to.Write(w, records, s.cfg.Broker.Clock().Latest().UnixMilli())
+	select {
+	case err := <-got:
+		return err
+	case <-ctx.Done():
+		w.Abandon(broker.ErrTimeout)
+		return ctx.Err()
+	}
+}

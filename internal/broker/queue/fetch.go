@@ -1,0 +1,219 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/delivery"
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage"
+)
+
+// fetch acquires records, and waits for some until the deadline.
+func (x *Exchange) fetch(ctx context.Context, results []Result, deadline time.Time) {
+	var timeout *time.Timer
+	for last := false; !x.req.Conn.ReadClosed(); { // records for a client that has disconnected would use up a delivery attempt
+		last = last || x.urgent || !time.Now().Before(deadline)
+		if (last || x.enough(results)) && x.acquire(results) || last || x.urgent {
+			break
+		}
+		if !slices.ContainsFunc(results, func(r Result) bool { return r.Err == nil }) {
+			break
+		}
+		if timeout == nil {
+			timeout = time.NewTimer(time.Until(deadline))
+		}
+		poll := &broker.Poll{Fire: x.wake.send}
+		each(results, func(r *Result) {
+			r.p.awaitRecords(x.wake, r.changes)
+			r.Local.Park(poll, &r.saw, false)
+		})
+		stop := false
+		select {
+		case <-x.wake:
+		case <-timeout.C:
+			last = true
+		case <-x.session.ended:
+			stop = true
+		case <-x.req.Conn.Done():
+			stop = true
+		case <-ctx.Done():
+			stop = true
+		}
+		each(results, func(r *Result) {
+			r.p.stopWaiting(x.wake)
+			r.Local.Unpark(poll)
+		})
+		if stop {
+			break
+		}
+	}
+	if timeout != nil {
+		timeout.Stop()
+	}
+	reportFailedDownloads(results)
+}
+
+// reportFailedDownloads sets the errors of the partitions whose records the object store has not
+// delivered. They are reported only after the wait, because clients fetch again at once.
+func reportFailedDownloads(results []Result) {
+	idle := !slices.ContainsFunc(results, func(r Result) bool { return len(r.Acquired) > 0 })
+	each(results, func(r *Result) {
+		if r.Err = r.saw.Pending.Failure(idle); r.Err != nil {
+			r.Local.ReadFailed()
+		}
+	})
+}
+
+// each calls f for the results without an error.
+func each(results []Result, f func(*Result)) {
+	for i := range results {
+		if results[i].Err == nil {
+			f(&results[i])
+		}
+	}
+}
+
+// next returns the read that finds up to records records for the member. ok is false if there are
+// none now. It notes what the partition looked like, so that a wait misses no later change.
+func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bool) {
+	p := r.p
+	r.saw.Role = r.Local.Role()
+	r.saw.High = r.Local.High()
+	r.saw.Pending = nil
+	if r.Err = p.err(); r.Err == nil {
+		r.Err = p.leads()
+	}
+	if r.Err == nil && r.Local.ProbablyDeposed() {
+		r.Err = broker.ErrNotLeader
+	}
+	if r.Err != nil {
+		x.urgent = true
+		return read, false
+	}
+	read.Limit = r.saw.High
+	read.Committed = x.settings.Share.ReadCommitted
+	if read.Committed {
+		read.Limit = r.Local.Log().LastStable(read.Limit)
+	}
+	start := r.Local.StartOffset()
+	p.mu.Lock()
+	r.changes = p.changes
+	if p.state == nil || p.verified < r.check {
+		p.mu.Unlock()
+		return read, false
+	}
+	p.rules = x.settings.rules
+	p.state.Truncate(start)
+	read.From, read.Through, ok = p.state.Next(records, x.settings.rules)
+	p.commitLocked()
+	return read, ok && read.From < read.Limit
+}
+
+// enough reports whether the partitions have the request's minimum number of bytes.
+func (x *Exchange) enough(results []Result) bool {
+	need := min(x.req.MinBytes, x.req.MaxBytes)
+	if need <= 1 {
+		return true
+	}
+	each(results, func(r *Result) {
+		if read, ok := x.next(r, 1); ok && need > 0 {
+			log := r.Local.Log()
+			c, err := log.Read(read.From, read.Limit, need, true)
+			need -= c.Len()
+			if err != nil || c.More() || !log.OnActive(read.From) {
+				need = 0
+			}
+			c.Close()
+		}
+	})
+	return need <= 0
+}
+
+// acquire acquires records from the partitions in order, and reports whether it found any. Filling
+// the response from as few partitions as possible keeps their acknowledgements in few writes.
+func (x *Exchange) acquire(results []Result) (found bool) {
+	records := x.req.MaxRecords
+	bytes := x.req.MaxBytes
+	for i := 0; i < len(results) && records > 0 && bytes > 0; i++ {
+		r := &results[i]
+		if r.Err != nil {
+			continue
+		}
+		x.acquireFrom(r, records, bytes, !found)
+		for _, a := range r.Acquired {
+			records = records - a.Len()
+			found = true
+		}
+		bytes -= r.Chunk.Len()
+	}
+	return found
+}
+
+func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
+	p := r.p
+	p.reading.Lock()
+	defer p.reading.Unlock()
+	read, ok := x.next(r, records)
+	if !ok {
+		return
+	}
+	read.MaxBytes = bytes
+	read.MinOne = first
+	got, summaries := r.Local.ReadBatches(read)
+	r.saw.Pending = got.Pending
+	if errors.Is(got.Err, storage.ErrOutOfRange) && read.From < r.Local.StartOffset() {
+		x.wake.send() // retention has just advanced the log start offset
+		return
+	}
+	if got.Err != nil {
+		r.Local.ReadFailed()
+		r.Err = got.Err
+		x.urgent = true
+		return
+	}
+	if len(summaries) == 0 {
+		return
+	}
+	batches := make([]delivery.Batch, len(summaries))
+	for i, b := range summaries {
+		batches[i] = delivery.Batch{First: b.First, Last: b.Last, Skip: b.Empty || b.Aborted}
+	}
+	now := time.Now()
+	rules := x.settings.rules
+	p.mu.Lock()
+	if !x.session.over() && p.alive() {
+		r.Acquired = p.state.Acquire(
+			delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict}, read.From, batches, rules, now,
+		)
+		p.armLocked(now.Add(rules.Lock))
+	}
+	p.commitLocked()
+	if len(r.Acquired) == 0 {
+		got.Chunk.Close()
+		return
+	}
+	r.Chunk = got.Chunk
+	if !x.req.Strict && x.req.BatchSize > 0 {
+		r.Acquired = divide(r.Acquired, batches, x.req.BatchSize)
+	}
+}
+
+// divide splits ranges at batch boundaries into parts of at least size records, which clients take
+// as their units of acknowledgement.
+func divide(ranges []share.Range, batches []delivery.Batch, size int64) (out []share.Range) {
+	for _, r := range ranges {
+		for ; len(batches) > 0 && batches[0].First <= r.Last; batches = batches[1:] {
+			if at := batches[0].First; at-r.First >= model.Offset(size) {
+				out = append(out, share.Range{First: r.First, Last: at - 1, Status: r.Status, Count: r.Count})
+				r.First = at
+			}
+		}
+		out = append(out, r)
+	}
+	return out
+}

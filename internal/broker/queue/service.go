@@ -1,0 +1,166 @@
+// Package queue runs share groups (KIP-932) on a broker. It performs the effects of three pure
+// packages: delivery, which decides what a partition's leader delivers; coord/share, which stores the
+// outcome; and coord/sharegroup, which manages the members.
+//
+//	ShareFetch ─▶ session ─▶ partition ─▶ log (batch headers only; the records go out with sendfile)
+//	                             │
+//	                             ├─▶ share coordinator: one write in flight, retried until durable
+//	                             └─▶ dead-letter topic
+//
+// A Service holds the share sessions of this broker and the share-partitions that they use. A
+// share-partition is loaded by its first fetch, and discarded when no session uses it and all its
+// state is durable, or when the leader epoch changes. Without share groups a Service has no goroutine
+// and no timer.
+//
+// Concurrency: all exported methods of Service are safe for concurrent use. The lock order is session,
+// Service, partition. None of those locks is held during I/O.
+package queue
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/time/rate"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/delivery"
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/metric"
+)
+
+// Config holds the dependencies of a Service. All fields except Metrics are required.
+type Config struct {
+	Broker *broker.Broker
+	// CreateTopic creates a topic as this node, and waits until the broker knows it. It succeeds if the
+	// topic exists. An internal topic needs only its name.
+	CreateTopic func(context.Context, kmsg.CreateTopicsRequestTopic) error
+	Codecs      *batch.Codecs
+	// SessionBytes is the memory budget for the partition lists of all sessions.
+	SessionBytes int64
+	Metrics      *metric.Registry
+	Log          *slog.Logger
+}
+
+// Service is the state of the share groups on one broker.
+type Service struct {
+	cfg    Config
+	counts counts
+
+	// ctx is canceled by Close, which then waits for the goroutines in tasks.
+	ctx    context.Context
+	cancel context.CancelFunc
+	tasks  sync.WaitGroup
+
+	stateLog, letterLog rate.Sometimes // rate-limit the warnings about failures that are retried
+
+	mu         sync.Mutex
+	sessions   map[sessionKey]*session
+	entries    int64 // total number of partitions in sessions
+	partitions map[share.Key]*partition
+}
+
+// New returns a Service without sessions.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, sessions: map[sessionKey]*session{}, partitions: map[share.Key]*partition{}}
+	s.stateLog.Interval = time.Minute
+	s.letterLog.Interval = time.Minute
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.registerMetrics()
+	return s
+}
+
+// Close stops all background work. It must be called before the broker closes.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.cancel()
+	s.mu.Unlock()
+	for _, p := range s.loaded() {
+		p.fail(broker.ErrNotLeader)
+	}
+	s.tasks.Wait()
+}
+
+// spawn runs f on its own goroutine, unless the Service is closed.
+func (s *Service) spawn(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() == nil {
+		s.tasks.Go(f)
+	}
+}
+
+// loaded returns the current share-partitions.
+func (s *Service) loaded() (all []*partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.partitions {
+		all = append(all, p)
+	}
+	return all
+}
+
+// Changed discards the share-partitions whose leader epoch a metadata change has ended.
+func (s *Service) Changed(d *image.Delta) {
+	if len(d.Topics) == 0 {
+		return
+	}
+	for _, p := range s.loaded() {
+		if err := p.leads(); err != nil {
+			p.fail(err)
+		}
+	}
+}
+
+// settings are the effective configs of a group.
+type settings struct {
+	config.Group
+	rules delivery.Rules
+}
+
+func (s *Service) settings(img *image.Image, group string) *settings {
+	g := s.cfg.Broker.Settings().Group(img.Config(image.ConfigResource{Type: image.GroupConfig, Name: group}))
+	const deadLettersFrom = 2 // the share.version of KIP-1191
+	return &settings{Group: g, rules: delivery.Rules{
+		Lock:        g.Share.RecordLock,
+		Limit:       g.Share.DeliveryLimit,
+		Window:      g.Share.PartitionMaxRecords,
+		Renew:       g.Share.RenewAcknowledge,
+		DeadLetters: g.DeadLetterTopic != "" && img.Feature(feature.ShareVersion) >= deadLettersFrom,
+	}}
+}
+
+// writeTimeout returns share.coordinator.write.timeout.ms.
+func (s *Service) writeTimeout() time.Duration {
+	return time.Duration(s.cfg.Broker.Settings().Int(config.ShareCoordinatorWriteTimeoutMs)) * time.Millisecond
+}
+
+// stateTimeout is how long a client's request waits for the share coordinator. It covers the
+// election of a new coordinator, and is below the request timeout of clients.
+func (s *Service) stateTimeout() time.Duration { return 3 * s.writeTimeout() }
+
+// maxBackoff is the longest pause between attempts.
+const maxBackoff = 500 * time.Millisecond
+
+// backoff returns the pause after a number of consecutive failures, counted from 0.
+func backoff(failures int) time.Duration {
+	return min(10*time.Millisecond<<min(failures, 10), maxBackoff)
+}
+
+// pause waits for d, and reports false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,176 @@
+// Package telemetry receives the metrics that Kafka clients push to a broker (KIP-714).
+//
+// An operator creates subscriptions as client metrics configs. A client asks which metrics it should
+// push and how often (Subscribe), and then sends them as OpenTelemetry messages (Push). A Receiver keeps
+// the latest samples of each client until they are stale, within fixed limits, and Each lists them.
+//
+// A Receiver is safe for concurrent use. It starts no goroutine, and takes the time as an argument.
+package telemetry
+
+import (
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// Limits of a Receiver.
+const (
+	MaxClients = 16384  // as in Kafka
+	MaxSamples = 20_000 // of all clients together
+	// MaxClientSamples keeps one client with many topics from taking the room of all others.
+	MaxClientSamples = 1000
+)
+
+// Receiver holds the subscriptions and the clients' samples. The zero value is ready to use.
+type Receiver struct {
+	mu            sync.Mutex
+	offset        model.Offset // of the image that subscriptions were read from, plus one
+	subscriptions []subscription
+	clients       map[model.UUID]*client
+	samples       int   // in all clients
+	dropped       int64 // samples that were invalid or beyond a limit
+	swept         time.Time
+}
+
+type client struct {
+	id          string
+	samples     []Sample
+	next, stale time.Time // when it may push again, and when its samples expire
+	terminated  bool
+}
+
+// current returns the subscriptions of img, or of a newer image. The caller holds mu.
+func (r *Receiver) current(img *image.Image) []subscription {
+	if next := img.Offset() + 1; next > r.offset {
+		r.offset = next
+		r.subscriptions = subscriptionsOf(img)
+	}
+	return r.subscriptions
+}
+
+// Active reports whether a subscription exists.
+func (r *Receiver) Active(img *image.Image) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.current(img)) > 0
+}
+
+// Subscribe returns what a client is to push.
+func (r *Receiver) Subscribe(img *image.Image, c Client) Order {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if known := r.clients[c.Instance]; known != nil {
+		known.next = time.Time{} // its first push comes after a random part of the interval
+	}
+	return orderFor(r.current(img), &c)
+}
+
+// Push replaces the samples of a client with those of payload that its subscriptions ask for. order is
+// the ID of the Order that the client follows, and terminating marks its last push.
+func (r *Receiver) Push(
+	img *image.Image, now time.Time, c Client, order int32, terminating bool, payload []byte,
+) *kerr.Error {
+	r.mu.Lock()
+	o := orderFor(r.current(img), &c)
+	state, err := r.admit(now, &c, &o, order, terminating)
+	r.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	var samples []Sample
+	var dropped int64
+	seen := map[[2]string]bool{}
+	malformed := decode(payload, func(s Sample) {
+		switch key := [2]string{s.Name, s.Labels}; {
+		case !o.wants(s.Name):
+		case !s.valid(): // before the lookup, which would hash a name of any length for each of its data points
+			dropped++
+		case seen[key]:
+		case len(samples) == MaxClientSamples:
+			dropped++
+		default:
+			seen[key] = true
+			samples = append(samples, s)
+		}
+	})
+	if malformed != nil {
+		return kerr.InvalidRecord
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.clients[c.Instance] != state { // it has expired meanwhile
+		return nil
+	}
+	r.samples -= len(state.samples)
+	state.samples = append([]Sample(nil), samples[:min(len(samples), MaxSamples-r.samples)]...)
+	r.samples += len(state.samples)
+	r.dropped += dropped + int64(len(samples)-len(state.samples))
+	return nil
+}
+
+// admit checks that a client may push now, and returns its state. The caller holds mu.
+func (r *Receiver) admit(now time.Time, c *Client, o *Order, order int32, terminating bool) (*client, *kerr.Error) {
+	r.sweep(now)
+	state := r.clients[c.Instance]
+	switch {
+	case c.Instance == model.ZeroUUID || state != nil && state.terminated:
+		return nil, kerr.InvalidRequest
+	case order != o.ID:
+		return nil, kerr.UnknownSubscriptionID
+	case state == nil && len(r.clients) >= MaxClients, state != nil && !terminating && now.Before(state.next):
+		return nil, kerr.ThrottlingQuotaExceeded
+	case state == nil:
+		state = new(client)
+		if r.clients == nil {
+			r.clients = map[model.UUID]*client{}
+		}
+		r.clients[c.Instance] = state
+	}
+	state.id = strings.ToValidUTF8(strings.Clone(c.ID[:min(len(c.ID), maxText)]), "?")
+	// Half of the interval allows for delays of the previous push.
+	state.next = now.Add(o.Interval / 2)
+	state.stale = now.Add(max(time.Minute, 3*o.Interval))
+	state.terminated = terminating
+	if terminating {
+		state.stale = now.Add(time.Minute)
+	}
+	return state, nil
+}
+
+// sweep forgets stale clients, at most once a second. The caller holds mu.
+func (r *Receiver) sweep(now time.Time) {
+	if now.Sub(r.swept).Abs() < time.Second {
+		return
+	}
+	r.swept = now
+	maps.DeleteFunc(r.clients, func(_ model.UUID, c *client) bool {
+		if now.After(c.stale) {
+			r.samples -= len(c.samples)
+		}
+		return now.After(c.stale)
+	})
+}
+
+// Each calls f for every current sample, and returns the number of samples that were ever dropped.
+func (r *Receiver) Each(now time.Time, f func(clientID string, instance model.UUID, s Sample)) (dropped int64) {
+	r.mu.Lock()
+	r.sweep(now)
+	clients := make(map[model.UUID]client, len(r.clients))
+	for instance, c := range r.clients {
+		clients[instance] = *c
+	}
+	dropped = r.dropped
+	r.mu.Unlock()
+	for instance, c := range clients {
+		for _, s := range c.samples {
+			f(c.id, instance, s)
+		}
+	}
+	return dropped
+}

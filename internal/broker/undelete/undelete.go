@@ -1,0 +1,268 @@
+// Package undelete serves the operations that list deleted topics, bring them back and erase them.
+// Package trash describes the state that they act on.
+//
+// Any broker can coordinate an undeletion, and keeps no state about it:
+//
+//  1. It asks every running broker which logs of the topic it keeps, and checks that they suffice.
+//  2. It asks again, and this time the brokers hold the topic: for a short time they do not erase its logs
+//     for space, and their group coordinators make consumers wait for its offsets.
+//  3. It sends the reports to the controller, which creates the topic in one batch of records.
+//
+// If the coordinating broker fails before the last step, the holds expire and nothing has changed.
+package undelete
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/trash"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+const (
+	// catchUpTimeout limits the wait for the latest metadata, after which an older image must do.
+	catchUpTimeout = 2 * time.Second
+	// changeTimeout limits a request to the controller. Together with surveyTimeout it stays below
+	// storage.KeptHold.
+	changeTimeout = 10 * time.Second
+)
+
+// Service holds the handlers of one broker.
+type Service struct {
+	Broker *broker.Broker
+	// CatchUp waits until the broker has applied the metadata that is committed now.
+	CatchUp func(context.Context) error
+}
+
+// Register adds the handlers to a broker's table.
+func (s Service) Register(t *operation.Table) {
+	operation.Handle(t, trash.ListOperation, operation.CheckedByHandler, s.list)
+	operation.Handle(t, trash.UndeleteOperation, operation.CheckedByHandler, s.undelete)
+	operation.Handle(t, trash.EraseOperation, operation.CheckedByHandler, s.erase)
+	operation.Handle(t, surveyOperation, acl.ClusterAction, s.report)
+}
+
+// image returns the latest metadata, which includes a deletion that the client has just made on another broker.
+func (s Service) image(ctx context.Context) *image.Image {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	_ = s.CatchUp(ctx) // the controller checks every change against its own image
+	return s.Broker.Image()
+}
+
+// kept returns the deleted topics that can come back and whose names are selected, by name and time.
+func kept(img *image.Image, selected func(name string) bool) (entries []trash.Entry) {
+	for e := range trash.All(img) {
+		if e.RestoredAs == "" && selected(e.Name) {
+			entries = append(entries, e)
+		}
+	}
+	slices.SortFunc(entries, func(a, b trash.Entry) int {
+		return cmp.Or(strings.Compare(a.Name, b.Name), a.Deleted.Compare(b.Deleted))
+	})
+	return entries
+}
+
+// find returns the deleted topics that have a name and, unless id is "", that ID. There is at least one.
+func find(img *image.Image, name, id string) ([]trash.Entry, error) {
+	entries := kept(img, func(other string) bool { return other == name })
+	if len(entries) == 0 {
+		return nil, operation.Errorf(kerr.UnknownTopicOrPartition,
+			"no deleted topic %q is kept: %s", name, whyNotKept(img, name))
+	}
+	if id == "" {
+		return entries, nil
+	}
+	entries = slices.DeleteFunc(entries, func(e trash.Entry) bool { return e.ID.String() != id })
+	if len(entries) == 0 {
+		return nil, operation.Errorf(kerr.UnknownTopicID, "no deleted topic %q has the ID %.30q", name, id)
+	}
+	return entries, nil
+}
+
+// whyNotKept explains the absence of a deleted topic. A client that retries after a lost response learns
+// here that it has succeeded.
+func whyNotKept(img *image.Image, name string) string {
+	var last trash.Entry
+	for e := range trash.All(img) {
+		if e.Name == name && e.Deleted.After(last.Deleted) {
+			last = e
+		}
+	}
+	if last.RestoredAs != "" {
+		return fmt.Sprintf("one has already been undeleted as %q", last.RestoredAs)
+	}
+	if _, exists := img.Topic(name); exists {
+		return "a topic of that name exists, and any earlier one has expired or been erased"
+	}
+	return "it never existed, was erased, or ottla.topic.undelete.ms has passed"
+}
+
+func describe(e trash.Entry) trash.Deleted {
+	partitions, err := e.Partitions()
+	d := trash.Deleted{
+		Name:       e.Name,
+		ID:         e.ID.String(),
+		Partitions: len(partitions),
+		Deleted:    e.Deleted.UTC(),
+		Deadline:   e.Deadline.UTC(),
+	}
+	if err != nil {
+		d.Problem = err.Error()
+	}
+	return d
+}
+
+func (s Service) list(ctx context.Context, caller operation.Caller, req trash.ListRequest) (trash.ListResponse, error) {
+	names := make(map[string]bool)
+	for _, name := range req.Names {
+		names[name] = true
+	}
+	img := s.image(ctx)
+	entries := kept(img, func(name string) bool {
+		return (len(names) == 0 || names[name]) && caller.MaySee(acl.Describe, acl.Topic, name)
+	})
+	resp := trash.ListResponse{Topics: []trash.Deleted{}}
+	for _, e := range entries {
+		resp.Topics = append(resp.Topics, describe(e))
+	}
+	if req.Brief || len(entries) == 0 {
+		return resp, nil
+	}
+	holders := s.survey(ctx, img, entries, look)
+	for i, e := range entries {
+		d := &resp.Topics[i]
+		for _, h := range holders[e.ID] {
+			for _, c := range h.Copies {
+				d.Bytes += c.Bytes
+			}
+		}
+		if err := feasible(e, holders[e.ID]); err != nil {
+			d.Problem = err.Error()
+		}
+	}
+	return resp, nil
+}
+
+// feasible returns an error unless the holders have all records of a deleted topic.
+func feasible(e trash.Entry, holders []trash.Holder) error {
+	partitions, err := e.Partitions()
+	if err == nil {
+		_, err = trash.NewPlan(partitions, holders)
+	}
+	return err
+}
+
+func (s Service) undelete(
+	ctx context.Context, caller operation.Caller, req trash.UndeleteRequest,
+) (resp trash.UndeleteResponse, err error) {
+	name := cmp.Or(req.As, req.Name)
+	if err := authorizeUndelete(caller, req.Name, name); err != nil {
+		return resp, err
+	}
+	img := s.image(ctx)
+	entries, err := find(img, req.Name, req.ID)
+	if err != nil {
+		return resp, err
+	}
+	if len(entries) > 1 { // the latest is often an empty topic that a client has created again
+		return resp, operation.Errorf(kerr.InvalidRequest,
+			"%d deleted topics are named %q; see `ottla topic list --deleted`, and choose one with --id",
+			len(entries), req.Name)
+	}
+	e := entries[0]
+	if _, taken := img.Topic(name); taken {
+		return resp, operation.Errorf(kerr.TopicAlreadyExists,
+			"another topic is now named %q; choose a new name with --as, or stop that topic's clients and delete it",
+			name)
+	}
+	if err := feasible(e, s.survey(ctx, img, entries, look)[e.ID]); err != nil {
+		return resp, operation.Errorf(kerr.ReplicaNotAvailable, "%v", err)
+	}
+
+	action := &trash.Undelete{Name: name, Deleted: e.Deleted, Holders: s.survey(ctx, img, entries, hold)[e.ID]}
+	result, err := s.change(ctx, trash.Change{ID: e.ID, Undelete: action})
+	if result.Code != 0 { // after any other error, the topic may still come back
+		s.survey(ctx, img, entries, release)
+	}
+	if err != nil {
+		return resp, err
+	}
+	s.image(ctx) // the client's next request to this broker finds the topic
+	return trash.UndeleteResponse{
+		Name:       name,
+		ID:         e.ID.String(),
+		Partitions: describe(e).Partitions,
+		Warnings:   result.Warnings,
+	}, nil
+}
+
+// authorizeUndelete checks the rights to read a deleted topic and to create it, under its old and its
+// new name. The right to read matters because other ACLs apply to the new name.
+func authorizeUndelete(caller operation.Caller, old, name string) error {
+	creates := func(topic string) bool {
+		return caller.MaySee(acl.Create, acl.Cluster, acl.ClusterName) || caller.May(acl.Create, acl.Topic, topic)
+	}
+	if !caller.May(acl.Read, acl.Topic, old) || !creates(old) {
+		return operation.Errorf(kerr.TopicAuthorizationFailed,
+			"undeleting topic %q requires the rights CREATE and READ on it", old)
+	}
+	if name != old && !creates(name) {
+		return operation.Errorf(kerr.TopicAuthorizationFailed, "the new name %q requires the right CREATE on it", name)
+	}
+	return nil
+}
+
+func (s Service) erase(
+	ctx context.Context, caller operation.Caller, req trash.EraseRequest,
+) (resp trash.ListResponse, err error) {
+	if !caller.MaySee(acl.Delete, acl.Cluster, acl.ClusterName) && !caller.May(acl.Delete, acl.Topic, req.Name) {
+		return resp, operation.Errorf(kerr.TopicAuthorizationFailed,
+			"erasing topic %q requires the right DELETE on it", req.Name)
+	}
+	entries, err := find(s.image(ctx), req.Name, req.ID)
+	if err != nil {
+		return resp, err
+	}
+	for _, e := range entries {
+		if _, err := s.change(ctx, trash.Change{ID: e.ID, Erase: true}); err != nil {
+			return resp, err
+		}
+		resp.Topics = append(resp.Topics, describe(e))
+	}
+	return resp, nil
+}
+
+// change sends a change to the controller, and turns its rejection into an error.
+func (s Service) change(ctx context.Context, change trash.Change) (trash.ChangeResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	result, err := s.Broker.ChangeTrash(ctx, change)
+	if err != nil {
+		return result, fmt.Errorf("the controller has not confirmed the change: %w", err)
+	}
+	if result.Code != 0 {
+		return result, &operation.Error{Code: result.Code, Message: result.Message}
+	}
+	return result, nil
+}
+
+// running returns the brokers that are not fenced.
+func running(img *image.Image) (ids []model.NodeID) {
+	for b := range img.Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}

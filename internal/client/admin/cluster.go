@@ -1,0 +1,203 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// Cluster is a snapshot of a cluster's brokers, partitions and controller quorum. It is assembled
+// from several requests, so its parts are from slightly different times.
+type Cluster struct {
+	Brokers          []Broker    // sorted by ID
+	Partitions       []Partition // sorted by topic and partition
+	Voters           []Voter     // sorted by ID; nil if the quorum could not be described
+	ActiveController int32       // node ID of the active controller, or -1 if unknown
+	QuorumErr        error       // error of DescribeQuorum; nil if the request is unsupported or not authorized
+	controllerTime   int64       // the active controller's clock during DescribeQuorum, in Unix milliseconds; 0 if unknown
+	localTime        time.Time   // the local clock at the same moment
+
+	// Errors for the parts that could not be read. Commands that only display the cluster continue
+	// without those parts; commands that plan changes fail.
+	ReassignmentsErr error // the error from listing the running reassignments
+	TasksErr         error // the error from reading a live broker's rebalance task
+
+	hidesFenced bool // Brokers has only the live ones, because the cluster is older than Kafka 4.0
+
+	// factors maps each *.replication.factor broker property to its largest value on any broker.
+	factors map[string]int
+
+	// nodes holds what InspectCluster has learned from the nodes themselves.
+	nodes []nodeState
+}
+
+// Broker describes a registered broker.
+type Broker struct {
+	ID      int32  `json:"broker"`
+	Address string `json:"address"`
+	Rack    string `json:"rack,omitempty"`
+	State   string `json:"state"` // "live", or "fenced" (registered but not serving clients)
+	Task    string `json:"task,omitempty"`
+	// Replicas is the number of replicas on the broker. Of those, Leaders are partition leaders,
+	// Preferred are preferred leaders, and Behind are not in the ISR.
+	Replicas  int `json:"replicas"`
+	Leaders   int `json:"leaders"`
+	Preferred int `json:"preferred"`
+	Behind    int `json:"behind"`
+
+	dialAddress string // Address, with brackets around an IPv6 host
+	reserve     int64  // ottla.log.dir.reserve.bytes; 0 if unknown
+}
+
+// Partition describes the replica assignment and leadership of a partition.
+type Partition struct {
+	model.TopicPartition
+	Replicas, ISR    []int32 // Replicas excludes those that a reassignment is adding
+	Leader           int32   // -1 if there is no leader
+	Adding, Removing []int32
+	assigned         []int32 // all replicas in assignment order, including those being added
+	MinISR           int
+}
+
+// Voter describes a voting member of the controller quorum.
+type Voter struct {
+	ID     int32  `json:"controller"`
+	Role   string `json:"role"`      // "active" or "voter"
+	Lag    int64  `json:"lag"`       // number of records behind the active controller
+	Silent int64  `json:"silent_ms"` // time since its last fetch; -1 if it has not fetched since the last election
+
+	cannotWrite bool // it has reported that its metadata directory is full or stalled
+}
+
+// Healthy reports whether the voter counts toward the majority: it has fetched in the last 5
+// seconds, lags by at most 1000 records, and can write the next one.
+func (v Voter) Healthy() bool { return v.caughtUp() && !v.cannotWrite }
+
+func (v Voter) caughtUp() bool { return v.Lag <= 1000 && v.Silent >= 0 && v.Silent <= 5000 }
+
+// Reassigning reports whether the partition has a running reassignment.
+func (p *Partition) Reassigning() bool { return len(p.Adding)+len(p.Removing) > 0 }
+
+// target returns the replicas that the partition will have when its running reassignment, if any,
+// completes.
+func (p *Partition) target() []int32 {
+	if !p.Reassigning() {
+		return slices.Clone(p.Replicas)
+	}
+	return slices.DeleteFunc(slices.Clone(p.assigned), func(id int32) bool { return slices.Contains(p.Removing, id) })
+}
+
+// outOfSync returns the number of replicas that are not in the ISR, excluding those being added.
+func (p *Partition) outOfSync() (n int) {
+	for _, id := range p.Replicas {
+		if !slices.Contains(p.ISR, id) {
+			n++
+		}
+	}
+	return n
+}
+
+// Broker returns the broker with the given ID, or nil if there is none.
+func (s *Cluster) Broker(id int32) *Broker {
+	i := slices.IndexFunc(s.Brokers, func(b Broker) bool { return b.ID == id })
+	if i < 0 {
+		return nil
+	}
+	return &s.Brokers[i]
+}
+
+// parseBroker returns the broker with the given decimal ID, or nil if there is none.
+func (s *Cluster) parseBroker(word string) *Broker {
+	id, err := strconv.ParseInt(word, 10, 32)
+	if err != nil || strconv.FormatInt(id, 10) != word {
+		return nil
+	}
+	return s.Broker(int32(id))
+}
+
+// AssumeFenced adds a broker that is not listed as a fenced one, if the cluster cannot list those.
+func (s *Cluster) AssumeFenced(word string) {
+	id, err := strconv.ParseUint(word, 10, 31)
+	if err != nil || !s.hidesFenced || s.Broker(int32(id)) != nil {
+		return
+	}
+	b := Broker{ID: int32(id), Address: "address unknown", State: "fenced"}
+	for _, p := range s.Partitions {
+		if slices.Contains(p.Replicas, b.ID) {
+			b.Replicas++
+		}
+	}
+	s.Brokers = append(s.Brokers, b)
+	sortBy(s.Brokers, func(a, b Broker) int { return int(a.ID - b.ID) })
+}
+
+// ParseBrokerIDs parses broker IDs and checks that each belongs to a registered broker.
+func (s *Cluster) ParseBrokerIDs(words []string) (ids []int32, err error) {
+	for _, w := range words {
+		b := s.parseBroker(w)
+		if b == nil {
+			var have []int32
+			for _, b := range s.Brokers {
+				have = append(have, b.ID)
+			}
+			return nil, fmt.Errorf("broker %s does not exist; registered brokers: %s", w, human.IDs(have))
+		}
+		ids = append(ids, b.ID)
+	}
+	return ids, nil
+}
+
+// ParseNodeID parses the ID of a registered broker or of a quorum voter.
+func (s *Cluster) ParseNodeID(word string) (int32, error) {
+	for _, v := range s.Voters {
+		if fmt.Sprint(v.ID) == word {
+			return v.ID, nil
+		}
+	}
+	ids, err := s.ParseBrokerIDs([]string{word})
+	if err != nil {
+		return 0, err
+	}
+	return ids[0], nil
+}
+
+// RunningMove describes a running partition reassignment.
+type RunningMove struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Replicas  []int32 `json:"replicas"`
+	Adding    []int32 `json:"adding"`
+	Removing  []int32 `json:"removing"`
+}
+
+// Status is the output of `ottla cluster status`.
+type Status struct {
+	Brokers     []Broker      `json:"brokers" show:"rows=broker"`
+	Controllers []Voter       `json:"controllers" show:"rows=controller"`
+	Moves       []RunningMove `json:"moves" show:"rows=move"`
+}
+
+// Status returns the brokers, the controllers and the running reassignments.
+func (s *Cluster) Status() Status {
+	moves := []RunningMove{}
+	for _, p := range s.Partitions {
+		if p.Reassigning() {
+			moves = append(moves, RunningMove{p.Topic, p.Partition, p.Replicas, p.Adding, p.Removing})
+		}
+	}
+	return Status{s.Brokers, s.Voters, moves}
+}
+
+// checkBrokers returns an error if an ID is not that of a registered broker.
+func (s *Cluster) checkBrokers(ids []int32) error {
+	for _, id := range ids {
+		if _, err := s.ParseBrokerIDs([]string{strconv.Itoa(int(id))}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

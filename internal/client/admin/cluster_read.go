@@ -1,0 +1,317 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/controller"
+)
+
+// DescribeCluster reads the state of the cluster. Parts that need the active controller or a
+// particular broker may be missing; the error fields of Cluster report that.
+func (c *Client) DescribeCluster(ctx context.Context) (*Cluster, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	return c.readCluster(ctx, c.cl, nil)
+}
+
+// readCluster reads the state of the cluster from one source, which is the client or a particular
+// broker. It sends no request to the brokers in avoid.
+func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid []int32) (*Cluster, error) {
+	source = Retrying(source)
+	s := &Cluster{ActiveController: -1}
+	meta, err := readMetadata(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	if s.Brokers, s.hidesFenced, err = readBrokers(ctx, source); err != nil {
+		return nil, err
+	}
+	minISR, err := minISRs(ctx, source, meta.Topics.Names())
+	if err != nil {
+		return nil, err
+	}
+	// These requests depend on the active controller or on individual brokers, and any of them may
+	// use up the timeout, so they run concurrently. They write to different fields.
+	var moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition
+	var wg sync.WaitGroup
+	wg.Go(func() { moves, s.ReassignmentsErr = listReassignments(ctx, source) })
+	wg.Go(func() { s.readVoters(ctx, source) })
+	live := slices.DeleteFunc(meta.Brokers.NodeIDs(), func(id int32) bool { return slices.Contains(avoid, id) })
+	err = s.readTasks(ctx, c.adm, live)
+	wg.Wait()
+	if err != nil {
+		return nil, err
+	}
+	if unreachable := (*UnreachableError)(nil); s.QuorumErr != nil && errors.As(c.annotate(s.QuorumErr), &unreachable) {
+		s.QuorumErr = unreachable
+	}
+	return s, s.addPartitions(meta, minISR, moves)
+}
+
+// readMetadata returns the live brokers and all topics. It bypasses the client's cache, from which kadm
+// would also list the errors of topics that other callers of the client have asked for.
+func readMetadata(ctx context.Context, cl kmsg.Requestor) (kadm.Metadata, error) {
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
+	if err != nil {
+		return kadm.Metadata{}, err
+	}
+	meta := kadm.Metadata{Cluster: deref(resp.ClusterID), Controller: resp.ControllerID, Topics: kadm.TopicDetails{}}
+	for _, b := range resp.Brokers {
+		meta.Brokers = append(meta.Brokers, kadm.BrokerDetail{
+			NodeID: b.NodeID,
+			Host:   b.Host,
+			Port:   b.Port,
+			Rack:   b.Rack,
+		})
+	}
+	for _, t := range resp.Topics {
+		d := kadm.TopicDetail{
+			Topic:      deref(t.Topic),
+			ID:         t.TopicID,
+			IsInternal: t.IsInternal,
+			Partitions: kadm.PartitionDetails{},
+			Err:        kerr.ErrorForCode(t.ErrorCode),
+		}
+		for _, p := range t.Partitions {
+			d.Partitions[p.Partition] = kadm.PartitionDetail{
+				Topic:           d.Topic,
+				Partition:       p.Partition,
+				Leader:          p.Leader,
+				LeaderEpoch:     p.LeaderEpoch,
+				Replicas:        p.Replicas,
+				ISR:             p.ISR,
+				OfflineReplicas: p.OfflineReplicas,
+				Err:             kerr.ErrorForCode(p.ErrorCode),
+			}
+		}
+		meta.Topics[d.Topic] = d
+	}
+	return meta, nil
+}
+
+// listReassignments lists all running reassignments. It builds the request itself, because kadm
+// sends no request for an empty set of topics.
+func listReassignments(ctx context.Context, cl kmsg.Requestor) (
+	map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, error,
+) {
+	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl) // null topics selects all topics
+	if err == nil {
+		err = ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the running reassignments: %w", err)
+	}
+	moves := make(map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			moves[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p
+		}
+	}
+	return moves, nil
+}
+
+// readBrokers reads the registered brokers, including fenced ones if the cluster supports listing
+// them (KIP-1073).
+func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, hidesFenced bool, err error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.EndpointType = 1
+	req.IncludeFencedBrokers = true
+	resp, err := req.RequestWith(ctx, cl)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		return nil, false, fmt.Errorf("describing the cluster: %w", err)
+	}
+	for _, b := range resp.Brokers {
+		st := Broker{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), State: "live"}
+		st.dialAddress = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+		if b.Rack != nil {
+			st.Rack = *b.Rack
+		}
+		if b.IsFenced {
+			st.State = "fenced"
+		}
+		brokers = append(brokers, st)
+	}
+	sortBy(brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	const fencedSince = 2
+	return brokers, resp.Version < fencedSince, nil
+}
+
+func (s *Cluster) addPartitions(
+	meta kadm.Metadata,
+	minISR map[string]int,
+	moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition,
+) error {
+	for _, t := range meta.Topics.Sorted() {
+		if t.Err != nil {
+			return TopicError(t.Topic, t.Err)
+		}
+		for _, p := range t.Partitions.Sorted() {
+			st := Partition{
+				TopicPartition: model.TopicPartition{Topic: t.Topic, Partition: p.Partition},
+				Replicas:       p.Replicas, ISR: p.ISR, Leader: p.Leader, MinISR: minISR[t.Topic],
+			}
+			if m, ok := moves[st.TopicPartition]; ok {
+				st.assigned = m.Replicas
+				st.Adding = m.AddingReplicas
+				st.Removing = m.RemovingReplicas
+				st.Replicas = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool {
+					return slices.Contains(m.AddingReplicas, id)
+				})
+			}
+			s.Partitions = append(s.Partitions, st)
+		}
+	}
+	for i := range s.Brokers {
+		b := &s.Brokers[i]
+		for _, p := range s.Partitions {
+			if p.Leader == b.ID {
+				b.Leaders++
+			}
+			if !slices.Contains(p.Replicas, b.ID) && !slices.Contains(p.Adding, b.ID) {
+				continue
+			}
+			b.Replicas++
+			if len(p.Replicas) > 0 && p.Replicas[0] == b.ID {
+				b.Preferred++
+			}
+			if !slices.Contains(p.ISR, b.ID) {
+				b.Behind++
+			}
+		}
+	}
+	return nil
+}
+
+// minISRs returns the min.insync.replicas of each topic.
+func minISRs(ctx context.Context, cl kmsg.Requestor, topics []string) (map[string]int, error) {
+	const key = "min.insync.replicas"
+	out := make(map[string]int)
+	if len(topics) == 0 {
+		return out, nil
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, topic := range topics {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic,
+			ResourceName: topic,
+			ConfigNames:  []string{key},
+		})
+	}
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return nil, fmt.Errorf("reading %s: %w", key, err)
+	}
+	for _, r := range resp.Resources {
+		err := ResponseError(r.ErrorCode, r.ErrorMessage)
+		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) { // it may have been deleted since it was listed
+			return nil, fmt.Errorf("reading %s of topic %s: %w", key, r.ResourceName, err)
+		}
+		for _, c := range r.Configs {
+			if c.Name == key && c.Value != nil {
+				out[r.ResourceName], _ = strconv.Atoi(*c.Value)
+			}
+		}
+	}
+	return out, nil
+}
+
+// readTasks reads each live broker's rebalance task and replication factor properties from its
+// configs. If a broker does not respond, its task stays empty and TasksErr is set.
+func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	configs, err := Retry(ctx, func() (kadm.ResourceConfigs, error) { return adm.DescribeBrokerConfigs(ctx, ids...) })
+	var shard *kadm.ShardErrors
+	if err != nil && !errors.As(err, &shard) {
+		return fmt.Errorf("reading the rebalance tasks of the brokers: %w", err)
+	}
+	if err != nil {
+		s.TasksErr = fmt.Errorf("cannot determine which brokers are being drained: %w", Unshard(err))
+	}
+	s.factors = make(map[string]int)
+	for _, r := range configs {
+		b := s.parseBroker(r.Name)
+		if b == nil {
+			continue
+		}
+		if r.Err != nil {
+			s.TasksErr = fmt.Errorf("cannot read whether broker %s is being drained: %w",
+				r.Name, WithMessage(r.Err, r.ErrMessage))
+		}
+		for _, c := range r.Configs {
+			if c.Key == controller.TaskKey && c.Value != nil {
+				b.Task = *c.Value
+			}
+			if c.Key == string(config.OttlaLogDirReserveBytes) {
+				b.reserve, _ = strconv.ParseInt(deref(c.Value), 10, 64)
+			}
+			if n, err := strconv.Atoi(deref(c.Value)); err == nil && strings.HasSuffix(c.Key, ".replication.factor") {
+				s.factors[c.Key] = max(s.factors[c.Key], n)
+			}
+		}
+	}
+	return nil
+}
+
+// readVoters describes the controller quorum. If DescribeQuorum is unsupported or not authorized,
+// both Voters and QuorumErr stay nil.
+func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
+	start := time.Now()
+	resp, err := describeQuorumRequest().RequestWith(ctx, cl)
+	s.localTime = start.Add(time.Since(start) / 2)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err == nil && (len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1) {
+		return
+	}
+	if err == nil {
+		err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	}
+	if err != nil {
+		if !IsUnsupported(err) && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			s.QuorumErr = err
+		}
+		return
+	}
+	p := resp.Topics[0].Partitions[0]
+	s.ActiveController = p.LeaderID
+	var end, now int64
+	for _, v := range p.CurrentVoters {
+		end = max(end, v.LogEndOffset)
+		now = max(now, v.LastFetchTimestamp)
+	}
+	for _, v := range p.CurrentVoters {
+		role := "voter"
+		if v.ReplicaID == s.ActiveController {
+			// the leader reports its current time as its own last fetch time
+			role = "active"
+			s.controllerTime = max(0, v.LastFetchTimestamp)
+		}
+		silent := int64(-1)
+		if v.LastFetchTimestamp > 0 {
+			silent = now - v.LastFetchTimestamp
+		}
+		s.Voters = append(s.Voters, Voter{ID: v.ReplicaID, Role: role, Lag: end - v.LogEndOffset, Silent: silent})
+	}
+	sortBy(s.Voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
+}

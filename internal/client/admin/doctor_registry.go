@@ -1,0 +1,85 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// markerOffsets is how far from the end of a registry's topic its loss marker is looked for. The registry
+// rejects changes after the marker, so only transaction markers and aborted restores follow it.
+const markerOffsets = 64
+
+// checkSchemaTopics reports each schema registry whose topic has lost records; see docs/formats/registry.md.
+func (c *Client) checkSchemaTopics(ctx context.Context, s *Cluster) (found []Problem) {
+	var idTopics []string
+	for _, p := range s.Partitions {
+		if strings.HasPrefix(p.Topic, model.RegistryIDsPrefix) && !slices.Contains(idTopics, p.Topic) {
+			idTopics = append(idTopics, p.Topic)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
+	defer cancel()
+	const fix = "do not restart the registry, and send it POST /restore"
+	for _, idTopic := range idTopics {
+		topic := strings.TrimPrefix(idTopic, model.RegistryIDsPrefix)
+		// In this order, a first registration that runs meanwhile does not look like a loss.
+		if start, end, err := c.firstPartitionRange(ctx, idTopic); err != nil || start == end {
+			continue
+		}
+		switch start, end, err := c.firstPartitionRange(ctx, topic); {
+		case errors.Is(err, kerr.UnknownTopicOrPartition), err == nil && start == end:
+			found = append(found, Problem{
+				Level: Bad,
+				What:  "the schema registry has assigned IDs, but its topic " + topic + " is missing or empty",
+				Fix:   fix + "; if it is no longer in use, run `ottla topic delete " + idTopic + "`",
+			})
+		case err == nil && c.endsInLossMarker(ctx, topic, max(start, end-markerOffsets), end):
+			found = append(found, Problem{
+				Level: Bad,
+				What:  "the schema registry rejects changes, because its topic " + topic + " has lost records",
+				Fix:   fix,
+			})
+		}
+	}
+	return found
+}
+
+// firstPartitionRange returns the log start offset and the last stable offset of partition 0 of a topic.
+func (c *Client) firstPartitionRange(ctx context.Context, topic string) (start, end int64, _ error) {
+	starts, err := c.adm.ListStartOffsets(ctx, topic)
+	if err != nil {
+		return 0, 0, err
+	}
+	ends, err := c.adm.ListCommittedOffsets(ctx, topic)
+	if err != nil {
+		return 0, 0, err
+	}
+	return starts[topic][0].Offset, ends[topic][0].Offset, errors.Join(starts.Error(), ends.Error())
+}
+
+// endsInLossMarker reports whether the last committed record in a range of a registry's topic marks the
+// topic as lost. It is false if the records cannot be read.
+func (c *Client) endsInLossMarker(ctx context.Context, topic string, from, to int64) bool {
+	if len(c.permitted(ctx, kmsg.ACLOperationRead, []string{topic})) == 0 {
+		return false
+	}
+	var last []byte
+	source := fetch.NewTopic(fetch.Via(c.cl), topic)
+	bounds := fetch.Range{From: fetch.At(from), To: to}
+	err := fetch.ReadRange(ctx, source, 0, bounds, fetch.Config{}, func(r *kgo.Record) error {
+		last = slices.Clone(r.Value)
+		return nil
+	})
+	var marker struct{ Lost bool }
+	return err == nil && json.Unmarshal(last, &marker) == nil && marker.Lost
+}

@@ -1,0 +1,419 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// ExplainGroup samples a group twice, interval apart, and explains its state and lag. The client's
+// timeout applies to each sample separately.
+func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Duration) (found []Finding, err error) {
+	var first, second *Group
+	for i := range 2 {
+		first = second
+		second, err = c.DescribeGroup(ctx, name)
+		switch {
+		case errors.Is(err, kerr.GroupIDNotFound):
+			return nil, fmt.Errorf(
+				"group %s does not exist: no consumer has joined it or committed offsets for it, or its offsets expired "+
+					"(offsets.retention.minutes) after its last member left; list groups with `ottla group list`",
+				name,
+			)
+		case errors.Is(err, kerr.CoordinatorLoadInProgress):
+			return []Finding{{
+				"The group's coordinator has just started or changed, and is loading the group's offsets from the log.",
+				"wait for the load to finish: it takes seconds or, with a large " + model.OffsetsTopic + ", minutes",
+			}}, nil
+		case errors.Is(err, kerr.CoordinatorNotAvailable):
+			return []Finding{{
+				"The group has no coordinator: the partition of " + model.OffsetsTopic +
+					" that stores it has no leader, or that topic cannot be created.",
+				"check with `ottla topic describe " + model.OffsetsTopic +
+					"`; start the brokers that are down, or as many brokers as offsets.topic.replication.factor requires",
+			}}, nil
+		case err != nil:
+			return nil, GroupError(name, err)
+		}
+		if i == 0 {
+			if err := sleep(ctx, interval); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if second.Type == shareGroup {
+		return c.explainShare(ctx, first, second), nil
+	}
+	if second.State == "NotReady" {
+		return []Finding{second.notReady()}, nil
+	}
+	var unread error
+	var stalls stallReport
+	if second.isConsuming() {
+		stalls = c.judgeStalls(ctx, first, second, interval, time.Now())
+	}
+	found = first.compare(second, interval, stalls, sync.OnceValue(func() *groupLog {
+		l := c.readGroupLog(ctx, name)
+		unread = l.err
+		return l
+	}))
+	if unread != nil {
+		found = append(found, Finding{
+			fmt.Sprintf("The time of the last rebalance is unknown, because %s cannot be read: %v.",
+				model.OffsetsTopic, unread),
+			"run this command as a user with Read permission on that topic; if the topic is large, raise --timeout",
+		})
+	}
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	pending, err := pendingFindings(ctx, c.adm, second)
+	if found = append(pending, found...); len(found) == 0 {
+		found = []Finding{{fmt.Sprintf("No problems found: the group is %s and has no lag.", second.State), ""}}
+	}
+	return found, err
+}
+
+// compare returns the findings from two samples of a group, g and the later now, taken interval
+// apart. readLog reads the coordinator's log, which can be slow, so it is called only when needed.
+func (g *Group) compare(
+	now *Group, interval time.Duration, stalls stallReport, readLog func() *groupLog,
+) []Finding {
+	found := now.stateFindings(g.State == now.State && g.Epoch == now.Epoch, interval, readLog)
+	found = append(found, now.topicFindings()...)
+	found = append(found, now.memberFindings()...)
+	for i := range now.Partitions {
+		p := &now.Partitions[i]
+		var was *GroupPartition
+		j := slices.IndexFunc(g.Partitions, func(q GroupPartition) bool {
+			return q.Topic == p.Topic && q.Partition == p.Partition
+		})
+		if j >= 0 {
+			was = &g.Partitions[j]
+		}
+		found = append(found, now.partitionFindings(was, p, interval, stalls)...)
+	}
+	return found
+}
+
+// stateFindings explains the state of the group as a whole. still is true if the previous sample
+// had the same state and epoch.
+func (g *Group) stateFindings(still bool, interval time.Duration, readLog func() *groupLog) []Finding {
+	long := ""
+	if still {
+		long = fmt.Sprintf(" (for at least %v)", interval)
+	}
+	switch g.State {
+	case "Empty", "Dead":
+		what := "The group has no members, so it is not consuming"
+		if lag := g.lag(); lag > 0 {
+			what += fmt.Sprintf("; it is %s behind", human.Count(lag, "record", "records"))
+		}
+		if g.Type == shareGroup {
+			return []Finding{
+				{
+					what + ".",
+					"start its share consumers, such as `ottla consume TOPIC --share " + human.ShellWord(g.Group) +
+						"`; if they are running, check their logs for why they cannot join",
+				},
+			}
+		}
+		return []Finding{
+			{
+				what + ".",
+				"start its consumers, with group.id=" + g.Group +
+					"; if they are running, check their logs for why they cannot join",
+			},
+		}
+	case "PreparingRebalance":
+		return []Finding{{
+			fmt.Sprintf(
+				"The group is rebalancing%s: it is waiting for its members to rejoin, and consumption is paused. %s",
+				long,
+				g.describeAwaited(readLog(), time.Now()),
+			),
+			"a member rejoins on its next poll, so one that is slow to process a batch delays the whole group; " +
+				"it is removed after the group's longest max.poll.interval.ms (the rebalance timeout)",
+		}}
+	case "CompletingRebalance":
+		return []Finding{{
+			fmt.Sprintf(
+				"The group is rebalancing%s: all members have joined and are waiting for the group leader's assignment. Members: %s.",
+				long,
+				g.memberNames(),
+			),
+			"if this persists, the group leader is stuck; it is removed after its session timeout",
+		}}
+	case "Assigning":
+		return []Finding{
+			{
+				fmt.Sprintf("The coordinator is computing the assignment for epoch %d%s.", g.Epoch, long),
+				"wait; no action is needed",
+			},
+		}
+	}
+	return nil
+}
+
+// describeAwaited lists the members that a rebalance may be waiting for. The protocol does not
+// expose which members have already rejoined.
+func (g *Group) describeAwaited(l *groupLog, now time.Time) string {
+	before, since := l.lastGeneration(g.Members)
+	if len(before) == 0 {
+		return fmt.Sprintf("Known members: %s.", g.memberNames())
+	}
+	text := fmt.Sprintf(
+		"Brokers do not report which members have rejoined; first check the members of generation %d, formed at %s (%s): %s.",
+		l.generation.Generation,
+		l.written,
+		ago(l.written, now),
+		strings.Join(before, "; "),
+	)
+	if len(since) > 0 {
+		text += fmt.Sprintf(" New members since then: %s.", strings.Join(since, ", "))
+	}
+	return text
+}
+
+// memberNames lists the members with their client IDs and hosts.
+func (g *Group) memberNames() string {
+	var names []string
+	for i := range g.Members {
+		names = append(names, g.Members[i].name())
+	}
+	if len(names) == 0 {
+		return "none"
+	}
+	return strings.Join(names, ", ")
+}
+
+func (m *Member) name() string {
+	return fmt.Sprintf("%s (client %s at %s)", m.ID, m.Client, m.Host)
+}
+
+// topicFindings reports subscribed topics that do not exist.
+func (g *Group) topicFindings() (found []Finding) {
+	missing := make(map[string]bool)
+	for _, m := range g.Members {
+		for _, t := range m.Subscribed {
+			if !slices.ContainsFunc(g.Partitions, func(p GroupPartition) bool { return p.Topic == t }) {
+				missing[t] = true
+			}
+		}
+	}
+	for _, t := range slices.Sorted(maps.Keys(missing)) {
+		found = append(found, Finding{
+			fmt.Sprintf("Members are subscribed to topic %s, which does not exist.", t),
+			fmt.Sprintf("create it with `ottla topic create %s`, or correct the subscription", human.ShellWord(t)),
+		})
+	}
+	return found
+}
+
+// memberFindings reports members that have not reached their target assignment, and idle members.
+func (g *Group) memberFindings() (found []Finding) {
+	if !g.isConsuming() {
+		return nil // assignments are not meaningful in other states
+	}
+	for i := range g.Members {
+		m := &g.Members[i]
+		surplus := minus(m.Assigned, m.Target)
+		missing := minus(m.Target, m.Assigned)
+		switch {
+		case g.Type != classicGroup && surplus.count() > 0:
+			found = append(found, Finding{
+				fmt.Sprintf(
+					"Member %s has not yet revoked %s, which the target assignment gives to other members: "+
+						"its epoch is %d, and the group's is %d.",
+					m.name(),
+					surplus,
+					m.Epoch,
+					g.Epoch,
+				),
+				"it revokes them on its next poll; if this persists, check what it is processing: " +
+					"it is removed after its max.poll.interval.ms (the rebalance timeout)",
+			})
+		case g.Type != classicGroup && missing.count() > 0:
+			found = append(found, Finding{
+				fmt.Sprintf("Member %s is waiting for other members to revoke %s.", m.name(), missing), "",
+			})
+		case m.Assigned.count() == 0:
+			found = append(found, g.idleFinding(m))
+		}
+	}
+	return found
+}
+
+// idleFinding explains why a member has no assigned partitions.
+func (g *Group) idleFinding(m *Member) Finding {
+	mine := 0
+	for _, p := range g.Partitions {
+		if m.Regex != "" || slices.Contains(m.Subscribed, p.Topic) {
+			mine++
+		}
+	}
+	if mine == 0 {
+		return Finding{
+			fmt.Sprintf("Member %s has no partitions: none of its subscribed topics exists.", m.name()),
+			"check its subscription",
+		}
+	}
+	return Finding{
+		fmt.Sprintf("Member %s has no partitions: its subscribed topics have %s for %s.", m.name(),
+			human.Count(mine, "partition", "partitions"), human.Count(len(g.Members), "member", "members")),
+		"this is fine for a standby consumer; otherwise add partitions to the topic",
+	}
+}
+
+// minus returns the partitions that are in a but not in b.
+func minus(a, b PartitionSet) PartitionSet {
+	out := make(PartitionSet)
+	for t, ps := range a {
+		for _, p := range ps {
+			if !b.has(t, p) {
+				out[t] = append(out[t], p)
+			}
+		}
+	}
+	return out
+}
+
+// partitionFindings explains the offsets of partition p. was is the same partition in the previous
+// sample, or nil.
+func (g *Group) partitionFindings(was, p *GroupPartition, interval time.Duration, stalls stallReport) []Finding {
+	switch {
+	case p.End == nil:
+		return []Finding{{
+			fmt.Sprintf("%s: the end offset is unknown: the topic was deleted, or the partition has no leader.",
+				p.name()),
+			fmt.Sprintf("check with `ottla topic describe %s`", human.ShellWord(p.Topic)),
+		}}
+	case p.Committed != nil && p.Start != nil && *p.Committed < *p.Start:
+		return []Finding{{
+			fmt.Sprintf(
+				"%s: the committed offset %d is before the log start offset %d: "+
+					"the records in between were deleted before they were consumed.",
+				p.name(),
+				*p.Committed,
+				*p.Start,
+			),
+			"consumers reset their position according to auto.offset.reset, or fail if it is none; " +
+				"increase the retention to keep unconsumed records longer",
+		}}
+	case p.Committed != nil && *p.Committed > *p.End:
+		return []Finding{{
+			fmt.Sprintf(
+				"%s: the committed offset %d is past the end offset %d: the topic was recreated or has lost records.",
+				p.name(),
+				*p.Committed,
+				*p.End,
+			),
+			fmt.Sprintf(
+				"consumers reset their position according to auto.offset.reset; "+
+					"to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`",
+				human.ShellWord(g.Group),
+				p.Topic,
+				p.Partition,
+			),
+		}}
+	case !g.isConsuming():
+		return nil // stateFindings already explains why the group is not consuming
+	}
+	return g.lagFindings(was, p, interval, stalls)
+}
+
+// lagFindings explains the lag of a partition that has records after the group's committed offset.
+func (g *Group) lagFindings(was, p *GroupPartition, interval time.Duration, stalls stallReport) []Finding {
+	begin := p.Start
+	if p.Committed != nil {
+		begin = p.Committed
+	}
+	if begin == nil || *begin >= *p.End {
+		return nil
+	}
+	i := slices.IndexFunc(g.Members, func(m Member) bool { return m.ID == p.Member })
+	moved := was != nil && p.Committed != nil && (was.Committed == nil || *was.Committed != *p.Committed)
+	switch {
+	case p.Stable != nil && *p.Stable < *p.End && *begin >= *p.Stable:
+		return []Finding{{
+			fmt.Sprintf(
+				"%s: read_committed consumers are blocked at offset %d by an open transaction; the end offset is %d.",
+				p.name(),
+				*p.Stable,
+				*p.End,
+			),
+			fmt.Sprintf("run `ottla txn explain %s` to identify its producer", p.name()),
+		}}
+	case moved && was.Committed == nil:
+		return []Finding{
+			{
+				fmt.Sprintf("%s is progressing: its first committed offset is %d, with a lag of %s.",
+					p.name(), *begin, human.Count(*p.End-*begin, "record", "records")),
+				"",
+			},
+		}
+	case moved:
+		return []Finding{
+			{
+				fmt.Sprintf("%s is progressing: %s committed in %v, with a remaining lag of %d.",
+					p.name(), human.Count(*begin-*was.Committed, "record", "records"), interval, *p.End-*begin),
+				"",
+			},
+		}
+	case i < 0:
+		return []Finding{{
+			fmt.Sprintf("%s has a lag of %s and is not assigned to any member.",
+				p.name(), human.Count(*p.End-*begin, "record", "records")),
+			"if a rebalance is in progress, it will assign the partition; otherwise no member subscribes to the topic any more",
+		}}
+	}
+	return []Finding{stalls.finding(p, &g.Members[i], *begin)}
+}
+
+// isConsuming reports whether the group is in a state in which its members own partitions.
+func (g *Group) isConsuming() bool { return g.State == "Stable" || g.State == "Reconciling" }
+
+// pendingFindings reports offset commits that are pending in open transactions, and explains those
+// transactions.
+func pendingFindings(ctx context.Context, adm *kadm.Client, g *Group) ([]Finding, error) {
+	pending := make(PartitionSet)
+	for _, p := range g.Partitions {
+		if p.Pending {
+			pending[p.Topic] = append(pending[p.Topic], p.Partition)
+		}
+	}
+	if len(pending) == 0 {
+		return nil, nil
+	}
+	found := []Finding{{
+		fmt.Sprintf(
+			"Offset commits for %s are pending in an open transaction: they are not in effect yet, "+
+				"and a consumer that starts now waits for them.",
+			pending,
+		),
+		"the transaction must commit or abort; see the following findings",
+	}}
+	details, err := adm.ListTopicsWithInternal(ctx, model.OffsetsTopic)
+	if err != nil || len(details[model.OffsetsTopic].Partitions) == 0 {
+		found[0].Fix = "the transaction must commit or abort; list open transactions with `ottla txn list --state Ongoing`"
+		return found, nil //nolint:nilerr // the user may not be authorized for the topic, and the finding is still valid
+	}
+	scope := make(kadm.TopicsSet)
+	scope.Add(model.OffsetsTopic, broker.CoordinatorPartition(g.Group, len(details[model.OffsetsTopic].Partitions)))
+	open, err := openTxns(ctx, adm, scope)
+	for i := range open {
+		found = append(found, open[i].explain(time.Now()))
+	}
+	return found, err
+}

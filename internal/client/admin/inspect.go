@@ -1,0 +1,308 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/feature"
+)
+
+const (
+	// probeShare is the part of the timeout for which a live broker may stay silent: one quarter.
+	probeShare = 4
+	// fencedTimeout limits the wait for a fenced broker, which is usually down.
+	fencedTimeout = 2 * time.Second
+	// hedgeAfter is how long a request that any broker can serve waits before another one gets it too.
+	hedgeAfter = 500 * time.Millisecond
+)
+
+// nodeState is what a node has reported about itself.
+type nodeState struct {
+	id         int32
+	controller bool  // it is a dedicated controller
+	fenced     bool  // it was fenced when it was asked
+	err        error // why there is no report
+	// report is nil for Apache Kafka and for earlier releases of Ottla. They describe their log
+	// directories instead.
+	report *condition.Report
+	dirs   []kmsg.DescribeLogDirsResponseDir
+	// staleAt is the offset of the newest metadata, if the node has stopped applying it; otherwise 0.
+	staleAt int64
+}
+
+// silent reports whether the node has sent no response, not even an error code.
+func (n nodeState) silent() bool {
+	return n.err != nil && !errors.As(n.err, new(*kerr.Error)) && !IsUnsupported(n.err)
+}
+
+// has reports whether the node has reported a condition of one of the kinds.
+func (n nodeState) has(kinds ...condition.Kind) bool {
+	return slices.ContainsFunc(deref(n.report).Conditions, func(c condition.Condition) bool {
+		return slices.Contains(kinds, c.Kind)
+	})
+}
+
+// impaired reports whether the node has a condition that gets it fenced and may keep it from
+// applying metadata.
+func (n nodeState) impaired() bool {
+	return n.has(condition.DiskFull, condition.DiskStalled, condition.ControllerUnreachable)
+}
+
+// InspectCluster is DescribeCluster for health checks. It also asks every node for its conditions,
+// which Cluster.Health then includes, and it reads the metadata from a broker that works. It
+// returns within the client's timeout even if some brokers hang.
+func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	s, source, err := c.inspectBrokers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// A broker responds in order, so this request must precede those that wait for the active controller.
+	controllers := askControllers(ctx, source)
+	full, err := c.readCluster(ctx, source, silentNodes(s.nodes))
+	if err != nil {
+		return nil, err
+	}
+	full.nodes = slices.Concat(s.nodes, controllers)
+	for i, v := range full.Voters {
+		// In an idle cluster such a voter has no lag, and it still responds to heartbeats.
+		full.Voters[i].cannotWrite = slices.ContainsFunc(full.nodes, func(n nodeState) bool {
+			return n.id == v.ID && deref(n.report).MetadataBlocked
+		})
+	}
+	return full, nil
+}
+
+// InspectNodes returns the problems of single nodes, by node ID. They are a part of those that
+// Cluster.Health returns. The cost does not depend on the number of partitions.
+func (c *Client) InspectNodes(ctx context.Context) (map[int32][]Problem, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	s, source, err := c.inspectBrokers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found := make(map[int32][]Problem)
+	for _, n := range slices.Concat(s.nodes, askControllers(ctx, source)) {
+		found[n.id] = s.problemsOf(n)
+	}
+	return found, nil
+}
+
+// inspectBrokers returns a Cluster that has only the brokers and their states, and the source from
+// which to read the rest.
+func (c *Client) inspectBrokers(ctx context.Context) (*Cluster, kmsg.Requestor, error) {
+	meta, err := hedge(ctx, func(ctx context.Context) (*kmsg.MetadataResponse, error) {
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{}
+		return req.RequestWith(ctx, c.cl)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	brokers, err := hedge(ctx, func(ctx context.Context) ([]Broker, error) {
+		brokers, _, err := readBrokers(ctx, c.cl)
+		return brokers, err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	nodes := make([]nodeState, len(brokers))
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		wg.Go(func() {
+			nodes[i] = c.probe(ctx, b, deref(meta.ClusterID))
+			nodes[i].fenced = b.State != "live"
+		})
+	}
+	wg.Wait()
+	c.findStale(ctx, nodes)
+	return &Cluster{Brokers: brokers, nodes: nodes}, c.bestSource(nodes, meta.ControllerID), nil
+}
+
+func silentNodes(nodes []nodeState) (ids []int32) {
+	for _, n := range nodes {
+		if n.silent() {
+			ids = append(ids, n.id)
+		}
+	}
+	return ids
+}
+
+// hedge returns the first result of attempt, which it starts again every hedgeAfter. The client
+// sends each attempt to the next broker, so a silent broker does not use up the timeout.
+func hedge[T any](ctx context.Context, attempt func(context.Context) (T, error)) (T, error) {
+	type outcome struct {
+		result T
+		err    error
+	}
+	const maxAttempts = 8
+	outcomes := make(chan outcome, maxAttempts)
+	tick := time.NewTicker(hedgeAfter)
+	defer tick.Stop()
+	for started := 0; ; started++ {
+		// An attempt that loses runs until ctx ends: canceling it would close a connection that the
+		// next request may be using.
+		if started < maxAttempts {
+			go func() {
+				result, err := attempt(ctx)
+				outcomes <- outcome{result, err}
+			}()
+		}
+		select {
+		case o := <-outcomes:
+			return o.result, o.err
+		case <-tick.C:
+		}
+	}
+}
+
+// probe asks one broker for its conditions.
+func (c *Client) probe(ctx context.Context, b Broker, cluster string) nodeState {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/probeShare)
+	defer cancel()
+	if b.State != "live" {
+		return c.probeFenced(ctx, b, cluster)
+	}
+	// A broker that has just stopped is fenced by the time that the retries end.
+	n, _ := retryWhile(ctx,
+		func() (nodeState, error) {
+			n := askBroker(ctx, c.cl.Broker(int(b.ID)), b.ID)
+			return n, n.err
+		},
+		func(_ nodeState, err error) bool { return isConnectionError(err) })
+	return n
+}
+
+// probeFenced asks a fenced broker, which may be running with a full or stalled disk. The metadata
+// does not list it, so it takes a client of its own.
+func (c *Client) probeFenced(ctx context.Context, b Broker, cluster string) nodeState {
+	ctx, cancel := context.WithTimeout(ctx, fencedTimeout)
+	defer cancel()
+	dial, _ := c.cl.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)) // includes TLS
+	mechanisms, _ := c.cl.OptValue(kgo.SASL).([]sasl.Mechanism)
+	clientID, _ := c.cl.OptValue(kgo.ClientID).(string)
+	direct, err := kgo.NewClient(
+		kgo.SeedBrokers(b.dialAddress), kgo.Dialer(dial), kgo.SASL(mechanisms...), kgo.ClientID(clientID),
+		kgo.DisableClientMetrics(),
+	)
+	if err != nil {
+		return nodeState{id: b.ID, err: err}
+	}
+	defer direct.Close()
+	n := askBroker(ctx, direct.SeedBrokers()[0], b.ID)
+	if n.report != nil && (n.report.Node != b.ID || n.report.Cluster != cluster) {
+		return nodeState{id: b.ID, err: errors.New("another node has its address")}
+	}
+	return n
+}
+
+func askBroker(ctx context.Context, to kmsg.Requestor, id int32) nodeState {
+	resp, reports, err := requestReports(ctx, to, feature.OfNode)
+	switch {
+	case err != nil:
+		return nodeState{id: id, err: err}
+	case len(reports) > 0:
+		return nodeState{id: id, report: &reports[0]}
+	}
+	return nodeState{id: id, dirs: resp.Dirs}
+}
+
+// askControllers returns the states of the dedicated controllers that a broker can reach. The
+// others, and all of them if this fails, are judged by DescribeQuorum alone.
+func askControllers(ctx context.Context, broker kmsg.Requestor) (nodes []nodeState) {
+	if _, pinned := broker.(*kgo.Broker); !pinned { // the client would send the request to all brokers
+		return nil
+	}
+	_, reports, _ := requestReports(ctx, broker, feature.OfControllers)
+	for i, r := range reports {
+		nodes = append(nodes, nodeState{id: r.Node, controller: true, report: &reports[i]})
+	}
+	return nodes
+}
+
+// requestReports sends feature.ConditionsTag with a value.
+func requestReports(
+	ctx context.Context, to kmsg.Requestor, value string,
+) (resp *kmsg.DescribeLogDirsResponse, reports []condition.Report, err error) {
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no partitions
+	req.UnknownTags.Set(feature.ConditionsTag, []byte(value))
+	resp, err = req.RequestWith(ctx, to)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp.UnknownTags.Each(func(tag uint32, text []byte) {
+		if tag == feature.ConditionsTag {
+			err = json.Unmarshal(text, &reports)
+		}
+	})
+	return resp, reports, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), err)
+}
+
+// findStale marks the live brokers that are behind another broker's metadata and do not advance.
+// Such a broker rejects writes to partitions without knowing that it leads them.
+func (c *Client) findStale(ctx context.Context, nodes []nodeState) {
+	var newest int64
+	for _, n := range nodes {
+		newest = max(newest, deref(n.report).MetadataOffset)
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/probeShare)
+	defer cancel()
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		if n.fenced || n.report == nil || n.report.MetadataOffset == newest || n.impaired() {
+			continue
+		}
+		unchanged := func(now nodeState, _ error) bool {
+			return now.report != nil && now.report.MetadataOffset == n.report.MetadataOffset
+		}
+		wg.Go(func() {
+			last, err := retryWhile(ctx, func() (nodeState, error) {
+				now := askBroker(ctx, c.cl.Broker(int(n.id)), n.id)
+				return now, now.err
+			}, unchanged)
+			if unchanged(last, err) {
+				nodes[i].staleAt = newest
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// bestSource returns the broker that is most likely to have current metadata and to reach the
+// active controller, or the whole client if no live broker has responded.
+func (c *Client) bestSource(nodes []nodeState, controller int32) kmsg.Requestor {
+	var source kmsg.Requestor = c.cl
+	best := 0
+	for _, n := range nodes {
+		var rank int
+		switch {
+		case n.fenced || n.silent():
+		case n.staleAt > 0 || n.impaired():
+			rank = 1
+		case n.id != controller:
+			rank = 2
+		default: // with ZooKeeper, only this broker lists the reassignments
+			rank = 3
+		}
+		if rank > best {
+			best = rank
+			source = c.cl.Broker(int(n.id))
+		}
+	}
+	return source
+}

@@ -1,0 +1,311 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// Loss is a plan for bringing a partition back online by accepting the loss of some records.
+type Loss struct {
+	Leader int32 // the current leader, or -1
+	Needed bool  // false if the leader has lost no records; the fields below are then unset
+
+	Best        Replica   // the replica that becomes the leader
+	Replicas    []Replica // all replicas that responded
+	Unavailable []int32   // brokers whose replicas could not be queried
+
+	// Surplus has, for each of Replicas, the number of its intact offsets that Best lacks.
+	Surplus []model.Offset
+}
+
+// PlanLoss chooses the replica that leads a partition if its data loss is accepted, which
+// determines the lost records. It requires Ottla brokers.
+func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	meta, live, err := partitionMetadata(ctx, c.cl, tp)
+	if err != nil {
+		return nil, err
+	}
+	plan := &Loss{Leader: meta.Leader, Needed: true}
+	for _, id := range meta.Replicas {
+		var found []Replica
+		if slices.Contains(live, id) {
+			if found, err = readIntegrity(ctx, c.cl, id, &tp); err != nil {
+				return nil, err
+			}
+		}
+		plan.Replicas = append(plan.Replicas, found...)
+		if len(found) == 0 {
+			plan.Unavailable = append(plan.Unavailable, id)
+		}
+	}
+	best := slices.IndexFunc(plan.Replicas, func(r Replica) bool { return r.Broker == meta.Leader })
+	switch {
+	case meta.Leader >= 0 && (best < 0 || len(plan.Replicas[best].Lost) == 0):
+		return &Loss{Leader: meta.Leader}, nil
+	case best >= 0 && len(meta.ISR) > 1:
+		return nil, fmt.Errorf(
+			"%s: the leadership is moving from broker %d to a complete replica; retry in a few seconds",
+			tp,
+			meta.Leader,
+		)
+	case len(plan.Replicas) == 0:
+		return nil, fmt.Errorf(
+			"%s: no replica is available: start one of the brokers %v (Apache Kafka brokers need kafka-leader-election.sh instead)",
+			tp,
+			plan.Unavailable,
+		)
+	}
+	var reports []broker.Integrity
+	for _, r := range plan.Replicas {
+		reports = append(reports, r.Integrity)
+	}
+	if best < 0 {
+		best = broker.MostComplete(reports)
+	}
+	plan.Surplus = broker.Surplus(reports, best)
+	plan.Best = plan.Replicas[best]
+	return plan, nil
+}
+
+// AcceptLoss applies a plan and returns the partition's leader.
+func (c *Client) AcceptLoss(ctx context.Context, plan *Loss) (leader int32, err error) {
+	if !plan.Needed {
+		return plan.Leader, nil
+	}
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	if leader, err = makeLeader(ctx, c.cl, plan.Best); err != nil {
+		return -1, fmt.Errorf("%s: accepting the loss on broker %d: %w",
+			plan.Best.TopicPartition, plan.Best.Broker, err)
+	}
+	return leader, nil
+}
+
+// Replica is a broker's integrity report for its replica of a partition.
+type Replica struct {
+	broker.Integrity
+	model.TopicPartition
+	Broker int32
+	dir    string
+}
+
+// Reached returns the highest end offset that the replica has had.
+func (r Replica) Reached() model.Offset {
+	if n := len(r.Lost); n > 0 {
+		return max(r.End, r.Lost[n-1][1])
+	}
+	return r.End
+}
+
+// LostOffsets formats the first few ranges of lost offsets.
+func (r Replica) LostOffsets() string {
+	const most = 5
+	var ranges []string
+	for _, lost := range r.Lost[:min(most, len(r.Lost))] {
+		ranges = append(ranges, fmt.Sprintf("%d to %d", lost[0], lost[1]-1))
+	}
+	if more := len(r.Lost) - most; more > 0 {
+		ranges = append(ranges, "and "+human.Count(more, "more range", "more ranges"))
+	}
+	return strings.Join(ranges, ", ")
+}
+
+// readIntegrity returns a broker's integrity report for one partition or, if only is nil, for all
+// of its replicas that are or were corrupt. Apache Kafka brokers return no reports.
+func readIntegrity(
+	ctx context.Context, cl *kgo.Client, id int32, only *model.TopicPartition,
+) (found []Replica, err error) {
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	req.UnknownTags.Set(feature.IntegrityTag, nil)
+	if only != nil {
+		req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: only.Topic, Partitions: []int32{only.Partition}}}
+	}
+	resp, err := req.RequestWith(ctx, cl.Broker(int(id)))
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("describing the log directories of broker %d: %w", id, err)
+	}
+	resp.UnknownTags.Each(func(tag uint32, dir []byte) {
+		if tag == feature.IntegrityTag {
+			found = append(found, Replica{
+				Integrity:      broker.Integrity{Quarantine: string(dir)},
+				TopicPartition: model.TopicPartition{Topic: model.MetadataTopic},
+				Broker:         id,
+			})
+		}
+	})
+	for _, d := range resp.Dirs {
+		for _, t := range d.Topics {
+			for _, p := range t.Partitions {
+				p.UnknownTags.Each(func(tag uint32, value []byte) {
+					r := Replica{
+						TopicPartition: model.TopicPartition{Topic: t.Topic, Partition: p.Partition},
+						Broker:         id,
+						dir:            d.Dir,
+					}
+					if tag == feature.IntegrityTag && json.Unmarshal(value, &r.Integrity) == nil {
+						found = append(found, r)
+					}
+				})
+			}
+		}
+	}
+	return found, nil
+}
+
+// partitionMetadata returns a partition's current metadata and the ids of the live brokers.
+func partitionMetadata(ctx context.Context, cl *kgo.Client, tp model.TopicPartition) (
+	p kmsg.MetadataResponseTopicPartition, live []int32, err error,
+) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &tp.Topic}}
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return p, nil, err
+	}
+	for _, b := range resp.Brokers {
+		live = append(live, b.NodeID)
+	}
+	for _, t := range resp.Topics {
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+			return p, nil, TopicError(tp.Topic, err)
+		}
+		for _, p := range t.Partitions {
+			if p.Partition == tp.Partition {
+				return p, live, nil
+			}
+		}
+	}
+	return p, nil, fmt.Errorf("topic %s has no partition %d", tp.Topic, tp.Partition)
+}
+
+// makeLeader requests that a replica accept its data loss, and triggers an unclean election if the
+// controller does not elect a leader. It returns the partition's leader.
+func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
+	if len(r.Lost) > 0 {
+		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+		req.UnknownTags.Set(feature.AcceptLossTag, []byte(feature.AcceptLoss))
+		req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{
+			{
+				Dir:    r.dir,
+				Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: r.Topic, Partitions: []int32{r.Partition}}},
+			},
+		}
+		resp, err := req.RequestWith(ctx, cl.Broker(int(r.Broker)))
+		if err != nil {
+			return -1, err
+		}
+		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+			return -1, errors.New("the partition is missing from the AlterReplicaLogDirs response")
+		}
+		if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); errors.Is(err, kerr.ElectionNotNeeded) {
+			return -1, errors.New("another replica became the leader in the meantime; nothing was changed")
+		} else if err != nil {
+			return -1, err
+		}
+	}
+	for elected := false; ; {
+		meta, _, err := partitionMetadata(ctx, cl, r.TopicPartition)
+		if err != nil || meta.Leader >= 0 {
+			return meta.Leader, err
+		}
+		if !elected && !slices.Contains(meta.OfflineReplicas, r.Broker) {
+			if elected, err = electUnclean(ctx, cl, r); err != nil {
+				return -1, err
+			}
+		}
+		if err := sleep(ctx, 100*time.Millisecond); err != nil {
+			return -1, fmt.Errorf("waiting for a leader: %w", err)
+		}
+	}
+}
+
+// electUnclean requests an unclean election of a replica and reports whether there is a leader.
+func electUnclean(ctx context.Context, cl *kgo.Client, r Replica) (bool, error) {
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.ElectionType = int8(kadm.ElectLiveReplica)
+	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: r.Topic, Partitions: []int32{r.Partition}}}
+	req.UnknownTags.Set(feature.CandidateTag, strconv.AppendInt(nil, int64(r.Broker), 10))
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return false, err
+	}
+	code := resp.ErrorCode
+	if code == 0 && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
+		code = resp.Topics[0].Partitions[0].ErrorCode
+	}
+	switch code {
+	case 0, kerr.ElectionNotNeeded.Code:
+		return true, nil
+	case kerr.EligibleLeadersNotAvailable.Code: // the controller does not see the replica as online yet
+		return false, nil
+	}
+	return false, kerr.ErrorForCode(code)
+}
+
+// checkCorruption finds replicas that have lost records, and quarantined files.
+func (c *Client) checkCorruption(ctx context.Context, s *Cluster) (found []Problem, err error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	for _, id := range s.responsive() {
+		replicas, failed := readIntegrity(ctx, c.cl, id, nil)
+		err = errors.Join(err, failed)
+		for _, r := range replicas {
+			leader := int32(-1)
+			i := slices.IndexFunc(s.Partitions, func(p Partition) bool { return p.TopicPartition == r.TopicPartition })
+			if i >= 0 {
+				leader = s.Partitions[i].Leader
+			}
+			found = append(found, r.problem(leader))
+		}
+	}
+	return found, err
+}
+
+func (r Replica) problem(leader int32) Problem {
+	what := fmt.Sprintf("corrupt replica: %s on broker %d has lost offsets %s",
+		r.TopicPartition, r.Broker, r.LostOffsets())
+	command := fmt.Sprintf("`ottla topic accept-loss %s`", r.TopicPartition)
+	switch {
+	case len(r.Lost) == 0:
+		return Problem{
+			Warn,
+			fmt.Sprintf("corruption was found in %s on broker %d, which is back in service",
+				r.TopicPartition, r.Broker),
+			"check the disk, then delete " + r.Quarantine,
+		}
+	case leader == r.Broker:
+		return Problem{
+			Bad,
+			what + ", and reading them fails",
+			"restore the partition's directory from a backup, or skip them with " + command,
+		}
+	case leader < 0:
+		return Problem{
+			Bad,
+			what + ", and no complete replica is available",
+			"start the other replicas' brokers, or accept the loss with " + command,
+		}
+	}
+	return Problem{Warn, fmt.Sprintf("%s and is being repaired from broker %d", what, leader), "check the disk"}
+}

@@ -1,0 +1,319 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// Task is a goal that Ottla's controller pursues for a broker by moving replicas.
+type Task string
+
+// The tasks of a broker.
+const (
+	Fill  Task = controller.TaskFill  // receive an even share of replicas and leaders
+	Drain Task = controller.TaskDrain // give up all replicas
+)
+
+// Rebalance is the plan for assigning a task to brokers.
+type Rebalance struct {
+	Task    Task
+	Brokers []int32
+	Moves   []Move // a preview: the controller makes its own plan, with the same algorithm
+	Stuck   int    // replicas on draining brokers that cannot be moved now
+	// Orphans says why replicas will remain on unregistered brokers. It is nil if none will.
+	Orphans error
+}
+
+// UnfinishedError reports that a fill has made all the moves that are possible now, and others remain.
+type UnfinishedError struct{ error }
+
+// PlanRebalance previews the moves that result from assigning task to the given brokers, or, if
+// there are none, to all live brokers that are not being drained. It fails for Apache Kafka,
+// whose controller does not move replicas by itself.
+func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, brokers []int32) (*Rebalance, error) {
+	if err := cmp.Or(s.checkBrokers(brokers), s.ReassignmentsErr, s.TasksErr); err != nil {
+		return nil, err
+	}
+	plan := &Rebalance{Task: task, Brokers: slices.Clone(brokers)}
+	after := *s
+	after.Brokers = slices.Clone(s.Brokers)
+	for i, b := range s.Brokers {
+		if len(brokers) == 0 && b.State == "live" && b.Task != controller.TaskDrain {
+			plan.Brokers = append(plan.Brokers, b.ID)
+		}
+		if !slices.Contains(plan.Brokers, b.ID) {
+			continue
+		}
+		if b.State != "live" {
+			return nil, fmt.Errorf(
+				"broker %d is fenced, so replicas cannot be moved to or from it; "+
+					"if it is permanently lost, unregister it and run `ottla cluster rebalance --execute`",
+				b.ID,
+			)
+		}
+		after.Brokers[i].Task = string(task)
+	}
+	if len(plan.Brokers) == 0 { // with no IDs, kadm would set the task as the default of all brokers
+		return nil, errors.New(
+			"no broker can take replicas: all are fenced or being drained; `ottla cluster add BROKER --execute` cancels a drain",
+		)
+	}
+	if err := c.checkOttla(ctx, s); err != nil {
+		return nil, err
+	}
+	candidates, parts := after.plannerInput()
+	moves := controller.Plan(candidates, parts, len(parts))
+	plan.Moves = toMoves(moves)
+	plan.Stuck, _ = after.undrained(candidates, parts, moves)
+	plan.Orphans = after.orphans()
+	return plan, nil
+}
+
+// StartRebalance assigns the task to the brokers. The controller then moves the replicas.
+func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
+	if len(plan.Brokers) == 0 {
+		return ArgumentError{errors.New("the rebalance plan has no brokers")}
+	}
+	set := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: controller.TaskKey, Value: new(string(plan.Task))}}
+	resp, err := Retry(ctx, func() (kadm.AlterConfigsResponses, error) {
+		return c.adm.AlterBrokerConfigs(ctx, set, plan.Brokers...)
+	})
+	if err != nil {
+		return err
+	}
+	for _, r := range resp {
+		if r.Err != nil {
+			return fmt.Errorf("broker %s: %w", r.Name, WithMessage(r.Err, r.ErrMessage))
+		}
+	}
+	return nil
+}
+
+// AwaitRebalance waits until the controller has no more moves to make. It returns the number of
+// replicas that remain on the plan's draining brokers because they cannot be moved now. A fill that
+// cannot be completed now returns an UnfinishedError.
+func (c *Client) AwaitRebalance(ctx context.Context, plan *Rebalance, progress func(Progress)) (stuck int, err error) {
+	planned := func(candidates []controller.PlanBroker) []controller.PlanBroker {
+		return slices.DeleteFunc(slices.Clone(candidates), func(candidate controller.PlanBroker) bool {
+			return !slices.Contains(plan.Brokers, int32(candidate.ID))
+		})
+	}
+	s, err := c.poll(ctx, len(plan.Moves), progress, func(s *Cluster) (int, bool) {
+		candidates, parts := s.plannerInput()
+		moves := controller.Plan(candidates, parts, len(parts))
+		filling := plan.Task == Fill && slices.ContainsFunc(s.Brokers, func(b Broker) bool {
+			return b.Task == controller.TaskFill && slices.Contains(plan.Brokers, b.ID)
+		})
+		pending := len(moves) + s.reassigning()
+		_, stuck := s.undrained(planned(candidates), parts, moves)
+		return pending + stuck, pending == 0 && (!filling || s.blocked())
+	})
+	if err != nil {
+		return 0, err
+	}
+	candidates, parts := s.plannerInput()
+	stuck, _ = s.undrained(planned(candidates), parts, nil)
+	if plan.Task != Fill {
+		return stuck, nil
+	}
+	if err := s.orphans(); err != nil {
+		return stuck, UnfinishedError{err}
+	}
+	if s.blocked() {
+		return stuck, UnfinishedError{
+			errors.New("the remaining moves wait for partitions that have no leader or a replica on a fenced broker, " +
+				"and continue when those recover; `ottla cluster health` shows them"),
+		}
+	}
+	return stuck, nil
+}
+
+// blocked reports whether moves remain, and all of them wait for a broker to return. The controller
+// keeps the fill tasks until then.
+func (s *Cluster) blocked() bool {
+	candidates, parts := s.plannerInput()
+	for i, p := range s.Partitions {
+		parts[i].Fixed = p.Leader < 0 ||
+			slices.ContainsFunc(p.Replicas, func(id int32) bool {
+				return s.Broker(id) != nil && s.Broker(id).State != "live"
+			})
+	}
+	if len(controller.Plan(candidates, parts, 1)) > 0 {
+		return false
+	}
+	for i := range parts {
+		parts[i].Fixed = false
+	}
+	return len(controller.Plan(candidates, parts, 1)) > 0
+}
+
+// The fixes for replicas on unregistered brokers that no rebalance can replace.
+const (
+	fixOffline = "start the broker again with its disks, or its records are lost; `ottla doctor` shows the options"
+	fixTooFew  = "add a broker, or lower the replication factor with `ottla cluster reassign TOPIC --replication-factor N`"
+)
+
+// orphanFix returns "" unless the partition has replicas on unregistered brokers that no rebalance can replace.
+func (s *Cluster) orphanFix(p *Partition) string {
+	gone := 0
+	target := p.target()
+	for _, id := range target {
+		if s.Broker(id) == nil {
+			gone++
+		}
+	}
+	if gone == 0 {
+		return ""
+	}
+	if p.Leader < 0 {
+		return fixOffline
+	}
+	for _, b := range s.Brokers {
+		if b.State == "live" && b.Task != controller.TaskDrain && !slices.Contains(target, b.ID) {
+			gone--
+		}
+	}
+	if gone > 0 {
+		return fixTooFew
+	}
+	return ""
+}
+
+// orphans returns the reasons why a rebalance leaves replicas on unregistered brokers, or nil.
+func (s *Cluster) orphans() error {
+	var errs []error
+	for _, kind := range []struct{ why, fix string }{
+		{"there is no leader to copy from", fixOffline}, {"there are too few brokers", fixTooFew},
+	} {
+		var found []model.TopicPartition
+		for i := range s.Partitions {
+			if p := &s.Partitions[i]; s.orphanFix(p) == kind.fix {
+				found = append(found, p.TopicPartition)
+			}
+		}
+		if len(found) > 0 {
+			errs = append(errs, fmt.Errorf(
+				"replicas on unregistered brokers cannot be replaced in %s (first: %s), because %s: %s",
+				human.Count(len(found), "partition", "partitions"),
+				found[0],
+				kind.why,
+				kind.fix,
+			))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// OrphansWithout returns the reasons why a rebalance would leave replicas on unregistered brokers once
+// this broker is one of them, or nil.
+func (s *Cluster) OrphansWithout(id int32) error {
+	after := *s
+	after.Brokers = slices.DeleteFunc(slices.Clone(s.Brokers), func(b Broker) bool { return b.ID == id })
+	return after.orphans()
+}
+
+// checkOttla returns an error if the cluster does not support broker tasks. It sends each live
+// broker a validate-only request that sets an invalid task: Apache Kafka accepts any unknown
+// config, whereas Ottla rejects the value.
+func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
+	var live []int32
+	for _, b := range s.Brokers {
+		if b.State == "live" {
+			live = append(live, b.ID)
+		}
+	}
+	probe := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: controller.TaskKey, Value: new("?")}}
+	resp, err := Retry(ctx, func() (kadm.AlterConfigsResponses, error) {
+		return c.adm.ValidateAlterBrokerConfigs(ctx, probe, live...)
+	})
+	if err != nil {
+		return err
+	}
+	for _, r := range resp {
+		if r.Err == nil {
+			return fmt.Errorf(
+				"broker %s is not an Ottla broker, so this cluster does not support automatic rebalancing; "+
+					"use `ottla cluster reassign`, which works with any Kafka cluster",
+				r.Name,
+			)
+		}
+		if !errors.Is(r.Err, kerr.InvalidConfig) && !errors.Is(r.Err, kerr.InvalidRequest) {
+			return fmt.Errorf("broker %s: %w", r.Name, WithMessage(r.Err, r.ErrMessage))
+		}
+	}
+	return nil
+}
+
+// undrained returns the number of replicas that remain on draining brokers after the moves, and the
+// number of partitions that they belong to.
+func (s *Cluster) undrained(
+	candidates []controller.PlanBroker, parts []controller.Placement, moves []controller.Move,
+) (replicas, partitions int) {
+	targets := make(map[model.TopicPartition][]model.NodeID, len(moves))
+	for _, m := range slices.Backward(moves) {
+		targets[m.TopicPartition] = m.To
+	}
+	for i, p := range parts {
+		if s.Partitions[i].Reassigning() {
+			continue
+		}
+		stay := p.Replicas
+		if to, ok := targets[p.TopicPartition]; ok {
+			stay = to
+		}
+		n := 0
+		for _, candidate := range candidates {
+			if candidate.Drain && slices.Contains(stay, candidate.ID) {
+				n++
+			}
+		}
+		replicas = replicas + n
+		partitions = partitions + min(n, 1)
+	}
+	return replicas, partitions
+}
+
+// plannerInput converts the cluster state to the arguments of controller.Plan.
+func (s *Cluster) plannerInput() (candidates []controller.PlanBroker, parts []controller.Placement) {
+	for _, b := range s.Brokers {
+		candidates = append(candidates, controller.PlanBroker{
+			ID: model.NodeID(b.ID), Rack: b.Rack, Open: b.State == "live",
+			Fill: b.Task == controller.TaskFill, Drain: b.Task == controller.TaskDrain,
+		})
+	}
+	for _, p := range s.Partitions {
+		placed := controller.Placement{
+			TopicPartition: p.TopicPartition,
+			Fixed: p.Reassigning() || p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool {
+				return !slices.Contains(p.ISR, id) && s.Broker(id) != nil
+			}),
+		}
+		for _, id := range p.target() {
+			placed.Replicas = append(placed.Replicas, model.NodeID(id))
+		}
+		parts = append(parts, placed)
+	}
+	return candidates, parts
+}
+
+// Remaining returns the number of partitions that are moving or that the brokers' tasks will still
+// move, and the number of replicas on draining brokers that cannot be moved now.
+func (s *Cluster) Remaining() (partitions, stuck int) {
+	if !slices.ContainsFunc(s.Brokers, func(b Broker) bool { return b.Task != "" }) {
+		return s.reassigning(), 0
+	}
+	candidates, parts := s.plannerInput()
+	moves := controller.Plan(candidates, parts, len(parts))
+	stuck, _ = s.undrained(candidates, parts, moves)
+	return len(moves) + s.reassigning(), stuck
+}

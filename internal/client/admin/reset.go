@@ -1,0 +1,287 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// ResetStrategy selects how the new offsets of a reset are determined.
+type ResetStrategy int
+
+// The strategies correspond to the options of kafka-consumer-groups.sh --reset-offsets.
+const (
+	ToEarliest ResetStrategy = iota + 1 // the log start offset
+	ToLatest                            // the log end offset
+	ToOffset                            // ResetSpec.Offset
+	ToTime                              // the first record at or after ResetSpec.Time
+	ShiftBy                             // the committed offset plus ResetSpec.Offset
+	ToCurrent                           // the committed offset, or the log end offset if there is none
+)
+
+// ResetSpec describes a reset of a group's committed offsets.
+type ResetSpec struct {
+	Group      string
+	Partitions PartitionSet // see SelectPartitions; nil selects those with a committed offset
+	Strategy   ResetStrategy
+	Offset     int64
+	Time       time.Time
+	Share      bool // the group must be a share group, and is created as one
+}
+
+// OffsetChange is one partition of a reset.
+type OffsetChange struct {
+	Group     string `json:"group"`
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	From      *int64 `json:"committed,omitempty"`
+	To        int64  `json:"new"`
+	Clamped   string `json:"-" show:"-"` // if set, explains why To differs from the requested offset
+
+	share bool // the group is a share group
+}
+
+// PlanReset returns the new offset of each partition, limited to the range of its log. It fails
+// if the group has members. The group need not exist.
+func (c *Client) PlanReset(ctx context.Context, spec ResetSpec) ([]OffsetChange, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	g, err := c.checkInactive(ctx, spec.Group)
+	if err != nil {
+		return nil, err
+	}
+	if g != nil && spec.Share && g.Type != shareGroup {
+		return nil, notShareGroup(g)
+	}
+	share := spec.Share || g != nil && g.Type == shareGroup
+	scope, committed, err := c.selectOffsets(ctx, spec.Group, share, spec.Partitions)
+	if err != nil {
+		return nil, err
+	}
+	var ranges OffsetRanges
+	if ranges.Starts, err = awaitOffsets(ctx, c.adm.ListStartOffsets, scope); err != nil {
+		return nil, err
+	}
+	if ranges.Ends, err = awaitOffsets(ctx, c.adm.ListEndOffsets, scope); err != nil {
+		return nil, err
+	}
+	var atTime kadm.ListedOffsets
+	if spec.Strategy == ToTime {
+		if atTime, err = awaitOffsets(ctx, OffsetsAt(c.adm, spec.Time), scope); err != nil {
+			return nil, err
+		}
+	}
+	var changes []OffsetChange
+	for _, t := range scope.Sorted() {
+		for _, p := range t.Partitions {
+			m := OffsetChange{Group: spec.Group, Topic: t.Topic, Partition: p, share: share}
+			if o, ok := committed.Lookup(t.Topic, p); ok && o.Err == nil && o.At >= 0 {
+				m.From = &o.At
+			}
+			if err := m.resolve(spec, ranges, atTime); err != nil {
+				return nil, err
+			}
+			changes = append(changes, m)
+		}
+	}
+	return changes, nil
+}
+
+// resolve sets the new offset.
+func (m *OffsetChange) resolve(spec ResetSpec, ranges OffsetRanges, atTime kadm.ListedOffsets) (err error) {
+	start, startErr := OffsetOf(ranges.Starts, m.Topic, m.Partition)
+	end, endErr := OffsetOf(ranges.Ends, m.Topic, m.Partition)
+	if err := cmp.Or(startErr, endErr); err != nil {
+		return err
+	}
+	switch spec.Strategy {
+	case ToEarliest:
+		m.To = start
+	case ToLatest:
+		m.To = end
+	case ToCurrent:
+		m.To = *cmp.Or(m.From, &end)
+	case ToOffset:
+		m.To = spec.Offset
+	case ShiftBy:
+		if m.From == nil {
+			return fmt.Errorf("cannot shift the offset of %s-%d: group %s has not committed one",
+				m.Topic, m.Partition, m.Group)
+		}
+		m.To = shifted(*m.From, spec.Offset, end)
+	case ToTime:
+		if m.To, err = OffsetOf(atTime, m.Topic, m.Partition); err != nil {
+			return err
+		}
+		end = max(end, m.To) // the offset for the timestamp was listed later, so it may exceed end
+	default:
+		return ArgumentError{fmt.Errorf("unknown reset strategy %d", spec.Strategy)}
+	}
+	m.clamp(start, end)
+	return nil
+}
+
+// selectOffsets returns the selected partitions and the group's committed offsets. A nil
+// selection means all partitions with a committed offset.
+func (c *Client) selectOffsets(
+	ctx context.Context, group string, share bool, selection PartitionSet,
+) (_ kadm.TopicsSet, committed kadm.OffsetResponses, err error) {
+	if share {
+		committed, err = c.shareStarts(ctx, group)
+	} else {
+		committed, err = committedOffsets(ctx, c.adm, group)
+	}
+	if err != nil {
+		return nil, nil, GroupError(group, err)
+	}
+	if selection != nil {
+		scope, err := SelectPartitions(ctx, c.adm, selection)
+		return scope, committed, err
+	}
+	scope := committed.Partitions()
+	if len(scope) == 0 {
+		return nil, nil, fmt.Errorf("group %s has no committed offsets; specify the topics", group)
+	}
+	return scope, committed, nil
+}
+
+// SelectPartitions checks that the selected topics and partitions exist, and returns them. A
+// topic whose list is nil selects all of its partitions.
+func SelectPartitions(ctx context.Context, adm *kadm.Client, selection PartitionSet) (kadm.TopicsSet, error) {
+	scope := make(kadm.TopicsSet)
+	for _, topic := range slices.Sorted(maps.Keys(selection)) {
+		detail, err := TopicDetail(ctx, adm, topic)
+		if err != nil {
+			return nil, err
+		}
+		if selection[topic] == nil {
+			scope.Add(topic, detail.Partitions.Numbers()...)
+		}
+		for _, p := range selection[topic] {
+			if _, ok := detail.Partitions[p]; !ok {
+				return nil, NoPartitionError(topic, p, len(detail.Partitions))
+			}
+			scope.Add(topic, p)
+		}
+	}
+	return scope, nil
+}
+
+// checkInactive returns an error if the group has members, because they would continue from their
+// current positions and overwrite the new offsets. A group that does not exist counts as inactive,
+// and is returned as nil.
+func (c *Client) checkInactive(ctx context.Context, group string) (*Group, error) {
+	g, err := c.members(ctx, group)
+	switch {
+	case errors.Is(err, kerr.GroupIDNotFound):
+		return nil, nil
+	case err != nil:
+		return nil, GroupError(group, err)
+	case len(g.Members) > 0 || g.State != "Empty" && g.State != "Dead":
+		return nil, fmt.Errorf(
+			"group %s is %s, with %s: stop its consumers first; `ottla group describe %s` shows them",
+			group,
+			g.State,
+			human.Count(len(g.Members), "member", "members"),
+			human.ShellWord(group),
+		)
+	}
+	return g, nil
+}
+
+// shifted returns from + by, or end + 1 if the sum is past end, which avoids overflow.
+func shifted(from, by, end int64) int64 {
+	if by > 0 && from > end-min(by, end) {
+		return end + 1 // the caller clamps this to the end offset
+	}
+	return from + by
+}
+
+// clamp limits the new offset to the range from start to end, and records the reason in Clamped.
+func (m *OffsetChange) clamp(start, end int64) {
+	switch {
+	case m.To < start:
+		m.Clamped = fmt.Sprintf("offset %d is before the log start offset; using %d", m.To, start)
+		m.To = start
+	case m.To > end:
+		m.Clamped = fmt.Sprintf("the requested offset is past the end offset; using %d", end)
+		m.To = end
+	}
+}
+
+// ResetOffsets commits the new offsets without joining the group, like a consumer with manually
+// assigned partitions. For a share group it sets the start offsets. changes must come from PlanReset.
+func (c *Client) ResetOffsets(ctx context.Context, group string, changes []OffsetChange) error {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	if len(changes) > 0 && changes[0].share {
+		return c.alterShareOffsets(ctx, group, changes)
+	}
+	offsets := make(kadm.Offsets)
+	for _, m := range changes {
+		offsets.Add(kadm.Offset{Topic: m.Topic, Partition: m.Partition, At: m.To, LeaderEpoch: -1})
+	}
+	resp, err := Retry(ctx, func() (kadm.OffsetResponses, error) {
+		return c.adm.CommitOffsets(ctx, group, offsets)
+	})
+	if err != nil {
+		return GroupError(group, err)
+	}
+	var errs []error
+	for _, o := range resp.Sorted() {
+		if o.Err != nil {
+			errs = append(errs, GroupError(group, fmt.Errorf("%s-%d: %w", o.Topic, o.Partition, o.Err)))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// DeleteOffsets deletes committed offsets of a group; selection is as in ResetSpec. It returns the
+// partitions whose offsets were deleted, together with the errors of the others.
+func (c *Client) DeleteOffsets(
+	ctx context.Context, group string, selection PartitionSet,
+) (deleted []model.TopicPartition, err error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	g, err := c.members(ctx, group)
+	if err != nil {
+		return nil, GroupError(group, err)
+	}
+	scope, _, err := c.selectOffsets(ctx, group, g.Type == shareGroup, selection)
+	if err != nil {
+		return nil, err
+	}
+	if g.Type == shareGroup {
+		return c.deleteShareOffsets(ctx, group, selection, scope)
+	}
+	resp, err := Retry(ctx, func() (kadm.DeleteOffsetsResponses, error) {
+		return c.adm.DeleteOffsets(ctx, group, scope)
+	})
+	if err != nil {
+		return nil, GroupError(group, err)
+	}
+	var errs []error
+	for _, t := range scope.Sorted() {
+		for _, p := range t.Partitions {
+			switch err, ok := resp.Lookup(t.Topic, p); {
+			case !ok:
+				errs = append(errs, fmt.Errorf("%s-%d: %w", t.Topic, p, ErrNoResult))
+			case err != nil:
+				errs = append(errs, fmt.Errorf("%s-%d: %w", t.Topic, p, GroupError(group, err)))
+			default:
+				deleted = append(deleted, model.TopicPartition{Topic: t.Topic, Partition: p})
+			}
+		}
+	}
+	return deleted, errors.Join(errs...)
+}

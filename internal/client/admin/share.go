@@ -1,0 +1,422 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// A share group (KIP-932) has no committed offsets. Its start offset, below which it has finished
+// with every record, takes their place, and the broker reports its lag.
+
+// shareMembers describes a group that is neither a classic nor a consumer group.
+func shareMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, error) {
+	described, err := Retry(ctx, func() (kadm.DescribedShareGroups, error) {
+		return adm.DescribeShareGroups(ctx, name)
+	})
+	g, ok := described[name]
+	switch err = cmp.Or(g.Err, Unshard(err)); {
+	case IsUnsupported(err) || errors.Is(err, kerr.GroupIDNotFound):
+		return nil, errUnsupportedGroupType
+	case err != nil:
+		return nil, err
+	case !ok:
+		return nil, ErrNoResult
+	}
+	out := &Group{
+		Members: []Member{}, Partitions: []GroupPartition{},
+		Group: name, Type: shareGroup, State: g.GroupState, Protocol: g.Assignor, Coordinator: g.Coordinator.NodeID,
+		Epoch: g.GroupEpoch, TargetEpoch: g.AssignmentEpoch,
+	}
+	for _, m := range g.Members {
+		out.Members = append(out.Members, Member{
+			ID:         m.MemberID,
+			Client:     m.ClientID,
+			Host:       m.ClientHost,
+			Epoch:      m.MemberEpoch,
+			Subscribed: m.SubscribedTopicNames,
+			Assigned:   newPartitions(m.Assignment),
+		})
+	}
+	return out, nil
+}
+
+// sharePosition is a share group's start offset and lag in one partition. Either may be -1.
+type sharePosition struct{ start, lag int64 }
+
+// sharePositions returns the positions of a share group in all partitions for which it has state.
+func (c *Client) sharePositions(ctx context.Context, name string) (map[model.TopicPartition]sharePosition, error) {
+	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{
+		Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: name}},
+	}).RequestWith(ctx, Retrying(c.cl))
+	if err != nil {
+		return nil, err
+	}
+	all := map[model.TopicPartition]sharePosition{}
+	for _, g := range resp.Groups {
+		if err := ResponseError(g.ErrorCode, g.ErrorMessage); err != nil {
+			return nil, err
+		}
+		for _, t := range g.Topics {
+			for _, p := range t.Partitions {
+				if err := ResponseError(p.ErrorCode, p.ErrorMessage); err != nil {
+					// Not wrapped: the error concerns the share coordinator, not the group's.
+					return nil, fmt.Errorf("cannot read the start offset of %s-%d: %s",
+						t.Topic, p.Partition, err.Error())
+				}
+				all[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = sharePosition{p.StartOffset, p.Lag}
+			}
+		}
+	}
+	return all, nil
+}
+
+// shareStarts returns a share group's start offsets in the form of committed offsets.
+func (c *Client) shareStarts(ctx context.Context, name string) (kadm.OffsetResponses, error) {
+	positions, err := c.sharePositions(ctx, name)
+	starts := kadm.OffsetResponses{}
+	for tp, p := range positions {
+		starts.Add(kadm.OffsetResponse{Offset: kadm.Offset{Topic: tp.Topic, Partition: tp.Partition, At: p.start}})
+	}
+	return starts, err
+}
+
+// readShareOffsets is readOffsets for a share group.
+func (c *Client) readShareOffsets(ctx context.Context, g *Group) error {
+	positions, err := c.sharePositions(ctx, g.Group)
+	if err != nil {
+		return err
+	}
+	topics := map[string]bool{}
+	for tp := range positions {
+		topics[tp.Topic] = true
+	}
+	for _, m := range g.Members {
+		for _, t := range m.Subscribed {
+			topics[t] = true
+		}
+	}
+	listed, err := ListOffsetRanges(ctx, c.adm, slices.Sorted(maps.Keys(topics)))
+	if err != nil {
+		return err
+	}
+	all := make(kadm.TopicsSet)
+	for tp := range positions {
+		all.Add(tp.Topic, tp.Partition)
+	}
+	listed.Ends.Each(func(o kadm.ListedOffset) {
+		if o.Partition >= 0 {
+			all.Add(o.Topic, o.Partition)
+		}
+	})
+	for _, t := range all.Sorted() {
+		for _, n := range t.Partitions {
+			p := GroupPartition{
+				Topic:     t.Topic,
+				Partition: n,
+				Start:     LookupOffset(listed.Starts, t.Topic, n),
+				Stable:    LookupOffset(listed.Stable, t.Topic, n),
+				End:       LookupOffset(listed.Ends, t.Topic, n),
+			}
+			if at, ok := positions[model.TopicPartition{Topic: t.Topic, Partition: n}]; ok && at.start >= 0 {
+				p.Committed = &at.start
+				if at.lag >= 0 {
+					p.Lag = &at.lag
+				} else if p.End != nil { // brokers before Kafka 4.2 report no lag
+					p.Lag = new(max(0, *p.End-at.start))
+				}
+			}
+			var members []string
+			for _, m := range g.Members {
+				if m.Assigned.has(t.Topic, n) {
+					members = append(members, m.ID)
+				}
+			}
+			p.Member = strings.Join(members, ",")
+			g.Partitions = append(g.Partitions, p)
+		}
+	}
+	g.Lag = g.lag()
+	return nil
+}
+
+// alterShareOffsets sets the start offsets of a share group, and forgets its records in flight.
+func (c *Client) alterShareOffsets(ctx context.Context, group string, changes []OffsetChange) error {
+	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group}
+	for _, m := range changes {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != m.Topic {
+			req.Topics = append(req.Topics, kmsg.AlterShareGroupOffsetsRequestTopic{Topic: m.Topic})
+		}
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(
+			t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: m.Partition, StartOffset: m.To},
+		)
+	}
+	resp, err := req.RequestWith(ctx, Retrying(c.cl))
+	if err == nil {
+		err = ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		return GroupError(group, err)
+	}
+	var errs []error
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := ResponseError(p.ErrorCode, p.ErrorMessage); err != nil {
+				errs = append(errs, fmt.Errorf("group %s: %s-%d: %w", group, t.Topic, p.Partition, err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// deleteShareOffsets is DeleteOffsets for a share group, whose state is deleted by whole topics.
+func (c *Client) deleteShareOffsets(
+	ctx context.Context, group string, selection PartitionSet, scope kadm.TopicsSet,
+) (deleted []model.TopicPartition, _ error) {
+	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: group}
+	for _, t := range scope.Sorted() {
+		if selection[t.Topic] != nil {
+			return nil, ArgumentError{
+				fmt.Errorf(
+					"the offsets of share group %s can be deleted only for whole topics; specify %s without partitions",
+					group,
+					t.Topic,
+				),
+			}
+		}
+		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: t.Topic})
+	}
+	// Only a request that failed as a whole can be repeated: it has deleted nothing.
+	resp, err := retryWhile(ctx,
+		func() (*kmsg.DeleteShareGroupOffsetsResponse, error) { return req.RequestWith(ctx, c.cl) },
+		func(resp *kmsg.DeleteShareGroupOffsetsResponse, err error) bool {
+			return err == nil && isTransient(kerr.ErrorForCode(resp.ErrorCode))
+		})
+	if err == nil {
+		err = ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		return nil, GroupError(group, err)
+	}
+	var errs []error
+	for _, t := range resp.Topics {
+		if err := ResponseError(t.ErrorCode, t.ErrorMessage); err != nil {
+			errs = append(errs, fmt.Errorf("group %s: topic %s: %w", group, t.Topic, err))
+			continue
+		}
+		for _, p := range slices.Sorted(maps.Keys(scope[t.Topic])) {
+			deleted = append(deleted, model.TopicPartition{Topic: t.Topic, Partition: p})
+		}
+	}
+	return deleted, errors.Join(errs...)
+}
+
+// notShareGroup returns the error for a group of another type.
+func notShareGroup(g *Group) error {
+	return ArgumentError{
+		fmt.Errorf("group %s is a %s group, not a share group; choose another name, or delete the group",
+			g.Group, g.Type),
+	}
+}
+
+// CheckShareWorker returns an error if a worker could not consume a topic in a share group. skips
+// reports that the group is about to skip the records that the topic already has.
+func (c *Client) CheckShareWorker(ctx context.Context, group, topic string) (skips bool, _ error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	if _, err := TopicDetail(ctx, c.adm, topic); err != nil {
+		return false, err
+	}
+	switch g, err := c.members(ctx, group); {
+	case err == nil && g.Type != shareGroup:
+		return false, notShareGroup(g)
+	case err != nil && !errors.Is(err, kerr.GroupIDNotFound):
+		return false, GroupError(group, err)
+	}
+	positions, err := c.sharePositions(ctx, group)
+	if IsUnsupported(err) {
+		return false, fmt.Errorf("the cluster does not support share groups, or its feature share.version is 0: %w",
+			err)
+	}
+	if _, started := positions[model.TopicPartition{Topic: topic}]; started || err != nil ||
+		c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, group)["share.auto.offset.reset"] != "latest" {
+		return false, nil //nolint:nilerr // the result is only a hint
+	}
+	listed, _ := ListOffsetRanges(ctx, c.adm, []string{topic})
+	listed.Ends.Each(func(end kadm.ListedOffset) {
+		start, _ := listed.Starts.Lookup(topic, end.Partition)
+		skips = skips || end.Offset > start.Offset
+	})
+	return skips, nil
+}
+
+// ShareGroupFinished reports whether a share group has finished with every record of a topic.
+func (c *Client) ShareGroupFinished(ctx context.Context, group, topic string) (bool, error) {
+	g, err := c.DescribeGroup(ctx, group)
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return false, nil // its first member has not joined yet
+	}
+	if err != nil {
+		return false, GroupError(group, err)
+	}
+	seen := false
+	for _, p := range g.Partitions {
+		if p.Topic == topic && (p.Lag == nil || *p.Lag > 0) {
+			return false, nil
+		}
+		seen = seen || p.Topic == topic
+	}
+	return seen, nil
+}
+
+// configValues returns the effective configs of a resource, or nil if they cannot be read.
+func (c *Client) configValues(ctx context.Context, kind kmsg.ConfigResourceType, name string) map[string]string {
+	resp, err := (&kmsg.DescribeConfigsRequest{
+		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}},
+	}).RequestWith(ctx, c.cl)
+	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
+		return nil
+	}
+	values := map[string]string{}
+	for _, e := range resp.Resources[0].Configs {
+		values[e.Name] = deref(e.Value)
+	}
+	return values
+}
+
+// beyondEndProblems reports a share group whose start offset is beyond the log end offset.
+func (g *Group) beyondEndProblems() []Problem {
+	var ahead []GroupPartition
+	for _, p := range g.Partitions {
+		if p.Committed != nil && p.End != nil && *p.Committed > *p.End {
+			ahead = append(ahead, p)
+		}
+	}
+	if len(ahead) == 0 {
+		return nil
+	}
+	p := ahead[0]
+	what := fmt.Sprintf(
+		"share group %s skips new records in %s (first: %s): its start offset %d is beyond the log end offset %d",
+		g.Group, human.Count(len(ahead), "partition", "partitions"), p.name(), *p.Committed, *p.End,
+	)
+	fix := fmt.Sprintf(
+		"the log was truncated, or the offset was reset too far; stop the group's members, and run "+
+			"`ottla group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute` with the first unprocessed offset",
+		human.ShellWord(g.Group), p.Topic, p.Partition,
+	)
+	return []Problem{{Bad, what, fix}}
+}
+
+// shareProblems reports a share group whose members get no partitions, that is about to skip records,
+// or whose dead-letter topic cannot be used.
+func (c *Client) shareProblems(ctx context.Context, was, now *Group) (found []Problem) {
+	if now.Type != shareGroup {
+		return nil
+	}
+	idle := func(g *Group) bool {
+		return len(g.Members) > 0 && len(g.Partitions) > 0 &&
+			!slices.ContainsFunc(g.Partitions, func(p GroupPartition) bool {
+				return p.Member != "" || p.Committed != nil
+			})
+	}
+	if idle(was) && idle(now) {
+		found = append(found, Problem{
+			Warn,
+			fmt.Sprintf("share group %s has members but no assigned partitions: its state cannot be initialized in %s",
+				now.Group, model.ShareStateTopic),
+			"check with `ottla topic describe " + model.ShareStateTopic +
+				"`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
+		})
+	}
+	found = append(found, now.beyondEndProblems()...)
+	topic, _ := c.ShareSettings(ctx, now.Group)
+	return append(found, c.DeadLetterProblems(ctx, now.Group, topic)...)
+}
+
+// DeadLetterTopicKey is the group config that names a share group's dead-letter topic.
+const DeadLetterTopicKey = "errors.deadletterqueue.topic.name"
+
+// ShareSettings returns a share group's dead-letter topic and delivery count limit, or zero values if
+// they cannot be read.
+func (c *Client) ShareSettings(ctx context.Context, group string) (deadLetterTopic string, limit int) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	values := c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, group)
+	limit, _ = strconv.Atoi(values["share.delivery.count.limit"])
+	return values[DeadLetterTopicKey], limit
+}
+
+// DeadLetterProblems returns the reason, if one is known, why a share group cannot use a dead-letter topic.
+func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (found []Problem) {
+	if topic == "" {
+		return nil
+	}
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	meta, err := c.adm.BrokerMetadata(ctx)
+	if err != nil || len(meta.Brokers) == 0 {
+		return nil
+	}
+	const enable = "errors.deadletterqueue.group.enable"
+	broker := c.configValues(ctx, kmsg.ConfigResourceTypeBroker, fmt.Sprint(meta.Brokers[0].NodeID)) // these configs are cluster-wide
+	_, missing := TopicDetail(ctx, c.adm, topic)
+	var why, fix string
+	switch prefix := broker["errors.deadletterqueue.topic.name.prefix"]; {
+	case !strings.HasPrefix(topic, prefix):
+		why = fmt.Sprintf("does not start with %q", prefix)
+		fix = "set the group's errors.deadletterqueue.topic.name to a name that does"
+	case missing != nil && broker["errors.deadletterqueue.auto.create.topics.enable"] == "false":
+		why = "does not exist"
+		fix = "create it with the config " + enable + "=true"
+	case c.configValues(ctx, kmsg.ConfigResourceTypeTopic, topic)[enable] == "false":
+		why = "does not accept dead letters"
+		fix = "set its config " + enable + "=true"
+	default:
+		return found
+	}
+	return append(found, Problem{
+		Bad, fmt.Sprintf("share group %s drops its dead letters: its dead-letter topic %s %s", group, topic, why), fix,
+	})
+}
+
+// explainShare returns the findings from two samples of a share group.
+func (c *Client) explainShare(ctx context.Context, was, now *Group) []Finding {
+	found := now.topicFindings()
+	for _, p := range c.shareProblems(ctx, was, now) {
+		found = append(found, Finding{"The " + p.What + ".", p.Fix})
+	}
+	switch why := c.shareStall(ctx, was, now); {
+	case len(now.Members) == 0:
+		found = append(found, now.stateFindings(false, 0, nil)...)
+	case why != "":
+		found = append(found, Finding{
+			"The group " + why + ".",
+			"its consumers may be slow, or hold records without acknowledging them; " +
+				"at most share.partition.max.record.locks records follow the oldest unfinished one, " +
+				"which is delivered again after share.record.lock.duration.ms",
+		})
+	case now.Lag > 0:
+		found = append(found, Finding{
+			fmt.Sprintf("The group is making progress, and has %s left.", human.Count(now.Lag, "record", "records")),
+			"add consumers to finish sooner; they may outnumber the partitions",
+		})
+	}
+	if len(found) == 0 {
+		return []Finding{{fmt.Sprintf("No problems found: the group is %s and has no lag.", now.State), ""}}
+	}
+	return found
+}

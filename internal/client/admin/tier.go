@@ -1,0 +1,116 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/status"
+)
+
+// An answer is one broker's result of an operation.
+type answer[T any] struct {
+	broker int32
+	value  T
+	err    error
+}
+
+// askEach runs an operation on some brokers at once.
+func askEach[T any](ctx context.Context, c *Client, brokers []int32, name string, req any) []answer[T] {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	answers := make([]answer[T], len(brokers))
+	var wg sync.WaitGroup
+	for i, id := range brokers {
+		wg.Go(func() {
+			value, err := operation.Call[T](ctx, c.cl.Broker(int(id)), name, req)
+			answers[i] = answer[T]{broker: id, value: value, err: err}
+		})
+	}
+	wg.Wait()
+	return answers
+}
+
+// TieredPartitions returns the tiered partitions of topics, or of all topics, that the given brokers lead. They
+// are sorted. With an error, it returns those of the other brokers. Apache Kafka reports none.
+func (c *Client) TieredPartitions(ctx context.Context, brokers []int32, topics ...string) ([]status.Partition, error) {
+	var all []status.Partition
+	var errs []error
+	for _, a := range askEach[status.Response](ctx, c, brokers, status.Describe, status.Request{Topics: topics}) {
+		all = append(all, a.value.Partitions...)
+		if a.err != nil && !errors.Is(a.err, operation.ErrUnsupported) {
+			errs = append(errs, fmt.Errorf("reading the state of tiered storage from broker %d: %w", a.broker, a.err))
+		}
+	}
+	// During a change of leader, two brokers may report a partition. The one with more records is the newer.
+	slices.SortFunc(all, func(a, b status.Partition) int {
+		return cmp.Or(
+			strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.End, a.End),
+		)
+	})
+	all = slices.CompactFunc(all, func(a, b status.Partition) bool {
+		return a.Topic == b.Topic && a.Partition == b.Partition
+	})
+	return all, errors.Join(errs...)
+}
+
+// BackupStatus returns the state of the cluster's backups, and false if the cluster has no object store, or does
+// not tell this user in time. It is for showing beside other things; `ottla cluster backup` reports the cause.
+func (c *Client) BackupStatus(ctx context.Context) (backupop.Status, bool) {
+	const timeout = 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	state, err := operation.Call[backupop.Status](ctx, c.cl, backupop.Describe, struct{}{})
+	return state, err == nil && state.Loaded
+}
+
+// TierTotals sums up tiered partitions. The sizes are those of one replica.
+type TierTotals struct {
+	LocalBytes, RemoteBytes, PendingBytes int64
+	// PendingAge is the age of the oldest record that waits for its upload.
+	PendingAge time.Duration
+	Stalled    int // partitions
+	Unloaded   int // partitions whose remote sizes are unknown, and missing from the sums
+}
+
+// SumTiered returns the totals of partitions.
+func SumTiered(partitions []status.Partition) (sum TierTotals) {
+	for _, p := range partitions {
+		sum.LocalBytes += p.LocalBytes
+		if p.Stalled {
+			sum.Stalled++
+		}
+		if !p.Loaded {
+			sum.Unloaded++
+			continue
+		}
+		sum.RemoteBytes += p.RemoteBytes
+		if !p.CopyDisabled {
+			sum.PendingBytes += p.PendingBytes
+			sum.PendingAge = max(sum.PendingAge, time.Duration(p.PendingAgeMs)*time.Millisecond)
+		}
+	}
+	return sum
+}
+
+// UploadState returns one word for the uploads of a tiered partition.
+func UploadState(p status.Partition) string {
+	switch {
+	case p.Stalled:
+		return "stalled"
+	case p.Error != "":
+		return "failing"
+	case !p.Loaded:
+		return "loading"
+	case p.CopyDisabled:
+		return "disabled"
+	}
+	return "ok"
+}

@@ -1,0 +1,210 @@
+package admin
+
+import (
+	"encoding/json"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// A TopicRole is what a topic is to Kafka or to one of Ottla's services. The zero value is that of a
+// user's topic.
+type TopicRole int8
+
+// The roles.
+const (
+	UserTopic TopicRole = iota
+	GroupOffsetsTopic
+	TransactionStateTopic
+	ShareStateTopic
+	SchemasTopic
+	SchemaIDsTopic
+	ConnectConfigsTopic
+	ConnectOffsetsTopic
+	ConnectStatusTopic
+	SQLCatalogTopic
+	SQLReportsTopic
+	SQLChangelogTopic
+	SQLRepartitionTopic
+	TierTopic
+	IcebergTopic
+)
+
+// roleFacts are the texts of a role, as parts of sentences.
+type roleFacts struct {
+	holds string
+	// loss is what happens without the topic's records.
+	loss string
+	// resize is what happens with more partitions, or empty if they do no harm.
+	resize string
+	// plain is set if the topic must not be compacted.
+	plain bool
+}
+
+func (r TopicRole) facts() roleFacts {
+	return [...]roleFacts{
+		UserTopic: {},
+		GroupOffsetsTopic: {
+			holds: "the committed offsets of all consumer groups",
+			loss:  "groups lose their offsets, and their consumers skip records or read them again",
+			resize: "most groups map to another partition and lose their offsets, " +
+				"so their consumers skip records or read them again",
+		},
+		TransactionStateTopic: {
+			holds: "the state of all transactions",
+			loss:  "open transactions never end and block read_committed consumers, and old producers are not fenced",
+			resize: "most transactional IDs map to another partition and lose their state, " +
+				"so open transactions can block read_committed consumers, and old producers are not fenced",
+		},
+		ShareStateTopic: {
+			holds:  "the progress of all share groups",
+			loss:   "share groups lose their progress, and skip records or deliver them again",
+			resize: "most share groups lose their progress, and skip records or deliver them again",
+		},
+		SchemasTopic: {
+			holds: "the schemas of a schema registry",
+			loss: "the registry rejects changes, and once it restarts the schemas are lost, " +
+				"so records that refer to them cannot be decoded",
+			resize: "the registry no longer starts, because it needs exactly one partition",
+		},
+		SchemaIDsTopic: {
+			holds: "the highest IDs that a schema registry has assigned",
+			loss:  "if the registry's own topic is lost too, it can assign the ID of a lost schema to another one",
+		},
+		ConnectConfigsTopic: {
+			holds:  "the connector configs of Connect",
+			loss:   "connectors stop, and their configs are lost",
+			resize: "workers no longer start, because they need exactly one partition",
+		},
+		ConnectOffsetsTopic: {
+			holds: "the source offsets of Connect",
+			loss:  "source connectors lose their positions, and import data again or skip it",
+			resize: "offsets map to other partitions, so a source connector can resume from an old position " +
+				"and import data again",
+		},
+		ConnectStatusTopic: {
+			holds:  "the status of Connect's connectors and tasks",
+			loss:   "running workers can stop, and the recorded failures and topics of connectors are lost",
+			resize: "statuses map to other partitions, so workers can report outdated ones",
+		},
+		SQLCatalogTopic: {
+			holds:  "the definitions of SQL views, persistent queries and tables",
+			loss:   "the definitions are lost, and views are no longer updated",
+			resize: "entries that are written to a new partition are never read",
+		},
+		SQLReportsTopic: {
+			holds: "the reports of the SQL runners",
+			loss:  "SHOW QUERIES and DROP do not see which queries are running",
+			plain: true,
+		},
+		SQLChangelogTopic: {
+			holds:  "the state of a SQL view or persistent query, and DROP deletes it with the query",
+			loss:   "the query loses its state, and fails or has wrong results",
+			resize: "the partitions no longer match the query's tasks, and the query fails",
+		},
+		SQLRepartitionTopic: {
+			holds:  "the rows in transit of a SQL view or persistent query, and DROP deletes it with the query",
+			loss:   "the query loses rows that it has not processed, and fails or has wrong results",
+			resize: "keys map to tasks that do not have their state, and the query fails or has wrong results",
+			plain:  true,
+		},
+		TierTopic: {
+			holds:  "the lists of the remote segments of all tiered topics",
+			loss:   "tiered topics lose the records that are only in remote storage",
+			resize: "most tiered partitions lose the records that are only in remote storage",
+		},
+		IcebergTopic: {
+			holds:  "the namespaces and tables of the Iceberg catalog",
+			loss:   "the catalog stops, and each table must be registered again",
+			resize: "the catalog no longer starts, because it needs exactly one partition",
+		},
+	}[r]
+}
+
+// Holds describes the contents of a topic with the role, such as "the schemas of a schema registry".
+func (r TopicRole) Holds() string { return r.facts().holds }
+
+// sqlCatalog is catalog.Topic, which the core build does not have. The names of SQL's topics are fixed.
+const sqlCatalog = "_ottla_sql"
+
+// RoleByName returns the role of a topic that has a fixed or default name. exists reports whether the
+// cluster has a topic; a registry under any name is known by its ID topic.
+func RoleByName(name string, exists func(topic string) bool) TopicRole {
+	switch name {
+	case model.OffsetsTopic:
+		return GroupOffsetsTopic
+	case model.TxnTopic:
+		return TransactionStateTopic
+	case model.ShareStateTopic:
+		return ShareStateTopic
+	case model.TierTopic:
+		return TierTopic
+	case model.IcebergTopic:
+		return IcebergTopic
+	case "_schemas":
+		return SchemasTopic
+	case "connect-configs":
+		return ConnectConfigsTopic
+	case "connect-offsets":
+		return ConnectOffsetsTopic
+	case "connect-status":
+		return ConnectStatusTopic
+	case sqlCatalog:
+		return SQLCatalogTopic
+	case sqlCatalog + "_status":
+		return SQLReportsTopic
+	}
+	ofQuery := strings.HasPrefix(name, sqlCatalog+"-")
+	switch {
+	case ofQuery && strings.HasSuffix(name, "-changelog"):
+		return SQLChangelogTopic
+	case ofQuery:
+		return SQLRepartitionTopic
+	case strings.HasPrefix(name, model.RegistryIDsPrefix):
+		return SchemaIDsTopic
+	case exists(model.RegistryIDsPrefix + name):
+		return SchemasTopic
+	}
+	return UserTopic
+}
+
+// roleByRecord returns the role of a compacted topic that has a record in the format of a schema registry
+// or of Connect, be they Ottla's or others.
+func roleByRecord(key, value []byte) TopicRole {
+	var registryKey struct {
+		Type  string `json:"keytype"`
+		Magic *int   `json:"magic"`
+	}
+	if json.Unmarshal(key, &registryKey) == nil && registryKey.Type != "" && registryKey.Magic != nil {
+		return SchemasTopic
+	}
+	var members map[string]json.RawMessage
+	if json.Unmarshal(value, &members) != nil || members == nil {
+		return UserTopic
+	}
+	for _, format := range []struct {
+		keyPrefix, member string
+		role              TopicRole
+	}{
+		{keyPrefix: "connector-", member: "properties", role: ConnectConfigsTopic},
+		{keyPrefix: "task-", member: "properties", role: ConnectConfigsTopic},
+		{keyPrefix: "java-connector-", member: "type", role: ConnectConfigsTopic},
+		{keyPrefix: "session-key", member: "algorithm", role: ConnectConfigsTopic},
+		{keyPrefix: "status-connector-", member: "worker_id", role: ConnectStatusTopic},
+		{keyPrefix: "status-task-", member: "worker_id", role: ConnectStatusTopic},
+		{keyPrefix: "status-topic-", member: "topic", role: ConnectStatusTopic},
+	} {
+		if strings.HasPrefix(string(key), format.keyPrefix) && members[format.member] != nil {
+			return format.role
+		}
+	}
+	var offsetKey []any // the connector's name, and the partition of its source
+	if json.Unmarshal(key, &offsetKey) == nil && len(offsetKey) == 2 {
+		_, named := offsetKey[0].(string)
+		_, partitioned := offsetKey[1].(map[string]any)
+		if named && partitioned {
+			return ConnectOffsetsTopic
+		}
+	}
+	return UserTopic
+}

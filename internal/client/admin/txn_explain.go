@@ -1,0 +1,256 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// ExplainTransaction explains the open transactions of name, which is a partition such as orders-0,
+// a transactional ID, or both.
+func (c *Client) ExplainTransaction(ctx context.Context, name string) ([]Finding, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	adm := c.adm
+	now := time.Now()
+	var found []Finding
+	known := false
+	if topic, p, ok := ParsePartition(name); ok {
+		details, err := adm.ListTopicsWithInternal(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		if err := details[topic].Err; err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) &&
+			!errors.Is(err, kerr.InvalidTopicException) {
+			return nil, TopicError(topic, err)
+		}
+		if d, there := details[topic].Partitions[p]; there && details[topic].Err == nil {
+			known = true
+			if found, err = explainPartition(ctx, adm, d, now); err != nil {
+				return nil, err
+			}
+		}
+	}
+	t, err := describeTxn(ctx, adm, name)
+	switch {
+	case err == nil:
+		more, err := explainID(ctx, adm, t, now)
+		return append(found, more...), err
+	case errors.Is(err, kerr.CoordinatorLoadInProgress):
+		return append(found, Finding{
+			"The coordinator of transactional id " + name +
+				" has just started or changed, and is loading its transactions from the log.",
+			"wait; no action is needed",
+		}), nil
+	case !known && errors.Is(err, kerr.TransactionalIDNotFound):
+		return nil, fmt.Errorf("%s is neither an existing partition (such as orders-0) nor a known transactional id: "+
+			"it was never used, or it expired (transactional.id.expiration.ms); list transactional ids with `ottla txn list`", name)
+	case !known:
+		return nil, txnError(name, err)
+	}
+	return found, nil
+}
+
+// explainPartition explains which transactions block the read_committed consumers of a partition.
+func explainPartition(ctx context.Context, adm *kadm.Client, d kadm.PartitionDetail, now time.Time) ([]Finding, error) {
+	name := fmt.Sprintf("%s-%d", d.Topic, d.Partition)
+	if d.Leader < 0 {
+		return []Finding{{
+			name + " has no leader, so it cannot be read or written.",
+			fmt.Sprintf(
+				"start one of the brokers that hold its replicas (%s); `ottla topic describe %s` shows which are in sync",
+				human.IDs(d.Replicas),
+				d.Topic,
+			),
+		}}, nil
+	}
+	listed, err := ListOffsetRanges(ctx, adm, []string{d.Topic})
+	if err != nil {
+		return nil, err
+	}
+	stable := LookupOffset(listed.Stable, d.Topic, d.Partition)
+	end := LookupOffset(listed.Ends, d.Topic, d.Partition)
+	if stable == nil || end == nil {
+		return nil, fmt.Errorf("cannot list the offsets of %s", name)
+	}
+	scope := make(kadm.TopicsSet)
+	scope.Add(d.Topic, d.Partition)
+	open, err := openTxns(ctx, adm, scope)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(open) == 0 && *stable >= *end:
+		return []Finding{{
+			fmt.Sprintf(
+				"%s has no open transaction: all records before offset %d are visible, including to read_committed consumers.",
+				name,
+				*end,
+			),
+			"if a record is still missing, its transaction was aborted, or it was deleted by retention or compaction",
+		}}, nil
+	case len(open) == 0:
+		return []Finding{{
+			fmt.Sprintf(
+				"%s: the last stable offset was %d and the end offset %d, but no transaction is open now: one has just completed.",
+				name,
+				*stable,
+				*end,
+			),
+			"run the command again",
+		}}, nil
+	}
+	found := []Finding{
+		{
+			fmt.Sprintf(
+				"%s: read_committed consumers are blocked at offset %d (the last stable offset); "+
+					"the end offset is %d, so %s not visible yet.",
+				name,
+				*stable,
+				*end,
+				human.Count(*end-*stable, "record is", "records are"),
+			),
+			"",
+		},
+	}
+	for i := range open {
+		found = append(found, open[i].explain(now))
+	}
+	return found, nil
+}
+
+// explain describes the producer of an open transaction, and how the transaction will complete.
+func (o *OpenTransaction) explain(now time.Time) Finding {
+	head := fmt.Sprintf("Producer %d epoch %d has an open transaction that starts at offset %d; its last record was written at %s (%s).",
+		o.Producer, o.Epoch, o.Start, o.Last, ago(o.Last, now))
+	if o.Hanging != "" {
+		return Finding{
+			head + " The transaction is hanging: " + o.HangingReason(human.Terminal) + ", so it will never complete.",
+			fmt.Sprintf(
+				"abort it with `ottla txn abort %s-%d --start-offset %d`, which discards its records; "+
+					"if the producer is still writing, stop it first",
+				o.Topic,
+				o.Partition,
+				o.Start,
+			),
+		}
+	}
+	what, fix := o.Txn.explain(now)
+	return Finding{head + " " + what, fix}
+}
+
+// explain describes the state of the transaction and suggests an action.
+func (t *Transaction) explain(now time.Time) (what, fix string) {
+	switch t.State {
+	case txnOngoing:
+		if t.Started == nil {
+			return fmt.Sprintf("It belongs to transactional id %s.", t.ID), ""
+		}
+		end := time.UnixMilli(int64(*t.Started)).Add(t.timeout())
+		what = fmt.Sprintf("It belongs to transactional id %s and has been open since %s (%s).",
+			t.ID, t.Started, ago(*t.Started, now))
+		fix = fmt.Sprintf(
+			"its producer must commit or abort it; if the producer has stopped, "+
+				"`ottla txn abort %s` aborts it without waiting for the timeout",
+			human.ShellWord(t.ID),
+		)
+		if end.Before(now) {
+			return what +
+				fmt.Sprintf(
+					" Its timeout of %v expired at %s; the coordinator, broker %d, aborts timed-out transactions every few seconds.",
+					t.timeout(),
+					human.Time(end.UnixMilli()),
+					t.Coordinator,
+				), fix
+		}
+		return what +
+			fmt.Sprintf(" Its timeout is %v, so it will be aborted at %s unless it completes first.",
+				t.timeout(), human.Time(end.UnixMilli())), fix
+	case txnPrepareCommit, txnPrepareAbort, txnPrepareFence:
+		verb := "aborted"
+		if t.State == txnPrepareCommit {
+			verb = "committed"
+		}
+		return fmt.Sprintf(
+				"It belongs to transactional id %s and is being %s: the coordinator, broker %d, is writing markers; "+
+					"partitions without a marker: %s.",
+				t.ID,
+				verb,
+				t.Coordinator,
+				human.OrDash(t.Partitions.String()),
+			),
+			"it completes automatically once these partitions have leaders that the coordinator can reach"
+	}
+	return fmt.Sprintf("It belongs to transactional id %s, whose state is %s.", t.ID, t.State), ""
+}
+
+// explainID explains the state of a transactional ID and which partitions its transaction blocks.
+func explainID(ctx context.Context, adm *kadm.Client, t *Transaction, now time.Time) ([]Finding, error) {
+	if t.Started == nil {
+		return []Finding{{
+			fmt.Sprintf("Transactional id %s has no open transaction: its state is %s, with producer %d epoch %d.",
+				t.ID, t.State, t.Producer, t.Epoch),
+			"its committed records are visible unless another producer's open transaction blocks the partition; " +
+				"check with `ottla txn explain TOPIC-PARTITION`",
+		}}, nil
+	}
+	what, fix := t.explain(now)
+	found := []Finding{{fmt.Sprintf("Producer %d epoch %d has a transaction. %s", t.Producer, t.Epoch, what), fix}}
+	var topics []string
+	for topic := range t.Partitions {
+		topics = append(topics, topic)
+	}
+	listed, err := ListOffsetRanges(ctx, adm, topics)
+	if err != nil {
+		return nil, err
+	}
+	s := make(kadm.TopicsSet)
+	for topic, ps := range t.Partitions {
+		s.Add(topic, ps...)
+	}
+	for _, topic := range s.Sorted() {
+		for _, p := range topic.Partitions {
+			stable := LookupOffset(listed.Stable, topic.Topic, p)
+			end := LookupOffset(listed.Ends, topic.Topic, p)
+			switch {
+			case topic.Topic == model.OffsetsTopic:
+				found = append(found, Finding{
+					fmt.Sprintf("%s-%d: the transaction's offset commits for a group are pending.", topic.Topic, p), "",
+				})
+			case stable == nil || end == nil:
+				found = append(found, Finding{
+					fmt.Sprintf(
+						"%s-%d: the offsets are unknown: the topic was deleted, or the partition has no leader.",
+						topic.Topic,
+						p,
+					),
+					fmt.Sprintf("check with `ottla topic describe %s`", topic.Topic),
+				})
+			default:
+				found = append(found, Finding{
+					fmt.Sprintf(
+						"%s-%d: read_committed consumers can read the records before offset %d; the end offset is %d.",
+						topic.Topic, p, *stable, *end,
+					),
+					"",
+				})
+			}
+		}
+	}
+	return found, nil
+}
+
+// ago formats the time from t to now, as in "5s ago" or "just now".
+func ago(t human.Timestamp, now time.Time) string {
+	d := now.Sub(time.UnixMilli(int64(t))).Truncate(time.Second)
+	if d < time.Second {
+		return "just now"
+	}
+	return d.String() + " ago"
+}

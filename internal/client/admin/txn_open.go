@@ -1,0 +1,177 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// OpenTransaction is a transaction that is open in a partition. It blocks read_committed consumers
+// at its start offset.
+type OpenTransaction struct {
+	Topic       string          `json:"topic"`
+	Partition   int32           `json:"partition"`
+	Producer    int64           `json:"producer_id"`
+	Epoch       int16           `json:"producer_epoch"`
+	Start       int64           `json:"start_offset"`
+	Last        human.Timestamp `json:"last_record"` // the timestamp of its last record in the partition
+	Coordinator int32           `json:"coordinator_epoch" show:"wide"`
+	Txn         *Transaction    `json:"transaction,omitempty" show:"-"` // the coordinator's state for the producer, or nil
+	Hanging     string          `json:"hanging,omitempty"`              // why no coordinator will complete it; "" if it is not hanging
+}
+
+func (o *OpenTransaction) compare(b *OpenTransaction) int {
+	return cmp.Or(cmp.Compare(o.Topic, b.Topic), cmp.Compare(o.Partition, b.Partition), cmp.Compare(o.Start, b.Start))
+}
+
+// openTxns queries the partition leaders for open transactions, and the coordinators for the state
+// of each. A transaction may complete between the two queries, so it is reported as hanging only if
+// a second query of the leader still shows it as open.
+func openTxns(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) ([]OpenTransaction, error) {
+	open, failed := openProducers(ctx, adm, scope)
+	if len(open) == 0 {
+		return nil, failed
+	}
+	known, err := txnsOf(ctx, adm, open)
+	if err != nil {
+		return nil, err
+	}
+	again := make(kadm.TopicsSet)
+	for i := range open {
+		o := &open[i]
+		o.classify(known[o.Producer])
+		if o.Hanging != "" {
+			again.Add(o.Topic, o.Partition)
+		}
+	}
+	if len(again) == 0 {
+		return open, failed
+	}
+	still, err := openProducers(ctx, adm, again)
+	if err != nil {
+		return nil, err
+	}
+	open = slices.DeleteFunc(open, func(o OpenTransaction) bool {
+		return o.Hanging != "" &&
+			!slices.ContainsFunc(still, func(s OpenTransaction) bool {
+				return s.compare(&o) == 0 && s.Producer == o.Producer
+			})
+	})
+	return open, failed
+}
+
+// classify sets Txn and Hanging from the coordinator's state t.
+func (o *OpenTransaction) classify(t *Transaction) {
+	o.Txn = t
+	o.Hanging = o.HangingReason(human.Piped)
+}
+
+// HangingReason returns why the transaction is hanging. It returns "" if the coordinator has an
+// open or completing transaction that includes the partition.
+func (o *OpenTransaction) HangingReason(w human.Wording) string {
+	switch {
+	case o.Txn == nil:
+		return "no coordinator knows its producer id"
+	case o.Txn.Started == nil:
+		return w.Pick("its transactional id has no open transaction", "its transactional id has no transaction open")
+	case !o.Txn.Partitions.has(o.Topic, o.Partition):
+		return w.Pick("the current transaction of its transactional id does not include this partition",
+			"the transaction of its transactional id does not have this partition in it")
+	}
+	return ""
+}
+
+// openProducers queries the partition leaders for open transactions with DescribeProducers. If some
+// partitions fail, it returns the result for the others together with the error.
+func openProducers(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) ([]OpenTransaction, error) {
+	if len(scope) == 0 { // kadm treats an empty set as all partitions
+		return nil, nil
+	}
+	described, err := Retry(ctx, func() (kadm.DescribedProducersTopics, error) {
+		return adm.DescribeProducers(ctx, scope)
+	})
+	errs := []error{Unshard(err)}
+	var open []OpenTransaction
+	for _, p := range sortedProducers(described) {
+		if p.Err != nil {
+			errs = append(errs, TopicError(p.Topic, WithMessage(p.Err, p.ErrMessage)))
+		}
+		for _, a := range p.ActiveProducers {
+			if a.CurrentTxnStartOffset >= 0 {
+				open = append(open, OpenTransaction{
+					Topic:       p.Topic,
+					Partition:   p.Partition,
+					Producer:    a.ProducerID,
+					Epoch:       a.ProducerEpoch,
+					Start:       a.CurrentTxnStartOffset,
+					Last:        human.Timestamp(a.LastTimestamp),
+					Coordinator: a.CoordinatorEpoch,
+				})
+			}
+		}
+	}
+	sortBy(open, func(a, b OpenTransaction) int { return a.compare(&b) })
+	return open, errors.Join(errs...)
+}
+
+func sortedProducers(described kadm.DescribedProducersTopics) []kadm.DescribedProducersPartition {
+	var all []kadm.DescribedProducersPartition
+	for _, t := range described.Sorted() {
+		all = append(all, t.Partitions.Sorted()...)
+	}
+	return all
+}
+
+// txnsOf returns the coordinators' state for the producers of the open transactions, by producer
+// ID.
+func txnsOf(ctx context.Context, adm *kadm.Client, open []OpenTransaction) (map[int64]*Transaction, error) {
+	var producers []int64
+	for _, o := range open {
+		producers = append(producers, o.Producer)
+	}
+	slices.Sort(producers)
+	listed, err := Retry(ctx, func() (kadm.ListedTransactions, error) {
+		return adm.ListTransactions(ctx, slices.Compact(producers), nil)
+	})
+	if err != nil { // with a partial result, the transactions of the failed coordinator would appear to be hanging
+		return nil, err
+	}
+	known := make(map[int64]*Transaction)
+	for _, id := range listed.TransactionalIDs() {
+		switch t, err := describeTxn(ctx, adm, id); {
+		case errors.Is(err, kerr.TransactionalIDNotFound):
+		case err != nil:
+			return nil, txnError(id, err)
+		default:
+			known[listed[id].ProducerID] = t
+		}
+	}
+	return known, nil
+}
+
+// FindHanging returns the transactions that are open in the given topics, or in all topics, and
+// that no coordinator will complete (KIP-664). It omits those with a record in the last minAge.
+// If some partitions fail, it returns the result for the others together with the error.
+func (c *Client) FindHanging(ctx context.Context, topics []string, minAge time.Duration) ([]OpenTransaction, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	details, err := c.adm.ListTopicsWithInternal(ctx, topics...)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range details.Sorted() {
+		if t.Err != nil {
+			return nil, TopicError(t.Topic, t.Err)
+		}
+	}
+	open, err := openTxns(ctx, c.adm, details.TopicsSet())
+	cutoff := human.Timestamp(time.Now().Add(-minAge).UnixMilli())
+	return slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.Hanging == "" || o.Last > cutoff }), err
+}

@@ -1,0 +1,177 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
+)
+
+// A Run is a plan together with what it was made from.
+type Run struct {
+	*plan.Plan
+	// Denied has the changes that the user may not make. They prevent an execution, but not a comparison.
+	Denied []plan.Problem
+
+	// redactor is made on first use.
+	redactor *strings.Replacer
+
+	cluster *Cluster
+	want    *manifest.Set
+	have    *plan.State
+}
+
+// Prepare reads the cluster and plans the changes. It changes nothing.
+func (c *Cluster) Prepare(ctx context.Context, want *manifest.Set, options plan.Options) (*Run, error) {
+	r := c.newReader(anyBroker, want, options.Prune)
+	if err := r.read(ctx); err != nil {
+		return nil, err
+	}
+	var err error
+	mayRevoke := len(want.ACLs) > 0 || options.Prune.Covers(manifest.ACLs) || options.Prune.Covers(manifest.Users)
+	if r.have.Access, err = c.access(ctx, mayRevoke); err != nil {
+		return nil, fmt.Errorf("cannot read the settings of the authorizer: %w", err)
+	}
+	run := &Run{Plan: plan.Make(want, r.have, options), cluster: c, want: want, have: r.have}
+	found, err := c.protectServiceTopics(ctx, run.Changes, r.have)
+	if err != nil {
+		return nil, err
+	}
+	if found {
+		run.Plan = plan.Make(want, r.have, options)
+	}
+	run.validate(ctx)
+	return run, ctx.Err()
+}
+
+// phases yields the changes of each phase.
+func phases(changes []*plan.Change) iter.Seq[[]*plan.Change] {
+	return func(yield func([]*plan.Change) bool) {
+		for len(changes) > 0 {
+			size := slices.IndexFunc(changes, func(c *plan.Change) bool { return c.Phase != changes[0].Phase })
+			if size < 0 {
+				size = len(changes)
+			}
+			if !yield(changes[:size]) {
+				return
+			}
+			changes = changes[size:]
+		}
+	}
+}
+
+// validate has the servers check the changes, and adds their objections to the problems.
+func (r *Run) validate(ctx context.Context) {
+	w := &writer{Cluster: r.cluster, want: r.want, have: r.have, validateOnly: true, attempted: func(int) {}}
+	hasProblem := map[manifest.Key]bool{}
+	for _, problem := range r.Problems {
+		hasProblem[problem.Key] = true
+	}
+	changes := slices.DeleteFunc(slices.Clone(r.Changes), func(c *plan.Change) bool { return hasProblem[c.Key] })
+	// A connector may check that its topics exist, or log in as its user.
+	mayBePremature := len(changes) > 0 && changes[0].Kind != manifest.Connectors
+	for phase := range phases(changes) {
+		failed := w.write(ctx, phase)
+		for _, change := range phase {
+			switch err := failed[change]; {
+			case err == nil, errors.Is(err, errSkipped):
+			case isDenied(err):
+				r.Denied = append(r.Denied, r.problem(change, err))
+			case mayBePremature && errors.As(err, new(connectorConfigError)):
+				text := fmt.Sprintf("it will fail unless the changes before it correct this: %v", r.redact(err))
+				r.Notes = append(r.Notes, plan.Note{Key: change.Key, Text: text})
+			default:
+				r.Problems = append(r.Problems, r.problem(change, err))
+			}
+		}
+	}
+}
+
+// problem adds the place in the files to the error of a change: that of the config which it names, if any.
+func (r *Run) problem(change *plan.Change, err error) plan.Problem {
+	problem := plan.Problem{Key: change.Key, At: r.want.Positions[change.Key], Err: r.redact(err)}
+	if change.Entry > 0 {
+		problem.At.Line = plan.Entry{Subject: change.Name, Index: change.Entry}.Schema(r.want).Line
+	}
+	config := wantedConfig(r.want, change.Key)
+	named := ""
+	for _, name := range change.Set {
+		if strings.Contains(err.Error(), name) && len(name) > len(named) && config[name].Line > 0 {
+			named = name
+		}
+	}
+	if named == "" {
+		return problem
+	}
+	problem.At.Line = config[named].Line
+	if change.Kind == manifest.Topics || change.Kind == manifest.Groups {
+		near := manifest.NearConfig(change.Kind, named)
+		if near != "" && !strings.Contains(err.Error(), "did you mean") {
+			problem.Err = fmt.Errorf("%w; did you mean %s?", problem.Err, near)
+		}
+	}
+	return problem
+}
+
+// A Status is the outcome of a change.
+type Status string
+
+// The outcomes.
+const (
+	Done    Status = "done"
+	Failed  Status = "failed"
+	Skipped Status = "skipped"
+)
+
+// An Outcome is the result of a change.
+type Outcome struct {
+	Status Status
+	Err    error // set for Failed
+}
+
+// Execute makes the changes, and returns their outcomes. It goes on after a failure, but then deletes nothing, because
+// what has failed may have been the replacement. It may add notes.
+func (r *Run) Execute(ctx context.Context) map[*plan.Change]Outcome {
+	attempted := 0
+	w := &writer{Cluster: r.cluster, want: r.want, have: r.have, attempted: func(n int) {
+		attempted += n
+		if r.cluster.Progress != nil {
+			r.cluster.Progress(attempted, len(r.Changes))
+		}
+	}}
+	outcomes := make(map[*plan.Change]Outcome, len(r.Changes))
+	troubled := false
+	for phase := range phases(r.Changes) {
+		failed := failures{}
+		if ctx.Err() != nil || troubled && phase[0].NeedsSuccess() {
+			for _, change := range phase {
+				failed[change] = errSkipped
+			}
+		} else {
+			maps.Copy(failed, w.write(ctx, phase))
+			accepted := slices.DeleteFunc(slices.Clone(phase), func(c *plan.Change) bool { return failed[c] != nil })
+			maps.Copy(failed, r.confirm(ctx, accepted))
+		}
+		for _, change := range phase {
+			outcomes[change] = r.outcome(failed[change])
+		}
+		troubled = troubled || len(failed) > 0
+	}
+	return outcomes
+}
+
+func (r *Run) outcome(err error) Outcome {
+	switch {
+	case err == nil:
+		return Outcome{Status: Done}
+	case errors.Is(err, errSkipped):
+		return Outcome{Status: Skipped}
+	}
+	return Outcome{Status: Failed, Err: r.redact(err)}
+}

@@ -1,0 +1,122 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
+)
+
+// An Export holds the resources of a cluster.
+type Export struct {
+	*manifest.Set
+	// HasRegistry and HasConnect report that the cluster has the topics of these services.
+	HasRegistry, HasConnect bool
+	// Inserts has the names of the persistent INSERT queries, which files cannot describe.
+	Inserts []string
+}
+
+// Export reads the resources in a scope, without internal topics and the configs of running reassignments.
+func (c *Cluster) Export(ctx context.Context, scope plan.Scope) (*Export, error) {
+	r := c.newReader(anyBroker, manifest.NewSet(), scope)
+	if err := r.read(ctx); err != nil {
+		return nil, err
+	}
+	e := &Export{Set: r.have.Set}
+	for _, holds := range r.have.Internal {
+		e.HasRegistry = e.HasRegistry || holds == admin.SchemasTopic.Holds()
+		e.HasConnect = e.HasConnect || holds == admin.ConnectConfigsTopic.Holds()
+	}
+	if scope.Covers(manifest.Views) {
+		e.Inserts = names(r.have.Inserts)
+	}
+	for _, topic := range e.Topics {
+		dropThrottles(topic.Config)
+	}
+	for _, config := range e.Brokers {
+		dropThrottles(config)
+	}
+	isEmpty := func(_ string, config manifest.Config) bool { return len(config) == 0 }
+	maps.DeleteFunc(e.Brokers, isEmpty)
+	maps.DeleteFunc(e.Groups, isEmpty)
+	keepScope(e.Users, manifest.Users, scope)
+	keepScope(e.Quotas, manifest.Quotas, scope)
+	keepScope(e.Views, manifest.Views, scope)
+	for name, rule := range e.ACLs {
+		if !scope.Has(manifest.ACLs, rule.Principal) {
+			delete(e.ACLs, name)
+		}
+	}
+	for _, name := range names(e.Subjects) {
+		if err := c.markUnchecked(ctx, name, e.Subjects[name]); err != nil {
+			return nil, fmt.Errorf("cannot check the versions of subject %s: %w", name, err)
+		}
+	}
+	referToEntries(e.Subjects)
+	return e, nil
+}
+
+func dropThrottles(config manifest.Config) {
+	maps.DeleteFunc(config, func(name string, _ manifest.Value) bool { return plan.IsThrottle(name) })
+}
+
+func keepScope[T any](resources map[string]T, kind manifest.Kind, scope plan.Scope) {
+	maps.DeleteFunc(resources, func(name string, _ T) bool { return !scope.Has(kind, name) })
+}
+
+// markUnchecked marks the versions that a new registry would reject: those from before the level was tightened, or
+// whose predecessor was deleted.
+func (c *Cluster) markUnchecked(ctx context.Context, name string, subject manifest.Subject) error {
+	if len(subject.Versions) < 2 {
+		return nil
+	}
+	var config struct{ CompatibilityLevel string }
+	if _, err := c.Registry.find(
+		ctx, http.MethodGet, configPath(name)+"?defaultToGlobal=true", nil, &config,
+	); err != nil {
+		return err
+	}
+	for i := 1; i < len(subject.Versions); i++ {
+		earlier := subject.Versions[i-1 : i]
+		if strings.HasSuffix(config.CompatibilityLevel, "_TRANSITIVE") {
+			earlier = subject.Versions[:i]
+		}
+		version := &subject.Versions[i]
+		body, _ := schemaRequest(*version, func(r manifest.Reference) int { return r.Version })
+		for _, other := range earlier {
+			var result compatibility
+			err := c.Registry.call(ctx, http.MethodPost, "/compatibility"+versionPath(name, other.Number),
+				body, &result)
+			if err != nil {
+				return err
+			}
+			if !result.Compatible {
+				version.Unchecked = true
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// referToEntries replaces the version numbers in references, which have gaps after deletions, by positions.
+func referToEntries(subjects map[string]manifest.Subject) {
+	for _, subject := range subjects {
+		for _, version := range subject.Versions {
+			for i, r := range version.References {
+				index := slices.IndexFunc(subjects[r.Subject].Versions, func(s manifest.Schema) bool {
+					return s.Number == r.Version
+				})
+				if index >= 0 {
+					version.References[i] = manifest.Reference{Name: r.Name, Subject: r.Subject, Entry: index + 1}
+				}
+			}
+		}
+	}
+}

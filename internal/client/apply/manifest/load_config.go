@@ -1,0 +1,126 @@
+package manifest
+
+import (
+	"math"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"ottla.dev/ottla/internal/kafka/config"
+)
+
+// config reads the config of a resource.
+func (f *file) config(n *yaml.Node, kind Kind) Config {
+	all := Config{}
+	for _, entry := range f.fields(n, "config") {
+		name := entry.key.Value
+		if kind == Brokers {
+			f.checkBrokerKey(entry.key)
+		}
+		value := f.configValue(entry, kind)
+		value.Line = entry.key.Line
+		all[name] = value
+	}
+	return all
+}
+
+func (f *file) configValue(entry field, kind Kind) Value {
+	name := keyName(entry.key)
+	n := resolve(entry.value)
+	propertyType := propertyType(kind, entry.key.Value)
+	switch {
+	case n != nil && n.Kind == yaml.MappingNode, n != nil && propertyType == config.Password:
+		return Value{Text: f.secret(n, name), Secret: true}
+	case n != nil && n.Kind == yaml.SequenceNode:
+		items := make([]string, len(n.Content))
+		for i, item := range n.Content {
+			items[i], _ = f.scalar(item, "an item of "+name)
+		}
+		return Value{Text: strings.Join(items, ",")}
+	}
+	text, ok := f.scalar(entry.value, name)
+	if !ok {
+		return Value{}
+	}
+	isInteger := propertyType == config.Int || propertyType == config.Short || propertyType == config.Long
+	if isInteger || propertyType == 0 && isTemplateFloat(n) {
+		if number, ok := wholeNumber(text); ok {
+			text = strconv.FormatInt(number, 10)
+		}
+	}
+	if value, ok := truth(text); ok && propertyType == config.Boolean {
+		text = strconv.FormatBool(value)
+	}
+	return Value{Text: text}
+}
+
+// propertyType returns 0 for a config that Ottla does not know. The cluster may still know it.
+func propertyType(kind Kind, name string) config.Type {
+	var p *config.Property
+	var known bool
+	switch kind {
+	case Topics:
+		p, known = config.LookupTopic(name)
+	case Groups:
+		p, known = config.LookupGroup(name)
+	case Brokers:
+		p, known = config.Lookup(config.WithoutListener(name))
+	}
+	if !known {
+		return 0
+	}
+	return p.Type
+}
+
+// checkBrokerKey rejects a misspelled broker config. A broker accepts any name, because it may be one of a plugin.
+func (f *file) checkBrokerKey(key *yaml.Node) {
+	if _, known := config.Lookup(key.Value); known || strings.HasPrefix(key.Value, "listener.name.") {
+		return
+	}
+	if isThrottleRate(key.Value) {
+		return
+	}
+	if near := NearConfig(Brokers, key.Value); near != "" {
+		f.fail(key, "unknown broker config %q; did you mean %s?", keyName(key), near)
+	}
+}
+
+func isThrottleRate(name string) bool { return strings.HasSuffix(name, ".replication.throttled.rate") }
+
+// NearConfig returns the config of a topic, broker or group that name is probably a misspelling of, or "".
+func NearConfig(kind Kind, name string) string {
+	properties := config.Properties()
+	switch kind {
+	case Topics:
+		properties = config.TopicProperties()
+	case Groups:
+		properties = config.GroupProperties()
+	}
+	var known []string
+	for p := range properties {
+		known = append(known, p.Name)
+	}
+	near := config.NearMiss(name, known)
+	if kind == Brokers && strings.HasSuffix(name, "."+near) { // a plugin's prefix before one of Kafka's names
+		return ""
+	}
+	return near
+}
+
+// QuotaValue returns a limit in the one spelling that sets have.
+func QuotaValue(limit float64) Value { return Value{Text: strconv.FormatFloat(limit, 'f', -1, 64)} }
+
+func (o object) quotaValue(key string) Value {
+	text := o.requiredText(key)
+	if text == "" {
+		return Value{}
+	}
+	limit, err := strconv.ParseFloat(strings.ReplaceAll(text, "_", ""), 64)
+	if err != nil || limit <= 0 || math.IsNaN(limit) || math.IsInf(limit, 0) {
+		o.fail(o.values[key], "invalid %s %q: expected a number greater than 0", key, text)
+	}
+	value := QuotaValue(limit)
+	value.Line = o.values[key].Line
+	return value
+}

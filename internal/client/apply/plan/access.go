@@ -1,0 +1,200 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/security/sasl"
+)
+
+// A Credential is a user's SCRAM credential for one mechanism.
+type Credential struct{ User, Mechanism string }
+
+// Access describes who executes a plan, as far as a client can know it.
+type Access struct {
+	// Principal is empty if it is not known, as with OAuth and Kerberos.
+	Principal string
+	// Login is the credential that the client logs in with, or zero.
+	Login Credential
+	// MayBeOpen is set unless the brokers are known to deny access to a resource without ACLs. If they allow it, the
+	// first ACL of a resource takes all rights to it from all other principals.
+	MayBeOpen bool
+	// IsSuperUser is nil if it is not known.
+	IsSuperUser *bool
+	// SuperUsers has their principals, if the brokers reveal them.
+	SuperUsers []string
+}
+
+// Iterations returns the iterations with which to store a user's credential.
+func Iterations(want, have manifest.User, mechanism string) int32 {
+	return cmp.Or(want.Mechanisms[mechanism], have.Mechanisms[mechanism], sasl.MinIterations)
+}
+
+func (p *planner) users() {
+	for _, name := range names(p.want.Users) {
+		p.user(name)
+	}
+	for _, name := range pruned(p, manifest.Users, p.want.Users, p.have.Users) {
+		c := newChange(manifest.Users, name, Delete, deleteUsers)
+		c.Unset = names(p.have.Users[name].Mechanisms)
+		isNamed := slices.Contains(p.Prune[manifest.Users], name)
+		switch {
+		case name == p.have.Access.Login.User:
+			p.problem(c.Key, "it would be pruned, but this command logs in as that user; add the user to the files")
+		case !isNamed && slices.Contains(p.have.Access.SuperUsers, "User:"+name):
+			p.problem(c.Key, "it would be pruned, but is a super user, as which nodes may log in to each other; "+
+				"add the user to the files, or add --prune 'users:%s'", name)
+		}
+		p.add(c)
+	}
+}
+
+func (p *planner) user(name string) {
+	want := p.want.Users[name]
+	have, exists := p.have.Users[name]
+	c := newChange(manifest.Users, name, Update, alterUsers)
+	if !exists {
+		c.Action = Create
+	}
+	for _, mechanism := range names(want.Mechanisms) {
+		p.compareCredential(c, mechanism)
+	}
+	if len(c.Set) > 0 && want.Password == "" {
+		p.problem(c.Key, "its %s credential must be written, but the files give no password "+
+			"(for a KafkaUser, see --secrets-dir)", c.Set[0])
+	}
+	for _, mechanism := range names(have.Mechanisms) {
+		switch _, wanted := want.Mechanisms[mechanism]; {
+		case wanted:
+		case !p.prunes(manifest.Users, name):
+			p.note(c.Key, "it also has a %s credential, which keeps its password; --prune 'users:%s' deletes it",
+				mechanism, name)
+		case p.have.Access.Login == Credential{User: name, Mechanism: mechanism}:
+			p.problem(c.Key, "its %s credential would be pruned, but this command logs in with it", mechanism)
+		default:
+			c.detail(mechanism, new(Hidden), nil)
+			c.Unset = append(c.Unset, mechanism)
+		}
+	}
+	if login := p.have.Access.Login; name == login.User && slices.Contains(c.Set, login.Mechanism) {
+		c.Phase = OwnPassword
+		p.note(c.Key, "this command logs in as that user, so its password is written last")
+	}
+	p.addIfChanged(c)
+}
+
+func (p *planner) compareCredential(c *Change, mechanism string) {
+	want := p.want.Users[c.Name]
+	have := p.have.Users[c.Name]
+	current, exists := have.Mechanisms[mechanism]
+	same, compared := p.have.Passwords[Credential{User: c.Name, Mechanism: mechanism}]
+	switch iterations := Iterations(want, have, mechanism); {
+	case !exists:
+		c.detail(mechanism, nil, new(Hidden))
+	case iterations != current:
+		c.detail(mechanism+" iterations", number(current), number(iterations))
+	case same:
+		return
+	case want.Password == "":
+		p.note(c.Key, "the %s password was not compared, because the files give none", mechanism)
+		return
+	case compared || p.RewriteSecrets:
+		c.detail(mechanism, new(Hidden), new(Hidden))
+	default:
+		p.note(c.Key, "the %s password was not compared, because this listener does not accept that mechanism; "+
+			"--rewrite-secrets writes it", mechanism)
+		return
+	}
+	c.Set = append(c.Set, mechanism)
+}
+
+func (p *planner) acls() {
+	after := maps.Clone(p.have.ACLs)
+	var changes []*Change
+	for _, permission := range []acl.Permission{acl.Deny, acl.Allow} { // an exception must not follow its rule
+		for _, name := range names(p.want.ACLs) {
+			rule := p.want.ACLs[name]
+			if _, exists := p.have.ACLs[name]; !exists && rule.Permission == permission {
+				after[name] = rule
+				changes = append(changes, newChange(manifest.ACLs, name, Create, p.creationPhase(rule)))
+			}
+		}
+	}
+	for _, permission := range []acl.Permission{acl.Allow, acl.Deny} {
+		for _, name := range names(p.have.ACLs) {
+			rule := p.have.ACLs[name]
+			_, wanted := p.want.ACLs[name]
+			if wanted || rule.Permission != permission || !p.prunes(manifest.ACLs, rule.Principal) {
+				continue
+			}
+			delete(after, name)
+			c := newChange(manifest.ACLs, name, Delete, revokeAccess)
+			if rule.Type == acl.Cluster {
+				c.Phase = revokeCluster
+			}
+			changes = append(changes, c)
+		}
+	}
+	p.Changes = append(p.Changes, changes...)
+	p.checkLockout(changes, after)
+}
+
+// creationPhase puts an ACL before the connectors and views that may need it, unless it can take a right from the client.
+func (p *planner) creationPhase(rule acl.Binding) Phase {
+	access := p.have.Access
+	mayBeOwn := access.Principal == "" || rule.Principal == access.Principal || rule.Principal == acl.Everyone
+	switch {
+	case access.IsSuperUser != nil && *access.IsSuperUser:
+		return grantAccess
+	case !access.MayBeOpen && (rule.Permission == acl.Allow || !mayBeOwn):
+		return grantAccess
+	case rule.Type == acl.Cluster:
+		return restrictCluster
+	}
+	return restrictAccess
+}
+
+// checkLockout rejects changes after which the client could no longer change ACLs, and thus not undo them.
+func (p *planner) checkLockout(changes []*Change, after map[string]acl.Binding) {
+	access := p.have.Access
+	first := slices.IndexFunc(changes, func(c *Change) bool { return c.Phase >= restrictCluster })
+	if first < 0 {
+		return
+	}
+	key := changes[first].Key
+	rulesBefore := clusterRules(p.have.ACLs)
+	rulesAfter := clusterRules(after)
+	wasOpen := len(rulesBefore) == 0 && access.MayBeOpen
+	switch {
+	case access.IsSuperUser != nil && *access.IsSuperUser:
+	case access.Principal == "":
+		p.note(key, "it was not checked that this command's principal keeps its rights, because that is not known")
+	case mayAlterCluster(access.Principal, rulesAfter):
+	case mayAlterCluster(access.Principal, rulesBefore), wasOpen && access.IsSuperUser != nil:
+		p.problem(key, "%s, who runs this command, would lose Alter on the cluster and could not undo that; "+
+			"give it that right in the files, or run the command as another user", access.Principal)
+	case wasOpen:
+		p.note(key, "unless %s is a super user, it loses its rights to the cluster in the last step", access.Principal)
+	}
+}
+
+func clusterRules(all map[string]acl.Binding) []acl.Binding {
+	return slices.DeleteFunc(slices.Collect(maps.Values(all)), func(rule acl.Binding) bool {
+		return rule.Type != acl.Cluster
+	})
+}
+
+// mayAlterCluster reports whether the rules allow that from any host. A client does not know which address brokers see.
+func mayAlterCluster(principal string, rules []acl.Binding) bool {
+	authorizer := acl.New(acl.Config{}).Update(rules, nil)
+	return slices.ContainsFunc(rules, func(rule acl.Binding) bool {
+		host := acl.ParseHost(rule.Host)
+		if hosts, err := acl.ParseRange(rule.Host); err == nil {
+			host = acl.ParseHost(hosts.Addr().String())
+		}
+		return authorizer.Allows(acl.NewSubject(principal, host), acl.Alter, acl.Cluster, acl.ClusterName)
+	})
+}

@@ -1,0 +1,246 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
+)
+
+type topicMetadata = map[string]kmsg.MetadataResponseTopic
+
+// metadata returns the named topics or, for nil, all that the user may describe.
+func (r *reader) metadata(ctx context.Context, topics []string) (topicMetadata, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(ctx, r.via(r.broker))
+	if err != nil {
+		return nil, err
+	}
+	all := make(topicMetadata, len(resp.Topics))
+	for _, topic := range resp.Topics {
+		if topic.Topic != nil {
+			all[*topic.Topic] = topic
+		}
+	}
+	return all, nil
+}
+
+func (r *reader) readTopics(ctx context.Context) error {
+	clear(r.have.Topics) // of an earlier attempt
+	visible, err := r.metadata(ctx, nil)
+	if err != nil {
+		return err
+	}
+	if err := r.checkAbsence(ctx, visible); err != nil {
+		return err
+	}
+	if err := r.findInternal(ctx, visible); err != nil {
+		return err
+	}
+	var described []string
+	for name, topic := range visible {
+		_, wanted := r.want.Topics[name]
+		_, internal := r.have.Internal[name]
+		if wanted || !internal && r.scope.Has(manifest.Topics, name) {
+			if err := kerr.ErrorForCode(topic.ErrorCode); err != nil {
+				return fmt.Errorf("topic %s: %w", name, err)
+			}
+			described = append(described, name)
+		} else if _, isView := r.want.Views[name]; isView {
+			r.have.Topics[name] = manifest.Topic{} // only its existence matters
+		}
+	}
+	slices.Sort(described)
+	targets, err := r.targetReplicas(ctx, visible, described)
+	if err != nil {
+		return err
+	}
+	return describe(ctx, r.via(r.broker), manifest.Topics, described, func(name string, entries []configEntry) {
+		r.have.Topics[name] = manifest.Topic{
+			Partitions:        int32(len(visible[name].Partitions)),
+			ReplicationFactor: replicationFactor(visible[name], targets[name]),
+			Config:            overrides(manifest.Key{Kind: manifest.Topics, Name: name}, entries),
+		}
+		r.have.Retention[name] = inheritedRetention(entries)
+	})
+}
+
+// checkAbsence returns an error if topics may be missing from a list only because the user may not describe them. A
+// broker denies a request for a name whether or not the topic exists, so a made-up name tests a pattern.
+func (r *reader) checkAbsence(ctx context.Context, visible topicMetadata) error {
+	meanings := map[string]string{}
+	for _, pattern := range r.scope[manifest.Topics] {
+		meanings[strings.ReplaceAll(pattern, "*", "ottla-probe")] = "all topics that match " + pattern
+	}
+	for name := range r.want.Topics {
+		meanings[name] = "topic " + name
+	}
+	maps.DeleteFunc(meanings, func(name, _ string) bool {
+		_, listed := visible[name]
+		return listed
+	})
+	if len(meanings) == 0 {
+		return nil
+	}
+	results, err := r.metadata(ctx, names(meanings))
+	if err != nil {
+		return err
+	}
+	for _, name := range names(results) {
+		switch err := kerr.ErrorForCode(results[name].ErrorCode); {
+		case err == nil: // it has just been created
+			visible[name] = results[name]
+		case isDenied(err):
+			return fmt.Errorf("the user needs Describe on %s: %w", meanings[name], err)
+		case !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.InvalidTopicException):
+			return fmt.Errorf("%s: %w", meanings[name], err)
+		}
+	}
+	return nil
+}
+
+// findInternal finds the internal topics. It looks beyond their names only if topics are pruned or exported.
+func (r *reader) findInternal(ctx context.Context, visible topicMetadata) error {
+	exists := func(name string) bool {
+		_, listed := visible[name]
+		return listed
+	}
+	hasCatalog := false
+	for name, topic := range visible {
+		role := admin.RoleByName(name, exists)
+		hasCatalog = hasCatalog || role == admin.SQLCatalogTopic
+		if role != admin.UserTopic {
+			r.have.Internal[name] = role.Holds()
+		} else if topic.IsInternal {
+			r.have.Internal[name] = "state of the cluster"
+		}
+	}
+	if !r.scope.Covers(manifest.Topics) {
+		return nil
+	}
+	if hasCatalog {
+		if err := r.readViews(ctx); err != nil {
+			return fmt.Errorf("cannot tell which topics belong to SQL views: %w", err)
+		}
+	}
+	roles, err := r.admin().ServiceTopics(ctx)
+	for name, role := range roles {
+		r.have.Internal[name] = role.Holds()
+	}
+	return err
+}
+
+// protectServiceTopics reads the first records of the compacted topics that a plan would delete, because a registry or
+// Connect may use any name. It reports whether it has found an internal topic.
+func (c *Cluster) protectServiceTopics(ctx context.Context, changes []*plan.Change, have *plan.State) (bool, error) {
+	var doomed []string
+	for _, change := range changes {
+		if change.Kind == manifest.Topics && change.Action == plan.Delete {
+			doomed = append(doomed, change.Name)
+		}
+	}
+	found := false
+	const perCall = 100 // the time for each call is limited
+	for batch := range slices.Chunk(doomed, perCall) {
+		roles, err := c.admin().TopicRoles(ctx, batch...)
+		if err != nil {
+			return false, fmt.Errorf("cannot tell which topics are internal: %w", err)
+		}
+		for name, role := range roles {
+			have.Internal[name] = role.Holds()
+			found = true
+		}
+	}
+	return found, nil
+}
+
+// targetReplicas returns, by topic and partition, how many replicas a running reassignment ends with. It needs a
+// right to the cluster, so it is only requested if the numbers of replicas are not the wanted ones.
+func (r *reader) targetReplicas(
+	ctx context.Context, visible topicMetadata, topics []string,
+) (map[string]map[int32]int, error) {
+	if !slices.ContainsFunc(topics, func(name string) bool {
+		want, wanted := r.want.Topics[name]
+		factor := replicationFactor(visible[name], nil)
+		return factor > 1 && (!wanted || want.ReplicationFactor > 0 && want.ReplicationFactor != factor)
+	}) {
+		return nil, nil
+	}
+	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, r.via(anyBroker))
+	if err == nil {
+		err = admin.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if isDenied(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("listing the reassignments: %w", err)
+	}
+	targets := map[string]map[int32]int{}
+	for _, topic := range resp.Topics {
+		targets[topic.Topic] = map[int32]int{}
+		for _, partition := range topic.Partitions {
+			targets[topic.Topic][partition.Partition] = len(partition.Replicas) - len(partition.RemovingReplicas)
+		}
+	}
+	return targets, nil
+}
+
+// replicationFactor returns the fewest replicas that a partition has after its reassignment.
+func replicationFactor(topic kmsg.MetadataResponseTopic, targets map[int32]int) (factor int16) {
+	for _, partition := range topic.Partitions {
+		if n := int16(cmp.Or(targets[partition.Partition], len(partition.Replicas))); factor == 0 || n < factor {
+			factor = n
+		}
+	}
+	return factor
+}
+
+func inheritedRetention(entries []configEntry) plan.Retention {
+	inherited := plan.Retention{}
+	for _, entry := range entries {
+		switch entry.Name {
+		case plan.CleanupPolicy, plan.RetentionMs, plan.RetentionBytes, plan.RemoteStorage:
+			if value, known := inheritedValue(entry); known {
+				inherited[entry.Name] = value
+			}
+		}
+	}
+	return inherited
+}
+
+// inheritedValue returns the value that a topic's config has without an override.
+func inheritedValue(entry configEntry) (value string, known bool) {
+	if entry.Source != kmsg.ConfigSourceDynamicTopicConfig && entry.Value != nil {
+		return *entry.Value, true
+	}
+	for _, synonym := range entry.ConfigSynonyms { // in the order of precedence
+		if synonym.Source == kmsg.ConfigSourceDynamicTopicConfig || synonym.Value == nil {
+			continue
+		}
+		unit := map[string]time.Duration{
+			"log.retention.minutes": time.Minute, "log.retention.hours": time.Hour,
+		}[synonym.Name]
+		if unit == 0 {
+			return *synonym.Value, true
+		}
+		n, err := strconv.ParseInt(*synonym.Value, 10, 32)
+		return strconv.FormatInt(n*unit.Milliseconds(), 10), err == nil
+	}
+	return "", false
+}

@@ -1,0 +1,193 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
+)
+
+// The patterns are compiled on first use, so that they cost an idle node no memory.
+var (
+	// providerReference matches a reference that a worker resolves, such as ${env:PASSWORD}.
+	providerReference = pattern(`\$\{[^}:\s]+:[^}]*\}`)
+
+	secretName = pattern(
+		`(?i)passw|passphrase|pwd|(^|[._-])(pass|pin|sas|dsn)($|[._-])|secret|token($|[._-](value|string))|` +
+			`credentials?($|[._-](json|value))|jaas|user\.info|authorization|headers?$|connection[._-]?string|license$|keyfile|` +
+			`(api|access|private|account|sas|license|ssl|keystore|signing|encryption|auth|shared|client|service)[._-]?key$`,
+	)
+
+	secretInValue = pattern(`(?i)` + strings.Join([]string{
+		`://[^/\s:@]*:[^\s]+@`, // user:password@host; the password may have any character
+		`://[^/\s:@]+@`,        // a token in place of a user
+		`(password|passwd|pwd|secret|token|[?&;]key|(api|access|account)[_-]?key|sig|signature|credential)["']?\s*[=:]\s*["']?[^\s"'&;]`,
+		`:[^\s/:@]+/[^\s/@]+@`, // Oracle's user/password@host
+		`private[ _]key`,
+		`\b(bearer|basic) [\w+/.=-]{8}`,
+		`://[^\s]*hooks?[./][^\s]{16}`, // the path of a webhook is its password
+	}, "|"))
+
+	// jaasWithoutSecret matches a JAAS line from which the references are removed, if only a user name is left.
+	jaasWithoutSecret = pattern(`^[\w.]+\s+\w+(\s+(username="[^"]*"|\w+=(""|'')?))*\s*;$`)
+
+	// frameworkProperty matches the properties that Connect itself defines for every connector.
+	frameworkProperty = pattern(
+		`^(connector\.class|connector\.plugin\.version|tasks\.max(\.enforce)?|topics(\.regex)?|` +
+			`(key|value|header)\.converter(\.plugin\.version|\.schemas\.enable|\.schema\.registry\.url)?|` +
+			`transforms|predicates|(transforms|predicates)\.[^.]+\.(type|predicate|negate|plugin\.version)|` +
+			`errors\.(retry|tolerance|log|deadletterqueue)\b.*|topic\.creation\..*|config\.action\.reload|` +
+			`exactly\.once\.support|transaction\.boundary(\.interval\.ms)?|offsets\.storage\.topic)$`,
+	)
+
+	// nestedProperty splits the property of a converter, a transform or a predicate.
+	nestedProperty = pattern(`^((?:key|value|header)\.converter|(?:transforms|predicates)\.[^.]+)\.(.+)$`)
+
+	// clientProperty matches the tuning of a connector's own Kafka clients.
+	clientProperty = pattern(`^(producer|consumer|admin)\.override\.` +
+		`(.*\.(ms|bytes|size|records|type|reset|level|id|protocol|mechanism|servers|location)|acks|retries)$`)
+)
+
+func pattern(expression string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
+}
+
+// containsSecret reports whether a value has a password in it, as a URL or a JAAS line may.
+func containsSecret(value string) bool {
+	// "://user:${env:X}@" becomes "://user:@", which matches no pattern.
+	return secretInValue().MatchString(providerReference().ReplaceAllString(value, ""))
+}
+
+// passwordType is the type of a secret in the definition of a plugin.
+const passwordType = "PASSWORD"
+
+// markSecrets marks the values of a connector's config that may be secret. In doubt they are: a value is public only if
+// Connect or the plugin defines its property, and neither the type, the name nor the value suggests a secret.
+func (c *Cluster) markSecrets(ctx context.Context, config manifest.Config) error {
+	for name, value := range config {
+		propertyType, err := c.propertyType(ctx, config, name)
+		if err != nil {
+			return err
+		}
+		value.Secret = value.Secret || isSecret(name, value.Text, propertyType)
+		config[name] = value
+	}
+	return nil
+}
+
+func isSecret(name, value, propertyType string) bool {
+	literal := strings.TrimSpace(providerReference().ReplaceAllString(value, ""))
+	switch {
+	case literal == "", literal == "true", literal == "false":
+		return false
+	case containsSecret(value):
+		return true
+	case strings.HasSuffix(name, "jaas.config"):
+		return !jaasWithoutSecret().MatchString(literal)
+	case propertyType == "INT", propertyType == "LONG", propertyType == "SHORT", propertyType == "CLASS":
+		return strings.HasSuffix(name, "pin")
+	}
+	return propertyType == "" || propertyType == passwordType || secretName().MatchString(name)
+}
+
+// propertyType returns "" for a property that nothing defines.
+func (c *Cluster) propertyType(ctx context.Context, config manifest.Config, name string) (string, error) {
+	if frameworkProperty().MatchString(name) || clientProperty().MatchString(name) {
+		return "STRING", nil
+	}
+	plugin := config[manifest.ClassKey].Text
+	if parts := nestedProperty().FindStringSubmatch(name); parts != nil {
+		plugin = cmp.Or(config[parts[1]].Text, config[parts[1]+".type"].Text)
+		name = parts[2]
+	}
+	types, err := c.definition(ctx, plugin)
+	return types[name], err
+}
+
+// definition returns the types of a plugin's properties, or nil if the worker does not reveal them.
+func (c *Cluster) definition(ctx context.Context, plugin string) (map[string]string, error) {
+	if types, known := c.definitions[plugin]; known || plugin == "" {
+		return types, nil
+	}
+	var properties []struct{ Name, Type string }
+	status, err := c.worker(ctx, http.MethodGet, "/connector-plugins/"+segment(plugin)+"/config", nil, &properties)
+	if status == 0 {
+		return nil, fmt.Errorf("plugin %s: %w", plugin, err)
+	}
+	types := map[string]string{}
+	for _, property := range properties {
+		types[property.Name] = property.Type
+	}
+	if c.definitions == nil {
+		c.definitions = map[string]map[string]string{}
+	}
+	c.definitions[plugin] = types
+	return types, nil
+}
+
+// minRedacted is the length below which a secret is not replaced in a message. It would match parts of ordinary words,
+// and the pattern of the matches would reveal it.
+const minRedacted = 4
+
+// redactedError has the text of an error without the secrets.
+type redactedError struct {
+	cause error
+	text  string
+}
+
+func (e redactedError) Error() string { return e.text }
+func (e redactedError) Unwrap() error { return e.cause }
+
+// redact removes all known secrets from an error, because a server may quote a value that it rejects.
+func (r *Run) redact(err error) error {
+	if r.redactor == nil {
+		r.redactor = newRedactor(r.want, r.have.Set)
+	}
+	return redactedError{cause: err, text: r.redactor.Replace(err.Error())}
+}
+
+func newRedactor(sets ...*manifest.Set) *strings.Replacer {
+	var forms []string
+	add := func(secret string) {
+		if secret = strings.TrimSpace(secret); len(secret) >= minRedacted {
+			quoted := strconv.Quote(secret)
+			forms = append(forms, secret, quoted[1:len(quoted)-1], url.QueryEscape(secret))
+		}
+	}
+	for _, set := range sets {
+		configs := slices.Concat(slices.Collect(maps.Values(set.Brokers)), slices.Collect(maps.Values(set.Groups)))
+		for _, topic := range set.Topics {
+			configs = append(configs, topic.Config)
+		}
+		for _, connector := range set.Connectors {
+			configs = append(configs, connector.Config)
+		}
+		for _, config := range configs {
+			for _, value := range config {
+				if value.Secret {
+					add(value.Text)
+				}
+			}
+		}
+		for _, user := range set.Users {
+			add(user.Password)
+		}
+	}
+	// Longest first, or a secret that starts with another would be only partly replaced.
+	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
+	var pairs []string
+	for _, form := range forms {
+		pairs = append(pairs, form, plan.Hidden)
+	}
+	return strings.NewReplacer(pairs...)
+}

@@ -1,0 +1,186 @@
+package httpauth
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"ottla.dev/ottla/internal/kafka/config"
+)
+
+const (
+	loginTimeout       = 10 * time.Second // for each broker
+	maxLogins          = 8                // at a time, so that requests cannot flood the brokers
+	maxCached          = 4096
+	maxCredentialBytes = 4096
+)
+
+// ErrCredentials means that the cluster has rejected a password.
+var ErrCredentials = errors.New("invalid user name or password")
+
+// UsersConfig configures Users.
+type UsersConfig struct {
+	Servers    []string  // SASL listeners of the cluster
+	Options    []kgo.Opt // such as a TLS dialer, but no SASL mechanism
+	Mechanisms []string  // PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; tried in this order
+	// CacheTime is how long a granted request is granted again without the cluster. Failures and
+	// denials are not cached.
+	CacheTime time.Duration
+}
+
+// Users checks passwords and permissions with a Kafka cluster. It is safe for concurrent use.
+type Users struct {
+	cfg    UsersConfig
+	salt   string
+	logins chan struct{}
+	now    func() time.Time
+
+	mu    sync.Mutex
+	cache map[[sha256.Size]byte]grant // by a salted hash of the name, password and topic
+}
+
+type grant struct {
+	operations
+	expires time.Time
+}
+
+// NewUsers returns a Users. It does not connect.
+func NewUsers(cfg UsersConfig) (*Users, error) {
+	if len(cfg.Servers) == 0 || len(cfg.Mechanisms) == 0 {
+		return nil, errors.New("a SASL listener and a mechanism are required")
+	}
+	for _, name := range cfg.Mechanisms {
+		if Mechanism(name, "", "") == nil {
+			return nil, fmt.Errorf("unsupported mechanism %q: expected %s, %s or %s",
+				name, config.Plain, config.ScramSHA256, config.ScramSHA512)
+		}
+	}
+	return &Users{
+		cfg:    cfg,
+		salt:   rand.Text(),
+		logins: make(chan struct{}, maxLogins),
+		now:    time.Now,
+		cache:  map[[sha256.Size]byte]grant{},
+	}, nil
+}
+
+// Mechanism returns the SASL mechanism with a name, or nil if it does not use passwords.
+func Mechanism(name, user, password string) sasl.Mechanism {
+	switch strings.ToUpper(name) {
+	case config.Plain:
+		return plain.Auth{User: user, Pass: password}.AsMechanism()
+	case config.ScramSHA256:
+		return scram.Auth{User: user, Pass: password}.AsSha256Mechanism()
+	case config.ScramSHA512:
+		return scram.Auth{User: user, Pass: password}.AsSha512Mechanism()
+	}
+	return nil
+}
+
+// allow reports whether a user has a permission. It returns ErrCredentials for a wrong password.
+func (u *Users) allow(ctx context.Context, user, password string, need Permission) (bool, error) {
+	denied, err := u.Denied(ctx, user, password, []Permission{need})
+	return err == nil && !denied[need], err
+}
+
+func (u *Users) cached(key [sha256.Size]byte, need Permission) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	g, ok := u.cache[key]
+	return ok && u.now().Before(g.expires) && g.allow(need)
+}
+
+// login tries each mechanism on the first broker that responds.
+func (u *Users) login(ctx context.Context, user, password string, topics []string) (ops rights, err error) {
+	for _, server := range u.cfg.Servers {
+		rejected := false
+		for _, name := range u.cfg.Mechanisms {
+			if ops, err = u.describe(ctx, server, Mechanism(name, user, password), topics); err == nil {
+				return ops, nil
+			}
+			if errors.Is(err, kerr.SaslAuthenticationFailed) {
+				rejected = true
+			} else if !errors.Is(err, kerr.UnsupportedSaslMechanism) {
+				rejected = false // the password may be one of this mechanism
+				break
+			}
+		}
+		if rejected {
+			return rights{}, ErrCredentials
+		}
+		err = fmt.Errorf("%s: %w", server, err)
+	}
+	return rights{}, err
+}
+
+// describe authenticates to one broker and returns the user's authorized operations.
+func (u *Users) describe(
+	ctx context.Context, server string, m sasl.Mechanism, topics []string,
+) (ops rights, err error) {
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	cl, err := kgo.NewClient(slices.Concat(u.cfg.Options, []kgo.Opt{
+		kgo.SeedBrokers(server),
+		kgo.SASL(m),
+		kgo.ClientID("ottla-http-authentication"),
+		kgo.DisableClientMetrics(),
+		kgo.WithContext(ctx),
+	})...)
+	if err != nil {
+		return ops, err
+	}
+	defer cl.Close()
+	return authorizedOperations(ctx, cl.SeedBrokers()[0], topics)
+}
+
+// Allowed reports whether the user that cl is authenticated as has a permission.
+func Allowed(ctx context.Context, cl kmsg.Requestor, need Permission) (bool, error) {
+	if need.Level == Public || need.Level == AnyUser {
+		return true, nil
+	}
+	ops, err := authorizedOperations(ctx, cl, topicsOf([]Permission{need}))
+	return err == nil && ops.on(need.Topic).allow(need), err
+}
+
+func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topics []string) (ops rights, err error) {
+	describe := kmsg.NewPtrDescribeClusterRequest()
+	describe.IncludeClusterAuthorizedOperations = true
+	cluster, err := describe.RequestWith(ctx, broker)
+	if err != nil {
+		return ops, err
+	}
+	ops.cluster = cluster.ClusterAuthorizedOperations
+	if cluster.ErrorCode != 0 || len(topics) == 0 {
+		return ops, kerr.ErrorForCode(cluster.ErrorCode)
+	}
+	metadata := kmsg.NewPtrMetadataRequest()
+	for _, topic := range topics {
+		metadata.Topics = append(metadata.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	}
+	metadata.AllowAutoTopicCreation = false
+	metadata.IncludeTopicAuthorizedOperations = true
+	described, err := metadata.RequestWith(ctx, broker)
+	if err != nil {
+		return ops, err
+	}
+	ops.topics = map[string]int32{}
+	for _, topic := range described.Topics {
+		if topic.Topic != nil { // the operations are also set for a topic that does not exist yet
+			ops.topics[*topic.Topic] = topic.AuthorizedOperations
+		}
+	}
+	return ops, nil
+}

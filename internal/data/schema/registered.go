@@ -1,0 +1,231 @@
+package schema
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/text/textfile"
+)
+
+// Registered converts data with a schema from a registry. The data is what follows the schema ID in
+// the wire format.
+type Registered struct {
+	decode.Codec
+	FromJSON func([]byte) ([]byte, error) // the inverse of Native
+	Fields   map[string]textfile.Type     // as the package comment describes
+}
+
+type decodeFunc = func(data []byte) ([]byte, *decode.Schema, error)
+
+// typedSizeFactor estimates the bytes of typed JSON for each byte of binary data.
+const typedSizeFactor = 4
+
+// validText replaces invalid UTF-8, which Avro's strings and those of proto2 can contain.
+func validText(s string) value.Value { return value.String(strings.ToValidUTF8(s, "\ufffd")) }
+
+// NewRegistered compiles a schema of one of the registry's types; "" is Avro. deps holds its direct
+// and indirect references, each after its own.
+func NewRegistered(schemaType, text string, deps []format.Dependency) (*Registered, error) {
+	switch schemaType {
+	case "", format.TypeAvro:
+		return registeredAvro(text, deps)
+	case format.TypeProtobuf:
+		return registeredProtobuf(text, deps)
+	case format.TypeJSON:
+		return registeredJSON(text, deps)
+	}
+	return nil, fmt.Errorf("unsupported schema type %q", schemaType)
+}
+
+func registeredAvro(text string, deps []format.Dependency) (*Registered, error) {
+	root, err := format.ParseAvro(text, deps)
+	if err != nil {
+		return nil, err
+	}
+	s, err := parseAvro(format.AppendTree(nil, selfContained(root, map[*format.Avro]bool{})))
+	if err != nil {
+		return nil, err
+	}
+	legacy := *s
+	legacy.typed = true
+	r := &Registered{FromJSON: s.fromJSON, Fields: s.columns()}
+	r.Codec = decode.Codec{
+		Format: decode.Avro,
+		Schema: avroNodes{}.node(root).schema,
+		Decode: avroDecoder(root, s.read),
+		Native: s.decodeAll,
+		Legacy: legacy.decodeAll,
+	}
+	if root.Type != "bytes" {
+		return r, nil
+	}
+
+	// Serializers write bytes at the top level without a length, also those of a decimal.
+	r.Decode = avroDecoder(root, func(b []byte) (any, error) { return b, nil })
+	r.Native = func(b []byte) ([]byte, error) { return s.appendValue(nil, s.root, b) }
+	r.FromJSON = func(text []byte) ([]byte, error) {
+		b, err := s.fromJSON(text)
+		_, n := binary.Varint(b)
+		return b[n:], err
+	}
+	if s.root.LogicalType == "" {
+		r.Legacy = r.Native
+	}
+	return r, nil
+}
+
+// selfContained returns the JSON tree of a schema in which each named type, including those of its
+// references, is defined where it is first used.
+func selfContained(a *format.Avro, defined map[*format.Avro]bool) any {
+	if a.Type == "union" {
+		branches := []any{}
+		for _, b := range a.Branches {
+			branches = append(branches, selfContained(b, defined))
+		}
+		return branches
+	}
+	if defined[a] {
+		return a.Name
+	}
+	o := append(format.Object{}.With("type", a.Type), a.Props...)
+	if a.Name != "" {
+		namespace, name := format.SplitName(a.Name)
+		o = o.With("name", name).With("namespace", namespace)
+		defined[a] = true
+	}
+	list := []any{}
+	switch a.Type {
+	case "array":
+		return o.With("items", selfContained(a.Elem, defined))
+	case "map":
+		return o.With("values", selfContained(a.Elem, defined))
+	case "fixed":
+		return o.With("size", a.Size)
+	case "enum":
+		for _, symbol := range a.Symbols {
+			list = append(list, symbol)
+		}
+		return o.With("symbols", list)
+	case "record":
+		for _, f := range a.Fields {
+			field := format.Object{}.With("name", f.Name).With("type", selfContained(f.Type, defined))
+			if f.HasDefault {
+				field = field.With("default", f.Default)
+			}
+			list = append(list, field)
+		}
+		return o.With("fields", list)
+	}
+	return o
+}
+
+// registeredProtobuf reads any message of the file, and writes the first.
+func registeredProtobuf(text string, deps []format.Dependency) (*Registered, error) {
+	p, err := format.ParseProtobuf(text, deps)
+	if err != nil {
+		return nil, err
+	}
+	file := p.File()
+	if file.Messages().Len() == 0 {
+		return nil, errors.New("the schema defines no message")
+	}
+	c, err := newProtoCodec(file)
+	if err != nil {
+		return nil, err
+	}
+	first := file.Messages().Get(0)
+	indexed := func(convert func(protoreflect.MessageDescriptor, []byte) ([]byte, error)) func([]byte) ([]byte, error) {
+		return func(b []byte) ([]byte, error) {
+			of, body, err := indexedMessage(file, b)
+			if err != nil {
+				return nil, err
+			}
+			return convert(of, body)
+		}
+	}
+	decoder := &protoDecoder{protoCodec: c, source: p, messages: map[protoreflect.MessageDescriptor]*decode.Schema{}}
+	return &Registered{
+		Codec: decode.Codec{
+			Format: decode.Protobuf,
+			Schema: decoder.messageSchema(first),
+			Decode: decoder.decode,
+			Native: indexed(c.toJSON),
+			Legacy: indexed(c.toTypedJSON),
+		},
+		FromJSON: func(text []byte) ([]byte, error) {
+			body, err := c.fromJSON(first, text)
+			return append([]byte{0}, body...), err
+		},
+		Fields: protoColumns(first),
+	}, nil
+}
+
+// indexedMessage reads the message indexes at the start of b; see stripHeader.
+func indexedMessage(file protoreflect.FileDescriptor, b []byte) (
+	of protoreflect.MessageDescriptor, body []byte, err error,
+) {
+	r := bytes.NewReader(b)
+	count, err := binary.ReadVarint(r)
+	of = file.Messages().Get(0)
+	for in := file.Messages(); err == nil && count > 0; count-- {
+		var i int64
+		if i, err = binary.ReadVarint(r); i < 0 || i >= int64(in.Len()) {
+			return nil, nil, fmt.Errorf("the schema has no message with index %d", i)
+		}
+		of = in.Get(int(i))
+		in = of.Messages()
+	}
+	if err != nil || count < 0 {
+		return nil, nil, errors.New("invalid Protobuf message indexes after the schema ID")
+	}
+	return of, b[len(b)-r.Len():], nil
+}
+
+// registeredJSON validates what it writes, and reads any JSON.
+func registeredJSON(text string, deps []format.Dependency) (*Registered, error) {
+	s, err := format.ParseJSON(text, deps)
+	if err != nil {
+		return nil, err
+	}
+	compact := func(b []byte) ([]byte, error) {
+		var out bytes.Buffer
+		err := json.Compact(&out, b)
+		return out.Bytes(), err
+	}
+	codec := decode.Codec{Format: decode.JSONSchema, Native: compact, Legacy: compact}
+	codec.Decode, codec.Schema = jsonDecoder(s)
+	r := &Registered{Codec: codec, FromJSON: func(b []byte) ([]byte, error) {
+		v, err := parse(b)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.Compiled.Validate(v); err != nil {
+			_, reasons, _ := strings.Cut(err.Error(), "\n") // the first line names an internal URL
+			return nil, fmt.Errorf("the JSON does not match the schema: %s", strings.Join(strings.Fields(reasons), " "))
+		}
+		return compact(b)
+	}}
+	if root, _ := s.Tree.(format.Object); root.String("type") != "array" {
+		r.Fields = map[string]textfile.Type{}
+		types := map[string]textfile.Type{
+			"string": textfile.Text, "integer": textfile.Number, "number": textfile.Number, "boolean": textfile.Boolean,
+		}
+		properties, _ := root.Get("properties").(format.Object)
+		for _, m := range properties {
+			property, _ := m.Value.(format.Object)
+			if t, ok := types[property.String("type")]; ok {
+				r.Fields[m.Name] = t
+			}
+		}
+	}
+	return r, nil
+}

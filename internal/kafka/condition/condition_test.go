@@ -1,0 +1,27 @@
+package condition_test
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+)
+
+func TestEachKindHasAnAlertRuleWithItsLevelAndFix(t *testing.T) {
+	text, err := os.ReadFile("../../../docs/users/monitoring/alerts.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	severities := map[string]string{condition.Bad: "critical", condition.Warn: "warning"}
+	for _, d := range condition.Definitions() {
+		_, rest, _ := strings.Cut(string(text), fmt.Sprintf("ottla_node_conditions{condition=%q} > 0", d.Kind))
+		rule, _, _ := strings.Cut(rest, "- alert:")
+		rule = strings.ToLower(strings.ReplaceAll(rule, "''", "'"))
+		if !strings.Contains(rule, "severity: "+severities[d.Level]) ||
+			!strings.Contains(rule, strings.ToLower(d.Fix)) {
+			t.Errorf("the rule for %s lacks the level %s or the fix %q:\n%s", d.Kind, d.Level, d.Fix, rule)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// StandardAuthorizer is the class name of Kafka's built-in ACL authorizer, the only one that Ottla
+// supports.
+const StandardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
+// Authorizer is the configuration of a node's authorizer.
+type Authorizer struct {
+	SuperUsers    []string // super.users, formatted as by model.Principal
+	AllowEveryone bool     // allow.everyone.if.no.acl.found
+}
+
+// Authorizer returns the authorizer's configuration. ok is false if the node has no authorizer, in
+// which case every request is allowed.
+func (c *Config) Authorizer() (a Authorizer, ok bool) {
+	if c.String(AuthorizerClassName) == "" {
+		return Authorizer{}, false
+	}
+	a.SuperUsers, _ = ParseSuperUsers(c.String(SuperUsers)) // validated by Load
+	a.AllowEveryone = c.Bool(AllowEveryoneIfNoACLFound)
+	return a, true
+}
+
+// ParseSuperUsers parses super.users, a semicolon-separated list of principals.
+func ParseSuperUsers(text string) ([]string, error) {
+	var out []string
+	for principal := range strings.SplitSeq(text, ";") {
+		if principal = strings.TrimSpace(principal); principal == "" {
+			continue
+		}
+		p, err := model.ParsePrincipal(principal)
+		if err == nil && p.Name == "" {
+			err = fmt.Errorf("principal %q: the name is empty", principal)
+		}
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, p.String())
+	}
+	return out, nil
+}
+
+// authorizer validates authorizer.class.name, super.users and ottla.audit.topic. As in Kafka,
+// super.users and allow.everyone.if.no.acl.found have no effect without an authorizer.
+func (l *loader) authorizer() {
+	if class := l.c.String(AuthorizerClassName); class != "" && class != StandardAuthorizer {
+		l.fail(
+			string(AuthorizerClassName),
+			class,
+			"rejected: Java authorizer classes cannot be loaded, so their rules would not be enforced; use %s",
+			StandardAuthorizer,
+		)
+	}
+	if _, err := ParseSuperUsers(l.c.String(SuperUsers)); err != nil {
+		l.fail(string(SuperUsers), l.c.String(SuperUsers), "%v", err)
+	}
+	switch at := l.c.String(OttlaAuditTopic); {
+	case at == "":
+	case l.c.String(AuthorizerClassName) == "":
+		l.warn(string(OttlaAuditTopic), "has no effect: audit events are written only if authorizer.class.name is set",
+			false)
+	case l.c.interListener != "" && l.c.Protocol(l.c.interListener) == "":
+		l.fail(
+			string(OttlaAuditTopic),
+			at,
+			"requires the inter-broker listener %s (inter.broker.listener.name) in listener.security.protocol.map",
+			l.c.interListener,
+		)
+	}
+}

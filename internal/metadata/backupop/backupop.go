@@ -1,0 +1,170 @@
+// Package backupop is the client side of backups: the operations (package operation) with which tools
+// start a backup, follow it, and list restore points. Any broker with an object store answers them, and
+// passes them on to the broker that coordinates backups where necessary.
+package backupop
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/metadata/operation"
+)
+
+// Names of the operations. All but Start require the right Describe on the cluster.
+const (
+	// Start takes an empty request and returns a Ticket. It requires the right Alter on the cluster.
+	Start = "backup.start"
+	// Poll takes a Ticket and returns Progress.
+	Poll = "backup.poll"
+	// List takes a ListRequest and returns a ListResponse.
+	List = "backup.list"
+	// Describe takes an empty request and returns a Status. It does not contact the object store.
+	Describe = "backup.status"
+)
+
+// Ticket identifies a requested backup.
+type Ticket struct {
+	Coordinator int32  `json:"coordinator"`
+	Token       string `json:"token"`
+}
+
+// Progress is the state of a requested backup. It has ended if Point or Error is set.
+type Progress struct {
+	// Queued means that the backup waits for an earlier one, whose cut may precede the request.
+	Queued     bool  `json:"queued,omitempty"`
+	Partitions int   `json:"partitions"`
+	Copied     int   `json:"copied"` // partitions
+	Bytes      int64 `json:"bytes"`
+	// Retry is the cause for which the last attempt failed.
+	Retry string `json:"retry,omitempty"`
+
+	Point *Point `json:"point,omitempty"`
+	Error string `json:"error,omitempty"`
+}
+
+// What has become of the secrets of a cluster in a point.
+const (
+	SecretsNone      = "none"
+	SecretsEncrypted = "encrypted"
+	SecretsLeftOut   = "left out"
+)
+
+// Point summarizes a restore point.
+type Point struct {
+	ID          string    `json:"id"`
+	Cluster     string    `json:"cluster"`
+	Time        time.Time `json:"time"`
+	Topics      int       `json:"topics"`
+	Excluded    int       `json:"excluded_topics"` // of Topics, those without records
+	Partitions  int       `json:"partitions"`
+	Bytes       int64     `json:"bytes"`        // of copied records, including those shared with earlier points
+	NewBytes    int64     `json:"new_bytes"`    // of Bytes, those written for this point
+	TieredBytes int64     `json:"tiered_bytes"` // of the remote segments that the point names
+	Secrets     string    `json:"secrets"`
+	SecretCount int       `json:"secret_count"`
+	// PinnedBy lists the restored clusters that keep the point from expiring. Only List sets it.
+	PinnedBy []string `json:"pinned_by,omitempty"`
+}
+
+// ListRequest asks for the points before the one with the given ID, or for the newest.
+type ListRequest struct {
+	Before string `json:"before,omitempty"`
+}
+
+// ListResponse is one page of points, newest first.
+type ListResponse struct {
+	Points []Point `json:"points"`
+	// Unreadable has an error message for each point whose manifest is corrupt or of a later release.
+	Unreadable []string `json:"unreadable,omitempty"`
+	// Next is the value of Before for the next page, or "".
+	Next string `json:"next,omitempty"`
+}
+
+// Status is the state of a cluster's backups.
+type Status struct {
+	Coordinator int32 `json:"coordinator"`
+	IntervalMs  int64 `json:"interval_ms"` // 0 unless backups are scheduled
+	Running     bool  `json:"running"`
+	// Loaded is false until the coordinator has listed the store. After that, Last is nil if there is no point.
+	Loaded bool   `json:"loaded"`
+	Last   *Point `json:"last,omitempty"`
+	AgeMs  int64  `json:"age_ms"` // of Last
+	// Error is the cause of the last failure, until the next success.
+	Error string `json:"error,omitempty"`
+}
+
+const (
+	firstPoll = 20 * time.Millisecond
+	lastPoll  = 500 * time.Millisecond
+	// failoverTimeout is how long a client retries while the coordinator is unavailable. It exceeds the time
+	// after which a dead broker is fenced.
+	failoverTimeout = 30 * time.Second
+)
+
+// Run writes a restore point with everything that was committed before the call, and waits until it is
+// stored. progress may be nil. If ctx ends first, the backup goes on.
+func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point, error) {
+	ticket, err := call[Ticket](ctx, to, Start, struct{}{})
+	if err != nil {
+		return Point{}, err
+	}
+	for wait := firstPoll; sleep(ctx, wait); wait = min(2*wait, lastPoll) {
+		state, err := call[Progress](ctx, to, Poll, ticket)
+		switch {
+		case err != nil:
+			return Point{}, fmt.Errorf("the result of the backup is unknown: %w", err)
+		case state.Error != "":
+			return Point{}, fmt.Errorf("the backup failed: %s", state.Error)
+		case state.Point != nil:
+			return *state.Point, nil
+		case progress != nil:
+			progress(state)
+		}
+	}
+	return Point{}, ctx.Err()
+}
+
+// Points returns all of a cluster's points in one response.
+func Points(ctx context.Context, to kmsg.Requestor) (all ListResponse, _ error) {
+	for req := (ListRequest{}); ; {
+		page, err := call[ListResponse](ctx, to, List, req)
+		if err != nil {
+			return ListResponse{}, err
+		}
+		all.Points = append(all.Points, page.Points...)
+		all.Unreadable = append(all.Unreadable, page.Unreadable...)
+		if page.Next == "" {
+			return all, nil
+		}
+		req.Before = page.Next
+	}
+}
+
+// call runs an operation, and retries it while the coordinator is unavailable.
+func call[Response any](ctx context.Context, to kmsg.Requestor, name string, req any) (Response, error) {
+	deadline := time.Now().Add(failoverTimeout)
+	for {
+		resp, err := operation.Call[Response](ctx, to, name, req)
+		if errors.Is(err, operation.ErrUnsupported) {
+			return resp, fmt.Errorf("backups require ottla.tier.url in the properties of all brokers: %w", err)
+		}
+		if !errors.Is(err, kerr.CoordinatorNotAvailable) || time.Now().After(deadline) || !sleep(ctx, lastPoll) {
+			return resp, err
+		}
+	}
+}
+
+// sleep reports whether d has passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

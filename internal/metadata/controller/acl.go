@@ -1,0 +1,188 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+// cidrLevel is the first metadata.version in which an ACL host may be a CIDR range.
+const cidrLevel = 32
+
+// MaxACLs limits the ACLs that one request creates or deletes, as in Kafka. A request that exceeds
+// it changes nothing.
+const MaxACLs = 10_000
+
+// createACLs handles CreateAcls v1-3. Each ACL succeeds or fails individually. Creating an existing
+// ACL succeeds and changes nothing.
+func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
+	resp := kmsg.NewPtrCreateACLsResponse()
+	entries := make([]record.AccessControlEntryRecord, len(req.Creations))
+	have := make(map[acl.Binding]bool, len(entries)) // whether each requested ACL exists
+	for i, want := range req.Creations {
+		entries[i] = record.AccessControlEntryRecord{
+			ResourceType:   int8(want.ResourceType),
+			ResourceName:   want.ResourceName,
+			PatternType:    int8(want.ResourcePatternType),
+			Principal:      want.Principal,
+			Host:           want.Host,
+			Operation:      int8(want.Operation),
+			PermissionType: int8(want.PermissionType),
+		}
+		have[acl.FromRecord(&entries[i])] = false
+	}
+	for a := range env.Image.ACLs() {
+		b := acl.FromRecord(a)
+		if _, wanted := have[b]; wanted {
+			have[b] = true
+		}
+	}
+	var recs []record.Metadata
+	for i := range entries {
+		r := &entries[i]
+		b := acl.FromRecord(&entries[i])
+		rr := kmsg.NewCreateACLsResponseResult()
+		rr.ErrorMessage = new(string) // Kafka sends "" on success
+		if e := checkACL(env.Image, r); e != nil {
+			rr.ErrorCode = e.code
+			rr.ErrorMessage = text(e.text)
+		} else if !have[b] {
+			have[b] = true
+			r.ID = model.RandomUUID(env.Rand.Uint64)
+			recs = append(recs, r)
+		}
+		resp.Results = append(resp.Results, rr)
+	}
+	if len(recs) > MaxACLs {
+		for i := range resp.Results {
+			r := &resp.Results[i]
+			r.ErrorCode = kerr.PolicyViolation.Code
+			r.ErrorMessage = text("Unable to perform excessively large batch operation.")
+		}
+		recs = nil
+	}
+	return Result{Records: recs, Response: resp}
+}
+
+// checkACL validates a new ACL. Like Kafka, it does not check that the operation applies to the
+// resource type.
+func checkACL(img *image.Image, r *record.AccessControlEntryRecord) *apiError {
+	switch {
+	case acl.Operations(acl.ResourceType(r.ResourceType)) == nil:
+		return reject(kerr.InvalidRequest, "Invalid resourceType %d", r.ResourceType)
+	case r.ResourceType == int8(acl.Cluster) && r.ResourceName != acl.ClusterName:
+		return reject(kerr.InvalidRequest, "The only valid name for the CLUSTER resource is %s", acl.ClusterName)
+	case r.ResourceName == "":
+		return reject(kerr.InvalidRequest, "Invalid empty resource name")
+	case r.PatternType != int8(acl.Literal) && r.PatternType != int8(acl.Prefixed):
+		return reject(kerr.InvalidRequest, "Invalid patternType %d", r.PatternType)
+	case r.Operation < int8(acl.All) || r.Operation > int8(acl.TwoPhaseCommit):
+		return reject(kerr.InvalidRequest, "Invalid operation %d", r.Operation)
+	case r.PermissionType != int8(acl.Deny) && r.PermissionType != int8(acl.Allow):
+		return reject(kerr.InvalidRequest, "Invalid permissionType %d", r.PermissionType)
+	case !strings.Contains(r.Principal, ":"): // as in Kafka, the type and the name may be empty
+		return reject(kerr.InvalidRequest, "expected a string in format principalType:principalName but got %s",
+			r.Principal)
+	}
+	return checkHost(img, r.Host)
+}
+
+// checkHost validates an ACL's host: "*", an address or, since 4.4, a CIDR range. As in Kafka, any
+// other string is accepted and matches nothing.
+func checkHost(img *image.Image, host string) *apiError {
+	if host == "" {
+		return reject(kerr.InvalidRequest, "Invalid empty host")
+	}
+	if !strings.Contains(host, "/") {
+		return nil
+	}
+	if _, err := acl.ParseRange(host); err != nil {
+		return reject(kerr.InvalidRequest, "Invalid host %s: %v", host, err)
+	}
+	if level := img.Feature(feature.MetadataVersion); level < cidrLevel {
+		return reject(kerr.UnsupportedVersion, "Host ranges need metadata.version %d, the cluster is at %d",
+			cidrLevel, level)
+	}
+	return nil
+}
+
+// tooManyACLs returns the response to a DeleteAcls request whose filters match more than MaxACLs.
+func tooManyACLs(req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
+	resp := kmsg.NewPtrDeleteACLsResponse()
+	for range req.Filters {
+		rr := kmsg.NewDeleteACLsResponseResult()
+		rr.ErrorCode = kerr.InvalidRequest.Code
+		rr.ErrorMessage = text(fmt.Sprintf("Cannot remove more than %d acls in a single delete operation.", MaxACLs))
+		resp.Results = append(resp.Results, rr)
+	}
+	return resp
+}
+
+// deleteACLs handles DeleteAcls v1-3. It deletes every ACL that matches a filter, and lists it in
+// the result of each filter that matches.
+func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
+	resp := kmsg.NewPtrDeleteACLsResponse()
+	gone := map[model.UUID]bool{}
+	var recs []record.Metadata
+	for i := range req.Filters {
+		rf := &req.Filters[i]
+		f := acl.Filter{
+			Type:       acl.ResourceType(rf.ResourceType),
+			Name:       rf.ResourceName,
+			Pattern:    acl.Pattern(rf.ResourcePatternType),
+			Principal:  rf.Principal,
+			Host:       rf.Host,
+			Operation:  acl.Operation(rf.Operation),
+			Permission: acl.Permission(rf.PermissionType),
+		}
+		rr := kmsg.NewDeleteACLsResponseResult()
+		if !f.Known() {
+			rr.ErrorCode = kerr.InvalidRequest.Code
+			rr.ErrorMessage = text("Filters must not contain UNKNOWN elements")
+			resp.Results = append(resp.Results, rr)
+			continue
+		}
+		for a := range env.Image.ACLs() {
+			if b := acl.FromRecord(a); !f.Finds(&b) {
+				continue
+			}
+			if len(recs) == MaxACLs {
+				return Result{Response: tooManyACLs(req)}
+			}
+			m := kmsg.NewDeleteACLsResponseResultMatchingACL()
+			m.ResourceType = kmsg.ACLResourceType(a.ResourceType)
+			m.ResourceName = a.ResourceName
+			m.ResourcePatternType = kmsg.ACLResourcePatternType(a.PatternType)
+			m.Principal = a.Principal
+			m.Host = a.Host
+			m.Operation = kmsg.ACLOperation(a.Operation)
+			m.PermissionType = kmsg.ACLPermissionType(a.PermissionType)
+			rr.MatchingACLs = append(rr.MatchingACLs, m)
+			if !gone[a.ID] {
+				gone[a.ID] = true
+				r := record.NewRemoveAccessControlEntryRecord()
+				r.ID = a.ID
+				recs = append(recs, r)
+			}
+		}
+		slices.SortFunc(rr.MatchingACLs, func(a, b kmsg.DeleteACLsResponseResultMatchingACL) int {
+			return cmp.Or(
+				cmp.Compare(a.ResourceType, b.ResourceType),
+				cmp.Compare(a.ResourceName, b.ResourceName),
+				cmp.Compare(a.Principal, b.Principal),
+			)
+		})
+		resp.Results = append(resp.Results, rr)
+	}
+	return Result{Records: recs, Response: resp}
+}

@@ -1,0 +1,187 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// A log directory is impaired while it cannot be written but is expected to recover: its disk is
+// stalled or full. Brokers list such directories in every heartbeat, and the controller keeps the
+// list as soft state. For each partition, it then removes the impaired replicas from the ISR and
+// from leadership if the other replicas can do without them, and keeps them from rejoining.
+
+// An Impairment is the degree to which a log directory is impaired. The values are sent in
+// heartbeats.
+type Impairment uint8
+
+// The impairments, from the least to the most severe.
+const (
+	// Unimpaired is a directory that works.
+	Unimpaired Impairment = iota
+	// Unreliable is a directory that is full or has only just recovered. Its replicas serve reads,
+	// so they leave an ISR only if min.insync.replicas unimpaired ones remain. With fewer, the high
+	// watermark would stop, and consumers could not even look up the end offset.
+	Unreliable
+	// Stalled is a directory whose disk does not respond. Its replicas leave an ISR unless all
+	// members are stalled.
+	Stalled
+)
+
+// Impairments holds a broker's impaired log directories by directory ID. The key model.ZeroUUID is
+// present if all of them are impaired, and then has the least of their impairments. It covers the
+// replicas whose directory the metadata does not record.
+type Impairments map[model.UUID]Impairment
+
+// impairmentSize is the size of one entry of feature.ImpairedDirsTag: a directory ID and its
+// impairment.
+const impairmentSize = len(model.UUID{}) + 1
+
+// AddTo adds the impairments, if there are any, to a heartbeat.
+func (dirs Impairments) AddTo(req *kmsg.BrokerHeartbeatRequest) {
+	if len(dirs) == 0 {
+		return
+	}
+	var value []byte
+	ids := slices.SortedFunc(maps.Keys(dirs), func(a, b model.UUID) int { return slices.Compare(a[:], b[:]) })
+	for _, id := range ids {
+		value = append(value, id[:]...)
+		value = append(value, byte(dirs[id]))
+	}
+	req.UnknownTags.Set(feature.ImpairedDirsTag, value)
+	req.UnknownTags.Set(feature.DiskFullTag, nil) // earlier releases know only this tag
+}
+
+// readImpairments returns the impairments in a heartbeat, and whether the broker asks to be fenced
+// if it is replaceable. It does so if all its directories are impaired, or if it runs an earlier
+// release, which reports only that some disk is full.
+func readImpairments(req *kmsg.BrokerHeartbeatRequest) (dirs Impairments, wholeBroker bool) {
+	full := false
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		switch tag {
+		case feature.DiskFullTag:
+			full = true
+		case feature.ImpairedDirsTag:
+			dirs = make(Impairments)
+			for ; len(value) >= impairmentSize; value = value[impairmentSize:] {
+				dirs[model.UUID(value)] = min(Impairment(value[impairmentSize-1]), Stalled)
+			}
+		}
+	})
+	if dirs == nil {
+		return nil, full
+	}
+	return dirs, dirs[model.ZeroUUID] != Unimpaired
+}
+
+// impairment returns the impairment of a replica's log directory or of its broker's links, as last
+// reported.
+func (c *Controller) impairment(p *image.Partition, id model.NodeID) Impairment {
+	s := c.sessions[id]
+	if s == nil || len(s.impaired) == 0 && !s.cutOff {
+		return Unimpaired
+	}
+	least := s.impaired[model.ZeroUUID]
+	if s.cutOff {
+		least = max(least, c.linkImpairment(p, id))
+	}
+	i := slices.Index(p.Replicas, id)
+	if i < 0 || i >= len(p.Dirs) {
+		return least
+	}
+	// A broker reports a new replica's directory once it has created the log there, which an impaired
+	// directory may prevent.
+	if p.Dirs[i] == model.DirUnassigned {
+		for _, impairment := range s.impaired {
+			least = max(least, impairment)
+		}
+	}
+	return max(least, s.impaired[p.Dirs[i]])
+}
+
+// dispensable returns the impairment from which a partition can do without a replica, given the
+// current members of its ISR. ok is false if it needs even its stalled replicas.
+func (c *Controller) dispensable(img *image.Image, t *image.Topic, p *image.Partition) (from Impairment, ok bool) {
+	var members [Stalled + 1]int
+	for _, r := range p.ISR {
+		if active(img, r) && onlineDir(img, p, r) {
+			members[c.impairment(p, r)]++
+		}
+	}
+	if members[Unimpaired] >= min(c.minISR(img, t.Name), len(p.Replicas)) {
+		return Unreliable, true
+	}
+	return Stalled, members[Unimpaired]+members[Unreliable] > 0
+}
+
+// handOver returns the records that remove a broker's impaired replicas from the ISRs that can do
+// without them.
+func (c *Controller) handOver(img *image.Image, id model.NodeID) []record.Metadata {
+	var recs []record.Metadata
+	for tp, p := range img.PartitionsOn(id) {
+		impairment := c.impairment(p, id)
+		if impairment == Unimpaired || !slices.Contains(p.ISR, id) {
+			continue
+		}
+		t, _ := img.TopicByID(tp.ID)
+		from, ok := c.dispensable(img, t, p)
+		if !ok || impairment < from {
+			continue
+		}
+		// Other brokers' impaired replicas leave too, so that none of them is elected.
+		g := c.newChange(img, t, tp.Partition, p)
+		g.accept = func(r model.NodeID) bool {
+			return active(img, r) && onlineDir(img, p, r) && c.impairment(p, r) < from
+		}
+		if r := g.record(); r != nil {
+			recs = append(recs, r)
+		}
+	}
+	return recs
+}
+
+// addsDispensable reports whether a proposed ISR adds a replica that handOver would remove again.
+func (c *Controller) addsDispensable(img *image.Image, t *image.Topic, p *image.Partition, isr []model.NodeID) bool {
+	for _, r := range isr {
+		impairment := c.impairment(p, r)
+		if impairment == Unimpaired || slices.Contains(p.ISR, r) {
+			continue
+		}
+		if from, _ := c.dispensable(img, t, p); impairment >= from {
+			return true
+		}
+	}
+	return false
+}
+
+// replaceable reports whether a broker can be fenced for its disks: every partition that may need
+// it has at least min.insync.replicas other ISR members that are active and unimpaired.
+//
+// Fencing does more than handOver. It keeps clients and new replicas away from the broker, and
+// leaders that do not know feature.ImpairedFollowerTag stop waiting for it.
+func (c *Controller) replaceable(img *image.Image, id model.NodeID) bool {
+	for tp, p := range img.PartitionsOn(id) {
+		mayLead := slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) || slices.Contains(p.LastKnownELR, id)
+		mayJoin := c.impairment(p, id) == Unreliable
+		if !mayLead && !mayJoin {
+			continue
+		}
+		others := 0
+		for _, r := range p.ISR {
+			if r != id && active(img, r) && onlineDir(img, p, r) && c.impairment(p, r) == Unimpaired {
+				others++
+			}
+		}
+		t, _ := img.TopicByID(tp.ID)
+		if others < min(c.minISR(img, t.Name), len(p.Replicas)) {
+			return false
+		}
+	}
+	return true
+}

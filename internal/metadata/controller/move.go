@@ -1,0 +1,144 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// moves collects broker state changes and then emits the resulting leader and ISR changes in one
+// pass over the affected partitions. A single pass keeps leadership from moving from one dead
+// broker to the next.
+type moves struct {
+	c   *Controller
+	img *image.Image
+	// gone holds the brokers to remove from every ISR and from leadership, regardless of their
+	// state in the image.
+	gone map[model.NodeID]bool
+	// lost holds those of the removed brokers (gone) that restarted uncleanly. They also leave the
+	// ELR.
+	lost map[model.NodeID]bool
+	dirs [][16]byte // log directories of the lost broker
+	// joined holds the brokers that may now lead, regardless of their state in the image.
+	joined map[model.NodeID]bool
+	// offline holds a broker's newly failed log directories. Only the replicas in them leave the
+	// ISR.
+	offline map[model.NodeID][]model.UUID
+}
+
+func (c *Controller) moves(img *image.Image) *moves {
+	return &moves{c: c, img: img, gone: map[model.NodeID]bool{}}
+}
+
+func (m *moves) remove(id model.NodeID) { m.gone[id] = true }
+
+// removeUnclean is like remove, for a broker that restarted with the given log directories and may
+// have lost acknowledged records.
+func (m *moves) removeUnclean(id model.NodeID, dirs [][16]byte) {
+	m.gone[id] = true
+	m.lost = map[model.NodeID]bool{id: true}
+	m.dirs = dirs
+}
+
+// emptied reports whether a replica's log directory is missing from those that its broker restarted
+// with, which means that all of its data is lost.
+func (m *moves) emptied(p *image.Partition, r model.NodeID) bool {
+	i := slices.Index(p.Replicas, r)
+	return m.lost[r] && i >= 0 && i < len(p.Dirs) && !reservedDir(p.Dirs[i]) &&
+		!slices.Contains(m.dirs, [16]byte(p.Dirs[i]))
+}
+
+func (m *moves) add(id model.NodeID) { m.joined = map[model.NodeID]bool{id: true} }
+
+func (m *moves) fail(id model.NodeID, dirs []model.UUID) {
+	m.offline = map[model.NodeID][]model.UUID{id: dirs}
+}
+
+// appendTo appends the partition changes, ordered by topic ID and partition. Only partitions on the
+// affected brokers can change.
+func (m *moves) appendTo(recs []record.Metadata) []record.Metadata {
+	brokers := m.concerned()
+	for i, id := range brokers {
+		done := func(r model.NodeID) bool { return slices.Contains(brokers[:i], r) }
+		for tp, p := range m.img.PartitionsOn(id) {
+			if slices.ContainsFunc(p.Replicas, done) || !m.touches(p) {
+				continue
+			}
+			t, _ := m.img.TopicByID(tp.ID)
+			if r := m.change(t, tp.Partition, p); r != nil {
+				recs = append(recs, r)
+			}
+		}
+	}
+	return recs
+}
+
+// concerned returns the affected brokers in ascending order.
+func (m *moves) concerned() []model.NodeID {
+	all := map[model.NodeID]bool{}
+	maps.Copy(all, m.gone)
+	maps.Copy(all, m.joined)
+	for id := range m.offline {
+		all[id] = true
+	}
+	return slices.Sorted(maps.Keys(all))
+}
+
+// touches is a cheap check of whether a partition can be affected.
+func (m *moves) touches(p *image.Partition) bool {
+	if len(m.joined) > 0 && p.Leader == noLeader {
+		return true
+	}
+	for _, r := range p.ISR {
+		if m.gone[r] || m.inOffline(p, r) {
+			return true
+		}
+	}
+	for _, r := range slices.Concat(p.ELR, p.LastKnownELR) {
+		if m.lost[r] {
+			return true
+		}
+	}
+	return p.Leader != noLeader && m.gone[p.Leader]
+}
+
+func (m *moves) change(t *image.Topic, id int32, p *image.Partition) *record.PartitionChangeRecord {
+	g := m.c.newChange(m.img, t, id, p)
+	g.accept = func(r model.NodeID) bool { return m.accepts(p, r) }
+	g.lost = m.lost
+	g.emptied = func(r model.NodeID) bool { return m.emptied(p, r) }
+	if m.c.uncleanAllowed(m.img, t.Name) {
+		g.election = unclean
+	}
+	return g.record()
+}
+
+func (m *moves) accepts(p *image.Partition, r model.NodeID) bool {
+	if m.gone[r] || m.inOffline(p, r) {
+		return false
+	}
+	return (m.joined[r] || active(m.img, r)) && onlineDir(m.img, p, r)
+}
+
+// inOffline reports whether a replica is in a newly failed log directory.
+func (m *moves) inOffline(p *image.Partition, r model.NodeID) bool {
+	dirs := m.offline[r]
+	if dirs == nil {
+		return false
+	}
+	i := slices.Index(p.Replicas, r)
+	return i >= 0 && i < len(p.Dirs) && slices.Contains(dirs, p.Dirs[i])
+}
+
+// leads reports whether any partition is led by a broker.
+func leads(img *image.Image, id model.NodeID) bool {
+	for _, p := range img.PartitionsOn(id) {
+		if p.Leader == id {
+			return true
+		}
+	}
+	return false
+}

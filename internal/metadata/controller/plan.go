@@ -1,0 +1,316 @@
+package controller
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// Plan returns up to most partition moves, chosen so that a filling broker gets its share of
+// replicas and preferred leaderships and a draining broker has none. It is a pure function of the
+// brokers and their partitions. The controller requests a few moves at a time; the CLI may request
+// all.
+//
+// Each step reduces one of these, in order of priority: the replicas on draining brokers, the sum
+// of squares of the brokers' replica counts, and the sum of squares of their preferred leader
+// counts. So planning terminates, and a balanced cluster stays unchanged.
+//
+//	drain   from a draining or unregistered broker to the one with the fewest replicas
+//	fill    directly from a broker with at least two more replicas; no replica moves twice
+//	lead    reorder a partition's replicas; no data moves
+//
+// A fill step never reduces the number of racks that a partition spans, and a drain step maximizes
+// it. Load is the number of replicas, because the controller does not know their sizes.
+func Plan(seats []PlanBroker, parts []Placement, most int) []Move {
+	p := newPlan(seats, parts)
+	for len(p.moved) <= most && (p.drain() || p.fill() || p.lead()) {
+	}
+	if len(p.moved) > most { // the last step exceeded the limit
+		p.moved = p.moved[:most]
+	}
+	out := make([]Move, 0, len(p.moved))
+	for _, i := range p.moved {
+		out = append(out, Move{TopicPartition: parts[i].TopicPartition, From: parts[i].Replicas, To: p.replicas[i]})
+	}
+	return out
+}
+
+// PlanBroker describes a broker for Plan.
+type PlanBroker struct {
+	ID   model.NodeID
+	Rack string // brokers without a rack form one rack
+	// Open is set if the broker may receive replicas: it is unfenced, is not shutting down, and has
+	// an uncordoned log directory.
+	Open  bool
+	Fill  bool // the broker should receive its share of replicas
+	Drain bool // the broker should give up all its replicas
+}
+
+// Placement is a partition with its replicas, the preferred leader first.
+type Placement struct {
+	model.TopicPartition
+	Replicas []model.NodeID
+	// Fixed is set if the partition counts toward the load but must not move now: it is already
+	// being reassigned, or a replica on a registered broker is out of sync.
+	Fixed bool
+}
+
+// Move is a new replica list, or a new replica order, for a partition.
+type Move struct {
+	model.TopicPartition
+	From, To []model.NodeID
+}
+
+// Copies returns the number of replicas that the move creates.
+func (m Move) Copies() int { return len(without(m.To, m.From...)) }
+
+// plan is the working state of Plan.
+type plan struct {
+	brokers  []PlanBroker // sorted by ID, unregistered brokers first
+	parts    []Placement
+	replicas [][]model.NodeID              // replicas of each partition, as planned so far
+	on       map[model.NodeID][]int        // partitions on each broker
+	leads    map[model.NodeID]int          // number of partitions for which each broker is the preferred leader
+	topics   map[topicOn]int               // number of replicas of each topic on each broker
+	racks    map[model.NodeID]string       // rack of each registered broker
+	moved    []int                         // changed partitions, in the order of their first change
+	touched  map[int]bool                  // the partitions in moved, as a set
+	stuck    map[int]map[model.NodeID]bool // replicas that cannot be drained because no broker can take them
+}
+
+type topicOn struct {
+	topic string
+	id    model.NodeID
+}
+
+func newPlan(seats []PlanBroker, parts []Placement) *plan {
+	p := &plan{
+		parts: slices.Clone(parts), replicas: make([][]model.NodeID, len(parts)),
+		on: make(map[model.NodeID][]int), leads: make(map[model.NodeID]int), topics: make(map[topicOn]int),
+		racks: make(map[model.NodeID]string), touched: make(map[int]bool), stuck: make(map[int]map[model.NodeID]bool),
+	}
+	for _, s := range seats {
+		p.racks[s.ID] = s.Rack
+	}
+	p.brokers = slices.Concat(p.absent(seats), slices.SortedFunc(slices.Values(seats), byID))
+	for i, part := range parts {
+		p.replicas[i] = slices.Clone(part.Replicas)
+		for j, id := range part.Replicas {
+			p.on[id] = append(p.on[id], i)
+			p.topics[topicOn{part.Topic, id}]++
+			if j == 0 {
+				p.leads[id]++
+			}
+		}
+	}
+	return p
+}
+
+// absent returns entries for unregistered brokers that still have replicas. They are permanently
+// lost and are drained first. A partition that cannot move off all of them at once is marked as
+// fixed, because a new assignment must not include an unregistered broker.
+func (p *plan) absent(seats []PlanBroker) (out []PlanBroker) {
+	for i, part := range p.parts {
+		gone := 0
+		for _, id := range part.Replicas {
+			if _, is := p.racks[id]; is {
+				continue
+			}
+			gone++
+			if !slices.ContainsFunc(out, func(s PlanBroker) bool { return s.ID == id }) {
+				out = append(out, PlanBroker{ID: id, Drain: true})
+			}
+		}
+		if gone == 0 {
+			continue
+		}
+		takers := 0
+		for _, s := range seats {
+			if s.takes() && !slices.Contains(part.Replicas, s.ID) {
+				takers++
+			}
+		}
+		p.parts[i].Fixed = part.Fixed || takers < gone
+	}
+	slices.SortFunc(out, byID)
+	return out
+}
+
+func byID(a, b PlanBroker) int { return cmp.Compare(a.ID, b.ID) }
+
+// takes reports whether the broker may receive replicas from draining brokers.
+func (s PlanBroker) takes() bool { return s.Open && !s.Drain }
+
+// load returns the number of replicas on a broker.
+func (p *plan) load(id model.NodeID) int { return len(p.on[id]) }
+
+// drain moves one replica off a draining broker.
+func (p *plan) drain() bool {
+	for _, from := range p.brokers {
+		if !from.Drain {
+			continue
+		}
+		for _, i := range p.on[from.ID] {
+			if p.parts[i].Fixed || p.stuck[i][from.ID] {
+				continue
+			}
+			if to := p.target(i, from.ID); to != model.NoNode {
+				p.move(i, from.ID, to)
+				return true
+			}
+			if p.stuck[i] == nil {
+				p.stuck[i] = make(map[model.NodeID]bool)
+			}
+			p.stuck[i][from.ID] = true
+		}
+	}
+	return false
+}
+
+// target chooses the destination for a replica on a draining broker. It prefers the widest rack
+// spread, then the fewest replicas, then the fewest replicas of the topic.
+func (p *plan) target(i int, from model.NodeID) model.NodeID {
+	best := model.NoNode
+	bestRacks := 0
+	for _, s := range p.brokers {
+		if !s.takes() || slices.Contains(p.replicas[i], s.ID) {
+			continue
+		}
+		racks := p.spread(i, from, s.ID)
+		better := cmp.Or(
+			cmp.Compare(bestRacks, racks),
+			cmp.Compare(p.load(s.ID), p.load(best)),
+			cmp.Compare(p.topics[topicOn{p.parts[i].Topic, s.ID}], p.topics[topicOn{p.parts[i].Topic, best}]),
+		)
+		if best == model.NoNode || better < 0 {
+			best = s.ID
+			bestRacks = racks
+		}
+	}
+	return best
+}
+
+// fill moves one replica to the least loaded filling broker, from the most loaded broker that has a
+// movable replica.
+func (p *plan) fill() bool {
+	takers := p.byLoad(func(s PlanBroker) bool { return s.Fill && s.Open && !s.Drain })
+	donors := p.byLoad(func(s PlanBroker) bool { return !s.Drain })
+	for _, to := range takers {
+		for _, from := range slices.Backward(donors) {
+			if p.load(from.ID)-p.load(to.ID) < 2 {
+				break
+			}
+			if i := p.choose(from.ID, to.ID); i >= 0 {
+				p.move(i, from.ID, to.ID)
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// byLoad returns the matching brokers, least loaded first.
+func (p *plan) byLoad(want func(PlanBroker) bool) []PlanBroker {
+	list := slices.DeleteFunc(slices.Clone(p.brokers), func(s PlanBroker) bool { return !want(s) })
+	slices.SortStableFunc(list, func(a, b PlanBroker) int { return cmp.Compare(p.load(a.ID), p.load(b.ID)) })
+	return list
+}
+
+// choose returns the partition whose replica should move from one broker to another, or -1. It
+// prefers to move a preferred leadership if the brokers' leader counts are uneven, and then the
+// topic that is spread most unevenly between them.
+func (p *plan) choose(from, to model.NodeID) int {
+	best := -1
+	bestFit := false
+	bestSkew := 0
+	lead := p.leads[from]-p.leads[to] >= 2
+	for _, i := range p.on[from] {
+		if p.parts[i].Fixed || slices.Contains(p.replicas[i], to) || p.spread(i, from, to) < p.spread(i, from, from) {
+			continue
+		}
+		fit := (p.replicas[i][0] == from) == lead
+		topic := p.parts[i].Topic
+		skew := p.topics[topicOn{topic, from}] - p.topics[topicOn{topic, to}]
+		if best < 0 || fit && !bestFit || fit == bestFit && skew > bestSkew {
+			best = i
+			bestFit = fit
+			bestSkew = skew
+		}
+	}
+	return best
+}
+
+// lead makes a filling broker the preferred leader of one partition in which it is a follower.
+func (p *plan) lead() bool {
+	for _, to := range p.brokers {
+		if !to.Fill || !to.Open || to.Drain {
+			continue
+		}
+		best := -1
+		for _, i := range p.on[to.ID] {
+			first := p.replicas[i][0]
+			if p.parts[i].Fixed || p.leads[first]-p.leads[to.ID] < 2 {
+				continue
+			}
+			if best < 0 || p.leads[first] > p.leads[p.replicas[best][0]] {
+				best = i
+			}
+		}
+		if best < 0 {
+			continue
+		}
+		r := p.replicas[best]
+		at := slices.Index(r, to.ID)
+		p.leads[r[0]]--
+		p.leads[to.ID]++
+		r[0], r[at] = r[at], r[0]
+		p.touch(best)
+		return true
+	}
+	return false
+}
+
+// spread returns the number of racks that a partition spans if to replaces from.
+func (p *plan) spread(i int, from, to model.NodeID) int {
+	n := 0
+	r := p.replicas[i]
+	at := func(j int) string {
+		if r[j] == from {
+			return p.racks[to]
+		}
+		return p.racks[r[j]]
+	}
+next:
+	for j := range r {
+		for k := range j {
+			if at(j) == at(k) {
+				continue next
+			}
+		}
+		n++
+	}
+	return n
+}
+
+// move moves a replica to another broker, keeping its position in the replica list.
+func (p *plan) move(i int, from, to model.NodeID) {
+	at := slices.Index(p.replicas[i], from)
+	p.replicas[i][at] = to
+	p.on[from] = slices.DeleteFunc(p.on[from], func(j int) bool { return j == i })
+	p.on[to] = append(p.on[to], i)
+	p.topics[topicOn{p.parts[i].Topic, from}]--
+	p.topics[topicOn{p.parts[i].Topic, to}]++
+	if at == 0 {
+		p.leads[from]--
+		p.leads[to]++
+	}
+	p.touch(i)
+}
+
+func (p *plan) touch(i int) {
+	if !p.touched[i] {
+		p.touched[i] = true
+		p.moved = append(p.moved, i)
+	}
+}

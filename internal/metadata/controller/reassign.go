@@ -1,0 +1,241 @@
+package controller
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// A reassignment moves a partition to other brokers while it stays available:
+//
+//	replicas  1 2 3            target: 3 4
+//	started   replicas 3 4 1 2   adding 4   removing 1 2
+//	4 in sync replicas 3 4                  the removing replicas are dropped
+//
+// change.completeReassignment performs the last step as soon as an ISR or broker change allows it.
+// Cancelling a reassignment reverts to the replicas that are not being added.
+
+// alterReassignments handles AlterPartitionReassignments v0-1.
+func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignmentsRequest) Result {
+	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
+	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
+	if len(req.Topics) == 0 {
+		resp.ErrorMessage = new(string) // Kafka sends "" for an empty request, and null otherwise
+	}
+	var recs []record.Metadata
+	done := map[model.TopicPartition]bool{}
+	for _, t := range req.Topics {
+		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
+		rt.Topic = t.Topic
+		for i := range t.Partitions {
+			want := &t.Partitions[i]
+			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
+			rp.Partition = want.Partition
+			tp := model.TopicPartition{Topic: t.Topic, Partition: want.Partition}
+			var r record.Metadata
+			e := reject(kerr.InvalidRequest, "Duplicate partition in the request.")
+			if !done[tp] {
+				done[tp] = true
+				r, e = c.reassign(env.Image, tp, want.Replicas, req.Version >= 1 && !req.AllowReplicationFactorChange)
+			}
+			if e != nil {
+				rp.ErrorCode = e.code
+				rp.ErrorMessage = text(e.text)
+			} else if r != nil {
+				recs = append(recs, r)
+			}
+			rt.Partitions = append(rt.Partitions, rp)
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return Result{Records: recs, Response: resp}
+}
+
+// reassign starts the reassignment of one partition, or cancels it if target is nil.
+func (c *Controller) reassign(
+	img *image.Image, tp model.TopicPartition, target []int32, sameFactor bool,
+) (record.Metadata, *apiError) {
+	t, ok := img.Topic(tp.Topic)
+	if !ok {
+		return nil, reject(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", tp.Topic)
+	}
+	p, ok := t.Partition(tp.Partition)
+	if !ok {
+		return nil, reject(kerr.UnknownTopicOrPartition, "Unable to find partition %s.", tp)
+	}
+	g := c.newChange(img, t, tp.Partition, p)
+	g.accept = func(r model.NodeID) bool {
+		return active(img, r) && (!slices.Contains(p.Replicas, r) || onlineDir(img, p, r))
+	}
+	if c.uncleanAllowed(img, t.Name) {
+		g.election = unclean
+	}
+	before := without(p.Replicas, p.Adding...) // the replicas before any reassignment in progress
+	assignment := nodes(target)
+	if target == nil {
+		if len(p.Adding) == 0 && len(p.Removing) == 0 {
+			return nil, reject(kerr.NoReassignmentInProgress, "No partition reassignment is in progress.")
+		}
+		if len(without(p.ISR, p.Adding...)) == 0 && len(p.ISR) > 0 && g.election != unclean {
+			return nil, reject(
+				kerr.InvalidReplicaAssignment,
+				"The reassignment cannot be cancelled: none of the original replicas %s is in sync.",
+				listed(before),
+			)
+		}
+		g.isr = without(p.ISR, p.Adding...)
+		g.adding = nil
+		g.removing = nil
+		assignment = before
+	} else {
+		if e := checkTarget(img, assignment); e != nil {
+			return nil, e
+		}
+		if sameFactor && len(assignment) != len(before) {
+			return nil, reject(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d",
+				len(before), len(assignment))
+		}
+		g.adding = without(assignment, before...)
+		g.removing = without(p.Replicas, assignment...)
+		assignment = append(assignment, g.removing...)
+	}
+	g.setReplicas(img, assignment)
+	if r := g.record(); r != nil {
+		return r, nil
+	}
+	return nil, nil
+}
+
+func checkTarget(img *image.Image, target []model.NodeID) *apiError {
+	if len(target) == 0 {
+		return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
+	}
+	for i, r := range target {
+		if slices.Contains(target[:i], r) {
+			return reject(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes the broker %d more than once.",
+				r,
+			)
+		}
+		if _, ok := img.Broker(r); !ok {
+			return reject(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but no such broker is registered.",
+				r,
+			)
+		}
+	}
+	return nil
+}
+
+// listReassignments handles ListPartitionReassignments v0. It lists the reassignments in progress
+// for the requested partitions, or for all partitions.
+func (c *Controller) listReassignments(env Env, req *kmsg.ListPartitionReassignmentsRequest) Result {
+	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
+	list := func(t *image.Topic, wanted func(int32) bool) {
+		rt := kmsg.NewListPartitionReassignmentsResponseTopic()
+		rt.Topic = t.Name
+		for id, p := range t.Partitions() {
+			if len(p.Adding)+len(p.Removing) == 0 || !wanted(id) {
+				continue
+			}
+			rp := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
+			rp.Partition = id
+			rp.Replicas = ids(p.Replicas)
+			rp.AddingReplicas = ids(p.Adding)
+			rp.RemovingReplicas = ids(p.Removing)
+			rt.Partitions = append(rt.Partitions, rp)
+		}
+		if len(rt.Partitions) > 0 {
+			resp.Topics = append(resp.Topics, rt)
+		}
+	}
+	if req.Topics == nil {
+		for t := range env.Image.Topics() {
+			list(t, func(int32) bool { return true })
+		}
+	}
+	for _, want := range req.Topics {
+		if t, ok := env.Image.Topic(want.Topic); ok {
+			list(t, func(id int32) bool { return slices.Contains(want.Partitions, id) })
+		}
+	}
+	return Result{Response: resp}
+}
+
+// setReplicas sets the target replicas. Existing replicas keep their log directories.
+func (g *change) setReplicas(img *image.Image, replicas []model.NodeID) {
+	g.replicas = replicas
+	g.dirs = make([]model.UUID, len(replicas))
+	for i, r := range replicas {
+		if at := slices.Index(g.p.Replicas, r); at >= 0 && at < len(g.p.Dirs) {
+			g.dirs[i] = g.p.Dirs[at]
+		} else {
+			g.dirs[i] = defaultDir(img, r)
+		}
+	}
+}
+
+// maxRebalance limits the leader elections in one periodic run.
+const maxRebalance = 1000
+
+// rebalance runs the periodic preferred leader election.
+func (c *Controller) rebalance(env Env) []Result {
+	if c.cfg.Rebalance == 0 || env.Now.Before(c.rebalanceAt) {
+		return nil
+	}
+	c.rebalanceAt = env.Now.Add(c.cfg.Rebalance)
+	if env.Image.NumBrokers() < 2 {
+		return nil
+	}
+	var recs []record.Metadata
+	for t := range env.Image.Topics() {
+		for id, p := range t.Partitions() {
+			if len(p.Replicas) == 0 || p.Leader == p.Replicas[0] || !slices.Contains(p.ISR, p.Replicas[0]) {
+				continue
+			}
+			if r, e := c.electOne(env.Image, t, id, preferred); r != nil && e == nil {
+				recs = append(recs, r)
+			}
+			if len(recs) == maxRebalance {
+				c.rebalanceAt = env.Now.Add(time.Second) // continue after a short pause
+				return []Result{{Records: recs}}
+			}
+		}
+	}
+	if recs == nil {
+		return nil
+	}
+	return []Result{{Records: recs}}
+}
+
+// electUnclean periodically runs unclean elections for leaderless partitions whose topics allow
+// them. Broker state changes trigger elections directly, but enabling the config does not.
+func (c *Controller) electUnclean(env Env) []Result {
+	if c.cfg.UncleanEvery == 0 || env.Now.Before(c.uncleanAt) {
+		return nil
+	}
+	c.uncleanAt = env.Now.Add(c.cfg.UncleanEvery)
+	var recs []record.Metadata
+	for t := range env.Image.Topics() {
+		if !c.uncleanAllowed(env.Image, t.Name) {
+			continue
+		}
+		for id, p := range t.Partitions() {
+			if p.Leader != noLeader || len(recs) == maxRebalance {
+				continue
+			}
+			if r, e := c.electOne(env.Image, t, id, unclean); r != nil && e == nil {
+				recs = append(recs, r)
+			}
+		}
+	}
+	return results(recs)
+}

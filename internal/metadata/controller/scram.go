@@ -1,0 +1,97 @@
+package controller
+
+import (
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/security/sasl"
+)
+
+// A credential identifies a SCRAM credential by user and mechanism.
+type credential struct {
+	user      string
+	mechanism int8
+}
+
+// alterScram handles AlterUserScramCredentials v0. As in Kafka, a request may alter each user only
+// once, even for different mechanisms. Only StoredKey and ServerKey (RFC 5802) are stored, not the
+// salted password.
+func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequest) Result {
+	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
+	var users []string
+	errs := map[string]*apiError{}
+	recs := map[string][]record.Metadata{}
+	seen := map[string]bool{}
+	add := func(k credential, r record.Metadata, e *apiError) {
+		if _, known := recs[k.user]; !known {
+			users = append(users, k.user)
+		}
+		if e == nil && seen[k.user] {
+			e = reject(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
+		}
+		seen[k.user] = true
+		if e != nil && errs[k.user] == nil {
+			errs[k.user] = e
+		}
+		recs[k.user] = append(recs[k.user], r)
+	}
+	for _, d := range req.Deletions {
+		k := credential{d.Name, d.Mechanism}
+		e := checkCredential(k)
+		if e == nil {
+			if _, ok := env.Image.ScramUser(d.Name, d.Mechanism); !ok {
+				e = reject(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+			}
+		}
+		r := record.NewRemoveUserScramCredentialRecord()
+		r.Name = d.Name
+		r.Mechanism = d.Mechanism
+		add(k, r, e)
+	}
+	for i := range req.Upsertions {
+		u := &req.Upsertions[i]
+		k := credential{u.Name, u.Mechanism}
+		r, e := newCredential(k, u)
+		add(k, r, e)
+	}
+	var out []record.Metadata
+	for _, user := range users {
+		rr := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
+		rr.User = user
+		if e := errs[user]; e != nil {
+			rr.ErrorCode = e.code
+			rr.ErrorMessage = text(e.text)
+		} else {
+			out = append(out, recs[user]...)
+		}
+		resp.Results = append(resp.Results, rr)
+	}
+	return Result{Records: out, Response: resp}
+}
+
+func checkCredential(k credential) *apiError {
+	if k.user == "" {
+		return reject(kerr.UnacceptableCredential, "Username must not be empty")
+	}
+	if sasl.ScramName(k.mechanism) == "" {
+		return reject(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism %d", k.mechanism)
+	}
+	return nil
+}
+
+func newCredential(k credential, u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) (record.Metadata, *apiError) {
+	if e := checkCredential(k); e != nil {
+		return nil, e
+	}
+	switch {
+	case u.Iterations < sasl.MinIterations:
+		return nil, reject(kerr.UnacceptableCredential, "Too few iterations")
+	case u.Iterations > sasl.MaxIterations:
+		return nil, reject(kerr.UnacceptableCredential, "Too many iterations")
+	case len(u.Salt) == 0 || len(u.SaltedPassword) == 0:
+		return nil, reject(kerr.UnacceptableCredential, "Salt and salted password must not be empty")
+	}
+	mechanism := sasl.ScramName(k.mechanism)
+	return sasl.CredentialOf(mechanism, u.SaltedPassword, u.Salt, int(u.Iterations)).Record(k.user, mechanism), nil
+}

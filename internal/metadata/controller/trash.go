@@ -1,0 +1,225 @@
+package controller
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
+)
+
+// This file keeps the entries of deleted topics (package trash), and brings those topics back.
+
+const (
+	// trashSweepMin is the shortest time between two checks for expired entries, each of which reads
+	// them all.
+	trashSweepMin = time.Second
+	// trashSweepMax is the longest such time while there are entries, whose deadlines are times of a
+	// clock that may be corrected.
+	trashSweepMax = time.Minute
+)
+
+// keepDeleted returns the records that let a topic that is being deleted come back, if it can.
+func (c *Controller) keepDeleted(env Env, t *image.Topic) []record.Metadata {
+	var period time.Duration
+	if c.cfg.Undelete != nil {
+		period = c.cfg.Undelete(env.Image)
+	}
+	if period <= 0 || model.InternalTopic(t.Name) || withoutUndelete(env.Image) != model.NoNode {
+		if old, ok := trash.Find(env.Image, t.ID); ok { // the topic has been undeleted before
+			return old.Remove()
+		}
+		return nil
+	}
+	c.trashAt = sooner(c.trashAt, env.Now.Add(min(period, trashSweepMax)))
+	return trash.Keep(env.Image, t, env.Now, period)
+}
+
+// withoutUndelete returns a running broker that would discard a deleted topic's offsets and the outcomes
+// of its transactions, or model.NoNode if there is none.
+func withoutUndelete(img *image.Image) model.NodeID {
+	for b := range img.Brokers() {
+		keeps := slices.ContainsFunc(b.Features, func(f image.FeatureRange) bool { return f.Name == trash.Feature })
+		if !keeps && !b.Fenced {
+			return b.ID
+		}
+	}
+	return model.NoNode
+}
+
+// watchTrash schedules the removal of the entries that an earlier controller has left.
+func (c *Controller) watchTrash(env Env) {
+	c.trashAt = time.Time{}
+	for range trash.All(env.Image) {
+		c.trashAt = env.Now.Add(trashSweepMin)
+		return
+	}
+}
+
+// sweepTrash removes the entries whose deadlines have passed.
+func (c *Controller) sweepTrash(env Env) []Result {
+	if c.trashAt.IsZero() || env.Now.Before(c.trashAt) {
+		return nil
+	}
+	c.trashAt = time.Time{}
+	var recs []record.Metadata
+	for e := range trash.All(env.Image) {
+		left := e.Deadline.Sub(cmp.Or(env.Expiry, env.Now))
+		if left <= 0 && len(recs) < maxRecords {
+			recs = append(recs, e.Remove()...)
+		}
+		// An expired entry is checked again too, in case this result is dropped.
+		c.trashAt = sooner(c.trashAt, env.Now.Add(min(max(left, trashSweepMin), trashSweepMax)))
+	}
+	if len(recs) == 0 {
+		return nil
+	}
+	return []Result{{Records: recs, Txn: len(recs) > maxRecords}}
+}
+
+// trashChange returns the value of a request's trash.ChangeTag, or nil.
+func trashChange(req *kmsg.AssignReplicasToDirsRequest) (value []byte) {
+	req.UnknownTags.Each(func(tag uint32, v []byte) {
+		if tag == trash.ChangeTag {
+			value = v
+		}
+	})
+	return value
+}
+
+// changeTrash handles a trash.Change.
+func (c *Controller) changeTrash(env Env, value []byte) Result {
+	var result trash.ChangeResult
+	recs, e := c.trashRecords(env, value, &result)
+	if e != nil {
+		result = trash.ChangeResult{Code: e.code, Message: e.text}
+	}
+	encoded, _ := json.Marshal(result) // numbers and strings cannot fail to encode
+	resp := kmsg.NewPtrAssignReplicasToDirsResponse()
+	resp.UnknownTags.Set(trash.ChangeTag, encoded)
+	return Result{Records: recs, Response: resp}
+}
+
+func (c *Controller) trashRecords(env Env, value []byte, result *trash.ChangeResult) ([]record.Metadata, *apiError) {
+	var change trash.Change
+	if err := json.Unmarshal(value, &change); err != nil {
+		return nil, reject(kerr.InvalidRequest, "malformed request for a deleted topic: %v", err)
+	}
+	entry, found := trash.Find(env.Image, change.ID)
+	switch {
+	case !found && change.Undelete != nil:
+		return nil, reject(kerr.UnknownTopicID, "the deleted topic has just expired or been erased")
+	case !found:
+		return nil, nil
+	case change.Undelete != nil:
+		return c.undelete(env, entry, change.Undelete, result)
+	case change.Ended != nil:
+		return recordOutcome(entry, change.Ended)
+	case change.Erase && entry.RestoredAs != "":
+		return nil, reject(kerr.TopicAlreadyExists, "the topic has just been undeleted as %q", entry.RestoredAs)
+	case change.Erase:
+		return entry.Remove(), nil
+	}
+	return nil, reject(kerr.InvalidRequest, "unknown request for a deleted topic; upgrade the controllers")
+}
+
+// recordOutcome notes how a transaction has ended whose marker cannot reach a deleted topic's logs.
+func recordOutcome(entry trash.Entry, ended *trash.Ended) ([]record.Metadata, *apiError) {
+	if entry.AwaitsOutcome(ended.Producer) {
+		return entry.AddOutcome(ended.Producer, ended.Outcome), nil
+	}
+	if _, recorded := entry.Outcome(ended.Producer); recorded {
+		return nil, nil
+	}
+	return nil, reject(kerr.LeaderNotAvailable, "topic %q is back, so its leaders need the marker", entry.Name)
+}
+
+// undelete returns the records that create a deleted topic again, with its ID.
+func (c *Controller) undelete(
+	env Env, entry trash.Entry, req *trash.Undelete, result *trash.ChangeResult,
+) ([]record.Metadata, *apiError) {
+	img := env.Image
+	if _, exists := img.TopicByID(entry.ID); exists && entry.RestoredAs == req.Name {
+		return nil, nil // a retry
+	}
+	if e := c.checkUndelete(env, entry, req); e != nil {
+		return nil, e
+	}
+	partitions, err := entry.Partitions()
+	if err != nil {
+		return nil, reject(kerr.UnknownServerError, "%v", err)
+	}
+	// A broker that has restarted since its report no longer protects its logs from being erased.
+	holders := slices.DeleteFunc(slices.Clone(req.Holders), func(h trash.Holder) bool {
+		b, ok := img.Broker(h.Broker)
+		return !ok || b.Epoch != h.Epoch || !active(img, h.Broker)
+	})
+	plan, err := trash.NewPlan(partitions, holders)
+	if err != nil {
+		return nil, reject(kerr.ReplicaNotAvailable, "%v", err)
+	}
+	result.Warnings = plan.Warnings
+
+	topic := record.NewTopicRecord()
+	topic.Name = req.Name
+	topic.TopicID = entry.ID
+	recs := []record.Metadata{topic}
+	configs := entry.Configs()
+	res := image.ConfigResource{Type: image.TopicConfig, Name: req.Name}
+	for _, key := range slices.Sorted(maps.Keys(configs)) {
+		recs = append(recs, configRecord(res, key, configs[key]))
+	}
+	for number, start := range plan.Starts {
+		recs = append(recs, undeletedPartition(img, entry.ID, int32(number), start))
+	}
+	return append(recs, entry.Restore(req.Name, env.Now)...), nil
+}
+
+func (c *Controller) checkUndelete(env Env, entry trash.Entry, req *trash.Undelete) *apiError {
+	if entry.RestoredAs != "" || !entry.Deleted.Equal(req.Deleted) {
+		return reject(kerr.UnknownTopicID, "someone else has undeleted the topic meanwhile")
+	}
+	if model.InternalTopic(req.Name) {
+		return reject(kerr.InvalidTopicException, "%q is the name of an internal topic", req.Name)
+	}
+	if e := (&creation{env: env}).checkName(req.Name); e != nil {
+		return e
+	}
+	if id := withoutUndelete(env.Image); id != model.NoNode {
+		return reject(kerr.InvalidRequest,
+			"broker %d runs Apache Kafka or an earlier release of Ottla; upgrade or stop it first", id)
+	}
+	return c.checkTiering(env.Image, req.Name, nil, entry.Configs())
+}
+
+// undeletedPartition returns the record of a partition that comes back. Its epochs continue, so that
+// replicas truncate and clients are fenced as after an election.
+func undeletedPartition(img *image.Image, topic model.UUID, number int32, s trash.Start) *record.PartitionRecord {
+	r := record.NewPartitionRecord()
+	r.TopicID = topic
+	r.PartitionID = number
+	r.Replicas = ids(s.Replicas)
+	r.AddingReplicas = ids(s.Adding)
+	r.RemovingReplicas = ids(s.Removing)
+	r.ISR = ids(s.NewISR)
+	r.Leader = int32(s.NewLeader)
+	r.LeaderEpoch = int32(s.LeaderEpoch) + 1
+	r.PartitionEpoch = s.PartitionEpoch + 1
+	r.LeaderRecoveryState = s.RecoveryState
+	for _, id := range s.Replicas {
+		dir := defaultDir(img, id)
+		if kept, ok := s.Dirs[id]; ok && dir != model.ZeroUUID { // zero means that the metadata has no directories
+			dir = kept
+		}
+		r.Directories = append(r.Directories, dir)
+	}
+	return r
+}

@@ -1,0 +1,107 @@
+// Package operation carries the requests that Kafka's protocol lacks, such as those for backups, between
+// clients and brokers and among brokers.
+//
+// An operation has a name, and JSON as its request and response. Both travel in feature.OperationTag of a
+// DescribeCluster request, so they pass through any Kafka client, its TLS and its SASL, and the broker's
+// ACLs apply. Apache Kafka and earlier releases skip the tag, which the caller sees as ErrUnsupported.
+//
+// Responses leave a connection in the order of the requests, so a handler should return within seconds.
+// Long work is started by one operation and polled by another.
+package operation
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/feature"
+)
+
+// ErrUnsupported means that the broker does not have the operation.
+var ErrUnsupported = errors.New("the broker does not support this operation")
+
+// request and response are the values of feature.OperationTag.
+type (
+	request struct {
+		Name string          `json:"name"`
+		Body json.RawMessage `json:"body"`
+	}
+	response struct {
+		Error *Error          `json:"error,omitempty"`
+		Body  json.RawMessage `json:"body,omitempty"`
+	}
+)
+
+// Error is the failure of a handler. errors.Is finds the kerr error that the handler's error wrapped.
+type Error struct {
+	Code    int16  `json:"code"`
+	Message string `json:"message"`
+}
+
+// Errorf returns an error with one of Kafka's codes, and a message that does not mention the code.
+func Errorf(code *kerr.Error, format string, args ...any) error {
+	return &Error{Code: code.Code, Message: fmt.Sprintf(format, args...)}
+}
+
+func (e *Error) Error() string { return e.Message }
+
+func (e *Error) Unwrap() error {
+	if e.Code == kerr.UnsupportedVersion.Code {
+		return ErrUnsupported
+	}
+	return kerr.ErrorForCode(e.Code)
+}
+
+// carrierVersion is the first version of DescribeCluster, which every broker has.
+const carrierVersion = 0
+
+// Call runs an operation on a broker. to is a franz-go client (any broker), one of its brokers, or a
+// broker's peer.
+func Call[Response any](ctx context.Context, to kmsg.Requestor, name string, req any) (Response, error) {
+	var result Response
+	body, err := json.Marshal(req)
+	if err != nil {
+		return result, fmt.Errorf("encoding the request %s: %w", name, err)
+	}
+	value, err := json.Marshal(request{Name: name, Body: body})
+	if err != nil {
+		return result, fmt.Errorf("encoding the request %s: %w", name, err)
+	}
+	carrier := kmsg.NewPtrDescribeClusterRequest()
+	carrier.SetVersion(carrierVersion)
+	carrier.UnknownTags.Set(feature.OperationTag, value)
+	reply, err := carrier.RequestWith(ctx, to)
+	if err != nil {
+		return result, err
+	}
+	value, ok := Tagged(&reply.UnknownTags)
+	if !ok {
+		return result, fmt.Errorf("%w: it is Apache Kafka or an earlier release of Ottla", ErrUnsupported)
+	}
+	var resp response
+	if err := json.Unmarshal(value, &resp); err != nil {
+		return result, fmt.Errorf("decoding the response to %s: %w", name, err)
+	}
+	if resp.Error != nil {
+		return result, resp.Error
+	}
+	if err := json.Unmarshal(resp.Body, &result); err != nil {
+		return result, fmt.Errorf("decoding the response to %s: %w", name, err)
+	}
+	return result, nil
+}
+
+// Tagged returns the value of feature.OperationTag.
+func Tagged(tags *kmsg.Tags) (value []byte, ok bool) {
+	tags.Each(func(key uint32, v []byte) {
+		if key == feature.OperationTag {
+			value = v
+			ok = true
+		}
+	})
+	return value, ok
+}

@@ -1,0 +1,125 @@
+package operation
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+// Caller is the client that has sent a request.
+type Caller interface {
+	// May reports whether the ACLs allow the caller an operation on a resource, and audits the decision.
+	May(op acl.Operation, kind acl.ResourceType, name string) bool
+	// MaySee is like May, but does not audit a denial. It is for filtering lists.
+	MaySee(op acl.Operation, kind acl.ResourceType, name string) bool
+}
+
+// CheckedByHandler, as the right of a handler, means that it needs no right on the cluster, because it
+// checks the rights on the resources that a request names.
+const CheckedByHandler acl.Operation = -1
+
+// Table holds the handlers of a broker. The zero value is empty. All handlers must be added before the
+// first request is served.
+type Table struct {
+	handlers map[string]handler
+}
+
+type handler struct {
+	right acl.Operation
+	serve func(context.Context, Caller, json.RawMessage) (any, error)
+}
+
+// Handle adds a handler. Its callers need the given right on the cluster, which is acl.ClusterAction
+// for an operation between brokers.
+func Handle[Request, Response any](
+	t *Table, name string, right acl.Operation, serve func(context.Context, Caller, Request) (Response, error),
+) {
+	if t.handlers == nil {
+		t.handlers = make(map[string]handler)
+	}
+	t.handlers[name] = handler{
+		right: right,
+		serve: func(ctx context.Context, caller Caller, body json.RawMessage) (any, error) {
+			var req Request
+			if err := json.Unmarshal(body, &req); err != nil {
+				return nil, Errorf(kerr.InvalidRequest, "malformed request %s: %v", name, err)
+			}
+			return serve(ctx, caller, req)
+		},
+	}
+}
+
+// Serve runs the request in a value of feature.OperationTag, and returns the value for the response.
+func (t *Table) Serve(ctx context.Context, caller Caller, value []byte) []byte {
+	var resp response
+	result, err := t.run(ctx, caller, value)
+	if err == nil {
+		resp.Body, err = json.Marshal(result)
+	}
+	if err != nil {
+		resp.Error = &Error{Code: codeOf(err), Message: err.Error()}
+	}
+	encoded, _ := json.Marshal(resp) // cannot fail: the body is valid JSON
+	return encoded
+}
+
+func (t *Table) run(ctx context.Context, caller Caller, value []byte) (any, error) {
+	var req request
+	if err := json.Unmarshal(value, &req); err != nil {
+		return nil, Errorf(kerr.InvalidRequest, "malformed operation: %v", err)
+	}
+	h, ok := t.handlers[req.Name]
+	if !ok {
+		return nil, Errorf(kerr.UnsupportedVersion, "the broker does not have the operation %.100q: "+
+			"the feature is not configured there, or the broker runs another release", req.Name)
+	}
+	if h.right != CheckedByHandler && !caller.May(h.right, acl.Cluster, acl.ClusterName) {
+		return nil, Errorf(kerr.ClusterAuthorizationFailed, "%s requires the right %v on the cluster",
+			req.Name, h.right)
+	}
+	return h.serve(ctx, caller, req.Body)
+}
+
+// codeOf returns the code of the kerr error that err wraps.
+func codeOf(err error) int16 {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Code
+	}
+	if e, ok := errors.AsType[*kerr.Error](err); ok {
+		return e.Code
+	}
+	return kerr.UnknownServerError.Code
+}
+
+// Request serves a request of Call without a connection and with all rights, for a broker that calls
+// itself. It implements kmsg.Requestor. Like a call over a connection, it returns when ctx ends, even
+// if the handler does not.
+func (t *Table) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	carrier, ok := req.(*kmsg.DescribeClusterRequest)
+	if !ok {
+		return nil, ErrUnsupported
+	}
+	value, _ := Tagged(&carrier.UnknownTags)
+	served := make(chan []byte, 1)
+	go func() { served <- t.Serve(ctx, self{}, value) }()
+	select {
+	case result := <-served:
+		resp := kmsg.NewPtrDescribeClusterResponse()
+		resp.UnknownTags.Set(feature.OperationTag, result)
+		return resp, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// self is the Caller of a broker's calls to itself.
+type self struct{}
+
+func (self) May(acl.Operation, acl.ResourceType, string) bool    { return true }
+func (self) MaySee(acl.Operation, acl.ResourceType, string) bool { return true }

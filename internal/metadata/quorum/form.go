@@ -1,0 +1,214 @@
+package quorum
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// ErrNotVoter is returned when the other controllers have a quorum in which this node's directory
+// is not a voter. The node has lost its disk and must be added as a new voter.
+var ErrNotVoter = errors.New("this directory is not a voter in the controller quorum")
+
+// ErrForgotten is returned when the metadata directory belongs to a voter but has lost its Raft
+// state: the other voters rely on votes and acknowledged entries that this voter no longer has. A
+// node that crashed at the very end of its first start gets the same error, and the fix that the
+// error describes is safe in that case too.
+var ErrForgotten = errors.New(
+	"this voter's metadata log is missing: delete everything in metadata.log.dir, including meta.properties, " +
+		"so that it rejoins as a new voter" +
+		checkReplicasFirst,
+)
+
+const (
+	formPause    = 20 * time.Millisecond // initial interval between polls of the other controllers
+	formMaxPause = 500 * time.Millisecond
+)
+
+// Form bootstraps a quorum from controllers that know only each other's addresses
+// (controller.quorum.voters). It discovers their directory IDs, which identify voters (invariant
+// Q2), and the cluster ID. It returns when this node may call Open with the returned voters.
+//
+//	all report that they are empty       ─▶ each has seen the same directories
+//	all report the same directories      ─▶ these are the voters
+//	one reports a quorum with this node  ─▶ its voters are the voters; or ErrForgotten,
+//	                                        if they were not agreed on during this start
+//	one reports a quorum without it      ─▶ ErrNotVoter
+//
+// A voter that lost its disk is never mistaken for a new, empty controller, because the others
+// report their quorum. The node's directory ID must be durable before Form is called, so that it
+// stays the same after a crash during formation.
+//
+// If no controller has a cluster ID, one is derived from the directory IDs.
+func Form(
+	ctx context.Context, d *PeerHandler, p *Peers, static []Voter,
+) (voters []Voter, cluster model.ClusterID, err error) {
+	return form(ctx, d, p, static, true)
+}
+
+// ErrNoQuorum is returned by Find when all controllers respond and none has a metadata log.
+var ErrNoQuorum = errors.New("none of the controllers has a metadata log")
+
+// findTimeout is how long Find waits for a reachable controller to open its metadata log.
+const findTimeout = 30 * time.Second
+
+// Find is like Form, for a node whose directories have already been part of a cluster. It never
+// forms a new quorum, because that would create an empty cluster with the old cluster ID.
+func Find(
+	ctx context.Context, d *PeerHandler, p *Peers, static []Voter,
+) (voters []Voter, cluster model.ClusterID, err error) {
+	return form(ctx, d, p, static, false)
+}
+
+func form(
+	ctx context.Context, d *PeerHandler, p *Peers, static []Voter, mayCreate bool,
+) (voters []Voter, cluster model.ClusterID, err error) {
+	incomplete := time.Now() // when a controller last did not respond
+	static = slices.Clone(static)
+	slices.SortFunc(static, func(a, b Voter) int { return int(a.ID - b.ID) })
+	notice := time.Now()
+	for pause := formPause; ; pause = min(2*pause, formMaxPause) {
+		f := formRound{me: d.hello(), found: make([]hello, len(static)), why: make([]error, len(static))}
+		for i, v := range static {
+			if v.ID == f.me.node {
+				f.found[i] = f.me
+				continue
+			}
+			f.found[i], f.why[i] = p.greet(ctx, v, f.me)
+			if f.why[i] == nil && f.found[i].node != v.ID {
+				f.why[i] = fmt.Errorf("that address belongs to node %d", f.found[i].node)
+			}
+		}
+		voters, cluster, err := f.decide(static)
+		if err != nil || voters != nil {
+			return voters, cluster, err
+		}
+		switch {
+		case mayCreate:
+			d.saw(f.seen())
+		case f.seen() == nil:
+			incomplete = time.Now()
+		case time.Since(incomplete) > findTimeout:
+			return nil, cluster, ErrNoQuorum
+		}
+		if time.Since(notice) > 5*time.Second {
+			p.log.Info("waiting for the other controllers", "missing", f.missing(static))
+			notice = time.Now()
+		}
+		sleep(ctx, pause)
+		if err := ctx.Err(); err != nil {
+			return nil, cluster, fmt.Errorf("waiting for the controllers of controller.quorum.voters (%s): %w",
+				f.missing(static), err)
+		}
+	}
+}
+
+// formRound is the result of polling all controllers once.
+type formRound struct {
+	me    hello
+	found []hello // in the order of the static voters
+	why   []error // why each controller could not be reached
+}
+
+// decide returns the voters, or nil if they cannot be determined yet.
+func (f *formRound) decide(static []Voter) ([]Voter, model.ClusterID, error) {
+	var cluster model.ClusterID
+	for i, h := range f.found {
+		if f.why[i] != nil || h.cluster == "" {
+			continue
+		}
+		if cluster != "" && h.cluster != cluster {
+			return nil, cluster, fmt.Errorf(
+				"controller.quorum.voters: cluster ID mismatch: node %d belongs to cluster %s, but others belong to %s",
+				h.node,
+				h.cluster,
+				cluster,
+			)
+		}
+		cluster = h.cluster
+	}
+	for i, h := range f.found {
+		if f.why[i] != nil || !h.state {
+			continue
+		}
+		if !slices.ContainsFunc(h.voters, func(v Voter) bool {
+			return v.DirectoryID == f.me.dir && v.ID == f.me.node
+		}) {
+			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d; node %d has the voters %v",
+				ErrNotVoter, f.me.dir, f.me.node, h.node, h.voters)
+		}
+		if f.me.cluster != "" && f.me.seen == nil {
+			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d is a voter according to node %d",
+				ErrForgotten, f.me.dir, f.me.node, h.node)
+		}
+		return h.voters, h.cluster, nil
+	}
+	seen := f.seen()
+	if seen == nil {
+		return nil, cluster, nil
+	}
+	var voters []Voter
+	for i, h := range f.found {
+		if !slices.Equal(h.seen, seen) {
+			return nil, cluster, nil
+		}
+		v := static[i]
+		v.DirectoryID = h.dir
+		voters = append(voters, v)
+	}
+	if cluster == "" {
+		cluster = clusterOf(seen)
+	}
+	return voters, cluster, nil
+}
+
+// seen returns the directory IDs of all controllers, or nil if one did not respond.
+func (f *formRound) seen() []model.UUID {
+	var dirs []model.UUID
+	for i, h := range f.found {
+		if f.why[i] != nil {
+			return nil
+		}
+		dirs = append(dirs, h.dir)
+	}
+	return dirs
+}
+
+func (f *formRound) missing(static []Voter) string {
+	var out []string
+	for i, err := range f.why {
+		if err != nil {
+			out = append(out, fmt.Sprintf("%d at %s:%d (%v)", static[i].ID, static[i].Host, static[i].Port, err))
+		}
+	}
+	if out == nil {
+		return "none, but the controllers have not agreed on the voters yet"
+	}
+	return strings.Join(out, ", ")
+}
+
+// clusterOf derives a cluster ID from the random directory IDs, so that all controllers compute the
+// same one.
+func clusterOf(dirs []model.UUID) model.ClusterID {
+	sum := sha256.New()
+	for _, d := range dirs {
+		sum.Write(d[:])
+	}
+	id := model.RandomUUID(func() uint64 {
+		next := sum.Sum(nil)
+		sum.Write(next)
+		return binary.BigEndian.Uint64(next)
+	})
+	return model.ClusterID(id.String())
+}
+
+// checkReplicasFirst is appended to every message that advises emptying metadata.log.dir.
+const checkReplicasFirst = " (if that directory is also in log.dirs, this deletes its partitions: " +
+	"first check that other brokers have complete replicas of them)"

@@ -1,0 +1,97 @@
+package quorum
+
+import (
+	"errors"
+	"io/fs"
+	"math"
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// salvaged is the metadata that can be rebuilt from the intact parts of a directory.
+type salvaged struct {
+	img  *image.Image
+	end  model.Offset
+	last int64 // timestamp of the last batch, ms
+	loggedQuorum
+}
+
+const noLimit = model.Offset(math.MaxInt64)
+
+// salvage rebuilds the metadata image. It loads the newest readable snapshot and replays batches up
+// to limit, taking each from the Raft log or the metadata log, whichever has it. It stops before a
+// metadata transaction that it cannot finish. Uncommitted entries of the Raft log are replayed too.
+// It modifies no files.
+func salvage(cfg *Config, dir string, limit model.Offset) (salvaged, error) {
+	now, err := newestSnapshot(cfg, dir, limit)
+	if err != nil {
+		return now, err
+	}
+	whole := now
+	take := func(b batch.Batch) error {
+		if b.BaseOffset() != now.end || b.NextOffset() > limit || now.end > 0 && b.LeaderEpoch() < now.img.Epoch() {
+			return nil
+		}
+		img, _, err := replayBatch(cfg.Codecs, now.img, b)
+		if err == nil && b.Control() {
+			err = now.learn(cfg.Codecs, b)
+		}
+		if err != nil {
+			return err
+		}
+		now.img = img
+		now.end = b.NextOffset()
+		now.last = b.MaxTimestamp()
+		if !img.InTransaction() {
+			whole = now
+		}
+		return nil
+	}
+	for before := model.NoOffset; now.end > before; {
+		before = now.end
+		// Try the Raft log first, because its checksums also cover the offsets and epochs of the
+		// batches.
+		_, err := scanLog(cfg.FS, join(dir, raftDirName), func(b batch.Batch, _ bool) error {
+			_, data, _, err := checkEntry(cfg.Codecs, b)
+			if err != nil {
+				return err
+			}
+			return eachBatch(data, take)
+		})
+		if err == nil {
+			_, err = scanLog(cfg.FS, dir, func(b batch.Batch, intact bool) error {
+				if !intact && b.BaseOffset() == 0 { // the corruption has zeroed its base offset
+					return nil
+				}
+				return take(b)
+			})
+		}
+		if err != nil {
+			return whole, err
+		}
+	}
+	return whole, nil
+}
+
+// newestSnapshot loads the newest intact snapshot up to limit; without one the image is empty.
+func newestSnapshot(cfg *Config, dir string, limit model.Offset) (salvaged, error) {
+	list, err := cfg.FS.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return salvaged{}, err
+	}
+	for _, e := range slices.Backward(list) { // name order is offset order
+		id, ok := parseSnapshotName(e.Name())
+		if !ok || id.End == 0 || id.End > limit {
+			continue
+		}
+		if img, logged, err := loadSnapshot(cfg.FS, snapshotName(dir, id), cfg.Codecs, id); err == nil {
+			return salvaged{img: img, end: id.End, loggedQuorum: logged}, nil
+		}
+	}
+	return salvaged{img: image.Empty()}, nil
+}
+
+func (v *salvaged) id() SnapshotID { return SnapshotID{v.end, v.img.Epoch()} }

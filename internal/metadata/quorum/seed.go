@@ -1,0 +1,54 @@
+package quorum
+
+import (
+	"errors"
+	"fmt"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+// Seed initializes an existing metadata.log.dir that has no metadata as if the voters had already
+// committed img, whose offset and epoch must be at least 0 and 1. It writes a snapshot and a state
+// file with an empty Raft log after it, as the takeover of a Kafka log does.
+//
+// Every voter must be seeded with an equal image, and only once: a voter that is seeded again has
+// forgotten its votes (invariant Q2). A controller that was not seeded has another directory ID, so
+// it joins as a new voter and receives the snapshot.
+func Seed(fsys vfs.FS, metaDir string, voters []Voter, img *image.Image, now int64) error {
+	if err := checkVoters(voters); err != nil {
+		return err
+	}
+	if has, err := HasLog(fsys, metaDir); err != nil || has {
+		return errors.Join(err, fmt.Errorf("%s already has a metadata log", metaDir))
+	}
+	dir := join(metaDir, metadataDirName)
+	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := fsys.SyncDir(metaDir); err != nil {
+		return err
+	}
+	job := &snapshotJob{
+		id:      SnapshotID{End: img.Offset() + 1, Epoch: img.Epoch()},
+		at:      position{index: 1, term: uint64(img.Epoch())},
+		img:     img,
+		members: members{voters: voters},
+		kraft:   kraftVersion,
+		last:    now,
+		now:     now,
+	}
+	if _, err := writeSnapshot(fsys, dir, batch.NewCodecs(), job); err != nil {
+		return err
+	}
+	return replaceState(fsys, dir, &state{
+		term:     job.at.term,
+		commit:   job.at.index,
+		trim:     job.at,
+		snapshot: job.id,
+		at:       job.at,
+		members:  job.members,
+		kraft:    job.kraft,
+	})
+}

@@ -1,0 +1,97 @@
+package quorum
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// A running controller has the metadata in memory, and reads its files only to serve other nodes.
+// If it finds a corrupt file, it writes a new snapshot and serves that instead.
+
+// verifyEvery is the minimum interval between verifications of a snapshot, because a reader opens
+// it once per chunk.
+const verifyEvery = 10 * time.Second
+
+// verifyBatches verifies the batches that a read of the metadata log returned for the given offset.
+func verifyBatches(data []byte, from model.Offset) error {
+	for first := true; len(data) >= batch.HeaderSize; first = false {
+		n, err := batch.Peek(data)
+		if err != nil || n > len(data) && !first {
+			return err
+		}
+		b := batch.Batch(data[:min(n, len(data))])
+		if err := b.Check(); err != nil {
+			return err
+		}
+		if b.BaseOffset() > from || b.NextOffset() <= from {
+			return fmt.Errorf("%w: offsets %d to %d where %d was expected",
+				batch.ErrCorrupt, b.BaseOffset(), b.LastOffset(), from)
+		}
+		data = data[n:]
+		from = b.NextOffset()
+	}
+	return nil
+}
+
+// verifySnapshot checks the newest snapshot before it is served.
+func (m *MetadataLog) verifySnapshot(id SnapshotID) error {
+	m.mu.Lock()
+	due := m.corrupt != nil && id == m.snapshot && time.Since(m.verified) >= verifyEvery
+	if due {
+		m.verified = time.Now()
+	}
+	m.mu.Unlock()
+	if !due {
+		return nil
+	}
+	f, err := checkSnapshot(m.fs, snapshotName(m.dir, id), m.codecs)
+	if latest, _ := m.LatestSnapshot(); f == nil || err != nil || latest != id {
+		return err
+	}
+	m.corrupt(finding{snapshotKind, *f}, nil)
+	return fmt.Errorf("%w: %w", ErrCorrupt, f.why)
+}
+
+// onCorrupt quarantines a file, or the bytes that were read from the metadata log, and requests a
+// new snapshot. It may be called from any goroutine.
+func (q *Quorum) onCorrupt(f finding, data []byte) {
+	q.inbox.post(func() {
+		s := &q.core.snapshots
+		if s.replace || s.running { // the reader will try again
+			return
+		}
+		s.replace = true
+		const action = "serving a new snapshot instead"
+		box := newQuarantine(q.cfg.FS, q.dir, q.cfg.Now(), q.cfg.Log, q.cfg.Metrics)
+		err := box.report(f, action)
+		if err == nil && len(data) > 0 {
+			err = box.keep(f.kind+"-read", bytes.NewReader(data))
+		}
+		if err != nil {
+			q.cfg.Log.Error("cannot quarantine a corrupt metadata file", "error", err)
+		}
+	})
+}
+
+// repairCopy moves the corrupt part of a broker's copy of the metadata log to the quarantine
+// directory, and truncates the log at that point. The broker fetches the rest from the controllers
+// again.
+func (r *Replica) repairCopy() error {
+	s, err := scanMetaFiles(r.cfg.FS, r.dir, func(batch.Batch) error { return nil })
+	if err != nil || s.flaw == nil || s.flaw.torn {
+		return err
+	}
+	if err := r.quarantine(finding{metadataKind, *s.flaw}); err != nil {
+		return err
+	}
+	return truncateAt(r.cfg.FS, r.dir, s.flaw)
+}
+
+func (r *Replica) quarantine(f finding) error {
+	return newQuarantine(r.cfg.FS, r.dir, r.cfg.Now(), r.cfg.Log, r.cfg.Metrics).
+		report(f, "fetching it again from the controllers")
+}

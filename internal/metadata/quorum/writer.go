@@ -1,0 +1,375 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+// A job is a unit of work for the writer. Jobs run in submission order.
+type job struct {
+	// append is raft's MsgStorageAppend: entries, term, vote, commit, snapshot.
+	append *pb.Message
+	// snapshot is a locally written snapshot to record in the state file.
+	snapshot *snapshotJob
+	// kafka is the new content of Kafka's quorum-state file.
+	kafka *kafkaState
+	// members is a membership change to persist, with its Raft entry marked as committed, before
+	// the change takes effect. done is closed once the change is durable.
+	members *members
+	done    chan struct{}
+	// refill is the new state to persist for a member that is refetching lost entries (refill.go).
+	refill *refill
+}
+
+// writer is the goroutine that writes Raft's state to disk. Jobs that queue up during a sync are
+// written with a single sync (group commit).
+type writer struct {
+	fs    vfs.FS
+	dir   string
+	rlog  *raftLog
+	meta  *MetadataLog
+	file  *stateFile
+	st    state // the current or pending content of file
+	send  func(*pb.Message)
+	inbox *inbox
+	self  uint64
+	keep  uint64 // Config.KeepEntries
+	log   *slog.Logger
+	// onInstall runs on the loop goroutine after both logs have been reset to a received snapshot.
+	onInstall func(SnapshotID, position, members)
+	// onAdopt runs on the loop goroutine after a local snapshot is recorded in the state file.
+	onAdopt func(SnapshotID)
+	// onFull runs on the loop goroutine each time an append fails because the disk is full.
+	onFull func()
+
+	ready chan struct{} // capacity 1
+	mu    sync.Mutex
+	jobs  []job
+}
+
+func (w *writer) submit(j job) {
+	w.mu.Lock()
+	w.jobs = append(w.jobs, j)
+	w.mu.Unlock()
+	select {
+	case w.ready <- struct{}{}:
+	default:
+	}
+}
+
+func (w *writer) take() []job {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	jobs := w.jobs
+	w.jobs = nil
+	return jobs
+}
+
+// run processes jobs until ctx is done. It then finishes the jobs already submitted, but does not
+// wait for disk space.
+func (w *writer) run(ctx context.Context) error {
+	for {
+		jobs := w.take()
+		if len(jobs) > 0 {
+			if err := w.do(ctx, jobs); err != nil {
+				return err
+			}
+			continue
+		}
+		select {
+		case <-w.ready:
+		case <-ctx.Done():
+			return w.do(ctx, w.take())
+		}
+	}
+}
+
+// do runs a list of jobs. Consecutive Raft appends are written as one group.
+func (w *writer) do(ctx context.Context, jobs []job) error {
+	var group []*pb.Message
+	for _, j := range jobs {
+		if j.append != nil {
+			group = append(group, j.append)
+			continue
+		}
+		if err := w.group(ctx, group); err != nil {
+			return err
+		}
+		group = group[:0]
+		if err := w.other(j); err != nil {
+			return err
+		}
+	}
+	return w.group(ctx, group)
+}
+
+func (w *writer) other(j job) error {
+	if j.kafka != nil {
+		if uint64(j.kafka.epoch) > w.st.term {
+			return nil // the state file lacks this term, so writing quorum-state now would suggest that Apache Kafka had been the leader
+		}
+		if err := j.kafka.write(w.fs, w.dir); err != nil {
+			w.log.Warn("cannot write Kafka's quorum-state file", "error", err)
+		}
+		return nil
+	}
+	if j.refill != nil {
+		w.st.refill = *j.refill
+		if w.st.term < j.refill.since {
+			w.st.term = j.refill.since
+			w.st.vote = 0
+		}
+		return w.file.write(&w.st, true)
+	}
+	if j.members != nil {
+		w.st.members = *j.members
+		w.st.blank = false
+		w.st.commit = max(w.st.commit, j.members.changed)
+		if err := w.file.write(&w.st, true); err != nil {
+			return err
+		}
+		close(j.done)
+		return nil
+	}
+	if err := w.adopt(j.snapshot); err != nil {
+		return err
+	}
+	if j.snapshot.replace && j.snapshot.id == w.st.snapshot {
+		if err := w.meta.log.AdvanceStart(j.snapshot.id.End); err != nil {
+			return fmt.Errorf("trimming the metadata log to offset %d: %w", j.snapshot.id.End, err)
+		}
+	}
+	w.inbox.post(func() { w.onAdopt(j.snapshot.id) })
+	return nil
+}
+
+// group writes a group of MsgStorageAppend messages and then delivers their responses. Term and
+// vote are written first, so the log never has an entry from a term that the state file lacks
+// (invariant Q1). The commit index is written last, because it may cover the new entries, whose
+// indexes hold conflicting entries until they are written. A message's snapshot is installed before
+// its entries.
+func (w *writer) group(ctx context.Context, msgs []*pb.Message) error {
+	if len(msgs) == 0 {
+		return nil
+	}
+	var entries []*pb.Entry
+	term := w.st.term
+	vote := w.st.vote
+	commit := w.st.commit
+	for _, m := range msgs {
+		if m.Term != nil || m.Vote != nil || m.Commit != nil {
+			term = m.GetTerm()
+			vote = m.GetVote()
+			commit = m.GetCommit()
+		}
+	}
+	if term != w.st.term || vote != w.st.vote {
+		w.st.term = term
+		w.st.vote = vote
+		if err := w.file.write(&w.st, true); err != nil {
+			return err
+		}
+	}
+	var events []func()
+	before := w.st.synced
+	for _, m := range msgs {
+		if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
+			if err := w.append(ctx, entries); err != nil {
+				return err
+			}
+			entries = nil
+			event, err := w.install(s)
+			if err != nil {
+				return err
+			}
+			events = append(events, event)
+		}
+		if len(m.GetEntries()) == 0 {
+			continue
+		}
+		if n := len(entries); n > 0 && entries[n-1].GetIndex()+1 != m.GetEntries()[0].GetIndex() {
+			if err := w.append(ctx, entries); err != nil {
+				return err
+			}
+			entries = nil
+		}
+		entries = append(entries, m.GetEntries()...)
+	}
+	if err := w.append(ctx, entries); err != nil {
+		return err
+	}
+	if commit > w.st.commit || w.st.synced != before {
+		w.st.commit = max(w.st.commit, commit)
+		if err := w.file.write(&w.st, false); err != nil {
+			return err
+		}
+	}
+	var local []*pb.Message
+	for _, m := range msgs {
+		for _, r := range m.GetResponses() {
+			if r.GetTo() == w.self {
+				local = append(local, r)
+			} else {
+				w.send(r)
+			}
+		}
+	}
+	if len(local) > 0 || len(events) > 0 {
+		w.inbox.fromWriter(local, events...)
+	}
+	return nil
+}
+
+// append writes entries. While the disk is full it waits for free space: no request completes in
+// that time, but nothing is lost.
+func (w *writer) append(ctx context.Context, entries []*pb.Entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	if keep := entries[0].GetIndex() - 1; keep < w.st.synced.last.index { // lower the recorded durable position before truncating
+		term, err := w.rlog.Term(keep)
+		if err != nil {
+			return err
+		}
+		w.st.synced = synced{last: position{keep, term}, end: model.NoOffset}
+		if err := w.file.write(&w.st, true); err != nil {
+			return err
+		}
+	}
+	err := whileFull(ctx, w.log, func() error {
+		err := w.rlog.append(entries)
+		if errors.Is(err, storage.ErrFull) {
+			w.inbox.post(w.onFull)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	last := entries[len(entries)-1]
+	w.st.synced.last = position{last.GetIndex(), last.GetTerm()}
+	for _, e := range slices.Backward(entries) {
+		if data, _, _ := readEntry(e); len(data) > 0 { // apply reports an invalid entry
+			w.st.synced.end, _ = endOf(data)
+			break
+		}
+	}
+	return nil
+}
+
+// whileFull retries f while the disk is full.
+func whileFull(ctx context.Context, log *slog.Logger, f func() error) error {
+	for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
+		err := f()
+		if !errors.Is(err, storage.ErrFull) {
+			return err
+		}
+		log.Error("cannot write metadata; waiting for free disk space", "error", err)
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// adopt records a locally written snapshot in the state file, then deletes the oldest entries of the
+// Raft and metadata logs and removes obsolete snapshots (invariant Q7).
+func (w *writer) adopt(j *snapshotJob) error {
+	if j.at.index <= w.st.at.index {
+		return nil
+	}
+	before := w.st.snapshot
+	trim := w.st.trim
+	if j.at.index > w.keep {
+		p := position{index: j.at.index - w.keep}
+		term, err := w.rlog.Term(p.index)
+		if err == nil && p.index > trim.index {
+			p.term = term
+			trim = p
+		}
+	}
+	w.st.snapshot = j.id
+	w.st.at = j.at
+	w.st.trim = trim
+	if err := w.file.write(&w.st, true); err != nil {
+		return err
+	}
+	w.rlog.setSnapshot(j.id, j.at, &j.members)
+	w.meta.setSnapshot(j.id)
+	if err := w.rlog.trimTo(trim); err != nil {
+		return err
+	}
+	if before == j.id {
+		return nil // same file; only the membership is new
+	}
+	// Keep the metadata log from the previous snapshot on, so that an observer that is reading that
+	// range can continue.
+	if err := w.meta.log.AdvanceStart(before.End); err != nil {
+		return fmt.Errorf("trimming the metadata log to offset %d: %w", before.End, err)
+	}
+	return cleanSnapshots(w.fs, w.dir, before, j.id)
+}
+
+// install resets the state and both logs to a received snapshot. It returns an event to run on the
+// loop goroutine.
+func (w *writer) install(s *pb.Snapshot) (func(), error) {
+	id, m, err := parseOffer(s.GetData())
+	if err != nil {
+		return nil, err
+	}
+	at := position{s.GetMetadata().GetIndex(), s.GetMetadata().GetTerm()}
+	w.st.snapshot = id
+	w.st.at = at
+	w.st.trim = at
+	w.st.commit = max(w.st.commit, at.index)
+	w.st.synced = synced{last: at, end: id.End}
+	w.st.members = m
+	w.st.blank = false
+	if err := w.file.write(&w.st, true); err != nil {
+		return nil, err
+	}
+	if err := w.rlog.reset(at); err != nil {
+		return nil, err
+	}
+	if err := w.meta.log.TruncateAll(id.End); err != nil {
+		return nil, fmt.Errorf("emptying the metadata log at offset %d: %w", id.End, err)
+	}
+	w.rlog.setSnapshot(id, at, &m)
+	w.meta.setSnapshot(id)
+	return func() { w.onInstall(id, at, m) }, nil
+}
+
+// kafkaStateName is the file in which Kafka stores its epoch and vote.
+const kafkaStateName = "quorum-state"
+
+// kafkaState is Kafka's quorum-state file, data version 1. It is written for Kafka's tools and for
+// a migration back to Kafka, which starts at a higher epoch. Ottla keeps its own state elsewhere
+// (state.go), and reads this file only to detect that Kafka has led.
+type kafkaState struct {
+	leader model.NodeID
+	epoch  model.Epoch
+}
+
+func (k *kafkaState) json() []byte {
+	return fmt.Appendf(nil, `{"leaderId":%d,"leaderEpoch":%d,"votedId":-1,"votedDirectoryId":%q,"data_version":1}`,
+		k.leader, k.epoch, model.ZeroUUID.String())
+}
+
+// write atomically replaces and syncs the file. Otherwise a power failure could leave it empty, and
+// Kafka would not start.
+func (k *kafkaState) write(fsys vfs.FS, dir string) error {
+	return vfs.WriteFileSync(fsys, join(dir, kafkaStateName), k.json(), 0o644)
+}

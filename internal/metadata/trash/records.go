@@ -1,0 +1,103 @@
+package trash
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// This file builds the metadata records that change an entry.
+
+// restoredPeriod is how long an entry stays after its topic has come back. Each partition needs a leader
+// once within that time to end its open transactions.
+const restoredPeriod = 7 * 24 * time.Hour
+
+// Keep returns the records that add the entry of a topic that is being deleted.
+func Keep(img *image.Image, t *image.Topic, now time.Time, period time.Duration) []record.Metadata {
+	values := map[string]string{
+		nameKey:     t.Name,
+		deletedKey:  millis(now),
+		deadlineKey: millis(now.Add(period)),
+	}
+	for key, value := range img.Config(image.ConfigResource{Type: image.TopicConfig, Name: t.Name}) {
+		values[configPrefix+key] = value
+	}
+	text, _ := json.Marshal(layoutOf(t)) // numbers cannot fail to encode
+	for i, piece := range slices.Collect(slices.Chunk(text, record.MaxString)) {
+		values[partitionsPrefix+strconv.Itoa(i)] = string(piece)
+	}
+	return replace(t.ID, img.Config(resource(t.ID)), values)
+}
+
+func layoutOf(t *image.Topic) layout {
+	l := layout{Version: layoutVersion}
+	for _, p := range t.Partitions() {
+		inSync := p.ISR
+		if len(inSync) == 0 {
+			inSync = p.ELR
+		}
+		l.Partitions = append(l.Partitions, Partition{
+			Replicas:       p.Replicas,
+			Adding:         p.Adding,
+			Removing:       p.Removing,
+			InSync:         inSync,
+			Leader:         p.Leader,
+			LeaderEpoch:    p.LeaderEpoch,
+			PartitionEpoch: p.PartitionEpoch,
+			RecoveryState:  p.RecoveryState,
+		})
+	}
+	return l
+}
+
+// Remove returns the records that remove the entry.
+func (e Entry) Remove() []record.Metadata { return replace(e.ID, e.values, nil) }
+
+// Restore returns the records that mark the entry as restored under a name.
+func (e Entry) Restore(name string, now time.Time) []record.Metadata {
+	values := maps.Clone(e.values)
+	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasPrefix(key, configPrefix) })
+	values[restoredKey] = name
+	values[deadlineKey] = millis(now.Add(restoredPeriod))
+	return replace(e.ID, e.values, values)
+}
+
+// AddOutcome returns the record that adds the outcome of a producer's transaction.
+func (e Entry) AddOutcome(producer int64, o Outcome) []record.Metadata {
+	text, _ := json.Marshal(o) // numbers cannot fail to encode
+	return replace(e.ID, nil, map[string]string{outcomeKey(producer): string(text)})
+}
+
+// replace returns the records that turn the old values of an entry into the new ones.
+func replace(id model.UUID, old, values map[string]string) []record.Metadata {
+	res := resource(id)
+	var recs []record.Metadata
+	set := func(key string, value *string) {
+		r := record.NewConfigRecord()
+		r.ResourceType = res.Type
+		r.ResourceName = res.Name
+		r.Name = key
+		r.Value = value
+		recs = append(recs, r)
+	}
+	for _, key := range slices.Sorted(maps.Keys(old)) {
+		if _, stays := values[key]; !stays {
+			set(key, nil)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if before, had := old[key]; !had || before != values[key] {
+			set(key, new(values[key]))
+		}
+	}
+	return recs
+}
+
+func millis(t time.Time) string { return strconv.FormatInt(t.UnixMilli(), 10) }

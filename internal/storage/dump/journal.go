@@ -1,0 +1,71 @@
+package dump
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+// journal prints the entries of a journal file.
+func (d *dumper) journal(path string, size int64) error {
+	if err := d.heading("write-ahead journal", size); err != nil {
+		return err
+	}
+	entries := 0
+	err := format.WithFile(d.fs, path, func(f vfs.File, _ int64) error {
+		return format.ScanJournal(f, func(e format.JournalEntry, batches []byte, at int64) error {
+			entries++
+			r := newJournalRow(e, batches, at)
+			r.Valid = d.exists(filepath.Join(filepath.Dir(path), r.Partition, format.GuardName(e.Guard)))
+			return d.emit(1, "journal_entry", r)
+		})
+	})
+	if err == nil && entries == 0 {
+		return d.note("no entries")
+	}
+	return d.reportCorruption(err)
+}
+
+type journalRow struct {
+	Position        int64  `json:"position"`
+	Partition       string `json:"partition"`
+	TopicID         string `json:"topic_id"`
+	LeaderEpoch     int32  `json:"leader_epoch"`
+	FirstOffset     int64  `json:"first_offset"`
+	LastOffset      int64  `json:"last_offset"`
+	Bytes           int64  `json:"bytes"`
+	Segment         int64  `json:"segment"`
+	SegmentPosition int64  `json:"segment_position"`
+	Valid           bool   `json:"valid"` // the entry's guard file exists
+}
+
+func newJournalRow(e format.JournalEntry, batches []byte, at int64) journalRow {
+	r := journalRow{
+		Position: at, Partition: e.TopicPartition.String(), TopicID: e.TopicID.String(), LeaderEpoch: int32(e.Epoch),
+		FirstOffset: -1, LastOffset: -1, Bytes: e.Size, Segment: int64(e.Segment), SegmentPosition: e.Pos,
+	}
+	for {
+		size, err := batch.Peek(batches)
+		if err != nil || size > len(batches) {
+			return r
+		}
+		b := batch.Batch(batches[:size])
+		if r.FirstOffset < 0 {
+			r.FirstOffset = int64(b.BaseOffset())
+		}
+		r.LastOffset = int64(b.LastOffset())
+		batches = batches[size:]
+	}
+}
+
+func (r journalRow) text() string {
+	s := fmt.Sprintf("%s %s, leader epoch %d: %d bytes for position %d of segment %d",
+		r.Partition, formatRange(r.FirstOffset, r.LastOffset), r.LeaderEpoch, r.Bytes, r.SegmentPosition, r.Segment)
+	if !r.Valid {
+		s += " (revoked)"
+	}
+	return s
+}

@@ -1,0 +1,174 @@
+// Package s3 is the object store back end for Amazon S3 and compatible servers, on minio-go. It also has
+// what the S3 sink connector shares with it: the search for credentials, the choice of a region's host, and the
+// rules for retries. Only programs import it; a node receives [Open] as an objstore.Opener.
+package s3
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+const (
+	defaultRegion = "us-east-1"
+	// idleConnections is enough for the parallel reads of a broker.
+	idleConnections = 64
+	// idleTimeout is below the 20 seconds after which Amazon S3 closes a connection.
+	idleTimeout         = 15 * time.Second
+	maxCredentialsBytes = 1 << 20
+)
+
+// Options replaces the defaults of a store.
+type Options struct {
+	Getenv    func(name string) string // nil means the environment of the process
+	Policy    objstore.Policy          // without a timeout, objstore.DefaultPolicy
+	PartBytes int64                    // of a multipart upload; 0 means 16 MiB
+	// Credentials replaces the search for credentials.
+	Credentials Source
+}
+
+// settingNames are the names of a location's parts in the user's configuration, for error messages.
+type settingNames struct{ endpoint, region string }
+
+// Open returns the store at an s3:// location, with the credentials of the process. It does no I/O.
+func Open(loc objstore.Location) (objstore.Store, error) {
+	return Options{}.Open(loc)
+}
+
+// Open returns the store at an s3:// location. It does no I/O.
+func (o Options) Open(loc objstore.Location) (objstore.Store, error) {
+	return o.open(loc, settingNames{endpoint: "ottla.tier.endpoint", region: "ottla.tier.region"})
+}
+
+func (o Options) open(loc objstore.Location, names settingNames) (objstore.Store, error) {
+	address, err := objstore.ParseLocation(loc)
+	if err != nil {
+		return nil, err
+	}
+	if o.Getenv == nil {
+		o.Getenv = os.Getenv
+	}
+	if o.Policy.Timeout == 0 {
+		o.Policy = objstore.DefaultPolicy()
+	}
+	machine := Machine{
+		Getenv:   o.Getenv,
+		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxCredentialsBytes) },
+		Region:   cmp.Or(loc.Region, o.Getenv("AWS_REGION"), o.Getenv("AWS_DEFAULT_REGION"), defaultRegion),
+	}
+	if o.Credentials == nil {
+		o.Credentials = machine.usualChain
+	}
+	endpoint, err := objstore.ParseEndpoint(cmp.Or(loc.Endpoint, "https://"+Host("s3", machine.Region)))
+	if err != nil {
+		return nil, err
+	}
+	b := &bucket{
+		name:      address.Bucket,
+		keys:      NewCredentials(o.Credentials, func() time.Duration { return o.Policy.Timeout }),
+		policy:    o.Policy,
+		settings:  names,
+		partBytes: cmp.Or(o.PartBytes, defaultPartBytes),
+	}
+	options := &minio.Options{
+		Creds:      b.keys,
+		Secure:     endpoint.Scheme == "https",
+		Transport:  newTransport(o.Policy.Timeout),
+		Region:     machine.Region,
+		MaxRetries: 1, // one attempt
+	}
+	if loc.Endpoint != "" {
+		options.BucketLookup = minio.BucketLookupPath
+	}
+	b.client, _, err = NewClient(endpoint, b.name, options, names.endpoint)
+	if err != nil {
+		return nil, err
+	}
+	return objstore.Prefixed(newStore(b), address.Prefix), nil
+}
+
+func newTransport(timeout time.Duration) *http.Transport {
+	// net/http continues to dial after a request is canceled, so dialing needs timeouts of its own.
+	return &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         (&net.Dialer{Timeout: timeout}).DialContext,
+		TLSHandshakeTimeout: timeout,
+		MaxIdleConnsPerHost: idleConnections,
+		IdleConnTimeout:     idleTimeout,
+		DisableCompression:  true,
+	}
+}
+
+// usualChain looks for credentials in the order of Amazon's own libraries.
+func (m Machine) usualChain(cc *credentials.CredContext) (credentials.Value, error) {
+	const none = "no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
+	v, err := First(cc, m.Variables, m.WebIdentity, m.Profile)
+	if errors.Is(err, ErrNoSecretKey) {
+		return v, objstore.Permanent(err)
+	}
+	if err != nil || v.AccessKeyID != "" {
+		return v, err
+	}
+	container := cmp.Or(
+		m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
+	)
+	if container == "" && strings.EqualFold(m.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
+		return v, objstore.Permanent(errors.New(none))
+	}
+	v, err = m.InstanceRole(cc)
+	if err != nil {
+		return v, fmt.Errorf("%s (%w)", none, err)
+	}
+	return v, nil
+}
+
+// explain adds the code of an error response and the likely remedy, and marks the error if it is permanent.
+func (b *bucket) explain(err error) error {
+	if err == nil || errors.As(err, new(CredentialsError)) {
+		return err
+	}
+	if errors.As(err, new(*tls.CertificateVerificationError)) {
+		return objstore.Permanent(fmt.Errorf("%w; name the store's certificate authority in SSL_CERT_FILE", err))
+	}
+	if dial := new(net.OpError); errors.As(err, &dial) && dial.Op == "dial" {
+		return fmt.Errorf("%w; check that the store is running, and its endpoint and region", dial)
+	}
+	r := Response(err)
+	remedy := ""
+	switch r.Code {
+	case "":
+		return err
+	case "NoSuchKey":
+		// minio-go makes up this code for any status 404, such as that of a web server.
+		if r.XMLName.Local != "" {
+			return objstore.ErrNotFound
+		}
+		remedy = "; the answer is not that of an S3 server, so check the endpoint"
+	case "NoSuchBucket":
+		remedy = "; create the bucket " + b.name + ", or correct the store's URL and endpoint"
+	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken":
+		remedy = "; check the AWS credentials"
+	case "RequestTimeTooSkewed":
+		remedy = "; correct this machine's clock"
+	case "AccessDenied":
+		remedy = "; the credentials need s3:GetObject, s3:PutObject, s3:DeleteObject, s3:AbortMultipartUpload, " +
+			"s3:ListBucket and s3:ListBucketMultipartUploads on the bucket " + b.name
+	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
+		remedy = "; set " + b.settings.region + " to " + cmp.Or(r.Region, "the bucket's region")
+	case "InvalidObjectState":
+		remedy = "; restore the object from its archive class, and remove the lifecycle rule that moved it there"
+	}
+	return fmt.Errorf("%s (HTTP %d): %w%s", r.Code, r.StatusCode, classify(err, b.keys), remedy)
+}

@@ -1,0 +1,142 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"runtime"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+	"time"
+)
+
+const (
+	// maxRunTime is the limit for one simulation, in fake time.
+	maxRunTime = 20 * time.Minute
+	// maxFreeze is the limit for one second of fake time, in real time.
+	maxFreeze = 20 * time.Second
+)
+
+// runSeeds calls simulate with a new world for each seed, in a subtest.
+func runSeeds(t *testing.T, seeds []uint64, simulate func(*world)) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	test := t.Name()
+	for _, seed := range seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seed)
+			r := &seedRun{test: test, seed: seed}
+			defer r.report(t)
+			defer r.startWatchdog()()
+			synctest.Test(t, func(t *testing.T) { r.run(t, simulate) })
+		})
+	}
+}
+
+// seedRun is one simulation, as seen from outside its bubble.
+type seedRun struct {
+	test    string
+	seed    uint64
+	log     atomic.Pointer[journal]
+	seconds atomic.Int64 // of fake time
+}
+
+// run runs the simulation inside the bubble, and stops the nodes afterwards.
+func (r *seedRun) run(t *testing.T, simulate func(*world)) {
+	w := newWorld(t, r.seed)
+	r.log.Store(w.log)
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	go r.countSeconds(ctx)
+	w.admin = w.client(context.Background(), "admin")
+	defer w.admin.close()
+	simulate(w)
+	var wg sync.WaitGroup
+	for _, h := range w.hosts {
+		wg.Go(h.stop)
+	}
+	wg.Wait()
+	if t.Failed() {
+		w.noteRecords()
+	}
+}
+
+// countSeconds counts fake time until ctx ends, and aborts a simulation that does not finish.
+func (r *seedRun) countSeconds(ctx context.Context) {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if time.Duration(r.seconds.Add(1))*time.Second > maxRunTime {
+			r.abort("S8: the simulation is stuck")
+		}
+	}
+}
+
+// startWatchdog aborts the simulation if its fake time stands still. It must be called outside the
+// bubble, so that it runs in real time.
+func (r *seedRun) startWatchdog() (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		var seen int64
+		var frozen time.Duration // a sum of polls, so that a suspended process does not count as frozen
+		for frozen < maxFreeze {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Second):
+			}
+			frozen += time.Second
+			if now := r.seconds.Load(); now != seen {
+				seen = now
+				frozen = 0
+			}
+		}
+		r.abort("fake time stands still: a goroutine spins, or waits for a sync.Mutex that is held across I/O")
+	}()
+	return stop
+}
+
+// abort ends the process with the stacks of all goroutines.
+func (r *seedRun) abort(why string) {
+	r.saveJournal()
+	debug.SetTraceback("all")
+	panic(fmt.Sprintf("seed %d: %s; see %s", r.seed, why, r.journalPath()))
+}
+
+// report saves the journal if it is needed. For a failed run it prints a line that starts with
+// FAILED, so that grep can summarize a long run.
+func (r *seedRun) report(t *testing.T) {
+	if t.Failed() || os.Getenv("OTTLA_SIM_LOG") != "" {
+		r.saveJournal()
+	}
+	if !t.Failed() {
+		return
+	}
+	if first := r.log.Load().first.Load(); first != nil {
+		fmt.Printf("FAILED seed %d: %.400s\n", r.seed, *first)
+	}
+	t.Logf("the journal is in %s; keep a copy, because a seed does not determine goroutine scheduling and the "+
+		"failure may need many runs to recur:\nOTTLA_SEED=%d go test -run %s -count 200 -failfast ./internal/test/sim",
+		r.journalPath(), r.seed, r.test)
+}
+
+func (r *seedRun) journalPath() string {
+	return path.Join(os.TempDir(), fmt.Sprintf("ottla-sim-%s-%d.log", r.test, r.seed))
+}
+
+func (r *seedRun) saveJournal() {
+	j := r.log.Load()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	_ = os.WriteFile(r.journalPath(), j.buf.Bytes(), 0o644)
+}
