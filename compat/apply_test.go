@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 const (
@@ -131,9 +133,7 @@ func mustContain(t *testing.T, out string, parts ...string) {
 
 // TestApplyCopiesACluster exports Ottla to Kafka, and that to a new Ottla.
 func TestApplyCopiesACluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs a live Apache Kafka")
-	}
+	suite.Slow(t)
 	var text strings.Builder
 	text.WriteString(appliedResources)
 	for i := 1; i < appliedTopics; i++ {
@@ -169,9 +169,7 @@ func TestApplyCopiesACluster(t *testing.T) {
 
 // TestApplyChangesACluster checks that both brokers give the same plans.
 func TestApplyChangesACluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs a live Apache Kafka")
-	}
+	suite.Slow(t)
 	for _, kind := range []string{"ottla", "kafka"} {
 		t.Run(kind, func(t *testing.T) {
 			c := newApplyCluster(t, kind)
@@ -226,9 +224,7 @@ func TestApplyChangesACluster(t *testing.T) {
 // TestApplyDoesNotCloseAnOpenCluster checks that both brokers reveal enough of their authorizer's settings. Under
 // allow.everyone.if.no.acl.found, the first ACL of the cluster takes all rights to it from the other users.
 func TestApplyDoesNotCloseAnOpenCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs a live Apache Kafka")
-	}
+	suite.Slow(t)
 	file := writeResources(t, `acls: [{principal: "User:other", cluster: true, operations: describe}]`)
 	for _, kind := range []string{"ottla", "kafka"} {
 		c := newApplyCluster(t, kind, "allow.everyone.if.no.acl.found=true", "super.users=User:ANONYMOUS")

@@ -6,7 +6,7 @@
 // runs unchanged against Apache Kafka (OTTLA_COMPAT_TARGET=kafka), which validates the tests
 // themselves.
 //
-// The tests are skipped unless OTTLA_COMPAT=1, which ./test sets: they need Java, Maven, kcat and
+// The tests are skipped unless OTTLA_TEST_SYSTEMS=1, which ./test sets: they need Java, Maven, kcat and
 // Python, and they take minutes. README.md lists the settings.
 package compat_test
 
@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // Versions of the Apache Kafka artifacts that the tests download.
@@ -31,9 +32,9 @@ const (
 	toolsVersion  = "4.3.1" // version of the command-line tools, which were not published for 4.4.0
 )
 
-// suite holds the state that the tests of one run share. TestMain creates it; after that it is
+// session holds the state that the tests of one run share. TestMain creates it; after that it is
 // read-only, except for fields with their own lock.
-type suite struct {
+type session struct {
 	target string // "ottla" or "kafka"
 	cache  string // directory for jars and Python packages, kept between test runs
 	tmp    string // directory for the Ottla binary and compiled Java classes, removed after the test run
@@ -56,13 +57,13 @@ type clientAuth struct {
 	kcat  []string
 }
 
-func (s *suite) authFor(addr string) clientAuth {
+func (s *session) authFor(addr string) clientAuth {
 	w, _ := s.ways.Load(addr)
 	in, _ := w.(clientAuth)
 	return in
 }
 
-var run suite
+var run session
 
 func TestMain(m *testing.M) {
 	os.Exit(testMain(m))
@@ -72,8 +73,8 @@ func testMain(m *testing.M) int {
 	if addr := os.Getenv(copierOf); addr != "" {
 		beCopier(addr, os.Args[1])
 	}
-	if os.Getenv("OTTLA_COMPAT") == "" {
-		fmt.Println("compat: skipped; OTTLA_COMPAT=1 or ./test compat runs it (needs Java, Maven, kcat, Python)")
+	if !suite.Systems() {
+		fmt.Println("compat: skipped; OTTLA_TEST_SYSTEMS=1 or ./test compat runs it (needs Java, Maven, kcat, Python)")
 		return 0
 	}
 	flag.Parse()
@@ -91,7 +92,7 @@ func testMain(m *testing.M) int {
 	return code
 }
 
-func (s *suite) init() error {
+func (s *session) init() error {
 	s.recorded.dir = filepath.Join("testdata", "recorded")
 	s.target = setting("OTTLA_COMPAT_TARGET", "ottla")
 	if s.target != "ottla" && s.target != "kafka" {
@@ -102,7 +103,7 @@ func (s *suite) init() error {
 		return fmt.Errorf("OTTLA_COMPAT_BYTES: %w", err)
 	}
 	rounds := "5"
-	if testing.Short() {
+	if !suite.Full() {
 		rounds = "2"
 	}
 	if s.rounds, err = strconv.Atoi(setting("OTTLA_COMPAT_ROUNDS", rounds)); err != nil {

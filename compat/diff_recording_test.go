@@ -106,7 +106,7 @@ func (r *recordings) put(api kmsg.Key, name string, rec recording) error {
 }
 
 // prune drops those recordings of a suite that this process did not make. Call it after the whole
-// suite has been recorded, to remove the recordings of deleted test cases.
+// session has been recorded, to remove the recordings of deleted test cases.
 func (r *recordings) prune(suite string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

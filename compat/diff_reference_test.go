@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 var recordKafka = flag.Bool(
@@ -26,14 +28,14 @@ type pair struct {
 }
 
 // startPair starts the brokers of a suite, with the same properties.
-func startPair(t *testing.T, suite string, properties ...string) *pair {
+func startPair(t *testing.T, group string, properties ...string) *pair {
 	t.Helper()
-	p := &pair{suite: suite, ottla: startPeer(t, "ottla", properties...)}
+	p := &pair{suite: group, ottla: startPeer(t, "ottla", properties...)}
 	// The broker properties affect every run of the suite, so they are compared with the recording
 	// once, here.
-	name := suite + "/(versions)"
+	name := group + "/(versions)"
 	fingerprint := fingerprintOf(properties)
-	if testing.Short() && !*recordKafka {
+	if !suite.Full() && !*recordKafka {
 		p.ranges = rangesOf(p.recorded(t, kmsg.ApiVersions, name, fingerprint).responses[0])
 	} else {
 		p.kafka = startPeer(t, "kafka", properties...)
@@ -49,7 +51,7 @@ func startPair(t *testing.T, suite string, properties ...string) *pair {
 	}
 	t.Cleanup(func() {
 		if *recordKafka && flagRun() == "" && !t.Failed() {
-			run.recorded.prune(suite)
+			run.recorded.prune(group)
 		}
 		for _, b := range p.running() {
 			select {

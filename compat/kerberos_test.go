@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // kdc is MIT's KDC for the realm OTTLA.TEST, on loopback.
@@ -121,9 +123,7 @@ func onLocalhost(t *testing.T) string {
 }
 
 func TestKerberos(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	k := newKDC(t, "kafka/localhost", "Alice", "bob")
 	jaas := "-Djava.security.auth.login.config=" +
 		k.write(t, "jaas.conf", "KafkaServer {\n"+k.login("kafka/localhost")+"\n};\n")

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // A library is one version of a client library, with its missing features and known defects. The
@@ -38,7 +40,7 @@ func tested(t *testing.T) []library {
 	return slices.DeleteFunc(libraries(), func(l library) bool {
 		older := seen[l.name]
 		seen[l.name] = true
-		if l.clientDriver == nil || l.built && os.Getenv("OTTLA_COMPAT_BUILD") == "" || older && testing.Short() {
+		if l.clientDriver == nil || l.built && os.Getenv("OTTLA_COMPAT_BUILD") == "" || older && !suite.Full() {
 			return true
 		}
 		if missing(runtimes[l.language]...) {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // TestMigration moves Apache Kafka clusters to Ottla and back with the commands of from-kafka.md, while
@@ -57,9 +59,7 @@ func TestMigration(t *testing.T) {
 // migrationOnly is like fullOnly, but the test does not run in parallel: it has up to seven JVMs, whose
 // timeouts must not expire.
 func migrationOnly(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	if run.target != "ottla" {
 		t.Skip("it runs both programs")
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // firstAckLimit is the longest time from starting the process to the first acknowledged record.
@@ -116,7 +118,7 @@ func checkBytes(t *testing.T, what string, got, limit int64) {
 func checkFirstAck(t *testing.T, b *broker) {
 	t.Helper()
 	starts := 15
-	if testing.Short() {
+	if !suite.Full() {
 		starts = 3
 	}
 	var empty, again []int64
@@ -130,7 +132,7 @@ func checkFirstAck(t *testing.T, b *broker) {
 	for i, what := range []string{"first ack, empty log directory", "first ack, after a clean stop"} {
 		ns := [][]int64{empty, again}[i]
 		number(t, what, times(ns), firstAckLimit.String())
-		if best := time.Duration(slices.Min(ns)); best > firstAckLimit && !testing.Short() {
+		if best := time.Duration(slices.Min(ns)); best > firstAckLimit && suite.Full() {
 			t.Errorf("%s: the best of %d starts took %v, the limit is %v", what, starts, best, firstAckLimit)
 		}
 	}

@@ -3,15 +3,15 @@ package compat_test
 import (
 	"sync"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // fullOnly skips a test under -short, and otherwise runs it in parallel with other tests.
 // It is for tests that are slow or that start Apache Kafka.
 func fullOnly(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	t.Parallel()
 }
 

@@ -29,6 +29,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // secureBroker is a broker with one listener per authentication method. The tests themselves use
@@ -196,7 +197,7 @@ func (s *secureBroker) authCases(client string) []authCase {
 	again.args["seconds"] = "25"
 	denied := login("denied", "SECRET", "SASL_SSL", "SCRAM-SHA-512", "wonder land")
 	denied.want = "denied"
-	if testing.Short() {
+	if !suite.Full() {
 		return []authCase{
 			denied,
 			login("scram256", "SECRET", "SASL_SSL", "SCRAM-SHA-256", "wonder land"),
@@ -325,7 +326,7 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 	for result, want := range map[string]func(float64) bool{
 		"success": func(n float64) bool { return n > 20 }, "failure": func(n float64) bool { return n > 5 },
 	} {
-		allWaysRan := !testing.Short() && os.Getenv("OTTLA_COMPAT_MISSING") == ""
+		allWaysRan := suite.Full() && os.Getenv("OTTLA_COMPAT_MISSING") == ""
 		n := s.metric(t, `ottla_logins_total{listener="SECRET",result="`+result+`"}`)
 		if n == 0 || allWaysRan && !want(n) {
 			t.Errorf("%s: %v", result, n)

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -112,7 +113,7 @@ func startFaultyStore(t *testing.T, seed uint64) *testbed.FaultProxy {
 	faults := []testbed.Fault{testbed.SlowDown, testbed.LostReply, testbed.BrokenBody}
 	// A stall costs the 20 seconds after which a broker gives a request up, so each kind comes once, and early.
 	stalls := map[string][]testbed.Fault{}
-	if !testing.Short() {
+	if suite.Full() {
 		stalls[http.MethodPut] = []testbed.Fault{testbed.Stall}
 		stalls[http.MethodGet] = []testbed.Fault{testbed.StalledBody}
 	}

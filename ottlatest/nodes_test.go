@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -54,7 +55,7 @@ func TestRecordsSurviveStopsAndRestarts(t *testing.T) {
 			c.Start(1)
 			c.Restart(nodes)
 			produce("after")
-			if nodes > 1 && !testing.Short() { // slow: it waits for an election
+			if nodes > 1 && suite.Full() { // slow: it waits for an election
 				c.Restart(1, 2, 3)
 			}
 			for len(got) < len(want) && ctx.Err() == nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // pollTimeout bounds every wait. It is long because the machine may be heavily loaded.
@@ -47,9 +48,7 @@ func releaseTest(t *testing.T) {
 func slowReleaseTest(t *testing.T) {
 	t.Helper()
 	releaseTest(t)
-	if testing.Short() {
-		t.Skip("slow: runs in ./test release and ./test full")
-	}
+	suite.Slow(t)
 }
 
 // hostRelease builds a release of the working tree for this machine's platform, once per test run,

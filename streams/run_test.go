@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/ottlatest"
 	"ottla.dev/ottla/streams"
 )
@@ -206,9 +207,7 @@ func TestRunReadsStoresOfASmallerInput(t *testing.T) {
 }
 
 func TestReadsNameTheOwner(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	c := newCluster(t, "l")
 	b := streams.NewBuilder()
 	counts := left(b).GroupByKey().Count("s")
@@ -237,9 +236,7 @@ func TestReadsNameTheOwner(t *testing.T) {
 }
 
 func TestRunStopsAtABadRecordAndAtChangedWindows(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	c := newCluster(t, "l")
 	program := func(size time.Duration) (builder, streams.WindowedTable[string, int64]) {
 		b := streams.NewBuilder()

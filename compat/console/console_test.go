@@ -42,7 +42,7 @@ type site struct {
 
 // newSite skips the test unless a browser can run.
 func newSite(t *testing.T, directory string) site {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	testbed.Program(t, "node")
 	chromium := testbed.Program(t, "chromium")
 	if os.Getenv("NODE_PATH") == "" {

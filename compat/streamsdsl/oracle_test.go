@@ -11,15 +11,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
 var update = flag.Bool("update", false, "rewrite the committed results")
 
 func TestCommittedResultsAreThoseOfKafkaStreams(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	jars := filepath.Join(testbed.Jars(t, "org.apache.kafka:kafka-streams-test-utils:4.4.0"), "*")
 	committed := filepath.FromSlash("../../streams/testdata/oracle")
 	classes := t.TempDir()

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func partitionOfIn(partition int32) connect.TopicPartition {
@@ -302,7 +303,7 @@ func TestStoredOffsetsKeepTheirFormat(t *testing.T) {
 func TestManyOpenPartitionsAreSpooled(t *testing.T) {
 	const partitions = 1000
 	rounds := int64(400)
-	if testing.Short() {
+	if !suite.Full() {
 		rounds = 50
 	}
 	r := newRig(t)
@@ -322,7 +323,7 @@ func TestManyOpenPartitionsAreSpooled(t *testing.T) {
 		t.Errorf("%d bytes of %d are in memory", spool.memory, spool.size)
 	}
 	t.Logf("%d MB of rows with a heap of %d MB", rounds, memory.HeapAlloc>>20)
-	if testing.Short() {
+	if !suite.Full() {
 		return
 	}
 	s.write()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // uncompressed keeps the pooled zstd coders, whose channels cannot be shared, out of a synctest bubble.
@@ -59,7 +60,7 @@ func TestSmallCommitsLeaveFewSnapshotsAndFiles(t *testing.T) {
 	commits := int64(2000)
 	snapshotLimit := 100
 	properties := []string{intervalProperty + "=50", uncompressed}
-	if testing.Short() {
+	if !suite.Full() {
 		commits = 40
 		snapshotLimit = 10
 		properties = append(properties, createPropsPrefix+"ottla.maintenance.max-snapshots=10")

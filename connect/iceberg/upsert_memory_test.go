@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // watchHeap returns a function that returns the largest live heap since the call.
@@ -79,9 +80,7 @@ func upsertAll(t *testing.T, keys int64) (retained uint64) {
 }
 
 func TestUpsertMemoryDoesNotGrowWithTheKeys(t *testing.T) {
-	if testing.Short() {
-		t.Skip("writes millions of rows")
-	}
+	suite.Slow(t)
 	const keys = 1_000_000
 	few := upsertAll(t, keys)
 	// The index's cache need not be full. Two bytes for each key would exceed the margin.

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // A rereadingTask is a worker that has all records of a topic.
@@ -35,7 +36,7 @@ func (w *rereadingTask) Reread(
 func TestLatestChangeWinsAcrossRestartsAndExpiredVersions(t *testing.T) {
 	const partitions = 3
 	seeds := 30
-	if testing.Short() {
+	if !suite.Full() {
 		seeds = 1
 	}
 	for _, seed := range seed.Each(seeds) {

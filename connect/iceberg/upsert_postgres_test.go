@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ottla.dev/ottla/connect/postgres"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -202,6 +203,7 @@ func TestUpsertsEqualAPartitionedTableOfPostgres(t *testing.T) {
 }
 
 func TestUpsertsEqualAMillionRowsOfPostgres(t *testing.T) {
+	suite.Bulk(t)
 	const rows = 1_000_000
 	startCapture(t, rows).change(rows)
 }

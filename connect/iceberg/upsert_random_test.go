@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // An upsertModel is a source table with random changes, and a sink that suffers random faults.
@@ -31,7 +32,7 @@ const modelKeys = 30
 
 func TestUpsertsFollowARandomSource(t *testing.T) {
 	seeds := 100
-	if testing.Short() {
+	if !suite.Full() {
 		seeds = 3
 	}
 	for _, seed := range seed.Each(seeds) {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -96,9 +97,7 @@ func TestUpsertWorkerMergesPartitionsAndStopsAtLostRecords(t *testing.T) {
 }
 
 func TestUpsertWorkerStopsAtACompactionGapAfterALongAbsence(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for compaction")
-	}
+	suite.Slow(t)
 	t.Parallel()
 	w := startWorker(t)
 	produce := w.producer()

@@ -213,7 +213,7 @@ func TestWorkerCommitsBeforeARebalance(t *testing.T) {
 }
 
 func TestWorkerWritesTheRecordsThatReuseTruncatedOffsets(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t,
 		ottlatest.Nodes(testbed.UncleanNodes),
@@ -239,7 +239,7 @@ func TestWorkerWritesTheRecordsThatReuseTruncatedOffsets(t *testing.T) {
 }
 
 func TestWorkerWritesARecreatedTopic(t *testing.T) {
-	testbed.SkipIfShort(t) // the consumer waits for the old topic for a while
+	testbed.Require(t) // the consumer waits for the old topic for a while
 	t.Parallel()
 	w := startWorker(t)
 	w.produce(`{"n":0}`, `{"n":1}`, `{"n":2}`, `{"n":3}`)

@@ -14,7 +14,7 @@ import (
 
 // The source cluster has three brokers. Node 3 is also the controller, and the topics are on the others.
 func TestLeaderChangesAndTruncation(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	t.Parallel()
 	controller := testbed.FreeAddr(t)
 	dir := t.TempDir()

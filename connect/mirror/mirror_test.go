@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/workertest"
 )
@@ -381,9 +382,7 @@ func TestLatestStoresItsStartingPoint(t *testing.T) {
 }
 
 func TestGapsWhileRunningAreReported(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	d := newDirect(t)
 	producer := d.a.open(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	for range 40 {
@@ -416,6 +415,7 @@ func TestGapsWhileRunningAreReported(t *testing.T) {
 }
 
 func TestMemoryIsBoundedAfterDecompression(t *testing.T) {
+	suite.Bulk(t)
 	t.Parallel()
 	const (
 		partitions = 4

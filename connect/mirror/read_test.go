@@ -13,7 +13,7 @@ import (
 )
 
 func TestLostOffsetSyncsAreForgotten(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	t.Parallel()
 	const topic = "mm2-offset-syncs.b.internal"
 	nodes := ottlatest.NewCluster(t, ottlatest.Nodes(testbed.UncleanNodes))

@@ -16,12 +16,14 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // Each source moves a million documents, half of them from its snapshot, in a worker of its own. The
 // workers are killed in the snapshot and in the stream, and the server is killed in the stream.
 func TestAMillionDocuments(t *testing.T) {
+	suite.Bulk(t)
 	const (
 		total      = 1_000_000
 		maxPeakMiB = 100_000_000 >> 20

@@ -21,7 +21,7 @@ type noFiles struct{ connect.Host }
 func (noFiles) Path(string) (string, error) { return "", errors.New("the path is not allowed") }
 
 func TestTLSAndPrivileges(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	d := &database{T: t, name: "shop"}
 	file := func(name string, content []byte, err error) string {
 		d.check(err)

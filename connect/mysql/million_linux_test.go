@@ -11,12 +11,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A worker process moves a million rows, half in the snapshot and half in the stream. It is killed in each
 // half, and the server is killed while it streams.
 func TestMillionRowsFromMariaDB(t *testing.T) {
+	suite.Bulk(t)
 	const (
 		rows     = 1_000_000
 		batch    = 50_000 // rows in a transaction

@@ -20,6 +20,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
@@ -408,6 +409,7 @@ func throughWorker(t *testing.T, store testbed.S3, n int) {
 func TestWorker(t *testing.T) { throughWorker(t, startFake(t, false), 200) }
 
 func TestMemoryIsBounded(t *testing.T) {
+	suite.Bulk(t)
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()

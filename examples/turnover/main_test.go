@@ -10,13 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/ottlatest"
 )
 
 func TestRunToTheEnd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

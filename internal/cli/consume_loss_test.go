@@ -79,7 +79,7 @@ func TestConsumeWarnsOfDeletedRecords(t *testing.T) {
 }
 
 func TestConsumeFailsAfterATruncation(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t, ottlatest.Nodes(testbed.UncleanNodes))
 	bootstrap := cluster.Bootstrap()[0]

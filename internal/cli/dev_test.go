@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 var devNode = regexp.MustCompile(`^node (\d)  process (\d+)  clients (\S+)`)
@@ -21,9 +23,7 @@ var devNode = regexp.MustCompile(`^node (\d)  process (\d+)  clients (\S+)`)
 // A dev cluster starts three nodes, keeps serving clients while one is killed and restarted, and
 // stops all nodes when the command exits.
 func TestDevCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes ten seconds")
-	}
+	suite.Slow(t)
 	t.Run("open", func(t *testing.T) {
 		t.Parallel()
 		tryDevCluster(t, "")

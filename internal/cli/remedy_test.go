@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func TestRebalanceReportsReplicasThatItCannotReplace(t *testing.T) {
@@ -55,9 +56,7 @@ func TestALookupOfAMissingTopicDoesNotAffectDescribeCluster(t *testing.T) {
 }
 
 func TestConsumeNamesDoctorIfTheGroupHasNoCoordinator(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	t.Parallel()
 	s := oneNode(t, "offsets.topic.replication.factor", "3")
 	s.finds("topic create t", 0, "created", "")

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // The benchmarks send pre-encoded requests through a whole node on one connection, with up to
@@ -145,7 +146,7 @@ func txnFrame(t *testing.T, dial func() net.Conn) (frame []byte, next func()) {
 // Only the first batch of a transaction is verified. Later batches cost the same as
 // non-transactional ones.
 func TestATransactionalProduceAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if suite.Race {
 		t.Skip("the race detector empties pools")
 	}
 	dial, _ := hotNode(t, txnProps)
@@ -243,7 +244,7 @@ func TestTheHotPathOfAnAuthorizerAllocatesNothing(t *testing.T) {
 }
 
 func allocatesNothing(t *testing.T, c net.Conn, id [16]byte) {
-	if raceEnabled {
+	if suite.Race {
 		t.Skip("the race detector empties pools")
 	}
 	reply := make([]byte, 4<<20)

@@ -25,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // These tests simulate power failures of a whole node. A scripted client runs against a node on an
@@ -115,6 +116,7 @@ type crashRun struct {
 }
 
 func TestPowerFailuresOfANode(t *testing.T) {
+	suite.Bulk(t)
 	rate := 20
 	if os.Getenv("OTTLA_SEED") != "" {
 		rate = 1

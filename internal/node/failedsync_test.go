@@ -12,12 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // After a failed fsync, the page cache has data that is not on disk and that a later fsync will not
 // write. A node that is restarted without a reboot must not treat such records or Raft entries as
 // durable.
 func TestWhatFollowsAFailedSyncSurvivesAPowerFailure(t *testing.T) {
+	suite.Bulk(t)
 	for _, file := range []string{"/data/t-0/*.log", "/data/__cluster_metadata-0/raft/*.log"} {
 		t.Run(file[len("/data/"):], func(t *testing.T) {
 			mem := vfs.NewMem()

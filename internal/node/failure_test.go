@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // wantStartError checks that a node failed to start with an error that contains all the given
@@ -35,6 +36,7 @@ func wantStartError(t *testing.T, err error, says ...string) {
 // As in Kafka, a broker with the ID of a live broker is rejected, and gives up after
 // initial.broker.registration.timeout.ms. The first broker is unaffected.
 func TestABrokerWithADuplicateNodeIDIsRejected(t *testing.T) {
+	suite.Bulk(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := &fleet{t: t, net: memnet.New()}
 		f.controller(vfs.NewMem(), nil)

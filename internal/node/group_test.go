@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // groupProps make rebalances fast, and acknowledged commits survive a power failure.
@@ -245,6 +246,7 @@ func TestAStaticMemberComesBack(t *testing.T) {
 
 // The request has more groups than the broker passes to its coordinators at a time.
 func TestThousandsOfGroupsAreDescribedInOrder(t *testing.T) {
+	suite.Bulk(t)
 	f := start(t, nil, groupProps)
 	c := f.dial()
 	c.create("t", 1)

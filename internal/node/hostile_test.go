@@ -23,6 +23,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // These tests run misbehaving clients against a whole node. In every test a well-behaved client,
@@ -220,6 +221,7 @@ func wholeFrames(b []byte) (out [][]byte, rest []byte) {
 // The requests have arrays that claim more elements than the body holds, or valid arrays that
 // decode to many times their encoded size.
 func TestHugeArrays(t *testing.T) {
+	suite.Bulk(t)
 	attackTest(t, map[string]string{"auto.create.topics.enable": "false"}, 1500<<20, func(v victim) { // the limit includes uncollected garbage
 		claims := [][]byte{
 			{0x7f, 0xff, 0xff, 0xff},       // array length 2^31-1
@@ -233,7 +235,7 @@ func TestHugeArrays(t *testing.T) {
 		switch {
 		case os.Getenv("OTTLA_SEED") != "": // a soak run
 			every = 1
-		case raceEnabled: // the race detector makes the test ten times slower
+		case suite.Race: // the race detector makes the test ten times slower
 			every = 9
 		}
 		v.eachServed(func(name string, req kmsg.Request, body []byte) {
@@ -253,7 +255,7 @@ func TestHugeArrays(t *testing.T) {
 		})
 		elements := uint64(900_001)
 		sizes := []int{1 << 20, 2<<20 - 100, 16<<20 - 100}
-		if raceEnabled {
+		if suite.Race {
 			elements = 90_001
 			sizes = []int{200_000}
 		}
@@ -286,6 +288,7 @@ func tinyProduce(parts, topics int) []byte {
 }
 
 func TestRequestsOfAMillionTinyPartitions(t *testing.T) {
+	suite.Bulk(t)
 	// Build the requests before the heap is sampled: they take more memory than the node does.
 	one := flexFrame(int16(kmsg.Produce), 9, 5, tinyProduce(1_000_000, 1))
 	sixteen := flexFrame(int16(kmsg.Produce), 9, 5, tinyProduce(1_000_000, 16))
@@ -298,6 +301,7 @@ func TestRequestsOfAMillionTinyPartitions(t *testing.T) {
 // Parked fetches that list one partition very many times must not each retain memory for all
 // entries.
 func TestParkedFetchesOfAMillionPartitions(t *testing.T) {
+	suite.Bulk(t)
 	attackTest(t, nil, 400<<20, func(v victim) {
 		id := v.dial().create("empty", 1)
 		req := fetchRequest("", id, 0)
@@ -360,6 +364,7 @@ func bomb(t *testing.T, codec batch.Codec, size int) []byte {
 }
 
 func TestCompressedBombs(t *testing.T) {
+	suite.Bulk(t)
 	gz := bomb(t, batch.Gzip, 512<<20)
 	zs := bomb(t, batch.Zstd, 1<<30)
 	attackTest(t, nil, 150<<20, func(v victim) {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // A frame's claimed length reserves memory. The total must not exceed the budget plus one frame,
@@ -72,6 +74,7 @@ func TestClientsThatNeverRead(t *testing.T) {
 }
 
 func TestAThousandSilentConnections(t *testing.T) {
+	suite.Bulk(t)
 	attackTest(t, nil, 100<<20, func(v victim) {
 		half := frame(int16(kmsg.Metadata), 9, 1, make([]byte, 1000))
 		for i := range 1000 {

@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func TestRandomBytes(t *testing.T) {
@@ -174,9 +175,10 @@ func TestBodiesWithTrailingGarbage(t *testing.T) {
 // Each byte of a valid request is replaced in turn by values that make a length null, negative,
 // huge or overlong.
 func TestBodiesWithOneWrongByte(t *testing.T) {
+	suite.Bulk(t)
 	attackTest(t, map[string]string{"auto.create.topics.enable": "false"}, 300<<20, func(v victim) {
 		v.eachServed(func(name string, req kmsg.Request, body []byte) {
-			if testing.Short() && req.GetVersion()%2 == 1 {
+			if !suite.Full() && req.GetVersion()%2 == 1 {
 				return
 			}
 			for i := range body {

@@ -11,11 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // largeGroupSize returns the number of members in the large groups.
 func largeGroupSize() int {
-	if raceEnabled {
+	if suite.Race {
 		return 1000
 	}
 	return 10_000
@@ -73,6 +74,7 @@ func (c client) tryLong(req kmsg.Request, version int16) (kmsg.Response, error) 
 // Ten thousand members join a classic group, sync, heartbeat, are described, and leave. The
 // leader's JoinGroup response and the group's record take megabytes, but the heap stays bounded.
 func TestAClassicGroupOfTenThousand(t *testing.T) {
+	suite.Bulk(t)
 	c := newLargeGroup(t)
 	heap := watchHeap()
 	joined := c.all(3, func(int) kmsg.Request {
@@ -203,7 +205,7 @@ func (c *largeGroup) bounded(heap *heapWatch) {
 	c.t.Helper()
 	grown := heap.stop()
 	c.t.Logf("the heap grew by %d MiB", grown>>20)
-	if most := int64(c.n) * 40 << 10; !raceEnabled && grown > most {
+	if most := int64(c.n) * 40 << 10; !suite.Race && grown > most {
 		c.t.Errorf("the heap grew by %d MiB, want at most %d", grown>>20, most>>20)
 	}
 }
@@ -211,6 +213,7 @@ func (c *largeGroup) bounded(heap *heapWatch) {
 // Ten thousand members join a consumer group, share a hundred partitions, and leave. The target
 // assignment for all of them is computed in one coordinator operation.
 func TestAConsumerGroupOfTenThousand(t *testing.T) {
+	suite.Bulk(t)
 	c := newLargeGroup(t)
 	topic := c.conns[0].create("shared", 100)
 	heap := watchHeap()

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // A node has no global state: many nodes can run in one process and on one network, each with its
@@ -77,6 +78,7 @@ func useNode(t *testing.T, c client, i int) {
 // In an hour without clients, a node writes to its disk only for its checkpoints, and the simulated
 // hour takes almost no CPU time.
 func TestTenIdleNodesDoNothingForAnHour(t *testing.T) {
+	suite.Bulk(t)
 	// The timers of the ten nodes fire at the same instants. With two threads this crashes the race
 	// detector in about one run in ten (golang/go#78156).
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))

@@ -16,11 +16,13 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // This test runs a node with many partitions on a real disk. OTTLA_PARTITIONS overrides their
 // number; the figures in the documentation are for 10,000.
 func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
+	suite.Bulk(t)
 	partitions := 1000
 	if n, err := strconv.Atoi(os.Getenv("OTTLA_PARTITIONS")); err == nil {
 		partitions = n

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // internalListeners configures separate inter-broker and controller listeners with the given
@@ -113,6 +114,7 @@ func TestNodesConnectWithMutualTLS(t *testing.T) {
 }
 
 func TestNodesAuthenticateWithSCRAM(t *testing.T) {
+	suite.Bulk(t)
 	t.Parallel()
 	ca := newCA(t)
 	login := scramModule + ` required username="node" password="node-secret";`

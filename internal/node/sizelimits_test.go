@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // fetchOf returns a Fetch request for n partitions of topic t, of 16 bytes each at version 4.
@@ -24,6 +25,7 @@ func fetchOf(n int) *kmsg.FetchRequest {
 }
 
 func TestRequestsUpToSocketRequestMaxBytesAreServed(t *testing.T) {
+	suite.Bulk(t)
 	f := start(t, nil, map[string]string{"socket.request.max.bytes": "21000000"})
 	f.dial().create("t", 1)
 	sync := func(size int) kmsg.Request {
@@ -80,7 +82,7 @@ func TestTopicNamesCountTowardsTheDecodedSizeOfAFetch(t *testing.T) {
 
 // Requests of the largest size, filled with the smallest elements, are rejected before they are decoded.
 func TestTheLargestHostileRequestsTakeBoundedMemory(t *testing.T) {
-	if testing.Short() || raceEnabled {
+	if !suite.Full() || suite.Race {
 		t.Skip("slow: runs in ./test full")
 	}
 	const size = 96 << 20

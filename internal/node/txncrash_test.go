@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // This test simulates power failures of a node during transactions. In a loop, a producer writes
@@ -42,6 +43,7 @@ type txnPoint struct {
 }
 
 func TestPowerFailuresInTransactions(t *testing.T) {
+	suite.Bulk(t)
 	leak.Check(t)
 	props := maps.Clone(txnProps)
 	props["log.segment.delete.delay.ms"] = "1"

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // quorumOf polls DescribeQuorum until the leader is one of the voters. A leader that has been
@@ -68,6 +69,7 @@ func (c *cluster) voterIs(m *host, voters, observers string) {
 // A controller with a new disk has a new directory ID, so it is a new voter (KIP-853). If
 // controller.quorum.voters lists it, it replaces the old voter automatically.
 func TestAVoterThatLostItsDiskIsReplacedByItself(t *testing.T) {
+	suite.Bulk(t)
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.replicated("r", "min.insync.replicas", "2")
@@ -108,6 +110,7 @@ func TestAVoterThatLostItsDiskIsReplacedByItself(t *testing.T) {
 
 // A controller must not replace a voter with the same node ID while that voter is running.
 func TestAControllerWithADuplicateNodeIDIsRejected(t *testing.T) {
+	suite.Bulk(t)
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	twin := &host{c: c, id: 3, disk: vfs.NewMem(), at: "twin", starts: 7}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // wideValue returns the value of the record that wide writes to a partition.
@@ -45,7 +46,8 @@ func wide(t *testing.T, partitions int32, size int) (dial func() net.Conn, frame
 }
 
 func TestAFetchOfManyPartitionsAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	suite.Bulk(t)
+	if suite.Race {
 		t.Skip("the race detector empties pools")
 	}
 	dial, frame := wide(t, 40, 10)
@@ -65,6 +67,7 @@ func TestAFetchOfManyPartitionsAllocatesNothing(t *testing.T) {
 // Chunks that are too small for sendfile add up. They must stay in their files until the client
 // reads the response.
 func TestSlowReadersOfManyPartitionsHoldLittleMemory(t *testing.T) {
+	suite.Bulk(t)
 	const (
 		readers    = 5
 		partitions = 200

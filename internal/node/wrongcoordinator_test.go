@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // coordinated lists the requests that are handled by the coordinator of one group or transactional
@@ -204,6 +205,7 @@ func codesIn(v reflect.Value) (codes []int16) {
 // every request and version, and the coordinator never does. List requests return only what the
 // broker coordinates.
 func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
+	suite.Bulk(t)
 	leak.Check(t)
 	f := &fleet{t: t, net: memnet.New()}
 	props := map[string]string{

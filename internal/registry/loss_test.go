@@ -245,7 +245,7 @@ func TestWithoutTheIDTopicARunningInstanceMarksTheLoss(t *testing.T) {
 }
 
 func TestTruncatedIDsAreNotAssignedAgain(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t, ottlatest.Nodes(testbed.UncleanNodes),
 		ottlatest.Property("transaction.state.log.num.partitions", "1"),

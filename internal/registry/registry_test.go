@@ -216,7 +216,7 @@ func TestStalledInstanceCannotCommit(t *testing.T) {
 }
 
 func TestClusterOutage(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t)
 	r := open(t, cluster.Bootstrap()[0])

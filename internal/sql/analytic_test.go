@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // changing has the columns of t, and rows that are updated and deleted as records arrive.
@@ -122,7 +123,7 @@ func TestAnalyticViewsAndLiveQueriesMatchHistory(t *testing.T) {
 	for _, s := range seed.Each(1) {
 		g, data := newGenerator(s)
 		eachAnalyticQuery(g, func(text string) {
-			if testing.Short() && g.IntN(4) > 0 {
+			if !suite.Full() && g.IntN(4) > 0 {
 				return
 			}
 			want := setup{}.must(t, data, text).rows(t, false)

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // typedExprs generates constant expressions of each type.
@@ -149,7 +150,7 @@ func TestTypesMatchPostgres(t *testing.T) {
 	conn := startPostgres(t)
 	g := typedExprs{rand.New(rand.NewPCG(1, 2))}
 	count := 20000
-	if testing.Short() {
+	if !suite.Full() {
 		count = 1000
 	}
 	failures := 0

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // The append benchmarks have two forms: the log, and a baseline that does only the unavoidable work
@@ -264,7 +265,7 @@ func BenchmarkRead(b *testing.B) {
 
 // The append path must not allocate.
 func TestSteadyAppendsDoNotAllocate(t *testing.T) {
-	if raceEnabled {
+	if suite.Race {
 		t.Skip("the race detector allocates")
 	}
 	for name, flush := range map[string]int64{"page cache": Never, "fsync": 1} {
@@ -327,7 +328,7 @@ func produced3(b batch.Batch, seq int32) batch.Batch {
 // A fetch must not allocate, whether it continues from the previous one or starts at an arbitrary
 // offset.
 func TestReadsDoNotAllocate(t *testing.T) {
-	if raceEnabled {
+	if suite.Race {
 		t.Skip("the race detector allocates")
 	}
 	c := testLogDirConfig(vfs.OS())

@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // bytesPerRun returns the average number of bytes that f allocates after its first call.
 func bytesPerRun(t *testing.T, f func()) uint64 {
 	t.Helper()
-	if raceEnabled {
+	if suite.Race {
 		t.Skip("the race detector makes sync.Pool drop items")
 	}
 	const runs = 100

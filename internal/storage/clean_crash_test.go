@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // cleanCrash runs retention, DeleteRecords and compaction. Before disk operations chosen by the
@@ -54,6 +55,7 @@ type cleanCrash struct {
 }
 
 func TestPowerFailureDuringRetentionAndCompaction(t *testing.T) {
+	suite.Bulk(t)
 	for _, flush := range []int64{1, Never} {
 		t.Run(fmt.Sprintf("flush.messages=%d", flush), func(t *testing.T) {
 			clones := 0
@@ -82,7 +84,8 @@ func TestPowerFailureDuringRetentionAndCompaction(t *testing.T) {
 // A recovery that completes an interrupted compaction may itself crash at any point. Regression
 // test: the index of an uncommitted compaction replaced the old index.
 func TestPowerFailureDuringTheStartAfterACompaction(t *testing.T) {
-	if raceEnabled || testing.Short() {
+	suite.Bulk(t)
+	if suite.Race || !suite.Full() {
 		t.Skip("slow: runs in ./test full, without the race detector")
 	}
 	const seed = 1 // this seed reproduced the bug

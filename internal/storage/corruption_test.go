@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 var smallSegments = LogConfig{SegmentBytes: 700, IndexInterval: 100, DeleteDelayMs: -1}
@@ -267,7 +268,7 @@ func TestCorruptionCostsOnlyTheCorruptBatches(t *testing.T) {
 // A single changed byte loses at most its own batch, and never alters a record or its offset.
 func TestAnyFlippedByteCostsAtMostItsBatch(t *testing.T) {
 	step := 1
-	if testing.Short() {
+	if !suite.Full() {
 		step = 13
 	}
 	whole := newVictim(t)
@@ -392,6 +393,7 @@ func TestTornTailOrCorruption(t *testing.T) {
 // After a power failure at any step of salvaging or patching a corrupt log, each record is either
 // intact or reported as lost.
 func TestPowerFailureDuringSalvageAndPatch(t *testing.T) {
+	suite.Bulk(t)
 	v := newVictim(t)
 	closeLogDir(t, v.f)
 	v.change("last.log", flipAt(66))()
@@ -405,7 +407,7 @@ func TestPowerFailureDuringSalvageAndPatch(t *testing.T) {
 	luck <- rng
 	v.mem.OnOp(func(vfs.Op) {
 		r := <-luck
-		if !testing.Short() || r.IntN(3) == 0 {
+		if suite.Full() || r.IntN(3) == 0 {
 			clones <- v.mem.CrashClone(r)
 		}
 		luck <- r
@@ -543,7 +545,7 @@ func TestVerifyChunkFindsCorruptionWithoutAllocating(t *testing.T) {
 		if err := verify(v, 9); err != nil {
 			t.Fatal(err)
 		}
-	}); n > 0 && !raceEnabled {
+	}); n > 0 && !suite.Race {
 		t.Errorf("%v allocations", n)
 	}
 	for _, at := range []int{6, 7, 9, 14, 66, -2} {

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/producer"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // crashTest runs a log on an in-memory file system. Before disk operations chosen by the seed, it
@@ -61,6 +62,7 @@ type crashedDisk struct {
 }
 
 func TestPowerFailureAtAnyMomentLosesNothingThatWasFlushed(t *testing.T) {
+	suite.Bulk(t)
 	for _, c := range []struct {
 		name string
 		cfg  LogConfig
@@ -83,6 +85,7 @@ func TestPowerFailureAtAnyMomentLosesNothingThatWasFlushed(t *testing.T) {
 // restarted at offset 0 after a power failure. The test crashes before every operation of many
 // resets: forward, backward and into the middle of the log.
 func TestPowerFailureDuringAResetLeavesTheOldLogOrTheNewOne(t *testing.T) {
+	suite.Bulk(t)
 	for _, flush := range []int64{1, Never} {
 		for seed := range uint64(6) {
 			c := &crashTest{
@@ -123,6 +126,7 @@ func TestPowerFailureDuringAResetLeavesTheOldLogOrTheNewOne(t *testing.T) {
 // Regression test: truncating to the log start offset removed the last file that recorded the log's
 // offsets, so the log restarted at 0 after a power failure. This seed reproduces it.
 func TestTruncationToTheStartKeepsTheOffsets(t *testing.T) {
+	suite.Bulk(t)
 	for range 3 {
 		runCrashes(t, LogConfig{SegmentBytes: 1500, IndexInterval: 200, DeleteDelayMs: -1}, 1613)
 	}

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // faultRun builds a log with transactions, compactions and deletions, and then injects a disk fault
@@ -82,6 +83,7 @@ var faultOps = []struct {
 }
 
 func TestEveryOperationMayFailAndThePowerToo(t *testing.T) {
+	suite.Bulk(t)
 	met := map[string]int{}
 	clones := 0
 	for seed := range seeds(39, 6000249, 21741, 21905) {

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func TestAWriteThatFailsLeavesNothingBehind(t *testing.T) {
@@ -212,6 +213,7 @@ func TestReservedBlocksAreGivenBackOnAFullDisk(t *testing.T) {
 // Every operation fails once with each error. No flushed data may be lost or altered, and the log
 // must reopen.
 func TestAnyOperationMayFail(t *testing.T) {
+	suite.Bulk(t)
 	for _, cause := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
 		for _, short := range []bool{false, true} {
 			for n := 0; ; n++ {

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // moveCrash moves a log back and forth between two log directories, with appends, truncations and
@@ -50,6 +51,7 @@ type moveCrash struct {
 }
 
 func TestPowerFailureAtAnyMomentOfAMoveLosesNothing(t *testing.T) {
+	suite.Bulk(t)
 	clones := 0
 	twins := 0
 	for seed := range seeds(30, 5000043) {

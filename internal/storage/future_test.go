@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/producer"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 const otherRoot = "/other"
@@ -308,6 +309,7 @@ func TestACopyFollowsTruncationsAndDeletions(t *testing.T) {
 // After a restart, the future replica is the only evidence of a move, so the future replica must be
 // durable as soon as the move starts.
 func TestAMoveThatHasBegunIsFoundAfterAPowerFailure(t *testing.T) {
+	suite.Bulk(t)
 	mem := vfs.NewMem()
 	from, to := openTwo(t, mem)
 	l := openPart(t, from, LogConfig{})

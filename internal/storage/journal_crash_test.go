@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // journalCrash appends to three logs in two log directories with very small journals, and truncates,
@@ -85,8 +86,9 @@ func journalOptions(i int) LogOptions {
 }
 
 func TestPowerFailureWithTheJournal(t *testing.T) {
+	suite.Bulk(t)
 	n := 100
-	if testing.Short() || raceEnabled {
+	if !suite.Full() || suite.Race {
 		n = 12
 	}
 	var stats journalStats

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // This file has the helpers that the package's tests share.
@@ -63,9 +64,9 @@ func build(o batch.BuilderOptions, n int, ts int64, text string) batch.Batch {
 // seeds returns the seeds for a randomized test (see seed.Each): n by default, or a third as many
 // with -short.
 func seeds(n int, regressions ...uint64) iter.Seq[uint64] {
-	if raceEnabled {
+	if suite.Race {
 		n = 1 // one seed is enough for the race detector
-	} else if testing.Short() {
+	} else if !suite.Full() {
 		n = (n + 2) / 3
 	}
 	return slices.Values(seed.Each(n, regressions...))

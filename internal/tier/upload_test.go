@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/segment"
 )
@@ -31,7 +32,7 @@ type uploads struct {
 
 // withUploads runs a test in a bubble. configs are added to those of tiertest.Tiered.
 func withUploads(t *testing.T, nodes int, props, configs tiertest.Props, test func(*testing.T, uploads)) {
-	if testing.Short() && t.Name() != "TestClosedSegmentsMoveToTheStore" {
+	if !suite.Full() && t.Name() != "TestClosedSegmentsMoveToTheStore" {
 		t.Skip("starts a cluster")
 	}
 	synctest.Test(t, func(t *testing.T) {

@@ -121,7 +121,7 @@ func TestASinkThatStartsAtTheEndSkipsNothingLater(t *testing.T) {
 }
 
 func TestAnOpenConfigTransactionDoesNotBlockATakeover(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	a := r.start("session.timeout.ms", "3000")
 	b := r.start()

@@ -107,7 +107,7 @@ func TestWorkersShareTasksAndMoveOnlyWhatTheyMust(t *testing.T) {
 
 // The disconnected worker is to the group what a killed one is, and later returns as a zombie.
 func TestTakeoverIsExactlyOnce(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	r.props["exactly.once.source.support"] = "enabled"
 	survivor := r.start()
@@ -174,7 +174,7 @@ func TestAZombieCannotCommitItsTransaction(t *testing.T) {
 }
 
 func TestTasksResumeAfterKafkaWasUnreachable(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	var network link
 	defer network.set(true)
@@ -215,7 +215,7 @@ func TestTasksResumeAfterKafkaWasUnreachable(t *testing.T) {
 }
 
 func TestEmitBlocksWhileTheBufferIsFull(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	var network link
 	defer network.set(true)
@@ -297,7 +297,7 @@ func TestAWorkerDoesNotJoinJavaWorkers(t *testing.T) {
 }
 
 func TestExactlyOnceAcrossABrokerRestart(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	dir := ottlatest.Dir(t.TempDir())
 	r := newRig(t, dir)
 	var broker atomic.Value // the restarted broker has another port
@@ -339,7 +339,7 @@ func (r *rig) deny(resources *kadm.ACLBuilder) {
 }
 
 func newRigWithACLs(t *testing.T) *rig {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	return newRig(
 		t,
 		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),

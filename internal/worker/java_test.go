@@ -17,7 +17,7 @@ import (
 )
 
 func TestWithJavaConnect(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	r.props = with(
 		testbed.WorkerProperties(r.bootstrap, "g"),

@@ -29,7 +29,7 @@ type bothRuntimes struct {
 }
 
 func TestOneEndpointWithJavaConnect(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	javaProps := with(
 		testbed.WorkerProperties(r.bootstrap, "java"),

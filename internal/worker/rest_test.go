@@ -226,7 +226,7 @@ func TestTheTopicsOfJavaWorkers(t *testing.T) {
 }
 
 func TestAWorkerStartsOnATopicThatEndsInAGap(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	r.produce("g-status", "deleted")
 	var before kadm.Offsets

@@ -373,7 +373,7 @@ func (blocked) Put(ctx context.Context, _ []*connect.SinkRecord) error {
 }
 
 func TestABlockedSinkReportsItsWaitAndAGrowingLag(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	r := newRig(t)
 	w := workertest.Start(
 		t,

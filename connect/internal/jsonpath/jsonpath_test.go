@@ -36,7 +36,7 @@ func cases(tb testing.TB) (document any, lines []string) {
 }
 
 func TestRecordedResultsAreJayways(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	out := filepath.Join(t.TempDir(), "out")
 	if *update {
 		out = recorded

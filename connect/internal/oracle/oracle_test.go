@@ -170,7 +170,7 @@ func lines(path string) []string {
 }
 
 func TestRecordedResultsAreJavas(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	in := filepath.Join(t.TempDir(), "in")
 	out := filepath.Join(t.TempDir(), "out")
 	all := examples()

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // Values for fixture.lead.
@@ -242,7 +243,7 @@ func (w *fixture) values() (values []string) {
 // reports success in both.
 func TestLibrdkafkaMeetsANewLeader(t *testing.T) {
 	kcat, err := exec.LookPath("kcat")
-	if err != nil || testing.Short() {
+	if err != nil || !suite.Full() {
 		t.Skip("needs kcat: runs in ./test full")
 	}
 	for name, script := range map[string]func(scriptedBroker){

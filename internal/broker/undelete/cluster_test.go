@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
@@ -28,7 +29,7 @@ type cluster struct {
 // run runs a test against a new cluster, in fake time.
 func run(t *testing.T, nodes int, props tiertest.Props, test func(*testing.T, cluster)) {
 	t.Helper()
-	if nodes > 1 && testing.Short() {
+	if nodes > 1 && !suite.Full() {
 		t.Skip("starts several nodes")
 	}
 	all := tiertest.Props{

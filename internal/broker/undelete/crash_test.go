@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
@@ -44,9 +45,7 @@ func (c cluster) crashStates() (states []*vfs.Mem) {
 }
 
 func TestAPowerFailureAtAnyStepLosesNothing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a node many times")
-	}
+	suite.Slow(t)
 	run(t, 1, nil, func(t *testing.T, c cluster) {
 		n := c.Nodes[0]
 		undeleted := 0
@@ -74,9 +73,7 @@ func TestAPowerFailureAtAnyStepLosesNothing(t *testing.T) {
 
 // The controller has brought the topic back, but the broker crashes before it revives the log, and then loses it.
 func TestALogThatVanishesAtTheLastMomentIsReportedAsLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a node many times")
-	}
+	suite.Slow(t)
 	run(t, 1, nil, func(t *testing.T, c cluster) {
 		n := c.Nodes[0]
 		checked := 0

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
@@ -176,9 +177,7 @@ func TestABrokerSeesOnlyTheResult(t *testing.T) {
 }
 
 func TestATieredTopicComesBackWhole(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for many uploads")
-	}
+	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster{Cluster: tiertest.Start(t, 1, tiertest.Props{"ottla.topic.undelete.ms": "120000"})}
 		c.admin = c.Admin()

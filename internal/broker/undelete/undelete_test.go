@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
@@ -167,9 +168,7 @@ func TestZeroTurnsUndeleteOff(t *testing.T) {
 }
 
 func TestDeletedTopicsGiveWayToProducers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("writes megabytes")
-	}
+	suite.Slow(t)
 	const (
 		reserve = 1 << 20
 		records = 2000 // about 2 MB

@@ -10,7 +10,7 @@ import (
 )
 
 func TestClientsWithKafkaConnect(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	broker := ottlatest.NewCluster(t).Bootstrap()[0]
 	java := testbed.StartJavaConnect(t, testbed.WorkerProperties(broker, "java"), testbed.ConnectFile)
 	p := params("testdata/java")

@@ -133,7 +133,7 @@ func (p mirrorPair) state() (lines []string) {
 // Java's MirrorMaker and Ottla's each run the same file on their own pair of clusters. Then Ottla
 // takes over from Java, and Java from Ottla.
 func TestMirrorAgainstJava(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	var pairs [2]mirrorPair
 	for i := range pairs {
 		p := newMirrorPair(

@@ -18,7 +18,7 @@ import (
 )
 
 func TestBothRuntimes(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	bootstrap := ottlatest.NewCluster(t, ottlatest.Property("group.min.session.timeout.ms", "100")).Bootstrap()[0]
 	props := testbed.WorkerProperties(bootstrap, "java")
 	props["plugin.path"] = testbed.HomeMadePlugins(t)

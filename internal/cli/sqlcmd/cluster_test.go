@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -198,9 +199,7 @@ func TestIdlePartitionsDoNotHoldWindows(t *testing.T) {
 }
 
 func TestLiveQueryFollowsTheTopic(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	c := newCluster(t, 1)
 	c.produce(c.client, 0, 1)
 	out, wait, _ := c.start("--follow", "SELECT _partition, s FROM t")
@@ -284,9 +283,7 @@ func TestRecordsDeletedBeforeTheFirstPollAreReported(t *testing.T) {
 }
 
 func TestLiveQueryContinuesAfterARestart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	c := cluster{T: t, broker: unusedAddr(t)}
 	options := []ottlatest.Option{
 		ottlatest.Dir(t.TempDir()),

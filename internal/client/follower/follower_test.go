@@ -139,7 +139,7 @@ func TestOnlyUnreadDeletedRecordsAreALoss(t *testing.T) {
 }
 
 func TestSyncDoesNotSucceedAfterATruncation(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t, ottlatest.Nodes(testbed.UncleanNodes))
 	bootstrap := cluster.Bootstrap()[0]

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // logs are partitions in memory. A fetch returns up to batch records.
@@ -86,6 +88,7 @@ func merge(left [][]kgo.Record, newest bool) (all []place) {
 }
 
 func TestPagingNeitherSkipsNorRepeats(t *testing.T) {
+	suite.Bulk(t)
 	large := make([]byte, 400_000)
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 1))

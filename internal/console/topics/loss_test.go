@@ -46,7 +46,7 @@ func TestLiveTailReportsARecreatedTopic(t *testing.T) {
 }
 
 func TestLiveTailReportsATruncation(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	cluster := ottlatest.NewCluster(t, ottlatest.Nodes(testbed.UncleanNodes))
 	bootstrap := cluster.Bootstrap()[0]
 	unclean := testbed.CreateUncleanTopic(t, cluster, testbed.Client(t, bootstrap), "orders", "delete")

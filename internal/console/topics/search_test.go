@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/consoletest"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 const changeEvent = `{"before":{"id":1,"state":"open"},"after":{"id":1,"state":"paid"},"source":{},"op":"u"}`
@@ -117,7 +118,7 @@ func TestSearchByTimeFindsLateRecords(t *testing.T) {
 	searchFor(b, "pay", days).Has("Complete 2 matches", "pay a", "pay late")
 	b.Get("/topics/orders/export?filter=pay"+days).Has("pay a", "pay late").Lacks("skewed", "pay old")
 
-	if testing.Short() {
+	if !suite.Full() {
 		return // the rest needs many records
 	}
 	records = nil

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // joinClassic sends JoinGroup for the group g. got receives the response, possibly later.
@@ -76,6 +77,7 @@ func heap() int64 {
 // Ten thousand classic members join, rebalance, rebalance again when their leader leaves, and then
 // leave together. The cost of each request must not depend on the size of the group.
 func TestTenThousandClassicMembersRebalance(t *testing.T) {
+	suite.Bulk(t)
 	const members = 10_000
 	w := largeHarness(t, 1, 1)
 	all := make([]*kmsg.JoinGroupResponse, members)
@@ -148,6 +150,7 @@ func TestTenThousandClassicMembersRebalance(t *testing.T) {
 
 // If no member sends heartbeats, all of them are removed at once.
 func TestTenThousandSessionsExpire(t *testing.T) {
+	suite.Bulk(t)
 	const members = 10_000
 	w := largeHarness(t, 1, 1)
 	for range members {

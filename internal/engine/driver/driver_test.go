@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // funcs is a task made of functions, which may be nil.
@@ -188,6 +189,7 @@ func TestInputsAreMergedByTimeAtAnyBatchSize(t *testing.T) {
 }
 
 func TestStoreMatchesAMap(t *testing.T) {
+	suite.Bulk(t)
 	d := open(t, shuffled(new(int64)), Config{})
 	rng := rand.New(rand.NewPCG(1, 2))
 	model := map[string]string{}

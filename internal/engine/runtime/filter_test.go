@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/sys/pebbledisk"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func plainKey(id int) []byte { return fmt.Append(nil, "key", id) }
@@ -78,6 +79,7 @@ func checkID(t *testing.T, base task.Base, id int, present bool) {
 
 // The store starts with restored entries, and changes while its filter is built, grows and shrinks.
 func TestFilteredStoreMatchesAMap(t *testing.T) {
+	suite.Bulk(t)
 	const ids = 12_000
 	s := memoryStorage(t)
 	store := emptyStore(t, s, "s")

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/engine/task"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // The store is used like a queue at times, so that scans find gaps.
 func TestLocalStoreMatchesAMap(t *testing.T) {
+	suite.Bulk(t)
 	s, err := OpenStorage(t.TempDir(), 1<<20)
 	must(t, err)
 	defer func() { must(t, s.Close()) }()

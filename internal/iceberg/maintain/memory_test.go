@@ -34,7 +34,7 @@ func peakLiveHeap(work func()) (peak uint64) {
 }
 
 func TestMergeDoesNotHoldItsFilesInMemory(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	const rowsPerFile = 130_000
 	const limit = 80 << 20
 	f := newFixture(t, "file://"+t.TempDir(), iceberg.Storage{}, "write.parquet.compression-codec", "zstd")

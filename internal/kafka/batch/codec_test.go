@@ -12,6 +12,8 @@ import (
 
 	"github.com/klauspost/compress/snappy"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // bodies returns test inputs of varying size and compressibility.
@@ -216,6 +218,7 @@ func bomb(t *testing.T, codec Codec, size int) Batch {
 }
 
 func TestBombsCostNoMemory(t *testing.T) {
+	suite.Bulk(t)
 	const (
 		size    = 24 << 20
 		maxSize = 6 << 20

@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // step describes how the property test's handler responds to one request.
@@ -301,7 +302,7 @@ func TestResponsesAllocateNothing(t *testing.T) {
 			once()
 			// A garbage collection may empty the buffer pools, so a few runs may allocate. Only the
 			// average is checked.
-			if n := testing.AllocsPerRun(500, once); n >= 1 && !raceEnabled {
+			if n := testing.AllocsPerRun(500, once); n >= 1 && !suite.Race {
 				t.Fatalf("%v allocations per request", n)
 			}
 		})

@@ -21,6 +21,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 const (
@@ -157,10 +158,11 @@ func TestASingleVoterRebuildsAnyOneFile(t *testing.T) {
 
 // The offset and the epoch of a batch are outside its checksum.
 func TestNoChangedByteOfALogCostsMetadata(t *testing.T) {
+	suite.Bulk(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk, _ := stoppedVoter(t, false)
 		step := 11
-		if testing.Short() {
+		if !suite.Full() {
 			step = 67
 		}
 		for _, name := range []string{raftFile, metaFile} {

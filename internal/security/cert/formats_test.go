@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // mutual opens a Store and performs a mutual TLS handshake in which that Store is both client and
@@ -98,9 +99,7 @@ func TestACorruptTruststoreIsReported(t *testing.T) {
 }
 
 func TestFilesOfKeytoolAndOpenSSL(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	dir := t.TempDir()
 	script, err := filepath.Abs("testdata/stores.sh")
 	if err != nil {

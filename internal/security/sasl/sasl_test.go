@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // users is an in-memory sasl.Users.
@@ -239,6 +240,7 @@ func TestSCRAMPreventsUserEnumeration(t *testing.T) {
 // distinguish them; BenchmarkRejection measures that. This test compares allocation counts, which
 // do not depend on the machine.
 func TestRejectionsTakeTheSameWork(t *testing.T) {
+	suite.Bulk(t)
 	s := server(t, rejectionUsers(), "delegation.token.secret.key", "s3cret")
 	const noise = 2 // a garbage collection may empty a pool; an extra hash would cost more than this
 	for _, m := range s.Mechanisms() {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"ottla.dev/ottla/internal/sql/pgwire"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -126,9 +127,7 @@ func TestSubscriptions(t *testing.T) {
 }
 
 func TestSlowAndVanishedClients(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	f := newFixture(t, pgwire.Config{MaxConnections: 2})
 	const rows = 300 // 30 MB, more than the sockets buffer
 	f.topic("t", slices.Repeat([]string{fmt.Sprintf(`{"n":1,"s":"%s"}`, strings.Repeat("x", 100_000))}, rows)...)
@@ -175,9 +174,7 @@ func TestLimits(t *testing.T) {
 
 func TestTimeLimitSparesSubscriptions(t *testing.T) {
 	const limit = 300 * time.Millisecond
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	f := newFixture(t, pgwire.Config{QueryTimeout: limit})
 	f.topic("t", slices.Repeat([]string{`{"n":1}`}, 2000)...)
 	c := logIn(t, urlOf(f.server))

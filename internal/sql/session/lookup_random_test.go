@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -38,7 +39,7 @@ func TestLookupsEqualScans(t *testing.T) {
 	seeds := 3
 	steps := 80
 	kinds := []string{keyedView, plainTable, changeTable}
-	if testing.Short() {
+	if !suite.Full() {
 		seeds = 1
 		steps = 8
 		kinds = kinds[:1]

@@ -19,15 +19,14 @@ import (
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/runner"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
 
 func skipIfShort(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 }
 
 // newStore returns indexes in a temporary directory.

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/sql/runner"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -148,9 +149,7 @@ func TestAViewOwnsOnlyTheTopicThatWasCreatedForIt(t *testing.T) {
 }
 
 func TestAQueryFailsIfItsTopicIsDeleted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -28,9 +29,7 @@ func TestDirectoryConforms(t *testing.T) {
 }
 
 func TestRealDirectoryConforms(t *testing.T) {
-	if testing.Short() {
-		t.Skip("syncs a thousand files")
-	}
+	suite.Slow(t)
 	conform(t, openDirectory(t, vfs.OS(), filepath.Join(t.TempDir(), "store")))
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func inDirectory(fsys vfs.FS, root string) Store {
@@ -19,6 +20,7 @@ func inDirectory(fsys vfs.FS, root string) Store {
 }
 
 func TestPowerFailureLeavesAWholeObjectOrNone(t *testing.T) {
+	suite.Bulk(t)
 	const key = "a/b/k"
 	disk := vfs.NewMem()
 	var crashes []*vfs.Mem

@@ -107,7 +107,7 @@ func (db capturedDatabase) startCapture(t *testing.T, w testbed.REST, addr strin
 // The released worker captures and polls a database, and is killed. Today's worker continues with the
 // changes that were made in between, and repeats nothing.
 func TestCaptureHandover(t *testing.T) {
-	testbed.SkipIfShort(t)
+	testbed.Require(t)
 	released := buildCommit(t, secondRelease)
 	for name, start := range capturedDatabases() {
 		t.Run(name, func(t *testing.T) {

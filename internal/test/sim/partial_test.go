@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // TestPartialFailures runs one simulation per seed in which nodes are half broken for about a
@@ -23,7 +24,7 @@ import (
 func TestPartialFailures(t *testing.T) {
 	n := len(faultKinds()) + 1
 	regressions := []uint64{30, 92, 288, 1385}
-	if raceEnabled {
+	if suite.Race {
 		n = 1
 		regressions = nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func codeOf(code int16) error { return kerr.ErrorForCode(code) }
@@ -24,9 +25,9 @@ func codeOf(code int16) error { return kerr.ErrorForCode(code) }
 // every run, and OTTLA_SIM_LOG=debug also enables the nodes' debug logging.
 func TestClusters(t *testing.T) {
 	n := 40
-	if raceEnabled {
+	if suite.Race {
 		n = 3
-	} else if testing.Short() {
+	} else if !suite.Full() {
 		n = 8
 	}
 	runSeeds(t, seed.Each(n, 396, 407), func(w *world) {
@@ -43,7 +44,7 @@ func TestClusters(t *testing.T) {
 // coordinator commits alone; here, it must wait for a follower.
 func TestDefaultTransactionMinISR(t *testing.T) {
 	n := 4
-	if raceEnabled || testing.Short() {
+	if suite.Race || !suite.Full() {
 		n = 1
 	}
 	runSeeds(t, seed.Each(n), func(w *world) {

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -36,7 +37,7 @@ func TestTieredClusters(t *testing.T) {
 		780, 1724, // a new leader reported a log start offset below that of its chain
 		1417, // retention in a partition whose directory was deleted failed the log directory
 	}
-	if testing.Short() || raceEnabled {
+	if !suite.Full() || suite.Race {
 		n = 1
 		regressions = nil
 	}

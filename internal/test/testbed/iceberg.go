@@ -96,7 +96,7 @@ type IcebergEngine struct {
 // IcebergPython returns a Python interpreter that has pyiceberg and DuckDB.
 func IcebergPython(tb testing.TB) string {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	python := Program(tb, "python3")
 	dir := Cached(tb, "iceberg-python-1", func(dir string) {
 		Run(tb, exec.Command(python, "-m", "venv", dir))
@@ -116,7 +116,7 @@ func IcebergPython(tb testing.TB) string {
 // connector, and with what they need for local files, S3 and a catalog server.
 func IcebergJars(tb testing.TB) string {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	return JarSet(tb, "iceberg-1.12.0-1", []string{
 		"org.apache.iceberg:iceberg-core:1.12.0",
 		"org.apache.iceberg:iceberg-core:1.12.0:tests",

@@ -64,7 +64,7 @@ const (
 // HomeMadePlugins compiles Java plugins that Ottla lacks, and returns a directory for plugin.path.
 func HomeMadePlugins(tb testing.TB) string {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	sources := tb.TempDir()
 	check(tb, os.CopyFS(sources, homeMade))
 	files, err := filepath.Glob(filepath.Join(sources, "homemade", "*.java"))
@@ -97,7 +97,7 @@ type JavaConnect struct {
 // options.
 func StartJavaConnect(tb testing.TB, props map[string]string, plugins ...string) *JavaConnect {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	classPath := []string{Jars(tb, ConnectRuntime) + "/*", Jars(tb, "org.slf4j:slf4j-simple:1.7.36") + "/*"}
 	for _, artifact := range plugins {
 		classPath = append(classPath, Jars(tb, artifact, "org.slf4j")+"/*")

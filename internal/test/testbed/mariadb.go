@@ -17,7 +17,7 @@ const debianMariaDB = "/usr/sbin/mariadbd"
 // only its client.
 func StartMariaDB(tb testing.TB, options ...string) *MySQL {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	server := debianMariaDB
 	if _, err := os.Stat(server); err != nil {
 		server = Program(tb, "mariadbd")

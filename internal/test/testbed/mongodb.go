@@ -35,7 +35,7 @@ type MongoDB struct {
 // "--oplogSize=1", are passed to each member.
 func StartMongoDB(tb testing.TB, members int, serverOptions ...string) *MongoDB {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	mongod := filepath.Join(Conda(tb, "mongodb=8"), "bin", "mongod")
 	m := &MongoDB{tb: tb}
 	for range members {

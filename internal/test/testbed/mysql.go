@@ -30,7 +30,7 @@ func StartMySQL(tb testing.TB, options ...string) *MySQL {
 // StartMySQLVersion is like StartMySQL for a version such as "5.7" or "8.0".
 func StartMySQLVersion(tb testing.TB, version string, options ...string) *MySQL {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	pkg := "mysql-server=" + version
 	if version == "5.7" {
 		pkg = "mysql=5.7"

@@ -17,7 +17,7 @@ import (
 // small heap, and returns a client of it. Each of the settings is a line of opensearch.yml.
 func StartOpenSearch(tb testing.TB, settings ...string) REST {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	prefix := Conda(tb, "opensearch=3")
 	// OpenSearch does not run as root, and another user can enter neither the cache nor tb.TempDir.
 	dir, err := os.MkdirTemp("", "opensearch")

@@ -15,7 +15,7 @@ import (
 // BuildOttla builds the ottla program as it is shipped, and returns its path.
 func BuildOttla(tb testing.TB) string {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	exe := filepath.Join(tb.TempDir(), "ottla")
 	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", exe, "ottla.dev/ottla/cmd/ottla")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")

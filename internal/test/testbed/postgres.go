@@ -36,7 +36,7 @@ type Postgres struct {
 // form name=value.
 func StartPostgres(tb testing.TB, settings ...string) *Postgres {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	if installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(installed) > 0 {
 		return startPostgres(tb, filepath.Dir(installed[len(installed)-1]), settings)
 	}
@@ -46,7 +46,7 @@ func StartPostgres(tb testing.TB, settings ...string) *Postgres {
 // StartPostgresVersion is like StartPostgres for a major version such as "18".
 func StartPostgresVersion(tb testing.TB, version string, settings ...string) *Postgres {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	bin := filepath.Join("/usr/lib/postgresql", version, "bin")
 	if _, err := os.Stat(filepath.Join(bin, "initdb")); err != nil {
 		bin = condaPostgres(tb, "postgresql="+version)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // Timeout bounds every wait. It is long, because tests must pass on a loaded machine.
@@ -32,13 +33,12 @@ func FreeAddr(tb testing.TB) string {
 	return addr
 }
 
-// SkipIfShort skips a test that needs a real system, under -short or if OTTLA_NO_SERVERS is set.
-// ./test sets that variable in all steps but those that are meant to start servers.
-func SkipIfShort(tb testing.TB) {
+// Require skips a test of a real system unless the run is a full one that may start such systems.
+// ./test runs the main job of each part with both settings.
+func Require(tb testing.TB) {
 	tb.Helper()
-	if testing.Short() || os.Getenv("OTTLA_NO_SERVERS") != "" {
-		tb.Skip("needs a real system: runs in ./test full connectors")
-	}
+	suite.System(tb)
+	suite.Slow(tb)
 }
 
 // Eventually polls until try succeeds, and fails the test with its last error after Timeout.

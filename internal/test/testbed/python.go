@@ -9,7 +9,7 @@ import (
 // ConfluentPython returns a Python interpreter that has confluent-kafka and its serializers.
 func ConfluentPython(tb testing.TB) string {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	python := Program(tb, "python3")
 	dir := Cached(tb, "confluent-kafka-python-2.16.2", func(dir string) {
 		Run(tb, exec.Command(python, "-m", "venv", dir))

@@ -36,7 +36,7 @@ func (s S3) Env() map[string]string {
 // StartS3 starts a server without buckets. Its temporary directory must support extended attributes.
 func StartS3(tb testing.TB) S3 {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	return StartS3At(tb, FreeAddr(tb))
 }
 
@@ -72,7 +72,7 @@ func StartS3At(tb testing.TB, addr string) S3 {
 // Parquet and Avro files independently of the Go libraries.
 func ArrowPython(tb testing.TB) string {
 	tb.Helper()
-	SkipIfShort(tb)
+	Require(tb)
 	python := Program(tb, "python3")
 	dir := Cached(tb, "pyarrow-fastavro-1", func(dir string) {
 		Run(tb, exec.Command(python, "-m", "venv", dir))

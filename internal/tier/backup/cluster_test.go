@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
 )
@@ -41,9 +42,7 @@ func inCluster(t *testing.T, nodes int, p props, test func(*testing.T, cluster))
 }
 
 func long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	suite.Slow(t)
 }
 
 func must[T any](v T, err error) T {
@@ -492,6 +491,7 @@ func TestBrokersMustAgreeOnStoreAndKey(t *testing.T) {
 }
 
 func TestDedicatedControllerAndManyPartitions(t *testing.T) {
+	suite.Bulk(t)
 	long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

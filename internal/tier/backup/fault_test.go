@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
 )
@@ -58,7 +59,7 @@ func TestLeasesEndTheFreezeAndThePins(t *testing.T) {
 		if err := must(c.Admin().DeleteRecords(c.Context(), offsets)).Error(); err != nil {
 			t.Error(err)
 		}
-		if !testing.Short() {
+		if suite.Full() {
 			wait(16 * time.Minute)
 			if markers := c.keysWith("/begun/"); len(markers) > 0 {
 				t.Errorf("dead markers remain: %v", markers)

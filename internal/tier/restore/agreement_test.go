@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/restore"
 )
@@ -89,9 +90,7 @@ func TestNodesThatStartAtOnceAgree(t *testing.T) {
 }
 
 func TestForgottenRestoreIsNotContinued(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := replace(backedUp(t, nil), 3, nil)
 		first := must(prepare(c, c.Nodes[0]))
@@ -190,9 +189,7 @@ func TestDedicatedControllerAndBrokers(t *testing.T) {
 }
 
 func TestSecretsNeedTheKey(t *testing.T) {
-	if testing.Short() {
-		t.Skip("deriving a key is slow")
-	}
+	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		key := tiertest.Props{"ottla.backup.key": "a passphrase of some length"}
 		old := tiertest.Start(t, 1, key)
@@ -234,9 +231,7 @@ func TestOldPointExpiresUnlessItIsKept(t *testing.T) {
 }
 
 func TestDynamicQuorumIsRestoredFromTheOldProperties(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		old := tiertest.Start(t, 3, nil)
 		old.CreateTopic("t", 1, nil)

@@ -7,13 +7,12 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
 func TestFewerNodesGetALowerMinInsync(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		props := tiertest.Props{"min.insync.replicas": "2", "transaction.state.log.min.isr": "2"}
 		old := tiertest.Start(t, 3, props)

@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -30,7 +31,7 @@ import (
 func TestClusterOfAnySizeHasTheSameRecordsAndOffsets(t *testing.T) {
 	for _, size := range [][2]int{{3, 3}, {3, 1}, {1, 3}} {
 		t.Run(fmt.Sprintf("%d to %d", size[0], size[1]), func(t *testing.T) {
-			if testing.Short() && size != [2]int{1, 3} {
+			if !suite.Full() && size != [2]int{1, 3} {
 				t.Skip("slow: runs in ./test full")
 			}
 			synctest.Test(t, func(t *testing.T) { restoreRecords(t, size[0], size[1]) })
@@ -250,9 +251,7 @@ func TestGroupsKeepTheirProgressAndLoseTheirMembers(t *testing.T) {
 }
 
 func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	for name, props := range map[string]tiertest.Props{
 		"in place":        nil,
 		"download":        nil,
@@ -299,9 +298,7 @@ func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
 }
 
 func TestSurvivingClusterKeepsWhatARestoredOneReads(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		old := tiertest.Start(t, 1, tiertest.Props{
 			"ottla.backup.retention.ms": "60000", "ottla.topic.undelete.ms": "0",
@@ -373,9 +370,7 @@ func tryCopy(c *tiertest.Cluster, name, as string, progress restore.Progress) er
 }
 
 func TestTopicIsCopiedIntoARunningCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: runs in ./test full")
-	}
+	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := tiertest.Start(t, 3, nil)
 		compacted := compact(c, "compacted")

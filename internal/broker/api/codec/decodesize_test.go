@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // greedy builds the request body that makes kmsg allocate the most: one array filled with minimal
@@ -169,7 +170,7 @@ var oldestVersion = map[kmsg.Key]int16{
 
 // Package wire reserves memory for a request before reading it, based only on its length.
 func TestDecodedSizeStaysWithinReservation(t *testing.T) {
-	if raceEnabled {
+	if suite.Race {
 		t.Skip("allocations are larger under the race detector")
 	}
 	worst := 0.0
