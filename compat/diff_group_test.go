@@ -11,7 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	coordinators "ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
@@ -48,7 +47,7 @@ func (s *side) known(group string) bool {
 		return err == nil
 	}
 	other := group + "-0"
-	for i := 0; coordinators.CoordinatorPartition(other, n) != coordinators.CoordinatorPartition(group, n); i++ {
+	for i := 0; model.CoordinatorPartition(other, n) != model.CoordinatorPartition(group, n); i++ {
 		other = fmt.Sprint(group, "-", i)
 	}
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -132,7 +131,7 @@ func (s *side) readLog(topic, id string, show func(key, value []byte) string) (a
 	if err != nil {
 		return nil, err
 	}
-	p := coordinators.CoordinatorPartition(id, n)
+	p := model.CoordinatorPartition(id, n)
 	place := topic + " " + id
 	at, _ := s.vars[place].(int64)
 	for {

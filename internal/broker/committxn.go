@@ -74,7 +74,8 @@ func (b *Broker) groupCoordinator(group string) (*Partition, *coord.Shard, error
 	if !ok {
 		return nil, nil, ErrNoCoordinator
 	}
-	tp := model.TopicPartition{Topic: model.OffsetsTopic, Partition: CoordinatorPartition(group, t.NumPartitions())}
+	partition := model.CoordinatorPartition(group, t.NumPartitions())
+	tp := model.TopicPartition{Topic: model.OffsetsTopic, Partition: partition}
 	s, err := b.CoordinatorOf(tp)
 	if err != nil {
 		return nil, nil, err

@@ -26,7 +26,7 @@ func (b *Broker) AskTxn(id string, req kmsg.Request, done func(kmsg.Response, er
 		done(nil, ErrNoCoordinator)
 		return
 	}
-	tp := model.TopicPartition{Topic: model.TxnTopic, Partition: CoordinatorPartition(id, t.NumPartitions())}
+	tp := model.TopicPartition{Topic: model.TxnTopic, Partition: model.CoordinatorPartition(id, t.NumPartitions())}
 	if p, ok := t.Partition(tp.Partition); ok && p.Leader >= 0 && p.Leader != b.cfg.NodeID {
 		b.peers.do(p.Leader, req, done)
 		return

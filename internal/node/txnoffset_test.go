@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
@@ -79,7 +78,7 @@ func (c client) markGroup(group string, p model.Producer, commit bool, coordinat
 	m.CoordinatorEpoch = coordinator
 	t := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
 	t.Topic = model.OffsetsTopic
-	t.Partitions = []int32{broker.CoordinatorPartition(group, 4)}
+	t.Partitions = []int32{model.CoordinatorPartition(group, 4)}
 	m.Topics = append(m.Topics, t)
 	req.Markers = append(req.Markers, m)
 	return do[*kmsg.WriteTxnMarkersResponse](c, req, 1).Markers[0].Topics[0].Partitions[0].ErrorCode

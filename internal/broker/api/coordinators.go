@@ -270,7 +270,7 @@ func (c call) coordinatorTopic(kind int8) (*image.Topic, error) {
 
 // locate fills in the coordinator of one key.
 func (c call) locate(t *image.Topic, key string, co *kmsg.FindCoordinatorResponseCoordinator) {
-	p, _ := t.Partition(broker.CoordinatorPartition(key, t.NumPartitions()))
+	p, _ := t.Partition(model.CoordinatorPartition(key, t.NumPartitions()))
 	ep, ok := endpoint(c.image(), p.Leader, c.Conn().Listener())
 	if !ok {
 		why := "the coordinator's partition has no leader"

@@ -87,7 +87,7 @@ func (c call) addOffsetsToTxn() {
 	add.ProducerEpoch = req.ProducerEpoch
 	t := kmsg.NewAddPartitionsToTxnRequestTopic()
 	t.Topic = model.OffsetsTopic
-	t.Partitions = []int32{broker.CoordinatorPartition(req.Group, n)}
+	t.Partitions = []int32{model.CoordinatorPartition(req.Group, n)}
 	add.Topics = append(add.Topics, t)
 	c.callTxn(req.TransactionalID, add, func(r kmsg.Response, err error) {
 		if err != nil {

@@ -37,7 +37,7 @@ func (s *Service) send(req *share.Request, done func(*share.Response)) {
 	}
 	tp := model.TopicPartition{
 		Topic:     t.Name,
-		Partition: broker.CoordinatorPartition(req.Of.String(), t.NumPartitions()),
+		Partition: model.CoordinatorPartition(req.Of.String(), t.NumPartitions()),
 	}
 	got := func(resp kmsg.Response, err error) {
 		if err != nil {

@@ -18,7 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/balance"
 )
 
 // DescribeCluster reads the state of the cluster. Parts that need the active controller or a
@@ -258,7 +258,7 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) 
 				r.Name, WithMessage(r.Err, r.ErrMessage))
 		}
 		for _, c := range r.Configs {
-			if c.Key == controller.TaskKey && c.Value != nil {
+			if c.Key == balance.TaskKey && c.Value != nil {
 				b.Task = *c.Value
 			}
 			if c.Key == string(config.OttlaLogDirReserveBytes) {

@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -410,7 +409,7 @@ func pendingFindings(ctx context.Context, adm *kadm.Client, g *Group) ([]Finding
 		return found, nil //nolint:nilerr // the user may not be authorized for the topic, and the finding is still valid
 	}
 	scope := make(kadm.TopicsSet)
-	scope.Add(model.OffsetsTopic, broker.CoordinatorPartition(g.Group, len(details[model.OffsetsTopic].Partitions)))
+	scope.Add(model.OffsetsTopic, model.CoordinatorPartition(g.Group, len(details[model.OffsetsTopic].Partitions)))
 	open, err := openTxns(ctx, adm, scope)
 	for i := range open {
 		found = append(found, open[i].explain(time.Now()))

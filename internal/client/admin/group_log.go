@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -58,7 +57,7 @@ func (l *groupLog) read(ctx context.Context, client *kgo.Client, tail int64) (wh
 	if err != nil {
 		return false, err
 	}
-	p := broker.CoordinatorPartition(l.group, len(topic.Partitions))
+	p := model.CoordinatorPartition(l.group, len(topic.Partitions))
 	starts, err := ListOffsets(ctx, adm.ListStartOffsets, model.OffsetsTopic, []int32{p})
 	if err != nil {
 		return false, err

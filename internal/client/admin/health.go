@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -143,7 +143,7 @@ func (s *Cluster) brokerHealth() (out []Problem) {
 				s.fencedFix(b.ID),
 			})
 		}
-		if b.Task == controller.TaskDrain && b.Replicas > 0 {
+		if b.Task == balance.TaskDrain && b.Replicas > 0 {
 			out = append(out, Problem{
 				Warn,
 				fmt.Sprintf("broker %d is being drained: it receives no new replicas and still has %s",

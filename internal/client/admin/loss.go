@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/integrity"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -73,14 +73,14 @@ func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, 
 			plan.Unavailable,
 		)
 	}
-	var reports []broker.Integrity
+	var reports []integrity.Report
 	for _, r := range plan.Replicas {
-		reports = append(reports, r.Integrity)
+		reports = append(reports, r.Report)
 	}
 	if best < 0 {
-		best = broker.MostComplete(reports)
+		best = integrity.MostComplete(reports)
 	}
-	plan.Surplus = broker.Surplus(reports, best)
+	plan.Surplus = integrity.Surplus(reports, best)
 	plan.Best = plan.Replicas[best]
 	return plan, nil
 }
@@ -101,7 +101,7 @@ func (c *Client) AcceptLoss(ctx context.Context, plan *Loss) (leader int32, err 
 
 // Replica is a broker's integrity report for its replica of a partition.
 type Replica struct {
-	broker.Integrity
+	integrity.Report
 	model.TopicPartition
 	Broker int32
 	dir    string
@@ -148,7 +148,7 @@ func readIntegrity(
 	resp.UnknownTags.Each(func(tag uint32, dir []byte) {
 		if tag == feature.IntegrityTag {
 			found = append(found, Replica{
-				Integrity:      broker.Integrity{Quarantine: string(dir)},
+				Report:         integrity.Report{Quarantine: string(dir)},
 				TopicPartition: model.TopicPartition{Topic: model.MetadataTopic},
 				Broker:         id,
 			})
@@ -163,7 +163,7 @@ func readIntegrity(
 						Broker:         id,
 						dir:            d.Dir,
 					}
-					if tag == feature.IntegrityTag && json.Unmarshal(value, &r.Integrity) == nil {
+					if tag == feature.IntegrityTag && json.Unmarshal(value, &r.Report) == nil {
 						found = append(found, r)
 					}
 				})

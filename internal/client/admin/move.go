@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/balance"
 )
 
 // Move is a planned change of a partition's replicas.
@@ -19,7 +19,7 @@ type Move struct {
 	CopyBytes int64 `json:"copy_bytes,omitempty" show:"wide"`
 }
 
-func toMoves(moves []controller.Move) (out []Move) {
+func toMoves(moves []balance.Move) (out []Move) {
 	for _, m := range moves {
 		l := Move{Topic: m.Topic, Partition: m.Partition}
 		for _, id := range m.From {

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -171,7 +171,7 @@ func (s *Cluster) withReplicationFactor(p *Partition, factor int, loads map[int3
 		var best *Broker
 		for i := range s.Brokers {
 			b := &s.Brokers[i]
-			if b.State != "live" || b.Task == controller.TaskDrain || slices.Contains(to, b.ID) {
+			if b.State != "live" || b.Task == balance.TaskDrain || slices.Contains(to, b.ID) {
 				continue
 			}
 			if best == nil ||

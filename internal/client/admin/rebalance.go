@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -20,8 +20,8 @@ type Task string
 
 // The tasks of a broker.
 const (
-	Fill  Task = controller.TaskFill  // receive an even share of replicas and leaders
-	Drain Task = controller.TaskDrain // give up all replicas
+	Fill  Task = balance.TaskFill  // receive an even share of replicas and leaders
+	Drain Task = balance.TaskDrain // give up all replicas
 )
 
 // Rebalance is the plan for assigning a task to brokers.
@@ -48,7 +48,7 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 	after := *s
 	after.Brokers = slices.Clone(s.Brokers)
 	for i, b := range s.Brokers {
-		if len(brokers) == 0 && b.State == "live" && b.Task != controller.TaskDrain {
+		if len(brokers) == 0 && b.State == "live" && b.Task != balance.TaskDrain {
 			plan.Brokers = append(plan.Brokers, b.ID)
 		}
 		if !slices.Contains(plan.Brokers, b.ID) {
@@ -72,7 +72,7 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 		return nil, err
 	}
 	candidates, parts := after.plannerInput()
-	moves := controller.Plan(candidates, parts, len(parts))
+	moves := balance.Plan(candidates, parts, len(parts))
 	plan.Moves = toMoves(moves)
 	plan.Stuck, _ = after.undrained(candidates, parts, moves)
 	plan.Orphans = after.orphans()
@@ -84,7 +84,7 @@ func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
 	if len(plan.Brokers) == 0 {
 		return ArgumentError{errors.New("the rebalance plan has no brokers")}
 	}
-	set := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: controller.TaskKey, Value: new(string(plan.Task))}}
+	set := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: balance.TaskKey, Value: new(string(plan.Task))}}
 	resp, err := Retry(ctx, func() (kadm.AlterConfigsResponses, error) {
 		return c.adm.AlterBrokerConfigs(ctx, set, plan.Brokers...)
 	})
@@ -103,16 +103,16 @@ func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
 // replicas that remain on the plan's draining brokers because they cannot be moved now. A fill that
 // cannot be completed now returns an UnfinishedError.
 func (c *Client) AwaitRebalance(ctx context.Context, plan *Rebalance, progress func(Progress)) (stuck int, err error) {
-	planned := func(candidates []controller.PlanBroker) []controller.PlanBroker {
-		return slices.DeleteFunc(slices.Clone(candidates), func(candidate controller.PlanBroker) bool {
+	planned := func(candidates []balance.Broker) []balance.Broker {
+		return slices.DeleteFunc(slices.Clone(candidates), func(candidate balance.Broker) bool {
 			return !slices.Contains(plan.Brokers, int32(candidate.ID))
 		})
 	}
 	s, err := c.poll(ctx, len(plan.Moves), progress, func(s *Cluster) (int, bool) {
 		candidates, parts := s.plannerInput()
-		moves := controller.Plan(candidates, parts, len(parts))
+		moves := balance.Plan(candidates, parts, len(parts))
 		filling := plan.Task == Fill && slices.ContainsFunc(s.Brokers, func(b Broker) bool {
-			return b.Task == controller.TaskFill && slices.Contains(plan.Brokers, b.ID)
+			return b.Task == balance.TaskFill && slices.Contains(plan.Brokers, b.ID)
 		})
 		pending := len(moves) + s.reassigning()
 		_, stuck := s.undrained(planned(candidates), parts, moves)
@@ -148,13 +148,13 @@ func (s *Cluster) blocked() bool {
 				return s.Broker(id) != nil && s.Broker(id).State != "live"
 			})
 	}
-	if len(controller.Plan(candidates, parts, 1)) > 0 {
+	if len(balance.Plan(candidates, parts, 1)) > 0 {
 		return false
 	}
 	for i := range parts {
 		parts[i].Fixed = false
 	}
-	return len(controller.Plan(candidates, parts, 1)) > 0
+	return len(balance.Plan(candidates, parts, 1)) > 0
 }
 
 // The fixes for replicas on unregistered brokers that no rebalance can replace.
@@ -179,7 +179,7 @@ func (s *Cluster) orphanFix(p *Partition) string {
 		return fixOffline
 	}
 	for _, b := range s.Brokers {
-		if b.State == "live" && b.Task != controller.TaskDrain && !slices.Contains(target, b.ID) {
+		if b.State == "live" && b.Task != balance.TaskDrain && !slices.Contains(target, b.ID) {
 			gone--
 		}
 	}
@@ -232,7 +232,7 @@ func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
 			live = append(live, b.ID)
 		}
 	}
-	probe := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: controller.TaskKey, Value: new("?")}}
+	probe := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: balance.TaskKey, Value: new("?")}}
 	resp, err := Retry(ctx, func() (kadm.AlterConfigsResponses, error) {
 		return c.adm.ValidateAlterBrokerConfigs(ctx, probe, live...)
 	})
@@ -257,7 +257,7 @@ func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
 // undrained returns the number of replicas that remain on draining brokers after the moves, and the
 // number of partitions that they belong to.
 func (s *Cluster) undrained(
-	candidates []controller.PlanBroker, parts []controller.Placement, moves []controller.Move,
+	candidates []balance.Broker, parts []balance.Placement, moves []balance.Move,
 ) (replicas, partitions int) {
 	targets := make(map[model.TopicPartition][]model.NodeID, len(moves))
 	for _, m := range slices.Backward(moves) {
@@ -283,16 +283,16 @@ func (s *Cluster) undrained(
 	return replicas, partitions
 }
 
-// plannerInput converts the cluster state to the arguments of controller.Plan.
-func (s *Cluster) plannerInput() (candidates []controller.PlanBroker, parts []controller.Placement) {
+// plannerInput converts the cluster state to the arguments of balance.Plan.
+func (s *Cluster) plannerInput() (candidates []balance.Broker, parts []balance.Placement) {
 	for _, b := range s.Brokers {
-		candidates = append(candidates, controller.PlanBroker{
+		candidates = append(candidates, balance.Broker{
 			ID: model.NodeID(b.ID), Rack: b.Rack, Open: b.State == "live",
-			Fill: b.Task == controller.TaskFill, Drain: b.Task == controller.TaskDrain,
+			Fill: b.Task == balance.TaskFill, Drain: b.Task == balance.TaskDrain,
 		})
 	}
 	for _, p := range s.Partitions {
-		placed := controller.Placement{
+		placed := balance.Placement{
 			TopicPartition: p.TopicPartition,
 			Fixed: p.Reassigning() || p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool {
 				return !slices.Contains(p.ISR, id) && s.Broker(id) != nil
@@ -313,7 +313,7 @@ func (s *Cluster) Remaining() (partitions, stuck int) {
 		return s.reassigning(), 0
 	}
 	candidates, parts := s.plannerInput()
-	moves := controller.Plan(candidates, parts, len(parts))
+	moves := balance.Plan(candidates, parts, len(parts))
 	stuck, _ = s.undrained(candidates, parts, moves)
 	return len(moves) + s.reassigning(), stuck
 }

@@ -62,7 +62,7 @@ const (
 // Tagged fields for replicas that have lost records. Apache Kafka skips them.
 const (
 	// IntegrityTag is a tagged field of DescribeLogDirs. In a request it has no value, and asks for
-	// the same tag on each partition of the response, holding a broker.Integrity as JSON. If the
+	// the same tag on each partition of the response, holding an integrity.Report as JSON. If the
 	// request is for all partitions, only those with lost records or quarantined files get the tag.
 	// The top level of the response then also gets it, with the path of any quarantined metadata
 	// files.

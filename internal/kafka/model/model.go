@@ -1,5 +1,6 @@
 // Package model defines the IDs, offsets and epochs that all other packages share. It has only
-// types and their text forms, and imports no other Ottla package, so any package may import it.
+// types, their text forms and Kafka's rules for names, and imports no other Ottla package, so any
+// package may import it.
 //
 // The types are distinct so that the compiler rejects mixing, for example, an offset with a file
 // position or an epoch with a version.

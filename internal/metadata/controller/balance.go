@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -24,15 +25,11 @@ import (
 // While any task exists, replicas on unregistered brokers are moved too, so a new broker replaces
 // one that was permanently lost.
 //
-// Plan chooses the moves. The balancer starts a few at a time as ordinary reassignments, so the new
+// balance.Plan chooses the moves. The balancer starts a few at a time as ordinary reassignments, so the new
 // replica is in sync before the old one is removed. It starts none while a user's reassignment is
 // running, and skips under-replicated partitions. It does nothing if the cluster has an Apache
 // Kafka broker, whose administrators do not expect automatic moves.
 const (
-	TaskKey   = "ottla.rebalance.task"
-	TaskFill  = "fill"
-	TaskDrain = "drain"
-
 	balanceKey  = "ottla.rebalance.enable"
 	parallelKey = "ottla.rebalance.parallel"
 )
@@ -106,7 +103,7 @@ func (b *balancer) replay(d *image.Delta) {
 
 // Task returns a broker's rebalance task, or "" if it has none.
 func Task(img *image.Image, id model.NodeID) string {
-	return img.Config(image.ConfigResource{Type: image.BrokerConfig, Name: strconv.Itoa(int(id))})[TaskKey]
+	return img.Config(image.ConfigResource{Type: image.BrokerConfig, Name: strconv.Itoa(int(id))})[balance.TaskKey]
 }
 
 func hasTasks(img *image.Image) bool {
@@ -124,7 +121,7 @@ func (c *Controller) fillTaskRecord(img *image.Image, id model.NodeID) record.Me
 	if img.NumTopics() == 0 || !c.balances(img) {
 		return nil
 	}
-	return configRecord(taskOf(id), TaskKey, TaskFill)
+	return configRecord(taskOf(id), balance.TaskKey, balance.TaskFill)
 }
 
 func taskOf(id model.NodeID) image.ConfigResource {
@@ -168,7 +165,7 @@ func (c *Controller) balance(env Env) []Result {
 	if len(recs) > 0 || external || free <= 0 {
 		return results(recs)
 	}
-	for _, m := range Plan(seats, parts, free) {
+	for _, m := range balance.Plan(seats, parts, free) {
 		r, e := c.reassign(img, m.TopicPartition, ids(m.To), true)
 		if e != nil || r == nil {
 			continue
@@ -206,16 +203,16 @@ func allOttla(img *image.Image) bool {
 	return true
 }
 
-// PlanBrokers returns the brokers of an image as input for Plan.
-func PlanBrokers(img *image.Image) []PlanBroker {
-	var out []PlanBroker
+// PlanBrokers returns the brokers of an image as input for balance.Plan.
+func PlanBrokers(img *image.Image) []balance.Broker {
+	var out []balance.Broker
 	for b := range img.Brokers() {
 		task := Task(img, b.ID)
-		s := PlanBroker{
+		s := balance.Broker{
 			ID:    b.ID,
 			Open:  !b.Fenced && !b.InControlledShutdown && !allCordoned(b),
-			Fill:  task == TaskFill,
-			Drain: task == TaskDrain,
+			Fill:  task == balance.TaskFill,
+			Drain: task == balance.TaskDrain,
 		}
 		if b.Rack != nil {
 			s.Rack = "=" + *b.Rack // the prefix distinguishes a rack named "" from no rack
@@ -225,12 +222,12 @@ func PlanBrokers(img *image.Image) []PlanBroker {
 	return out
 }
 
-// survey returns the partitions as input for Plan, using the target replicas of those being
+// survey returns the partitions as input for balance.Plan, using the target replicas of those being
 // reassigned. external is true if a reassignment is running that the balancer did not start.
-func (c *Controller) survey(img *image.Image) (parts []Placement, external bool) {
+func (c *Controller) survey(img *image.Image) (parts []balance.Placement, external bool) {
 	for t := range img.Topics() {
 		for id, p := range t.Partitions() {
-			placed := Placement{
+			placed := balance.Placement{
 				TopicPartition: model.TopicPartition{Topic: t.Name, Partition: id},
 				Replicas:       p.Replicas,
 			}
@@ -259,9 +256,9 @@ func registered(img *image.Image, id model.NodeID) bool {
 // Balances reports whether a partition is being reassigned because of a broker's rebalance task
 // (fill or drain), or to move it off an unregistered broker.
 func Balances(img *image.Image, p *image.Partition) bool {
-	return slices.ContainsFunc(p.Adding, func(id model.NodeID) bool { return Task(img, id) == TaskFill }) ||
+	return slices.ContainsFunc(p.Adding, func(id model.NodeID) bool { return Task(img, id) == balance.TaskFill }) ||
 		slices.ContainsFunc(p.Removing, func(id model.NodeID) bool {
-			return Task(img, id) == TaskDrain || !registered(img, id)
+			return Task(img, id) == balance.TaskDrain || !registered(img, id)
 		})
 }
 
@@ -290,7 +287,7 @@ func (c *Controller) cancelStalled(img *image.Image) (recs []record.Metadata) {
 // is being filled with replicas (ottla.rebalance.task=fill).
 func (c *Controller) takeOver(img *image.Image) (recs []record.Metadata) {
 	for b := range img.Brokers() {
-		if Task(img, b.ID) != TaskFill {
+		if Task(img, b.ID) != balance.TaskFill {
 			continue
 		}
 		for tp, p := range img.PartitionsOn(b.ID) {
@@ -309,17 +306,17 @@ func (c *Controller) takeOver(img *image.Image) (recs []record.Metadata) {
 
 // finished removes the fill task from brokers that have received their share of replicas. The task
 // stays while moves are only waiting for under-replicated partitions to recover.
-func finished(seats []PlanBroker, parts []Placement) (recs []record.Metadata) {
+func finished(seats []balance.Broker, parts []balance.Placement) (recs []record.Metadata) {
 	all := slices.Clone(parts)
 	for i := range all {
 		all[i].Fixed = false
 	}
-	if len(Plan(seats, all, 1)) > 0 {
+	if len(balance.Plan(seats, all, 1)) > 0 {
 		return nil
 	}
 	for _, s := range seats {
 		if s.Fill && s.Open {
-			r := configRecord(taskOf(s.ID), TaskKey, "")
+			r := configRecord(taskOf(s.ID), balance.TaskKey, "")
 			r.Value = nil
 			recs = append(recs, r)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -43,7 +44,7 @@ func newPlacer(img *image.Image, r *rand.Rand) *placer {
 	p := &placer{rand: r}
 	byName := map[string]*rack{}
 	for b := range img.Brokers() {
-		if Task(img, b.ID) == TaskDrain {
+		if Task(img, b.ID) == balance.TaskDrain {
 			p.draining++
 			continue
 		}

@@ -13,11 +13,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/integrity"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -358,7 +358,7 @@ func (w *world) operate(p part, meta *image.Partition) {
 		return
 	}
 	w.corruptions.waiting[key] = time.Now().Add(-9 * time.Second)
-	var reports []broker.Integrity
+	var reports []integrity.Report
 	for _, id := range meta.Replicas {
 		in, ok := w.integrity(w.host(id), p)
 		if !ok {
@@ -366,7 +366,7 @@ func (w *world) operate(p part, meta *image.Partition) {
 		}
 		reports = append(reports, in)
 	}
-	best := broker.MostComplete(reports)
+	best := integrity.MostComplete(reports)
 	h := w.host(meta.Replicas[best])
 	w.note("OPERATOR accepts the loss of %s on node %d: %+v", p, h.id, reports)
 	if len(reports[best].Lost) > 0 {
@@ -387,7 +387,7 @@ func (w *world) operate(p part, meta *image.Partition) {
 }
 
 // integrity requests a broker's integrity report for its replica of a partition.
-func (w *world) integrity(h *host, p part) (in broker.Integrity, ok bool) {
+func (w *world) integrity(h *host, p part) (in integrity.Report, ok bool) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.UnknownTags.Set(feature.IntegrityTag, nil)
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: p.topic, Partitions: []int32{p.p}}}

@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
-	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -175,7 +175,7 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 // config leaves out the configs that refer to the old brokers or to their replica moves.
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	switch {
-	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == controller.TaskKey:
+	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:
 		return nil
 	case r.ResourceType == image.TopicConfig:
 		_, exists := c.old.Topic(r.ResourceName) // a topic that awaits its undeletion has only configs
@@ -204,7 +204,7 @@ func needsTiering(name string) bool {
 // DroppedBrokerConfigs returns the IDs of the old brokers whose own dynamic configs are not restored.
 func (p *Plan) DroppedBrokerConfigs() (ids []string) {
 	for resource, configs := range p.Old.Configs() {
-		_, hasTask := configs[controller.TaskKey]
+		_, hasTask := configs[balance.TaskKey]
 		onlyTask := hasTask && len(configs) == 1
 		if resource.Type == image.BrokerConfig && !onlyTask && p.New.Config(resource) == nil {
 			ids = append(ids, resource.Name)

@@ -1,10 +1,20 @@
-package controller
+// Package balance plans the replica moves that fill a new broker or drain one that is to leave. The
+// controller's balancer and the rebalance command both call Plan, so the command can show what the
+// controller will do. The package is pure.
+package balance
 
 import (
 	"cmp"
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// TaskKey is the broker config that holds a broker's rebalance task: TaskFill or TaskDrain.
+const (
+	TaskKey   = "ottla.rebalance.task"
+	TaskFill  = "fill"
+	TaskDrain = "drain"
 )
 
 // Plan returns up to most partition moves, chosen so that a filling broker gets its share of
@@ -22,7 +32,7 @@ import (
 //
 // A fill step never reduces the number of racks that a partition spans, and a drain step maximizes
 // it. Load is the number of replicas, because the controller does not know their sizes.
-func Plan(seats []PlanBroker, parts []Placement, most int) []Move {
+func Plan(seats []Broker, parts []Placement, most int) []Move {
 	p := newPlan(seats, parts)
 	for len(p.moved) <= most && (p.drain() || p.fill() || p.lead()) {
 	}
@@ -36,8 +46,8 @@ func Plan(seats []PlanBroker, parts []Placement, most int) []Move {
 	return out
 }
 
-// PlanBroker describes a broker for Plan.
-type PlanBroker struct {
+// Broker describes a broker for Plan.
+type Broker struct {
 	ID   model.NodeID
 	Rack string // brokers without a rack form one rack
 	// Open is set if the broker may receive replicas: it is unfenced, is not shutting down, and has
@@ -65,9 +75,14 @@ type Move struct {
 // Copies returns the number of replicas that the move creates.
 func (m Move) Copies() int { return len(without(m.To, m.From...)) }
 
+// without returns a copy of list that has none of the brokers in drop.
+func without(list []model.NodeID, drop ...model.NodeID) []model.NodeID {
+	return slices.DeleteFunc(slices.Clone(list), func(id model.NodeID) bool { return slices.Contains(drop, id) })
+}
+
 // plan is the working state of Plan.
 type plan struct {
-	brokers  []PlanBroker // sorted by ID, unregistered brokers first
+	brokers  []Broker // sorted by ID, unregistered brokers first
 	parts    []Placement
 	replicas [][]model.NodeID              // replicas of each partition, as planned so far
 	on       map[model.NodeID][]int        // partitions on each broker
@@ -84,7 +99,7 @@ type topicOn struct {
 	id    model.NodeID
 }
 
-func newPlan(seats []PlanBroker, parts []Placement) *plan {
+func newPlan(seats []Broker, parts []Placement) *plan {
 	p := &plan{
 		parts: slices.Clone(parts), replicas: make([][]model.NodeID, len(parts)),
 		on: make(map[model.NodeID][]int), leads: make(map[model.NodeID]int), topics: make(map[topicOn]int),
@@ -110,7 +125,7 @@ func newPlan(seats []PlanBroker, parts []Placement) *plan {
 // absent returns entries for unregistered brokers that still have replicas. They are permanently
 // lost and are drained first. A partition that cannot move off all of them at once is marked as
 // fixed, because a new assignment must not include an unregistered broker.
-func (p *plan) absent(seats []PlanBroker) (out []PlanBroker) {
+func (p *plan) absent(seats []Broker) (out []Broker) {
 	for i, part := range p.parts {
 		gone := 0
 		for _, id := range part.Replicas {
@@ -118,8 +133,8 @@ func (p *plan) absent(seats []PlanBroker) (out []PlanBroker) {
 				continue
 			}
 			gone++
-			if !slices.ContainsFunc(out, func(s PlanBroker) bool { return s.ID == id }) {
-				out = append(out, PlanBroker{ID: id, Drain: true})
+			if !slices.ContainsFunc(out, func(s Broker) bool { return s.ID == id }) {
+				out = append(out, Broker{ID: id, Drain: true})
 			}
 		}
 		if gone == 0 {
@@ -137,10 +152,10 @@ func (p *plan) absent(seats []PlanBroker) (out []PlanBroker) {
 	return out
 }
 
-func byID(a, b PlanBroker) int { return cmp.Compare(a.ID, b.ID) }
+func byID(a, b Broker) int { return cmp.Compare(a.ID, b.ID) }
 
 // takes reports whether the broker may receive replicas from draining brokers.
-func (s PlanBroker) takes() bool { return s.Open && !s.Drain }
+func (s Broker) takes() bool { return s.Open && !s.Drain }
 
 // load returns the number of replicas on a broker.
 func (p *plan) load(id model.NodeID) int { return len(p.on[id]) }
@@ -194,8 +209,8 @@ func (p *plan) target(i int, from model.NodeID) model.NodeID {
 // fill moves one replica to the least loaded filling broker, from the most loaded broker that has a
 // movable replica.
 func (p *plan) fill() bool {
-	takers := p.byLoad(func(s PlanBroker) bool { return s.Fill && s.Open && !s.Drain })
-	donors := p.byLoad(func(s PlanBroker) bool { return !s.Drain })
+	takers := p.byLoad(func(s Broker) bool { return s.Fill && s.Open && !s.Drain })
+	donors := p.byLoad(func(s Broker) bool { return !s.Drain })
 	for _, to := range takers {
 		for _, from := range slices.Backward(donors) {
 			if p.load(from.ID)-p.load(to.ID) < 2 {
@@ -211,9 +226,9 @@ func (p *plan) fill() bool {
 }
 
 // byLoad returns the matching brokers, least loaded first.
-func (p *plan) byLoad(want func(PlanBroker) bool) []PlanBroker {
-	list := slices.DeleteFunc(slices.Clone(p.brokers), func(s PlanBroker) bool { return !want(s) })
-	slices.SortStableFunc(list, func(a, b PlanBroker) int { return cmp.Compare(p.load(a.ID), p.load(b.ID)) })
+func (p *plan) byLoad(want func(Broker) bool) []Broker {
+	list := slices.DeleteFunc(slices.Clone(p.brokers), func(s Broker) bool { return !want(s) })
+	slices.SortStableFunc(list, func(a, b Broker) int { return cmp.Compare(p.load(a.ID), p.load(b.ID)) })
 	return list
 }
 

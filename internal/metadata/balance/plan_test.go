@@ -1,4 +1,4 @@
-package controller
+package balance
 
 import (
 	"fmt"
@@ -13,12 +13,12 @@ import (
 
 // drawCluster generates brokers in racks, some of them filling or draining, and partitions placed
 // at random.
-func drawCluster(t *rapid.T) (seats []PlanBroker, parts []Placement) {
+func drawCluster(t *rapid.T) (seats []Broker, parts []Placement) {
 	n := rapid.IntRange(1, 8).Draw(t, "brokers")
 	racks := rapid.IntRange(1, 4).Draw(t, "racks")
 	task := rapid.SampledFrom([]string{"", "fill", "drain", "closed"})
 	for id := range n {
-		s := PlanBroker{ID: model.NodeID(id), Open: true}
+		s := Broker{ID: model.NodeID(id), Open: true}
 		if racks > 1 {
 			s.Rack = fmt.Sprint("r", rapid.IntRange(1, racks).Draw(t, "rack"))
 		}
@@ -70,7 +70,7 @@ func loads(parts []Placement) (replicas, leads map[model.NodeID]int) {
 	return replicas, leads
 }
 
-func racksOf(seats []PlanBroker, replicas []model.NodeID) int {
+func racksOf(seats []Broker, replicas []model.NodeID) int {
 	seen := map[string]bool{}
 	for _, id := range replicas {
 		seen[seats[id].Rack] = true
@@ -139,7 +139,7 @@ func TestPlansKeepTheirRules(t *testing.T) {
 // checkDone checks that every drainable replica has moved. Without racks or fixed partitions, it
 // also checks that filling brokers are within one replica of all others, and that no broker both
 // gave and received replicas.
-func checkDone(t *rapid.T, seats []PlanBroker, parts []Placement, now, before map[model.NodeID]int) {
+func checkDone(t *rapid.T, seats []Broker, parts []Placement, now, before map[model.NodeID]int) {
 	free := true
 	for _, p := range parts {
 		free = free && !p.Fixed
@@ -160,7 +160,7 @@ func checkDone(t *rapid.T, seats []PlanBroker, parts []Placement, now, before ma
 	if !free {
 		return
 	}
-	drained := slices.ContainsFunc(seats, func(s PlanBroker) bool { return s.Drain })
+	drained := slices.ContainsFunc(seats, func(s Broker) bool { return s.Drain })
 	for _, s := range seats {
 		if s.Fill && s.Open && !s.Drain {
 			for _, o := range seats {
@@ -169,7 +169,7 @@ func checkDone(t *rapid.T, seats []PlanBroker, parts []Placement, now, before ma
 				}
 			}
 			if !drained && now[s.ID] < before[s.ID] &&
-				slices.ContainsFunc(seats, func(o PlanBroker) bool {
+				slices.ContainsFunc(seats, func(o Broker) bool {
 					return now[o.ID] > before[o.ID] && now[o.ID] > now[s.ID]+1
 				}) {
 				t.Fatalf("%d gave what it should have kept", s.ID)
@@ -185,10 +185,10 @@ func TestANewBrokerTakesItsShareInTheFewestMoves(t *testing.T) {
 		n := rapid.IntRange(2, 6).Draw(t, "brokers")
 		rf := rapid.IntRange(1, min(n, 3)).Draw(t, "replicas")
 		count := n * rapid.IntRange(1, 20).Draw(t, "partitions of each")
-		var seats []PlanBroker
+		var seats []Broker
 		var parts []Placement
 		for id := range n {
-			seats = append(seats, PlanBroker{ID: model.NodeID(id), Open: true})
+			seats = append(seats, Broker{ID: model.NodeID(id), Open: true})
 		}
 		for i := range count {
 			p := Placement{TopicPartition: model.TopicPartition{Topic: "t", Partition: int32(i)}}
@@ -197,7 +197,7 @@ func TestANewBrokerTakesItsShareInTheFewestMoves(t *testing.T) {
 			}
 			parts = append(parts, p)
 		}
-		seats = append(seats, PlanBroker{ID: model.NodeID(n), Open: true, Fill: true})
+		seats = append(seats, Broker{ID: model.NodeID(n), Open: true, Fill: true})
 		moves := Plan(seats, parts, len(parts))
 		replicas, leads := loads(carryOut(parts, moves))
 		copies := 0
@@ -218,12 +218,16 @@ func TestANewBrokerTakesItsShareInTheFewestMoves(t *testing.T) {
 // assignment must not include an unregistered broker.
 func TestReplicasMoveOffUnregisteredBrokers(t *testing.T) {
 	parts := []Placement{{TopicPartition: model.TopicPartition{Topic: "t"}, Replicas: []model.NodeID{8, 1, 9}}}
-	seats := []PlanBroker{{ID: 1, Open: true}, {ID: 4, Open: true}}
+	seats := []Broker{{ID: 1, Open: true}, {ID: 4, Open: true}}
 	if moves := Plan(seats, parts, 10); len(moves) != 0 {
 		t.Errorf("two replicas for one broker: %v", moves)
 	}
-	moves := Plan(append(seats, PlanBroker{ID: 5, Open: true}), parts, 10)
+	moves := Plan(append(seats, Broker{ID: 5, Open: true}), parts, 10)
 	if len(moves) != 1 || !slices.Equal(moves[0].To, []model.NodeID{4, 1, 5}) {
 		t.Errorf("the moves are %v", moves)
 	}
+}
+
+func hasDuplicates(ids []model.NodeID) bool {
+	return len(slices.Compact(slices.Sorted(slices.Values(ids)))) < len(ids)
 }

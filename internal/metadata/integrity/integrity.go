@@ -1,0 +1,94 @@
+// Package integrity defines the report in which a replica describes which offsets it has, and compares
+// the reports of a partition's replicas. Brokers write the reports, and tools read them to choose the
+// replica that a partition continues with after a loss. The package is pure.
+package integrity
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// A Report describes the completeness of a replica's log. The replica sends it in
+// DescribeLogDirs (feature.IntegrityTag).
+type Report struct {
+	Start model.Offset `json:"start"`
+	End   model.Offset `json:"end"`
+
+	// Lost lists the offset ranges that the replica lacks, each as [first, last+1). While the
+	// replica is refetching its log from the leader, the last range lies above End.
+	Lost [][2]model.Offset `json:"lost,omitempty"`
+
+	// Epochs lists the latest leader epochs, each with its first offset.
+	Epochs [][2]int64 `json:"epochs,omitempty"`
+
+	// Quarantine is the directory with the reports of past corruption, if there are any.
+	Quarantine string `json:"quarantine,omitempty"`
+}
+
+// MostComplete returns the index of the replica that has the most records of the partition's
+// latest history. Records that a later leader has overwritten do not count. Of equally complete replicas,
+// the longer one wins, so that its lost offsets are not reused.
+func MostComplete(replicas []Report) (best int) {
+	latest := latestOf(replicas)
+	for i, r := range replicas {
+		lead := r.intact(latest) - replicas[best].intact(latest)
+		longer := r.lastEpoch() >= replicas[best].lastEpoch() && r.End > replicas[best].End
+		if lead > 0 || lead == 0 && longer {
+			best = i
+		}
+	}
+	return best
+}
+
+func (in Report) lastEpoch() int64 {
+	if len(in.Epochs) == 0 {
+		return -1
+	}
+	return in.Epochs[len(in.Epochs)-1][0]
+}
+
+// latestOf returns a replica that has the partition's latest leader epoch.
+func latestOf(replicas []Report) Report {
+	return slices.MaxFunc(replicas, func(a, b Report) int { return int(a.lastEpoch() - b.lastEpoch()) })
+}
+
+// commonEnd returns the offset up to which this replica's log matches that of latest.
+func (in Report) commonEnd(latest Report) model.Offset {
+	// A replica reports only its recent leader epochs, so the first reported epoch cannot show
+	// where an older epoch ends.
+	if i := slices.IndexFunc(latest.Epochs, func(e [2]int64) bool { return e[0] > in.lastEpoch() }); i > 0 {
+		return min(in.End, model.Offset(latest.Epochs[i][1]))
+	}
+	return in.End
+}
+
+// intact returns the number of offsets below commonEnd that are not lost.
+func (in Report) intact(latest Report) model.Offset {
+	return in.intactWithin(0, in.commonEnd(latest))
+}
+
+// intactWithin returns the number of offsets in [from, to) that are not lost.
+func (in Report) intactWithin(from, to model.Offset) model.Offset {
+	n := max(0, to-from)
+	for _, lost := range in.Lost {
+		n -= max(0, min(lost[1], to)-max(lost[0], from))
+	}
+	return n
+}
+
+// Surplus returns, for each replica, how many offsets of the partition's latest history it has that
+// the replica with the index chosen lacks.
+func Surplus(replicas []Report, chosen int) []model.Offset {
+	latest := latestOf(replicas)
+	chosenEnd := replicas[chosen].commonEnd(latest)
+	surplus := make([]model.Offset, len(replicas))
+	for i, r := range replicas {
+		end := r.commonEnd(latest)
+		surplus[i] = r.intactWithin(max(chosenEnd, r.Start), end)
+		for _, lost := range replicas[chosen].Lost {
+			surplus[i] += r.intactWithin(max(lost[0], r.Start), min(lost[1], chosenEnd, end))
+		}
+	}
+	return surplus
+}
