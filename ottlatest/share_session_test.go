@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -76,7 +77,7 @@ func TestShareDisconnectReleasesRecordsAndTheSession(t *testing.T) {
 	a.conn.Close()
 	b.req.MaxWaitMillis = 30_000
 	b.acquire("0-2/2")
-	q.eventually("a free session", func() bool {
+	wait.Until(q, "a free session", func() bool {
 		resp, _ := c.fetch()
 		return resp.ErrorCode == 0
 	})
@@ -109,7 +110,7 @@ func TestShareResetReachesASessionThatResumes(t *testing.T) {
 	m.req.Topics = subscribed.Topics
 	m.req.ForgottenTopicsData = nil
 	var got []string
-	q.eventually("records", func() bool {
+	wait.Until(q, "records", func() bool {
 		_, got = m.fetch()
 		return len(got) > 0
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -120,16 +121,6 @@ func (q *queue) want(got []string, want ...string) {
 	}
 }
 
-func (q *queue) eventually(what string, f func() bool) {
-	q.Helper()
-	for !f() {
-		if q.ctx.Err() != nil {
-			q.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 // position returns the sums of the group's start offsets and lags.
 func (q *queue) position() (start, lag int64) {
 	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{
@@ -147,7 +138,7 @@ func (q *queue) position() (start, lag int64) {
 
 func (q *queue) awaitPosition(start, lag int64) {
 	q.Helper()
-	q.eventually(fmt.Sprintf("start offset %d and lag %d", start, lag), func() bool {
+	wait.Until(q, fmt.Sprintf("start offset %d and lag %d", start, lag), func() bool {
 		s, l := q.position()
 		return s == start && l == lag
 	})
@@ -155,7 +146,7 @@ func (q *queue) awaitPosition(start, lag int64) {
 
 func (q *queue) reset(offset int64) error {
 	var resp *kmsg.AlterShareGroupOffsetsResponse
-	q.eventually("the group coordinator", func() bool { // the client does not retry this request while it loads
+	wait.Until(q, "the group coordinator", func() bool { // the client does not retry this request while it loads
 		var err error
 		resp, err = (&kmsg.AlterShareGroupOffsetsRequest{
 			GroupID: "g",
@@ -269,7 +260,7 @@ func TestShareStateSurvivesARestartAndPruning(t *testing.T) {
 	})
 	first.Close()
 	q.awaitPosition(2, 1)
-	q.eventually("a log with one record", func() bool {
+	wait.Until(q, "a log with one record", func() bool {
 		starts, _ := q.adm.ListStartOffsets(q.ctx, "__share_group_state")
 		ends, _ := q.adm.ListEndOffsets(q.ctx, "__share_group_state")
 		var n int64

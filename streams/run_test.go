@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 	"ottla.dev/ottla/streams"
 )
@@ -104,17 +105,6 @@ func (c cluster) start(b builder, cfg streams.Config) (*streams.App, func()) {
 	return app, stop
 }
 
-func (c cluster) eventually(try func() error) {
-	c.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(10 * ms) {
-		if err := try(); err == nil {
-			return
-		} else if time.Now().After(deadline) || c.Failed() {
-			c.Fatal(err)
-		}
-	}
-}
-
 func TestRunRestoresEndsAndResets(t *testing.T) {
 	c := newCluster(t, "l", "r", "o", "dead")
 	b := streams.NewBuilder()
@@ -152,7 +142,7 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 	cfg := c.config()
 	cfg.Watermarks = true
 	app, stop := c.start(b, cfg)
-	c.eventually(has(app, map[string]string{"1": "a1+A", "2": "b2+B", "3": "a3+A", "4": "bad+B"}))
+	wait.For(c, "the joined rows", has(app, map[string]string{"1": "a1+A", "2": "b2+B", "3": "a3+A", "4": "bad+B"}))
 	equal(t, "row", fmt.Sprint(joined.Get(app.State(), "3")), fmt.Sprint("a3+A", true, nil))
 	if _, err := streams.Reset(t.Context(), cfg); err == nil {
 		t.Error("a running application was reset")
@@ -191,7 +181,7 @@ func TestRunReadsStoresOfASmallerInput(t *testing.T) {
 	rows := left(b).ToTable("rows")
 	c.produce("l", time.Time{}, "a=a b=b c=c d=d e=e f=f g=g h=h")
 	app, _ := c.start(b, c.config())
-	c.eventually(func() error {
+	wait.For(c, "the rows of the table", func() error {
 		n := 0
 		if err := rows.Scan(app.State(), func(_, _ string) bool {
 			n++
@@ -219,7 +209,7 @@ func TestReadsNameTheOwner(t *testing.T) {
 		cfg.Standbys = 1
 		apps[address], _ = c.start(b, cfg)
 	}
-	c.eventually(func() (err error) {
+	wait.For(c, "the owner of the key", func() (err error) {
 		for _, app := range apps {
 			_, _, err = counts.Get(app.State(), "a")
 			if e, ok := errors.AsType[*streams.NotLocalError](err); ok && e.Address != "" {
@@ -250,7 +240,7 @@ func TestRunStopsAtABadRecordAndAtChangedWindows(t *testing.T) {
 	b, counts := program(time.Minute)
 	c.produce("l", now, "a=1")
 	app, stop := c.start(b, cfg)
-	c.eventually(func() error {
+	wait.For(c, "the window", func() error {
 		if windows, err := counts.Fetch(app.State(), "a", at(0), now); len(windows) != 1 {
 			return fmt.Errorf("windows %v, %v", windows, err)
 		}

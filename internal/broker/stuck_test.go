@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // An unresponsive disk does not block the application of metadata. When the disk responds again,
@@ -64,15 +66,13 @@ func TestAnUnresponsiveDiskDoesNotBlockMetadata(t *testing.T) {
 	close(release)
 	<-done // the write must finish, with any result
 	for _, name := range []string{"first", "new", "gone"} {
-		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+		wait.For(t, "the leadership of "+name, func() error {
 			role, err := w.b.Topic(name).Partition(0).Lead(model.NoEpoch)
-			if err == nil && (name != "first" || role.Epoch == 5) {
-				break
+			if err == nil && name == "first" && role.Epoch != 5 {
+				return fmt.Errorf("role %+v", role)
 			}
-			if time.Now().After(deadline) {
-				t.Fatalf("%s: %v, role %+v", name, err, role)
-			}
-		}
+			return err
+		})
 	}
 }
 

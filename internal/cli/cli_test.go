@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/data/schema"
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // TestMain makes the test binary act as the `ottla` command for the testscript transcripts in
@@ -152,17 +153,13 @@ func await(ts *testscript.TestScript, _ bool, args []string) {
 }
 
 func awaitAddr(addr string) error {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); ; <-tick.C {
+	return wait.Poll(context.Background(), wait.Limit, func() error {
 		c, err := net.DialTimeout("tcp", addr, time.Second)
-		if err == nil {
-			return c.Close()
+		if err != nil {
+			return err
 		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("nobody listens at %s: %w", addr, err)
-		}
-	}
+		return c.Close()
+	})
 }
 
 // kafkaLogDir implements the script command `kafka DIR`, which unpacks a log directory written by

@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // testCluster is a cluster of in-process nodes. The first node is the controller.
@@ -88,15 +89,13 @@ func (s *testCluster) want(line string, code int, out, errOutput string) {
 // eventually repeats a command until its stdout matches the pattern.
 func (s *testCluster) eventually(line, out string) {
 	s.t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		o, e, _ := s.run(line)
-		if regexp.MustCompile("(?s)^(?:" + out + ")$").MatchString(o) {
-			return
+	pattern := regexp.MustCompile("(?s)^(?:" + out + ")$")
+	wait.For(s.t, line, func() error {
+		if stdout, stderr, _ := s.run(line); !pattern.MatchString(stdout) {
+			return fmt.Errorf("it printed\n%s%s\nwant\n%s", stdout, stderr, out)
 		}
-		if time.Now().After(deadline) {
-			s.t.Fatalf("%s printed at last\n%s%s\nwant\n%s", line, o, e, out)
-		}
-	}
+		return nil
+	})
 }
 
 // The cluster commands grow a cluster from one broker to three, and shrink it again.

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 var devNode = regexp.MustCompile(`^node (\d)  process (\d+)  clients (\S+)`)
@@ -121,16 +121,12 @@ func killDevCluster(t *testing.T, cmd *exec.Cmd, pids map[string]int) {
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait() // the error only reports the kill
 	for node, pid := range pids {
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		wait.Until(t, "the exit of node "+node, func() bool {
 			// A zombie process with only one thread left has exited, but has not been reaped yet.
 			stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 			threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
-			if err != nil || bytes.Contains(stat, []byte(") Z ")) && len(threads) <= 1 {
-				break
-			}
-			if time.Now().After(deadline) {
-				t.Fatalf("node %s still runs", node)
-			}
-		}
+			zombie := bytes.Contains(stat, []byte(") Z ")) && len(threads) <= 1
+			return err != nil || zombie
+		})
 	}
 }

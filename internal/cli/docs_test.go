@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // The ./ottla examples of the page are run in order, as a reader would run them, in an empty
@@ -365,13 +366,12 @@ func (r *reader) serve(t *testing.T, line string) {
 // ready waits until every started node has printed its ready line.
 func (r *reader) ready(t *testing.T) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); strings.Count(
-		r.log.String(), "\nready after ",
-	) < r.started; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the nodes are not ready:\n%s", r.log.String())
+	wait.For(t, "the nodes to be ready", func() error {
+		if log := r.log.String(); strings.Count(log, "\nready after ") < r.started {
+			return fmt.Errorf("they printed:\n%s", log)
 		}
-	}
+		return nil
+	})
 }
 
 // follow runs each untagged code block of a page in its own shell, and returns the combined output.

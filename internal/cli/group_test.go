@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // clients holds the consumers and producers that scripts have started, by script and name.
@@ -84,11 +85,12 @@ func (c *clients) member(ts *testscript.TestScript, neg bool, args []string) {
 		if !slices.Contains(args[3:], how) {
 			continue
 		}
-		poll(ts, args[0]+" does not join", func() bool {
+		hasJoined := func() bool {
 			groups, err := kadm.NewClient(client).DescribeGroups(context.Background(), args[1])
 			joined := func(m kadm.DescribedGroupMember) bool { return m.ClientID == args[0] }
 			return err == nil && groups[args[1]].State == state && slices.ContainsFunc(groups[args[1]].Members, joined)
-		})
+		}
+		ts.Check(wait.Poll(context.Background(), wait.Limit, wait.True(hasJoined)))
 		return
 	}
 	select {
@@ -132,23 +134,13 @@ func (c *clients) end(ts *testscript.TestScript, _ bool, args []string) {
 	ctx := context.Background()
 	client := c.get(ts, args[0])
 	ts.Check(clienttest.End(ctx, client, kgo.TransactionEndTry(strings.EqualFold(args[1], "commit"))))
-	poll(ts, args[0]+" does not end", func() bool {
+	hasEnded := func() bool {
 		txns, err := kadm.NewClient(client).ListTransactions(ctx, nil, []string{"CompleteCommit", "CompleteAbort"})
 		ts.Check(err)
 		_, ok := txns[args[0]]
 		return ok
-	})
-}
-
-// poll waits until a condition holds, and fails the script with the given message if it times out.
-func poll(ts *testscript.TestScript, otherwise string, so func() bool) {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); !so(); <-tick.C {
-		if time.Now().After(deadline) {
-			ts.Fatalf("%s", otherwise)
-		}
 	}
+	ts.Check(wait.Poll(ctx, wait.Limit, wait.True(hasEnded)))
 }
 
 // hang implements the script command `hang TOPIC PRODUCER`, which creates a hanging transaction in

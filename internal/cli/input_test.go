@@ -10,11 +10,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/data/schema"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func oneNode(t *testing.T, props ...string) *testCluster {
@@ -201,10 +201,10 @@ func TestLargeRecordsKeepTheirOrderWithoutAcks(t *testing.T) {
 		t.Fatal(stderr)
 	}
 	got := ""
-	for deadline := time.Now().Add(time.Minute); len(got) < len(in) &&
-		time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	wait.Until(t, "all records", func() bool {
 		got, _, _ = s.run("consume -e t")
-	}
+		return len(got) >= len(in)
+	})
 	if got != in {
 		t.Errorf("%d of %d bytes came back; the first large record is at byte %d, want %d",
 			len(got), len(in), strings.Index(got, "L"), strings.Index(in, "L"))

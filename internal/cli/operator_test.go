@@ -2,16 +2,17 @@ package cli_test
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -29,17 +30,13 @@ func (s *testCluster) finds(line string, code int, out, errOutput string) {
 // until repeats a command until it succeeds with output that matches the pattern.
 func (s *testCluster) until(line, pattern string) {
 	s.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); ; <-tick.C {
+	wait.For(s.t, line, func() error {
 		out, errOutput, code := s.run(line)
-		if code == 0 && regexp.MustCompile(pattern).MatchString(out) {
-			return
+		if code != 0 || !regexp.MustCompile(pattern).MatchString(out) {
+			return fmt.Errorf("exit code %d, want output %s:\n%s%s", code, pattern, out, errOutput)
 		}
-		if time.Now().After(deadline) {
-			s.t.Fatalf("%s: exit code %d, want output %s:\n%s%s", line, code, pattern, out, errOutput)
-		}
-	}
+		return nil
+	})
 }
 
 func TestReassignFromFileElectAndUnregister(t *testing.T) {
@@ -128,19 +125,14 @@ func (w *watched) Write(p []byte) (int, error) {
 
 func (w *watched) await(t *testing.T, part string) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); ; <-tick.C {
+	wait.For(t, part, func() error {
 		w.mu.Lock()
-		text := w.text.String()
-		w.mu.Unlock()
-		if strings.Contains(text, part) {
-			return
+		defer w.mu.Unlock()
+		if text := w.text.String(); !strings.Contains(text, part) {
+			return fmt.Errorf("the output is:\n%s", text)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the output lacks %q:\n%s", part, text)
-		}
-	}
+		return nil
+	})
 }
 
 func TestConsumeReportsALostBroker(t *testing.T) {

@@ -3,6 +3,7 @@ package node_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"strings"
@@ -19,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // withACLs returns the properties of a node with an authorizer. The nodes connect to each other
@@ -114,13 +116,12 @@ func TestARemoteControllerAuthorizesForwardedRequests(t *testing.T) {
 	}
 	sees := func(c client, want string) { // polls, because the broker applies the controller's changes asynchronously
 		t.Helper()
-		got := ""
-		for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
-			if got = strings.Join(names(c), " "); got == want {
-				return
+		wait.For(t, "the visible topics", func() error {
+			if got := strings.Join(names(c), " "); got != want {
+				return fmt.Errorf("got %q, want %q", got, want)
 			}
-		}
-		t.Errorf("topics: %q, want %q", got, want)
+			return nil
+		})
 	}
 	sees(admin, "a-1 b-1")
 	sees(alice, "")

@@ -2,6 +2,8 @@ package node_test
 
 import (
 	"encoding/json"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,32 +14,28 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // audited polls the audit topic until a record contains all the given substrings, and returns all
 // records.
 func (c client) audited(id [16]byte, texts ...string) (lines []string) {
 	c.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+	wait.For(c.t, fmt.Sprintf("an audit record with %q", texts), func() error {
 		p := do[*kmsg.FetchResponse](c, fetchRequest("", id, 0), 13).Topics[0].Partitions[0]
-		if p.ErrorCode == 0 { // otherwise this broker does not have the topic yet
-			lines = values(c.t, p.RecordBatches, 0)
+		if p.ErrorCode != 0 { // this broker does not have the topic yet
+			return kerr.ErrorForCode(p.ErrorCode)
 		}
-		for _, l := range lines {
-			has := 0
-			for _, text := range texts {
-				if strings.Contains(l, text) {
-					has++
-				}
-			}
-			if has == len(texts) {
-				return lines
+		lines = values(c.t, p.RecordBatches, 0)
+		for _, line := range lines {
+			isMissing := func(text string) bool { return !strings.Contains(line, text) }
+			if !slices.ContainsFunc(texts, isMissing) {
+				return nil
 			}
 		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("no line of the audit has %q (error %d):\n%s", texts, p.ErrorCode, strings.Join(lines, "\n"))
-		}
-	}
+		return fmt.Errorf("the records are:\n%s", strings.Join(lines, "\n"))
+	})
+	return lines
 }
 
 // wantDenied sends a request for a topic and checks that it is denied.

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // As in Apache Kafka, a broker without the controller role auto-creates topics with the defaults
@@ -29,7 +30,7 @@ func TestAutoCreatedTopicsHaveTheBrokersDefaults(t *testing.T) {
 	rt.Topic = &name
 	req.Topics = append(req.Topics, rt)
 	req.AllowAutoTopicCreation = true
-	c.eventually("the topic", func() bool {
+	wait.Until(c.t, "the topic", func() bool {
 		got := do[*kmsg.MetadataResponse](cl, req, 12).Topics[0]
 		if got.ErrorCode != 0 {
 			return false

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // counts returns the number of replicas and leaderships of each broker according to this node.
@@ -48,7 +49,7 @@ func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
 	watch := func(what string, done func(replicas, leads map[model.NodeID]int) bool) {
 		t.Helper()
 		n := 20
-		c.eventually(what, func() bool {
+		wait.Until(c.t, what, func() bool {
 			replicas, leads, whole := c.nodes[0].counts()
 			for topic := range c.nodes[0].Image().Topics() {
 				for id, p := range topic.Partitions() {
@@ -108,14 +109,14 @@ func TestTheBalancerMovesNothingWhileDisabled(t *testing.T) {
 		t.Fatalf("fill: error %d", code)
 	}
 	c.reassign("r", 2) // a manual reassignment, which also advances the metadata
-	c.eventually("the reassignment", func() bool { return slices.Equal(c.nodes[0].isr("r"), []model.NodeID{2}) })
+	wait.Until(c.t, "the reassignment", func() bool { return slices.Equal(c.nodes[0].isr("r"), []model.NodeID{2}) })
 	if replicas, _, _ := c.nodes[0].counts(); replicas[4] != 0 || replicas[1] != 3 {
 		t.Errorf("replicas were moved: %v", replicas)
 	}
 	if code := admin.alter(kmsg.ConfigResourceTypeBroker, "", "ottla.rebalance.enable", "true"); code != 0 {
 		t.Fatalf("switching it on: error %d", code)
 	}
-	c.eventually("the broker to have its share", func() bool {
+	wait.Until(c.t, "the broker to have its share", func() bool {
 		replicas, _, whole := c.nodes[0].counts()
 		return whole && replicas[4] == 1
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const (
@@ -39,7 +40,7 @@ func TestAFollowerWithAWrongClockKeepsItsRecords(t *testing.T) {
 		c.wantLogStart("t", 0)
 
 		c.alterTopic("t", "retention.ms", "1000")
-		eventually(t, "the follower deletes its only segment after the leader", func() bool {
+		wait.Until(t, "the follower deletes its only segment after the leader", func() bool {
 			_, err := f.brokers[1].disk.Stat(firstSegment)
 			return err != nil
 		})
@@ -66,7 +67,7 @@ func TestAFullFollowerDeletesWhatTheLeaderHasDeleted(t *testing.T) {
 		defer full.Remove()
 		f.put(c, "t", strings.Repeat("x", 100))
 		c.alterTopic("t", "retention.bytes", "400")
-		eventually(t, "the follower deletes its first segment", func() bool {
+		wait.Until(t, "the follower deletes its first segment", func() bool {
 			_, err := disk.Stat(firstSegment)
 			return err != nil
 		})

@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // cluster is a set of nodes on one in-memory network, each with its own disk and host name.
@@ -230,7 +231,7 @@ func (c *cluster) replicated(name string, configs ...string) [16]byte {
 func (c *cluster) leader(topic string) *host {
 	c.t.Helper()
 	var found *host
-	c.eventually("a leader of "+topic, func() bool {
+	wait.Until(c.t, "a leader of "+topic, func() bool {
 		for _, m := range c.nodes {
 			if m.Node == nil {
 				continue
@@ -262,23 +263,12 @@ func (m *host) isr(topic string) []model.NodeID {
 	return slices.Sorted(slices.Values(p.ISR))
 }
 
-func (c *cluster) eventually(what string, ok func() bool) {
-	c.t.Helper()
-	deadline := time.Now().Add(2 * time.Minute) // generous, for a heavily loaded machine
-	for !ok() {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("not in time: %s", what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 // produceAll produces one record with acks=all, retries until it is acknowledged, and returns its
 // offset.
 func (c *cluster) produceAll(topic, value string) int64 {
 	c.t.Helper()
 	var offset int64
-	c.eventually("an ack of "+value, func() bool {
+	wait.Until(c.t, "an ack of "+value, func() bool {
 		m := c.leader(topic)
 		cl := m.dial()
 		defer cl.c.Close()
@@ -322,7 +312,7 @@ func (m *host) readAll(topic string) []string {
 func (c *cluster) readFromLeader(topic string) []string {
 	c.t.Helper()
 	var lead *host
-	c.eventually("the leader's high watermark to catch up", func() bool {
+	wait.Until(c.t, "the leader's high watermark to catch up", func() bool {
 		lead = c.leader(topic)
 		cl := lead.dial()
 		defer cl.c.Close()
@@ -339,7 +329,7 @@ func TestThreeNodesReplicateAndSurviveTheLossOfALeader(t *testing.T) {
 		c.produceAll("r", fmt.Sprint("before-", i))
 	}
 	lead := c.leader("r")
-	c.eventually("all in sync", func() bool { return len(lead.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync", func() bool { return len(lead.isr("r")) == 3 })
 	lead.kill()
 	died := time.Now()
 	c.produceAll("r", "after")
@@ -349,7 +339,7 @@ func TestThreeNodesReplicateAndSurviveTheLossOfALeader(t *testing.T) {
 		t.Fatalf("%d records: %v", len(got), got)
 	}
 	c.start(lead)
-	c.eventually("all in sync again", func() bool { return len(next.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync again", func() bool { return len(next.isr("r")) == 3 })
 }
 
 // Nodes are restarted one at a time, with writes in between. No acknowledged record is lost. The
@@ -371,7 +361,7 @@ func TestARollingRestartLosesNothing(t *testing.T) {
 			want++
 		}
 		c.start(m)
-		c.eventually("all in sync again", func() bool { return len(m.isr("r")) == 3 })
+		wait.Until(c.t, "all in sync again", func() bool { return len(m.isr("r")) == 3 })
 	}
 	got := c.readFromLeader("r")
 	seen := make(map[string]bool)
@@ -393,7 +383,7 @@ func TestADeposedLeaderTruncatesUnreplicatedRecords(t *testing.T) {
 	c.replicated("r", "min.insync.replicas", "1")
 	c.produceAll("r", "kept")
 	old := c.leader("r")
-	c.eventually("all in sync", func() bool { return len(old.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync", func() bool { return len(old.isr("r")) == 3 })
 	for _, m := range c.nodes {
 		if m != old {
 			c.net.Cut(old.name(), m.name(), true)
@@ -406,7 +396,7 @@ func TestADeposedLeaderTruncatesUnreplicatedRecords(t *testing.T) {
 		}
 	}
 	var next *host
-	c.eventually("another leader", func() bool {
+	wait.Until(c.t, "another leader", func() bool {
 		for _, m := range c.nodes {
 			if m == old {
 				continue
@@ -420,7 +410,7 @@ func TestADeposedLeaderTruncatesUnreplicatedRecords(t *testing.T) {
 	})
 	cl = next.dial()
 	for i := range 3 {
-		c.eventually("an ack at the new leader", func() bool {
+		wait.Until(c.t, "an ack at the new leader", func() bool {
 			return cl.produce("r", -1, build(plain(), fmt.Sprint("new-", i))).ErrorCode == 0
 		})
 	}
@@ -429,13 +419,13 @@ func TestADeposedLeaderTruncatesUnreplicatedRecords(t *testing.T) {
 			c.net.Cut(old.name(), m.name(), false)
 		}
 	}
-	c.eventually("all in sync again", func() bool { return len(next.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync again", func() bool { return len(next.isr("r")) == 3 })
 	next.kill()
 	for _, m := range c.nodes {
 		if m.Node == nil {
 			continue
 		}
-		c.eventually(fmt.Sprintf("node %d to follow", m.id), func() bool {
+		wait.Until(c.t, fmt.Sprintf("node %d to follow", m.id), func() bool {
 			topic, ok := m.Image().Topic("r")
 			p, _ := topic.Partition(0)
 			return ok && p.Leader != model.NodeID(next.id) && p.Leader != model.NoNode
@@ -443,7 +433,8 @@ func TestADeposedLeaderTruncatesUnreplicatedRecords(t *testing.T) {
 	}
 	want := []string{"kept", "new-0", "new-1", "new-2"}
 	got := []string(nil)
-	c.eventually("all that was acked", func() bool { // a new leader's high watermark advances only after its followers fetch
+	// A new leader's high watermark advances only after its followers fetch.
+	wait.Until(c.t, "all that was acked", func() bool {
 		got = c.readFromLeader("r")
 		return len(got) >= len(want)
 	})

@@ -26,6 +26,7 @@ import (
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // These tests simulate power failures of a whole node. A scripted client runs against a node on an
@@ -569,7 +570,7 @@ func TestAFailedSyncTakesThePartitionsOffline(t *testing.T) {
 		fetch.Topics[0].Partitions[0].Partition = p
 		// Writes stop at the moment of the failure, but partitions go offline one at a time and can
 		// be read until then.
-		eventually(t, fmt.Sprintf("reading partition %d gives error %d", p, want), func() bool {
+		wait.Until(t, fmt.Sprintf("reading partition %d gives error %d", p, want), func() bool {
 			return one(do[*kmsg.FetchResponse](c, fetch, 12)).ErrorCode == want
 		})
 	}
@@ -612,17 +613,9 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 		t.Error("nothing was refused although the disk is full")
 	}
 	mem.SetSpace(total)
-	deadline := time.Now().Add(20 * time.Second)
-	for {
-		p := c.produce("t", -1, build(plain(), "after"))
-		if p.ErrorCode == 0 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("with room again: error %d", p.ErrorCode)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	wait.For(t, "a write with free space", func() error {
+		return kerr.ErrorForCode(c.produce("t", -1, build(plain(), "after")).ErrorCode)
+	})
 	got, _ := readAll(c, &topicLedger{name: "t", id: id})
 	if n := len(got); n < acked+1 || got[n-1] != "after" {
 		t.Errorf("%d records, %d were acked", n, acked+1)

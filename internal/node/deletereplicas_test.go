@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // startOf returns the log start offset of a topic's partition 0. The node must be its leader.
@@ -35,7 +37,7 @@ func TestDeletedRecordsStayDeletedWhenNodesAreLost(t *testing.T) {
 				c.produceAll("r", fmt.Sprint(i))
 			}
 			lead := c.leader("r")
-			c.eventually("all in sync", func() bool { return len(lead.isr("r")) == 3 })
+			wait.Until(c.t, "all in sync", func() bool { return len(lead.isr("r")) == 3 })
 			if p := deleteRecords(lead.dial(), 2, "r", 7); p.ErrorCode != 0 || p.LowWatermark != 7 {
 				t.Fatalf("error %d, low watermark %d", p.ErrorCode, p.LowWatermark)
 			}
@@ -49,7 +51,7 @@ func TestDeletedRecordsStayDeletedWhenNodesAreLost(t *testing.T) {
 				}
 			}
 			c.start(others...)
-			c.eventually("the log of the next leader", func() bool {
+			wait.Until(c.t, "the log of the next leader", func() bool {
 				next := c.leader("r")
 				if next == lead {
 					return false

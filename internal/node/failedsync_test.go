@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // After a failed fsync, the page cache has data that is not on disk and that a later fsync will not
@@ -40,7 +41,7 @@ func TestWhatFollowsAFailedSyncSurvivesAPowerFailure(t *testing.T) {
 				_, _ = c.c.Do(ctx, req)
 				cancel()
 			}
-			await(t, "the disk to fail", func() bool { return failing.Hits() > 0 })
+			wait.Until(t, "the disk to fail", func() bool { return failing.Hits() > 0 })
 			c.c.Close()
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()

@@ -12,11 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // wantStartError checks that a node failed to start with an error that contains all the given
@@ -125,7 +125,7 @@ func TestReadsContinueWithoutAMajority(t *testing.T) {
 			c.produceAll("r", fmt.Sprint(i))
 		}
 		last := c.leader("r")
-		c.eventually("all in sync", func() bool { return len(last.isr("r")) == 3 })
+		wait.Until(c.t, "all in sync", func() bool { return len(last.isr("r")) == 3 })
 		var lost []*host
 		for _, m := range c.nodes {
 			if m != last {
@@ -172,7 +172,7 @@ func TestReadsContinueWithoutAMajority(t *testing.T) {
 			t.Errorf("with a majority again %v is read", got)
 		}
 		c.start(lost[1])
-		c.eventually("all in sync again", func() bool { return len(lost[1].isr("r")) == 3 })
+		wait.Until(c.t, "all in sync again", func() bool { return len(lost[1].isr("r")) == 3 })
 	})
 }
 
@@ -226,13 +226,13 @@ func (f *fleet) electFirst(c client, one *node.Node, topic string) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.SetVersion(2)
 	req.TimeoutMillis = 10_000
-	for deadline := time.Now().
-		Add(time.Minute); leaderOf(one, topic) != model.NodeID(1); time.Sleep(5 * time.Millisecond) {
-		do[*kmsg.ElectLeadersResponse](c, req, 2)
-		if time.Now().After(deadline) {
-			f.t.Fatal("broker 1 does not lead")
+	wait.Until(f.t, "broker 1 to lead", func() bool {
+		if leaderOf(one, topic) == 1 {
+			return true
 		}
-	}
+		do[*kmsg.ElectLeadersResponse](c, req, 2)
+		return false
+	})
 }
 
 // Acknowledged records are on every replica's disk. If all nodes lose power and one disk is lost

@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // fixture is a node with an in-memory network and, by default, an in-memory file system.
@@ -158,17 +159,19 @@ func (c client) awaitOpen(topic string, partitions int32) {
 
 // awaitOffsets repeats a ListOffsets request until no partition returns an error.
 func awaitOffsets(c *wire.Client, req *kmsg.ListOffsetsRequest) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
-	for req.SetVersion(7); ; time.Sleep(5 * time.Millisecond) {
+	req.SetVersion(7)
+	return wait.Poll(ctx, wait.Limit, func() error {
 		resp, err := c.Do(ctx, req)
 		if err != nil {
-			return fmt.Errorf("waiting for the partitions of %s: %w", req.Topics[0].Topic, err)
+			return wait.Stop(err)
 		}
-		if len(codesIn(reflect.ValueOf(resp))) == 0 {
-			return nil
+		if codes := codesIn(reflect.ValueOf(resp)); len(codes) > 0 {
+			return fmt.Errorf("the partitions of %s have the errors %v", req.Topics[0].Topic, codes)
 		}
-	}
+		return nil
+	})
 }
 
 // deleteTopic deletes a topic.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // KIP-392: a consumer that sends its rack reads from the replica in that rack. Each node of a test
@@ -21,7 +23,7 @@ func TestAConsumerReadsFromTheReplicaInItsRack(t *testing.T) {
 		c.produceAll("r", fmt.Sprint(i))
 	}
 	lead := c.leader("r")
-	c.eventually("all in sync", func() bool { return len(lead.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync", func() bool { return len(lead.isr("r")) == 3 })
 	var near *host
 	for _, m := range c.nodes {
 		if m != lead {
@@ -59,7 +61,7 @@ func TestAConsumerReadsFromTheReplicaInItsRack(t *testing.T) {
 	}
 
 	// The follower serves records up to its own high watermark.
-	c.eventually("the follower to serve all", func() bool {
+	wait.Until(c.t, "the follower to serve all", func() bool {
 		p := ask(near, near.name(), 0, 12, 0)
 		return p.ErrorCode == 0 && p.PreferredReadReplica == -1 &&
 			strings.Join(values(t, p.RecordBatches, 0), " ") == "0 1 2 3 4"
@@ -84,7 +86,7 @@ func TestAConsumerReadsFromTheReplicaInItsRack(t *testing.T) {
 
 	// A replica outside the ISR is never the preferred read replica.
 	near.kill()
-	c.eventually("two in sync", func() bool { return len(c.leader("r").isr("r")) == 2 })
+	wait.Until(c.t, "two in sync", func() bool { return len(c.leader("r").isr("r")) == 2 })
 	p := ask(c.leader("r"), near.name(), 0, 12, 0)
 	if p.ErrorCode != 0 || p.PreferredReadReplica != -1 || len(p.RecordBatches) == 0 {
 		t.Errorf("a consumer in the rack of a lost replica: error %d, replica %d", p.ErrorCode, p.PreferredReadReplica)
@@ -107,7 +109,7 @@ func TestConsumersStayWithTheLeaderUnlessTheyAreSelected(t *testing.T) {
 		if p.PreferredReadReplica != -1 || len(p.RecordBatches) == 0 {
 			t.Errorf("sent to %d", p.PreferredReadReplica)
 		}
-		c.eventually("the record at "+m.name(), func() bool {
+		wait.Until(c.t, "the record at "+m.name(), func() bool {
 			p := do[*kmsg.FetchResponse](m.dial(), req, 12).Topics[0].Partitions[0]
 			return p.ErrorCode == 0 && len(p.RecordBatches) > 0
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // fullDisk is the environment variable that is set in the child process of onSmallDisk.
@@ -127,7 +128,7 @@ func fillAndFree(t *testing.T, dir string) {
 	if p := deleteRecords(c, 2, "trimmed", 20); p.ErrorCode != 0 && !kerr.IsRetriable(kerr.ErrorForCode(p.ErrorCode)) {
 		t.Errorf("deleting records: error %d", p.ErrorCode)
 	}
-	eventually(t, "segments below the new start are gone", func() bool { return free() >= 2*mib })
+	wait.Until(t, "segments below the new start are gone", func() bool { return free() >= 2*mib })
 	if p := deleteRecords(c, 2, "trimmed", 20); p.ErrorCode != 0 || p.LowWatermark != 20 {
 		t.Errorf("with room for the start: error %d, low watermark %d", p.ErrorCode, p.LowWatermark)
 	}
@@ -137,10 +138,10 @@ func fillAndFree(t *testing.T, dir string) {
 	c.deleteTopic(made["deleted"].id)
 	delete(made, "deleted")
 	c.alterTopic("sized", "retention.bytes", fmt.Sprint(mib))
-	eventually(t, "retention makes room", func() bool { return free() > reserve })
+	wait.Until(t, "retention makes room", func() bool { return free() > reserve })
 	delete(made, "sized")
 	reads()
-	eventually(t, "writes go on by themselves", func() bool {
+	wait.Until(t, "writes go on by themselves", func() bool {
 		ok := c.produce("kept", -1, build(plain(), "after")).ErrorCode == 0
 		if ok {
 			acked["kept"]++
@@ -171,7 +172,7 @@ func TestANodeStartsOnACompletelyFullDisk(t *testing.T) {
 				c.produce(name, -1, build(plain(), strings.Repeat("x", 5000)))
 			}
 		}
-		eventually(t, "the ballast is there", func() bool {
+		wait.Until(t, "the ballast is there", func() bool {
 			info, err := os.Stat(filepath.Join(dir, ".ottla_ballast"))
 			return err == nil && info.Size() >= 2<<20+20*16<<10
 		})

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Only the leader's disk is full. The other replicas take over, and the node rejoins the ISR when
@@ -27,12 +28,12 @@ func TestOthersTakeOverFromANodeWhoseDiskIsFull(t *testing.T) {
 		want[i] = strings.Repeat("x", 10_000+i)
 		c.produceAll("r", want[i])
 		if i == 0 {
-			c.eventually("all in sync", whole)
+			wait.Until(c.t, "all in sync", whole)
 			full.SetSpace(1)
 		}
 	}
 	full.SetSpace(1 << 40)
-	c.eventually("all in sync again", whole)
+	wait.Until(c.t, "all in sync again", whole)
 	if got := slices.Compact(c.readFromLeader("r")); strings.Join(got, ",") != strings.Join(want, ",") {
 		t.Errorf("%d records, want %d", len(got), len(want))
 	}
@@ -65,7 +66,7 @@ func TestAGroupReadsFromAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := f.consume("readers", "t", kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	eventually(t, "the group has read the record", func() bool { return m.count() == 1 })
+	wait.Until(t, "the group has read the record", func() bool { return m.count() == 1 })
 	m.close(t)
 	c.c.Close()
 }
@@ -94,7 +95,7 @@ func TestTheEndOfALogIsKnownWhenAllDisksAreFull(t *testing.T) {
 		}
 		cl.c.Close()
 	}
-	c.eventually("the end of the log is known", func() bool {
+	wait.Until(c.t, "the end of the log is known", func() bool {
 		m := c.leader("r")
 		cl := m.dial()
 		defer cl.c.Close()

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // groupProps make rebalances fast, and acknowledged commits survive a power failure.
@@ -145,16 +146,6 @@ func (m *member) close(t *testing.T) {
 	<-m.done
 }
 
-// await polls until ok or a minute has passed.
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("after a minute there is not: %s", what)
-		}
-	}
-}
-
 func TestConsumersShareTheirTopic(t *testing.T) {
 	t.Parallel()
 	const parts = 6
@@ -164,24 +155,24 @@ func TestConsumersShareTheirTopic(t *testing.T) {
 	c.create("t", parts)
 	producer := f.kgo(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	a := f.consume("g", "t")
-	await(t, "one member with all partitions", func() bool { return len(a.has()) == parts })
+	wait.Until(t, "one member with all partitions", func() bool { return len(a.has()) == parts })
 	b := f.consume("g", "t")
-	await(t, "two members with half of them each", func() bool {
+	wait.Until(t, "two members with half of them each", func() bool {
 		return len(a.has()) == parts/2 && len(b.has()) == parts/2
 	})
 	if all := append(a.has(), b.has()...); len(slices.Compact(slices.Sorted(slices.Values(all)))) != parts {
 		t.Errorf("the members have %v", all)
 	}
 	fillTopic(t, producer, "t", parts, 0, 60)
-	await(t, "60 records", func() bool { return a.count()+b.count() == 60 })
+	wait.Until(t, "60 records", func() bool { return a.count()+b.count() == 60 })
 	if a.count() != 30 || b.count() != 30 {
 		t.Errorf("the members got %d and %d records", a.count(), b.count())
 	}
 
 	b.close(t)
-	await(t, "one member with all partitions again", func() bool { return len(a.has()) == parts })
+	wait.Until(t, "one member with all partitions again", func() bool { return len(a.has()) == parts })
 	fillTopic(t, producer, "t", parts, 60, 12)
-	await(t, "72 records", func() bool { return a.count()+b.count() == 72 })
+	wait.Until(t, "72 records", func() bool { return a.count()+b.count() == 72 })
 	for v, n := range b.got {
 		if a.got[v] > 0 || n > 1 {
 			t.Errorf("record %s was read twice", v)
@@ -212,7 +203,7 @@ func resume(t *testing.T, f *fixture, parts int) {
 	defer producer.Close()
 	m := f.consume("g", "t")
 	fillTopic(t, producer, "t", parts, 100, 12)
-	await(t, "12 records", func() bool { return m.count() >= 12 })
+	wait.Until(t, "12 records", func() bool { return m.count() >= 12 })
 	m.close(t)
 	for v, n := range m.got {
 		if len(v) < 3 || n != 1 {
@@ -229,14 +220,14 @@ func TestAStaticMemberComesBack(t *testing.T) {
 	c.create("t", 2)
 	long := kgo.SessionTimeout(5 * time.Minute) // long enough to survive any stall of the test machine
 	a := f.consume("g", "t", kgo.InstanceID("i"), long)
-	await(t, "one member with both partitions", func() bool { return len(a.has()) == 2 })
+	wait.Until(t, "one member with both partitions", func() bool { return len(a.has()) == 2 })
 	b := f.consume("g", "t", kgo.InstanceID("j"), long)
-	await(t, "two members with one partition each", func() bool { return len(a.has()) == 1 && len(b.has()) == 1 })
+	wait.Until(t, "two members with one partition each", func() bool { return len(a.has()) == 1 && len(b.has()) == 1 })
 	had := b.has()
 	b.cl.Close() // a static member sends no LeaveGroup
 	<-b.done
 	b = f.consume("g", "t", kgo.InstanceID("j"), long)
-	await(t, "its partition", func() bool { return slices.Equal(b.has(), had) })
+	wait.Until(t, "its partition", func() bool { return slices.Equal(b.has(), had) })
 	if len(a.has()) != 1 {
 		t.Errorf("the other member has %v", a.has())
 	}
@@ -278,7 +269,7 @@ func TestThousandsOfGroupsAreDescribedInOrder(t *testing.T) {
 	if out, err := kadm.NewClient(cl).CommitOffsets(t.Context(), "g2001", offset); err != nil || out.Error() != nil {
 		t.Fatal(err, out.Error())
 	}
-	await(t, "an answer for every group", func() bool {
+	wait.Until(t, "an answer for every group", func() bool {
 		for i, g := range describe() {
 			want := "Dead"
 			if i == 2001 {
@@ -306,7 +297,7 @@ func TestGroupsAreAdministered(t *testing.T) {
 	ctx := t.Context()
 
 	m := f.consume("g", "t")
-	await(t, "10 records", func() bool { return m.count() == 10 })
+	wait.Until(t, "10 records", func() bool { return m.count() == 10 })
 	described, err := adm.DescribeGroups(ctx, "g")
 	g := described["g"]
 	if err != nil || g.State != "Stable" || g.ProtocolType != "consumer" || len(g.Members) != 1 ||
@@ -342,7 +333,7 @@ func TestGroupsAreAdministered(t *testing.T) {
 		t.Errorf("lag: %+v, %v", lag["g"], err)
 	}
 	m = f.consume("g", "t")
-	await(t, "the 3 records since the reset", func() bool { return m.count() == 3 })
+	wait.Until(t, "the 3 records since the reset", func() bool { return m.count() == 3 })
 	m.close(t)
 
 	var gone kadm.TopicsSet
@@ -357,7 +348,7 @@ func TestGroupsAreAdministered(t *testing.T) {
 	if _, err := adm.DeleteTopics(ctx, "t"); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "no offset", func() bool {
+	wait.Until(t, "no offset", func() bool {
 		offsets, err := adm.FetchOffsets(ctx, "g")
 		return err == nil && len(offsets) == 0
 	})
@@ -395,6 +386,6 @@ func TestTheConsumerProtocolMayBeLeftOut(t *testing.T) {
 		t.Errorf("a description: error %d, want %d", code, kerr.UnsupportedVersion.Code)
 	}
 	m := f.consume("g", "t")
-	await(t, "a classic member's partition", func() bool { return len(m.has()) == 1 })
+	wait.Until(t, "a classic member's partition", func() bool { return len(m.has()) == 1 })
 	m.close(t)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A frame's claimed length reserves memory. The total must not exceed the budget plus one frame,
@@ -140,13 +141,7 @@ func TestConnectionLimits(t *testing.T) {
 			v.t.Error("the override of 9.9.9.9 is one connection")
 		}
 		conns[0].Close() // frees a slot for another connection
-		deadline := time.Now().Add(10 * time.Second)
-		for !alive(v.bad()) {
-			if time.Now().After(deadline) {
-				v.t.Fatal("a closed connection still counts")
-			}
-			time.Sleep(time.Millisecond)
-		}
+		wait.Until(v.t, "the closed connection to free its slot", func() bool { return alive(v.bad()) })
 	})
 }
 

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // The limits of these tests are in fake time.
@@ -133,16 +134,11 @@ func (c *trio) write(via int32, topic, value string) bool {
 	return err == nil && resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0
 }
 
-// within fails the test unless ok returns true before the limit.
+// within fails the test unless ok returns true before the limit. The time that ok itself takes counts.
 func (c *trio) within(limit time.Duration, what string, ok func() bool) {
 	c.t.Helper()
 	start := time.Now()
-	for !ok() {
-		if time.Since(start) > limit {
-			c.t.Fatalf("not within %v: %s", limit, what)
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+	wait.Within(c.t, limit, what, wait.True(ok))
 	if took := time.Since(start); took > limit {
 		c.t.Fatalf("only after %v: %s", took, what)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestTheJWKSEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {
@@ -40,18 +41,16 @@ func TestTheJWKSEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {
 		"sasl.oauthbearer.expected.issuer": "i", "sasl.oauthbearer.expected.audience": "a",
 		"listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config": `org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location="/issuer.pem" ssl.truststore.type="PEM";`,
 	}))
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) { // the keys load in the background
+	wait.For(t, "the keys, which load in the background", func() error {
 		c := f.dialTo("SASL_PLAINTEXT")
+		defer c.c.Close()
 		do[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "OAUTHBEARER"}, 1)
 		resp := do[*kmsg.SASLAuthenticateResponse](
 			c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")}, 1,
 		)
-		c.c.Close()
-		if resp.ErrorCode == 0 && len(resp.SASLAuthBytes) == 0 {
-			return
+		if resp.ErrorCode != 0 || len(resp.SASLAuthBytes) > 0 {
+			return fmt.Errorf("the token is rejected: error %d, %s", resp.ErrorCode, resp.SASLAuthBytes)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the token is rejected: error %d, %s", resp.ErrorCode, resp.SASLAuthBytes)
-		}
-	}
+		return nil
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // largeGroupSize returns the number of members in the large groups.
@@ -167,7 +168,7 @@ func TestAnAssignmentOfMegabytes(t *testing.T) {
 	})
 	c := f.dial()
 	var joined *kmsg.JoinGroupResponse
-	await(t, "a member", func() bool {
+	wait.Until(t, "a member", func() bool {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorKeys = []string{"g"}
 		if do[*kmsg.FindCoordinatorResponse](c, find, 4).Coordinators[0].ErrorCode != 0 {
@@ -262,7 +263,7 @@ func TestAConsumerGroupOfTenThousand(t *testing.T) {
 	}
 	heartbeat(func(int) int32 { return 0 })
 	// The first member was assigned all partitions, and must revoke most of them.
-	await(t, "a stable group", func() bool {
+	wait.Until(t, "a stable group", func() bool {
 		heartbeat(func(i int) int32 { return epochs[i] })
 		state, members := look()
 		if members != c.n {

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // twoLogDirs configures two log directories and a separate metadata directory. Such a node keeps
@@ -73,7 +74,7 @@ func TestReplicasAreSpreadOverLogDirsAndReported(t *testing.T) {
 			t.Errorf("%s has %d partitions, want 5", dir, n)
 		}
 	}
-	eventually(t, "the metadata has every replica's folder", func() bool {
+	wait.Until(t, "the metadata has every replica's folder", func() bool {
 		topic, ok := f.node.Image().TopicByID(id)
 		if !ok {
 			return false
@@ -91,7 +92,7 @@ func TestReplicasAreSpreadOverLogDirsAndReported(t *testing.T) {
 // replicas. The broker reports them in the background (AssignReplicasToDirs).
 func (f *fixture) awaitDirAssignments(name string) {
 	f.t.Helper()
-	eventually(f.t, "the metadata has the log directory of every replica", func() bool {
+	wait.Until(f.t, "the metadata has the log directory of every replica", func() bool {
 		topic, ok := f.node.Image().Topic(name)
 		if !ok {
 			return false
@@ -129,7 +130,7 @@ func TestACordonedLogDirGetsNoNewReplicas(t *testing.T) {
 	if a, b := partitionsIn(t, f.fs, "/a"), partitionsIn(t, f.fs, "/b"); a != 0 || b != 4 {
 		t.Errorf("%d in the cordoned folder, %d in the other", a, b)
 	}
-	eventually(t, "the metadata knows of the cordon", func() bool {
+	wait.Until(t, "the metadata knows of the cordon", func() bool {
 		b, ok := f.node.Image().Broker(1)
 		return ok && len(b.Cordoned) == 1 && len(b.Dirs) == 2
 	})
@@ -166,7 +167,7 @@ func TestPartitionsOfAFailedLogDirGoOffline(t *testing.T) {
 				}
 			}
 			disk.Add(rule)
-			eventually(t, "three partitions are offline", func() bool {
+			wait.Until(t, "three partitions are offline", func() bool {
 				for p := range int32(6) {
 					code := c.produceTo("t", p, strings.Repeat("x", 300_000))
 					if code != 0 && code != kerr.KafkaStorageError.Code {
@@ -197,7 +198,7 @@ func TestPartitionsOfAFailedLogDirGoOffline(t *testing.T) {
 
 			f = startSeeded(t, mem, 2, props)
 			c = f.dial()
-			eventually(t, "all partitions have their leader again", func() bool { return offline(c.leaders("t")) == 0 })
+			wait.Until(t, "all partitions have their leader again", func() bool { return offline(c.leaders("t")) == 0 })
 			c.c.Close()
 			f.stop()
 		})
@@ -349,12 +350,11 @@ func TestAReplacedLogDirIsLogged(t *testing.T) {
 	c = f.dial()
 	defer c.c.Close()
 	for p := range int32(6) {
-		const notLeader = 6 // until the controller has elected a replica that was created again
-		code := c.produceTo("t", p, "x")
-		for deadline := time.Now().Add(time.Minute); code == notLeader && time.Now().Before(deadline); {
-			time.Sleep(time.Millisecond)
+		var code int16
+		wait.Until(t, "the election of a replica that was created again", func() bool {
 			code = c.produceTo("t", p, "x")
-		}
+			return code != kerr.NotLeaderForPartition.Code
+		})
 		if code != 0 {
 			t.Errorf("partition %d: error %d", p, code)
 		}

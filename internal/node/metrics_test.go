@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // page is the text of one scrape.
@@ -105,7 +106,7 @@ func TestANodeIsReadyWhenItsReplicasAreInSync(t *testing.T) {
 	c.replicated("t")
 	last := c.nodes[2]
 	for _, m := range c.nodes {
-		c.eventually("a node is ready", func() bool {
+		wait.Until(c.t, "a node is ready", func() bool {
 			status, _ := get(t, c.net, m.HTTPAddr(), "/readyz")
 			return status == http.StatusOK
 		})
@@ -115,7 +116,7 @@ func TestANodeIsReadyWhenItsReplicasAreInSync(t *testing.T) {
 		c.produceAll("t", strings.Repeat("x", 100_000))
 	}
 	c.start(last)
-	c.eventually("the node is ready again", func() bool {
+	wait.Until(c.t, "the node is ready again", func() bool {
 		status, _ := get(t, c.net, last.HTTPAddr(), "/readyz")
 		return status == http.StatusOK
 	})
@@ -151,7 +152,7 @@ func TestGroupLagIsReportedByTheCoordinator(t *testing.T) {
 	c.nodes[0].dial().create("t", 3)
 	for _, m := range c.nodes {
 		cl := m.dial()
-		c.eventually("each node leads a partition", func() bool {
+		wait.Until(c.t, "each node leads a partition", func() bool {
 			for p := range int32(3) {
 				req := produceRequest("t", [16]byte{}, -1, build(plain(), "a", "b", "c", "d"))
 				req.Topics[0].Partitions[0].Partition = p
@@ -162,7 +163,7 @@ func TestGroupLagIsReportedByTheCoordinator(t *testing.T) {
 			return false
 		})
 	}
-	c.eventually("a commit", func() bool {
+	wait.Until(c.t, "a commit", func() bool {
 		for _, m := range c.nodes {
 			if m.dial().commit("g", "t", 3, 1) == 0 {
 				return true
@@ -170,7 +171,7 @@ func TestGroupLagIsReportedByTheCoordinator(t *testing.T) {
 		}
 		return false
 	})
-	c.eventually("the lag of 3 records in each of 3 partitions, told by one node", func() bool {
+	wait.Until(c.t, "the lag of 3 records in each of 3 partitions, told by one node", func() bool {
 		reported := 0
 		for _, m := range c.nodes {
 			switch v := m.scrape().value(`ottla_group_lag{group="g",topic="t"}`); v {
@@ -235,7 +236,7 @@ func everyMetric(t *testing.T) map[string]string {
 	c := newWatchedCluster(t)
 	c.replicated("t")
 	c.produceAll("t", "a")
-	c.eventually("a commit, and a member", func() bool {
+	wait.Until(c.t, "a commit, and a member", func() bool {
 		for _, m := range c.nodes {
 			cl := m.dial()
 			heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -251,10 +252,10 @@ func everyMetric(t *testing.T) map[string]string {
 		}
 		return false
 	})
-	pushClientMetrics(t, c.nodes[0].dial(), c.eventually)
+	pushClientMetrics(t, c.nodes[0].dial())
 	c.stop(c.nodes[2])
 	served := make(map[string]string)
-	c.eventually("a replica that is missing, and a controller that leads without the node", func() bool {
+	wait.Until(c.t, "a replica that is missing, and a controller that leads without the node", func() bool {
 		for _, m := range c.nodes[:2] {
 			for name, kind := range m.scrape().names() {
 				served[name] = kind
@@ -275,7 +276,7 @@ func everyMetric(t *testing.T) map[string]string {
 }
 
 // pushClientMetrics subscribes to all client metrics, then pushes a gauge and a counter.
-func pushClientMetrics(t *testing.T, cl client, eventually func(string, func() bool)) {
+func pushClientMetrics(t *testing.T, cl client) {
 	subscribe := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: 16, ResourceName: "all", // CLIENT_METRICS
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "metrics", Value: kmsg.StringPtr("*")}},
@@ -288,7 +289,7 @@ func pushClientMetrics(t *testing.T, cl client, eventually func(string, func() b
 	}
 	gauge := field(2, slices.Concat(field(1, 'g'), field(5, field(1)...))...)
 	counter := field(2, slices.Concat(field(1, 'c'), field(7, append(field(1), 0x10, 2, 0x18, 1)...))...) // cumulative and monotonic
-	eventually("a push of client metrics", func() bool {
+	wait.Until(t, "a push of client metrics", func() bool {
 		got := do[*kmsg.GetTelemetrySubscriptionsResponse](cl, kmsg.NewPtrGetTelemetrySubscriptionsRequest(), 0)
 		push := &kmsg.PushTelemetryRequest{
 			ClientInstanceID: got.ClientInstanceID,
@@ -315,7 +316,7 @@ func TestSeriesWithClientChosenLabelsAreBounded(t *testing.T) {
 		if code := do[*kmsg.ProduceResponse](c, req, 12).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			t.Fatalf("producing: error %d", code)
 		}
-		await(t, "a commit", func() bool { return c.commit(fmt.Sprintf("g%d", i), topic, 1, 0) == 0 })
+		wait.Until(t, "a commit", func() bool { return c.commit(fmt.Sprintf("g%d", i), topic, 1, 0) == 0 })
 	}
 	p := scrape(t, f.net, f.node.HTTPAddr())
 	series := make(map[string]int)

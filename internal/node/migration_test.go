@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // These tests cover the hand-overs between Ottla controllers. Voting in a real Kafka quorum is tested by
@@ -108,7 +109,7 @@ func (c *cluster) awaitStage(want migrate.Stage, ms ...*host) {
 	c.t.Helper()
 	for _, m := range ms {
 		site := m.site()
-		c.eventually(fmt.Sprintf("node %d in the stage %s", m.id, want), func() bool {
+		wait.Until(c.t, fmt.Sprintf("node %d in the stage %s", m.id, want), func() bool {
 			report, err := site.Report(c.t.Context(), m.controllerAddr())
 			return err == nil && report.Stage == want
 		})
@@ -135,7 +136,7 @@ func TestAMigrationGoesBackAndForthUntilItIsFinished(t *testing.T) {
 		t.Errorf("a feature upgrade before the finish: %q", got)
 	}
 
-	c.eventually("all in sync", func() bool { return len(first.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync", func() bool { return len(first.isr("r")) == 3 })
 	last.kill()
 	c.replicatedOn(first, "while-down")
 	must(t, last.release())
@@ -172,7 +173,7 @@ func (c *cluster) replicatedOn(m *host, name string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 60_000
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}
-	c.eventually("topic "+name, func() bool {
+	wait.Until(c.t, "topic "+name, func() bool {
 		do[*kmsg.CreateTopicsResponse](m.dial(), req, 7)
 		_, ok := m.Image().Topic(name)
 		return ok
@@ -190,7 +191,7 @@ func TestAMigratedStaticQuorumReplacesALostDiskAndCanStillGoBack(t *testing.T) {
 	meta, err := format.PeekMeta(m.disk, "/data")
 	must(t, err)
 	site := m.site()
-	c.eventually("the new directory to be a voter", func() bool {
+	wait.Until(c.t, "the new directory to be a voter", func() bool {
 		report, err := site.Report(t.Context(), m.controllerAddr())
 		return err == nil && report.Stage == migrate.Unmanaged &&
 			slices.ContainsFunc(report.Voters, func(v migrate.Voter) bool {

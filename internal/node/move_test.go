@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // These tests move replicas between the log directories of a node (KIP-113).
@@ -37,7 +38,7 @@ func (c client) moveAndWait(topic string, partition int32, to string) {
 	if code := c.move(topic, partition, to); code != 0 {
 		c.t.Fatalf("error %d", code)
 	}
-	eventually(c.t, "the replica is in the other folder alone", func() bool {
+	wait.Until(c.t, "the replica is in the other folder alone", func() bool {
 		at := c.logDirs(topic, partition)
 		_, ok := at[to]
 		return ok && len(at) == 1
@@ -114,7 +115,7 @@ func TestAReplicaMovesWhileItIsWrittenAndRead(t *testing.T) {
 	for round := range 4 {
 		from, to := c.other("t", 0)
 		c.moveAndWait("t", 0, to)
-		eventually(t, "the metadata knows", func() bool {
+		wait.Until(t, "the metadata knows", func() bool {
 			topic, _ := f.node.Image().TopicByID(id)
 			p, _ := topic.Partition(0)
 			return p.Dirs[0] != model.UUID{}
@@ -207,7 +208,7 @@ func TestInvalidMovesAreRejected(t *testing.T) {
 	for p := range int32(4) {
 		c.produceTo("t", p, "x")
 	}
-	eventually(t, "a folder has failed", func() bool { return offline(c.leaders("t")) == 2 })
+	wait.Until(t, "a folder has failed", func() bool { return offline(c.leaders("t")) == 2 })
 	if code := c.move("t", 0, to); code != kerr.KafkaStorageError.Code {
 		t.Errorf("to a folder that has failed: error %d", code)
 	}
@@ -274,14 +275,14 @@ func TestAMoveUnderWay(t *testing.T) {
 		if code := c.move("t", 0, to); code != 0 {
 			t.Fatalf("error %d", code)
 		}
-		eventually(t, "a part is copied", func() bool { return c.logDirs("t", 0)["+"+to].size > 0 })
+		wait.Until(t, "a part is copied", func() bool { return c.logDirs("t", 0)["+"+to].size > 0 })
 		return mem, disk, f, c, from, to
 	}
 	ends := func(t *testing.T, disk vfs.FS, to string) {
 		t.Helper()
 		f := startSeeded(t, disk, 2, twoLogDirs)
 		c := f.dial()
-		eventually(t, "the move has ended after the restart", func() bool {
+		wait.Until(t, "the move has ended after the restart", func() bool {
 			at := c.logDirs("t", 0)
 			return len(at) == 1 && at[to].size > 0
 		})
@@ -320,7 +321,7 @@ func TestAMoveUnderWay(t *testing.T) {
 		if code := c.move("t", 0, from); code != 0 {
 			t.Errorf("error %d", code)
 		}
-		eventually(t, "the copy is gone", func() bool {
+		wait.Until(t, "the copy is gone", func() bool {
 			entries, _ := mem.ReadDir(to)
 			for _, e := range entries {
 				if strings.HasPrefix(e.Name(), "t-0") {
@@ -345,7 +346,7 @@ func TestAMoveUnderWay(t *testing.T) {
 		if code := do[*kmsg.DeleteTopicsResponse](c, req, 6).Topics[0].ErrorCode; code != 0 {
 			t.Fatalf("error %d", code)
 		}
-		eventually(t, "log and copy are on their way out", func() bool {
+		wait.Until(t, "log and copy are on their way out", func() bool {
 			for _, dir := range []string{from, to} {
 				entries, _ := mem.ReadDir(dir)
 				for _, e := range entries {
@@ -382,7 +383,7 @@ func TestAMoveUnderWay(t *testing.T) {
 		if code := c.produceTo("t", 0, "still written"); code != 0 {
 			t.Errorf("error %d", code)
 		}
-		eventually(t, "the future replica is no longer listed", func() bool { return len(c.logDirs("t", 0)) == 1 })
+		wait.Until(t, "the future replica is no longer listed", func() bool { return len(c.logDirs("t", 0)) == 1 })
 		if at := c.logDirs("t", 0); len(at) != 1 || at[from].size == 0 {
 			t.Errorf("it is in %v", at)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestProduceAndFetchAtEveryVersion(t *testing.T) {
@@ -238,7 +239,7 @@ func TestAWriteToAFollowerReturnsTheLeader(t *testing.T) {
 	c.produceAll("r", "known")
 	lead := c.leader("r")
 	other := c.nodes[lead.id%3]
-	c.eventually("the follower to know the leader", func() bool {
+	wait.Until(c.t, "the follower to know the leader", func() bool {
 		return leaderOf(other.Node, "r") == model.NodeID(lead.id)
 	})
 	for _, version := range []int16{9, 10, 13} {
@@ -273,7 +274,7 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 	c.assigned("r", []int32{1})
 	lead := c.leader("r")
 	other := c.nodes[1]
-	c.eventually("the other node to know the topic", func() bool {
+	wait.Until(c.t, "the other node to know the topic", func() bool {
 		_, ok := other.Image().Topic("r")
 		return ok
 	})
@@ -333,7 +334,7 @@ func TestAWriteWaitsWhileReplicasAreTooFew(t *testing.T) {
 		if p.ErrorCode != kerr.RequestTimedOut.Code {
 			t.Errorf("the write that waited: error %d, want %d", p.ErrorCode, kerr.RequestTimedOut.Code)
 		}
-		c.eventually("two in sync", func() bool { return len(lead.isr("r")) == 2 })
+		wait.Until(c.t, "two in sync", func() bool { return len(lead.isr("r")) == 2 })
 		if p := cl.produce("r", -1, build(plain(), "late")); p.ErrorCode != kerr.NotEnoughReplicas.Code {
 			t.Errorf("the next: error %d, want %d", p.ErrorCode, kerr.NotEnoughReplicas.Code)
 		}

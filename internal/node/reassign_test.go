@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // assigned creates a topic with an explicit replica assignment.
@@ -65,7 +66,7 @@ func TestReplicasMoveAndMultiply(t *testing.T) {
 	for _, to := range [][]int32{{2}, {2, 3}, {3, 1}, {1, 2, 3}, {2}} {
 		c.reassign("m", to...)
 		put(10)
-		c.eventually(fmt.Sprintf("the partition to be on %v", to), func() bool {
+		wait.Until(c.t, fmt.Sprintf("the partition to be on %v", to), func() bool {
 			for _, m := range c.nodes {
 				topic, ok := m.Image().Topic("m")
 				if !ok {

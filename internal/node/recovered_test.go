@@ -1,12 +1,14 @@
 package node_test
 
 import (
+	"fmt"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // KIP-704: after an unclean election, a partition stays RECOVERING until its leader reports that it
@@ -18,24 +20,22 @@ func TestPartitionsAreMarkedRecoveredAfterACrash(t *testing.T) {
 	c.create("t", 3)
 	c.produce("t", -1, build(plain(), "x"))
 	again := start(t, disk.CrashClone(nil), nil)
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+	wait.For(t, "the partitions to be marked as recovered", func() error {
 		topic, ok := again.node.Image().Topic("t")
 		if !ok {
 			t.Fatal("the topic is gone")
 		}
-		sound := 0
+		recovered := 0
 		for _, p := range topic.Partitions() {
 			if p.RecoveryState == 0 && p.Leader == 1 {
-				sound++
+				recovered++
 			}
 		}
-		if sound == 3 {
-			return
+		if recovered != 3 {
+			return fmt.Errorf("%d of 3 are", recovered)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d of 3 partitions are called sound", sound)
-		}
-	}
+		return nil
+	})
 }
 
 // A log that cannot be opened because the disk is full is opened once there is free space.

@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestOffsetFetchListsUnknownTopicIDsLast(t *testing.T) {
@@ -20,7 +22,7 @@ func TestOffsetFetchListsUnknownTopicIDsLast(t *testing.T) {
 		},
 	}
 	var got kmsg.OffsetFetchResponseGroup
-	await(t, "the coordinator", func() bool {
+	wait.Until(t, "the coordinator", func() bool {
 		do[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"g"}}, 4)
 		got = do[*kmsg.OffsetFetchResponse](c, req, 10).Groups[0]
 		return got.ErrorCode == 0

@@ -5,13 +5,13 @@ import (
 	"path"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func deleteRecords(c client, version int16, topic string, offset int64) kmsg.DeleteRecordsResponseTopicPartition {
@@ -78,16 +78,6 @@ func TestDeleteRecords(t *testing.T) {
 	}
 }
 
-// eventually polls until ok or a minute has passed.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // Retention by size, by time and by log start offset each deletes exactly the eligible segments.
 func TestExpiredRecordsAreRemoved(t *testing.T) {
 	fs := vfs.NewMem()
@@ -125,17 +115,17 @@ func TestExpiredRecordsAreRemoved(t *testing.T) {
 	}
 	c.alterTopic("sized", "retention.bytes", "500")
 	c.alterTopic("aged", "retention.ms", "1")
-	eventually(t, "sized keeps at least 500 bytes, but no whole segment more", func() bool {
+	wait.Until(t, "sized keeps at least 500 bytes, but no whole segment more", func() bool {
 		return segments("sized") == 4
 	})
-	eventually(t, "aged has an empty segment only", func() bool { return segments("aged") == 1 })
+	wait.Until(t, "aged has an empty segment only", func() bool { return segments("aged") == 1 })
 	if n := segments("kept"); n != 20 {
 		t.Fatalf("kept has %d segments although its cleanup.policy is empty", n)
 	}
 	if p := deleteRecords(c, 2, "kept", 12); p.ErrorCode != 0 || p.LowWatermark != 12 {
 		t.Fatalf("error %d, low watermark %d", p.ErrorCode, p.LowWatermark)
 	}
-	eventually(t, "kept has lost the segments below its start", func() bool { return segments("kept") == 8 })
+	wait.Until(t, "kept has lost the segments below its start", func() bool { return segments("kept") == 8 })
 	if p := c.produce("aged", -1, build(plain(), "next")); p.ErrorCode != 0 || p.BaseOffset != 20 {
 		t.Fatalf("error %d, offset %d: retention must not change the end", p.ErrorCode, p.BaseOffset)
 	}
@@ -190,7 +180,7 @@ func TestCompactedTopic(t *testing.T) {
 		return all
 	}
 	var last []string
-	eventually(t, "only the active segment's records and the newest below are left", func() bool {
+	wait.Until(t, "only the active segment's records and the newest below are left", func() bool {
 		last = read(c)
 		return len(last) <= 6
 	})

@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // fleet is a set of nodes with separate roles on one in-memory network.
@@ -118,17 +119,16 @@ func (f *fleet) isr(c client, topic string, want ...int32) {
 	mt := kmsg.NewMetadataRequestTopic()
 	mt.Topic = &topic
 	req.Topics = append(req.Topics, mt)
-	var got []int32
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		t := do[*kmsg.MetadataResponse](c, req, 12).Topics[0]
-		if len(t.Partitions) == 0 {
-			continue
+	wait.For(f.t, "the ISR of "+topic, func() error {
+		var got []int32
+		if partitions := do[*kmsg.MetadataResponse](c, req, 12).Topics[0].Partitions; len(partitions) > 0 {
+			got = slices.Sorted(slices.Values(partitions[0].ISR))
 		}
-		if got = slices.Sorted(slices.Values(t.Partitions[0].ISR)); slices.Equal(got, want) {
-			return
+		if !slices.Equal(got, want) {
+			return fmt.Errorf("got %v, want %v", got, want)
 		}
-	}
-	f.t.Fatalf("%s has %v in sync, want %v", topic, got, want)
+		return nil
+	})
 }
 
 func (f *fleet) create(c client, topic string, replicas ...int32) {
@@ -149,13 +149,9 @@ func (f *fleet) create(c client, topic string, replicas ...int32) {
 // put produces a batch, retrying until the broker has become the leader.
 func (f *fleet) put(c client, topic string, values ...string) {
 	f.t.Helper()
-	var code int16
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		if code = c.produce(topic, -1, build(plain(), values...)).ErrorCode; code == 0 {
-			return
-		}
-	}
-	f.t.Fatalf("producing to %s: %v", topic, kerr.ErrorForCode(code))
+	wait.For(f.t, "a write to "+topic, func() error {
+		return kerr.ErrorForCode(c.produce(topic, -1, build(plain(), values...)).ErrorCode)
+	})
 }
 
 // A broker-only node gets all its metadata through the controller listener, and a dedicated
@@ -212,7 +208,7 @@ func TestABrokerThatComesLateTakesTheSnapshot(t *testing.T) {
 	for i := range 50 {
 		f.create(c, fmt.Sprintf("t-%d", i), 1)
 	}
-	eventually(t, "the broker has a snapshot of its own", func() bool {
+	wait.Until(t, "the broker has a snapshot of its own", func() bool {
 		names, err := disk.ReadDir("/data/__cluster_metadata-0")
 		if err != nil {
 			t.Fatal(err)

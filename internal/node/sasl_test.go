@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const (
@@ -175,12 +175,10 @@ func TestAnExpiredSASLSessionIsClosedAtTheNextRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		raw := f.authenticatedManually("alice", "wonder land")
-		for deadline := time.Now().Add(time.Minute); err == nil; time.Sleep(20 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatal("a login of a second has not ended in a minute")
-			}
+		wait.Until(t, "the end of a session of one second", func() bool {
 			_, err = raw.try(kmsg.NewPtrMetadataRequest(), 12)
-		}
+			return err != nil
+		})
 		if !errors.Is(err, wire.ErrBroken) {
 			t.Errorf("a request after the login's end: %v", err)
 		}

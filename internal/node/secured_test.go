@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // internalListeners configures separate inter-broker and controller listeners with the given
@@ -86,7 +87,7 @@ func (c *cluster) checkFailover() {
 		want++
 	}
 	lead := c.leader("r")
-	c.eventually("all in sync", func() bool { return len(lead.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync", func() bool { return len(lead.isr("r")) == 3 })
 	lead.kill()
 	c.produceAll("r", fmt.Sprint(want))
 	next := c.leader("r")
@@ -94,7 +95,7 @@ func (c *cluster) checkFailover() {
 		c.t.Fatalf("%d records: %v", len(got), got)
 	}
 	c.start(lead)
-	c.eventually("all in sync again", func() bool { return len(next.isr("r")) == 3 })
+	wait.Until(c.t, "all in sync again", func() bool { return len(next.isr("r")) == 3 })
 }
 
 // certified configures the node to connect to other nodes with the given protocol over mutual TLS.
@@ -221,13 +222,13 @@ func TestCertificatesAndTheirCAAreRenewedUnderLoad(t *testing.T) {
 	was := make(map[*host]string)
 	for _, m := range c.nodes {
 		was[m] = m.serial("BROKERS")
-		c.eventually("trust in the new CA", func() bool { return m.trusts(next) })
+		wait.Until(c.t, "trust in the new CA", func() bool { return m.trusts(next) })
 	}
 	for _, m := range c.nodes {
 		m.certify(next)
 	}
 	for _, m := range c.nodes {
-		c.eventually("the new certificate", func() bool {
+		wait.Until(c.t, "the new certificate", func() bool {
 			return m.serial("BROKERS") != was[m] && m.serial("CONTROLLER") != was[m]
 		})
 		m.write("/tls/ca.pem", next.CertificatePEM())
@@ -235,7 +236,7 @@ func TestCertificatesAndTheirCAAreRenewedUnderLoad(t *testing.T) {
 	for _, m := range c.nodes { // a restart makes each node connect with its new certificate
 		c.stop(m)
 		c.start(m)
-		c.eventually("all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
+		wait.Until(c.t, "all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
 		if m.trusts(old) {
 			t.Errorf("node %d lets in who has a certificate of the old CA", m.id)
 		}
@@ -290,7 +291,7 @@ func TestPasswordsBetweenNodesAreRenewedUnderLoad(t *testing.T) {
 		c.stop(m)
 		m.internalListeners("SASL_PLAINTEXT", login("second"))
 		c.start(m)
-		c.eventually("all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
+		wait.Until(c.t, "all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
 	}
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	d := kmsg.NewAlterUserSCRAMCredentialsRequestDeletion()
@@ -303,7 +304,7 @@ func TestPasswordsBetweenNodesAreRenewedUnderLoad(t *testing.T) {
 	for _, m := range c.nodes {
 		c.stop(m)
 		c.start(m)
-		c.eventually("all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
+		wait.Until(c.t, "all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
 	}
 	c.wantAcked("r", stop())
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // jobQueue is a cluster of three nodes with a topic "jobs" on nodes 1 and 2, for the share group "workers".
@@ -106,7 +107,7 @@ func (q *jobQueue) work(worker *kgo.Client, jobs []string) {
 
 // startAtZero creates the group with an offset reset.
 func (q *jobQueue) startAtZero() {
-	q.eventually("the offset reset", func() bool {
+	wait.Until(q.t, "the offset reset", func() bool {
 		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{
 			GroupID: "workers",
 			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
@@ -120,18 +121,18 @@ func (q *jobQueue) startAtZero() {
 // awaitPositions waits for the start offset and the lag of each partition, as start+lag.
 func (q *jobQueue) awaitPositions(want string) {
 	q.t.Helper()
-	var got []string
-	for deadline := time.Now().Add(time.Minute); strings.Join(got, " ") != want; time.Sleep(time.Second) {
-		if time.Now().After(deadline) {
-			q.t.Fatalf("the positions are %q, want %q", got, want)
-		}
-		got = nil
+	wait.Within(q.t, time.Minute, "the positions", func() error {
+		var got []string
 		for _, m := range q.nodes {
 			if m.Node != nil {
 				got = append(got, m.sharePositions("workers")...)
 			}
 		}
-	}
+		if strings.Join(got, " ") != want {
+			return fmt.Errorf("got %q, want %q", got, want)
+		}
+		return nil
+	})
 }
 
 // sharePositions returns the positions of a share group, or nil unless this node is its coordinator.
@@ -196,7 +197,7 @@ func testReusedOffsets(t *testing.T, grown int) {
 
 	first.kill()
 	q.start(second)
-	q.eventually("the unclean election", func() bool {
+	wait.Until(q.t, "the unclean election", func() bool {
 		_, _ = q.adm.ElectLeaders(q.ctx, kadm.ElectLiveReplica, kadm.TopicsSet{"jobs": {0: {}}})
 		time.Sleep(time.Second)
 		return leaderOf(second.Node, "jobs") == model.NodeID(second.id)
@@ -204,7 +205,7 @@ func testReusedOffsets(t *testing.T, grown int) {
 	jobs = q.submit(0, "c", grown)
 	if grown > 100 {
 		q.start(first)
-		q.eventually("a full ISR", func() bool { return len(second.isr("jobs")) == 2 })
+		wait.Until(q.t, "a full ISR", func() bool { return len(second.isr("jobs")) == 2 })
 		q.stop(second)
 	}
 	q.awaitPositions(fmt.Sprintf("10+%d", grown))

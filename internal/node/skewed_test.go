@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // skewedFleet is a controller with brokers whose wall clocks can be shifted. It runs in a synctest
@@ -146,7 +147,7 @@ func (f *skewedFleet) lead(topic string, replicas ...int32) client {
 	f.t.Helper()
 	f.assign(topic, replicas...)
 	c := f.client(replicas[0])
-	eventually(f.t, "the preferred replica leads", func() bool {
+	wait.Until(f.t, "the preferred replica leads", func() bool {
 		do[*kmsg.ElectLeadersResponse](c, kmsg.NewPtrElectLeadersRequest(), 2)
 		return leaderOf(f.brokers[replicas[0]].Node, topic) == model.NodeID(replicas[0])
 	})

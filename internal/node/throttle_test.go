@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // KIP-73: replication to a new replica is throttled by either the leader's or the follower's quota.
@@ -64,7 +65,7 @@ func TestAThrottledReplicaWaitsForItsQuota(t *testing.T) {
 				}
 				return 0
 			}
-			c.eventually("the first records to get there", func() bool { return ends() > 0 })
+			wait.Until(c.t, "the first records to get there", func() bool { return ends() > 0 })
 			had := ends()
 			for i := range 20 {
 				c.produceAll("m", fmt.Sprint("more-", i))
@@ -76,7 +77,7 @@ func TestAThrottledReplicaWaitsForItsQuota(t *testing.T) {
 				t.Errorf("the throttled replica went on from %d bytes to %d", had, now)
 			}
 			set(kmsg.ConfigResourceTypeBroker, "", rate, "1000000000")
-			c.eventually("the third replica to be in sync", func() bool {
+			wait.Until(c.t, "the third replica to be in sync", func() bool {
 				return slices.Contains(c.leader("m").isr("m"), 3)
 			})
 		})

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // inUse is a topic whose config changes while it is used.
@@ -490,12 +491,12 @@ func TestMinInsyncReplicasChangesWhileAReplicaIsAway(t *testing.T) {
 			break
 		}
 	}
-	c.eventually("two in sync", func() bool { return len(lead.isr("r")) == 2 })
+	wait.Until(c.t, "two in sync", func() bool { return len(lead.isr("r")) == 2 })
 	c.produceAll("r", "two are enough")
 	cl := lead.dial()
 	send := func() int16 { return cl.produce("r", -1, build(plain(), "v")).ErrorCode }
 	cl.alterTopic("r", "min.insync.replicas", "3")
-	c.eventually("two are not enough", func() bool { return send() == kerr.NotEnoughReplicas.Code })
+	wait.Until(c.t, "two are not enough", func() bool { return send() == kerr.NotEnoughReplicas.Code })
 	cl.alterTopic("r", "min.insync.replicas", "1")
-	c.eventually("they are again", func() bool { return send() == 0 })
+	wait.Until(c.t, "they are again", func() bool { return send() == 0 })
 }

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // txnProps extend groupProps with the settings for transactions.
@@ -38,7 +39,7 @@ type transactor struct {
 func (c client) begin(id string) *transactor {
 	c.t.Helper()
 	x := &transactor{client: c, id: id}
-	await(c.t, "a producer id", func() bool {
+	wait.Until(c.t, "a producer id", func() bool {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorType = 1
 		find.CoordinatorKeys = []string{id}
@@ -73,7 +74,7 @@ func (x *transactor) send(topic, value string) int16 {
 	req := produceRequest(topic, [16]byte{}, -1, build(o, value))
 	req.TransactionID = &x.id
 	var code int16
-	await(x.t, "an answer that is not to try again", func() bool {
+	wait.Until(x.t, "an answer that is not to try again", func() bool {
 		code = do[*kmsg.ProduceResponse](x.client, req, 12).Topics[0].Partitions[0].ErrorCode
 		return !retriable(code)
 	})
@@ -97,7 +98,7 @@ func (x *transactor) offset(group, topic string, offset int64) int16 {
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	var code int16
-	await(x.t, "an answer that is not to try again", func() bool {
+	wait.Until(x.t, "an answer that is not to try again", func() bool {
 		code = do[*kmsg.TxnOffsetCommitResponse](x.client, req, 5).Topics[0].Partitions[0].ErrorCode
 		return !retriable(code)
 	})
@@ -112,7 +113,7 @@ func (x *transactor) end(commit bool) int16 {
 	req.ProducerEpoch = x.by.Epoch
 	req.Commit = commit
 	var resp *kmsg.EndTxnResponse
-	await(x.t, "an answer that is not to try again", func() bool {
+	wait.Until(x.t, "an answer that is not to try again", func() bool {
 		resp = do[*kmsg.EndTxnResponse](x.client, req, 5)
 		return !retriable(resp.ErrorCode)
 	})
@@ -144,11 +145,11 @@ func TestATransactionOverTopicsAndOffsets(t *testing.T) {
 		t.Errorf("seen before the commit: %q", got)
 	}
 	ok(x.end(true))
-	await(t, "the transaction's markers", func() bool { return c.stable("t") == 3 && c.stable("u") == 2 })
+	wait.Until(t, "the transaction's markers", func() bool { return c.stable("t") == 3 && c.stable("u") == 2 })
 	if _, got := c.committed("t", 0); !slices.Equal(got, []string{"t0", "t1"}) {
 		t.Errorf("committed: %q", got)
 	}
-	await(t, "the transaction's offset", func() bool {
+	wait.Until(t, "the transaction's offset", func() bool {
 		o, code := c.groupOffset("g", "t", true)
 		return o == 5 && code == 0
 	})
@@ -160,7 +161,7 @@ func TestATransactionOverTopicsAndOffsets(t *testing.T) {
 	ok(x.end(false))
 	ok(x.send("t", "t2"))
 	ok(x.end(true))
-	await(t, "the transactions' markers", func() bool { return c.stable("t") == 7 })
+	wait.Until(t, "the transactions' markers", func() bool { return c.stable("t") == 7 })
 	if _, got := c.committed("t", 0); !slices.Equal(got, []string{"t0", "t1", "t2"}) {
 		t.Errorf("committed: %q", got)
 	}
@@ -175,7 +176,7 @@ func TestATransactionOverTopicsAndOffsets(t *testing.T) {
 	}
 	ok(y.send("t", "t3"))
 	ok(y.end(true))
-	await(t, "the transactions' markers", func() bool { return c.stable("t") == 11 })
+	wait.Until(t, "the transactions' markers", func() bool { return c.stable("t") == 11 })
 	if _, got := c.committed("t", 0); !slices.Equal(got, []string{"t0", "t1", "t2", "t3"}) {
 		t.Errorf("committed: %q", got)
 	}
@@ -203,14 +204,14 @@ func TestATransactionOutlivesItsTopic(t *testing.T) {
 	if code := x.end(true); code != 0 {
 		t.Fatalf("its end: %v", kerr.ErrorForCode(code))
 	}
-	await(t, "the marker", func() bool { return c.stable("t") == 2 })
+	wait.Until(t, "the marker", func() bool { return c.stable("t") == 2 })
 	if code := x.send("t", "y"); code != 0 {
 		t.Fatalf("the next transaction: %v", kerr.ErrorForCode(code))
 	}
 	if code := x.end(true); code != 0 {
 		t.Fatalf("its end: %v", kerr.ErrorForCode(code))
 	}
-	await(t, "the marker", func() bool { return c.stable("t") == 4 })
+	wait.Until(t, "the marker", func() bool { return c.stable("t") == 4 })
 }
 
 // A partition that cannot write its marker, here because the disk is full, delays only the
@@ -233,8 +234,8 @@ func TestMarkersAreTriedUntilTheyAreWritten(t *testing.T) {
 	if code := x.end(true); code != 0 {
 		t.Fatalf("its end: %v", kerr.ErrorForCode(code))
 	}
-	await(t, "the other topic's marker", func() bool { return c.stable("u") == 2 })
-	await(t, "the marker", func() bool { return c.stable("t") == 2 })
+	wait.Until(t, "the other topic's marker", func() bool { return c.stable("u") == 2 })
+	wait.Until(t, "the marker", func() bool { return c.stable("t") == 2 })
 	if full.Hits() != 3 {
 		t.Errorf("%d writes failed, want 3", full.Hits())
 	}
@@ -283,7 +284,7 @@ func TestATransactionGoesOnAfterAStop(t *testing.T) {
 	want(x.end(true), "the commit")
 	restart()
 	c.settled("t") // with one or two markers: one may have been written before the restart
-	await(t, "its offset", func() bool {
+	wait.Until(t, "its offset", func() bool {
 		o, code := c.groupOffset("g", "t", true)
 		return o == 7 && code == 0
 	})

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // This test simulates power failures of a node during transactions. In a loop, a producer writes
@@ -154,7 +155,7 @@ func (p txnPoint) check(t *testing.T, seed uint64, props map[string]string) {
 	if len(got) > 0 {
 		last = int64(got[len(got)-1])
 	}
-	await(t, "a stable offset of the group", func() bool {
+	wait.Until(t, "a stable offset of the group", func() bool {
 		_, code := c.groupOffset("g", "t", true)
 		return code == 0
 	})
@@ -170,7 +171,7 @@ func (p txnPoint) check(t *testing.T, seed uint64, props map[string]string) {
 // settled waits until no transaction is open on a topic, and returns its high watermark.
 func (c client) settled(topic string) (end int64) {
 	c.t.Helper()
-	await(c.t, "the end of all transactions of "+topic, func() bool {
+	wait.Until(c.t, "the end of all transactions of "+topic, func() bool {
 		p := one(do[*kmsg.FetchResponse](c, fetchRequest(topic, [16]byte{}, 0), 12))
 		end = p.HighWatermark
 		return p.LastStableOffset == end

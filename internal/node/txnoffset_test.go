@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // txnOffset commits an offset of partition 0 in a producer's transaction.
@@ -53,7 +54,7 @@ func (c client) groupOffset(group, topic string, stable bool) (int64, int16) {
 // findGroup waits until a group's coordinator has loaded.
 func (c client) findGroup(group string) {
 	c.t.Helper()
-	await(c.t, "a coordinator", func() bool {
+	wait.Until(c.t, "a coordinator", func() bool {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKeys = []string{group}
 		if do[*kmsg.FindCoordinatorResponse](c, req, 4).Coordinators[0].ErrorCode != 0 {

@@ -12,13 +12,14 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // quorumOf polls DescribeQuorum until the leader is one of the voters. A leader that has been
 // removed steps down shortly afterwards.
 func (m *host) quorumOf() (p *kmsg.DescribeQuorumResponseTopicPartition) {
 	m.c.t.Helper()
-	m.c.eventually("a voter that leads", func() bool {
+	wait.Until(m.c.t, "a voter that leads", func() bool {
 		p = m.describedQuorum()
 		return slices.ContainsFunc(p.CurrentVoters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
 			return v.ReplicaID == p.LeaderID
@@ -60,7 +61,7 @@ func (m *host) votersOf() (voters, observers []int32) {
 func (c *cluster) voterIs(m *host, voters, observers string) {
 	c.t.Helper()
 	var v, o []int32
-	c.eventually(fmt.Sprintf("voters %s and observers %s", voters, observers), func() bool {
+	wait.Until(c.t, fmt.Sprintf("voters %s and observers %s", voters, observers), func() bool {
 		v, o = m.votersOf()
 		return fmt.Sprint(v) == voters && fmt.Sprint(o) == observers
 	})
@@ -79,7 +80,7 @@ func TestAVoterThatLostItsDiskIsReplacedByItself(t *testing.T) {
 		m.kill()
 		m.disk = vfs.NewMem()
 		c.start(m)
-		c.eventually("the voter with the lost disk to leave the quorum", func() bool {
+		wait.Until(c.t, "the voter with the lost disk to leave the quorum", func() bool {
 			return !slices.ContainsFunc(
 				m.quorumOf().CurrentVoters,
 				func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
@@ -100,7 +101,7 @@ func TestAVoterThatLostItsDiskIsReplacedByItself(t *testing.T) {
 				t.Errorf("voter %d has the directory %v, before were %v", v.ReplicaID, v.ReplicaDirectoryID, old)
 			}
 		}
-		c.eventually("all in sync again", func() bool { return len(m.isr("r")) == 3 })
+		wait.Until(c.t, "all in sync again", func() bool { return len(m.isr("r")) == 3 })
 	}
 	c.produceAll("r", "after")
 	if got := c.readFromLeader("r"); len(got) < 2 || got[0] != "before" {
@@ -193,7 +194,7 @@ func TestControllersJoinADynamicQuorum(t *testing.T) {
 		c.start(m)
 	}
 	c.produceAll("r", "after restarts")
-	c.eventually("three that vote or observe", func() bool { // an observer is listed only after it has fetched
+	wait.Until(c.t, "three that vote or observe", func() bool { // an observer is listed only after it has fetched
 		v, o := first.votersOf()
 		return len(v)+len(o) == 3
 	})

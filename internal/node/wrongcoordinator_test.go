@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // coordinated lists the requests that are handled by the coordinator of one group or transactional
@@ -223,7 +224,7 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 	topic := c[1].create("t", 1)
 	led := func(kind int8) string { // returns an ID whose coordinator is broker 2
 		var id string
-		await(t, "an id of broker 2", func() bool {
+		wait.Until(t, "an id of broker 2", func() bool {
 			for i := range 100 {
 				id = fmt.Sprint("id-", kind, "-", i)
 				find := kmsg.NewPtrFindCoordinatorRequest()
@@ -240,7 +241,7 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 	}
 	group := led(0)
 	id := led(1)
-	await(t, "broker 2 to know that it decides about both", func() bool { // broker 1 may apply the metadata first
+	wait.Until(t, "broker 2 to know that it decides about both", func() bool { // broker 1 may apply the metadata first
 		groups := kmsg.NewPtrDescribeGroupsRequest()
 		txns := kmsg.NewPtrDescribeTransactionsRequest()
 		groups.Groups = []string{group}
@@ -260,7 +261,7 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 			if len(codes) == 0 || slices.ContainsFunc(codes, func(c int16) bool { return c != wrong }) {
 				t.Errorf("%s of broker 1: codes %v, want NOT_COORDINATOR only", name, codes)
 			}
-			await(t, name+" is decided by broker 2", func() bool {
+			wait.Until(t, name+" is decided by broker 2", func() bool {
 				codes := codesIn(reflect.ValueOf(do[kmsg.Response](c[2], one.ask(id, topic, version), version)))
 				if slices.Contains(codes, wrong) {
 					t.Errorf("%s of broker 2: codes %v", name, codes)
@@ -287,7 +288,7 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 func (c client) listGroups() []kmsg.ListGroupsResponseGroup {
 	c.t.Helper()
 	var resp *kmsg.ListGroupsResponse
-	await(c.t, "the group coordinators to load", func() bool {
+	wait.Until(c.t, "the group coordinators to load", func() bool {
 		resp = do[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest(), 5)
 		return resp.ErrorCode != kerr.CoordinatorLoadInProgress.Code
 	})
@@ -302,7 +303,7 @@ func (c client) listGroups() []kmsg.ListGroupsResponseGroup {
 func (c client) listTransactions(req *kmsg.ListTransactionsRequest) []kmsg.ListTransactionsResponseTransactionState {
 	c.t.Helper()
 	var resp *kmsg.ListTransactionsResponse
-	await(c.t, "the transaction coordinators to load", func() bool {
+	wait.Until(c.t, "the transaction coordinators to load", func() bool {
 		resp = do[*kmsg.ListTransactionsResponse](c, req, 2)
 		return resp.ErrorCode != kerr.CoordinatorLoadInProgress.Code
 	})

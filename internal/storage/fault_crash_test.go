@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // faultRun builds a log with transactions, compactions and deletions, and then injects a disk fault
@@ -167,9 +168,8 @@ func (r *faultRun) run(op func(*faultRun) error) error {
 			return fmt.Errorf("start after %w", err)
 		}
 	}
-	for until := time.Now().Add(time.Minute); errors.Is(r.sync(), ErrFull) && time.Now().Before(until); {
-		time.Sleep(time.Millisecond) // let the automatic retry run
-	}
+	// Let the automatic retry run. If it does not, the next operation reports the full disk.
+	_ = wait.Poll(context.Background(), time.Minute, wait.True(func() bool { return !errors.Is(r.sync(), ErrFull) }))
 	for _, next := range []func(*faultRun) error{
 		(*faultRun).append, (*faultRun).move, (*faultRun).append, (*faultRun).restart, (*faultRun).append,
 	} {

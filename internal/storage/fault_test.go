@@ -7,13 +7,13 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestAWriteThatFailsLeavesNothingBehind(t *testing.T) {
@@ -113,13 +113,7 @@ func TestFullDiskForEpochCheckpointHoldsBackFlushedOffset(t *testing.T) {
 		t.Errorf("flushed %d, folder %v", l.FlushedOffset(), f.Failed())
 	}
 	rule.Remove()
-	deadline := time.Now().Add(time.Minute)
-	for l.FlushedOffset() != 1 {
-		if time.Now().After(deadline) {
-			t.Fatal("it is not tried again")
-		}
-		time.Sleep(time.Millisecond)
-	}
+	wait.Until(t, "the retry", func() bool { return l.FlushedOffset() == 1 })
 }
 
 func TestAppendsLeaveTheReserveAlone(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -21,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // journalCrash appends to three logs in two log directories with very small journals, and truncates,
@@ -273,22 +273,9 @@ func (c *journalCrash) step() {
 // awaitFlushed waits for the flushed offset without requesting a sync of the segment.
 func awaitFlushed(t testing.TB, l *Log) {
 	t.Helper()
-	eventually(t, "the flushed offset reaches the log end offset", func() bool {
+	wait.Until(t, "the flushed offset reaches the log end offset", func() bool {
 		return l.FlushedOffset() >= l.EndOffset()
 	})
-}
-
-func eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for i, deadline := 0, time.Now().Add(time.Minute); !done(); i++ {
-		runtime.Gosched()
-		if i > 1000 {
-			time.Sleep(time.Millisecond)
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 func (c *journalCrash) append(i int) {

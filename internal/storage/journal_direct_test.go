@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // On a real disk the journal bypasses the page cache, where a misaligned write fails.
@@ -33,7 +34,7 @@ func TestTheJournalOnTheOperatingSystemsFiles(t *testing.T) {
 		}
 		r.f.FlushJournal()
 		awaitFlushed(t, l)
-		eventually(t, "the journal is idle", func() bool {
+		wait.Until(t, "the journal is idle", func() bool {
 			j.mu.Lock()
 			defer j.mu.Unlock()
 			return !j.flushing && !j.cleaning

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // journalRig is a log directory with a journal, on a disk that counts syncs.
@@ -76,7 +77,7 @@ func usingJournal(t *testing.T, partitions int, bytes int64) *journalRig {
 
 func (r *journalRig) warm() {
 	r.round()
-	eventually(r.t, "the journal is on", func() bool { return r.state() == journalOn })
+	wait.Until(r.t, "the journal is on", func() bool { return r.state() == journalOn })
 	r.round()
 	for _, l := range r.logs {
 		r.must(l.Sync(r.t.Context()))
@@ -204,7 +205,7 @@ func TestAnIdleJournalIsRemovedAndStartsAgain(t *testing.T) {
 		if last, _ := readIncarnation(r.mem, testRoot); last.Synced || !last.Journal {
 			t.Fatalf("while the journal is in use, .ottla_life is %+v", last)
 		}
-		eventually(t, "the journal is removed", func() bool {
+		wait.Until(t, "the journal is removed", func() bool {
 			r.f.disk.journal.sweep()
 			return r.state() == journalOff
 		})
@@ -256,7 +257,7 @@ func TestAJournalEntryDoesNotOvertakeTheCreationOfItsSegment(t *testing.T) {
 	r.dirGate.Lock()
 	defer r.dirGate.Unlock()
 	r.must(l.do(func(l *Log) error { return l.roll(before, before) }))
-	eventually(t, "the directory is being synced", func() bool { return r.dirSyncs.Load() > syncs })
+	wait.Until(t, "the directory is being synced", func() bool { return r.dirSyncs.Load() > syncs })
 	lead(t, l, plain(1, 1000, "small"))
 	lead(t, r.logs[1], plain(1, 1000, "small"))
 	awaitFlushed(t, r.logs[1]) // frames are committed in order
@@ -307,7 +308,7 @@ func TestAFailedSyncKeepsTheJournal(t *testing.T) {
 			} else {
 				lead(t, l, plain(1, 1000, "small"))
 			}
-			eventually(t, "the log directory fails", func() bool { return r.f.Failed() != nil })
+			wait.Until(t, "the log directory fails", func() bool { return r.f.Failed() != nil })
 			if err := r.f.Close(7); !errors.Is(err, ErrFailed) || l.FlushedOffset() != acked {
 				t.Fatalf("Close returned %v; flushed %d, want %d", err, l.FlushedOffset(), acked)
 			}
@@ -332,7 +333,7 @@ func TestAppendsContinueWhenTheJournalHasNoSpace(t *testing.T) {
 			r := newJournalRig(t, 2, JournalConfig{Bytes: 64 << 10, MinPartitions: 1})
 			rule.Err = syscall.ENOSPC
 			fault := r.fs.Add(rule)
-			eventually(t, "the fault occurs", func() bool {
+			wait.Until(t, "the fault occurs", func() bool {
 				r.round()
 				return fault.Hits() > 0
 			})
@@ -342,7 +343,7 @@ func TestAppendsContinueWhenTheJournalHasNoSpace(t *testing.T) {
 			}
 			r.must(r.f.Failed())
 			fault.Remove()
-			eventually(t, "the journal is used again", func() bool {
+			wait.Until(t, "the journal is used again", func() bool {
 				r.f.disk.journal.sweep()
 				r.round()
 				r.round()

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/producer"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestAppendedBatchesAreReadBackAndSurviveACleanRestart(t *testing.T) {
@@ -449,7 +450,7 @@ func TestManyAppendersShareWritesAndKeepTheirOrder(t *testing.T) {
 		t.Fatalf("%d batches", got)
 	}
 	// The writer notifies after it has reported the results of the appends.
-	eventually(t, "both notifications reach the log end offset", func() bool {
+	wait.Until(t, "both notifications reach the log end offset", func() bool {
 		rec.mu.Lock()
 		defer rec.mu.Unlock()
 		return slices.Contains(rec.appended, l.EndOffset()) && slices.Contains(rec.flushed, l.EndOffset())

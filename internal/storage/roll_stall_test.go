@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestAppendsAfterARollDoNotWaitForTheOldIndexes(t *testing.T) {
@@ -17,7 +18,7 @@ func TestAppendsAfterARollDoNotWaitForTheOldIndexes(t *testing.T) {
 		awaitFlushed(t, l)
 		r.survives()
 	}
-	eventually(t, "the old segment's index is being synced", func() bool { return hung.Hits() > 0 })
+	wait.Until(t, "the old segment's index is being synced", func() bool { return hung.Hits() > 0 })
 }
 
 func TestAppendsDoNotWaitForTheEpochCheckpointAfterRetention(t *testing.T) {
@@ -27,7 +28,7 @@ func TestAppendsDoNotWaitForTheEpochCheckpointAfterRetention(t *testing.T) {
 	defer hung.Remove()
 	r.must(l.RaiseStart(1))
 	l.wantSync(false)
-	eventually(t, "the checkpoint is being rewritten", func() bool { return hung.Hits() > 0 })
+	wait.Until(t, "the checkpoint is being rewritten", func() bool { return hung.Hits() > 0 })
 	r.round()
 	r.survives()
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"iter"
@@ -11,13 +12,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // This file has the helpers that the package's tests share.
@@ -166,15 +167,14 @@ func (r *recorder) Failed(_ *Log, err error) {
 
 // failure waits for the Failed callback and returns its error. It must poll, because sync waiters
 // are woken before the callback runs.
-func (r *recorder) failure() error {
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+func (r *recorder) failure() (failed error) {
+	_ = wait.Poll(context.Background(), wait.Limit, wait.True(func() bool { // the caller reports a nil result
 		r.mu.Lock()
-		err := r.failed
-		r.mu.Unlock()
-		if err != nil || time.Now().After(deadline) {
-			return err
-		}
-	}
+		defer r.mu.Unlock()
+		failed = r.failed
+		return failed != nil
+	}))
+	return failed
 }
 
 // codecs is shared because each instance has a megabyte of buffers, and the tests open thousands of

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // In Apache Kafka, a failed initialization stopped all uploads silently until a restart (KAFKA-19425).
@@ -39,7 +40,9 @@ func TestTheCatalogDoesNotGrowWithTheSegments(t *testing.T) {
 		if s.RemoteSegments < segments-1 {
 			t.Fatalf("only %d segments were uploaded", s.RemoteSegments)
 		}
-		u.Await(fmt.Sprintf("a catalog of at most %d bytes", limit), func() bool { return u.catalogBytes() <= limit })
+		wait.Until(u.T, fmt.Sprintf("a catalog of at most %d bytes", limit), func() bool {
+			return u.catalogBytes() <= limit
+		})
 		u.Stop(u.Nodes[0])
 		gets := u.Store.Counts().Gets
 		u.Start(u.Nodes[0])

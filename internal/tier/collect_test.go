@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -40,7 +41,7 @@ func TestObjectsOutlastTheUndeletePeriod(t *testing.T) {
 		if got := u.Store.Keys(""); !slices.Equal(got, want) {
 			t.Fatalf("%d of %d objects are left before the period ends", len(got), len(want))
 		}
-		u.Await("the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
 	})
 }
 
@@ -68,7 +69,7 @@ func TestObjectsLastAsLongAsARestorePointNeedsThem(t *testing.T) {
 				}
 				u.backUp()
 				elapse(time.Hour) // the regular sweep, or the next attempt for a deleted topic
-				u.Await("the deletion of the objects", func() bool { return len(u.remoteSegments()) == 0 })
+				wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.remoteSegments()) == 0 })
 			})
 		})
 	}

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // changeConfigs sets configs of a topic, and returns the error with its message.
@@ -89,11 +90,11 @@ func TestLocalRetentionByTimeKeepsTheRemoteRecords(t *testing.T) {
 		c.CreateTopic("t", 1, configs)
 		began := time.Now()
 		c.Produce("t", 0, 0, 50)
-		c.Await("local retention", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 0 })
+		wait.Until(c.T, "local retention", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 0 })
 		if took := time.Since(began); took < time.Minute {
 			t.Errorf("local records were deleted after %v", took)
 		}
-		c.Await("the active segment", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) == 50 })
+		wait.Until(c.T, "the active segment", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) == 50 })
 		c.Expect("t", 0, 0, 50)
 	})
 }
@@ -126,7 +127,9 @@ func TestRemoteRecordsStayReadableWithOneOfTwoReplicas(t *testing.T) {
 		c.CreateTopic("t", 8, tiertest.Tiered()) // one for each partition of the catalog
 		for partition := range int32(8) {
 			c.Produce("t", partition, 0, 30)
-			c.Await("local retention", func() bool { return c.Offset("t", partition, tiertest.EarliestLocal) > 0 })
+			wait.Until(c.T, "local retention", func() bool {
+				return c.Offset("t", partition, tiertest.EarliestLocal) > 0
+			})
 		}
 		c.Stop(c.Nodes[0])
 		for partition := range int32(8) {

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const replicaDir = tiertest.DataDir + "/t-0/"
@@ -47,7 +48,7 @@ func keptLocally() tiertest.Props {
 // awaitUploadsTo waits until the records of t-0 are uploaded at least up to an offset, and returns the
 // first one that is not.
 func awaitUploadsTo(c *tiertest.Cluster, offset int64) int64 {
-	c.Await("the uploads", func() bool { return c.Offset("t", 0, tiertest.LatestTiered) >= offset })
+	wait.Until(c.T, "the uploads", func() bool { return c.Offset("t", 0, tiertest.LatestTiered) >= offset })
 	return c.Offset("t", 0, tiertest.LatestTiered) + 1
 }
 
@@ -59,7 +60,7 @@ func moveTo(c *tiertest.Cluster, n *tiertest.Node) {
 	if err != nil || resp.Error() != nil {
 		c.T.Fatal(err, resp.Error())
 	}
-	c.Await("the move", func() bool {
+	wait.Until(c.T, "the move", func() bool {
 		topic, _ := n.Image().Topic("t")
 		p, _ := topic.Partition(0)
 		return slices.Equal(p.Replicas, []model.NodeID{model.NodeID(n.ID)}) && int32(p.Leader) == n.ID
@@ -130,7 +131,7 @@ func TestAFollowerThatWasAwaySkipsWhatIsRemote(t *testing.T) {
 		away := c.Nodes[c.Leader("t", 0).ID%3]
 		c.Stop(away)
 		c.Produce("t", 0, 5, 200)
-		c.Await("local retention", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 100 })
+		wait.Until(c.T, "local retention", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 100 })
 		c.Start(away)
 		moveTo(c, away)
 		c.Expect("t", 0, 0, 200)
@@ -185,7 +186,7 @@ func testRepair(t *testing.T, damage func(disk *vfs.Mem, path string) error) {
 	}
 	c.Start(n)
 	c.Expect("t", 0, 0, 100)
-	c.Await("the repair", func() bool { return contents(n, paths[1]) == intact })
+	wait.Until(c.T, "the repair", func() bool { return contents(n, paths[1]) == intact })
 	defer c.Store.Down()()
 	c.Expect("t", 0, 0, 100)
 }
@@ -208,7 +209,7 @@ func TestASegmentThatIsCorruptedInUseIsServedFromTheStore(t *testing.T) {
 		if u.Store.Counts().Gets == gets {
 			t.Error("the consumer's records did not come from the store")
 		}
-		u.Await("the repair", func() bool { return contents(n, path) == intact })
+		wait.Until(u.T, "the repair", func() bool { return contents(n, path) == intact })
 	})
 }
 

@@ -44,7 +44,7 @@ func (u uploads) firstStart(nodes []*tiertest.Node) int64 {
 	req.Topics = []kmsg.ListOffsetsRequestTopic{
 		{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{asked}},
 	}
-	// Await polls too rarely to fall between an election and the claim of the chain.
+	// Package wait polls too rarely to fall between an election and the claim of the chain.
 	for ctx := u.Context(); ctx.Err() == nil; time.Sleep(time.Millisecond) {
 		for _, n := range nodes {
 			resp, err := req.RequestWith(ctx, u.client.Broker(int(n.ID)))

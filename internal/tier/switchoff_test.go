@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func switchedOff() tiertest.Props {
@@ -39,7 +40,7 @@ func (u uploads) shortenFollowers() (followers []*tiertest.Node) {
 		n.Disk = vfs.NewMem()
 		u.Start(n)
 		elapse(time.Minute)
-		u.Await("the new replica", func() bool { return u.inSync() == len(u.Nodes) })
+		wait.Until(u.T, "the new replica", func() bool { return u.inSync() == len(u.Nodes) })
 		if hasOffsetZero(u.T, n) {
 			u.T.Fatalf("node %d has copied the whole log", n.ID)
 		}
@@ -58,7 +59,7 @@ func TestReplicasWithOnlyTheTailAreRebuiltAfterTheSwitchOff(t *testing.T) {
 				awaitUploadsTo(u.Cluster, 80)
 				followers := u.shortenFollowers()
 				u.configure(switchedOff())
-				u.Await("the rebuilt replicas", func() bool {
+				wait.Until(u.T, "the rebuilt replicas", func() bool {
 					if busy {
 						u.Produce("t", 0, end, end+1)
 						end++
@@ -90,7 +91,7 @@ func TestAReplicaIsNotRebuiltIfWritesNeedIt(t *testing.T) {
 			t.Fatal("a replica has left an ISR that needed it")
 		}
 		u.configure(tiertest.Props{"min.insync.replicas": "2"})
-		u.Await("the rebuilt replicas", func() bool {
+		wait.Until(u.T, "the rebuilt replicas", func() bool {
 			return hasOffsetZero(t, followers[0]) && hasOffsetZero(t, followers[1])
 		})
 	})
@@ -113,6 +114,6 @@ func TestObjectsAreDeletedAlthoughNoConfigShowsTheSwitchOff(t *testing.T) {
 		u.Stop(u.Nodes[0])
 		up()
 		u.Start(u.Nodes[0])
-		u.Await("the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -52,7 +53,7 @@ func (u uploads) await(what string, done func(status.Partition) bool) (last stat
 			u.T.Logf("last status: %+v", last)
 		}
 	}()
-	u.Await(what, func() bool {
+	wait.Until(u.T, what, func() bool {
 		leader := u.client.Broker(int(u.Leader("t", 0).ID))
 		resp, err := operation.Call[status.Response](u.Context(), leader, status.Describe, status.Request{})
 		if err != nil || len(resp.Partitions) == 0 {
@@ -158,7 +159,7 @@ func TestClosedSegmentsMoveToTheStore(t *testing.T) {
 		}
 		u.expectStored(0, s.RemoteEnd)
 		for _, n := range u.Nodes {
-			u.Await("local retention on every replica", func() bool { return len(localSegments(t, n)) == 1 })
+			wait.Until(u.T, "local retention on every replica", func() bool { return len(localSegments(t, n)) == 1 })
 		}
 		if got := u.gauge("ottla_tier_remote_bytes", ""); got != float64(s.RemoteBytes) {
 			t.Errorf("the metric has %v remote bytes, want %d", got, s.RemoteBytes)
@@ -263,7 +264,7 @@ func TestRetentionDoesNotWaitForTheStore(t *testing.T) {
 			t.Errorf("got %+v, want an empty log at offset 100", s)
 		}
 		for _, n := range u.Nodes {
-			u.Await("retention on every replica", func() bool { return len(localSegments(t, n)) == 1 })
+			wait.Until(u.T, "retention on every replica", func() bool { return len(localSegments(t, n)) == 1 })
 		}
 		heal()
 		u.configure(tiertest.Props{"retention.ms": "-1"})
@@ -337,7 +338,7 @@ func TestDeleteRecordsMovesTheStartAtOnce(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		up()
-		u.Await("the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
 	})
 }
 
@@ -351,7 +352,7 @@ func TestSwitchingOffDeletesAndOnBeginsAGeneration(t *testing.T) {
 		u.expectStored(0, first.RemoteEnd)
 		u.Leader("t", 0).Kill()
 		u.configure(tiertest.Props{"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
-		u.Await("the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
 		on := tiertest.Tiered()
 		on["remote.log.copy.disable"] = "false"
 		u.configure(on)
@@ -373,7 +374,7 @@ func TestTheObjectsOfADeletedTopicAreDeleted(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		up()
-		u.Await("the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
 	})
 }
 
@@ -416,7 +417,7 @@ func TestASegmentThatChangesDuringItsUploadIsNotCommitted(t *testing.T) {
 		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Stall: true, Times: 1})
 		defer heal()
 		u.Produce("t", 0, 0, 50)
-		u.Await("the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
+		wait.Until(u.T, "the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
 		leader := u.Leader("t", 0)
 		file, err := leader.Disk.OpenFile(localSegments(t, leader)[0], os.O_RDWR, 0)
 		if err != nil {
@@ -456,7 +457,7 @@ func TestAnUploadThatEndsAfterTheSwitchOffIsDeleted(t *testing.T) {
 	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
 		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Stall: true})
 		u.Produce("t", 0, 0, 50)
-		u.Await("the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
+		wait.Until(u.T, "the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
 		u.configure(tiertest.Props{"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
 		time.Sleep(5 * time.Second)
 		heal()

@@ -3,6 +3,7 @@ package api_test
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -21,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // stubBackend responds to every request, but delays JoinGroup as if waiting for other members.
@@ -167,14 +169,13 @@ func (g *gateway) answered(c net.Conn) {
 // failures waits for n failed authentications and returns the log output.
 func (g *gateway) failures(n int) string {
 	g.t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
-		if log := g.log.String(); strings.Count(log, "SASL authentication failed") == n {
-			return log
+	wait.For(g.t, "failed logins", func() error {
+		if log := g.log.String(); strings.Count(log, "SASL authentication failed") != n {
+			return fmt.Errorf("want %d in the log: %.2000s", n, log)
 		}
-		if time.Now().After(deadline) {
-			g.t.Fatalf("not %d logins have failed: %.2000s", n, g.log.String())
-		}
-	}
+		return nil
+	})
+	return g.log.String()
 }
 
 // The response to a failed authentication is delayed to slow down password guessing. During the
@@ -205,15 +206,10 @@ func TestFailedAuthenticationHoldsNoMemory(t *testing.T) {
 	g.send(g.connect(), unknown, 1)
 
 	log := g.failures(3)
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	wait.Until(t, "the failed logins to release the memory that all requests share", func() bool {
 		used, _ := g.budget.Used()
-		if used == 0 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("three failed logins hold %d bytes of what all requests share", used)
-		}
-	}
+		return used == 0
+	})
 	if len(log) > 3000 {
 		t.Errorf("three failed logins write %d bytes into the log", len(log))
 	}

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // cluster is a cluster without an object store.
@@ -53,7 +54,7 @@ func (c cluster) remove(topic string) {
 		c.T.Fatalf("deleting %s: %v", topic, err)
 	}
 	for _, n := range c.Nodes {
-		c.Await("the deletion", func() bool {
+		wait.Until(c.T, "the deletion", func() bool {
 			if n.Node == nil {
 				return true
 			}
@@ -97,14 +98,14 @@ func (c cluster) commit(group, topic string, offset int64) {
 	c.T.Helper()
 	offsets := kadm.Offsets{}
 	offsets.AddOffset(topic, 0, offset, -1)
-	c.Await("the commit", func() bool { return c.Admin().CommitAllOffsets(c.Context(), group, offsets) == nil })
+	wait.Until(c.T, "the commit", func() bool { return c.Admin().CommitAllOffsets(c.Context(), group, offsets) == nil })
 }
 
 // committed returns a group's offset in partition 0 of a topic, or -1.
 func (c cluster) committed(group, topic string) int64 {
 	c.T.Helper()
 	var offsets kadm.OffsetResponses
-	c.Await("the group's offsets", func() bool {
+	wait.Until(c.T, "the group's offsets", func() bool {
 		var err error
 		offsets, err = c.admin.FetchOffsets(c.Context(), group)
 		return err == nil
@@ -150,14 +151,14 @@ func (c cluster) wipe(n *tiertest.Node, topic string) {
 func (c cluster) awaitErased(topic string) {
 	c.T.Helper()
 	for _, n := range c.Nodes {
-		c.Await("the erasure of "+topic, func() bool { return len(c.dirs(n, topic)) == 0 })
+		wait.Until(c.T, "the erasure of "+topic, func() bool { return len(c.dirs(n, topic)) == 0 })
 	}
 }
 
 // awaitISR waits until partition 0 of a topic has n replicas in sync.
 func (c cluster) awaitISR(topic string, n int) {
 	c.T.Helper()
-	c.Await("the ISR of "+topic, func() bool {
+	wait.Until(c.T, "the ISR of "+topic, func() bool {
 		t, ok := c.Running().Image().Topic(topic)
 		if !ok {
 			return false
@@ -185,7 +186,7 @@ func (c cluster) preferLeader(topic string, n *tiertest.Node) {
 	if _, err := c.Admin().ElectLeaders(c.Context(), kadm.ElectPreferredReplica, nil); err != nil {
 		c.T.Fatal(err)
 	}
-	c.Await("the preferred leader", func() bool { return c.Leader(topic, 0) == n })
+	wait.Until(c.T, "the preferred leader", func() bool { return c.Leader(topic, 0) == n })
 	// All nodes get time to learn of it. With stale metadata, a consumer would retry without letting fake time pass.
 	c.tick()
 }

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const (
@@ -52,7 +53,7 @@ func (c cluster) readTable(topic string, end int64) (table map[string]string, re
 // awaitCompacted waits until a topic has lost most records of its rounds, and checks what is left.
 func (c cluster) awaitCompacted(topic string, rounds int64, want map[string]string) {
 	c.T.Helper()
-	c.Await("the compaction", func() bool {
+	wait.Until(c.T, "the compaction", func() bool {
 		got, records := c.readTable(topic, rounds*updatesPerRound)
 		if !maps.Equal(got, want) {
 			c.T.Fatalf("%s has %d keys, which differ from the %d that were written", topic, len(got), len(want))

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Each transaction writes the same value to two topics, of which one is deleted and undeleted again and again
@@ -183,18 +184,18 @@ func TestATieredTopicComesBackWhole(t *testing.T) {
 		c.admin = c.Admin()
 		c.CreateTopic(orders, 1, tiertest.Tiered())
 		c.Produce(orders, 0, 0, 100)
-		c.Await("the uploads", func() bool { return c.Offset(orders, 0, tiertest.EarliestLocal) > 50 })
+		wait.Until(c.T, "the uploads", func() bool { return c.Offset(orders, 0, tiertest.EarliestLocal) > 50 })
 		c.remove(orders)
 		time.Sleep(100 * time.Second)
 		c.powerFailure()
 		c.undelete(trash.UndeleteRequest{Name: orders, As: "old"})
 		c.Expect("old", 0, 0, 100)
 		c.Produce("old", 0, 100, 200)
-		c.Await("more uploads", func() bool { return c.Offset("old", 0, tiertest.EarliestLocal) > 150 })
+		wait.Until(c.T, "more uploads", func() bool { return c.Offset("old", 0, tiertest.EarliestLocal) > 150 })
 		c.Expect("old", 0, 0, 200)
 
 		c.remove("old")
-		c.Await("the deletion of the objects", func() bool { return len(c.Store.Keys("")) == 0 })
+		wait.Until(c.T, "the deletion of the objects", func() bool { return len(c.Store.Keys("")) == 0 })
 	})
 }
 

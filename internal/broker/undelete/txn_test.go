@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // txnCase is the fate of a transaction that is open when its topic is deleted.
@@ -54,7 +55,7 @@ func (x txnCase) run(t *testing.T, c cluster) {
 		if err := clienttest.End(c.Context(), producer, kgo.TransactionEndTry(x.commit)); err != nil {
 			t.Fatal(err)
 		}
-		c.Await("the end of the transaction", func() bool {
+		wait.Until(c.T, "the end of the transaction", func() bool {
 			described, err := c.admin.DescribeTransactions(c.Context(), "tx")
 			return err == nil && slices.Contains([]string{"CompleteCommit", "CompleteAbort"}, described["tx"].State)
 		})
@@ -98,7 +99,7 @@ func (x txnCase) run(t *testing.T, c cluster) {
 		t.Fatalf("the log ends at %d, want two records and one marker", end)
 	}
 	var stable kmsg.OffsetFetchResponseGroupTopicPartition
-	c.Await("a stable offset", func() bool {
+	wait.Until(c.T, "a stable offset", func() bool {
 		stable = c.stableOffset("billing", name)
 		return stable.ErrorCode == 0
 	})
@@ -134,7 +135,7 @@ func (c cluster) commitInTxn(producer *kgo.Client, group string, offset int64) {
 // stableOffset fetches a group's offset in partition 0 of a topic as a consumer does.
 func (c cluster) stableOffset(group, name string) (p kmsg.OffsetFetchResponseGroupTopicPartition) {
 	c.T.Helper()
-	c.Await("the coordinator", func() bool {
+	wait.Until(c.T, "the coordinator", func() bool {
 		topic, ok := c.Running().Image().Topic(name)
 		if !ok {
 			return false

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const orders = "orders"
@@ -189,7 +190,7 @@ func TestDeletedTopicsGiveWayToProducers(t *testing.T) {
 		}
 
 		leave(1000) // another program fills the disk
-		c.Await("the erasure", func() bool { return len(c.dirs(n, "first")) == 0 })
+		wait.Until(c.T, "the erasure", func() bool { return len(c.dirs(n, "first")) == 0 })
 		c.rejects(trash.UndeleteRequest{Name: "first"}, "erased to free disk space")
 		if len(c.dirs(n, "second")) != 1 {
 			t.Fatal("more was erased than necessary")
@@ -278,7 +279,7 @@ func TestReassignedReplicasAreNotKept(t *testing.T) {
 		if _, err := c.admin.AlterPartitionAssignments(c.Context(), to); err != nil {
 			t.Fatal(err)
 		}
-		c.Await("the removal of the replica", func() bool { return len(c.dirs(c.Nodes[2], orders)) == 0 })
+		wait.Until(c.T, "the removal of the replica", func() bool { return len(c.dirs(c.Nodes[2], orders)) == 0 })
 	})
 }
 
@@ -293,7 +294,7 @@ func TestADeletedGroupStaysDeleted(t *testing.T) {
 		if _, err := c.admin.DeleteGroup(c.Context(), "deleted"); err != nil {
 			t.Fatal(err)
 		}
-		c.Await("the expiry of the group", func() bool {
+		wait.Until(c.T, "the expiry of the group", func() bool {
 			groups, err := c.admin.ListGroups(c.Context())
 			return err == nil && len(groups) == 0
 		})
@@ -319,7 +320,9 @@ func TestShareGroupsKeepTheirPlace(t *testing.T) {
 		}
 		c.powerFailure()
 		c.undelete(trash.UndeleteRequest{Name: orders})
-		c.Await("the share group's offset", func() bool { return slices.Equal(c.shareOffsets("workers"), []int64{12}) })
+		wait.Until(c.T, "the share group's offset", func() bool {
+			return slices.Equal(c.shareOffsets("workers"), []int64{12})
+		})
 		if got := c.shareOffsets("deleted"); len(got) != 0 {
 			t.Fatalf("offsets of the deleted group: %v", got)
 		}
@@ -338,7 +341,7 @@ func (c cluster) setShareOffset(group string, offset int64) {
 		Topic:      orders,
 		Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
 	}}
-	c.Await("the share group", func() bool {
+	wait.Until(c.T, "the share group", func() bool {
 		resp, err := req.RequestWith(c.Context(), c.client)
 		return err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0
 	})

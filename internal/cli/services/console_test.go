@@ -39,6 +39,7 @@ import (
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/test/consoletest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func noError(t *testing.T, err error) {
@@ -432,9 +433,7 @@ func TestConsoleCommand(t *testing.T) {
 		))
 		go func() { done <- cmd.ExecuteContext(t.Context()) }()
 		t.Cleanup(func() { noError(t, <-done) })
-		for !out.logged("Stop with") && len(done) == 0 {
-			time.Sleep(10 * time.Millisecond)
-		}
+		wait.Until(t, "the console to start or end", func() bool { return out.logged("Stop with") || len(done) > 0 })
 		out.mu.Lock()
 		defer out.mu.Unlock()
 		return regexp.MustCompile(`http\S+`).FindString(out.log.String())

@@ -1,6 +1,8 @@
 package services_test
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -8,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -21,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // TestMain makes the test binary act as `ottla`, and as its core build, for the transcripts.
@@ -76,13 +78,13 @@ var free loopback.Addrs
 // until implements `until PATTERN COMMAND…`, which repeats a command until its stdout matches.
 func until(ts *testscript.TestScript, _ bool, args []string) {
 	pattern := regexp.MustCompile("(?m)" + args[0])
-	for deadline := time.Now().Add(40 * time.Second); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	ts.Check(wait.Poll(context.Background(), wait.Limit, func() error {
 		_ = ts.Exec(args[1], args[2:]...) // only the output counts
-		if pattern.MatchString(ts.ReadFile("stdout")) {
-			return
+		if !pattern.MatchString(ts.ReadFile("stdout")) {
+			return fmt.Errorf("the output does not match %s", args[0])
 		}
-	}
-	ts.Fatalf("the output never matched %s", args[0])
+		return nil
+	}))
 }
 
 // exits implements `exits CODE COMMAND…`.
@@ -96,7 +98,8 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 // It waits for the server to listen.
 func request(ts *testscript.TestScript, _ bool, args []string) {
 	args = append(args, "", "", "")
-	for deadline := time.Now().Add(40 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+	var resp *http.Response
+	ts.Check(wait.Poll(context.Background(), wait.Limit, func() error {
 		req, err := http.NewRequest(args[1], args[2], strings.NewReader(args[3])) //nolint:noctx // the script has no context
 		ts.Check(err)
 		req.Header.Set("Content-Type", "application/json")
@@ -105,17 +108,13 @@ func request(ts *testscript.TestScript, _ bool, args []string) {
 		}
 		req.Host = req.Header.Get("Host")
 		req.Close = true
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil && time.Now().Before(deadline) {
-			continue
-		}
-		ts.Check(err)
-		_, err = io.Copy(ts.Stdout(), resp.Body)
-		resp.Body.Close()
-		ts.Check(err)
-		if strconv.Itoa(resp.StatusCode) != args[0] {
-			ts.Fatalf("status %d, want %s", resp.StatusCode, args[0])
-		}
-		return
+		resp, err = http.DefaultClient.Do(req)
+		return err
+	}))
+	defer resp.Body.Close()
+	_, err := io.Copy(ts.Stdout(), resp.Body)
+	ts.Check(err)
+	if strconv.Itoa(resp.StatusCode) != args[0] {
+		ts.Fatalf("status %d, want %s", resp.StatusCode, args[0])
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -42,11 +43,12 @@ func (s *screen) String() string {
 
 func (s *screen) await(t *testing.T, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(s.String(), want); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%q never appeared in\n%q", want, s)
+	wait.For(t, fmt.Sprintf("%q", want), func() error {
+		if text := s.String(); !strings.Contains(text, want) {
+			return fmt.Errorf("the screen shows %q", text)
 		}
-	}
+		return nil
+	})
 }
 
 // cluster has the topic t.
@@ -93,7 +95,7 @@ func (c cluster) produce(client *kgo.Client, partition int32, seconds ...int64) 
 }
 
 // start runs the command, and returns its output and functions that wait for its exit code.
-func (c cluster) start(args ...string) (out *screen, wait, interrupt func() int) {
+func (c cluster) start(args ...string) (out *screen, exitCode, interrupt func() int) {
 	ctx, cancel := context.WithTimeout(c.Context(), 2*time.Minute)
 	out = new(screen)
 	code := make(chan int, 1)
@@ -105,19 +107,19 @@ func (c cluster) start(args ...string) (out *screen, wait, interrupt func() int)
 			SQL:  sqlcmd.New,
 		})
 	}()
-	wait = sync.OnceValue(func() int { return <-code })
+	exitCode = sync.OnceValue(func() int { return <-code })
 	interrupt = func() int {
 		cancel()
-		return wait()
+		return exitCode()
 	}
 	c.Cleanup(func() { interrupt() })
-	return out, wait, interrupt
+	return out, exitCode, interrupt
 }
 
 func (c cluster) expect(query string, want ...string) {
 	c.Helper()
-	out, wait, _ := c.start(query)
-	code := wait()
+	out, exitCode, _ := c.start(query)
+	code := exitCode()
 	for _, w := range want {
 		if code != 0 || !strings.Contains("\n"+out.String(), w) {
 			c.Errorf("%s: exit code %d, printed %q without %q", query, code, out, w)
@@ -138,10 +140,10 @@ func TestHistoryEndsAtTheLastStableOffset(t *testing.T) {
 	// The last stable record is aborted, and its marker lies beyond the last stable offset.
 	c.expect("SELECT sum(s) FROM t", "\n1\n", "blocked by an open transaction")
 
-	out, wait, _ := c.start("--follow", "SELECT s FROM t LIMIT 2")
+	out, exitCode, _ := c.start("--follow", "SELECT s FROM t LIMIT 2")
 	out.await(t, "1\n")
 	check(t, clienttest.End(t.Context(), open, kgo.TryCommit))
-	if code := wait(); code != 0 || out.String() != "1\n4\n" {
+	if code := exitCode(); code != 0 || out.String() != "1\n4\n" {
 		t.Errorf("exit code %d, printed %q", code, out)
 	}
 	c.expect("SELECT sum(s) FROM t", "\n5\n")
@@ -192,8 +194,8 @@ func TestLiveWindowsCloseAndLateRowsAreCounted(t *testing.T) {
 func TestIdlePartitionsDoNotHoldWindows(t *testing.T) {
 	c := newCluster(t, 2)
 	c.produce(c.client, 0, 1, 2)
-	out, wait, _ := c.start("--follow", "--idle", "50ms", windows+" LIMIT 1")
-	if code := wait(); code != 0 || out.String() != "1\t2\n" {
+	out, exitCode, _ := c.start("--follow", "--idle", "50ms", windows+" LIMIT 1")
+	if code := exitCode(); code != 0 || out.String() != "1\t2\n" {
 		t.Errorf("exit code %d, printed %q", code, out)
 	}
 }
@@ -202,7 +204,7 @@ func TestLiveQueryFollowsTheTopic(t *testing.T) {
 	suite.Slow(t)
 	c := newCluster(t, 1)
 	c.produce(c.client, 0, 1)
-	out, wait, _ := c.start("--follow", "SELECT _partition, s FROM t")
+	out, exitCode, _ := c.start("--follow", "SELECT _partition, s FROM t")
 	out.await(t, "0\t1\n")
 	adm := kadm.NewClient(c.client)
 	_, err := adm.CreatePartitions(t.Context(), 1, "t")
@@ -211,7 +213,7 @@ func TestLiveQueryFollowsTheTopic(t *testing.T) {
 	out.await(t, "1\t2\n")
 	_, err = adm.DeleteTopic(t.Context(), "t")
 	check(t, err)
-	if code := wait(); code != 1 || !strings.Contains(out.String(), "topic t was deleted") {
+	if code := exitCode(); code != 1 || !strings.Contains(out.String(), "topic t was deleted") {
 		t.Errorf("exit code %d, printed %q", code, out)
 	}
 }
@@ -294,12 +296,12 @@ func TestLiveQueryContinuesAfterARestart(t *testing.T) {
 		CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, "t")
 	check(t, err)
 	c.produce(c.connect(), 0, 1)
-	out, wait, _ := c.start("--follow", "SELECT 'row', s FROM t LIMIT 2")
+	out, exitCode, _ := c.start("--follow", "SELECT 'row', s FROM t LIMIT 2")
 	out.await(t, "row\t1\n")
 	node.Close()
 	ottlatest.NewCluster(t, options...)
 	c.produce(c.connect(), 0, 2)
-	if code := wait(); code != 0 || !strings.HasSuffix(out.String(), "row\t2\n") {
+	if code := exitCode(); code != 0 || !strings.HasSuffix(out.String(), "row\t2\n") {
 		t.Errorf("exit code %d, printed %q", code, out)
 	}
 }

@@ -2,11 +2,14 @@ package sqlcmd_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // register implements `register SUBJECT FILE`, which adds an Avro schema to the registry once that is ready.
@@ -14,15 +17,15 @@ func register(ts *testscript.TestScript, _ bool, args []string) {
 	body, err := json.Marshal(map[string]string{"schema": ts.ReadFile(args[1])})
 	ts.Check(err)
 	address := ts.Getenv("OTTLA_REGISTRY_URL") + "/subjects/" + args[0] + "/versions"
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+	ts.Check(wait.Poll(context.Background(), wait.Limit, func() error {
 		resp, err := http.Post(address, "application/json", bytes.NewReader(body))
 		if err != nil {
-			continue
+			return err
 		}
 		resp.Body.Close()
-		if resp.StatusCode == http.StatusOK {
-			return
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("registering the subject %s: %s", args[0], resp.Status)
 		}
-	}
-	ts.Fatalf("cannot register the subject %s", args[0])
+		return nil
+	}))
 }

@@ -1,7 +1,9 @@
 package sqlcmd_test
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -10,7 +12,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -19,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -125,12 +127,15 @@ func TestTranscripts(t *testing.T) {
 // until implements `until PATTERN COMMAND…`, which repeats a command until its stdout matches.
 func until(ts *testscript.TestScript, _ bool, args []string) {
 	pattern := regexp.MustCompile("(?m)" + args[0])
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		if ts.Exec(args[1], args[2:]...) == nil && pattern.MatchString(ts.ReadFile("stdout")) {
-			return
+	ts.Check(wait.Poll(context.Background(), wait.Limit, func() error {
+		if err := ts.Exec(args[1], args[2:]...); err != nil {
+			return err
 		}
-	}
-	ts.Fatalf("the output never matched %s", args[0])
+		if !pattern.MatchString(ts.ReadFile("stdout")) {
+			return fmt.Errorf("the output does not match %s", args[0])
+		}
+		return nil
+	}))
 }
 
 // scrape implements `scrape ADDRESS`, which prints the metrics there.
@@ -155,16 +160,18 @@ func TestPageIsTrue(t *testing.T) {
 	expect := func(want string, command ...string) {
 		text := command[len(command)-1]
 		waits := strings.Contains(text, "FROM spent") || strings.Contains(text, "SHOW QUERIES") // for the runner
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		try := func() error {
 			cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 			cmd.Env = runner.Env
-			got, err := cmd.CombinedOutput()
-			if err == nil && string(got) == want {
-				return
-			} else if !waits || time.Now().After(deadline) {
-				t.Errorf("%s\n%v, printed\n%swant\n%s", text, err, got, want)
-				return
+			if got, err := cmd.CombinedOutput(); err != nil || string(got) != want {
+				return fmt.Errorf("%s\n%v, printed\n%swant\n%s", text, err, got, want)
 			}
+			return nil
+		}
+		if waits {
+			wait.For(t, "the runner", try)
+		} else if err := try(); err != nil {
+			t.Error(err)
 		}
 	}
 	pages := string(page)

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -22,6 +23,7 @@ import (
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func check(t *testing.T, err error) {
@@ -200,12 +202,9 @@ func TestUsersAndACLsOfTheCluster(t *testing.T) {
 	}
 	await := func(want int, method, url string) {
 		t.Helper()
-		for deadline := time.Now().
-			Add(time.Minute); as("bob:b@", method, url) != want; time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("%s %s: the status is never %d", method, url, want)
-			}
-		}
+		wait.Until(t, fmt.Sprintf("status %d of %s %s", want, method, url), func() bool {
+			return as("bob:b@", method, url) == want
+		})
 	}
 	await(200, "POST", registry+"/subjects/orders-value/versions")
 	expect(403, "bob:b@", "POST", registry+"/subjects/payments-value/versions")
@@ -216,15 +215,12 @@ func TestUsersAndACLsOfTheCluster(t *testing.T) {
 	_, err = admin.DeleteACLs(t.Context(), describe)
 	check(t, err)
 	expect(200, "bob:b@", "GET", connect+"/connectors") // cached
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	wait.Until(t, "the cache to expire", func() bool {
 		users.mu.Lock()
 		now = now.Add(time.Second)
 		users.mu.Unlock()
-		if as("bob:b@", "GET", connect+"/connectors") == 403 {
-			return
-		}
-	}
-	t.Error("the cache does not expire")
+		return as("bob:b@", "GET", connect+"/connectors") == 403
+	})
 }
 
 func TestTLS(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 var errFull = errors.New("no space left on device")
@@ -171,7 +172,7 @@ func TestUnusedLocalStateIsRemoved(t *testing.T) {
 	}
 	must(t, has("counts old"))
 	b.start(wordCount(), Config{Storage: s})
-	eventually(t, func() error { return has("counts") })
+	wait.For(t, "the store on disk", func() error { return has("counts") })
 	b.send(words, 1)
 	b.checkCounts()
 }

@@ -19,6 +19,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -30,17 +31,6 @@ func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t testing.TB, try func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(timeout); ; time.Sleep(10 * time.Millisecond) {
-		if err := try(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
 	}
 }
 
@@ -302,7 +292,7 @@ func (in *instance) fails(want string) {
 // await returns the first status for which ok holds.
 func (in *instance) await(ok func(Status) bool) (s Status) {
 	in.bed.Helper()
-	eventually(in.bed, func() error {
+	wait.For(in.bed, "a status", func() error {
 		if s = in.Status(); ok(s) {
 			return nil
 		} else if isClosed(in.done) {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // longFetches counts the fetches that have waited as long as those of a resting worker.
@@ -26,7 +28,7 @@ func TestARestingWorkerTakesUpRecordsAndTasks(t *testing.T) {
 	resting := b.start(wordCount(), Config{RestAfter: time.Millisecond, Client: []kgo.Opt{kgo.WithHooks(&fetches)}})
 	other := b.start(wordCount(), Config{})
 	resting.await(runs(2, 0))
-	eventually(t, func() error {
+	wait.For(t, "an idle fetch", func() error {
 		if fetches.Load() == 0 {
 			return errors.New("the worker does not rest")
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -45,7 +46,7 @@ func TestDenialsNameTheMissingRight(t *testing.T) {
 			results, err := b.adm.CreateACLs(t.Context(), a)
 			must(t, err)
 			must(t, results[0].Err)
-			eventually(t, func() error {
+			wait.For(t, "the ACLs", func() error {
 				if found, err := b.adm.DescribeACLs(t.Context(), a); err != nil || len(found[0].Described) == 0 {
 					return fmt.Errorf("ACLs %+v, %w", found, err)
 				}

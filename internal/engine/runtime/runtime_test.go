@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func restored(s Status) (n int64) {
@@ -190,7 +191,7 @@ func TestStandbysAndReads(t *testing.T) {
 	active := all[o.Address]
 	standby := all[o.Standbys[0]]
 	for in, stale := range map[*instance]bool{active: false, standby: true} {
-		eventually(t, func() error {
+		wait.For(t, "the standby's counts", func() error {
 			for i := range words {
 				if v, err := in.get("counts", o.Partition, stale, word(i)); v != "10" &&
 					topology.PartitionOf([]byte(word(i)), 2) == o.Partition {
@@ -333,7 +334,7 @@ func TestInputsAreMergedByTimeAndSeeGlobalStores(t *testing.T) {
 		return i < 2*n
 	})
 	b.produce(&kgo.Record{Topic: "names", Partition: 1, Key: []byte("k"), Value: []byte("new")})
-	eventually(t, func() error {
+	wait.For(t, "the new value", func() error {
 		if v, err := in.get("names", 0, false, "k"); v != "new" {
 			return fmt.Errorf("read %q, %w", v, err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // openConnections counts the connections of all clients that have it as a hook.
@@ -59,7 +60,7 @@ func TestRestingApplicationsShareConnectionsAndSurviveARestart(t *testing.T) {
 	other := b.start(wordCount(), Config{})
 	counter.await(runs(2, 0))
 	reader.await(runs(2, 0))
-	eventually(t, func() error {
+	wait.For(t, "shared connections", func() error {
 		if n := open.Load(); n > 2 {
 			return fmt.Errorf("%d connections, want one for fetches and one for the other requests", n)
 		}

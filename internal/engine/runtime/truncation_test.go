@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -76,7 +77,7 @@ func (b *bed) awaitOutput(values string) {
 // awaitCommitted returns the offset of "in" once it is the given one.
 func (b *bed) awaitCommitted(offset int64) (committed kadm.OffsetResponse) {
 	b.Helper()
-	eventually(b, func() error {
+	wait.For(b, "the commit", func() error {
 		offsets, err := b.adm.FetchOffsets(b.Context(), "app")
 		committed, _ = offsets.Lookup("in", 0)
 		if err == nil && committed.At != offset {
@@ -223,7 +224,7 @@ func TestGlobalStoreIsReloadedAfterATruncation(t *testing.T) {
 		cl := b.client(kgo.DefaultProduceTopic("table"))
 		defer cl.Close()
 		must(t, cl.ProduceSync(t.Context(), kgo.KeyStringRecord(key, "v")).FirstErr())
-		eventually(t, func() error {
+		wait.For(t, "the global store", func() error {
 			if value, err := in.get("global", 0, false, key); value != "v" {
 				return errors.Join(fmt.Errorf("key %s is missing", key), err)
 			}
@@ -249,7 +250,7 @@ func TestOffsetOfADeletedTopicIsNotCommitted(t *testing.T) {
 	in := b.start(copier(), cfg)
 	open := commits.close(t)
 	b.write("old1 old2")
-	eventually(t, func() error {
+	wait.For(t, "a waiting commit", func() error {
 		if commits.arrived.Load() == 0 {
 			return errors.New("no commit is waiting")
 		}

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func (c instance) as(user string) instance {
@@ -61,7 +62,7 @@ func securedCluster(t *testing.T) (Config, func(user, prefix string, operations 
 		_, err := admin.CreateACLs(t.Context(), acls.ResourcePatternType(kadm.ACLPatternPrefixed))
 		check(t, err)
 		by := caller{users: cfg.Users, name: user, password: user + "-secret"}
-		eventually(t, "the ACLs apply", func() bool {
+		wait.Until(t, "the ACLs apply", func() bool {
 			return by.require(t.Context(), onTopic(operations[0], prefix)) == nil
 		})
 	}

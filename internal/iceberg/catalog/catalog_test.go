@@ -36,15 +36,6 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(testTimeout); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 func newCluster(t *testing.T, options ...ottlatest.Option) *ottlatest.Cluster {
 	options = append(options, ottlatest.Property("transaction.state.log.num.partitions", "1"))
 	return ottlatest.NewCluster(t, options...)

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -138,11 +139,11 @@ func TestALostResponseIsNeverAConflict(t *testing.T) {
 			defer giveUp()
 			response := make(chan *httptest.ResponseRecorder, 1)
 			go func() { response <- faulty.send(ctx, "POST "+tables+"/t", appendTo(base, 1)) }()
-			eventually(t, "the commit is requested", fault.down.Load)
+			wait.Until(t, "the commit is requested", fault.down.Load)
 
 			// Another writer moves the table on, so that the first commit's requirement no longer holds.
 			if c.deliver {
-				eventually(t, "the commit is visible", func() bool {
+				wait.Until(t, "the commit is visible", func() bool {
 					base = healthy.table("GET "+tables+"/t", "").Metadata
 					return base.Head("") != nil
 				})
@@ -177,7 +178,7 @@ func deleteRecordsBefore(t *testing.T, admin *kadm.Client, offset int64) {
 		check(t, err)
 	}
 	setPolicy("compact,delete")
-	eventually(t, "the records are deleted", func() bool {
+	wait.Until(t, "the records are deleted", func() bool {
 		deleted, err := admin.DeleteRecords(t.Context(), kadm.Offsets{topic: {0: {Topic: topic, At: offset}}})
 		return err == nil && deleted.Error() == nil
 	})
@@ -203,7 +204,7 @@ func TestALossStopsTheCatalog(t *testing.T) {
 			running.expect("GET /health", "", 200, "healthy")
 
 			lose(t, admin)
-			eventually(t, "the loss is noticed", func() bool {
+			wait.Until(t, "the loss is noticed", func() bool {
 				return strings.Contains(running.send(t.Context(), "GET /health", "").Body.String(), "has lost records")
 			})
 			if running.Problem() == nil {
@@ -216,7 +217,7 @@ func TestALossStopsTheCatalog(t *testing.T) {
 
 			deleteTopic(t, admin)
 			check(t, os.Remove(dir+"/_catalog/checkpoint.json"))
-			eventually(t, "the catalog starts again", func() bool { return running.Check(t.Context()) == nil })
+			wait.Until(t, "the catalog starts again", func() bool { return running.Check(t.Context()) == nil })
 			running.expect("POST /v1/namespaces", `{"namespace":["db"]}`, 200, "")
 			running.expect("POST /v1/namespaces/db/register", register("t", last), 200, "")
 		})

@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 
 	"pgregory.net/rapid"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // take acquires n bytes from b on a new goroutine, and stores the grant in got.
@@ -199,14 +201,14 @@ func TestWaitingConnectionsHoldLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	waitFor(t, "the budget's end", func() bool { return budget.Waiting() == 1 })
+	wait.Until(t, "the budget's end", func() bool { return budget.Waiting() == 1 })
 	before := total()
 	const conns = 20
 	for range conns {
 		c := dial(t, s)
 		go c.Write(f)
 	}
-	waitFor(t, "all to wait", func() bool { return budget.Waiting() == 1+conns })
+	wait.Until(t, "all to wait", func() bool { return budget.Waiting() == 1+conns })
 	if held := total() - before; held > conns*1024 {
 		t.Fatalf("%d connections that wait hold %d bytes", conns, held)
 	}

@@ -9,6 +9,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // wantClosed fails unless the server closes c. It ignores any data received before that.
@@ -148,7 +150,7 @@ func FuzzConnection(f *testing.F) {
 		c.Write(in[n:])
 		c.(*net.TCPConn).CloseWrite()
 		wantClosed(t, c)
-		waitFor(t, "the connection's end", func() bool { return len(s.list()) == 0 })
+		wait.Until(t, "the connection's end", func() bool { return len(s.list()) == 0 })
 		if used, overflow := budget.Used(); used != 0 || overflow {
 			t.Fatalf("%d bytes of the budget are not given back", used)
 		}

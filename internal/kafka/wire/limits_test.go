@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestConnectionsBeyondTheTotalWait(t *testing.T) {
@@ -57,7 +58,7 @@ func TestPerIPLimitRejectsConnections(t *testing.T) {
 	ping(second)
 	wantClosed(t, dial(t, s))
 	first.Close()
-	waitFor(t, "the connection's end", func() bool { return len(s.list()) == 1 })
+	wait.Until(t, "the connection's end", func() bool { return len(s.list()) == 1 })
 	ping(dial(t, s))
 	ping(second)
 }

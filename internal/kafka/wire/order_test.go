@@ -14,12 +14,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"pgregory.net/rapid"
 
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // step describes how the property test's handler responds to one request.
@@ -219,7 +219,7 @@ func TestResponsesOfAnyKindComeInOrder(t *testing.T) {
 				c := connect(t, srv, secure)
 				defer c.Close()
 				s.run(rt, c)
-				waitFor(t, "the files' release", func() bool { return s.released.Load() == s.files() })
+				wait.Until(t, "the files' release", func() bool { return s.released.Load() == s.files() })
 			})
 		})
 	}
@@ -251,16 +251,6 @@ func TestResponsesComeInOrderInABubble(t *testing.T) {
 			s.run(rt, c)
 		})
 	})
-}
-
-func waitFor(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
 }
 
 func TestResponsesAllocateNothing(t *testing.T) {

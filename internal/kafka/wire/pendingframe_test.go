@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // partialFrame returns the first have bytes of a frame that declares n bytes.
@@ -94,7 +96,7 @@ func TestFramesReadInStepsArriveWhole(t *testing.T) {
 	if _, err := blocker.Write(partialFrame(1<<20, 100)); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the first half to be lent", func() bool {
+	wait.Until(t, "the first half to be lent", func() bool {
 		used, _ := budget.Used()
 		return used == 1<<20
 	})

@@ -6,6 +6,8 @@ import (
 	"net"
 	"os"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const maxPipes = 2
@@ -55,7 +57,7 @@ func (ps *pipes) counts() (lent, free int) {
 
 func waitForInUse(t *testing.T, s *Server, want int) {
 	t.Helper()
-	waitFor(t, "the pipes in use", func() bool {
+	wait.Until(t, "the pipes in use", func() bool {
 		lent, _ := s.pipes.counts()
 		return lent == want
 	})

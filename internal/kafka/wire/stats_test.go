@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestMetricsCountByListenerAndAPI(t *testing.T) {
@@ -35,7 +36,7 @@ func TestMetricsCountByListenerAndAPI(t *testing.T) {
 		`ottla_network_bytes_total{direction="in",listener="INSIDE"} 8`,
 		`ottla_network_bytes_total{direction="out",listener="INSIDE"} 24`,
 	} {
-		waitFor(t, line, func() bool {
+		wait.Until(t, line, func() bool {
 			w := httptest.NewRecorder()
 			m.Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 			return strings.Contains(w.Body.String(), line+"\n")
@@ -68,7 +69,7 @@ func TestRequestsAreTimedUntilTheirResponsesAreOut(t *testing.T) {
 		`ottla_request_throttled_seconds_total{api="Metadata",listener="L"} 0.002`,
 		`ottla_requests_outstanding{api="Metadata",listener="L"} 0`,
 	} {
-		waitFor(t, line, func() bool {
+		wait.Until(t, line, func() bool {
 			w := httptest.NewRecorder()
 			m.Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 			return strings.Contains(w.Body.String(), line+"\n")

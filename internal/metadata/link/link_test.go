@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // cluster fakes the controller, its log and the broker for a Link. Every request appends a record.
@@ -105,11 +106,9 @@ func TestRegisteringAgainGivesTheBrokerItsNewEpoch(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- l.Run(ctx) }()
-	for deadline := time.Now().Add(20 * time.Second); c.epoch.Load() == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Errorf("epoch %d, the log ends at %d, %d steps", c.epoch.Load(), c.end.Load(), c.applied.Load())
-			break
-		}
+	registered := func() bool { return c.epoch.Load() != 0 }
+	if err := wait.Poll(ctx, wait.Limit, wait.True(registered)); err != nil {
+		t.Errorf("no epoch: the log ends at %d, %d steps: %v", c.end.Load(), c.applied.Load(), err)
 	}
 	cancel()
 	if err := <-ended; err != nil {

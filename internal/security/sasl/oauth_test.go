@@ -23,6 +23,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // issuer signs tokens and serves its keys over HTTP.
@@ -125,25 +126,21 @@ func show(s *sasl.Server, token string) (identity sasl.Identity, err error) {
 	return identity, err
 }
 
-// eventually retries authentication until the keys are loaded.
-func eventually(t *testing.T, s *sasl.Server, token string) sasl.Identity {
+// awaitLogin retries authentication until the keys are loaded.
+func awaitLogin(t *testing.T, s *sasl.Server, token string) (identity sasl.Identity) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		identity, err := show(s, token)
-		if err == nil {
-			return identity
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
+	wait.For(t, "the issuer's keys", func() (err error) {
+		identity, err = show(s, token)
+		return err
+	})
+	return identity
 }
 
 func TestValidTokensAuthenticate(t *testing.T) {
 	i := newIssuer(t, "k1", "k2")
 	s := tokenServer(t, i.URL)
 	ends := time.Now().Add(time.Hour).Truncate(time.Second)
-	identity := eventually(t, s, i.token(t, "k1", jwt.MapClaims{"exp": ends.Unix()}))
+	identity := awaitLogin(t, s, i.token(t, "k1", jwt.MapClaims{"exp": ends.Unix()}))
 	if identity.Principal.String() != "User:alice" || !identity.Expires.Equal(ends) || identity.Token {
 		t.Errorf("%+v", identity)
 	}
@@ -164,7 +161,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	other := newIssuer(t, "k1")
 	s := tokenServer(t, i.URL)
 	good := i.token(t, "k1", nil)
-	eventually(t, s, good)
+	awaitLogin(t, s, good)
 	now := time.Now().Unix()
 	for name, claims := range map[string]jwt.MapClaims{
 		"expired":            {"exp": now - 60},
@@ -233,7 +230,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 func TestUnknownKeysDoNotFloodTheIssuer(t *testing.T) {
 	i := newIssuer(t, "k1")
 	s := tokenServer(t, i.URL)
-	eventually(t, s, i.token(t, "k1", nil))
+	awaitLogin(t, s, i.token(t, "k1", nil))
 	asked := i.asked.Load()
 	flood := newIssuer(t, "k1")
 	for n := range 300 {
@@ -253,14 +250,14 @@ func TestUnknownKeysDoNotFloodTheIssuer(t *testing.T) {
 func TestNewKeysOfTheIssuerAreFound(t *testing.T) {
 	i := newIssuer(t, "k1")
 	s := tokenServer(t, i.URL, "sasl.oauthbearer.jwks.endpoint.refresh.ms", "1000")
-	eventually(t, s, i.token(t, "k1", nil))
+	awaitLogin(t, s, i.token(t, "k1", nil))
 	i.addKey(t, "k2")
-	eventually(t, s, i.token(t, "k2", nil))
+	awaitLogin(t, s, i.token(t, "k2", nil))
 	i.mu.Lock()
 	old := i.keys["k1"]
 	delete(i.keys, "k1")
 	i.mu.Unlock()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+	wait.Until(t, "the withdrawn key to be rejected", func() bool {
 		tok := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{
 			"iss": "https://issuer", "aud": "kafka", "sub": "alice", "iat": time.Now().Unix(),
 			"exp": time.Now().Add(time.Hour).Unix(),
@@ -270,20 +267,16 @@ func TestNewKeysOfTheIssuerAreFound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := show(s, text); err != nil {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("a key that the issuer has withdrawn still counts")
-		}
-	}
+		_, err = show(s, text)
+		return err != nil
+	})
 }
 
 func TestMalformedBearerMessages(t *testing.T) {
 	i := newIssuer(t, "k1")
 	s := tokenServer(t, i.URL)
 	good := i.token(t, "k1", nil)
-	eventually(t, s, good)
+	awaitLogin(t, s, good)
 	for _, msg := range []string{
 		"", "\x01", "n,,\x01", "n,,\x01\x01", "n,,\x01auth=Bearer " + good, "n,,\x01auth=Basic " + good + "\x01\x01",
 		"y,,\x01auth=Bearer " + good + "\x01\x01", "n,x,\x01auth=Bearer " + good + "\x01\x01",

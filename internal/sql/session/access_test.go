@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -25,7 +26,7 @@ func TestQueryWarnsWithoutReadOnTheCatalog(t *testing.T) {
 	check := func(when, wantRows string, wantWarning bool) {
 		t.Helper()
 		for _, u := range []*user{command, listener} {
-			u.await("the rows "+when, func() bool { return u.query(query) == wantRows })
+			wait.Until(u.t, "the rows "+when, func() bool { return u.query(query) == wantRows })
 			got := u.warnings(query)
 			if strings.Contains(got, "needs Read on the topic "+catalog.Topic) != wantWarning {
 				t.Errorf("%s: got the warnings %q", when, got)
@@ -48,7 +49,7 @@ func TestQueryWarnsWithoutReadOnTheCatalog(t *testing.T) {
 	check("with only Describe", "1\n2", true)
 
 	command.must(command.admin.CreateACLs(t.Context(), acl.Deny("User:ANONYMOUS")))
-	command.await("the loss of Describe", func() bool {
+	wait.Until(command.t, "the loss of Describe", func() bool {
 		return strings.HasPrefix(command.query(`SELECT 1 FROM `+catalog.Topic), "error 42P01")
 	})
 	check("without Describe", "1\n2", true)

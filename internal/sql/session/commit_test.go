@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -37,5 +38,5 @@ func TestCommitWhileTheClientStillLoadsTheTopic(t *testing.T) {
 	producer.Produce(t.Context(), &kgo.Record{Topic: "t"}, nil)
 	u.must(nil, <-acknowledged)
 	u.must(nil, client.Commit(t.Context(), producer))
-	u.await("the committed record", func() bool { return strings.Contains(u.query("SELECT n FROM t"), "42") })
+	wait.Until(u.t, "the committed record", func() bool { return strings.Contains(u.query("SELECT n FROM t"), "42") })
 }

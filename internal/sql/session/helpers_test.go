@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // user is a session with a client for the set-up.
@@ -50,20 +51,10 @@ func (u *user) must(_ any, err error) {
 	}
 }
 
-// await polls until a condition holds.
-func (u *user) await(what string, holds func() bool) {
-	u.t.Helper()
-	for start := time.Now(); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(start) > 30*time.Second {
-			u.t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 func (u *user) createTopic(name string, partitions int32) {
 	u.t.Helper()
 	u.must(u.admin.CreateTopic(u.t.Context(), partitions, -1, nil, name))
-	u.await("topic "+name, func() bool {
+	wait.Until(u.t, "topic "+name, func() bool {
 		return !strings.HasPrefix(u.query("SELECT 1 FROM "+name+" LIMIT 0"), "error")
 	})
 }

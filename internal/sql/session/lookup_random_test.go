@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -110,7 +111,7 @@ func (h *history) step() {
 		h.partitions++
 		updated, err := h.admin.UpdatePartitions(ctx, int(h.partitions), "r")
 		h.must(nil, cmp.Or(err, updated.Error()))
-		h.await("the partition", func() bool {
+		wait.Until(h.t, "the partition", func() bool {
 			ends, _ := h.admin.ListEndOffsets(ctx, "r") // a failure is retried
 			return len(ends["r"]) == int(h.partitions) && ends.Error() == nil
 		})
@@ -135,7 +136,7 @@ func (h *history) transact(end kgo.TransactionEndTry) {
 	h.must(nil, h.transactions.BeginTransaction())
 	h.must(nil, h.transactions.ProduceSync(ctx, records...).FirstErr())
 	h.must(nil, clienttest.End(ctx, h.transactions, end))
-	h.await("the markers", func() bool {
+	wait.Until(h.t, "the markers", func() bool {
 		stable, _ := h.admin.ListCommittedOffsets(ctx, "r") // a failure is retried
 		for _, r := range records {
 			if stable["r"][r.Partition].Offset <= r.Offset {

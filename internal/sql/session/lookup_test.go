@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -84,7 +85,7 @@ func (u *user) warnings(text string, params ...value.Value) (all string) {
 func (u *user) deleteTopic(name string) {
 	u.t.Helper()
 	u.must(u.admin.DeleteTopic(u.t.Context(), name))
-	u.await("the deletion of "+name, func() bool {
+	wait.Until(u.t, "the deletion of "+name, func() bool {
 		return strings.HasPrefix(u.query("SELECT 1 FROM "+name), "error 42P01")
 	})
 	u.client.PurgeTopicsFromClient(name)
@@ -173,7 +174,7 @@ func TestLookupsNeedRead(t *testing.T) {
 	}
 	// awaitRead waits for the broker without a lookup, so that the first lookup after a change is checked.
 	awaitRead := func(allowed bool) {
-		guest.await("the ACL", func() bool { return (guest.query(`SELECT count(*) FROM t`) == "1") == allowed })
+		wait.Until(guest.t, "the ACL", func() bool { return (guest.query(`SELECT count(*) FROM t`) == "1") == allowed })
 	}
 	const lookup = `SELECT n FROM t WHERE id = 1`
 	expectDenied := func(when string) {
@@ -191,7 +192,7 @@ func TestLookupsNeedRead(t *testing.T) {
 	admin.must(admin.admin.CreateACLs(t.Context(), acl("_ottla_sql", kadm.OpRead)))
 	expectDenied("without ACLs")
 	admin.must(admin.admin.CreateACLs(t.Context(), acl("t", kadm.OpDescribe)))
-	guest.await("the ACL", func() bool { return strings.Contains(guest.query(`SHOW TABLES`), "t|table") })
+	wait.Until(guest.t, "the ACL", func() bool { return strings.Contains(guest.query(`SHOW TABLES`), "t|table") })
 	expectDenied("with Describe")
 
 	admin.must(admin.admin.CreateACLs(t.Context(), acl("t", kadm.OpRead)))
@@ -263,7 +264,7 @@ func TestLookupsInViews(t *testing.T) {
 		scanning.expect("Created materialized view v.", fmt.Sprintf(
 			`CREATE MATERIALIZED VIEW v AS SELECT %s, count(*) AS n FROM t GROUP BY %s`,
 			strings.Join(columns, ", "), strings.Join(groups, ", ")))
-		u.await("the view", func() bool { return scanning.query(`SELECT n FROM v`) == "1\n2" })
+		wait.Until(u.t, "the view", func() bool { return scanning.query(`SELECT n FROM v`) == "1\n2" })
 		u.expectLookup("2", `SELECT n FROM v WHERE `+strings.Join(conditions, " AND "))
 		u.expectLookup("1", `SELECT n FROM v WHERE `+strings.Replace(conditions[0], "=", ">", 1))
 		scanning.expect("Dropped materialized view v.", `DROP MATERIALIZED VIEW v`)
@@ -302,7 +303,7 @@ func TestLookupsAfterATombstoneHasExpired(t *testing.T) {
 	u.write("raw", "0", `{"n": 0}`)
 	u.expectLookup("1", `SELECT n FROM t WHERE id = 1`)
 	u.write("raw", "1", "")
-	u.await("compaction", func() bool {
+	wait.Until(u.t, "compaction", func() bool {
 		u.write("raw", "2", `{"n": 2}`)
 		return scanning.query(`SELECT count(*) FROM raw WHERE _key = '1'`) == "0"
 	})

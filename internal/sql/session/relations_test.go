@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -55,12 +56,14 @@ func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
 	const tables = `SELECT tablename, has_table_privilege(tablename, 'SELECT') FROM pg_tables WHERE schemaname = 'public'`
 	acl := kadm.NewACLs().Topics("secret").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe)
 	u.must(u.admin.CreateACLs(t.Context(), acl.Allow("User:ANONYMOUS")))
-	u.await("the loss of Read", func() bool {
+	wait.Until(u.t, "the loss of Read", func() bool {
 		return u.query(tables) == "events|true\nlines|true\nsales|true\nsecret|false"
 	})
 	u.expect(readable, columns)
 
 	u.must(u.admin.CreateACLs(t.Context(), acl.Deny("User:ANONYMOUS")))
-	u.await("the loss of Describe", func() bool { return u.query(tables) == "events|true\nlines|true\nsales|true" })
+	wait.Until(u.t, "the loss of Describe", func() bool {
+		return u.query(tables) == "events|true\nlines|true\nsales|true"
+	})
 	u.expect("NULL", `SELECT to_regclass('secret')`)
 }

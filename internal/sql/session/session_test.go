@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -105,13 +106,12 @@ func TestAViewOwnsOnlyTheTopicThatWasCreatedForIt(t *testing.T) {
 	}
 	await := func(want string, get func() (any, error)) {
 		t.Helper()
-		for start := time.Now(); ; time.Sleep(20 * time.Millisecond) {
-			if got := fmt.Sprintln(get()); strings.Contains(got, want) {
-				return
-			} else if time.Since(start) > time.Minute {
-				t.Fatalf("got %s, want %s", got, want)
+		wait.For(t, want, func() error {
+			if got := fmt.Sprintln(get()); !strings.Contains(got, want) {
+				return fmt.Errorf("got %s", got)
 			}
-		}
+			return nil
+		})
 	}
 	topics := func() (any, error) {
 		names, err := s.Names(t.Context())
@@ -180,15 +180,14 @@ func TestAQueryFailsIfItsTopicIsDeleted(t *testing.T) {
 	}
 	await := func(state string, messages ...string) {
 		t.Helper()
-		for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		wait.For(t, "the state "+state, func() error {
 			all, err := s.Queries(t.Context())
 			if len(all) == 2 && all[0].State == state && all[1].State == state &&
 				strings.Contains(all[0].LastError, messages[0]) && strings.Contains(all[1].LastError, messages[1]) {
-				return
-			} else if time.Since(start) > time.Minute {
-				t.Fatalf("got %+v, %v; want the state %s", all, err, state)
+				return nil
 			}
-		}
+			return fmt.Errorf("got %+v, %v", all, err)
+		})
 	}
 	await("running", "", "")
 	must(adm.DeleteTopics(t.Context(), "a", "w"))

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A goroutine in a system call keeps its processor, which delays the other goroutines.
@@ -25,13 +27,9 @@ func TestAPreciseSleepWaitsInThePoller(t *testing.T) {
 	}()
 	waiting := regexp.MustCompile(`\[IO wait.*\n(.+\n)+.*\(\*Timers\)\.Sleep`)
 	stacks := make([]byte, 4<<20)
-	for deadline := time.Now().Add(time.Minute); !waiting.Match(
-		stacks[:runtime.Stack(stacks, true)],
-	); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the sleeping goroutine does not wait in the poller")
-		}
-	}
+	wait.Until(t, "the sleeping goroutine to wait in the poller", func() bool {
+		return waiting.Match(stacks[:runtime.Stack(stacks, true)])
+	})
 	if err := unix.TimerfdSettime(reused.fd, 0, &unix.ItimerSpec{Value: unix.Timespec{Nsec: 1}}, nil); err != nil {
 		t.Fatal(err)
 	}

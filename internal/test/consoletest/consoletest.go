@@ -4,6 +4,7 @@
 package consoletest
 
 import (
+	"context"
 	"encoding/json"
 	"html"
 	"io"
@@ -22,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Markup is a string that must never appear in a response as it is. Every request checks that.
@@ -105,11 +107,13 @@ func (b *Browser) Post(path string, pairs ...string) *Page {
 // Await requests a page until it contains all texts, for figures that arrive later.
 func (b *Browser) Await(path string, texts ...string) *Page {
 	b.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) { //nolint:forbidigo // a polling loop
-		if p := b.Get(path); p.lacks(texts) == "" || time.Now().After(deadline) {
-			return p.Has(texts...)
-		}
+	var page *Page
+	complete := func() bool {
+		page = b.Get(path)
+		return page.lacks(texts) == ""
 	}
+	_ = wait.Poll(context.Background(), wait.Limit, wait.True(complete)) // Has reports what is missing
+	return page.Has(texts...)
 }
 
 func (b *Browser) do(method, path, body string) *Page {

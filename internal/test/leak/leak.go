@@ -8,10 +8,13 @@
 package leak
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Main runs a package's tests and exits the process, with a failure if goroutines are left.
@@ -41,10 +44,5 @@ func Check(t testing.TB) {
 // await waits up to a minute for goroutines to exit, and returns an error that lists the remaining
 // ones.
 func await(ignore ...goleak.Option) error {
-	for deadline := time.Now().Add(time.Minute); ; {
-		err := goleak.Find(ignore...) // Find itself retries for half a second
-		if err == nil || time.Now().After(deadline) {
-			return err
-		}
-	}
+	return wait.Poll(context.Background(), time.Minute, func() error { return goleak.Find(ignore...) })
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // The timestamps with which ListOffsets asks for special offsets.
@@ -85,7 +87,7 @@ func (c *Cluster) CreateTopic(name string, partitions int32, configs Props) {
 		c.T.Fatalf("creating %s: %v: %s", name, err, created.ErrMessage)
 	}
 	for _, n := range c.Nodes {
-		c.Await("the metadata of "+name, func() bool {
+		wait.Until(c.T, "the metadata of "+name, func() bool {
 			if n.Node == nil {
 				return true
 			}
@@ -99,7 +101,7 @@ func (c *Cluster) CreateTopic(name string, partitions int32, configs Props) {
 func (c *Cluster) Leader(topic string, partition int32) *Node {
 	c.T.Helper()
 	var leader *Node
-	c.Await("a leader of "+topic, func() bool {
+	wait.Until(c.T, "a leader of "+topic, func() bool {
 		t, ok := c.Running().Image().Topic(topic)
 		if !ok {
 			return false
@@ -179,7 +181,7 @@ func (c *Cluster) Offset(topic string, partition int32, timestamp int64) int64 {
 		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{asked}},
 	}
 	var offset int64
-	c.Await("an offset of "+topic, func() bool {
+	wait.Until(c.T, "an offset of "+topic, func() bool {
 		resp, err := req.RequestWith(c.Context(), client)
 		if err != nil {
 			return false
@@ -189,16 +191,4 @@ func (c *Cluster) Offset(topic string, partition int32, timestamp int64) int64 {
 		return kerr.ErrorForCode(answer.ErrorCode) == nil
 	})
 	return offset
-}
-
-// Await polls until done returns true, and fails the test after five minutes.
-func (c *Cluster) Await(what string, done func() bool) {
-	c.T.Helper()
-	deadline := time.Now().Add(timeout)
-	for !done() {
-		if time.Now().After(deadline) {
-			c.T.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(pollInterval) //nolint:forbidigo // a polling loop
-	}
 }

@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -159,9 +160,6 @@ func failing(n *tiertest.Node) bool {
 	return false
 }
 
-// wait lets fake time pass.
-func wait(d time.Duration) { <-time.After(d) }
-
 func TestPointsAreCompleteAndIncremental(t *testing.T) {
 	inCluster(t, 3, nil, func(t *testing.T, c cluster) {
 		c.CreateTopic("a", 30, nil)
@@ -221,7 +219,7 @@ func TestTheCutIsOneInstant(t *testing.T) {
 					t.Error(err)
 				}
 				slowest = max(slowest, time.Since(began))
-				wait(time.Millisecond)
+				time.Sleep(time.Millisecond)
 			}
 		})
 		var last map[string]content
@@ -273,7 +271,7 @@ func compacted() (broker, topic props) {
 func (c cluster) churn(topic string) {
 	for range 6 {
 		c.write(topic, "filler", "x")
-		wait(time.Second)
+		time.Sleep(time.Second)
 	}
 }
 
@@ -310,7 +308,7 @@ func TestNothingBelowTheCutIsRemovedBeforeItIsCopied(t *testing.T) {
 		var tasks sync.WaitGroup
 		var p backupop.Point
 		tasks.Go(func() { p = must(c.try()) })
-		wait(time.Second)
+		time.Sleep(time.Second)
 		tasks.Go(func() {
 			var offsets kadm.Offsets
 			offsets.AddOffset("purged", 0, 10, -1)
@@ -327,7 +325,7 @@ func TestNothingBelowTheCutIsRemovedBeforeItIsCopied(t *testing.T) {
 		if got := found["kv-0"].table(); !maps.Equal(got, map[string]string{"k": "old"}) {
 			t.Errorf("%v", got)
 		}
-		wait(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		found = c.read(c.backup(), "")
 		found["purged-0"].expect(t, 10, 10)
 		found["expiring-0"].expect(t, 10, 10)
@@ -344,7 +342,7 @@ func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
 
 		c.Start(c.Nodes[0])
 		must(c.Admin().CreateTopic(c.Context(), 1, 1, nil, "single"))
-		wait(time.Second)
+		time.Sleep(time.Second)
 		c.Leader("single", 0).Kill()
 		if _, err := c.try(); err == nil || !strings.Contains(err.Error(), "partition single-0 has no leader") {
 			t.Errorf("%v", err)
@@ -402,10 +400,10 @@ func TestScheduleAndRetention(t *testing.T) {
 		const rounds = 20
 		for i := range rounds {
 			c.Produce("a", 0, i, i+1)
-			wait(2 * time.Second)
+			time.Sleep(2 * time.Second)
 		}
 		must(c.Admin().DeleteTopic(c.Context(), "deleted"))
-		wait(20 * time.Second)
+		time.Sleep(20 * time.Second)
 		points := c.points()
 		if len(points) < 2 || len(points) > 4 || c.status().AgeMs > 3000 {
 			t.Fatalf("%+v, %+v", points, c.status())
@@ -428,13 +426,13 @@ func TestScheduleAndRetention(t *testing.T) {
 
 		// While backups fail, all points pass their retention.
 		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Err: objstore.Permanent(objstore.ErrDown)})
-		wait(20 * time.Second)
+		time.Sleep(20 * time.Second)
 		if points = c.points(); len(points) != 1 || !failing(c.Running()) {
 			t.Fatalf("%+v, %+v", points, c.status())
 		}
 		c.read(points[0], "")["a-0"].expect(t, 0, rounds)
 		c.Store.Heal()
-		c.Await("the end of the condition", func() bool { return !failing(c.Running()) })
+		wait.Until(c.T, "the end of the condition", func() bool { return !failing(c.Running()) })
 	})
 }
 
@@ -478,7 +476,7 @@ func TestBrokersMustAgreeOnStoreAndKey(t *testing.T) {
 			c.Stop(other)
 			other.Props = p
 			c.Start(other)
-			wait(time.Second)
+			time.Sleep(time.Second)
 			if _, err := backupop.Run(c.Context(), c.client.Broker(1), nil); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("%v: %v", p, err)
 			}
@@ -486,7 +484,7 @@ func TestBrokersMustAgreeOnStoreAndKey(t *testing.T) {
 		c.Stop(other)
 		other.Props = props{"ottla.backup.interval.ms": "1000"}
 		c.Start(other)
-		c.Await("the report that the coordinator has no interval", func() bool { return failing(other) })
+		wait.Until(c.T, "the report that the coordinator has no interval", func() bool { return failing(other) })
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -32,7 +33,7 @@ func TestLeasesEndTheFreezeAndThePins(t *testing.T) {
 		step := func(name string) map[string]any {
 			return must(operation.Call[map[string]any](c.Context(), c.client, name, map[string]any{"point": id}))
 		}
-		c.Await("the pins", func() bool { return step("backup.prepare")["ready"] == true })
+		wait.Until(c.T, "the pins", func() bool { return step("backup.prepare")["ready"] == true })
 		step("backup.freeze")
 		frozen := time.Now()
 		var writers sync.WaitGroup
@@ -52,15 +53,15 @@ func TestLeasesEndTheFreezeAndThePins(t *testing.T) {
 
 		id = point.NewID(1, 2)
 		c.Store.Set(point.BegunPrefix(c.Running().ClusterID())+string(id), nil)
-		c.Await("the pins", func() bool { return step("backup.prepare")["ready"] == true })
+		wait.Until(c.T, "the pins", func() bool { return step("backup.prepare")["ready"] == true })
 		var offsets kadm.Offsets
 		offsets.AddOffset("a", 0, 1, -1)
-		wait(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		if err := must(c.Admin().DeleteRecords(c.Context(), offsets)).Error(); err != nil {
 			t.Error(err)
 		}
 		if suite.Full() {
-			wait(16 * time.Minute)
+			time.Sleep(16 * time.Minute)
 			if markers := c.keysWith("/begun/"); len(markers) > 0 {
 				t.Errorf("dead markers remain: %v", markers)
 			}
@@ -81,10 +82,10 @@ func TestAttemptsSurviveADeathAndAnOutageDuringTheCopy(t *testing.T) {
 			_, err := c.try()
 			done <- err
 		}()
-		wait(time.Second)
+		time.Sleep(time.Second)
 		c.Nodes[2].Kill()
 		heal := c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: ".batches", Err: objstore.ErrDown})
-		wait(15 * time.Second)
+		time.Sleep(15 * time.Second)
 		heal()
 		if err := <-done; err != nil {
 			t.Fatal(err)
@@ -108,14 +109,14 @@ func TestIncrementAfterAnUncleanElection(t *testing.T) {
 		request.Assign("a", 0, []int32{fourth.ID, fifth.ID})
 		c.CreateTopic("a", 1, props{"unclean.leader.election.enable": "true"})
 		must(c.Admin().AlterPartitionAssignments(c.Context(), request))
-		wait(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		c.Produce("a", 0, 0, 5)
 		c.Stop(fifth)
 		c.write("a", "", "lost")
 		c.backup()
 		fourth.Kill()
 		c.Start(fifth)
-		c.Await("the election", func() bool { return c.Leader("a", 0) == fifth })
+		wait.Until(c.T, "the election", func() bool { return c.Leader("a", 0) == fifth })
 		c.Produce("a", 0, 5, 6) // a batch with the offsets of the lost one
 		c.Produce("a", 0, 6, 8)
 		c.read(c.backup(), "")["a-0"].expect(t, 0, 8)
@@ -145,7 +146,7 @@ func TestPointsHoldRemoteSegments(t *testing.T) {
 		const records = 1500 // enough segments for an index object
 		c.CreateTopic("a", 1, tiertest.Tiered())
 		c.Produce("a", 0, 0, records)
-		c.Await("the uploads", func() bool { return c.Offset("a", 0, tiertest.EarliestLocal) > records-30 })
+		wait.Until(c.T, "the uploads", func() bool { return c.Offset("a", 0, tiertest.EarliestLocal) > records-30 })
 		p := c.backup()
 		found := c.read(p, "")["a-0"]
 		if found.Start != 0 || found.Chain == nil || p.Bytes > p.TieredBytes/20 || len(c.keysWith(".index")) == 0 {
@@ -156,7 +157,7 @@ func TestPointsHoldRemoteSegments(t *testing.T) {
 		var offsets kadm.Offsets
 		offsets.AddOffset("a", 0, records, -1)
 		must(c.Admin().DeleteRecords(c.Context(), offsets))
-		wait(10 * time.Minute)
+		time.Sleep(10 * time.Minute)
 		c.read(p, "")
 	})
 }
@@ -167,7 +168,7 @@ func TestRequestDuringABackupGetsALaterCut(t *testing.T) {
 		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: "/metadata", Times: 1, Delay: 5 * time.Second})
 		var first sync.WaitGroup
 		first.Go(func() { must(c.try()) })
-		wait(time.Second)
+		time.Sleep(time.Second)
 		c.Produce("a", 0, 0, 1)
 		c.read(c.backup(), "")["a-0"].expect(t, 0, 1)
 		first.Wait()
@@ -186,7 +187,7 @@ func TestSilentStoreFailsTheBackupAndNoProducer(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		wait(time.Second)
+		time.Sleep(time.Second)
 		began := time.Now()
 		c.Produce("a", 0, 0, 1)
 		if took := time.Since(began); took > 500*time.Millisecond {
@@ -207,7 +208,7 @@ func TestTopicDeletedDuringTheCopy(t *testing.T) {
 		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Contains: ".part", Times: 1, Delay: 5 * time.Second})
 		var deletion sync.WaitGroup
 		deletion.Go(func() {
-			wait(time.Second)
+			time.Sleep(time.Second)
 			must(c.Admin().DeleteTopic(c.Context(), "a"))
 		})
 		found := c.read(c.backup(), "")
@@ -233,7 +234,7 @@ func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
 		load.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ { // these fail while a node is down
 				admin.CreateTopic(ctx, 2, 3, nil, fmt.Sprint("brief", i))
-				wait(700 * time.Millisecond)
+				time.Sleep(700 * time.Millisecond)
 				admin.DeleteTopic(ctx, fmt.Sprint("brief", i))
 			}
 		})
@@ -246,7 +247,7 @@ func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
 			victim := c.Nodes[round%len(c.Nodes)]
 			var death sync.WaitGroup
 			death.Go(func() {
-				wait(time.Duration(round) * 40 * time.Millisecond) // in another step each time
+				time.Sleep(time.Duration(round) * 40 * time.Millisecond) // in another step each time
 				victim.Kill()
 			})
 			p, err := c.try()
@@ -262,7 +263,7 @@ func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
 				}
 			}
 			c.Start(victim)
-			wait(5 * time.Second)
+			time.Sleep(5 * time.Second)
 		}
 		if stored < 6 {
 			t.Errorf("%d points", stored)
@@ -279,7 +280,7 @@ func TestBackupsRequireRightsOnTheCluster(t *testing.T) {
 		c.backup()
 		acls := kadm.NewACLs().Allow("User:ANONYMOUS").Clusters().Operations(kadm.OpDescribe, kadm.OpClusterAction)
 		must(c.Admin().CreateACLs(c.Context(), acls))
-		wait(time.Second)
+		time.Sleep(time.Second)
 		if _, err := c.try(); !errors.Is(err, kerr.ClusterAuthorizationFailed) || len(c.points()) != 1 {
 			t.Errorf("without the right Alter: %v", err)
 		}

@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore/s3"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -99,13 +100,10 @@ func (b *coldBench) awaitOffset(timestamp, least int64) {
 	req.Topics = []kmsg.ListOffsetsRequestTopic{
 		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{asked}},
 	}
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	wait.Until(b, fmt.Sprintf("ListOffsets for %d to reach %d", timestamp, least), func() bool {
 		resp, err := req.RequestWith(b.Context(), client)
-		if err == nil && len(resp.Topics) > 0 && resp.Topics[0].Partitions[0].Offset >= least {
-			return
-		}
-	}
-	b.Fatalf("ListOffsets for %d has not reached %d", timestamp, least)
+		return err == nil && len(resp.Topics) > 0 && resp.Topics[0].Partitions[0].Offset >= least
+	})
 }
 
 func (b *coldBench) fill() {

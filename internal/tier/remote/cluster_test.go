@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -67,7 +68,9 @@ func (c *cluster) fill(partitions ...int32) {
 }
 
 func (c *cluster) awaitRemote(partition int32, offset int64) {
-	c.Await("local retention", func() bool { return c.Offset(topic, partition, tiertest.EarliestLocal) >= offset })
+	wait.Until(c.T, "local retention", func() bool {
+		return c.Offset(topic, partition, tiertest.EarliestLocal) >= offset
+	})
 }
 
 // fetchRequest asks for the partitions from 0 on, each at its offset, without waiting for new records.
@@ -146,7 +149,7 @@ func TestOnlyRemoteReadsWaitForTheStore(t *testing.T) {
 
 		c.Store.Heal()
 		up := c.Store.Down()
-		c.Await("an error", func() bool {
+		wait.Until(c.T, "an error", func() bool {
 			got, took = c.send(c.fetchRequest(records/2, records))
 			if took != remoteWait {
 				t.Fatalf("a response without records took %v", took)
@@ -380,7 +383,7 @@ func TestFollowersAndReplicas(t *testing.T) {
 	runCluster(t, 3, 1, func(t *testing.T, c *cluster) {
 		c.fill(0)
 		follower := c.Nodes[c.Leader(topic, 0).ID%3]
-		c.Await("a remote read on the follower", func() bool {
+		wait.Until(c.T, "a remote read on the follower", func() bool {
 			got, _ := c.sendTo(follower, c.fetchRequest(0))
 			if got[0].ErrorCode != 0 || got[0].LogStartOffset != 0 {
 				t.Fatalf("a consumer of the follower got %+v", got[0])

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
@@ -147,7 +148,7 @@ func TestNodeThatWasNotRestoredCatchesUp(t *testing.T) {
 		must(prepare(c, c.Nodes[1]))
 		must(prepare(c, c.Nodes[2]))
 		c.Start(c.Nodes...)
-		c.Await("all replicas in sync", func() bool {
+		wait.Until(c.T, "all replicas in sync", func() bool {
 			return len(must(c.Admin().ListTopics(c.Context(), "t"))["t"].Partitions[0].ISR) == 3
 		})
 		c.Expect("t", 0, 0, 5)
@@ -226,7 +227,7 @@ func TestOldPointExpiresUnlessItIsKept(t *testing.T) {
 
 		c = replace(c, 1, retention)
 		revive(c)
-		c.Await("retention", func() bool { return c.Offset("t", 0, tiertest.Earliest) == 5 })
+		wait.Until(c.T, "retention", func() bool { return c.Offset("t", 0, tiertest.Earliest) == 5 })
 	})
 }
 
@@ -250,7 +251,7 @@ func TestDynamicQuorumIsRestoredFromTheOldProperties(t *testing.T) {
 			n.Kill()
 		}
 		c.Start(c.Nodes...)
-		c.Await("all replicas in sync", func() bool {
+		wait.Until(c.T, "all replicas in sync", func() bool {
 			return len(must(c.Admin().ListTopics(c.Context(), "t"))["t"].Partitions[0].ISR) == 3
 		})
 		c.Nodes[0].Kill()

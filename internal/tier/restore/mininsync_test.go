@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestFewerNodesGetALowerMinInsync(t *testing.T) {
@@ -20,7 +21,7 @@ func TestFewerNodesGetALowerMinInsync(t *testing.T) {
 		old.CreateTopic("all", 1, tiertest.Props{"min.insync.replicas": "3"})
 		old.CreateTopic("tiered", 1, tiertest.Tiered())
 		old.Produce("tiered", 0, 0, 50)
-		old.Await("an upload", func() bool { return old.Offset("tiered", 0, tiertest.LatestTiered) > 0 })
+		wait.Until(old.T, "an upload", func() bool { return old.Offset("tiered", 0, tiertest.LatestTiered) > 0 })
 		old.CreateTopic("one", 1, tiertest.Props{"min.insync.replicas": "1"})
 		begin(old, "id", "value", "own")
 		backUp(old)

@@ -24,6 +24,7 @@ import (
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
 )
@@ -72,7 +73,7 @@ func restoreRecords(t *testing.T, from, to int) {
 		if want := []int64{20, int64(50 + round), 7, 7, 33}; !slices.Equal(got, want) {
 			t.Fatalf("the offsets are %d, want %d", got, want)
 		}
-		c.Await("all replicas in sync", func() bool {
+		wait.Until(c.T, "all replicas in sync", func() bool {
 			p := must(c.Admin().ListTopics(c.Context(), "plain"))["plain"].Partitions[0]
 			return len(p.Replicas) == to && len(p.ISR) == to
 		})
@@ -262,7 +263,7 @@ func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
 				old := tiertest.Start(t, 1, nil)
 				old.CreateTopic("t", 1, tiertest.Tiered())
 				old.Produce("t", 0, 0, 100)
-				old.Await("uploads", func() bool { return old.Offset("t", 0, tiertest.EarliestLocal) > 70 })
+				wait.Until(old.T, "uploads", func() bool { return old.Offset("t", 0, tiertest.EarliestLocal) > 70 })
 				backUp(old)
 				prefix := string(old.Running().ClusterID()) + "/topics/"
 
@@ -278,7 +279,7 @@ func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
 					t.Errorf("the local log starts at offset %d", local)
 				}
 				c.Produce("t", 0, 100, 200)
-				c.Await("uploads", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 170 })
+				wait.Until(c.T, "uploads", func() bool { return c.Offset("t", 0, tiertest.EarliestLocal) > 170 })
 				c.Expect("t", 0, 0, 200)
 				backUp(c)
 
@@ -306,7 +307,9 @@ func TestSurvivingClusterKeepsWhatARestoredOneReads(t *testing.T) {
 		old.CreateTopic("t", 1, tiertest.Tiered())
 		upload := func(first, end int) {
 			old.Produce("t", 0, first, end)
-			old.Await("uploads", func() bool { return old.Offset("t", 0, tiertest.EarliestLocal) > int64(end-30) })
+			wait.Until(old.T, "uploads", func() bool {
+				return old.Offset("t", 0, tiertest.EarliestLocal) > int64(end-30)
+			})
 			backUp(old)
 		}
 		upload(0, 100)
