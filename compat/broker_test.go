@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A broker is one Ottla or Apache Kafka node on loopback, including its controller. It keeps its
@@ -93,7 +95,7 @@ func (b *broker) start(t *testing.T) {
 	b.awaitPort(t, b.addr)
 	cl := newClient(t, b.addr)
 	defer cl.Close()
-	eventually(t, startTimeout, func() error {
+	wait.Within(t, startTimeout, "the broker in the metadata", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
@@ -198,7 +200,7 @@ func (b *broker) createTopic(t *testing.T, name string, partitions int32, settin
 		t.Fatalf("create %s: %v", name, err)
 	}
 	// A partition appears in the metadata shortly before its leader serves it.
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the partitions' leaders", func() error {
 		ends, err := listEnds(ctx, cl, name)
 		if err == nil && len(ends) != int(partitions) {
 			err = fmt.Errorf("%s has %d partitions, want %d", name, len(ends), partitions)

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // newCluster creates n combined broker and controller nodes. It starts them together, because a new
@@ -113,7 +114,7 @@ func replicated(t *testing.T, nodes []*broker, name string, partitions int32) {
 	topic.NumPartitions = partitions
 	topic.ReplicationFactor = int16(len(nodes))
 	req.Topics = append(req.Topics, topic)
-	eventually(t, time.Minute, func() error { // the brokers register one after the other
+	wait.For(t, "the creation of the topic", func() error { // the brokers register one after the other
 		resp, err := req.RequestWith(ctx, cl)
 		if err != nil {
 			return err
@@ -128,7 +129,7 @@ func inSync(t *testing.T, nodes []*broker, topics ...string) {
 	t.Helper()
 	cl := newClient(t, nodes[0].addr, seeds(nodes))
 	defer cl.Close()
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "all replicas in sync", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		req := kmsg.NewPtrMetadataRequest()

@@ -15,6 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // connect returns the command line that runs a Kafka Connect or MirrorMaker class with the given
@@ -79,7 +81,7 @@ func TestKafkaConnect(t *testing.T) {
 	}
 	arrive := func(n int) {
 		t.Helper()
-		eventually(t, 2*time.Minute, func() error {
+		wait.For(t, "the lines in the sink's file", func() error {
 			got, err := os.ReadFile(to)
 			if err == nil && string(got) != lines(n) {
 				err = fmt.Errorf("%d of %d bytes have come", len(got), len(lines(n)))
@@ -107,7 +109,9 @@ func TestKafkaConnect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, 2*time.Minute, func() error { return put("http://"+rest+"/connectors/"+name+"/config", config) })
+		wait.For(t, "the creation of the connector", func() error {
+			return put("http://"+rest+"/connectors/"+name+"/config", config)
+		})
 	}
 	arrive(1000)
 	p.stop(t)
@@ -218,7 +222,7 @@ func testMirroring(t *testing.T, command func(settings ...string) []string) {
 	launch(t, filepath.Join(t.TempDir(), "output"), mirror[0], mirror[1:]...)
 	cl := newClient(t, ottla.addr)
 	defer cl.Close()
-	eventually(t, 3*time.Minute, func() error {
+	wait.Within(t, 3*time.Minute, "the mirrored records", func() error {
 		for _, codec := range codecs {
 			ends, err := listEnds(ctx, cl, "moving-"+codec)
 			if err != nil {
@@ -249,7 +253,7 @@ func testMirroring(t *testing.T, command func(settings ...string) []string) {
 			t.Errorf("%s: %s", name, d)
 		}
 	}
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "the translated offsets", func() error {
 		offsets, err := kadm.NewClient(cl).FetchOffsets(ctx, "readers")
 		if err != nil {
 			return err

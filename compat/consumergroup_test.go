@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // fastGroupSettings shorten the intervals of the consumer protocol (KIP-848), so that rebalances do
@@ -95,7 +97,7 @@ func franzGroup(t *testing.T, b *broker) {
 	// shares waits until the group is stable, with the given number of members and the given number
 	// of partitions per member.
 	shares := func(members, each int, cls ...*kgo.Client) {
-		eventually(t, time.Minute, func() error {
+		wait.For(t, "a stable group", func() error {
 			poll(cls...)
 			req := kmsg.NewPtrConsumerGroupDescribeRequest()
 			req.Groups = []string{"franz"}
@@ -119,7 +121,7 @@ func franzGroup(t *testing.T, b *broker) {
 	one := join()
 	defer one.Close()
 	shares(1, 6, one)
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the records", func() error {
 		poll(one)
 		if len(values) < 60 {
 			return fmt.Errorf("%d values", len(values))

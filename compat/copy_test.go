@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Group members copy one topic to another in transactions that include the consumed offsets, while
@@ -74,7 +76,7 @@ func TestACopyInTransactionsIsExactlyOnce(t *testing.T) {
 	})
 	stopProducing()
 	producer.Wait()
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "the copy", func() error {
 		if c, s := w.total(), sent.Load(); c < s {
 			return fmt.Errorf("%d of %d are copied", c, s)
 		}
@@ -135,7 +137,7 @@ func copyAll(ctx context.Context, nodes []*broker, id string) error {
 func await(t *testing.T, count func() int64, n int64) {
 	t.Helper()
 	want := count() + n
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "progress", func() error {
 		if got := count(); got < want {
 			return fmt.Errorf("at %d, waiting for %d", got, want)
 		}
@@ -151,7 +153,7 @@ func readCommitted(t *testing.T, nodes []*broker, topic string, each func(*kgo.R
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var ends map[int32]int64
-	eventually(t, time.Minute, func() (err error) {
+	wait.For(t, "the end offsets", func() (err error) {
 		ends, err = listEnds(ctx, cl, topic)
 		return err
 	})

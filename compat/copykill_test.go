@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // commits monitors a group's committed offsets.
@@ -173,7 +175,7 @@ func TestKillOfCopiersAndBroker(t *testing.T) {
 	}
 	await := func(n int64) {
 		t.Helper()
-		eventually(t, 2*time.Minute, func() error {
+		wait.For(t, "the copy", func() error {
 			if got := w.total(); got < n {
 				return fmt.Errorf("%d of %d records are copied; %s", got, n, copiers[0].tail())
 			}

@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net"
@@ -10,9 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // These tests compare authorization on two brokers that have Apache Kafka's StandardAuthorizer and
@@ -410,17 +412,18 @@ func (s *side) awaitACL(c kmsg.CreateACLsRequestCreation) error {
 	req.Operation = c.Operation
 	req.PermissionType = c.PermissionType
 	for at := range s.listeners {
-		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(2 * time.Millisecond) {
+		err := wait.Poll(context.Background(), setupTimeout, func() error {
 			resp := kmsg.NewPtrDescribeACLsResponse()
 			if err := s.roundTrip(at, 3, req, resp); err != nil {
-				return err
+				return wait.Stop(err)
 			}
-			if len(resp.Resources) > 0 {
-				break
-			}
-			if time.Now().After(deadline) {
+			if len(resp.Resources) == 0 {
 				return fmt.Errorf("the %s does not know of %+v", at, c)
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package compat_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // TestDiffBytes sends both brokers corrupt requests of every API and version: truncated, with
@@ -335,7 +338,7 @@ func untagged(req kmsg.Request) {
 
 // coordinators waits until the group and transaction coordinators are available.
 func (s *side) coordinators() error {
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+	err := wait.Poll(context.Background(), setupTimeout, func() error {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		found := kmsg.NewPtrInitProducerIDResponse()
 		find.CoordinatorType = 1
@@ -344,14 +347,14 @@ func (s *side) coordinators() error {
 		id := "a b"
 		init.TransactionalID = &id
 		init.TransactionTimeoutMillis = 60000
-		err := errors.Join(
-			s.roundTrip("broker", 4, find, kmsg.NewPtrFindCoordinatorResponse()), s.roundTrip("broker", 4, init, found),
+		return errors.Join(
+			s.roundTrip("broker", 4, find, kmsg.NewPtrFindCoordinatorResponse()),
+			s.roundTrip("broker", 4, init, found),
+			kerrOf(found.ErrorCode),
 		)
-		if err == nil && found.ErrorCode == 0 {
-			return s.coordinator("a b")
-		}
-		if time.Now().After(deadline) {
-			return errors.Join(err, kerrOf(found.ErrorCode))
-		}
+	})
+	if err != nil {
+		return err
 	}
+	return s.coordinator("a b")
 }

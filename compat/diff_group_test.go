@@ -1,25 +1,26 @@
 package compat_test
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // coordinator waits until the group has a coordinator that knows all topics created so far. Apache
 // Kafka's coordinators learn of new topics later than the partition leaders do.
 func (s *side) coordinator(group string) error {
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+	return wait.Poll(context.Background(), setupTimeout, func() error {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorKey = group
 		found := kmsg.NewPtrFindCoordinatorResponse()
@@ -33,10 +34,8 @@ func (s *side) coordinator(group string) error {
 				return nil
 			}
 		}
-		if time.Now().After(deadline) {
-			return errors.Join(fmt.Errorf("group %s has no coordinator", group), err)
-		}
-	}
+		return errors.Join(fmt.Errorf("group %s has no coordinator", group), err)
+	})
 }
 
 // known checks whether the coordinator knows all topics, by requesting an assignment for them in

@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -9,9 +10,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // This file has the steps of a test case that prepare a broker's state, or wait for it.
+
+// setupTimeout limits each wait of a test case for a broker.
+const setupTimeout = 30 * time.Second
 
 // settle waits until the broker has applied the metadata change made by a request of the given API.
 // It reads the broker's applied metadata offset from the finalized features epoch in ApiVersions.
@@ -26,20 +32,21 @@ func (s *side) settle(api kmsg.Key) error {
 	if err != nil {
 		return err
 	}
-	return s.reach(want, 20*time.Second)
+	return s.reach(want, setupTimeout)
 }
 
 // reach waits until the broker has applied the metadata log up to an offset.
 func (s *side) reach(want int64, timeout time.Duration) error {
-	for deadline := time.Now().Add(timeout); ; time.Sleep(2 * time.Millisecond) {
+	return wait.Poll(context.Background(), timeout, func() error {
 		reached, err := s.metadataOffset("broker")
-		if err != nil || reached >= want {
-			return err
+		if err != nil {
+			return wait.Stop(err)
 		}
-		if time.Now().After(deadline) {
+		if reached < want {
 			return fmt.Errorf("the broker is at metadata offset %d, want %d", reached, want)
 		}
-	}
+		return nil
+	})
 }
 
 // committedOffset returns the offset of the last committed metadata record. It queries the quorum,
@@ -89,23 +96,24 @@ func (s *side) topic(args []node) error {
 	}
 	req.Topics = append(req.Topics, t)
 	var resp *kmsg.CreateTopicsResponse
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+	err := wait.Poll(context.Background(), setupTimeout, func() error {
 		resp = kmsg.NewPtrCreateTopicsResponse()
 		if err := s.roundTrip("broker", 7, req, resp); err != nil {
-			return err
+			return wait.Stop(err)
 		}
 		if len(resp.Topics) != 1 {
-			return fmt.Errorf("topic %s: %s answers about %d topics: %+v", t.Topic, s.kind, len(resp.Topics), resp)
-		}
-		err := kerrOf(resp.Topics[0].ErrorCode)
-		if err == nil {
-			break
+			return wait.Stop(fmt.Errorf("%s responds about %d topics: %+v", s.kind, len(resp.Topics), resp))
 		}
 		// Under load, Apache Kafka's controller may lose its leadership, and it rejects requests
 		// until it is re-elected.
-		if !errors.Is(err, kerr.NotController) || time.Now().After(deadline) {
-			return fmt.Errorf("topic %s: %w", t.Topic, err)
+		err := kerrOf(resp.Topics[0].ErrorCode)
+		if err == nil || errors.Is(err, kerr.NotController) {
+			return err
 		}
+		return wait.Stop(err)
+	})
+	if err != nil {
+		return fmt.Errorf("topic %s: %w", t.Topic, err)
 	}
 	s.learn(reflect.ValueOf(resp).Elem())
 	if err := s.settle(kmsg.CreateTopics); err != nil { // the broker may still have metadata of an earlier topic with this name
@@ -125,10 +133,10 @@ func (s *side) awaitLeaders(topic string, partitions int32) error {
 		lt.Partitions = append(lt.Partitions, lp)
 	}
 	list.Topics = append(list.Topics, lt)
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(2 * time.Millisecond) {
+	return wait.Poll(context.Background(), setupTimeout, func() error {
 		resp := kmsg.NewPtrListOffsetsResponse()
 		if err := s.roundTrip("broker", 7, list, resp); err != nil {
-			return err
+			return wait.Stop(err)
 		}
 		ready := len(resp.Topics) > 0
 		for _, t := range resp.Topics {
@@ -139,10 +147,8 @@ func (s *side) awaitLeaders(topic string, partitions int32) error {
 		if ready {
 			return nil
 		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("topic %s has no leaders", topic)
-		}
-	}
+		return fmt.Errorf("topic %s has no leaders", topic)
+	})
 }
 
 // put implements the script step "put topic partition batch(…)…", which produces batches

@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A peerBroker is one of the two compared brokers, with the state that all runs share.
@@ -264,27 +267,25 @@ func (s *side) playCase(c *diffCase, version int16, listener string) (answers []
 		case step.version == -1:
 			v = s.ranges[at][step.api][1]
 		}
-		deadline := time.Now().Add(30 * time.Second)
-		for {
+		err := wait.Poll(context.Background(), setupTimeout, func() error {
 			a, err := s.request(step, v, at)
 			if err != nil {
-				return answers, fmt.Errorf("line %d: %w", step.line, err)
+				return wait.Stop(err)
 			}
 			if a == nil {
-				break // a later step reads the response to this request
+				return nil // a later step reads the response to this request
 			}
 			s.last = a
 			if len(step.options) == 0 { // the request was sent unmodified
 				s.last.to = requestKind{step.api, v, at}
 			}
-			if until[0] == "" || first(s.last.text[until[0]]) == until[1] {
-				break
+			if until[0] != "" && first(s.last.text[until[0]]) != until[1] {
+				return fmt.Errorf("until %s=%s: never so, the reply has %q", until[0], until[1], s.last.text)
 			}
-			if time.Now().After(deadline) {
-				return answers, fmt.Errorf("line %d: until %s=%s: never so, the reply has %q",
-					step.line, until[0], until[1], s.last.text)
-			}
-			time.Sleep(20 * time.Millisecond)
+			return nil
+		})
+		if err != nil {
+			return answers, fmt.Errorf("line %d: %w", step.line, err)
 		}
 		until = [2]string{}
 		if step.answers() {

@@ -1,18 +1,19 @@
 package compat_test
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // txnLog returns the records of id in __transaction_state since the previous call in this run, one
@@ -20,45 +21,44 @@ import (
 // time after the EndTxn response.
 func (s *side) txnLog(id, state string) (*normalizedResponse, error) {
 	a := newResponse()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+	err := wait.Poll(context.Background(), setupTimeout, func() error {
 		all, err := s.readLog(model.TxnTopic, id, func(key, value []byte) string { return s.showTxn(id, key, value) })
 		if err != nil {
-			return nil, err
+			return wait.Stop(err)
 		}
 		for _, text := range all {
 			a.add(fmt.Sprintf("record[%d]", len(a.paths)), text, nil)
 		}
 		if len(all) > 0 && strings.Contains(all[len(all)-1], " "+state+" ") {
-			if err := s.completed(id, deadline); err != nil {
-				return nil, err
-			}
-			return a, nil
+			return nil
 		}
-		if time.Now().After(deadline) {
-			return nil, fmt.Errorf("txnlog %s: the last record is not in state %s, since the last time there are %q",
-				id, state, a.text)
-		}
+		return fmt.Errorf("txnlog %s: the last record is not in state %s, since the last time there are %q",
+			id, state, a.text)
+	})
+	if err != nil {
+		return nil, err
 	}
+	if err := s.completed(id); err != nil {
+		return nil, err
+	}
+	return a, nil
 }
 
 // completed waits until the coordinator reports that a transaction has ended. Apache Kafka's
 // coordinator applies its records after they become readable.
-func (s *side) completed(id string, deadline time.Time) error {
+func (s *side) completed(id string) error {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	req.TransactionalIDs = []string{id}
-	for {
+	return wait.Poll(context.Background(), setupTimeout, func() error {
 		if err := s.roundTrip("broker", 0, req, resp); err != nil {
-			return err
+			return wait.Stop(err)
 		}
 		if len(resp.TransactionStates) != 1 || !strings.HasPrefix(resp.TransactionStates[0].State, "Prepare") {
 			return nil
 		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("txnlog: %s is still in state %s", id, resp.TransactionStates[0].State)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
+		return fmt.Errorf("txnlog: %s is still in state %s", id, resp.TransactionStates[0].State)
+	})
 }
 
 // showTxn formats a record of the transactional ID, or returns "" for other IDs. Partitions are

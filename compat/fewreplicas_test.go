@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A coordinator whose partition is below min.insync.replicas returns the same errors and writes the
@@ -92,7 +94,7 @@ func fewInSync(t *testing.T, kind string) string {
 		}
 		return nil
 	}
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the guest to lead", func() error {
 		elect := kmsg.NewPtrElectLeadersRequest()
 		elect.TimeoutMillis = 30000
 		_ = ask[*kmsg.ElectLeadersResponse](t, home, elect)
@@ -100,12 +102,12 @@ func fewInSync(t *testing.T, kind string) string {
 	})
 
 	// Setup: a group with an offset and a member, and an open transaction.
-	eventually(t, time.Minute, func() error { return kerrOf(c.code(commitOf("old", "t", 1))) })
+	wait.For(t, "the group coordinator", func() error { return kerrOf(c.code(commitOf("old", "t", 1))) })
 	producer := c.producer("tx")
 	c.say("before: AddPartitionsToTxn", addTo(producer, "tx", "t"))
 	c.say("before: AddOffsetsToTxn", offsetsTo(producer, "tx", "old"))
 	guest.stop(t) // a controlled shutdown avoids a short session timeout, which could expire on a busy machine
-	eventually(t, time.Minute, func() error { return led(1) })
+	wait.For(t, "the first broker to lead", func() error { return led(1) })
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = "old"
@@ -198,7 +200,7 @@ func awaitTransactions(t *testing.T, addr string) {
 	t.Helper()
 	cl := newClient(t, addr)
 	defer cl.Close()
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the end of the transactions", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		req := kmsg.NewPtrListTransactionsRequest()
@@ -226,7 +228,7 @@ func awaitCoordinators(t *testing.T, cl *kgo.Client) {
 		groups.Groups = append(groups.Groups, string(id))
 		txns.TransactionalIDs = append(txns.TransactionalIDs, string(id))
 	}
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the coordinators", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		var waits error
@@ -272,7 +274,7 @@ func newCoordinatorProbe(t *testing.T, b *broker) *coordinatorProbe {
 // producer initializes the producer of a transactional ID.
 func (c *coordinatorProbe) producer(id string) (p *kmsg.InitProducerIDResponse) {
 	c.t.Helper()
-	eventually(c.t, time.Minute, func() error {
+	wait.For(c.t, "a producer ID", func() error {
 		p = c.ask(initOf(id)).(*kmsg.InitProducerIDResponse)
 		return kerrOf(p.ErrorCode)
 	})

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/streams"
 )
 
@@ -53,7 +53,7 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 	for range 2 {
 		app, stop := startGoCounter(t, cfg)
 		stops = append(stops, stop)
-		eventually(t, time.Minute, func() error {
+		wait.For(t, "processed records", func() error {
 			send()
 			if app.Status().Phase != streams.Running || app.Status().Processed == 0 {
 				return fmt.Errorf("status %+v", app.Status())
@@ -67,7 +67,7 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 	}
 	cfg.ToEnd = true
 	app, stop := startGoCounter(t, cfg)
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the application to finish", func() error {
 		if s := app.Status(); s.Phase != streams.Finished {
 			return fmt.Errorf("status %+v", s)
 		}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Members from different clients and versions join one classic group in turn. Each resumes where
@@ -57,7 +59,7 @@ func TestGroup(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("the group read %d values: %q", len(got), got)
 	}
-	eventually(t, time.Minute, func() error { // the last member does not wait for its LeaveGroup response
+	wait.For(t, "an empty group", func() error { // the last member does not wait for its LeaveGroup response
 		groups, err := kadm.NewClient(cl).DescribeGroups(ctx, "g")
 		if g := groups["g"]; err == nil && (g.State != "Empty" || g.ProtocolType != "consumer") {
 			err = fmt.Errorf("afterwards: %+v", g)

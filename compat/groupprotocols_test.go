@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A protocol that is missing from group.coordinator.rebalance.protocols, or disabled by the
@@ -29,7 +30,7 @@ func TestGroupProtocolsThatAreOff(t *testing.T) {
 				if err := kerrOf(ask[*kmsg.UpdateFeaturesResponse](t, b, req).ErrorCode); err != nil {
 					t.Fatal(err)
 				}
-				eventually(t, time.Minute, func() error {
+				wait.For(t, "the downgrade", func() error {
 					for _, f := range ask[*kmsg.ApiVersionsResponse](t, b, apiVersions()).FinalizedFeatures {
 						if f.Name == "group.version" {
 							return fmt.Errorf("group.version is still %d", f.MaxVersionLevel)

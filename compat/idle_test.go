@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Limits on the resources that the default build uses with the default configuration. Only work
@@ -146,7 +148,7 @@ func socketsAndChildren(pid int) (sockets, children int) {
 func awaitReady(t *testing.T, httpAddr string) {
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "readiness", func() error {
 		resp, err := client.Get("http://" + httpAddr + "/readyz")
 		if err != nil {
 			return err

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A survey is a text description of all of a broker's data that clients can observe. It has one
@@ -29,7 +31,7 @@ func takeSurvey(t *testing.T, b *broker) survey {
 	awaitCoordinators(t, cl)
 	adm := kadm.NewClient(cl)
 	var topics kadm.TopicDetails
-	eventually(t, time.Minute, func() error { // partitions become available shortly after startup
+	wait.For(t, "the partitions", func() error { // partitions become available shortly after startup
 		var err error
 		if topics, err = adm.ListTopics(ctx); err != nil {
 			return err
@@ -73,7 +75,7 @@ func surveyTopic(ctx context.Context, t *testing.T, adm *kadm.Client, addr strin
 	epochs := map[int32]bool{}
 	for _, committed := range []bool{false, true} {
 		var starts, ends kadm.ListedOffsets
-		eventually(t, time.Minute, func() error {
+		wait.For(t, "the offsets", func() error {
 			if starts, err = adm.ListStartOffsets(ctx, d.Topic); err == nil {
 				err = starts.Error()
 			}
@@ -206,7 +208,7 @@ func readAll(t *testing.T, addr, topic string, partition int32, start, end int64
 func surveyGroups(ctx context.Context, t *testing.T, adm *kadm.Client, modern bool) string {
 	t.Helper()
 	var text strings.Builder
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the groups", func() error {
 		text.Reset()
 		list, err := adm.ListGroups(ctx)
 		if err != nil {

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // interopSettings make compaction, retention and metadata snapshots happen in seconds.
@@ -292,7 +293,7 @@ func fillData(t *testing.T, b *broker) *repeated {
 	)
 	fillGroups(t, b)
 	deleteRecords(t, b, "deleted-records", 27)
-	eventually(t, time.Minute, func() error { return startsAfter(t, b, "retained", 40) })
+	wait.For(t, "retention", func() error { return startsAfter(t, b, "retained", 40) })
 	awaitCompaction(t, b)
 	if b.offers(t, kmsg.EndTxn) {
 		fillTransactions(t, b)
@@ -394,7 +395,7 @@ func fillCompacted(t *testing.T, b *broker, topic string, settings ...string) {
 func awaitCompaction(t *testing.T, b *broker) {
 	t.Helper()
 	n := 300
-	eventually(t, time.Minute, func() error { // a tombstone is removed by the first compaction after its delete horizon, which needs new records
+	wait.For(t, "the removal of tombstones", func() error { // a tombstone is removed by the first compaction after its delete horizon, which needs new records
 		n++
 		produceSome(t, b, "compacted", n*100, 1, kgo.NoCompression())
 		rs := readPartition(t, b, "compacted")
@@ -418,7 +419,7 @@ func awaitCompaction(t *testing.T, b *broker) {
 	// A compaction may still be running.
 	last := ""
 	same := 0
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the end of compaction", func() error {
 		now := fmt.Sprint(len(readPartition(t, b, "compacted")), len(readPartition(t, b, "compacted-deleted")))
 		if now != last {
 			last = now

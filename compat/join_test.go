@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // TestKafkaBrokerJoins checks that an Apache Kafka broker can join an Ottla controller. The broker
@@ -53,7 +54,7 @@ func TestKafkaBrokerJoins(t *testing.T) {
 	}
 	takeTurns(t, home, guest, 2)
 	guest.stop(t)
-	eventually(t, 20*time.Second, func() error { // the stopped broker's partitions must have moved to the other broker
+	wait.For(t, "the leaders to move", func() error { // the stopped broker's partitions must have moved to the other broker
 		return leaders(home, "shared", map[int32]int32{0: 1, 1: 1})
 	})
 	if got := unregister(t, home, 2); got != 0 {
@@ -138,7 +139,7 @@ func (b *broker) create(t *testing.T, name string, assignment ...[]int32) {
 	if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 		t.Fatalf("creating %s by way of %s: %v", name, b.kind, err)
 	}
-	eventually(t, 20*time.Second, func() error { return leaders(b, name, want) })
+	wait.For(t, "the leaders", func() error { return leaders(b, name, want) })
 }
 
 func leaders(b *broker, topic string, want map[int32]int32) error {
@@ -248,7 +249,7 @@ func takeTurns(t *testing.T, home, guest *broker, id int32) {
 			if resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 				t.Fatalf("turn %d: %+v", turn, resp)
 			}
-			eventually(t, 30*time.Second, func() error {
+			wait.For(t, "the election", func() error {
 				elect := kmsg.NewPtrElectLeadersRequest()
 				elect.TimeoutMillis = 30000
 				et := kmsg.NewElectLeadersRequestTopic()
@@ -326,7 +327,7 @@ func joinKafka(t *testing.T, home *broker) {
 	takeTurns(t, home, guest, 2)
 	commitAcross(t, guest)
 	guest.stop(t)
-	eventually(t, 20*time.Second, func() error { return leaders(home, "shared", map[int32]int32{0: 1, 1: 1}) })
+	wait.For(t, "the leaders to move", func() error { return leaders(home, "shared", map[int32]int32{0: 1, 1: 1}) })
 	guest.start(t) // it resumes from its copy of the metadata log
 	n := 0
 	readTopic(t, guest.addr, "shared", func(*kgo.Record) { n++ })

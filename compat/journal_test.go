@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // While the journal is in use, the segments alone are complete after a clean shutdown and after
@@ -39,10 +41,13 @@ func handOverJournal(t *testing.T, other string, kill bool) {
 		produceSome(t, b, "orders", written, 20, kgo.NoCompression())
 		written += 20
 	}
-	eventually(t, time.Minute, func() error {
+	err := wait.Every(t.Context(), 5*time.Millisecond, wait.Limit, func() error {
 		write()
 		return b.checkJournalFiles(2, 1)
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	write()
 	if life, err := os.ReadFile(filepath.Join(b.data(), ".ottla_life")); err != nil ||
 		!strings.Contains(string(life), `"synced":false`) {
@@ -90,7 +95,7 @@ func (b *broker) checkNumbered(t *testing.T, n int) {
 	t.Helper()
 	cl := newClient(t, b.addr)
 	defer cl.Close()
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the end offset", func() error {
 		ends, err := listEnds(t.Context(), cl, "orders")
 		if err == nil && ends[0] != int64(n) {
 			err = fmt.Errorf("%s: the log end offsets are %v, want %d", b.kind, ends, n)

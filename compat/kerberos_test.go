@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // kdc is MIT's KDC for the realm OTTLA.TEST, on loopback.
@@ -140,7 +140,7 @@ func TestKerberos(t *testing.T) {
 	}
 	b := nodes[len(nodes)-1]
 	// The topic needs both brokers, and acks=all needs replication between them.
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "the creation of the topic", func() error {
 		_, err := k.run(
 			ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2", "-b", b.addr,
 			"--command-config", alice,
@@ -197,7 +197,7 @@ func TestKerberos(t *testing.T) {
 			"kafka.Kafka", b.properties(),
 		)
 		b.awaitPort(t, b.addr)
-		eventually(t, 2*time.Minute, func() error {
+		wait.For(t, "the creation of the topic", func() error {
 			_, err := k.run(ottla, "topic", "create", "t", "-b", b.addr, "--command-config", alice)
 			return err
 		})

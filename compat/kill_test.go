@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const killPartitions = 3
@@ -242,7 +244,7 @@ func awaitAcks(t *testing.T, ledgers []*ledger, n int) {
 	t.Helper()
 	for _, l := range ledgers {
 		want := l.ackedTotal() + n
-		eventually(t, 2*time.Minute, func() error {
+		wait.For(t, "acknowledgements", func() error {
 			if got := l.ackedTotal(); got < want {
 				return fmt.Errorf("%s: %d records acknowledged, waiting for %d", l.topic, got, want)
 			}

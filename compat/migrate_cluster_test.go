@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A kafkaLayout describes the Apache Kafka cluster that a migration starts from.
@@ -72,7 +74,7 @@ func newFleet(t *testing.T, layout kafkaLayout) *fleet {
 	for _, user := range []string{"admin", "app"} {
 		f.write(f.path(user+".properties"), f.clientProperties(user)...)
 	}
-	eventually(t, 3*time.Minute, func() error {
+	wait.Within(t, 3*time.Minute, "the creation of the topic", func() error {
 		for _, m := range f.brokers() {
 			m.awaitPort(t, m.client)
 		}
@@ -253,7 +255,7 @@ func (f *fleet) awaitSameMetadata(brokers []*machine) {
 	for _, m := range slices.Concat(brokers, brokers) { // the first round finds the newest offset
 		peer := &peerBroker{broker: &broker{dir: m.dir}, listeners: map[string]string{"broker": m.client}}
 		s := peer.side("")
-		eventually(f.t, time.Minute, func() error { return s.reach(newest, time.Second) })
+		wait.For(f.t, "the newest metadata", func() error { return s.reach(newest, time.Second) })
 		offset, err := s.metadataOffset("broker")
 		s.close()
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // TestMigration moves Apache Kafka clusters to Ottla and back with the commands of from-kafka.md, while
@@ -142,7 +143,7 @@ func (o *operator) follow(m *machine, name string) {
 func (o *operator) followWhenSettled(m *machine, name string) (said string) {
 	o.t.Helper()
 	for _, line := range o.documented(name) {
-		eventually(o.t, time.Minute, func() error {
+		wait.For(o.t, "the command to succeed", func() error {
 			out, err := try("sh", o.shell(m, line)...)
 			if strings.Contains(out, "differs: ") {
 				o.t.Fatalf("%s printed:\n%s", name, out)
@@ -169,7 +170,7 @@ func (o *operator) check() {
 
 // status returns the output of the check once it finds no obstacle.
 func (o *operator) status() (said string) {
-	eventually(o.t, time.Minute, func() (err error) {
+	wait.For(o.t, "the check to pass", func() (err error) {
 		said, err = o.try("migrate check --config server.properties")
 		return err
 	})
@@ -192,7 +193,7 @@ func (o *operator) canary() {
 	o.write(filepath.Join(m.dir, "server.properties"), o.properties(m)...)
 	o.start(m, "ottla")
 	m.awaitPort(o.t, m.client)
-	eventually(o.t, time.Minute, func() error {
+	wait.For(o.t, "the canary to be ready", func() error {
 		_, err := o.try("migrate canary 4 orders")
 		return err
 	})
@@ -208,7 +209,7 @@ func (o *operator) canary() {
 		o.t.Fatalf("the canary had the roles %q:\n%s", got, said)
 	}
 	m.stop(o.t)
-	eventually(o.t, time.Minute, func() error { // the other brokers may still list it as live
+	wait.For(o.t, "the canary's removal", func() error { // the other brokers may still list it as live
 		_, err := o.try("broker unregister 4 --execute")
 		return err
 	})
@@ -417,7 +418,7 @@ func (o *operator) startLoad() *migrationLoad {
 	command := javaPeer{"kafka-clients", serverVersion}.class(o.t, "Migration").process(o.t)
 	command = append(command, o.path("app.properties"), protocol, load.stopFile)
 	load.process = launch(o.t, o.path("load.log"), command[0], command[1:]...)
-	eventually(o.t, 2*time.Minute, func() error {
+	wait.For(o.t, "the clients", func() error {
 		load.checkRunning()
 		if !strings.Contains(load.output(), "running\n") {
 			return errors.New("the clients have not read a record")

@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A peer is a client library under test. produce takes topics as name=codec and sends the file's
@@ -159,7 +161,7 @@ func endOffsets(t *testing.T, addr, topic string) (ends map[int32]int64) {
 	t.Helper()
 	cl := newClient(t, addr)
 	defer cl.Close()
-	eventually(t, time.Minute, func() (err error) {
+	wait.For(t, "the end offsets", func() (err error) {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		ends, err = listEnds(ctx, cl, topic)
@@ -210,7 +212,7 @@ func awaitRecords(t *testing.T, addr, topic string, n int64) {
 	t.Helper()
 	cl := newClient(t, addr)
 	defer cl.Close()
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the end offsets", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		ends, err := listEnds(ctx, cl, topic)

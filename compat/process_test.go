@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A process is one running program whose output goes to a file.
@@ -97,7 +99,7 @@ const startTimeout = 3 * time.Minute
 // awaitPort waits until addr accepts connections.
 func (p *process) awaitPort(t *testing.T, addr string) {
 	t.Helper()
-	eventually(t, startTimeout, func() error {
+	wait.Within(t, startTimeout, "the port", func() error {
 		select {
 		case <-p.done:
 			t.Fatalf("%s ended before it listened at %s: %v", p.cmd.Path, addr, p.err)
@@ -109,22 +111,6 @@ func (p *process) awaitPort(t *testing.T, addr string) {
 		}
 		return c.Close()
 	})
-}
-
-// eventually retries f until it succeeds, and fails the test if that takes longer than limit.
-func eventually(t *testing.T, limit time.Duration, f func() error) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(limit); ; <-tick.C {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %v", limit, err)
-		}
-	}
 }
 
 // freeAddr returns an unused loopback address.

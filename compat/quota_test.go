@@ -25,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/token"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // newGuarded starts a broker with an authorizer, delegation tokens and a SASL listener, in addition
@@ -157,7 +158,7 @@ func (p *peerBroker) admin(t *testing.T) *kgo.Client {
 func (p *peerBroker) onlyToken(t *testing.T) string {
 	admin := kadm.NewClient(p.admin(t))
 	var all kadm.DelegationTokens
-	eventually(t, time.Minute, func() (err error) { // Apache Kafka takes seconds to list a new token
+	wait.For(t, "the token", func() (err error) { // Apache Kafka takes seconds to list a new token
 		if all, err = admin.DescribeDelegationTokens(context.Background()); err == nil && len(all) != 1 {
 			err = fmt.Errorf("%s: %d tokens", p.kind, len(all))
 		}
@@ -219,7 +220,7 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 		return strings.Join(all, ", ") + "\n"
 	}
 	until := func(cl *kgo.Client, sees string) { // waits until the change has taken effect
-		eventually(t, time.Minute, func() error {
+		wait.For(t, "the listed tokens", func() error {
 			if now := describe(cl, "bob"); !strings.Contains(now, sees) {
 				return fmt.Errorf("%s: %s", p.kind, now)
 			}
@@ -230,7 +231,7 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	fmt.Fprintf(&told, "create: error %d, %s by %s\n%s",
 		made.ErrorCode, made.PrincipalName, made.TokenRequesterPrincipalName, describe(alice, "bob"))
 	allow(kmsg.ACLOperationCreateTokens)
-	eventually(t, 10*time.Second, func() error {
+	wait.For(t, "a new token", func() error {
 		made = create(alice)
 		return kerr.ErrorForCode(made.ErrorCode)
 	})
@@ -269,7 +270,7 @@ func (p *peerBroker) tokensLogIn(t *testing.T) {
 		return kadm.NewClient(p.logIn(t, scram.Auth{User: id, Pass: password, IsToken: true}.AsSha256Mechanism()))
 	}
 	holder := by(made.TokenID, token.Secret("s3cret").Password(made.TokenID))
-	eventually(t, 10*time.Second, func() error {
+	wait.For(t, "authentication", func() error {
 		_, err := holder.BrokerMetadata(ctx)
 		return err
 	})
@@ -287,7 +288,7 @@ func (p *peerBroker) tokensLogIn(t *testing.T) {
 // compareThrottling exceeds the same quotas with the same load on both brokers. The throttle times
 // must match, allowing for the time between requests.
 func compareThrottling(t *testing.T, peers [2]*peerBroker) {
-	var told [2][]wait
+	var told [2][]throttle
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() { told[i] = p.overQuota(t) })
@@ -311,18 +312,18 @@ func compareThrottling(t *testing.T, peers [2]*peerBroker) {
 	}
 }
 
-// wait holds the throttle time and error code of a response, with the times at which the request
+// throttle holds the throttle time and error code of a response, with the times at which the request
 // was sent and the response arrived.
-type wait struct {
+type throttle struct {
 	told         time.Duration
 	code         int16
 	asked, heard time.Time
 }
 
-func (w wait) String() string { return fmt.Sprintf("%v (error %d)", w.told, w.code) }
+func (w throttle) String() string { return fmt.Sprintf("%v (error %d)", w.told, w.code) }
 
 // overQuota produces and fetches more than the quotas allow, and returns the throttle times.
-func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
+func (p *peerBroker) overQuota(t *testing.T) (all []throttle) {
 	s := p.side("quota-")
 	defer s.close()
 	var asked time.Time
@@ -352,7 +353,7 @@ func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
 		},
 	}}
 	ask(1, limit, kmsg.NewPtrAlterClientQuotasResponse())
-	eventually(t, 10*time.Second, func() error { // wait until the broker reports the quotas
+	wait.For(t, "the quotas", func() error { // wait until the broker reports the quotas
 		have := kmsg.NewPtrDescribeClientQuotasResponse()
 		ask(1, kmsg.NewPtrDescribeClientQuotasRequest(), have)
 		if len(have.Entries) != 1 || len(have.Entries[0].Values) != 3 {
@@ -380,7 +381,7 @@ func (p *peerBroker) overQuota(t *testing.T) (all []wait) {
 		return nil
 	}
 	tell := func(millis int32, code int16) {
-		all = append(all, wait{time.Duration(millis) * time.Millisecond, code, asked, time.Now()})
+		all = append(all, throttle{time.Duration(millis) * time.Millisecond, code, asked, time.Now()})
 	}
 	for range 2 {
 		req := kmsg.NewPtrProduceRequest()

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // readerTimeout limits each wait in the partition reader's suite.
@@ -76,7 +77,7 @@ func persist(t *testing.T, operation func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*readerTimeout)
 	defer cancel()
-	eventually(t, readerTimeout, func() error { return operation(ctx) })
+	wait.Within(t, readerTimeout, "the operation to succeed", func() error { return operation(ctx) })
 }
 
 // A testTopic is a topic of a readerCluster. Its methods concern one partition, by default the first.

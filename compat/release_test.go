@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // newKafkaRelease starts a combined broker and controller of the given Apache Kafka release,
@@ -54,7 +56,7 @@ func newKafkaRelease(t *testing.T, version, quorum string) *broker {
 	b.awaitPort(t, b.addr)
 	cl := newClient(t, b.addr)
 	defer cl.Close()
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the broker in the metadata", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)

@@ -10,9 +10,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // scriptCommands are run in order. $B is --bootstrap-server, and a file name after < is standard input.
@@ -120,7 +121,7 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 			t, brokers[i].addr, kgo.ConsumerGroup("live"), kgo.ConsumeTopics("watched"),
 			kgo.Balancers(kgo.RangeBalancer()),
 		)
-		eventually(t, time.Minute, func() error {
+		wait.For(t, "the member to join", func() error {
 			if _, generation := live.GroupMetadata(); generation < 1 {
 				return errors.New("the member has not joined")
 			}

@@ -17,6 +17,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // security describes how all connections of a cluster are secured: TLS everywhere, with
@@ -185,7 +187,7 @@ func (s *security) renew(t *testing.T, nodes []*broker) {
 	}
 	s.certify(t)
 	for i, b := range nodes {
-		eventually(t, time.Minute, func() error {
+		wait.For(t, "the new certificate", func() error {
 			now, err := s.shown(b.addr)
 			if err == nil && now == before[i] {
 				err = errors.New("node " + b.addr + " shows its old certificate")
@@ -227,7 +229,7 @@ func (s *security) known(t *testing.T, nodes []*broker, user string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Minute, func() error {
+		wait.For(t, "authentication", func() error {
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 			defer cancel()
 			return cl.Ping(ctx)

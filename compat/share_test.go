@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const shareLimit = 3
@@ -106,7 +108,7 @@ func (q *shareQueue) finished() error {
 // value, offset, delivery count and cause.
 func (q *shareQueue) wantLetters(want ...[4]string) {
 	q.Helper()
-	eventually(q.T, time.Minute, q.finished)
+	wait.For(q.T, "the queue to finish", q.finished)
 	var got, expected []string
 	readTopic(q.T, q.addr, "dlq."+q.name, func(r *kgo.Record) {
 		got = append(got, fmt.Sprintf("%s %s", r.Value, r.Headers))
@@ -327,7 +329,7 @@ func TestAShareGroupLosesNothing(t *testing.T) {
 	})
 	goesOn := func() {
 		want := l.total.Load() + 1000
-		eventually(t, 2*time.Minute, func() error {
+		wait.For(t, "deliveries", func() error {
 			if n := l.total.Load(); n < want {
 				return fmt.Errorf("%d deliveries, want %d", n, want)
 			}
@@ -344,7 +346,7 @@ func TestAShareGroupLosesNothing(t *testing.T) {
 	if err := q.cl.Flush(working); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 2*time.Minute, q.finished)
+	wait.For(t, "the queue to finish", q.finished)
 	stopWorking()
 	workers.Wait()
 	l.check(q)
@@ -391,7 +393,7 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	defer cl.Close()
 	name := ""
 	tries := 0
-	eventually(t, time.Minute, func() error { // the group's coordinator must be an upgraded node
+	wait.For(t, "an upgraded coordinator", func() error { // the group's coordinator must be an upgraded node
 		name = fmt.Sprint("jobs", tries)
 		tries = tries + 1
 		at := kadm.NewClient(cl).FindGroupCoordinators(t.Context(), name)[name]
@@ -418,7 +420,7 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 		defer worker.Close()
 		l.work(working, worker)
 	})
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "stored state", func() error {
 		if ends, err := listEnds(t.Context(), cl, "__share_group_state"); err != nil || ends[0]+ends[1]+ends[2] == 0 {
 			return fmt.Errorf("no state is stored: %v", err)
 		}
@@ -429,7 +431,7 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	old.process.stop(t)
 	old.exe = ""
 	launchAll(t, []*broker{old})
-	eventually(t, 2*time.Minute, q.finished)
+	wait.For(t, "the queue to finish", q.finished)
 	stop()
 	workers.Wait()
 	letters := endOffsets(t, q.addr, "dlq."+name)

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // clientsPassOverAStartingBroker gives every library a bootstrap list that begins with a node that
@@ -19,7 +20,7 @@ func clientsPassOverAStartingBroker(t *testing.T, serving *broker) {
 	}
 	starting := prepareCluster(t, 3, nil)[0] // the other two voters never start
 	starting.launch(t)
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the node's log line", func() error {
 		if !strings.Contains(starting.output(), "waiting for") {
 			return fmt.Errorf("the node does not wait for the other voters: %s", starting.tail())
 		}

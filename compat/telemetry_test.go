@@ -7,7 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Java's consumer pushes the metrics that a subscription names (KIP-714), and the broker exports them.
@@ -31,7 +32,7 @@ func TestJavaClientPushesItsMetrics(t *testing.T) {
 		`(?m)^ottla_client_metric_total\{client_id="console-consumer",client_instance_id="\S+",labels="",` +
 			`metric="org.apache.kafka.consumer.fetch.manager.fetch.total"\} [1-9]`,
 	)
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "the client's metrics", func() error {
 		resp, err := http.Get(url)
 		if err != nil {
 			return err

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const (
@@ -66,7 +67,7 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 	cl := newClient(t, nodes[0].addr, seeds(nodes))
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	eventually(t, time.Minute, func() error { // the brokers register one after the other
+	wait.For(t, "the creation of the topic", func() error { // the brokers register one after the other
 		_, err := adm.CreateTopic(t.Context(), tierPartitions, 3, map[string]*string{
 			"remote.storage.enable":  new("true"),
 			"internal.segment.bytes": new("32768"),
@@ -147,7 +148,7 @@ func liveNode(nodes []*broker) *broker {
 
 func leaderOfFirstPartition(t *testing.T, adm *kadm.Client, nodes []*broker) (leader *broker) {
 	t.Helper()
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "a leader", func() error {
 		topics, err := adm.ListTopics(t.Context(), tierTopic)
 		id := topics[tierTopic].Partitions[0].Leader
 		if err != nil || id < 1 {
@@ -162,7 +163,7 @@ func leaderOfFirstPartition(t *testing.T, adm *kadm.Client, nodes []*broker) (le
 // awaitLocalStarts waits until the leaders have deleted their local records up to and including the given offsets.
 func awaitLocalStarts(t *testing.T, adm *kadm.Client, offsets map[int32]int64) {
 	t.Helper()
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "local segments to be deleted", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		starts, err := adm.ListOffsetsAfterMilli(ctx, earliestLocal, tierTopic)

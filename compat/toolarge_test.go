@@ -5,9 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // One client request can produce records that exceed the batch size limit of a coordinator's topic:
@@ -26,7 +27,7 @@ func tooLarge(t *testing.T, kind string) string {
 	defer c.cl.Close()
 	group := strings.Repeat("g", 2000)
 	few := commitOf(group, "t", 1)
-	eventually(t, time.Minute, func() error { return kerrOf(c.code(few)) })
+	wait.For(t, "the group coordinator", func() error { return kerrOf(c.code(few)) })
 	offset := func() string {
 		fetch := kmsg.NewPtrOffsetFetchRequest()
 		g := kmsg.NewOffsetFetchRequestGroup()

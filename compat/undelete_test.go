@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // During a rolling upgrade from a release without undelete, a deletion is final. Once all nodes are
@@ -68,7 +69,7 @@ func TestUndeleteDuringARollingUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	inSync(t, nodes, "upgraded")
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "the undeleted record", func() error {
 		text, err := ottla("consume", "upgraded", "--from", "earliest", "-n", "1")
 		if err == nil && strings.TrimSpace(text) != "kept" {
 			err = fmt.Errorf("the undeleted topic has %q", text)

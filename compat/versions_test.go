@@ -15,6 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // The released commits, from which a cluster can be upgraded.
@@ -106,7 +108,7 @@ func levelsOf(nodes []*broker) (out []int16, err error) {
 // atLevel waits until all nodes report the given metadata.version.
 func atLevel(t *testing.T, nodes []*broker, want int16) {
 	t.Helper()
-	eventually(t, time.Minute, func() error {
+	wait.For(t, "metadata.version", func() error {
 		got, err := levelsOf(nodes)
 		if err == nil && !slices.Equal(got, slices.Repeat([]int16{want}, len(nodes))) {
 			err = fmt.Errorf("metadata.version is %v at the nodes, want %d", got, want)
@@ -277,7 +279,7 @@ func shellShows(t *testing.T, file string, command []string, want ...string) {
 		"-Dlog4j2.configurationFile=" + repoFile(t, "java/log4j2.xml"), "org.apache.kafka.shell.MetadataShell",
 		"--snapshot", file,
 	}, command...)
-	eventually(t, 2*time.Minute, func() error {
+	wait.For(t, "the shell's output", func() error {
 		got, err := try(java(t), args...)
 		for _, text := range want {
 			if err == nil && !strings.Contains(got, text) {

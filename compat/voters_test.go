@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // TestVotersByKafkasTool uses Apache Kafka's quorum tool to add a controller and to remove voters,
@@ -67,7 +68,7 @@ func votersByTool(t *testing.T, kind string) string {
 			}
 		}
 		var voters []int32
-		eventually(t, time.Minute, func() (err error) { // Apache Kafka's broker is slow to find a new quorum leader
+		wait.For(t, "the voters", func() (err error) { // Apache Kafka's broker is slow to find a new quorum leader
 			voters, err = votersOf(home)
 			return err
 		})
@@ -144,7 +145,7 @@ func newController(t *testing.T, home *broker, id int) *broker {
 // awaitObserver waits until controller 2 is an observer and has caught up.
 func awaitObserver(t *testing.T, b *broker) {
 	t.Helper()
-	eventually(t, 30*time.Second, func() error {
+	wait.For(t, "the observer to catch up", func() error {
 		p := quorumOf(t, b)
 		for _, o := range p.Observers {
 			if o.ReplicaID == 2 && o.LastCaughtUpTimestamp > 0 {
@@ -212,7 +213,7 @@ func TestKafkasDumpReadsVoters(t *testing.T) {
 	home := newBrokerIn(t, "ottla", dynamicQuorum, "metadata.log.max.record.bytes.between.snapshots=3000")
 	more := newController(t, home, 2)
 	awaitObserver(t, home)
-	eventually(t, 20*time.Second, func() error {
+	wait.For(t, "the new voter", func() error {
 		req := kmsg.NewPtrAddRaftVoterRequest()
 		req.VoterID = 2
 		req.TimeoutMillis = 10000

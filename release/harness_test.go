@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/loopback"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // pollTimeout bounds every wait. It is long because the machine may be heavily loaded.
@@ -149,20 +150,6 @@ func tool(t *testing.T, name, pkg string) string {
 	return path
 }
 
-// eventually polls until try succeeds.
-func eventually(t *testing.T, what string, try func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(pollTimeout); ; time.Sleep(50 * time.Millisecond) {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timeout waiting for %s: %v", what, err)
-		}
-	}
-}
-
 // A process is a running node.
 type process struct {
 	cmd    *exec.Cmd
@@ -200,7 +187,7 @@ func startProcess(t *testing.T, cmd *exec.Cmd, start func() error) *process {
 // await polls until try succeeds, and fails at once if the process exits.
 func (p *process) await(t *testing.T, what string, try func() error) {
 	t.Helper()
-	eventually(t, what, func() error {
+	wait.For(t, what, func() error {
 		select {
 		case <-p.exited:
 			t.Fatalf("the node exited (%v) before %s", p.err, what)

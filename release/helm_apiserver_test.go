@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const apiServerURL = "https://127.0.0.1:6443"
@@ -116,7 +118,7 @@ func (s *apiServer) installCRDs(t *testing.T) {
 		check(t, json.Unmarshal([]byte(out), &module))
 		definition := parseObjects(t, readFile(t, module.Dir, crd.dir, crd.group+"_"+crd.kind+"s.yaml"))[0]
 		check(t, s.request(http.MethodPost, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition.text))
-		eventually(t, "the definition of "+crd.kind, func() error {
+		wait.For(t, "the definition of "+crd.kind, func() error {
 			return s.request(http.MethodGet, collection(crd.group+"/v1", crd.kind), nil)
 		})
 	}
@@ -277,7 +279,7 @@ func TestChartScaleDown(t *testing.T) {
 	_, err = smaller.runJob(t, runner, "drain")
 	check(t, err)
 	pods[3].process.stop(t, pods[3].grace)
-	eventually(t, "broker 3 to be unregistered", func() error { // another broker may still list it as live
+	wait.For(t, "broker 3 to be unregistered", func() error { // another broker may still list it as live
 		_, err := pods[0].exec("", "/ottla", "broker", "unregister", "3", "--execute")
 		return err
 	})

@@ -28,6 +28,7 @@ import (
 
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // An authority takes the place of cert-manager.
@@ -261,7 +262,7 @@ func (d *deployment) testServices(t *testing.T) {
 		{"iceberg", "/v1/namespaces", "", http.StatusUnauthorized},
 		{"registry", "/subjects", "", http.StatusUnauthorized},
 	} {
-		eventually(t, fmt.Sprintf("%+v", tc), func() error {
+		wait.For(t, fmt.Sprintf("%+v", tc), func() error {
 			got := d.get(t, tc.service, tc.path, tc.user)
 			if got == http.StatusServiceUnavailable { // the service waited for its user
 				return errors.New("unavailable")
@@ -292,7 +293,7 @@ func (d *deployment) testServices(t *testing.T) {
 }
 
 func (d *deployment) testTieredStorage(t *testing.T) {
-	eventually(t, "a segment in the bucket", func() error {
+	wait.For(t, "a segment in the bucket", func() error {
 		pattern := filepath.Join(d.s3.Dir, "events", "prod")
 		for range 8 {
 			pattern = filepath.Join(pattern, "*")
@@ -311,7 +312,7 @@ func (d *deployment) testCertificateRenewal(t *testing.T) {
 		d.apply(t, pod) // the kubelet updates the volumes of a running pod
 	}
 	for _, name := range []string{"broker-0", "broker-1", "broker-2", "console", "connect", "registry", "iceberg"} {
-		eventually(t, "the new certificate of "+name, func() error {
+		wait.For(t, "the new certificate of "+name, func() error {
 			conn, err := d.dialService(t.Context(), name)
 			check(t, err)
 			defer conn.Close()
@@ -323,7 +324,7 @@ func (d *deployment) testCertificateRenewal(t *testing.T) {
 func (d *deployment) testUserRotation(t *testing.T) {
 	d.secrets["passwords"]["admin"] = []byte(awkwardPassword("new"))
 	d.runJobs(t)
-	eventually(t, "the old password to fail", func() error {
+	wait.For(t, "the old password to fail", func() error {
 		err := d.externalClient(t, "admin", awkwardPassword("admin")).Ping(t.Context())
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 			return fmt.Errorf("got %v", err)
@@ -399,7 +400,7 @@ apply: {resources: {topics: [{name: orders, partitions: 6}]}}
 
 	// The pods do not reach the external addresses, so the console must not use them.
 	for _, page := range []string{":8080/topics/orders", ":8081/subjects", ":8083/connectors"} {
-		eventually(t, page, func() error { return httpGet(e.bridge, "http://"+pods[0].ip+page) })
+		wait.For(t, page, func() error { return httpGet(e.bridge, "http://"+pods[0].ip+page) })
 	}
 }
 
@@ -441,7 +442,7 @@ registry: {enabled: true}
 			_, err := c.runJob(t, runner, "users")
 			check(t, err)
 		}
-		eventually(t, "the record", func() error {
+		wait.For(t, "the record", func() error {
 			out, err := pods[0].exec("", "/ottla", "consume", "orders", "--end")
 			if err == nil {
 				contains(t, "the topic", out, "an order\n")

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const loaded = "loaded"
@@ -168,7 +169,7 @@ func (p *loadRun) run(ctx context.Context) error {
 	}
 	writers.Wait()
 	<-measured
-	return errors.Join(ctx.Err(), p.c.await(ctx, 10*time.Second, p.allSeen))
+	return errors.Join(ctx.Err(), wait.Every(ctx, pollInterval, 10*time.Second, p.allSeen))
 }
 
 // recordError stores err if it is the first error.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A fault is a signal that is sent to one node.
@@ -82,7 +84,7 @@ func (c *cluster) inject(ctx context.Context, t *tracker, f fault) (gap, healed 
 		<-victim.Done()
 	}
 	struck := time.Now()
-	if err := c.await(ctx, time.Minute, func() error { return t.since(struck) }); err != nil {
+	if err := wait.Every(ctx, pollInterval, time.Minute, func() error { return t.since(struck) }); err != nil {
 		return 0, 0, err
 	}
 	pause(ctx, time.Second) // include delayed effects of the fault
@@ -102,7 +104,9 @@ func (c *cluster) inject(ctx context.Context, t *tracker, f fault) (gap, healed 
 // awaitInSync waits until every node reports all replicas in sync.
 func (c *cluster) awaitInSync(ctx context.Context) error {
 	for i := range c.nodes {
-		err := c.await(ctx, time.Minute, func() error { return c.checkLeaders(ctx, i, probed, partitions, replicas) })
+		err := wait.Every(ctx, pollInterval, time.Minute, func() error {
+			return c.checkLeaders(ctx, i, probed, partitions, replicas)
+		})
 		if err != nil {
 			return err
 		}
@@ -119,7 +123,7 @@ func (c *cluster) settle(ctx context.Context, t *tracker) error {
 	req := kmsg.NewPtrElectLeadersRequest() // preferred leader election
 	req.SetVersion(2)
 	req.TimeoutMillis = 10_000
-	if err := c.await(ctx, time.Minute, func() error {
+	if err := wait.Every(ctx, pollInterval, time.Minute, func() error {
 		_, err := request(ctx, c.nodes[0], req)
 		return err
 	}); err != nil {
@@ -127,5 +131,5 @@ func (c *cluster) settle(ctx context.Context, t *tracker) error {
 	}
 	pause(ctx, time.Second)
 	now := time.Now()
-	return c.await(ctx, time.Minute, func() error { return t.since(now) })
+	return wait.Every(ctx, pollInterval, time.Minute, func() error { return t.since(now) })
 }

@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // cluster is three nodes with the broker and controller roles. nodes[i] has node ID i+1.
@@ -50,7 +51,7 @@ func (b *bench) start(ctx context.Context, side string, settings []string) (*clu
 	if c.nodes, err = b.rig.StartAll(ctx, kind, dirs, settings...); err != nil {
 		return c, err
 	}
-	return c, c.await(ctx, time.Minute, func() error {
+	return c, wait.Every(ctx, pollInterval, time.Minute, func() error {
 		meta, err := c.metadata(ctx, -1)
 		if err == nil && len(meta.Brokers) < len(c.nodes) {
 			err = fmt.Errorf("only %d of %d brokers are registered", len(meta.Brokers), len(c.nodes))
@@ -59,22 +60,8 @@ func (b *bench) start(ctx context.Context, side string, settings []string) (*clu
 	})
 }
 
-// await retries f until it succeeds or the timeout expires.
-func (c *cluster) await(ctx context.Context, most time.Duration, f func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, most)
-	defer cancel()
-	for {
-		err := f()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("timed out after %v: %w", most, err)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-}
+// pollInterval bounds the error of the recovery times, which end when a poll succeeds.
+const pollInterval = 10 * time.Millisecond
 
 // request sends one request to a node over a new connection.
 func request(ctx context.Context, n *rig.Broker, req kmsg.Request) (kmsg.Response, error) {
@@ -148,7 +135,7 @@ func (c *cluster) topic(ctx context.Context, name string, partitions int32, fact
 		return fmt.Errorf("creating %s: %w", name, err)
 	}
 	for i := range c.nodes {
-		if err := c.await(ctx, 5*time.Minute, func() error {
+		if err := wait.Every(ctx, pollInterval, 5*time.Minute, func() error {
 			return c.checkLeaders(ctx, i, name, int(partitions), int(factor))
 		}); err != nil {
 			return err

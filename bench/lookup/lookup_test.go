@@ -22,6 +22,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/load"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 var (
@@ -113,7 +114,7 @@ func (g *rig) startOttla() {
 	_, err = kadm.NewClient(g.producer).CreateTopic(g.b.Context(), partitions, 1, nil, "events")
 	g.check(err)
 	g.ottla = side{name: "Ottla", url: "postgres://bench@" + listener + "/ottla", update: g.produce}
-	testbed.Eventually(g.b, "the view is created", func() error {
+	wait.Within(g.b, testbed.Timeout, "the view is created", func() error {
 		conn, err := pgx.Connect(g.b.Context(), g.ottla.url)
 		if err != nil {
 			return err
@@ -164,7 +165,7 @@ func (g *rig) growView(to int64) string {
 	g.broker.AwaitOffsets("accounts", expected)
 	conn := g.connect(g.ottla.url)
 	defer conn.Close(g.b.Context())
-	testbed.Eventually(g.b, "the view has no lag", func() error { return hasCaughtUp(g.b.Context(), conn) })
+	wait.Within(g.b, testbed.Timeout, "the view has no lag", func() error { return hasCaughtUp(g.b.Context(), conn) })
 
 	loaded := time.Now()
 	g.check(lookUp(g.b.Context(), conn, to-1))

@@ -25,6 +25,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/load"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 var (
@@ -188,13 +189,16 @@ func (s *server) send(words ...any) {
 
 // await waits for a line of output, however long that takes.
 func (s *server) await(line string) {
-	for !strings.Contains(s.Output(), line+"\n") {
+	s.g.must(wait.Every(s.g.b.Context(), 50*time.Millisecond, wait.Forever, wait.True(func() bool {
+		if strings.Contains(s.Output(), line+"\n") {
+			return true
+		}
 		if strings.Contains(s.Output(), `Exception in thread "main"`) {
 			s.g.b.Fatalf("the process failed before %q", line)
 		}
 		s.g.cpu(s.Cmd.Process.Pid) // fails if the process has exited
-		<-time.After(50 * time.Millisecond)
-	}
+		return false
+	})))
 }
 
 // java compiles a class of the directory java, and returns the arguments of a JVM that runs it.

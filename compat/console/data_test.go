@@ -16,7 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func quote(text string) []byte {
@@ -108,7 +108,7 @@ func (c *cluster) commit(group string, offset int64) {
 	for p := range int32(3) {
 		offsets.Add(kadm.Offset{Topic: "orders", Partition: p, At: offset, LeaderEpoch: -1})
 	}
-	testbed.Eventually(c.t, "the offsets of "+group+" are committed", func() error {
+	wait.For(c.t, "the offsets of "+group+" are committed", func() error {
 		return c.adm.CommitAllOffsets(c.t.Context(), group, offsets)
 	})
 }
@@ -134,7 +134,7 @@ func (c *cluster) addShareGroup() {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
 		{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 70}}},
 	}}
-	testbed.Eventually(c.t, "the share group has a start offset", func() error {
+	wait.For(c.t, "the share group has a start offset", func() error {
 		resp, err := req.RequestWith(c.t.Context(), c.client)
 		return unless(
 			err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0, []any{resp, err},

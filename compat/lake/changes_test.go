@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func upserts() map[string]string {
@@ -208,7 +209,7 @@ func (l *lake) testMaintenance(t *testing.T) {
 
 	plan := testbed.IcebergRequest{Op: "plan", IcebergTable: table}
 	before := l.java.Do(t, plan).Rows
-	testbed.Eventually(t, "all files are replaced", func() error {
+	wait.Within(t, testbed.Timeout, "all files are replaced", func() error {
 		l.produce(t, "merged", records...)
 		rows = append(rows, once...)
 		l.awaitRows(t, l.java, table, rows)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const (
@@ -211,7 +212,7 @@ func (l *lake) await(t *testing.T, table testbed.IcebergTable, want []string) {
 // once if a task does.
 func (l *lake) awaitRows(t *testing.T, engine *testbed.IcebergEngine, table testbed.IcebergTable, want []string) {
 	t.Helper()
-	testbed.Eventually(t, "the rows of "+table.Name, func() error {
+	wait.Within(t, testbed.Timeout, "the rows of "+table.Name, func() error {
 		l.checkTasks(t)
 		response, err := engine.Try(testbed.IcebergRequest{Op: "read", IcebergTable: table})
 		if err != nil {

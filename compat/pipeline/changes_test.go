@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const queriesPerSeed = 10
@@ -301,14 +302,7 @@ func (s *capturedShop) await(statement string, want []string) error {
 	if s.Failed() {
 		timeout = time.Second
 	}
-	deadline := time.Now().Add(timeout)
-	for {
-		err := s.check(statement, want)
-		if err == nil || time.Now().After(deadline) {
-			return err
-		}
-		<-time.After(500 * time.Millisecond)
-	}
+	return wait.Poll(s.Context(), timeout, func() error { return s.check(statement, want) })
 }
 
 func (s *capturedShop) awaitView(i int) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const topic = "shop.public.orders"
@@ -85,13 +86,16 @@ func TestMillionRowsThroughFaults(t *testing.T) {
 	}
 	end := p.broker.AwaitOffsets(topic, p.records)
 	p.awaitSink()
-	testbed.Eventually(t, "equal tables", func() error {
+	const digestInterval = 2 * time.Second // a digest reads the whole table
+	err = wait.Every(t.Context(), digestInterval, testbed.Timeout, func() error {
 		if got := p.digest(p.target); got != want {
-			<-time.After(2 * time.Second) // a digest reads the whole table
 			return fmt.Errorf("the target has %+v, the source %+v", got, want)
 		}
 		return nil
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Logf("%d rows are equal after %d changes in at least %d records", want.rows, p.records, end)
 }
 
@@ -179,7 +183,7 @@ func (p *pipeline) status(connector string) (taskStatus, error) {
 // awaitFailure waits until the status shows that a connector cannot work.
 func (p *pipeline) awaitFailure(connector string) {
 	p.t.Helper()
-	testbed.Eventually(p.t, "the status shows the outage", func() error {
+	wait.Within(p.t, testbed.Timeout, "the status shows the outage", func() error {
 		status, err := p.status(connector)
 		if err == nil && (status.State != "FAILED" || status.Trace == "") {
 			err = fmt.Errorf("it is %+v", status)
@@ -192,7 +196,7 @@ func (p *pipeline) awaitFailure(connector string) {
 func (p *pipeline) awaitSink() {
 	p.t.Helper()
 	for last, done := int64(-1), false; !done; {
-		testbed.Eventually(p.t, "the sink makes progress", func() error {
+		wait.Within(p.t, testbed.Timeout, "the sink makes progress", func() error {
 			status, err := p.status("target")
 			done = status.State == "RUNNING" && status.Ottla.Lag == 0 && status.Ottla.Records > 0
 			if err == nil && !done && status.Ottla.Records == last {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // The README's commands run as written. Only the node's ports are replaced.
@@ -71,7 +72,7 @@ func TestReadmeFromTablesToFileAndView(t *testing.T) {
 	}
 	process := readmeBlocks(t, "Process")
 	awaitSpent := func(want string) {
-		testbed.Eventually(t, "the view", func() error {
+		wait.Within(t, testbed.Timeout, "the view", func() error {
 			got, err := shell(process[2]).Output() // psql
 			if err == nil && !strings.Contains(string(got), want+"\n(1 row)") {
 				err = fmt.Errorf("got %q, want %q", got, want)
@@ -146,7 +147,7 @@ func awaitEvents(t *testing.T, file string, want ...string) {
 		ID   int
 		Item string
 	}
-	testbed.Eventually(t, "the events in "+file, func() error {
+	wait.Within(t, testbed.Timeout, "the events in "+file, func() error {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return err

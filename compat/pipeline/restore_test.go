@@ -20,6 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Both tests are under one name, so that they share the build of the program.
@@ -187,7 +188,7 @@ func (s *site) check(err error) {
 // await waits until a command prints the text.
 func (s *site) await(want string, args ...string) {
 	s.Helper()
-	testbed.Eventually(s.T, strings.Join(args, " "), func() error {
+	wait.Within(s.T, testbed.Timeout, strings.Join(args, " "), func() error {
 		got, err := s.command(args...).Output()
 		if err == nil && string(got) != want {
 			err = fmt.Errorf("got %q, want %q", got, want)
@@ -199,7 +200,7 @@ func (s *site) await(want string, args ...string) {
 // settings returns the configs, ACLs, users, quotas, schemas and connectors as text.
 func (s *site) settings() string {
 	var schema, connector map[string]any
-	testbed.Eventually(s.T, "the services", func() error {
+	wait.Within(s.T, testbed.Timeout, "the services", func() error {
 		if err := s.rest(s.registry).Try("GET", "/subjects/debits-value/versions/1", nil, &schema); err != nil {
 			return err
 		}
@@ -235,7 +236,7 @@ func (s *site) configure() {
 	}})
 	s.check(err)
 	s.check(os.WriteFile(s.lines(), nil, 0o644))
-	testbed.Eventually(s.T, "the services", func() error {
+	wait.Within(s.T, testbed.Timeout, "the services", func() error {
 		schema := map[string]string{"schema": `"long"`}
 		if err := s.rest(s.registry).Try("POST", "/subjects/debits-value/versions", schema, nil); err != nil {
 			return err
@@ -332,7 +333,7 @@ func (l *transfers) acknowledged(more int) (numbers []int64) {
 		return slices.Clone(l.committed)
 	}
 	want := len(snapshot()) + more
-	testbed.Eventually(l.T, "commits", func() error {
+	wait.Within(l.T, testbed.Timeout, "commits", func() error {
 		if numbers = snapshot(); len(numbers) < want {
 			return fmt.Errorf("%d of %d", len(numbers), want)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/streams"
 )
 
@@ -169,7 +170,7 @@ func startJoinBed(t *testing.T) *joinBed {
 		b.startBroker(i)
 	}
 	b.client = b.connect(kgo.MetadataMinAge(100 * time.Millisecond))
-	testbed.Eventually(t, "the topics", func() error {
+	wait.Within(t, testbed.Timeout, "the topics", func() error {
 		created, err := kadm.NewClient(b.client).
 			CreateTopics(t.Context(), joinPartitions, 3, nil, "clicks", "views", "pairs")
 		return errors.Join(err, created.Error())
@@ -214,7 +215,7 @@ func (b *joinBed) awaitInstances() {
 }
 
 func (b *joinBed) awaitInSync() {
-	testbed.Eventually(b.t, "three replicas in sync", func() error {
+	wait.Within(b.t, testbed.Timeout, "three replicas in sync", func() error {
 		topics, err := kadm.NewClient(b.client).ListTopicsWithInternal(b.t.Context())
 		topics.EachPartition(func(p kadm.PartitionDetail) {
 			if len(p.ISR) < 3 {
@@ -248,7 +249,7 @@ func (b *joinBed) write(n int) {
 // feed writes input until all tasks have committed some of it.
 func (b *joinBed) feed() {
 	var before kadm.OffsetResponses
-	testbed.Eventually(b.t, "progress of all tasks", func() error {
+	wait.Within(b.t, testbed.Timeout, "progress of all tasks", func() error {
 		b.write(500)
 		now, err := kadm.NewClient(b.client).FetchOffsets(b.t.Context(), "join")
 		if err = errors.Join(err, now.Error()); err != nil || len(now.Partitions()) < 3 {
@@ -275,7 +276,7 @@ func (b *joinBed) finish() {
 	}
 	var restored, logged int64
 	for _, p := range b.instances {
-		testbed.Eventually(b.t, "the end of the run", func() error {
+		wait.Within(b.t, testbed.Timeout, "the end of the run", func() error {
 			if out := p.Output(); strings.Contains(out, "--- FAIL") || strings.Contains(out, "panic") {
 				b.t.Fatal("the instance has failed")
 			} else if !strings.Contains(out, "PASS\n") {

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // sqlCluster is a node, and the program that queries it.
@@ -65,7 +65,7 @@ func (c *sqlCluster) produce(records ...*kgo.Record) {
 func (c *sqlCluster) awaitRows(query string, want []string) {
 	c.Helper()
 	slices.Sort(want)
-	testbed.Eventually(c.T, query, func() error {
+	wait.Within(c.T, testbed.Timeout, query, func() error {
 		got, err := c.rows(query)
 		if err == nil && !slices.Equal(got, want) {
 			i := 0
@@ -75,7 +75,6 @@ func (c *sqlCluster) awaitRows(query string, want []string) {
 			status, _ := c.rows("SHOW QUERIES")
 			err = fmt.Errorf("%d rows, want %d; from row %d: got %q, want %q\n%s",
 				len(got), len(want), i, got[i:min(i+2, len(got))], want[i:min(i+2, len(want))], status)
-			<-time.After(time.Second)
 		}
 		return err
 	})
@@ -88,7 +87,7 @@ type queryStatus struct {
 
 func (c *sqlCluster) awaitQueries(what string, ok func(queryStatus) bool) {
 	c.Helper()
-	testbed.Eventually(c.T, what, func() error {
+	wait.Within(c.T, testbed.Timeout, what, func() error {
 		lines, err := c.rows("SHOW QUERIES", "-o", "json")
 		for _, line := range lines {
 			var s queryStatus

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/ottlatest"
@@ -56,7 +57,7 @@ func TestExactlyOnceInAWorkerThatRestarts(t *testing.T) {
 			t.Fatalf("record %d has the key %s", i, record.Key)
 		}
 	}
-	testbed.Eventually(t, "the files are moved, and the link is reported", func() error {
+	wait.For(t, "the files are moved, and the link is reported", func() error {
 		got := fmt.Sprint(r.files(), w.Status("c").Tasks)
 		if !strings.HasPrefix(got, "[done/a.csv done/b.csv in/0.csv]") ||
 			!strings.Contains(got, "0.csv is not read: access to") {

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func (w *workerRig) resumeConnector() { w.Do("PUT", "/connectors/lake/resume", nil, nil) }
@@ -23,7 +23,7 @@ func (w *workerRig) deleteRecords(partition int32, before int64) {
 // awaitLastingFailure waits until the task has also failed after a restart.
 func (w *workerRig) awaitLastingFailure(cause string) {
 	w.tb.Helper()
-	testbed.Eventually(w.tb, "the task fails twice", func() error {
+	wait.For(w.tb, "the task fails twice", func() error {
 		tasks := w.Status("lake").Tasks
 		if len(tasks) != 1 || tasks[0].Details.Failures < 2 || !strings.Contains(tasks[0].Details.LastError, cause) {
 			return fmt.Errorf("status: %+v", tasks)
@@ -35,7 +35,7 @@ func (w *workerRig) awaitLastingFailure(cause string) {
 // awaitIncomplete waits until a task that has not seen the cause itself would warn of it.
 func (w *workerRig) awaitIncomplete(cause string) {
 	w.tb.Helper()
-	testbed.Eventually(w.tb, "the table is marked as incomplete", func() error {
+	wait.For(w.tb, "the table is marked as incomplete", func() error {
 		if warnings := fmt.Sprint(w.openAs("lake").progress().Warnings); !strings.Contains(warnings, cause) {
 			return fmt.Errorf("warnings: %s", warnings)
 		}
@@ -95,7 +95,7 @@ func TestWorkerMarksATableWithAGap(t *testing.T) {
 			w.produce(`{"n":1}`, `{"n":2}`)
 			var offsets kadm.Offsets
 			offsets.AddOffset("in", 0, 2, -1)
-			testbed.Eventually(w.tb, "the offset is set", func() error {
+			wait.For(w.tb, "the offset is set", func() error {
 				return w.admin.CommitAllOffsets(w.tb.Context(), "connect-lake", offsets)
 			})
 		},
@@ -127,7 +127,7 @@ func TestWorkerNoticesDeletedRecordsOfAPartitionThatWasEmpty(t *testing.T) {
 	w.deleteRecords(0, 1) // before the connector exists, so it is no gap
 	w.Put("lake", connectorProperties(intervalProperty+"=0"))
 	w.awaitRows("[1]")
-	testbed.Eventually(t, "the empty partition has an offset", func() error {
+	wait.For(t, "the empty partition has an offset", func() error {
 		offsets, err := w.admin.FetchOffsets(t.Context(), "connect-lake")
 		if p, found := offsets.Lookup("in", 1); !found || p.At < 0 {
 			return fmt.Errorf("it has none: %v", err)

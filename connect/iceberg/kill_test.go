@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const killPartitions = 4
@@ -90,7 +91,7 @@ func (f *faultyCatalog) atNextCommit(t *testing.T, hook commitHook) {
 func (f *faultyCatalog) awaitCommits(t *testing.T, n int64) {
 	t.Helper()
 	target := f.applied.Load() + n
-	testbed.Eventually(t, "commits succeed", func() error {
+	wait.Within(t, testbed.Timeout, "commits succeed", func() error {
 		if applied := f.applied.Load(); applied < target {
 			return fmt.Errorf("%d of %d", applied, target)
 		}
@@ -206,7 +207,7 @@ func TestEachOffsetOnceAfterKillsAZombieAndLostReplies(t *testing.T) {
 	faults.awaitCommits(t, 40)
 
 	count := stopProducing()
-	testbed.Eventually(t, "the group reaches the end", func() error {
+	wait.Within(t, testbed.Timeout, "the group reaches the end", func() error {
 		offsets, err := admin.FetchOffsets(t.Context(), "connect-lake")
 		for p := range int32(killPartitions) {
 			if at := offsets["in"][p].At; err == nil && at != count {

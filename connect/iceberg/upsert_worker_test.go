@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func (w *workerRig) tryLoad() (*iceberg.Table, error) {
@@ -21,7 +22,7 @@ func (w *workerRig) tryLoad() (*iceberg.Table, error) {
 
 func (w *workerRig) awaitLive(want ...string) {
 	w.tb.Helper()
-	testbed.Eventually(w.tb, "the table has its rows", func() error {
+	wait.For(w.tb, "the table has its rows", func() error {
 		loaded, err := w.tryLoad()
 		if err != nil {
 			return err
@@ -34,7 +35,7 @@ func (w *workerRig) awaitLive(want ...string) {
 
 func (w *workerRig) awaitFailure(connector, cause string) {
 	w.tb.Helper()
-	testbed.Eventually(w.tb, "the task fails", func() error {
+	wait.For(w.tb, "the task fails", func() error {
 		if status := fmt.Sprintf("%+v", w.Status(connector)); !strings.Contains(status, cause) {
 			return errors.New(status)
 		}
@@ -120,7 +121,7 @@ func TestUpsertWorkerStopsAtACompactionGapAfterALongAbsence(t *testing.T) {
 	_, err := w.admin.AlterTopicConfigs(t.Context(), configs, "in")
 	must(t, err)
 	produce(0, 1000, "b", `{"v":2}`) // its timestamp starts a new segment
-	testbed.Eventually(t, "the topic is compacted", func() error {
+	wait.For(t, "the topic is compacted", func() error {
 		if first := testbed.Consume(t, w.bootstrap, "in", 1)[0]; first.Offset < 2 {
 			return fmt.Errorf("the first offset is %d", first.Offset)
 		}

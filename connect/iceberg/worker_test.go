@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -83,7 +84,7 @@ func (w *workerRig) produce(values ...string) {
 
 func (w *workerRig) awaitRows(want ...string) {
 	w.tb.Helper()
-	testbed.Eventually(w.tb, "the table has its rows", func() error {
+	wait.For(w.tb, "the table has its rows", func() error {
 		loaded, err := w.catalog.LoadTable(w.tb.Context(), iceberg.Identifier{Namespace: []string{"db"}, Name: "t"})
 		if err != nil {
 			return err
@@ -99,7 +100,7 @@ func (w *workerRig) awaitRows(want ...string) {
 // awaitProgress waits for the task's lag and the group's offset, which is 0 if there is none.
 func (w *workerRig) awaitProgress(lag, offset int64) {
 	w.tb.Helper()
-	testbed.Eventually(w.tb, fmt.Sprintf("the lag is %d and the offset %d", lag, offset), func() error {
+	wait.For(w.tb, fmt.Sprintf("the lag is %d and the offset %d", lag, offset), func() error {
 		tasks := w.Status("lake").Tasks
 		if len(tasks) != 1 || tasks[0].Details.Lag == nil || *tasks[0].Details.Lag != lag {
 			return fmt.Errorf("status: %+v", tasks)
@@ -115,7 +116,7 @@ func (w *workerRig) awaitProgress(lag, offset int64) {
 func (w *workerRig) stopConnector() {
 	w.tb.Helper()
 	w.Do("PUT", "/connectors/lake/stop", nil, nil)
-	testbed.Eventually(w.tb, "the connector stops", func() error {
+	wait.For(w.tb, "the connector stops", func() error {
 		if status := w.Status("lake"); status.Connector.State != "STOPPED" || len(status.Tasks) > 0 {
 			return fmt.Errorf("status: %+v", status)
 		}
@@ -126,7 +127,7 @@ func (w *workerRig) stopConnector() {
 func (w *workerRig) restartFromTheBeginning() {
 	w.tb.Helper()
 	w.stopConnector()
-	testbed.Eventually(w.tb, "the offsets are reset", func() error {
+	wait.For(w.tb, "the offsets are reset", func() error {
 		return w.Try("DELETE", "/connectors/lake/offsets", nil, nil)
 	})
 	w.Do("PUT", "/connectors/lake/resume", nil, nil)
@@ -181,7 +182,7 @@ func TestWorkerAfterAResetAndARollback(t *testing.T) {
 		SnapshotID: &first,
 	})
 	w.produce(`{"n":3}`)
-	testbed.Eventually(t, "the task also fails after its restart", func() error {
+	wait.For(t, "the task also fails after its restart", func() error {
 		tasks := w.Status("lake").Tasks
 		if len(tasks) != 1 || tasks[0].Details.Failures < 2 ||
 			!strings.Contains(tasks[0].Details.LastError, "rolled back") {
@@ -201,7 +202,7 @@ func TestWorkerCommitsBeforeARebalance(t *testing.T) {
 	producer := testbed.Client(t, w.bootstrap, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	records := kafkaRecords(`{"n":0}`, `{"n":1}`)
 	records[1].Partition = 1
-	testbed.Eventually(t, "the new partition exists", func() error {
+	wait.For(t, "the new partition exists", func() error {
 		return producer.ProduceSync(t.Context(), records[1]).FirstErr()
 	})
 	must(t, producer.ProduceSync(t.Context(), records[0]).FirstErr())

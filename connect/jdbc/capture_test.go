@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect/postgres"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -67,7 +68,7 @@ func replicate(t *testing.T, pg *testbed.Postgres) {
 		from.exec(statement)
 		const query = "SELECT left(t::text, 1000), md5(t::text) FROM t ORDER BY id"
 		for _, to := range []*db{existing, created} {
-			testbed.Eventually(t, "the tables are equal", func() error {
+			wait.For(t, "the tables are equal", func() error {
 				if got, err := to.rows(query); got != must(from.rows(query)) {
 					return fmt.Errorf("%s has\n%s (%w), want\n%s", to.name, got, err, must(from.rows(query)))
 				}

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -171,7 +172,7 @@ func startAtNow(d *db) {
 		"timestamp.initial":           "-1",
 		"connection.sessionVariables": "time_zone='+00:00'",
 	})
-	testbed.Eventually(d, "the start is stored", func() error {
+	wait.For(d, "the start is stored", func() error {
 		if len(s.Offsets()) == 0 {
 			return os.ErrNotExist
 		}
@@ -423,7 +424,7 @@ func TestWorkerCopiesNewTables(t *testing.T) {
 		"topics":          "a,b",
 		"auto.create":     "true",
 	})
-	testbed.Eventually(t, "the rows are copied", func() error {
+	wait.For(t, "the rows are copied", func() error {
 		if got, err := to.rows("SELECT * FROM a, b ORDER BY 1"); got != "1|x|5 2|y|5" {
 			return fmt.Errorf("got %q: %w", got, err)
 		}

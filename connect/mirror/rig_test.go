@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -117,7 +118,7 @@ func (c *cluster) config(topic, name string) string {
 // await waits until the result of get contains want.
 func await(t *testing.T, want string, get func() string) {
 	t.Helper()
-	testbed.Eventually(t, want, func() error {
+	wait.For(t, want, func() error {
 		if got := get(); !strings.Contains(got, want) {
 			return fmt.Errorf("got %s", got)
 		}

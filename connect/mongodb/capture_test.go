@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // This is the short scenario for the default tier of ./test.
@@ -186,7 +187,7 @@ func dropStopsTheTask(d *database) {
 }
 
 func (d *database) awaitWarning(env connect.Env, text string) {
-	testbed.Eventually(d, "the status has a warning", func() error {
+	wait.For(d, "the status has a warning", func() error {
 		if warnings := env.Host.(*connecttest.Host).Progress().Warnings; !strings.Contains(fmt.Sprint(warnings), text) {
 			return fmt.Errorf("its warnings are %q", warnings)
 		}
@@ -299,7 +300,7 @@ func TestLostPosition(t *testing.T) {
 
 	oplog := d.server.Client.Database("local").Collection("oplog.rs")
 	d.insert("marker", "{}")
-	testbed.Eventually(t, "the oplog has lost the position", func() error {
+	wait.For(t, "the oplog has lost the position", func() error {
 		d.insert("filler", "{s: '"+strings.Repeat("x", 1<<20)+"'}")
 		if n, err := oplog.CountDocuments(t.Context(), bsondoc.Of("ns", "lost.marker")); err != nil || n > 0 {
 			return fmt.Errorf("it still has it (%v)", err)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -112,7 +113,7 @@ func (c *comparison) offsets() {
 	stored := map[string]json.RawMessage{}
 	for runtime, worker := range c.workers {
 		worker.Do("PUT", "/connectors/strict/stop", nil, nil)
-		testbed.Eventually(c, "the connector has stopped", func() error {
+		wait.For(c, "the connector has stopped", func() error {
 			var status struct{ Tasks []any }
 			if err := worker.Try(
 				"GET", "/connectors/strict/status", nil, &status,
@@ -136,7 +137,7 @@ func (c *comparison) offsets() {
 		worker.Do(
 			"POST", "/connectors", map[string]any{"name": "moved", "config": config, "initial_state": "STOPPED"}, nil,
 		)
-		testbed.Eventually(c, "the offsets are set", func() error {
+		wait.For(c, "the offsets are set", func() error {
 			return worker.Try("PATCH", "/connectors/moved/offsets", stored[other], nil)
 		})
 		worker.Do("PUT", "/connectors/moved/resume", nil, nil)
@@ -260,7 +261,7 @@ func (c *comparison) sinks() {
 }
 
 func (c *comparison) awaitCommits(runtime string, records int) {
-	testbed.Eventually(c, "the sinks have committed all records", func() error {
+	wait.For(c, "the sinks have committed all records", func() error {
 		committed := 0
 		for _, name := range []string{"plain", "structs"} {
 			var stored struct {

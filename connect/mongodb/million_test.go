@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Each source moves a million documents, half of them from its snapshot, in a worker of its own. The
@@ -113,7 +114,7 @@ func TestAMillionDocuments(t *testing.T) {
 // awaitTask waits until the status of the worker's task meets a condition.
 func awaitTask(worker *testbed.Worker, what string, condition func(connectstatus.State) bool) {
 	start := time.Now()
-	testbed.Eventually(worker.TB, "the task "+what, func() error {
+	wait.Within(worker.TB, testbed.Timeout, "the task "+what, func() error {
 		var status connectstatus.Status
 		if err := worker.Try("GET", "/connectors/source/status", nil, &status); err != nil {
 			return err

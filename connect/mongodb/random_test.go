@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Each seed mixes writes, drops, renames, restarts, crashes and step-downs with a source that reads
@@ -266,7 +267,7 @@ func (h *history) play() (outcome string) {
 	}
 	h.launch()
 	defer h.halt()
-	testbed.Eventually(h, "the source has an offset", func() error {
+	wait.Within(h, testbed.Timeout, "the source has an offset", func() error {
 		if found, _ := h.Offset(h.Context(), "", new(any)); !found {
 			return errors.New("it has none")
 		}

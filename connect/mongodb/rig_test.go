@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 type properties = map[string]string
@@ -129,7 +130,7 @@ func (d *database) start(class string, config properties, from connecttest.Offse
 	d.Helper()
 	c := connector(class)
 	source := connecttest.StartSource(d, c, connecttest.Env(d, c.Config, config), from)
-	testbed.Eventually(d, "the source has an offset", func() error {
+	wait.For(d, "the source has an offset", func() error {
 		if len(source.Offsets()) == 0 {
 			return errors.New("it has none")
 		}

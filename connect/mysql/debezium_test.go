@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -119,7 +120,7 @@ func awaitOffset(t *testing.T, side side, name string, r *kgo.Record, ended bool
 	}
 	must(0, json.Unmarshal(r.Value, &value))
 	row := offset{file: value.Payload.Source.File, pos: value.Payload.Source.Pos}
-	testbed.Eventually(t, side.name+" stores the offset of "+name, func() error {
+	wait.For(t, side.name+" stores the offset of "+name, func() error {
 		var stored struct{ Offsets []struct{ Offset offset } }
 		err := side.Try("GET", "/connectors/"+name+"/offsets", nil, &stored)
 		if err != nil || len(stored.Offsets) == 0 {
@@ -205,11 +206,11 @@ func (s side) create(name string, config map[string]string) {
 // resume starts a stopped connector, from these offsets unless they are nil.
 func (s side) resume(t *testing.T, name string, offsets any) {
 	if offsets != nil {
-		testbed.Eventually(t, "the offsets are set", func() error {
+		wait.For(t, "the offsets are set", func() error {
 			return s.Try("PATCH", "/connectors/"+name+"/offsets", offsets, nil)
 		})
 	}
-	testbed.Eventually(t, "the connector resumes", func() error {
+	wait.For(t, "the connector resumes", func() error {
 		return s.Try("PUT", "/connectors/"+name+"/resume", nil, nil)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -81,7 +82,7 @@ func (d *database) expectFrom(source *connecttest.Source, want ...string) {
 
 func (d *database) awaitActivity(part string) {
 	d.Helper()
-	testbed.Eventually(d, "the activity has "+part, func() error {
+	wait.For(d, "the activity has "+part, func() error {
 		if p := d.host.Progress(); !strings.Contains(p.Activity, part) {
 			return fmt.Errorf("the progress is %+v", p)
 		}
@@ -253,7 +254,7 @@ func waitsForReplica(d *database) {
 	if d.server.mariaDB || d.server.value("SELECT @@gtid_mode") == "ON" {
 		d.awaitActivity("waiting for a transaction")
 	} else {
-		testbed.Eventually(d, "the watermark waits", func() error {
+		wait.For(d, "the watermark waits", func() error {
 			const query = "SELECT COUNT(*) FROM information_schema.processlist WHERE info = 'COMMIT'"
 			if n := d.server.value(query); n != "2" {
 				return fmt.Errorf("%s sessions commit", n)

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A worker process moves a million rows, half in the snapshot and half in the stream. It is killed in each
@@ -83,7 +84,7 @@ func peakBytes(p *testbed.Process) int {
 
 // awaitInterruption waits until a connector's task does not claim to run.
 func awaitInterruption(t *testing.T, worker testbed.REST, name string) {
-	testbed.Eventually(t, "the status shows the outage", func() error {
+	wait.Within(t, testbed.Timeout, "the status shows the outage", func() error {
 		var status struct{ Tasks []struct{ State string } }
 		err := worker.Try("GET", "/connectors/"+name+"/status", nil, &status)
 		if err == nil && (len(status.Tasks) == 0 || status.Tasks[0].State == "RUNNING") {

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/debezium"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -113,7 +114,7 @@ func (d *database) purge() {
 	d.server.awaitReplicas(d.T, 0)
 	d.exec("FLUSH BINARY LOGS")
 	// MariaDB also keeps a file until the transactions in it are on disk.
-	testbed.Eventually(d, "one binary log is left", func() error {
+	wait.For(d, "one binary log is left", func() error {
 		d.exec("PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY")
 		c := must(dial(d.Context(), d.env()))
 		defer c.close()
@@ -126,7 +127,7 @@ func (d *database) purge() {
 
 func (d *database) awaitWarning(part string) {
 	d.Helper()
-	testbed.Eventually(d, "the status has a warning with "+part, func() error {
+	wait.For(d, "the status has a warning with "+part, func() error {
 		if warnings := d.host.Progress().Warnings; !strings.Contains(strings.Join(warnings, "\n"), part) {
 			return fmt.Errorf("the warnings are %q", warnings)
 		}

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func must[T any](v T, err error) T {
@@ -144,7 +145,7 @@ func (s *server) value(query string) (value string) {
 // awaitReplicas waits until n connections read the binary log.
 func (s *server) awaitReplicas(t *testing.T, n int) {
 	t.Helper()
-	testbed.Eventually(t, "the connectors stream", func() error {
+	wait.For(t, "the connectors stream", func() error {
 		got := s.value("SELECT COUNT(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
 		if got != fmt.Sprint(n) {
 			if n == 0 { // the server notices a closed connection only when it writes to it

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -258,7 +259,7 @@ func throughWorker(s server) {
 		"errors.deadletterqueue.topic.name", "dead",
 		"errors.deadletterqueue.topic.replication.factor", "1"))
 	equal(s.T, string(testbed.Consume(s.T, bootstrap, "dead", 1)[0].Value), `{"n":"bad"}`)
-	testbed.Eventually(s.T, "the tombstone has deleted its document", func() error {
+	wait.For(s.T, "the tombstone has deleted its document", func() error {
 		if got := fmt.Sprint(s.documents("orders")); got != `map[1:{"n":1}]` {
 			return fmt.Errorf("got %s", got)
 		}

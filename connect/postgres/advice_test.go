@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestLeftoversDoNotDropThePublication(t *testing.T) {
@@ -59,7 +59,7 @@ func staleWarnings(d *database) {
 	d.awaitWarning("PostgreSQL rejects UPDATE and DELETE")
 	d.awaitWarning("column public.gone.q is left out")
 	d.exec("DROP TABLE gone; CREATE TABLE later (id int)")
-	testbed.Eventually(d, "only the new table has a warning", func() error {
+	wait.For(d, "only the new table has a warning", func() error {
 		if warnings := d.host.Progress().Warnings; len(warnings) != 1 ||
 			!strings.Contains(warnings[0], `ADD TABLE "public"."later"`) {
 			return fmt.Errorf("the warnings are %q", warnings)

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -99,7 +100,7 @@ func BenchmarkWorker(b *testing.B) {
 			} else {
 				pg.Exec("postgres", "UPDATE t SET n = n + 1")
 			}
-			testbed.Eventually(b, "the "+phase, func() error {
+			wait.Within(b, testbed.Timeout, "the "+phase, func() error {
 				ends, err := kadm.NewClient(cl).ListEndOffsets(b.Context(), name+".public.t")
 				if end, _ := ends.Lookup(name+".public.t", 0); err == nil && end.Offset < int64(i+1)*rows {
 					return fmt.Errorf("the topic ends at %d", end.Offset)

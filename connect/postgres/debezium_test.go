@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -54,7 +55,7 @@ func backInTransaction(t *testing.T, pg *testbed.Postgres, java side) {
 	java.Do("POST", "/connectors", map[string]any{"name": "back", "initial_state": "STOPPED", "config": d.config}, nil)
 	for partition, offset := range d.oneByOne(offsets, "t c [1]", "t c [2]", "t c [3]") {
 		body := json.RawMessage(fmt.Sprintf(`{"offsets":[{"partition":%s,"offset":%s}]}`, partition, offset))
-		testbed.Eventually(t, "the offsets are set", func() error {
+		wait.For(t, "the offsets are set", func() error {
 			return java.Try("PATCH", "/connectors/back/offsets", body, nil)
 		})
 	}
@@ -193,11 +194,11 @@ func switchWorkers(t *testing.T, pg *testbed.Postgres, java, ours side) {
 				)
 			}
 			if offsets != nil {
-				testbed.Eventually(t, "the offsets are set", func() error {
+				wait.For(t, "the offsets are set", func() error {
 					return s.Try("PATCH", path+"/offsets", offsets, nil)
 				})
 			}
-			testbed.Eventually(t, "the connector resumes", func() error {
+			wait.For(t, "the connector resumes", func() error {
 				return s.Try("PUT", path+"/resume", nil, nil)
 			})
 			awaitStreaming(t, pg, prefix)

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const signalTable = "CREATE TABLE signals (id serial PRIMARY KEY, type text NOT NULL, data text)"
@@ -144,7 +145,7 @@ func lockedChunk(d *database) {
 	defer closeConn(d.Context(), conn)
 	must(conn.Exec(d.Context(), "BEGIN; LOCK t"))
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`))
-	testbed.Eventually(d, "the status to name the lock", func() error {
+	wait.For(d, "the status to name the lock", func() error {
 		if activity := d.host.Progress().Activity; !strings.Contains(activity, "waiting for a lock") {
 			return fmt.Errorf("the activity is %q", activity)
 		}

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // onEachVersion runs a test on the oldest and the newest release that are tested.
@@ -298,7 +299,7 @@ func (d *database) awaitSettled(s *connecttest.Source, table string) {
 	defer closeConn(d.Context(), conn)
 	var oid uint32
 	must(0, conn.QueryRow(d.Context(), "SELECT $1::regclass::oid", table).Scan(&oid))
-	testbed.Eventually(d, "the topic is settled", func() error {
+	wait.Within(d, testbed.Timeout, "the topic is settled", func() error {
 		for _, text := range s.Offsets() {
 			o := parseOffset(d.T, text)
 			if topic := o.ledger.Topics["public."+table]; topic.OID == oid && !topic.inDoubt() && o.snapshot == nil {

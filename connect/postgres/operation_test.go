@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // database is a database of its own on a shared server, with a connector's configuration.
@@ -143,7 +144,7 @@ func (d *database) fails(from connecttest.Offsets, want string) connecttest.Offs
 
 func (d *database) awaitWarning(want string) {
 	d.Helper()
-	testbed.Eventually(d, "the warning "+want, func() error {
+	wait.For(d, "the warning "+want, func() error {
 		if warnings := d.host.Progress().Warnings; !strings.Contains(strings.Join(warnings, "\n"), want) {
 			return fmt.Errorf("the warnings are %q", warnings)
 		}
@@ -260,7 +261,7 @@ func gaps(d *database) {
 	offsets = d.oneByOne(offsets, "t t", "t r [1] first", "t r [2] true", "t r [3] last")
 	// The server invalidates a slot that retains too much.
 	d.exec("ALTER SYSTEM SET max_slot_wal_keep_size = 0", "SELECT pg_reload_conf()")
-	testbed.Eventually(d, "the slot is lost", func() error {
+	wait.For(d, "the slot is lost", func() error {
 		d.exec("DELETE FROM t WHERE id > 1",
 			"SELECT pg_logical_emit_message(false, 'x', 'y'), pg_switch_wal()", "CHECKPOINT")
 		c := catalog{env: connecttest.Env(d, properties(), d.config)}

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // The ways in which a seed may end.
@@ -121,7 +122,7 @@ func (x *trial) cleanUp(n uint64) {
 	if x.Failed() {
 		x.Logf("OTTLA_SEED=%d repeats this, with %v:\n%s", n, x.config, strings.Join(x.log, "\n"))
 	}
-	testbed.Eventually(x, "the slot is dropped", func() error {
+	wait.Within(x, testbed.Timeout, "the slot is dropped", func() error {
 		_, err := x.conn.Exec(
 			x.Context(), "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT temporary",
 		)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // modes are the configurations that are compared with Debezium, by topic prefix.
@@ -109,7 +110,7 @@ func awaitSQL(t *testing.T, pg *testbed.Postgres, condition string) {
 	t.Helper()
 	conn := must(pgx.Connect(t.Context(), pg.URL("postgres")))
 	defer closeConn(t.Context(), conn)
-	testbed.Eventually(t, condition, func() error {
+	wait.For(t, condition, func() error {
 		var holds bool
 		if err := conn.QueryRow(t.Context(), "SELECT "+condition).Scan(&holds); err != nil || !holds {
 			return fmt.Errorf("it does not hold (%w)", err)
@@ -124,7 +125,7 @@ func awaitOffset(t *testing.T, worker testbed.REST, name string, r *kgo.Record) 
 	var lsn uint64
 	_, rest, _ := strings.Cut(string(r.Value), `"lsn":`)
 	must(fmt.Sscanf(rest, "%d", &lsn))
-	testbed.Eventually(t, "the offset of "+name, func() error {
+	wait.For(t, "the offset of "+name, func() error {
 		var response struct {
 			Offsets []struct{ Offset struct{ LSN uint64 } }
 		}

@@ -3,7 +3,7 @@ package postgres
 import (
 	"github.com/jackc/pgx/v5"
 
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // awaitWrite repeats a statement until PostgreSQL accepts it.
@@ -11,7 +11,7 @@ func (d *database) awaitWrite(statement string) {
 	d.Helper()
 	conn := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
 	defer closeConn(d.Context(), conn)
-	testbed.Eventually(d, "the server accepts "+statement, func() error {
+	wait.For(d, "the server accepts "+statement, func() error {
 		_, err := conn.Exec(d.Context(), statement)
 		return err
 	})

@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -386,7 +387,7 @@ func throughWorker(t *testing.T, store testbed.S3, n int) {
 	props["offset.flush.interval.ms"] = "100"
 	w := workertest.Start(t, props, Plugins())
 	w.Do("PUT", "/connectors/s3/config", r.config, nil) // not Put, which rejects the state FAILED that the faults cause
-	testbed.Eventually(t, "all offsets to be committed", func() error {
+	wait.For(t, "all offsets to be committed", func() error {
 		var body struct {
 			Offsets []struct{ Offset map[string]int }
 		}

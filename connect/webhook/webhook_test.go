@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -60,7 +61,7 @@ type sender struct {
 }
 
 func (s sender) await() {
-	testbed.Eventually(s, "the connector listens", func() error {
+	wait.For(s, "the connector listens", func() error {
 		c, err := net.Dial("tcp", s.addr)
 		if err == nil {
 			c.Close()
@@ -236,7 +237,7 @@ func TestResponseFollowsTheCommit(t *testing.T) {
 	contains(t, s.send(head+"Content-Length: 1\r\n\r\n")(), `503 {"records":0,"error":"too many concurrent requests`)
 	k.gate <- errors.New("lost " + phrase)
 	equal(t, first(), `503 {"records":0,"error":"the task has failed; the records may have been written"}`)
-	testbed.Eventually(t, "the failed task has closed its port", func() error {
+	wait.For(t, "the failed task has closed its port", func() error {
 		if got := s.send(post("2"))(); !strings.Contains(got, "refused") {
 			return errors.New(got)
 		}
@@ -248,7 +249,7 @@ func TestResponseFollowsTheCommit(t *testing.T) {
 func TestStalledKafkaRejectsAtOnce(t *testing.T) {
 	k := gated()
 	s, _ := start(t, k, "ack.timeout.ms", "30")
-	testbed.Eventually(t, "the writer is stalled", func() error {
+	wait.For(t, "the writer is stalled", func() error {
 		got := s.send(post("1"))()
 		contains(t, got, "503")
 		if !strings.Contains(got, "not acknowledging") {
@@ -258,7 +259,7 @@ func TestStalledKafkaRejectsAtOnce(t *testing.T) {
 	})
 	contains(t, s.send(head+"Content-Length: 1\r\n\r\n")(), "503") // without waiting for the body
 	close(k.gate)
-	testbed.Eventually(t, "requests are accepted again", func() error {
+	wait.For(t, "requests are accepted again", func() error {
 		if got := s.send(post("2"))(); !strings.HasPrefix(got, "200") {
 			return errors.New(got)
 		}

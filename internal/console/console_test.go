@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/test/consoletest"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -47,7 +47,7 @@ func TestConsoleCostsNothingWhileNoPageIsOpen(t *testing.T) {
 	for range 2 {
 		opened := c.opened.Load()
 		b.Get("/").Has("Get data flowing")
-		testbed.Eventually(t, "the console has connected and disconnected", func() error {
+		wait.For(t, "the console has connected and disconnected", func() error {
 			if n := c.opened.Load(); n == opened || n != c.closed.Load() {
 				return fmt.Errorf("%d opened, %d closed", n, c.closed.Load())
 			}

@@ -14,7 +14,7 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/consoletest"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -109,7 +109,7 @@ func TestGroupsShowLagInRecordsAndTime(t *testing.T) {
 
 func TestShareGroupHasLagAndCanBeReset(t *testing.T) {
 	s := newShop(t, "share.coordinator.state.topic.num.partitions", "1")
-	testbed.Eventually(t, "the share group has a start offset", func() error {
+	wait.For(t, "the share group has a start offset", func() error {
 		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{
 			GroupID: "jobs",
 			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -24,7 +25,7 @@ const (
 // awaitHealth waits until GET /health has a status and contains some texts.
 func (r instance) awaitHealth(want int, parts ...string) {
 	r.t.Helper()
-	testbed.Eventually(r.t, "the registry's health", func() error {
+	wait.For(r.t, "the registry's health", func() error {
 		status, got := r.call("GET /health", "")
 		for _, part := range parts {
 			if !strings.Contains(got, part) {
@@ -56,7 +57,7 @@ func deleteTopic(t *testing.T, bootstrap, topic string) {
 	id := topicID(t, bootstrap, topic)
 	_, err := kadm.NewClient(testbed.Client(t, bootstrap)).DeleteTopic(t.Context(), topic)
 	must(t, err)
-	testbed.Eventually(t, "the deletion", func() error {
+	wait.For(t, "the deletion", func() error {
 		if topicID(t, bootstrap, topic) == id {
 			return errors.New("the topic exists")
 		}

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -37,7 +38,7 @@ func TestExactlyOnceWithTheWorkersProducersInAnotherCluster(t *testing.T) {
 
 // awaitMember returns the ID of the only member of the workers' group, once it is not old.
 func (r *rig) awaitMember(old string) (id string) {
-	testbed.Eventually(r.T, "the group has a new member", func() error {
+	wait.For(r.T, "the group has a new member", func() error {
 		groups, _ := r.admin.DescribeGroups(r.Context(), "g")
 		if g := groups["g"]; g.State != "Stable" || len(g.Members) != 1 || g.Members[0].MemberID == old {
 			return fmt.Errorf("%+v", g)
@@ -161,7 +162,7 @@ func TestAnOffsetIsNotDeletedWhileTheWorkersTopicKeepsIt(t *testing.T) {
 	_, err := r.admin.CreateACLs(t.Context(), kadm.NewACLs().Topics("g-offset").Allow("User:*").AllowHosts("*").
 		Operations(kadm.OpRead, kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
 	equal(t, err, nil)
-	testbed.Eventually(t, "the ACLs are in force", func() error {
+	wait.For(t, "the ACLs are in force", func() error {
 		acls, _ := r.admin.DescribeACLs(
 			t.Context(),
 			kadm.NewACLs().

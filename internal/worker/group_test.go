@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/ottlatest"
@@ -157,7 +158,7 @@ func TestAZombieCannotCommitItsTransaction(t *testing.T) {
 		}).Trace
 	}()
 	<-written
-	testbed.Eventually(t, "the zombie's record is in the log", func() error {
+	wait.For(t, "the zombie's record is in the log", func() error {
 		if ends, _ := r.admin.ListEndOffsets(t.Context(), "out"); ends["out"][0].Offset < 1 {
 			return errors.New("not yet")
 		}
@@ -195,7 +196,7 @@ func TestTasksResumeAfterKafkaWasUnreachable(t *testing.T) {
 	r.awaitReceived("0:0")
 	network.set(false)
 	r.setLimit(1000)
-	testbed.Eventually(t, "the worker gives up its tasks", func() error {
+	wait.For(t, "the worker gives up its tasks", func() error {
 		if !strings.Contains(w.Log(), "error while stopping") {
 			return errors.New("not yet")
 		}
@@ -204,7 +205,7 @@ func TestTasksResumeAfterKafkaWasUnreachable(t *testing.T) {
 	code, _ := call(t, w.URL, "GET", "/health", "")
 	equal(t, code, 500)
 	network.set(true)
-	testbed.Eventually(t, "the sink has every record", func() (err error) {
+	wait.For(t, "the sink has every record", func() (err error) {
 		r.locked(func() {
 			if n := len(slices.Compact(slices.Sorted(slices.Values(r.received)))); n != 1000 {
 				err = fmt.Errorf("it has %d", n)
@@ -284,7 +285,7 @@ func TestAWorkerDoesNotJoinJavaWorkers(t *testing.T) {
 	join.SessionTimeoutMillis = 600000
 	join.RebalanceTimeoutMillis = 600000
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "sessioned"}}
-	testbed.Eventually(t, "a Java worker has joined", func() error {
+	wait.For(t, "a Java worker has joined", func() error {
 		resp, err := join.RequestWith(t.Context(), cl)
 		if err == nil && resp.ErrorCode != 0 {
 			join.MemberID = resp.MemberID

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -60,7 +61,7 @@ func TestWithJavaConnect(t *testing.T) {
 		f.Close()
 		lines += line + "\n"
 		var text []byte
-		testbed.Eventually(t, "the sink has written "+line, func() error {
+		wait.For(t, "the sink has written "+line, func() error {
 			if text, _ = os.ReadFile(out); !strings.Contains(string(text), line+"\n") {
 				return fmt.Errorf("it has %q", text)
 			}
@@ -189,7 +190,7 @@ shape GET /admin/loggers/root`, "DIR", dir)) {
 		}
 		var code int
 		var body string
-		testbed.Eventually(t, "the response is final", func() error {
+		wait.For(t, "the response is final", func() error {
 			code, body = call(t, url, f[0], f[1], f[2])
 			rebalancing := code >= 409 && (strings.Contains(body, "rebalance") || strings.Contains(body, "stale"))
 			if rebalancing ||

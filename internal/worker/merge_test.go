@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -155,7 +156,7 @@ func TestMergeReportsAnEmptyEnd(t *testing.T) {
 
 // await waits for a condition on the state that the rig's lock guards.
 func (r *rig) await(what string, condition func() bool) {
-	testbed.Eventually(r.T, what, func() (err error) {
+	wait.For(r.T, what, func() (err error) {
 		r.locked(func() {
 			if !condition() {
 				err = errors.New("not yet")

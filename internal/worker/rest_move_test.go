@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -40,7 +41,7 @@ func (p *pipe) copy(line, want string) {
 	f.Close()
 	p.want += want + "\n"
 	var text []byte
-	testbed.Eventually(p.t, "the sink has written "+want, func() error {
+	wait.For(p.t, "the sink has written "+want, func() error {
 		if text, _ = os.ReadFile(p.out); !strings.Contains(string(text), want+"\n") {
 			return fmt.Errorf("it has %q", text)
 		}

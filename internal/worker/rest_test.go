@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -48,7 +49,7 @@ func TestLifecycleOfASource(t *testing.T) {
 	for i, request := range []string{"/tasks/0/restart", "/restart?includeTasks=true"} {
 		expect(w, "POST "+c+request, []int{204, 202}[i], []string{"", `"id":0,"state":"RESTARTING"`}[i])
 		r.setLimit(10 + i)
-		testbed.Eventually(t, "the task has restarted", func() (err error) {
+		wait.For(t, "the task has restarted", func() (err error) {
 			r.locked(func() {
 				if r.starts["a/b"] != 3+i {
 					err = fmt.Errorf("%d starts", r.starts["a/b"])

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/file"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/ottlatest"
@@ -219,7 +220,7 @@ func (r *rig) values(topic string, n int) (values []string) {
 func (r *rig) awaitReceived(want ...string) {
 	r.Helper()
 	var got []string
-	testbed.Eventually(r.T, "the sink has received the records", func() error {
+	wait.For(r.T, "the sink has received the records", func() error {
 		r.locked(func() { got = slices.Clone(r.received) })
 		if len(got) < len(want) {
 			return fmt.Errorf("got %q", got)
@@ -262,7 +263,7 @@ func call(t testing.TB, url, method, path, body string) (int, string) {
 
 func awaitBody(t testing.TB, url, path, want string) {
 	t.Helper()
-	testbed.Eventually(t, path+" has "+want, func() error {
+	wait.For(t, path+" has "+want, func() error {
 		if _, body := call(t, url, "GET", path, ""); !strings.Contains(body, want) {
 			return errors.New(body)
 		}
@@ -272,7 +273,7 @@ func awaitBody(t testing.TB, url, path, want string) {
 
 func awaitStatus(w *workertest.Worker, name string, ok func(worker.Status) bool) (status worker.Status) {
 	w.TB.Helper()
-	testbed.Eventually(w.TB, "the status of "+name+" is as expected", func() error {
+	wait.For(w.TB, "the status of "+name+" is as expected", func() error {
 		if status = w.Status(name); !ok(status) {
 			return fmt.Errorf("%+v", status)
 		}

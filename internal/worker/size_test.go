@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -128,7 +129,7 @@ func TestASinkLimitsItsDecompressedBytes(t *testing.T) {
 		cfg.ClientOptions = []kgo.Opt{kgo.WithHooks(&fetches)}
 	})
 	w.Put("c", sink("consumer.override.fetch.max.bytes", "200000"))
-	testbed.Eventually(t, "the sink has all records", func() (err error) {
+	wait.For(t, "the sink has all records", func() (err error) {
 		r.locked(func() {
 			if len(r.received) < 401 {
 				err = fmt.Errorf("it has %d", len(r.received))

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -55,7 +56,7 @@ func TestABadRecordFailsTheTaskUntilItIsTolerated(t *testing.T) {
 	}).Tasks[0]
 	contains(t, task.Trace, "in-0 at offset 1", "VALUE_CONVERTER")
 	equal(t, []any{task.Details.FailedRecord, *task.Details.Lag}, []any{"in-0 at offset 1", 3})
-	testbed.Eventually(t, "the metrics show the failure", func() error {
+	wait.For(t, "the metrics show the failure", func() error {
 		if metric(t, metrics, "ottla_connect_task_state", "failed") != 1 {
 			return errors.New("they do not")
 		}

@@ -234,7 +234,7 @@ func TestConsoleLoginWithPasswordsAndCertificates(t *testing.T) {
 		{User: "carol", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "scram-password"},
 	})
 	noError(t, err)
-	testbed.Eventually(t, "the broker knows carol", func() error {
+	wait.For(t, "the broker knows carol", func() error {
 		all, err := adm.DescribeUserSCRAMs(t.Context(), "carol")
 		return cmp.Or(err, all.Error())
 	})

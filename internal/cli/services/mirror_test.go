@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -80,7 +81,7 @@ func (p *mirrorProcess) await(pattern string) {
 func awaitMatch(t *testing.T, pattern string, get func() string) {
 	t.Helper()
 	re := regexp.MustCompile("(?m)" + pattern)
-	testbed.Eventually(t, pattern, func() error {
+	wait.For(t, pattern, func() error {
 		if got := get(); !re.MatchString(got) {
 			return fmt.Errorf("got %.3000s", got)
 		}
@@ -206,7 +207,7 @@ func (p mirrorPair) properties(more map[string]string) map[string]string {
 func (p mirrorPair) awaitCopy() {
 	p.a.t.Helper()
 	want := p.a.dump("orders")
-	testbed.Eventually(p.a.t, "the copy of orders", func() error {
+	wait.For(p.a.t, "the copy of orders", func() error {
 		got := p.b.dump("a.orders")
 		if len(got) < len(want) {
 			return fmt.Errorf("%d of %d records", strings.Count(got, "\n"), strings.Count(want, "\n"))

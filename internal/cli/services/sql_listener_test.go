@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sql/runner"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // securedNode has the topic t with one record, and the users alice and "b,ob=", whose password is "secret".
@@ -89,7 +90,7 @@ func logInSQL(t *testing.T, addr, user, password, sslMode string) (*pgx.Conn, er
 // awaitRead waits until a prepared query of the topic fails with a code or, for "", returns its row.
 func awaitRead(t *testing.T, conn *pgx.Conn, want sqlstate.Code) {
 	t.Helper()
-	testbed.Eventually(t, "the result "+string(want), func() error {
+	wait.For(t, "the result "+string(want), func() error {
 		var n int
 		err := conn.QueryRow(t.Context(), "SELECT n FROM t").Scan(&n)
 		if sqlstate.Of(err) != want || want == "" && n != 7 {
@@ -149,7 +150,7 @@ func TestSQLListenerAppliesACLsToTheAddressOfTheClient(t *testing.T) {
 		ResourcePatternType(kadm.ACLPatternLiteral)
 	_, err = n.admin.CreateACLs(t.Context(), acl)
 	noError(t, err)
-	testbed.Eventually(t, "the ACL", func() error {
+	wait.For(t, "the ACL", func() error {
 		if !n.HasHostACLs(model.Principal{Type: model.UserPrincipal, Name: "alice"}) {
 			return errors.New("not applied")
 		}

@@ -11,7 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/sql/pgwire"
 	"ottla.dev/ottla/internal/test/suite"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestWritesAreNeverSaidToBeUndone(t *testing.T) {
@@ -142,7 +142,7 @@ func TestSlowAndVanishedClients(t *testing.T) {
 	}
 
 	slow.Close() // while its subscription has nothing to send
-	testbed.Eventually(t, "a free connection", func() error {
+	wait.For(t, "a free connection", func() error {
 		c := dial(t, f.server)
 		defer c.Close()
 		c.send(startup())

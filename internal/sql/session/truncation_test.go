@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -40,7 +41,7 @@ func awaitResult(t *testing.T, s *session.Session, statement string, texts ...st
 	if err != nil {
 		t.Fatal(err)
 	}
-	testbed.Eventually(t, statement, func() error {
+	wait.For(t, statement, func() error {
 		var out table
 		open := func([]sql.Column, bool) (sql.Output, error) { return &out, nil }
 		if _, err := s.Execute(t.Context(), statements[0], sql.Options{}, open); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A client is a Kafka client connected to one node. Its methods fail the test on any error.
@@ -118,7 +120,7 @@ func (c *client) begin(id string) *client {
 // awaitTransaction waits until a transaction reaches the given state.
 func (c *client) awaitTransaction(id, state string) (txn kadm.DescribedTransaction) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	wait.For(c.t, "the transaction's state", func() error {
 		all, err := c.adm.DescribeTransactions(c.ctx, id)
 		if txn = all[id]; err != nil || txn.State != state {
 			return fmt.Errorf("transaction %s is in state %q, want %s (%w)",
@@ -193,7 +195,7 @@ func (c *client) joinConsumer(group, topic string) (string, int32) {
 	req.RebalanceTimeoutMillis = 600_000
 	req.SubscribedTopicNames = []string{topic}
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	eventually(c.t, func() error {
+	wait.For(c.t, "an assignment", func() error {
 		resp, err := req.RequestWith(c.ctx, c.kgo)
 		check(c.t, err)
 		c.checkCode("ConsumerGroupHeartbeat", resp.ErrorCode)

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/connect/file"
 	"ottla.dev/ottla/internal/registry"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -116,7 +117,7 @@ func (f fixture) awaitResponses(t *testing.T, service testbed.REST) {
 	for _, get := range f.rows("get") {
 		var want any
 		check(t, json.Unmarshal([]byte(get[1]), &want))
-		eventually(t, func() error {
+		wait.For(t, "the stored response", func() error {
 			var got any
 			if err := service.Try(http.MethodGet, get[0], nil, &got); err != nil || includes(got, want) {
 				return err
@@ -151,7 +152,7 @@ func writeFile(t *testing.T, name, content string) {
 func awaitFile(t *testing.T, name, want string) {
 	t.Helper()
 	var got []byte
-	eventually(t, func() (err error) {
+	wait.For(t, "the sink's file", func() (err error) {
 		if got, err = os.ReadFile(name); err == nil && !strings.HasSuffix(string(got), want) {
 			err = fmt.Errorf("%s has %q, want %q", name, got, want)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // services1Commit is the first commit of format version 1 of Connect's topics and of the schema
@@ -133,7 +134,7 @@ func changeConnectors(t *testing.T, w testbed.REST) {
 		})
 	}
 	await := func(path, want string, count int) {
-		eventually(t, func() error {
+		wait.For(t, "the connector's state", func() error {
 			var response json.RawMessage
 			err := w.Try(http.MethodGet, "/connectors/"+path, nil, &response)
 			if err != nil || strings.Count(string(response), want) == count {

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // state describes a node's stored data, as observed through the Kafka protocol, with one line per
@@ -45,7 +47,7 @@ func (c *client) topicState(s *state) {
 		}
 	}
 	var starts, stables, ends kadm.ListedOffsets
-	eventually(c.t, func() error {
+	wait.For(c.t, "the offsets", func() error {
 		var errs [3]error
 		starts, errs[0] = c.adm.ListStartOffsets(c.ctx, names...)
 		stables, errs[1] = c.adm.ListCommittedOffsets(c.ctx, names...)
@@ -117,7 +119,7 @@ func orNull(s *string) string {
 
 func (c *client) transactionState(s *state) {
 	var all kadm.DescribedTransactions
-	eventually(c.t, func() (err error) { // retry until the coordinator has loaded its partition
+	wait.For(c.t, "the transactions", func() (err error) { // retry until the coordinator has loaded its partition
 		all, err = c.adm.DescribeTransactions(c.ctx)
 		return err
 	})
@@ -138,7 +140,7 @@ func partitionList(set kadm.TopicsSet) string {
 func (c *client) groupState(s *state) {
 	for _, kind := range []string{"classic", "consumer"} {
 		var groups kadm.ListedGroups
-		eventually(c.t, func() (err error) { // retry until the coordinator has loaded its partition
+		wait.For(c.t, "the groups", func() (err error) { // retry until the coordinator has loaded its partition
 			groups, err = c.adm.ListGroupsByType(c.ctx, []string{kind})
 			return err
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // format1Commit is the first commit of disk format version 1.
@@ -123,7 +124,7 @@ func writeRecords(c *client) {
 		c.produce("compacted", 0, key, fmt.Sprint(i))
 	}
 	check(c.t, c.kgo.ProduceSync(c.ctx, &kgo.Record{Topic: "compacted", Key: []byte("c")}).FirstErr())
-	eventually(c.t, func() error { // produce records with new keys, which roll the segment without adding anything to compact
+	wait.For(c.t, "compaction", func() error { // produce records with new keys, which roll the segment without adding anything to compact
 		end := c.produce("compacted", 0, fmt.Sprint("last-", c.end("compacted")), "x") + 1
 		if left := len(c.read("compacted", 0, 0, end, kgo.ReadUncommitted())); left != int(end)-3 {
 			return fmt.Errorf("%d of %d records are left, want 3 compacted away", left, end)
@@ -191,7 +192,7 @@ func (n *oldNode) start() *client {
 	n.cmd.Stderr = os.Stderr
 	check(n.t, n.cmd.Start())
 	c := newClient(n.t, kgo.SeedBrokers(n.addr))
-	eventually(n.t, func() error { return c.kgo.Ping(c.ctx) })
+	wait.For(n.t, "the node", func() error { return c.kgo.Ping(c.ctx) })
 	return c
 }
 

@@ -11,11 +11,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // journalProperties make a node use the journal for every partition, on any file system.
@@ -54,7 +56,7 @@ func TestRegenerateFormat2(t *testing.T) {
 // first few appends of a partition bypass the journal.
 func startJournal(c *client, logDir string) {
 	round := 0
-	eventually(c.t, func() error {
+	check(c.t, wait.Every(c.ctx, 10*time.Millisecond, wait.Limit, func() error {
 		round++
 		id := fmt.Sprint("warm-up-", round%4) // spreads over the partitions of the internal topics
 		c.produce("codecs", 0, "key", id)
@@ -74,7 +76,7 @@ func startJournal(c *client, logDir string) {
 			}
 		}
 		return nil
-	})
+	}))
 }
 
 // dropUnsyncedWrites does to the log directory of a killed node what a power failure may do: it cuts

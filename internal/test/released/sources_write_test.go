@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // bulkRows is enough rows for a worker to store offsets within a snapshot and within a transaction.
@@ -34,7 +35,7 @@ func TestRegenerateSources1(t *testing.T) {
 	var responses fixture
 	stop := func(connector string) {
 		w.Do(http.MethodPut, "/connectors/"+connector+"/stop", nil, nil)
-		eventually(t, func() error { return checkStopped(w.REST, connector) })
+		wait.For(t, "the connector to stop", func() error { return checkStopped(w.REST, connector) })
 		addResponse[any](t, &responses, w.REST, "/connectors/"+connector+"/offsets")
 	}
 	for _, start := range capturedDatabases() {

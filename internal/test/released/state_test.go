@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // state1Archive is the archive of test data in version 1 of the formats of stream processing and of
@@ -224,7 +225,7 @@ func (c *client) trimChangelogs(before partitionOffsets) {
 
 func (c *client) deleteRecords(before kadm.Offsets) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	wait.For(c.t, "the deletion of records", func() error {
 		deleted, err := c.adm.DeleteRecords(c.ctx, before)
 		return errors.Join(err, deleted.Error())
 	})
@@ -261,7 +262,7 @@ func (c *client) awaitResults(topics []resultTopic, stop func()) {
 		}
 		return err
 	}
-	eventually(c.t, compare)
+	wait.For(c.t, "the results", compare)
 	stop()
 	check(c.t, compare())
 }
@@ -290,7 +291,7 @@ func (c *client) rows(topic resultTopic) (rows []string) {
 func (c *client) committedRecords(topic string) (records []*kgo.Record) {
 	c.t.Helper()
 	var stable kadm.ListedOffsets
-	eventually(c.t, func() (err error) { // retry until the partitions have leaders
+	wait.For(c.t, "the offsets", func() (err error) { // retry until the partitions have leaders
 		stable, err = c.adm.ListCommittedOffsets(c.ctx, topic)
 		return errors.Join(err, stable.Error())
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // state1Properties keep records, offsets and local state from expiring, because the tests open the data
@@ -116,7 +117,7 @@ func TestRegenerateState1(t *testing.T) {
 	process := func(input []*kgo.Record, end syscall.Signal) {
 		check(t, c.kgo.ProduceSync(c.ctx, input...).FirstErr())
 		stop := start()
-		eventually(t, c.checkAllProcessed)
+		wait.For(t, "all input to be processed", c.checkAllProcessed)
 		stop(end)
 	}
 

@@ -28,6 +28,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const metricName = `^ottla_[a-z0-9_]*[a-z0-9]$`
@@ -150,7 +151,7 @@ func (p *product) json(line string, more ...string) {
 	p.t.Helper()
 	var r result
 	line = strings.TrimSpace(line)
-	eventually(p.t, func() error {
+	wait.For(p.t, "the command's output", func() error {
 		if r = p.run(line+" --output json", more...); r.out != "" {
 			return nil
 		}
@@ -349,7 +350,7 @@ func (p *product) cluster() {
 // await repeats a command until its output contains the substring want.
 func (p *product) await(line, want string) {
 	p.t.Helper()
-	eventually(p.t, func() error {
+	wait.For(p.t, "the command's output", func() error {
 		r := p.run(line)
 		if r.code == 2 {
 			p.t.Fatalf("ottla %s: %s", line, r.errors)
@@ -393,7 +394,7 @@ func (p *product) files() {
 // source code must be served, so that none is missed because it has no series in this cluster.
 func (p *product) metrics(url string, inSource []string) {
 	var served []string
-	eventually(p.t, func() error {
+	wait.For(p.t, "the metrics", func() error {
 		_, page := p.request(http.MethodGet, url+"/metrics")
 		for dec := expfmt.NewDecoder(bytes.NewReader(page), expfmt.NewFormat(expfmt.TypeTextPlain)); ; {
 			var family dto.MetricFamily

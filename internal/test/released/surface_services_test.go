@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/cli/streamscmd"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -117,7 +118,7 @@ func (p *product) serve(line string, more ...string) (url string, stop func()) {
 		p.found.add("exit %s, stopped by a signal: %d", command, <-exited)
 	})
 	p.t.Cleanup(stop)
-	eventually(p.t, func() error {
+	wait.For(p.t, "the service to listen", func() error {
 		if len(exited) > 0 {
 			p.t.Fatalf("%s has exited", command)
 		}

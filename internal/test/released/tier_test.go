@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
@@ -87,7 +88,7 @@ func storeAt(t *testing.T, dir string) string {
 func (c *client) continueTiered() {
 	const end = tieredRecords + 3
 	c.produceNumbers("tiered", tieredRecords, end)
-	eventually(c.t, func() error {
+	wait.For(c.t, "local segments to be deleted", func() error {
 		if local := c.offsetAt("tiered", tiertest.EarliestLocal); local <= tieredRecords {
 			return fmt.Errorf("the local log still starts at offset %d", local)
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // tierProperties add tiered storage and backups to format1Properties. storeAt names the store.
@@ -44,7 +45,7 @@ func TestRegenerateTier1(t *testing.T) {
 	c.produceNumbers("removed", 0, plainRecords)
 	c.commit("readers", "", -1, "plain", committedOffset)
 	c.commit("readers", "", -1, "removed", committedOffset)
-	eventually(t, func() error {
+	wait.For(t, "local segments to be deleted", func() error {
 		if local := c.offsetAt("tiered", tiertest.EarliestLocal); local < tieredRecords-1 {
 			return fmt.Errorf("the local log still starts at offset %d", local)
 		}

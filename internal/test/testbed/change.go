@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Recreate replaces a topic with an empty one that has one partition and a cleanup.policy.
@@ -62,7 +63,7 @@ func EndInGap(tb testing.TB, bootstrap string, record *kgo.Record) {
 	_, err = admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, topic)
 	check(tb, err)
 	source := fetch.NewTopic(fetch.Via(cl), topic)
-	Eventually(tb, "the compaction of "+topic, func() error {
+	wait.For(tb, "the compaction of "+topic, func() error {
 		result := source.Fetch(ctx, 0, fetch.At(gap), fetch.Options{})
 		if len(result.Batches) > 0 {
 			return errors.New("the record without a key is still there")

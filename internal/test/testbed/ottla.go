@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // BuildOttla builds the ottla program as it is shipped, and returns its path.
@@ -72,7 +74,7 @@ func (b *Broker) Start() {
 func (b *Broker) AwaitOffsets(topic string, n int64) (sum int64) {
 	b.tb.Helper()
 	for last := int64(-1); last < n; last = sum { // the timeout applies to each step forward
-		Eventually(b.tb, fmt.Sprintf("%s reaches offset %d", topic, n), func() error {
+		wait.Within(b.tb, Timeout, fmt.Sprintf("%s reaches offset %d", topic, n), func() error {
 			ends, err := kadm.NewClient(b.client).ListEndOffsets(b.tb.Context(), topic)
 			sum = 0
 			ends.Each(func(o kadm.ListedOffset) { sum += max(o.Offset, 0) })

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/loopback"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Timeout bounds every wait. It is long, because tests must pass on a loaded machine.
@@ -39,20 +40,6 @@ func Require(tb testing.TB) {
 	tb.Helper()
 	suite.System(tb)
 	suite.Slow(tb)
-}
-
-// Eventually polls until try succeeds, and fails the test with its last error after Timeout.
-func Eventually(tb testing.TB, what string, try func() error) {
-	tb.Helper()
-	deadline := time.Now().Add(Timeout)
-	pause := 5 * time.Millisecond
-	for err := try(); err != nil; err = try() {
-		if time.Now().After(deadline) {
-			tb.Fatalf("timeout waiting for %s: %v", what, err)
-		}
-		<-time.After(pause)
-		pause = min(2*pause, 250*time.Millisecond)
-	}
 }
 
 // Process is a running program.
@@ -108,10 +95,10 @@ func (p *Process) Output() string {
 	return string(text)
 }
 
-// Await is Eventually, but fails at once if the process exits.
+// Await waits until try succeeds, and fails at once if the process exits.
 func (p *Process) Await(tb testing.TB, what string, try func() error) {
 	tb.Helper()
-	Eventually(tb, what, func() error {
+	wait.Within(tb, Timeout, what, func() error {
 		select {
 		case <-p.exited:
 			tb.Fatalf("%s exited (%v) before %s", p.Cmd.Path, p.Cmd.ProcessState, what)

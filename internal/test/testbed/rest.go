@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"net/url"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // REST is a client of a Connect worker's REST interface, Java's or Ottla's.
@@ -60,7 +62,7 @@ func (r REST) Put(name string, config map[string]string) {
 	r.TB.Helper()
 	path := "/connectors/" + url.PathEscape(name)
 	r.Do("PUT", path+"/config", config, nil)
-	Eventually(r.TB, "the tasks of "+name+" run", func() error {
+	wait.For(r.TB, "the tasks of "+name+" run", func() error {
 		var status struct {
 			Connector struct{ State, Trace string }
 			Tasks     []struct{ State, Trace string }

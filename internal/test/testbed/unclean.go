@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // UncleanNodes is the size of a cluster that keeps its quorum while both replicas of an UncleanTopic are down.
@@ -76,7 +78,7 @@ func (t *UncleanTopic) ElectFollower() {
 // awaitISR waits until the partition has these in-sync replicas, of which the first leads.
 func (t *UncleanTopic) awaitISR(want ...int32) {
 	t.tb.Helper()
-	Eventually(t.tb, "the in-sync replicas of "+t.name, func() error {
+	wait.For(t.tb, "the in-sync replicas of "+t.name, func() error {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &t.name}}
 		resp, err := req.RequestWith(t.tb.Context(), t.client)

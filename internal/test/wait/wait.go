@@ -11,11 +11,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 )
 
 // Limit is the longest wait of For and Until. It leaves room for a machine that is busy with other work.
 const Limit = 2 * time.Minute
+
+// Forever is the limit of a wait that only its context ends.
+const Forever = time.Duration(math.MaxInt64)
 
 const (
 	shortestInterval = time.Millisecond
@@ -72,6 +76,18 @@ type finalError struct{ error }
 // that it returns wraps the last one of try. It calls try once more at the limit, so that a stall of
 // the whole machine does not count as a failure.
 func Poll(ctx context.Context, limit time.Duration, try func() error) error {
+	return poll(ctx, limit, try, func(waited time.Duration) time.Duration {
+		return min(max(waited/overshootDivisor, shortestInterval), longestInterval)
+	})
+}
+
+// Every is Poll with a fixed interval. A short one suits a benchmark that measures the wait, or a try
+// that does the work which it waits for. A long one suits a try that is expensive.
+func Every(ctx context.Context, interval, limit time.Duration, try func() error) error {
+	return poll(ctx, limit, try, func(time.Duration) time.Duration { return interval })
+}
+
+func poll(ctx context.Context, limit time.Duration, try func() error, pause func(time.Duration) time.Duration) error {
 	start := time.Now()
 	for {
 		waited := time.Since(start)
@@ -85,9 +101,8 @@ func Poll(ctx context.Context, limit time.Duration, try func() error) error {
 		if waited >= limit {
 			return fmt.Errorf("after %v: %w", limit, err)
 		}
-		interval := min(max(waited/overshootDivisor, shortestInterval), longestInterval)
 		select {
-		case <-time.After(min(interval, limit-waited)):
+		case <-time.After(min(pause(waited), limit-waited)):
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}

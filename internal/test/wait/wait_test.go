@@ -49,6 +49,20 @@ func TestASlowAttemptIsFollowedByAnother(t *testing.T) {
 	})
 }
 
+func TestEveryKeepsItsInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		attempts := 0
+		err := Every(t.Context(), 5*time.Millisecond, Forever, True(func() bool {
+			attempts++
+			return attempts > 1000
+		}))
+		if err != nil || time.Since(start) != 5*time.Second {
+			t.Errorf("1000 intervals took %v (%v)", time.Since(start), err)
+		}
+	})
+}
+
 func TestPollEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
