@@ -1,4 +1,4 @@
-# A short list; every rule has its reason. Layering, purity and file access are in layers_test.go, and the
+# A short list; every rule has its reason. Layering, purity and file access are in internal/test/lint, and the
 # limits on lines, statements and functions in tools/density.
 version: "2"
 run:
@@ -40,14 +40,14 @@ linters:
       analyze-types: true
       forbid:
         - pattern: ^time\.Sleep$
-          msg: wait for what you wait for; tests are held by layers_test.go
+          msg: wait for what you wait for; tests are held by internal/test/lint
         - pattern: ^fmt\.Print(f|ln)?$
           msg: the core logs through slog; commands write to their own stdout
     gosec:
       # Not: errors (G104, errcheck's), numbers that change their type (G115) and files' names and modes (G30x), which are a
       # broker's daily work, and what follows values through the program (G6xx, G7xx), which takes minutes.
       includes:
-        - G101 # passwords, keys and tokens in the text; secrets_test.go looks at files that are no code
+        - G101 # passwords, keys and tokens in the text; internal/test/lint looks at files that are no code
         - G102 # listening on all addresses
         - G103 # unsafe
         - G106 # SSH without knowing the host
@@ -90,7 +90,7 @@ linters:
         - name: context-as-argument
         - name: error-naming
     staticcheck:
-      # ST1000 (package comments) is held by docs_test.go; ST1003: Kafka's own names win; ST102x, QF: matters of taste.
+      # ST1000 (package comments) is held by internal/test/lint; ST1003: Kafka's own names win; ST102x, QF: matters of taste.
       checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF*]
   exclusions:
     generated: lax

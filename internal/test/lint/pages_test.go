@@ -1,4 +1,4 @@
-package ottla_test
+package lint_test
 
 import (
 	"path/filepath"
@@ -38,6 +38,7 @@ func hasAnchor(text, anchor string) bool {
 }
 
 func TestLinksLeadToFilesAndHeadings(t *testing.T) {
+	t.Chdir(root)
 	files := textFiles(t)
 	for page, text := range files {
 		// The manuals under connect are parts of the pages in docs/users/connectors, and their
@@ -62,6 +63,7 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 }
 
 func TestTheManualsIndexListsEveryPage(t *testing.T) {
+	t.Chdir(root)
 	dir := filepath.Join("docs", "users")
 	index := filepath.Join(dir, "README.md")
 	text := read(t, index)

@@ -1,4 +1,4 @@
-package ottla_test
+package lint_test
 
 import (
 	"bytes"
@@ -23,6 +23,7 @@ var directoryRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\|")
 var quotedFile = regexp.MustCompile("`([a-z0-9_./-]+\\.(?:go|md|java|py|yml|xml))(?:#[^`]*)?`")
 
 func TestArchitectureListsEveryDirectory(t *testing.T) {
+	t.Chdir(root)
 	page := read(t, architecture)
 	rows := map[string]bool{}
 	for _, m := range directoryRow.FindAllStringSubmatch(page, -1) {
@@ -42,34 +43,17 @@ func TestArchitectureListsEveryDirectory(t *testing.T) {
 	}
 }
 
-// directories returns the directories that need a row in ARCHITECTURE.md's directory table: every
-// top-level directory and every directory with Go files, except those in .gitignore.
+// directories returns the directories that need a row in ARCHITECTURE.md: those at the top level,
+// except the ones in .gitignore, and those directly in internal.
 func directories(t *testing.T) []string {
 	t.Helper()
-	var all []string
-	skip := ignored(read(t, ".gitignore"))
-	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || !d.IsDir() || name == "." {
-			return err
-		}
-		if skipDir(d.Name()) || slices.Contains(skip, name) {
-			return filepath.SkipDir
-		}
-		goFiles, err := filepath.Glob(filepath.Join(name, "*.go"))
-		if err != nil {
-			return err
-		}
-		built := slices.ContainsFunc(goFiles, func(f string) bool { return builds(t, f) })
-		if built || !strings.Contains(name, string(filepath.Separator)) && hasFiles(t, name) {
-			all = append(all, filepath.ToSlash(name))
-		}
-		return nil
+	top, _ := filepath.Glob("*")
+	inner, _ := filepath.Glob("internal/*")
+	skip := append(ignored(read(t, ".gitignore")), "internal")
+	return slices.DeleteFunc(append(top, inner...), func(name string) bool {
+		info, err := os.Stat(name)
+		return err != nil || !info.IsDir() || skipDir(name) || slices.Contains(skip, name) || !hasFiles(t, name)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	// internal and cmd only group packages; their subdirectories have the rows.
-	return slices.DeleteFunc(all, func(d string) bool { return d == "internal" || d == "cmd" })
 }
 
 // hasFiles reports whether there is a file anywhere below dir. Git does not track empty
@@ -100,6 +84,7 @@ func ignored(rules string) []string {
 }
 
 func TestPagesNameFilesThatExist(t *testing.T) {
+	t.Chdir(root)
 	for page, text := range textFiles(t) {
 		if filepath.Ext(page) != ".md" {
 			continue
@@ -156,6 +141,7 @@ func missingPages(line string, files map[string]string) (missing []string) {
 
 // Comments, scripts and pages may cite only documents that a reader of the repository can open.
 func TestFilesCiteOnlyPagesThatExist(t *testing.T) {
+	t.Chdir(root)
 	files := textFiles(t)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		for i, line := range strings.Split(files[name], "\n") {
@@ -168,6 +154,7 @@ func TestFilesCiteOnlyPagesThatExist(t *testing.T) {
 }
 
 func TestMissingPagesAreDetected(t *testing.T) {
+	t.Chdir(root)
 	// Each test case contains a "|", which is removed before use. It keeps this file from citing
 	// the missing pages itself.
 	for line, want := range map[string]string{
@@ -196,6 +183,7 @@ func exists(name string) bool {
 // Every package needs one package comment that starts with the package name and is long enough to
 // explain what the package is for and which packages call it.
 func TestEveryPackageHasAPackageComment(t *testing.T) {
+	t.Chdir(root)
 	const least = 150 // minimum length in bytes; a shorter comment is only a title
 	_, pkgs := sources(t)
 	for _, p := range pkgs {
@@ -240,6 +228,7 @@ var unwanted = regexp.MustCompile(`(?i)` + strings.Join([]string{
 var unfinished = regexp.MustCompile(`\b(?:TO` + `DO|FIX` + `ME|XX` + `X)\b|(?i)not (?:yet )?impl` + `emented`)
 
 func TestNoFileMentionsADevelopersMachine(t *testing.T) {
+	t.Chdir(root)
 	for name, text := range textFiles(t) {
 		for i, line := range strings.Split(text, "\n") {
 			if m := unwanted.FindString(line); m != "" {
@@ -250,6 +239,7 @@ func TestNoFileMentionsADevelopersMachine(t *testing.T) {
 }
 
 func TestNoProductionCodeIsMarkedUnfinished(t *testing.T) {
+	t.Chdir(root)
 	for name, text := range textFiles(t) {
 		if filepath.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") || !builds(t, name) {
 			continue

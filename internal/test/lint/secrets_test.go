@@ -1,4 +1,4 @@
-package ottla_test
+package lint_test
 
 import (
 	"maps"
@@ -23,6 +23,7 @@ var secretForms = map[string]*regexp.Regexp{
 }
 
 func TestNoSecretsAreCommitted(t *testing.T) {
+	t.Chdir(root)
 	for name, text := range textFiles(t) {
 		for what, form := range secretForms {
 			if at := form.FindStringIndex(text); at != nil {

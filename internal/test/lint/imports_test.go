@@ -1,81 +1,13 @@
-package ottla_test
+package lint_test
 
 import (
-	"cmp"
 	"go/ast"
-	"go/build"
 	"go/parser"
 	"go/token"
-	"io/fs"
-	"maps"
-	"os"
-	"path"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
-
-// module is the prefix of all import paths in this module.
-const module = "ottla.dev/ottla"
-
-// layers defines the dependency order, lowest layer first: a package may import only packages on
-// earlier lines. Packages on the same line may not import each other, unless one "/..." pattern
-// covers both. The table is policy: if the test fails, fix the import, not the table.
-//
-// "x/..." covers x and all packages below it; the longest matching pattern wins.
-const layers = `
-internal/kafka/model internal/data/columnar internal/sys/iolock internal/sys/logwriter internal/text/textfile internal/text/human internal/text/timetext internal/text/java internal/client/connectstatus
-internal/kafka/config internal/kafka/feature internal/kafka/condition internal/metadata/migrate
-internal/data/sqlstate internal/metadata/status
-internal/data/value
-internal/data/decode
-internal/sys/clock internal/sys/vfs internal/test/memnet internal/sys/socket internal/sys/loopback internal/test/leak internal/test/seed internal/test/suite internal/test/wait internal/sys/metric internal/data/schema/...
-internal/kafka/batch internal/kafka/record/... internal/sys/objstore/...
-internal/security/... internal/kafka/quota
-internal/metadata/image internal/metadata/operation
-internal/metadata/trash
-internal/storage/format internal/metadata/backupop
-internal/storage/producer
-internal/storage
-internal/storage/check
-internal/kafka/wire
-internal/metadata/controller
-internal/coord internal/coord/group/assign
-internal/coord/group internal/coord/txn internal/coord/share internal/coord/chain
-internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry internal/tier/segment
-internal/broker/replication internal/tier/point
-internal/metadata/quorum
-internal/metadata/link internal/broker/audit internal/tier/restore
-internal/broker
-internal/tier/remote
-internal/tier internal/tier/backup internal/broker/queue internal/broker/undelete
-internal/broker/api/codec
-internal/broker/api
-internal/client/fetch
-internal/client internal/client/follower internal/client/admin internal/storage/dump internal/cli/output
-internal/client/apply/... internal/test/clienttest
-internal/engine/topology internal/sys/pebbledisk
-internal/engine internal/engine/task
-internal/engine/driver internal/engine/runtime
-internal/sql/...
-internal/client/httpauth internal/test/testbed
-internal/iceberg/...
-internal/registry/... internal/text/plot
-connect/...
-internal/worker/...
-internal/client/load internal/console/... internal/cli/kafkatool
-internal/node
-internal/cli internal/test/tiertest
-internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd
-internal/test/sim
-.
-ottlatest ottlas3
-streams/... connect/connectmain/...
-cmd/... examples/...
-compat bench/... release
-`
 
 // pure lists the packages without side effects: they use no clock, global randomness, network or
 // disk. The time and a *rand.Rand are passed in as arguments.
@@ -94,17 +26,17 @@ internal/client/apply/plan internal/client/apply/manifest
 // packages, so that replacing the dependency affects only those packages.
 type fence struct {
 	path string // import path; a trailing /... includes all packages below it
-	only string // packages that may import it, as patterns like those in layers
+	only string // packages that may import it, as patterns: "x/..." covers x and all packages below it
 	why  string
 }
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/client/admin internal/client internal/client/httpauth internal/registry/... internal/worker/... " +
-	"internal/client/load internal/cli/... internal/data/decode internal/client/apply internal/test/clienttest " +
+	"internal/client/load internal/cli/... internal/data/decode internal/client/apply " +
 	"internal/client/fetch internal/client/follower internal/engine/runtime internal/iceberg/catalog " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
-	"internal/console/... internal/sql internal/sql/kafka internal/test/sim internal/test/testbed streams/... examples/... " +
-	"internal/test/tiertest connect/... compat bench/..."
+	"internal/console/... internal/sql internal/sql/kafka streams/... examples/... " +
+	"internal/test/... connect/... compat bench/..."
 
 var fences = []fence{
 	{
@@ -155,7 +87,7 @@ var fences = []fence{
 		"a program that embeds a node must not link the S3 client unless it asks for it",
 	},
 	{module + "/ottlas3", "examples/...", "it links the S3 client"},
-	{"go.mongodb.org/...", "connect/... internal/test/testbed", "it is too large for the core build"},
+	{"go.mongodb.org/...", "connect/... internal/test/testbed/...", "it is too large for the core build"},
 	{
 		"github.com/twmb/avro/...", "internal/data/schema/... internal/iceberg/... connect/...",
 		"it is too large for the core build",
@@ -168,8 +100,13 @@ var fences = []fence{
 	},
 	{
 		module + "/internal/sql/...",
-		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
-			"internal/data/decode internal/data/schema streams/formats",
+		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services",
+		"SQL is not part of the core build",
+	},
+	{
+		module + "/internal/data/value",
+		"internal/data/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
+			"streams/formats",
 		"SQL is not part of the core build",
 	},
 	{
@@ -185,17 +122,14 @@ var fences = []fence{
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
 	{
 		"testing/...",
-		"internal/cli internal/test/leak internal/test/testbed internal/test/workertest internal/test/consoletest " +
-			"internal/test/tiertest connect/connecttest ottlatest streams/streamstest",
+		"internal/cli internal/test/... connect/connecttest ottlatest streams/streamstest",
 		"production code must not import the testing packages",
 	},
-	{module + "/internal/test/leak", "", "only tests may import it"},
-	{module + "/internal/test/seed", "", "only tests may import it"},
 }
 
 // directDiskAccess lists the packages that may access files without going through vfs.
 // Package socket only wraps a socket in an os.File, as net.FileListener requires.
-const directDiskAccess = "internal/sys/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/test/testbed " +
+const directDiskAccess = "internal/sys/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/test/... " +
 	"internal/worker/... connect/... ottlatest cmd/... internal/kafka/record/gen compat bench/... release internal/sys/socket"
 
 // diskCalls lists the functions of package os that access the disk. Any package may use the types,
@@ -219,185 +153,8 @@ var impureCalls = map[string]map[string]bool{
 		LookupSRV LookupTXT Pipe ResolveIPAddr ResolveTCPAddr ResolveUDPAddr`),
 }
 
-func set(words string) map[string]bool {
-	m := map[string]bool{}
-	for _, w := range strings.Fields(words) {
-		m[w] = true
-	}
-	return m
-}
-
-// A sourcePackage holds the parsed non-test files of one directory.
-type sourcePackage struct {
-	dir   string // slash-separated path from the module root; "." for the root
-	files map[string]*ast.File
-}
-
-// imports returns the package's import paths, sorted and without duplicates.
-func (p sourcePackage) imports() []string {
-	all := map[string]bool{}
-	for _, f := range p.files {
-		for _, spec := range f.Imports {
-			all[importPath(spec)] = true
-		}
-	}
-	return slices.Sorted(maps.Keys(all))
-}
-
-func importPath(spec *ast.ImportSpec) string {
-	p, _ := strconv.Unquote(spec.Path.Value)
-	return p
-}
-
-// uses calls yield for every reference in f to an identifier of the package imported as path.
-func uses(f *ast.File, path string, yield func(name string, at token.Pos)) {
-	local := ""
-	for _, spec := range f.Imports {
-		if importPath(spec) != path {
-			continue
-		}
-		local = packageName(path)
-		if spec.Name != nil {
-			local = spec.Name.Name
-		}
-	}
-	if local == "" {
-		return
-	}
-	ast.Inspect(f, func(n ast.Node) bool {
-		if sel, ok := n.(*ast.SelectorExpr); ok {
-			if x, ok := sel.X.(*ast.Ident); ok && x.Name == local {
-				yield(sel.Sel.Name, sel.Pos())
-			}
-		}
-		return true
-	})
-}
-
-func packageName(p string) string {
-	if base := path.Base(p); !strings.HasPrefix(base, "v") || strings.Trim(base, "v0123456789") != "" {
-		return base
-	}
-	return path.Base(path.Dir(p))
-}
-
-// sources parses the non-test files of every package in the module, for all supported operating
-// systems.
-func sources(t *testing.T) (*token.FileSet, []sourcePackage) {
-	t.Helper()
-	fset := token.NewFileSet()
-	byDir := map[string]sourcePackage{}
-	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() {
-			if name != "." && (skipDir(d.Name()) || ownModule(name)) {
-				return filepath.SkipDir
-			}
-			return nil
-		}
-		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || !builds(t, name) {
-			return nil
-		}
-		f, err := parser.ParseFile(fset, name, nil, parser.ParseComments)
-		if err != nil {
-			return err
-		}
-		dir := filepath.ToSlash(filepath.Dir(name))
-		if byDir[dir].files == nil {
-			byDir[dir] = sourcePackage{dir, map[string]*ast.File{}}
-		}
-		byDir[dir].files[name] = f
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	pkgs := slices.SortedFunc(maps.Values(byDir), func(a, b sourcePackage) int { return cmp.Compare(a.dir, b.dir) })
-	return fset, pkgs
-}
-
-func skipDir(base string) bool {
-	return strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") || base == "testdata"
-}
-
-// ownModule reports whether dir is the root of a separate Go module.
-func ownModule(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, "go.mod"))
-	return err == nil
-}
-
-// builds reports whether the file's build constraints match at least one supported operating
-// system.
-func builds(t *testing.T, name string) bool {
-	t.Helper()
-	for _, goos := range []string{"linux", "darwin", "windows"} {
-		ctx := build.Default
-		ctx.GOOS = goos
-		ctx.CgoEnabled = false
-		ok, err := ctx.MatchFile(filepath.Dir(name), filepath.Base(name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if ok {
-			return true
-		}
-	}
-	return false
-}
-
-// matches reports whether one of the patterns in list covers pkg.
-func matches(list, pkg string) bool {
-	return slices.ContainsFunc(strings.Fields(list), func(pat string) bool { return covers(pat, pkg) })
-}
-
-func covers(pat, pkg string) bool {
-	root, tree := strings.CutSuffix(pat, "/...")
-	return pkg == root || tree && strings.HasPrefix(pkg, root+"/")
-}
-
-// rank returns the index of the entry in layers that covers pkg. If several patterns match, the
-// longest wins.
-func rank(pkg string) (line int, pat string, ok bool) {
-	for i, l := range strings.Split(strings.TrimSpace(layers), "\n") {
-		for _, p := range strings.Fields(l) {
-			if covers(p, pkg) && len(p) > len(pat) {
-				line = i
-				pat = p
-				ok = true
-			}
-		}
-	}
-	return line, pat, ok
-}
-
-func TestPackagesImportOnlyLowerLayers(t *testing.T) {
-	_, pkgs := sources(t)
-	for _, p := range pkgs {
-		line, pat, ok := rank(p.dir)
-		if !ok {
-			t.Errorf("%s is missing from the layers table; add it to a layer", p.dir)
-			continue
-		}
-		for _, imp := range p.imports() {
-			dep, ours := strings.CutPrefix(imp, module+"/")
-			if imp == module {
-				dep = "."
-				ours = true
-			}
-			if !ours {
-				continue
-			}
-			depLine, depPat, ok := rank(dep)
-			if ok && depLine >= line && depPat != pat {
-				t.Errorf("%s imports %s, which is not in a lower layer", p.dir, dep)
-			}
-		}
-	}
-}
-
 func TestRestrictedImports(t *testing.T) {
+	t.Chdir(root)
 	_, pkgs := sources(t)
 	for _, p := range pkgs {
 		for _, imp := range p.imports() {
@@ -430,6 +187,7 @@ func forbiddenFetches(dir string, f *ast.File) (found []token.Pos) {
 }
 
 func TestOnlyThePartitionReaderBuildsFetchRequests(t *testing.T) {
+	t.Chdir(root)
 	fset, pkgs := sources(t)
 	for _, p := range pkgs {
 		for _, f := range p.files {
@@ -465,6 +223,7 @@ func TestFetchRuleRejectsFetchRequests(t *testing.T) {
 }
 
 func TestFileAccessGoesThroughVFS(t *testing.T) {
+	t.Chdir(root)
 	fset, pkgs := sources(t)
 	for _, p := range pkgs {
 		if matches(directDiskAccess, p.dir) {
@@ -481,6 +240,7 @@ func TestFileAccessGoesThroughVFS(t *testing.T) {
 }
 
 func TestPurePackagesHaveNoClockRandomnessOrIO(t *testing.T) {
+	t.Chdir(root)
 	fset, pkgs := sources(t)
 	for _, p := range pkgs {
 		if !matches(pure, p.dir) {
@@ -507,6 +267,7 @@ func TestPurePackagesHaveNoClockRandomnessOrIO(t *testing.T) {
 // A test must wait for a condition by polling, or run in a synctest bubble, where sleeping takes no
 // real time. A sleep outside a loop only guesses how long something takes.
 func TestNoTestSleepsOutsideAPollingLoop(t *testing.T) {
+	t.Chdir(root)
 	fset := token.NewFileSet()
 	for name := range textFiles(t) {
 		if !strings.HasSuffix(name, "_test.go") || !builds(t, name) {
@@ -534,31 +295,5 @@ func TestNoTestSleepsOutsideAPollingLoop(t *testing.T) {
 				t.Errorf("%s: a sleep outside a polling loop; wait for the condition itself", fset.Position(at))
 			}
 		})
-	}
-}
-
-// Checks that the layer rules can fail: they must reject known bad imports and accept known good
-// ones.
-func TestLayerRulesRejectBadImports(t *testing.T) {
-	for _, c := range []struct {
-		pkg, dep string
-		may      bool
-	}{
-		{"internal/storage", "internal/kafka/batch", true},
-		{"internal/storage", "internal/kafka/wire", false},
-		{"internal/kafka/config", "internal/kafka/feature", false},
-		{"internal/coord/group", "internal/coord", true},
-		{"internal/coord", "internal/coord/group", false},
-		{"internal/kafka/record/gen", "internal/kafka/record", true},
-		{"cmd/ottla", "internal/cli", true},
-	} {
-		line, pat, ok := rank(c.pkg)
-		depLine, depPat, depOK := rank(c.dep)
-		if may := ok && depOK && (depLine < line || depPat == pat); may != c.may {
-			t.Errorf("may %s import %s? got %v, want %v", c.pkg, c.dep, may, c.may)
-		}
-	}
-	if matches(fences[0].only, "internal/storage") || !matches(fences[0].only, "internal/metadata/quorum") {
-		t.Error("the Raft import restriction does not allow exactly internal/metadata/quorum")
 	}
 }

@@ -1,0 +1,68 @@
+package lint_test
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// notEmbedded lists the packages that must not be linked into a program that embeds a node.
+const notEmbedded = `
+connect/... streams/... internal/worker/... internal/sql/... internal/console/...
+internal/registry/... internal/data/schema/... internal/cli/... internal/sys/objstore/s3
+`
+
+// server lists the packages that a program must not link if it is only a client of a cluster.
+const server = `
+internal/storage internal/metadata/controller internal/metadata/quorum internal/metadata/link internal/broker internal/node
+`
+
+// linked returns the packages in list that pkg links, directly or indirectly.
+func linked(t *testing.T, list, pkg string) (extras []string) {
+	t.Helper()
+	sources(t) // Go's test cache does not see what the command below reads
+	cmd := exec.Command("go", "list", "-deps", pkg)
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v", cmd.Args, err)
+	}
+	for dep := range strings.FieldsSeq(string(out)) {
+		if dir, ours := strings.CutPrefix(dep, module+"/"); ours && matches(list, dir) {
+			extras = append(extras, dir)
+		}
+	}
+	return extras
+}
+
+func TestEmbeddingLinksOnlyTheNode(t *testing.T) {
+	t.Chdir(root)
+	for _, pkg := range []string{module, module + "/ottlatest"} {
+		if extras := linked(t, notEmbedded, pkg); len(extras) > 0 {
+			t.Errorf("importing %s links %v; compose these in cmd/ottla instead", pkg, extras)
+		}
+	}
+}
+
+func TestClientsDoNotLinkTheServer(t *testing.T) {
+	t.Chdir(root)
+	for _, pkg := range strings.Fields(`internal/client/... internal/registry internal/sql/... internal/iceberg/...
+		internal/worker/... internal/console/... connect/builtin streams/...`) {
+		if extras := linked(t, server, "./"+pkg); len(extras) > 0 {
+			t.Errorf("%s links %v; move the names that it needs to a lower package", pkg, extras)
+		}
+	}
+}
+
+// The ottla command links packages that embedders must not get. The link check must find them
+// there, which shows that the check can fail.
+func TestTheLinkCheckFindsExtrasInTheProgram(t *testing.T) {
+	t.Chdir(root)
+	extras := linked(t, notEmbedded, module+"/cmd/ottla")
+	for _, want := range []string{"internal/cli", "internal/data/schema", "internal/sys/objstore/s3"} {
+		if !slices.Contains(extras, want) {
+			t.Errorf("%s is not among %v", want, extras)
+		}
+	}
+}
