@@ -96,5 +96,5 @@ func TestWorkflowAndScriptsPassLint(t *testing.T) {
 	mustRun(t, "../deploy/image", nil, shellcheck, "--severity=warning", "install", "entrypoint")
 	const workflow = ".github/workflows/test.yml"
 	mustRun(t, "..", nil, tool(t, "actionlint", "actionlint=1.7"), "-shellcheck", shellcheck, workflow)
-	contains(t, workflow, readFile(t, "..", workflow), " ./test\n", "fetch-depth: 0")
+	contains(t, workflow, readFile(t, "..", workflow), " .ci/run\n", "fetch-depth: 0")
 }

@@ -12,7 +12,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
@@ -29,4 +29,4 @@ jobs:
       # As root, ./test installs the Debian packages it needs and can create network namespaces.
       - run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo env "PATH=$PATH" ./test
+          sudo env "PATH=$PATH" .ci/run

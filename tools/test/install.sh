@@ -1,0 +1,134 @@
+# shellcheck shell=bash disable=SC2154 # runner.sh sets the variables
+# The part of ./test that installs programs. Only Debian packages go outside the cache directory.
+
+# Debian has the KDC and ip there, outside the PATH of users.
+PATH=$PATH:/usr/sbin
+
+# What the tests of real systems need from the machine. They install the rest into the cache directory.
+readonly systems=(kcat javac mvn node npm venv krb5kdc ip pg_ctlcluster mariadb-install-db chromium)
+
+# What a build of librdkafka needs.
+# shellcheck disable=SC2034 # the steps use it
+readonly native_build=(g++ make cmake zlib.h zstd.h openssl/ssl.h curl/curl.h)
+
+# present NAME reports whether the machine has a program or a header, or does not need it.
+present() {
+  case $1 in
+  venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
+  *.h) [ -e "/usr/include/$1" ] || compgen -G "/usr/include/*/$1" >/dev/null ;;
+  ip) have ip || [[ $OSTYPE != linux* ]] ;;
+  # Root needs Debian's PostgreSQL: the server runs as another user, who cannot read the cache of root.
+  pg_ctlcluster) have "$1" || { [ "$(id -u)" != 0 ] && have micromamba; } ;;
+  *) have "$1" ;;
+  esac
+}
+
+# debian_packages NAME... prints the packages of those programs and headers that are not present.
+debian_packages() {
+  local name
+  for name; do
+    present "$name" && continue
+    case $name in
+    javac) echo default-jdk-headless ;;
+    mvn) echo maven ;;
+    node) echo nodejs ;;
+    venv) echo python3 python3-venv ;;
+    krb5kdc) echo krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit ;;
+    ip) echo iproute2 ;;
+    pg_ctlcluster) echo postgresql ;;
+    mariadb-install-db) echo mariadb-server-core mariadb-client-core ;; # these start no service
+    chromium) echo chromium fonts-dejavu-core ;;
+    gcc) echo gcc libc6-dev ;;
+    zlib.h) echo zlib1g-dev ;;
+    zstd.h) echo libzstd-dev ;;
+    openssl/ssl.h) echo libssl-dev ;;
+    curl/curl.h) echo libcurl4-openssl-dev ;;
+    *) echo "$name" ;;
+    esac
+  done | xargs
+}
+
+can_install() { have apt-get && [ "$(id -u)" = 0 ]; }
+
+# install NAME... installs the programs and headers that are not present, or makes the run incomplete.
+install() {
+  local packages
+  packages=$(debian_packages "$@")
+  [ -n "$packages" ] || return 0
+  if can_install; then
+    say "installing with apt, for the whole machine: $packages"
+    local -x DEBIAN_FRONTEND=noninteractive
+    # shellcheck disable=SC2086 # one word for each package
+    { timeout 300 apt-get -qq update && timeout 1800 apt-get -qq install --no-install-recommends -y $packages; } \
+      >"$logs/apt" 2>&1 && return 0
+    tail -n 5 "$logs/apt"
+  fi
+  if have apt-get; then
+    incomplete "Debian packages" "sudo apt-get install --no-install-recommends $packages"
+  else
+    incomplete programs "install what Debian has in these packages: $packages"
+  fi
+}
+
+# tool NAME builds a tool of tools/go.mod into $cache/bin, unless it is current.
+tool() {
+  local want package
+  want=$({ cat tools/go.mod tools/go.sum && go version; } | cksum)
+  [ -x "$cache/bin/$1" ] && [ "$(cat "$cache/bin/$1.stamp" 2>/dev/null)" = "$want" ] && return 0
+  package=$(sed -n "/^tool (/,/^)/s|^[[:space:]]*\(.*/$1\)\$|\1|p" tools/go.mod)
+  say "building $1 into $cache/bin"
+  compile go -C tools build -ldflags='-s -w' -o "$cache/bin/" "$package" && printf '%s' "$want" >"$cache/bin/$1.stamp"
+}
+
+node_tools_dir() { echo "$cache/node-tools-$(cat tools/package.json tools/package-lock.json | cksum | cut -d' ' -f1)"; }
+
+# node_tools installs the packages of tools/package-lock.json, unless they are there.
+node_tools() {
+  local dir
+  dir=$(node_tools_dir)
+  [ -e "$dir.complete" ] && return 0
+  have npm || return "$skipped" # install has reported it
+  say "installing the packages of tools/package.json into $dir"
+  mkdir -p "$dir" && cp tools/package.json tools/package-lock.json "$dir" &&
+    npm ci --prefix "$dir" --ignore-scripts --no-audit --no-fund --loglevel error && : >"$dir.complete" && return 0
+  incomplete "npm packages" "npm ci --prefix $dir"
+}
+
+# install_systems tries once in a run. The tests that need what it could not install skip themselves.
+install_systems() {
+  [ -e "$logs/installed" ] && return 0
+  : >"$logs/installed"
+  install "${systems[@]}"
+  node_tools
+  # Debian has neither MySQL nor MongoDB.
+  have micromamba || incomplete micromamba "see https://mamba.readthedocs.io; it installs MySQL and MongoDB"
+}
+
+# start_installing says what will change on the machine, and installs it in the background.
+start_installing() {
+  local packages
+  packages=$(debian_packages "${systems[@]}")
+  say "Go modules, Kafka's jars, Python and npm packages, and databases from conda-forge are downloaded on first use,"
+  say "into the caches of Go, Maven, pip, npm and micromamba, and into $cache."
+  if [ -n "$packages" ] && can_install; then
+    say "These Debian packages will be installed. To avoid that, interrupt now and run ./test quick:"
+    say "$packages"
+    if [ -t 3 ]; then sleep 10; fi
+  fi
+  install_systems &
+}
+
+# with_systems COMMAND... runs tests that may start real systems. The value of OTTLA_TEST_SYSTEMS
+# identifies the installed programs, so that Go reuses no result from before an installation or upgrade.
+with_systems() {
+  local -x NODE_PATH OTTLA_TEST_SYSTEMS
+  local name
+  install_systems
+  if [ -e "$(node_tools_dir).complete" ]; then NODE_PATH=$(node_tools_dir)/node_modules; fi
+  OTTLA_TEST_SYSTEMS=$({
+    id -u
+    cat /var/lib/dpkg/status
+    for name in "${systems[@]}" python3 micromamba; do ls -lL "$(command -v "$name")"; done
+  } 2>/dev/null | cksum | cut -d' ' -f1)
+  with_programs "$@"
+}

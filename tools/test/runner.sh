@@ -1,0 +1,204 @@
+# shellcheck shell=bash
+# The part of ./test that chooses steps, runs them and reports. A step is a function step_NAME.
+
+readonly cache=${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/ottla-test
+readonly logs=$cache/logs/${PWD##*/}
+cores=$(getconf _NPROCESSORS_ONLN)
+
+# Settings of the caller that change what is tested.
+custom_settings=$(env | grep -E '^((OTTLA|RAPID)_[A-Z_]+=.|GOFLAGS=.*-(run|skip|list|tags|exec)=)')
+
+# Tests, linters, tools and the program use the same flags, so each package is compiled once, and once
+# more for the race detector. Debug information would add a fifth to the time, and the linker drops it.
+export GOFLAGS="${GOFLAGS:+$GOFLAGS }-buildvcs=false -trimpath -gcflags=all=-dwarf=false"
+export CGO_ENABLED=0 GOTOOLCHAIN=${GOTOOLCHAIN:-local}
+
+# Java takes the encoding of sources and output from the locale, which is ASCII where none is set.
+if [[ $OSTYPE == darwin* ]]; then export LC_ALL=en_US.UTF-8; else export LC_ALL=C.UTF-8; fi
+
+# Only the soak steps draw new seeds.
+export RAPID_SEED=${RAPID_SEED:-1}
+
+# A step returns 0 if it passed, $skipped after a call of incomplete, and anything else if it failed.
+readonly skipped=77
+
+have() { command -v "$1" >/dev/null 2>&1; }
+say() { printf '   %s\n' "$*"; }
+is_full() { [ -n "${OTTLA_TEST_FULL:-}" ]; }
+
+# incomplete WHAT REMEDY records that something is missing, and how to get it.
+incomplete() {
+  say "missing $1: $2"
+  printf 'missing %s: %s\n' "$1" "$2" >>"$logs/incomplete"
+  return $skipped
+}
+
+# compile COMMAND... runs the Go compiler with more memory and less garbage collection.
+compile() { GOGC=400 "$@"; }
+
+# build_tests ARGUMENT... compiles packages with their tests into the build cache, without linking.
+build_tests() { compile go list -export -test -deps -f '{{""}}' "$@"; }
+
+# program NAME FLAG... builds ottla and prints a path that contains the hash of its code. Go's test
+# cache knows which variables a test has read, so only the tests of a changed program run again.
+program() {
+  local built=$logs/$1 id dir
+  CGO_ENABLED=0 compile go build -ldflags='-s -w' -o "$built" "${@:2}" ./cmd/ottla && id=$(go tool buildid "$built") || return 1
+  dir=$cache/programs/$1-${id##*/}
+  [ -e "$dir/ottla" ] || { mkdir -p "$dir" && cp "$built" "$dir/$$" && mv "$dir/$$" "$dir/ottla"; } || return 1
+  touch "$dir"
+  find "$cache/programs" -mindepth 1 -maxdepth 1 -mtime +0 -exec rm -rf {} +
+  printf '%s\n' "$dir/ottla"
+}
+
+# with_programs COMMAND... runs tests that share one build of each program.
+with_programs() {
+  local -x OTTLA_TEST_PROGRAM OTTLA_TEST_CORE_PROGRAM
+  OTTLA_TEST_PROGRAM=$(program whole) && OTTLA_TEST_CORE_PROGRAM=$(program core -tags=core) && "$@"
+}
+
+# awk_by_line is awk that handles each line when it arrives. Debian's mawk would wait for a full buffer.
+awk_by_line() { if have mawk; then mawk -W interactive "$@"; else awk "$@"; fi; }
+
+# go_test FORMAT ARGUMENT... runs go test and records the skipped tests. FORMAT is pkgname (a line for
+# each package), testname (for each test) or standard-verbose (with what the tests log).
+go_test() {
+  local flags=(-vet=off -timeout 30m)
+  if is_full; then flags=(-vet=off -timeout 2h -count=1); fi
+  tool gotestsum || return 1
+  "$cache/bin/gotestsum" --no-color --format-hide-empty-pkg --format "$1" --jsonfile "$logs/$step.json" -- "${flags[@]}" "${@:2}" |
+    awk_by_line -v list="$logs/skipped" -v step="$step" '
+      function note() { if (name != "") print step "\t" reason "\t" name >>list; name = "" }
+      /^=== Skipped$/ { skips = 1; next }
+      /^(=== (Failed|Errors)$|DONE )/ { note(); skips = 0 }
+      skips && /^=== SKIP: / { note(); name = $3 " " $4; reason = "no reason given" }
+      skips && /^ +[a-z0-9_]+\.go:[0-9]+: / { reason = $0; sub(/^[^:]*:[0-9]+: /, "", reason) }
+      skips || /^((PASS|SKIP) [^ ]*\.Test[^ ]*\/|=== (RUN|PAUSE|CONT|NAME) )/ { next }
+      { print; fflush() }'
+  return "${PIPESTATUS[0]}"
+}
+
+# race_test FLAG VALUE PACKAGE... is go_test with the race detector.
+race_test() {
+  local -x CGO_ENABLED=1
+  local out=$logs/race.first
+  build_tests -race "${@:3}" || return 1
+  go_test pkgname -race "$@" | tee "$out" && return 0
+  # The race detector itself can crash when two threads run the timers of one testing/synctest bubble
+  # (golang/go#78156). The tests of that process then have the result "(unknown)". If nothing else
+  # failed, their packages run again on one thread.
+  grep -qE 'ThreadSanitizer: CHECK failed|goroutine 0 .*(synctest bubble|\[idle\])' "$out" || return 1
+  if grep -q 'DATA RACE' "$out" || grep '^=== FAIL' "$out" | grep -v '(unknown)$' >/dev/null; then return 1; fi
+  say "the race detector crashed; running those packages again on one thread"
+  # shellcheck disable=SC2046 # one word for each package
+  GOMAXPROCS=1 go_test pkgname -race "${@:1:2}" $(awk '/^=== FAIL/ { print "./" $3 }' "$out" | sort -u)
+}
+
+# steps_of TIER... prints the names of the steps that start in these tiers.
+steps_of() { awk -F' *[|]' -v tiers=" $* " 'index(tiers, " " $2 " ") && NF == 3 { printf "%s ", $1 }' <<<"$STEPS"; }
+description() { awk -F' *[|]' -v name="$1" '$1 == name { print $3 }' <<<"$STEPS"; }
+
+help() {
+  sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//p;}' test
+  printf '\nSteps, with the smallest tier that runs each:\n'
+  awk -F' *[|]' 'NF == 3 { printf "  %-10s %-7s  %s\n", $1, $2, $3 }' <<<"$STEPS"
+}
+
+# choose ARGUMENT... sets tier, steps and selection, and whole if the run covers all of ./test.
+choose() {
+  local name
+  case ${1:-} in quick | full | soak) tier=$1 && shift ;; esac
+  case $tier in
+  quick) steps=$(steps_of quick) ;;
+  default) steps=$(steps_of quick default) ;;
+  full) steps=$(steps_of quick default full) ;;
+  soak) steps=$(steps_of quick default full soak) ;;
+  esac
+  if [[ $tier == full || $tier == soak ]]; then export OTTLA_TEST_FULL=1; fi
+  if [[ $tier != quick && $# == 0 ]]; then whole=true; fi
+  case ${1:-} in
+  '') ;;
+  .*) steps=tests selection=("$@") ;;
+  *)
+    for name; do
+      [ -n "$(description "$name")" ] || { printf 'unknown step %s; ./test help lists the steps\n' "$name" >&2; return 2; }
+    done
+    steps=$*
+    ;;
+  esac
+}
+
+# run_step runs $step and adds it to table and, if it failed, to failed.
+run_step() {
+  local began=$SECONDS result
+  printf '\n== %s (after %d s): %s\n' "$step" $SECONDS "$(description "$step")"
+  # Descriptor 3 tells a step whether a person is at a terminal.
+  "step_$step" 3<&0 </dev/null 2>&1 | tee "$logs/$step"
+  case ${PIPESTATUS[0]} in
+  0) result=ok ;;
+  "$skipped") result=skipped ;;
+  *) result=FAILED failed+=" $step" ;;
+  esac
+  printf -- '-- %s %s, %d s\n' "$step" $result $((SECONDS - began))
+  table+=$(printf '%-10s %-8s %5d s' "$step" $result $((SECONDS - began)))$'\n'
+}
+
+# failure STEP prints what the step's tests reported, without the output of their processes, or else its last lines.
+failure() {
+  if ! grep -q '^=== Failed' "$logs/$1"; then tail -n 20 "$logs/$1"; return; fi
+  awk '/^=== Failed/ { on = 1 }
+    /^=== (FAIL|RUN|CONT|NAME|PAUSE)|^ *[a-z0-9_]+\.go:[0-9]+: |^(DONE|PASS|FAIL)/ { process = /the output of .* ends:$/ }
+    on && !process' "$logs/$1" | cut -c1-300 | head -n 60
+}
+
+# review_skipped counts the skipped tests by reason. A test that reports a missing program makes the
+# run incomplete, and so does a smoke test that should have run, whatever its reason.
+review_skipped() {
+  [ -s "$logs/skipped" ] || return 0
+  printf '\nSkipped tests, by reason; %s names them\n' "$logs/skipped"
+  cut -f2,3 "$logs/skipped" | sort -u | cut -f1 | uniq -c | sort -rn
+  awk -F'\t' -v tier="$tier" '
+    $2 ~ /^missing / { print $2; next }
+    $1 == "tests" && tier != "quick" && $3 ~ / TestSmoke[^\/]*$/ { print "skipped " $3 ": " $2 }' "$logs/skipped" >>"$logs/incomplete"
+}
+
+# clean_commit prints the commit that is checked out, if the work tree has no changes.
+clean_commit() {
+  local changes
+  changes=$(git status --porcelain 2>/dev/null) && [ -z "$changes" ] && git rev-parse HEAD
+}
+
+# conclude prints the last line of a run, and returns its exit code.
+conclude() {
+  if [ -n "$failed" ]; then
+    [ "$(cat "$cache/passed" 2>/dev/null)" != "$commit" ] || rm -f "$cache/passed"
+    printf 'failed:%s\n' "$failed"
+    return 1
+  fi
+  if [ -s "$logs/incomplete" ]; then
+    printf '\n'
+    sort -u "$logs/incomplete"
+    printf 'incomplete: no test failed, but some could not run; the lines above say what helps\n'
+    return 0
+  fi
+  # Git hooks read this file. A partial run, custom settings or a changed tree prove nothing about a commit.
+  if [[ $whole == true && -z $custom_settings && -n $commit && $commit == "$(clean_commit)" ]]; then
+    printf '%s\n' "$commit" >"$cache/passed"
+  fi
+  printf 'all good\n'
+}
+
+main() {
+  case ${1:-} in help | -h | --help) help; return 0 ;; esac
+  local tier=default whole=false selection=() steps step commit failed='' table=''
+  choose "$@" || return
+  have go || { printf 'Go 1.26 or newer is required\n' >&2; return 2; }
+  mkdir -p "$logs" "$cache/bin" && rm -f "$logs"/{skipped,incomplete,installed} || return 1
+  commit=$(clean_commit)
+  printf '%s, %s cores: %s\n' "$(go version)" "$cores" "$steps"
+  for step in $steps; do run_step; done
+  review_skipped
+  for step in $failed; do printf '\n== %s failed\n' "$step"; failure "$step"; done
+  printf '\nSummary: %d s in all; the output of each step is in %s\n%s' $SECONDS "$logs" "$table"
+  conclude
+}
