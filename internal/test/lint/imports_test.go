@@ -15,6 +15,7 @@ const pure = `
 internal/kafka/model internal/kafka/config internal/kafka/feature internal/kafka/condition internal/metadata/migrate
 internal/kafka/batch internal/kafka/record internal/metadata/image internal/kafka/quota
 internal/metadata/controller internal/broker/replication internal/coord/chain internal/metadata/trash
+internal/metadata/balance internal/metadata/integrity
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry
 internal/security/acl internal/security/token internal/text/plot internal/text/human internal/text/timetext
 internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
@@ -47,7 +48,7 @@ var fences = []fence{
 		"github.com/twmb/franz-go/pkg/kmsg",
 		"internal/kafka/wire internal/metadata/controller internal/coord/... internal/broker/replication internal/metadata/quorum internal/metadata/link " +
 			"internal/broker/audit internal/broker internal/tier/... internal/broker/queue internal/broker/api/... " +
-			"internal/metadata/operation internal/storage/dump internal/node ottlatest " + kafkaClients,
+			"internal/metadata/operation internal/metadata/backupop internal/storage/dump internal/node ottlatest " + kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},
 	{

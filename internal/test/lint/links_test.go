@@ -21,7 +21,6 @@ internal/storage internal/metadata/controller internal/metadata/quorum internal/
 // linked returns the packages in list that pkg links, directly or indirectly.
 func linked(t *testing.T, list, pkg string) (extras []string) {
 	t.Helper()
-	sources(t) // Go's test cache does not see what the command below reads
 	cmd := exec.Command("go", "list", "-deps", pkg)
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
@@ -38,6 +37,7 @@ func linked(t *testing.T, list, pkg string) (extras []string) {
 
 func TestEmbeddingLinksOnlyTheNode(t *testing.T) {
 	t.Chdir(root)
+	sources(t) // Go's test cache does not see what go list reads
 	for _, pkg := range []string{module, module + "/ottlatest"} {
 		if extras := linked(t, notEmbedded, pkg); len(extras) > 0 {
 			t.Errorf("importing %s links %v; compose these in cmd/ottla instead", pkg, extras)
@@ -47,6 +47,7 @@ func TestEmbeddingLinksOnlyTheNode(t *testing.T) {
 
 func TestClientsDoNotLinkTheServer(t *testing.T) {
 	t.Chdir(root)
+	sources(t) // Go's test cache does not see what go list reads
 	for _, pkg := range strings.Fields(`internal/client/... internal/registry internal/sql/... internal/iceberg/...
 		internal/worker/... internal/console/... connect/builtin streams/...`) {
 		if extras := linked(t, server, "./"+pkg); len(extras) > 0 {
@@ -59,6 +60,7 @@ func TestClientsDoNotLinkTheServer(t *testing.T) {
 // there, which shows that the check can fail.
 func TestTheLinkCheckFindsExtrasInTheProgram(t *testing.T) {
 	t.Chdir(root)
+	sources(t) // Go's test cache does not see what go list reads
 	extras := linked(t, notEmbedded, module+"/cmd/ottla")
 	for _, want := range []string{"internal/cli", "internal/data/schema", "internal/sys/objstore/s3"} {
 		if !slices.Contains(extras, want) {

@@ -1,4 +1,6 @@
-package lint_test
+// These tests check the logic of ./test and .ci/run. They have a package of their own, so that Go
+// repeats them only after a change to those scripts.
+package script_test
 
 import (
 	"io/fs"
@@ -11,9 +13,11 @@ import (
 	"ottla.dev/ottla/internal/test/suite"
 )
 
+const root = "../../.."
+
 // basicTools are the only programs of the host that the script finds in these tests, so that the
 // result does not depend on what else is installed.
-const basicTools = "awk bash cat cksum cp cut date diff dirname env find getconf git grep head ls mkdir " +
+const basicTools = "awk bash cat cksum cp cut date diff dirname echo env find getconf git grep head ls mkdir " +
 	"mktemp mv rm sed sort tail tee timeout touch uniq xargs"
 
 // stubbedPrograms succeed and do nothing, unless a test replaces them.
@@ -41,9 +45,12 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 	r.linkBasicTools()
 	parts, _ := fs.Glob(os.DirFS(root), "tools/test/*.sh")
 	for _, name := range append(parts, "test", ".ci/run", "tools/go.mod") {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil {
+			t.Fatal(err)
+		}
 		// The script adds that directory to PATH, which would bring the host's programs back.
-		text := strings.ReplaceAll(read(t, filepath.Join(root, name)), ":/usr/sbin", "")
-		r.write(filepath.Join(r.dir, name), text)
+		r.write(filepath.Join(r.dir, name), strings.ReplaceAll(string(text), ":/usr/sbin", ""))
 	}
 	for _, name := range strings.Fields("go.sum package.json package-lock.json requirements.txt") {
 		r.write(filepath.Join(r.dir, "tools", name), "")
