@@ -6,13 +6,13 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/seed"
 )
 
 // scenario is a cluster of one controller and three brokers with one partition, whose replicas all
@@ -25,10 +25,10 @@ type scenario struct {
 }
 
 func runScenario(t *testing.T, props map[string]string, run func(s *scenario)) {
-	synctest.Test(t, func(t *testing.T) {
+	inSeededBubble(t, seed.One(), func(t *testing.T) {
 		s := &scenario{p: part{"p", 0}}
-		for seed := uint64(1); s.world == nil || len(s.hosts) != 4 || s.hosts[0].broker(); seed++ {
-			s.world = newWorld(t, seed)
+		for n := uint64(1); s.world == nil || len(s.hosts) != 4 || s.hosts[0].broker(); n++ {
+			s.world = newWorld(t, n)
 		}
 		s.props["log.initial.task.delay.ms"] = "3600000" // disables the scrub
 		s.props["ottla.log.journal.mode"] = "off"        // its replay would repair the latest batches

@@ -57,17 +57,19 @@
 //
 // # Reproducibility
 //
-// A seed does not determine a run completely. It determines the topology, the settings, the random
-// stream of each client and of each round of faults, the delay of each link at each instant, and
-// the output of crypto/rand. Both tests also set GOMAXPROCS to 1.
+// On the seeded runtime of tools/seeded, a seed determines a run completely. This command, from the
+// repository's root, gives the same journal every time, and so does a soak that reaches the seed after
+// others:
 //
-// The Go runtime cannot be seeded, and it chooses the order of runnable goroutines and of timers
-// that expire at the same instant, the case that a select takes, and the order in which the nodes
-// iterate over maps. Goroutine order also decides which node gets which value from crypto/rand,
-// from which Raft draws its election timeouts. Two runs of one seed therefore usually differ in
-// their timing, and a fault can hit a different state.
+//	OTTLA_SEED=7 go test -overlay "$(go -C tools run ./seeded)" -run '^TestClusters$' ./internal/test/sim
 //
-// A failure may thus need many runs to recur: repeat its seed with -count, and keep the journal of
-// the failed run, which the failure message names. A rerun that passes does not show that a bug is
-// fixed.
+// A run repeats with the same code, Go release and processor architecture, and without -race. You can
+// add log lines or set OTTLA_SIM_LOG=debug to study it. A change to what the goroutines do gives the
+// seed a different run, so a seed that passes after a fix does not prove the fix: write a scripted test.
+// TestASeedRepeats checks that the nodes and the simulation depend on nothing but the seed.
+//
+// On the normal runtime, a seed determines the topology, the settings, the random stream of each
+// client and of each round of faults, the delay of each link at each instant, and the output of
+// crypto/rand. Go chooses the order of goroutines, of simultaneous timers, of select cases and of
+// maps, so two runs usually differ in their timing, and a failure may need many runs to recur.
 package sim

@@ -20,8 +20,8 @@ func (b *history) noteChangeLocked(p part, meta *image.Partition) {
 		p, meta.PartitionEpoch, meta.LeaderEpoch, meta.Leader, meta.ISR, meta.ELR))
 }
 
-// noteRecords writes the records of every replica to the journal. A failure may not recur, and the
-// nodes' logs do not show what they stored.
+// noteRecords writes the records of every replica to the journal. The nodes' logs do not show what
+// they stored.
 func (w *world) noteRecords() {
 	parts := append(w.parts(), part{model.TxnTopic, 0}, part{model.TxnTopic, 1})
 	codecs := batch.NewCodecs()

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -292,7 +293,7 @@ func (w *world) reassign() {
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp, err := one[*kmsg.AlterPartitionAssignmentsResponse](w.admin, w.admin.anyBroker(), 0, req)
-	w.note("reassigning %s to %v: %v %v", p, rp.Replicas, resp, err)
+	w.note("reassigning %s to %v: %v %v", p, rp.Replicas, asJSON(resp), err)
 }
 
 // moveLogDir requests that a broker move its replica of a random partition to a random log
@@ -313,7 +314,7 @@ func (w *world) moveLogDir(h *host) {
 	rd.Topics = append(rd.Topics, rt)
 	req.Dirs = append(req.Dirs, rd)
 	resp, err := one[*kmsg.AlterReplicaLogDirsResponse](w.admin, h.name+":9092", 2, req)
-	w.note("node %d: moving %s to log directory %s: %v %v", h.id, p, dir, resp, err)
+	w.note("node %d: moving %s to log directory %s: %v %v", h.id, p, dir, asJSON(resp), err)
 }
 
 // cancelReassignments cancels the reassignments of all workload partitions.
@@ -329,7 +330,7 @@ func (w *world) cancelReassignments() {
 		req.Topics = append(req.Topics, rt)
 	}
 	resp, err := one[*kmsg.AlterPartitionAssignmentsResponse](w.admin, w.admin.anyBroker(), 0, req)
-	w.note("cancelling all reassignments: %v %v", resp, err)
+	w.note("cancelling all reassignments: %v %v", asJSON(resp), err)
 }
 
 // elect triggers a preferred leader election for all partitions.
@@ -358,7 +359,7 @@ func (w *world) changeMinISR() {
 	rr.Configs = append(rr.Configs, rc)
 	req.Resources = append(req.Resources, rr)
 	resp, err := one[*kmsg.IncrementalAlterConfigsResponse](w.admin, w.admin.anyBroker(), 0, req)
-	w.note("%s has min.insync.replicas %s: %v %v", p.topic, n, resp, err)
+	w.note("%s has min.insync.replicas %s: %v %v", p.topic, n, asJSON(resp), err)
 }
 
 // drainOrFill starts a rebalance task that drains or fills a random broker.
@@ -384,7 +385,7 @@ func (w *world) drainOrFill() {
 	rr.Configs = append(rr.Configs, rc)
 	req.Resources = append(req.Resources, rr)
 	resp, err := one[*kmsg.IncrementalAlterConfigsResponse](w.admin, h.name+":9092", 0, req)
-	w.note("node %d: rebalance task %s: %v %v", h.id, what, resp, err)
+	w.note("node %d: rebalance task %s: %v %v", h.id, what, asJSON(resp), err)
 }
 
 // churn creates and deletes topics.
@@ -430,4 +431,14 @@ func (w *world) createWith(name string, partitions int32, replicas int16, config
 		return err
 	}
 	return codeOf(resp.Topics[0].ErrorCode)
+}
+
+// asJSON formats a response for the journal. With %v, its error messages would appear as addresses,
+// which differ between two runs of a seed.
+func asJSON(resp kmsg.Response) string {
+	text, err := json.Marshal(resp)
+	if err != nil {
+		return err.Error()
+	}
+	return string(text)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path"
 	"runtime"
@@ -10,8 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/cryptotest"
-	"testing/synctest"
 	"time"
 )
 
@@ -29,11 +28,10 @@ func runSeeds(t *testing.T, seeds []uint64, simulate func(*world)) {
 	test := t.Name()
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			cryptotest.SetGlobalRandom(t, seed)
-			r := &seedRun{test: test, seed: seed}
+			r := &seedRun{test: test, seed: seed, repeats: seedsRepeat(t)}
 			defer r.report(t)
 			defer r.startWatchdog()()
-			synctest.Test(t, func(t *testing.T) { r.run(t, simulate) })
+			inSeededBubble(t, seed, func(t *testing.T) { r.run(t, simulate) })
 		})
 	}
 }
@@ -42,6 +40,7 @@ func runSeeds(t *testing.T, seeds []uint64, simulate func(*world)) {
 type seedRun struct {
 	test    string
 	seed    uint64
+	repeats bool // the seed determines the run completely
 	log     atomic.Pointer[journal]
 	seconds atomic.Int64 // of fake time
 }
@@ -61,6 +60,8 @@ func (r *seedRun) run(t *testing.T, simulate func(*world)) {
 		wg.Go(h.stop)
 	}
 	wg.Wait()
+	// On the seeded runtime, this value shows a difference between two runs even if no other line does.
+	w.note("the end; the runtime's next random number is %x", rand.Uint64())
 	if t.Failed() {
 		w.noteRecords()
 	}
@@ -110,7 +111,7 @@ func (r *seedRun) startWatchdog() (stop func()) {
 func (r *seedRun) abort(why string) {
 	r.saveJournal()
 	debug.SetTraceback("all")
-	panic(fmt.Sprintf("seed %d: %s; see %s", r.seed, why, r.journalPath()))
+	panic(fmt.Sprintf("seed %d: %s; see %s\n%s", r.seed, why, r.journalPath(), r.howToRepeat()))
 }
 
 // report saves the journal if it is needed. For a failed run it prints a line that starts with
@@ -125,13 +126,26 @@ func (r *seedRun) report(t *testing.T) {
 	if first := r.log.Load().first.Load(); first != nil {
 		fmt.Printf("FAILED seed %d: %.400s\n", r.seed, *first)
 	}
-	t.Logf("the journal is in %s; keep a copy, because a seed does not determine goroutine scheduling and the "+
-		"failure may need many runs to recur:\nOTTLA_SEED=%d go test -run %s -count 200 -failfast ./internal/test/sim",
-		r.journalPath(), r.seed, r.test)
+	t.Logf("the journal is in %s\n%s", r.journalPath(), r.howToRepeat())
 }
 
-func (r *seedRun) journalPath() string {
-	return path.Join(os.TempDir(), fmt.Sprintf("ottla-sim-%s-%d.log", r.test, r.seed))
+// howToRepeat returns the command that runs the seed again, with an explanation.
+func (r *seedRun) howToRepeat() string {
+	if r.repeats {
+		return fmt.Sprintf("to repeat this run exactly:\nOTTLA_SEED=%d %s -run '^%s$' ./internal/test/sim",
+			r.seed, seededGoTest, r.test)
+	}
+	return fmt.Sprintf("keep the journal: this run was not on the seeded runtime, so it cannot be repeated exactly. "+
+		"To try its seed many times:\nOTTLA_SEED=%[1]d go test -run '^%[3]s$' -count 200 -failfast ./internal/test/sim\n"+
+		"To search for a failure that repeats:\n"+
+		"OTTLA_SEED=%[1]d OTTLA_SEEDS=200 %[2]s -run '^%[3]s$' -timeout 1h -failfast ./internal/test/sim",
+		r.seed, seededGoTest, r.test)
+}
+
+func (r *seedRun) journalPath() string { return path.Join(os.TempDir(), journalName(r.test, r.seed)) }
+
+func journalName(test string, seed uint64) string {
+	return fmt.Sprintf("ottla-sim-%s-%d.log", test, seed)
 }
 
 func (r *seedRun) saveJournal() {

@@ -1,0 +1,98 @@
+package main
+
+import _ "embed"
+
+// goRelease is the Go release whose runtime the edits were written for. To move to another, read its
+// scheduler and maps for new sources of randomness, and run TestASeedRepeats in internal/test/sim.
+const goRelease = "go1.26"
+
+var (
+	//go:embed added/runtime.go.txt
+	addedToRuntime string
+	//go:embed added/maps.go.txt
+	addedToMaps string
+	//go:embed added/testing.go.txt
+	addedToTesting string
+)
+
+// addedFiles returns the contents of the new files, by their path below GOROOT/src.
+func addedFiles() map[string]string {
+	return map[string]string{
+		"runtime/seeded.go":               addedToRuntime,
+		"internal/runtime/maps/seeded.go": addedToMaps,
+		"testing/seeded.go":               addedToTesting,
+	}
+}
+
+// An edit replaces text in a file below GOROOT/src. The text must occur exactly count times.
+type edit struct {
+	file     string
+	count    int
+	old, new string
+}
+
+func replace(file, old, with string) edit { return edit{file: file, count: 1, old: old, new: with} }
+
+func insertBefore(file, anchor, text string) edit { return replace(file, anchor, text+anchor) }
+
+func insertAfter(file, anchor, text string) edit { return replace(file, anchor, anchor+text) }
+
+// edits returns the changes that make Go's files call the added ones. None adds a line, so that stack
+// traces match the installed source.
+func edits() []edit {
+	const (
+		proc     = "runtime/proc.go"
+		synctest = "runtime/synctest.go"
+		table    = "internal/runtime/maps/table.go"
+	)
+	hashes := func(file string, count int) edit {
+		return edit{file: "internal/runtime/maps/" + file, count: count, old: "typ.Hasher(", new: "seededHash(typ, "}
+	}
+	source := func(file string) edit {
+		return replace(file, "runtime_rand runtime.rand\n", "runtime_rand runtime.seededRand\n")
+	}
+	return []edit{
+		insertAfter(synctest, "lockInit(&bubble.timers.mu, lockRankTimers)",
+			"; seededStart(bubble); defer seededEnd(bubble)"),
+
+		// Goroutines wait for their turn when they start or wake up.
+		replace(synctest, "runqput(pp, bubble.main, true)", "seededPut(pp, bubble.main, true, seededHas(bubble.main))"),
+		replace(proc, "runqput(pp, newg, true)", "seededPut(pp, newg, true, seededHas(newg))"),
+		replace(proc, "runqput(mp.p.ptr(), gp, next)", "seededPut(mp.p.ptr(), gp, next, seededBlocks(gp))"),
+
+		// They pass the turn on when they block, exit or yield.
+		insertAfter(proc, "func park_m(gp *g) {", " blocks := seededBlocks(gp)"),
+		replace(proc, "\t\tbubble.decActive()\n\t}\n\n\tschedule()",
+			"\t\tbubble.decActive()\n\t}\n\tif blocks { seededPassTurn() }\n\tschedule()"),
+		replace(proc, "\tgdestroy(gp)\n",
+			"\thadTurn := seededHas(gp); gdestroy(gp); if hadTurn { seededPassTurn() }\n"),
+		insertAfter(proc, "func gosched_m(gp *g) {", " if seededHas(gp) { seededYield(gp) }"),
+
+		// Random choices come from the seed.
+		replace("runtime/select.go", "j := cheaprandn(", "j := seededCheaprandn("),
+		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = seededCheaprandn(1<<32 - 1)"),
+		replace("runtime/rand.go", "func maps_rand() uint64 {\n\treturn rand()",
+			"func maps_rand() uint64 {\n\treturn seededMapRand()"),
+		source("math/rand/rand.go"),
+		source("math/rand/v2/rand.go"),
+		source("hash/maphash/maphash_runtime.go"),
+
+		// Hashes are the same in every process.
+		replace("runtime/alg.go", "uintptr(bootstrapRand())", "uintptr(seededMix(uint64(i + 1)))"),
+		replace("runtime/alg.go", "key[i] = bootstrapRand()", "key[i] = seededMix(uint64(i + 1))"),
+		hashes("map.go", 5),
+		hashes("runtime.go", 3),
+		hashes("runtime_fast32.go", 4),
+		hashes("runtime_fast64.go", 4),
+		hashes("runtime_faststr.go", 4),
+		hashes("table.go", 4),
+		hashes("table_debug.go", 1),
+		replace(table, "const maxTableCapacity = 1024", "const maxTableCapacity = 8192"),
+		insertAfter(table, "func (t *table) split(typ *abi.MapType, m *Map) {", " seededCheckSplit(typ)"),
+
+		// A sync.Mutex measures starvation in fake time, and the collector does not empty a sync.Pool.
+		insertAfter("runtime/sema.go", "func internal_sync_nanotime() int64 {",
+			" if seededHas(getg()) { return seeded.bubble.now }"),
+		insertBefore("runtime/mgc.go", "poolcleanup != nil {", "seeded.bubble == nil && "),
+	}
+}
