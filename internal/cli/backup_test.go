@@ -1,9 +1,20 @@
 package cli_test
 
 import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"ottla.dev/ottla"
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestClusterBackup(t *testing.T) {
@@ -20,4 +31,54 @@ func TestClusterBackup(t *testing.T) {
 	s.want("cluster backup", 0, "000001"+row, ".*lacks the records of 1 topic with ottla.backup.enable=false\n")
 	s.want("cluster backup -o json", 0, `.*"id": ?"000002-.*"new_bytes": ?0.*`, ".*")
 	s.want("cluster backup --list", 0, "000002"+row+"000001"+row, "")
+}
+
+// Earlier releases took the text of a reference as the key, unless config.providers declared its provider.
+func TestPointWithAReferenceAsItsKeyOpensWithAWarning(t *testing.T) {
+	dir := t.TempDir()
+	s := &testCluster{t: t, nodes: map[int]*ottla.Node{}}
+	s.start(1, "ottla.tier.url", "file://"+dir)
+	createUser := []string{"user", "create", "ann", "-b", s.nodes[1].Addr("PLAINTEXT")}
+	if cli.Run(cli.Host{Args: createUser, In: strings.NewReader("secret\n"), Out: io.Discard, Err: os.Stderr}) != 0 {
+		t.Fatal("cannot create a user")
+	}
+	wait.Until(t, "the user", func() bool {
+		users, _, _ := s.run("user list")
+		return strings.Contains(users, "ann")
+	})
+	s.run("cluster backup")
+	s.stop(1)
+	store, err := objstore.Open(vfs.OS(), objstore.Location{URL: "file://" + dir}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("OWN_KEY", "a real passphrase")
+	const warning = "the secrets of this restore point are not protected"
+	for _, c := range []struct{ sealedWith, property, want string }{
+		{"${env:OWN_KEY}", "${env:OWN_KEY}", warning},
+		{"${env:UNSET_KEY}", "${env:UNSET_KEY}", warning},
+		{"${env:BACKUP_KEY}", "a real passphrase", warning}, // the manual's text is always tried
+		{"a real passphrase", "${env:OWN_KEY}", ""},
+	} {
+		tiertest.Reseal(t, store, "", c.sealedWith)
+		file := filepath.Join(t.TempDir(), "server.properties")
+		props := config.Default()
+		props["ottla.backup.key"] = c.property
+		props["log.dirs"] = t.TempDir()
+		var text strings.Builder
+		for name, value := range props {
+			fmt.Fprintf(&text, "%s=%s\n", name, value)
+		}
+		if err := os.WriteFile(file, []byte(text.String()), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, mode := range [][]string{{"--verify"}, nil} {
+			var stderr strings.Builder
+			args := append([]string{"storage", "restore", "file://" + dir, "--config", file}, mode...)
+			code := cli.Run(cli.Host{Args: args, Out: io.Discard, Err: &stderr})
+			if code != 0 || strings.Contains(stderr.String(), warning) != (c.want != "") {
+				t.Errorf("%+v %s: exit code %d, %s", c, mode, code, &stderr)
+			}
+		}
+	}
 }

@@ -124,6 +124,7 @@ func readClientConfig(path, dir string, overrides map[string]string) (p *clientC
 	}
 	if err == nil && len(overrides) > 0 {
 		sources = append(sources, "-X")
+		overrides, err = resolveOverrides(overrides, props, &files)
 		applyOverrides(props, overrides)
 	}
 	if err == nil {
@@ -161,6 +162,14 @@ func parseClientFile(text []byte, dir string, files *readFiles) (map[string]stri
 		props[key] = value
 	}
 	return props, err
+}
+
+// resolveOverrides resolves the references in -X with the config providers of a file's properties.
+func resolveOverrides(overrides, props map[string]string, files *readFiles) (map[string]string, error) {
+	all := maps.Clone(props)
+	maps.DeleteFunc(all, func(key, _ string) bool { return !strings.HasPrefix(key, string(config.ConfigProviders)) })
+	maps.Copy(all, overrides)
+	return config.Resolve(all, config.Sources{Env: os.LookupEnv, ReadFile: files.read})
 }
 
 // applyOverrides copies overrides to props. An override with librdkafka's name also replaces the

@@ -180,6 +180,7 @@ func (c *restoreCommand) openStore() (err error) {
 	if r.Settings, err = storageSettings(&c.src); err != nil {
 		return err
 	}
+	r.WrittenKey = c.src.backupKey
 	own := objstore.Location{
 		URL:      r.Settings.String(config.OttlaTierURL),
 		Endpoint: r.Settings.String(config.OttlaTierEndpoint),
@@ -236,12 +237,26 @@ func (c *restoreCommand) listPoints(ctx context.Context) error {
 	return c.Print(c.Out, rows)
 }
 
+// key returns the passphrase for a point, and warns if it protects nothing.
+func (c *restoreCommand) key(p *point.Point) string {
+	key, exposed := c.request.Key(p)
+	if exposed {
+		c.warnExposedKey()
+	}
+	return key
+}
+
+func (c *restoreCommand) warnExposedKey() {
+	warning(c.Err, "the secrets of this restore point are not protected: its key is the text of an unresolved "+
+		"reference in ottla.backup.key, so anyone who can read the store can decrypt them; change those passwords")
+}
+
 func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 	p, err := c.choosePoint(ctx)
 	if err != nil {
 		return err
 	}
-	reader, err := point.NewReader(c.request.Store, p, c.request.Settings.String(config.OttlaBackupKey))
+	reader, err := point.NewReader(c.request.Store, p, c.key(p))
 	if err != nil {
 		return err
 	}
@@ -308,6 +323,9 @@ func (c *restoreCommand) restoreNode(ctx context.Context) error {
 	p, err := plan(ctx, &c.request)
 	if err != nil {
 		return err
+	}
+	if p.ExposedKey {
+		c.warnExposedKey()
 	}
 	if err := c.printPlan(p); err != nil {
 		return err

@@ -28,8 +28,7 @@ func (c *restoreCommand) restoreTopic(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	key := c.request.Settings.String(config.OttlaBackupKey)
-	topic, err := restore.OpenTopic(ctx, c.request.Store, p, key, c.request.Topics[0])
+	topic, err := restore.OpenTopic(ctx, c.request.Store, p, c.key(p), c.request.Topics[0])
 	if err != nil {
 		return err
 	}

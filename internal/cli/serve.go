@@ -24,7 +24,7 @@ const serveLong = `Runs a node until it receives SIGTERM or Ctrl-C.
 Without FILE, the node is a combined broker and controller on 127.0.0.1:9092 (controller 9093,
 HTTP 8080) with its data in ./ottla-data. FILE is the server.properties of an Apache Kafka
 KRaft node; --set overrides it. ${env:NAME} and ${file:path:key} in values are expanded if
-config.providers enables them.
+config.providers enables them, and always in passwords.
 
 With --env, the KAFKA_* variables and CLUSTER_ID of the apache/kafka, Confluent and Bitnami
 images override FILE, and --set overrides them. A JAAS file that KAFKA_OPTS names with

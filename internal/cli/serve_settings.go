@@ -33,6 +33,7 @@ type settingsSource struct {
 	// load sets these fields.
 	referenced  readFiles           // the files that were read for secrets
 	environment *config.Environment // empty without env
+	backupKey   string              // as written, with its references
 }
 
 // flags adds the flags that override the file.
@@ -64,6 +65,7 @@ func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
 			log.Warn("the quotes around a property's value are part of the value", "property", key)
 		}
 	}
+	src.backupKey = strings.TrimSpace(props[string(config.OttlaBackupKey)])
 	props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: src.referenced.read})
 	if err != nil {
 		return nil, err

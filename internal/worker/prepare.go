@@ -43,6 +43,7 @@ func (rt *runtime) prepare(raw map[string]string) (*prepared, error) {
 func (rt *runtime) prepareAs(class connect.Connector, raw map[string]string) *prepared {
 	props, secrets, problems := rt.resolve(raw)
 	p := &prepared{Spec: spec.Parse(rt.cfg.Plugins, class, props, rt.settings.props), name: raw["name"]}
+	problems = append(problems, rt.checkSecretReferences(p.Def, raw)...)
 
 	// A property with an unresolved reference reports only that, and not that "${…}" is an invalid value.
 	p.Problems = slices.DeleteFunc(p.Problems, func(later connect.Problem) bool {
@@ -63,6 +64,28 @@ func (rt *runtime) prepareAs(class connect.Connector, raw map[string]string) *pr
 		rt.checkSource(p)
 	}
 	return p
+}
+
+// checkSecretReferences reports each secret that refers to a config provider which the worker does not have. The text
+// of the reference would be the secret. Unlike in the worker's own properties, no provider is implied: whoever writes
+// a connector must not get one that the operator has left out.
+func (rt *runtime) checkSecretReferences(def connect.ConfigDef, raw map[string]string) (problems []connect.Problem) {
+	const marker = "unresolved-reference" // a path in a reference would hide the password of a URL
+	hasMarker := func(secret string) bool { return strings.Contains(secret, marker) }
+	for _, name := range slices.Sorted(maps.Keys(raw)) {
+		for _, ref := range config.IntendedReferences(raw[name]) {
+			marked := map[string]string{name: strings.ReplaceAll(raw[name], ref.Text, marker)}
+			isDeclared := slices.Contains(rt.settings.List("config.providers"), ref.Provider)
+			if !isDeclared && slices.ContainsFunc(spec.Secrets(def, marked), hasMarker) {
+				problems = append(problems, connect.Problem{
+					Property: name,
+					Message: fmt.Sprintf("cannot resolve a reference: add %s to the worker's config.providers, "+
+						"or use a provider that is listed there", ref.Provider),
+				})
+			}
+		}
+	}
+	return problems
 }
 
 // resolve replaces references with the worker's config providers, within Access. All that a

@@ -131,7 +131,9 @@ func TestBadRequests(t *testing.T) {
 			`/f"`: "ottla.connect.allowed.paths",
 		`"topic":"${file:` + outside +
 			`/secrets:key}"`: "ottla.connect.allowed.paths",
-		`"topic":"${env:PATH}"`: "ottla.connect.allowed.env",
+		`"topic":"${env:PATH}"`:                                "ottla.connect.allowed.env",
+		`"db.password":"${vault:db:password}"`:                 "add vault to the worker's config.providers",
+		`"url":"https://ann:${vault:secret/db:password}@host"`: "add vault to the worker's config.providers",
 		`"producer.override.security.protocol":"SSL","producer.override.ssl.truststore.type":"PEM",` +
 			`"producer.override.ssl.truststore.location":"` +
 			outside + `/secrets"`: "ottla.connect.allowed.paths",

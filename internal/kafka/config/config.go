@@ -168,11 +168,13 @@ func (l *loader) aliasBrokerID() {
 
 // unresolved reports references that Resolve should have replaced. Otherwise the reference itself
 // could become a value such as a password. A reference to an undeclared provider is literal text,
-// as in Kafka, and causes a warning.
+// as in Kafka, and causes a warning; Resolve leaves none in a secret, except in the backup key.
 func (l *loader) unresolved() {
 	declared := splitList(strings.TrimSpace(l.c.static["config.providers"]))
 	for key, val := range l.c.static {
-		if m := reference.FindStringSubmatch(val); m != nil && !slices.Contains(declared, m[1]) {
+		if key == string(OttlaBackupKey) && len(IntendedReferences(val)) > 0 {
+			l.warn(key, "has a reference that cannot be resolved, so restore points leave out the secrets", false)
+		} else if m := reference.FindStringSubmatch(val); m != nil && !slices.Contains(declared, m[1]) {
 			l.warn(
 				key,
 				fmt.Sprintf("config provider %q is not declared in config.providers, so the reference itself is used as the value", m[1]),

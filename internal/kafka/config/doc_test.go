@@ -83,6 +83,8 @@ config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigPr
 broker.rack=${env:ZONE}
 ` + "```" + `
 
+[Secrets](security.md#references-in-secrets) need no declaration, and never keep the text of a reference.
+
 ## Without a file
 
 Without a properties file, ` + "`ottla serve`" +

@@ -14,6 +14,8 @@ import (
 type LoginModule struct {
 	Class   string
 	Options map[string]string
+
+	unresolved error // set if a secret in the JAAS file is a reference
 }
 
 // userOption is the prefix of the options that define a user's password.

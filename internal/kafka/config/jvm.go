@@ -62,7 +62,11 @@ func (c *Config) JVM() JVM { return c.jvm }
 // ClientLogin returns the login module for a mechanism in the JAAS file's KafkaClient section, or
 // nil if there is none.
 func (j JVM) ClientLogin(mechanism string) (*LoginModule, error) {
-	return j.login(j.jaas["KafkaClient"], mechanism), j.jaasErr
+	login := j.login(j.jaas["KafkaClient"], mechanism)
+	if login != nil && login.unresolved != nil {
+		return nil, login.unresolved
+	}
+	return login, j.jaasErr
 }
 
 // serverSection returns the modules of the section that applies to a listener.
@@ -96,6 +100,7 @@ func (j JVM) login(section []*LoginModule, mechanism string) *LoginModule {
 	for key, val := range out.Options {
 		out.Options[key] = j.expand(val)
 	}
+	out.unresolved = unresolvedOption(out.Options)
 	return out
 }
 

@@ -44,9 +44,9 @@ type provider struct {
 //	${dir:path:file}  a whole file, such as a mounted Kubernetes secret
 //
 // Only references to providers declared in config.providers are replaced; others are left
-// unchanged. The class may be omitted for a provider named env, file or directory. A reference that
-// cannot be resolved is an error. Kafka uses the reference itself as the value instead, which is
-// dangerous for a password. Errors never contain resolved values.
+// unchanged, except in a secret: see resolveSecret. The class may be omitted for a provider named env,
+// file, directory or dir. A reference that cannot be resolved is an error. Kafka uses the reference
+// itself as the value instead, which is dangerous for a password. Errors never contain resolved values.
 func Resolve(props map[string]string, from Sources) (map[string]string, error) {
 	providers, errs := declaredProviders(props, from)
 	out := maps.Clone(props)
@@ -58,6 +58,13 @@ func Resolve(props map[string]string, from Sources) (map[string]string, error) {
 			continue
 		}
 		text, err := resolve(props[key], providers)
+		if err == nil && HasReference(props[key]) && isSecret(key) {
+			text, err = resolveSecret(key, props, providers, from)
+			// A node can run and write backups without this key, so it keeps the reference for BackupKey to reject.
+			if err != nil && key == string(OttlaBackupKey) {
+				continue
+			}
+		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", key, err))
 		}
@@ -88,7 +95,7 @@ func newProvider(name string, props map[string]string, from Sources) (*provider,
 	prefix := "config.providers." + name + "."
 	p := &provider{name: name, from: from, class: strings.TrimSpace(props[prefix+"class"])}
 	if p.class == "" {
-		p.class = map[string]string{"env": envProvider, "file": fileProvider, "directory": dirProvider}[name]
+		p.class = builtInProviders()[name]
 	}
 	switch p.class {
 	case envProvider, fileProvider, dirProvider:

@@ -198,6 +198,8 @@ func (l *loader) serverSASL(at Listener) {
 				key, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m,
 				loginClasses[m], login.Class,
 			)
+		case login != nil && login.unresolved != nil:
+			l.fail(key, "", "%v", login.unresolved)
 		case login == nil && m == Plain:
 			l.fail(
 				key,
@@ -315,6 +317,8 @@ func (l *loader) clientSASL(listener, key string) {
 			loginClasses[m],
 			c.jvm.whyNoLogin(listener, m),
 		)
+	case login.unresolved != nil:
+		l.fail(jaas, "", "%v", login.unresolved)
 	case login.Class != loginClasses[m]:
 		l.fail(
 			jaas, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m,

@@ -66,7 +66,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg}
 	s.key = sync.OnceValues(func() (*point.Key, error) {
-		passphrase := cfg.Broker.Settings().String(config.OttlaBackupKey)
+		passphrase, _ := cfg.Broker.Settings().BackupKey() // Conditions reports the error
 		if passphrase == "" {
 			return nil, nil
 		}
@@ -91,8 +91,18 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
-// Conditions returns the problems of scheduled backups. It does not block.
+// Conditions returns the problems of backups. It does not block.
 func (s *Service) Conditions() []condition.Condition {
+	conditions := s.failureConditions()
+	if _, err := s.cfg.Broker.Settings().BackupKey(); err != nil {
+		what := "restore points leave out the secrets: " + err.Error()
+		conditions = append(conditions, condition.New(condition.BackupFailing, what))
+	}
+	return conditions
+}
+
+// failureConditions returns the problems of scheduled backups.
+func (s *Service) failureConditions() []condition.Condition {
 	status := s.coordinator.status()
 	if status.IntervalMs == 0 {
 		return nil

@@ -464,6 +464,33 @@ func TestSecretsAreSealedOrLeftOut(t *testing.T) {
 	})
 }
 
+func TestScheduleGoesOnWhenTheKeyChanges(t *testing.T) {
+	const password = "hunter2-hunter2"
+	inCluster(t, 1, props{"ottla.backup.interval.ms": "5000"}, func(t *testing.T, c cluster) {
+		c.CreateTopic("configs", 1, props{"cleanup.policy": "compact"})
+		c.write("configs", "connector-a", `{"properties":{"connector.class":"X","db.password":"`+password+`"}}`)
+		for _, key := range []string{"a key", "another key", "${env:UNSET_KEY}"} {
+			c.Stop(c.Nodes[0])
+			c.Nodes[0].Props = props{"ottla.backup.key": key}
+			restarted := time.Now()
+			c.Start(c.Nodes[0])
+			var newest []*point.Point
+			c.Await("a scheduled point", func() bool {
+				newest = slices.DeleteFunc(must(point.List(c.Context(), c.Store)), func(p *point.Point) bool {
+					return !p.Time.After(restarted)
+				})
+				return len(newest) > 0
+			})
+			// A piece that was sealed with the previous key would fail the check.
+			config := c.read(backupop.Point{ID: string(newest[0].ID)}, key)["configs-0"].table()["connector-a"]
+			isKey := !strings.HasPrefix(key, "${")
+			if strings.Contains(config, password) != isKey || failing(c.Running()) == isKey {
+				t.Errorf("key %q: %s, condition: %v", key, config, failing(c.Running()))
+			}
+		}
+	})
+}
+
 func TestBrokersMustAgreeOnStoreAndKey(t *testing.T) {
 	long(t)
 	inCluster(t, 1, props{"remote.log.storage.system.enable": "false"}, func(t *testing.T, c cluster) {

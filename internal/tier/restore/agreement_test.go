@@ -216,6 +216,27 @@ func TestSecretsNeedTheKey(t *testing.T) {
 	})
 }
 
+func TestPointWithAReferenceAsItsKeyIsRestored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const reference = "${file:/etc/secrets:backup}"
+		key := tiertest.Props{"ottla.backup.key": "what the reference resolves to"}
+		old := tiertest.Start(t, 1, key)
+		user := kadm.UpsertSCRAM{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}
+		check(t, must(old.Admin().AlterUserSCRAMs(old.Context(), nil, []kadm.UpsertSCRAM{user})).Error())
+		old.Await("the user", func() bool { return len(must(old.Admin().DescribeUserSCRAMs(old.Context()))) == 1 })
+		backUp(old)
+		tiertest.Reseal(t, old.Store, key["ottla.backup.key"], reference)
+
+		c := replace(old, 1, key)
+		plan, err := prepare(c, c.Nodes[0], func(r *restore.Request) { r.WrittenKey = reference })
+		check(t, err)
+		c.Start(c.Nodes...)
+		if users := must(c.Admin().DescribeUserSCRAMs(c.Context())); len(users) != 1 || !plan.ExposedKey {
+			t.Errorf("users %v, exposed: %v", users, plan.ExposedKey)
+		}
+	})
+}
+
 func TestOldPointExpiresUnlessItIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		retention := tiertest.Props{"log.retention.ms": "60000"}

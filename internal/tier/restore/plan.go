@@ -25,6 +25,8 @@ type Request struct {
 	Store    objstore.Store
 	FS       vfs.FS
 	Settings *config.Config // of the node
+	// WrittenKey is ottla.backup.key as it was before its references were resolved.
+	WrittenKey string
 	Selector
 
 	Topics      []string       // empty for all
@@ -51,6 +53,8 @@ type Plan struct {
 	Remaining []model.NodeID
 	// Obstacle is the reason why Execute will fail on this node, or nil.
 	Obstacle error
+	// ExposedKey is set if the key of the point is the text of a reference.
+	ExposedKey bool
 
 	Manifest *point.Point
 	// Newer counts the later points of the same cluster.
@@ -256,7 +260,7 @@ func (p *Plan) contradicted(difference string) error {
 func (p *Plan) open(ctx context.Context) (err error) {
 	key := ""
 	if p.Secrets {
-		key = p.req.Settings.String(config.OttlaBackupKey)
+		key, p.ExposedKey = p.req.Key(p.Manifest)
 		if key == "" {
 			return errors.New("the secrets of the restore point are encrypted: set ottla.backup.key in the " +
 				"properties, or restore without them with --without-secrets")
