@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/cert"
 )
 
@@ -51,6 +52,12 @@ func (n *Node) HasHostACLs(who model.Principal) bool {
 		}
 	}
 	return false
+}
+
+// AuthorizedOperations returns what the broker listeners allow a principal at an address to do with a resource, as a
+// bit set. The caller must have authenticated the principal.
+func (n *Node) AuthorizedOperations(who model.Principal, host netip.Addr, kind acl.ResourceType, name string) int32 {
+	return n.authority.Operations(acl.NewSubject(who.String(), acl.ParseHost(host.String())), kind, name)
 }
 
 // AuditLog returns the logger of the audit log.

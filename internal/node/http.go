@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -40,9 +41,9 @@ func (n *Node) listenHTTP() error {
 	}
 	h := &httpServer{socket: socket}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", n.metrics.Handler())
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { n.serveReadiness(h, w, r) })
+	for pattern, handler := range n.monitoringRoutes(h) {
+		mux.Handle(pattern, handler)
+	}
 	conns := &httpConns{max: n.shares.http, at: make(map[net.Conn]*list.Element)}
 	h.server = &http.Server{
 		Handler: h.route(mux), ConnContext: withConn, ConnState: conns.track, MaxHeaderBytes: 16 << 10,
@@ -61,6 +62,17 @@ func (n *Node) listenHTTP() error {
 	n.http = h
 	return nil
 }
+
+func (n *Node) monitoringRoutes(h *httpServer) map[string]http.HandlerFunc {
+	return map[string]http.HandlerFunc{
+		"GET /metrics": n.metrics.Handler().ServeHTTP,
+		"GET /healthz": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) },
+		"GET /readyz":  func(w http.ResponseWriter, r *http.Request) { n.serveReadiness(h, w, r) },
+	}
+}
+
+// HTTPRoutes returns the patterns of the HTTP listener's routes, without those of the console.
+func (n *Node) HTTPRoutes() []string { return slices.Sorted(maps.Keys(n.monitoringRoutes(n.http))) }
 
 // serveReadiness handles /readyz. It fails while the node has a bad condition, and lists all
 // conditions in the body. With ?exclude=writes it ignores them: a probe that routes clients must

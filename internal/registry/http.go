@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -49,11 +51,12 @@ type (
 	query   func(*state, *request) (any, error)
 )
 
-func (r *Registry) routes() http.Handler {
-	mux := http.NewServeMux()
-	clusterID := r.store().clusterID
+// Routes returns the patterns of all routes, as http.ServeMux takes them. Each may follow /contexts/NAME.
+func Routes() []string { return slices.Sorted(maps.Keys(new(Registry).handlers(""))) }
+
+func (r *Registry) handlers(clusterID string) map[string]handler {
 	constant := func(v any) handler { return func(*request) (any, error) { return v, nil } }
-	for pattern, h := range map[string]handler{
+	handlers := map[string]handler{
 		"/{$}":               constant(members{}),
 		"GET /health":        r.health,
 		"POST /restore":      r.restore,
@@ -88,20 +91,26 @@ func (r *Registry) routes() http.Handler {
 				return s.deleteVersion(q.subject, q.version, q.flag("permanent"))
 			},
 		),
-	} {
-		mux.Handle(pattern, r.serve(h))
 	}
 	for _, scope := range []string{"", "/{subject}"} {
-		mux.Handle("GET /config"+scope, r.serve(r.read(func(s *state, q *request) (any, error) {
+		handlers["GET /config"+scope] = r.read(func(s *state, q *request) (any, error) {
 			return s.config(q.subject, q.flag("defaultToGlobal"))
-		})))
-		mux.Handle("PUT /config"+scope, r.serve(r.write(putConfig)))
-		mux.Handle("DELETE /config"+scope, r.serve(r.write(func(s *state, q *request) (any, []*kgo.Record, error) {
+		})
+		handlers["PUT /config"+scope] = r.write(putConfig)
+		handlers["DELETE /config"+scope] = r.write(func(s *state, q *request) (any, []*kgo.Record, error) {
 			return s.deleteConfig(q.subject)
-		})))
-		mux.Handle("GET /mode"+scope, r.serve(r.read(getMode)))
-		mux.Handle("PUT /mode"+scope, r.serve(r.write(r.changeMode)))
-		mux.Handle("DELETE /mode"+scope, r.serve(r.write(r.changeMode)))
+		})
+		handlers["GET /mode"+scope] = r.read(getMode)
+		handlers["PUT /mode"+scope] = r.write(r.changeMode)
+		handlers["DELETE /mode"+scope] = r.write(r.changeMode)
+	}
+	return handlers
+}
+
+func (r *Registry) routes() http.Handler {
+	mux := http.NewServeMux()
+	for pattern, h := range r.handlers(r.store().clusterID) {
+		mux.Handle(pattern, r.serve(h))
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if escaped := req.URL.EscapedPath(); len(escaped) > 1 && strings.HasSuffix(escaped, "/") {

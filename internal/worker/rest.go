@@ -69,11 +69,24 @@ func (r request) notice(text string) {
 // ignored, so an endpoint may return all three from one statement.
 type endpoint func(r request) (int, any, error)
 
-// Handler returns Kafka Connect's REST interface. It does not authenticate: the caller must.
-func (w *Worker) Handler() http.Handler {
+// Routes returns the patterns of all routes, as http.ServeMux takes them.
+func Routes() (patterns []string) {
+	for path, methods := range new(Worker).endpoints() {
+		if methods == nil {
+			patterns = append(patterns, path)
+		}
+		for method := range methods {
+			patterns = append(patterns, method+" "+path)
+		}
+	}
+	slices.Sort(patterns)
+	return patterns
+}
+
+// endpoints returns the endpoints by path and method.
+func (w *Worker) endpoints() map[string]map[string]endpoint {
 	const connector = "/connectors/{name}"
-	mux := http.NewServeMux()
-	for path, methods := range map[string]map[string]endpoint{
+	return map[string]map[string]endpoint{
 		"/":           nil, // any other path: a 404 in JSON
 		"/{$}":        {"GET": w.getRoot},
 		"/health":     {"GET": w.getHealth},
@@ -115,7 +128,13 @@ func (w *Worker) Handler() http.Handler {
 		"/iceberg/topics/{topic}":                    {"GET": w.getTables},
 		"/admin/loggers":                             {"GET": w.listLoggers},
 		"/admin/loggers/{logger}":                    {"GET": w.getLogger, "PUT": w.putLogger},
-	} {
+	}
+}
+
+// Handler returns Kafka Connect's REST interface. It does not authenticate: the caller must.
+func (w *Worker) Handler() http.Handler {
+	mux := http.NewServeMux()
+	for path, methods := range w.endpoints() {
 		mux.Handle(path, serve(methods))
 
 		// Kafka Connect also accepts a trailing slash.

@@ -106,6 +106,16 @@ func (y *Authorizer) CanDescribe(principal, host, topic string) bool {
 	return d.Allowed
 }
 
+// Operations returns a subject's authorized operations on a resource, as a bit set. A nil Authorizer allows all.
+func (y *Authorizer) Operations(who acl.Subject, kind acl.ResourceType, name string) (set int32) {
+	for _, op := range acl.Operations(kind) {
+		if y == nil || y.current().Explain(who, op, kind, name).Allowed {
+			set |= 1 << op
+		}
+	}
+	return set
+}
+
 // auditMode determines how the result of a check is logged, like the logIfAllowed and logIfDenied
 // flags of Kafka's Action.
 type auditMode int8

@@ -163,7 +163,7 @@ func (f *consoleFlags) configure(props properties) (err error) {
 		}
 	case f.oidc.Issuer != "":
 		return cli.UsageErrorf("--oidc-issuer requires --login")
-	case config.UsesSASL(protocol) || props["ssl.keystore.location"]+props["ssl.keystore.key"] != "":
+	case restrictionOf(nil, props) != unrestricted:
 		cfg.Key = rand.Text()
 	}
 	if cfg.Options, err = client.Options(transport, vfs.OS()); err != nil {

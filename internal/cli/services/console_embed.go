@@ -120,9 +120,7 @@ func openConsoleWarning(at netip.AddrPort, readOnly bool) string {
 func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.Config, err error) {
 	s := n.Settings
 	machine, _ := os.Hostname()
-	_, authorizes := s.Authorizer()
-	login := authorizes ||
-		slices.ContainsFunc(s.BrokerListeners(), func(l config.Listener) bool { return authenticates(s, l) })
+	login := restrictionOf(&n, nil) != unrestricted
 	cfg = web.Config{
 		Name:     "Cluster " + n.Running.ClusterID().String(),
 		ReadOnly: s.Bool(config.OttlaConsoleReadOnly),
@@ -254,15 +252,6 @@ func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
 	}
 	cfg.Login = login
 	return consoleTLS(s, store, cfg, !both)
-}
-
-func clientAuth(n cli.Node, l config.Listener) tls.ClientAuthType {
-	if store := n.Running.Certificates(l.Name); store != nil {
-		if c, err := store.Server().GetConfigForClient(nil); err == nil {
-			return c.ClientAuth
-		}
-	}
-	return tls.NoClientCert
 }
 
 // saslLogins adds the kinds of login that a SASL listener allows. l may be the zero value.

@@ -139,7 +139,7 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 	}
 	kafka := resolved.under(k.clientPrefix)
 	protocol := strings.ToUpper(cmp.Or(kafka["security.protocol"], "PLAINTEXT"))
-	if slices.ContainsFunc(s.BrokerListeners(), func(l config.Listener) bool { return authenticates(s, l) }) {
+	if restrictionOf(&n, kafka) == byListener {
 		if err := k.checkPrincipal(s, protocol, kafka); err != nil {
 			return nil, err
 		}
@@ -160,11 +160,6 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 		props[key] = clientAddress(n, l)
 	}
 	return props, nil
-}
-
-func authenticates(s *config.Config, l config.Listener) bool {
-	return config.UsesSASL(l.Protocol) ||
-		l.Protocol == "SSL" && s.For(l.Name, "").String(config.SSLClientAuth) == "required"
 }
 
 // checkPrincipal checks that a service has credentials, and that they are not the broker's.

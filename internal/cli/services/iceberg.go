@@ -1,7 +1,6 @@
 package services
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +11,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -115,13 +111,11 @@ func catalogConfig(props properties, access worker.Access, l launch) (cfg catalo
 	cfg.Storage.S3 = func(location objstore.Location, _ map[string]string) (objstore.Store, error) {
 		return objstore.Open(vfs.OS(), location, l.s3)
 	}
-	cfg.Users, err = workerKind().users(props)
+	cfg.Users, err = workerKind().users(props, l.node)
 	if err != nil {
 		return cfg, fmt.Errorf("%sauthentication: %w", workerKind().prefix(), err)
 	}
-	cfg.ClientOptions, err = client.Options(props, vfs.OS())
-	servers := client.Servers(cmp.Or(props["bootstrap.servers"], "localhost:9092"))
-	cfg.ClientOptions = append(cfg.ClientOptions, kgo.SeedBrokers(servers...))
+	cfg.ClientOptions, err = clientOptions(props)
 	return cfg, err
 }
 
@@ -133,7 +127,7 @@ func listenForCatalog(address string, props properties, l launch) (*httpauth.Ser
 	k.need = func(*http.Request) httpauth.Permission { return httpauth.Permission{Level: httpauth.Public} }
 	props = maps.Clone(props)
 	props["listeners"] = address
-	listeners, err := k.listen(props, l.log)
+	listeners, err := k.listen(props, l)
 	if err != nil {
 		return nil, err
 	}

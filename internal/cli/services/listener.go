@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -13,11 +12,14 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
+
+const defaultCacheTime = 10 * time.Second
 
 // kind describes how the worker and the registry differ in their listener's properties.
 type kind struct {
@@ -47,7 +49,7 @@ func (k kind) known() []string {
 }
 
 // listen binds the listeners of a service. props are resolved.
-func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, error) {
+func (k kind) listen(props properties, l launch) (*httpauth.Server, error) {
 	if err := props.checkNames(k.prefix(), k.known()); err != nil {
 		return nil, err
 	}
@@ -62,13 +64,14 @@ func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, erro
 			)
 		}
 	}
-	users, err := k.users(props)
+	users, err := k.users(props, l.node)
 	if err != nil {
 		return nil, fmt.Errorf("%sauthentication: %w", k.prefix(), err)
 	}
 	machine, _ := os.Hostname()
 	cfg := httpauth.Config{
-		Prefix: k.prefix(), Risk: k.risk, FS: vfs.OS(), Users: users, Need: k.need, Log: log,
+		Prefix: k.prefix(), Risk: k.risk, FS: vfs.OS(), Users: users, Need: k.need, Log: l.log,
+		Notice:    k.notice(props, l.node, users),
 		Listeners: props.list("listeners"), SSL: props.under("listeners.https."),
 		Hosts:   append(props.list(k.prefix()+"allowed.hosts"), props[k.advertisedKey], machine),
 		Origins: props.list("access.control.allow.origin"), Methods: props.list("access.control.allow.methods"),
@@ -91,29 +94,34 @@ func (k kind) listen(props properties, log *slog.Logger) (*httpauth.Server, erro
 	return httpauth.Listen(cfg)
 }
 
-// users returns the checker of passwords, or nil if authentication is off.
-func (k kind) users(props properties) (*httpauth.Users, error) {
-	// Confluent's authentication.method must not be ignored, or the listener would be open.
-	method := cmp.Or(props[k.prefix()+"authentication"], props["authentication.method"], "none")
-	switch strings.ToLower(method) {
-	case "none":
-		return nil, nil //nolint:nilnil // no authentication is a valid setting
-	case "basic":
-	default:
-		return nil, fmt.Errorf("unsupported method %q: expected none or basic", method)
+// notice returns the warning for a service whose callers cannot log in, although it has credentials.
+func (k kind) notice(props properties, n *cli.Node, users *httpauth.Users) string {
+	key := k.prefix() + "authentication"
+	switch {
+	case k.metricsOnly, users.TakesPasswords(), restrictionOf(n, props.under(k.clientPrefix)) < byCredentials:
+		return ""
+	case k.lends(props, n):
+		return key + " is none, so the cluster's ACLs do not apply to callers: each may " + k.risk
+	case n != nil:
+		return "requests have only the rights of their client certificate or of User:ANONYMOUS, and not those in " +
+			k.prefix() + "config. For passwords, add a SASL listener with SCRAM or PLAIN"
 	}
-	cfg, err := k.usersConfig(props)
-	if err != nil {
-		return nil, err
-	}
-	return httpauth.NewUsers(cfg)
+	return "requests have only the rights of a client without credentials. For passwords, set " + key +
+		".bootstrap.servers and .security.protocol to a SASL listener; to give all callers the rights of the " +
+		"service, set " + key + "=none"
+}
+
+// passwordProtocol returns the security protocol of the listener on which the service's users log in.
+func (k kind) passwordProtocol(props properties) string {
+	own := props[k.prefix()+"authentication.security.protocol"]
+	return strings.ToUpper(cmp.Or(own, props[k.clientPrefix+"security.protocol"]))
 }
 
 // usersConfig returns where and how the service's users log in to the cluster.
 func (k kind) usersConfig(props properties) (cfg httpauth.UsersConfig, _ error) {
 	own := props.under(k.prefix() + "authentication.")
 	kafka := props.under(k.clientPrefix)
-	protocol := strings.ToUpper(cmp.Or(own["security.protocol"], kafka["security.protocol"]))
+	protocol := k.passwordProtocol(props)
 	if !config.UsesSASL(protocol) {
 		return cfg, errors.New(
 			"passwords are checked on a SASL listener of the cluster, but the client does not use one; set " +
@@ -130,7 +138,7 @@ func (k kind) usersConfig(props properties) (cfg httpauth.UsersConfig, _ error) 
 			cfg.Mechanisms = slices.Insert(cfg.Mechanisms, 0, config.Plain)
 		}
 	}
-	millis, err := strconv.ParseInt(cmp.Or(own["cache.ms"], "10000"), 10, 32)
+	millis, err := strconv.ParseInt(cmp.Or(own["cache.ms"], fmt.Sprint(defaultCacheTime.Milliseconds())), 10, 32)
 	if err != nil || millis < 0 {
 		return cfg, fmt.Errorf("invalid cache.ms %q: expected a number of milliseconds", own["cache.ms"])
 	}

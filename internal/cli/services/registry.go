@@ -21,9 +21,9 @@ Schema Registry and stores schemas in the topic _schemas. Several instances may 
 FILE has the registry's properties, such as kafkastore.bootstrap.servers; --set overrides it. The
 REST interface and /metrics are on http://127.0.0.1:8081, unless listeners is set.
 
-With ottla.registry.authentication=basic, requests need the password of a user of the cluster.
-Registering a schema then needs WRITE on the subject's topic, and other changes need ALTER on the
-cluster.`
+If the registry has credentials for the cluster, or with ottla.registry.authentication=basic,
+requests need the password of a user of the cluster. Registering a schema then needs WRITE on the
+subject's topic, and other changes need ALTER on the cluster.`
 
 func registryKind() kind {
 	return kind{

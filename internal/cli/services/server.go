@@ -22,6 +22,8 @@ import (
 const (
 	closeTimeout = 30 * time.Second
 	drainTimeout = 3 * time.Second // for running requests
+
+	metricsPath = "/metrics"
 )
 
 // backend is a worker, a registry or a SQL runner.
@@ -57,7 +59,7 @@ type opener func(ctx context.Context, url string, metrics prometheus.Registerer,
 // start binds the listeners, opens the backend, and serves it and /metrics. props are resolved.
 func (k kind) start(ctx context.Context, props properties, l launch, open opener) (*server, error) {
 	log := l.log
-	listeners, err := k.listen(props, log)
+	listeners, err := k.listen(props, l)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +81,7 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 		log.Warn(w)
 	}
 	listeners.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet && r.URL.Path == "/metrics" {
+		if r.Method == http.MethodGet && r.URL.Path == metricsPath {
 			scrape.ServeHTTP(w, r)
 		} else {
 			rest.ServeHTTP(w, r)

@@ -124,7 +124,7 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	cfg.Log = l.log
 	cfg.Metrics = l.metrics
 	if props["listeners"] != "" && !l.embedded {
-		if s.http, err = s.kind.listen(props, l.log); err != nil {
+		if s.http, err = s.kind.listen(props, l); err != nil {
 			return nil, err
 		}
 		cfg.Metrics = metric.New()

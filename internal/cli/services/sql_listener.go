@@ -20,7 +20,6 @@ import (
 
 	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -174,14 +173,12 @@ func sqlListenerTLS(
 // log in if the runner does. n is nil outside a node.
 func sqlCluster(props properties, n *cli.Node) (c pgwire.Cluster, err error) {
 	method := strings.ToLower(props[sqlListenerKey+".authentication"])
-	hasCredentials := config.UsesSASL(strings.ToUpper(props["security.protocol"])) ||
-		props["ssl.keystore.location"] != "" || props["ssl.keystore.key"] != ""
-	needsLogin := hasCredentials || method != "" || props["ottla.sql.authentication.security.protocol"] != ""
+	wantsLogin := method != "" || props["ottla.sql.authentication.security.protocol"] != ""
+	needsLogin := wantsLogin || restrictionOf(n, props) >= byCredentials
 	if needsLogin {
 		c, err = sqlLogin(props, n, method)
 	} else {
-		c.Options, err = client.Options(props, vfs.OS())
-		c.Options = append(c.Options, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...))
+		c.Options, err = transportOf(props)
 	}
 	clientID := kgo.ClientID("ottla-sql-listener")
 	c.Options = append(c.Options, clientID)

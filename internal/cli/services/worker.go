@@ -28,9 +28,9 @@ FILE has the worker properties of Kafka Connect in distributed mode; --set overr
 interface and /metrics are on http://127.0.0.1:8083, unless listeners is set.
 
 Connectors can use only the files in ottla.connect.allowed.paths and the environment variables
-in ottla.connect.allowed.env. Both are empty by default. With ottla.connect.authentication=basic,
-requests need the password of a user of the cluster, and managing connectors needs ALTER on the
-cluster.
+in ottla.connect.allowed.env. Both are empty by default. If the worker has credentials for the
+cluster, or with ottla.connect.authentication=basic, requests need the password of a user of the
+cluster, and managing connectors needs ALTER on the cluster.
 
 With ottla.connect.java.url, the worker hands each connector that needs a plugin which is not built
 in to that Kafka Connect cluster, and shows the connectors of both runtimes together.

@@ -4,21 +4,25 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
 
-// Denied returns the permissions among needs that a user lacks. It checks all of them with one login, and returns
-// ErrCredentials for a wrong password.
-func (u *Users) Denied(ctx context.Context, user, password string, needs []Permission) (map[Permission]bool, error) {
-	// NUL separates the fields of a PLAIN message, and of the cache key.
-	if user == "" || password == "" || len(user)+len(password) > maxCredentialBytes ||
-		strings.Contains(user+password, "\x00") {
+// Denied returns the permissions among needs that a caller lacks. It checks all of them with one login, and returns
+// ErrCredentials for a wrong password, or for a guest where passwords are required.
+func (u *Users) Denied(ctx context.Context, by Caller, needs []Permission) (map[Permission]bool, error) {
+	if !u.mayBeValid(by) {
 		return nil, ErrCredentials
 	}
+	identity := []string{u.salt, by.User, by.Password, by.Address.String(), strconv.FormatBool(by.Local)}
+	if by.TLS != nil {
+		identity = append(identity, fmt.Sprintf("%x", sha256.Sum256(by.TLS.PeerCertificates[0].Raw)))
+	}
 	keyOf := func(topic string) [sha256.Size]byte {
-		return sha256.Sum256([]byte(strings.Join([]string{u.salt, user, password, topic}, "\x00")))
+		return sha256.Sum256([]byte(strings.Join(identity, "\x00") + "\x00" + topic))
 	}
 	uncached := func(need Permission) bool { return !u.cached(keyOf(need.Topic), need) }
 	if !slices.ContainsFunc(needs, uncached) {
@@ -36,7 +40,7 @@ func (u *Users) Denied(ctx context.Context, user, password string, needs []Permi
 		return nil, nil
 	}
 	expires := u.now().Add(u.cfg.CacheTime)
-	granted, err := u.login(ctx, user, password, topicsOf(needs))
+	granted, err := u.rights(ctx, by, topicsOf(needs))
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	denied := map[Permission]bool{}
@@ -67,12 +71,28 @@ func topicsOf(needs []Permission) (topics []string) {
 	return slices.Compact(topics)
 }
 
-// rights are a user's authorized operations on the cluster and on some topics.
-type rights struct {
-	cluster int32
-	topics  map[string]int32
+func (u *Users) mayBeValid(by Caller) bool {
+	if by.IsGuest() {
+		return u.cfg.Guest != nil
+	}
+	both := by.User + by.Password
+	// NUL separates the fields of a PLAIN message, and of the cache key.
+	isWellFormed := by.User != "" && by.Password != "" && !strings.Contains(both, "\x00")
+	return u.TakesPasswords() && isWellFormed && len(both) <= maxCredentialBytes
 }
 
-func (r rights) on(topic string) operations {
-	return operations{cluster: r.cluster, topic: r.topics[topic]}
+func (u *Users) rights(ctx context.Context, by Caller, topics []string) (Rights, error) {
+	if by.IsGuest() {
+		ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+		defer cancel()
+		return u.cfg.Guest(ctx, by, topics)
+	}
+	granted, err := u.login(ctx, by.User, by.Password, topics)
+	if err != nil || u.cfg.ByHost == nil {
+		return granted, err
+	}
+	if atAddress, ok := u.cfg.ByHost(by, topics); ok {
+		return atAddress, nil
+	}
+	return granted, nil
 }

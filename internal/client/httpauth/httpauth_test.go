@@ -260,7 +260,7 @@ func TestExposureWarnings(t *testing.T) {
 		{nil, "[::1]:1", ""},
 		{nil, "0.0.0.0:1", "anyone who can reach"},
 		{nil, "[::]:1", "anyone who can reach"},
-		{&Users{}, "192.0.2.1:1", "passwords are sent unencrypted"},
+		{&Users{cfg: UsersConfig{Mechanisms: []string{"PLAIN"}}}, "192.0.2.1:1", "passwords are sent unencrypted"},
 	} {
 		got := (&Server{cfg: Config{Users: c.users}}).exposure("http", netip.MustParseAddrPort(c.addr))
 		if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {

@@ -25,7 +25,7 @@ const (
 	AlterCluster    Level = iota
 	DescribeCluster       // DESCRIBE on the cluster
 	WriteTopic            // WRITE on Permission.Topic
-	AnyUser               // a valid password
+	AnyUser               // a login, or else DESCRIBE on the cluster
 	Public                // nothing
 	TopicOperation        // Permission.Operation on Permission.Topic
 )
@@ -34,6 +34,8 @@ func (p Permission) String() string {
 	switch p.Level {
 	case DescribeCluster:
 		return "DESCRIBE on the cluster"
+	case AnyUser:
+		return "a login or DESCRIBE on the cluster"
 	case WriteTopic:
 		return "WRITE on topic " + p.Topic + " or ALTER on the cluster"
 	case TopicOperation:
@@ -44,12 +46,15 @@ func (p Permission) String() string {
 }
 
 // operations are bit sets of a user's authorized operations, as in Kafka's responses.
-type operations struct{ cluster, topic int32 }
+type operations struct {
+	cluster, topic int32
+	anonymous      bool
+}
 
 func (o operations) allow(p Permission) bool {
 	has := func(set int32, op kmsg.ACLOperation) bool { return set&(1<<op) != 0 }
-	return p.Level == AnyUser || has(o.cluster, kmsg.ACLOperationAlter) ||
-		p.Level == DescribeCluster && has(o.cluster, kmsg.ACLOperationDescribe) ||
+	return p.Level == AnyUser && !o.anonymous || has(o.cluster, kmsg.ACLOperationAlter) ||
+		(p.Level == DescribeCluster || p.Level == AnyUser) && has(o.cluster, kmsg.ACLOperationDescribe) ||
 		p.Level == WriteTopic && has(o.topic, kmsg.ACLOperationWrite) ||
 		p.Level == TopicOperation && has(o.topic, p.Operation)
 }
@@ -66,12 +71,15 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 		w.Header().Set("WWW-Authenticate", `Basic realm="ottla", charset="UTF-8"`)
 		return reject(w, http.StatusUnauthorized, "%s", message)
 	}
-	user, password, ok := r.BasicAuth()
-	if !ok {
-		return challenge("Authentication is required: send the name and password of a user of the cluster (HTTP Basic)")
+	by := GuestOf(r)
+	takesPasswords := s.cfg.Users.TakesPasswords()
+	if takesPasswords {
+		by.User, by.Password, _ = r.BasicAuth()
 	}
-	allowed, err := s.cfg.Users.allow(r.Context(), user, password, need)
+	denied, err := s.cfg.Users.Denied(r.Context(), by, []Permission{need})
 	switch {
+	case takesPasswords && by.IsGuest() && (err != nil || denied[need]):
+		return challenge("Authentication is required: send the name and password of a user of the cluster (HTTP Basic)")
 	case errors.Is(err, ErrCredentials):
 		s.cfg.Log.Info("HTTP authentication failed", "client", r.RemoteAddr) // the name may be a mistyped password
 		return challenge("Authentication failed: invalid user name or password")
@@ -82,11 +90,12 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 			http.StatusServiceUnavailable,
 			"Cannot check the password with the cluster; the server's log has the cause",
 		)
-	case !allowed:
+	case denied[need]:
 		s.cfg.Log.Info(
-			"HTTP request denied", "user", user, "client", r.RemoteAddr, "method", r.Method, "requires", need.String(),
+			"HTTP request denied",
+			"user", by.User, "client", r.RemoteAddr, "method", r.Method, "requires", need.String(),
 		)
-		return reject(w, http.StatusForbidden, "User %s is not authorized: the request requires %s", user, need)
+		return reject(w, http.StatusForbidden, "%s is not authorized: the request requires %s", by, need)
 	}
 	return true
 }

@@ -45,6 +45,8 @@ type Config struct {
 	Prefix string
 	// Risk completes the warning "anyone who can reach ADDRESS may …".
 	Risk string
+	// Notice, if not empty, is one more warning.
+	Notice string
 
 	Listeners []string          // such as http://127.0.0.1:8083 or https://:8443
 	SSL       map[string]string // Kafka's ssl.* properties, for the https listeners
@@ -156,7 +158,7 @@ func (s *Server) URLs() (urls []string) {
 	return urls
 }
 
-// Authenticates reports whether clients need a password or, with HTTPS, a certificate.
+// Authenticates reports whether the listeners check their callers.
 func (s *Server) Authenticates() bool {
 	return s.cfg.Users != nil || s.certs != nil && strings.EqualFold(s.ssl.String(config.SSLClientAuth), "required")
 }
@@ -169,7 +171,10 @@ func (s *Server) Warnings() (all []string) {
 			all = append(all, w)
 		}
 	}
-	if s.cfg.Users == nil && slices.Contains(s.cfg.Origins, "*") {
+	if s.cfg.Notice != "" {
+		all = append(all, s.cfg.Notice)
+	}
+	if !s.cfg.Users.TakesPasswords() && slices.Contains(s.cfg.Origins, "*") {
 		all = append(all, "any web page that is opened in a browser on this network may "+s.cfg.Risk+
 			": access.control.allow.origin is * and there is no authentication. List the origins instead")
 	}
@@ -178,12 +183,13 @@ func (s *Server) Warnings() (all []string) {
 
 func (s *Server) exposure(scheme string, addr netip.AddrPort) string {
 	at := scheme + "://" + addr.String()
+	takesPasswords := s.cfg.Users.TakesPasswords()
 	switch {
 	case addr.Addr().IsLoopback():
-	case s.cfg.Users != nil && scheme == "http":
+	case takesPasswords && scheme == "http":
 		return "passwords are sent unencrypted to " + at +
 			": anyone on the network path can read them. Use an https listener"
-	case s.cfg.Users == nil && (scheme == "http" || !strings.EqualFold(s.ssl.String(config.SSLClientAuth), "required")):
+	case !takesPasswords && (scheme == "http" || !strings.EqualFold(s.ssl.String(config.SSLClientAuth), "required")):
 		return "anyone who can reach " + at + " may " + s.cfg.Risk + ": the listener has no authentication. Set " +
 			s.cfg.Prefix + "authentication=basic, or use a loopback address"
 	}

@@ -35,11 +35,19 @@ var ErrCredentials = errors.New("invalid user name or password")
 type UsersConfig struct {
 	Servers    []string  // SASL listeners of the cluster
 	Options    []kgo.Opt // such as a TLS dialer, but no SASL mechanism
-	Mechanisms []string  // PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; tried in this order
+	Mechanisms []string  // PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; tried in this order; none for only guests
+	// Guest is nil if every caller needs a password.
+	Guest GuestRights
+	// ByHost, if not nil, returns the rights of a user who has logged in, if they depend on the caller's address.
+	// The brokers see only the address of the service.
+	ByHost func(by Caller, topics []string) (_ Rights, ok bool)
 	// CacheTime is how long a granted request is granted again without the cluster. Failures and
 	// denials are not cached.
 	CacheTime time.Duration
 }
+
+// GuestRights returns the rights that the brokers give a caller without a password.
+type GuestRights func(ctx context.Context, by Caller, topics []string) (Rights, error)
 
 // Users checks passwords and permissions with a Kafka cluster. It is safe for concurrent use.
 type Users struct {
@@ -49,7 +57,7 @@ type Users struct {
 	now    func() time.Time
 
 	mu    sync.Mutex
-	cache map[[sha256.Size]byte]grant // by a salted hash of the name, password and topic
+	cache map[[sha256.Size]byte]grant // by a salted hash of the caller and the topic
 }
 
 type grant struct {
@@ -59,7 +67,8 @@ type grant struct {
 
 // NewUsers returns a Users. It does not connect.
 func NewUsers(cfg UsersConfig) (*Users, error) {
-	if len(cfg.Servers) == 0 || len(cfg.Mechanisms) == 0 {
+	onlyGuests := cfg.Guest != nil && len(cfg.Mechanisms) == 0
+	if !onlyGuests && (len(cfg.Servers) == 0 || len(cfg.Mechanisms) == 0) {
 		return nil, errors.New("a SASL listener and a mechanism are required")
 	}
 	for _, name := range cfg.Mechanisms {
@@ -90,11 +99,8 @@ func Mechanism(name, user, password string) sasl.Mechanism {
 	return nil
 }
 
-// allow reports whether a user has a permission. It returns ErrCredentials for a wrong password.
-func (u *Users) allow(ctx context.Context, user, password string, need Permission) (bool, error) {
-	denied, err := u.Denied(ctx, user, password, []Permission{need})
-	return err == nil && !denied[need], err
-}
+// TakesPasswords reports whether callers can log in with a password. It is safe to call on nil.
+func (u *Users) TakesPasswords() bool { return u != nil && len(u.cfg.Mechanisms) > 0 }
 
 func (u *Users) cached(key [sha256.Size]byte, need Permission) bool {
 	u.mu.Lock()
@@ -104,7 +110,7 @@ func (u *Users) cached(key [sha256.Size]byte, need Permission) bool {
 }
 
 // login tries each mechanism on the first broker that responds.
-func (u *Users) login(ctx context.Context, user, password string, topics []string) (ops rights, err error) {
+func (u *Users) login(ctx context.Context, user, password string, topics []string) (ops Rights, err error) {
 	for _, server := range u.cfg.Servers {
 		rejected := false
 		for _, name := range u.cfg.Mechanisms {
@@ -119,17 +125,17 @@ func (u *Users) login(ctx context.Context, user, password string, topics []strin
 			}
 		}
 		if rejected {
-			return rights{}, ErrCredentials
+			return Rights{}, ErrCredentials
 		}
 		err = fmt.Errorf("%s: %w", server, err)
 	}
-	return rights{}, err
+	return Rights{}, err
 }
 
 // describe authenticates to one broker and returns the user's authorized operations.
 func (u *Users) describe(
 	ctx context.Context, server string, m sasl.Mechanism, topics []string,
-) (ops rights, err error) {
+) (ops Rights, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	cl, err := kgo.NewClient(slices.Concat(u.cfg.Options, []kgo.Opt{
@@ -143,7 +149,7 @@ func (u *Users) describe(
 		return ops, err
 	}
 	defer cl.Close()
-	return authorizedOperations(ctx, cl.SeedBrokers()[0], topics)
+	return RightsOf(ctx, cl.SeedBrokers()[0], topics)
 }
 
 // Allowed reports whether the user that cl is authenticated as has a permission.
@@ -151,18 +157,19 @@ func Allowed(ctx context.Context, cl kmsg.Requestor, need Permission) (bool, err
 	if need.Level == Public || need.Level == AnyUser {
 		return true, nil
 	}
-	ops, err := authorizedOperations(ctx, cl, topicsOf([]Permission{need}))
+	ops, err := RightsOf(ctx, cl, topicsOf([]Permission{need}))
 	return err == nil && ops.on(need.Topic).allow(need), err
 }
 
-func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topics []string) (ops rights, err error) {
+// RightsOf returns the rights of the principal that a client is authenticated as.
+func RightsOf(ctx context.Context, broker kmsg.Requestor, topics []string) (ops Rights, err error) {
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeClusterAuthorizedOperations = true
 	cluster, err := describe.RequestWith(ctx, broker)
 	if err != nil {
 		return ops, err
 	}
-	ops.cluster = cluster.ClusterAuthorizedOperations
+	ops.Cluster = cluster.ClusterAuthorizedOperations
 	if cluster.ErrorCode != 0 || len(topics) == 0 {
 		return ops, kerr.ErrorForCode(cluster.ErrorCode)
 	}
@@ -176,10 +183,10 @@ func authorizedOperations(ctx context.Context, broker kmsg.Requestor, topics []s
 	if err != nil {
 		return ops, err
 	}
-	ops.topics = map[string]int32{}
+	ops.Topics = map[string]int32{}
 	for _, topic := range described.Topics {
 		if topic.Topic != nil { // the operations are also set for a topic that does not exist yet
-			ops.topics[*topic.Topic] = topic.AuthorizedOperations
+			ops.Topics[*topic.Topic] = topic.AuthorizedOperations
 		}
 	}
 	return ops, nil

@@ -54,11 +54,11 @@ func (s *Server) loginRoutes() {
 	if s.cfg.Login == nil {
 		return
 	}
-	s.mux.HandleFunc("GET /login", func(w http.ResponseWriter, r *http.Request) { s.loginPage(w, r, nil) })
-	s.mux.HandleFunc("POST /login", s.passwordLogin)
+	s.route("GET /login", func(w http.ResponseWriter, r *http.Request) { s.loginPage(w, r, nil) })
+	s.route("POST /login", s.passwordLogin)
 	if s.cfg.Login.OIDC != nil {
-		s.mux.HandleFunc("GET /login/oidc", s.startOIDC)
-		s.mux.HandleFunc("GET "+oidcCallback, s.finishOIDC)
+		s.route("GET /login/oidc", s.startOIDC)
+		s.route("GET "+oidcCallback, s.finishOIDC)
 	}
 	(&Mux{server: s}).handle("POST /logout", requestTimeout, func(w http.ResponseWriter, r *Request) error {
 		r.Audit("log out", nil)

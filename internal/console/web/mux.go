@@ -81,7 +81,7 @@ func (m *Mux) Download(pattern string, download func(http.ResponseWriter, *Reque
 // session's Kafka client, the time limit, the CSRF check and the audit log.
 func (m *Mux) handle(pattern string, timeout time.Duration, serve func(http.ResponseWriter, *Request) error) {
 	s := m.server
-	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, hr *http.Request) {
+	s.route(pattern, func(w http.ResponseWriter, hr *http.Request) {
 		session := s.authenticate(w, hr)
 		if session == nil {
 			return

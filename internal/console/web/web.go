@@ -14,6 +14,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,6 +75,7 @@ type Server struct {
 	sections []Section
 	mux      *http.ServeMux
 	pages    []string // the patterns of pages and changes; see Pages
+	routes   []string // all patterns of mux
 	assets   map[string]asset
 
 	ctx      context.Context // ends with Close
@@ -98,7 +100,7 @@ func (s *Server) build() {
 	s.sections = s.list()
 	s.mux = http.NewServeMux()
 	s.loadAssets()
-	s.mux.HandleFunc("GET /static/{name}", s.serveAsset)
+	s.route("GET /static/{name}", s.serveAsset)
 	s.loginRoutes()
 	frame := &Mux{server: s}
 	frame.Fragment("GET /search", s.search)
@@ -108,6 +110,17 @@ func (s *Server) build() {
 	for i := range s.sections {
 		s.sections[i].Routes(&Mux{server: s, section: &s.sections[i]})
 	}
+}
+
+func (s *Server) route(pattern string, handler http.HandlerFunc) {
+	s.routes = append(s.routes, pattern)
+	s.mux.Handle(pattern, handler)
+}
+
+// Routes returns the patterns of all routes, as http.ServeMux takes them.
+func (s *Server) Routes() []string {
+	s.once.Do(s.build)
+	return slices.Clone(s.routes)
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {

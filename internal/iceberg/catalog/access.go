@@ -22,8 +22,8 @@ const (
 
 // A caller is who makes a request. The zero value may do everything.
 type caller struct {
-	users          *httpauth.Users
-	name, password string
+	users *httpauth.Users
+	httpauth.Caller
 }
 
 func (c caller) unrestricted() bool { return c.users == nil }
@@ -33,7 +33,7 @@ func (c caller) denied(ctx context.Context, needs []httpauth.Permission) (map[ht
 	if c.unrestricted() {
 		return nil, nil
 	}
-	denied, err := c.users.Denied(ctx, c.name, c.password, needs)
+	denied, err := c.users.Denied(ctx, c.Caller, needs)
 	if errors.Is(err, httpauth.ErrCredentials) {
 		return nil, fail(errUnauthenticated, "Authentication failed: invalid user name or password")
 	}
@@ -47,7 +47,7 @@ func (c caller) require(ctx context.Context, needs ...httpauth.Permission) error
 	denied, err := c.denied(ctx, needs)
 	for _, need := range needs {
 		if denied[need] {
-			return fail(errForbidden, "User %s is not authorized: the request requires %s", c.name, need)
+			return fail(errForbidden, "%s is not authorized: the request requires %s", c.Caller, need)
 		}
 	}
 	return err

@@ -61,7 +61,7 @@ func securedCluster(t *testing.T) (Config, func(user, prefix string, operations 
 		acls := kadm.NewACLs().Allow("User:" + user).AllowHosts("*").Topics(prefix).Operations(operations...)
 		_, err := admin.CreateACLs(t.Context(), acls.ResourcePatternType(kadm.ACLPatternPrefixed))
 		check(t, err)
-		by := caller{users: cfg.Users, name: user, password: user + "-secret"}
+		by := caller{users: cfg.Users, Caller: httpauth.Caller{User: user, Password: user + "-secret"}}
 		wait.Until(t, "the ACLs apply", func() bool {
 			return by.require(t.Context(), onTopic(operations[0], prefix)) == nil
 		})

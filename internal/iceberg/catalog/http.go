@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -39,24 +40,33 @@ type endpoint func(r request) (any, error)
 // notModified is the body of a response with status 304.
 type notModified struct{}
 
-// Handler returns the REST interface. It authenticates requests itself.
-func (c *Catalog) Handler() http.Handler {
-	mux := http.NewServeMux()
+// Routes returns the patterns of all routes, as http.ServeMux takes them.
+func Routes() []string { return slices.Sorted(maps.Keys(new(Catalog).handlers())) }
+
+func (c *Catalog) handlers() map[string]http.HandlerFunc {
+	handlers := map[string]http.HandlerFunc{"POST /v1/oauth/tokens": c.serveToken, "GET /health": c.serveHealth}
 	var supported []string
 	for _, route := range routes() {
 		// The specification's paths have a prefix, which this catalog does not use.
-		mux.Handle(strings.Replace(route.pattern, "/{prefix}", "", 1), c.serve(route.endpoint))
+		handlers[strings.Replace(route.pattern, "/{prefix}", "", 1)] = c.serve(route.endpoint)
 		supported = append(supported, route.pattern)
 	}
 	for _, route := range unsupportedRoutes() {
-		mux.Handle(route.pattern, c.serve(route.endpoint))
+		handlers[route.pattern] = c.serve(route.endpoint)
 	}
-	mux.Handle("GET /v1/config", c.serve(func(r request) (any, error) {
+	handlers["GET /v1/config"] = c.serve(func(r request) (any, error) {
 		defaults := r.session.warehouse.clientProperties()
 		return members{"defaults": defaults, "overrides": members{}, "endpoints": supported}, nil
-	}))
-	mux.HandleFunc("POST /v1/oauth/tokens", c.serveToken)
-	mux.HandleFunc("GET /health", c.serveHealth)
+	})
+	return handlers
+}
+
+// Handler returns the REST interface. It authenticates requests itself.
+func (c *Catalog) Handler() http.Handler {
+	mux := http.NewServeMux()
+	for pattern, handler := range c.handlers() {
+		mux.Handle(pattern, handler)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		timeout := c.cfg.Timeout
 		if isPurge(r) {

@@ -65,25 +65,34 @@ func (h header) openToken(token string, now time.Time) (c claims, _ error) {
 	return c, nil
 }
 
-// authenticate returns the sender of a request, with a password that the cluster has accepted.
+// authenticate returns the sender of a request, whom the cluster has accepted.
 func (c *Catalog) authenticate(r *http.Request) (caller, error) {
 	if c.cfg.Users == nil {
 		return caller{}, nil
+	}
+	if !c.cfg.Users.TakesPasswords() {
+		return c.login(r, "", "")
 	}
 	if name, password, found := r.BasicAuth(); found {
 		return c.login(r, name, password)
 	}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "Bearer") {
-		return caller{}, fail(errUnauthenticated,
-			"Authentication is required: set the client's credential to USER:PASSWORD of a user of the cluster")
+	if strings.EqualFold(scheme, "Bearer") {
+		return c.loginWithToken(r, token)
 	}
-	return c.loginWithToken(r, token)
+	return c.login(r, "", "")
 }
 
+// login checks a password. Without a name and a password, the caller is a guest.
 func (c *Catalog) login(r *http.Request, name, password string) (caller, error) {
-	by := caller{users: c.cfg.Users, name: name, password: password}
+	by := caller{users: c.cfg.Users, Caller: httpauth.GuestOf(r)}
+	by.User = name
+	by.Password = password
 	err := by.require(r.Context(), httpauth.Permission{Level: httpauth.AnyUser})
+	if err != nil && by.IsGuest() && c.cfg.Users.TakesPasswords() {
+		return by, fail(errUnauthenticated,
+			"Authentication is required: set the client's credential to USER:PASSWORD of a user of the cluster")
+	}
 	if errors.Is(err, errUnauthenticated) {
 		c.cfg.Log.Info("HTTP authentication failed", "client", r.RemoteAddr) // the name may be a mistyped password
 	}
@@ -108,7 +117,7 @@ func (c *Catalog) loginWithToken(r *http.Request, token string) (caller, error) 
 // grantee returns the user who requests a token.
 func (c *Catalog) grantee(r *http.Request) (caller, error) {
 	form := r.PostForm
-	if _, _, basic := r.BasicAuth(); basic || c.cfg.Users == nil {
+	if _, _, basic := r.BasicAuth(); basic || !c.cfg.Users.TakesPasswords() {
 		return c.authenticate(r)
 	}
 	if form.Get("grant_type") == exchangeGrant { // clients renew their tokens in this way
@@ -158,5 +167,5 @@ func (c *Catalog) issueToken(r *http.Request) (string, error) {
 		return "", err
 	}
 	expires := time.Now().Add(tokenLifetime).Unix()
-	return s.store.header().sealToken(claims{User: by.name, Password: by.password, Expires: expires})
+	return s.store.header().sealToken(claims{User: by.User, Password: by.Password, Expires: expires})
 }

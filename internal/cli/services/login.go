@@ -1,0 +1,297 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+// This file keeps one rule for all listeners: none acts for a caller with more rights than the brokers give that
+// caller.
+
+// A restriction is the reason why the brokers may give a caller fewer rights than a service. Each includes those
+// before it.
+type restriction int
+
+const (
+	// unrestricted means that every client has the rights of the service.
+	unrestricted restriction = iota
+	// byACLs means that the service is User:ANONYMOUS like its callers, but the cluster has ACLs, which may name hosts.
+	byACLs
+	// byCredentials means that the service has a principal of its own.
+	byCredentials
+	// byListener means that a listener of the node accepts no client without credentials.
+	byListener
+)
+
+// restrictionOf is the only place that decides whether a listener must know its callers. n is nil outside a node.
+// kafka are the client properties of the service, or nil for one that has none.
+func restrictionOf(n *cli.Node, kafka properties) restriction {
+	hasSASL, hasCertificate := credentialsOf(kafka)
+	if n == nil {
+		if hasSASL || hasCertificate {
+			return byCredentials
+		}
+		return unrestricted
+	}
+	listeners := n.Settings.BrokerListeners()
+	_, hasACLs := n.Settings.Authorizer()
+	requiresCredentials := slices.ContainsFunc(listeners, func(l config.Listener) bool {
+		return config.UsesSASL(l.Protocol) || clientAuth(*n, l) == tls.RequireAndVerifyClientCert
+	})
+	readsCertificates := slices.ContainsFunc(listeners, func(l config.Listener) bool {
+		return clientAuth(*n, l) != tls.NoClientCert
+	})
+	switch {
+	case requiresCredentials:
+		return byListener
+	case hasSASL, hasCertificate && !isClientOf(*n, kafka), hasCertificate && readsCertificates && hasACLs:
+		return byCredentials
+	case hasACLs:
+		return byACLs
+	}
+	return unrestricted
+}
+
+// credentialsOf reports how the clients of a service authenticate. A worker has properties for each kind of client.
+func credentialsOf(kafka properties) (hasSASL, hasCertificate bool) {
+	for _, prefix := range []string{"", "admin.", "consumer.", "producer."} {
+		get := func(name string) string { return cmp.Or(kafka[prefix+name], kafka[name]) }
+		protocol := strings.ToUpper(get("security.protocol"))
+		hasKeystore := get("ssl.keystore.location") != "" || get("ssl.keystore.key") != ""
+		hasSASL = hasSASL || config.UsesSASL(protocol)
+		hasCertificate = hasCertificate || protocol == "SSL" && hasKeystore
+	}
+	return hasSASL, hasCertificate
+}
+
+// isClientOf reports whether a service is known to connect to the node that it runs in.
+func isClientOf(n cli.Node, kafka properties) bool {
+	servers := client.Servers(kafka["bootstrap.servers"])
+	return len(servers) == 0 || slices.ContainsFunc(n.Settings.BrokerListeners(), func(l config.Listener) bool {
+		return slices.Contains(servers, clientAddress(n, l))
+	})
+}
+
+// listenerTLS returns the TLS settings that a listener has now, with its dynamic configs, or nil if it has none.
+func listenerTLS(n cli.Node, l config.Listener) *tls.Config {
+	store := n.Running.Certificates(l.Name)
+	if store == nil {
+		return nil
+	}
+	current, _ := store.Server().GetConfigForClient(nil) // it never fails
+	return current
+}
+
+func clientAuth(n cli.Node, l config.Listener) tls.ClientAuthType {
+	if current := listenerTLS(n, l); current != nil {
+		return current.ClientAuth
+	}
+	return tls.NoClientCert
+}
+
+// transportOf returns the options of a client of the service's cluster that has none of its credentials.
+func transportOf(kafka properties) ([]kgo.Opt, error) {
+	anonymous := properties{}
+	for name, value := range kafka {
+		if !strings.HasPrefix(name, "ssl.keystore.") && name != "ssl.key.password" {
+			anonymous[name] = value
+		}
+	}
+	anonymous["security.protocol"] = strings.TrimPrefix(strings.ToUpper(kafka["security.protocol"]), "SASL_")
+	return clientOptions(anonymous)
+}
+
+func clientOptions(kafka properties) ([]kgo.Opt, error) {
+	options, err := client.Options(kafka, vfs.OS())
+	servers := client.Servers(cmp.Or(kafka["bootstrap.servers"], "localhost:9092"))
+	return append(options, kgo.SeedBrokers(servers...)), err
+}
+
+// lends reports whether the operator has chosen to give all callers the rights of a service, such as behind a proxy
+// that authenticates them. A node does not offer that choice.
+func (k kind) lends(props properties, n *cli.Node) bool {
+	isOff := strings.EqualFold(props[k.prefix()+"authentication"], "none")
+	return n == nil && isOff && restrictionOf(n, props.under(k.clientPrefix)) != unrestricted
+}
+
+// users returns what checks the callers of a service's HTTP listeners, or nil if all may do everything.
+func (k kind) users(props properties, n *cli.Node) (*httpauth.Users, error) {
+	// Confluent's authentication.method must not be ignored, or the listener would be open.
+	method := strings.ToLower(cmp.Or(props[k.prefix()+"authentication"], props["authentication.method"], "none"))
+	if method != "none" && method != "basic" {
+		return nil, fmt.Errorf("unsupported method %q: expected none or basic", method)
+	}
+	kafka := props.under(k.clientPrefix)
+	limit := restrictionOf(n, kafka)
+	// Metrics are public, as those of a node are.
+	isOpen := limit == unrestricted || k.metricsOnly || k.lends(props, n)
+	if method == "none" && isOpen {
+		return nil, nil //nolint:nilnil // no authentication is a valid setting
+	}
+
+	cfg := httpauth.UsersConfig{CacheTime: defaultCacheTime}
+	var err error
+	if method == "basic" || config.UsesSASL(k.passwordProtocol(props)) {
+		if cfg, err = k.usersConfig(props); err != nil {
+			return nil, err
+		}
+	}
+	// A node with such a listener or such ACLs is the authority, under whichever address the service knows it.
+	hasLocalACLs := restrictionOf(n, nil) != unrestricted
+	if hasLocalACLs {
+		cfg.ByHost = localACLs{*n}.byHost
+	}
+	switch {
+	case method == "basic", limit == byListener:
+	case hasLocalACLs && limit == byACLs:
+		cfg.Guest = localACLs{*n}.guestOfAnonymousService
+	case hasLocalACLs:
+		cfg.Guest = localACLs{*n}.guest
+	default:
+		if cfg.Guest, err = remoteGuest(kafka); err != nil {
+			return nil, err
+		}
+	}
+	return httpauth.NewUsers(cfg)
+}
+
+// localACLs takes the rights of callers from the node's own authorizer, which can apply them to any address.
+type localACLs struct{ cli.Node }
+
+func (n localACLs) rights(who model.Principal, by httpauth.Caller, topics []string) httpauth.Rights {
+	rights := httpauth.Rights{
+		Cluster:   n.Running.AuthorizedOperations(who, by.Address, acl.Cluster, acl.ClusterName),
+		Topics:    map[string]int32{},
+		Anonymous: who == model.Anonymous(),
+	}
+	for _, topic := range topics {
+		rights.Topics[topic] = n.Running.AuthorizedOperations(who, by.Address, acl.Topic, topic)
+	}
+	return rights
+}
+
+func (n localACLs) byHost(by httpauth.Caller, topics []string) (_ httpauth.Rights, ok bool) {
+	who := model.Principal{Type: model.UserPrincipal, Name: by.User}
+	if !n.Running.HasHostACLs(who) {
+		return httpauth.Rights{}, false
+	}
+	return n.rights(who, by, topics), true
+}
+
+func (n localACLs) guest(_ context.Context, by httpauth.Caller, topics []string) (httpauth.Rights, error) {
+	return n.rights(n.principal(by), by, topics), nil
+}
+
+// guestOfAnonymousService allows everything to a caller that the brokers cannot tell from the service.
+func (n localACLs) guestOfAnonymousService(
+	ctx context.Context, by httpauth.Caller, topics []string,
+) (httpauth.Rights, error) {
+	if by.Local || !n.Running.HasHostACLs(model.Anonymous()) {
+		return httpauth.AllRights(), nil
+	}
+	return n.guest(ctx, by, topics)
+}
+
+// principal returns who a caller would be on the node's SSL listeners. The service may trust other issuers than they.
+func (n localACLs) principal(by httpauth.Caller) model.Principal {
+	if by.TLS == nil {
+		return model.Anonymous()
+	}
+	chain := by.TLS.PeerCertificates
+	intermediates := x509.NewCertPool()
+	for _, issuer := range chain[1:] {
+		intermediates.AddCert(issuer)
+	}
+	for _, l := range n.Settings.BrokerListeners() {
+		if clientAuth(n.Node, l) == tls.NoClientCert {
+			continue
+		}
+		_, untrusted := chain[0].Verify(x509.VerifyOptions{
+			Roots:         listenerTLS(n.Node, l).ClientCAs,
+			Intermediates: intermediates,
+			KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		})
+		if who, err := n.Running.Certificates(l.Name).Principal(by.TLS); untrusted == nil && err == nil {
+			return who
+		}
+	}
+	return model.Anonymous()
+}
+
+// remoteGuest asks the brokers for the rights of a client without credentials. They cannot be asked about a caller's
+// certificate, which therefore counts only in a cluster without ACLs, where all who are admitted are equal.
+func remoteGuest(kafka properties) (httpauth.GuestRights, error) {
+	own, err := clientOptions(kafka)
+	if err != nil {
+		return nil, err
+	}
+	anonymous, err := transportOf(kafka)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, by httpauth.Caller, topics []string) (httpauth.Rights, error) {
+		if by.TLS != nil && lacksAuthorizer(ctx, own) {
+			return httpauth.AllRights(), nil
+		}
+		none := httpauth.Rights{Anonymous: true}
+		if config.UsesSASL(strings.ToUpper(kafka["security.protocol"])) {
+			return none, nil
+		}
+		rights, err := anonymousRights(ctx, anonymous, topics)
+		// A broker that requires a certificate rejects the handshake, or closes the connection after it.
+		if failed, ok := errors.AsType[*net.OpError](err); err != nil && (!ok || failed.Op != "dial") {
+			return none, nil
+		}
+		return rights, err
+	}, nil
+}
+
+func anonymousRights(ctx context.Context, options []kgo.Opt, topics []string) (rights httpauth.Rights, err error) {
+	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{kgo.DisableClientMetrics()})...)
+	if err != nil {
+		return rights, err
+	}
+	defer cl.Close()
+	for _, broker := range cl.SeedBrokers() {
+		if rights, err = httpauth.RightsOf(ctx, broker, topics); err == nil {
+			break
+		}
+	}
+	rights.Anonymous = true
+	return rights, err
+}
+
+// lacksAuthorizer reports whether the brokers say that they have no ACLs.
+func lacksAuthorizer(ctx context.Context, options []kgo.Opt) bool {
+	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{kgo.DisableClientMetrics()})...)
+	if err != nil {
+		return false
+	}
+	defer cl.Close()
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType = kmsg.ACLResourceTypeCluster
+	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+	req.Operation = kmsg.ACLOperationAny
+	req.PermissionType = kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, cl)
+	return err == nil && resp.ErrorCode == kerr.SecurityDisabled.Code
+}
