@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const (
@@ -54,10 +55,10 @@ type applyCluster struct {
 
 func newApplyCluster(t *testing.T, kind string, extra ...string) applyCluster {
 	t.Helper()
-	plain := freeAddr(t)
-	login := freeAddr(t)
-	controller := freeAddr(t)
-	b := &broker{kind: kind, addr: plain, dir: t.TempDir()}
+	plain := testbed.FreeAddr(t)
+	login := testbed.FreeAddr(t)
+	controller := testbed.FreeAddr(t)
+	b := newNode(t, kind, plain)
 	text := strings.Join(append([]string{
 		"process.roles=broker,controller",
 		"node.id=1",
@@ -65,7 +66,7 @@ func newApplyCluster(t *testing.T, kind string, extra ...string) applyCluster {
 		"listeners=PLAINTEXT://" + plain + ",LOGIN://" + login + ",CONTROLLER://" + controller,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"controller.listener.names=CONTROLLER",
-		"log.dirs=" + b.data(),
+		"log.dirs=" + b.Data,
 		"log.index.size.max.bytes=4096", // Kafka maps two indexes of this size for each partition
 		"broker.session.timeout.ms=120000",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -75,9 +76,7 @@ func newApplyCluster(t *testing.T, kind string, extra ...string) applyCluster {
 		"listener.name.login.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
 		"listener.name.login.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
 	}, extra...), "\n") + "\n"
-	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	b.configure(t, text)
 	if kind == "kafka" {
 		formatKafka(t, b)
 	}
@@ -97,7 +96,7 @@ func (c applyCluster) asAdmin() []string {
 func (c applyCluster) ottla(t *testing.T, password string, wantCode int, args ...string) string {
 	t.Helper()
 	command := []string{
-		"USER_ANNA_PASSWORD=" + password, "OTTLA_REGISTRY_URL=", "OTTLA_CONNECT_URL=", program(t), args[0],
+		"USER_ANNA_PASSWORD=" + password, "OTTLA_REGISTRY_URL=", "OTTLA_CONNECT_URL=", testbed.Ottla(t), args[0],
 	}
 	command = append(command, c.asAdmin()...)
 	start := time.Now()
@@ -133,6 +132,7 @@ func mustContain(t *testing.T, out string, parts ...string) {
 
 // TestApplyCopiesACluster exports Ottla to Kafka, and that to a new Ottla.
 func TestApplyCopiesACluster(t *testing.T) {
+	setUp(t)
 	suite.Slow(t)
 	var text strings.Builder
 	text.WriteString(appliedResources)
@@ -163,12 +163,13 @@ func TestApplyCopiesACluster(t *testing.T) {
 		}
 		previous = exported
 		file = writeResources(t, exported)
-		c.kill()
+		c.Kill()
 	}
 }
 
 // TestApplyChangesACluster checks that both brokers give the same plans.
 func TestApplyChangesACluster(t *testing.T) {
+	setUp(t)
 	suite.Slow(t)
 	for _, kind := range []string{"ottla", "kafka"} {
 		t.Run(kind, func(t *testing.T) {
@@ -224,6 +225,7 @@ func TestApplyChangesACluster(t *testing.T) {
 // TestApplyDoesNotCloseAnOpenCluster checks that both brokers reveal enough of their authorizer's settings. Under
 // allow.everyone.if.no.acl.found, the first ACL of the cluster takes all rights to it from the other users.
 func TestApplyDoesNotCloseAnOpenCluster(t *testing.T) {
+	setUp(t)
 	suite.Slow(t)
 	file := writeResources(t, `acls: [{principal: "User:other", cluster: true, operations: describe}]`)
 	for _, kind := range []string{"ottla", "kafka"} {
@@ -235,6 +237,6 @@ func TestApplyDoesNotCloseAnOpenCluster(t *testing.T) {
 		} else { // Kafka hides who the super users are
 			mustContain(t, c.ottla(t, "", 3, "apply", file), "unless User:admin is a super user")
 		}
-		c.kill()
+		c.Kill()
 	}
 }

@@ -4,35 +4,40 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
 // A broker is one Ottla or Apache Kafka node on loopback, including its controller. It keeps its
 // address and directory across restarts.
 type broker struct {
-	*process
+	*process.Node
 	kind string   // "ottla" or "kafka"
-	addr string   // address of the client listener
-	dir  string   // holds server.properties, the process output and the log directory (named data)
 	in   []string // a command prefix, for example to run it in a network namespace
-	exe  string   // the Ottla binary; empty means the one built from this tree
+	exe  string   // the Ottla binary; empty means the core build of this tree
 }
 
-// data returns the broker's log.dirs.
-func (b *broker) data() string { return filepath.Join(b.dir, "data") }
+// newNode returns a broker in a temporary directory. It is neither configured nor started.
+func newNode(t *testing.T, kind, addr string) *broker {
+	return &broker{Node: process.NewNode(t.TempDir(), addr), kind: kind}
+}
 
-func (b *broker) properties() string { return filepath.Join(b.dir, "server.properties") }
+// configure writes the broker's server.properties.
+func (b *broker) configure(t *testing.T, lines ...string) {
+	t.Helper()
+	if err := b.Configure(lines...); err != nil {
+		t.Fatal(err)
+	}
+}
 
 // newBroker creates and starts a broker of the kind under test. Both kinds get the same
 // server.properties.
@@ -55,15 +60,15 @@ const (
 
 func newBrokerIn(t *testing.T, kind, quorum string, extra ...string) *broker {
 	t.Helper()
-	b := &broker{kind: kind, addr: freeAddr(t), dir: t.TempDir()}
-	controller := freeAddr(t)
+	b := newNode(t, kind, testbed.FreeAddr(t))
+	controller := testbed.FreeAddr(t)
 	lines := append([]string{
 		"process.roles=broker,controller",
 		"node.id=1",
 		quorum + controller,
-		"listeners=PLAINTEXT://" + b.addr + ",CONTROLLER://" + controller,
+		"listeners=PLAINTEXT://" + b.Addr + ",CONTROLLER://" + controller,
 		"controller.listener.names=CONTROLLER",
-		"log.dirs=" + b.data(),
+		"log.dirs=" + b.Data,
 		"offsets.topic.replication.factor=1",
 		"offsets.topic.num.partitions=4",
 		"transaction.state.log.replication.factor=1",
@@ -73,10 +78,7 @@ func newBrokerIn(t *testing.T, kind, quorum string, extra ...string) *broker {
 		"share.coordinator.state.topic.min.isr=1",
 		"group.initial.rebalance.delay.ms=0",
 	}, extra...)
-	text := strings.ReplaceAll(strings.Join(lines, "\n")+"\n", "(folder)", b.dir)
-	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	b.configure(t, strings.ReplaceAll(strings.Join(lines, "\n"), "(folder)", b.Dir))
 	if kind == "kafka" {
 		if quorum == dynamicQuorum {
 			formatKafka(t, b, "--standalone")
@@ -92,10 +94,16 @@ func newBrokerIn(t *testing.T, kind, quorum string, extra ...string) *broker {
 func (b *broker) start(t *testing.T) {
 	t.Helper()
 	b.launch(t)
-	b.awaitPort(t, b.addr)
-	cl := newClient(t, b.addr)
+	b.awaitServing(t)
+}
+
+// awaitServing waits until the broker lists a broker in its metadata.
+func (b *broker) awaitServing(t *testing.T) {
+	t.Helper()
+	b.AwaitListener(t, b.Addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
-	wait.Within(t, startTimeout, "the broker in the metadata", func() error {
+	b.Await(t, "the broker in the metadata", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
@@ -109,49 +117,32 @@ func (b *broker) start(t *testing.T) {
 // launch starts the process without waiting for it to be ready.
 func (b *broker) launch(t *testing.T) {
 	t.Helper()
-	log := filepath.Join(b.dir, "output")
 	if b.kind == "kafka" {
-		b.process = launch(
-			t, log, java(t), "-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-cp", jars(t, "kafka_2.13", serverVersion),
-			"-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"), "kafka.Kafka", b.properties(),
+		b.launchWith(
+			t, java(t), "-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-cp", jars(t, "kafka_2.13", serverVersion),
+			"-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"), "kafka.Kafka", b.Properties,
 		)
 		return
 	}
 	exe := b.exe
 	if exe == "" {
-		exe = program(t)
+		exe = testbed.CoreOttla(t)
 	}
-	args := append(
-		b.in[:len(b.in):len(b.in)], exe, "serve", b.properties(), "--set", "ottla.http.listener="+freeAddr(t),
-	)
-	b.process = launch(t, log, args[0], args[1:]...)
+	serve := []string{exe, "serve", b.Properties, "--set", "ottla.http.listener=" + testbed.FreeAddr(t)}
+	b.launchWith(t, slices.Concat(b.in, serve)...)
 }
 
-// program builds the release binary of Ottla, once per test run.
-func program(t *testing.T) string {
+// launchWith is launch with another command line.
+func (b *broker) launchWith(t *testing.T, command ...string) {
 	t.Helper()
-	path, err := buildOnce()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
+	b.Command = command
+	testbed.StartNodes(t, b.Node)
 }
 
-var buildOnce = sync.OnceValues(func() (string, error) {
-	bin := filepath.Join(run.tmp, "ottla")
-	return bin, build(bin)
-})
-
-func build(bin string, flags ...string) error {
-	_, err := try(
-		"env",
-		slices.Concat(
-			[]string{"CGO_ENABLED=0", "go", "build", "-trimpath", "-ldflags=-s -w"},
-			flags,
-			[]string{"-o", bin, "ottla.dev/ottla/cmd/ottla"},
-		)...,
-	)
-	return err
+// stop shuts the broker down cleanly.
+func (b *broker) stop(t *testing.T) {
+	t.Helper()
+	testbed.Stop(t, b.Process)
 }
 
 // newClient returns a franz-go client with the options common to all tests and the credentials for
@@ -174,7 +165,7 @@ func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 // Settings are name=value.
 func (b *broker) createTopic(t *testing.T, name string, partitions int32, settings ...string) {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

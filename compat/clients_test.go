@@ -20,11 +20,12 @@ func newestJava() javaPeer { return javaPeer{"kafka_2.13", serverVersion} }
 // Every client produces the same records with every codec, and every client consumes them all, byte
 // for byte and at the expected offsets. Apache Kafka's dump tool then checks the log files.
 func TestClients(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	b := newBroker(t)
 	rs := fixture()
 	b.createTopic(t, "plain", fixturePartitions)
-	goPeer{}.produce(t, b.addr, "", rs, []string{"plain=none"})
+	goPeer{}.produce(t, b.Addr, "", rs, []string{"plain=none"})
 	t.Run("RecordsGoInAndOutUnchanged", func(t *testing.T) { everyClientInEveryClientOut(t, b) })
 	t.Run("StartingBroker", func(t *testing.T) { clientsPassOverAStartingBroker(t, b) })
 	t.Run("Kcat", func(t *testing.T) { kcatCan(t, b) })
@@ -33,12 +34,12 @@ func TestClients(t *testing.T) {
 	t.Run("LongPoll", func(t *testing.T) { longPoll(t, b) })
 	t.Run("KafkaReadsTheDisk", func(t *testing.T) {
 		b.stop(t)
-		dumpAll(t, b.data())
-		dumpToolFindsCorruption(t, filepath.Join(b.data(), "plain-0"))
+		dumpAll(t, b.Data)
+		dumpToolFindsCorruption(t, filepath.Join(b.Data, "plain-0"))
 	})
 	t.Run("RestartKeepsAll", func(t *testing.T) {
 		b.start(t)
-		awaitRecords(t, b.addr, "plain", int64(len(rs)))
+		awaitRecords(t, b.Addr, "plain", int64(len(rs)))
 		b.stop(t)
 	})
 }
@@ -95,10 +96,10 @@ func everyClientInEveryClientOut(t *testing.T, b *broker) {
 					b.createTopic(t, name, fixturePartitions)
 					topics = append(topics, name+"="+codec)
 				}
-				p.peer.produce(t, b.addr, writeFixture(t, rs), rs, topics)
+				p.peer.produce(t, b.Addr, writeFixture(t, rs), rs, topics)
 				for _, topic := range topics {
 					name, _, _ := strings.Cut(topic, "=")
-					awaitRecords(t, b.addr, name, int64(len(rs)))
+					awaitRecords(t, b.Addr, name, int64(len(rs)))
 					mu.Lock()
 					want[name] = fixtureRead(rs)
 					mu.Unlock()
@@ -116,7 +117,7 @@ func everyClientInEveryClientOut(t *testing.T, b *broker) {
 		for _, c := range consumers {
 			turn(group, c, func(t *testing.T) {
 				dir := t.TempDir()
-				c.peer.consume(t, b.addr, dir, topics)
+				c.peer.consume(t, b.Addr, dir, topics)
 				for _, topic := range topics {
 					got, err := os.ReadFile(filepath.Join(dir, topic))
 					if err != nil {
@@ -142,7 +143,7 @@ func (l library) numbers(t *testing.T, b *broker, topic string) {
 	t.Helper()
 	all := 0
 	with := 0
-	readTopic(t, b.addr, topic, func(r *kgo.Record) {
+	readTopic(t, b.Addr, topic, func(r *kgo.Record) {
 		all++
 		if r.ProducerID >= 0 {
 			with++
@@ -206,7 +207,7 @@ describe deleted UnknownTopicOrPartitionException
 delete again UnknownTopicOrPartitionException
 create after delete ok
 `
-	if d := difference(newestJava().class(t, "Client").run(t, "admin", b.addr), want); d != "" {
+	if d := difference(newestJava().class(t, "Client").run(t, "admin", b.Addr), want); d != "" {
 		t.Error(d)
 	}
 }

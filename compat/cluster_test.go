@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -16,7 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -42,7 +44,7 @@ func launchAll(t *testing.T, nodes []*broker) {
 		b.launch(t)
 	}
 	for _, b := range nodes {
-		b.awaitPort(t, b.addr)
+		b.AwaitListener(t, b.Addr)
 	}
 }
 
@@ -55,39 +57,27 @@ func prepareCluster(t *testing.T, n int, in *network, extra ...string) []*broker
 // prepareSecuredCluster is like prepareCluster, but secures all listeners unless s is nil.
 func prepareSecuredCluster(t *testing.T, n int, in *network, s *security, extra ...string) []*broker {
 	t.Helper()
+	cluster := testbed.NewCluster(t, n)
 	nodes := make([]*broker, n)
-	var voters []string
-	controllers := make([]string, n)
-	for i := range nodes {
-		nodes[i] = &broker{kind: "ottla", dir: t.TempDir()}
+	for i, node := range cluster {
+		nodes[i] = &broker{Node: node, kind: "ottla"}
+		node.Listener = s.listener()
 		if in != nil {
 			h := in.node(i)
-			nodes[i].addr = h.ip + ":9092"
-			controllers[i] = h.ip + ":9093"
+			node.Addr = h.ip + ":9092"
+			node.Controller = h.ip + ":9093"
 			nodes[i].in = []string{"ip", "netns", "exec", h.ns}
-		} else {
-			nodes[i].addr = freeAddr(t)
-			controllers[i] = freeAddr(t)
 		}
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
 	}
 	for i, b := range nodes {
-		lines := append([]string{
-			"process.roles=broker,controller",
-			fmt.Sprintf("node.id=%d", i+1),
-			"controller.quorum.voters=" + strings.Join(voters, ","),
-			"listeners=" + s.listener() + "://" + b.addr + ",CONTROLLER://" + controllers[i],
-			"controller.listener.names=CONTROLLER",
-			"log.dirs=" + b.data(),
+		lines := cluster.Membership(
+			b.Node,
 			"min.insync.replicas=2", "default.replication.factor=3",
 			"offsets.topic.replication.factor=3", "offsets.topic.num.partitions=4",
 			"transaction.state.log.replication.factor=3", "transaction.state.log.num.partitions=4",
 			"group.initial.rebalance.delay.ms=0",
-		}, extra...)
-		lines = append(lines, s.properties(i)...)
-		if err := os.WriteFile(b.properties(), []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		)
+		b.configure(t, slices.Concat(lines, extra, s.properties(i))...)
 	}
 	return nodes
 }
@@ -95,7 +85,7 @@ func prepareSecuredCluster(t *testing.T, n int, in *network, s *security, extra 
 func seeds(nodes []*broker) kgo.Opt {
 	var addrs []string
 	for _, b := range nodes {
-		addrs = append(addrs, b.addr)
+		addrs = append(addrs, b.Addr)
 	}
 	return kgo.SeedBrokers(addrs...)
 }
@@ -103,7 +93,7 @@ func seeds(nodes []*broker) kgo.Opt {
 // replicated creates a topic with replication factor 3 and waits until every node knows it.
 func replicated(t *testing.T, nodes []*broker, name string, partitions int32) {
 	t.Helper()
-	cl := newClient(t, nodes[0].addr, seeds(nodes))
+	cl := newClient(t, nodes[0].Addr, seeds(nodes))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -127,7 +117,7 @@ func replicated(t *testing.T, nodes []*broker, name string, partitions int32) {
 // inSync waits until every node reports a full ISR for every partition of the topics.
 func inSync(t *testing.T, nodes []*broker, topics ...string) {
 	t.Helper()
-	cl := newClient(t, nodes[0].addr, seeds(nodes))
+	cl := newClient(t, nodes[0].Addr, seeds(nodes))
 	defer cl.Close()
 	wait.For(t, "all replicas in sync", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -186,46 +176,46 @@ func processFaults(t *testing.T, nodes []*broker, rng *rand.Rand, topics ...stri
 		}}
 	}
 	return []fault{
-		down("kill -9", func(b *broker) { b.kill() }),
-		down("a stop", func(b *broker) { b.process.stop(t) }),
+		down("kill -9", func(b *broker) { b.Kill() }),
+		down("a stop", func(b *broker) { b.stop(t) }),
 		{"a pause", func(goesOn func()) {
 			b := any()
-			b.signal(syscall.SIGSTOP)
+			b.Pause()
 			goesOn()
-			b.signal(syscall.SIGCONT)
+			b.Resume()
 		}},
 		{"kill -9 of two at once", func(func()) { // with two of three nodes down, the cluster cannot make progress
 			order := rng.Perm(len(nodes))
 			a := nodes[order[0]]
 			b := nodes[order[1]]
-			a.kill()
-			b.kill()
+			a.Kill()
+			b.Kill()
 			up(a, b)
 		}},
 		{"kill -9 of all at once", func(func()) {
 			for _, b := range nodes {
-				b.signal(syscall.SIGKILL)
+				b.Send(syscall.SIGKILL)
 			}
 			for _, b := range nodes {
-				b.kill()
+				b.Kill()
 			}
 			up(nodes...)
 		}},
 		{"kill -9 of the one that leads everything", func(goesOn func()) {
 			order := rng.Perm(len(nodes))
 			for _, i := range order[1:] { // their partitions move to the remaining node
-				nodes[i].process.stop(t)
+				nodes[i].stop(t)
 				up(nodes[i])
 				inSync(t, nodes, topics...)
 			}
 			b := nodes[order[0]]
-			b.kill()
+			b.Kill()
 			goesOn()
 			up(b)
 		}},
 		{"a rolling restart", func(goesOn func()) {
 			for _, b := range nodes {
-				b.process.stop(t)
+				b.stop(t)
 				goesOn()
 				up(b)
 				inSync(t, nodes, topics...)
@@ -258,6 +248,7 @@ func injectFaults(t *testing.T, nodes []*broker, faults []fault, rng *rand.Rand,
 // In a three-node cluster with min.insync.replicas=2 and acks=all, no acknowledged record is lost,
 // duplicated or changed by any process failure.
 func TestAClusterLosesNothing(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	loseNothing(t, nil, func(nodes []*broker, rng *rand.Rand, topics []string) []fault {
 		return processFaults(t, nodes, rng, topics...)
@@ -319,7 +310,7 @@ func loseNothingOn(
 	for _, topic := range topics {
 		replicated(t, nodes, topic, killPartitions)
 	}
-	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].addr, seeds(nodes))
+	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].Addr, seeds(nodes))
 	stopOther := rdkafka(t, nodes, "rdkafka")
 	rng := rand.New(rand.NewPCG(seed, 99))
 	awaitAcks(t, ledgers, 200)
@@ -333,15 +324,15 @@ func loseNothingOn(
 		check(t, when, addr, ledgers)
 		checkLines(t, when, addr, "rdkafka", other)
 	}
-	check("after the last fault", nodes[0].addr)
+	check("after the last fault", nodes[0].Addr)
 	for _, l := range ledgers {
 		t.Logf("%s: %v sent, %d acknowledged", l.topic, l.sent, l.ackedTotal())
 	}
 	for i, b := range nodes { // stop each node in turn, so that the other replicas become leaders and their data is checked too
-		b.process.stop(t)
-		check("without "+b.addr, nodes[(i+1)%len(nodes)].addr)
+		b.stop(t)
+		check("without "+b.Addr, nodes[(i+1)%len(nodes)].Addr)
 		b.launch(t)
-		b.awaitPort(t, b.addr)
+		b.AwaitListener(t, b.Addr)
 		inSync(t, nodes, topics...)
 	}
 }
@@ -350,21 +341,21 @@ func loseNothingOn(
 // function stops it and returns the number of lines.
 func rdkafka(t *testing.T, nodes []*broker, topic string) (stop func() int) {
 	t.Helper()
-	if missing("kcat") {
-		t.Run("librdkafka", func(t *testing.T) { need(t, "kcat") }) // report the missing kcat as a skipped subtest
+	if !testbed.Installed("kcat") {
+		t.Run("librdkafka", func(t *testing.T) { testbed.Program(t, "kcat") }) // report the missing kcat as a skipped subtest
 		return func() int { return 0 }
 	}
 	var addrs []string
 	for _, b := range nodes {
-		addrs = append(addrs, b.addr)
+		addrs = append(addrs, b.Addr)
 	}
 	args := []string{
 		"-P", "-E", "-b", strings.Join(addrs, ","), "-t", topic, "-p", "0",
 		"-X", "enable.idempotence=true", "-X", "message.timeout.ms=120000", "-X", "queue.buffering.max.messages=100",
 		"-X", "linger.ms=2",
 	}
-	cmd := exec.Command(need(t, "kcat"), append(args, run.authFor(addrs[0]).kcat...)...)
-	dieWithParent(cmd)
+	cmd := exec.Command(testbed.Program(t, "kcat"), append(args, run.authFor(addrs[0]).kcat...)...)
+	process.DieWithParent(cmd)
 	lines, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // notOnKafka is in the error of a command that needs a broker of Ottla.
@@ -24,12 +26,12 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	for name, target := range map[string]string{"ottla": program(t), "ottla-data": b.data()} {
+	for name, target := range map[string]string{"ottla": testbed.CoreOttla(t), "ottla-data": b.Data} {
 		if err := os.Symlink(target, filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first := newClient(t, b.addr)
+	first := newClient(t, b.Addr)
 	awaitCoordinators(t, first)
 	first.Close()
 	typed := func(line, want string) {
@@ -37,7 +39,7 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		p.awaitMetadata(t)
 		cmd := exec.Command("sh", "-ec", line)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "OTTLA_BOOTSTRAP_SERVER="+b.addr,
+		cmd.Env = append(os.Environ(), "OTTLA_BOOTSTRAP_SERVER="+b.Addr,
 			"HOME="+dir, "XDG_CONFIG_HOME="+filepath.Join(dir, ".config"))
 		out, err := cmd.CombinedOutput()
 		failed := err != nil
@@ -71,7 +73,7 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 	}
 	for _, page := range []string{"command-line.md", "groups.md", "retention.md"} {
 		for _, line := range commandsOnPage(t, page) {
-			typed(strings.ReplaceAll(line, "localhost:9092", b.addr), wants[line])
+			typed(strings.ReplaceAll(line, "localhost:9092", b.Addr), wants[line])
 			delete(wants, line)
 			if line == "./ottla topic undelete clicks" { // the page goes on with that topic
 				typed("./ottla topic create clicks", "clicks")
@@ -82,7 +84,7 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		t.Errorf("no page has %s", line)
 	}
 
-	cl := newClient(t, b.addr, kgo.TransactionalID("payer"), kgo.DefaultProduceTopic("people"))
+	cl := newClient(t, b.Addr, kgo.TransactionalID("payer"), kgo.DefaultProduceTopic("people"))
 	defer cl.Close()
 	if err := cl.BeginTransaction(); err != nil {
 		t.Fatal(err)
@@ -103,9 +105,9 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		},
 		{"./ottla config set cluster log.cleaner.threads=2", "cluster: log.cleaner.threads is 2\n"},
 		{"./ottla config describe broker 1 log.cleaner.threads", "log.cleaner.threads\t2\tcluster\t"},
-		{"./ottla cluster status", "broker\t1\t" + b.addr + "\t-\tlive\t"},
+		{"./ottla cluster status", "broker\t1\t" + b.Addr + "\t-\tlive\t"},
 		{"./ottla cluster status", "\ncontroller\t1\tactive\t"},
-		{"./ottla broker list", "1\t" + b.addr + "\t-\tlive\t"},
+		{"./ottla broker list", "1\t" + b.Addr + "\t-\tlive\t"},
 		{"./ottla broker describe 1", "config\tnode.id\t1\tfile\t"},
 		{"./ottla cluster health", "all is well: 1 broker, "},
 

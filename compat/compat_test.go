@@ -6,13 +6,12 @@
 // runs unchanged against Apache Kafka (OTTLA_COMPAT_TARGET=kafka), which validates the tests
 // themselves.
 //
-// The tests are skipped unless OTTLA_TEST_SYSTEMS=1, which ./test sets: they need Java, Maven, kcat and
+// Most tests are skipped unless OTTLA_TEST_SYSTEMS=1, which ./test sets: they need Java, Maven, kcat and
 // Python, and they take minutes. README.md lists the settings.
 package compat_test
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -22,7 +21,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/sys/loopback"
 	"ottla.dev/ottla/internal/test/suite"
 )
 
@@ -32,16 +30,16 @@ const (
 	toolsVersion  = "4.3.1" // version of the command-line tools, which were not published for 4.4.0
 )
 
-// session holds the state that the tests of one run share. TestMain creates it; after that it is
-// read-only, except for fields with their own lock.
+// session holds the state that the tests of one run share. The first call of setUp initializes it; after
+// that it is read-only, except for fields with their own lock.
 type session struct {
+	initialized sync.Once
+	initErr     error
+
 	target string // "ottla" or "kafka"
 	cache  string // directory for jars and Python packages, kept between test runs
-	tmp    string // directory for the Ottla binary and compiled Java classes, removed after the test run
 	bytes  int64  // number of bytes of text that TestRealText transfers
 	rounds int    // the number of kills in TestKill
-
-	free loopback.Addrs // allocates the loopback addresses that freeAddr returns
 
 	ways sync.Map // address → clientAuth, for brokers that require authentication
 	java jvms     // shared JVMs that run the main methods of Java classes
@@ -73,16 +71,6 @@ func testMain(m *testing.M) int {
 	if addr := os.Getenv(copierOf); addr != "" {
 		beCopier(addr, os.Args[1])
 	}
-	if !suite.Systems() {
-		fmt.Println("compat: skipped; OTTLA_TEST_SYSTEMS=1 or ./test compat runs it (needs Java, Maven, kcat, Python)")
-		return 0
-	}
-	flag.Parse()
-	if err := run.init(); err != nil {
-		fmt.Fprintln(os.Stderr, "compat:", err)
-		return 1
-	}
-	defer os.RemoveAll(run.tmp)
 	defer run.java.close()
 	code := m.Run()
 	if err := errors.Join(run.recorded.save(), checkTable()); err != nil && code == 0 {
@@ -90,6 +78,17 @@ func testMain(m *testing.M) int {
 		code = 1
 	}
 	return code
+}
+
+// setUp starts every test that uses a broker or a client. The settings are read here and not in TestMain,
+// because Go's test cache records only the variables that are read while tests run.
+func setUp(t *testing.T) {
+	t.Helper()
+	suite.System(t)
+	run.initialized.Do(func() { run.initErr = run.init() })
+	if run.initErr != nil {
+		t.Fatal(run.initErr)
+	}
 }
 
 func (s *session) init() error {
@@ -114,11 +113,7 @@ func (s *session) init() error {
 		return err
 	}
 	s.cache = filepath.Join(cache, "ottla-test")
-	if err := os.MkdirAll(s.cache, 0o755); err != nil {
-		return err
-	}
-	s.tmp, err = os.MkdirTemp("", "ottla-compat-")
-	return err
+	return nil
 }
 
 func setting(name, otherwise string) string {

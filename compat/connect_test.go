@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -47,9 +48,9 @@ func TestKafkaConnect(t *testing.T) {
 	fullOnly(t)
 	b := newBroker(t, fastGroupSettings...)
 	dir := t.TempDir()
-	rest := freeAddr(t)
+	rest := testbed.FreeAddr(t)
 	worker := connect(t, "cli.ConnectDistributed",
-		"bootstrap.servers="+b.addr,
+		"bootstrap.servers="+b.Addr,
 		"group.id=workers",
 		"listeners=http://"+rest,
 		"exactly.once.source.support=enabled",
@@ -90,7 +91,7 @@ func TestKafkaConnect(t *testing.T) {
 		})
 	}
 	write(1000)
-	p := launch(t, filepath.Join(dir, "output"), worker[0], worker[1:]...)
+	p := launch(t, worker[0], worker[1:]...)
 	for name, settings := range map[string]map[string]string{
 		"source": {
 			"connector.class":      "org.apache.kafka.connect.file.FileStreamSourceConnector",
@@ -114,9 +115,9 @@ func TestKafkaConnect(t *testing.T) {
 		})
 	}
 	arrive(1000)
-	p.stop(t)
+	testbed.Stop(t, p)
 	write(1500)
-	launch(t, filepath.Join(dir, "output"), worker[0], worker[1:]...)
+	launch(t, worker[0], worker[1:]...)
 	arrive(1500)
 }
 
@@ -145,7 +146,7 @@ func put(url string, body []byte) error {
 // clusters.
 func mirrorOnPage(t *testing.T, from, to string) string {
 	t.Helper()
-	page, err := os.ReadFile(repoFile(t, "../docs/users/from-kafka.md"))
+	page, err := os.ReadFile("../docs/users/from-kafka.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +165,7 @@ func TestMirrorMaker(t *testing.T) {
 	fullOnly(t)
 	t.Run("ottla", func(t *testing.T) {
 		testMirroring(t, func(settings ...string) []string {
-			return []string{program(t), "connect", "mirror", connectProperties(t, settings)}
+			return []string{testbed.Ottla(t), "connect", "mirror", connectProperties(t, settings)}
 		})
 	})
 	t.Run("java", func(t *testing.T) {
@@ -184,11 +185,11 @@ func testMirroring(t *testing.T, command func(settings ...string) []string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	admin := newClient(t, kafka.addr)
+	admin := newClient(t, kafka.Addr)
 	defer admin.Close()
 	awaitCoordinators(t, admin)
 	// Aborted records are not copied.
-	txn := newClient(t, kafka.addr, kgo.TransactionalID("aborted"), kgo.DefaultProduceTopic("moving-none"))
+	txn := newClient(t, kafka.Addr, kgo.TransactionalID("aborted"), kgo.DefaultProduceTopic("moving-none"))
 	defer txn.Close()
 	if err := txn.BeginTransaction(); err != nil {
 		t.Fatal(err)
@@ -199,18 +200,18 @@ func testMirroring(t *testing.T, command func(settings ...string) []string) {
 	if err := txn.EndTransaction(ctx, kgo.TryAbort); err != nil {
 		t.Fatal(err)
 	}
-	goPeer{}.produce(t, kafka.addr, "", rs, topics)
+	goPeer{}.produce(t, kafka.Addr, "", rs, topics)
 
 	// The group has consumed all of partition 1. MirrorMaker can translate only offsets that it has
 	// copied, and the translated offset may lag by a few records.
-	read := endOffsets(t, kafka.addr, "moving-none")[1]
+	read := endOffsets(t, kafka.Addr, "moving-none")[1]
 	var at kadm.Offsets
 	at.AddOffset("moving-none", 1, read, -1)
 	if err := kadm.NewClient(admin).CommitAllOffsets(ctx, "readers", at); err != nil {
 		t.Fatal(err)
 	}
 
-	mirror := command(mirrorOnPage(t, kafka.addr, ottla.addr), "plugin.discovery=service_load",
+	mirror := command(mirrorOnPage(t, kafka.Addr, ottla.Addr), "plugin.discovery=service_load",
 		"checkpoints.topic.replication.factor=1",
 		"heartbeats.topic.replication.factor=1",
 		"offset-syncs.topic.replication.factor=1",
@@ -219,8 +220,8 @@ func testMirroring(t *testing.T, command func(settings ...string) []string) {
 		"config.storage.replication.factor=1",
 		"offset.storage.partitions=3",
 		"sync.group.offsets.interval.seconds=1", "emit.checkpoints.interval.seconds=1", "offset.lag.max=0")
-	launch(t, filepath.Join(t.TempDir(), "output"), mirror[0], mirror[1:]...)
-	cl := newClient(t, ottla.addr)
+	launch(t, mirror[0], mirror[1:]...)
+	cl := newClient(t, ottla.Addr)
 	defer cl.Close()
 	wait.Within(t, 3*time.Minute, "the mirrored records", func() error {
 		for _, codec := range codecs {
@@ -243,7 +244,7 @@ func testMirroring(t *testing.T, command func(settings ...string) []string) {
 	for _, codec := range codecs {
 		names = append(names, "moving-"+codec)
 	}
-	goPeer{[]kgo.Opt{kgo.DisableFetchSessions()}}.consume(t, ottla.addr, dir, names)
+	goPeer{[]kgo.Opt{kgo.DisableFetchSessions()}}.consume(t, ottla.Addr, dir, names)
 	for _, name := range names {
 		got, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {

@@ -33,6 +33,7 @@ var fastGroupSettings = []string{
 // so the group changes protocol twice. No partition may have two owners, and committed offsets must
 // be preserved.
 func TestConsumerProtocol(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	b := newBroker(t, fastGroupSettings...)
 	sixParts(t, b, "modern")
@@ -54,7 +55,7 @@ committed 60
 read 60, more than once 0
 `, "\n")
 		p := newestJava()
-		if got := p.class(t, "Consumers").run(t, b.addr, "java", "modern"); got != want {
+		if got := p.class(t, "Consumers").run(t, b.Addr, "java", "modern"); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	})
@@ -70,7 +71,7 @@ func franzGroup(t *testing.T, b *broker) {
 	join := func() *kgo.Client {
 		return newClient(
 			t,
-			b.addr,
+			b.Addr,
 			kgo.ConsumerGroup("franz"),
 			kgo.ConsumeTopics("modern"),
 			kgo.ServerSideBalancer(),
@@ -254,11 +255,11 @@ func toolOutputs(t *testing.T, p *peerBroker, commands []string) (out []string) 
 	spaces := regexp.MustCompile(`[ \t]+`)
 	for _, line := range commands {
 		text, err := kafkaTool(t, "consumer.group.ConsumerGroupCommand").
-			try(t, append([]string{"--bootstrap-server", p.addr}, strings.Fields(line)...)...)
+			try(t, append([]string{"--bootstrap-server", p.Addr}, strings.Fields(line)...)...)
 		if err != nil {
 			text += "failed"
 		}
-		text = strings.ReplaceAll(text, p.addr[strings.LastIndexByte(p.addr, ':')+1:], "PORT")
+		text = strings.ReplaceAll(text, p.Addr[strings.LastIndexByte(p.Addr, ':')+1:], "PORT")
 		var rows []string
 		for row := range strings.Lines(text) {
 			if row = strings.TrimSpace(spaces.ReplaceAllString(row, " ")); row != "" {
@@ -280,7 +281,7 @@ func TestVerifiableClients(t *testing.T) {
 	b.createTopic(t, "verified", 3)
 	tool := func(class string, args ...string) string {
 		return kafkaTool(t, class).run(
-			t, append([]string{"--bootstrap-server", b.addr, "--topic", "verified"}, args...)...,
+			t, append([]string{"--bootstrap-server", b.Addr, "--topic", "verified"}, args...)...,
 		)
 	}
 	sent := tool("VerifiableProducer", "--max-messages", "500", "--acks", "-1")

@@ -35,7 +35,7 @@ func TestACopyInTransactionsIsExactlyOnce(t *testing.T) {
 	var producer, copiers sync.WaitGroup
 	producer.Go(func() {
 		cl := newClient(
-			t, nodes[0].addr, seeds(nodes), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(200),
+			t, nodes[0].Addr, seeds(nodes), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(200),
 		)
 		defer cl.Close()
 		for producing.Err() == nil {
@@ -66,7 +66,7 @@ func TestACopyInTransactionsIsExactlyOnce(t *testing.T) {
 	var watcher sync.WaitGroup
 	var w commits
 	watcher.Go(func() {
-		w.watch(watching, func() *kgo.Client { return newClient(t, nodes[0].addr, seeds(nodes)) }, "copy")
+		w.watch(watching, func() *kgo.Client { return newClient(t, nodes[0].Addr, seeds(nodes)) }, "copy")
 	})
 	rng := rand.New(rand.NewPCG(seed, 99))
 	topics := []string{"from", "to", "__consumer_offsets", "__transaction_state"}
@@ -148,7 +148,7 @@ func await(t *testing.T, count func() int64, n int64) {
 // readCommitted reads the committed records of a topic from its start to its current end.
 func readCommitted(t *testing.T, nodes []*broker, topic string, each func(*kgo.Record)) {
 	t.Helper()
-	cl := newClient(t, nodes[0].addr, seeds(nodes))
+	cl := newClient(t, nodes[0].Addr, seeds(nodes))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -158,7 +158,7 @@ func readCommitted(t *testing.T, nodes []*broker, topic string, each func(*kgo.R
 		return err
 	})
 	reader := newClient(
-		t, nodes[0].addr, seeds(nodes), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		t, nodes[0].Addr, seeds(nodes), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 	)
 	defer reader.Close()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"sync"
 	"syscall"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -123,19 +123,19 @@ const copierOf = "OTTLA_COMPAT_COPIER"
 // beCopier copies in transactions until it is killed.
 func beCopier(addr, id string) {
 	for {
-		if err := copyAll(context.Background(), []*broker{{addr: addr}}, id); err != nil {
+		if err := copyAll(context.Background(), []*broker{{Node: &process.Node{Addr: addr}}}, id); err != nil {
 			fmt.Println("begins again:", err)
 		}
 	}
 }
 
-func startCopier(t *testing.T, b *broker, id string) *process {
+func startCopier(t *testing.T, b *broker, id string) *process.Process {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return launch(t, filepath.Join(b.dir, id), "env", copierOf+"="+b.addr, self, id)
+	return launch(t, "env", copierOf+"="+b.Addr, self, id)
 }
 
 // Two processes copy records in transactions while they and the broker are killed, one at a time
@@ -148,15 +148,15 @@ func TestKillOfCopiersAndBroker(t *testing.T) {
 	for _, topic := range []string{"from", "to"} {
 		b.createTopic(t, topic, killPartitions)
 	}
-	cl := newClient(t, b.addr, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	cl := newClient(t, b.Addr, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	defer cl.Close()
 	watching, stopWatching := context.WithCancel(context.Background())
 	defer stopWatching()
 	var watcher sync.WaitGroup
 	var w commits
-	watcher.Go(func() { w.watch(watching, func() *kgo.Client { return newClient(t, b.addr) }, "copy") })
+	watcher.Go(func() { w.watch(watching, func() *kgo.Client { return newClient(t, b.Addr) }, "copy") })
 	ids := []string{"copier-0", "copier-1"}
-	copiers := make([]*process, len(ids))
+	copiers := make([]*process.Process, len(ids))
 	for i, id := range ids {
 		copiers[i] = startCopier(t, b, id)
 	}
@@ -177,7 +177,7 @@ func TestKillOfCopiersAndBroker(t *testing.T) {
 		t.Helper()
 		wait.For(t, "the copy", func() error {
 			if got := w.total(); got < n {
-				return fmt.Errorf("%d of %d records are copied; %s", got, n, copiers[0].tail())
+				return fmt.Errorf("%d of %d records are copied; %s", got, n, copiers[0].Tail())
 			}
 			return nil
 		})
@@ -192,11 +192,11 @@ func TestKillOfCopiersAndBroker(t *testing.T) {
 		began := time.Now()
 		for i := range ids {
 			if what == 3 || what == i {
-				copiers[i].kill()
+				copiers[i].Kill()
 			}
 		}
 		if what >= 2 {
-			b.kill()
+			b.Kill()
 			b.start(t)
 		}
 		for i, id := range ids {
@@ -212,7 +212,7 @@ func TestKillOfCopiersAndBroker(t *testing.T) {
 		)
 	}
 	for _, c := range copiers {
-		c.signal(syscall.SIGKILL)
+		c.Send(syscall.SIGKILL)
 	}
 	stopWatching()
 	watcher.Wait()

@@ -108,6 +108,7 @@ func user(i int) string { return fmt.Sprintf("127.0.1.%d", i+1) }
 
 // TestDiffACLs compares the responses of Apache Kafka and Ottla for each permission set.
 func TestDiffACLs(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	files, err := os.ReadFile(filepath.Join("testdata/acl", "cases.txt"))
 	if err != nil {

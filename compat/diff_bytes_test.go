@@ -28,6 +28,7 @@ import (
 // The corruption ignores the structure of the body: the same few patterns are written at each
 // position, so they hit lengths and counts as well as ordinary numbers.
 func TestDiffBytes(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	known := loadKnown(t, "differences.txt")
 	p := startPair(t, "bytes", peerProperties()...)

@@ -19,7 +19,7 @@ var recordKafka = flag.Bool(
 )
 
 // A pair is Ottla and the reference that one differential suite compares it with: a live
-// Apache Kafka or, with -short, its recorded responses.
+// Apache Kafka or, outside a full run, its recorded responses.
 type pair struct {
 	suite  string
 	kafka  *peerBroker // nil if Apache Kafka's responses come from recordings
@@ -54,10 +54,8 @@ func startPair(t *testing.T, group string, properties ...string) *pair {
 			run.recorded.prune(group)
 		}
 		for _, b := range p.running() {
-			select {
-			case <-b.done:
-				t.Errorf("%s has exited: %v\n%s", b.kind, b.err, b.tail())
-			default:
+			if !b.Running() {
+				t.Errorf("%s has exited: %v\n%s", b.kind, b.Wait(), b.Tail())
 			}
 		}
 	})

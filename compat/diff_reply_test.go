@@ -374,7 +374,7 @@ func (s *side) scalar(name string, v reflect.Value) string {
 		}
 	case "TotalBytes": // the disk size varies between machines, so a recording must not contain the number
 		var disk syscall.Statfs_t
-		if syscall.Statfs(s.dir, &disk) == nil && v.Int() == int64(disk.Blocks)*int64(disk.Bsize) {
+		if syscall.Statfs(s.Dir, &disk) == nil && v.Int() == int64(disk.Blocks)*int64(disk.Bsize) {
 			return "the size of the disk"
 		}
 	case "SessionID":

@@ -62,12 +62,12 @@ type parked struct {
 
 func newPeer(b *broker) (*peerBroker, error) {
 	p := &peerBroker{broker: b, ranges: map[string]map[kmsg.Key][2]int16{}}
-	text, err := os.ReadFile(b.properties())
+	text, err := os.ReadFile(b.Properties)
 	if err != nil {
 		return nil, err
 	}
 	quorum := regexp.MustCompile(`controller.quorum.(?:bootstrap.servers=|voters=1@)(\S+)`).FindSubmatch(text)
-	p.listeners = map[string]string{"broker": b.addr, "controller": string(quorum[1])}
+	p.listeners = map[string]string{"broker": b.Addr, "controller": string(quorum[1])}
 	s := p.side("")
 	defer s.close()
 	for at := range p.listeners {
@@ -101,11 +101,11 @@ func (p *peerBroker) side(prefix string) *side {
 		names:      map[[16]byte]string{},
 		pids:       map[int64]int{},
 		sessions:   map[int64]int{},
-		vars:       map[string]any{"cluster": p.cluster, "folder": p.dir},
+		vars:       map[string]any{"cluster": p.cluster, "folder": p.Dir},
 		converted:  map[string]bool{},
 		parked:     map[string]parked{},
 	}
-	pairs := []string{p.dir, "(folder)", prefix, "$"}
+	pairs := []string{p.Dir, "(folder)", prefix, "$"}
 	if p.cluster != "" {
 		pairs = append(pairs, p.cluster, "(cluster)")
 	}
@@ -116,7 +116,7 @@ func (p *peerBroker) side(prefix string) *side {
 		pairs = append(pairs, addr, "("+name+")")
 	}
 	if prefix == "" {
-		pairs[2] = p.dir
+		pairs[2] = p.Dir
 		pairs[3] = "(folder)"
 	}
 	s.roles = strings.NewReplacer(pairs...)

@@ -18,9 +18,10 @@ import (
 
 // TestDiff sends every case of testdata/diff to Apache Kafka and to Ottla, both with the
 // same server.properties, in every version, and compares the responses field by field.
-// With -short, Kafka's responses come from testdata/recorded. To run one case:
+// Outside a full run, Kafka's responses come from testdata/recorded. To run one case:
 // -run TestDiff/together/Produce/bad-crc.
 func TestDiff(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	cases := loadCases(t)
 	r := &comparison{

@@ -32,7 +32,7 @@ func newFetcher(t *testing.T, b *broker, topic string, version int16) *fetcher {
 	t.Helper()
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.Fetch), version)
-	f := &fetcher{cl: newClient(t, b.addr, kgo.MaxVersions(versions)), topic: topic}
+	f := &fetcher{cl: newClient(t, b.Addr, kgo.MaxVersions(versions)), topic: topic}
 	t.Cleanup(f.cl.Close)
 	meta := kmsg.NewPtrMetadataRequest()
 	mt := kmsg.NewMetadataRequestTopic()
@@ -120,7 +120,7 @@ func fetchSessions(t *testing.T, b *broker) {
 			f := newFetcher(t, b, topic, version)
 			send := func(partition int32) {
 				goPeer{}.produce(
-					t, b.addr, "", []*kgo.Record{{Partition: partition, Value: []byte("x")}}, []string{topic + "=none"},
+					t, b.Addr, "", []*kgo.Record{{Partition: partition, Value: []byte("x")}}, []string{topic + "=none"},
 				)
 			}
 			check := func(step string, r *kmsg.FetchResponse, want string) {
@@ -173,7 +173,7 @@ func longPoll(t *testing.T, b *broker) {
 	go func() {
 		answer <- seen(f.fetch(t, 5*time.Minute, 0, -1, map[int32]int64{1: 0}))
 	}()
-	goPeer{}.produce(t, b.addr, "", []*kgo.Record{{Partition: 1, Value: []byte("x")}}, []string{"poll=none"})
+	goPeer{}.produce(t, b.Addr, "", []*kgo.Record{{Partition: 1, Value: []byte("x")}}, []string{"poll=none"})
 	if got := <-answer; got != "[1:data]" {
 		t.Errorf("the answer has %s, want the record", got)
 	}

@@ -138,7 +138,7 @@ func fewInSync(t *testing.T, kind string) string {
 	end.ProducerEpoch = producer.ProducerEpoch
 	end.Commit = false
 	c.say("EndTxn", end)
-	home.kill()
+	home.Kill()
 	return c.told.String()
 }
 
@@ -266,7 +266,7 @@ func newCoordinatorProbe(t *testing.T, b *broker) *coordinatorProbe {
 	t.Helper()
 	versions := kversion.V4_0_0() // these versions identify topics by name
 	versions.SetMaxKeyVersion(int16(kmsg.AddPartitionsToTxn), 3)
-	c := &coordinatorProbe{t: t, cl: newClient(t, b.addr, kgo.MaxVersions(versions))}
+	c := &coordinatorProbe{t: t, cl: newClient(t, b.Addr, kgo.MaxVersions(versions))}
 	awaitCoordinators(t, c.cl)
 	return c
 }

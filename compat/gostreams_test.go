@@ -22,7 +22,7 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 	b := newBrokerOf(t, "kafka")
 	b.createTopic(t, "words", 4)
 	b.createTopic(t, "counts", 1)
-	writer := newClient(t, b.addr, kgo.TransactionalID("writer"))
+	writer := newClient(t, b.Addr, kgo.TransactionalID("writer"))
 	sent := 0
 	send := func() {
 		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
@@ -43,7 +43,7 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 	}
 	cfg := streams.Config{
 		ID:         "count",
-		Client:     []kgo.Opt{kgo.SeedBrokers(b.addr)},
+		Client:     []kgo.Opt{kgo.SeedBrokers(b.Addr)},
 		Workers:    2,
 		Standbys:   1,
 		Watermarks: true,
@@ -80,7 +80,7 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 
 	counts := map[string]int{}
 	total := 0
-	readTopic(t, b.addr, "counts", func(r *kgo.Record) {
+	readTopic(t, b.Addr, "counts", func(r *kgo.Record) {
 		if r.Attrs.IsControl() {
 			return
 		}

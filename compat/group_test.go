@@ -24,7 +24,7 @@ func TestGroup(t *testing.T) {
 		each  = 20
 	)
 	b.createTopic(t, "shared", parts)
-	cl := newClient(t, b.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl := newClient(t, b.Addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	defer cancel()
@@ -51,7 +51,7 @@ func TestGroup(t *testing.T) {
 		{"java-before", javaPeer{"kafka-tools", toolsVersion}, "RangeAssignor"},
 	} {
 		t.Run(turn.name, func(t *testing.T) {
-			out := turn.peer.class(t, "Client").run(t, "group", b.addr, "g", turn.protocol, "shared", fmt.Sprint(each))
+			out := turn.peer.class(t, "Client").run(t, "group", b.Addr, "g", turn.protocol, "shared", fmt.Sprint(each))
 			got = append(got, strings.Split(strings.TrimSpace(out), "\n")...)
 		})
 	}

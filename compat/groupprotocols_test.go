@@ -40,7 +40,7 @@ func TestGroupProtocolsThatAreOff(t *testing.T) {
 				})
 				fmt.Fprintf(&told, "%s, group.version 0:\n%s", protocols, groupProtocols(t, b))
 			}
-			b.kill()
+			b.Kill()
 		}
 		return told.String()
 	})

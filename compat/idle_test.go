@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -53,6 +54,7 @@ func (f footprint) excess() (parts []string) {
 }
 
 func TestUnusedFeaturesStartNothing(t *testing.T) {
+	setUp(t)
 	if run.target != "ottla" {
 		t.Skip("this is about Ottla's process")
 	}
@@ -62,7 +64,7 @@ func TestUnusedFeaturesStartNothing(t *testing.T) {
 	t.Run("default", func(t *testing.T) {
 		var f footprint
 		for range 5 { // retry, because one observation may include the goroutine of a timer that has just fired
-			b := defaultNode(t, program(t))
+			b := defaultNode(t, testbed.Ottla(t))
 			if f = observe(t, b, launchDefault(t, b)); len(f.excess()) == 0 {
 				t.Logf("%d goroutines, %d sockets", len(f.goroutines), f.sockets)
 				return
@@ -71,11 +73,11 @@ func TestUnusedFeaturesStartNothing(t *testing.T) {
 		t.Errorf("an idle node has\n%s", strings.Join(f.excess(), "\n"))
 	})
 	t.Run("the check notices a feature in use", func(t *testing.T) {
-		b := defaultNode(t, program(t))
+		b := defaultNode(t, testbed.Ottla(t))
 		httpAddr := launchDefault(
 			t,
 			b,
-			"listeners=PLAINTEXT://"+b.addr+",SECOND://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+			"listeners=PLAINTEXT://"+b.Addr+",SECOND://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECOND:PLAINTEXT,CONTROLLER:PLAINTEXT",
 		)
 		awaitReady(t, httpAddr)
@@ -98,13 +100,13 @@ func observe(t *testing.T, b *broker, httpAddr string) footprint {
 	var f footprint
 	for range 10 {
 		time.Sleep(100 * time.Millisecond)
-		sockets, children := socketsAndChildren(b.pid())
+		sockets, children := socketsAndChildren(b.PID())
 		f.sockets = sockets
 		f.children = max(f.children, children)
 	}
-	b.signal(syscall.SIGQUIT)
-	<-b.done
-	dump, err := os.ReadFile(b.log)
+	b.Send(syscall.SIGQUIT)
+	<-b.Done()
+	dump, err := os.ReadFile(b.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +119,7 @@ func observe(t *testing.T, b *broker, httpAddr string) footprint {
 		t.Fatal("the process printed no goroutines after SIGQUIT")
 	}
 	slices.Sort(f.goroutines)
-	entries, err := os.ReadDir(b.data())
+	entries, err := os.ReadDir(b.Data)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ type survey map[string]string
 // takeSurvey queries all of a broker's data. It omits the sections for which the broker has no API.
 func takeSurvey(t *testing.T, b *broker) survey {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -50,7 +50,7 @@ func takeSurvey(t *testing.T, b *broker) survey {
 	})
 	s := survey{}
 	for _, d := range topics.Sorted() {
-		s["topic "+d.Topic] = surveyTopic(ctx, t, adm, b.addr, d)
+		s["topic "+d.Topic] = surveyTopic(ctx, t, adm, b.Addr, d)
 	}
 	s["groups"] = surveyGroups(ctx, t, adm, b.offers(t, kmsg.ConsumerGroupHeartbeat))
 	surveyRest(ctx, cl, adm, s)

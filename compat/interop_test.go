@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -91,8 +92,8 @@ func interop(t *testing.T, first string, turns []turn) {
 			checkLogDirLock(t, b)
 		}
 		if turn.kill {
-			b.kill()
-			tear(t, b.data())
+			b.Kill()
+			tear(t, b.Data)
 		} else {
 			b.stop(t)
 		}
@@ -114,26 +115,26 @@ func interop(t *testing.T, first string, turns []turn) {
 // checkLogDirLock checks that neither kind of broker opens a log directory that is in use.
 func checkLogDirLock(t *testing.T, b *broker) {
 	t.Helper()
-	other := &broker{kind: "ottla", addr: freeAddr(t), dir: t.TempDir()}
+	other := newNode(t, "ottla", testbed.FreeAddr(t))
 	if b.kind == "ottla" {
 		other.kind = "kafka"
 	}
-	text, err := os.ReadFile(b.properties())
+	text, err := os.ReadFile(b.Properties)
 	if err != nil {
 		t.Fatal(err)
 	}
 	controller := regexp.MustCompile(`1@(\S+)`).FindSubmatch(text)[1]
-	changed := strings.NewReplacer(b.addr, other.addr, string(controller), freeAddr(t)).Replace(string(text))
-	if err := os.WriteFile(other.properties(), []byte(changed), 0o644); err != nil {
+	changed := strings.NewReplacer(b.Addr, other.Addr, string(controller), testbed.FreeAddr(t)).Replace(string(text))
+	if err := os.WriteFile(other.Properties, []byte(changed), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	other.launch(t)
 	select {
-	case <-other.done:
+	case <-other.Done():
 	case <-time.After(time.Minute):
 		t.Fatalf("%s runs on a folder that %s has open", other.kind, b.kind)
 	}
-	if said := other.output(); !strings.Contains(said, "lock") && !strings.Contains(said, "in use") {
+	if said := other.Output(); !strings.Contains(said, "lock") && !strings.Contains(said, "in use") {
 		t.Errorf("%s ended, but not because of the lock:\n%s", other.kind, said)
 	}
 }
@@ -187,7 +188,7 @@ type repeated struct {
 func sendOnce(t *testing.T, b *broker, topic string) *repeated {
 	t.Helper()
 	b.createTopic(t, topic, 1)
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	init := kmsg.NewPtrInitProducerIDRequest()
 	id, err := init.RequestWith(context.Background(), cl)
@@ -219,7 +220,7 @@ func sendOnce(t *testing.T, b *broker, topic string) *repeated {
 // again resends the batch and returns the offset in the response.
 func (r *repeated) again(t *testing.T, b *broker) int64 {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = 9
@@ -231,7 +232,7 @@ func (r *repeated) again(t *testing.T, b *broker) int64 {
 	req.Topics = append(req.Topics, topic)
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.Produce), 9)
-	old := newClient(t, b.addr, kgo.MaxVersions(versions))
+	old := newClient(t, b.Addr, kgo.MaxVersions(versions))
 	defer old.Close()
 	resp, err := old.Broker(1).Request(context.Background(), req)
 	if err != nil {
@@ -247,7 +248,7 @@ func (r *repeated) again(t *testing.T, b *broker) int64 {
 // dumpCompacted is like dumpAll, but allows the offset gaps that compaction leaves.
 func dumpCompacted(t *testing.T, b *broker) {
 	t.Helper()
-	found, files := complaints(t, b.data())
+	found, files := complaints(t, b.Data)
 	for _, f := range found {
 		if gap.MatchString(f) || b.kind == "kafka" && untrimmed.MatchString(f) {
 			continue
@@ -266,7 +267,7 @@ var gap = regexp.MustCompile(`: \d+ is followed by \d+$`)
 func keepLogDir(t *testing.T, b *broker, name string) {
 	t.Helper()
 	if keep := os.Getenv("OTTLA_INTEROP_KEEP"); keep != "" {
-		if err := os.CopyFS(filepath.Join(keep, name), os.DirFS(b.dir)); err != nil {
+		if err := os.CopyFS(filepath.Join(keep, name), os.DirFS(b.Dir)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -324,7 +325,7 @@ func produceFixture(t *testing.T, b *broker, topic string, codec kgo.Compression
 // produceSome writes n records, numbered starting at from, each in its own batch.
 func produceSome(t *testing.T, b *broker, topic string, from, n int, codec kgo.CompressionCodec) {
 	t.Helper()
-	cl := newClient(t, b.addr, kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl := newClient(t, b.Addr, kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
 	for i := range n {
 		r := interopRecord(
@@ -350,7 +351,7 @@ func produceAll(t *testing.T, b *broker, rs []*kgo.Record, opts ...kgo.Opt) {
 	t.Helper()
 	cl := newClient(
 		t,
-		b.addr,
+		b.Addr,
 		append(
 			[]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20 * time.Millisecond)},
 			opts...,
@@ -368,7 +369,7 @@ const compactKeys = 20
 func fillCompacted(t *testing.T, b *broker, topic string, settings ...string) {
 	t.Helper()
 	b.createTopic(t, topic, 1, append(settings, "segment.ms=1000000", "min.cleanable.dirty.ratio=0.01")...)
-	cl := newClient(t, b.addr, kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+	cl := newClient(t, b.Addr, kgo.ProducerBatchCompression(kgo.Lz4Compression()))
 	defer cl.Close()
 	for round := range 15 {
 		var rs []*kgo.Record
@@ -434,7 +435,7 @@ func awaitCompaction(t *testing.T, b *broker) {
 
 func readPartition(t *testing.T, b *broker, topic string) []*kgo.Record {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	starts, err := adm.ListStartOffsets(context.Background(), topic)
@@ -445,12 +446,12 @@ func readPartition(t *testing.T, b *broker, topic string) []*kgo.Record {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return readAll(t, b.addr, topic, 0, starts[topic][0].Offset, ends[topic][0].Offset, false)
+	return readAll(t, b.Addr, topic, 0, starts[topic][0].Offset, ends[topic][0].Offset, false)
 }
 
 func alterTopic(t *testing.T, b *broker, topic, name, value string) {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	resp, err := kadm.NewClient(cl).
 		AlterTopicConfigs(context.Background(), []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
@@ -464,7 +465,7 @@ func alterTopic(t *testing.T, b *broker, topic, name, value string) {
 
 func deleteRecords(t *testing.T, b *broker, topic string, to int64) {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	offsets := kadm.Offsets{}
 	offsets.AddOffset(topic, 0, to, -1)
@@ -479,7 +480,7 @@ func deleteRecords(t *testing.T, b *broker, topic string, to int64) {
 
 func startsAfter(t *testing.T, b *broker, topic string, offset int64) error {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	starts, err := kadm.NewClient(cl).ListStartOffsets(context.Background(), topic)
 	if err == nil && starts[topic][0].Offset < offset {
@@ -492,7 +493,7 @@ func startsAfter(t *testing.T, b *broker, topic string, offset int64) error {
 func fillGroups(t *testing.T, b *broker) {
 	t.Helper()
 	cl := newClient(
-		t, b.addr, kgo.ConsumerGroup("members"), kgo.ConsumeTopics("codec-none", "codec-zstd"), kgo.DisableAutoCommit(),
+		t, b.Addr, kgo.ConsumerGroup("members"), kgo.ConsumeTopics("codec-none", "codec-zstd"), kgo.DisableAutoCommit(),
 	)
 	read := 0
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -516,7 +517,7 @@ func fillModernGroup(t *testing.T, b *broker) {
 	t.Helper()
 	modern := context.WithValue(context.Background(), "opt_in_kafka_next_gen_balancer_beta", true) //nolint:staticcheck // the library's key is a string
 	cl := newClient(
-		t, b.addr, kgo.WithContext(modern), kgo.ConsumerGroup("modern"), kgo.ConsumeTopics("codec-lz4"),
+		t, b.Addr, kgo.WithContext(modern), kgo.ConsumerGroup("modern"), kgo.ConsumeTopics("codec-lz4"),
 		kgo.DisableAutoCommit(),
 	)
 	defer cl.Close()
@@ -532,7 +533,7 @@ func fillModernGroup(t *testing.T, b *broker) {
 
 func commit(t *testing.T, b *broker, group, topic string, partition int32, at int64, metadata string) {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	offsets := kadm.Offsets{}
 	offsets.Add(kadm.Offset{Topic: topic, Partition: partition, At: at, LeaderEpoch: 0, Metadata: metadata})
@@ -551,7 +552,7 @@ func fillTransactions(t *testing.T, b *broker) {
 	b.createTopic(t, "transactions", 2)
 	produceSome(t, b, "transactions", 0, 3, kgo.NoCompression())
 	cl := newClient(
-		t, b.addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
+		t, b.Addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 	)
 	for i, end := range []kgo.TransactionEndTry{
@@ -564,7 +565,7 @@ func fillTransactions(t *testing.T, b *broker) {
 	}
 	open := newClient(
 		t,
-		b.addr,
+		b.Addr,
 		kgo.TransactionalID("left open"),
 		kgo.TransactionTimeout(14*time.Minute),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -617,7 +618,7 @@ func writeMore(t *testing.T, b *broker, life int) {
 	deleteRecords(t, b, "deleted-records", int64(27+life))
 	commit(t, b, "nobody", "codec-gzip", 1, int64(20+life), fmt.Sprint("in life ", life))
 	commit(t, b, fmt.Sprint("of life ", life), "codec-lz4", 0, int64(life), "new")
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	if life > 1 {
 		resp, err := kadm.NewClient(cl).DeleteTopics(context.Background(), fmt.Sprintf("of-life-%d", life-1))
@@ -637,7 +638,7 @@ func writeMore(t *testing.T, b *broker, life int) {
 			}
 		}
 		w := newClient(
-			t, b.addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
+			t, b.Addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		)
 		defer w.Close()
@@ -649,7 +650,7 @@ func writeMore(t *testing.T, b *broker, life int) {
 // offers reports whether the broker advertises an API.
 func (b *broker) offers(t *testing.T, key kmsg.Key) bool {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(context.Background(), cl)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -30,7 +31,7 @@ func TestKafkaBrokerJoins(t *testing.T) {
 	guest.create(t, "shared", []int32{2, 1}, []int32{1, 2})
 	guest.create(t, "single", []int32{2})
 	for _, via := range []*broker{home, guest} {
-		cl := newClient(t, via.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
+		cl := newClient(t, via.Addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
 		for p := range int32(2) {
 			err := cl.ProduceSync(t.Context(), &kgo.Record{
 				Partition: p,
@@ -44,7 +45,7 @@ func TestKafkaBrokerJoins(t *testing.T) {
 	}
 	for _, via := range []*broker{home, guest} {
 		n := 0
-		readTopic(t, via.addr, "shared", func(*kgo.Record) { n++ })
+		readTopic(t, via.Addr, "shared", func(*kgo.Record) { n++ })
 		if n != 4 {
 			t.Errorf("by way of %s: %d records, want 4", via.kind, n)
 		}
@@ -63,7 +64,7 @@ func TestKafkaBrokerJoins(t *testing.T) {
 	for i := range 60 { // write enough metadata records to trigger snapshots
 		home.createTopic(t, fmt.Sprintf("filler-%d", i), 20)
 	}
-	names, err := filepath.Glob(filepath.Join(home.data(), "__cluster_metadata-0", "*.checkpoint"))
+	names, err := filepath.Glob(filepath.Join(home.Data, "__cluster_metadata-0", "*.checkpoint"))
 	if err != nil || len(names) == 0 {
 		t.Fatalf("no snapshot was made: %v, %v", names, err)
 	}
@@ -83,12 +84,12 @@ func newGuest(t *testing.T, home *broker, id int) *broker {
 
 func newGuestOf(t *testing.T, home *broker, kind string, id int) *broker {
 	t.Helper()
-	text, err := os.ReadFile(home.properties())
+	text, err := os.ReadFile(home.Properties)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var lines []string
-	b := &broker{kind: kind, addr: freeAddr(t), dir: t.TempDir()}
+	b := newNode(t, kind, testbed.FreeAddr(t))
 	for line := range strings.Lines(string(text)) {
 		key, _, _ := strings.Cut(line, "=")
 		switch key {
@@ -97,13 +98,13 @@ func newGuestOf(t *testing.T, home *broker, kind string, id int) *broker {
 		case "node.id":
 			line = fmt.Sprintf("node.id=%d\n", id)
 		case "listeners":
-			line = "listeners=PLAINTEXT://" + b.addr + "\nadvertised.listeners=PLAINTEXT://" + b.addr + "\n"
+			line = "listeners=PLAINTEXT://" + b.Addr + "\nadvertised.listeners=PLAINTEXT://" + b.Addr + "\n"
 		case "log.dirs":
-			line = "log.dirs=" + b.data() + "\n"
+			line = "log.dirs=" + b.Data + "\n"
 		}
 		lines = append(lines, line)
 	}
-	if err := os.WriteFile(b.properties(), []byte(strings.Join(lines, "")), 0o644); err != nil {
+	if err := os.WriteFile(b.Properties, []byte(strings.Join(lines, "")), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if kind != "kafka" {
@@ -143,7 +144,7 @@ func (b *broker) create(t *testing.T, name string, assignment ...[]int32) {
 }
 
 func leaders(b *broker, topic string, want map[int32]int32) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	if err != nil {
 		return err
 	}
@@ -172,7 +173,7 @@ func leaders(b *broker, topic string, want map[int32]int32) error {
 // ask sends a request to a broker and fails the test if there is no response.
 func ask[R kmsg.Response](t *testing.T, b *broker, req kmsg.Request) R {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -263,7 +264,7 @@ func takeTurns(t *testing.T, home, guest *broker, id int32) {
 		for _, via := range []*broker{home, guest} {
 			cl := newClient(
 				t,
-				via.addr,
+				via.Addr,
 				kgo.DefaultProduceTopic(topic),
 				kgo.RequiredAcks(kgo.AllISRAcks()),
 				kgo.ProducerBatchCompression(kgo.ZstdCompression()),
@@ -278,7 +279,7 @@ func takeTurns(t *testing.T, home, guest *broker, id int32) {
 			cl.Close()
 		}
 		n := 0
-		readTopic(t, home.addr, topic, func(r *kgo.Record) {
+		readTopic(t, home.Addr, topic, func(r *kgo.Record) {
 			if string(r.Value) != fmt.Sprint(n) || r.Offset != int64(n) {
 				t.Errorf("turn %d: %q at offset %d, want %d", turn, r.Value, r.Offset, n)
 			}
@@ -309,7 +310,7 @@ func joinKafka(t *testing.T, home *broker) {
 	forwardedVersionsMatch(t, home, guest)
 	guest.create(t, "shared", []int32{2, 1}, []int32{1, 2})
 	for _, via := range []*broker{home, guest} {
-		cl := newClient(t, via.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
+		cl := newClient(t, via.Addr, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("shared"))
 		for p := range int32(2) {
 			err := cl.ProduceSync(t.Context(), &kgo.Record{
 				Partition: p,
@@ -330,7 +331,7 @@ func joinKafka(t *testing.T, home *broker) {
 	wait.For(t, "the leaders to move", func() error { return leaders(home, "shared", map[int32]int32{0: 1, 1: 1}) })
 	guest.start(t) // it resumes from its copy of the metadata log
 	n := 0
-	readTopic(t, guest.addr, "shared", func(*kgo.Record) { n++ })
+	readTopic(t, guest.Addr, "shared", func(*kgo.Record) { n++ })
 	if n != 4 {
 		t.Errorf("%d records, want 4", n)
 	}
@@ -383,7 +384,7 @@ func commitAcross(t *testing.T, guest *broker) {
 	for i := range transactions {
 		id := fmt.Sprint("across-", i)
 		cl := newClient(
-			t, guest.addr, kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			t, guest.Addr, kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 			kgo.DefaultProduceTopic(topic),
 		)
 		err := cl.BeginTransaction()
@@ -405,7 +406,7 @@ func commitAcross(t *testing.T, guest *broker) {
 	if !coordinators[1] || !coordinators[2] {
 		t.Errorf("the transaction coordinators were on brokers %v, want on both", coordinators)
 	}
-	cl := newClient(t, guest.addr, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	cl := newClient(t, guest.Addr, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	defer cl.Close()
 	for n := 0; n < 2*transactions; {
 		fetches := cl.PollFetches(ctx)

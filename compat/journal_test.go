@@ -49,20 +49,20 @@ func handOverJournal(t *testing.T, other string, kill bool) {
 		t.Fatal(err)
 	}
 	write()
-	if life, err := os.ReadFile(filepath.Join(b.data(), ".ottla_life")); err != nil ||
+	if life, err := os.ReadFile(filepath.Join(b.Data, ".ottla_life")); err != nil ||
 		!strings.Contains(string(life), `"synced":false`) {
 		t.Errorf("while the journal is in use, .ottla_life is %s (%v)", life, err)
 	}
 	left := 0
 	if kill {
-		b.kill()
+		b.Kill()
 		left = 2
 	} else {
 		b.stop(t)
 	}
-	text, err := os.ReadFile(b.properties())
+	text, err := os.ReadFile(b.Properties)
 	if err == nil { // the first release rejects properties that it does not know
-		err = os.WriteFile(b.properties(), []byte(strings.Replace(string(text), settings, "", 1)), 0o644)
+		err = os.WriteFile(b.Properties, []byte(strings.Replace(string(text), settings, "", 1)), 0o644)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func handOverJournal(t *testing.T, other string, kill bool) {
 		t.Errorf("after %s has started: %v", other, err)
 	}
 	write()
-	b.kill()
+	b.Kill()
 	b.exe = ""
 	b.become(t, "ottla")
 	b.checkNumbered(t, written)
@@ -83,7 +83,7 @@ func handOverJournal(t *testing.T, other string, kill bool) {
 // checkJournalFiles compares the numbers of journal files and of the topic's guard files.
 func (b *broker) checkJournalFiles(journals, guards int) error {
 	for pattern, want := range map[string]int{".ottla_journal_*": journals, "orders-0/ottla-journal-*": guards} {
-		if found, err := filepath.Glob(filepath.Join(b.data(), pattern)); err != nil || len(found) != want {
+		if found, err := filepath.Glob(filepath.Join(b.Data, pattern)); err != nil || len(found) != want {
 			return fmt.Errorf("%s matches %v, want %d files", pattern, found, want)
 		}
 	}
@@ -93,7 +93,7 @@ func (b *broker) checkJournalFiles(journals, guards int) error {
 // checkNumbered checks that the topic has exactly the first n records of produceSome.
 func (b *broker) checkNumbered(t *testing.T, n int) {
 	t.Helper()
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	wait.For(t, "the end offset", func() error {
 		ends, err := listEnds(t.Context(), cl, "orders")

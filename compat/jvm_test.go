@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,6 +17,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A javaClass is a class with a main method, and the jars that it needs. All classes with the same
@@ -48,11 +52,12 @@ type jvm struct {
 func (js *jvms) of(t *testing.T, path string) *jvm {
 	t.Helper()
 	java := java(t)
-	javac := need(t, "javac")
+	classes := compiled(t, "Host", path)
+	logConfig := repoFile(t, "java/log4j2.xml")
 	js.mu.Lock()
 	start, ok := js.started[path]
 	if !ok {
-		start = sync.OnceValues(func() (*jvm, error) { return startJVM(java, javac, path) })
+		start = sync.OnceValues(func() (*jvm, error) { return startJVM(java, classes, path, logConfig) })
 		if js.started == nil {
 			js.started = map[string]func() (*jvm, error){}
 		}
@@ -77,27 +82,37 @@ func (js *jvms) close() {
 	}
 }
 
-func startJVM(java, javac, path string) (*jvm, error) {
-	classes, err := os.MkdirTemp(run.tmp, "host-")
+// compiled returns the directory of a class of java/, compiled against a class path.
+func compiled(t *testing.T, class, classPath string) string {
+	t.Helper()
+	javac, err := filepath.EvalSymlinks(testbed.Program(t, "javac")) // the real path names the JDK's version
+	if err != nil {
+		t.Fatal(err)
+	}
+	source := filepath.Join("java", class+".java")
+	key := sha256.Sum256([]byte(javac + classPath + testbed.Reads(t, source)))
+	return installed(t, fmt.Sprintf("classes/%s-%x", class, key[:8]), func(dir string) error {
+		_, err := try(javac, "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-d", dir, "-cp", classPath, source)
+		return err
+	})
+}
+
+func startJVM(java, classes, path, logConfig string) (*jvm, error) {
+	log, err := os.CreateTemp("", "ottla-jvm-")
 	if err != nil {
 		return nil, err
 	}
-	if _, err := try(javac, "-d", classes, "-cp", path, filepath.Join("java", "Host.java")); err != nil {
-		return nil, err
-	}
-	log, err := os.Create(filepath.Join(classes, "output"))
-	if err != nil {
-		return nil, err
-	}
+	defer os.Remove(log.Name()) // it is read only if the JVM does not start
 	defer log.Close()
 	cmd := exec.Command(
-		java, "-Xmx768m", "-XX:+UseSerialGC", "-Dlog4j2.configurationFile="+filepath.Join("java", "log4j2.xml"),
+		// The commands are short, so the optimizing compiler would cost more time than it saves.
+		java, "-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile="+logConfig,
 		// Log4j's direct encoders write a line in two steps, so the output of one command could
 		// receive log output from a concurrent command.
 		"-Dlog4j2.enable.direct.encoders=false",
 		"-cp", classes+string(os.PathListSeparator)+path, "Host",
 	)
-	dieWithParent(cmd)
+	process.DieWithParent(cmd)
 	cmd.Stderr = log
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -176,7 +191,7 @@ func (c javaClass) callAlone(t *testing.T, stdin string, out, err io.Writer, arg
 	ctx, cancel := context.WithTimeout(context.Background(), longest)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	dieWithParent(cmd)
+	process.DieWithParent(cmd)
 	cmd.Stdout = out
 	cmd.Stderr = err
 	if stdin != "" {

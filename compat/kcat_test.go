@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // kcatCan tests kcat's features and records the results for the installed version.
 func kcatCan(t *testing.T, b *broker) {
-	kcat := need(t, "kcat")
+	kcat := testbed.Program(t, "kcat")
 	all := libraries()
 	l := all[slices.IndexFunc(all, func(l library) bool { return l.clientDriver == nil })]
 	if found := versionOfKcat.FindStringSubmatch(output(t, kcat, "-V")); found != nil {
@@ -40,7 +42,7 @@ func kcatCan(t *testing.T, b *broker) {
 	at := func(i int) string { return fmt.Sprintf("@%d", start.Add(time.Duration(i)*time.Second).UnixMilli()) }
 	b.createTopic(t, "kcat-times", 1)
 	b.createTopic(t, "kcat-small", 1, "max.message.bytes=1000")
-	cl := newClient(t, b.addr, kgo.DefaultProduceTopic("kcat-times"))
+	cl := newClient(t, b.Addr, kgo.DefaultProduceTopic("kcat-times"))
 	defer cl.Close()
 	for i, value := range []string{"a", "b", "c", "d"} {
 		r := &kgo.Record{Value: []byte(value), Timestamp: start.Add(time.Duration(i) * time.Second)}
@@ -49,9 +51,9 @@ func kcatCan(t *testing.T, b *broker) {
 		}
 	}
 	l.try(t, seek, func() string {
-		from := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(2), "-e")
+		from := output(t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(2), "-e")
 		between := output(
-			t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(1), "-o", "e"+at(3), "-e",
+			t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(1), "-o", "e"+at(3), "-e",
 		)
 		return difference(from+between, "c\nd\nb\nc\n")
 	})
@@ -65,7 +67,7 @@ func kcatCan(t *testing.T, b *broker) {
 				"-C", "-t", "kcat-times", "-p", "0", "-o", "999", "-e", "-X", "auto.offset.reset=error",
 			},
 		} {
-			if _, err := try(kcat, append(args, "-b", b.addr)...); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := try(kcat, append(args, "-b", b.Addr)...); err == nil || !strings.Contains(err.Error(), want) {
 				return fmt.Sprintf("%s: %v", want, err)
 			}
 		}
@@ -89,7 +91,7 @@ func textFile(t *testing.T, text string) string {
 func kcatGroup(t *testing.T, b *broker, kcat string) string {
 	t.Helper()
 	sixParts(t, b, "kcat-group")
-	member := []string{"-q", "-b", b.addr, "-X", "auto.offset.reset=earliest", "-f", "%s\n", "-G", "kcat", "kcat-group"}
+	member := []string{"-q", "-b", b.Addr, "-X", "auto.offset.reset=earliest", "-f", "%s\n", "-G", "kcat", "kcat-group"}
 	first := output(t, kcat, append([]string{"-c", "20"}, member...)...)
 	got := strings.Split(first+output(t, kcat, append([]string{"-e"}, member...)...), "\n")
 	slices.Sort(got)
@@ -106,19 +108,19 @@ func kcatTransactions(t *testing.T, b *broker, kcat string, l library) {
 	t.Helper()
 	b.createTopic(t, "kcat-paid", 1)
 	read := func(level string) string {
-		awaitTransactions(t, b.addr)
+		awaitTransactions(t, b.Addr)
 		return output(
-			t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-paid", "-p", "0", "-e", "-X", "isolation.level="+level,
+			t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-paid", "-p", "0", "-e", "-X", "isolation.level="+level,
 		)
 	}
 	l.try(t, transactions, func() string {
 		output(
-			t, kcat, "-P", "-b", b.addr, "-t", "kcat-paid", "-X", "transactional.id=kcat",
+			t, kcat, "-P", "-b", b.Addr, "-t", "kcat-paid", "-X", "transactional.id=kcat",
 			"-l", textFile(t, "one\ntwo\n"),
 		)
 		return difference(read("read_committed"), "one\ntwo\n")
 	})
-	cl := newClient(t, b.addr, kgo.TransactionalID("kcat-rival"), kgo.DefaultProduceTopic("kcat-paid"))
+	cl := newClient(t, b.Addr, kgo.TransactionalID("kcat-rival"), kgo.DefaultProduceTopic("kcat-paid"))
 	ctx := context.Background()
 	defer cl.Close()
 	err := errors.Join(
@@ -144,42 +146,42 @@ func kcatLines(t *testing.T, b *broker, kcat string) {
 		topic := "kcat-" + codec
 		b.createTopic(t, topic, 1)
 		output(
-			t, kcat, "-P", "-b", b.addr, "-t", topic, "-p", "0", "-z", codec, "-X", "enable.idempotence=true",
+			t, kcat, "-P", "-b", b.Addr, "-t", topic, "-p", "0", "-z", codec, "-X", "enable.idempotence=true",
 			"-l", file,
 		)
-		got := output(t, kcat, "-C", "-q", "-b", b.addr, "-t", topic, "-p", "0", "-o", "beginning", "-e")
+		got := output(t, kcat, "-C", "-q", "-b", b.Addr, "-t", topic, "-p", "0", "-o", "beginning", "-e")
 		if d := difference(got, text.String()); d != "" {
 			t.Errorf("%s, %s", topic, d)
 		}
 	}
 	got := output(
-		t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2", "-f", "%o %S\n",
+		t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2", "-f", "%o %S\n",
 	)
 	want := "4000 33\n4001 34\n"
 	if got != want {
 		t.Errorf("from the middle: %q, want %q", got, want)
 	}
 	if got, want := output(
-		t, kcat, "-C", "-q", "-b", b.addr, "-t", "kcat-none", "-p", "0", "-o", "-3", "-e", "-f", "%o\n",
+		t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-none", "-p", "0", "-o", "-3", "-e", "-f", "%o\n",
 	), "4997\n4998\n4999\n"; got != want {
 		t.Errorf("the last three: %q, want %q", got, want)
 	}
 	if got, want := output(
-		t, kcat, "-Q", "-b", b.addr, "-t", "kcat-none:0:-1",
+		t, kcat, "-Q", "-b", b.Addr, "-t", "kcat-none:0:-1",
 	), "kcat-none [0] offset 5000\n"; got != want {
 		t.Errorf("kcat -Q says %q, want %q", got, want)
 	}
-	if got := output(t, kcat, "-L", "-b", b.addr); !strings.Contains(got, `topic "kcat-lz4" with 1 partitions`) ||
-		!strings.Contains(got, "broker 1 at "+b.addr) {
+	if got := output(t, kcat, "-L", "-b", b.Addr); !strings.Contains(got, `topic "kcat-lz4" with 1 partitions`) ||
+		!strings.Contains(got, "broker 1 at "+b.Addr) {
 		t.Errorf("kcat -L says %q", got)
 	}
 	b.createTopic(t, "kcat-keys", 1)
 	output(
-		t, kcat, "-P", "-b", b.addr, "-t", "kcat-keys", "-K", ":", "-Z", "-H", "h=v",
+		t, kcat, "-P", "-b", b.Addr, "-t", "kcat-keys", "-K", ":", "-Z", "-H", "h=v",
 		"-l", textFile(t, "a:1\nb:\nc:3\n"),
 	)
 	if got, want := output(
-		t, kcat, "-C", "-q", "-Z", "-b", b.addr, "-t", "kcat-keys", "-p", "0", "-e", "-f", "%k=%s %h\n",
+		t, kcat, "-C", "-q", "-Z", "-b", b.Addr, "-t", "kcat-keys", "-p", "0", "-e", "-f", "%k=%s %h\n",
 	), "a=1 h=v\nb=NULL h=v\nc=3 h=v\n"; got != want {
 		t.Errorf("keys, nulls and headers: %q, want %q", got, want)
 	}

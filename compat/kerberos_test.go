@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -43,8 +44,8 @@ func (k *kdc) must(t *testing.T, args ...string) string {
 
 // newKDC starts a KDC and writes NAME.keytab for each principal NAME or NAME/host.
 func newKDC(t *testing.T, principals ...string) *kdc {
-	server := need(t, "krb5kdc")
-	addr := freeAddr(t)
+	server := testbed.Program(t, "krb5kdc")
+	addr := testbed.FreeAddr(t)
 	k := &kdc{dir: t.TempDir()}
 	k.env = []string{
 		"KRB5CCNAME=FILE:" + k.path("cache"),
@@ -62,13 +63,13 @@ func newKDC(t *testing.T, principals ...string) *kdc {
 				"[realms]\n OTTLA.TEST = {\n  database_name = %[2]s/db\n  key_stash_file = %[2]s/stash\n }\n[logging]\n default = STDERR\n", addr,
 				k.dir)),
 	}
-	k.must(t, need(t, "kdb5_util"), "create", "-s", "-P", "master")
+	k.must(t, testbed.Program(t, "kdb5_util"), "create", "-s", "-P", "master")
 	for _, p := range principals {
 		name, _, _ := strings.Cut(p, "/")
-		k.must(t, need(t, "kadmin.local"), "addprinc", "+requires_preauth", "-randkey", p)
+		k.must(t, testbed.Program(t, "kadmin.local"), "addprinc", "+requires_preauth", "-randkey", p)
 		k.must(t, "kadmin.local", "ktadd", "-k", k.path(name+".keytab"), p)
 	}
-	launch(t, k.path("output"), "env", slices.Concat(k.env, []string{server, "-n"})...).awaitPort(t, addr)
+	launch(t, "env", slices.Concat(k.env, []string{server, "-n"})...).AwaitListener(t, addr)
 	return k
 }
 
@@ -97,38 +98,37 @@ func (k *kdc) node(t *testing.T, kind string, id int, controllers []string) *bro
 	for i, addr := range controllers {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
 	}
-	b := &broker{kind: kind, addr: onLocalhost(t), dir: t.TempDir()}
+	b := newNode(t, kind, onLocalhost(t))
 	text := strings.Join([]string{
 		"process.roles=broker,controller",
 		fmt.Sprint("node.id=", id),
 		"controller.quorum.voters=" + strings.Join(voters, ","),
-		"listeners=CLIENTS://" + b.addr + ",CONTROLLER://" + controllers[id-1], "controller.listener.names=CONTROLLER",
+		"listeners=CLIENTS://" + b.Addr + ",CONTROLLER://" + controllers[id-1], "controller.listener.names=CONTROLLER",
 		"listener.security.protocol.map=CLIENTS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
 		"inter.broker.listener.name=CLIENTS",
-		"log.dirs=" + b.data(), "sasl.kerberos.service.name=kafka", "connections.max.reauth.ms=3000",
+		"log.dirs=" + b.Data, "sasl.kerberos.service.name=kafka", "connections.max.reauth.ms=3000",
 		"sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](Alice@OTTLA.TEST)s/@.*///L,DEFAULT",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:kafka;User:alice",
 	}, "\n")
-	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	b.configure(t, text)
 	return b
 }
 
 // onLocalhost returns a free address with the host name of the service principal.
 func onLocalhost(t *testing.T) string {
-	_, port, _ := net.SplitHostPort(freeAddr(t))
+	_, port, _ := net.SplitHostPort(testbed.FreeAddr(t))
 	return "localhost:" + port
 }
 
 func TestKerberos(t *testing.T) {
+	setUp(t)
 	suite.Slow(t)
 	k := newKDC(t, "kafka/localhost", "Alice", "bob")
 	jaas := "-Djava.security.auth.login.config=" +
 		k.write(t, "jaas.conf", "KafkaServer {\n"+k.login("kafka/localhost")+"\n};\n")
 	krb5 := "-Djava.security.krb5.conf=" + k.path("krb5.conf")
-	ottla := program(t)
+	ottla := testbed.CoreOttla(t)
 	alice := k.client(t, "Alice")
 	controllers := []string{onLocalhost(t), onLocalhost(t)}
 	var nodes []*broker
@@ -142,15 +142,15 @@ func TestKerberos(t *testing.T) {
 	// The topic needs both brokers, and acks=all needs replication between them.
 	wait.For(t, "the creation of the topic", func() error {
 		_, err := k.run(
-			ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2", "-b", b.addr,
+			ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2", "-b", b.Addr,
 			"--command-config", alice,
 		)
 		return err
 	})
 	t.Run("librdkafka", func(t *testing.T) {
-		k.must(t, need(t, "kinit"), "-kt", k.path("Alice.keytab"), "Alice")
+		k.must(t, testbed.Program(t, "kinit"), "-kt", k.path("Alice.keytab"), "Alice")
 		kcat := []string{
-			need(t, "kcat"), "-b", b.addr, "-t", "t", "-X", "security.protocol=SASL_PLAINTEXT", "-X",
+			testbed.Program(t, "kcat"), "-b", b.Addr, "-t", "t", "-X", "security.protocol=SASL_PLAINTEXT", "-X",
 			"sasl.kerberos.min.time.before.relogin=0",
 		}
 		k.must(t, append(kcat, "-P", "-l", k.write(t, "input", "from kcat\n"))...)
@@ -158,7 +158,7 @@ func TestKerberos(t *testing.T) {
 			t.Errorf("kcat consumed %q", out)
 		}
 		cache := k.write(t, "cache.properties", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\n")
-		out := k.must(t, ottla, "consume", "t", "--end", "-b", b.addr, "--command-config", cache)
+		out := k.must(t, ottla, "consume", "t", "--end", "-b", b.Addr, "--command-config", cache)
 		if !strings.Contains(out, "from kcat") {
 			t.Errorf("with the ticket cache, ottla consumed %q", out)
 		}
@@ -168,7 +168,7 @@ func TestKerberos(t *testing.T) {
 		out := k.must(
 			t,
 			append(
-				args, "--bootstrap-server", b.addr, "--topic", "t", "--max-messages", "10", "--throughput", "2",
+				args, "--bootstrap-server", b.Addr, "--topic", "t", "--max-messages", "10", "--throughput", "2",
 				"--producer.config", alice,
 			)...,
 		)
@@ -177,12 +177,12 @@ func TestKerberos(t *testing.T) {
 		}
 	})
 	t.Run("ACLs apply to the short name", func(t *testing.T) {
-		_, err := k.run(ottla, "topic", "create", "bobs", "-b", b.addr, "--command-config", k.client(t, "bob"))
+		_, err := k.run(ottla, "topic", "create", "bobs", "-b", b.Addr, "--command-config", k.client(t, "bob"))
 		if err == nil || !strings.Contains(err.Error(), "TOPIC_AUTHORIZATION_FAILED") {
 			t.Errorf("bob was not denied: %v", err)
 		}
 		// The active controller logs the denial, and either node can win the election.
-		namesBob := func(node *broker) bool { return strings.Contains(node.output(), "User:bob") }
+		namesBob := func(node *broker) bool { return strings.Contains(node.Output(), "User:bob") }
 		if !slices.ContainsFunc(nodes, namesBob) {
 			t.Error("no node has logged a denial of User:bob")
 		}
@@ -190,15 +190,15 @@ func TestKerberos(t *testing.T) {
 	t.Run("against Apache Kafka", func(t *testing.T) {
 		b := k.node(t, "kafka", 1, []string{onLocalhost(t)})
 		formatKafka(t, b)
-		b.process = launch(
-			t, filepath.Join(b.dir, "output"), java(t), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+		b.launchWith(
+			t, java(t), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 			jaas, krb5,
 			"-cp", jars(t, "kafka_2.13", serverVersion), "-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"),
-			"kafka.Kafka", b.properties(),
+			"kafka.Kafka", b.Properties,
 		)
-		b.awaitPort(t, b.addr)
+		b.AwaitListener(t, b.Addr)
 		wait.For(t, "the creation of the topic", func() error {
-			_, err := k.run(ottla, "topic", "create", "t", "-b", b.addr, "--command-config", alice)
+			_, err := k.run(ottla, "topic", "create", "t", "-b", b.Addr, "--command-config", alice)
 			return err
 		})
 	})

@@ -11,12 +11,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/process"
 )
 
 // TestKgo runs franz-go's own client tests, from the module cache, against the broker. They send
 // hundreds of thousands of records through chains of groups in every protocol, including
 // transactional ones, while members join and leave. OTTLA_COMPAT_KGO sets the number of records.
 func TestKgo(t *testing.T) {
+	setUp(t)
 	records := os.Getenv("OTTLA_COMPAT_KGO")
 	if records == "" {
 		t.Skip("OTTLA_COMPAT_KGO=500000 or ./test kgo runs it, for minutes")
@@ -30,10 +33,10 @@ func TestKgo(t *testing.T) {
 	cmd := exec.CommandContext(ctx, "go", "test", "-json", "-count=1", "-timeout=30m", ".")
 	cmd.Dir = dir
 	cmd.Env = append(
-		os.Environ(), "KGO_SEEDS="+b.addr, "KGO_TEST_RF=1", "KGO_TEST_RECORDS="+records, "KGO_LOG_LEVEL=none",
+		os.Environ(), "KGO_SEEDS="+b.Addr, "KGO_TEST_RF=1", "KGO_TEST_RECORDS="+records, "KGO_LOG_LEVEL=none",
 		"GOFLAGS=-mod=readonly", "GOWORK=off",
 	)
-	dieWithParent(cmd)
+	process.DieWithParent(cmd)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

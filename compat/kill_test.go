@@ -146,6 +146,7 @@ func (l *ledger) verify(logs [killPartitions][]held) []string {
 }
 
 func TestKillMinusNineLosesNothing(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	seed := faultSeed(t)
 	b := newBroker(t, "log.segment.bytes=4194304", "log.retention.ms=-1")
@@ -153,12 +154,12 @@ func TestKillMinusNineLosesNothing(t *testing.T) {
 	for _, l := range ledgers {
 		b.createTopic(t, l.topic, killPartitions)
 	}
-	stop := work(t, seed, ledgers, kgo.LeaderAck(), b.addr)
+	stop := work(t, seed, ledgers, kgo.LeaderAck(), b.Addr)
 	rng := rand.New(rand.NewPCG(seed, 99))
 	var down time.Duration
 	for range run.rounds {
 		awaitAcks(t, ledgers, 200+rng.IntN(3000))
-		b.kill()
+		b.Kill()
 		began := time.Now()
 		b.start(t)
 		down += time.Since(began)
@@ -167,11 +168,11 @@ func TestKillMinusNineLosesNothing(t *testing.T) {
 	stop()
 	t.Logf("killed %d times, mean time to serve again %v",
 		run.rounds, (down / time.Duration(max(1, run.rounds))).Round(time.Millisecond))
-	check(t, "after the last kill", b.addr, ledgers)
+	check(t, "after the last kill", b.Addr, ledgers)
 	b.stop(t)
-	t.Run("KafkaReadsTheDisk", func(t *testing.T) { dumpAll(t, b.data()) })
+	t.Run("KafkaReadsTheDisk", func(t *testing.T) { dumpAll(t, b.Data) })
 	b.start(t)
-	check(t, "after a clean stop", b.addr, ledgers)
+	check(t, "after a clean stop", b.Addr, ledgers)
 	b.stop(t)
 	for _, l := range ledgers {
 		t.Logf("%s: %v sent, %d acknowledged", l.topic, l.sent, l.ackedTotal())

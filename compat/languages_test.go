@@ -46,12 +46,13 @@ gone
 // whose dynamic and static members join, leave, commit and resume; seeking by timestamp and offset;
 // broker errors; and creating, describing and deleting topics and groups.
 func TestLanguages(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	b := newBroker(t, fastGroupSettings...)
 	b.createTopic(t, "times", 1, "retention.ms=-1") // disable retention, because the topic's timestamps are in 1970
 	b.createTopic(t, "trimmed", 1, "retention.ms=-1")
 	b.createTopic(t, "small", 1, "max.message.bytes=1000")
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	for _, topic := range []string{"times", "trimmed"} {
 		for i := range 10 {
 			r := &kgo.Record{
@@ -99,7 +100,7 @@ func (l library) runScenarios(t *testing.T, b *broker) {
 		if l.has(static) {
 			tale += staticStory
 		}
-		if d := told(tale, "group", b.addr, group, group, protocol); d != "" {
+		if d := told(tale, "group", b.Addr, group, group, protocol); d != "" {
 			t.Error(d)
 		}
 	}
@@ -108,14 +109,14 @@ func (l library) runScenarios(t *testing.T, b *broker) {
 	}
 	l.can(groups, strings.Join(protocols, ", "))
 	l.can(static, map[bool]string{true: "yes", false: "none"}[l.has(static)])
-	l.try(t, seek, func() string { return told(timesStory, "times", b.addr, "times") })
-	l.try(t, refusals, func() string { return told(errorStory, "errors", b.addr, "small", "trimmed") })
+	l.try(t, seek, func() string { return told(timesStory, "times", b.Addr, "times") })
+	l.try(t, refusals, func() string { return told(errorStory, "errors", b.Addr, "small", "trimmed") })
 	l.try(t, admin, func() string {
 		want := adminStory
 		if strings.Contains(l.notes[admin], "cannot delete groups") {
 			want = strings.Replace(want, "forget True False\n", "", 1)
 		}
-		return told(want, "admin", b.addr, l.topic(), l.topic()+"-"+protocols[0])
+		return told(want, "admin", b.Addr, l.topic(), l.topic()+"-"+protocols[0])
 	})
 }
 
@@ -123,7 +124,7 @@ func (l library) runScenarios(t *testing.T, b *broker) {
 func sixParts(t *testing.T, b *broker, topic string) {
 	t.Helper()
 	b.createTopic(t, topic, 6)
-	cl := newClient(t, b.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl := newClient(t, b.Addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
 	for i := range 60 {
 		r := &kgo.Record{Topic: topic, Partition: int32(i % 6), Value: fmt.Appendf(nil, "value %02d", i)}

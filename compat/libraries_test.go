@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A library is one version of a client library, with its missing features and known defects. The
@@ -33,9 +34,10 @@ func (l library) has(f feature) bool { return !slices.Contains(l.lacks, f) && l.
 // runtimes lists, for each language, the programs needed to install and run its client libraries.
 var runtimes = map[string][]string{"Java": {"java", "javac", "mvn"}, "Python": {"python3"}, "Node.js": {"node", "npm"}}
 
-// tested returns the libraries of this run: with -short, the newest version of each. A library
+// tested returns the libraries of this run: outside a full run, the newest version of each. A library
 // whose runtime is missing becomes a skipped subtest.
 func tested(t *testing.T) []library {
+	testbed.Reads(t, clientsPage) // checkTable reads it after the tests, when Go records no more reads
 	seen := map[string]bool{}
 	return slices.DeleteFunc(libraries(), func(l library) bool {
 		older := seen[l.name]
@@ -43,8 +45,12 @@ func tested(t *testing.T) []library {
 		if l.clientDriver == nil || l.built && os.Getenv("OTTLA_COMPAT_BUILD") == "" || older && !suite.Full() {
 			return true
 		}
-		if missing(runtimes[l.language]...) {
-			t.Run(l.topic(), func(t *testing.T) { t.Skipf("not all of %v are installed", runtimes[l.language]) })
+		if !testbed.Installed(runtimes[l.language]...) {
+			t.Run(l.topic(), func(t *testing.T) {
+				for _, name := range runtimes[l.language] {
+					testbed.Program(t, name) // reports the missing one
+				}
+			})
 			return true
 		}
 		return false

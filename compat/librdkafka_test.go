@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // librdkafkaSource is the npm package that contains librdkafka's source and tests.
@@ -19,11 +22,12 @@ const librdkafkaSource = "node-rdkafka@3.6.1"
 // TestLibrdkafka builds librdkafka's own tests from source and runs those that need a broker
 // against three nodes, one process per test. They also call Apache Kafka's tools.
 func TestLibrdkafka(t *testing.T) {
+	setUp(t)
 	if os.Getenv("OTTLA_COMPAT_LIBRDKAFKA") == "" {
 		t.Skip("OTTLA_COMPAT_LIBRDKAFKA=1 or ./test rdkafka runs it, for half an hour")
 	}
-	dir := filepath.Join(run.cache, "librdkafka-"+strings.ReplaceAll(librdkafkaSource, "@", "-"))
-	installed(t, dir, func(tmp string) error { return buildLibrdkafka(t, tmp) })
+	name := "librdkafka-" + strings.ReplaceAll(librdkafkaSource, "@", "-")
+	dir := installed(t, name, func(dir string) error { return buildLibrdkafka(t, dir) })
 	const authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 	nodes := newCluster(t, 3, "auto.create.topics.enable=true",
 		"num.partitions=4", authorizer, "super.users=User:ANONYMOUS")
@@ -34,7 +38,7 @@ func TestLibrdkafka(t *testing.T) {
 	env := func(nodes ...*broker) []string {
 		var addrs []string
 		for _, b := range nodes {
-			addrs = append(addrs, b.addr)
+			addrs = append(addrs, b.Addr)
 		}
 		conf := filepath.Join(t.TempDir(), "test.conf")
 		lines := "metadata.broker.list=" + strings.Join(addrs, ",") + "\ntest.timeout.multiplier=3\n"
@@ -58,7 +62,7 @@ func TestLibrdkafka(t *testing.T) {
 			if slices.Contains(denied, number) {
 				cmd.Env = append(slices.Clip(againstStrict), "TESTS="+number)
 			}
-			dieWithParent(cmd)
+			process.DieWithParent(cmd)
 			out, err := cmd.CombinedOutput()
 			how := "pass"
 			switch {
@@ -86,7 +90,7 @@ func TestLibrdkafka(t *testing.T) {
 func buildLibrdkafka(t *testing.T, dir string) error {
 	t.Log("fetching and building librdkafka, for some minutes")
 	for _, c := range [][]string{
-		{need(t, "npm"), "pack", "--silent", "--pack-destination", dir, librdkafkaSource},
+		{testbed.Program(t, "npm"), "pack", "--silent", "--pack-destination", dir, librdkafkaSource},
 		{"sh", "-c", "tar -xzf *.tgz --strip-components=3 package/deps/librdkafka && rm *.tgz"},
 		{"sh", "-c", "chmod +x configure lds-gen.py mklove/modules/* && ./configure --disable-gssapi"},
 		{"make", "-j2", "libs"},

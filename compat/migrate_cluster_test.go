@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -22,20 +24,11 @@ type kafkaLayout struct {
 
 // A machine is one node of a cluster that is being migrated. Its directory holds server.properties.
 type machine struct {
-	*process                  // the latest one
+	*process.Process          // the latest one
 	program            string // what that process is: "kafka" or "ottla"
 	id                 int
 	dir                string
 	client, controller string // the addresses of its roles; "" without the role
-}
-
-func (m *machine) running() bool {
-	select {
-	case <-m.done:
-		return false
-	default:
-		return true
-	}
 }
 
 // A fleet is a cluster that is being migrated.
@@ -54,15 +47,15 @@ func newFleet(t *testing.T, layout kafkaLayout) *fleet {
 	t.Helper()
 	f := &fleet{kafkaLayout: layout, t: t, dir: t.TempDir()}
 	if f.secure {
-		output(t, program(t), "tls", "init", f.path("tls"), "--node", "node=127.0.0.1")
+		output(t, testbed.CoreOttla(t), "tls", "init", f.path("tls"), "--node", "node=127.0.0.1")
 	}
 	for id := 1; id <= 3; id++ {
 		m := f.add(id)
-		m.controller = freeAddr(t)
+		m.controller = testbed.FreeAddr(t)
 		if f.separate {
 			m = f.add(id + 10)
 		}
-		m.client = freeAddr(t)
+		m.client = testbed.FreeAddr(t)
 	}
 	for _, m := range f.machines {
 		f.write(filepath.Join(m.dir, "server.properties"), f.properties(m)...)
@@ -76,7 +69,7 @@ func newFleet(t *testing.T, layout kafkaLayout) *fleet {
 	}
 	wait.Within(t, 3*time.Minute, "the creation of the topic", func() error {
 		for _, m := range f.brokers() {
-			m.awaitPort(t, m.client)
+			m.AwaitListener(t, m.client)
 		}
 		// An attempt that has timed out may have created the topic.
 		_, err := f.try("topic create orders --if-not-exists --partitions 3 --replication-factor 3 " +
@@ -221,18 +214,19 @@ func (f *fleet) format(m *machine) {
 // start starts Kafka or Ottla on a machine, with the same properties file.
 func (f *fleet) start(m *machine, name string) {
 	properties := filepath.Join(m.dir, "server.properties")
-	log := filepath.Join(m.dir, name+".log")
 	m.program = name
 	if name == "kafka" {
-		m.process = launch(f.t, log, java(f.t), f.jvm("kafka.Kafka", properties)...)
+		m.Process = launch(f.t, java(f.t), f.jvm("kafka.Kafka", properties)...)
 		return
 	}
-	m.process = launch(f.t, log, program(f.t), "serve", properties, "--set", "ottla.http.listener="+freeAddr(f.t))
+	m.Process = launch(
+		f.t, testbed.CoreOttla(f.t), "serve", properties, "--set", "ottla.http.listener="+testbed.FreeAddr(f.t),
+	)
 }
 
 // shell returns the arguments of sh that run a command line on a machine, as the administrator.
 func (f *fleet) shell(m *machine, line string) []string {
-	path := f.path("bin") + ":" + filepath.Dir(program(f.t)) + ":$PATH"
+	path := f.path("bin") + ":" + filepath.Dir(testbed.CoreOttla(f.t)) + ":$PATH"
 	script := fmt.Sprintf("cd %s && export PATH=%s OTTLA_COMMAND_CONFIG=%s && exec %s",
 		m.dir, path, f.path("admin.properties"), line)
 	return []string{"-c", script}
@@ -253,7 +247,10 @@ func (f *fleet) ottla(line string) string {
 func (f *fleet) awaitSameMetadata(brokers []*machine) {
 	var newest int64
 	for _, m := range slices.Concat(brokers, brokers) { // the first round finds the newest offset
-		peer := &peerBroker{broker: &broker{dir: m.dir}, listeners: map[string]string{"broker": m.client}}
+		peer := &peerBroker{
+			broker:    &broker{Node: process.NewNode(m.dir, m.client)},
+			listeners: map[string]string{"broker": m.client},
+		}
 		s := peer.side("")
 		wait.For(f.t, "the newest metadata", func() error { return s.reach(newest, time.Second) })
 		offset, err := s.metadataOffset("broker")

@@ -12,7 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -60,6 +62,7 @@ func TestMigration(t *testing.T) {
 // migrationOnly is like fullOnly, but the test does not run in parallel: it has up to seven JVMs, whose
 // timeouts must not expire.
 func migrationOnly(t *testing.T) {
+	setUp(t)
 	suite.Slow(t)
 	if run.target != "ottla" {
 		t.Skip("it runs both programs")
@@ -77,7 +80,7 @@ func TestMigrationWithoutTheLastKafkaController(t *testing.T) {
 		survivors = append(survivors, m)
 	}
 	last, _ := o.next()
-	last.kill()
+	last.Kill()
 	// The survivor with the shorter log would get no vote, and the operator would go on to the other.
 	longest := slices.MaxFunc(survivors, func(a, b *machine) int {
 		return int(o.metadataBytes(a) - o.metadataBytes(b))
@@ -189,10 +192,10 @@ func (o *operator) canary() {
 	const id = 4
 	m := o.add(id)
 	o.machines = slices.DeleteFunc(o.machines, func(other *machine) bool { return other == m })
-	m.client = freeAddr(o.t)
+	m.client = testbed.FreeAddr(o.t)
 	o.write(filepath.Join(m.dir, "server.properties"), o.properties(m)...)
 	o.start(m, "ottla")
-	m.awaitPort(o.t, m.client)
+	m.AwaitListener(o.t, m.client)
 	wait.For(o.t, "the canary to be ready", func() error {
 		_, err := o.try("migrate canary 4 orders")
 		return err
@@ -208,7 +211,7 @@ func (o *operator) canary() {
 	); got != "follower leader coordinator none" {
 		o.t.Fatalf("the canary had the roles %q:\n%s", got, said)
 	}
-	m.stop(o.t)
+	testbed.Stop(o.t, m.Process)
 	wait.For(o.t, "the canary's removal", func() error { // the other brokers may still list it as live
 		_, err := o.try("broker unregister 4 --execute")
 		return err
@@ -262,13 +265,13 @@ func (o *operator) changeTopics() {
 func (o *operator) crashForward(m *machine, name string) {
 	o.operate(m, name, func(printed string) bool { return strings.Contains(printed, "stop Kafka") })
 	o.start(m, "kafka") // as a service manager would
-	<-m.done
-	if !strings.Contains(m.output(), "taken-over-by-ottla") {
-		o.t.Fatalf("Kafka did not name the fence:\n%s", m.tail())
+	<-m.Done()
+	if !strings.Contains(m.Output(), "taken-over-by-ottla") {
+		o.t.Fatalf("Kafka did not name the fence:\n%s", m.Tail())
 	}
 	// The hand-over takes place within moments of the last controller's start.
 	o.operate(m, name, func(string) bool {
-		return m.program == "ottla" && strings.Contains(m.output(), "taking it over")
+		return m.program == "ottla" && strings.Contains(m.Output(), "taking it over")
 	})
 	o.operate(m, name, func(printed string) bool { return strings.Contains(printed, "leaderships") })
 }
@@ -307,33 +310,32 @@ func (o *operator) crashBack(m *machine) {
 // as crash, which may be nil, returns true for the output so far, the command and the node are killed.
 func (o *operator) operate(m *machine, name string, crash func(printed string) bool) {
 	o.t.Helper()
-	log := filepath.Join(o.t.TempDir(), "command.log")
 	lines := o.documented(name)
-	command := launch(o.t, log, "sh", o.shell(m, lines[len(lines)-1]+" --wait 2m"+o.flags)...)
+	command := launch(o.t, "sh", o.shell(m, lines[len(lines)-1]+" --wait 2m"+o.flags)...)
 	began := time.Now()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	started := false
 	for ended := false; !ended; {
 		select {
-		case <-command.done:
+		case <-command.Done():
 			ended = true
 		case <-tick.C:
 		}
-		if crash != nil && crash(command.output()) {
-			command.kill()
-			m.kill()
+		if crash != nil && crash(command.Output()) {
+			command.Kill()
+			m.Kill()
 			_ = os.Remove(filepath.Join(m.dir, "request")) // there may be none
 			o.t.Logf("%s on node %d was killed after %v", name, m.id, time.Since(began).Round(time.Millisecond))
 			return
 		}
 		started = o.serve(m) || started
-		if started && !m.running() {
-			o.t.Fatalf("%s has exited on node %d:\n%s", m.program, m.id, m.tail())
+		if started && !m.Running() {
+			o.t.Fatalf("%s has exited on node %d:\n%s", m.program, m.id, m.Tail())
 		}
 	}
-	if command.err != nil || crash != nil {
-		o.t.Fatalf("%s on node %d ended with %v:\n%s", name, m.id, command.err, command.output())
+	if command.Wait() != nil || crash != nil {
+		o.t.Fatalf("%s on node %d ended with %v:\n%s", name, m.id, command.Wait(), command.Output())
 	}
 	o.t.Logf("%s on node %d took %v", name, m.id, time.Since(began).Round(time.Millisecond))
 }
@@ -348,8 +350,8 @@ func (o *operator) serve(m *machine) bool {
 	}
 	switch verb, unit, _ := strings.Cut(strings.TrimSpace(string(request)), " "); {
 	case verb == "stop" && unit == m.program:
-		m.stop(o.t)
-	case verb == "start" && !m.running():
+		testbed.Stop(o.t, m.Process)
+	case verb == "start" && !m.Running():
 		o.start(m, unit)
 	case verb == "start" && unit == m.program: // a command that was killed has already asked for it
 	default:
@@ -358,7 +360,7 @@ func (o *operator) serve(m *machine) bool {
 	if err := os.Remove(name); err != nil {
 		o.t.Fatal(err)
 	}
-	return m.running()
+	return m.Running()
 }
 
 // rejectsUpgrades checks that a feature level that Kafka 3.9 lacks cannot be set before the finish.
@@ -379,9 +381,9 @@ func (o *operator) finish() {
 		o.ottla("cluster feature set metadata.version=4.4 group.version=1 transaction.version=2 --execute")
 	}
 	for _, m := range o.machines {
-		m.stop(o.t)
+		testbed.Stop(o.t, m.Process)
 		o.start(m, "ottla")
-		m.awaitPort(o.t, m.client)
+		m.AwaitListener(o.t, m.client)
 		if said := o.status(); !strings.Contains(said, "phase: finished") {
 			o.t.Fatalf("after the finish, the check printed:\n%s", said)
 		}
@@ -395,7 +397,7 @@ func (o *operator) finish() {
 
 // migrationLoad is the process of java/Migration.java.
 type migrationLoad struct {
-	*process
+	*process.Process
 	t        *testing.T
 	stopFile string
 }
@@ -417,10 +419,10 @@ func (o *operator) startLoad() *migrationLoad {
 	load := &migrationLoad{t: o.t, stopFile: o.path("stop")}
 	command := javaPeer{"kafka-clients", serverVersion}.class(o.t, "Migration").process(o.t)
 	command = append(command, o.path("app.properties"), protocol, load.stopFile)
-	load.process = launch(o.t, o.path("load.log"), command[0], command[1:]...)
+	load.Process = launch(o.t, command[0], command[1:]...)
 	wait.For(o.t, "the clients", func() error {
 		load.checkRunning()
-		if !strings.Contains(load.output(), "running\n") {
+		if !strings.Contains(load.Output(), "running\n") {
 			return errors.New("the clients have not read a record")
 		}
 		return nil
@@ -430,8 +432,8 @@ func (o *operator) startLoad() *migrationLoad {
 
 func (l *migrationLoad) checkRunning() {
 	select {
-	case <-l.done:
-		l.t.Fatalf("a client has failed: %v\n%s", l.err, l.tail())
+	case <-l.Done():
+		l.t.Fatalf("a client has failed: %v\n%s", l.Wait(), l.Tail())
 	default:
 	}
 }
@@ -439,7 +441,7 @@ func (l *migrationLoad) checkRunning() {
 // logPause logs the longest time that a write has waited for its acknowledgement so far.
 func (l *migrationLoad) logPause(during string) {
 	l.checkRunning()
-	if slow := regexp.MustCompile(`(?m)^slow (\d+)$`).FindAllStringSubmatch(l.output(), -1); slow != nil {
+	if slow := regexp.MustCompile(`(?m)^slow (\d+)$`).FindAllStringSubmatch(l.Output(), -1); slow != nil {
 		l.t.Logf("longest pause in writes on the way %s: %s ms", during, slow[len(slow)-1][1])
 	}
 }
@@ -450,14 +452,14 @@ func (l *migrationLoad) stop() {
 		l.t.Fatal(err)
 	}
 	select {
-	case <-l.done:
+	case <-l.Done():
 	case <-time.After(2 * time.Minute):
 		l.t.Fatal("records are missing two minutes after the last write")
 	}
 	var count int
-	_, last, _ := strings.Cut(l.output(), "\ndone ")
-	if _, err := fmt.Sscan(last, &count); err != nil || l.err != nil {
-		l.t.Fatalf("a client has failed: %v\n%s", l.err, l.tail())
+	_, last, _ := strings.Cut(l.Output(), "\ndone ")
+	if _, err := fmt.Sscan(last, &count); err != nil || l.Wait() != nil {
+		l.t.Fatalf("a client has failed: %v\n%s", l.Wait(), l.Tail())
 	}
 	l.t.Logf("%d records were written, copied and read, each once and in order", count)
 }

@@ -3,8 +3,10 @@ package compat_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
+	"runtime"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // network is a private network for a cluster: one network namespace per node, connected by a
@@ -29,9 +31,10 @@ const unusedMAC = "02:00:00:00:00:01" // no interface has this MAC address
 // newNetwork creates a network of n hosts, or skips the test if the system does not allow it.
 func newNetwork(t *testing.T, n int) *network {
 	t.Helper()
-	if _, err := exec.LookPath("ip"); err != nil || os.Getuid() != 0 {
-		t.Skip("networks are cut in network namespaces, which only root can make, with iproute2")
+	if runtime.GOOS != "linux" || os.Getuid() != 0 {
+		t.Skip("networks are cut in network namespaces, which only root can make, on Linux")
 	}
+	testbed.Program(t, "ip")
 	id := os.Getpid() % (128 * 250) // the second byte of the address is at most 255
 	w := &network{t: t, bridge: fmt.Sprintf("ot%d", id)}
 	address := func(host int) string { return fmt.Sprintf("10.%d.%d.%d", 128+id/250, id%250, host) }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // firstAckLimit is the longest time from starting the process to the first acknowledged record.
@@ -26,29 +27,21 @@ const idleMemoryLimit = 16_000_000
 // A variant is one build configuration of the Ottla binary.
 type variant struct {
 	name      string
-	exe       func(*testing.T) string
+	exe       func(testing.TB) string
 	sizeLimit int64 // in bytes
 }
 
 func variants() []variant {
 	return []variant{
-		{name: "core", exe: coreProgram, sizeLimit: 40_000_000},
-		{name: "default", exe: program, sizeLimit: 100_000_000},
+		{name: "core", exe: testbed.CoreOttla, sizeLimit: 40_000_000},
+		{name: "default", exe: testbed.Ottla, sizeLimit: 100_000_000},
 	}
-}
-
-func coreProgram(t *testing.T) string {
-	t.Helper()
-	exe := filepath.Join(t.TempDir(), "ottla-core")
-	if err := build(exe, "-tags=core"); err != nil {
-		t.Fatal(err)
-	}
-	return exe
 }
 
 // TestNumbers enforces the limits in docs/internals/performance.md. The time to the first
-// ack depends on what else the machine runs, so with -short it is only printed.
+// ack depends on what else the machine runs, so outside a full run it is only printed.
 func TestNumbers(t *testing.T) {
+	setUp(t)
 	if run.target != "ottla" {
 		t.Skip("the numbers are Ottla's")
 	}
@@ -76,31 +69,34 @@ func TestNumbers(t *testing.T) {
 // two threads, because the Go runtime allocates memory for each thread.
 func defaultNode(t *testing.T, exe string) *broker {
 	t.Helper()
-	return &broker{kind: "ottla", exe: exe, addr: freeAddr(t), dir: t.TempDir(), in: []string{"env", "GOMAXPROCS=2"}}
+	b := newNode(t, "ottla", testbed.FreeAddr(t))
+	b.exe = exe
+	b.in = []string{"env", "GOMAXPROCS=2"}
+	return b
 }
 
 // launchDefault starts a defaultNode and returns the address of its HTTP listener.
 func launchDefault(t *testing.T, b *broker, properties ...string) (httpAddr string) {
 	t.Helper()
-	httpAddr = freeAddr(t)
+	httpAddr = testbed.FreeAddr(t)
 	args := slices.Concat(b.in, []string{b.exe, "serve"})
 	for _, p := range append(
 		[]string{
-			"listeners=PLAINTEXT://" + b.addr + ",CONTROLLER://127.0.0.1:0",
+			"listeners=PLAINTEXT://" + b.Addr + ",CONTROLLER://127.0.0.1:0",
 			"ottla.http.listener=" + httpAddr,
-			"log.dirs=" + b.data(),
+			"log.dirs=" + b.Data,
 		},
 		properties...,
 	) {
 		args = append(args, "--set", p)
 	}
-	b.process = launch(t, filepath.Join(b.dir, "output"), args[0], args[1:]...)
+	b.launchWith(t, args...)
 	return httpAddr
 }
 
 func emptyData(t *testing.T, b *broker) {
 	t.Helper()
-	if err := os.RemoveAll(b.data()); err != nil {
+	if err := os.RemoveAll(b.Data); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -161,8 +157,8 @@ func firstAck(t *testing.T, b *broker) time.Duration {
 	t.Helper()
 	began := time.Now()
 	launchDefault(t, b)
-	b.awaitPort(t, b.addr)
-	cl := newClient(t, b.addr, kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("first"), kgo.ProducerLinger(0),
+	b.AwaitListener(t, b.Addr)
+	cl := newClient(t, b.Addr, kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("first"), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration {
 			return time.Millisecond
 		}))
@@ -179,7 +175,7 @@ func firstAck(t *testing.T, b *broker) time.Duration {
 // when three readings of the former, taken a second apart, no longer decrease.
 func idleMemory(t *testing.T, b *broker) (anonymous, resident int64) {
 	t.Helper()
-	status := filepath.Join("/proc", strconv.Itoa(b.pid()), "status")
+	status := filepath.Join("/proc", strconv.Itoa(b.PID()), "status")
 	if _, err := os.Stat(status); err != nil {
 		t.Skipf("no memory figures here: %v", err)
 	}

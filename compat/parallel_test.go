@@ -7,10 +7,11 @@ import (
 	"ottla.dev/ottla/internal/test/suite"
 )
 
-// fullOnly skips a test under -short, and otherwise runs it in parallel with other tests.
+// fullOnly skips a test unless the run is a full one, and then runs it in parallel with other tests.
 // It is for tests that are slow or that start Apache Kafka.
 func fullOnly(t *testing.T) {
 	t.Helper()
+	setUp(t)
 	suite.Slow(t)
 	t.Parallel()
 }

@@ -31,12 +31,7 @@ type javaPeer struct{ artifact, version string }
 func (p javaPeer) class(t *testing.T, name string) javaClass {
 	t.Helper()
 	cp := jars(t, p.artifact, p.version)
-	classes := filepath.Join(run.tmp, "classes-"+p.version+"-"+name)
-	installed(t, classes, func(tmp string) error {
-		_, err := try(need(t, "javac"), "-d", tmp, "-cp", cp, repoFile(t, "java/"+name+".java"))
-		return err
-	})
-	return javaClass{jars: cp, own: classes, name: name}
+	return javaClass{jars: cp, own: compiled(t, name, cp), name: name}
 }
 
 // driverPeer adapts a clientDriver to the peer interface.

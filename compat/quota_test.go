@@ -25,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/token"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -32,15 +33,15 @@ import (
 // to the listener for the tests themselves.
 func newGuarded(t *testing.T, kind string) *peerBroker {
 	t.Helper()
-	b := &broker{kind: kind, addr: freeAddr(t), dir: t.TempDir()}
-	login := freeAddr(t)
-	controller := freeAddr(t)
+	b := newNode(t, kind, testbed.FreeAddr(t))
+	login := testbed.FreeAddr(t)
+	controller := testbed.FreeAddr(t)
 	text := strings.Join([]string{
 		"process.roles=broker,controller",
 		"node.id=1",
 		dynamicQuorum + controller,
 		"controller.listener.names=CONTROLLER",
-		"listeners=PLAINTEXT://" + b.addr + ",LOGIN://" + login + ",CONTROLLER://" + controller,
+		"listeners=PLAINTEXT://" + b.Addr + ",LOGIN://" + login + ",CONTROLLER://" + controller,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
@@ -49,11 +50,9 @@ func newGuarded(t *testing.T, kind string) *peerBroker {
 		`listener.name.login.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;`,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:admin;User:ANONYMOUS",
-		"delegation.token.secret.key=s3cret", "log.dirs=" + b.data(), quickIdle,
+		"delegation.token.secret.key=s3cret", "log.dirs=" + b.Data, quickIdle,
 	}, "\n") + "\n"
-	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	b.configure(t, text)
 	if kind == "kafka" {
 		formatKafka(t, b, "--standalone")
 	}

@@ -45,7 +45,7 @@ func newReaderCluster(t *testing.T, kind string) *readerCluster {
 		"log.cleaner.backoff.ms=100",
 		"log.cleaner.dedupe.buffer.size=4194304",
 	)
-	c := &readerCluster{t: t, nodes: map[int32]*broker{1: home}, admin: newClient(t, home.addr)}
+	c := &readerCluster{t: t, nodes: map[int32]*broker{1: home}, admin: newClient(t, home.Addr)}
 	t.Cleanup(c.admin.Close)
 	c.clock.Store(time.Now().Add(-time.Hour).UnixMilli())
 	for _, id := range []int32{2, 3} {
@@ -58,12 +58,12 @@ func newReaderCluster(t *testing.T, kind string) *readerCluster {
 func (c *readerCluster) start(t *testing.T, id int32) {
 	t.Helper()
 	c.nodes[id].launch(c.t)
-	c.nodes[id].awaitPort(t, c.nodes[id].addr)
+	c.nodes[id].AwaitListener(t, c.nodes[id].Addr)
 }
 
 func (c *readerCluster) client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	client := newClient(t, c.nodes[1].addr, opts...)
+	client := newClient(t, c.nodes[1].Addr, opts...)
 	t.Cleanup(client.Close)
 	return client
 }
@@ -186,10 +186,8 @@ func (p testTopic) describe(ctx context.Context, broker int32) (partitionState, 
 func (p testTopic) awaitState(t *testing.T, accept func(partitionState) bool) (state partitionState) {
 	t.Helper()
 	for id, b := range p.nodes {
-		select {
-		case <-b.done:
+		if !b.Running() {
 			continue
-		default:
 		}
 		persist(t, func(ctx context.Context) (err error) {
 			state, err = p.describe(ctx, id)

@@ -46,7 +46,7 @@ func (c *readerCluster) testBrokerDown(t *testing.T) {
 	failingOver.expect(t, "0=a", 1)
 
 	// A dead broker delays no other partition, also while the metadata still names it.
-	c.nodes[2].kill()
+	c.nodes[2].Kill()
 	elsewhere.write(t, "b")
 	alone.expectFollowed(t, reader.Config{}, func() { elsewhere.write(t, "c") }, "", "0=b 1=c")
 

@@ -18,6 +18,7 @@ import (
 // TestReader is the conformance suite of the partition reader, internal/client/fetch. Each case
 // reads through every layer of that package, and expects the same records and errors from all.
 func TestReader(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	if run.target == "kafka" {
 		t.Skip("TestReaderOnKafka runs these cases")

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A sum summarizes a partition's values for comparison: their count, and the length and SHA-256 of
@@ -50,7 +52,7 @@ var realTextCodecs = []string{"none", "lz4", "zstd"}
 
 func TestRealTextComesBackByteForByte(t *testing.T) {
 	fullOnly(t)
-	kcat := need(t, "kcat")
+	kcat := testbed.Program(t, "kcat")
 	parts, want := realText(t, run.bytes)
 	b := newBroker(t)
 	const topic = "text"
@@ -58,7 +60,7 @@ func TestRealTextComesBackByteForByte(t *testing.T) {
 	began := time.Now()
 	for p, file := range parts {
 		output(
-			t, kcat, "-P", "-b", b.addr, "-t", topic, "-p", fmt.Sprint(p), "-z", realTextCodecs[p],
+			t, kcat, "-P", "-b", b.Addr, "-t", topic, "-p", fmt.Sprint(p), "-z", realTextCodecs[p],
 			"-X", "enable.idempotence=true", "-l", file,
 		)
 	}
@@ -66,7 +68,7 @@ func TestRealTextComesBackByteForByte(t *testing.T) {
 	check := func(when string) {
 		t.Helper()
 		began := time.Now()
-		if d := difference(newestJava().class(t, "Client").run(t, "digest", b.addr, topic), want); d != "" {
+		if d := difference(newestJava().class(t, "Client").run(t, "digest", b.Addr, topic), want); d != "" {
 			t.Errorf("%s, out with Java: partition, lines, bytes, SHA-256 differ: %s", when, d)
 		}
 		t.Logf("%s, out with Java in %v", when, time.Since(began).Round(time.Millisecond))
@@ -75,20 +77,20 @@ func TestRealTextComesBackByteForByte(t *testing.T) {
 		for p := range sums {
 			sums[p] = newSum()
 		}
-		readTopic(t, b.addr, topic, func(r *kgo.Record) { sums[r.Partition].add(r.Value) })
+		readTopic(t, b.Addr, topic, func(r *kgo.Record) { sums[r.Partition].add(r.Value) })
 		if d := difference(report(sums), want); d != "" {
 			t.Errorf("%s, out with Go: partition, lines, bytes, SHA-256 differ: %s", when, d)
 		}
 		t.Logf("%s, out with Go in %v", when, time.Since(began).Round(time.Millisecond))
 	}
 	check("before kill -9")
-	b.kill()
+	b.Kill()
 	began = time.Now()
 	b.start(t)
 	t.Logf("up again after kill -9 in %v", time.Since(began).Round(time.Millisecond))
 	check("after kill -9")
 	b.stop(t)
-	dumpAll(t, b.data())
+	dumpAll(t, b.Data)
 	b.start(t)
 	check("after a clean stop")
 	b.stop(t)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -118,7 +119,7 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 		)
 		brokers[i].createTopic(t, "watched", 1)
 		live := newClient(
-			t, brokers[i].addr, kgo.ConsumerGroup("live"), kgo.ConsumeTopics("watched"),
+			t, brokers[i].Addr, kgo.ConsumerGroup("live"), kgo.ConsumeTopics("watched"),
 			kgo.Balancers(kgo.RangeBalancer()),
 		)
 		wait.For(t, "the member to join", func() error {
@@ -137,10 +138,10 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 		var failed [2]bool
 		for i, runTool := range []func(*testing.T, string, []string) (string, error){runKafkasTool, runOttlasTool} {
 			text, err := runTool(t, input, strings.Fields(strings.Replace(
-				command, "$B", "--bootstrap-server "+brokers[i].addr, 1,
+				command, "$B", "--bootstrap-server "+brokers[i].Addr, 1,
 			)))
 			out[i] = comparableOutput(
-				command, strings.ReplaceAll(text, brokers[i].addr[strings.Index(brokers[i].addr, ":")+1:], "(port)"),
+				command, strings.ReplaceAll(text, brokers[i].Addr[strings.Index(brokers[i].Addr, ":")+1:], "(port)"),
 			)
 			failed[i] = err != nil
 		}
@@ -182,7 +183,7 @@ func runKafkasTool(t *testing.T, input string, words []string) (string, error) {
 func runOttlasTool(t *testing.T, input string, words []string) (string, error) {
 	t.Helper()
 	link := filepath.Join(t.TempDir(), words[0]+".sh")
-	if err := os.Symlink(program(t), link); err != nil {
+	if err := os.Symlink(testbed.CoreOttla(t), link); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), link, words[1:]...)

@@ -30,6 +30,7 @@ import (
 
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // secureBroker is a broker with one listener per authentication method. The tests themselves use
@@ -48,8 +49,11 @@ func newSecureBroker(t *testing.T) *secureBroker {
 		tls:   filepath.Join(t.TempDir(), "tls"),
 		token: make(map[string]string),
 	}
-	output(t, program(t), "tls", "init", s.tls, "--node", "node=localhost,127.0.0.1", "--client", "alice")
-	output(t, program(t), "tls", "init", s.tls+"-other", "--node", "node=localhost,127.0.0.1", "--client", "mallory")
+	output(t, testbed.CoreOttla(t), "tls", "init", s.tls, "--node", "node=localhost,127.0.0.1", "--client", "alice")
+	output(
+		t, testbed.CoreOttla(t), "tls", "init", s.tls+"-other", "--node", "node=localhost,127.0.0.1",
+		"--client", "mallory",
+	)
 	s.issueTokens(t)
 	listeners := ""
 	protocols := ""
@@ -60,12 +64,12 @@ func newSecureBroker(t *testing.T) *secureBroker {
 		{"SECRET", "SASL_SSL"},
 		{"MUTUAL", "SSL"},
 	} {
-		s.addrs[l.name] = freeAddr(t)
+		s.addrs[l.name] = testbed.FreeAddr(t)
 		listeners += "," + l.name + "://" + s.addrs[l.name]
 		protocols += "," + l.name + ":" + l.protocol
 	}
 	const jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"wonder land\";"
-	b := &broker{kind: "ottla", addr: s.addrs["PLAINTEXT"], dir: t.TempDir()}
+	b := newNode(t, "ottla", s.addrs["PLAINTEXT"])
 	text := strings.Join([]string{
 		"process.roles=broker,controller",
 		"node.id=1",
@@ -74,7 +78,7 @@ func newSecureBroker(t *testing.T) *secureBroker {
 		"listeners=" + listeners[1:],
 		"listener.security.protocol.map=" + protocols[1:],
 		"inter.broker.listener.name=PLAINTEXT",
-		"log.dirs=" + b.data(),
+		"log.dirs=" + b.Data,
 		"offsets.topic.replication.factor=1",
 		"offsets.topic.num.partitions=1",
 		"group.initial.rebalance.delay.ms=0",
@@ -95,12 +99,10 @@ func newSecureBroker(t *testing.T) *secureBroker {
 		"sasl.oauthbearer.expected.issuer=https://issuer",
 		"sasl.oauthbearer.expected.audience=kafka",
 	}, "\n") + "\n"
-	if err := os.WriteFile(b.properties(), []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	b.configure(t, text)
 	s.broker = b
 	b.start(t)
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	for i, m := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
@@ -225,7 +227,7 @@ func (s *secureBroker) authCases(client string) []authCase {
 func (s *secureBroker) topicFor(t *testing.T, w authCase) {
 	t.Helper()
 	if w.want == "denied" {
-		cl := newClient(t, s.addr)
+		cl := newClient(t, s.Addr)
 		defer cl.Close()
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations = []kmsg.CreateACLsRequestCreation{{
@@ -248,6 +250,7 @@ func (s *secureBroker) topicFor(t *testing.T, w authCase) {
 // credentials. It stays connected beyond the SASL session lifetime, and reports an error when it is
 // denied access to a topic. No secret appears in the broker's output.
 func TestClientsOverTLSAndSASL(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	s := newSecureBroker(t)
 	t.Run("each", func(t *testing.T) {
@@ -304,7 +307,7 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 			for password, in := range map[string]bool{"wonder land": true, "wonderland": false} {
 				patience := map[bool]string{true: "60", false: "5"}[in]
 				out, err := try(
-					need(t, "kcat"),
+					testbed.Program(t, "kcat"),
 					"-L",
 					"-m", patience,
 					"-b", s.addrs["SECRET"],
@@ -326,7 +329,7 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 	for result, want := range map[string]func(float64) bool{
 		"success": func(n float64) bool { return n > 20 }, "failure": func(n float64) bool { return n > 5 },
 	} {
-		allWaysRan := suite.Full() && os.Getenv("OTTLA_COMPAT_MISSING") == ""
+		allWaysRan := suite.Full() && testbed.Installed("kcat", "java", "javac", "mvn", "python3", "node", "npm")
 		n := s.metric(t, `ottla_logins_total{listener="SECRET",result="`+result+`"}`)
 		if n == 0 || allWaysRan && !want(n) {
 			t.Errorf("%s: %v", result, n)
@@ -336,7 +339,7 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 		t.Errorf("%v connections ended because nobody logged in again", n)
 	}
 	s.stop(t)
-	out, err := os.ReadFile(filepath.Join(s.dir, "output"))
+	out, err := os.ReadFile(s.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -371,7 +374,7 @@ func nodeScript(script string) externalDriver {
 // metric reads one of the broker's metrics.
 func (s *secureBroker) metric(t *testing.T, name string) float64 {
 	t.Helper()
-	out, err := os.ReadFile(filepath.Join(s.dir, "output"))
+	out, err := os.ReadFile(filepath.Join(s.Dir, "output"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -44,7 +45,7 @@ func newSecurity(t *testing.T, protocol string) *security {
 // certify issues new node and client certificates from the same CA.
 func (s *security) certify(t *testing.T) {
 	t.Helper()
-	output(t, program(t), "tls", "init", s.tls, "--renew", "--client", "alice",
+	output(t, testbed.CoreOttla(t), "tls", "init", s.tls, "--renew", "--client", "alice",
 		"--node", "n1=127.0.0.1", "--node", "n2=127.0.0.1", "--node", "n3=127.0.0.1")
 }
 
@@ -142,17 +143,17 @@ func newSecureCluster(t *testing.T, s *security, extra ...string) []*broker {
 	t.Helper()
 	nodes := prepareSecuredCluster(t, 3, nil, s, extra...)
 	for _, b := range nodes {
-		run.ways.Store(b.addr, s.clientOptions())
+		run.ways.Store(b.Addr, s.clientOptions())
 		if s.protocol == "SSL" {
 			continue
 		}
-		args := []string{"storage", "format", "-c", b.properties(), "-t", kafkaCluster}
+		args := []string{"storage", "format", "-c", b.Properties, "-t", kafkaCluster}
 		for _, user := range []string{"node", "alice", "carol"} {
 			args = append(
 				args, "--add-scram", fmt.Sprintf("SCRAM-SHA-512=[name=%s,password=%s]", user, passwordOf(user)),
 			)
 		}
-		output(t, program(t), args...)
+		output(t, testbed.CoreOttla(t), args...)
 	}
 	launchAll(t, nodes)
 	return nodes
@@ -181,16 +182,16 @@ func (s *security) renew(t *testing.T, nodes []*broker) {
 	before := make([]string, len(nodes))
 	for i, b := range nodes {
 		var err error
-		if before[i], err = s.shown(b.addr); err != nil {
+		if before[i], err = s.shown(b.Addr); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s.certify(t)
 	for i, b := range nodes {
 		wait.For(t, "the new certificate", func() error {
-			now, err := s.shown(b.addr)
+			now, err := s.shown(b.Addr)
 			if err == nil && now == before[i] {
-				err = errors.New("node " + b.addr + " shows its old certificate")
+				err = errors.New("node " + b.Addr + " shows its old certificate")
 			}
 			return err
 		})
@@ -213,8 +214,8 @@ func (s *security) admin(t *testing.T, nodes []*broker, input string, args ...st
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	line := fmt.Sprintf(`printf '%%s\n' "$0" | "$@" -b %s --command-config %s`, nodes[0].addr, file)
-	output(t, "sh", append([]string{"-c", line, input, program(t)}, args...)...)
+	line := fmt.Sprintf(`printf '%%s\n' "$0" | "$@" -b %s --command-config %s`, nodes[0].Addr, file)
+	output(t, "sh", append([]string{"-c", line, input, testbed.CoreOttla(t)}, args...)...)
 }
 
 // known waits until a user can authenticate at every node.
@@ -222,7 +223,7 @@ func (s *security) known(t *testing.T, nodes []*broker, user string) {
 	t.Helper()
 	for _, b := range nodes {
 		cl, err := kgo.NewClient(
-			kgo.SeedBrokers(b.addr),
+			kgo.SeedBrokers(b.Addr),
 			kgo.Dialer(s.connect),
 			kgo.SASL(scram.Auth{User: user, Pass: passwordOf(user)}.AsSha512Mechanism()),
 		)
@@ -251,14 +252,14 @@ func (s *security) rotateCredentials(t *testing.T, nodes []*broker, restart func
 	}
 	s.become(next[1])
 	for _, b := range nodes {
-		text, err := os.ReadFile(b.properties())
+		text, err := os.ReadFile(b.Properties)
 		if err != nil {
 			t.Fatal(err)
 		}
 		renamed := strings.NewReplacer(
 			`username="`+old[0]+`"`, `username="`+next[0]+`"`, passwordOf(old[0]), passwordOf(next[0]),
 		).Replace(string(text))
-		if err := os.WriteFile(b.properties(), []byte(renamed), 0o644); err != nil {
+		if err := os.WriteFile(b.Properties, []byte(renamed), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		restart(b)
@@ -297,7 +298,7 @@ func (s *security) survive(t *testing.T, nodes []*broker) {
 	for _, topic := range topics {
 		replicated(t, nodes, topic, killPartitions)
 	}
-	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].addr, seeds(nodes))
+	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].Addr, seeds(nodes))
 	stopOther := rdkafka(t, nodes, "rdkafka")
 	rng := rand.New(rand.NewPCG(seed, 99))
 	goesOn := func() { awaitAcks(t, ledgers, 10+rng.IntN(500)) }
@@ -314,11 +315,11 @@ func (s *security) survive(t *testing.T, nodes []*broker) {
 	}
 	goesOn()
 	b := nodes[rng.IntN(len(nodes))]
-	restart(b, b.kill)
+	restart(b, b.Kill)
 	done("kill -9")
 	s.renew(t, nodes)
 	done("new certificates")
-	roll := func(b *broker) { restart(b, func() { b.process.stop(t) }) }
+	roll := func(b *broker) { restart(b, func() { b.stop(t) }) }
 	if s.protocol == "SSL" {
 		for _, b := range nodes { // each node reconnects with its new certificate
 			roll(b)
@@ -338,8 +339,8 @@ func (s *security) survive(t *testing.T, nodes []*broker) {
 	stop()
 	other := stopOther()
 	inSync(t, nodes, topics...)
-	check(t, "in the end", nodes[0].addr, ledgers)
-	checkLines(t, "in the end", nodes[0].addr, "rdkafka", other)
+	check(t, "in the end", nodes[0].Addr, ledgers)
+	checkLines(t, "in the end", nodes[0].Addr, "rdkafka", other)
 	for _, l := range ledgers {
 		t.Logf("%s: %v sent, %d acknowledged", l.topic, l.sent, l.ackedTotal())
 	}
@@ -351,7 +352,7 @@ func (s *security) survive(t *testing.T, nodes []*broker) {
 func (s *security) rejectsUnauthenticated(t *testing.T, nodes []*broker) {
 	t.Helper()
 	for _, opts := range [][]kgo.Opt{nil, {kgo.DialTLSConfig(&tls.Config{InsecureSkipVerify: true})}} {
-		cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(nodes[0].addr), kgo.RetryTimeout(time.Second))...)
+		cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(nodes[0].Addr), kgo.RetryTimeout(time.Second))...)
 		if err != nil {
 			t.Fatal(err)
 		}

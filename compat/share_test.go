@@ -62,7 +62,7 @@ func (b *broker) shareQueue(t *testing.T, name string) *shareQueue {
 	t.Helper()
 	b.createTopic(t, name, 1)
 	b.createTopic(t, "dlq."+name, 1)
-	return newShareQueue(t, b.addr, name)
+	return newShareQueue(t, b.Addr, name)
 }
 
 func (q *shareQueue) produce(values string) {
@@ -167,14 +167,14 @@ func TestShareConsumers(t *testing.T) {
 			{"GroupsCommand", "--list --share", `java +Share +share`},
 		} {
 			out := kafkaTool(t, step.tool).
-				combinedOutput(t, "", append(strings.Fields(step.args), "--bootstrap-server", b.addr)...)
+				combinedOutput(t, "", append(strings.Fields(step.args), "--bootstrap-server", b.Addr)...)
 			if !regexp.MustCompile(step.want).MatchString(out) {
 				t.Errorf("%s %s: the output does not match %s:\n%s", step.tool, step.args, step.want, out)
 			}
 		}
 	})
 	b.stop(t)
-	dumpAll(t, b.data())
+	dumpAll(t, b.Data)
 }
 
 // leaveUnfinished has a member accept the first and third record of three, and release the second.
@@ -300,7 +300,7 @@ func TestAShareGroupLosesNothing(t *testing.T) {
 	for _, topic := range topics {
 		replicated(t, nodes, topic, 3)
 	}
-	q := newShareQueue(t, nodes[0].addr, "jobs", seeds(nodes), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	q := newShareQueue(t, nodes[0].Addr, "jobs", seeds(nodes), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	l := &shareLedger{deliveries: map[string]int{}, accepted: map[string]bool{}}
 	working, stopWorking := context.WithCancel(t.Context())
 	producing, stopProducing := context.WithCancel(working)
@@ -389,7 +389,7 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	old := nodes[2]
 	old.exe = oldProgram(t)
 	launchAll(t, nodes)
-	cl := newClient(t, nodes[0].addr, seeds(nodes))
+	cl := newClient(t, nodes[0].Addr, seeds(nodes))
 	defer cl.Close()
 	name := ""
 	tries := 0
@@ -397,14 +397,14 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 		name = fmt.Sprint("jobs", tries)
 		tries = tries + 1
 		at := kadm.NewClient(cl).FindGroupCoordinators(t.Context(), name)[name]
-		if at.Err != nil || strings.HasSuffix(old.addr, fmt.Sprint(":", at.Port)) {
+		if at.Err != nil || strings.HasSuffix(old.Addr, fmt.Sprint(":", at.Port)) {
 			return fmt.Errorf("the coordinator is %+v", at)
 		}
 		return nil
 	})
 	replicated(t, nodes, name, 12)
 	replicated(t, nodes, "dlq."+name, 3)
-	q := newShareQueue(t, nodes[0].addr, name, seeds(nodes), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	q := newShareQueue(t, nodes[0].Addr, name, seeds(nodes), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	q.produce(strings.Repeat("a ", 100) + "b00 c01")
 	l := &shareLedger{deliveries: map[string]int{}, accepted: map[string]bool{}}
 	working, stop := context.WithCancel(t.Context())
@@ -428,7 +428,7 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 	})
 	q.produce("d")
 	inSync(t, nodes, name, "__share_group_state", "__consumer_offsets")
-	old.process.stop(t)
+	old.stop(t)
 	old.exe = ""
 	launchAll(t, []*broker{old})
 	wait.For(t, "the queue to finish", q.finished)

@@ -21,12 +21,12 @@ func clientsPassOverAStartingBroker(t *testing.T, serving *broker) {
 	starting := prepareCluster(t, 3, nil)[0] // the other two voters never start
 	starting.launch(t)
 	wait.For(t, "the node's log line", func() error {
-		if !strings.Contains(starting.output(), "waiting for") {
-			return fmt.Errorf("the node does not wait for the other voters: %s", starting.tail())
+		if !strings.Contains(starting.Output(), "waiting for") {
+			return fmt.Errorf("the node does not wait for the other voters: %s", starting.Tail())
 		}
 		return nil
 	})
-	if _, err := net.Dial("tcp", starting.addr); !errors.Is(err, syscall.ECONNREFUSED) {
+	if _, err := net.Dial("tcp", starting.Addr); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Fatalf("connecting to the starting node: %v, want a refused connection", err)
 	}
 	group := subtests(t, clientsAtOnce)
@@ -39,8 +39,8 @@ func clientsPassOverAStartingBroker(t *testing.T, serving *broker) {
 			}
 			topic := "starting-" + l.topic()
 			serving.createTopic(t, topic, fixturePartitions)
-			l.run(t, "produce", starting.addr+","+serving.addr, writeFixture(t, records), topic+"=none")
-			awaitRecords(t, serving.addr, topic, int64(len(records)))
+			l.run(t, "produce", starting.Addr+","+serving.Addr, writeFixture(t, records), topic+"=none")
+			awaitRecords(t, serving.Addr, topic, int64(len(records)))
 		})
 	}
 }

@@ -17,31 +17,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // streamsApp is one process that runs java/Streams.java, with its own state store.
 type streamsApp struct {
-	*process
-	log  string
-	args []string
+	*process.Node
 }
 
 func newStreamsApp(t *testing.T, b *broker, name string, settings ...string) *streamsApp {
 	t.Helper()
-	dir := t.TempDir()
+	a := &streamsApp{process.NewNode(t.TempDir(), "")}
 	class := javaPeer{"kafka-streams", serverVersion}.class(t, "Streams")
-	a := &streamsApp{
-		log: filepath.Join(dir, "output"),
-		args: append(
-			append(class.process(t), b.addr, "counter", "words", "counts", filepath.Join(dir, name)), settings...,
-		),
-	}
+	args := []string{b.Addr, "counter", "words", "counts", filepath.Join(a.Dir, name)}
+	a.Command = slices.Concat(class.process(t), args, settings)
 	return a
 }
 
 func (a *streamsApp) start(t *testing.T) {
 	t.Helper()
-	a.process = launch(t, a.log, a.args[0], a.args[1:]...)
+	testbed.StartNodes(t, a.Node)
+}
+
+func (a *streamsApp) stop(t *testing.T) {
+	t.Helper()
+	testbed.Stop(t, a.Process)
 }
 
 // A Kafka Streams application with two processes counts words with exactly_once_v2, using a
@@ -96,7 +98,7 @@ func countThroughFaults(t *testing.T, settings ...string) {
 	}
 	sent := map[string]int{}
 	total := 0
-	producer := newClient(t, b.addr)
+	producer := newClient(t, b.Addr)
 	defer producer.Close()
 	send := func(n int) {
 		t.Helper()
@@ -122,29 +124,29 @@ func countThroughFaults(t *testing.T, settings ...string) {
 		do   func()
 	}{
 		{"kill -9 of the broker", func() {
-			b.kill()
+			b.Kill()
 			b.start(t)
 		}},
 		{"kill -9 of a process", func() {
-			apps[0].kill()
+			apps[0].Kill()
 			apps[0].start(t)
 		}},
 		{"kill -9 of the broker, again", func() {
-			b.kill()
+			b.Kill()
 			b.start(t)
 		}},
 		{
 			"a process stops and comes back",
 			func() {
-				apps[1].signal(syscall.SIGTERM)
-				<-apps[1].done
+				apps[1].Send(syscall.SIGTERM)
+				<-apps[1].Done()
 				apps[1].start(t)
 			},
 		},
 		{"kill -9 of everything", func() {
-			b.kill()
-			apps[0].kill()
-			apps[1].kill()
+			b.Kill()
+			apps[0].Kill()
+			apps[1].Kill()
 			b.start(t)
 			apps[0].start(t)
 			apps[1].start(t)
@@ -164,12 +166,12 @@ func countThroughFaults(t *testing.T, settings ...string) {
 		}
 	}
 	for _, a := range apps {
-		a.signal(syscall.SIGTERM)
-		<-a.done
+		a.Send(syscall.SIGTERM)
+		<-a.Done()
 	}
 	b.stop(t)
 	if b.kind == "ottla" {
-		dumpAll(t, b.data())
+		dumpAll(t, b.Data)
 	}
 }
 
@@ -188,7 +190,7 @@ func newCounts(t *testing.T, b *broker) *counts {
 		kind: b.kind,
 		cl: newClient(
 			t,
-			b.addr,
+			b.Addr,
 			kgo.ConsumeTopics("counts"),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.FetchIsolationLevel(kgo.ReadCommitted()),
@@ -209,12 +211,12 @@ func (c *counts) await(t *testing.T, n int, apps []*streamsApp) {
 	for deadline := time.Now().Add(patience); c.seen < n; {
 		c.poll(t)
 		for _, a := range apps {
-			text, err := os.ReadFile(a.log)
+			text, err := os.ReadFile(a.Log)
 			if err != nil || !strings.Contains(string(text), "cannot go on") {
 				continue
 			}
 			if c.kind == "kafka" && strings.Contains(string(text), "cannot go on: InvalidTxnState") {
-				t.Skipf("an application of Apache Kafka's ended: %s", a.tail())
+				t.Skipf("an application of Apache Kafka's ended: %s", a.Tail())
 			}
 			t.Fatalf("an application ended: %s", text)
 		}
@@ -298,7 +300,7 @@ func TestStreamsGroupMovesBetweenBrokers(t *testing.T) {
 	apps[0].start(t)
 	counts := newCounts(t, b)
 	defer counts.cl.Close()
-	producer := newClient(t, b.addr)
+	producer := newClient(t, b.Addr)
 	defer producer.Close()
 	var first string
 	for round, kind := range []string{"kafka", "ottla"} {

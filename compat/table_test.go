@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -84,6 +83,7 @@ func (l library) try(t *testing.T, f feature, show func() string) {
 }
 
 const (
+	clientsPage = "../docs/users/clients.md"
 	tableBegins = "<!-- written by the tests: ./test compat, ./test clients -->\n"
 	tableEnds   = "<!-- end of what the tests write -->\n"
 )
@@ -94,7 +94,7 @@ func checkTable() error {
 	if len(run.seen.cells) == 0 {
 		return nil
 	}
-	file := filepath.Join("..", "docs", "users", "clients.md")
+	const file = clientsPage
 	page, err := os.ReadFile(file)
 	if err != nil {
 		return err

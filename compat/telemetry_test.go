@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -17,17 +18,18 @@ func TestJavaClientPushesItsMetrics(t *testing.T) {
 	b := newBrokerOf(t, "ottla")
 	b.createTopic(t, "watched", 1)
 	output(
-		t, program(t), "config", "set", "client-metrics", "lag", "metrics=org.apache.kafka.consumer.fetch.manager.",
-		"interval.ms=200", "-b", b.addr,
+		t, testbed.CoreOttla(t), "config", "set", "client-metrics", "lag",
+		"metrics=org.apache.kafka.consumer.fetch.manager.",
+		"interval.ms=200", "-b", b.Addr,
 	)
 	consumer := append(
 		kafkaTool(t, "consumer.ConsoleConsumer").process(t),
-		"--bootstrap-server", b.addr,
+		"--bootstrap-server", b.Addr,
 		"--topic", "watched",
 		"--command-property", "enable.metrics.push=true",
 	)
-	launch(t, t.TempDir()+"/output", consumer[0], consumer[1:]...)
-	url := regexp.MustCompile(`http://\S+/metrics`).FindString(b.output())
+	launch(t, consumer[0], consumer[1:]...)
+	url := regexp.MustCompile(`http://\S+/metrics`).FindString(b.Output())
 	want := regexp.MustCompile(
 		`(?m)^ottla_client_metric_total\{client_id="console-consumer",client_instance_id="\S+",labels="",` +
 			`metric="org.apache.kafka.consumer.fetch.manager.fetch.total"\} [1-9]`,

@@ -13,7 +13,7 @@ import (
 func TestClientsKnowThatTheyAreThrottled(t *testing.T) {
 	fullOnly(t)
 	b := newBroker(t)
-	cl := newClient(t, b.addr)
+	cl := newClient(t, b.Addr)
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -38,7 +38,7 @@ func TestClientsKnowThatTheyAreThrottled(t *testing.T) {
 		} {
 			topic := name + "-" + client
 			b.createTopic(t, topic, 1)
-			if d := difference(c.run(t, b.addr, topic, client, "25"), want); d != "" {
+			if d := difference(c.run(t, b.Addr, topic, client, "25"), want); d != "" {
 				t.Errorf("%s, client id %s: %s", name, client, d)
 			}
 		}

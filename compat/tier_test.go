@@ -47,6 +47,7 @@ func tierProperties(more ...string) []string {
 // A read_committed consumer reads every committed record once from offset 0, although nearly all of them are
 // only in S3, the store fails in many ways, and the leaders are killed while they upload and while they serve it.
 func TestTieredClusterLosesNothing(t *testing.T) {
+	setUp(t)
 	if run.target != "ottla" {
 		t.Skip("Apache Kafka has no S3 client")
 	}
@@ -64,7 +65,7 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 		}
 	}
 	launchAll(t, nodes)
-	cl := newClient(t, nodes[0].addr, seeds(nodes))
+	cl := newClient(t, nodes[0].Addr, seeds(nodes))
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	wait.For(t, "the creation of the topic", func() error { // the brokers register one after the other
@@ -81,13 +82,13 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 	writer := startTierWriter(t, nodes)
 	// advance waits until records that are written from now on have left the leaders' disks.
 	advance := func() {
-		ends := endOffsets(t, liveNode(nodes).addr, tierTopic)
+		ends := endOffsets(t, liveNode(nodes).Addr, tierTopic)
 		awaitLocalStarts(t, adm, ends)
 	}
 	advance()
 	for range run.rounds - 1 {
 		victim := leaderOfFirstPartition(t, adm, nodes)
-		victim.kill()
+		victim.Kill()
 		advance()
 		launchAll(t, []*broker{victim})
 		inSync(t, nodes, tierTopic)
@@ -96,7 +97,7 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 	outcomes := writer.stop()
 
 	victim := leaderOfFirstPartition(t, adm, nodes)
-	readTransactions(t, nodes, outcomes, victim.kill)
+	readTransactions(t, nodes, outcomes, victim.Kill)
 	t.Logf("%d transactions in %v; requests by fault: %v", len(outcomes), time.Since(began), proxy.Injected())
 	for _, fault := range []testbed.Fault{testbed.SlowDown, testbed.LostReply, testbed.BrokenBody} {
 		if proxy.Injected()[fault] == 0 {
@@ -108,7 +109,7 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 
 // startFaultyStore starts an S3 server with the bucket "tier", behind a proxy.
 func startFaultyStore(t *testing.T, seed uint64) *testbed.FaultProxy {
-	server := testbed.StartS3At(t, freeAddr(t))
+	server := testbed.StartS3Always(t)
 	server.MakeBucket(t, "tier")
 	proxy := testbed.StartFaultProxy(t, server)
 	faults := []testbed.Fault{testbed.SlowDown, testbed.LostReply, testbed.BrokenBody}
@@ -137,9 +138,7 @@ func startFaultyStore(t *testing.T, seed uint64) *testbed.FaultProxy {
 
 func liveNode(nodes []*broker) *broker {
 	for _, b := range nodes[1:] {
-		select {
-		case <-b.done:
-		default:
+		if b.Running() {
 			return b
 		}
 	}
@@ -196,7 +195,7 @@ type tierWriter struct {
 func startTierWriter(t *testing.T, nodes []*broker) *tierWriter {
 	w := new(tierWriter)
 	connect := func() *kgo.Client {
-		return newClient(t, nodes[0].addr, seeds(nodes), kgo.TransactionalID("tier-writer"),
+		return newClient(t, nodes[0].Addr, seeds(nodes), kgo.TransactionalID("tier-writer"),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	}
 	w.done.Go(func() {
@@ -265,7 +264,7 @@ func readTransactions(t *testing.T, nodes []*broker, outcomes []txnOutcome, dist
 		from[int32(p)] = kgo.NewOffset().At(0)
 		last[p] = -1
 	}
-	cl := newClient(t, nodes[0].addr, seeds(nodes),
+	cl := newClient(t, nodes[0].Addr, seeds(nodes),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{tierTopic: from}),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.FetchMaxPartitionBytes(32<<10), kgo.FetchMaxWait(100*time.Millisecond))

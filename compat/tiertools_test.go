@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // Kafka's tools and its Java consumer give the same answers about a tiered topic on Ottla as on Apache Kafka
@@ -91,9 +92,8 @@ func TestTieredTools(t *testing.T) {
 
 // testPlugin returns the class path of Apache Kafka's LocalTieredStorage.
 func testPlugin(t *testing.T) string {
-	dir := filepath.Join(run.cache, "kafka-storage-fixtures-"+serverVersion)
-	installed(t, dir, func(tmp string) error {
-		return fetch(need(t, "mvn"), "-q", "-B", "dependency:copy", "-DoutputDirectory="+tmp,
+	dir := installed(t, "kafka-storage-fixtures-"+serverVersion, func(into string) error {
+		return fetch(testbed.Program(t, "mvn"), "-q", "-B", "dependency:copy", "-DoutputDirectory="+into,
 			"-Dartifact=org.apache.kafka:kafka-storage:"+serverVersion+":jar:test-fixtures")
 	})
 	return filepath.Join(dir, "*")
@@ -121,7 +121,7 @@ func fillTiered(t *testing.T, b *broker) {
 	b.createTopic(t, tierTopic, 1,
 		"remote.storage.enable=true", fmt.Sprint("segment.bytes=", segmentBytes), "local.retention.bytes=1")
 	plain := kgo.ProducerBatchCompression(kgo.NoCompression())
-	cl := newClient(t, b.addr, plain, kgo.TransactionalID("filler"))
+	cl := newClient(t, b.Addr, plain, kgo.TransactionalID("filler"))
 	defer cl.Close()
 	check := func(err error) {
 		t.Helper()
@@ -140,8 +140,8 @@ func fillTiered(t *testing.T, b *broker) {
 		}
 		check(clienttest.End(t.Context(), cl, transaction != 1))
 	}
-	awaitRecords(t, b.addr, tierTopic, tieredLocalStart) // the last marker
-	last := newClient(t, b.addr, plain)
+	awaitRecords(t, b.Addr, tierTopic, tieredLocalStart) // the last marker
+	last := newClient(t, b.Addr, plain)
 	defer last.Close()
 	check(last.ProduceSync(t.Context(), record(18, 4*valueBytes)).FirstErr())
 	awaitLocalStarts(t, kadm.NewClient(last), map[int32]int64{0: tieredLocalStart - 1})

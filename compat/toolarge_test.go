@@ -98,6 +98,6 @@ func tooLarge(t *testing.T, kind string) string {
 		}
 	}
 	c.note("ConsumerGroupHeartbeat with 4500 topics", c.code(wide))
-	b.kill()
+	b.Kill()
 	return c.told.String()
 }

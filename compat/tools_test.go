@@ -169,7 +169,7 @@ func (p *peerBroker) tool(t *testing.T, command string) string {
 		t.Errorf("%s: %s", command, said)
 	}
 	said = hmacText.ReplaceAllString(said, "(hmac)") // mask the HMAC first, because part of it may look like an ID
-	replace := []string{p.cluster, "(cluster)", p.dir, "(folder)"}
+	replace := []string{p.cluster, "(cluster)", p.Dir, "(folder)"}
 	for name, addr := range p.listeners {
 		replace = append(replace, addr, "("+name+")")
 	}

@@ -17,6 +17,7 @@ import (
 // previous one's committed offsets and aborts some transactions. With any client, read_committed
 // returns every value once, and read_uncommitted also returns the aborted values.
 func TestTransactions(t *testing.T) {
+	setUp(t)
 	t.Parallel()
 	b := newBroker(t, "transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
 	const (
@@ -26,7 +27,7 @@ func TestTransactions(t *testing.T) {
 	for topic, n := range map[string]int32{"from": parts, "to": parts, "fenced": 1} {
 		b.createTopic(t, topic, n)
 	}
-	cl := newClient(t, b.addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl := newClient(t, b.Addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	defer cancel()
@@ -49,11 +50,11 @@ func TestTransactions(t *testing.T) {
 		t.Run(l.topic(), func(t *testing.T) {
 			l.try(t, transactions, func() string {
 				return difference(
-					l.run(t, "copy", b.addr, l.topic(), "copiers", "from", "to", fmt.Sprint(each)),
+					l.run(t, "copy", b.Addr, l.topic(), "copiers", "from", "to", fmt.Sprint(each)),
 					fmt.Sprintf("copied %d, aborted 3\n", each),
 				)
 			})
-			awaitTransactions(t, b.addr)
+			awaitTransactions(t, b.Addr)
 		})
 	}
 
@@ -73,7 +74,7 @@ func TestTransactions(t *testing.T) {
 		for _, l := range all {
 			group.run(l.topic(), func(t *testing.T) {
 				l.try(t, committed, func() string {
-					return difference(l.run(t, "read", b.addr, "to", "read_committed"), strings.Join(values, "\n")+"\n")
+					return difference(l.run(t, "read", b.Addr, "to", "read_committed"), strings.Join(values, "\n")+"\n")
 				})
 			})
 		}
@@ -90,7 +91,7 @@ func TestTransactions(t *testing.T) {
 	t.Run("fenced", func(t *testing.T) { fencedProducers(t, b) })
 	b.stop(t)
 	if b.kind == "ottla" {
-		dumpAll(t, b.data())
+		dumpAll(t, b.Data)
 		transactionLog(t, b, copiers)
 	}
 }
@@ -98,7 +99,7 @@ func TestTransactions(t *testing.T) {
 // readTo returns the sorted values of the topic "to", as read by the Java client.
 func readTo(t *testing.T, b *broker, level string) []string {
 	t.Helper()
-	return strings.Split(strings.TrimSpace(newestJava().run(t, "read", b.addr, "to", level)), "\n")
+	return strings.Split(strings.TrimSpace(newestJava().run(t, "read", b.Addr, "to", level)), "\n")
 }
 
 // fencedProducers tests two Java producers with the same transactional ID, and a producer whose
@@ -106,7 +107,7 @@ func readTo(t *testing.T, b *broker, level string) []string {
 func fencedProducers(t *testing.T, b *broker) {
 	javaOut := func(t *testing.T, args ...string) string {
 		t.Helper()
-		return newestJava().class(t, "Transactions").run(t, append([]string{b.addr}, args...)...)
+		return newestJava().class(t, "Transactions").run(t, append([]string{b.Addr}, args...)...)
 	}
 	if got, want := javaOut(t, "fence", "rivals", "fenced"), strings.TrimPrefix(`
 the first commits: ProducerFencedException
@@ -132,7 +133,7 @@ goes on: KafkaException
 
 // transactionLog checks the transaction coordinators' records with Apache Kafka's dump tool.
 func transactionLog(t *testing.T, b *broker, copiers []library) {
-	files, err := filepath.Glob(filepath.Join(b.data(), "__transaction_state-*", "*.log"))
+	files, err := filepath.Glob(filepath.Join(b.Data, "__transaction_state-*", "*.log"))
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}

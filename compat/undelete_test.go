@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -17,17 +18,17 @@ func TestUndeleteDuringARollingUpgrade(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("this is about versions of Ottla")
 	}
-	old := programOf(t, secondRelease)
+	old := testbed.OttlaAt(t, testbed.JournalRelease)
 	nodes := prepareCluster(t, 3, nil)
 	for _, b := range nodes {
 		b.exe = old
 	}
 	launchAll(t, nodes)
 	ottla := func(args ...string) (string, error) {
-		return try(program(t), append(args, "-b", nodes[0].addr)...)
+		return try(testbed.CoreOttla(t), append(args, "-b", nodes[0].Addr)...)
 	}
 	replace := func(b *broker, exe string) {
-		b.process.stop(t)
+		b.stop(t)
 		b.exe = exe
 		launchAll(t, []*broker{b})
 		inSync(t, nodes, "stays")
@@ -46,7 +47,7 @@ func TestUndeleteDuringARollingUpgrade(t *testing.T) {
 	for _, topic := range []string{"stays", "mixed", "upgraded"} {
 		replicated(t, nodes, topic, 1)
 	}
-	producer := newClient(t, nodes[0].addr, seeds(nodes))
+	producer := newClient(t, nodes[0].Addr, seeds(nodes))
 	defer producer.Close()
 	record := &kgo.Record{Topic: "upgraded", Value: []byte("kept")}
 	if err := producer.ProduceSync(t.Context(), record).FirstErr(); err != nil {

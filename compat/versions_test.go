@@ -2,11 +2,9 @@ package compat_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,73 +14,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// The released commits, from which a cluster can be upgraded.
-const (
-	firstRelease  = "879409a"
-	secondRelease = "eac672c"
-	thirdRelease  = "4cf7c33"
-	fourthRelease = "280d1d3"
-)
-
-func releases() []string { return []string{firstRelease, secondRelease, thirdRelease, fourthRelease} }
-
-// oldProgram returns the program of firstRelease, which has no journal and no share groups.
+// oldProgram returns the program of the first release, which has no journal and no share groups.
 func oldProgram(t *testing.T) string {
 	t.Helper()
-	return programOf(t, firstRelease)
-}
-
-// programOf builds and caches the program of a commit. It skips the test in a checkout that lacks a
-// released commit.
-func programOf(t *testing.T, rev string) string {
-	t.Helper()
-	root := repoFile(t, "..")
-	git := func(args ...string) (string, error) { return try("git", append([]string{"-C", root}, args...)...) }
-	commit, err := git("rev-parse", "--verify", "--quiet", rev+"^{commit}")
-	switch {
-	case err != nil && slices.Contains(releases(), rev):
-		t.Skipf("needs commit %s in the git history; in a shallow clone, run git fetch --unshallow", rev)
-	case err != nil:
-		t.Fatalf("%s is not a commit of this repository: %v", rev, err)
-	}
-	commit = strings.TrimSpace(commit)
-	dir := filepath.Join(run.cache, "ottla-"+commit[:12])
-	err = cached(dir, func(tmp string) error {
-		t.Logf("building %s", commit)
-		source := filepath.Join(tmp, "source")
-		packed := filepath.Join(tmp, "source.tar")
-		if _, err := git("archive", "--output", packed, commit); err != nil {
-			return err
-		}
-		if err := os.Mkdir(source, 0o755); err != nil {
-			return err
-		}
-		if _, err := try("tar", "-xf", packed, "-C", source); err != nil {
-			return err
-		}
-		build := exec.Command(
-			"go", "build", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(tmp, "ottla"), "./cmd/ottla",
-		)
-		build.Dir = source
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if text, err := build.CombinedOutput(); err != nil {
-			return fmt.Errorf("%w: %s", err, text)
-		}
-		return errors.Join(os.Remove(packed), os.RemoveAll(source))
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return filepath.Join(dir, "ottla")
+	return testbed.OttlaAt(t, testbed.FirstRelease)
 }
 
 // levelsOf returns the finalized metadata.version that each node reports.
 func levelsOf(nodes []*broker) (out []int16, err error) {
 	for _, b := range nodes {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 		if err != nil {
 			return nil, err
 		}
@@ -139,23 +84,23 @@ func TestTwoVersionsSideBySide(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("this is about versions of Ottla")
 	}
-	commits := releases()
+	commits := testbed.Releases()
 	if commit := os.Getenv("OTTLA_COMPAT_OLD"); commit != "" {
 		commits = []string{commit}
 	}
 	for _, commit := range commits {
-		t.Run(commit, func(t *testing.T) { upgradeUnderLoad(t, programOf(t, commit)) })
+		t.Run(commit, func(t *testing.T) { upgradeUnderLoad(t, testbed.OttlaAt(t, commit)) })
 	}
 }
 
 // upgradeUnderLoad starts a cluster of the program old, and replaces its nodes in both directions.
 func upgradeUnderLoad(t *testing.T, old string) {
 	nodes := newClusterAt(t, "4.0-IV3", old)
-	tool := &peerBroker{broker: nodes[0], cluster: kafkaCluster, listeners: map[string]string{"broker": nodes[0].addr}}
+	tool := &peerBroker{broker: nodes[0], cluster: kafkaCluster, listeners: map[string]string{"broker": nodes[0].Addr}}
 	features := func(want int16, said string, args ...string) {
 		t.Helper()
 		tool.broker = nodes[2]
-		tool.listeners["broker"] = nodes[2].addr
+		tool.listeners["broker"] = nodes[2].Addr
 		text := tool.tool(t, "FeatureCommand --bootstrap-server $broker "+strings.Join(args, " "))
 		if !strings.Contains(text, said) {
 			t.Errorf("%v printed: %s", args, text)
@@ -172,7 +117,7 @@ func upgradeUnderLoad(t *testing.T, old string) {
 	}
 	// While it starts, a node of an earlier release closes connections during ApiVersions. franz-go would take
 	// that for a wrong TLS setting, and give up.
-	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].addr, seeds(nodes), kgo.AlwaysRetryEOF())
+	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].Addr, seeds(nodes), kgo.AlwaysRetryEOF())
 	goesOn := func() { awaitAcks(t, ledgers, 200) }
 	replace := func(b *broker, exe string, end func()) {
 		t.Helper()
@@ -185,7 +130,7 @@ func upgradeUnderLoad(t *testing.T, old string) {
 	goesOn()
 	features(26, "was upgraded", "upgrade", "--feature", "metadata.version=26")
 	for i, b := range nodes { // change the level with one, two and three upgraded nodes
-		replace(b, "", func() { b.process.stop(t) })
+		replace(b, "", func() { b.stop(t) })
 		up := []int16{29, 27, 28}[i]
 		down := []int16{25, 26, 29}[i]
 		features(up, "was upgraded", "upgrade", "--feature", fmt.Sprint("metadata.version=", up))
@@ -198,10 +143,10 @@ func upgradeUnderLoad(t *testing.T, old string) {
 	// partition.
 	rng := rand.New(rand.NewPCG(seed, 99))
 	for _, i := range rng.Perm(len(nodes)) {
-		replace(nodes[i], old, nodes[i].kill)
+		replace(nodes[i], old, nodes[i].Kill)
 		other := nodes[(i+1)%len(nodes)]
-		replace(other, "", other.kill)
-		replace(nodes[i], "", nodes[i].kill)
+		replace(other, "", other.Kill)
+		replace(nodes[i], "", nodes[i].Kill)
 	}
 	features(33, "was upgraded", "upgrade", "--feature", "metadata.version=33")
 	features(33, "Refusing to perform the requested downgrade", "downgrade", "--feature", "metadata.version=32")
@@ -209,8 +154,8 @@ func upgradeUnderLoad(t *testing.T, old string) {
 	stop()
 	inSync(t, nodes, topics...)
 	for i, b := range nodes {
-		b.process.stop(t)
-		check(t, "without "+b.addr, nodes[(i+1)%len(nodes)].addr, ledgers)
+		b.stop(t)
+		check(t, "without "+b.Addr, nodes[(i+1)%len(nodes)].Addr, ledgers)
 		launchAll(t, []*broker{b})
 		inSync(t, nodes, topics...)
 	}
@@ -229,10 +174,10 @@ func TestMetadataShell(t *testing.T) {
 		replicated(t, nodes, fmt.Sprint("shown-", i), 3)
 	}
 	moved := nodes[2]
-	moved.process.stop(t)
+	moved.stop(t)
 	launchAll(t, []*broker{moved})
 	inSync(t, nodes, "shown-9")
-	cl := newClient(t, nodes[0].addr)
+	cl := newClient(t, nodes[0].Addr)
 	defer cl.Close()
 	req := kmsg.NewPtrMetadataRequest()
 	rt := kmsg.NewMetadataRequestTopic()
@@ -248,13 +193,13 @@ func TestMetadataShell(t *testing.T) {
 			p.Partition, strings.ReplaceAll(fmt.Sprint(p.Replicas), " ", ", ")))
 	}
 	for _, b := range nodes {
-		b.process.stop(t) // the shell locks the log directory
+		b.stop(t) // the shell locks the log directory
 	}
 	for _, b := range nodes {
-		log := filepath.Join(b.data(), "__cluster_metadata-0")
+		log := filepath.Join(b.Data, "__cluster_metadata-0")
 		files, err := filepath.Glob(filepath.Join(log, "*.checkpoint"))
 		if err != nil || len(files) == 0 {
-			t.Fatalf("node in %s has no snapshot: %v", b.dir, err)
+			t.Fatalf("node in %s has no snapshot: %v", b.Dir, err)
 		}
 		for _, file := range []string{files[len(files)-1], filepath.Join(log, "00000000000000000000.log")} {
 			shellShows(t, file, []string{"tree", "/image/topics/byName/shown-9"}, shown...)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -52,7 +53,7 @@ func votersByTool(t *testing.T, kind string) string {
 		for id, dir := range ids {
 			text = strings.ReplaceAll(text, dir, fmt.Sprintf("(directory of %d)", id))
 		}
-		text = strings.ReplaceAll(text, home.dir, "(folder)")
+		text = strings.ReplaceAll(text, home.Dir, "(folder)")
 		text = regexp.MustCompile(`localhost:\d+|127\.0\.0\.1:\d+|port=\d+`).ReplaceAllString(text, "(address)")
 		text = replicaKeys.ReplaceAllStringFunc(text, func(set string) string { // Kafka lists the voters in hash set order
 			keys := strings.Split(strings.Trim(set, "[]"), ", ReplicaKey")
@@ -74,22 +75,22 @@ func votersByTool(t *testing.T, kind string) string {
 		})
 		fmt.Fprintln(&said, "voters:", voters)
 	}
-	step("--bootstrap-server", home.addr, "--command-config", more.properties(), "add-controller")
-	step("--bootstrap-server", home.addr, "--command-config", more.properties(), "add-controller")
+	step("--bootstrap-server", home.Addr, "--command-config", more.Properties, "add-controller")
+	step("--bootstrap-server", home.Addr, "--command-config", more.Properties, "add-controller")
 	step(
-		"--bootstrap-server", home.addr, "remove-controller", "--controller-id", "2",
+		"--bootstrap-server", home.Addr, "remove-controller", "--controller-id", "2",
 		"--controller-directory-id", ids[1],
 	)
 	step(
-		"--bootstrap-controller", more.addr, "remove-controller", "--controller-id", "2",
+		"--bootstrap-controller", more.Addr, "remove-controller", "--controller-id", "2",
 		"--controller-directory-id", ids[2],
 	)
 	same := said.String()
 	if kind == "ottla" { // in Apache Kafka, a broker whose co-located controller was removed does not find the new leader
-		step("--bootstrap-server", home.addr, "--command-config", more.properties(), "add-controller")
+		step("--bootstrap-server", home.Addr, "--command-config", more.Properties, "add-controller")
 		// the current leader
 		step(
-			"--bootstrap-server", home.addr, "remove-controller", "--controller-id", "1",
+			"--bootstrap-server", home.Addr, "remove-controller", "--controller-id", "1",
 			"--controller-directory-id", ids[1],
 		)
 		if voters, err := votersOf(home); err != nil || fmt.Sprint(voters) != "[2]" {
@@ -107,11 +108,11 @@ func votersByTool(t *testing.T, kind string) string {
 // controller.quorum.bootstrap.servers. Its addr is its controller listener.
 func newController(t *testing.T, home *broker, id int) *broker {
 	t.Helper()
-	text, err := os.ReadFile(home.properties())
+	text, err := os.ReadFile(home.Properties)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &broker{kind: home.kind, addr: freeAddr(t), dir: t.TempDir()}
+	b := newNode(t, home.kind, testbed.FreeAddr(t))
 	var lines []string
 	for line := range strings.Lines(string(text)) {
 		switch key, value, _ := strings.Cut(line, "="); key {
@@ -120,25 +121,27 @@ func newController(t *testing.T, home *broker, id int) *broker {
 		case "node.id":
 			line = fmt.Sprintf("node.id=%d\n", id)
 		case "listeners":
-			line = "listeners=CONTROLLER://" + b.addr + "\n"
+			line = "listeners=CONTROLLER://" + b.Addr + "\n"
 		case "log.dirs":
-			line = "log.dirs=" + b.data() + "\n"
+			line = "log.dirs=" + b.Data + "\n"
 		case "controller.quorum.bootstrap.servers":
-			line = key + "=" + strings.TrimSpace(value) + "," + b.addr + "\n"
+			line = key + "=" + strings.TrimSpace(value) + "," + b.Addr + "\n"
 		}
 		lines = append(lines, line)
 	}
-	if err := os.WriteFile(b.properties(), []byte(strings.Join(lines, "")), 0o644); err != nil {
+	if err := os.WriteFile(b.Properties, []byte(strings.Join(lines, "")), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	cluster := ask[*kmsg.DescribeClusterResponse](t, home, kmsg.NewPtrDescribeClusterRequest()).ClusterID
 	if b.kind == "kafka" {
 		formatAs(t, cluster, b, "--no-initial-controllers")
 	} else {
-		output(t, program(t), "storage", "format", "--no-initial-controllers", "-t", cluster, "-c", b.properties())
+		output(
+			t, testbed.CoreOttla(t), "storage", "format", "--no-initial-controllers", "-t", cluster, "-c", b.Properties,
+		)
 	}
 	b.launch(t)
-	b.awaitPort(t, b.addr)
+	b.AwaitListener(t, b.Addr)
 	return b
 }
 
@@ -158,7 +161,7 @@ func awaitObserver(t *testing.T, b *broker) {
 
 // votersOf returns the voter IDs that a broker reports.
 func votersOf(b *broker) (voters []int32, err error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	if err != nil {
 		return nil, err
 	}
@@ -223,7 +226,7 @@ func TestKafkasDumpReadsVoters(t *testing.T) {
 		l := kmsg.NewAddRaftVoterRequestListener()
 		l.Name = "CONTROLLER"
 		l.Host = "127.0.0.1"
-		_, _ = fmt.Sscanf(more.addr[strings.LastIndexByte(more.addr, ':')+1:], "%d", &l.Port)
+		_, _ = fmt.Sscanf(more.Addr[strings.LastIndexByte(more.Addr, ':')+1:], "%d", &l.Port)
 		req.Listeners = append(req.Listeners, l)
 		return kerrOf(ask[*kmsg.AddRaftVoterResponse](t, home, req).ErrorCode)
 	})
@@ -233,7 +236,7 @@ func TestKafkasDumpReadsVoters(t *testing.T) {
 	more.stop(t)
 	home.stop(t)
 	for _, b := range []*broker{home, more} {
-		dir := filepath.Join(b.data(), "__cluster_metadata-0")
+		dir := filepath.Join(b.Data, "__cluster_metadata-0")
 		files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 		if err != nil {
 			t.Fatal(err)

@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/test/process"
 )
 
 // An engine simulates a container engine. It provides a network bridge with name resolution, and
@@ -37,7 +39,7 @@ type container struct {
 	ip      string
 	args    []string
 	grace   time.Duration // grace period between SIGTERM and SIGKILL
-	process *process
+	process *process.Process
 }
 
 func newEngine(t *testing.T, hosts []string) *engine {
@@ -189,7 +191,7 @@ func (r rollout) run(t *testing.T) {
 
 	for i, c := range r.order {
 		next := r.order[(i+1)%len(r.order)]
-		c.process.stop(t, c.grace)
+		stopCleanly(t, c.process, c.grace)
 		for n := 0; i == 0 && n < 64; n++ {
 			check(t, client.ProduceSync(ctx, &kgo.Record{Topic: "backlog", Value: make([]byte, 512<<10)}).FirstErr())
 		}
@@ -198,7 +200,7 @@ func (r rollout) run(t *testing.T) {
 		}
 		c.run(t)
 		if i == 0 {
-			c.process.await(t, "the unthrottled topic to be in sync", func() error {
+			c.process.Await(t, "the unthrottled topic to be in sync", func() error {
 				return inSync(ctx, client, c.id, "events")
 			})
 			closed := r.gate(c, next)
@@ -210,7 +212,7 @@ func (r rollout) run(t *testing.T) {
 			t.Logf("the rollout waits: %v", closed)
 			throttle(kadm.DeleteConfig)
 		}
-		c.process.await(t, "the rollout to continue", func() error { return r.gate(c, next) })
+		c.process.Await(t, "the rollout to continue", func() error { return r.gate(c, next) })
 	}
 	acknowledged, err := finish()
 	check(t, err)

@@ -83,7 +83,7 @@ func TestCompose(t *testing.T) {
 		if healthcheck[0] != "CMD" {
 			t.Fatalf("the health check %q needs a shell", healthcheck)
 		}
-		c.process.await(t, "the health check", func() error {
+		c.process.Await(t, "the health check", func() error {
 			_, err := c.exec("", healthcheck[1:]...)
 			return err
 		})

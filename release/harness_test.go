@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -15,18 +14,15 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/suite"
-	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
-// pollTimeout bounds every wait. It is long because the machine may be heavily loaded.
+// pollTimeout bounds the requests of a client. It is long because the machine may be heavily loaded.
 const pollTimeout = 3 * time.Minute
 
-var (
-	scratch string // temporary directory for files shared between tests
-	free    loopback.Addrs
-)
+var scratch string // temporary directory for files shared between tests
 
 func TestMain(m *testing.M) {
 	var err error
@@ -44,6 +40,8 @@ func releaseTest(t *testing.T) {
 	if os.Getenv("OTTLA_RELEASE") != "1" {
 		t.Skip("builds a release: runs in ./test release (OTTLA_RELEASE=1)")
 	}
+	suite.System(t)
+	testbed.Reads(t, "..") // the child processes build, pack and render the whole tree
 }
 
 func slowReleaseTest(t *testing.T) {
@@ -120,9 +118,7 @@ func contains(t *testing.T, what, text string, wants ...string) {
 func need(t *testing.T, programs ...string) {
 	t.Helper()
 	for _, name := range programs {
-		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("%s is not installed", name)
-		}
+		testbed.Program(t, name)
 	}
 }
 
@@ -133,81 +129,18 @@ func tool(t *testing.T, name, pkg string) string {
 	if path, err := exec.LookPath(name); err == nil {
 		return path
 	}
-	cache, err := os.UserCacheDir()
-	check(t, err)
-	prefix := filepath.Join(cache, "ottla-test", "conda", strings.ReplaceAll(pkg, "=", "-"))
-	path := filepath.Join(prefix, "bin", name)
-	if _, err := os.Stat(path); err == nil {
-		return path
-	}
-	if _, err := exec.LookPath("micromamba"); err != nil {
-		t.Skipf("neither %s nor micromamba is installed", name)
-	}
-	mustRun(
-		t, ".", nil, "micromamba", "create", "--yes", "--quiet", "--prefix", prefix,
-		"--override-channels", "--channel", "conda-forge", pkg,
-	)
-	return path
+	return filepath.Join(testbed.Conda(t, pkg), "bin", name)
 }
 
-// A process is a running node.
-type process struct {
-	cmd    *exec.Cmd
-	exited chan struct{}
-	err    error // exit status; valid after exited is closed
-}
-
-// startProcess starts cmd by calling start, and stops it when the test ends. If the test fails, the
-// process's output is logged.
-func startProcess(t *testing.T, cmd *exec.Cmd, start func() error) *process {
-	t.Helper()
-	var log bytes.Buffer
-	cmd.Stdout = &log
-	cmd.Stderr = &log
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{}
-	}
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
-	check(t, start())
-	p := &process{cmd: cmd, exited: make(chan struct{})}
-	go func() {
-		p.err = cmd.Wait()
-		close(p.exited)
-	}()
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		<-p.exited
-		if t.Failed() {
-			t.Logf("output of %s (%v):\n%s", cmd.Args, p.err, log.Bytes()[max(0, log.Len()-4000):])
-		}
-	})
-	return p
-}
-
-// await polls until try succeeds, and fails at once if the process exits.
-func (p *process) await(t *testing.T, what string, try func() error) {
-	t.Helper()
-	wait.For(t, what, func() error {
-		select {
-		case <-p.exited:
-			t.Fatalf("the node exited (%v) before %s", p.err, what)
-		default:
-		}
-		return try()
-	})
-}
-
-// stop sends SIGTERM, as systemd and container engines do, and requires the process to exit with
+// stopCleanly sends SIGTERM, as systemd and container engines do, and requires the process to exit with
 // code 0 within the grace period.
-func (p *process) stop(t *testing.T, timeout time.Duration) {
+func stopCleanly(t *testing.T, p *process.Process, grace time.Duration) {
 	t.Helper()
-	check(t, p.cmd.Process.Signal(syscall.SIGTERM))
-	select {
-	case <-p.exited:
-		check(t, p.err)
-	case <-time.After(timeout):
-		t.Fatalf("the node is still running %v after SIGTERM", timeout)
+	if !p.Running() {
+		t.Fatalf("the node has already exited: %v", p.Wait())
 	}
+	check(t, p.Stop(grace))
+	check(t, p.Wait())
 }
 
 // codeBlocks returns the fenced code blocks under one heading of a Markdown page that have the
@@ -235,9 +168,7 @@ func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	commands := strings.Join(codeBlocks(t, "README.md", "Write and read", ""), "")
 	var addrs [3]string
 	for i := range addrs {
-		var err error
-		addrs[i], err = free.Free()
-		check(t, err)
+		addrs[i] = testbed.FreeAddr(t)
 	}
 	dir := t.TempDir()
 	env := []string{"PATH=" + path, "HOME=" + dir, "XDG_CONFIG_HOME=" + dir, "OTTLA_BOOTSTRAP_SERVER=" + addrs[0]}
@@ -246,10 +177,10 @@ func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	cmd := exec.Command("/bin/sh", "-c", "exec ottla serve "+strings.Join(serveArgs, " "))
 	cmd.Dir = dir
 	cmd.Env = env
-	node := startProcess(t, cmd, cmd.Start)
-	node.await(t, "readiness", func() error { return httpGet(nil, "http://"+addrs[2]+"/readyz") })
+	node := testbed.Start(t, cmd)
+	node.Await(t, "readiness", func() error { return httpGet(nil, "http://"+addrs[2]+"/readyz") })
 	if out := mustRun(t, dir, env, "/bin/sh", "-ec", commands); !strings.HasSuffix(out, "\nHello, Kafka") {
 		t.Errorf("the record was not consumed:\n%s", out)
 	}
-	node.stop(t, time.Minute)
+	stopCleanly(t, node, time.Minute)
 }

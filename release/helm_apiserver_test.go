@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -52,10 +54,10 @@ current-context: test
 `, apiServerURL, s.token),
 	}.write(dir))
 
-	start := func(program string, args ...string) *process {
+	start := func(program string, args ...string) *process.Process {
 		cmd := exec.Command(program, args...)
 		cmd.Dir = dir
-		return startProcess(t, cmd, func() error { return s.network.do(cmd.Start) })
+		return testbed.StartWith(t, cmd, func() error { return s.network.do(cmd.Start) })
 	}
 	start(etcd, "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379")
 	server := start(
@@ -67,7 +69,7 @@ current-context: test
 		"--service-account-signing-key-file=tls.key", "--service-cluster-ip-range=10.96.0.0/16",
 		"--disable-admission-plugins=ServiceAccount", // no controller creates the default account
 	)
-	server.await(t, "the API server", func() error { return s.request(http.MethodGet, "/readyz", nil) })
+	server.Await(t, "the API server", func() error { return s.request(http.MethodGet, "/readyz", nil) })
 	check(t, s.request(http.MethodPost, "/api/v1/namespaces", fmt.Appendf(nil,
 		`{"metadata": {"name": %q, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, namespace)))
 	return s
@@ -225,7 +227,10 @@ func (s *apiServer) testObjects(t *testing.T) {
 func (s *apiServer) testUpgrades(t *testing.T) {
 	const upgrade = "upgrade prod " + chartDir
 	production := productionValues(t)
-	s.mustHelm(t, "install prod "+releasedChart(t), "config: {num.partitions: 2}")
+	s.mustHelm(t, "install latest "+releasedChart(t, testbed.LatestRelease), "config: {num.partitions: 2}")
+	s.mustHelm(t, "upgrade latest "+chartDir+" --reuse-values")
+
+	s.mustHelm(t, "install prod "+releasedChart(t, testbed.TierRelease), "config: {num.partitions: 2}")
 	s.mustHelm(t, upgrade+" --reuse-values")
 	s.mustHelm(t, upgrade+" --reuse-values --set rack.enabled=true")
 	contains(t, "the notes", s.mustHelm(t, upgrade, production), "kafka-2.example.com:9094 must lead to")
@@ -278,7 +283,7 @@ func TestChartScaleDown(t *testing.T) {
 	ottla("", "cluster reassign everywhere --replication-factor 3 --execute")
 	_, err = smaller.runJob(t, runner, "drain")
 	check(t, err)
-	pods[3].process.stop(t, pods[3].grace)
+	stopCleanly(t, pods[3].process, pods[3].grace)
 	wait.For(t, "broker 3 to be unregistered", func() error { // another broker may still list it as live
 		_, err := pods[0].exec("", "/ottla", "broker", "unregister", "3", "--execute")
 		return err

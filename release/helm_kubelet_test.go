@@ -138,7 +138,7 @@ func (c *chart) startPod(t *testing.T, e *engine, ordinal int) *container {
 	pod.id = int32(ordinal)
 	c.apply(t, pod)
 	pod.run(t)
-	pod.process.await(t, "the startup probe", func() error { return c.probe(e, pod, c.container().StartupProbe) })
+	pod.process.Await(t, "the startup probe", func() error { return c.probe(e, pod, c.container().StartupProbe) })
 	return pod
 }
 
@@ -156,7 +156,7 @@ func (c *chart) startPods(t *testing.T, e *engine) (pods []*container) {
 func (c *chart) update(t *testing.T, e *engine, pods []*container) {
 	t.Helper()
 	for _, pod := range slices.Backward(pods) {
-		pod.process.stop(t, pod.grace)
+		stopCleanly(t, pod.process, pod.grace)
 		c.apply(t, pod)
 		pod.run(t)
 		c.awaitReady(t, e, pod)
@@ -184,7 +184,7 @@ func (c *chart) probe(e *engine, pod *container, p probe) error {
 func (c *chart) awaitReady(t *testing.T, e *engine, pods ...*container) {
 	t.Helper()
 	for _, pod := range pods {
-		pod.process.await(t, "the readiness probe", func() error {
+		pod.process.Await(t, "the readiness probe", func() error {
 			return c.probe(e, pod, c.container().ReadinessProbe)
 		})
 	}

@@ -431,7 +431,7 @@ registry: {enabled: true}
 		c = render(t, encrypted+auth)
 		c.secrets = secrets
 		for _, pod := range pods {
-			pod.process.stop(t, pod.grace)
+			stopCleanly(t, pod.process, pod.grace)
 		}
 		for _, pod := range pods {
 			c.apply(t, pod)

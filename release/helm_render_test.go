@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const (
@@ -141,17 +143,14 @@ func productionValues(t *testing.T) string {
 	return readFile(t, "testdata", "production.yaml")
 }
 
-// releasedChart returns the directory of the chart of version 0.1.0.
-func releasedChart(t *testing.T) string {
+// chartReleases returns the released commits with the versions 0.1.0 and 0.2.0 of the chart.
+func chartReleases() []string { return []string{testbed.TierRelease, testbed.LatestRelease} }
+
+// releasedChart returns the directory of the chart of a commit.
+func releasedChart(t *testing.T, commit string) string {
 	t.Helper()
-	const commit = "4cf7c33"
-	dir := t.TempDir()
-	archive := filepath.Join(dir, "chart.tar")
-	if _, err := run("..", nil, "git", "archive", "--output", archive, commit, "deploy/helm/ottla"); err != nil {
-		t.Skipf("the checkout lacks the released commit %s", commit)
-	}
-	mustRun(t, dir, nil, "tar", "-xf", archive)
-	return filepath.Join(dir, "deploy/helm/ottla")
+	const path = "deploy/helm/ottla"
+	return filepath.Join(testbed.SourceAt(t, commit, path), path)
 }
 
 // render lints and renders the chart.

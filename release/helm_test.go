@@ -112,5 +112,5 @@ extraEnv: [{name: PARTITIONS, value: "5"}]
 	)
 	pod.mustExec(t, "an order\n", "/ottla", "produce", "orders")
 	contains(t, "the topic", pod.mustExec(t, "", "/ottla", "consume", "orders", "--end"), "an order\n")
-	pod.process.stop(t, pod.grace)
+	stopCleanly(t, pod.process, pod.grace)
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // Helm reads only the files inside a chart, so the chart has a copy.
@@ -100,7 +102,12 @@ func TestChartRejectsMisspeltKeysInEverySection(t *testing.T) {
 // An upgrade of the chart alone must not restart the pods.
 func TestChartRendersReleasedValuesAsBefore(t *testing.T) {
 	slowReleaseTest(t)
-	released := releasedChart(t)
+	for _, commit := range chartReleases() {
+		t.Run(commit, func(t *testing.T) { rendersAsBefore(t, releasedChart(t, commit)) })
+	}
+}
+
+func rendersAsBefore(t *testing.T, released string) {
 	for _, values := range []string{"", `
 replicas: 5
 image: {tag: 7}
@@ -227,8 +234,8 @@ func TestChartAlerts(t *testing.T) {
 	)
 	cmd.Dir = dir
 	network := newNetns(t)
-	server := startProcess(t, cmd, func() error { return network.do(cmd.Start) })
-	server.await(t, "the rules to load", func() error { return httpGet(network, "http://127.0.0.1:9090/-/ready") })
+	server := testbed.StartWith(t, cmd, func() error { return network.do(cmd.Start) })
+	server.Await(t, "the rules to load", func() error { return httpGet(network, "http://127.0.0.1:9090/-/ready") })
 }
 
 func TestChartAcceptsTheDocumentedValues(t *testing.T) {

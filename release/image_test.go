@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // TestImageScripts runs the image's scripts in a root directory with the machine's shell, and with
@@ -18,6 +20,7 @@ func TestImageScripts(t *testing.T) {
 		t.Skip("needs root, for chroot")
 	}
 	need(t, "bash")
+	testbed.Reads(t, "../deploy/image")
 	root := t.TempDir()
 	setUp := `mkdir -p "$1/bin" "$1/etc" "$1/dev" && : >"$1/dev/null" && cp -L /bin/bash /bin/sh "$1/bin" &&
 		for lib in $(ldd /bin/bash /bin/sh | grep -o '/[^ ]*\.so[^ ]*'); do cp -L --parents "$lib" "$1"; done &&

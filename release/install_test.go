@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/process"
 )
 
 // TestInstall installs the host's archive and .deb into temporary directories and uses them.
@@ -177,9 +179,9 @@ func testDebService(t *testing.T) {
 	service := &sandbox{net: network, root: root, dir: unit["WorkingDirectory"], user: syscall.Credential{
 		Uid: lookupID(t, root, "etc/passwd", unit["User"]), Gid: lookupID(t, root, "etc/group", unit["Group"]),
 	}}
-	start := func() *process {
+	start := func() *process.Process {
 		node := service.start(t, strings.Fields(unit["ExecStart"])...)
-		node.await(t, "readiness", func() error { return httpGet(network, "http://127.0.0.1:8080/readyz") })
+		node.Await(t, "readiness", func() error { return httpGet(network, "http://127.0.0.1:8080/readyz") })
 		return node
 	}
 	timeout, err := time.ParseDuration(unit["TimeoutStopSec"] + "s")
@@ -193,7 +195,7 @@ func testDebService(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "server.properties: permission denied") {
 		t.Errorf("another user can read the configuration: %v", err)
 	}
-	node.stop(t, timeout)
+	stopCleanly(t, node, timeout)
 
 	// A package upgrade must preserve both an edited configuration file and the stored records.
 	edited := readFile(t, root, "etc/ottla/server.properties") + "num.partitions=2\n"
@@ -206,7 +208,7 @@ func testDebService(t *testing.T) {
 	if got := user.mustExec(t, "", "/usr/bin/ottla", "consume", "orders", "--end"); got != "one\ntwo\n" {
 		t.Errorf("consumed %q", got)
 	}
-	node.stop(t, timeout)
+	stopCleanly(t, node, timeout)
 
 	dpkg("--purge", "ottla")
 	for _, name := range []string{"usr/bin/ottla", "etc/ottla", "usr/lib/systemd/system/ottla.service"} {

@@ -18,6 +18,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // A netns is a network namespace that the test created. It has no name, so it disappears with
@@ -148,10 +151,10 @@ func (s *sandbox) command(args ...string) *exec.Cmd {
 	}
 }
 
-func (s *sandbox) start(t *testing.T, args ...string) *process {
+func (s *sandbox) start(t *testing.T, args ...string) *process.Process {
 	t.Helper()
 	cmd := s.command(args...)
-	return startProcess(t, cmd, func() error { return s.net.do(cmd.Start) })
+	return testbed.StartWith(t, cmd, func() error { return s.net.do(cmd.Start) })
 }
 
 // exec runs a program in the sandbox to completion and returns its standard output.

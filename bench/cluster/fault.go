@@ -77,9 +77,10 @@ func (c *cluster) inject(ctx context.Context, t *tracker, f fault) (gap, healed 
 		victim = c.nodes[(active+1)%len(c.nodes)]
 	}
 	t.mark()
-	if err := victim.Signal(f.signal); err != nil {
-		return 0, 0, err
+	if !victim.Running() {
+		return 0, 0, fmt.Errorf("node %d has exited before the fault:\n%s", victim.ID, victim.Tail())
 	}
+	victim.Send(f.signal)
 	if f.signal != syscall.SIGSTOP {
 		<-victim.Done()
 	}
@@ -91,7 +92,7 @@ func (c *cluster) inject(ctx context.Context, t *tracker, f fault) (gap, healed 
 	gap = t.longest()
 	again := time.Now()
 	if f.signal == syscall.SIGSTOP {
-		err = victim.Signal(syscall.SIGCONT)
+		victim.Resume()
 	} else {
 		err = victim.Start(ctx)
 	}

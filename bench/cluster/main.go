@@ -101,7 +101,8 @@ func (b *bench) with(ctx context.Context, side string, settings []string, measur
 	}
 	b.out.Flush()
 	if c != nil {
-		err = errors.Join(err, rig.KillAll(c.nodes), os.RemoveAll(c.dir))
+		rig.KillAll(c.nodes)
+		err = errors.Join(err, os.RemoveAll(c.dir))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", side, err)

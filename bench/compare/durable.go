@@ -94,7 +94,7 @@ func (b *bench) durableGroup(ctx context.Context, rows []scenario, names []strin
 	brokers := map[string][]*rig.Broker{}
 	defer func() {
 		for _, all := range brokers {
-			err = errors.Join(err, rig.KillAll(all))
+			rig.KillAll(all)
 		}
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
@@ -175,7 +175,10 @@ func (b *bench) durableRow(
 			continue
 		}
 		data := filepath.Join(dir, d.name)
-		defer func() { err = errors.Join(err, rig.KillAll(d.nodes), os.RemoveAll(data)) }()
+		defer func() {
+			rig.KillAll(d.nodes)
+			err = errors.Join(err, os.RemoveAll(data))
+		}()
 		if err := b.startMinimal(ctx, d, s, data, nodes); err != nil {
 			return fmt.Errorf("%s: %w", d.name, err)
 		}

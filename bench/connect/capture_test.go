@@ -37,7 +37,8 @@ type rig struct {
 // BenchmarkCapture prints a row for each run: a snapshot, then an update of every row in
 // transactions of 1,000 rows. The workers alternate, and each keeps running between its rounds.
 func BenchmarkCapture(b *testing.B) {
-	exe := testbed.BuildOttla(b)
+	testbed.Require(b)
+	exe := testbed.Ottla(b)
 	g := &rig{b: b, pg: testbed.StartPostgres(b)}
 	g.broker = testbed.StartBroker(b, exe, "log.segment.bytes=134217728", "log.retention.bytes=134217728",
 		"log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=0", "log.initial.task.delay.ms=0")
@@ -48,7 +49,7 @@ func BenchmarkCapture(b *testing.B) {
 	props["jvm"] = "-Xms256m -Xmx512m -XX:+UseG1GC -XX:MaxGCPauseMillis=20"
 	props["producer.batch.size"] = "524288"
 	java := testbed.StartJavaConnect(b, props, testbed.DebeziumPostgres)
-	workers := []worker{{"Ottla", ottla.REST, ottla.Cmd.Process.Pid}, {"Java", java.REST, java.Cmd.Process.Pid}}
+	workers := []worker{{"Ottla", ottla.REST, ottla.PID()}, {"Java", java.REST, java.PID()}}
 
 	fmt.Println("| Worker | Rows | Snapshot, rows per CPU second | Stream, rows per CPU second | Peak memory so far |")
 	fmt.Println("|---|---|---|---|---|")

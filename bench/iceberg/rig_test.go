@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -33,15 +34,16 @@ type rig struct {
 type worker struct {
 	name    string
 	rest    testbed.REST
-	process *testbed.Process
+	process *process.Process
 }
 
 func startRig(b *testing.B) *rig {
+	testbed.Require(b)
 	b.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	addr := testbed.FreeAddr(b)
 	r := &rig{
 		b:         b,
-		exe:       testbed.BuildOttla(b),
+		exe:       testbed.Ottla(b),
 		catalog:   testbed.REST{TB: b, URL: "http://" + addr},
 		warehouse: b.TempDir(),
 	}
@@ -197,14 +199,14 @@ func (r *rig) summary(table string) (map[string]int64, error) {
 }
 
 func (r *rig) cpu(w worker) time.Duration {
-	usage, err := load.Processes(w.process.Cmd.Process.Pid)
+	usage, err := load.Processes(w.process.PID())
 	r.check(err)
 	return usage.CPU
 }
 
 // peakMemory returns the largest resident size that the worker's process has had, in bytes.
 func (r *rig) peakMemory(w worker) int64 {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.process.Cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.process.PID()))
 	match := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)
 	if match == nil {
 		r.b.Fatalf("no peak memory in /proc, which only Linux has: %v", err)

@@ -97,9 +97,10 @@ func BenchmarkLookups(b *testing.B) {
 }
 
 func (g *rig) startOttla() {
+	testbed.Require(g.b)
 	exe := *program
 	if exe == "" {
-		exe = testbed.BuildOttla(g.b)
+		exe = testbed.Ottla(g.b)
 	}
 	listener := testbed.FreeAddr(g.b)
 	g.broker = testbed.StartBroker(g.b, exe,
@@ -238,7 +239,7 @@ func (g *rig) measure(s side, rows int64) {
 // processes returns the processes that serve connections. That of Ottla also does the updates.
 func (g *rig) processes(s side, conns []*pgx.Conn) (pids []int) {
 	if s.name == g.ottla.name {
-		return []int{g.broker.Cmd.Process.Pid}
+		return []int{g.broker.PID()}
 	}
 	for _, conn := range conns {
 		pids = append(pids, int(conn.PgConn().PID()))
@@ -274,7 +275,7 @@ func (g *rig) update(s side, rows int64, end time.Time) {
 
 // memory describes the anonymous memory of the node, which has the broker, the runner and the index.
 func (g *rig) memory() string {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", g.broker.Cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", g.broker.PID()))
 	found := regexp.MustCompile(`RssAnon:\s+(\d+) kB`).FindSubmatch(status)
 	if found == nil {
 		return fmt.Sprintf("The memory is unknown: %v.\n", err)

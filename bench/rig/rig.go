@@ -18,8 +18,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-
-	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 // Rig starts the brokers for a benchmark program.
@@ -32,7 +30,6 @@ type Rig struct {
 
 	name  string // name of the benchmark program
 	built string // directory of the Ottla binary that the rig built; empty if -ottla was given
-	free  loopback.Addrs
 }
 
 // New returns the rig for a benchmark program and registers its flags. Main initializes it.

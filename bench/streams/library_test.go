@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc64"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -26,7 +25,7 @@ type library struct {
 
 func (g *rig) libraries() []library {
 	app := filepath.Join(g.b.TempDir(), "app")
-	testbed.Run(g.b, exec.Command("go", "build", "-o", app, "./app"))
+	testbed.Build(g.b, ".", "./app", app)
 	jvm := []string{"-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"} // a failed job logs its cause
 	jvm = append(jvm, g.java("Jobs", "org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-simple:1.7.36")...)
 	return []library{
@@ -103,8 +102,8 @@ const maxSilence = 30 * time.Second
 // count runs a job until the last results of all keys add up to total. The digest is that of those results.
 func (g *rig) count(s *server, job, input string, total int) (r result, err error) {
 	out := g.output()
-	pid := s.Cmd.Process.Pid
-	broker := g.broker.Cmd.Process.Pid
+	pid := s.PID()
+	broker := g.broker.PID()
 	g.peakMemory(pid)
 	start := time.Now()
 	cpu := g.cpu(pid)

@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -46,7 +47,8 @@ type rig struct {
 }
 
 func newRig(b *testing.B) *rig {
-	g := &rig{b: b, exe: testbed.BuildOttla(b)}
+	testbed.Require(b)
+	g := &rig{b: b, exe: testbed.Ottla(b)}
 	g.broker = testbed.StartBroker(b, g.exe, "log.retention.ms=-1", "log.segment.delete.delay.ms=0",
 		"ottla.topic.undelete.ms=0")
 	g.client = g.newClient()
@@ -170,7 +172,7 @@ func (g *rig) pollWithin(silence time.Duration, cl *kgo.Client, f func(*kgo.Reco
 
 // server is a process that takes commands on its standard input.
 type server struct {
-	*testbed.Process
+	*process.Process
 	g  *rig
 	in io.Writer
 }
@@ -196,7 +198,7 @@ func (s *server) await(line string) {
 		if strings.Contains(s.Output(), `Exception in thread "main"`) {
 			s.g.b.Fatalf("the process failed before %q", line)
 		}
-		s.g.cpu(s.Cmd.Process.Pid) // fails if the process has exited
+		s.g.cpu(s.PID()) // fails if the process has exited
 		return false
 	})))
 }

@@ -150,9 +150,9 @@ func (g *rig) persistent(q query, rows int) (r result) {
 	g.sql("--idle", "2s", "CREATE MATERIALIZED VIEW "+view+" AS "+q.text)
 	runner := testbed.Start(g.b, exec.Command(g.exe, "sql", "serve", "-b", g.broker.Addr, "--state-dir", g.b.TempDir()))
 	r.digest = g.digest(view, rows)
-	r.cpu = g.cpu(runner.Cmd.Process.Pid)
-	r.memory = g.peakMemory(runner.Cmd.Process.Pid)
-	runner.Signal(syscall.SIGTERM)
+	r.cpu = g.cpu(runner.PID())
+	r.memory = g.peakMemory(runner.PID())
+	runner.End(syscall.SIGTERM)
 	g.sql("DROP MATERIALIZED VIEW " + view)
 	return r
 }
@@ -160,7 +160,7 @@ func (g *rig) persistent(q query, rows int) (r result) {
 // flink runs a query in Flink. The CPU time is net of that for the same query over empty topics: of
 // planning, and of starting and stopping the cluster.
 func (g *rig) flink(s *server, q query, rows int) (r result) {
-	pid := s.Cmd.Process.Pid
+	pid := s.PID()
 	run := func(prefix string) (out string, cpu time.Duration) {
 		out = g.output()
 		cpu = g.cpu(pid)

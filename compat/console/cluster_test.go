@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -76,13 +77,16 @@ func (c *cluster) services() []string {
 	}
 }
 
+// logDirs returns two new log directories, so that the pages show more than one.
+func (c *cluster) logDirs() string { return c.t.TempDir() + "," + c.t.TempDir() }
+
 // serve starts a node that is both broker and controller.
-func (c *cluster) serve(exe string, properties ...string) *testbed.Process {
+func (c *cluster) serve(exe string, properties ...string) *process.Process {
 	props := map[string]string{}
 	for _, p := range slices.Concat([]string{
 		"process.roles=broker,controller",
 		"controller.listener.names=CONTROLLER",
-		"log.dirs=" + c.t.TempDir() + "," + c.t.TempDir(),
+		"log.dirs=" + c.logDirs(),
 		"offsets.topic.num.partitions=3",
 		"transaction.state.log.num.partitions=3",
 		"group.initial.rebalance.delay.ms=0",
@@ -95,16 +99,17 @@ func (c *cluster) serve(exe string, properties ...string) *testbed.Process {
 }
 
 // start starts three nodes with a client listener of the given protocol. It returns the first.
-func (c *cluster) start(exe, protocol string, properties []string, opts ...kgo.Opt) (first *testbed.Process) {
+func (c *cluster) start(exe, protocol string, properties []string, opts ...kgo.Opt) (first *process.Process) {
 	t := c.t
-	controllers := []any{testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)}
-	for i, broker := range []string{c.broker, testbed.FreeAddr(t), testbed.FreeAddr(t)} {
-		props := append([]string{
-			fmt.Sprintf("node.id=%d", i+1), fmt.Sprintf("controller.quorum.voters=1@%s,2@%s,3@%s", controllers...),
-			fmt.Sprintf("listeners=%s://%s,CONTROLLER://%s", protocol, broker, controllers[i]),
-			"inter.broker.listener.name=" + protocol,
+	nodes := testbed.NewCluster(t, 3)
+	nodes[0].Addr = c.broker
+	for i, n := range nodes {
+		n.Listener = protocol
+		n.Data = c.logDirs()
+		props := append(nodes.Membership(n,
+			"inter.broker.listener.name="+protocol,
 			fmt.Sprintf("listener.security.protocol.map=%s:%[1]s,CONTROLLER:PLAINTEXT", protocol),
-		}, properties...)
+		), properties...)
 		if i == 0 {
 			runner := []string{
 				fmt.Sprintf("ottla.sql.enable=%t", protocol == "PLAINTEXT"), "ottla.sql.state.dir=" + t.TempDir(),
@@ -189,7 +194,7 @@ func startSecureCluster(t *testing.T, exe string) *cluster {
 	return c
 }
 
-func (c *cluster) awaitServices(node *testbed.Process) {
+func (c *cluster) awaitServices(node *process.Process) {
 	node.Await(c.t, "the registry is ready", func() error { return c.registry.Try("GET", "/subjects", nil, nil) })
 	node.Await(c.t, "the worker is ready", func() error { return c.connect.Try("GET", "/health", nil, nil) })
 }

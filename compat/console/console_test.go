@@ -20,6 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -46,14 +47,15 @@ func newSite(t *testing.T, directory string) site {
 	testbed.Program(t, "node")
 	chromium := testbed.Program(t, "chromium")
 	if os.Getenv("NODE_PATH") == "" {
-		t.Skip("needs the packages of tools/package.json: runs in ./test full console")
+		suite.Missing(t, "the packages of tools/package.json", "run the test with ./test, which installs them")
 	}
+	testbed.Reads(t, ".", "../../tools/package-lock.json") // the scenarios, and what NODE_PATH has
 	return site{Chromium: chromium, Directory: directory, Screenshots: os.Getenv("OTTLA_SCREENSHOTS"), Markup: markup}
 }
 
 func TestWalk(t *testing.T) {
 	s := newSite(t, "pages")
-	exe := testbed.BuildOttla(t)
+	exe := testbed.Ottla(t)
 	s.Only = os.Getenv("OTTLA_PAGES")
 	s.Open = startOpenCluster(t, exe).console
 	s.Secure = startSecureCluster(t, exe).console
@@ -114,7 +116,8 @@ func unchecked(paths []string) []string {
 }
 
 func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
-	cmd := exec.Command(testbed.BuildOttla(t), "dev", "demo", "--free-ports")
+	testbed.Require(t)
+	cmd := exec.Command(testbed.Ottla(t), "dev", "demo", "--free-ports")
 	tmp := t.TempDir()
 	cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
 	p := testbed.Start(t, cmd)
@@ -149,7 +152,7 @@ func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
 		).CombinedOutput()
 		return unless(err == nil && bytes.Contains(out, []byte("Osaka\n")), string(out))
 	})
-	p.Signal(syscall.SIGTERM)
+	p.End(syscall.SIGTERM)
 	left, _ := os.ReadDir(tmp)
 	if !cmd.ProcessState.Success() || len(left) > 0 || strings.Contains(p.Output(), "level=") {
 		t.Errorf("%v, with %v left behind:\n%s", cmd.ProcessState, left, p.Output())

@@ -17,7 +17,7 @@ func TestBothRuntimes(t *testing.T) {
 		"ottla.connect.java.url":        javaURL,
 		"ottla.connect.java.timeout.ms": "60000",
 	})
-	node := c.serve(testbed.BuildOttla(t), append(
+	node := c.serve(testbed.Ottla(t), append(
 		c.services(),
 		"node.id=1",
 		"controller.quorum.voters=1@"+controller,

@@ -9,6 +9,7 @@ import (
 )
 
 func TestIcebergCatalogSuite(t *testing.T) {
+	testbed.Require(t)
 	// The tests that may fail, with a part of their error.
 	expectedFailures := map[string]string{
 		"createTableTransaction":                        "format version 3 is not supported",
@@ -20,7 +21,7 @@ func TestIcebergCatalogSuite(t *testing.T) {
 	}
 
 	w := localWarehouse(t)
-	l := startWithOttlaCatalog(t, testbed.BuildOttla(t), engines{}, w)
+	l := startWithOttlaCatalog(t, testbed.Ottla(t), engines{}, w)
 	junit := testbed.JarSet(t, "iceberg-catalog-tests-1", []string{
 		"org.junit.jupiter:junit-jupiter:5.11.4",
 		"org.junit.platform:junit-platform-launcher:1.11.4",

@@ -9,10 +9,11 @@ import (
 )
 
 func TestCatalogOverHTTPS(t *testing.T) {
+	testbed.Require(t)
 	broker := testbed.FreeAddr(t)
 	connect := testbed.FreeAddr(t)
 	uri := "https://" + testbed.FreeAddr(t)
-	term := newTerminal(t, testbed.BuildOttla(t), broker, connect)
+	term := newTerminal(t, testbed.Ottla(t), broker, connect)
 	term.run(t, "ottla tls init tls")
 	authority := filepath.Join(term.dir, "tls", "ca.pem")
 	term.env = append(term.env, "SSL_CERT_FILE="+authority, "REQUESTS_CA_BUNDLE="+authority)

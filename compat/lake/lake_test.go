@@ -22,8 +22,9 @@ const (
 
 // TestPyIceberg is the short scenario of ./test.
 func TestPyIceberg(t *testing.T) {
+	testbed.Require(t)
 	python := testbed.StartPyIceberg(t)
-	l := startWithOttlaCatalog(t, testbed.BuildOttla(t), engines{python: python}, localWarehouse(t))
+	l := startWithOttlaCatalog(t, testbed.Ottla(t), engines{python: python}, localWarehouse(t))
 
 	records, rows := sample(allColumns())
 	l.produce(t, "types", records...)
@@ -40,7 +41,8 @@ func TestPyIceberg(t *testing.T) {
 }
 
 func TestAllEngines(t *testing.T) {
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	exe := testbed.Ottla(t)
 	e := startEngines(t)
 	for _, setup := range []struct {
 		name      string

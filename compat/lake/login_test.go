@@ -16,6 +16,7 @@ const plainLogin = `org.apache.kafka.common.security.plain.PlainLoginModule requ
 // worker are administrators, and alice and bob have no rights. It returns the catalog's URI.
 func startWithLogin(t *testing.T, w warehouse) (terminal, string) {
 	t.Helper()
+	testbed.Require(t)
 	broker := testbed.FreeAddr(t)
 	controller := testbed.FreeAddr(t)
 	connect := testbed.FreeAddr(t)
@@ -30,7 +31,7 @@ func startWithLogin(t *testing.T, w warehouse) (terminal, string) {
 		users += fmt.Sprintf(` user_%[1]s="%[1]s-password"`, name)
 	}
 
-	term := newTerminal(t, testbed.BuildOttla(t), broker, connect)
+	term := newTerminal(t, testbed.Ottla(t), broker, connect)
 	term.env = append(term.env,
 		"OTTLA_COMMAND_CONFIG="+admin,
 		"AWS_ACCESS_KEY_ID="+w.access["s3.access-key-id"],

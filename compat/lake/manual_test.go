@@ -61,6 +61,7 @@ func (term terminal) serve(t *testing.T, script string) {
 
 // The manual's commands run as written. Only the ports are replaced.
 func TestManual(t *testing.T) {
+	testbed.Require(t)
 	page, err := os.ReadFile("../../docs/users/iceberg.md")
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +86,7 @@ func TestManual(t *testing.T) {
 
 	broker := testbed.FreeAddr(t)
 	connect := testbed.FreeAddr(t)
-	term := newTerminal(t, testbed.BuildOttla(t), broker, connect)
+	term := newTerminal(t, testbed.Ottla(t), broker, connect)
 	flags := append(testbed.NodeFlags(t, broker), "--set", "ottla.connect.listener="+connect)
 	term.serve(t, strings.TrimSpace(blocks[serve])+" "+strings.Join(flags, " "))
 	printed := term.run(t, blocks[createOrders])

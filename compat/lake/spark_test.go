@@ -1,7 +1,6 @@
 package lake_test
 
 import (
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,7 +14,8 @@ import (
 // Spark has its own Parquet readers: one for rows, and a vectorized one for flat columns. It copies
 // each table, and the other engines check the copies.
 func TestSpark(t *testing.T) {
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	exe := testbed.Ottla(t)
 	l := startWithOttlaCatalog(t, exe, startEngines(t), localWarehouse(t))
 	isTime := func(c column) bool { return c.iceberg == "time" } // Spark has no such type
 	tables := map[string][]string{}
@@ -60,18 +60,13 @@ func TestSpark(t *testing.T) {
 // runSpark runs a spark-sql command. Maven downloads its package, so that it is cached.
 func runSpark(t *testing.T, term terminal, command string) string {
 	t.Helper()
-	python := testbed.Program(t, "python3")
-	dir := testbed.Cached(t, "pyspark-4.0.1", func(dir string) {
-		testbed.Run(t, exec.Command(python, "-m", "venv", dir))
-		pip := []string{"-m", "pip", "install", "--quiet", "--no-compile", "pyspark==4.0.1"}
-		testbed.Run(t, exec.Command(filepath.Join(dir, "bin", "python"), pip...))
-	})
+	bin := filepath.Dir(testbed.Python(t, "pyspark-4.0.1", "pyspark==4.0.1"))
 	packages := regexp.MustCompile(`--packages (\S+)`).FindStringSubmatch(command)
 	if packages == nil {
 		t.Fatalf("the command names no package: %s", command)
 	}
 	options := "--jars " + testbed.Jars(t, packages[1]) + "/*.jar --master 'local[1]' --conf spark.ui.enabled=false " +
 		"--conf spark.sql.catalogImplementation=in-memory --driver-java-options -XX:TieredStopAtLevel=1"
-	return term.run(t, "export SPARK_LOCAL_IP=127.0.0.1 PATH="+dir+"/bin:$PATH\n"+
+	return term.run(t, "export SPARK_LOCAL_IP=127.0.0.1 PATH="+bin+":$PATH\n"+
 		strings.Replace(command, packages[0], options, 1))
 }

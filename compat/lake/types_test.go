@@ -180,7 +180,8 @@ func (l *lake) testSpecialFloats(t *testing.T) {
 
 // Apache's sink must write the rows that the other tests expect of Ottla's. It uses Ottla's catalog.
 func TestApacheSinkWritesTheSameRows(t *testing.T) {
-	l := startWithOttlaCatalog(t, testbed.BuildOttla(t), startEngines(t), localWarehouse(t))
+	testbed.Require(t)
+	l := startWithOttlaCatalog(t, testbed.Ottla(t), startEngines(t), localWarehouse(t))
 	l.connect = testbed.StartApacheSink(t, testbed.WorkerProperties(l.broker.Addr, "apache")).URL
 	l.nameCatalog()
 	// The first commit can start before the task listens on the control topic, and then times out.

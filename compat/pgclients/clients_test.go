@@ -97,15 +97,14 @@ func TestOtherClients(t *testing.T) {
 }
 
 func (s servers) testPython(t *testing.T) {
-	venv := testbed.Cached(t, "psycopg-3.3.11-sqlalchemy-2.1.10-asyncpg-0.32.0", func(dir string) {
-		testbed.Run(t, exec.Command(testbed.Program(t, "python3"), "-m", "venv", dir))
-		testbed.Run(t, exec.Command(filepath.Join(dir, "bin", "python"), "-m", "pip", "install", "--quiet",
-			"psycopg[binary]==3.3.11", "sqlalchemy==2.1.10", "asyncpg==0.32.0"))
-	})
+	interpreter := testbed.Python(
+		t, "psycopg-3.3.11-sqlalchemy-2.1.10-asyncpg-0.32.0",
+		"psycopg[binary]==3.3.11", "sqlalchemy==2.1.10", "asyncpg==0.32.0",
+	)
 	for _, script := range []string{"psycopg_client.py", "sqlalchemy_client.py", "asyncpg_client.py"} {
 		t.Run(script, func(t *testing.T) {
 			s.compare(t, "Zoë", func(url string) string {
-				python := exec.Command(filepath.Join(venv, "bin", "python"), "-Xutf8", "testdata/"+script, url)
+				python := exec.Command(interpreter, "-Xutf8", "testdata/"+script, url)
 				return testbed.Run(t, python)
 			})
 		})

@@ -57,8 +57,9 @@ func execute(t *testing.T, url string, all ...string) {
 
 func startServers(t *testing.T) servers {
 	t.Helper()
+	testbed.Require(t)
 	listener := testbed.FreeAddr(t)
-	broker := testbed.StartBroker(t, testbed.BuildOttla(t), "ottla.sql.enable=true", "ottla.sql.listener="+listener)
+	broker := testbed.StartBroker(t, testbed.Ottla(t), "ottla.sql.enable=true", "ottla.sql.listener="+listener)
 	postgres := testbed.StartPostgresVersion(t, "15", "timezone=UTC")
 	postgres.Exec("postgres", "CREATE DATABASE ottla")
 	s := servers{

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -44,7 +45,8 @@ var converters = []struct {
 // Each seed has a database whose tables are captured and changed at random, and ten queries. Each query, run once
 // and as a view, must have PostgreSQL's answer, although the runner, the worker and the broker are killed on the way.
 func TestChangeViewsMatchPostgres(t *testing.T) {
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	exe := testbed.Ottla(t)
 	var compared, withRows atomic.Int64
 	t.Cleanup(func() {
 		t.Logf("compared %d queries, of which %d have rows", compared.Load(), withRows.Load())
@@ -79,7 +81,7 @@ type platform struct {
 	postgres                *testbed.Postgres
 	broker                  *testbed.Broker
 	worker                  *testbed.Worker
-	runner                  *testbed.Process
+	runner                  *process.Process
 	shops                   []*capturedShop
 }
 

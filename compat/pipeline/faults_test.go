@@ -101,7 +101,8 @@ func TestMillionRowsThroughFaults(t *testing.T) {
 
 func startPipeline(t *testing.T, rows int64) *pipeline {
 	t.Helper()
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	exe := testbed.Ottla(t)
 	registry := testbed.FreeAddr(t)
 	p := &pipeline{t: t, source: testbed.StartPostgres(t), target: testbed.StartPostgres(t)}
 	p.broker = testbed.StartBroker(

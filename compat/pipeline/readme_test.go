@@ -22,7 +22,9 @@ import (
 
 // The README's commands run as written. Only the node's ports are replaced.
 func TestReadmeFromTablesToFileAndView(t *testing.T) {
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	testbed.Program(t, "psql")
+	exe := testbed.Ottla(t)
 	pg := testbed.StartPostgres(t)
 	pg.Exec("postgres", "CREATE DATABASE shop")
 	pg.Exec(
@@ -100,7 +102,8 @@ func TestReadmeFromTablesToFileAndView(t *testing.T) {
 }
 
 func TestReadmeQuery(t *testing.T) {
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	exe := testbed.Ottla(t)
 	broker := testbed.StartBroker(t, exe)
 	minute := time.Now().UTC().Truncate(time.Minute).Add(-time.Hour)
 	for _, second := range []time.Duration{0, 59, 60} {

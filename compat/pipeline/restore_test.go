@@ -19,18 +19,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// Both tests are under one name, so that they share the build of the program.
 func TestBackupAndRestore(t *testing.T) {
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	exe := testbed.Ottla(t)
 	t.Run("README", func(t *testing.T) { runReadmeBackup(t, exe) })
 	t.Run("three nodes under load", func(t *testing.T) { destroyAndRestore(t, exe) })
 }
 
-func awaitReady(t *testing.T, node *testbed.Process) {
+func awaitReady(t *testing.T, node *process.Process) {
 	t.Helper()
 	node.Await(t, "the node is ready", func() error {
 		if !strings.Contains(node.Output(), "ready after") {
@@ -53,7 +54,7 @@ func runReadmeBackup(t *testing.T, exe string) {
 		}
 		return cmd
 	}
-	serve := func(script string) *testbed.Process {
+	serve := func(script string) *process.Process {
 		flags := strings.Join(testbed.NodeFlags(t, broker), " ")
 		node := testbed.Start(t, shell(strings.Replace(script, "ottla serve", "exec ottla serve "+flags, 1)))
 		awaitReady(t, node)
@@ -69,7 +70,7 @@ func runReadmeBackup(t *testing.T, exe string) {
 	testbed.Run(t, shell("ottla topic create hello; printf 'deleted\nHello, Kafka\n' | ottla produce hello"))
 	testbed.Run(t, shell("ottla topic delete-records hello --before 1"))
 	testbed.Run(t, shell(blocks[1]))
-	node.Signal(os.Interrupt)
+	node.End(os.Interrupt)
 
 	const restore = `ottla storage restore "file://$PWD/backups" `
 	expect(restore, "--execute will fail: ")
@@ -92,65 +93,55 @@ type site struct {
 	exe      string
 	dir      string
 	store    string
-	files    []string // the nodes' properties
-	brokers  []string
 	connect  string
 	registry string
-	nodes    []*testbed.Process
+	nodes    process.Cluster
 }
 
 func newSite(t *testing.T, exe string) *site {
 	s := &site{T: t, exe: exe, dir: t.TempDir(), store: "file://" + t.TempDir()}
 	s.connect = testbed.FreeAddr(t)
 	s.registry = testbed.FreeAddr(t)
-	var controllers, voters []string
-	for i := range 3 {
-		s.brokers = append(s.brokers, testbed.FreeAddr(t))
-		controllers = append(controllers, testbed.FreeAddr(t))
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
-	}
-	for i := range 3 {
-		props := map[string]string{
-			"process.roles":             "broker,controller",
-			"node.id":                   strconv.Itoa(i + 1),
-			"controller.quorum.voters":  strings.Join(voters, ","),
-			"controller.listener.names": "CONTROLLER",
-			"listeners":                 "PLAINTEXT://" + s.brokers[i] + ",CONTROLLER://" + controllers[i],
-			"log.dirs":                  filepath.Join(s.dir, "disks", strconv.Itoa(i+1)),
-			"ottla.http.listener":       "",
-			"ottla.tier.url":            s.store,
-			"ottla.backup.key":          "the key of this test's backups",
-
-			"authorizer.class.name":                "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-			"super.users":                          "User:ANONYMOUS",
-			"default.replication.factor":           "3",
-			"min.insync.replicas":                  "2",
-			"offsets.topic.num.partitions":         "3",
-			"transaction.state.log.num.partitions": "3",
-			"group.initial.rebalance.delay.ms":     "0",
-		}
+	s.nodes = testbed.NewCluster(t, 3)
+	for i, n := range s.nodes {
+		n.Data = filepath.Join(s.dir, "disks", strconv.Itoa(n.ID))
+		n.Command = []string{exe, "serve", n.Properties}
+		properties := s.nodes.Membership(
+			n,
+			"ottla.http.listener=",
+			"ottla.tier.url="+s.store,
+			"ottla.backup.key=the key of this test's backups",
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+			"super.users=User:ANONYMOUS",
+			"default.replication.factor=3",
+			"min.insync.replicas=2",
+			"offsets.topic.num.partitions=3",
+			"transaction.state.log.num.partitions=3",
+			"group.initial.rebalance.delay.ms=0",
+		)
 		if i == 0 {
-			maps.Copy(props, s.serviceProperties())
+			properties = append(properties, s.serviceProperties()...)
 		}
-		s.files = append(s.files, testbed.WriteProperties(t, props))
+		s.check(n.Configure(properties...))
 	}
 	return s
 }
 
-func (s *site) serviceProperties() map[string]string {
-	return map[string]string{
-		"ottla.connect.enable":        "true",
-		"ottla.connect.listener":      s.connect,
-		"ottla.connect.allowed.paths": s.lines(),
-		"ottla.connect.config": testbed.WriteProperties(s.T, map[string]string{
-			"exactly.once.source.support": "enabled",
-			"offset.storage.partitions":   "2",
-			"status.storage.partitions":   "2",
-		}),
-		"ottla.registry.enable":   "true",
-		"ottla.registry.listener": s.registry,
-		"ottla.sql.enable":        "true",
-		"ottla.sql.state.dir":     filepath.Join(s.dir, "disks", "sql"),
+func (s *site) serviceProperties() []string {
+	worker := testbed.WriteProperties(s.T, map[string]string{
+		"exactly.once.source.support": "enabled",
+		"offset.storage.partitions":   "2",
+		"status.storage.partitions":   "2",
+	})
+	return []string{
+		"ottla.connect.enable=true",
+		"ottla.connect.listener=" + s.connect,
+		"ottla.connect.allowed.paths=" + s.lines(),
+		"ottla.connect.config=" + worker,
+		"ottla.registry.enable=true",
+		"ottla.registry.listener=" + s.registry,
+		"ottla.sql.enable=true",
+		"ottla.sql.state.dir=" + filepath.Join(s.dir, "disks", "sql"),
 	}
 }
 
@@ -158,18 +149,15 @@ func (s *site) serviceProperties() map[string]string {
 func (s *site) lines() string { return filepath.Join(s.dir, "lines.txt") }
 
 func (s *site) start() {
-	s.nodes = nil
-	for _, file := range s.files {
-		s.nodes = append(s.nodes, testbed.Start(s.T, exec.Command(s.exe, "serve", file)))
-	}
+	testbed.StartNodes(s.T, s.nodes...)
 	for _, node := range s.nodes {
-		awaitReady(s.T, node)
+		awaitReady(s.T, node.Process)
 	}
 }
 
 func (s *site) command(args ...string) *exec.Cmd {
 	cmd := exec.Command(s.exe, args...)
-	cmd.Env = []string{"HOME=" + s.dir, "OTTLA_BOOTSTRAP_SERVER=" + strings.Join(s.brokers, ",")}
+	cmd.Env = []string{"HOME=" + s.dir, "OTTLA_BOOTSTRAP_SERVER=" + strings.Join(s.nodes.Addrs(), ",")}
 	return cmd
 }
 
@@ -217,7 +205,7 @@ func (s *site) rest(address string) testbed.REST {
 }
 
 func (s *site) configure() {
-	admin := kadm.NewClient(testbed.Client(s.T, s.brokers[0]))
+	admin := kadm.NewClient(testbed.Client(s.T, s.nodes[0].Addr))
 	configs := map[string]*string{"retention.ms": new("123456789")}
 	created, err := admin.CreateTopics(s.Context(), 3, 3, configs, "debits", "credits", "lines")
 	s.check(err)
@@ -264,7 +252,7 @@ type transfers struct {
 func aborts(n int64) bool { return n%5 == 0 }
 
 func (l *transfers) producer(id string) *kgo.Client {
-	return testbed.Client(l.T, l.brokers[0], kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	return testbed.Client(l.T, l.nodes[0].Addr, kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 }
 
 // write starts the transaction with the next number.
@@ -368,10 +356,10 @@ func destroyAndRestore(t *testing.T, exe string) {
 	s.configure()
 	load := &transfers{site: s}
 	stop := load.run()
-	testbed.Consume(t, s.brokers[0], "total", 1) // the view and the connector are running
-	testbed.Consume(t, s.brokers[0], "lines", 1)
+	testbed.Consume(t, s.nodes[0].Addr, "total", 1) // the view and the connector are running
+	testbed.Consume(t, s.nodes[0].Addr, "lines", 1)
 	settings := s.settings()
-	admin := kadm.NewClient(testbed.Client(t, s.brokers[0]))
+	admin := kadm.NewClient(testbed.Client(t, s.nodes[0].Addr))
 	var offsets kadm.Offsets
 	offsets.AddOffset("debits", 1, 2, -1)
 	s.check(admin.CommitAllOffsets(t.Context(), "billing", offsets))
@@ -384,16 +372,15 @@ func destroyAndRestore(t *testing.T, exe string) {
 	s.ottla("cluster", "backup")
 	load.acknowledged(20)
 
-	for _, node := range s.nodes {
-		node.Kill()
-	}
+	s.nodes.Kill()
 	stop()
 	s.check(os.RemoveAll(filepath.Join(s.dir, "disks")))
 	began := time.Now()
 	var restores sync.WaitGroup
-	for _, file := range s.files {
+	for _, node := range s.nodes {
 		restores.Go(func() {
-			out, err := s.command("storage", "restore", s.store, "--config", file, "--execute").CombinedOutput()
+			out, err := s.command("storage", "restore", s.store, "--config", node.Properties, "--execute").
+				CombinedOutput()
 			t.Logf("%s", out)
 			if err != nil {
 				t.Error(err)
@@ -418,7 +405,7 @@ func destroyAndRestore(t *testing.T, exe string) {
 	if got := s.settings(); got != settings || strings.Count(got, "ann") < 3 {
 		t.Errorf("the settings are\n%s\nwant\n%s", got, settings)
 	}
-	fetched, err := kadm.NewClient(testbed.Client(t, s.brokers[0])).FetchOffsets(t.Context(), "billing")
+	fetched, err := kadm.NewClient(testbed.Client(t, s.nodes[0].Addr)).FetchOffsets(t.Context(), "billing")
 	s.check(err)
 	if offset, _ := fetched.Lookup("debits", 1); offset.At != 2 {
 		t.Errorf("the group has the offset %+v, want 2", offset)

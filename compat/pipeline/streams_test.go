@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/streams"
@@ -59,14 +60,14 @@ type joinEvent struct {
 
 // joinBed has three brokers and three instances, each in a process of its own.
 type joinBed struct {
-	t                  *testing.T
-	addrs, dirs        []string
-	nodes              [][]string // command lines
-	brokers, instances [3]*testbed.Process
-	client             *kgo.Client
-	rng                *rand.Rand
-	epoch, now         int64
-	events             map[string]map[string][]joinEvent // by topic and user
+	t          *testing.T
+	dirs       []string // the state directories of the instances
+	brokers    process.Cluster
+	instances  [3]*process.Process
+	client     *kgo.Client
+	rng        *rand.Rand
+	epoch, now int64
+	events     map[string]map[string][]joinEvent // by topic and user
 }
 
 func TestWindowedJoinThroughFaults(t *testing.T) {
@@ -79,7 +80,7 @@ func TestWindowedJoinThroughFaults(t *testing.T) {
 		return func() func() {
 			b.brokers[i].Kill()
 			return func() {
-				b.startBroker(i)
+				testbed.StartNodes(t, b.brokers[i])
 				b.awaitInSync()
 			}
 		}
@@ -129,7 +130,8 @@ func TestWindowedJoinThroughFaults(t *testing.T) {
 }
 
 func startJoinBed(t *testing.T) *joinBed {
-	exe := testbed.BuildOttla(t)
+	testbed.Require(t)
+	exe := testbed.CoreOttla(t)
 	// The times are recent, because changelogs of windows have a retention.
 	b := &joinBed{
 		t:      t,
@@ -137,38 +139,26 @@ func startJoinBed(t *testing.T) *joinBed {
 		rng:    rand.New(rand.NewPCG(1, 2)),
 		events: map[string]map[string][]joinEvent{"clicks": {}, "views": {}},
 	}
-	var controllers, voters []string
-	for i := range 3 {
-		b.addrs = append(b.addrs, testbed.FreeAddr(t))
+	b.brokers = testbed.NewCluster(t, 3)
+	err := b.brokers.Configure(
+		"default.replication.factor=3",
+		"min.insync.replicas=2",
+		"offsets.topic.replication.factor=3",
+		"offsets.topic.num.partitions=3",
+		"transaction.state.log.replication.factor=3",
+		"transaction.state.log.num.partitions=6",
+		"group.min.session.timeout.ms=1000",
+		"broker.session.timeout.ms=4000",
+		"broker.heartbeat.interval.ms=500",
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range b.brokers {
+		n.Command = []string{exe, "serve", n.Properties, "--set", "ottla.http.listener=" + testbed.FreeAddr(t)}
 		b.dirs = append(b.dirs, t.TempDir())
-		controllers = append(controllers, testbed.FreeAddr(t))
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
 	}
-	for i := range 3 {
-		args := []string{exe, "serve"}
-		for _, property := range []string{
-			"process.roles=broker,controller",
-			"node.id=" + strconv.Itoa(i+1),
-			"controller.quorum.voters=" + strings.Join(voters, ","),
-			"listeners=PLAINTEXT://" + b.addrs[i] + ",CONTROLLER://" + controllers[i],
-			"controller.listener.names=CONTROLLER",
-			"ottla.http.listener=" + testbed.FreeAddr(t),
-			"log.dirs=" + t.TempDir(),
-			"default.replication.factor=3",
-			"min.insync.replicas=2",
-			"offsets.topic.replication.factor=3",
-			"offsets.topic.num.partitions=3",
-			"transaction.state.log.replication.factor=3",
-			"transaction.state.log.num.partitions=6",
-			"group.min.session.timeout.ms=1000",
-			"broker.session.timeout.ms=4000",
-			"broker.heartbeat.interval.ms=500",
-		} {
-			args = append(args, "--set", property)
-		}
-		b.nodes = append(b.nodes, args)
-		b.startBroker(i)
-	}
+	testbed.StartNodes(t, b.brokers...)
 	b.client = b.connect(kgo.MetadataMinAge(100 * time.Millisecond))
 	wait.Within(t, testbed.Timeout, "the topics", func() error {
 		created, err := kadm.NewClient(b.client).
@@ -182,7 +172,7 @@ func startJoinBed(t *testing.T) *joinBed {
 }
 
 func (b *joinBed) connect(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(b.addrs...))...)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(b.brokers.Addrs()...))...)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -190,14 +180,10 @@ func (b *joinBed) connect(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-func (b *joinBed) startBroker(i int) {
-	b.brokers[i] = testbed.Start(b.t, exec.Command(b.nodes[i][0], b.nodes[i][1:]...))
-}
-
 func (b *joinBed) startInstance(i int, toEnd bool) {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestWindowedJoinThroughFaults$")
 	cmd.Env = append(os.Environ(), fmt.Sprintf(
-		"%s=%s\n%s\n%t", joinInstanceEnv, strings.Join(b.addrs, ","), b.dirs[i], toEnd,
+		"%s=%s\n%s\n%t", joinInstanceEnv, strings.Join(b.brokers.Addrs(), ","), b.dirs[i], toEnd,
 	))
 	b.instances[i] = testbed.Start(b.t, cmd)
 }

@@ -140,7 +140,7 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 	await := func(want string) {
 		for last, done := -1.0, false; !done; { // the timeout applies to each step forward
 			query.Await(t, "the row "+want, func() error {
-				_, spilled, seconds := usage(t, query.Cmd.Process.Pid)
+				_, spilled, seconds := usage(t, query.PID())
 				out := query.Output()
 				state = max(state, spilled)
 				done = out == want
@@ -166,7 +166,7 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 		c.produce(&kgo.Record{Topic: "text", Partition: p, Value: []byte(`{"at": 9000000}`)})
 	}
 	await(first + want)
-	peak, _, seconds := usage(t, query.Cmd.Process.Pid)
+	peak, _, seconds := usage(t, query.PID())
 	t.Logf(
 		"%d MB of text (%d passes over the files) in %d files and %d lines, then %d live lines; "+
 			"%d groups in up to %d MB on disk; peak RSS %d MB; %.0f CPU seconds",

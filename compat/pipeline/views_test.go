@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -25,7 +26,8 @@ type sqlCluster struct {
 }
 
 func startSQLCluster(t *testing.T, partitions int32, topics ...string) *sqlCluster {
-	c := &sqlCluster{T: t, exe: testbed.BuildOttla(t)}
+	testbed.Require(t)
+	c := &sqlCluster{T: t, exe: testbed.Ottla(t)}
 	c.broker = testbed.StartBroker(t, c.exe, "group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0")
 	var err error
 	c.client, err = kgo.NewClient(kgo.SeedBrokers(c.broker.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -201,7 +203,7 @@ func TestViewsThroughFaults(t *testing.T) {
 		sqlCluster: startSQLCluster(t, shopPartitions, "orders", "payments"),
 		random:     rand.New(rand.NewPCG(25, 4)),
 	}
-	var runners [3]*testbed.Process
+	var runners [3]*process.Process
 	var dirs [3]string
 	start := func(i int, keepState bool) {
 		if !keepState {

@@ -128,8 +128,9 @@ func produceSteadily(t *testing.T, bootstrap string) (stop func() int64) {
 }
 
 func TestEachOffsetOnceAfterKillsAZombieAndLostReplies(t *testing.T) {
+	testbed.Require(t)
 	const kills = 50
-	exe := testbed.BuildOttla(t)
+	exe := testbed.Ottla(t)
 	warehouse := t.TempDir()
 	catalogURL := "http://" + testbed.FreeAddr(t)
 	broker := testbed.StartBroker(t, exe,

@@ -16,13 +16,13 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
 // This is the short scenario for the default tier of ./test.
 func TestSnapshotAndStream(t *testing.T) {
-	d := &database{T: t, server: testbed.StartMongoDB(t, 1), name: "shop"}
+	d := &database{T: t, server: mongobed.Start(t, 1), name: "shop"}
 	d.insert("orders", `{_id: 1, item: "tea", n: NumberLong(2)}`, `{_id: 2, at: ISODate("2024-02-29T12:00:00Z")}`)
 	source := d.start(captureClass, d.captureConfig(), nil)
 	d.expect(source,
@@ -43,7 +43,7 @@ func TestSnapshotAndStream(t *testing.T) {
 }
 
 func TestCapture(t *testing.T) {
-	scenarios(t, testbed.StartMongoDB(t, 1), map[string]func(*database){
+	scenarios(t, mongobed.Start(t, 1), map[string]func(*database){
 		"envelope":       envelope,
 		"resumed":        resumedSnapshot,
 		"filters":        filters,
@@ -291,7 +291,7 @@ func timeSeriesWarning(d *database) {
 }
 
 func TestLostPosition(t *testing.T) {
-	d := &database{T: t, server: testbed.StartMongoDB(t, 1, "--oplogSize=1", "--syncdelay=1"), name: "lost"}
+	d := &database{T: t, server: mongobed.Start(t, 1, "--oplogSize=1", "--syncdelay=1"), name: "lost"}
 	config := d.captureConfig(properties{"collection.include.list": "lost.c", "errors.tolerance": "all"})
 	d.insert("c", "{_id: 1}", "{_id: 2}")
 	behind := d.start(captureClass, config, nil) // it waits in its snapshot, so its stream starts too late

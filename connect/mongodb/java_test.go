@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
 	"ottla.dev/ottla/ottlatest"
@@ -35,10 +36,10 @@ type comparison struct {
 }
 
 func TestSameAsJava(t *testing.T) {
-	c := &comparison{database: &database{T: t, server: testbed.StartMongoDB(t, 1), name: "db"}}
+	c := &comparison{database: &database{T: t, server: mongobed.Start(t, 1), name: "db"}}
 	c.bootstrap = ottlatest.NewCluster(t).Bootstrap()[0]
 	c.workers = map[string]testbed.REST{
-		"java":  testbed.StartJavaConnect(t, testbed.WorkerProperties(c.bootstrap, "java"), testbed.MongoKafka).REST,
+		"java":  testbed.StartJavaConnect(t, testbed.WorkerProperties(c.bootstrap, "java"), mongobed.Connector).REST,
 		"ottla": workertest.Start(t, testbed.WorkerProperties(c.bootstrap, "ottla"), Plugins()).REST,
 	}
 	c.sources()

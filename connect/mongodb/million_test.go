@@ -18,12 +18,14 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
 // Each source moves a million documents, half of them from its snapshot, in a worker of its own. The
 // workers are killed in the snapshot and in the stream, and the server is killed in the stream.
 func TestAMillionDocuments(t *testing.T) {
+	testbed.Require(t)
 	suite.Bulk(t)
 	const (
 		total      = 1_000_000
@@ -32,9 +34,9 @@ func TestAMillionDocuments(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("reads the peak memory from /proc")
 	}
-	exe := testbed.BuildOttla(t)
+	exe := testbed.Ottla(t)
 	t.Setenv("GOGC", "100")
-	d := &database{T: t, server: testbed.StartMongoDB(t, 1, "--oplogSize=2000"), name: "db"}
+	d := &database{T: t, server: mongobed.Start(t, 1, "--oplogSize=2000"), name: "db"}
 	broker := testbed.StartBroker(t, exe, "group.min.session.timeout.ms=1000")
 	d.fill(0, total/2)
 
@@ -142,7 +144,7 @@ func (d *database) fill(from, to int) {
 }
 
 func peakMiB(t *testing.T, worker *testbed.Worker) int {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", worker.Cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", worker.PID()))
 	if err != nil {
 		t.Fatal(err)
 	}

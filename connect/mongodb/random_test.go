@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -30,7 +31,7 @@ import (
 // only now and then. At the end the topics, replayed by key, must equal the collections, or the task
 // must have stopped at a drop or rename that took place.
 func TestRandomHistories(t *testing.T) {
-	server := testbed.StartMongoDB(t, 2)
+	server := mongobed.Start(t, 2)
 	outcomes := map[string]int{}
 	for _, n := range seed.Each(6) {
 		t.Run(fmt.Sprint("seed=", n), func(t *testing.T) {

@@ -8,12 +8,12 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/debezium"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 )
 
 // These are situations in which Debezium's connector or MongoDB's has failed for its users.
 func TestReportedFailures(t *testing.T) {
-	scenarios(t, testbed.StartMongoDB(t, 1), map[string]func(*database){
+	scenarios(t, mongobed.Start(t, 1), map[string]func(*database){
 		"shapes":     unusualDocuments,
 		"ids":        unusualIDs,
 		"deleted":    updateOfDeletedDocument,

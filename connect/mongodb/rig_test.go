@@ -14,7 +14,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -46,12 +46,12 @@ func merged(all ...properties) properties {
 // database is a database that belongs to one test.
 type database struct {
 	*testing.T
-	server *testbed.MongoDB
+	server *mongobed.ReplicaSet
 	name   string
 }
 
 // scenarios runs subtests on one server, each in a database that has its name.
-func scenarios(t *testing.T, server *testbed.MongoDB, all map[string]func(*database)) {
+func scenarios(t *testing.T, server *mongobed.ReplicaSet, all map[string]func(*database)) {
 	for name, scenario := range all {
 		t.Run(name, func(t *testing.T) { scenario(&database{T: t, server: server, name: name}) })
 	}

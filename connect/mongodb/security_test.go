@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 )
 
 // noFiles is a worker that allows no path.
@@ -35,7 +36,7 @@ func TestTLSAndPrivileges(t *testing.T) {
 	otherFile := file("other.pem", other.CertificatePEM(), err)
 	caFile := file("ca.pem", ca.CertificatePEM(), nil)
 	pem, err := ca.Issue(pkix.Name{CommonName: "server"}, []string{"server.invalid"}, time.Now(), time.Hour)
-	d.server = testbed.StartMongoDB(t, 1, "--keyFile="+file("members", []byte("membersecret"), nil),
+	d.server = mongobed.Start(t, 1, "--keyFile="+file("members", []byte("membersecret"), nil),
 		"--tlsMode=allowTLS", "--tlsCertificateKeyFile="+file("server.pem", pem, err),
 		"--tlsCAFile="+caFile, "--tlsAllowConnectionsWithoutCertificates")
 	// The first user may be created without authentication.

@@ -9,7 +9,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 )
 
 const (
@@ -60,7 +60,7 @@ func deadLetters() properties {
 }
 
 func TestSink(t *testing.T) {
-	scenarios(t, testbed.StartMongoDB(t, 1, "--setParameter=enableTestCommands=1"), map[string]func(*database){
+	scenarios(t, mongobed.Start(t, 1, "--setParameter=enableTestCommands=1"), map[string]func(*database){
 		"dead_letters": badRecordsAreSkipped,
 		"outage":       serverErrorsAreNeverSkipped,
 		"operators":    recordsCannotSelectOtherDocuments,

@@ -7,7 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/testbed/mongobed"
 )
 
 func (d *database) sourceConfig(more ...properties) properties {
@@ -37,7 +37,7 @@ func (d *database) expectPlain(source *connecttest.Source, records ...string) {
 }
 
 func TestSource(t *testing.T) {
-	scenarios(t, testbed.StartMongoDB(t, 1), map[string]func(*database){
+	scenarios(t, mongobed.Start(t, 1), map[string]func(*database){
 		"mirror":    mirroredCollection,
 		"changed":   lookupChangesTheMatch,
 		"events":    eventsAcrossInvalidate,

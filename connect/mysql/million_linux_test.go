@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -19,6 +20,7 @@ import (
 // A worker process moves a million rows, half in the snapshot and half in the stream. It is killed in each
 // half, and the server is killed while it streams.
 func TestMillionRowsFromMariaDB(t *testing.T) {
+	testbed.Require(t)
 	suite.Bulk(t)
 	const (
 		rows     = 1_000_000
@@ -27,7 +29,7 @@ func TestMillionRowsFromMariaDB(t *testing.T) {
 		topic    = "million.million.t"
 	)
 	s := startMariaDB(t)
-	exe := testbed.BuildOttla(t)
+	exe := testbed.Ottla(t)
 	t.Setenv("GOGC", "") // the limit is for the program's defaults
 	broker := testbed.StartBroker(t, exe)
 	d := newDatabase(t, s, broker.Addr, "million", map[string]string{
@@ -77,8 +79,8 @@ func TestMillionRowsFromMariaDB(t *testing.T) {
 }
 
 // peakBytes returns the largest resident size that a process has had.
-func peakBytes(p *testbed.Process) int {
-	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid)))
+func peakBytes(p *process.Process) int {
+	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID())))
 	return must(strconv.Atoi(string(regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)[1]))) << 10
 }
 

@@ -77,7 +77,7 @@ func TestWithJavaConnect(t *testing.T) {
 	copyLine("java")
 	_, err := worker.Open(t.Context(), workertest.Config(r.props, r.plugins()))
 	contains(t, fmt.Sprint(err), "stop the Java workers")
-	java.Signal(syscall.SIGTERM)
+	java.End(syscall.SIGTERM)
 
 	ottla := r.start()
 	copyLine("ottla")

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -160,7 +161,7 @@ func TestMirrorAgainstJava(t *testing.T) {
 		"b.plugin.discovery":                 "service_load",
 		"b.scheduled.rebalance.max.delay.ms": "0",
 	}
-	startJava := func() *testbed.Process {
+	startJava := func() *process.Process {
 		return testbed.Start(
 			t,
 			mirrorJVM(t, "org.apache.kafka.connect.mirror.MirrorMaker",
@@ -184,7 +185,7 @@ func TestMirrorAgainstJava(t *testing.T) {
 	})
 	t.Logf("both wrote:\n%s", strings.Join(want, "\n"))
 	ottla.stop()
-	java.Signal(syscall.SIGTERM)
+	java.End(syscall.SIGTERM)
 
 	theirs.a.produce("orders", 500, 600)
 	theirs.commit(300)

@@ -27,7 +27,7 @@ const services1Commit = "079e751"
 //	go test ./internal/test/released -run TestRegenerateServices1 -regenerate
 func TestRegenerateServices1(t *testing.T) {
 	onlyToRegenerate(t)
-	exe := buildCommit(t, services1Commit)
+	exe := testbed.OttlaAt(t, services1Commit)
 	for name, write := range map[string]func(*testing.T, string) fixture{
 		connect1Data:  writeConnect1,
 		registry1Data: writeRegistry1,
@@ -209,8 +209,8 @@ func registry1Schemas() []storedSchema {
 func writeRegistry1(t *testing.T, exe string) (f fixture) {
 	addr, c := newCluster(t)
 	r := testbed.REST{TB: t, URL: "http://" + testbed.FreeAddr(t)}
-	process := testbed.Start(t, exec.Command(exe, "registry", "serve", "-b", addr, "--set", "listeners="+r.URL))
-	process.Await(t, "the registry responds", func() error { return r.Try(http.MethodGet, "/", nil, nil) })
+	registry := testbed.Start(t, exec.Command(exe, "registry", "serve", "-b", addr, "--set", "listeners="+r.URL))
+	registry.Await(t, "the registry responds", func() error { return r.Try(http.MethodGet, "/", nil, nil) })
 	schemas := registry1Schemas()
 	for _, s := range schemas {
 		_, err := register(r, s)
@@ -233,6 +233,6 @@ func writeRegistry1(t *testing.T, exe string) (f fixture) {
 	for _, path := range paths {
 		addResponse[any](t, &f, r, path)
 	}
-	process.Signal(syscall.SIGTERM)
+	registry.End(syscall.SIGTERM)
 	return f
 }

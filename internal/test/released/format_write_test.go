@@ -14,12 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
-
-// format1Commit is the first commit of disk format version 1.
-const format1Commit = "879409a"
 
 // format1Properties is the server.properties template for the format 1 test data. Its arguments are
 // the addresses of the three listeners.
@@ -71,7 +69,7 @@ config set topic payments max.message.bytes=500000`
 //	go test ./internal/test/released -run TestRegenerateFormat1 -regenerate
 func TestRegenerateFormat1(t *testing.T) {
 	onlyToRegenerate(t)
-	n := newOldNode(t, buildCommit(t, format1Commit), "")
+	n := newOldNode(t, testbed.OttlaAt(t, testbed.FirstRelease), "")
 	c := n.start()
 	n.writeTopics(c)
 	writeGroups(c)
@@ -175,7 +173,7 @@ func writeTransactions(c *client) {
 type oldNode struct {
 	t              *testing.T
 	exe, dir, addr string
-	cmd            *exec.Cmd
+	running        *process.Process
 }
 
 // newOldNode prepares a node with format1Properties and additional ones, on free ports.
@@ -187,12 +185,11 @@ func newOldNode(t *testing.T, exe, properties string) *oldNode {
 }
 
 func (n *oldNode) start() *client {
-	n.cmd = exec.CommandContext(n.t.Context(), n.exe, "serve", "server.properties", "--quiet", "--log-level", "warn")
-	n.cmd.Dir = n.dir
-	n.cmd.Stderr = os.Stderr
-	check(n.t, n.cmd.Start())
+	cmd := exec.Command(n.exe, "serve", "server.properties", "--quiet", "--log-level", "warn")
+	cmd.Dir = n.dir // log.dirs is relative, so that the data can be opened anywhere
+	n.running = testbed.Start(n.t, cmd)
 	c := newClient(n.t, kgo.SeedBrokers(n.addr))
-	wait.For(n.t, "the node", func() error { return c.kgo.Ping(c.ctx) })
+	n.running.Await(n.t, "the node", func() error { return c.kgo.Ping(c.ctx) })
 	return c
 }
 
@@ -205,10 +202,9 @@ func (n *oldNode) run(line string) {
 }
 
 func (n *oldNode) stop(signal syscall.Signal) {
-	check(n.t, n.cmd.Process.Signal(signal))
-	err := n.cmd.Wait()
+	n.running.End(signal)
 	if signal != syscall.SIGKILL {
-		check(n.t, err)
+		check(n.t, n.running.Wait())
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -28,7 +29,7 @@ const journalProperties = "ottla.log.journal.mode=on\nottla.log.journal.min.part
 //	go test ./internal/test/released -run TestRegenerateFormat2 -regenerate
 func TestRegenerateFormat2(t *testing.T) {
 	onlyToRegenerate(t)
-	n := newOldNode(t, buildCommit(t, secondRelease), journalProperties)
+	n := newOldNode(t, testbed.OttlaAt(t, testbed.JournalRelease), journalProperties)
 	logDir := filepath.Join(n.dir, "data")
 	c := n.start()
 	n.writeTopics(c)

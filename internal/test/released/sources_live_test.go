@@ -108,7 +108,12 @@ func (db capturedDatabase) startCapture(t *testing.T, w testbed.REST, addr strin
 // changes that were made in between, and repeats nothing.
 func TestCaptureHandover(t *testing.T) {
 	testbed.Require(t)
-	released := buildCommit(t, secondRelease)
+	for _, commit := range []string{testbed.JournalRelease, testbed.LatestRelease} {
+		t.Run(commit, func(t *testing.T) { handOverCapture(t, testbed.OttlaAt(t, commit)) })
+	}
+}
+
+func handOverCapture(t *testing.T, released string) {
 	for name, start := range capturedDatabases() {
 		t.Run(name, func(t *testing.T) {
 			db := start(t)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 // sql1Data has queries that use every clause, operator and function of the released SQL language. A line
@@ -51,7 +52,7 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 //	go test ./internal/test/released -run TestRegenerateSQL1 -regenerate
 func TestRegenerateSQL1(t *testing.T) {
 	onlyToRegenerate(t)
-	exe := buildCommit(t, secondRelease)
+	exe := testbed.OttlaAt(t, testbed.JournalRelease)
 	answers := answerQueries(t, func(args []string) string {
 		cmd := exec.Command(exe, args...)
 		cmd.Stderr = t.Output()

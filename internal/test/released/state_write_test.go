@@ -101,17 +101,16 @@ func shopInput(t *testing.T) (first, second, waiting []*kgo.Record) {
 //	go test ./internal/test/released -run TestRegenerateState1 -regenerate
 func TestRegenerateState1(t *testing.T) {
 	onlyToRegenerate(t)
-	source := checkOut(t, secondRelease)
-	shop := buildShop(t, source)
-	n := newOldNode(t, buildProgram(t, source, "./cmd/ottla"), state1Properties)
+	shop := buildShop(t, testbed.SourceAt(t, testbed.JournalRelease))
+	n := newOldNode(t, testbed.OttlaAt(t, testbed.JournalRelease), state1Properties)
 	c := n.start()
 	createShop(n, c)
 	start := func() (stop func(syscall.Signal)) {
 		app := testbed.Start(t, exec.Command(shop, n.addr, filepath.Join(n.dir, "streams")))
 		runner := testbed.Start(t, exec.Command(n.exe, runnerArgs(n.addr, filepath.Join(n.dir, "sql"))...))
 		return func(signal syscall.Signal) {
-			app.Signal(signal)
-			runner.Signal(signal)
+			app.End(signal)
+			runner.End(signal)
 		}
 	}
 	process := func(input []*kgo.Record, end syscall.Signal) {
@@ -150,7 +149,9 @@ func buildShop(t *testing.T, source string) string {
 	program := string(readFile(t, "shop_program_test.go"))
 	writeFile(t, filepath.Join(dir, "shop.go"), strings.Replace(program, "package released_test", "package main", 1))
 	writeFile(t, filepath.Join(dir, "main.go"), shopMain)
-	return buildProgram(t, source, "./cmd/shop")
+	exe := filepath.Join(t.TempDir(), "shop")
+	testbed.Build(t, source, "./cmd/shop", exe)
+	return exe
 }
 
 // createShop creates the inputs, the outputs of the application, and the views.

@@ -63,6 +63,12 @@ func loadModule(t *testing.T) *module {
 		if !inModule(p.ImportPath) {
 			continue
 		}
+		// Go's test cache then notices a new file or package. The root has .git, which changes all the time;
+		// the test binary links its package.
+		if p.ImportPath != modulePath {
+			_, err := os.ReadDir(p.Dir)
+			check(t, err)
+		}
 		for _, name := range p.GoFiles {
 			f, err := parser.ParseFile(m.fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
 			check(t, err)

@@ -16,6 +16,8 @@ import (
 	"ottla.dev/ottla/connect/builtin"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const (
@@ -65,8 +67,8 @@ func TestSurface(t *testing.T) {
 // The list of public names may only grow. This test checks its Git history, so it fails even if a
 // feature is removed together with its line.
 func TestListOnlyGrows(t *testing.T) {
-	if _, err := output(".", "git", "ls-files", "--error-unmatch", surfaceFile); err != nil {
-		t.Skip("needs the git history of " + surfaceFile)
+	if _, err := output(".", testbed.Program(t, "git"), "ls-files", "--error-unmatch", surfaceFile); err != nil {
+		suite.Missing(t, "the git history", "run the tests in a git clone")
 	}
 	if deleted := deletedLines(t, surfaceFile); len(deleted) > 0 {
 		t.Errorf("lines were deleted from %s; restore them:\n  %s", surfaceFile, strings.Join(deleted, "\n  "))

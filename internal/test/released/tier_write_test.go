@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -32,7 +33,7 @@ user create alice --mechanism SCRAM-SHA-256`
 //	go test ./internal/test/released -run TestRegenerateTier1 -regenerate
 func TestRegenerateTier1(t *testing.T) {
 	onlyToRegenerate(t)
-	n := newOldNode(t, buildCommit(t, thirdRelease), tierProperties)
+	n := newOldNode(t, testbed.OttlaAt(t, testbed.TierRelease), tierProperties)
 	properties := filepath.Join(n.dir, "server.properties")
 	portable := string(readFile(t, properties))
 	storeAt(t, n.dir)

@@ -3,7 +3,6 @@ package testbed
 import (
 	"bufio"
 	"bytes"
-	"crypto/sha256"
 	"embed"
 	"encoding/json"
 	"errors"
@@ -20,6 +19,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/test/process"
 )
 
 // icebergDrivers are the programs through which tests use the engines. Each reads one
@@ -87,7 +88,7 @@ type IcebergEngine struct {
 	Name string
 
 	mu        sync.Mutex // held from a request to its response
-	process   *Process
+	process   *process.Process
 	requests  io.Writer
 	responses *os.File
 	lines     *bufio.Reader
@@ -97,19 +98,13 @@ type IcebergEngine struct {
 func IcebergPython(tb testing.TB) string {
 	tb.Helper()
 	Require(tb)
-	python := Program(tb, "python3")
-	dir := Cached(tb, "iceberg-python-1", func(dir string) {
-		Run(tb, exec.Command(python, "-m", "venv", dir))
-		pip := []string{
-			"-m", "pip", "install", "--quiet", "--no-compile", "--only-binary=:all:",
-			"pyiceberg==0.12.0", "pyiceberg-core==0.10.1", "pyarrow==27.0.0",
-			"duckdb==1.5.5", "pytz==2026.6",
-			// DuckDB checks the signatures of these when it loads them.
-			"duckdb-extension-iceberg==1.5.5", "duckdb-extension-avro==1.5.5", "duckdb-extension-httpfs==1.5.5",
-		}
-		Run(tb, exec.Command(filepath.Join(dir, "bin", "python"), pip...))
-	})
-	return filepath.Join(dir, "bin", "python")
+	return Python(
+		tb, "iceberg-python-1", "--only-binary=:all:",
+		"pyiceberg==0.12.0", "pyiceberg-core==0.10.1", "pyarrow==27.0.0",
+		"duckdb==1.5.5", "pytz==2026.6",
+		// DuckDB checks the signatures of these when it loads them.
+		"duckdb-extension-iceberg==1.5.5", "duckdb-extension-avro==1.5.5", "duckdb-extension-httpfs==1.5.5",
+	)
 }
 
 // IcebergJars returns a directory with Iceberg's Java library, its test classes and its sink
@@ -176,13 +171,7 @@ func StartIcebergJava(tb testing.TB) *IcebergEngine {
 	classPath := IcebergClassPath(tb)
 	sources, err := filepath.Glob(filepath.Join(driverSources(tb), "*.java"))
 	check(tb, err)
-	hash := sha256.New()
-	for _, source := range sources {
-		text, err := os.ReadFile(source)
-		check(tb, err)
-		hash.Write(text)
-	}
-	classes := Cached(tb, fmt.Sprintf("iceberg-driver-%x", hash.Sum(nil)[:8]), func(dir string) {
+	classes := Cached(tb, "iceberg-driver-"+Reads(tb, sources...), func(dir string) {
 		args := []string{"-J-XX:TieredStopAtLevel=1", "-proc:none", "-nowarn", "-cp", classPath, "-d", dir}
 		Run(tb, exec.Command(Program(tb, "javac"), append(args, sources...)...))
 	})

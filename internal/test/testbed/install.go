@@ -8,25 +8,28 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // Cached returns a directory in the cache of ./test. If it is not complete yet, fill creates it
 // while other processes wait.
 func Cached(tb testing.TB, name string, fill func(dir string)) string {
 	tb.Helper()
+	return cachedIn(tb, cacheDir(tb), name, fill)
+}
+
+func cacheDir(tb testing.TB) string {
+	tb.Helper()
 	cache, err := os.UserCacheDir()
 	check(tb, err)
-	return cachedIn(tb, cache, name, fill)
+	return filepath.Join(cache, "ottla-test")
 }
 
 func cachedIn(tb testing.TB, cache, name string, fill func(dir string)) string {
 	tb.Helper()
-	dir := filepath.Join(cache, "ottla-test", name)
-	check(tb, os.MkdirAll(filepath.Dir(dir), 0o755))
-	lock, err := os.Create(dir + ".lock")
-	check(tb, err)
-	defer lock.Close()
-	check(tb, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+	dir := filepath.Join(cache, name)
+	defer lock(tb, dir).Close()
 	if _, err := os.Stat(dir + ".complete"); err != nil {
 		tb.Logf("installing %s", name)
 		check(tb, os.RemoveAll(dir))
@@ -36,27 +39,91 @@ func cachedIn(tb testing.TB, cache, name string, fill func(dir string)) string {
 	return dir
 }
 
-// Program returns the path of a program in PATH, or skips the test.
+// lock excludes other goroutines and processes from a directory of the cache, until the file is closed.
+func lock(tb testing.TB, dir string) *os.File {
+	tb.Helper()
+	check(tb, os.MkdirAll(filepath.Dir(dir), 0o755))
+	file, err := os.Create(dir + ".lock")
+	check(tb, err)
+	check(tb, syscall.Flock(int(file.Fd()), syscall.LOCK_EX))
+	return file
+}
+
+// Program returns the path of an installed program. It skips the test unless the run may use real systems,
+// and reports a program that is missing.
 func Program(tb testing.TB, name string) string {
 	tb.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		tb.Skipf("%s is not installed", name)
+	suite.System(tb)
+	path, ok := find(name)
+	if !ok {
+		suite.Missing(tb, name, remedy(name))
 	}
 	return path
+}
+
+// Installed reports whether Program would find all of these programs.
+func Installed(names ...string) bool {
+	for _, name := range names {
+		if _, ok := find(name); !ok {
+			return false
+		}
+	}
+	return true
+}
+
+// find also searches where Debian has servers, which is not in the PATH of users.
+func find(name string) (path string, ok bool) {
+	path, err := exec.LookPath(name)
+	if err != nil {
+		path, err = exec.LookPath(filepath.Join("/usr/sbin", name))
+	}
+	return path, err == nil
+}
+
+// remedy returns the command that installs a program.
+func remedy(name string) string {
+	packages := name
+	switch name {
+	case "micromamba":
+		return "install it as https://mamba.readthedocs.io describes"
+	case "java", "javac":
+		packages = "default-jdk-headless"
+	case "mvn":
+		packages = "maven"
+	case "node":
+		packages = "nodejs"
+	case "python3", "venv":
+		packages = "python3 python3-venv"
+	case "psql":
+		packages = "postgresql-client"
+	case "mariadbd", "mariadb-install-db":
+		packages = "mariadb-server-core mariadb-client-core"
+	case "krb5kdc", "kdb5_util", "kadmin.local", "kinit":
+		packages = "krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit"
+	case "ip":
+		packages = "iproute2"
+	case "chromium":
+		packages = "chromium fonts-dejavu-core"
+	case "dpkg-deb":
+		packages = "dpkg"
+	case "useradd":
+		packages = "passwd"
+	case "systemd-analyze":
+		packages = "systemd"
+	}
+	return "sudo apt-get install --no-install-recommends " + packages
 }
 
 // Conda returns the prefix of a conda-forge package such as "mysql-server=9", which it installs
 // with micromamba.
 func Conda(tb testing.TB, pkg string) string {
 	tb.Helper()
-	cache, err := os.UserCacheDir()
-	check(tb, err)
-	return condaIn(tb, cache, pkg)
+	return condaIn(tb, cacheDir(tb), pkg)
 }
 
 func condaIn(tb testing.TB, cache, pkg string) string {
 	tb.Helper()
+	suite.System(tb)
 	return cachedIn(tb, cache, filepath.Join("conda", strings.ReplaceAll(pkg, "=", "-")), func(dir string) {
 		Run(
 			tb,
@@ -80,6 +147,7 @@ func Jars(tb testing.TB, artifact string, without ...string) string {
 // end in :classifier. The name must change when the artifacts do.
 func JarSet(tb testing.TB, name string, artifacts []string, without ...string) string {
 	tb.Helper()
+	suite.System(tb)
 	return Cached(tb, filepath.Join("jars", name), func(dir string) {
 		elements := []string{"groupId", "artifactId", "version", "classifier"}
 		var dependencies strings.Builder

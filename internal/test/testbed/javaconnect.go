@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/process"
 )
 
 // The Maven artifacts of the reference implementations.
@@ -89,7 +91,7 @@ func HomeMadePlugins(tb testing.TB) string {
 // JavaConnect is a distributed worker of Apache Kafka Connect.
 type JavaConnect struct {
 	REST
-	*Process
+	*process.Process
 }
 
 // StartJavaConnect starts a worker with the plugins of these Maven artifacts, and waits until it

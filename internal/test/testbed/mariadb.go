@@ -10,18 +10,12 @@ import (
 	"testing"
 )
 
-// debianMariaDB is where the package mariadb-server-core puts the server. It is not in a user's PATH.
-const debianMariaDB = "/usr/sbin/mariadbd"
-
 // StartMariaDB starts the installed MariaDB with additional options, or skips the test. conda-forge has
 // only its client.
 func StartMariaDB(tb testing.TB, options ...string) *MySQL {
 	tb.Helper()
 	Require(tb)
-	server := debianMariaDB
-	if _, err := os.Stat(server); err != nil {
-		server = Program(tb, "mariadbd")
-	}
+	server := Program(tb, "mariadbd")
 	dir := tb.TempDir()
 	common := []string{"--no-defaults", "--innodb-log-file-size=16M"}
 	if os.Geteuid() == 0 {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	_ "github.com/go-sql-driver/mysql" // the driver "mysql"
+
+	"ottla.dev/ottla/internal/test/process"
 )
 
 // MySQL is a MySQL server with a binary log in row format.
@@ -18,7 +20,7 @@ type MySQL struct {
 
 	tb      testing.TB
 	args    []string
-	process *Process
+	process *process.Process
 }
 
 // StartMySQL starts conda-forge's MySQL with additional options, such as "--gtid-mode=ON".

@@ -2,36 +2,22 @@ package testbed
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// BuildOttla builds the ottla program as it is shipped, and returns its path.
-func BuildOttla(tb testing.TB) string {
-	tb.Helper()
-	Require(tb)
-	exe := filepath.Join(tb.TempDir(), "ottla")
-	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", exe, "ottla.dev/ottla/cmd/ottla")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	Run(tb, build)
-	return exe
-}
-
 // Broker is an Ottla node in a process of its own.
 type Broker struct {
-	Addr string
-	*Process
+	*process.Node
 
 	tb     testing.TB
-	args   []string
 	client *kgo.Client
 }
 
@@ -49,10 +35,10 @@ func NodeFlags(tb testing.TB, addr string) []string {
 // StartBroker starts a node. Each of the properties has the form name=value.
 func StartBroker(tb testing.TB, exe string, properties ...string) *Broker {
 	tb.Helper()
-	b := &Broker{Addr: FreeAddr(tb), tb: tb}
-	b.args = slices.Concat([]string{exe, "serve", "--set", "log.dirs=" + tb.TempDir()}, NodeFlags(tb, b.Addr))
+	b := &Broker{Node: process.NewNode(tb.TempDir(), FreeAddr(tb)), tb: tb}
+	b.Command = slices.Concat([]string{exe, "serve", "--set", "log.dirs=" + b.Data}, NodeFlags(tb, b.Addr))
 	for _, p := range properties {
-		b.args = append(b.args, "--set", p)
+		b.Command = append(b.Command, "--set", p)
 	}
 	var err error
 	b.client, err = kgo.NewClient(kgo.SeedBrokers(b.Addr))
@@ -65,7 +51,7 @@ func StartBroker(tb testing.TB, exe string, properties ...string) *Broker {
 // Start starts the node again after Kill.
 func (b *Broker) Start() {
 	b.tb.Helper()
-	b.Process = Start(b.tb, exec.Command(b.args[0], b.args[1:]...))
+	StartNodes(b.tb, b.Node)
 	b.Await(b.tb, "the broker responds", func() error { return b.client.Ping(b.tb.Context()) })
 }
 
@@ -90,7 +76,7 @@ func (b *Broker) AwaitOffsets(topic string, n int64) (sum int64) {
 // Worker is an Ottla Connect worker in a process of its own.
 type Worker struct {
 	REST
-	*Process
+	*process.Process
 
 	args []string
 }

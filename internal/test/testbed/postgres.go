@@ -1,6 +1,7 @@
 package testbed
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"net"
 	"os"
@@ -13,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"ottla.dev/ottla/internal/test/process"
 )
 
 // The credentials of the superuser of every database server.
@@ -29,7 +32,7 @@ type Postgres struct {
 	tb       testing.TB
 	bin, dir string
 	settings []string
-	process  *Process
+	process  *process.Process
 }
 
 // StartPostgres starts Debian's PostgreSQL, or else conda-forge's. Each of the settings has the
@@ -59,7 +62,7 @@ func StartPostgresVersion(tb testing.TB, version string, settings ...string) *Po
 func condaPostgres(tb testing.TB, pkg string) string {
 	tb.Helper()
 	if os.Geteuid() == 0 {
-		return filepath.Join(condaIn(tb, "/var/cache", pkg), "bin")
+		return filepath.Join(condaIn(tb, "/var/cache/ottla-test", pkg), "bin")
 	}
 	return filepath.Join(Conda(tb, pkg), "bin")
 }
@@ -73,17 +76,31 @@ func startPostgres(tb testing.TB, bin string, settings []string) *Postgres {
 	p.dir, err = os.MkdirTemp("", "postgres")
 	check(tb, err)
 	tb.Cleanup(func() { _ = os.RemoveAll(p.dir) })
-	check(tb, os.WriteFile(filepath.Join(p.dir, "password"), []byte(Password), 0o644))
-	initdb := p.command(
-		"initdb", "-D", "data", "-U", PostgresUser, "--pwfile=password", "-A", "scram-sha-256", "-E", "UTF8",
-		"--no-locale", "--no-sync",
-	)
-	if c := initdb.SysProcAttr.Credential; c != nil {
+	if c := p.command("postgres").SysProcAttr.Credential; c != nil {
 		check(tb, os.Chown(p.dir, int(c.Uid), int(c.Gid)))
 	}
-	Run(tb, initdb)
+	// -p keeps the owner and the modes, which the server checks.
+	Run(tb, exec.Command("cp", "-Rp", p.emptyData(), filepath.Join(p.dir, "data")))
 	p.Start()
 	return p
+}
+
+// emptyData returns a data directory that initdb has created. That takes seconds, so all servers of one
+// installation start from a copy of it. They therefore have the same system identifier.
+func (p *Postgres) emptyData() string {
+	p.tb.Helper()
+	server, err := os.Stat(filepath.Join(p.bin, "postgres"))
+	check(p.tb, err)
+	installation := sha256.Sum256(fmt.Append(nil, p.bin, server.Size(), server.ModTime().Unix(), os.Geteuid()))
+	return Cached(p.tb, fmt.Sprintf("postgres-data-%x", installation[:8]), func(cached string) {
+		check(p.tb, os.WriteFile(filepath.Join(p.dir, "password"), []byte(Password), 0o644))
+		Run(p.tb, p.command(
+			"initdb", "-D", "empty", "-U", PostgresUser, "--pwfile=password", "-A", "scram-sha-256", "-E", "UTF8",
+			"--no-locale", "--no-sync",
+		))
+		// The server's user may be unable to enter the cache.
+		Run(p.tb, exec.Command("cp", "-Rp", filepath.Join(p.dir, "empty"), cached))
+	})
 }
 
 // command returns a command that runs as the user nobody if the test runs as root, because
@@ -121,7 +138,7 @@ func (p *Postgres) start(extra ...string) {
 }
 
 // Stop stops the server as a crash would: the next start recovers from the WAL.
-func (p *Postgres) Stop() { p.process.Signal(syscall.SIGQUIT) }
+func (p *Postgres) Stop() { p.process.End(syscall.SIGQUIT) }
 
 // CopyToStandby restarts the server and keeps a copy of it with its replication slots. The copy is
 // like an asynchronous standby that receives no WAL from now on.

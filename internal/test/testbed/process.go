@@ -1,35 +1,42 @@
-// Package testbed starts the real systems that connectors are tested against: databases, and
-// Kafka Connect on the JVM as the reference. It is imported only by tests and benchmarks.
+// Package testbed gives tests the programs that they run as processes: Ottla, of this tree or of a
+// release, databases, an S3 server, Iceberg engines, and Kafka Connect on the JVM as the reference. It is
+// imported only by tests and benchmarks.
 //
 // Every server listens on a free loopback port, keeps its data in a temporary directory, and is
 // killed when its test ends. Programs that are not installed are downloaded once into the cache
-// directory of ./test. A function that starts a server skips its test under -short.
+// directory of ./test. A function that starts a real system calls [Require].
+//
+// Go reuses a test's result unless its code has changed, or a file or an environment variable that the
+// test process has read while its tests ran. Go does not see what a child process reads. [Ottla],
+// [CoreOttla] and [Reads] make that known, and [Start] and [Run] do so for the files that a command names.
+//
+// Many test binaries link this package, so it must import no connector and no large driver.
 package testbed
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/suite"
-	"ottla.dev/ottla/internal/test/wait"
 )
 
-// Timeout bounds every wait. It is long, because tests must pass on a loaded machine.
-const Timeout = 5 * time.Minute
+// Timeout bounds the waits for real systems and for much data. It is long, because tests must pass on a
+// loaded machine.
+const Timeout = process.Timeout
 
-// addrs is shared by all tests of a process, so that none gets the port of another's stopped server.
-var addrs loopback.Addrs
+// stopTimeout bounds a clean shutdown.
+const stopTimeout = time.Minute
 
 // FreeAddr returns a loopback address on which nothing listens.
 func FreeAddr(tb testing.TB) string {
 	tb.Helper()
-	addr, err := addrs.Free()
+	addr, err := process.FreeAddr()
 	check(tb, err)
 	return addr
 }
@@ -42,80 +49,81 @@ func Require(tb testing.TB) {
 	suite.Slow(tb)
 }
 
-// Process is a running program.
-type Process struct {
-	Cmd    *exec.Cmd
-	log    string
-	exited chan struct{}
+// Start runs cmd until the test ends. A failed test logs the end of its output.
+func Start(tb testing.TB, cmd *exec.Cmd) *process.Process {
+	tb.Helper()
+	return StartWith(tb, cmd, cmd.Start)
 }
 
-// Start runs cmd until the test ends. A failed test logs the end of its output.
-func Start(tb testing.TB, cmd *exec.Cmd) *Process {
+// StartWith is Start with a function that calls cmd.Start, for example in a network namespace.
+func StartWith(tb testing.TB, cmd *exec.Cmd, start func() error) *process.Process {
 	tb.Helper()
-	p := &Process{Cmd: cmd, log: filepath.Join(tb.TempDir(), "output"), exited: make(chan struct{})}
-	out, err := os.Create(p.log)
+	readsArguments(cmd)
+	p, err := process.StartWith(cmd, filepath.Join(tb.TempDir(), "output"), start)
 	check(tb, err)
-	defer out.Close()
-	cmd.Stdout = out
-	cmd.Stderr = out
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{}
-	}
-	killWithParent(cmd.SysProcAttr)
-	check(tb, cmd.Start())
-	go func() {
-		_ = cmd.Wait() // the result is in cmd.ProcessState
-		close(p.exited)
-	}()
-	tb.Cleanup(func() {
-		p.Kill()
-		text := p.Output()
-		if tb.Failed() {
-			tb.Logf("the output of %s ends:\n%s", filepath.Base(cmd.Path), text[max(0, len(text)-6000):])
-		}
-	})
+	endWithTest(tb, p)
 	return p
 }
 
-// Signal sends a signal and waits until the process has exited.
-func (p *Process) Signal(sig os.Signal) {
-	_ = p.Cmd.Process.Signal(sig) // fails only if it has exited
-	<-p.exited
-}
-
-// Kill ends the process with SIGKILL.
-func (p *Process) Kill() { p.Signal(syscall.SIGKILL) }
-
-// Output returns what the process has written to stdout and stderr.
-func (p *Process) Output() string {
-	text, err := os.ReadFile(p.log)
-	if err != nil {
-		return err.Error()
-	}
-	return string(text)
-}
-
-// Await waits until try succeeds, and fails at once if the process exits.
-func (p *Process) Await(tb testing.TB, what string, try func() error) {
+// NewCluster returns n nodes in temporary directories. They are neither configured nor started.
+func NewCluster(tb testing.TB, n int) process.Cluster {
 	tb.Helper()
-	wait.Within(tb, Timeout, what, func() error {
-		select {
-		case <-p.exited:
-			tb.Fatalf("%s exited (%v) before %s", p.Cmd.Path, p.Cmd.ProcessState, what)
-		default:
+	dirs := make([]string, n)
+	for i := range dirs {
+		dirs[i] = tb.TempDir()
+	}
+	c, err := process.NewCluster(dirs...)
+	check(tb, err)
+	return c
+}
+
+// StartNodes is Start for the commands of nodes. It does not wait until they are ready.
+func StartNodes(tb testing.TB, nodes ...*process.Node) {
+	tb.Helper()
+	for _, n := range nodes {
+		// Not the test's context: that is canceled before the cleanup functions run, which may need the node.
+		check(tb, n.Start(context.Background()))
+		endWithTest(tb, n.Process)
+	}
+}
+
+func endWithTest(tb testing.TB, p *process.Process) {
+	tb.Cleanup(func() {
+		p.Kill()
+		if tb.Failed() {
+			tb.Logf("the output of %s ends:\n%s", p.Name(), p.Tail())
 		}
-		return try()
 	})
+}
+
+// Stop shuts a process down with SIGTERM, and fails the test if it does not exit.
+func Stop(tb testing.TB, p *process.Process) {
+	tb.Helper()
+	check(tb, p.Stop(stopTimeout))
 }
 
 // Run runs a command to its end, and fails the test with its output if it fails.
 func Run(tb testing.TB, cmd *exec.Cmd) string {
 	tb.Helper()
+	readsArguments(cmd)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		tb.Fatalf("%s: %v\n%s", strings.Join(cmd.Args, " "), err, out)
 	}
 	return string(out)
+}
+
+// readsArguments makes the files that a command names, such as testdata/client.py, known to Go's test cache.
+func readsArguments(cmd *exec.Cmd) {
+	for _, arg := range cmd.Args[1:] {
+		if filepath.Ext(arg) == "" {
+			continue
+		}
+		if !filepath.IsAbs(arg) {
+			arg = filepath.Join(cmd.Dir, arg)
+		}
+		_, _ = os.Stat(arg) // the call is what Go records; the argument may be no file
+	}
 }
 
 func check(tb testing.TB, err error) {

@@ -1,11 +1,12 @@
 package testbed
 
 import (
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // S3 is a running S3 server: versitygw with its POSIX backend.
@@ -37,12 +38,14 @@ func (s S3) Env() map[string]string {
 func StartS3(tb testing.TB) S3 {
 	tb.Helper()
 	Require(tb)
-	return StartS3At(tb, FreeAddr(tb))
+	return StartS3Always(tb)
 }
 
-// StartS3At is StartS3 for a suite that allocates its own addresses, and decides itself when to skip a test.
-func StartS3At(tb testing.TB, addr string) S3 {
+// StartS3Always is StartS3 for a test that is not slow, and so runs whenever real systems are allowed.
+func StartS3Always(tb testing.TB) S3 {
 	tb.Helper()
+	suite.System(tb)
+	addr := FreeAddr(tb)
 	dir := Cached(tb, "versitygw-1.8.0", func(dir string) {
 		install := exec.Command(
 			Program(tb, "go"), "install", "-ldflags=-s -w", "github.com/versity/versitygw/cmd/versitygw@v1.8.0",
@@ -57,14 +60,8 @@ func StartS3At(tb testing.TB, addr string) S3 {
 	)
 	cmd.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKey, "ROOT_SECRET_KEY=" + s.SecretKey}
 	server := Start(tb, cmd)
-	s.PID = server.Cmd.Process.Pid
-	server.Await(tb, "versitygw to listen", func() error {
-		conn, err := net.Dial("tcp", addr)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
+	s.PID = server.PID()
+	server.AwaitListener(tb, addr)
 	return s
 }
 
@@ -73,14 +70,7 @@ func StartS3At(tb testing.TB, addr string) S3 {
 func ArrowPython(tb testing.TB) string {
 	tb.Helper()
 	Require(tb)
-	python := Program(tb, "python3")
-	dir := Cached(tb, "pyarrow-fastavro-1", func(dir string) {
-		Run(tb, exec.Command(python, "-m", "venv", dir))
-		pip := []string{
-			"-m", "pip", "install", "--quiet", "--no-compile", "--only-binary=:all:", "pyarrow==21.0.0",
-			"fastavro[snappy,zstandard]==1.12.0",
-		}
-		Run(tb, exec.Command(filepath.Join(dir, "bin", "python"), pip...))
-	})
-	return filepath.Join(dir, "bin", "python")
+	return Python(
+		tb, "pyarrow-fastavro-1", "--only-binary=:all:", "pyarrow==21.0.0", "fastavro[snappy,zstandard]==1.12.0",
+	)
 }

@@ -1,4 +1,9 @@
-package testbed
+// Package mongobed starts replica sets of conda-forge's MongoDB for tests. A test can kill and restart the
+// members, and choose the primary. As in the package testbed, each member listens on a free loopback port,
+// keeps its data in a temporary directory, and is killed when its test ends.
+//
+// It is separate from testbed so that only the tests of MongoDB link the driver. Only tests import it.
+package mongobed
 
 import (
 	"context"
@@ -13,13 +18,16 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
+
+	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
-// MongoKafka is the Maven artifact of MongoDB's own source and sink.
-const MongoKafka = "org.mongodb.kafka:mongo-kafka-connect:2.0.1"
+// Connector is the Maven artifact of MongoDB's own source and sink.
+const Connector = "org.mongodb.kafka:mongo-kafka-connect:2.0.1"
 
-// MongoDB is a replica set without access control.
-type MongoDB struct {
+// ReplicaSet is a replica set without access control.
+type ReplicaSet struct {
 	// Addrs are the addresses of the members, and URI is the connection string of the set.
 	Addrs []string
 	URI   string
@@ -28,18 +36,18 @@ type MongoDB struct {
 
 	tb        testing.TB
 	commands  [][]string
-	processes []*Process
+	processes []*process.Process
 }
 
-// StartMongoDB starts a replica set of conda-forge's MongoDB. The options, such as
+// Start starts a replica set of conda-forge's MongoDB. The options, such as
 // "--oplogSize=1", are passed to each member.
-func StartMongoDB(tb testing.TB, members int, serverOptions ...string) *MongoDB {
+func Start(tb testing.TB, members int, serverOptions ...string) *ReplicaSet {
 	tb.Helper()
-	Require(tb)
-	mongod := filepath.Join(Conda(tb, "mongodb=8"), "bin", "mongod")
-	m := &MongoDB{tb: tb}
+	testbed.Require(tb)
+	mongod := filepath.Join(testbed.Conda(tb, "mongodb=8"), "bin", "mongod")
+	m := &ReplicaSet{tb: tb}
 	for range members {
-		addr := FreeAddr(tb)
+		addr := testbed.FreeAddr(tb)
 		host, port, _ := net.SplitHostPort(addr)
 		m.Addrs = append(m.Addrs, addr)
 		m.commands = append(m.commands, append([]string{
@@ -67,7 +75,7 @@ func StartMongoDB(tb testing.TB, members int, serverOptions ...string) *MongoDB 
 }
 
 // Connect returns another client, which is closed when the test ends.
-func (m *MongoDB) Connect(uri string) *mongo.Client {
+func (m *ReplicaSet) Connect(uri string) *mongo.Client {
 	client, err := mongo.Connect(options.Client().ApplyURI(uri))
 	check(m.tb, err)
 	m.tb.Cleanup(func() {
@@ -79,7 +87,7 @@ func (m *MongoDB) Connect(uri string) *mongo.Client {
 }
 
 // command runs a command on one member.
-func (m *MongoDB) command(member int, name string, argument any) error {
+func (m *ReplicaSet) command(member int, name string, argument any) error {
 	ctx := m.tb.Context()
 	uri := "mongodb://" + m.Addrs[member] + "/?directConnection=true&serverSelectionTimeoutMS=2000"
 	client, err := mongo.Connect(options.Client().ApplyURI(uri))
@@ -96,19 +104,19 @@ func (m *MongoDB) command(member int, name string, argument any) error {
 	return errors.Join(err, client.Disconnect(ctx))
 }
 
-func (m *MongoDB) launch() {
+func (m *ReplicaSet) launch() {
 	m.tb.Helper()
 	m.processes = nil
 	for _, command := range m.commands {
-		m.processes = append(m.processes, Start(m.tb, exec.Command(command[0], command[1:]...)))
+		m.processes = append(m.processes, testbed.Start(m.tb, exec.Command(command[0], command[1:]...)))
 	}
-	for i, process := range m.processes {
-		process.Await(m.tb, "MongoDB accepts connections", func() error { return m.command(i, "ping", 1) })
+	for i, p := range m.processes {
+		p.Await(m.tb, "MongoDB accepts connections", func() error { return m.command(i, "ping", 1) })
 	}
 }
 
 // Elect makes a member the primary, so that the current one steps down.
-func (m *MongoDB) Elect(member int) {
+func (m *ReplicaSet) Elect(member int) {
 	m.tb.Helper()
 	m.processes[member].Await(m.tb, "the member is the primary", func() error {
 		if m.command(member, "hello", 1) == nil {
@@ -119,15 +127,22 @@ func (m *MongoDB) Elect(member int) {
 }
 
 // Stop kills all members.
-func (m *MongoDB) Stop() {
-	for _, process := range m.processes {
-		process.Kill()
+func (m *ReplicaSet) Stop() {
+	for _, p := range m.processes {
+		p.Kill()
 	}
 }
 
 // Start starts the members again after Stop.
-func (m *MongoDB) Start() {
+func (m *ReplicaSet) Start() {
 	m.tb.Helper()
 	m.launch()
 	m.Elect(0)
+}
+
+func check(tb testing.TB, err error) {
+	tb.Helper()
+	if err != nil {
+		tb.Fatal(err)
+	}
 }

@@ -1,6 +1,0 @@
-package testbed
-
-import "syscall"
-
-// killWithParent does nothing: macOS has no parent-death signal.
-func killWithParent(*syscall.SysProcAttr) {}
