@@ -42,11 +42,15 @@ type SourceRecord struct {
 	// Rejected, if set, receives an error that concerns only this record, such as a failed
 	// transform or its size. It is for a source that can return the error to the record's sender:
 	// errors.tolerance does not apply, Done is not called, and Emit returns nil. Rejected runs
-	// within Emit, under the same rules as Done.
+	// within Emit, under the same rules as Done, and may change Position.
 	Rejected func(err error)
 	// AllPartitions writes a copy of the record to every partition of its topic. It is for a record that
 	// concerns all keys, such as a truncate event. Done then reports the copy in the last partition.
 	AllPartitions bool
+	// NeedsKey, if set, is Rejected for one more error, which otherwise fails the task: the record has no
+	// key after its transforms, and its topic needs one because it is compacted. To find that out, Emit may
+	// wait for the acknowledgements of all earlier records.
+	NeedsKey func(err error)
 }
 
 // PartitionsHeader is the header that each copy of a record for all partitions has, if there are several.

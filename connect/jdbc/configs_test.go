@@ -193,12 +193,16 @@ func publicKey(d *db) {
 	d.sink(confluentSink) // the server has cached the password
 }
 
-// A parameter that changes only what is read is no reason to reject a sink.
+// A parameter that changes only what is read is no reason to reject a sink, and a source warns of it.
 func readingParameters(d *db) {
 	d.url += "&maxRows=5&blobsAreStrings=true&passwordCharacterEncoding=UTF-8&allowPublicKeyRetrieval=false"
 	d.sink(debeziumSink, replica(), props{"hibernate.jdbc.time_zone": "UTC"}).put(people("t").row(1, "a"))
 	d.wantError(d.validate(debeziumSink, props{"hibernate.jdbc.time_zone": "Asia/Tokyo"}), "use.time.zone")
-	d.wantError(d.validate(confluentSource, props{"mode": "bulk"}), "maxrows is not supported")
+	c, env := d.env(confluentSource, props{"mode": "bulk"})
+	problems := c.Validate(d.Context(), env)
+	if connect.Errors(problems) != nil || !strings.Contains(fmt.Sprint(problems), "maxrows is not supported") {
+		d.Errorf("got the problems %v, want only a warning", problems)
+	}
 }
 
 func quotedTableNames(d *db) {

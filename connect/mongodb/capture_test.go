@@ -168,7 +168,8 @@ func excludedFields(d *database) {
 
 func dropStopsTheTask(d *database) {
 	d.insert("c", "{_id: 1}")
-	source := d.start(captureClass, d.captureConfig(), nil)
+	strict := d.captureConfig(properties{dropProperty: "fail"})
+	source := d.start(captureClass, strict, nil)
 	d.expect(source, `c 1 r {"_id": 1} last`)
 	d.command("{dropDatabase: 1}")
 	d.insert("c", "{_id: 2}")
@@ -178,11 +179,20 @@ func dropStopsTheTask(d *database) {
 		if len(records) > 0 {
 			d.Fatalf("got %d records after the drop", len(records))
 		}
-		source = d.start(captureClass, d.captureConfig(), source.Offsets())
+		source = d.start(captureClass, strict, source.Offsets())
 	}
+
+	// By default the task goes on. A later one has the warning from the offset.
 	c := connector(captureClass)
-	env := connecttest.Env(d, c.Config, d.captureConfig(properties{dropProperty: "warn"}))
-	d.expect(connecttest.StartSource(d, c, env, source.Offsets()), `c 2 c {"_id": 2}`)
+	d.insert("c", "{_id: 3}")
+	offsets := source.Offsets()
+	for _, want := range []string{`c 2 c {"_id": 2}`, `c 3 c {"_id": 3}`} {
+		source = d.start(captureClass, d.captureConfig(), offsets)
+		d.expect(source, want)
+		offsets = source.Stop()
+	}
+	env := connecttest.Env(d, c.Config, d.captureConfig())
+	connecttest.StartSource(d, c, env, offsets)
 	d.awaitWarning(env, "drop.c was dropped")
 }
 
@@ -196,7 +206,7 @@ func (d *database) awaitWarning(env connect.Env, text string) {
 }
 
 func renamedCollectionIsCopied(d *database) {
-	config := d.captureConfig(properties{"collection.include.list": "rename.live"})
+	config := d.captureConfig(properties{"collection.include.list": "rename.live", dropProperty: "fail"})
 	source := d.start(captureClass, config, nil)
 	d.insert("staging", "{_id: 1}", "{_id: 2}")
 	d.check(d.rename("staging", "live"))

@@ -21,7 +21,7 @@ type mapping struct {
 }
 
 // read reads a row image, as table.readRow does.
-func (m *mapping) read(b *buffer, present []byte, failed func(*table, *field, error) error) ([]any, error) {
+func (m *mapping) read(b *buffer, present []byte, failed func(*field, error) error) ([]any, error) {
 	row, err := m.table.readRow(b, m.columns, present, failed)
 	return row[:len(row)-m.hidden], err
 }

@@ -34,7 +34,8 @@ func properties() connect.ConfigDef {
 		"min.row.count.to.stream.results",
 		"database.server.id.offset",
 	)
-	return slices.Concat(own, common, cdc.Group("Not supported", unsupportedProperties()), integers, cdc.Ignored(
+	ignored := append(integers, cdc.Group("Ignored", ineffectiveFilters())...)
+	return slices.Concat(own, common, cdc.Group("Not supported", unsupportedProperties()), ignored, cdc.Ignored(
 		"connect.keep.alive",
 		"use.nongraceful.disconnect",
 		"database.jdbc.driver",
@@ -76,7 +77,8 @@ func connectionProperties() connect.ConfigDef {
 			Name:    "database.ssl.mode",
 			Default: "preferred",
 			Values:  []string{"disabled", "preferred", "required", "verify_ca", "verify_identity"},
-			Doc:     "Whether to use TLS, and whether to verify the server's certificate and its host name.",
+			Doc: "Whether to use TLS, and whether to verify the server's certificate and its host name. " +
+				"If it is not set, options of the JDBC driver such as `database.requireSSL` can make it stronger.",
 		},
 		{
 			Name: "database.ssl.truststore",
@@ -346,7 +348,6 @@ func unsupportedProperties() connect.ConfigDef {
 			Unsupported: "transactions are not buffered to drop those that were rolled back; remove the property",
 		},
 	}
-	def = append(def, unsupportedFilters()...)
 	for i := range def {
 		def[i].Doc = "Not supported: " + def[i].Unsupported + "."
 	}
@@ -395,7 +396,7 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	}
 	var more []connect.Problem
 	s.databases, more = cdc.NewFilter(cfg, "database")
-	problems = slices.Concat(problems, more, checkDriverOptions(cfg))
+	problems = slices.Concat(problems, more, checkDriverOptions(cfg), checkIneffectiveFilters(cfg))
 	// The definitions of the properties have checked the patterns.
 	s.sources.Include, _ = cdc.ParsePatterns(cfg.String("gtid.source.includes"))
 	s.sources.Exclude, _ = cdc.ParsePatterns(cfg.String("gtid.source.excludes"))

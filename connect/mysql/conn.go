@@ -72,7 +72,7 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 		return nil, err
 	}
 	c, err := handshake(ctx, cfg, address, secure)
-	if err != nil && cfg.String("database.ssl.mode") == "preferred" &&
+	if err != nil && sslMode(cfg) == "preferred" &&
 		strings.Contains(err.Error(), "does not support TLS") {
 		c, err = handshake(ctx, cfg, address, nil)
 	}

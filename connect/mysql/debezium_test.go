@@ -70,7 +70,6 @@ func compareRecords(t *testing.T, s *server, java, ours side, modes map[string]m
 			for name, value := range map[string]string{ // more of Debezium's defaults
 				"enable.time.adjuster":                      "true",
 				"bigint.unsigned.handling.mode":             "long",
-				"event.converting.failure.handling.mode":    "warn",
 				"value.converter":                           "org.apache.kafka.connect.json.JsonConverter",
 				"value.converter.replace.null.with.default": "true",
 			} {

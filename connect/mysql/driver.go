@@ -8,9 +8,14 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// checkDriverOptions rejects the options of the JDBC drivers that affect security or data. Debezium passes
-// every property that starts with "database." or "driver." to its driver, and this connector has none.
-func checkDriverOptions(cfg connect.Config) (problems []connect.Problem) {
+// driverOption is an option of the JDBC drivers. Debezium passes every property that starts with
+// "database." or "driver." to its driver, and this connector has none.
+type driverOption struct {
+	property    string
+	name, value string // in lower case
+}
+
+func driverOptions(cfg connect.Config) (options []driverOption) {
 	original := cfg.Original()
 	for _, name := range slices.Sorted(maps.Keys(original)) {
 		prefix, option, _ := strings.Cut(name, ".")
@@ -18,52 +23,82 @@ func checkDriverOptions(cfg connect.Config) (problems []connect.Problem) {
 		if prefix != "database" && prefix != "driver" || value == "" {
 			continue
 		}
-		if remedy := driverRemedy(cfg, strings.ToLower(option), value); remedy != "" {
+		options = append(options, driverOption{property: name, name: strings.ToLower(option), value: value})
+	}
+	return options
+}
+
+// checkDriverOptions rejects the options that ask for security or a route that the connector would not give.
+// It warns of those that set up a session.
+func checkDriverOptions(cfg connect.Config) (problems []connect.Problem) {
+	for _, o := range driverOptions(cfg) {
+		if remedy := o.remedy(cfg); remedy != "" {
 			problems = append(problems, connect.Problem{
-				Property: name,
-				Message:  "this option of the JDBC driver is not supported; " + remedy,
+				Property: o.property,
+				Message:  "the option " + o.property + " of the JDBC driver is not supported; " + remedy,
+				Warning:  o.name == "sessionvariables" || o.name == "initsql",
 			})
 		}
 	}
 	return problems
 }
 
-// driverRemedy returns what to do about an option, or "" if the connector does what it asks for or it
-// is harmless. The option and its value are in lower case.
-func driverRemedy(cfg connect.Config, option, value string) string {
-	atLeast := func(mode string) string {
-		modes := []string{"required", "verify_ca", "verify_identity"}
-		needed := slices.Index(modes, mode)
-		if slices.Index(modes, sslMode(cfg)) >= needed {
-			return ""
-		}
-		if isMariaDB(cfg) {
-			modes = []string{"trust", "verify-ca", "verify-full"}
-		}
-		return "set database.ssl.mode=" + modes[needed]
-	}
-	switch option + "=" + value {
+// tlsStrength orders the modes that insist on TLS, by MySQL's names. It is -1 for any other.
+func tlsStrength(mode string) int {
+	return slices.Index([]string{"required", "verify_ca", "verify_identity"}, mode)
+}
+
+// neededSSLMode returns the weakest mode that does what an option asks for, or "".
+func (o driverOption) neededSSLMode(cfg connect.Config) string {
+	switch o.name + "=" + o.value {
 	case "requiressl=true", "requiressl=yes", "sslmode=required", "sslmode=trust",
 		"allowpublickeyretrieval=false", "allowpublickeyretrieval=no": // the key is requested only without TLS
-		return atLeast("required")
+		return "required"
 	case "verifyservercertificate=true", "verifyservercertificate=yes", "sslmode=verify_ca", "sslmode=verify-ca":
-		return atLeast("verify_ca")
+		return "verify_ca"
 	case "sslmode=verify_identity", "sslmode=verify-full", "sslmode=verify_full", "sslmode=true", "sslmode=1":
-		return atLeast("verify_identity")
+		return "verify_identity"
 	case "usessl=true", "usessl=1":
 		if isMariaDB(cfg) { // in MySQL's driver it only prefers TLS
-			return atLeast(legacySSLMode(cfg))
+			return legacySSLMode(cfg)
 		}
 	}
-	switch option {
-	case "serverrsapublickeyfile":
-		return atLeast("required")
+	if o.name == "serverrsapublickeyfile" {
+		return "required"
+	}
+	return ""
+}
+
+// sslMode returns the mode of connections, by MySQL's name for it. Unless database.ssl.mode is set, the
+// driver's options can make it stronger.
+func sslMode(cfg connect.Config) string {
+	mode := configuredSSLMode(cfg)
+	if cfg.IsSet("database.ssl.mode") {
+		return mode
+	}
+	for _, o := range driverOptions(cfg) {
+		if needed := o.neededSSLMode(cfg); tlsStrength(needed) > tlsStrength(mode) {
+			mode = needed
+		}
+	}
+	return mode
+}
+
+// remedy returns what to do about an option, or "" if the connector does what it asks for or it is harmless.
+func (o driverOption) remedy(cfg connect.Config) string {
+	if needed := o.neededSSLMode(cfg); tlsStrength(needed) > tlsStrength(sslMode(cfg)) {
+		if isMariaDB(cfg) {
+			needed = []string{"trust", "verify-ca", "verify-full"}[tlsStrength(needed)]
+		}
+		return "set database.ssl.mode=" + needed
+	}
+	switch o.name {
 	case "trustcertificatekeystoreurl", "serversslcert", "truststore":
 		return "name the file in database.ssl.truststore instead"
 	case "clientcertificatekeystoreurl", "keystore":
 		return "name the file in database.ssl.keystore instead"
 	case "tlsversions", "enabledtlsprotocols", "enabledsslprotocolsuites":
-		if !strings.Contains(value, "tlsv1.2") {
+		if !strings.Contains(o.value, "tlsv1.2") {
 			return "TLS 1.2 and 1.3 are used, so limit the versions on the server, and remove the option"
 		}
 	case "tlsciphersuites", "enabledsslciphersuites":
@@ -96,23 +131,37 @@ func legacySSLMode(cfg connect.Config) string {
 	return "verify_identity"
 }
 
-// unsupportedFilters are properties that would select other rows if they had an effect.
-func unsupportedFilters() connect.ConfigDef {
+// ineffectiveFilters are properties that look as if they selected other rows.
+func ineffectiveFilters() connect.ConfigDef {
 	return connect.ConfigDef{
 		{
-			Name:        "schema.include.list",
-			Aliases:     []string{"schema.whitelist"},
-			Unsupported: "the server has no schemas within a database; use database.include.list",
+			Name:    "schema.include.list",
+			Aliases: []string{"schema.whitelist"},
+			Ignored: true,
+			Doc:     "The server has no schemas within a database; use database.include.list.",
 		},
 		{
-			Name:        "schema.exclude.list",
-			Aliases:     []string{"schema.blacklist"},
-			Unsupported: "the server has no schemas within a database; use database.exclude.list",
+			Name:    "schema.exclude.list",
+			Aliases: []string{"schema.blacklist"},
+			Ignored: true,
+			Doc:     "The server has no schemas within a database; use database.exclude.list.",
 		},
 		{
-			Name:        "snapshot.new.tables",
-			Default:     "off",
-			Unsupported: "tables that are added to the filters are not read; start once with snapshot.mode=always",
+			Name:    "snapshot.new.tables",
+			Default: "off",
+			Ignored: true,
+			Doc:     "To read tables that are added to the filters, start once with snapshot.mode=always.",
 		},
 	}
+}
+
+// checkIneffectiveFilters warns of those that are set.
+func checkIneffectiveFilters(cfg connect.Config) (problems []connect.Problem) {
+	for _, p := range ineffectiveFilters() {
+		if !strings.EqualFold(cfg.String(p.Name), p.Default) {
+			message := p.Name + " has no effect. " + p.Doc
+			problems = append(problems, connect.Problem{Property: p.Name, Message: message, Warning: true})
+		}
+	}
+	return problems
 }

@@ -3,6 +3,7 @@ package mysql
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -78,11 +79,12 @@ func followsReplacedUniqueKey(d *database) {
 	d.exec("ALTER TABLE members DROP INDEX by_email, ADD UNIQUE KEY by_tenant (email, tenant)",
 		"INSERT INTO members VALUES ('a', 2), ('a', 3), ('a', 4), ('a', 5)")
 	const change = "the key of unique_key.members changes from (email VARCHAR) to (email VARCHAR, tenant INT)"
+	d.config[divergenceProperty] = "adaptive"
 	d.expectFailure(change, divergenceProperty+"=warn")
 	for i, c := range []struct {
 		mode   string
 		warned bool
-	}{{"warn", true}, {"adaptive", true}, {"ignore", false}, {"adaptive", false}} {
+	}{{"correct", true}, {"adaptive", true}, {"ignore", false}, {"adaptive", false}} {
 		d.config[divergenceProperty] = c.mode
 		source := d.start()
 		key := source.Next().Key.(*connect.Struct)
@@ -120,7 +122,7 @@ func reportsDivergences(d *database) {
 		"(PARTITION p VALUES LESS THAN (5), PARTITION q VALUES LESS THAN MAXVALUE)"
 	for i, c := range []struct {
 		statements, want string
-		stops            bool
+		stops            bool // in the mode adaptive
 	}{
 		{"ALTER TABLE @ DROP PARTITION p", "DROP PARTITION removes rows", false},
 		{"DROP TABLE @; CREATE TABLE @ " + create, "keeps the old rows", false},
@@ -144,14 +146,20 @@ func reportsDivergences(d *database) {
 		exec("CREATE TABLE @ " + create + "; INSERT INTO @ (id) VALUES (1)")
 		d.expect(name + " r [1 2] last")
 		exec(c.statements + "; INSERT INTO @ (id) VALUES (7), (8)")
-		if c.stops {
-			d.expectFailure(c.want)
-			continue
-		}
 		d.config[divergenceProperty] = "fail"
 		d.expectFailure(c.want)
-		delete(d.config, divergenceProperty)
-		d.oneByOne(name+" c [7 8]", name+" c [8 9]")
+		d.config[divergenceProperty] = "adaptive"
+		if c.stops {
+			d.expectFailure(c.want)
+			d.config[divergenceProperty] = "correct"
+		}
+		for _, id := range []string{"7", "8"} { // the second task has the warning from the offset
+			source := d.start()
+			if got := summary(source.Next()); !strings.HasPrefix(got, name+" c ["+id+" ") {
+				d.Fatalf("after %s: got %s, want the row %s", c.statements, got, id)
+			}
+			d.offsets = source.Stop()
+		}
 		d.awaitWarning(c.want)
 	}
 }
@@ -170,7 +178,16 @@ func correctsDivergences(d *database) {
 	d.exec("TRUNCATE t")
 	d.expect("t t")
 	d.exec("ALTER TABLE t DROP PRIMARY KEY")
-	d.expectFailure("the task cannot correct that, because the table has no known key")
+	const obstacle = "the task cannot correct that, because the table has no known key"
+	d.config[divergenceProperty] = "adaptive"
+	d.expectFailure(obstacle)
+	delete(d.config, divergenceProperty)
+	d.exec("INSERT INTO t VALUES (8), (9)")
+	d.oneByOne("t c [8]", "t c [9]")
+	d.awaitWarning(obstacle)
+	d.exec("TRUNCATE t; INSERT INTO t VALUES (10)")
+	d.oneByOne("t t", "t c [10]")
+	d.expectNoWarnings()
 }
 
 func limitsTables(d *database) {
@@ -213,13 +230,20 @@ func looksUpLabelsInRows(d *database) {
 	d.config["database.password"] = "secret"
 	d.expect("votes r [1 👍 🍐] last")
 	d.exec("INSERT INTO votes VALUES (2, '👎', 7), (3, '?', ''), (4, 4, ''); DELETE FROM votes WHERE id = 4")
+	d.config[convertingProperty] = "fail"
 	source := d.start()
 	records, err := source.Wait()
 	if len(records) != 2 || summary(records[0]) != "votes c [2 👎 a,🍎,🍐]" || summary(records[1]) != "votes c [3 ? ]" ||
-		!strings.Contains(fmt.Sprint(err), "unknown label number 4 of column stored_labels.votes.reaction") {
+		!strings.Contains(fmt.Sprint(err), "column reaction: inexact value: unknown label number 4") {
 		d.Fatalf("got %d records and the error %v", len(records), err)
 	}
 	d.offsets = source.Offsets()
+	stopped := d.offsets
+	delete(d.config, convertingProperty)
+	d.oneByOne("votes c [4 it's ? ]", "votes d [4 it's ? ]", "votes tombstone")
+	d.awaitWarning("column stored_labels.votes.reaction: unknown label number 4")
+
+	d.offsets = stopped
 	_, remedy, _ := strings.Cut(err.Error(), "run: ")
 	grant, _, _ := strings.Cut(remedy, ";")
 	d.exec(grant)
@@ -235,7 +259,8 @@ func reportsInexactValues(d *database) {
 	d.expect("t c [2 1 -719162 0]")
 
 	d.exec("SET sql_mode = ''", "INSERT INTO t VALUES (3, 18446744073709551615, '0000-00-00', NULL)")
-	d.expectFailure("column n: a BIGINT UNSIGNED from 2^63 on", "bigint.unsigned.handling.mode=precise")
+	d.config[convertingProperty] = "fail"
+	d.expectFailure("column n: inexact value: a BIGINT UNSIGNED from 2^63 on", "bigint.unsigned.handling.mode=precise")
 	d.config["bigint.unsigned.handling.mode"] = "precise"
 	source := d.start()
 	if got := summary(source.Next()); !strings.Contains(got, "18446744073709551615") {
@@ -276,6 +301,7 @@ func TestIndexesOfAnOlderHistory(t *testing.T) {
 		r.apply(record)
 		task := &task{settings: testSettings(t, nil), catalog: r.catalog}
 		task.env = connecttest.Env(t, nil, nil)
+		task.emitter = cdc.NewEmitter(task.Settings, "mysql", task.env, nil)
 		must(task.newTable(r.catalog.Table(id), sourceSchema("mysql")))
 		if warned := strings.Contains(
 			fmt.Sprint(task.warnings), "rows of d.t can share the key (a)",
@@ -316,6 +342,12 @@ func TestOptionsOfMariaDBsDriver(t *testing.T) {
 			config[name] = value
 		}
 		cfg, _ := mariaDBProperties().Parse(config)
+		byMySQLsName := strings.NewReplacer("trust", "required", "-ca", "_ca", "-full", "_identity")
+		if got := sslMode(cfg); got != byMySQLsName.Replace(want) || checkDriverOptions(cfg) != nil {
+			t.Errorf("%s: got the mode %s and the problems %v, want %s", options, got, checkDriverOptions(cfg), want)
+		}
+		config["database.ssl.mode"] = "disable"
+		cfg, _ = mariaDBProperties().Parse(config)
 		if problems := checkDriverOptions(cfg); !strings.Contains(fmt.Sprint(problems), "database.ssl.mode="+want) {
 			t.Errorf("%s: got the problems %v, want the mode %s", options, problems, want)
 		}
@@ -324,19 +356,20 @@ func TestOptionsOfMariaDBsDriver(t *testing.T) {
 
 func TestOptionsThatWouldHaveNoEffect(t *testing.T) {
 	for options, want := range map[string]string{
-		"database.requireSSL=true":                                  "database.ssl.mode=required",
-		"database.requireSSL=true database.ssl.mode=verify_ca":      "",
-		"driver.sslMode=VERIFY_IDENTITY database.ssl.mode=required": "database.ssl.mode=verify_identity",
-		"database.verifyServerCertificate=true":                     "database.ssl.mode=verify_ca",
-		"driver.allowPublicKeyRetrieval=false":                      "database.ssl.mode=required",
-		"driver.allowPublicKeyRetrieval=true database.useSSL=false": "",
-		"driver.trustCertificateKeyStoreUrl=file:ca.jks":            "database.ssl.truststore",
-		"database.enabledTLSProtocols=TLSv1.2":                      "",
-		"driver.tlsVersions=TLSv1.3":                                "limit the versions",
-		"database.socketFactory=com.example.Tunnel":                 "run a proxy",
-		"driver.sessionVariables=a=1":                               "database.initial.statements",
-		"schema.include.list=shop":                                  "database.include.list",
-		"snapshot.new.tables=parallel":                              "snapshot.mode=always",
+		"database.requireSSL=true":                                         "",
+		"database.requireSSL=true database.ssl.mode=preferred":             "database.ssl.mode=required",
+		"database.requireSSL=true database.ssl.mode=verify_ca":             "",
+		"driver.sslMode=VERIFY_IDENTITY database.ssl.mode=required":        "database.ssl.mode=verify_identity",
+		"database.verifyServerCertificate=true database.ssl.mode=required": "database.ssl.mode=verify_ca",
+		"driver.allowPublicKeyRetrieval=false database.ssl.mode=disabled":  "database.ssl.mode=required",
+		"driver.allowPublicKeyRetrieval=true database.useSSL=false":        "",
+		"driver.trustCertificateKeyStoreUrl=file:ca.jks":                   "database.ssl.truststore",
+		"database.enabledTLSProtocols=TLSv1.2":                             "",
+		"driver.tlsVersions=TLSv1.3":                                       "limit the versions",
+		"database.socketFactory=com.example.Tunnel":                        "run a proxy",
+		"driver.sessionVariables=a=1":                                      "database.initial.statements",
+		"schema.include.list=shop":                                         "database.include.list",
+		"snapshot.new.tables=parallel":                                     "snapshot.mode=always",
 	} {
 		config := testSettings(t, nil).cfg.Original()
 		for option := range strings.FieldsSeq(options) {
@@ -349,6 +382,12 @@ func TestOptionsThatWouldHaveNoEffect(t *testing.T) {
 		}
 		if !strings.Contains(fmt.Sprint(problems), want) || (want == "") != (len(problems) == 0) {
 			t.Errorf("%s: got the problems %v, want %q", options, problems, want)
+		}
+		onlyWarns := want == "" || slices.Contains(
+			[]string{"database.initial.statements", "database.include.list", "snapshot.mode=always"}, want,
+		)
+		if err := connect.Errors(problems); onlyWarns != (err == nil) {
+			t.Errorf("%s: got the error %v", options, err)
 		}
 	}
 	s := testSettings(t, map[string]string{"internal.schema.history.internal.ddl.filter": "DROP .*"})

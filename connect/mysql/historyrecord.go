@@ -29,7 +29,7 @@ type historyRecord struct {
 // annotation is what a record of a streamed statement has beyond Debezium's members.
 type annotation struct {
 	GTID     string   `json:"ottla_gtid,omitempty"`
-	Warnings []string `json:"ottla_warnings,omitempty"` // of divergences
+	Warnings []string `json:"ottla_warnings,omitempty"` // of divergences; only earlier releases write them
 }
 
 type storedChange struct {

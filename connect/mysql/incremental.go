@@ -134,6 +134,7 @@ func (s *stream) nextChunk(ctx context.Context) error {
 	c := &chunk{}
 	waiting, err := s.awaitVisible(ctx, id)
 	if err == nil && waiting == "" {
+		s.requests.BeginRead(s.emitter.Warnings)
 		err = s.readChunk(c)
 	}
 	if hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_LOCK_DEADLOCK, mysql.ER_TABLE_DEF_CHANGED) {
@@ -216,6 +217,7 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 		return nil
 	}
 	s.env.Log.Info("incremental snapshot completed", "table", c.table.ID.String(), "rows", s.requests.Rows)
+	s.requests.EndRead(s.emitter.Warnings)
 	s.finishTable()
 	return nil
 }
@@ -226,7 +228,7 @@ func (s *stream) settle(t *table, values []any) error {
 	for i, value := range values {
 		if cause, failed := value.(conversionError); failed {
 			values[i] = nil
-			if err := s.unconvertible(t, t.fields[i], cause.error); err != nil {
+			if err := s.unconvertible(t.fields[i], cause.error); err != nil {
 				return err
 			}
 		}

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
@@ -15,8 +18,15 @@ import (
 // is beyond U+FFFF, and the binary log has only the numbers of labels. A label with a question mark
 // is therefore doubtful. Only a value of the column shows the label itself.
 
-// errUnknownLabel marks a value whose label cannot be found out. It never becomes null.
-var errUnknownLabel = errors.New("unknown label")
+// labelRetry is how long a label stays unknown before it is looked up again, which can scan the table.
+const labelRetry = time.Minute
+
+var (
+	// errUnknownLabel marks a label that the server does not show.
+	errUnknownLabel = errors.New("unknown label")
+	// errLookup marks a lookup that the server did not answer. Its value never becomes null.
+	errLookup = errors.New("cannot look up label")
+)
 
 func hasQuestionMark(label string) bool { return strings.Contains(label, "?") }
 
@@ -108,24 +118,30 @@ func setLabels(column *ddl.Column, found map[string]string) {
 func (d *dictionary) label(id cdc.TableID, column *ddl.Column, i int) (label string, err error) {
 	number := labelNumber(column, i)
 	printed := ddl.Unquote(column.Labels[i])
+	var account string
+	var queryErr error
 	err = d.with(func(c *conn) error {
-		found, err := c.copiedLabels(id, column)
+		account = c.account()
+		found, copyErr := c.copiedLabels(id, column)
 		label = found[number]
-		if err != nil {
-			label, err = c.storedLabel(id, column, i)
+		if copyErr != nil {
+			label, queryErr = c.storedLabel(id, column, i)
 		}
-		if err != nil || printsAs(label, printed) {
-			return err
-		}
-		return fmt.Errorf("the server prints it as %q, and no row shows its characters; "+
-			"run: GRANT CREATE TEMPORARY TABLES ON %s.* TO %s; "+
-			"or if the column has changed since, delete the connector's offsets to take a new snapshot",
-			printed, ddl.Quote(id.Namespace), c.account())
+		return queryErr
 	})
-	if err != nil {
-		return "", fmt.Errorf("%w number %d of column %s.%s: %w", errUnknownLabel, i+1, id, column.Name, err)
+	// The table may be gone or altered, or the user may not read it.
+	cannotShow := isDenied(queryErr) ||
+		hasCode(queryErr, mysql.ER_NO_SUCH_TABLE, mysql.ER_BAD_DB_ERROR, mysql.ER_BAD_FIELD_ERROR)
+	switch {
+	case err != nil && !cannotShow:
+		return "", fmt.Errorf("%w number %d of column %s.%s: %w", errLookup, i+1, id, column.Name, err)
+	case printsAs(label, printed):
+		return label, nil
 	}
-	return label, nil
+	return "", fmt.Errorf("%w number %d: the server prints it as %q, and no row shows its characters; "+
+		"run: GRANT CREATE TEMPORARY TABLES ON %s.* TO %s; "+
+		"or if the column has changed since, delete the connector's offsets to take a new snapshot",
+		errUnknownLabel, i+1, printed, ddl.Quote(id.Namespace), account)
 }
 
 // storedLabel returns the label at an index from a row that has it, or "".
@@ -145,21 +161,35 @@ func (c *conn) storedLabel(id cdc.TableID, column *ddl.Column, i int) (string, e
 	return rows[0][0], err
 }
 
-// label returns the label at an index.
+// label returns the label at an index. One that stays unknown is as the server prints it.
 func (f *field) label(i int) (string, error) {
-	if f.lookUp != nil && hasQuestionMark(f.labels[i]) {
-		return f.lookUp(i)
+	if f.lookUp == nil || !hasQuestionMark(f.labels[i]) {
+		return f.labels[i], nil
 	}
-	return f.labels[i], nil
+	label, err := f.lookUp(i)
+	if errors.Is(err, errUnknownLabel) {
+		return f.labels[i], f.approximate(err)
+	}
+	return label, err
 }
 
 // labelLookup returns a function that looks up each doubtful label of a column once.
 func (d *dictionary) labelLookup(id cdc.TableID, column *ddl.Column) func(int) (string, error) {
-	known := map[int]string{}
-	return func(i int) (label string, err error) {
-		if known[i] == "" {
-			known[i], err = d.label(id, column, i)
+	type result struct {
+		label   string
+		err     error
+		retryAt time.Time
+	}
+	results := map[int]result{}
+	return func(i int) (string, error) {
+		r, found := results[i]
+		if !found || r.err != nil && time.Now().After(r.retryAt) {
+			r.label, r.err = d.label(id, column, i)
+			if errors.Is(r.err, errUnknownLabel) {
+				r.retryAt = time.Now().Add(labelRetry)
+			}
+			results[i] = r
 		}
-		return known[i], err
+		return r.label, r.err
 	}
 }

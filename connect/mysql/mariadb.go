@@ -69,8 +69,8 @@ func product(cfg connect.Config) string {
 	return "MySQL"
 }
 
-// sslMode returns database.ssl.mode by MySQL's name for it.
-func sslMode(cfg connect.Config) string {
+// configuredSSLMode returns database.ssl.mode by MySQL's name for it.
+func configuredSSLMode(cfg connect.Config) string {
 	switch mode := cfg.String("database.ssl.mode"); mode {
 	case "disable":
 		return "disabled"

@@ -38,6 +38,7 @@ type offset struct {
 	// requests are set only in an offset that is read or handed to the worker. A task keeps them apart from
 	// its position, which the history stores too.
 	requests *incremental.Requests
+	warnings string // likewise; see cdc.Warnings
 }
 
 // progress counts what has been emitted of a transaction or statement.
@@ -75,6 +76,7 @@ type storedOffset struct {
 	Open       string `json:"ottla_open_gtid,omitempty"`
 	ServerUUID string `json:"ottla_server_uuid,omitempty"`
 	Requests   string `json:"ottla_incremental,omitempty"`
+	Warnings   string `json:"ottla_warnings,omitempty"`
 	Cursor     string `json:"ottla_snapshot,omitempty"` // a storedCursor, because an offset is flat
 }
 
@@ -101,6 +103,7 @@ func (o offset) MarshalJSON() ([]byte, error) {
 		Earlier:    o.earlierGTIDs,
 		Open:       o.open,
 		ServerUUID: o.serverUUID,
+		Warnings:   o.warnings,
 	}
 	s.Requests, s.Collection = o.requests.Encode()
 	if o.snapshot {
@@ -146,6 +149,7 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 		serverID:     s.ServerID,
 		seconds:      s.Seconds,
 		serverUUID:   s.ServerUUID,
+		warnings:     s.Warnings,
 		snapshot:     (kind == "initial" || kind == "true") && fmt.Sprint(s.Completed) != "true",
 	}
 	_, err := o.gtidSet()

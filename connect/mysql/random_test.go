@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -20,11 +21,14 @@ import (
 	"ottla.dev/ottla/ottlatest"
 )
 
-const equalOutcome = "equal"
+const (
+	equalOutcome  = "equal"
+	warnedOutcome = "different with a warning that names the table"
+)
 
 // TestRandomChanges mixes writes with DDL, a task that is behind, restarts and a failover. At the end,
 // replaying each topic by key must give its table, unless the task has stopped for a cause that the
-// seed has brought about. Every fourth seed runs without GTIDs.
+// seed has brought about, or warns of that table. Every fourth seed runs without GTIDs.
 func TestRandomChanges(t *testing.T) {
 	eachServer(t, func(t *testing.T, start func(...string) *server) {
 		c := newCluster(t, start)
@@ -163,6 +167,9 @@ type scenario struct {
 	stop    context.CancelFunc
 }
 
+// needsGTIDs is the only obstacle to the correction of a topic that a seed can bring about.
+const needsGTIDs = "an incremental snapshot needs gtid_mode=ON"
+
 // play runs a seed and returns how it ended.
 func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 	c.reset()
@@ -185,8 +192,8 @@ func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 		s.database.config[divergenceProperty] = "fail"
 		s.causes = append(s.causes, divergenceProperty+" is fail")
 	}
-	if !s.gtids {
-		s.causes = append(s.causes, "an incremental snapshot needs gtid_mode=ON")
+	if strict && !s.gtids {
+		s.causes = append(s.causes, needsGTIDs)
 	}
 	defer func() {
 		if t.Failed() {
@@ -195,8 +202,7 @@ func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 	}()
 	err := s.act(gtids)
 	if err == nil {
-		s.compare()
-		return equalOutcome
+		return s.compare()
 	}
 	for _, cause := range s.causes {
 		if strings.Contains(err.Error(), cause) {
@@ -368,23 +374,44 @@ func (s *scenario) replay(r *connect.SourceRecord) {
 }
 
 // compare checks that each topic has its table's rows. A record lacks the columns that were added after it.
-func (s *scenario) compare() {
+func (s *scenario) compare() (outcome string) {
+	outcome = equalOutcome
 	for _, table := range s.tables() {
+		var differences []string
 		columns := s.columns(table)
 		rest := slices.Collect(maps.Values(s.topics[table]))
 		for _, row := range queryRows(s.db, "SELECT "+strings.Join(columns, ", ")+" FROM "+table) {
 			i := slices.IndexFunc(rest, func(record map[string]string) bool { return describes(record, columns, row) })
 			if i < 0 {
-				s.database.Errorf("the topic of %s lacks the row %q of the columns %s", table, row, columns)
+				differences = append(differences, fmt.Sprintf("lacks the row %q of the columns %s", row, columns))
 				continue
 			}
 			rest = slices.Delete(rest, i, i+1)
 			s.workload.counts["compared rows"]++
 		}
 		if len(rest) > 0 {
-			s.database.Errorf("the topic of %s has other rows: %v", table, rest)
+			differences = append(differences, fmt.Sprint("has other rows: ", rest))
+		}
+		switch {
+		case differences == nil:
+		case !s.gtids && s.warnsOf(table):
+			outcome = warnedOutcome
+		default:
+			s.database.Errorf("the topic of %s %s; the offset is %s", table, strings.Join(differences, ", "), s.offset)
 		}
 	}
+	return outcome
+}
+
+// warnsOf reports whether the last offset has a lasting warning that a table could not be read again.
+func (s *scenario) warnsOf(table string) bool {
+	var o offset
+	must(0, json.Unmarshal(s.offset, &o))
+	var warnings []struct{ Table, Message string }
+	must(0, json.Unmarshal([]byte(cmp.Or(o.warnings, "[]")), &warnings))
+	return slices.ContainsFunc(warnings, func(w struct{ Table, Message string }) bool {
+		return w.Table == table && strings.Contains(w.Message, needsGTIDs)
+	})
 }
 
 func describes(record map[string]string, columns, row []string) bool {

@@ -162,6 +162,11 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 		})
 	}
 	report()
+	readsAllRows := r.SelectOverride(id) == ""
+	if resumes := from != nil && from.table == id; readsAllRows && !resumes {
+		r.emitter.Warnings.BeginRead(id)
+	}
+
 	var failure error // of a callback, which the library would wrap
 	var result mysql.Result
 	err = r.view.conn.client.ExecuteSelectStreaming(s.query, &result, func(values []mysql.FieldValue) error {
@@ -190,6 +195,10 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 	case err == nil && r.row.table == s.table:
 		r.row.cursor.done = true
 	}
+	if err == nil && readsAllRows {
+		r.emitter.Warnings.EndRead(id)
+	}
+	report() // with the warnings of the last rows
 	return r.view.conn.explain(err)
 }
 
@@ -206,7 +215,7 @@ func (r *reader) addRow(ctx context.Context, s *scan, values []mysql.FieldValue,
 			continue
 		}
 		row.values[i] = nil
-		err = r.unconvertible(s.table, f, err)
+		err = r.unconvertible(f, err)
 		if err != nil {
 			return r.reject(fmt.Sprintf("row %d of the snapshot, in %s", r.done+1, s.table.ID), err)
 		}

@@ -9,37 +9,38 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// verdict is what the stream does about the divergences of a statement.
-type verdict struct {
-	warnings  []string
-	truncated []cdc.TableID // the tables that get a truncate event
-}
-
 // judge decides about the changes of a statement, and returns an error if the task must stop before it.
-// Where it can, it corrects a topic with a truncate event and an incremental snapshot.
-func (s *stream) judge(changes []ddl.Change) (v verdict, err error) {
+// Where it can, it corrects a topic with an incremental snapshot, and with a truncate event for each of
+// the tables that it returns.
+func (s *stream) judge(changes []ddl.Change) (truncated []cdc.TableID, err error) {
 	mode := s.cfg.String(divergenceProperty)
 	if mode == "ignore" {
-		return v, nil
+		return nil, nil
 	}
+	var uncorrected []cdc.TableID
 	for _, change := range changes {
 		for _, d := range s.divergences(change) {
-			obstacle := s.correct(d, &v)
+			obstacle := s.correct(d)
+			if obstacle == "" {
+				if d.stale && !slices.Contains(truncated, d.table) {
+					truncated = append(truncated, d.table)
+				}
+				continue
+			}
+
+			uncorrected = append(uncorrected, d.table)
+			warning := d.warning(obstacle)
 			// The configuration does not ask for a topic that equals the table.
 			tolerated := d.tolerable && (s.Skips(cdc.Truncate) || !s.mirrors(d.table))
-			switch {
-			case obstacle == "":
-			case mode == "fail" || mode == "adaptive" && !tolerated:
-				return v, fmt.Errorf("%s, and the task cannot correct that, because %s; %s, "+
-					"or to continue with a warning, set %s=warn",
-					d.message, obstacle, reloadingSteps, divergenceProperty)
-			default:
-				v.warnings = append(v.warnings, fmt.Sprintf("%s; %s, or to dismiss this, start once with %s=ignore",
-					d.message, reloadingSteps, divergenceProperty))
+			if tolerated && mode == "adaptive" {
+				s.emitter.Warnings.Add(warning)
+			} else if !s.emitter.Warnings.Tolerate(warning) {
+				return nil, warning.Fault.Stop(fmt.Errorf("%s; %s", warning.Message, reloadingSteps))
 			}
 		}
 	}
-	return v, nil
+	// A truncate event would end the warning of a table that the same statement leaves different.
+	return slices.DeleteFunc(truncated, func(id cdc.TableID) bool { return slices.Contains(uncorrected, id) }), nil
 }
 
 // mirrors reports whether a table's topic is meant to have all its rows, and not only their changes.
@@ -47,21 +48,17 @@ func (s *settings) mirrors(id cdc.TableID) bool {
 	return s.readsRows() && s.SnapshotTables.Match(id.String())
 }
 
-// correct plans the records that end a divergence. If there are none, it returns the reason.
-func (s *stream) correct(d divergence, v *verdict) (obstacle string) {
+// correct requests the rows that end a divergence. If it cannot be ended, correct returns the reason.
+func (s *stream) correct(d divergence) (obstacle string) {
 	mode := s.cfg.String(divergenceProperty)
+	readsAgain := mode == "correct" || mode == "adaptive"
 	switch {
 	case d.stale && s.Skips(cdc.Truncate):
 		return "skipped.operations contains t"
-	case d.stale && d.missing && mode != "adaptive":
+	case d.stale && d.missing && !readsAgain:
 		return divergenceProperty + " is " + mode
 	case d.missing:
-		if obstacle := s.requestRows(d.table); obstacle != "" {
-			return obstacle
-		}
-	}
-	if d.stale && !slices.Contains(v.truncated, d.table) {
-		v.truncated = append(v.truncated, d.table)
+		return s.requestRows(d.table)
 	}
 	return ""
 }
@@ -95,14 +92,16 @@ func (s *stream) hasSortKey(definition *ddl.Table) bool {
 	return err == nil && (&chunk{table: t}).chooseKey("") == nil
 }
 
-// abandon ends the snapshot of a table that cannot be read. It fails if a topic would then lack rows.
+// abandon ends the snapshot of a table that cannot be read. A topic may then lack rows.
 func (s *stream) abandon(cause error) error {
 	r := s.requests.Tables[0]
 	switch {
 	case r.Required && (s.catalog.Table(r.ID()) == nil || !s.captures(r.ID())): // its topic no longer has a table
-	case r.Required && s.cfg.String(divergenceProperty) != "warn" && s.cfg.String(divergenceProperty) != "ignore":
-		return fmt.Errorf("cannot read the rows that the topic of %s lacks after a DDL statement: %w; "+
-			"to continue with a warning, set %s=warn", r.ID(), cause, divergenceProperty)
+	case r.Required:
+		problem := fmt.Errorf("cannot read the rows that the topic of %s lacks after a DDL statement: %w", r.ID(), cause)
+		if !s.emitter.Warnings.Tolerate(cdc.Warning{Fault: cdc.MissingRows, Table: r.ID(), Message: problem.Error()}) {
+			return cdc.MissingRows.Stop(problem)
+		}
 	default:
 		s.warn(r.Abandoned(cause))
 	}

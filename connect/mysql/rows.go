@@ -147,7 +147,7 @@ func isSet(bitmap []byte, i int) bool { return i/8 < len(bitmap) && bitmap[i/8]>
 // readRow reads a row image that has the columns in the bitmap present. failed decides about a value
 // that cannot be converted. If that rejects the row, readRow still consumes all of it.
 func (t *table) readRow(
-	b *buffer, columns []storage, present []byte, failed func(*table, *field, error) error,
+	b *buffer, columns []storage, present []byte, failed func(*field, error) error,
 ) (row []any, rejected error) {
 	count := 0
 	for i := range columns {
@@ -183,10 +183,7 @@ func (t *table) readRow(
 			var err error
 			if row[i], err = f.stored(s, data); err != nil && rejected == nil {
 				row[i] = nil
-				rejected = err
-				if !errors.Is(err, errUnknownLabel) {
-					rejected = failed(t, f, err)
-				}
+				rejected = failed(f, err)
 			}
 		}
 	}

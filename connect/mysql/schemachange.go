@@ -38,13 +38,13 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 			return err
 		}
 	}
-	var decided verdict
+	var truncated []cdc.TableID
 	if !s.resumesIn(e.end) {
-		if decided, err = s.judge(changes); err != nil {
+		if truncated, err = s.judge(changes); err != nil {
 			return err
 		}
 	}
-	note := annotation{Warnings: decided.warnings}
+	var note annotation
 	if s.gtid.number != 0 {
 		note.GTID = s.gtid.String()
 	}
@@ -58,13 +58,10 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	if err := s.record(ctx, at, changes, note); err != nil {
 		return err
 	}
-	for _, warning := range note.Warnings {
-		s.warn(warning)
-	}
 	for _, change := range changes {
 		s.rewind(change)
 	}
-	for _, id := range decided.truncated {
+	for _, id := range truncated {
 		changes = append(changes, ddl.Change{Kind: ddl.Truncate, ID: id})
 	}
 	return s.publish(ctx, e, changes)
@@ -164,8 +161,7 @@ func (t *task) record(ctx context.Context, at offset, changes []ddl.Change, note
 			(strings.Contains(upper, "ALTER DATABASE") || strings.Contains(upper, "ALTER SCHEMA"))
 		indexes := c.Indexed != nil && (t.captures(c.Indexed.ID) || t.isCopy(c.Indexed.ID))
 		if t.publishes(c) || t.isCopy(c.ID) || c.Previous.Name != "" && t.captures(c.Previous) ||
-			indexes || note.Warnings != nil ||
-			altersDatabase && t.databases.Match(c.ID.Namespace) {
+			indexes || altersDatabase && t.databases.Match(c.ID.Namespace) {
 			if c.Table == nil && c.Previous.Name != "" { // the statement's names may be relative to another database
 				c.SQL = "RENAME TABLE " + ddl.QuoteTable(c.Previous) + " TO " + ddl.QuoteTable(c.ID)
 			}
@@ -255,10 +251,11 @@ func (t *task) emitChange(ctx context.Context, c ddl.Change, source *connect.Str
 	defer func(was bool) { t.emitter.Transactions = was }(t.emitter.Transactions)
 	t.emitter.Transactions = false // a truncation is not part of a transaction
 	return t.emitter.Change(ctx, &cdc.Change{
-		Table:    table.Table,
-		Op:       cdc.Truncate,
-		Source:   source,
-		Position: func(cdc.Step) connect.Position { return p },
+		Table:  table.Table,
+		Op:     cdc.Truncate,
+		Source: source,
+		// p is the task's position, but the event can change the warnings that go with it.
+		Position: func(cdc.Step) connect.Position { return t.moveTo(t.position) },
 	})
 }
 

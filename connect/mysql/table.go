@@ -24,7 +24,8 @@ func (t *task) newTable(definition *ddl.Table, source *connect.Schema) (*table, 
 		return nil, err
 	}
 	for _, f := range table.fields {
-		f.warn = func(problem string) { t.warn(fmt.Sprintf("column %s.%s: %s", table.ID, f.column.Name, problem)) }
+		f.table = table.ID
+		f.warnings = t.emitter.Warnings
 		switch {
 		case !f.used:
 		case f.kind == kindText:
@@ -61,6 +62,7 @@ func (s *settings) describeTable(definition *ddl.Table, source *connect.Schema) 
 	if t.Table, err = s.NewTable(id, columns, definition.Key, source); err != nil {
 		return nil, err
 	}
+	t.HasUniqueIndex = slices.ContainsFunc(definition.Indexes, func(index ddl.Index) bool { return index.Unique })
 	values := t.Value.Fields
 	for i, f := range t.fields {
 		f.used = t.Uses(i)

@@ -31,8 +31,8 @@ type task struct {
 	history    *history
 	dictionary dictionary
 	catalog    *ddl.Catalog
-	position   offset // after everything that has been emitted
-	warnings   []string
+	position   offset   // after everything that has been emitted
+	warnings   []string // until the task restarts; the emitter has the lasting ones
 	// requests are the incremental snapshots that are not complete.
 	requests *incremental.Requests
 	// noGTIDsYet is set if the position's GTID set is empty, rather than unknown.
@@ -68,7 +68,14 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	}
 	t.requests = t.position.requests
 	t.position.requests = nil
+	if err := t.restoreWarnings(); err != nil {
+		return err
+	}
+	for _, p := range problems { // the errors have ended the task
+		t.warn(p.Message)
+	}
 	if t.mode == "initial_only" && found && !t.position.snapshot {
+		t.report(connect.Progress{Activity: "snapshot completed"})
 		return nil
 	}
 	if t.history, err = openHistory(env); err != nil {
@@ -85,6 +92,16 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		t.endSession()
 		return t.follow(ctx, nil)
 	})
+}
+
+// restoreWarnings moves the lasting warnings out of the position that was read.
+func (t *task) restoreWarnings() error {
+	dismissed, err := t.emitter.Warnings.Restore(t.position.warnings)
+	t.position.warnings = ""
+	if dismissed {
+		t.advance(t.position)
+	}
+	return err
 }
 
 // prepare checks the server's set-up and the history topic.
@@ -248,13 +265,14 @@ func (t *task) heartbeat(ctx context.Context) error {
 func (t *task) moveTo(o offset) connect.Position {
 	t.position = o
 	o.requests = t.requests
+	o.warnings = t.emitter.Warnings.Stored()
 	return connect.Position{Partition: t.partition, Offset: &o}
 }
 
 func (t *task) advance(o offset) { t.worker.Advance(t.moveTo(o)) }
 
 func (t *task) report(p connect.Progress) {
-	p.Warnings = slices.Clone(t.warnings)
+	p.Warnings = append(t.emitter.Warnings.Messages(), t.warnings...)
 	t.env.Host.Report(p)
 }
 
@@ -268,16 +286,14 @@ func (t *task) warn(message string) {
 }
 
 // unconvertible handles a value that cannot be converted. It returns nil if the value becomes null.
-func (t *task) unconvertible(table *table, f *field, cause error) error {
-	mode := cdc.ConvertingMode(t.cfg)
-	if !f.schema.Optional || errors.Is(cause, errWrapped) {
+func (t *task) unconvertible(f *field, cause error) error {
+	// A value that failed because it is inexact has had the policy's decision, and a lookup is tried again.
+	if !f.schema.Optional || errors.Is(cause, errInexact) || errors.Is(cause, errLookup) {
 		return fmt.Errorf("column %s: %w", f.column.Name, cause)
 	}
-	if mode == "fail" {
-		return fmt.Errorf("column %s: %w", f.column.Name, cdc.NullInstead(cause))
-	}
-	if mode == "warn" {
-		t.warn(fmt.Sprintf("a value of %s.%s became null: %v", table.ID, f.column.Name, cause))
+	warning := f.warning(fmt.Sprintf("a value became null: %v; correct the row, or exclude the column", cause))
+	if !t.emitter.Warnings.Tolerate(warning) {
+		return fmt.Errorf("column %s: %w", f.column.Name, cdc.ChangedValues.Stop(cause))
 	}
 	return nil
 }

@@ -46,8 +46,7 @@ type typeMapper struct {
 	decimals, binaries, times string
 	preciseUnsigned, adjust   bool
 	placeholder               []byte
-	// These are set if the user has not accepted that BIGINT UNSIGNED wraps around.
-	rejectsWrapped, warnsOfWrapped bool
+	acceptsWrapped            bool // the user has chosen that BIGINT UNSIGNED wraps around
 }
 
 func newTypeMapper(cfg connect.Config) (m typeMapper, err error) {
@@ -59,10 +58,7 @@ func newTypeMapper(cfg connect.Config) (m typeMapper, err error) {
 		preciseUnsigned: cfg.String("bigint.unsigned.handling.mode") == "precise",
 		adjust:          cfg.Bool("enable.time.adjuster"),
 		placeholder:     []byte(placeholder),
-	}
-	if !cfg.IsSet("bigint.unsigned.handling.mode") {
-		m.rejectsWrapped = cdc.ConvertingMode(cfg) == "fail"
-		m.warnsOfWrapped = cdc.ConvertingMode(cfg) == "warn"
+		acceptsWrapped:  cfg.IsSet("bigint.unsigned.handling.mode"),
 	}
 	if digits, ok := strings.CutPrefix(placeholder, "hex:"); ok {
 		if m.placeholder, err = hex.DecodeString(digits); err != nil {
@@ -84,14 +80,30 @@ type field struct {
 	labels   []string                  // of an ENUM or SET
 	lookUp   func(int) (string, error) // returns a doubtful label; nil if there is none
 	decode   decoder                   // of text in the column's character set
-	warn     func(problem string)      // reports a value that a record does not hold exactly; nil without a task
+
+	table    cdc.TableID
+	warnings *cdc.Warnings // nil without a task
 }
 
-// inexact reports a value that is changed.
-func (f *field) inexact(problem string) {
-	if f.warn != nil {
-		f.warn(problem)
+// errInexact marks the error of a value that could be approximated, but that the configuration rejects.
+var errInexact = errors.New("inexact value")
+
+// warning returns the lasting warning about values that records do not hold exactly.
+func (f *field) warning(problem string) cdc.Warning {
+	return cdc.Warning{
+		Fault:   cdc.ChangedValues,
+		Table:   f.table,
+		Column:  f.column.Name,
+		Message: fmt.Sprintf("column %s.%s: %s", f.table, f.column.Name, problem),
 	}
+}
+
+// approximate returns nil if an approximation may stand for a value, and warns then.
+func (f *field) approximate(cause error) error {
+	if f.warnings == nil || f.warnings.Tolerate(f.warning(cause.Error())) {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", errInexact, cdc.ChangedValues.Stop(cause))
 }
 
 func (m *typeMapper) newField(c *ddl.Column) *field {
@@ -245,12 +257,10 @@ var errWrapped = errors.New("a BIGINT UNSIGNED from 2^63 on is negative as an in
 
 // rowInteger is integer for a value of a row.
 func (f *field) rowInteger(n int64) (any, error) {
-	if n < 0 && f.unsigned && f.kind == kindInteger && f.schema.Type == connect.TypeInt64 {
-		if f.rejectsWrapped {
-			return nil, errWrapped
-		}
-		if f.warnsOfWrapped {
-			f.inexact(errWrapped.Error())
+	wrapped := n < 0 && f.unsigned && f.kind == kindInteger && f.schema.Type == connect.TypeInt64
+	if wrapped && !f.acceptsWrapped {
+		if err := f.approximate(errWrapped); err != nil {
+			return nil, err
 		}
 	}
 	return f.integer(n), nil

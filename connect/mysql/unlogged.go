@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	divergenceProperty = "ottla.divergence.handling.mode"
+	divergenceProperty = cdc.DivergenceProperty
 	// dismissalKey is the key of a history record after which earlier divergences are not reported. The
 	// record has no value, so other readers skip it.
 	dismissalKey   = "ottla-dismissed-warnings"
@@ -24,11 +24,12 @@ const (
 func divergenceProperties() connect.ConfigDef {
 	return connect.ConfigDef{{
 		Name:    divergenceProperty,
-		Default: "adaptive",
-		Values:  []string{"adaptive", "fail", "warn", "ignore"},
-		Doc: "What a DDL statement does that changes rows or their keys without row events. `adaptive` corrects the " +
-			"topic with a truncate event and an incremental snapshot, and fails the task if it cannot. `ignore` does " +
-			"nothing, as Debezium does, and a start with it dismisses earlier warnings.",
+		Default: "correct",
+		Values:  []string{"correct", "adaptive", "fail", "warn", "ignore"},
+		Doc: "What the task does if a DDL statement changes rows or their keys without row events, or a truncate event " +
+			"is rejected. `correct` and `adaptive` correct the topic with a truncate event and an incremental snapshot; " +
+			"where they cannot, the first warns and the second fails the task. `ignore` does nothing, as Debezium does, " +
+			"and a start with it dismisses earlier warnings.",
 	}}
 }
 
@@ -40,6 +41,16 @@ type divergence struct {
 	missing bool // it lacks rows, or would after that event
 	// tolerable is set if a warning is enough for a connector that skips truncate events or reads no rows.
 	tolerable bool
+}
+
+// warning returns the lasting warning for a divergence that an obstacle keeps the task from correcting.
+func (d divergence) warning(obstacle string) cdc.Warning {
+	fault := cdc.MissingRows
+	if d.stale {
+		fault = cdc.StaleRows
+	}
+	message := fmt.Sprintf("%s, and the task cannot correct that, because %s", d.message, obstacle)
+	return cdc.Warning{Fault: fault, Table: d.table, Message: message}
 }
 
 // divergences returns how a change, which the catalog already has, affects the captured tables.
@@ -174,7 +185,7 @@ func describeKey(key []*field) string {
 	return "(" + strings.Join(columns, ", ") + ")"
 }
 
-// recallWarnings shows the divergences that the history has, or dismisses them.
+// recallWarnings shows the divergences that an earlier release stored in the history, or dismisses them.
 func (t *task) recallWarnings(ctx context.Context, warnings []string) error {
 	if len(warnings) > 0 && t.cfg.String(divergenceProperty) == "ignore" {
 		return t.history.produce(ctx, &kgo.Record{Topic: t.history.topic, Key: []byte(dismissalKey)})

@@ -53,12 +53,14 @@ func (m typeMapper) array(element *dataType, typmod int) codec {
 	return c
 }
 
+// parseArray returns errNotFinite together with the array, which then has null for those elements.
 func parseArray(text []byte, delimiter byte, decode decoder, nullable bool) (any, error) {
 	start := bytes.IndexByte(text, '{') // bounds may precede it
 	if start < 0 || text[len(text)-1] != '}' {
 		return nil, invalid("array")
 	}
 	values := []any{}
+	var inexact error
 	for text = text[start+1 : len(text)-1]; len(text) > 0; text = text[min(1, len(text)):] {
 		var element []byte
 		switch text[0] {
@@ -82,12 +84,14 @@ func parseArray(text []byte, delimiter byte, decode decoder, nullable bool) (any
 			}
 		}
 		v, err := decode(element)
-		if err != nil {
+		if errors.Is(err, errNotFinite) {
+			inexact = err
+		} else if err != nil {
 			return nil, err
 		}
 		values = append(values, v)
 	}
-	return values, nil
+	return values, inexact
 }
 
 // unquote reads a string in double quotes with backslash escapes.

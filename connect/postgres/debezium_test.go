@@ -76,7 +76,6 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 				settings["skipped.operations"] = "t"
 				settings[autocreateProperty] = "all_tables"
 				settings["interval.handling.mode"] = "numeric"
-				settings["event.converting.failure.handling.mode"] = "warn"
 				settings["value.converter"] = "org.apache.kafka.connect.json.JsonConverter"
 				settings["value.converter.replace.null.with.default"] = "true"
 			}

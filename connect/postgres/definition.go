@@ -34,6 +34,10 @@ type relation struct {
 
 	filter string // a condition for the rows that a snapshot may read
 	only   bool   // a snapshot must not read the rows of descendants
+
+	hasUniqueIndex bool // even if it gives no key
+	// keyProblem is why the key of the records lacks a column, if it does.
+	keyProblem error
 }
 
 type attribute struct {
@@ -137,6 +141,11 @@ func (t *task) describe(ctx context.Context, conn *pgx.Conn, oid uint32) (relati
 	all, err := describeAll(ctx, conn, []uint32{oid}, true)
 	r := all[oid]
 	r.oid = oid
+	r.hasUniqueIndex = r.key != nil
+	if err == nil && r.key == nil {
+		const query = "SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = $1 AND indisunique)"
+		err = conn.QueryRow(ctx, query, oid).Scan(&r.hasUniqueIndex)
+	}
 	if err == nil && t.streams() {
 		err = t.restrict(ctx, conn, &r)
 	}

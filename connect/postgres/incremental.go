@@ -308,6 +308,7 @@ func (s *stream) emitChunk(ctx context.Context) error {
 	if err := s.dropChecksumDurably(ctx, s.position.requests.Tables[0].ID().String()); err != nil {
 		return err
 	}
+	s.position.requests.BeginRead(s.emitter.Warnings)
 	source.values[sourceSnapshot] = "incremental"
 	source.setTransaction(0, time.Now().UnixMicro())
 	change := cdc.Change{Op: cdc.Read, Position: func(cdc.Step) connect.Position { return s.at(s.position) }}
@@ -333,6 +334,7 @@ func (s *stream) emitChunk(ctx context.Context) error {
 	if c.Final() {
 		s.env.Log.Info("incremental snapshot completed",
 			"table", t.ID.String(), "rows", c.Progress.Rows+int64(len(c.Rows)))
+		c.Progress.EndRead(s.emitter.Warnings)
 		s.position.requests = c.Progress.Next()
 		s.reported = time.Time{}
 	}

@@ -129,8 +129,9 @@ func (e keyEvidence) locate(sent relation, name string, number int) int {
 }
 
 // complete adds the key, the nullability and the defaults to the stream's description of a table.
-// known is false if nothing shows whether the table had a key.
-func (e keyEvidence) complete(sent relation) (r relation, known bool, err error) {
+// known is false if nothing shows whether the table had a key. If the stream lacks a key column, or it
+// is unclear which one that is, the key has only the others, and the result has a keyProblem.
+func (e keyEvidence) complete(sent relation) (r relation, known bool) {
 	r = e.withAttributes(sent)
 	var marked []int // the columns of the primary key or identity index at the time
 	for i, a := range r.columns {
@@ -139,6 +140,7 @@ func (e keyEvidence) complete(sent relation) (r relation, known bool, err error)
 		}
 	}
 	candidates := e.candidates(sent)
+	var lost *tableKey // the first candidate with a column that cannot be located
 	for _, key := range candidates {
 		positions, unsent, ambiguous := e.locateAll(sent, key)
 		present := len(positions)+len(unsent) == len(key.Names)
@@ -146,18 +148,29 @@ func (e keyEvidence) complete(sent relation) (r relation, known bool, err error)
 			r.identity == 'i' && key.Primary
 		switch {
 		case present && fits && unsent != nil:
-			return r, true, unsentKeyError(r.id, unsent[0])
+			return e.withPartialKey(r, key, positions, unsentKeyError(r.id, unsent[0])), true
 		case present && fits:
-			return e.withKey(r, key, positions), true, nil
-		case ambiguous && err == nil:
-			err = lostKeyError(r, key)
+			return e.withKey(r, key, positions), true
+		case ambiguous && lost == nil:
+			lost = &key
 		}
 	}
 	if marked != nil {
 		key := tableKey{Primary: r.identity == 'd'}
-		return e.withKey(r, key, inKeyOrder(marked, candidates)), true, nil
+		return e.withKey(r, key, inKeyOrder(marked, candidates)), true
 	}
-	return r, candidates != nil || r.identity != 'f', err
+	if lost != nil {
+		positions, _, _ := e.locateAll(sent, *lost)
+		return e.withPartialKey(r, *lost, positions, lostKeyError(r, *lost)), true
+	}
+	return r, candidates != nil || r.identity != 'f'
+}
+
+// withPartialKey sets a key that has only some of its columns, or none.
+func (e keyEvidence) withPartialKey(r relation, whole tableKey, positions []int, problem error) relation {
+	r = e.withKey(r, tableKey{Primary: whole.Primary, Sparse: whole.Sparse}, positions)
+	r.keyProblem = problem
+	return r
 }
 
 func (e keyEvidence) locateAll(sent relation, key tableKey) (positions []int, unsent []string, ambiguous bool) {
@@ -199,6 +212,7 @@ func (e keyEvidence) withAttributes(r relation) relation {
 		source = e.namesake
 	}
 	r.streamed = true
+	r.hasUniqueIndex = source.hasUniqueIndex
 	r.deferrable = e.current.deferrable
 	r.columns = slices.Clone(r.columns)
 	for i := range r.columns {
@@ -244,11 +258,19 @@ func lostKeyError(r relation, key tableKey) error {
 
 func unsentKeyError(id cdc.TableID, column string) error {
 	return fmt.Errorf(
-		"changes of %s have no key, because the publication does not send its key column %s; "+
+		"changes of %s have an incomplete key, because the publication does not send its key column %s; "+
 			"name other columns in message.key.columns and use REPLICA IDENTITY FULL, or exclude the table. "+
 			"A generated column is sent only by PostgreSQL 18 and later, with publish_generated_columns = stored",
 		id, column,
 	)
+}
+
+// checkKey fails if a table's key lacks a column, and the configuration asks for that.
+func (s *settings) checkKey(r relation) error {
+	if r.keyProblem != nil && s.FailsAt(cdc.StaleRows) {
+		return cdc.StaleRows.Stop(r.keyProblem)
+	}
+	return nil
 }
 
 // checkKeyIsSent fails if the records of a table need a column that the stream lacks.
@@ -294,7 +316,7 @@ func (r *review) generatedColumns() {
 				r.problems = append(r.problems, connect.Problem{
 					Property: "message.key.columns",
 					Message:  unsentKeyError(t.id, a.name).Error(),
-					Warning:  r.server.slot.exists,
+					Warning:  r.server.slot.exists || !r.FailsAt(cdc.StaleRows),
 				})
 			case r.IncludesColumn(t.id, a.name) && !r.server.listed[t.oid].hasColumns:
 				omitted = append(omitted, t.id.String()+"."+a.name)

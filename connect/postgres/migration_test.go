@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -400,6 +401,7 @@ func unknownKey(d *database) {
 	)
 	offsets := d.oneByOne(nil, "t r [1, 1] last")
 	d.exec("ALTER TABLE t RENAME id TO code", "INSERT INTO t VALUES (2, 2)", "DROP TABLE t")
+	d.config[cdc.DivergenceProperty] = "fail"
 	offsets = d.fails(offsets, "which of the columns (code, n) are its key (id); name them in message.key.columns")
 	d.config["message.key.columns"] = "public.t:code"
 	d.expectKeys(d.start(offsets), "code?=2")
@@ -410,6 +412,7 @@ func renamedOverride(d *database) {
 	d.config["message.key.columns"] = "public.t:a,b"
 	offsets := d.oneByOne(nil, "t r [1, 1] last")
 	d.exec("ALTER TABLE t RENAME b TO c", "INSERT INTO t VALUES (1, 2)")
+	d.config[cdc.DivergenceProperty] = "fail"
 	offsets = d.fails(offsets, "a key column of public.t was renamed or dropped")
 	d.config["message.key.columns"] = "public.t:a,b,c"
 	d.expectKeys(d.start(offsets), "a=1,c=2")
@@ -450,6 +453,7 @@ func generatedKey(d *database) {
 		return
 	}
 	const want = "the publication does not send its key column folded"
+	d.config[cdc.DivergenceProperty] = "fail"
 	d.fails(offsets, want)
 	d.config["slot.name"] = "another"
 	d.rejects(want)

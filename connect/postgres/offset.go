@@ -41,6 +41,7 @@ type offset struct {
 	snapshotCompleted bool              // this is the offset of a snapshot's last row
 	incremental       bool              // Debezium was taking an incremental snapshot
 	requests          *requests
+	warnings          string // see cdc.Warnings; task.at sets it
 
 	// These are nil in an offset of Debezium or of an earlier release.
 	timeline  *timeline
@@ -171,6 +172,9 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 		}
 		m["ottla_checksums"] = string(text)
 	}
+	if o.warnings != "" {
+		m["ottla_warnings"] = o.warnings
+	}
 	if o.requests != nil {
 		text, err := json.Marshal(o.requests)
 		if err != nil {
@@ -209,6 +213,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		Written     uint64 `json:"ottla_written"`
 		Tables      string `json:"ottla_tables"`
 		Checksums   string `json:"ottla_checksums"`
+		Warnings    string `json:"ottla_warnings"`
 	}
 	if err := json.Unmarshal(data, &m); err != nil {
 		return err
@@ -219,6 +224,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		xid:         m.XID,
 		micros:      m.Micros,
 		incremental: m.Incremental != "",
+		warnings:    m.Warnings,
 	}
 	o.commit = cmp.Or(lsn(m.Commit), o.lsn)
 	if o.lsn == 0 {

@@ -395,14 +395,16 @@ func serverCrash(d *database) {
 
 func badValue(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, a int[]); INSERT INTO t VALUES (1, '{{1},{2}}')")
+	d.config[convertingProperty] = "fail"
 	d.fails(nil, "row 1 of the snapshot of public.t: column a: arrays with more than one dimension")
-	d.config["event.converting.failure.handling.mode"] = "warn"
+	delete(d.config, convertingProperty)
 	d.expect(d.start(nil), "t r [1, null] last")
 	d.awaitWarning("values of column public.t.a are replaced with null")
 }
 
-// Debezium's defaults write null for NaN, and 30.4375 days for a month.
+// A configuration can ask to fail where the defaults write null for NaN, and 30.4375 days for a month.
 func inexactValues(d *database) {
+	d.config[convertingProperty] = "fail"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, n numeric(5,2), free numeric[], span interval)",
 		"INSERT INTO t VALUES (1, NULL, NULL, '45 days')")
 	offsets := d.oneByOne(nil, "t r [1, null, null, 3888000000000] last")
@@ -420,6 +422,7 @@ func inexactValues(d *database) {
 	delete(d.config, "interval.handling.mode")
 	d.exec("INSERT INTO t VALUES (4, NULL, '{Infinity}', '1 month')")
 	offsets = d.fails(offsets, "column free: NaN and infinity")
+	delete(d.config, convertingProperty)
 	d.config["errors.tolerance"] = "all" // which must not lose the whole row
 	d.expect(d.start(offsets), "t c [4, null, null, 2629800000000]")
 	d.awaitWarning("public.t.span are replaced with approximations")
@@ -434,8 +437,9 @@ func unsentValue(d *database) {
 	s.Next()
 	offsets := d.stop(s)
 	d.exec("UPDATE t SET n = 2")
+	d.config[convertingProperty] = "fail"
 	offsets = d.fails(offsets, "column v: an update has left out a large unchanged value")
-	d.config["event.converting.failure.handling.mode"] = "warn"
+	delete(d.config, convertingProperty)
 	d.expect(d.start(offsets), "t u [1, 2, null]")
 	d.awaitWarning("REPLICA IDENTITY FULL")
 }

@@ -25,7 +25,7 @@ import (
 const (
 	endedEqual   = "equal"
 	endedStopped = "stopped with the cause"
-	endedWarned  = "different with a warning, because the configuration skips truncate events"
+	endedWarned  = "different with a warning that names the table"
 )
 
 // Random writes, schema changes, restarts and a failover leave topics whose replay by key equals
@@ -87,8 +87,7 @@ func runSeed(t *testing.T, pg *testbed.Postgres, n uint64) string {
 	switch {
 	case err == nil:
 		return x.compare()
-	case x.failedOver && strings.Contains(err.Error(), "changes may be missing: the server left timeline"),
-		strings.Contains(err.Error(), "the key of earlier changes of"):
+	case x.failedOver && strings.Contains(err.Error(), "changes may be missing: the server left timeline"):
 		t.Log(err)
 		return endedStopped
 	}
@@ -267,9 +266,10 @@ func (x *trial) compare() string {
 		isNamed := func(w string) bool {
 			return strings.Contains(w, "may differ") && strings.Contains(w, "s."+name+",")
 		}
+		lostKey := func(w string) bool { return strings.HasPrefix(w, "the key of earlier changes of s."+name+" ") }
 		switch {
 		case slices.Equal(got, want):
-		case !x.schema.truncates && slices.ContainsFunc(warnings, isNamed):
+		case !x.schema.truncates && slices.ContainsFunc(warnings, isNamed), slices.ContainsFunc(warnings, lostKey):
 			ending = endedWarned
 		default:
 			x.Errorf("the replay of %s is\n%q, but the table has\n%q; the warnings are %q", name, got, want, warnings)

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -69,11 +70,15 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 		s.position.ledger = s.position.ledger.with(seen)
 		return nil, s.checkDropped(ctx, sent)
 	}
-	rel, err := s.complete(ctx, sent)
+	evidence, err := s.gatherEvidence(ctx, sent)
 	if err != nil {
 		return nil, err
 	}
-	seen.key = s.recordKey(rel.id, rel)
+	rel := s.complete(sent, evidence)
+	if err := s.checkKey(rel); err != nil {
+		return nil, err
+	}
+	seen.key = s.keyToSight(rel, evidence)
 	if next := s.position.ledger.with(seen); next != s.position.ledger {
 		s.position.ledger = next
 		s.reviewSoon()
@@ -82,8 +87,21 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 	return s.newTable(ctx, rel)
 }
 
-// complete adds what the catalog and the ledger know to the stream's description of a table.
-func (s *stream) complete(ctx context.Context, sent relation) (relation, error) {
+// keyToSight returns the key that the ledger gets for a change. One that lacks a column is no new key of
+// the table: the ledger would then disagree with the catalog, and the table would be read again and again.
+func (s *stream) keyToSight(rel relation, evidence keyEvidence) tableKey {
+	switch {
+	case rel.keyProblem == nil:
+	case evidence.earlier != nil:
+		return *evidence.earlier
+	case evidence.current.columns != nil:
+		return s.recordKey(rel.id, evidence.current)
+	}
+	return s.recordKey(rel.id, rel)
+}
+
+// gatherEvidence returns what the catalog and the ledger know about a table that the stream has described.
+func (s *stream) gatherEvidence(ctx context.Context, sent relation) (keyEvidence, error) {
 	evidence := keyEvidence{earlier: s.position.ledger.key(sent.oid), xid: uint32(s.current.xid)}
 	err := s.with(ctx, func(conn *pgx.Conn) (err error) {
 		if err := s.awaitCatalog(ctx, conn, sent.oid); err != nil {
@@ -95,23 +113,28 @@ func (s *stream) complete(ctx context.Context, sent relation) (relation, error) 
 		}
 		return err
 	})
-	if err != nil {
-		return sent, err
-	}
-	if err := s.checkOverrideIsWhole(sent.id, sent, evidence.earlier); err != nil {
-		return sent, err
-	}
+	return evidence, err
+}
+
+// complete adds the evidence to the stream's description of a table.
+func (s *stream) complete(sent relation, evidence keyEvidence) relation {
+	overrideProblem := cmp.Or(
+		s.checkOverrideIsWhole(sent.id, sent, evidence.earlier), s.checkOverrideIsSent(sent, evidence.current),
+	)
 	if s.KeyOverride(sent.id, sent.columnNames()) != nil {
-		return evidence.withAttributes(sent), s.checkOverrideIsSent(sent, evidence.current)
+		rel := evidence.withAttributes(sent)
+		rel.keyProblem = overrideProblem
+		return rel
 	}
-	rel, known, err := evidence.complete(sent)
+	rel, known := evidence.complete(sent)
+	rel.keyProblem = cmp.Or(overrideProblem, rel.keyProblem)
 	if !known {
 		s.warn(fmt.Sprintf(
 			"changes of %s have no key, because the table was created and dropped before the connector could read its definition",
 			sent.id,
 		))
 	}
-	return rel, err
+	return rel
 }
 
 // awaitCatalog waits until queries see the current transaction, which may have created or altered a
@@ -176,6 +199,6 @@ func (s *stream) settle(reached lsn) {
 			}
 		}
 	}
-	s.setConditions(wholeLedger, settlement.warnings(next))
-	s.finished = len(settlement.due(next)) > 0
+	s.setConditions(wholeLedger, settlement.streamWarnings(next))
+	s.finished = len(settlement.due(next)) > 0 && !settlement.lacksSlot()
 }

@@ -103,7 +103,7 @@ func (s settlement) compare(old *ledger, unpublished bool) *ledger {
 }
 
 // keyToRecord returns the key that the ledger gets for a table. One that has lost a column stays as
-// it was, so that the table's next record fails the task.
+// it was, so that the table's next record reports that.
 func (s settlement) keyToRecord(t tableInfo, earlier *tableKey) tableKey {
 	definition := s.server.definitions[t.oid]
 	if s.checkOverrideIsWhole(t.id, definition, earlier) != nil {
@@ -256,6 +256,29 @@ func (s settlement) owed(l *ledger) (list []reading) {
 // due returns the readings that are owed and possible.
 func (s settlement) due(l *ledger) []reading {
 	return slices.DeleteFunc(s.owed(l), func(r reading) bool { return !r.readable })
+}
+
+// lacksSlot reports whether the server has no room for the temporary slot of a snapshot.
+func (s settlement) lacksSlot() bool { return s.server.slots >= s.server.maxSlots }
+
+// streamWarnings is warnings for a stream, which postpones a snapshot that cannot get its slot.
+func (s settlement) streamWarnings(l *ledger) []string {
+	messages := s.warnings(l)
+	if !s.lacksSlot() {
+		return messages
+	}
+	var waiting []string
+	for _, r := range s.due(l) {
+		waiting = append(waiting, r.id.String())
+	}
+	if waiting == nil {
+		return messages
+	}
+	return append(messages, fmt.Sprintf(
+		"the topic may differ from the table for %s, because its snapshot waits for a free replication slot; "+
+			"drop an unused slot, or raise max_replication_slots and restart the server",
+		enumerate(slices.Compact(waiting)),
+	))
 }
 
 // truncated returns the ledger after the truncate event of a reading.

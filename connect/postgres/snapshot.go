@@ -431,7 +431,18 @@ func (s *snapshot) read(ctx context.Context, r reading, done string, start *offs
 		}
 		q.text, q.args = selectRows(t, q.key, rows)
 	}
-	return s.emitRows(ctx, r, t, q, progress)
+
+	readsAllRows := !q.custom && r.part == 0
+	if readsAllRows && q.args == nil {
+		s.emitter.Warnings.BeginRead(r.id)
+	}
+	if err := s.emitRows(ctx, r, t, q, progress); err != nil {
+		return err
+	}
+	if readsAllRows {
+		s.emitter.Warnings.EndRead(r.id)
+	}
+	return nil
 }
 
 // rowQuery is the query of a reading.
@@ -532,7 +543,7 @@ func (s *snapshot) progress(activity string) {
 		Done:     s.position.rows,
 		Unit:     "rows",
 		Gauges:   s.gauges,
-		Warnings: s.warnings.list(),
+		Warnings: s.statusWarnings(),
 	}
 	if s.total > 0 {
 		p.Total = max(s.total, p.Done)

@@ -137,7 +137,7 @@ func (s *stream) periodic(ctx context.Context) error {
 			return fmt.Errorf("heartbeat.action.query: %w", err)
 		}
 	}
-	if time.Since(s.reported) < reportInterval && !s.warnings.unreported {
+	if time.Since(s.reported) < reportInterval && !s.hasNewWarnings() {
 		return nil
 	}
 	return s.report(ctx)

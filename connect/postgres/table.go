@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,9 +20,7 @@ type table struct {
 	columns         []column
 	namespace, name any  // for the source block
 	keyInIdentity   bool // an old key in the stream has all columns of the record's key
-
-	// tolerate reports whether a value that has an error may be replaced, with null or an approximation.
-	tolerate func(column, replacement string, err error) bool
+	warnings        *cdc.Warnings
 }
 
 type column struct {
@@ -37,15 +36,14 @@ type column struct {
 var errUnsent = errors.New("an update has left out a large unchanged value, and its type has no placeholder; " +
 	"give the table REPLICA IDENTITY FULL, with which later updates include it")
 
-// snapshotTable is newTable for a snapshot. It fails if the stream could not give the same key.
+// snapshotTable is newTable for a snapshot. Its key lacks the columns that the stream's would lack.
 func (t *task) snapshotTable(ctx context.Context, rel relation) (*table, error) {
-	if err := t.checkKeyIsSent(rel.id, rel); err != nil {
-		return nil, err
-	}
+	rel.keyProblem = t.checkKeyIsSent(rel.id, rel)
 	if l := t.position.ledger; l != nil { // there is none with snapshot.mode=initial_only
-		if err := t.checkOverrideIsWhole(rel.id, rel, l.key(rel.oid)); err != nil {
-			return nil, err
-		}
+		rel.keyProblem = cmp.Or(rel.keyProblem, t.checkOverrideIsWhole(rel.id, rel, l.key(rel.oid)))
+	}
+	if err := t.checkKey(rel); err != nil {
+		return nil, err
 	}
 	return t.newTable(ctx, rel)
 }
@@ -58,12 +56,13 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		namespace:     rel.id.Namespace,
 		name:          rel.id.Name,
 		keyInIdentity: true,
+		warnings:      t.emitter.Warnings,
 	}
 	described := make([]cdc.Column, len(rel.columns))
 	var conditions []string
 	for i, a := range rel.columns {
 		if a.unsent {
-			described[i] = cdc.Column{Name: a.name}
+			described[i] = cdc.Column{Name: a.name, Absent: true}
 			continue
 		}
 		typ, err := t.dataType(ctx, a.typ)
@@ -89,6 +88,10 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	var err error
 	if result.Table, err = t.NewTable(rel.id, described, rel.key, t.sourceSchema); err != nil {
 		return nil, err
+	}
+	result.HasUniqueIndex = rel.hasUniqueIndex
+	if rel.keyProblem != nil {
+		result.WrongKey = rel.keyProblem.Error()
 	}
 	if t.KeyOverride(rel.id, rel.columnNames()) == nil {
 		result.SparseKey = rel.sparse
@@ -118,13 +121,6 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		))
 	}
 	t.setConditions(rel.oid, conditions)
-	mode := cdc.ConvertingMode(t.cfg)
-	result.tolerate = func(column, replacement string, err error) bool {
-		if mode == "warn" {
-			t.warn(fmt.Sprintf("values of column %s.%s are replaced with %s: %v", rel.id, column, replacement, err))
-		}
-		return mode != "fail"
-	}
 	if rel.streamed {
 		return result, t.announceOldValues(result)
 	}
@@ -161,7 +157,7 @@ func (t *table) decode(text *tuple) ([]any, error) {
 		c := &t.columns[i]
 		row[i] = c.unavailable
 		if name := t.relation.columns[i].name; c.lacksPlaceholder && !t.tolerate(name, "null or zero", errUnsent) {
-			return nil, fmt.Errorf("column %s: %w", name, cdc.NullInstead(errUnsent))
+			return nil, fmt.Errorf("column %s: %w", name, cdc.ChangedValues.Stop(errUnsent))
 		}
 	}
 	return row, nil
@@ -169,19 +165,30 @@ func (t *table) decode(text *tuple) ([]any, error) {
 
 // replacement returns what stands for a value that was decoded with an error, if anything may.
 func (t *table) replacement(column int, decoded any, cause error) (any, error) {
-	name := t.relation.columns[column].name
+	required := t.columns[column].required
+	notFinite := errors.Is(cause, errNotFinite)
+	var value any
+	replacement := "null"
 	switch {
 	case errors.Is(cause, errMonths):
-		if t.tolerate(name, "approximations", cause) {
-			return decoded, nil
-		}
+		value = decoded
+		replacement = "approximations"
+	case notFinite && required && decoded != nil: // the elements of an array can be null, although it cannot
+		value = decoded
+		replacement = "null elements"
+	case required, !notFinite && slices.Contains(t.KeyColumns, column):
 		return nil, cause
-	case t.columns[column].required || slices.Contains(t.KeyColumns, column):
-		return nil, cause
-	case t.tolerate(name, "null", cause):
-		return nil, nil
 	}
-	return nil, cdc.NullInstead(cause)
+	if !t.tolerate(t.relation.columns[column].name, replacement, cause) {
+		return nil, cdc.ChangedValues.Stop(cause)
+	}
+	return value, nil
+}
+
+// tolerate reports whether a value that has an error may be replaced, and warns if so.
+func (t *table) tolerate(column, replacement string, cause error) bool {
+	message := fmt.Sprintf("values of column %s.%s are replaced with %s: %v", t.qualified, column, replacement, cause)
+	return t.warnings.Tolerate(cdc.Warning{Fault: cdc.ChangedValues, Table: t.ID, Column: column, Message: message})
 }
 
 // contradicted returns a corrected definition if a whole row has a null in a required column, or a

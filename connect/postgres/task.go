@@ -66,6 +66,13 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if err != nil {
 		return fmt.Errorf("cannot read the offset of %s: %w", t.partition, err)
 	}
+	dismissed, err := t.emitter.Warnings.Restore(t.position.warnings)
+	if err != nil {
+		return err
+	}
+	if dismissed {
+		t.advance(t.position)
+	}
 	if t.position.kind != "" {
 		t.lastCommit = t.position.commit
 	}
@@ -73,6 +80,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		t.warn("Debezium's incremental snapshot was incomplete and is not continued; send its execute-snapshot signal again")
 	}
 	if !t.streams() && found && !t.position.inFullSnapshot() {
+		t.report("snapshot completed")
 		return nil
 	}
 	t.report("connecting to " + t.cfg.String("database.hostname"))
@@ -180,7 +188,11 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 		}
 	}
 	if r.setup != nil {
-		if err := t.setUp(ctx, r); err != nil {
+		// A connector that is in use goes on with the publication as it is. Each start warns again.
+		switch err := t.setUp(ctx, r); {
+		case errors.Is(err, errWouldBreakWrites) && hasOffset && r.server.publication:
+			t.warn(err.Error())
+		case err != nil:
 			return err
 		}
 		r = inspect(ctx, t.settings, &t.catalog, true)
@@ -210,6 +222,7 @@ func (t *task) dropSlotOnStop(ctx context.Context) {
 }
 
 func (t *task) at(o offset) connect.Position {
+	o.warnings = t.emitter.Warnings.Stored()
 	return connect.Position{Partition: t.partition, Offset: &o}
 }
 
@@ -219,7 +232,8 @@ func (t *task) advance(o offset) {
 }
 
 func (t *task) report(activity string) {
-	t.env.Host.Report(connect.Progress{Activity: activity, Gauges: t.gauges, Warnings: t.warnings.list()})
+	t.env.Host.Report(connect.Progress{Activity: activity, Gauges: t.gauges, Warnings: t.statusWarnings()})
+	t.warnings.reportedLasting = t.emitter.Warnings.Stored()
 	t.warnings.unreported = false
 }
 

@@ -23,13 +23,14 @@ const (
 	reviewShare = 100
 )
 
-// warnings are what a task's status shows.
+// warnings are what a task's status shows besides the lasting ones, which are in cdc.Warnings.
 type warnings struct {
-	events         []string            // stay until the task restarts
-	conditions     map[uint32][]string // by table; each stays while it holds
-	unreported     bool
-	nextReview     time.Time
-	earliestReview time.Time // keeps reviews within their share of the time
+	events          []string            // stay until the task restarts
+	conditions      map[uint32][]string // by table; each stays while it holds
+	unreported      bool
+	reportedLasting string // the lasting warnings at the last report, as they are stored
+	nextReview      time.Time
+	earliestReview  time.Time // keeps reviews within their share of the time
 }
 
 func (w *warnings) list() []string {
@@ -38,6 +39,16 @@ func (w *warnings) list() []string {
 		all = append(all, w.conditions[oid]...)
 	}
 	return all[:min(len(all), 2*maxWarnings)]
+}
+
+// statusWarnings returns all warnings of the task.
+func (t *task) statusWarnings() []string {
+	return append(t.emitter.Warnings.Messages(), t.warnings.list()...)
+}
+
+// hasNewWarnings reports whether the status is out of date.
+func (t *task) hasNewWarnings() bool {
+	return t.warnings.unreported || t.warnings.reportedLasting != t.emitter.Warnings.Stored()
 }
 
 // warn logs an event and shows it in the status.
@@ -116,7 +127,7 @@ func (t *task) noteReview(r *review, took time.Duration) {
 		// An earlier one is kept, or a stream that stays behind would never reach any.
 		t.unsettled = cmp.Or(t.unsettled, &r.server)
 		if t.position.ledger != nil {
-			t.setConditions(wholeLedger, t.settlement(&r.server).warnings(t.position.ledger))
+			t.setConditions(wholeLedger, t.settlement(&r.server).streamWarnings(t.position.ledger))
 		}
 	}
 	for oid := range t.warnings.conditions {

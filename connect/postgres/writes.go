@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,9 @@ import (
 
 // probeLockMillis is how long the test of a table waits for its lock.
 const probeLockMillis = 200
+
+// errWouldBreakWrites marks the error of a set-up that was rolled back for the sake of the application.
+var errWouldBreakWrites = errors.New("the database was not changed")
 
 // obstacle is why PostgreSQL rejects UPDATE and DELETE on a table while it is published.
 type obstacle int
@@ -215,9 +219,9 @@ func (t *task) setUp(ctx context.Context, r *review) error {
 			for _, table := range writable {
 				if cause := after[table.oid]; cause != nil {
 					return fmt.Errorf(
-						"the database was not changed, because UPDATE or DELETE on %s would then fail: %w; correct its "+
+						"%w, because UPDATE or DELETE on %s would then fail: %w; correct its "+
 							"replica identity or the publications that have it, so that this can run: %.500s",
-						table.id, cause, strings.Join(r.setup, " "),
+						errWouldBreakWrites, table.id, cause, strings.Join(r.setup, " "),
 					)
 				}
 			}

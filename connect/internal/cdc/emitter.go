@@ -57,6 +57,8 @@ type Change struct {
 type Emitter struct {
 	// Transactions is the value of provide.transaction.metadata.
 	Transactions bool
+	// Warnings are the task's lasting warnings.
+	Warnings *Warnings
 
 	settings                  *Settings
 	task                      connect.SourceTask
@@ -72,7 +74,7 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 	e := &Emitter{
 		settings: s, task: task, Transactions: s.cfg.Bool("provide.transaction.metadata"),
 		tombstones: s.cfg.Bool("tombstones.on.delete"), skipUnchanged: s.cfg.Bool("skip.messages.without.change"),
-		transaction: newTransaction(s), heartbeat: newHeartbeat(s),
+		transaction: newTransaction(s), heartbeat: newHeartbeat(s), Warnings: NewWarnings(s, env.Log),
 	}
 	if s.cfg.Bool("extended.headers.enabled") {
 		var id [16]byte
@@ -102,6 +104,9 @@ func FormatUUID(id [16]byte) string {
 // a key change those two and a create event.
 func (e *Emitter) Change(ctx context.Context, c *Change) error {
 	t := c.Table
+	if t.WrongKey != "" && c.Op != Truncate {
+		e.Warnings.Add(Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey})
+	}
 	before := t.value(c.Before)
 	after := t.value(c.After)
 	key := t.key(c.After)
@@ -147,7 +152,7 @@ func (e *Emitter) delete(ctx context.Context, c *Change, key, before any, header
 	if key != nil {
 		r.KeySchema = c.Table.Key
 	}
-	return e.Emit(ctx, r, c.Position(tombstone))
+	return e.emitRow(ctx, c, r, tombstone)
 }
 
 func (e *Emitter) event(
@@ -184,9 +189,10 @@ func (e *Emitter) event(
 	if key != nil {
 		r.KeySchema = c.Table.Key
 	}
-	// Records are in order only within a partition, so each needs the truncate event.
-	e.record = connect.SourceRecord{Record: r, Position: c.Position(step), AllPartitions: op == Truncate}
-	return e.task.Emit(ctx, &e.record)
+	if op == Truncate {
+		return e.truncate(ctx, c, r)
+	}
+	return e.emitRow(ctx, c, r, step)
 }
 
 // value returns the operation as a constant, which needs no allocation.

@@ -1,6 +1,7 @@
 // Package cdc holds what the change-capture sources share with Debezium and with each other: the
 // common properties, topic and schema names, filters, column masks, semantic types, the envelope,
-// transaction metadata and heartbeats.
+// transaction metadata and heartbeats. It also decides whether a task goes on when a topic would differ
+// from its table, and keeps the lasting [Warnings] about such topics.
 //
 // A source describes each version of a table once, with [Settings.NewTable], and passes its
 // decoded rows to an [Emitter]. Reading the database, the source block and offsets are its own.
@@ -17,7 +18,7 @@ import (
 // Properties returns the properties that all of Debezium's relational connectors have.
 func Properties() connect.ConfigDef {
 	return slices.Concat(
-		Group("Topics and records", recordProperties()),
+		Group("Topics and records", append(recordProperties(), policyProperties()...)),
 		Group("Tables and columns", filterProperties()),
 		Group("Types", typeProperties()),
 		Group("Not supported", unsupportedProperties()),
@@ -163,12 +164,6 @@ func recordProperties() connect.ConfigDef {
 			Values:  []string{"fail", "warn", "skip", "ignore"},
 			Doc: "Whether a row with a value that cannot be converted fails the task, subject to `errors.tolerance`, " +
 				"or is logged and skipped.",
-		},
-		{
-			Name: convertingProperty, Default: "fail", Values: []string{"fail", "warn", "skip"},
-			Doc: "Whether a value of an optional column that cannot be converted is an error of its row, " +
-				"or becomes null with or without a warning. The default is `warn` if such a row would be skipped, " +
-				"as with `errors.tolerance=all`.",
 		},
 	}
 }

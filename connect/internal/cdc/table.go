@@ -14,6 +14,8 @@ type Column struct {
 	Name string
 	// Schema has the column's optionality and default. A column without one is left out.
 	Schema *connect.Schema
+	// Absent is set if the database does not send the column, so that no key can have it.
+	Absent bool
 
 	TypeName      string // in the database
 	Length, Scale int    // -1 if there is none
@@ -33,6 +35,10 @@ type Table struct {
 	KeyColumns []int
 	// SparseKey is set for a unique index that allows several rows with a null. Those have no key.
 	SparseKey bool
+	// HasUniqueIndex is set if the table has one, even if that gives no key, as a partial index does.
+	HasUniqueIndex bool
+	// WrongKey is the warning that each row causes if the key lacks a column; otherwise it is empty.
+	WrongKey string
 
 	name   string
 	values []int           // the positions of the value's fields in a row
@@ -100,15 +106,17 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 }
 
 func (s *Settings) keyColumns(id TableID, columns []Column, primaryKey []string) (key []int) {
-	names := make([]string, len(columns))
-	for i, c := range columns {
-		names[i] = c.Name
+	var names []string
+	for _, c := range columns {
+		if !c.Absent {
+			names = append(names, c.Name)
+		}
 	}
 	if override := s.KeyOverride(id, names); override != nil {
 		primaryKey = override
 	}
 	for _, name := range primaryKey {
-		if i := slices.Index(names, name); i >= 0 {
+		if i := slices.IndexFunc(columns, func(c Column) bool { return c.Name == name && !c.Absent }); i >= 0 {
 			key = append(key, i)
 		}
 	}

@@ -106,6 +106,20 @@ func (q *Requests) orEmpty() Requests {
 	return *q
 }
 
+// BeginRead tells the warnings if the next chunk is the first of all rows of a table.
+func (q *Requests) BeginRead(w *cdc.Warnings) {
+	if r := q.Tables[0]; r.Filter == "" && q.After == nil {
+		w.BeginRead(r.ID())
+	}
+}
+
+// EndRead tells the warnings that the table's last chunk has been emitted.
+func (q *Requests) EndRead(w *cdc.Warnings) {
+	if r := q.Tables[0]; r.Filter == "" {
+		w.EndRead(r.ID())
+	}
+}
+
 // Describe returns the state of the requests as the end of a task's activity. waiting is appended
 // unless they are paused.
 func (q *Requests) Describe(waiting string) string {

@@ -14,9 +14,9 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// broadcast produces a record to every partition of its topic. done receives the outcome of the
+// broadcast produces a record to every partition of its topic. r.Done receives the outcome of the
 // last copy. The caller holds s.mu.
-func (s *source) broadcast(ctx context.Context, o *outgoing, done func(connect.Origin, error)) error {
+func (s *source) broadcast(ctx context.Context, o *outgoing, r *connect.SourceRecord) error {
 	count, err := s.partitionCount(ctx, o.Topic)
 	if err != nil {
 		return fmt.Errorf("cannot list the partitions of topic %s: %w", o.Topic, err)
@@ -25,24 +25,44 @@ func (s *source) broadcast(ctx context.Context, o *outgoing, done func(connect.O
 		header := kgo.RecordHeader{Key: connect.PartitionsHeader, Value: []byte(strconv.Itoa(int(count)))}
 		o.Headers = append(o.Headers, header)
 	}
-	last := count - 1
-	for partition := range last {
-		// The original's buffers are reused once it is acknowledged, so a copy needs its own.
-		copied := s.newOutgoing()
-		copied.Topic = o.Topic
-		copied.Partition = partition
-		copied.Timestamp = o.Timestamp
-		copied.Key = slices.Clone(o.Key)
-		copied.Value = slices.Clone(o.Value)
-		for _, h := range o.Headers {
-			copied.Headers = append(copied.Headers, kgo.RecordHeader{Key: h.Key, Value: slices.Clone(h.Value)})
+
+	mayNeedKey := o.Key == nil && r.NeedsKey != nil
+	for partition := range count {
+		next := o
+		done := r.Done
+		if partition < count-1 {
+			next = s.copyOf(o)
+			done = nil
 		}
-		if err := s.produce(copied, nil); err != nil {
+		next.Partition = partition
+		var rejection error
+		if partition == 0 && mayNeedKey {
+			rejection, err = s.produceAlone(next, done)
+		} else {
+			err = s.produce(next, done)
+		}
+		if err != nil {
 			return err
 		}
+		if rejection != nil {
+			r.NeedsKey(rejection)
+			return nil
+		}
 	}
-	o.Partition = last
-	return s.produce(o, done)
+	return nil
+}
+
+// copyOf returns a copy with buffers of its own, because the original's are reused once it is acknowledged.
+func (s *source) copyOf(o *outgoing) *outgoing {
+	copied := s.newOutgoing()
+	copied.Topic = o.Topic
+	copied.Timestamp = o.Timestamp
+	copied.Key = slices.Clone(o.Key)
+	copied.Value = slices.Clone(o.Value)
+	for _, h := range o.Headers {
+		copied.Headers = append(copied.Headers, kgo.RecordHeader{Key: h.Key, Value: slices.Clone(h.Value)})
+	}
+	return copied
 }
 
 // partitionCount returns the current number of a topic's partitions. A topic that does not exist
@@ -66,14 +86,4 @@ func (s *source) partitionCount(ctx context.Context, topic string) (int32, error
 		}
 	}
 	return count, nil
-}
-
-// explainMissingKey adds the remedy to the error with which a compacted topic rejects a record
-// without a key.
-func explainMissingKey(err error, r *kgo.Record) error {
-	if r.Key != nil || !errors.Is(err, kerr.InvalidRecord) {
-		return err
-	}
-	return fmt.Errorf("%w (the record has no key, which a topic with cleanup.policy=compact needs; "+
-		"change the policy, or if it is a truncate event of change capture, set skipped.operations=t)", err)
 }

@@ -2,10 +2,12 @@ package task
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
@@ -71,13 +73,21 @@ func (s *source) acknowledged(o *outgoing, err error) {
 	r := &o.Record
 	e := o.epoch
 	done := o.done
-	if err != nil {
+	rejected := o.verdict != nil && errors.Is(err, kerr.InvalidRecord)
+	switch {
+	case rejected:
+		done = nil
+		o.verdict <- fmt.Errorf("cannot produce to topic %s: %w", r.Topic, explainMissingKey(err, r))
+	case err != nil:
 		err = s.abort(
 			fmt.Errorf("cannot produce to topic %s: %w", r.Topic, s.writing(r.Topic).Explain(explainSize(err, r))),
 		)
-	} else {
+	default:
 		s.Meter.records.Add(1)
 		s.Meter.bytes.Add(size(r))
+	}
+	if o.verdict != nil {
+		close(o.verdict)
 	}
 
 	if done != nil {

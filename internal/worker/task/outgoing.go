@@ -20,6 +20,7 @@ type outgoing struct {
 
 	epoch   *epoch
 	done    func(connect.Origin, error)
+	verdict chan<- error             // see produceAlone; nil for other records
 	memory  int64                    // what the record counts for in the source's buffer
 	promise func(*kgo.Record, error) // calls source.acknowledged; kept to save a closure for each record
 }

@@ -70,7 +70,8 @@ type source struct {
 type topic struct {
 	name string
 	limits
-	use topicUse
+	use     topicUse
+	keyless keylessOutcome
 }
 
 func runSource(ctx context.Context, cfg Config, p *pipeline) error {
@@ -254,7 +255,9 @@ func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) 
 	// A filtered or skipped record is not produced, but its position counts all the same.
 	switch produced := keep && failure == nil; {
 	case produced && r.AllPartitions:
-		err = s.broadcast(ctx, out, r.Done)
+		err = s.broadcast(ctx, out, r)
+	case produced && out.Key == nil && r.NeedsKey != nil:
+		err = s.produceKeyless(out, r)
 	case produced:
 		err = s.produce(out, r.Done)
 	case r.Done != nil:

@@ -21,7 +21,7 @@ type rejectedParams struct {
 	names   string
 	neutral string // the values that change nothing, in lower case; an empty value never does
 	remedy  string
-	reading bool // they affect only what is read, so a sink accepts them
+	reading bool // they affect only what is read, so a sink accepts them, and a source warns
 }
 
 // The spellings of a boolean parameter.
@@ -45,7 +45,7 @@ func (t *Target) checkParams(rules paramRules) error {
 			if !rules.rejected[i].reading {
 				return err
 			}
-			t.SourceError = err
+			t.SourceWarnings = append(t.SourceWarnings, err.Error())
 		case i < 0 && !listed("user password", name) && !listed(rules.applied, name) && !listed(rules.harmless, name):
 			t.warn("unknown driver parameter %.60q is ignored", name)
 		}

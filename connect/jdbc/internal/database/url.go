@@ -16,8 +16,8 @@ type Target struct {
 	Dialect  Dialect
 	Database string   // the path, for SQLite
 	Warnings []string // about parameters that are unknown or have no effect
-	// SourceError is set if a parameter changes what is read, and is not supported.
-	SourceError error
+	// SourceWarnings are about the parameters that would change what is read, and have no effect.
+	SourceWarnings []string
 
 	hosts                   []string          // host:port
 	params                  map[string]string // by lower-case name

@@ -274,8 +274,8 @@ func parse(cfg connect.Config) (*settings, []connect.Problem) {
 		check("connection.url", err)
 		return s, problems
 	}
-	if s.target.SourceError != nil {
-		check("connection.url", s.target.SourceError)
+	for _, w := range s.target.SourceWarnings {
+		problems = append(problems, connect.Problem{Property: "connection.url", Message: w, Warning: true})
 	}
 	if s.target.Dialect == database.SQLite && s.zone != time.UTC {
 		check("db.timezone", errors.New("only UTC is supported for SQLite"))

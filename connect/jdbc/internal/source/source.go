@@ -52,7 +52,7 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	if err != nil {
 		return err
 	}
-	p.notes = a.Warnings
+	p.notes = append(a.Warnings, s.target.SourceWarnings...)
 	for _, id := range a.Tables {
 		t := &table{settings: s, id: id}
 		if err := t.loadOffset(ctx, task); err != nil {

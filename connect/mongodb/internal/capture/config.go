@@ -198,7 +198,8 @@ func (s *settings) readerOptions(c *client.Client) reader.Options {
 		AllowDiskUse: true,
 		SnapshotOnly: cfg.String("snapshot.mode") == "initial_only",
 	}
-	if s.Skips(cdc.Delete) && o.OnDrop == reader.DropFail { // the topics are not meant to show removals
+	// Without deletes, the topics are not meant to show removals.
+	if s.Skips(cdc.Delete) && (o.OnDrop == reader.DropFail || !cfg.IsSet(reader.DropProperty)) {
 		o.OnDrop = ""
 	}
 	return o

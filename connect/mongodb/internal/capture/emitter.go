@@ -115,7 +115,7 @@ func (e *emitter) collection(name reader.Namespace) *collection {
 }
 
 func (e *emitter) position(at reader.Position) connect.Position {
-	p := position{Position: at, selection: e.settings.selection}
+	p := position{Position: at, selection: e.settings.selection, warnings: e.out.Warnings.Stored()}
 	if complete := e.settings.complete; complete != nil && at.Copy != nil && !at.Copy.Only {
 		p.complete = complete.selection
 	}

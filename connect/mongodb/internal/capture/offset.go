@@ -26,12 +26,13 @@ type offset struct {
 	reader.CopyOffset
 	Selection string `json:"ottla_selection,omitempty"` // see selectionOf
 	Complete  string `json:"ottla_complete,omitempty"`  // the selection that the snapshot leaves out
+	Warnings  string `json:"ottla_warnings,omitempty"`  // see cdc.Warnings
 }
 
 // position encodes a position as an offset, which happens only when it is committed.
 type position struct {
 	reader.Position
-	selection, complete string
+	selection, complete, warnings string
 }
 
 func (p position) MarshalJSON() ([]byte, error) {
@@ -43,6 +44,7 @@ func (p position) MarshalJSON() ([]byte, error) {
 		CopyOffset: p.Copy.Offset(),
 		Selection:  p.selection,
 		Complete:   p.complete,
+		Warnings:   p.warnings,
 	}
 	if p.Token == nil {
 		o.Seconds = int64(p.Time.T)

@@ -35,7 +35,7 @@ func sharedProperties() (def connect.ConfigDef) {
 	for _, name := range []string{
 		"topic.prefix", "topic.delimiter", "topic.heartbeat.prefix", "topic.heartbeat.name", "heartbeat.interval.ms",
 		"tombstones.on.delete", "skipped.operations", "extended.headers.enabled", "schema.name.adjustment.mode",
-		"snapshot.include.collection.list",
+		"snapshot.include.collection.list", cdc.DivergenceProperty,
 	} {
 		p, _ := all.Lookup(name)
 		switch name {
@@ -161,7 +161,7 @@ func streamProperties() connect.ConfigDef {
 		},
 		{
 			Name:    reader.DropProperty,
-			Default: reader.DropFail,
+			Default: reader.DropWarn,
 			Values:  []string{reader.DropFail, reader.DropWarn, reader.DropTruncate},
 			Doc:     "What happens when a captured collection is [dropped, renamed or replaced](#drops-and-renames).",
 		},

@@ -28,11 +28,12 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		return err
 	}
 	defer c.Close()
-	from, err := startPosition(ctx, s, task, c.SetName)
+	e := newEmitter(s, env, task)
+	from, err := e.startPosition(ctx, c.SetName)
 	if err != nil {
 		return err
 	}
-	r := &reader.Reader{Options: s.readerOptions(c), Env: env, Client: c, Handler: newEmitter(s, env, task)}
+	r := &reader.Reader{Options: s.readerOptions(c), Env: env, Client: c, Handler: e, Lasting: e.out.Warnings}
 	err = r.Run(ctx, from)
 	mode := env.Config.String("snapshot.mode")
 	if errors.Is(err, reader.ErrPositionLost) && (mode == "when_needed" || mode == "always") {
@@ -48,17 +49,23 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	return err
 }
 
-func startPosition(ctx context.Context, s *settings, task connect.SourceTask, set string) (reader.Position, error) {
+// startPosition returns where the reader starts, and restores the warnings of the offset.
+func (e *emitter) startPosition(ctx context.Context, set string) (reader.Position, error) {
+	s := e.settings
 	// Earlier versions of Debezium also have the name of the replica set in the partition.
 	former := connect.NewSourcePartition(map[string]any{"server_id": s.Prefix, "rs": cmp.Or(set, "cluster")})
 	for _, partition := range []connect.SourcePartition{s.partition(), former} {
 		var stored offset
-		found, err := task.Offset(ctx, partition, &stored)
+		found, err := e.task.Offset(ctx, partition, &stored)
 		if err != nil {
 			return reader.Position{}, err
 		}
 		if !found {
 			continue
+		}
+		// The reader stores its position at the start, and with it any dismissal.
+		if _, err := e.out.Warnings.Restore(stored.Warnings); err != nil {
+			return reader.Position{}, err
 		}
 		from, err := stored.position()
 		switch {

@@ -23,6 +23,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 )
 
@@ -96,6 +97,8 @@ type Reader struct {
 	Env     connect.Env
 	Client  *client.Client
 	Handler Handler
+	// Lasting are the warnings that the handler keeps in its offsets. It is nil if it keeps none.
+	Lasting *cdc.Warnings
 
 	at       Position
 	warnings []string
@@ -197,6 +200,9 @@ func (r *Reader) Warn(warning string) {
 
 func (r *Reader) report(p connect.Progress) {
 	p.Warnings = slices.Clone(r.warnings)
+	if r.Lasting != nil {
+		p.Warnings = append(r.Lasting.Messages(), p.Warnings...)
+	}
 	r.Env.Host.Report(p)
 }
 

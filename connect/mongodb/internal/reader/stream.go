@@ -3,6 +3,7 @@ package reader
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 )
 
@@ -249,12 +251,17 @@ func (f *follower) vanish(ctx context.Context, name Namespace, e *Event) error {
 		cause = "replaced by " + e.Namespace.String()
 	}
 	problem := fmt.Sprintf("collection %s was %s, and MongoDB reports no deletes for its documents, "+
-		"so its topic still has them", name, cause)
-	if f.OnDrop == DropWarn {
-		f.Warn(problem + "; remove them where the topic is consumed")
-		return nil
+		"so its topic still has them; remove them where the topic is consumed", name, cause)
+	table := cdc.TableID{Namespace: name.Database, Name: name.Collection}
+	switch {
+	case f.OnDrop != DropWarn:
+		return fmt.Errorf("%s, and set %s=warn to continue", problem, DropProperty)
+	case f.Lasting == nil:
+		f.Warn(problem)
+	case !f.Lasting.Tolerate(cdc.Warning{Fault: cdc.StaleRows, Table: table, Message: problem}):
+		return cdc.StaleRows.Stop(errors.New(problem))
 	}
-	return fmt.Errorf("%s; remove them where the topic is consumed, and set %s=warn to continue", problem, DropProperty)
+	return nil
 }
 
 // merge joins the fragments of an event, each of which has some of its fields.

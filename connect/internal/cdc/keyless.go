@@ -1,0 +1,71 @@
+package cdc
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"ottla.dev/ottla/connect"
+)
+
+// emitRow emits a record of a row. One without a key is skipped if its topic is compacted, unless the
+// table cannot be expected to have keys: for such a table, compaction is an error in the set-up.
+func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step Step) error {
+	id := c.Table.ID
+	// A table that has lost its key has a warning about its earlier records.
+	lacksKey := r.Key == nil && (c.Table.HasUniqueIndex || e.Warnings.hasStaleRows(id))
+	if !lacksKey || e.settings.FailsAt(MissingRows) {
+		return e.Emit(ctx, r, c.Position(step))
+	}
+	e.record = connect.SourceRecord{Record: r, Position: c.Position(step)}
+	e.record.NeedsKey = func(error) {
+		e.Warnings.Add(Warning{
+			Fault: MissingRows,
+			Table: id,
+			Message: fmt.Sprintf("the topic of %s lacks rows that no unique index identifies, because they have no key and "+
+				"it has cleanup.policy=compact; add a primary key, set message.key.columns, or change the policy", id),
+		})
+		e.record.Position = c.Position(step) // now with the warning
+	}
+	return e.task.Emit(ctx, &e.record)
+}
+
+// truncate emits a truncate event. Such an event has no key and no row, so a compacted topic rejects it,
+// and so can a transform or converter that works for all other events.
+func (e *Emitter) truncate(ctx context.Context, c *Change, r connect.Record) error {
+	id := c.Table.ID
+	var lost atomic.Bool // Done also runs on a goroutine of the worker
+	record := &connect.SourceRecord{
+		Record:        r,
+		Position:      c.Position(StepLast),
+		AllPartitions: true, // records are in order only within a partition
+		Done: func(at connect.Origin, _ error) {
+			if at.Offset < 0 { // a transform has dropped it, which Emit reports before it returns
+				lost.Store(true)
+			}
+		},
+	}
+	if !e.settings.FailsAt(StaleRows) {
+		record.Rejected = func(cause error) {
+			lost.Store(true)
+			e.Warnings.log.Warn("skipped a truncate event", "table", id.String(), "error", cause)
+			e.Warnings.Add(Warning{
+				Fault: StaleRows,
+				Table: id,
+				Message: fmt.Sprintf("the topic of %s keeps rows that the table has lost, because its truncate event was "+
+					"rejected, as by a topic with cleanup.policy=compact (the worker's log has the cause); "+
+					"remove those rows where the topic is consumed, or to accept that, set skipped.operations=t", id),
+			})
+			record.Position = c.Position(StepLast) // now with the warning
+		}
+		record.NeedsKey = record.Rejected
+	}
+	if err := e.task.Emit(ctx, record); err != nil {
+		return err
+	}
+
+	if !lost.Load() && e.Warnings.truncated(id) {
+		e.task.Advance(c.Position(StepLast))
+	}
+	return nil
+}

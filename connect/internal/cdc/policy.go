@@ -1,0 +1,86 @@
+package cdc
+
+import (
+	"fmt"
+
+	"ottla.dev/ottla/connect"
+)
+
+// The properties that decide what a source does if a topic would differ from its table.
+const (
+	convertingProperty = "event.converting.failure.handling.mode"
+	// DivergenceProperty applies to every Fault but ChangedValues.
+	DivergenceProperty = "ottla.divergence.handling.mode"
+)
+
+// Fault is a way in which a topic differs from its table. The values are stored in offsets.
+type Fault string
+
+// The faults, by what repairs them.
+const (
+	// ChangedValues means that records have null or an approximation in place of a column's value.
+	// Reading the table again repairs that, unless the value is still there.
+	ChangedValues Fault = "values"
+	// MissingRows means that the topic lacks rows. Reading the table again repairs that.
+	MissingRows Fault = "missing"
+	// StaleRows means that the topic has records that no later one replaces. Only a truncate event removes them.
+	StaleRows Fault = "stale"
+)
+
+// reaction is what a source does about a Fault.
+type reaction int
+
+const (
+	reactWarn reaction = iota
+	reactFail
+	reactIgnore
+)
+
+// reactionTo is the policy of all sources. One task captures many tables, so the fault of one table
+// stops it only if the configuration asks for that.
+func reactionTo(f Fault, cfg connect.Config) reaction {
+	property, silent := f.property()
+	switch cfg.String(property) {
+	case "fail", "adaptive": // with adaptive, the MySQL source corrects what it can, and fails at the rest
+		return reactFail
+	case silent:
+		return reactIgnore
+	}
+	return reactWarn
+}
+
+// property returns the property that applies to a fault, and its value for going on without a warning.
+func (f Fault) property() (name, silent string) {
+	if f == ChangedValues {
+		return convertingProperty, "skip"
+	}
+	return DivergenceProperty, "ignore"
+}
+
+// FailsAt reports whether the configuration asks the task to fail at a fault.
+func (s *Settings) FailsAt(f Fault) bool { return reactionTo(f, s.cfg) == reactFail }
+
+// Stop adds the way to continue to the error with which a task fails at a fault.
+func (f Fault) Stop(cause error) error {
+	property, _ := f.property()
+	return fmt.Errorf("%w; to continue with a warning, set %s=warn", cause, property)
+}
+
+func policyProperties() connect.ConfigDef {
+	return connect.ConfigDef{
+		{
+			Name:    convertingProperty,
+			Default: "warn",
+			Values:  []string{"fail", "warn", "skip"},
+			Doc: "Whether a value that its type in the records cannot hold is an error of its row, or becomes null or " +
+				"an approximation, with or without a warning. A start with `skip` dismisses earlier warnings about values.",
+		},
+		{
+			Name:    DivergenceProperty,
+			Default: "warn",
+			Values:  []string{"warn", "fail", "ignore"},
+			Doc: "Whether the task continues with a warning, fails, or continues silently if it cannot keep the rows and " +
+				"keys of a topic right. A start with `ignore` dismisses earlier warnings about that.",
+		},
+	}
+}

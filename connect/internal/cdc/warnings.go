@@ -1,0 +1,184 @@
+package cdc
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"ottla.dev/ottla/connect"
+)
+
+// maxWarnings bounds the warnings that name a table, because they are part of each offset.
+const maxWarnings = 50
+
+// Warning reports that a topic differs from its table.
+type Warning struct {
+	Fault  Fault
+	Table  TableID
+	Column string // empty unless the fault is in the values of one column
+	// Message names the table, the column, the cause and the remedy. It must not contain values or secrets.
+	Message string
+}
+
+// storedWarning is a Warning as an offset has it. One without a table stands for those beyond maxWarnings.
+type storedWarning struct {
+	Fault     Fault  `json:"fault"`
+	Namespace string `json:"namespace,omitempty"`
+	Table     string `json:"table,omitempty"`
+	Column    string `json:"column,omitempty"`
+	Message   string `json:"message"`
+	// Rereading is set if a reading of the whole table has started since the fault last occurred.
+	Rereading bool `json:"rereading,omitempty"`
+}
+
+func (s storedWarning) concerns(id TableID) bool {
+	return s.Namespace == id.Namespace && s.Table == id.Name
+}
+
+// sameAs reports whether both report one thing. A column has one warning, whatever the causes are.
+func (s storedWarning) sameAs(other storedWarning) bool {
+	samePlace := s.Namespace == other.Namespace && s.Table == other.Table && s.Column == other.Column
+	return s.Fault == other.Fault && samePlace && (s.Column != "" || s.Message == other.Message)
+}
+
+// Warnings are the lasting warnings of a task. They belong to its goroutine.
+//
+// A source puts Stored into each offset, as the member ottla_warnings, and shows Messages in its status. It
+// adds a warning before it takes the position of the affected record, so no restart gets past that record
+// without the warning. A warning ends when its topic is repaired, when the task starts with a configuration
+// that ignores its fault, or with the offset.
+type Warnings struct {
+	cfg    connect.Config
+	log    *slog.Logger
+	list   []storedWarning
+	stored string
+	// unlisted are the tables whose warnings were only logged in this run, because the list was full.
+	unlisted map[TableID]bool
+}
+
+// NewWarnings returns an empty list.
+func NewWarnings(s *Settings, log *slog.Logger) *Warnings {
+	return &Warnings{cfg: s.cfg, log: log, unlisted: map[TableID]bool{}}
+}
+
+// Restore takes over the warnings of an offset. If the configuration dismisses some, it reports that,
+// and the source must store its offset again.
+func (w *Warnings) Restore(stored string) (dismissed bool, err error) {
+	if stored == "" {
+		return false, nil
+	}
+	if err := json.Unmarshal([]byte(stored), &w.list); err != nil {
+		return false, fmt.Errorf("invalid member ottla_warnings of the offset: %w; remove it", err)
+	}
+	w.stored = stored
+	return w.remove(func(s storedWarning) bool { return reactionTo(s.Fault, w.cfg) == reactIgnore }), nil
+}
+
+// Stored returns the warnings as an offset has them, or "" if there are none.
+func (w *Warnings) Stored() string { return w.stored }
+
+// Messages returns the warnings for the task's status. Each says how it ends.
+func (w *Warnings) Messages() (messages []string) {
+	for _, s := range w.list {
+		repair := "a new snapshot of the table"
+		if s.Fault == StaleRows || s.Table == "" {
+			repair = "a rebuild (delete the topic and the connector's offsets)"
+		}
+		property, silent := s.Fault.property()
+		messages = append(messages, fmt.Sprintf("%s. This warning ends with %s, or one start with %s=%s",
+			s.Message, repair, property, silent))
+	}
+	return messages
+}
+
+// Tolerate applies the policy to a fault. It returns false if the configuration asks the task to fail,
+// and otherwise adds the warning.
+func (w *Warnings) Tolerate(warning Warning) bool {
+	if reactionTo(warning.Fault, w.cfg) == reactFail {
+		return false
+	}
+	w.Add(warning)
+	return true
+}
+
+// Add records a fault at which the task goes on, unless the configuration ignores it.
+func (w *Warnings) Add(warning Warning) {
+	if reactionTo(warning.Fault, w.cfg) == reactIgnore {
+		return
+	}
+	added := storedWarning{
+		Fault:     warning.Fault,
+		Namespace: warning.Table.Namespace,
+		Table:     warning.Table.Name,
+		Column:    warning.Column,
+		Message:   warning.Message,
+	}
+	if i := slices.IndexFunc(w.list, added.sameAs); i >= 0 {
+		if w.list[i].Rereading { // the reading may have passed the row already
+			w.list[i] = added
+			w.encode()
+		}
+		return
+	}
+
+	full := len(w.list) >= maxWarnings
+	if !full || !w.unlisted[warning.Table] {
+		w.log.Warn("change capture needs attention", "table", warning.Table.String(), "reason", warning.Message)
+	}
+	if full {
+		w.unlisted[warning.Table] = true
+		added = storedWarning{
+			Fault:   warning.Fault,
+			Message: "more topics differ from their tables than the status can list; the worker's log names them",
+		}
+	}
+	if !slices.Contains(w.list, added) {
+		w.list = append(w.list, added)
+		w.encode()
+	}
+}
+
+// BeginRead notes that a snapshot starts to read all rows of a table, from the first.
+func (w *Warnings) BeginRead(id TableID) {
+	for i, s := range w.list {
+		if s.concerns(id) && s.Fault != StaleRows && !s.Rereading {
+			w.list[i].Rereading = true
+			w.encode()
+		}
+	}
+}
+
+// EndRead ends the warnings whose faults have not occurred again since BeginRead, which an earlier run
+// may have called. The source must call it before it takes the next position, and after that of every
+// row but the table's last.
+func (w *Warnings) EndRead(id TableID) {
+	w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Rereading })
+}
+
+func (w *Warnings) hasStaleRows(id TableID) bool {
+	return slices.ContainsFunc(w.list, func(s storedWarning) bool { return s.concerns(id) && s.Fault == StaleRows })
+}
+
+// truncated ends the warnings of a table whose topic has got a truncate event. It reports whether there were any.
+func (w *Warnings) truncated(id TableID) bool {
+	return w.remove(func(s storedWarning) bool { return s.concerns(id) })
+}
+
+func (w *Warnings) remove(ended func(storedWarning) bool) (removed bool) {
+	before := len(w.list)
+	w.list = slices.DeleteFunc(w.list, ended)
+	if len(w.list) == before {
+		return false
+	}
+	w.encode()
+	return true
+}
+
+func (w *Warnings) encode() {
+	w.stored = ""
+	if len(w.list) > 0 {
+		text, _ := json.Marshal(w.list) // strings always encode
+		w.stored = string(text)
+	}
+}

@@ -1,0 +1,79 @@
+package task
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+)
+
+// This file implements SourceRecord.NeedsKey. Only a record shows whether a topic needs keys, because
+// the task need not be allowed to read the topic's configs.
+
+// keylessRetry is how long a topic that has rejected a record without a key gets no other.
+const keylessRetry = 10 * time.Second
+
+// keylessOutcome is what a topic did with the last record without a key that was sent alone.
+type keylessOutcome struct {
+	accepted  bool
+	rejection error
+	retryAt   time.Time
+}
+
+// produceKeyless produces a record without a key to s.last, or passes the topic's rejection to r.NeedsKey.
+// The caller holds s.mu.
+func (s *source) produceKeyless(o *outgoing, r *connect.SourceRecord) error {
+	known := &s.last.keyless
+	if known.accepted {
+		return s.produce(o, r.Done)
+	}
+	if time.Now().After(known.retryAt) {
+		rejection, err := s.produceAlone(o, r.Done)
+		if err != nil {
+			return err
+		}
+		*known = keylessOutcome{accepted: rejection == nil, rejection: rejection, retryAt: time.Now().Add(keylessRetry)}
+	}
+	if known.rejection != nil {
+		r.NeedsKey(known.rejection)
+	}
+	return nil
+}
+
+// produceAlone produces a record and waits for the outcome. If the broker rejects it as invalid, the task
+// does not fail, and done is not called. A rejection fails all records that the producer has for the
+// partition, so it must have no others. The caller holds s.mu.
+func (s *source) produceAlone(o *outgoing, done func(connect.Origin, error)) (rejection, err error) {
+	defer s.Meter.await(waitingForAcks)()
+	if err := s.producer.Flush(s.graceCtx); err != nil {
+		return nil, s.abort(err)
+	}
+	verdict := make(chan error, 1)
+	o.verdict = verdict
+	if err := s.produce(o, done); err != nil {
+		return nil, err
+	}
+	if err := s.producer.Flush(s.graceCtx); err != nil {
+		return nil, s.abort(err)
+	}
+
+	rejection = <-verdict
+	if rejection != nil {
+		s.Meter.SetError(rejection.Error())
+	}
+	return rejection, s.usable()
+}
+
+// explainMissingKey adds the remedy to the error with which a compacted topic rejects a record
+// without a key.
+func explainMissingKey(err error, r *kgo.Record) error {
+	if r.Key != nil || !errors.Is(err, kerr.InvalidRecord) {
+		return err
+	}
+	return fmt.Errorf("%w (the record has no key, which a topic with cleanup.policy=compact needs; "+
+		"change the policy, or if it is a truncate event of change capture, set skipped.operations=t)", err)
+}
