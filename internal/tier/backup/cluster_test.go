@@ -475,7 +475,7 @@ func TestScheduleGoesOnWhenTheKeyChanges(t *testing.T) {
 			restarted := time.Now()
 			c.Start(c.Nodes[0])
 			var newest []*point.Point
-			c.Await("a scheduled point", func() bool {
+			wait.Until(t, "a scheduled point", func() bool {
 				newest = slices.DeleteFunc(must(point.List(c.Context(), c.Store)), func(p *point.Point) bool {
 					return !p.Time.After(restarted)
 				})

@@ -223,7 +223,7 @@ func TestPointWithAReferenceAsItsKeyIsRestored(t *testing.T) {
 		old := tiertest.Start(t, 1, key)
 		user := kadm.UpsertSCRAM{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}
 		check(t, must(old.Admin().AlterUserSCRAMs(old.Context(), nil, []kadm.UpsertSCRAM{user})).Error())
-		old.Await("the user", func() bool { return len(must(old.Admin().DescribeUserSCRAMs(old.Context()))) == 1 })
+		wait.Until(t, "the user", func() bool { return len(must(old.Admin().DescribeUserSCRAMs(old.Context()))) == 1 })
 		backUp(old)
 		tiertest.Reseal(t, old.Store, key["ottla.backup.key"], reference)
 
