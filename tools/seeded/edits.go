@@ -77,6 +77,11 @@ func edits() []edit {
 		source("math/rand/v2/rand.go"),
 		source("hash/maphash/maphash_runtime.go"),
 
+		// A select starts its timers in the seeded order of its cases, not in that of its channels' addresses,
+		// because each timer draws a random number when it starts.
+		replace("runtime/select.go", "\t\tif c.timer != nil {\n\t\t\tblockTimerChan(c)\n\t\t}\n\t}\n",
+			"\t}\n\tfor _, i := range pollorder {\n\t\tif c := scases[i].c; c.timer != nil { blockTimerChan(c) }\n\t}\n"),
+
 		// Hashes are the same in every process.
 		replace("runtime/alg.go", "uintptr(bootstrapRand())", "uintptr(seededMix(uint64(i + 1)))"),
 		replace("runtime/alg.go", "key[i] = bootstrapRand()", "key[i] = seededMix(uint64(i + 1))"),

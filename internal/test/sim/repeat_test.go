@@ -129,6 +129,7 @@ func TestTheSeedDecidesEachChoiceOfTheRuntime(t *testing.T) {
 		wg.Wait()
 		return order
 	}
+	reversed := false
 	choices := map[string]func() []int{
 		"goroutines": func() []int { return concurrently(runtime.Gosched) },
 		"timers":     func() []int { return concurrently(func() { time.Sleep(time.Second) }) },
@@ -144,6 +145,22 @@ func TestTheSeedDecidesEachChoiceOfTheRuntime(t *testing.T) {
 				case <-ready:
 					order = append(order, i)
 				case <-ready:
+				}
+			}
+			return order
+		},
+		"timers of one select, wherever they are in memory": func() (order []int) {
+			reversed = !reversed
+			for i := range n {
+				a := time.After(time.Second)
+				b := time.After(time.Second)
+				if reversed {
+					a, b = b, a
+				}
+				select {
+				case <-a:
+					order = append(order, i)
+				case <-b:
 				}
 			}
 			return order
