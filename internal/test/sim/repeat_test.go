@@ -2,11 +2,13 @@ package sim
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -36,6 +38,8 @@ func seedsRepeat(t *testing.T) bool {
 // runtime allows.
 func inSeededBubble(t *testing.T, seed uint64, f func(*testing.T)) {
 	cryptotest.SetGlobalRandom(t, seed)
+	// A node sizes its buffers by the memory limit, so GOMEMLIMIT would change the run.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
 	if seedsRepeat(t) {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 		any(t).(seedable).SeedNextBubble(seed)
@@ -51,7 +55,8 @@ func requireSeededRuntime(t *testing.T) {
 }
 
 // TestASeedRepeats checks that a seed gives the same journal in a process of its own as after another
-// seed, which has filled caches and moved the heap.
+// seed, which has filled caches. One process also collects garbage far more often, so that it is
+// interrupted in other places and reuses other addresses.
 func TestASeedRepeats(t *testing.T) {
 	requireSeededRuntime(t)
 	n := 1
@@ -63,7 +68,7 @@ func TestASeedRepeats(t *testing.T) {
 			second := first + 1
 			t.Run(fmt.Sprint(test, " seed ", second), func(t *testing.T) {
 				both := journalsOf(t, test, first, 2)
-				alone := journalsOf(t, test, second, 1)
+				alone := journalsOf(t, test, second, 1, "GOGC=50")
 				if difference := firstDifference(both[1], alone[0]); difference != "" {
 					t.Errorf("two runs of the seed differ in %s", difference)
 				}
@@ -76,14 +81,15 @@ func TestASeedRepeats(t *testing.T) {
 	}
 }
 
-// journalsOf runs count consecutive seeds of a test in a new process, and returns the lines of their
-// journals.
-func journalsOf(t *testing.T, test string, first, count uint64) (journals [][]string) {
+// journalsOf runs count consecutive seeds of a test in a new process, with additional environment
+// variables, and returns the lines of their journals.
+func journalsOf(t *testing.T, test string, first, count uint64, env ...string) (journals [][]string) {
 	t.Helper()
 	dir := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+test+"$")
 	cmd.Env = append(os.Environ(),
 		fmt.Sprint("OTTLA_SEED=", first), fmt.Sprint("OTTLA_SEEDS=", count), "OTTLA_SIM_LOG=info", "TMPDIR="+dir)
+	cmd.Env = append(cmd.Env, env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", test, err, out)
 	}

@@ -24,7 +24,9 @@ const (
 // runSeeds calls simulate with a new world for each seed, in a subtest.
 func runSeeds(t *testing.T, seeds []uint64, simulate func(*world)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	if os.Getenv("GOGC") == "" {
+		defer debug.SetGCPercent(debug.SetGCPercent(800))
+	}
 	test := t.Name()
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
