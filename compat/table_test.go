@@ -84,7 +84,7 @@ func (l library) try(t *testing.T, f feature, show func() string) {
 
 const (
 	clientsPage = "../docs/users/clients.md"
-	tableBegins = "<!-- written by the tests: ./test compat, ./test clients -->\n"
+	tableBegins = "<!-- written by the tests: ./test, ./test clients -->\n"
 	tableEnds   = "<!-- end of what the tests write -->\n"
 )
 

@@ -53,10 +53,13 @@ func newSite(t *testing.T, directory string) site {
 	return site{Chromium: chromium, Directory: directory, Screenshots: os.Getenv("OTTLA_SCREENSHOTS"), Markup: markup}
 }
 
-func TestWalk(t *testing.T) {
+func TestSmokeWalk(t *testing.T) {
 	s := newSite(t, "pages")
 	exe := testbed.Ottla(t)
 	s.Only = os.Getenv("OTTLA_PAGES")
+	if s.Only == "" && !suite.Full() {
+		s.Only = "^messages$"
+	}
 	s.Open = startOpenCluster(t, exe).console
 	s.Secure = startSecureCluster(t, exe).console
 	s.Login = startLoginNode(t, exe)

@@ -1,6 +1,6 @@
 // Package lake_test checks Ottla's Iceberg tables with pyiceberg, DuckDB and Iceberg's Java library.
-// The ottla program runs in a process of its own. TestPyIceberg runs in ./test lake, and all tests
-// in ./test iceberg.
+// The ottla program runs in a process of its own. TestSmokePyIceberg runs in ./test, and all tests
+// in ./test full.
 package lake_test
 
 import (
@@ -20,8 +20,8 @@ const (
 	namespace = "lake"
 )
 
-// TestPyIceberg is the short scenario of ./test.
-func TestPyIceberg(t *testing.T) {
+// TestSmokePyIceberg is the short scenario of ./test.
+func TestSmokePyIceberg(t *testing.T) {
 	testbed.Require(t)
 	python := testbed.StartPyIceberg(t)
 	l := startWithOttlaCatalog(t, testbed.Ottla(t), engines{python: python}, localWarehouse(t))

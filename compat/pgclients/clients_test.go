@@ -14,8 +14,8 @@ import (
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
-// TestPsqlAndPgx is short enough for the default tests.
-func TestPsqlAndPgx(t *testing.T) {
+// TestSmokePsqlAndPgx is short enough for the default tests.
+func TestSmokePsqlAndPgx(t *testing.T) {
 	psql := testbed.Program(t, "psql")
 	s := startServers(t)
 

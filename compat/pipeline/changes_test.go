@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -44,7 +45,7 @@ var converters = []struct {
 
 // Each seed has a database whose tables are captured and changed at random, and ten queries. Each query, run once
 // and as a view, must have PostgreSQL's answer, although the runner, the worker and the broker are killed on the way.
-func TestChangeViewsMatchPostgres(t *testing.T) {
+func TestSmokeChangeViewsMatchPostgres(t *testing.T) {
 	testbed.Require(t)
 	exe := testbed.Ottla(t)
 	var compared, withRows atomic.Int64
@@ -54,8 +55,12 @@ func TestChangeViewsMatchPostgres(t *testing.T) {
 			t.Error("too few queries have rows")
 		}
 	})
+	seeds := 2
+	if suite.Full() {
+		seeds = len(converters)
+	}
 	// The seeds of a group share the processes and their faults.
-	for group := range slices.Chunk(seed.Each(len(converters)), len(converters)) {
+	for group := range slices.Chunk(seed.Each(seeds), len(converters)) {
 		t.Run(fmt.Sprint("from seed ", group[0]), func(t *testing.T) {
 			t.Parallel()
 			p := startPlatform(t, exe)

@@ -24,7 +24,7 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-func TestBackupAndRestore(t *testing.T) {
+func TestSmokeBackupAndRestore(t *testing.T) {
 	testbed.Require(t)
 	exe := testbed.Ottla(t)
 	t.Run("README", func(t *testing.T) { runReadmeBackup(t, exe) })

@@ -165,7 +165,7 @@ func (c *captureRig) change(rows int) {
 	)
 }
 
-func TestUpsertsEqualPostgres(t *testing.T) {
+func TestSmokeUpsertsEqualPostgres(t *testing.T) {
 	const rows = 5000
 	c := startCapture(t, rows)
 	c.change(rows)

@@ -30,7 +30,7 @@ import (
 // Each seed mixes writes, drops, renames, restarts, crashes and step-downs with a source that reads
 // only now and then. At the end the topics, replayed by key, must equal the collections, or the task
 // must have stopped at a drop or rename that took place.
-func TestRandomHistories(t *testing.T) {
+func TestSmokeRandomHistories(t *testing.T) {
 	server := mongobed.Start(t, 2)
 	outcomes := map[string]int{}
 	for _, n := range seed.Each(6) {

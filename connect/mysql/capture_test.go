@@ -7,7 +7,7 @@ import (
 )
 
 // This is the short scenario that ./test runs in its mysql step. TestOperation has the long ones.
-func TestSnapshotAndBinlog(t *testing.T) {
+func TestSmokeSnapshotAndBinlog(t *testing.T) {
 	server := startServer(t)
 	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
 	d := newDatabase(t, server, bootstrap, "shop", map[string]string{"decimal.handling.mode": "string"})

@@ -26,10 +26,10 @@ const (
 	warnedOutcome = "different with a warning that names the table"
 )
 
-// TestRandomChanges mixes writes with DDL, a task that is behind, restarts and a failover. At the end,
+// TestSmokeRandomChanges mixes writes with DDL, a task that is behind, restarts and a failover. At the end,
 // replaying each topic by key must give its table, unless the task has stopped for a cause that the
 // seed has brought about, or warns of that table. Every fourth seed runs without GTIDs.
-func TestRandomChanges(t *testing.T) {
+func TestSmokeRandomChanges(t *testing.T) {
 	eachServer(t, func(t *testing.T, start func(...string) *server) {
 		c := newCluster(t, start)
 		seeds := seed.Each(4)

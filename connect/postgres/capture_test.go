@@ -7,7 +7,7 @@ import (
 )
 
 // This is the short scenario that ./test runs in its postgres step. TestOperation has the long ones.
-func TestSnapshotAndStream(t *testing.T) {
+func TestSmokeSnapshotAndStream(t *testing.T) {
 	const name = "shop"
 	pg := testbed.StartPostgres(t)
 	pg.Exec("postgres", "CREATE DATABASE "+name)

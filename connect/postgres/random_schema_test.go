@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// This file has the tables and the operations of TestRandomMigrations.
+// This file has the tables and the operations of TestSmokeRandomMigrations.
 
 // The roles of the columns that a key can have.
 const (

@@ -31,7 +31,7 @@ const (
 // Random writes, schema changes, restarts and a failover leave topics whose replay by key equals
 // their tables, unless the task says why not. A seed determines the operations, but not how far the
 // task has come at each of them.
-func TestRandomMigrations(t *testing.T) {
+func TestSmokeRandomMigrations(t *testing.T) {
 	onEachVersion(t, func(t *testing.T, pg *testbed.Postgres, _ int) {
 		seeds := seed.Each(3)
 		endings := map[string]int{}

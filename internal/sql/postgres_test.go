@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -146,13 +147,17 @@ func difference(got, want []string) string {
 		len(got), len(want), i, got[i:min(i+2, len(got))], want[i:min(i+2, len(want))])
 }
 
-func TestGeneratedQueriesMatchPostgres(t *testing.T) {
+func TestSmokeGeneratedQueriesMatchPostgres(t *testing.T) {
 	conn := startPostgres(t)
 	compared := 0
 	views := 0
 	withRows := 0
 	spilled := map[string]bool{}
-	for _, s := range seed.Each(4) {
+	seeds := 1
+	if suite.Full() {
+		seeds = 4
+	}
+	for _, s := range seed.Each(seeds) {
 		g, data := newGenerator(s)
 		load(t, conn, data)
 		faults := rand.New(rand.NewPCG(s, 1))

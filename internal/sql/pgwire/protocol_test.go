@@ -49,7 +49,7 @@ func execute(portal string, rows uint32) *pgproto3.Execute {
 
 const threeRows = "SELECT n FROM (VALUES (1), (2), (3)) t (n) ORDER BY n"
 
-// conversations have the responses of PostgreSQL 15, as TestConversationsWithPostgres checks.
+// conversations have the responses of PostgreSQL 15, as TestSmokeConversationsWithPostgres checks.
 func conversations() map[string][]exchange {
 	sync := &pgproto3.Sync{}
 	flush := &pgproto3.Flush{}
@@ -223,7 +223,7 @@ func TestConversations(t *testing.T) {
 	runConversations(t, urlOf(newFixture(t, pgwire.Config{}).server))
 }
 
-func TestConversationsWithPostgres(t *testing.T) {
+func TestSmokeConversationsWithPostgres(t *testing.T) {
 	pg := testbed.StartPostgres(t, "timezone=UTC")
 	url := pg.URL("postgres")
 	runConversations(t, url)

@@ -41,12 +41,14 @@ func FreeAddr(tb testing.TB) string {
 	return addr
 }
 
-// Require skips a test of a real system unless the run is a full one that may start such systems.
-// ./test runs the main job of each part with both settings.
+// Require skips a test of a real system unless the run is a full one that may start such systems. A test
+// whose name starts with TestSmoke needs no full run: it is a part's main job, which every ./test runs.
 func Require(tb testing.TB) {
 	tb.Helper()
 	suite.System(tb)
-	suite.Slow(tb)
+	if !strings.HasPrefix(tb.Name(), "TestSmoke") {
+		suite.Slow(tb)
+	}
 }
 
 // Start runs cmd until the test ends. A failed test logs the end of its output.
