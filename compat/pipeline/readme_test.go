@@ -1,5 +1,5 @@
 // Package pipeline_test runs whole pipelines as users do: the ottla program in processes of its own,
-// between real databases or under SQL queries. The tests run in ./test full connectors.
+// between real databases or under SQL queries.
 package pipeline_test
 
 import (

@@ -6,7 +6,7 @@ import (
 	"ottla.dev/ottla/ottlatest"
 )
 
-// This is the short scenario that ./test runs in its mysql step. TestOperation has the long ones.
+// TestOperation has the long scenarios.
 func TestSmokeSnapshotAndBinlog(t *testing.T) {
 	server := startServer(t)
 	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]

@@ -13,7 +13,7 @@ const convertingProperty = "event.converting.failure.handling.mode"
 
 // With the default configuration, the problem of one table stops no other, and the status names it for
 // as long as its topic is wrong.
-func TestLastingWarnings(t *testing.T) {
+func TestSmokeLastingWarnings(t *testing.T) {
 	eachServer(t, func(t *testing.T, start func(...string) *server) {
 		s := start()
 		bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]

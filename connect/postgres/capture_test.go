@@ -6,7 +6,7 @@ import (
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
-// This is the short scenario that ./test runs in its postgres step. TestOperation has the long ones.
+// TestOperation has the long scenarios.
 func TestSmokeSnapshotAndStream(t *testing.T) {
 	const name = "shop"
 	pg := testbed.StartPostgres(t)

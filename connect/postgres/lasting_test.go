@@ -19,7 +19,7 @@ const convertingProperty = "event.converting.failure.handling.mode"
 
 // With the default configuration, the problem of one table stops no other, and the status names it for
 // as long as its topic is wrong.
-func TestLastingWarnings(t *testing.T) {
+func TestSmokeLastingWarnings(t *testing.T) {
 	const slots = 3
 	pg := testbed.StartPostgres(t, fmt.Sprint("max_replication_slots=", slots))
 	for name, test := range map[string]func(*database){

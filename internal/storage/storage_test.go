@@ -63,7 +63,7 @@ func build(o batch.BuilderOptions, n int, ts int64, text string) batch.Batch {
 }
 
 // seeds returns the seeds for a randomized test (see seed.Each): n by default, or a third as many
-// with -short.
+// in a run that is not full.
 func seeds(n int, regressions ...uint64) iter.Seq[uint64] {
 	if suite.Race {
 		n = 1 // one seed is enough for the race detector

@@ -210,7 +210,7 @@ func TestResultsEqualJavas(t *testing.T) {
 	for _, e := range examples() {
 		want, ok := java[e.id()]
 		if !ok {
-			t.Fatal("an example has no recorded result; run this package's tests with -update and without -short")
+			t.Fatal("an example has no recorded result; run ./test full ./connect/internal/oracle -update")
 		}
 		if e.differs != "" && e.differs == want {
 			t.Errorf("%v %.100q no longer differs from Java", e.Plugin, e.Value)
