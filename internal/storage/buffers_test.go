@@ -26,6 +26,9 @@ func bytesPerRun(t *testing.T, f func()) uint64 {
 }
 
 func TestScrubDoesNotAllocateABufferPerSegment(t *testing.T) {
+	if !suite.Alone(t) {
+		return
+	}
 	r := newJournalRig(t, 1, JournalConfig{})
 	l := r.logs[0]
 	lead(t, l, sized(scrubWindow))
@@ -42,6 +45,9 @@ type discardingFile struct{ vfs.File }
 func (discardingFile) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
 
 func TestAGrowingJournalDoesNotAllocateItsZerosAgain(t *testing.T) {
+	if !suite.Alone(t) {
+		return
+	}
 	r := newJournalRig(t, 0, JournalConfig{Bytes: 1 << 30})
 	j := r.f.disk.journal
 	j.capacity = j.Bytes

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func TestMain(m *testing.M) { leak.Main(m) }
@@ -306,6 +307,9 @@ func TestDescriptorsAreEvictedButNeverWithUnsyncedData(t *testing.T) {
 }
 
 func TestAnIdlePartitionIsSmall(t *testing.T) {
+	if !suite.Alone(t) {
+		return
+	}
 	c := testLogDirConfig(vfs.OS())
 	c.Path = filepath.Join(t.TempDir(), "data")
 	f, err := OpenLogDir(c)

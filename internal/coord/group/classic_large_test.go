@@ -78,6 +78,9 @@ func heap() int64 {
 // leave together. The cost of each request must not depend on the size of the group.
 func TestTenThousandClassicMembersRebalance(t *testing.T) {
 	suite.Bulk(t)
+	if !suite.Alone(t) {
+		return
+	}
 	const members = 10_000
 	w := largeHarness(t, 1, 1)
 	all := make([]*kmsg.JoinGroupResponse, members)

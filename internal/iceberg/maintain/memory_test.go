@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -34,6 +35,9 @@ func peakLiveHeap(work func()) (peak uint64) {
 }
 
 func TestMergeDoesNotHoldItsFilesInMemory(t *testing.T) {
+	if !suite.Alone(t) {
+		return
+	}
 	testbed.Require(t)
 	const rowsPerFile = 130_000
 	const limit = 80 << 20

@@ -166,6 +166,9 @@ func TestPlainErrorsMatchKafka(t *testing.T) {
 
 // The memory used for an unauthenticated client's message is bounded.
 func TestUnauthenticatedMessagesUseBoundedMemory(t *testing.T) {
+	if !suite.Alone(t) {
+		return
+	}
 	s := server(t, someUsers())
 	long := strings.Repeat("x", 256<<10)
 	for _, msg := range []string{"n,,n=alice,r=" + long, "n,,n=" + long + ",r=abc", "n,,n=alice,r=abc," + long} {

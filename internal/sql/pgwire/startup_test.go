@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sql/pgwire"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // startup returns a startup message with further names and values.
@@ -95,6 +96,9 @@ func TestEncryption(t *testing.T) {
 }
 
 func TestClaimedLengthsCostNoMemory(t *testing.T) {
+	if !suite.Alone(t) {
+		return
+	}
 	s := serve(t, pgwire.Config{Cluster: noCluster()})
 	oversized := logIn(t, urlOf(s))
 	truncated := logIn(t, urlOf(s))

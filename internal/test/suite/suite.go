@@ -1,4 +1,4 @@
-// Package suite decides which tests a run includes.
+// Package suite decides which tests a run includes, and gives a test that needs it a process of its own.
 //
 // A plain `go test ./...` runs every test that needs only Go and has no marker. A test that needs
 // more starts with one of these markers, and ./test sets the variables that enable them:
