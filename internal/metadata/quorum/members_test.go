@@ -11,15 +11,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"pgregory.net/rapid"
-
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // withoutFaults runs test in a sim without faults. The first nodes are voters and the rest are
@@ -32,7 +32,7 @@ func withoutFaults(t *testing.T, size, first int, test func(s *sim)) {
 		for _, n := range s.nodes {
 			s.start(n)
 		}
-		eventually(t, "all to be members", func() bool {
+		wait.Until(t, "all to be members", func() bool {
 			q := s.active()
 			return q != nil && len(q.Status().Voters)+len(q.Status().Learners) == size
 		})
@@ -123,7 +123,7 @@ func TestVotersAreAddedAndRemovedByKafkasRules(t *testing.T) {
 		nobody.VoterDirectoryID = model.ZeroUUID
 		elsewhere := two
 		elsewhere.DirectoryID[3] = 7
-		eventually(t, "all to have all", func() bool {
+		wait.Until(t, "all to have all", func() bool {
 			end := s.active().Metadata().HighWatermark()
 			return s.nodes[1].run.q.Metadata().HighWatermark() == end &&
 				s.nodes[2].run.q.Metadata().HighWatermark() == end
@@ -156,7 +156,7 @@ func TestVotersAreAddedAndRemovedByKafkasRules(t *testing.T) {
 		if got := code(s.request(removeRequest(s.nodes[lead.self.ID-1].voter()))); got != nil {
 			t.Errorf("removing the leader: %v", got)
 		}
-		eventually(t, "the successor alone to lead", func() bool {
+		wait.Until(t, "the successor alone to lead", func() bool {
 			q := s.active()
 			return q != nil && len(q.Status().Voters) == 1
 		})
@@ -190,7 +190,7 @@ func TestVoterAddressChangeIsReplicated(t *testing.T) {
 			t.Fatalf("%v", kerr.ErrorForCode(got.ErrorCode))
 		}
 		for _, n := range s.nodes {
-			eventually(t, "the address everywhere", func() bool {
+			wait.Until(t, "the address everywhere", func() bool {
 				st := n.run.q.Status()
 				i := find(st.Voters, v.DirectoryID)
 				return i >= 0 && st.Voters[i].Address() == "moved:1234"
@@ -288,7 +288,7 @@ func TestOneControllerIsMadeTheQuorum(t *testing.T) {
 		s.request(registration(1, 1))
 		n := s.nodes[2]
 		end := s.active().Metadata().HighWatermark()
-		eventually(t, "all to have all", func() bool {
+		wait.Until(t, "all to have all", func() bool {
 			return n.run.q.Metadata().HighWatermark() >= end
 		})
 		before := n.run.q.Status().Epoch
@@ -304,19 +304,19 @@ func TestOneControllerIsMadeTheQuorum(t *testing.T) {
 			t.Fatalf("recovered: %+v, %v", did, err)
 		}
 		s.start(n)
-		eventually(t, "it leads", func() bool { return n.run.q.Status().Active })
+		wait.Until(t, "it leads", func() bool { return n.run.q.Status().Active })
 		s.request(createTopics("after"))
 		for _, m := range s.nodes[:2] { // the others rejoin as new members
 			s.wipe(m)
 			s.start(m)
-			eventually(t, "it follows", func() bool {
+			wait.Until(t, "it follows", func() bool {
 				return find(s.active().Status().Learners, m.voter().DirectoryID) >= 0
 			})
-			eventually(t, "it votes", func() bool {
+			wait.Until(t, "it votes", func() bool {
 				return s.request(addRequest(m.voter())).(*kmsg.AddRaftVoterResponse).ErrorCode == 0
 			})
 		}
-		eventually(t, "three voters", func() bool { return len(s.active().Status().Voters) == 3 })
+		wait.Until(t, "three voters", func() bool { return len(s.active().Status().Voters) == 3 })
 		st := s.active().Status()
 		if got := loggedVoters(t, s.active().Metadata()); fmt.Sprint(got) != fmt.Sprint(st.Voters) {
 			t.Errorf("voters %v, the log says %v", st.Voters, got)

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // netNode is a controller on an in-memory network. Like a real node, it starts the PeerHandler
@@ -140,7 +141,7 @@ func activeOf(nodes []*netNode) *netNode {
 
 func awaitActive(t *testing.T, nodes []*netNode) (n *netNode) {
 	t.Helper()
-	eventually(t, "a controller that leads", func() bool {
+	wait.Until(t, "a controller that leads", func() bool {
 		n = activeOf(nodes)
 		return n != nil
 	})
@@ -163,7 +164,7 @@ func TestControllersThatKnowOnlyAddressesBecomeAQuorum(t *testing.T) {
 		joinBroker(lead.testNode, 7, 1)
 		do[*kmsg.CreateTopicsResponse](lead.testNode, createTopics("one"))
 		for _, n := range nodes {
-			eventually(t, n.host()+" to have the topic", func() bool {
+			wait.Until(t, n.host()+" to have the topic", func() bool {
 				return len(topicNames(n.q.Metadata().Image())) == 1
 			})
 			if n.q.cfg.ClusterID != lead.q.cfg.ClusterID || n.q.cfg.ClusterID == "" {
@@ -183,7 +184,7 @@ func TestControllersThatKnowOnlyAddressesBecomeAQuorum(t *testing.T) {
 		// The old leader restarts with its disk and catches up.
 		lead.listen()
 		lead.run(nil, lead.q.cfg.ClusterID, nil)
-		eventually(t, "the old leader to catch up", func() bool {
+		wait.Until(t, "the old leader to catch up", func() bool {
 			return len(topicNames(lead.q.Metadata().Image())) == 2
 		})
 		for _, n := range nodes {
@@ -204,17 +205,21 @@ func TestAVoterThatMissedEverythingGetsASnapshotOverTheNetwork(t *testing.T) {
 		joinBroker(lead.testNode, 7, 1)
 		late := others(nodes, lead)[0]
 		late.kill()
+		lateEnd, _ := late.q.rlog.LastIndex()
 		for i := range 60 {
 			do[*kmsg.CreateTopicsResponse](lead.testNode, createTopics(fmt.Sprintf("t%d", i)))
 		}
-		eventually(t, "a snapshot", func() bool {
+		wait.Until(t, "a snapshot", func() bool {
 			id, ok := lead.q.Metadata().LatestSnapshot()
 			return ok && id.End > 100
 		})
-		late.fs = vfs.NewMem() // not a valid way to rejoin, but only the snapshot transfer is tested here
+		synctest.Wait()
+		if first, _ := lead.q.rlog.FirstIndex(); first <= lateEnd+1 {
+			t.Fatalf("the leader's log starts at %d, so a voter that ends at %d needs no snapshot", first, lateEnd)
+		}
 		late.listen()
 		late.run(lead.q.Status().Voters, lead.q.cfg.ClusterID, tune)
-		eventually(t, "the late one to catch up", func() bool {
+		wait.Until(t, "the late one to catch up", func() bool {
 			return len(topicNames(late.q.Metadata().Image())) == 60
 		})
 		if dump(late.q.Metadata().Image()) != dump(lead.q.Metadata().Image()) {

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 var testCodecs = batch.NewCodecs()
@@ -199,7 +200,7 @@ func TestSnapshotsTrimTheLogs(t *testing.T) {
 	n := startNode(t, cfg)
 	decide(n, 3000)
 	m := n.q.Metadata()
-	eventually(t, "the log is trimmed", func() bool { return m.StartOffset() > 0 })
+	wait.Until(t, "the log is trimmed", func() bool { return m.StartOffset() > 0 })
 	if n.q.rlog.trim.index == 0 {
 		t.Error("the Raft log is not trimmed")
 	}
@@ -235,7 +236,7 @@ func TestTruncatedRaftLogIsRejected(t *testing.T) {
 	cfg.KeepEntries = 5
 	n := startNode(t, cfg)
 	decide(n, 100)
-	eventually(t, "a snapshot", func() bool { return n.q.Metadata().StartOffset() > 0 })
+	wait.Until(t, "a snapshot", func() bool { return n.q.Metadata().StartOffset() > 0 })
 	n.close()
 	// The newest snapshot may cover every entry. Another election adds one that no snapshot has.
 	cfg.SnapshotBytes = 1 << 30

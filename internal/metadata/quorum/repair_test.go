@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const (
@@ -290,7 +291,7 @@ func TestAVoterThatLostEntriesElectsNoLeaderWithoutThem(t *testing.T) {
 				s.halt(c)
 			}
 			s.start(a)
-			eventually(t, what+": the refill", func() bool { return !b.run.q.Status().Incomplete })
+			wait.Until(t, what+": the refill", func() bool { return !b.run.q.Status().Incomplete })
 			if _, ok := b.run.q.Metadata().Image().Topic("committed"); !ok {
 				t.Errorf("%s: the topic is lost", what)
 			}

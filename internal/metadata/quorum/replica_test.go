@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // upstream serves a metadata log as a Kafka controller would: including uncommitted records, in
@@ -224,7 +225,7 @@ func TestReplicaLoadsASnapshotAndRejectsACorruptOne(t *testing.T) {
 	m := n.q.Metadata()
 	var id SnapshotID
 	var s *Snapshot
-	eventually(t, "a snapshot that the next one has not replaced", func() (ok bool) {
+	wait.Until(t, "a snapshot that the next one has not replaced", func() (ok bool) {
 		do[kmsg.Response](n, createTopics(fmt.Sprintf("more-%d", time.Now().UnixNano())))
 		var err error
 		if id, ok = m.LatestSnapshot(); ok {

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestAFullDiskDelaysDecisionsAndLosesNone(t *testing.T) {
@@ -73,7 +74,7 @@ func TestALeaderWhoseDiskIsFullGivesUpTheLead(t *testing.T) {
 			t.Errorf("error %d", r.Topics[0].ErrorCode)
 		}
 		lead.fs.SetSpace(1 << 30)
-		eventually(t, "the old leader to catch up", func() bool {
+		wait.Until(t, "the old leader to catch up", func() bool {
 			return len(topicNames(lead.q.Metadata().Image())) == 2
 		})
 		for _, n := range nodes {
@@ -290,7 +291,11 @@ func TestLeaderCanResignBeforeItIsActive(t *testing.T) {
 			c.FS = slow
 		})
 		var lead *netNode
-		eventually(t, "a leader that does not decide yet", func() bool {
+		// The state lasts for one sync, which the growing intervals of package wait could miss.
+		for start := time.Now(); lead == nil; time.Sleep(time.Millisecond) {
+			if time.Since(start) > wait.Limit {
+				t.Fatal("no leader was seen before it became active")
+			}
 			i := slices.IndexFunc(nodes, func(n *netNode) bool {
 				s := n.q.Status()
 				return s.Leader == n.q.self.ID && !s.Active
@@ -298,8 +303,7 @@ func TestLeaderCanResignBeforeItIsActive(t *testing.T) {
 			if i >= 0 {
 				lead = nodes[i]
 			}
-			return i >= 0
-		})
+		}
 		time.Sleep(150 * time.Millisecond) // the others have responded to a heartbeat
 		lead.q.Resign(t.Context())
 		awaitActive(t, nodes)
