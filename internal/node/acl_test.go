@@ -1,13 +1,10 @@
 package node_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,9 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/link"
-	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -67,26 +62,26 @@ func (c client) tryCreate(topic string) int16 {
 }
 
 // login connects to a broker's SASL listener as a user, from the given address.
-func (f *fleet) login(b *node.Node, user, password, host string) client {
-	f.t.Helper()
+func (f *cluster) login(b *memcluster.Node, user, password, host string) client {
+	f.T.Helper()
 	s := &link.Secure{
-		Dial:  func(ctx context.Context, _, addr string) (net.Conn, error) { return f.net.Dial(ctx, host, addr) },
+		Dial:  func(ctx context.Context, _, addr string) (net.Conn, error) { return f.Net.Dial(ctx, host, addr) },
 		Login: func() (string, string, string) { return config.Plain, user, password },
 	}
 	c, err := wire.Dial(context.Background(), s.Connect, b.Addr("SASL_PLAINTEXT"), wire.ClientConfig{ClientID: "test"})
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	f.t.Cleanup(func() { c.Close() })
-	return client{f.t, c}
+	f.T.Cleanup(func() { c.Close() })
+	return client{f.T, c}
 }
 
 func TestARemoteControllerAuthorizesForwardedRequests(t *testing.T) {
-	f := &fleet{t: t, net: memnet.New()}
+	f := newFleet(t)
 	secured := withACLs(map[string]string{"listeners": "CONTROLLER://c:9093"})
 	delete(secured, "inter.broker.listener.name")
-	f.controller(vfs.NewMem(), secured)
-	b := f.broker(1, vfs.NewMem(), withACLs(map[string]string{"listeners": "SASL_PLAINTEXT://b1:9092"}))
+	f.controller(nil, secured)
+	b := f.broker(1, nil, withACLs(map[string]string{"listeners": "SASL_PLAINTEXT://b1:9092"}))
 	login := func(user, password, host string) client { return f.login(b, user, password, host) }
 	admin := login("admin", "admin-secret", "10.0.0.1")
 	alice := login("alice", "wonder land", "10.0.0.2")
@@ -173,34 +168,8 @@ func TestForwardingRequiresClusterAction(t *testing.T) {
 	}
 }
 
-// lines collects the output of a log handler.
-type lines struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.Write(b)
-}
-
-func (l *lines) with(text string) (out []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for line := range strings.Lines(l.buf.String()) {
-		if strings.Contains(line, text) {
-			out = append(out, strings.TrimSpace(line))
-		}
-	}
-	return out
-}
-
 func TestDenialsAreAudited(t *testing.T) {
-	f := &fixture{t: t, fs: vfs.NewMem(), net: memnet.New()}
-	log := &lines{}
-	f.node = openWith(t, f.fs, f.net, withACLs(nil), slog.New(slog.NewTextHandler(log, nil)))
-	t.Cleanup(f.stop)
+	f := start(t, nil, withACLs(nil))
 	alice, err := f.secure(config.Plain, "alice", "wonder land")
 	if err != nil {
 		t.Fatal(err)
@@ -217,7 +186,7 @@ func TestDenialsAreAudited(t *testing.T) {
 	do[*kmsg.MetadataResponse](alice, kmsg.NewPtrMetadataRequest(), 12)
 	want := `msg=denied principal=User:alice operation=DESCRIBE host=10.0.0.1 resourceType=TOPIC resource=secret ` +
 		`request=ListOffsets rule="no ACL covers the resource"`
-	if got := log.with("principal=User:alice"); len(got) != 1 || !strings.Contains(got[0], want) {
+	if got := f.node.Logged("principal=User:alice"); len(got) != 1 || !strings.Contains(got[0], want) {
 		t.Errorf("audited:\n%s\nwant\n%s", strings.Join(got, "\n"), want)
 	}
 	levels := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -242,7 +211,7 @@ func TestDenialsAreAudited(t *testing.T) {
 	if got := admin.tryCreate("t"); got != 0 {
 		t.Fatalf("creating a topic: error %d", got)
 	}
-	if got := log.with(`msg=allowed principal=User:admin operation=CREATE`); len(got) == 0 ||
+	if got := f.node.Logged(`msg=allowed principal=User:admin operation=CREATE`); len(got) == 0 ||
 		!strings.Contains(got[0], "super.users") {
 		t.Errorf("what is allowed: %q", got)
 	}

@@ -6,14 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -54,60 +53,64 @@ func (c client) wantDenied(topic string) {
 
 func TestTheAuditLogIsWrittenToItsTopic(t *testing.T) {
 	t.Parallel()
-	f := start(t, nil, withACLs(map[string]string{"ottla.audit.topic": "audit"}))
-	alice, err := f.secure(config.Plain, "alice", "wonder land")
-	if err != nil {
-		t.Fatal(err)
-	}
-	admin, err := f.secure(config.Plain, "admin", "admin-secret")
-	if err != nil {
-		t.Fatal(err)
-	}
-	alice.wantDenied("early") // before the audit topic exists
-	id := admin.create("audit", 1)
-	var line struct {
-		Msg, Principal, Operation, Host, ResourceType, Resource, Request, Rule string
-		Time                                                                   time.Time
-		Node                                                                   int
-	}
-	if err := json.Unmarshal([]byte(admin.audited(id, `"early"`)[0]), &line); err != nil {
-		t.Fatal(err)
-	}
-	if line.Msg != "denied" || line.Principal != "User:alice" || line.Operation != "DESCRIBE" ||
-		line.Host != "10.0.0.1" || line.ResourceType != "TOPIC" ||
-		line.Request != "ListOffsets" || line.Rule == "" || line.Node != 1 || time.Since(line.Time) > time.Hour {
-		t.Errorf("%+v", line)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := start(t, nil, withACLs(map[string]string{"ottla.audit.topic": "audit"}))
+		alice, err := f.secure(config.Plain, "alice", "wonder land")
+		if err != nil {
+			t.Fatal(err)
+		}
+		admin, err := f.secure(config.Plain, "admin", "admin-secret")
+		if err != nil {
+			t.Fatal(err)
+		}
+		alice.wantDenied("early") // before the audit topic exists
+		id := admin.create("audit", 1)
+		var line struct {
+			Msg, Principal, Operation, Host, ResourceType, Resource, Request, Rule string
+			Time                                                                   time.Time
+			Node                                                                   int
+		}
+		if err := json.Unmarshal([]byte(admin.audited(id, `"early"`)[0]), &line); err != nil {
+			t.Fatal(err)
+		}
+		if line.Msg != "denied" || line.Principal != "User:alice" || line.Operation != "DESCRIBE" ||
+			line.Host != "10.0.0.1" || line.ResourceType != "TOPIC" ||
+			line.Request != "ListOffsets" || line.Rule == "" || line.Node != 1 || time.Since(line.Time) > time.Hour {
+			t.Errorf("%+v", line)
+		}
 
-	// Allowed operations are written to the topic too, if the logger's level includes them.
-	levels := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	debug := "DEBUG"
-	r.ResourceType = kmsg.ConfigResourceTypeBrokerLogger
-	r.ResourceName = "1"
-	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "kafka.authorizer.logger", Value: &debug}}
-	levels.Resources = append(levels.Resources, r)
-	if got := do[*kmsg.IncrementalAlterConfigsResponse](admin, levels, 1).Resources[0].ErrorCode; got != 0 {
-		t.Fatalf("error %d", got)
-	}
-	admin.create("t", 1)
-	admin.audited(id, `"allowed"`, `"CREATE"`, "super.users")
-	// Each write to the audit topic is itself audited, but there is only one write per second.
-	started := time.Now()
-	had := len(admin.audited(id, `"WRITE"`, `"audit"`))
-	alice.wantDenied("late")
-	if more := len(admin.audited(id, `"late"`)) - had; more > 100+100*int(time.Since(started)/time.Second) {
-		t.Errorf("%d lines in %v: the audit audits itself without end", more, time.Since(started))
-	}
+		// Allowed operations are written to the topic too, if the logger's level includes them.
+		levels := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		r := kmsg.NewIncrementalAlterConfigsRequestResource()
+		debug := "DEBUG"
+		r.ResourceType = kmsg.ConfigResourceTypeBrokerLogger
+		r.ResourceName = "1"
+		r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "kafka.authorizer.logger", Value: &debug},
+		}
+		levels.Resources = append(levels.Resources, r)
+		if got := do[*kmsg.IncrementalAlterConfigsResponse](admin, levels, 1).Resources[0].ErrorCode; got != 0 {
+			t.Fatalf("error %d", got)
+		}
+		admin.create("t", 1)
+		admin.audited(id, `"allowed"`, `"CREATE"`, "super.users")
+		// Each write to the audit topic is itself audited, but there is only one write per second.
+		started := time.Now()
+		had := len(admin.audited(id, `"WRITE"`, `"audit"`))
+		alice.wantDenied("late")
+		if more := len(admin.audited(id, `"late"`)) - had; more > 100+100*int(time.Since(started)/time.Second) {
+			t.Errorf("%d lines in %v: the audit audits itself without end", more, time.Since(started))
+		}
+	})
 }
 
 // Controllers authorize forwarded requests, and write their own records to the audit topic.
 func TestControllersWriteToTheAuditTopic(t *testing.T) {
-	f := &fleet{t: t, net: memnet.New()}
-	f.controller(vfs.NewMem(), withACLs(map[string]string{
+	f := newFleet(t)
+	f.controller(nil, withACLs(map[string]string{
 		"listeners": "CONTROLLER://c:9093", "ottla.audit.topic": "audit",
 	}))
-	b := f.broker(1, vfs.NewMem(), withACLs(map[string]string{"listeners": "SASL_PLAINTEXT://b1:9092"}))
+	b := f.broker(1, nil, withACLs(map[string]string{"listeners": "SASL_PLAINTEXT://b1:9092"}))
 	admin := f.login(b, "admin", "admin-secret", "10.0.0.1")
 	alice := f.login(b, "alice", "wonder land", "10.0.0.2")
 	id := admin.create("audit", 1)

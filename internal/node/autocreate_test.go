@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -14,15 +14,10 @@ import (
 func TestAutoCreatedTopicsHaveTheBrokersDefaults(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	m := &host{
-		c:     c,
-		id:    2,
-		disk:  vfs.NewMem(),
-		props: map[string]string{"num.partitions": "3", "default.replication.factor": "2"},
-	}
-	c.nodes = append(c.nodes, m)
-	c.start(m)
-	cl := m.dial()
+	m := c.Add(2, memcluster.Broker)
+	m.Props = map[string]string{"num.partitions": "3", "default.replication.factor": "2"}
+	c.Start(m)
+	cl := clientOf(m)
 	defer cl.c.Close()
 	name := "t"
 	req := kmsg.NewPtrMetadataRequest()
@@ -30,7 +25,7 @@ func TestAutoCreatedTopicsHaveTheBrokersDefaults(t *testing.T) {
 	rt.Topic = &name
 	req.Topics = append(req.Topics, rt)
 	req.AllowAutoTopicCreation = true
-	wait.Until(c.t, "the topic", func() bool {
+	wait.Until(c.T, "the topic", func() bool {
 		got := do[*kmsg.MetadataResponse](cl, req, 12).Topics[0]
 		if got.ErrorCode != 0 {
 			return false

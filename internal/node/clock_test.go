@@ -41,7 +41,7 @@ func TestAFollowerWithAWrongClockKeepsItsRecords(t *testing.T) {
 
 		c.alterTopic("t", "retention.ms", "1000")
 		wait.Until(t, "the follower deletes its only segment after the leader", func() bool {
-			_, err := f.brokers[1].disk.Stat(firstSegment)
+			_, err := f.brokers[1].Disk.Stat(firstSegment)
 			return err != nil
 		})
 	})
@@ -51,8 +51,7 @@ func TestAFollowerWithAWrongClockKeepsItsRecords(t *testing.T) {
 func TestAFullFollowerDeletesWhatTheLeaderHasDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSkewedFleet(t, 1, nil)
-		disk := vfs.Inject(vfs.NewMem())
-		f.member(2).disk = disk
+		disk := f.member(2).Faults()
 		f.start(2)
 		c := f.topic("t", []int32{1, 2}, "internal.segment.bytes", "200")
 		// Only the leader is known to have the config. Without it, the follower would put all records in one segment.

@@ -8,9 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // inEnvelope sends a request in an Envelope, as brokers do (KIP-590). It returns the inner
@@ -39,9 +36,9 @@ func inEnvelope(c client, req kmsg.Request, version int16, principal []byte) ([]
 var anonymous = []byte{0, 0, 5, 'U', 's', 'e', 'r', 2, 'a', 0, 0}
 
 func TestRequestsInEnvelopesAreServed(t *testing.T) {
-	f := &fleet{t: t, net: memnet.New()}
-	f.controller(vfs.NewMem(), nil)
-	f.broker(1, vfs.NewMem(), nil)
+	f := newFleet(t)
+	f.controller(nil, nil)
+	f.broker(1, nil, nil)
 	c := f.dial("c:9093")
 	req := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
@@ -74,8 +71,8 @@ func TestRequestsInEnvelopesAreServed(t *testing.T) {
 
 // A controller keeps serving after malformed requests on its listener.
 func TestAControllersListenerOutlivesBrokenRequests(t *testing.T) {
-	f := &fleet{t: t, net: memnet.New()}
-	f.controller(vfs.NewMem(), nil)
+	f := newFleet(t)
+	f.controller(nil, nil)
 	apis := do[*kmsg.ApiVersionsResponse](f.dial("c:9093"), softwareNamed(), 4).ApiKeys
 	for _, k := range apis {
 		for version := k.MinVersion; version <= k.MaxVersion; version++ {
@@ -86,7 +83,7 @@ func TestAControllersListenerOutlivesBrokenRequests(t *testing.T) {
 			for n := 0; n < len(body); n += 1 + len(body)/40 {
 				for _, b := range []byte{0xff, 0x7f} {
 					wrong := append(append([]byte{}, body[:n]...), b, b, b, b, 7)
-					conn, err := f.net.Dial(context.Background(), "client", "c:9093")
+					conn, err := f.Net.Dial(context.Background(), "client", "c:9093")
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -106,8 +103,8 @@ func TestAControllersListenerOutlivesBrokenRequests(t *testing.T) {
 // A controller listener enforces ACLs too: an unauthorized client can neither change the cluster
 // nor forward requests on behalf of others.
 func TestAControllerListenerDeniesUnauthorizedClients(t *testing.T) {
-	f := &fleet{t: t, net: memnet.New()}
-	f.controller(vfs.NewMem(), map[string]string{
+	f := newFleet(t)
+	f.controller(nil, map[string]string{
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:admin",
 	})
 	c := f.dial("c:9093")

@@ -1,10 +1,7 @@
 package node_test
 
 import (
-	"context"
 	"io/fs"
-	"log/slog"
-	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -14,7 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -118,31 +114,7 @@ func (c *copies) overlap(b []byte) (n int64) {
 // file to the socket without entering the process. An additional copy fails this test.
 func TestHotPathCopiesNothing(t *testing.T) {
 	c := &copies{FS: vfs.OS()}
-	props := config.Default()
-	maps.Copy(props, map[string]string{
-		"log.dirs":            t.TempDir(),
-		"ottla.http.listener": "",
-		"listeners":           "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-	})
-	settings, _, err := config.Load(props)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := node.Open(t.Context(), node.Config{
-		Settings: settings,
-		FS:       c,
-		Network:  c,
-		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
-		Seed:     7,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := n.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	}()
+	n := openOnDisk(t, node.Config{FS: c, Network: c}, nil)
 	dial := func() client {
 		conn, err := net.Dial("tcp", n.Addr("PLAINTEXT"))
 		if err != nil {

@@ -3,7 +3,6 @@ package node_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -18,12 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
-	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
@@ -178,33 +174,6 @@ func (r *crashRun) note(f func(l *ledger)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(r.ledger)
-}
-
-// startSeeded starts a node with the given seed. Each incarnation needs a different seed, so that
-// it generates different IDs.
-func startSeeded(t *testing.T, disk vfs.FS, seed uint64, props map[string]string) *fixture {
-	t.Helper()
-	all := config.Default()
-	maps.Copy(all, map[string]string{"log.dirs": "/data", "ottla.http.listener": ""})
-	maps.Copy(all, props)
-	settings, _, err := config.Load(all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &fixture{t: t, fs: disk, net: memnet.New()}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	f.node, err = node.Open(ctx, node.Config{
-		Settings: settings,
-		FS:       disk,
-		Network:  f.net,
-		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
-		Seed:     seed,
-	})
-	if err != nil {
-		t.Fatalf("starting the node: %v", err)
-	}
-	return f
 }
 
 func (r *crashRun) live() {

@@ -3,16 +3,18 @@ package node_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// startOf returns the log start offset of a topic's partition 0. The node must be its leader.
-func (m *host) startOf(topic string) (offset int64, code int16) {
-	m.c.t.Helper()
-	cl := m.dial()
+// logStartOf returns the log start offset of a topic's partition 0. The node must be its leader.
+func logStartOf(m *memcluster.Node, topic string) (offset int64, code int16) {
+	m.Cluster.T.Helper()
+	cl := clientOf(m)
 	defer cl.c.Close()
 	req := kmsg.NewPtrListOffsetsRequest()
 	rt := kmsg.NewListOffsetsRequestTopic()
@@ -31,38 +33,40 @@ func TestDeletedRecordsStayDeletedWhenNodesAreLost(t *testing.T) {
 	for name, all := range map[string]bool{"the leader": false, "all": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, 3, nil)
-			c.replicated("r", "min.insync.replicas", "2")
-			for i := range 10 {
-				c.produceAll("r", fmt.Sprint(i))
-			}
-			lead := c.leader("r")
-			wait.Until(c.t, "all in sync", func() bool { return len(lead.isr("r")) == 3 })
-			if p := deleteRecords(lead.dial(), 2, "r", 7); p.ErrorCode != 0 || p.LowWatermark != 7 {
-				t.Fatalf("error %d, low watermark %d", p.ErrorCode, p.LowWatermark)
-			}
-			var others []*host
-			for _, m := range c.nodes {
-				if m == lead || all {
-					m.kill()
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3, nil)
+				c.replicated("r", "min.insync.replicas", "2")
+				for i := range 10 {
+					c.produceAll("r", fmt.Sprint(i))
 				}
-				if m != lead && all {
-					others = append(others, m)
+				lead := c.Leader("r", 0)
+				wait.Until(c.T, "all in sync", func() bool { return len(lead.ISR("r", 0)) == 3 })
+				if p := deleteRecords(clientOf(lead), 2, "r", 7); p.ErrorCode != 0 || p.LowWatermark != 7 {
+					t.Fatalf("error %d, low watermark %d", p.ErrorCode, p.LowWatermark)
 				}
-			}
-			c.start(others...)
-			wait.Until(c.t, "the log of the next leader", func() bool {
-				next := c.leader("r")
-				if next == lead {
-					return false
+				var others []*memcluster.Node
+				for _, m := range c.Nodes {
+					if m == lead || all {
+						m.Kill()
+					}
+					if m != lead && all {
+						others = append(others, m)
+					}
 				}
-				start, code := next.startOf("r")
-				if code == 0 && start != 7 {
-					t.Fatalf("the log begins at %d again", start)
-				}
-				return code == 0
+				c.Start(others...)
+				wait.Until(c.T, "the log of the next leader", func() bool {
+					next := c.Leader("r", 0)
+					if next == lead {
+						return false
+					}
+					start, code := logStartOf(next, "r")
+					if code == 0 && start != 7 {
+						t.Fatalf("the log begins at %d again", start)
+					}
+					return code == 0
+				})
+				c.Start(lead)
 			})
-			c.start(lead)
 		})
 	}
 }

@@ -10,7 +10,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // The port is bound before the broker is unfenced. A client that connects in between waits and is
@@ -18,11 +17,11 @@ import (
 func TestAnEarlyClientIsServedByAFullyStartedBroker(t *testing.T) {
 	disk := vfs.NewMem()
 	for range 20 {
-		network := memnet.New()
+		f := newFixture(t, disk, nil)
 		failed := make(chan int16, 1)
 		go func() {
 			for {
-				nc, err := network.Dial(context.Background(), "10.0.0.1", "127.0.0.1:9092")
+				nc, err := f.net.Dial(context.Background(), "10.0.0.1", "127.0.0.1:9092")
 				if err != nil {
 					continue // not bound yet
 				}
@@ -52,12 +51,10 @@ func TestAnEarlyClientIsServedByAFullyStartedBroker(t *testing.T) {
 				return
 			}
 		}()
-		n := open(t, disk, network, nil)
+		f.start()
 		if code := <-failed; code != 0 {
 			t.Errorf("creating a topic: error %d", code)
 		}
-		if err := n.Close(context.Background()); err != nil {
-			t.Fatal(err)
-		}
+		f.stop()
 	}
 }

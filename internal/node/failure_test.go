@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,9 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -38,14 +36,14 @@ func wantStartError(t *testing.T, err error, says ...string) {
 func TestABrokerWithADuplicateNodeIDIsRejected(t *testing.T) {
 	suite.Bulk(t)
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		f.controller(vfs.NewMem(), nil)
-		one := f.broker(1, vfs.NewMem(), nil)
+		f := newFleet(t)
+		f.controller(nil, nil)
+		one := f.broker(1, nil, nil)
 		c := f.dial("b1:9092")
 		f.create(c, "t", 1)
 		f.put(c, "t", "before")
 		started := time.Now()
-		_, err := f.try("twin", vfs.NewMem(), brokerAlone("twin", 1))
+		_, err := f.try("twin", nil, brokerAlone("twin", 1))
 		wantStartError(t, err, "registering broker 1", "DUPLICATE_BROKER_REGISTRATION")
 		if d := time.Since(started); d < 50*time.Second || d > 70*time.Second {
 			t.Errorf("it gave up after %v", d)
@@ -59,17 +57,18 @@ func TestABrokerWithADuplicateNodeIDIsRejected(t *testing.T) {
 
 // A broker whose log directory belongs to another cluster cannot join this one.
 func TestABrokerOfAnotherClusterIsRejected(t *testing.T) {
-	other := &fleet{t: t, net: memnet.New()}
-	other.starts.Store(100) // a different seed, so that the cluster IDs differ
-	other.controller(vfs.NewMem(), nil)
+	other := newFleet(t)
+	other.Seed = 1 // so that the cluster IDs differ
+	other.controller(nil, nil)
 	disk := vfs.NewMem()
 	theirs := other.broker(2, disk, nil)
-	other.stop(theirs)
+	theirID := theirs.ClusterID().String()
+	other.Stop(theirs)
 
-	f := &fleet{t: t, net: memnet.New()}
-	ctl := f.controller(vfs.NewMem(), nil)
+	f := newFleet(t)
+	ctl := f.controller(nil, nil)
 	_, err := f.try("b2", disk, brokerAlone("b2", 2))
-	wantStartError(t, err, "different cluster", "INCONSISTENT_CLUSTER_ID", theirs.ClusterID().String())
+	wantStartError(t, err, "different cluster", "INCONSISTENT_CLUSTER_ID", theirID)
 	if n := ctl.Image().NumBrokers(); n != 0 {
 		t.Errorf("%d brokers are registered", n)
 	}
@@ -80,11 +79,11 @@ func TestABrokerOfAnotherClusterIsRejected(t *testing.T) {
 // A broker that finds no controller reports this and does not wait forever.
 func TestABrokerWithoutControllersGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
+		f := newFleet(t)
 		disk := vfs.NewMem()
-		ctl := f.controller(vfs.NewMem(), nil)
-		f.stop(f.broker(1, disk, nil))
-		f.stop(ctl)
+		ctl := f.controller(nil, nil)
+		f.Stop(f.broker(1, disk, nil))
+		f.Stop(ctl)
 		started := time.Now()
 		_, err := f.try("b1", disk, brokerAlone("b1", 1))
 		wantStartError(t, err, "registering broker 1", "no leader of the quorum is known")
@@ -97,22 +96,20 @@ func TestABrokerWithoutControllersGivesUp(t *testing.T) {
 // A controller of controller.quorum.voters whose disk belongs to another cluster does not start.
 func TestAControllerOfAnotherClusterIsRejected(t *testing.T) {
 	t.Parallel()
-	theirs := newCluster(t, 0, nil)
-	theirs.first = 3
-	for i := range 3 {
-		theirs.nodes = append(theirs.nodes, &host{c: theirs, id: i + 1, disk: vfs.NewMem(), starts: 50}) // a different seed, so that the cluster IDs differ
-	}
-	theirs.start(theirs.nodes...)
-	c := newCluster(t, 3, nil)
-	m := c.nodes[1]
-	m.kill()
-	own := m.disk
-	m.disk = theirs.nodes[1].disk.CrashClone(nil)
-	wantStartError(t, m.open(), "cluster", theirs.nodes[0].ClusterID().String(), c.nodes[0].ClusterID().String())
-	m.Node = nil
-	m.disk = own
-	c.start(m)
-	c.voterIs(c.nodes[0], "[1 2 3]", "[]")
+	synctest.Test(t, func(t *testing.T) {
+		theirs := memcluster.New(t, 3, nil)
+		theirs.Seed = 1 // so that the cluster IDs differ
+		theirs.Start(theirs.Nodes...)
+		c := newCluster(t, 3, nil)
+		m := c.Nodes[1]
+		m.Kill()
+		own := m.Disk
+		m.Disk = theirs.Nodes[1].Disk.CrashClone(nil)
+		wantStartError(t, m.Open(), "cluster", theirs.Nodes[0].ClusterID().String(), c.Nodes[0].ClusterID().String())
+		m.Disk = own
+		c.Start(m)
+		c.voterIs(c.Nodes[0], "[1 2 3]", "[]")
+	})
 }
 
 // With two of three nodes down, reads continue, while acks=all writes and metadata changes fail
@@ -124,17 +121,17 @@ func TestReadsContinueWithoutAMajority(t *testing.T) {
 		for i := range 5 {
 			c.produceAll("r", fmt.Sprint(i))
 		}
-		last := c.leader("r")
-		wait.Until(c.t, "all in sync", func() bool { return len(last.isr("r")) == 3 })
-		var lost []*host
-		for _, m := range c.nodes {
+		last := c.Leader("r", 0)
+		wait.Until(c.T, "all in sync", func() bool { return len(last.ISR("r", 0)) == 3 })
+		var lost []*memcluster.Node
+		for _, m := range c.Nodes {
 			if m != last {
-				m.kill()
+				m.Kill()
 				lost = append(lost, m)
 			}
 		}
 		time.Sleep(time.Minute)
-		cl := last.dial()
+		cl := clientOf(last)
 		fetch := func(offset int64) kmsg.FetchResponseTopicPartition {
 			return do[*kmsg.FetchResponse](cl, fetchRequest("r", [16]byte{}, offset), 12).Topics[0].Partitions[0]
 		}
@@ -165,14 +162,14 @@ func TestReadsContinueWithoutAMajority(t *testing.T) {
 		if d := time.Since(started); d > 2*time.Minute {
 			t.Errorf("the errors took %v", d)
 		}
-		c.start(lost[0])
+		c.Start(lost[0])
 		c.produceAll("r", "5")
 		got := c.readFromLeader("r")
 		if len(got) < 6 || !slices.Equal(got[:5], []string{"0", "1", "2", "3", "4"}) || got[len(got)-1] != "5" {
 			t.Errorf("with a majority again %v is read", got)
 		}
-		c.start(lost[1])
-		wait.Until(c.t, "all in sync again", func() bool { return len(lost[1].isr("r")) == 3 })
+		c.Start(lost[1])
+		wait.Until(c.T, "all in sync again", func() bool { return len(lost[1].ISR("r", 0)) == 3 })
 	})
 }
 
@@ -180,53 +177,55 @@ func TestReadsContinueWithoutAMajority(t *testing.T) {
 // other replicas before it rejoins the ISR.
 func TestABrokerWithAnEmptyOrAnOldDiskLosesNothing(t *testing.T) {
 	t.Parallel()
-	f := &fleet{t: t, net: memnet.New()}
-	f.controller(vfs.NewMem(), nil)
-	first := vfs.NewMem()
-	one := f.broker(1, first, nil)
-	f.broker(2, vfs.NewMem(), nil)
-	two := f.dial("b2:9092")
-	f.create(two, "t", 1, 2)
-	var want []string
-	put := func(c client) {
-		t.Helper()
-		want = append(want, fmt.Sprint("record ", len(want)))
-		f.put(c, "t", want[len(want)-1])
-	}
-	inSync := func() {
-		t.Helper()
-		f.isr(two, "t", 1, 2)
-	}
-	inSync()
-	put(f.dial("b1:9092"))
-	f.stop(one)
-	old := first.CrashClone(nil) // a consistent copy, taken after a clean shutdown
-	one = f.broker(1, first, nil)
-	inSync()
-	put(two)
-	for what, disk := range map[string]*vfs.Mem{"an old disk": old, "an empty disk": vfs.NewMem()} {
-		f.stop(one)
-		put(two)
-		one = f.broker(1, disk, nil)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.controller(nil, nil)
+		first := vfs.NewMem()
+		one := f.broker(1, first, nil)
+		f.broker(2, nil, nil)
+		two := f.dial("b2:9092")
+		f.create(two, "t", 1, 2)
+		var want []string
+		put := func(c client) {
+			t.Helper()
+			want = append(want, fmt.Sprint("record ", len(want)))
+			f.put(c, "t", want[len(want)-1])
+		}
+		inSync := func() {
+			t.Helper()
+			f.isr(two, "t", 1, 2)
+		}
+		inSync()
+		put(f.dial("b1:9092"))
+		f.Stop(one)
+		old := first.CrashClone(nil) // a consistent copy, taken after a clean shutdown
+		one = f.broker(1, first, nil)
 		inSync()
 		put(two)
-		f.electFirst(two, one, "t") // so that the fetch below reads broker 1's log
-		c := f.dial("b1:9092")
-		put(c)
-		got := do[*kmsg.FetchResponse](c, fetchRequest("t", [16]byte{}, 0), 12).Topics[0].Partitions[0]
-		if v := values(t, got.RecordBatches, 0); !slices.Equal(v, want) {
-			t.Fatalf("%s: the log has %q, want %q", what, v, want)
+		for what, disk := range map[string]*vfs.Mem{"an old disk": old, "an empty disk": vfs.NewMem()} {
+			f.Stop(one)
+			put(two)
+			one = f.broker(1, disk, nil)
+			inSync()
+			put(two)
+			f.electFirst(two, one, "t") // so that the fetch below reads broker 1's log
+			c := f.dial("b1:9092")
+			put(c)
+			got := do[*kmsg.FetchResponse](c, fetchRequest("t", [16]byte{}, 0), 12).Topics[0].Partitions[0]
+			if v := values(t, got.RecordBatches, 0); !slices.Equal(v, want) {
+				t.Fatalf("%s: the log has %q, want %q", what, v, want)
+			}
 		}
-	}
+	})
 }
 
 // electFirst triggers preferred leader elections until broker 1 leads the topic.
-func (f *fleet) electFirst(c client, one *node.Node, topic string) {
-	f.t.Helper()
+func (f *cluster) electFirst(c client, one *memcluster.Node, topic string) {
+	f.T.Helper()
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.SetVersion(2)
 	req.TimeoutMillis = 10_000
-	wait.Until(f.t, "broker 1 to lead", func() bool {
+	wait.Until(f.T, "broker 1 to lead", func() bool {
 		if leaderOf(one, topic) == 1 {
 			return true
 		}
@@ -241,63 +240,33 @@ func (f *fleet) electFirst(c client, one *node.Node, topic string) {
 func TestPowerFailsEverywhereAndADiskIsLost(t *testing.T) {
 	for lost := range 3 {
 		synctest.Test(t, func(t *testing.T) {
-			f := &fleet{t: t, net: memnet.New()}
-			disks := [3]*vfs.Mem{vfs.NewMem(), vfs.NewMem(), vfs.NewMem()}
-			start := func() (nodes [3]*node.Node) {
-				var all sync.WaitGroup
-				for i := range nodes {
-					props := map[string]string{
-						"process.roles": "broker,controller", "node.id": fmt.Sprint(i + 1),
-						"listeners": fmt.Sprintf("PLAINTEXT://n%d:9092,CONTROLLER://n%d:9093",
-							i+1, i+1),
-						"controller.quorum.voters":         "1@n1:9093,2@n2:9093,3@n3:9093",
-						"offsets.topic.replication.factor": "1",
-					}
-					all.Go(func() {
-						n, err := f.try(fmt.Sprintf("n%d", i+1), disks[i], props)
-						if err != nil {
-							t.Errorf("node %d: %v", i+1, err)
-							return
-						}
-						nodes[i] = n
-					})
-				}
-				all.Wait()
-				if t.Failed() {
-					t.FailNow()
-				}
-				return nodes
-			}
-			stop := func(nodes [3]*node.Node) {
-				for _, n := range nodes {
-					f.stop(n)
-				}
-			}
-			nodes := start()
+			f := fleetOf(t, 3, map[string]string{"offsets.topic.replication.factor": "1"})
+			f.Start(f.Nodes...)
 			topics := map[string][]int32{"one": {1, 2, 3}, "two": {2, 3, 1}, "three": {3, 1, 2}}
 			put := func(topic, value string) {
 				f.isr(f.dial("n1:9092"), topic, 1, 2, 3)
-				f.put(f.dial(fmt.Sprintf("n%d:9092", leaderOf(nodes[0], topic))), topic, value)
+				f.put(f.dial(fmt.Sprintf("n%d:9092", leaderOf(f.Nodes[0], topic))), topic, value)
 			}
 			for topic, replicas := range topics {
 				f.create(f.dial("n1:9092"), topic, replicas...)
 				put(topic, "before")
 			}
-			for i, d := range disks {
-				disks[i] = d.CrashClone(nil)
+			for _, n := range f.Nodes {
+				n.Disconnect() // all at once, so that none reacts to the failure of another
 			}
-			stop(nodes)
-			disks[lost] = vfs.NewMem()
-			nodes = start()
+			for _, n := range f.Nodes {
+				n.Kill()
+			}
+			f.Nodes[lost].Disk = vfs.NewMem()
+			f.Start(f.Nodes...)
 			for topic := range topics {
 				put(topic, "after")
-				c := f.dial(fmt.Sprintf("n%d:9092", leaderOf(nodes[0], topic)))
+				c := f.dial(fmt.Sprintf("n%d:9092", leaderOf(f.Nodes[0], topic)))
 				got := do[*kmsg.FetchResponse](c, fetchRequest(topic, [16]byte{}, 0), 12).Topics[0].Partitions[0]
 				if v := values(t, got.RecordBatches, 0); !slices.Equal(v, []string{"before", "after"}) {
 					t.Errorf("node %d has lost its disk: %s has %q", lost+1, topic, v)
 				}
 			}
-			stop(nodes)
 		})
 	}
 }

@@ -17,12 +17,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // replicaPair is a topic "t" that broker 1 leads and broker 2 follows, with one committed record.
 type replicaPair struct {
-	*fleet
+	*cluster
 	c            client
 	id           model.UUID
 	leaderDisk   vfs.FS
@@ -32,12 +31,12 @@ type replicaPair struct {
 
 func withReplicaPair(t *testing.T, leader, follower map[string]string, run func(*testing.T, *replicaPair)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		p := &replicaPair{fleet: f, leaderDisk: vfs.NewMem(), followerDisk: vfs.Inject(vfs.NewMem())}
-		defer f.stop(f.controller(vfs.NewMem(), nil))
+		f := newFleet(t)
+		p := &replicaPair{cluster: f, leaderDisk: vfs.NewMem(), followerDisk: vfs.Inject(vfs.NewMem())}
+		defer f.Stop(f.controller(nil, nil))
 		one := f.broker(1, p.leaderDisk, maps.Clone(leader))
-		defer f.stop(one)
-		defer f.stop(f.broker(2, p.followerDisk, maps.Clone(follower)))
+		defer f.Stop(one)
+		defer f.Stop(f.broker(2, p.followerDisk, maps.Clone(follower)))
 		defer p.followerDisk.Clear()
 		p.c = f.dial("b1:9092")
 		defer p.c.c.Close()
@@ -57,18 +56,18 @@ func withReplicaPair(t *testing.T, leader, follower map[string]string, run func(
 
 // write produces a record with acks=1, and lets replication proceed as far as it can without time passing.
 func (p *replicaPair) write(value string) {
-	p.t.Helper()
+	p.T.Helper()
 	if code := p.c.produce("t", 1, build(plain(), value)).ErrorCode; code != 0 {
-		p.t.Fatalf("produce: error %d", code)
+		p.T.Fatalf("produce: error %d", code)
 	}
 	synctest.Wait()
 }
 
 func (p *replicaPair) wantHigh(want int64) {
-	p.t.Helper()
+	p.T.Helper()
 	synctest.Wait()
 	if got := do[*kmsg.ListOffsetsResponse](p.c, latest("t"), 7).Topics[0].Partitions[0].Offset; got != want {
-		p.t.Errorf("the high watermark is %d, want %d", got, want)
+		p.T.Errorf("the high watermark is %d, want %d", got, want)
 	}
 }
 
@@ -77,7 +76,7 @@ func (p *replicaPair) copied() bool {
 	read := func(disk vfs.FS) []byte {
 		data, err := vfs.ReadFile(disk, firstSegment, 1<<30)
 		if err != nil {
-			p.t.Fatal(err)
+			p.T.Fatal(err)
 		}
 		return data
 	}

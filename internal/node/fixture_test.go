@@ -22,66 +22,85 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// fixture is a node with an in-memory network and, by default, an in-memory file system.
+// fixture is a cluster of one node with the default listeners.
 type fixture struct {
 	t    *testing.T
-	node *node.Node
+	node *memcluster.Node
 	fs   vfs.FS
 	net  *memnet.Network
 }
 
-// start opens a node on fs. A nil fs means a new, empty disk.
+// newFixture prepares a node on fs, and does not start it. A nil fs means a new, empty disk.
+func newFixture(t *testing.T, fs vfs.FS, props map[string]string) *fixture {
+	return addFixture(memcluster.New(t, 0, props), 1, fs)
+}
+
+// addFixture prepares a node that shares only the network with the other nodes of c.
+func addFixture(c *memcluster.Cluster, id int32, fs vfs.FS) *fixture {
+	n := c.Add(id, memcluster.Custom)
+	n.Host = memcluster.ClientHost
+	if fs == nil {
+		fs = n.Disk
+	}
+	n.FS = fs
+	return &fixture{t: c.T, node: n, fs: fs, net: c.Net}
+}
+
+// start starts a node on fs. A nil fs means a new, empty disk.
 func start(t *testing.T, fs vfs.FS, props map[string]string) *fixture {
 	t.Helper()
-	if fs == nil {
-		fs = vfs.NewMem()
-	}
-	f := &fixture{t: t, fs: fs, net: memnet.New()}
-	f.node = open(t, fs, f.net, props)
-	t.Cleanup(f.stop)
+	return startSeeded(t, fs, 0, props)
+}
+
+// startSeeded starts a node with the given seed. Each incarnation needs a different seed, so that
+// it generates different IDs.
+func startSeeded(t *testing.T, fs vfs.FS, seed uint64, props map[string]string) *fixture {
+	t.Helper()
+	f := newFixture(t, fs, props)
+	f.node.Cluster.Seed = seed
+	f.start()
 	return f
 }
 
-func open(tb testing.TB, fs vfs.FS, network *memnet.Network, props map[string]string) *node.Node {
-	tb.Helper()
-	return openWith(tb, fs, network, props, slog.New(slog.NewTextHandler(tb.Output(), nil)))
+func (f *fixture) start() {
+	f.t.Helper()
+	f.node.Cluster.Start(f.node)
 }
 
-func openWith(tb testing.TB, fs vfs.FS, network *memnet.Network, props map[string]string, log *slog.Logger) *node.Node {
+// openOnDisk starts a node on a real disk, for tests of system calls and for benchmarks. It listens on
+// free loopback ports of cfg.Network.
+func openOnDisk(tb testing.TB, cfg node.Config, props map[string]string) *node.Node {
 	tb.Helper()
 	all := config.Default()
-	all["log.dirs"] = "/data"
+	all["log.dirs"] = tb.TempDir()
+	all["listeners"] = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"
 	all["ottla.http.listener"] = ""
 	maps.Copy(all, props)
 	settings, _, err := config.Load(all)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	n, err := node.Open(ctx, node.Config{
-		Settings: settings, FS: fs, Network: network, Log: log, Seed: 7,
-		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return network.Dial(ctx, "10.0.0.1", addr)
-		},
-	})
+	cfg.Settings = settings
+	cfg.Log = slog.New(slog.NewTextHandler(tb.Output(), nil))
+	cfg.Seed = 7
+	n, err := node.Open(context.Background(), cfg)
 	if err != nil {
 		tb.Fatal(err)
 	}
+	tb.Cleanup(func() {
+		if err := n.Close(context.Background()); err != nil {
+			tb.Error(err)
+		}
+	})
 	return n
 }
 
-func (f *fixture) stop() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	if err := f.node.Close(ctx); err != nil {
-		f.t.Errorf("stopping the node: %v", err)
-	}
-}
+func (f *fixture) stop() { f.node.Cluster.Stop(f.node) }
 
 // client is one connection to the node.
 type client struct {
@@ -93,13 +112,7 @@ func (f *fixture) dial() client { return f.dialTo("PLAINTEXT") }
 
 func (f *fixture) dialTo(listener string) client {
 	f.t.Helper()
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return f.net.Dial(ctx, "10.0.0.1", addr) }
-	c, err := wire.Dial(context.Background(), dial, f.node.Addr(listener), wire.ClientConfig{ClientID: "test"})
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	f.t.Cleanup(func() { c.Close() })
-	return client{f.t, c}
+	return client{f.t, f.node.Cluster.Dial(f.node.Addr(listener))}
 }
 
 // try sends a request in the given version.

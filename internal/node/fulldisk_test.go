@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -19,24 +20,26 @@ import (
 // it has free space again.
 func TestOthersTakeOverFromANodeWhoseDiskIsFull(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.assigned("r", []int32{3, 1, 2})
-	whole := func() bool { return len(c.nodes[0].isr("r")) == 3 }
-	full := c.nodes[2].disk
-	want := make([]string, 20)
-	for i := range want {
-		want[i] = strings.Repeat("x", 10_000+i)
-		c.produceAll("r", want[i])
-		if i == 0 {
-			wait.Until(c.t, "all in sync", whole)
-			full.SetSpace(1)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.assigned("r", []int32{3, 1, 2})
+		whole := func() bool { return len(c.Nodes[0].ISR("r", 0)) == 3 }
+		full := c.Nodes[2].Disk
+		want := make([]string, 20)
+		for i := range want {
+			want[i] = strings.Repeat("x", 10_000+i)
+			c.produceAll("r", want[i])
+			if i == 0 {
+				wait.Until(c.T, "all in sync", whole)
+				full.SetSpace(1)
+			}
 		}
-	}
-	full.SetSpace(1 << 40)
-	wait.Until(c.t, "all in sync again", whole)
-	if got := slices.Compact(c.readFromLeader("r")); strings.Join(got, ",") != strings.Join(want, ",") {
-		t.Errorf("%d records, want %d", len(got), len(want))
-	}
+		full.SetSpace(1 << 40)
+		wait.Until(c.T, "all in sync again", whole)
+		if got := slices.Compact(c.readFromLeader("r")); strings.Join(got, ",") != strings.Join(want, ",") {
+			t.Errorf("%d records, want %d", len(got), len(want))
+		}
+	})
 }
 
 // Produce requests are rejected before the disk is full. The reserve lets consumers continue: a
@@ -75,37 +78,39 @@ func TestAGroupReadsFromAFullDisk(t *testing.T) {
 // records stay readable, and ListOffsets still returns the latest offset.
 func TestTheEndOfALogIsKnownWhenAllDisksAreFull(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, map[string]string{"ottla.log.dir.reserve.bytes": "8388608"})
-	c.replicated("r", "min.insync.replicas", "2")
-	c.produceAll("r", "first")
-	for _, m := range c.nodes {
-		total, usable, err := m.disk.Space("/")
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, map[string]string{"ottla.log.dir.reserve.bytes": "8388608"})
+		c.replicated("r", "min.insync.replicas", "2")
+		c.produceAll("r", "first")
+		for _, m := range c.Nodes {
+			total, usable, err := m.Disk.Space("/")
+			if err != nil {
+				t.Fatal(err)
+			}
+			m.Disk.SetSpace(total - usable + 20<<20)
 		}
-		m.disk.SetSpace(total - usable + 20<<20)
-	}
-	big := strings.Repeat("x", 100_000)
-	for refused := 0; refused < 100; {
-		cl := c.leader("r").dial()
-		resp, err := cl.try(produceRequest("r", [16]byte{}, -1, build(plain(), big)), 12)
-		if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
-			refused++
-			time.Sleep(20 * time.Millisecond) // retry backoff, as in a client
+		big := strings.Repeat("x", 100_000)
+		for refused := 0; refused < 100; {
+			cl := clientOf(c.Leader("r", 0))
+			resp, err := cl.try(produceRequest("r", [16]byte{}, -1, build(plain(), big)), 12)
+			if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
+				refused++
+				time.Sleep(20 * time.Millisecond) // retry backoff, as in a client
+			}
+			cl.c.Close()
 		}
-		cl.c.Close()
-	}
-	wait.Until(c.t, "the end of the log is known", func() bool {
-		m := c.leader("r")
-		cl := m.dial()
-		defer cl.c.Close()
-		_, _ = cl.try(produceRequest("r", [16]byte{}, -1, build(plain(), big)), 12) // keeps the disk marked as full
-		resp, err := cl.try(latest("r"), 7)
-		return err == nil && resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode == 0
+		wait.Until(c.T, "the end of the log is known", func() bool {
+			m := c.Leader("r", 0)
+			cl := clientOf(m)
+			defer cl.c.Close()
+			_, _ = cl.try(produceRequest("r", [16]byte{}, -1, build(plain(), big)), 12) // keeps the disk marked as full
+			resp, err := cl.try(latest("r"), 7)
+			return err == nil && resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode == 0
+		})
+		if got := c.readFromLeader("r"); len(got) < 10 || got[0] != "first" {
+			t.Errorf("%d records can be read", len(got))
+		}
 	})
-	if got := c.readFromLeader("r"); len(got) < 10 || got[0] != "first" {
-		t.Errorf("%d records can be read", len(got))
-	}
 }
 
 // latest returns a ListOffsets request for the latest offset of partition 0.

@@ -147,7 +147,7 @@ func (m *member) close(t *testing.T) {
 }
 
 func TestConsumersShareTheirTopic(t *testing.T) {
-	t.Parallel()
+	t.Parallel() // in real time: the client holds a mutex while it commits, which would stop fake time
 	const parts = 6
 	fs := vfs.NewMem()
 	f := startSeeded(t, fs, 1, groupProps)
@@ -197,7 +197,6 @@ func TestConsumersShareTheirTopic(t *testing.T) {
 // resume consumes with the group on a restarted node, where the group has already committed 72
 // records.
 func resume(t *testing.T, f *fixture, parts int) {
-	f.t = t
 	defer f.stop()
 	producer := f.kgo(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer producer.Close()

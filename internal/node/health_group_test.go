@@ -17,18 +17,18 @@ import (
 // diagnoseGroup returns the output of `ottla group explain g` and `ottla doctor`, with their default
 // intervals.
 func (c *inspected) diagnoseGroup(a *admin.Client) (explanation, problems string) {
-	c.t.Helper()
-	findings, err := a.ExplainGroup(c.t.Context(), "g", 2*time.Second)
+	c.T.Helper()
+	findings, err := a.ExplainGroup(c.T.Context(), "g", 2*time.Second)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	s, err := a.InspectCluster(c.t.Context())
+	s, err := a.InspectCluster(c.T.Context())
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	found, err := a.Diagnose(c.t.Context(), s, 6*time.Second)
+	found, err := a.Diagnose(c.T.Context(), s, 6*time.Second)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return fmt.Sprint(findings), fmt.Sprint(found)
 }
@@ -39,8 +39,8 @@ func TestAGroupIsStalledOnlyWhenItsOwnCommitIsOverdue(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newInspected(t, 1, nil)
 				c.create(c.dial("b1:9092"), "t", 1)
-				producer := c.client(kgo.DefaultProduceTopic("t"))
-				consumer := c.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.AutoCommitInterval(every))
+				producer := c.Client(kgo.DefaultProduceTopic("t"))
+				consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.AutoCommitInterval(every))
 				var stuck atomic.Bool
 				go func() {
 					for t.Context().Err() == nil {
@@ -54,7 +54,7 @@ func TestAGroupIsStalledOnlyWhenItsOwnCommitIsOverdue(t *testing.T) {
 					}
 				}()
 				t.Cleanup(func() { time.Sleep(time.Second) }) // the producing goroutine must end within the bubble
-				a := admin.New(c.client(), admin.Options{})
+				a := admin.New(c.Client(), admin.Options{})
 
 				time.Sleep(10 * time.Second)
 				for began := time.Now(); time.Since(began) < 6*every; {
@@ -90,11 +90,11 @@ func TestAShareGroupMayTakeItsTimeOverARecord(t *testing.T) {
 			"share.coordinator.state.topic.min.isr":            "1",
 		})
 		c.create(c.dial("b1:9092"), "t", 1)
-		worker := c.client(kgo.ShareGroup("g"), kgo.ConsumeTopics("t"))
+		worker := c.Client(kgo.ShareGroup("g"), kgo.ConsumeTopics("t"))
 		go worker.PollFetches(t.Context()) // it takes the first records and never acknowledges them
 		time.Sleep(15 * time.Second)
 		c.write(2 * time.Second)
-		a := admin.New(c.client(), admin.Options{})
+		a := admin.New(c.Client(), admin.Options{})
 		if explanation, problems := c.diagnoseGroup(a); strings.Contains(explanation+problems, "stalled") {
 			t.Errorf("a worker is blamed after a few seconds:\n%s\n%s", explanation, problems)
 		}
@@ -111,13 +111,13 @@ func TestAGroupIsJudgedCorrectlyDespiteTheTimestampOfItsNextRecord(t *testing.T)
 	synctest.Test(t, func(t *testing.T) {
 		c := newInspected(t, 1, map[string]string{"log.message.timestamp.after.max.ms": "9223372036854775807"})
 		c.create(c.dial("b1:9092"), "t", 1)
-		producer := c.client(kgo.DefaultProduceTopic("t"))
+		producer := c.Client(kgo.DefaultProduceTopic("t"))
 		produce := func(timestamp time.Time) {
 			if err := producer.ProduceSync(t.Context(), &kgo.Record{Timestamp: timestamp}).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		consumer := c.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+		consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
 		const every = 30 * time.Second
 		consumeOne := func() {
 			consumer.PollFetches(t.Context())
@@ -131,7 +131,7 @@ func TestAGroupIsJudgedCorrectlyDespiteTheTimestampOfItsNextRecord(t *testing.T)
 			consumeOne()
 		}
 		time.Sleep(5 * time.Minute)
-		a := admin.New(c.client(), admin.Options{})
+		a := admin.New(c.Client(), admin.Options{})
 
 		produce(time.Now().Add(-24 * time.Hour))
 		var consuming sync.WaitGroup

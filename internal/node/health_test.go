@@ -16,9 +16,8 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memcluster"
 )
 
 const (
@@ -30,26 +29,14 @@ const (
 
 // inspected is a dedicated controller and some brokers whose disks and network can fail.
 type inspected struct {
-	*fleet
-	nodes  map[string]*node.Node // by host
-	mems   map[string]*vfs.Mem
-	disks  map[string]*vfs.Injected
+	*cluster
+	hosts  map[string]*memcluster.Node
 	writer *kgo.Client
 }
 
 func newInspected(t *testing.T, brokers int, props map[string]string) *inspected {
-	c := &inspected{
-		fleet: &fleet{t: t, net: memnet.New()},
-		nodes: make(map[string]*node.Node),
-		mems:  make(map[string]*vfs.Mem),
-		disks: make(map[string]*vfs.Injected),
-	}
-	disk := func(host string) vfs.FS {
-		c.mems[host] = vfs.NewMem()
-		c.disks[host] = vfs.Inject(c.mems[host])
-		return c.disks[host]
-	}
-	c.nodes["c"] = c.controller(disk("c"), map[string]string{"ottla.http.listener": "c:8080"})
+	c := &inspected{cluster: newFleet(t), hosts: make(map[string]*memcluster.Node)}
+	c.hosts["c"] = c.controller(nil, map[string]string{"ottla.http.listener": "c:8080"})
 	for id := 1; id <= brokers; id++ {
 		host := fmt.Sprintf("b%d", id)
 		all := map[string]string{
@@ -60,53 +47,38 @@ func newInspected(t *testing.T, brokers int, props map[string]string) *inspected
 			"offsets.topic.replication.factor":         fmt.Sprint(brokers),
 		}
 		maps.Copy(all, props)
-		c.nodes[host] = c.broker(id, disk(host), all)
+		c.hosts[host] = c.broker(id, nil, all)
 	}
 	return c
-}
-
-func (c *inspected) client(opts ...kgo.Opt) *kgo.Client {
-	var seeds []string
-	for _, host := range slices.Sorted(maps.Keys(c.nodes)) {
-		if host != "c" {
-			seeds = append(seeds, host+":9092")
-		}
-	}
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.Dialer(c.net.Dialer("client")))...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(cl.Close)
-	return cl
 }
 
 // write produces a record to the topic t every second for a time, without waiting for the results.
 func (c *inspected) write(d time.Duration) {
 	if c.writer == nil {
-		c.writer = c.client(kgo.DefaultProduceTopic("t"), kgo.ProducerLinger(0))
+		c.writer = c.Client(kgo.DefaultProduceTopic("t"), kgo.ProducerLinger(0))
 	}
 	for range d / time.Second {
-		c.writer.Produce(c.t.Context(), kgo.StringRecord(strings.Repeat("x", 5000)), nil)
+		c.writer.Produce(c.T.Context(), kgo.StringRecord(strings.Repeat("x", 5000)), nil)
 		time.Sleep(time.Second)
 	}
 }
 
 // health returns the lines of `ottla cluster health`.
 func (c *inspected) health() (lines []string) {
-	c.t.Helper()
-	cl := c.client()
+	c.T.Helper()
+	cl := c.Client()
 	defer cl.Close()
 	began := time.Now()
-	s, err := admin.New(cl, admin.Options{Timeout: healthTimeout}).InspectCluster(c.t.Context())
+	s, err := admin.New(cl, admin.Options{Timeout: healthTimeout}).InspectCluster(c.T.Context())
 	if err != nil {
-		c.t.Fatalf("inspecting the cluster: %v", err)
+		c.T.Fatalf("inspecting the cluster: %v", err)
 	}
 	if took := time.Since(began); took > healthTimeout {
-		c.t.Errorf("the inspection took %v", took)
+		c.T.Errorf("the inspection took %v", took)
 	}
 	for _, p := range s.Health() {
 		if p.Fix == "" {
-			c.t.Errorf("%q has no fix", p.What)
+			c.T.Errorf("%q has no fix", p.What)
 		}
 		lines = append(lines, fmt.Sprintf("%s: %s", p.Level, p.What))
 	}
@@ -114,41 +86,41 @@ func (c *inspected) health() (lines []string) {
 }
 
 func (c *inspected) wantHealth(pattern string) {
-	c.t.Helper()
+	c.T.Helper()
 	if lines := c.health(); !slices.ContainsFunc(lines, regexp.MustCompile(pattern).MatchString) {
-		c.t.Errorf("health has no line %q:\n%s", pattern, strings.Join(lines, "\n"))
+		c.T.Errorf("health has no line %q:\n%s", pattern, strings.Join(lines, "\n"))
 	}
 }
 
 // wantCondition checks that /readyz and the metric of a host report a bad condition, and that the
 // probe of the Helm chart keeps the host reachable.
 func (c *inspected) wantCondition(host string, kind condition.Kind) {
-	c.t.Helper()
-	addr := c.nodes[host].HTTPAddr()
-	status, text := get(c.t, c.net, addr, "/readyz")
+	c.T.Helper()
+	addr := c.hosts[host].HTTPAddr()
+	status, text := get(c.T, c.Net, addr, "/readyz")
 	if status != http.StatusServiceUnavailable || !strings.Contains(text, condition.New(kind, "").Fix) {
-		c.t.Errorf("/readyz of %s is %d without the fix for %s: %s", host, status, kind, text)
+		c.T.Errorf("/readyz of %s is %d without the fix for %s: %s", host, status, kind, text)
 	}
-	if status, text := get(c.t, c.net, addr, "/readyz?exclude=writes"); status != http.StatusOK {
-		c.t.Errorf("/readyz?exclude=writes of %s is %d: %s", host, status, text)
+	if status, text := get(c.T, c.Net, addr, "/readyz?exclude=writes"); status != http.StatusOK {
+		c.T.Errorf("/readyz?exclude=writes of %s is %d: %s", host, status, text)
 	}
 	series := fmt.Sprintf(`ottla_node_conditions{condition=%q,level="bad"}`, kind)
-	if v := scrape(c.t, c.net, addr).value(series); v == "0" || v == "" {
-		c.t.Errorf("%s of %s is %q", series, host, v)
+	if v := scrape(c.T, c.Net, addr).value(series); v == "0" || v == "" {
+		c.T.Errorf("%s of %s is %q", series, host, v)
 	}
 }
 
 // wantNothingBad checks health and the /readyz of all nodes.
 func (c *inspected) wantNothingBad() {
-	c.t.Helper()
+	c.T.Helper()
 	for _, line := range c.health() {
 		if strings.HasPrefix(line, "bad") {
-			c.t.Errorf("health reports %s", line)
+			c.T.Errorf("health reports %s", line)
 		}
 	}
-	for host, n := range c.nodes {
-		if status, text := get(c.t, c.net, n.HTTPAddr(), "/readyz"); status != http.StatusOK {
-			c.t.Errorf("/readyz of %s is %d: %s", host, status, text)
+	for host, n := range c.hosts {
+		if status, text := get(c.T, c.Net, n.HTTPAddr(), "/readyz"); status != http.StatusOK {
+			c.T.Errorf("/readyz of %s is %d: %s", host, status, text)
 		}
 	}
 }
@@ -160,24 +132,24 @@ func undetectedStalls() map[string]string {
 
 // blockReplica makes the writes to one replica hang until the returned function is called.
 func (c *inspected) blockReplica(host, partition string) (release func()) {
-	return c.disks[host].Add(vfs.Rule{Under: "/data/" + partition, Mutating: true, Hang: true}).Remove
+	return c.hosts[host].Faults().Add(vfs.Rule{Under: "/data/" + partition, Mutating: true, Hang: true}).Remove
 }
 
 func TestHealthNamesTheNodeAndTheCauseUntilItIsRemoved(t *testing.T) {
 	fill := func(host string) func(*inspected) func() {
 		return func(c *inspected) func() {
-			c.mems[host].SetSpace(1)
-			return func() { c.mems[host].SetSpace(1 << 40) }
+			c.hosts[host].Disk.SetSpace(1)
+			return func() { c.hosts[host].Disk.SetSpace(1 << 40) }
 		}
 	}
 	hang := func(rule vfs.Rule) func(*inspected) func() {
 		rule.Hang = true
-		return func(c *inspected) func() { return c.disks["b1"].Add(rule).Remove }
+		return func(c *inspected) func() { return c.hosts["b1"].Faults().Add(rule).Remove }
 	}
 	cut := func(from, to string) func(*inspected) func() {
 		return func(c *inspected) func() {
-			c.net.CutWay(from, to, true)
-			return func() { c.net.CutWay(from, to, false) }
+			c.Net.CutWay(from, to, true)
+			return func() { c.Net.CutWay(from, to, false) }
 		}
 	}
 	for name, test := range map[string]struct {
@@ -233,15 +205,15 @@ func TestHealthNamesTheNodeAndTheCauseUntilItIsRemoved(t *testing.T) {
 		},
 		"a live broker does not respond to clients": {
 			replicas: []int32{1, 2},
-			fault:    cut("b1", "client"),
+			fault:    cut("b1", memcluster.ClientHost),
 			health:   "^bad: broker 1 at b1:9092 is listed as live, but does not respond",
 		},
 		"the disk of the controller is full": {
 			replicas: []int32{1},
 			fault: func(c *inspected) func() {
-				rule := c.disks["c"].Add(vfs.Rule{Kind: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
+				rule := c.hosts["c"].Faults().Add(vfs.Rule{Kind: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
 				free := fill("c")(c)
-				c.client(kgo.AllowAutoTopicCreation()).Produce(c.t.Context(), &kgo.Record{Topic: "new"}, nil)
+				c.Client(kgo.AllowAutoTopicCreation()).Produce(c.T.Context(), &kgo.Record{Topic: "new"}, nil)
 				return func() {
 					rule.Remove()
 					free()
@@ -280,11 +252,11 @@ func TestHealthNamesTheNodeAndTheCauseUntilItIsRemoved(t *testing.T) {
 func TestHealthNoticesADiskThatFillsWithoutWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newInspected(t, 1, nil)
-		c.mems["b1"].SetSpace(1)
+		c.hosts["b1"].Disk.SetSpace(1)
 		time.Sleep(reportLimit)
 		c.wantCondition("b1", condition.DiskFull)
 		c.wantHealth("^bad: broker 1: log directory /data is full")
-		c.mems["b1"].SetSpace(1 << 40)
+		c.hosts["b1"].Disk.SetSpace(1 << 40)
 		time.Sleep(reportLimit)
 		c.wantNothingBad()
 	})
@@ -295,7 +267,7 @@ func TestAVoterThatCannotWriteDoesNotCountTowardTheMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, nil)
 		active, good, bad := c.roles()
-		cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprintf("n%d:9092", active)), kgo.Dialer(c.net.Dialer("client")))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(c.Node(active).BrokerAddr()), kgo.Dialer(c.Net.Dialer("client")))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -310,7 +282,7 @@ func TestAVoterThatCannotWriteDoesNotCountTowardTheMajority(t *testing.T) {
 		if found := obstacles(); len(found) > 0 {
 			t.Errorf("without a fault: %v", found)
 		}
-		c.mems[bad].SetSpace(1)
+		c.Node(bad).Disk.SetSpace(1)
 		time.Sleep(reportLimit)
 		if found := fmt.Sprint(obstacles()); !strings.Contains(found, "would lose its majority") {
 			t.Errorf("while the disk of another voter is full: %s", found)
@@ -323,7 +295,7 @@ func TestHealthNamesAReadOnlyLogDirectory(t *testing.T) {
 		c := newInspected(t, 1, map[string]string{"log.dirs": "/a,/b", "metadata.log.dir": "/meta"})
 		c.create(c.dial("b1:9092"), "t", 1)
 		c.write(time.Second)
-		c.disks["b1"].Add(vfs.Rule{Under: "/a", Mutating: true, Err: syscall.EROFS})
+		c.hosts["b1"].Faults().Add(vfs.Rule{Under: "/a", Mutating: true, Err: syscall.EROFS})
 		c.write(reportLimit)
 		c.wantCondition("b1", condition.DiskReadOnly)
 		c.wantHealth("^bad: broker 1: log directory /a is offline: its file system is read-only")

@@ -24,6 +24,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // These tests run misbehaving clients against a whole node. In every test a well-behaved client,
@@ -37,9 +38,12 @@ type victim struct {
 }
 
 // attackTest starts a node and a well-behaved client, and runs attack. most is the maximum allowed
-// heap growth in bytes.
+// heap growth in bytes. The attack runs in another process, so this must be the last call of its test.
 func attackTest(t *testing.T, props map[string]string, most int64, attack func(v victim)) {
 	t.Helper()
+	if !suite.Alone(t) {
+		return
+	}
 	leak.Check(t)
 	f := start(t, nil, props)
 	c := f.dial()
@@ -148,12 +152,10 @@ func round(c client, id [16]byte, i int64) error {
 // leave waits until the well-behaved client has completed a few more rounds, then stops it.
 func (n *neighbour) leave() {
 	n.t.Helper()
-	for from, deadline := n.rounds.Load(), time.Now().Add(20*time.Second); n.rounds.Load() < from+3 && !n.t.Failed(); {
-		if time.Now().After(deadline) {
-			n.t.Errorf("the neighbour did %d rounds in 20 s", n.rounds.Load()-from)
-			break
-		}
-		time.Sleep(time.Millisecond)
+	want := n.rounds.Load() + 3
+	goesOn := func() bool { return n.rounds.Load() >= want || n.t.Failed() }
+	if err := wait.Poll(context.Background(), wait.Limit, wait.True(goesOn)); err != nil {
+		n.t.Errorf("waiting for three more rounds of the neighbour: %v", err)
 	}
 	close(n.done)
 	n.ended.Wait()
@@ -222,6 +224,8 @@ func wholeFrames(b []byte) (out [][]byte, rest []byte) {
 // decode to many times their encoded size.
 func TestHugeArrays(t *testing.T) {
 	suite.Bulk(t)
+	// It computes while other tests wait.
+	t.Parallel()
 	attackTest(t, map[string]string{"auto.create.topics.enable": "false"}, 1500<<20, func(v victim) { // the limit includes uncollected garbage
 		claims := [][]byte{
 			{0x7f, 0xff, 0xff, 0xff},       // array length 2^31-1

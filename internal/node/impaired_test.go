@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -17,9 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -31,73 +28,20 @@ const (
 	shortly = 5 * time.Second
 )
 
-// trio is three combined nodes with default timeouts, whose disks can be made faulty. The maps are
-// keyed by node ID.
-type trio struct {
-	*fleet
-	nodes map[int32]*node.Node
-	mems  map[int32]*vfs.Mem
-	disks map[int32]*vfs.Injected
-}
-
-const trioVoters = "1@n1:9093,2@n2:9093,3@n3:9093"
+// trio is three combined nodes with default timeouts, whose disks the tests make faulty.
+type trio struct{ *cluster }
 
 func newTrio(t *testing.T, props map[string]string) *trio {
 	t.Helper()
-	c := &trio{
-		fleet: &fleet{t: t, net: memnet.New()},
-		nodes: map[int32]*node.Node{},
-		mems:  map[int32]*vfs.Mem{},
-		disks: map[int32]*vfs.Injected{},
-	}
-	var starting sync.WaitGroup
-	var nodes [3]*node.Node
-	for i := range nodes {
-		id := int32(i + 1)
-		host := fmt.Sprint("n", id)
-		all := map[string]string{
-			"process.roles":            "broker,controller",
-			"node.id":                  fmt.Sprint(id),
-			"listeners":                fmt.Sprintf("PLAINTEXT://%s:9092,CONTROLLER://%s:9093", host, host),
-			"controller.quorum.voters": trioVoters,
-			"replica.lag.time.max.ms":  "30000",
-			"replica.fetch.backoff.ms": "1000",
-			"min.insync.replicas":      "2",
-			"ottla.log.journal.mode":   "on",
-		}
-		maps.Copy(all, props)
-		c.mems[id] = vfs.NewMem()
-		disk := vfs.Inject(c.mems[id])
-		c.disks[id] = disk
-		starting.Go(func() {
-			var err error
-			if nodes[i], err = c.try(host, disk, all); err != nil {
-				t.Errorf("starting %s: %v", host, err)
-			}
-		})
-	}
-	starting.Wait()
-	if t.Failed() {
-		t.FailNow()
-	}
-	for i, n := range nodes {
-		c.nodes[int32(i+1)] = n
-	}
-	t.Cleanup(c.close)
+	c := &trio{fleetOf(t, 3, props)}
+	c.Defaults = map[string]string{"min.insync.replicas": "2", "ottla.log.journal.mode": "on"}
+	c.IsExpected = func(error) bool { return true } // a node with a failed disk reports it
+	c.Start(c.Nodes...)
 	time.Sleep(time.Second) // until every node knows the others
 	return c
 }
 
-func (c *trio) close() {
-	var stopping sync.WaitGroup
-	for id, n := range c.nodes {
-		c.disks[id].Clear()
-		stopping.Go(func() { _ = n.Close(context.Background()) }) // a node with a failed disk reports it
-	}
-	stopping.Wait()
-}
-
-func (c *trio) client(id int32) client { return c.dial(fmt.Sprintf("n%d:9092", id)) }
+func (c *trio) client(id int32) client { return c.dial(c.Node(id).BrokerAddr()) }
 
 // roles returns the ID of the active controller, followed by the other two.
 func (c *trio) roles() (active, second, third int32) {
@@ -111,7 +55,7 @@ func (c *trio) roles() (active, second, third int32) {
 
 // topic creates a topic with one partition, led by its first replica, and writes a record to it.
 func (c *trio) topic(name string, replicas ...int32) {
-	c.t.Helper()
+	c.T.Helper()
 	cl := c.client(replicas[0])
 	c.create(cl, name, replicas...)
 	c.put(cl, name, "first")
@@ -120,7 +64,7 @@ func (c *trio) topic(name string, replicas ...int32) {
 
 // write makes one attempt to produce with acks=all to the leader that the node via names.
 func (c *trio) write(via int32, topic, value string) bool {
-	leader := leaderOf(c.nodes[via], topic)
+	leader := leaderOf(c.Node(via), topic)
 	if leader == model.NoNode {
 		return false
 	}
@@ -136,41 +80,35 @@ func (c *trio) write(via int32, topic, value string) bool {
 
 // within fails the test unless ok returns true before the limit. The time that ok itself takes counts.
 func (c *trio) within(limit time.Duration, what string, ok func() bool) {
-	c.t.Helper()
+	c.T.Helper()
 	start := time.Now()
-	wait.Within(c.t, limit, what, wait.True(ok))
+	wait.Within(c.T, limit, what, wait.True(ok))
 	if took := time.Since(start); took > limit {
-		c.t.Fatalf("only after %v: %s", took, what)
+		c.T.Fatalf("only after %v: %s", took, what)
 	}
 }
 
 func (c *trio) writesResume(limit time.Duration, via int32, topic string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.within(limit, "a write to "+topic, func() bool { return c.write(via, topic, "resumed") })
 }
 
-// inSync returns the sorted ISR of a topic according to a node.
-func (c *trio) inSync(via int32, topic string) []model.NodeID {
-	t, _ := c.nodes[via].Image().Topic(topic)
-	p, _ := t.Partition(0)
-	return slices.Sorted(slices.Values(p.ISR))
-}
-
 func (c *trio) allRejoin(topic string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.within(3*shortly, "all replicas of "+topic+" are in sync", func() bool {
-		return len(c.inSync(1, topic)) == 3 && len(c.inSync(2, topic)) == 3 && len(c.inSync(3, topic)) == 3
+		return len(c.Node(1).ISR(topic, 0)) == 3 && len(c.Node(2).ISR(topic, 0)) == 3 &&
+			len(c.Node(3).ISR(topic, 0)) == 3
 	})
 }
 
 // fill leaves a node's disk with less free space than its reserve, but enough for the metadata log.
 func (c *trio) fill(id int32) {
-	c.t.Helper()
-	total, usable, err := c.mems[id].Space("/")
+	c.T.Helper()
+	total, usable, err := c.Node(id).Disk.Space("/")
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.mems[id].SetSpace(total - usable + 24<<20)
+	c.Node(id).Disk.SetSpace(total - usable + 24<<20)
 }
 
 // hangs lists the ways in which a disk stops responding.
@@ -201,10 +139,10 @@ func hungLeader(t *testing.T, hang vfs.Rule, active bool) {
 	c.topic("orders", bad, good, other)
 	c.topic("follows", good, bad, other)
 	c.topic("single", bad)
-	singleEpoch := epochOf(c.nodes[good], "single")
+	singleEpoch := epochOf(c.Node(good), "single")
 	time.Sleep(time.Minute)
 
-	fault := c.disks[bad].Add(hang)
+	fault := c.Node(bad).Faults().Add(hang)
 	producer := c.client(bad)
 	released := make(chan struct{})
 	go func() {
@@ -218,7 +156,7 @@ func hungLeader(t *testing.T, hang vfs.Rule, active bool) {
 	c.within(handOverLimit, "the hand-over", func() bool {
 		select {
 		case <-released:
-			return leaderOf(c.nodes[bad], "orders") == model.NodeID(good) && c.write(good, "orders", "resumed")
+			return leaderOf(c.Node(bad), "orders") == model.NodeID(good) && c.write(good, "orders", "resumed")
 		default:
 			return false
 		}
@@ -231,7 +169,7 @@ func hungLeader(t *testing.T, hang vfs.Rule, active bool) {
 	c.writesResume(shortly, good, "new")
 
 	time.Sleep(time.Minute)
-	if isr := c.inSync(good, "orders"); slices.Contains(isr, model.NodeID(bad)) {
+	if isr := c.Node(good).ISR("orders", 0); slices.Contains(isr, model.NodeID(bad)) {
 		t.Errorf("the ISR is %v while the disk of node %d hangs", isr, bad)
 	}
 	fault.Remove()
@@ -239,7 +177,7 @@ func hungLeader(t *testing.T, hang vfs.Rule, active bool) {
 	for _, topic := range []string{"orders", "follows", "new"} {
 		c.allRejoin(topic)
 	}
-	if epoch := epochOf(c.nodes[good], "single"); epoch != singleEpoch {
+	if epoch := epochOf(c.Node(good), "single"); epoch != singleEpoch {
 		t.Errorf("the only replica resigned: leader epoch %d, was %d", epoch, singleEpoch)
 	}
 	c.topic("later", bad, good, other) // the node follows its own metadata log again
@@ -256,8 +194,8 @@ func TestAnAdminRequestOutlastsAHungDisk(t *testing.T) {
 					bad, good = good, bad
 				}
 				c.topic("orders", bad, good, other)
-				c.disks[bad].Add(vfs.Rule{Hang: true})
-				defer c.disks[bad].Clear()
+				c.Node(bad).Faults().Add(vfs.Rule{Hang: true})
+				defer c.Node(bad).Faults().Clear()
 
 				req := kmsg.NewPtrDeleteTopicsRequest()
 				req.TopicNames = []string{"orders"}
@@ -274,7 +212,7 @@ func TestAnAdminRequestOutlastsAHungDisk(t *testing.T) {
 					t.Errorf("deleting the topic: %v", err)
 				}
 				c.within(shortly, "the deletion", func() bool {
-					_, exists := c.nodes[good].Image().Topic("orders")
+					_, exists := c.Node(good).Image().Topic("orders")
 					return !exists
 				})
 			})
@@ -288,21 +226,18 @@ func TestBrokersOutliveAControllerBlockedByItsDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, nil)
 		active, good, _ := c.roles()
-		c.broker(4, vfs.NewMem(), map[string]string{
-			"controller.quorum.voters":            trioVoters,
-			"controller.quorum.bootstrap.servers": "",
-		})
+		c.broker(4, nil, map[string]string{"controller.quorum.bootstrap.servers": ""})
 		c.create(c.client(good), "remote", 4)
 		c.topic("local", active)
 		time.Sleep(shortly)
-		c.disks[active].Add(vfs.Rule{Kind: vfs.OpWrite, Path: "/data/__cluster_metadata-0/*.log", Hang: true})
+		c.Node(active).Faults().Add(vfs.Rule{Kind: vfs.OpWrite, Path: "/data/__cluster_metadata-0/*.log", Hang: true})
 		time.Sleep(time.Minute)
 		for _, topic := range []string{"remote", "local"} {
-			if epoch := epochOf(c.nodes[good], topic); epoch != 0 {
+			if epoch := epochOf(c.Node(good), topic); epoch != 0 {
 				t.Errorf("the broker of %s was fenced: leader epoch %d", topic, epoch)
 			}
 		}
-		c.disks[active].Clear()
+		c.Node(active).Faults().Clear()
 	})
 }
 
@@ -311,10 +246,7 @@ func TestABrokerWithAHungDiskLearnsOfTheHandOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, nil)
 		disk := vfs.Inject(vfs.NewMem())
-		four := c.broker(4, disk, map[string]string{
-			"controller.quorum.voters":            trioVoters,
-			"controller.quorum.bootstrap.servers": "",
-		})
+		four := c.broker(4, disk, map[string]string{"controller.quorum.bootstrap.servers": ""})
 		defer disk.Clear()
 		c.create(c.client(1), "orders", 4, 1, 2)
 		c.put(c.dial("b4:9092"), "orders", "first")
@@ -337,14 +269,14 @@ func TestOnlyTheHungLogDirHandsOver(t *testing.T) {
 				for i, replicas := range [][]int32{{1, 2, 3}, {1, 2, 3}, {2, 1, 3}, {2, 1, 3}} {
 					name := fmt.Sprint("t", i)
 					c.topic(name, replicas...)
-					if _, err := c.mems[1].Stat(hung + "/" + name + "-0"); err == nil {
+					if _, err := c.Node(1).Disk.Stat(hung + "/" + name + "-0"); err == nil {
 						affected = append(affected, name)
 					} else {
 						spared = append(spared, name)
 					}
 				}
 				time.Sleep(shortly) // until the controller knows the replicas' directories
-				fault := c.disks[1].Add(vfs.Rule{Under: hung, Mutating: true, Hang: true})
+				fault := c.Node(1).Faults().Add(vfs.Rule{Under: hung, Mutating: true, Hang: true})
 				c.within(handOverLimit, "the hand-over", func() bool {
 					for _, topic := range spared {
 						if !c.write(2, topic, "x") {
@@ -355,8 +287,8 @@ func TestOnlyTheHungLogDirHandsOver(t *testing.T) {
 					return c.write(2, affected[1], "x") && first
 				})
 				for _, topic := range spared {
-					if len(c.inSync(2, topic)) != 3 || epochOf(c.nodes[2], topic) != 0 {
-						t.Errorf("%s has changed: ISR %v", topic, c.inSync(2, topic))
+					if len(c.Node(2).ISR(topic, 0)) != 3 || epochOf(c.Node(2), topic) != 0 {
+						t.Errorf("%s has changed: ISR %v", topic, c.Node(2).ISR(topic, 0))
 					}
 				}
 				fault.Remove()
@@ -375,7 +307,7 @@ func TestAHungDiskWithASeparateMetadataDirHandsOver(t *testing.T) {
 		bad, good, other := c.roles()
 		c.topic("orders", bad, good, other)
 		time.Sleep(time.Minute)
-		c.disks[bad].Add(vfs.Rule{Mutating: true, Hang: true})
+		c.Node(bad).Faults().Add(vfs.Rule{Mutating: true, Hang: true})
 		c.writesResume(handOverLimit, good, "orders")
 	})
 }
@@ -386,14 +318,14 @@ func TestASlowDiskKeepsItsPartitions(t *testing.T) {
 		c := newTrio(t, nil)
 		_, slow, good := c.roles()
 		c.topic("orders", slow, good)
-		c.disks[slow].Add(vfs.Rule{Mutating: true, Delay: 3 * time.Second})
+		c.Node(slow).Faults().Add(vfs.Rule{Mutating: true, Delay: 3 * time.Second})
 		cl := c.client(slow)
 		for range 20 {
 			if code := cl.produce("orders", 1, build(plain(), "x")).ErrorCode; code != 0 {
 				t.Fatalf("error %d", code)
 			}
 		}
-		if epoch := epochOf(c.nodes[good], "orders"); epoch != 0 {
+		if epoch := epochOf(c.Node(good), "orders"); epoch != 0 {
 			t.Errorf("leader epoch %d", epoch)
 		}
 	})
@@ -404,8 +336,8 @@ func TestAllDisksHangTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, nil)
 		c.topic("orders", 1, 2, 3)
-		for _, disk := range c.disks {
-			disk.Add(vfs.Rule{Mutating: true, Hang: true})
+		for _, n := range c.Nodes {
+			n.Faults().Add(vfs.Rule{Mutating: true, Hang: true})
 		}
 		for range 60 {
 			if c.write(1, "orders", "x") {
@@ -413,8 +345,8 @@ func TestAllDisksHangTogether(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		for _, disk := range c.disks {
-			disk.Clear()
+		for _, n := range c.Nodes {
+			n.Faults().Clear()
 		}
 		c.writesResume(shortly, 2, "orders")
 		c.allRejoin("orders")
@@ -439,12 +371,13 @@ func TestAFullDiskHandsOverEachPartition(t *testing.T) {
 		c.writesResume(shortly, 2, "orders")
 		c.writesResume(time.Second, 2, "follows")
 		for range 40 {
-			if !c.write(2, "follows", "x") || len(c.inSync(2, "idle")) != 2 {
-				t.Fatalf("the full follower is back: ISRs %v and %v", c.inSync(2, "follows"), c.inSync(2, "idle"))
+			if !c.write(2, "follows", "x") || len(c.Node(2).ISR("idle", 0)) != 2 {
+				t.Fatalf("the full follower is back: ISRs %v and %v",
+					c.Node(2).ISR("follows", 0), c.Node(2).ISR("idle", 0))
 			}
 			time.Sleep(time.Second)
 		}
-		if leader := leaderOf(c.nodes[2], "single"); leader != 1 {
+		if leader := leaderOf(c.Node(2), "single"); leader != 1 {
 			t.Errorf("the only replica resigned: leader %d", leader)
 		}
 
@@ -468,10 +401,10 @@ func TestACompletelyFullNodeHandsOver(t *testing.T) {
 		bad, good, other := c.roles()
 		c.topic("orders", bad, good, other)
 		c.topic("single", bad)
-		fault := c.disks[bad].Add(vfs.Rule{Kind: vfs.OpWrite, Err: syscall.ENOSPC})
+		fault := c.Node(bad).Faults().Add(vfs.Rule{Kind: vfs.OpWrite, Err: syscall.ENOSPC})
 		c.writesResume(shortly, good, "orders")
 		c.within(shortly, "the full node names the new leader", func() bool {
-			return leaderOf(c.nodes[bad], "orders") == model.NodeID(good)
+			return leaderOf(c.Node(bad), "orders") == model.NodeID(good)
 		})
 		fault.Remove()
 		c.writesResume(shortly, good, "single")
@@ -495,15 +428,15 @@ func TestWritesResumeAfterADiskBecomesReadOnly(t *testing.T) {
 					c.topic(topic, good, bad, other)
 				}
 				time.Sleep(shortly)
-				c.disks[bad].Add(vfs.Rule{Under: "/data", Mutating: true, Err: syscall.EROFS})
+				c.Node(bad).Faults().Add(vfs.Rule{Under: "/data", Mutating: true, Err: syscall.EROFS})
 				ctx, cancel := context.WithCancel(context.Background())
 				var serving sync.WaitGroup
 				defer serving.Wait()
 				defer cancel()
 				serving.Go(func() { // as the serve command does
 					select {
-					case <-c.nodes[bad].Failed():
-						_ = c.nodes[bad].Close(context.Background())
+					case <-c.Node(bad).Failed():
+						_ = c.Node(bad).Close(context.Background())
 					case <-ctx.Done():
 					}
 				})
@@ -538,9 +471,9 @@ func TestACoordinatorWithAHungDiskHandsOver(t *testing.T) {
 			return err == nil && resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode == 0
 		}
 		c.within(shortly, "the first commit", func() bool { return commit(1) })
-		bad := int32(leaderOf(c.nodes[1], model.OffsetsTopic))
+		bad := int32(leaderOf(c.Node(1), model.OffsetsTopic))
 		c.topic("single", bad)
-		c.disks[bad].Add(vfs.Rule{Mutating: true, Hang: true})
+		c.Node(bad).Faults().Add(vfs.Rule{Mutating: true, Hang: true})
 		c.within(handOverLimit, "a commit", func() bool { return commit(bad) })
 	})
 }

@@ -76,6 +76,9 @@ func (c client) tryLong(req kmsg.Request, version int16) (kmsg.Response, error) 
 // leader's JoinGroup response and the group's record take megabytes, but the heap stays bounded.
 func TestAClassicGroupOfTenThousand(t *testing.T) {
 	suite.Bulk(t)
+	if !suite.Alone(t) {
+		return
+	}
 	c := newLargeGroup(t)
 	heap := watchHeap()
 	joined := c.all(3, func(int) kmsg.Request {
@@ -215,6 +218,9 @@ func (c *largeGroup) bounded(heap *heapWatch) {
 // assignment for all of them is computed in one coordinator operation.
 func TestAConsumerGroupOfTenThousand(t *testing.T) {
 	suite.Bulk(t)
+	if !suite.Alone(t) {
+		return
+	}
 	c := newLargeGroup(t)
 	topic := c.conns[0].create("shared", 100)
 	heap := watchHeap()

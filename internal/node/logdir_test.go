@@ -1,25 +1,21 @@
 package node_test
 
 import (
-	"context"
 	"errors"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
-	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -205,66 +201,46 @@ func TestPartitionsOfAFailedLogDirGoOffline(t *testing.T) {
 	}
 }
 
-// tryOpen opens a node and returns the error if it does not start.
-func tryOpen(t *testing.T, disk vfs.FS, props map[string]string) (*node.Node, error) {
-	t.Helper()
-	all := config.Default()
-	all["ottla.http.listener"] = ""
-	maps.Copy(all, props)
-	settings, _, err := config.Load(all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	return node.Open(ctx, node.Config{
-		Settings: settings,
-		FS:       disk,
-		Network:  memnet.New(),
-		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
-		Seed:     3,
-	})
-}
-
 func TestANodeWithoutUsableLogDirsFails(t *testing.T) {
 	for what, c := range map[string]struct{ path, says string }{
 		"all of log.dirs":     {"/[ab]/t-*/*.log", "all log directories have failed"},
 		"the metadata folder": {"/meta/*/*/*.log", "the metadata log directory /meta has failed"},
 	} {
 		t.Run(what, func(t *testing.T) {
-			leak.Check(t)
-			disk := vfs.Inject(vfs.NewMem())
-			f := startSeeded(t, disk, 1, twoLogDirs)
-			cl := f.dial()
-			cl.create("t", 4)
-			disk.Add(vfs.Rule{Kind: vfs.OpSync, Path: c.path, Err: syscall.EIO})
-			for p := range int32(4) {
-				switch code := cl.produceTo("t", p, "x"); code {
-				case 0, kerr.KafkaStorageError.Code, kerr.NotLeaderForPartition.Code: // NOT_LEADER once the node is shutting down
-				default:
-					t.Errorf("error %d", code)
-				}
-			}
-			create := kmsg.NewPtrCreateTopicsRequest() // forces a write to the metadata log
-			create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "late", NumPartitions: 1, ReplicationFactor: 1}}
-			create.TimeoutMillis = 1000
-			_, _ = cl.try(create, 7)
-			for deadline := time.After(30 * time.Second); ; {
-				select {
-				case err := <-f.node.Failed():
-					if !errors.Is(err, syscall.EIO) {
-						t.Error(err)
+			synctest.Test(t, func(t *testing.T) {
+				disk := vfs.Inject(vfs.NewMem())
+				f := startSeeded(t, disk, 1, twoLogDirs)
+				cl := f.dial()
+				cl.create("t", 4)
+				disk.Add(vfs.Rule{Kind: vfs.OpSync, Path: c.path, Err: syscall.EIO})
+				for p := range int32(4) {
+					switch code := cl.produceTo("t", p, "x"); code {
+					case 0, kerr.KafkaStorageError.Code, kerr.NotLeaderForPartition.Code: // NOT_LEADER once the node is shutting down
+					default:
+						t.Errorf("error %d", code)
 					}
-					if !strings.Contains(err.Error(), c.says) {
-						continue // another component may report its failure first
-					}
-				case <-deadline:
-					t.Fatal("the node lives")
 				}
-				break
-			}
-			cl.c.Close()
-			_ = f.node.Close(t.Context())
+				create := kmsg.NewPtrCreateTopicsRequest() // forces a write to the metadata log
+				create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "late", NumPartitions: 1, ReplicationFactor: 1}}
+				create.TimeoutMillis = 1000
+				_, _ = cl.try(create, 7)
+				for deadline := time.After(30 * time.Second); ; {
+					select {
+					case err := <-f.node.Failed():
+						if !errors.Is(err, syscall.EIO) {
+							t.Error(err)
+						}
+						if !strings.Contains(err.Error(), c.says) {
+							continue // another component may report its failure first
+						}
+					case <-deadline:
+						t.Fatal("the node lives")
+					}
+					break
+				}
+				cl.c.Close()
+				_ = f.node.Close(t.Context())
+			})
 		})
 	}
 }
@@ -343,9 +319,7 @@ func TestAReplacedLogDirIsLogged(t *testing.T) {
 	if err := mem.RemoveAll("/b"); err != nil {
 		t.Fatal(err)
 	}
-	log := &lines{}
-	f = &fixture{t: t, fs: mem, net: memnet.New()}
-	f.node = openWith(t, f.fs, f.net, twoLogDirs, slog.New(slog.NewTextHandler(log, nil)))
+	f = start(t, mem, twoLogDirs)
 	defer f.stop()
 	c = f.dial()
 	defer c.c.Close()
@@ -359,7 +333,7 @@ func TestAReplacedLogDirIsLogged(t *testing.T) {
 			t.Errorf("partition %d: error %d", p, code)
 		}
 	}
-	if reported := log.with("log directory of a replica not found"); len(reported) != 3 {
+	if reported := f.node.Logged("log directory of a replica not found"); len(reported) != 3 {
 		t.Errorf("3 partitions were in the folder, the log tells of\n%s", strings.Join(reported, "\n"))
 	}
 }
@@ -409,9 +383,8 @@ func TestAMisconfiguredLogDirPreventsStartup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := mem.CrashClone(nil)
 			c.spoil(m)
-			n, err := tryOpen(t, m, twoLogDirs)
+			err := newFixture(t, m, twoLogDirs).node.Open()
 			if err == nil {
-				_ = n.Close(t.Context())
 				t.Fatal("it started")
 			}
 			if !strings.Contains(err.Error(), c.says) {

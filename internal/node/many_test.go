@@ -3,7 +3,6 @@ package node_test
 import (
 	"fmt"
 	"runtime"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -13,7 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
-	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/suite"
 )
 
@@ -23,15 +22,13 @@ import (
 // manyNodes starts n nodes on one network.
 func manyNodes(t *testing.T, n int, disk func(i int) vfs.FS) []*fixture {
 	t.Helper()
-	network := memnet.New()
+	c := memcluster.New(t, 0, nil)
 	nodes := make([]*fixture, n)
 	for i := range nodes {
-		nodes[i] = &fixture{t: t, fs: disk(i), net: network}
+		nodes[i] = addFixture(c, int32(i+1), disk(i))
 		host := fmt.Sprint("node-", i)
-		nodes[i].node = open(t, nodes[i].fs, network, map[string]string{
-			"node.id":   strconv.Itoa(i + 1),
-			"listeners": fmt.Sprintf("PLAINTEXT://%s:9092,CONTROLLER://%s:9093", host, host),
-		})
+		nodes[i].node.Props["listeners"] = fmt.Sprintf("PLAINTEXT://%s:9092,CONTROLLER://%s:9093", host, host)
+		nodes[i].start()
 	}
 	return nodes
 }

@@ -1,8 +1,8 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"runtime"
 	"strconv"
@@ -12,10 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/suite"
 )
 
@@ -23,42 +20,26 @@ import (
 // number; the figures in the documentation are for 10,000.
 func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 	suite.Bulk(t)
+	if !suite.Alone(t) {
+		return
+	}
 	partitions := 1000
 	if n, err := strconv.Atoi(os.Getenv("OTTLA_PARTITIONS")); err == nil {
 		partitions = n
 	}
 	dir := t.TempDir()
-	props := config.Default()
-	for k, v := range map[string]string{
+	f := newFixture(t, vfs.OS(), map[string]string{
 		"log.dirs":                    dir + "/a," + dir + "/b",
-		"ottla.http.listener":         "",
 		"log.flush.interval.messages": "9223372036854775807",
-	} {
-		props[k] = v
-	}
-	network := memnet.New()
-	starts := uint64(0)
-	startNode := func(disk vfs.FS) *fixture {
+	})
+	f.node.Cluster.Log = slog.DiscardHandler // a kept log would count as the partitions' memory
+	startNode := func() {
 		t.Helper()
-		settings, _, err := config.Load(props)
-		if err != nil {
-			t.Fatal(err)
-		}
-		starts++ // each incarnation needs a different seed
 		started := time.Now()
-		n, err := node.Open(context.Background(), node.Config{
-			Settings: settings,
-			FS:       disk,
-			Network:  network,
-			Seed:     starts,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		f.start()
 		t.Logf("started in %v", time.Since(started).Round(time.Millisecond))
-		return &fixture{t: t, fs: disk, net: network, node: n}
 	}
-	f := startNode(vfs.OS())
+	startNode()
 	empty := usage()
 	c := f.dial()
 	started := time.Now()
@@ -84,15 +65,15 @@ func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 		t.Errorf("%d goroutines more than before", grown)
 	}
 	c.c.Close()
+	stoppedNode := f.node.Node
 	started = time.Now()
 	f.stop()
 	t.Logf("stopped in %v", time.Since(started).Round(time.Millisecond))
 
 	// The runtime can hold a stopped timer, and through it the stopped node, for a while. Keeping that
 	// node in both measurements makes their difference independent of when it is collected.
-	stoppedNode := f
 	stopped := usage()
-	f = startNode(vfs.OS())
+	startNode()
 	clean := usage()
 	runtime.KeepAlive(stoppedNode)
 	t.Logf("stopped node: %v", stopped)
@@ -110,7 +91,7 @@ func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f = startNode(vfs.OS())
+	startNode()
 	t.Logf("after an unclean stop: %v", usage())
 	f.stop()
 }

@@ -38,9 +38,8 @@ func tree(t *testing.T, disk vfs.FS, dir string) map[string]string {
 func mustNotStart(t *testing.T, disk vfs.FS, props map[string]string, want string) {
 	t.Helper()
 	before := tree(t, disk, "/")
-	n, err := tryOpen(t, disk, props)
+	err := newFixture(t, disk, props).node.Open()
 	if err == nil {
-		_ = n.Close(t.Context())
 		t.Fatal("the node started")
 	}
 	if !strings.Contains(err.Error(), want) {

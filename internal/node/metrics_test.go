@@ -12,10 +12,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -85,9 +87,9 @@ func (f *fixture) metric(name string) string {
 }
 
 func newWatchedCluster(t *testing.T) *cluster {
-	return newClusterOf(t, 3, nil, func(m *host) {
-		m.props = map[string]string{
-			"ottla.http.listener":    m.name() + ":8080",
+	return newClusterOf(t, 3, nil, func(m *memcluster.Node) {
+		m.Props = map[string]string{
+			"ottla.http.listener":    m.Host + ":8080",
 			"ottla.log.journal.mode": "on", // it has metrics, and is off by default in memory
 			// Enable the audit topic, which has its own metrics.
 			"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -97,32 +99,34 @@ func newWatchedCluster(t *testing.T) *cluster {
 	})
 }
 
-func (m *host) scrape() page { return scrape(m.c.t, m.c.net, m.HTTPAddr()) }
+func metricsOf(m *memcluster.Node) page { return scrape(m.Cluster.T, m.Cluster.Net, m.HTTPAddr()) }
 
 // A rolling restart waits for /readyz, so the node's replicas must have caught up when it returns
 // 200.
 func TestANodeIsReadyWhenItsReplicasAreInSync(t *testing.T) {
-	c := newWatchedCluster(t)
-	c.replicated("t")
-	last := c.nodes[2]
-	for _, m := range c.nodes {
-		wait.Until(c.t, "a node is ready", func() bool {
-			status, _ := get(t, c.net, m.HTTPAddr(), "/readyz")
+	synctest.Test(t, func(t *testing.T) {
+		c := newWatchedCluster(t)
+		c.replicated("t")
+		last := c.Nodes[2]
+		for _, m := range c.Nodes {
+			wait.Until(c.T, "a node is ready", func() bool {
+				status, _ := get(t, c.Net, m.HTTPAddr(), "/readyz")
+				return status == http.StatusOK
+			})
+		}
+		c.Stop(last)
+		for range 20 {
+			c.produceAll("t", strings.Repeat("x", 100_000))
+		}
+		c.Start(last)
+		wait.Until(c.T, "the node is ready again", func() bool {
+			status, _ := get(t, c.Net, last.HTTPAddr(), "/readyz")
 			return status == http.StatusOK
 		})
-	}
-	c.stop(last)
-	for range 20 {
-		c.produceAll("t", strings.Repeat("x", 100_000))
-	}
-	c.start(last)
-	wait.Until(c.t, "the node is ready again", func() bool {
-		status, _ := get(t, c.net, last.HTTPAddr(), "/readyz")
-		return status == http.StatusOK
+		if isr := last.ISR("t", 0); len(isr) != 3 {
+			t.Errorf("it is ready, and in sync are %v", isr)
+		}
 	})
-	if isr := last.isr("t"); len(isr) != 3 {
-		t.Errorf("it is ready, and in sync are %v", isr)
-	}
 }
 
 // commit commits an offset for partitions 0 to n-1 of a topic without joining the group. It first
@@ -148,41 +152,43 @@ func (c client) commit(group, topic string, n int32, offset int64) int16 {
 
 // The coordinator has the committed offsets, and each of the three leaders has one high watermark.
 func TestGroupLagIsReportedByTheCoordinator(t *testing.T) {
-	c := newWatchedCluster(t)
-	c.nodes[0].dial().create("t", 3)
-	for _, m := range c.nodes {
-		cl := m.dial()
-		wait.Until(c.t, "each node leads a partition", func() bool {
-			for p := range int32(3) {
-				req := produceRequest("t", [16]byte{}, -1, build(plain(), "a", "b", "c", "d"))
-				req.Topics[0].Partitions[0].Partition = p
-				if do[*kmsg.ProduceResponse](cl, req, 12).Topics[0].Partitions[0].ErrorCode == 0 {
+	synctest.Test(t, func(t *testing.T) {
+		c := newWatchedCluster(t)
+		clientOf(c.Nodes[0]).create("t", 3)
+		for _, m := range c.Nodes {
+			cl := clientOf(m)
+			wait.Until(c.T, "each node leads a partition", func() bool {
+				for p := range int32(3) {
+					req := produceRequest("t", [16]byte{}, -1, build(plain(), "a", "b", "c", "d"))
+					req.Topics[0].Partitions[0].Partition = p
+					if do[*kmsg.ProduceResponse](cl, req, 12).Topics[0].Partitions[0].ErrorCode == 0 {
+						return true
+					}
+				}
+				return false
+			})
+		}
+		wait.Until(c.T, "a commit", func() bool {
+			for _, m := range c.Nodes {
+				if clientOf(m).commit("g", "t", 3, 1) == 0 {
 					return true
 				}
 			}
 			return false
 		})
-	}
-	wait.Until(c.t, "a commit", func() bool {
-		for _, m := range c.nodes {
-			if m.dial().commit("g", "t", 3, 1) == 0 {
-				return true
+		wait.Until(c.T, "the lag of 3 records in each of 3 partitions, told by one node", func() bool {
+			reported := 0
+			for _, m := range c.Nodes {
+				switch v := metricsOf(m).value(`ottla_group_lag{group="g",topic="t"}`); v {
+				case "9":
+					reported++
+				case "":
+				default:
+					t.Errorf("lag %s", v)
+				}
 			}
-		}
-		return false
-	})
-	wait.Until(c.t, "the lag of 3 records in each of 3 partitions, told by one node", func() bool {
-		reported := 0
-		for _, m := range c.nodes {
-			switch v := m.scrape().value(`ottla_group_lag{group="g",topic="t"}`); v {
-			case "9":
-				reported++
-			case "":
-			default:
-				t.Errorf("lag %s", v)
-			}
-		}
-		return reported == 1
+			return reported == 1
+		})
 	})
 }
 
@@ -195,40 +201,42 @@ var metricName = regexp.MustCompile(`\b(?:ottla|go|process)_[a-z0-9_]*[a-z0-9]`)
 
 func TestPagesNameTheMetricsThatNodesServe(t *testing.T) {
 	t.Parallel()
-	served := everyMetric(t)
-	documented := make(map[string]bool)
-	for _, name := range monitoring {
-		text, err := os.ReadFile(filepath.Join("../../docs/users", filepath.FromSlash(name)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, metric := range metricName.FindAllString(string(text), -1) {
-			if strings.HasPrefix(metric, "ottla_tier") || strings.HasPrefix(metric, "ottla_backup") {
-				continue // they need an object store; package cli has their test
+	synctest.Test(t, func(t *testing.T) {
+		served := everyMetric(t)
+		documented := make(map[string]bool)
+		for _, name := range monitoring {
+			text, err := os.ReadFile(filepath.Join("../../docs/users", filepath.FromSlash(name)))
+			if err != nil {
+				t.Fatal(err)
 			}
-			family := metric
-			if _, ok := served[family]; !ok { // it may be a series of a histogram or summary
-				for _, suffix := range []string{"_bucket", "_sum", "_count"} {
-					family = strings.TrimSuffix(family, suffix)
+			for _, metric := range metricName.FindAllString(string(text), -1) {
+				if strings.HasPrefix(metric, "ottla_tier") || strings.HasPrefix(metric, "ottla_backup") {
+					continue // they need an object store; package cli has their test
+				}
+				family := metric
+				if _, ok := served[family]; !ok { // it may be a series of a histogram or summary
+					for _, suffix := range []string{"_bucket", "_sum", "_count"} {
+						family = strings.TrimSuffix(family, suffix)
+					}
+				}
+				if _, ok := served[family]; !ok {
+					t.Errorf("%s names %s, which no node serves", name, metric)
+				}
+				if name == "metrics.md" {
+					documented[family] = true
 				}
 			}
-			if _, ok := served[family]; !ok {
-				t.Errorf("%s names %s, which no node serves", name, metric)
+		}
+		for name, kind := range served {
+			if !documented[name] {
+				t.Errorf("metrics.md does not have %s", name)
 			}
-			if name == "metrics.md" {
-				documented[family] = true
+			total := strings.HasSuffix(name, "_total")
+			if strings.HasPrefix(name, "ottla_") && total != (kind == "counter") {
+				t.Errorf("%s is a %s: counters, and no others, end in _total", name, kind)
 			}
 		}
-	}
-	for name, kind := range served {
-		if !documented[name] {
-			t.Errorf("metrics.md does not have %s", name)
-		}
-		total := strings.HasSuffix(name, "_total")
-		if strings.HasPrefix(name, "ottla_") && total != (kind == "counter") {
-			t.Errorf("%s is a %s: counters, and no others, end in _total", name, kind)
-		}
-	}
+	})
 }
 
 // everyMetric exercises a cluster until every metric has a series, and returns their types by name.
@@ -236,9 +244,9 @@ func everyMetric(t *testing.T) map[string]string {
 	c := newWatchedCluster(t)
 	c.replicated("t")
 	c.produceAll("t", "a")
-	wait.Until(c.t, "a commit, and a member", func() bool {
-		for _, m := range c.nodes {
-			cl := m.dial()
+	wait.Until(c.T, "a commit, and a member", func() bool {
+		for _, m := range c.Nodes {
+			cl := clientOf(m)
 			heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 			heartbeat.Group = "members"
 			heartbeat.MemberID = "m"
@@ -252,12 +260,13 @@ func everyMetric(t *testing.T) map[string]string {
 		}
 		return false
 	})
-	pushClientMetrics(t, c.nodes[0].dial())
-	c.stop(c.nodes[2])
+	pushClientMetrics(t, clientOf(c.Nodes[0]))
+	clientOf(c.Nodes[0]).produce("unknown", 1, build(plain(), "x")) // errors have a metric once there is one
+	c.Stop(c.Nodes[2])
 	served := make(map[string]string)
-	wait.Until(c.t, "a replica that is missing, and a controller that leads without the node", func() bool {
-		for _, m := range c.nodes[:2] {
-			for name, kind := range m.scrape().names() {
+	wait.Until(c.T, "a replica that is missing, and a controller that leads without the node", func() bool {
+		for _, m := range c.Nodes[:2] {
+			for name, kind := range metricsOf(m).names() {
 				served[name] = kind
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -19,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -38,28 +40,28 @@ func newStoppedKafka(t *testing.T) *cluster {
 	c := newCluster(t, 3, nil)
 	c.replicated("r", "min.insync.replicas", "2")
 	c.produceAll("r", "kafka")
-	if err := c.nodes[0].setGroupVersion(0); err != "" {
+	if err := setGroupVersion(c.Nodes[0], 0); err != "" {
 		t.Fatal(err)
 	}
-	c.stop(c.nodes[2])
-	c.stop(c.nodes...)
+	c.Stop(c.Nodes[2])
+	c.Stop(c.Nodes...)
 	codecs := batch.NewCodecs()
-	for _, m := range c.nodes {
-		log, err := quorum.ReadKafkaLog(m.disk, "/data", codecs)
+	for _, m := range c.Nodes {
+		log, err := quorum.ReadKafkaLog(m.Disk, "/data", codecs)
 		must(t, err)
 		log.KRaft = 0
-		must(t, m.disk.MkdirAll(quorum.HandoverDir("/data"), 0o755))
-		id, err := log.WriteSnapshot(m.disk, "/data", nil, log.Epoch, codecs, 0)
+		must(t, m.Disk.MkdirAll(quorum.HandoverDir("/data"), 0o755))
+		id, err := log.WriteSnapshot(m.Disk, "/data", nil, log.Epoch, codecs, 0)
 		must(t, err)
-		must(t, quorum.Handover{Snapshot: id, Epoch: log.Epoch, ToKafka: true}.Install(m.disk, "/data", codecs))
-		must(t, m.disk.RemoveAll(quorum.HandoverDir("/data")))
-		must(t, storage.Disown(m.disk, "/data"))
+		must(t, quorum.Handover{Snapshot: id, Epoch: log.Epoch, ToKafka: true}.Install(m.Disk, "/data", codecs))
+		must(t, m.Disk.RemoveAll(quorum.HandoverDir("/data")))
+		must(t, storage.Disown(m.Disk, "/data"))
 	}
 	return c
 }
 
 // setGroupVersion returns the error message of a feature change, or "".
-func (m *host) setGroupVersion(level int16) string {
+func setGroupVersion(m *memcluster.Node, level int16) string {
 	const (
 		upgrade       = 1
 		safeDowngrade = 2
@@ -74,107 +76,106 @@ func (m *host) setGroupVersion(level int16) string {
 	}
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.FeatureUpdates = append(req.FeatureUpdates, update)
-	if resp := do[*kmsg.UpdateFeaturesResponse](m.dial(), req, 2); resp.ErrorCode != 0 {
+	if resp := do[*kmsg.UpdateFeaturesResponse](clientOf(m), req, 2); resp.ErrorCode != 0 {
 		return *resp.ErrorMessage
 	}
 	return ""
 }
 
-func (m *host) site() *node.Site {
-	t := m.c.t
+func siteOf(m *memcluster.Node) *node.Site {
+	t := m.Cluster.T
 	t.Helper()
-	dead := m.dead // a running node keeps its own
-	cfg, err := m.config()
+	cfg, err := m.Config()
 	must(t, err)
-	m.dead = dead
 	site, err := node.OpenSite(t.Context(), cfg)
 	must(t, err)
 	t.Cleanup(site.Close)
 	return site
 }
 
-func (m *host) controllerAddr() string { return m.name() + ":9093" }
-
 // takeOver fences the stopped nodes, starts them, and waits until all have Ottla's quorum.
-func (c *cluster) takeOver(stopped ...*host) {
-	c.t.Helper()
+func (c *cluster) takeOver(stopped ...*memcluster.Node) {
+	c.T.Helper()
 	for _, m := range stopped {
-		must(c.t, m.site().SetFence(true))
+		must(c.T, siteOf(m).SetFence(true))
 	}
-	c.start(stopped...)
-	c.awaitStage(migrate.OttlaQuorum, c.nodes...)
+	c.Start(stopped...)
+	c.awaitStage(migrate.OttlaQuorum, c.Nodes...)
 }
 
-func (c *cluster) awaitStage(want migrate.Stage, ms ...*host) {
-	c.t.Helper()
+func (c *cluster) awaitStage(want migrate.Stage, ms ...*memcluster.Node) {
+	c.T.Helper()
 	for _, m := range ms {
-		site := m.site()
-		wait.Until(c.t, fmt.Sprintf("node %d in the stage %s", m.id, want), func() bool {
-			report, err := site.Report(c.t.Context(), m.controllerAddr())
+		site := siteOf(m)
+		wait.Until(c.T, fmt.Sprintf("node %d in the stage %s", m.ID, want), func() bool {
+			report, err := site.Report(c.T.Context(), m.ControllerAddr())
 			return err == nil && report.Stage == want
 		})
 	}
 }
 
-func (m *host) release() error {
-	ctx, cancel := context.WithTimeout(m.c.t.Context(), 2*time.Minute)
+func releaseQuorum(m *memcluster.Node) error {
+	ctx, cancel := context.WithTimeout(m.Cluster.T.Context(), 2*time.Minute)
 	defer cancel()
-	return m.site().Release(ctx, false)
+	return siteOf(m).Release(ctx, false)
 }
 
 func TestAMigrationGoesBackAndForthUntilItIsFinished(t *testing.T) {
 	t.Parallel()
-	c := newStoppedKafka(t)
-	first := c.nodes[0]
-	last := c.nodes[2]
-	if err := first.open(); !errors.Is(err, quorum.ErrUnsupported) || !strings.Contains(err.Error(), "ottla migrate") {
-		t.Fatalf("starting on the directory of a Kafka voter: %v", err)
-	}
-	c.takeOver(c.nodes...)
-	c.produceAll("r", "ottla")
-	if got := first.setGroupVersion(1); !strings.Contains(got, "ottla migrate finish") {
-		t.Errorf("a feature upgrade before the finish: %q", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedKafka(t)
+		first := c.Nodes[0]
+		last := c.Nodes[2]
+		if err := first.Open(); !errors.Is(err, quorum.ErrUnsupported) ||
+			!strings.Contains(err.Error(), "ottla migrate") {
+			t.Fatalf("starting on the directory of a Kafka voter: %v", err)
+		}
+		c.takeOver(c.Nodes...)
+		c.produceAll("r", "ottla")
+		if got := setGroupVersion(first, 1); !strings.Contains(got, "ottla migrate finish") {
+			t.Errorf("a feature upgrade before the finish: %q", got)
+		}
 
-	wait.Until(c.t, "all in sync", func() bool { return len(first.isr("r")) == 3 })
-	last.kill()
-	c.replicatedOn(first, "while-down")
-	must(t, last.release())
-	c.awaitStage(migrate.Following, c.nodes[:2]...)
-	meta, err := format.PeekMeta(last.disk, "/data")
-	must(t, err)
-	log, err := quorum.ReadKafkaLog(last.disk, "/data", batch.NewCodecs())
-	must(t, err)
-	if _, ok := log.Image.Topic("while-down"); !ok || meta.Fenced || storage.Adopted(last.disk, "/data") {
-		t.Fatalf("after the release: has the newest topic: %t, fenced: %t", ok, meta.Fenced)
-	}
+		wait.Until(c.T, "all in sync", func() bool { return len(first.ISR("r", 0)) == 3 })
+		last.Kill()
+		c.replicatedOn(first, "while-down")
+		must(t, releaseQuorum(last))
+		c.awaitStage(migrate.Following, c.Nodes[:2]...)
+		meta, err := format.PeekMeta(last.Disk, "/data")
+		must(t, err)
+		log, err := quorum.ReadKafkaLog(last.Disk, "/data", batch.NewCodecs())
+		must(t, err)
+		if _, ok := log.Image.Topic("while-down"); !ok || meta.Fenced || storage.Adopted(last.Disk, "/data") {
+			t.Fatalf("after the release: has the newest topic: %t, fenced: %t", ok, meta.Fenced)
+		}
 
-	c.takeOver(last)
-	c.produceAll("r", "again")
-	for _, m := range c.nodes {
-		must(t, first.site().Finish(t.Context(), m.controllerAddr()))
-	}
-	if got := first.setGroupVersion(1); got != "" {
-		t.Errorf("a feature upgrade after the finish: %q", got)
-	}
-	c.stop(last)
-	if err := last.release(); err == nil || !strings.Contains(err.Error(), "finished") {
-		t.Errorf("a release after the finish: %v", err)
-	}
-	c.start(last)
-	c.awaitStage(migrate.Finished, last)
-	if got := slices.Compact(c.readFromLeader("r")); !slices.Equal(got, []string{"kafka", "ottla", "again"}) {
-		t.Errorf("records: %q", got)
-	}
+		c.takeOver(last)
+		c.produceAll("r", "again")
+		for _, m := range c.Nodes {
+			must(t, siteOf(first).Finish(t.Context(), m.ControllerAddr()))
+		}
+		if got := setGroupVersion(first, 1); got != "" {
+			t.Errorf("a feature upgrade after the finish: %q", got)
+		}
+		c.Stop(last)
+		if err := releaseQuorum(last); err == nil || !strings.Contains(err.Error(), "finished") {
+			t.Errorf("a release after the finish: %v", err)
+		}
+		c.Start(last)
+		c.awaitStage(migrate.Finished, last)
+		if got := slices.Compact(c.readFromLeader("r")); !slices.Equal(got, []string{"kafka", "ottla", "again"}) {
+			t.Errorf("records: %q", got)
+		}
+	})
 }
 
 // replicatedOn creates a topic with one replica through a node.
-func (c *cluster) replicatedOn(m *host, name string) {
+func (c *cluster) replicatedOn(m *memcluster.Node, name string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 60_000
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}
-	wait.Until(c.t, "topic "+name, func() bool {
-		do[*kmsg.CreateTopicsResponse](m.dial(), req, 7)
+	wait.Until(c.T, "topic "+name, func() bool {
+		do[*kmsg.CreateTopicsResponse](clientOf(m), req, 7)
 		_, ok := m.Image().Topic(name)
 		return ok
 	})
@@ -182,49 +183,53 @@ func (c *cluster) replicatedOn(m *host, name string) {
 
 func TestAMigratedStaticQuorumReplacesALostDiskAndCanStillGoBack(t *testing.T) {
 	t.Parallel()
-	c := newStoppedKafka(t)
-	c.takeOver(c.nodes...)
-	m := c.nodes[1]
-	m.kill()
-	m.disk = vfs.NewMem()
-	c.start(m)
-	meta, err := format.PeekMeta(m.disk, "/data")
-	must(t, err)
-	site := m.site()
-	wait.Until(c.t, "the new directory to be a voter", func() bool {
-		report, err := site.Report(t.Context(), m.controllerAddr())
-		return err == nil && report.Stage == migrate.Unmanaged &&
-			slices.ContainsFunc(report.Voters, func(v migrate.Voter) bool {
-				return v.Directory == meta.DirectoryID.String()
-			})
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedKafka(t)
+		c.takeOver(c.Nodes...)
+		m := c.Nodes[1]
+		m.Kill()
+		m.Disk = vfs.NewMem()
+		c.Start(m)
+		meta, err := format.PeekMeta(m.Disk, "/data")
+		must(t, err)
+		site := siteOf(m)
+		wait.Until(c.T, "the new directory to be a voter", func() bool {
+			report, err := site.Report(t.Context(), m.ControllerAddr())
+			return err == nil && report.Stage == migrate.Unmanaged &&
+				slices.ContainsFunc(report.Voters, func(v migrate.Voter) bool {
+					return v.Directory == meta.DirectoryID.String()
+				})
+		})
+		c.Stop(m)
+		c.takeOver(m)
+		c.Stop(c.Nodes[0])
+		must(t, releaseQuorum(c.Nodes[0]))
+		c.awaitStage(migrate.Following, c.Nodes[1:]...)
 	})
-	c.stop(m)
-	c.takeOver(m)
-	c.stop(c.nodes[0])
-	must(t, c.nodes[0].release())
-	c.awaitStage(migrate.Following, c.nodes[1:]...)
 }
 
 func TestAFencedControllerRejectsOtherVotersAndAMissingLog(t *testing.T) {
 	t.Parallel()
-	c := newStoppedKafka(t)
-	m := c.nodes[0]
-	const state = `{"leaderId":-1,"leaderEpoch":9,"votedId":-1,` +
-		`"currentVoters":[{"voterId":1},{"voterId":2},{"voterId":3}],"data_version":0}`
-	must(t, vfs.WriteFileSync(m.disk, "/data/__cluster_metadata-0/quorum-state", []byte(state), 0o644))
-	must(t, m.site().SetFence(true))
+	synctest.Test(t, func(t *testing.T) {
+		c := newStoppedKafka(t)
+		m := c.Nodes[0]
+		const state = `{"leaderId":-1,"leaderEpoch":9,"votedId":-1,` +
+			`"currentVoters":[{"voterId":1},{"voterId":2},{"voterId":3}],"data_version":0}`
+		must(t, vfs.WriteFileSync(m.Disk, "/data/__cluster_metadata-0/quorum-state", []byte(state), 0o644))
+		must(t, siteOf(m).SetFence(true))
 
-	// Alone, it would hand the quorum over to itself while Kafka's other voters continue.
-	m.props = map[string]string{"controller.quorum.voters": "1@" + m.controllerAddr()}
-	const mismatch = "lists the nodes [1], but the voters are [1 2 3]"
-	for _, err := range []error{errors.Join(m.site().Obstacles()...), m.open()} {
-		if err == nil || !strings.Contains(err.Error(), mismatch) {
-			t.Errorf("with one voter in the configuration: %v", err)
+		// Alone, it would hand the quorum over to itself while Kafka's other voters continue.
+		m.Props = map[string]string{"controller.quorum.voters": "1@" + m.ControllerAddr()}
+		const mismatch = "lists the nodes [1], but the voters are [1 2 3]"
+		for _, err := range []error{errors.Join(siteOf(m).Obstacles()...), m.Open()} {
+			if err == nil || !strings.Contains(err.Error(), mismatch) {
+				t.Errorf("with one voter in the configuration: %v", err)
+			}
 		}
-	}
 
-	must(t, m.disk.RemoveAll("/data/__cluster_metadata-0"))
-	if err := m.open(); err == nil || !strings.Contains(err.Error(), "metadata log not found") {
-		t.Errorf("without the metadata log: %v", err)
-	}
+		must(t, m.Disk.RemoveAll("/data/__cluster_metadata-0"))
+		if err := m.Open(); err == nil || !strings.Contains(err.Error(), "metadata log not found") {
+			t.Errorf("without the metadata log: %v", err)
+		}
+	})
 }

@@ -1,10 +1,8 @@
 package node_test
 
 import (
-	"context"
 	"crypto/x509/pkix"
 	"io"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,8 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memcluster"
 )
 
 func TestTheLogNamesConnectionMistakes(t *testing.T) {
@@ -23,22 +20,19 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 			t.Fatal(err)
 		}
 		chain := strings.Index(string(pem), "-----BEGIN CERT")
-		network := memnet.New()
-		log := new(lines)
-		n := openWith(t, vfs.NewMem(), network, map[string]string{
+		f := start(t, nil, map[string]string{
 			"listeners":                      "PLAINTEXT://127.0.0.1:1,SSL://127.0.0.1:2,SASL://127.0.0.1:3,CONTROLLER://127.0.0.1:4",
 			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 			"ottla.http.listener":            "127.0.0.1:5", "sasl.enabled.mechanisms": "SCRAM-SHA-256",
 			"ssl.keystore.type":              "PEM",
 			"ssl.keystore.key":               string(pem[:chain]),
 			"ssl.keystore.certificate.chain": string(pem[chain:]),
-		}, slog.New(slog.NewTextHandler(log, nil)))
-		defer n.Close(context.Background())
+		})
 		frame := func(id string, req kmsg.Request) string {
 			return string(kmsg.NewRequestFormatter(kmsg.FormatterClientID(id)).AppendRequest(nil, req, 1))
 		}
 		send := func(port, text string) {
-			conn, err := network.Dial(t.Context(), "10.0.0.1", "127.0.0.1:"+port)
+			conn, err := f.net.Dial(t.Context(), "10.0.0.1", "127.0.0.1:"+port)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -54,7 +48,7 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 		send("4", frame("ottla-broker", kmsg.NewPtrApiVersionsRequest()))
 		send("4", versions+frame("app", kmsg.NewPtrDescribeClusterRequest()))
 		send("5", get)
-		if got := log.with(`msg="client`); len(got) > 0 {
+		if got := f.node.Logged(`msg="client`); len(got) > 0 {
 			t.Errorf("correct clients caused %v", got)
 		}
 		for _, c := range []struct{ port, text, want string }{
@@ -74,7 +68,8 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 			}
 			<-time.After(time.Minute)
 			send(c.port, c.text)
-			if got := log.with(c.want); len(got) != 2 || !strings.HasSuffix(got[1], "address=10.0.0.1 suppressed=2") {
+			if got := f.node.Logged(c.want); len(got) != 2 ||
+				!strings.HasSuffix(got[1], "address=10.0.0.1 suppressed=2") {
 				t.Errorf("%s: %q", c.want, got)
 			}
 		}
@@ -88,8 +83,8 @@ func TestRaisedQuorumTimeoutsLetAClusterWorkOverSlowLinks(t *testing.T) {
 			"controller.quorum.election.timeout.ms": "6000", "controller.quorum.fetch.timeout.ms": "30000",
 			"controller.quorum.request.timeout.ms": "20000", "broker.session.timeout.ms": "60000",
 			"initial.broker.registration.timeout.ms": "600000",
-		}, func(m *host) {
-			m.c.net.SetDelay(func(from, to string) time.Duration {
+		}, func(m *memcluster.Node) {
+			m.Cluster.Net.SetDelay(func(from, to string) time.Duration {
 				if from == to {
 					return 0
 				}

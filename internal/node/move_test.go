@@ -294,101 +294,108 @@ func TestAMoveUnderWay(t *testing.T) {
 		f.stop()
 	}
 	t.Run("goes on after a restart", func(t *testing.T) {
-		leak.Check(t)
-		mem, _, f, c, _, to := begin(t, false)
-		c.c.Close()
-		f.stop()
-		ends(t, mem, to)
+		synctest.Test(t, func(t *testing.T) {
+			mem, _, f, c, _, to := begin(t, false)
+			c.c.Close()
+			f.stop()
+			ends(t, mem, to)
+		})
 	})
 	t.Run("goes on after a crash", func(t *testing.T) {
-		leak.Check(t)
-		mem, _, f, c, _, to := begin(t, false)
-		c.c.Close()
-		crashed := mem.CrashClone(nil)
-		f.stop()
-		ends(t, crashed, to)
+		synctest.Test(t, func(t *testing.T) {
+			mem, _, f, c, _, to := begin(t, false)
+			c.c.Close()
+			crashed := mem.CrashClone(nil)
+			f.stop()
+			ends(t, crashed, to)
+		})
 	})
 	t.Run("begins again for a compacted topic", func(t *testing.T) {
-		leak.Check(t)
-		mem, _, f, c, _, to := begin(t, true)
-		c.c.Close()
-		f.stop()
-		ends(t, mem, to)
+		synctest.Test(t, func(t *testing.T) {
+			mem, _, f, c, _, to := begin(t, true)
+			c.c.Close()
+			f.stop()
+			ends(t, mem, to)
+		})
 	})
 	t.Run("is cancelled", func(t *testing.T) {
-		leak.Check(t)
-		mem, _, f, c, from, to := begin(t, false)
-		if code := c.move("t", 0, from); code != 0 {
-			t.Errorf("error %d", code)
-		}
-		wait.Until(t, "the copy is gone", func() bool {
-			entries, _ := mem.ReadDir(to)
-			for _, e := range entries {
-				if strings.HasPrefix(e.Name(), "t-0") {
-					return false
-				}
+		synctest.Test(t, func(t *testing.T) {
+			mem, _, f, c, from, to := begin(t, false)
+			if code := c.move("t", 0, from); code != 0 {
+				t.Errorf("error %d", code)
 			}
-			return true
-		})
-		if at := c.logDirs("t", 0); len(at) != 1 || at[from].size == 0 {
-			t.Errorf("it is in %v", at)
-		}
-		c.c.Close()
-		f.stop()
-	})
-	t.Run("ends with the topic", func(t *testing.T) {
-		leak.Check(t)
-		mem, _, f, c, from, to := begin(t, false)
-		req := kmsg.NewPtrDeleteTopicsRequest()
-		name := "t"
-		req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
-		req.TimeoutMillis = 10000
-		if code := do[*kmsg.DeleteTopicsResponse](c, req, 6).Topics[0].ErrorCode; code != 0 {
-			t.Fatalf("error %d", code)
-		}
-		wait.Until(t, "log and copy are on their way out", func() bool {
-			for _, dir := range []string{from, to} {
-				entries, _ := mem.ReadDir(dir)
+			wait.Until(t, "the copy is gone", func() bool {
+				entries, _ := mem.ReadDir(to)
 				for _, e := range entries {
-					if strings.HasPrefix(e.Name(), "t-0") && !strings.HasSuffix(e.Name(), "-delete") {
+					if strings.HasPrefix(e.Name(), "t-0") {
 						return false
 					}
 				}
+				return true
+			})
+			if at := c.logDirs("t", 0); len(at) != 1 || at[from].size == 0 {
+				t.Errorf("it is in %v", at)
 			}
-			return true
+			c.c.Close()
+			f.stop()
 		})
-		c.c.Close()
-		f.stop()
+	})
+	t.Run("ends with the topic", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			mem, _, f, c, from, to := begin(t, false)
+			req := kmsg.NewPtrDeleteTopicsRequest()
+			name := "t"
+			req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
+			req.TimeoutMillis = 10000
+			if code := do[*kmsg.DeleteTopicsResponse](c, req, 6).Topics[0].ErrorCode; code != 0 {
+				t.Fatalf("error %d", code)
+			}
+			wait.Until(t, "log and copy are on their way out", func() bool {
+				for _, dir := range []string{from, to} {
+					entries, _ := mem.ReadDir(dir)
+					for _, e := range entries {
+						if strings.HasPrefix(e.Name(), "t-0") && !strings.HasSuffix(e.Name(), "-delete") {
+							return false
+						}
+					}
+				}
+				return true
+			})
+			c.c.Close()
+			f.stop()
+		})
 	})
 	t.Run("is shown", func(t *testing.T) {
-		leak.Check(t)
-		_, _, f, c, from, to := begin(t, false)
-		at := c.logDirs("t", 0)
-		copied := at["+"+to]
-		log := at[from]
-		if copied.lag <= 0 || copied.size <= 0 || copied.size >= log.size || log.lag != 0 {
-			t.Errorf("%+v", at)
-		}
-		c.c.Close()
-		f.stop()
+		synctest.Test(t, func(t *testing.T) {
+			_, _, f, c, from, to := begin(t, false)
+			at := c.logDirs("t", 0)
+			copied := at["+"+to]
+			log := at[from]
+			if copied.lag <= 0 || copied.size <= 0 || copied.size >= log.size || log.lag != 0 {
+				t.Errorf("%+v", at)
+			}
+			c.c.Close()
+			f.stop()
+		})
 	})
 	t.Run("survives the failure of its folder", func(t *testing.T) {
-		leak.Check(t)
-		_, disk, f, c, from, to := begin(t, false)
-		disk.Add(vfs.Rule{Kind: vfs.OpAny, Path: to + "/*", Err: syscall.EIO})
-		c.create("u", 2) // one partition is placed in the failing directory
-		for p := range int32(2) {
-			c.produceTo("u", p, "x")
-		}
-		if code := c.produceTo("t", 0, "still written"); code != 0 {
-			t.Errorf("error %d", code)
-		}
-		wait.Until(t, "the future replica is no longer listed", func() bool { return len(c.logDirs("t", 0)) == 1 })
-		if at := c.logDirs("t", 0); len(at) != 1 || at[from].size == 0 {
-			t.Errorf("it is in %v", at)
-		}
-		c.c.Close()
-		f.stop()
+		synctest.Test(t, func(t *testing.T) {
+			_, disk, f, c, from, to := begin(t, false)
+			disk.Add(vfs.Rule{Kind: vfs.OpAny, Path: to + "/*", Err: syscall.EIO})
+			c.create("u", 2) // one partition is placed in the failing directory
+			for p := range int32(2) {
+				c.produceTo("u", p, "x")
+			}
+			if code := c.produceTo("t", 0, "still written"); code != 0 {
+				t.Errorf("error %d", code)
+			}
+			wait.Until(t, "the future replica is no longer listed", func() bool { return len(c.logDirs("t", 0)) == 1 })
+			if at := c.logDirs("t", 0); len(at) != 1 || at[from].size == 0 {
+				t.Errorf("it is in %v", at)
+			}
+			c.c.Close()
+			f.stop()
+		})
 	})
 }
 

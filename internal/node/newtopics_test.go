@@ -6,22 +6,19 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // A follower interrupts its fetch to add new partitions. This must not starve the existing
 // partitions, or creating many topics would block all producers.
 func TestReplicationGoesOnWhileTopicsAreCreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		f.controller(vfs.NewMem(), nil)
-		f.broker(1, vfs.NewMem(), nil)
-		f.broker(2, vfs.NewMem(), nil)
+		f := newFleet(t)
+		f.controller(nil, nil)
+		f.broker(1, nil, nil)
+		f.broker(2, nil, nil)
 		c := f.dial("b1:9092")
 		// The delay applies to new connections, so it must be set before the follower connects.
-		f.net.SetDelay(func(string, string) time.Duration { return 5 * time.Millisecond })
+		f.Net.SetDelay(func(string, string) time.Duration { return 5 * time.Millisecond })
 		f.create(c, "t", 1, 2)
 		f.isr(c, "t", 1, 2)
 		var creating sync.WaitGroup

@@ -234,85 +234,92 @@ func TestProducingToInternalTopicsIsRejected(t *testing.T) {
 // KIP-951: a Produce sent to a follower returns the current leader and its endpoint.
 func TestAWriteToAFollowerReturnsTheLeader(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	id := c.replicated("r")
-	c.produceAll("r", "known")
-	lead := c.leader("r")
-	other := c.nodes[lead.id%3]
-	wait.Until(c.t, "the follower to know the leader", func() bool {
-		return leaderOf(other.Node, "r") == model.NodeID(lead.id)
-	})
-	for _, version := range []int16{9, 10, 13} {
-		resp := do[*kmsg.ProduceResponse](other.dial(), produceRequest("r", id, -1, build(plain(), "astray")), version)
-		p := resp.Topics[0].Partitions[0]
-		if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.BaseOffset != -1 {
-			t.Errorf("version %d: error %d, offset %d", version, p.ErrorCode, p.BaseOffset)
-		}
-		if version < 10 {
-			if p.CurrentLeader.LeaderID != -1 || len(resp.Brokers) != 0 {
-				t.Errorf("version %d tells of node %d and %v", version, p.CurrentLeader.LeaderID, resp.Brokers)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		id := c.replicated("r")
+		c.produceAll("r", "known")
+		lead := c.Leader("r", 0)
+		other := c.Nodes[lead.ID%3]
+		wait.Until(c.T, "the follower to know the leader", func() bool {
+			return leaderOf(other, "r") == model.NodeID(lead.ID)
+		})
+		for _, version := range []int16{9, 10, 13} {
+			resp := do[*kmsg.ProduceResponse](
+				clientOf(other), produceRequest("r", id, -1, build(plain(), "astray")), version,
+			)
+			p := resp.Topics[0].Partitions[0]
+			if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.BaseOffset != -1 {
+				t.Errorf("version %d: error %d, offset %d", version, p.ErrorCode, p.BaseOffset)
 			}
-			continue
+			if version < 10 {
+				if p.CurrentLeader.LeaderID != -1 || len(resp.Brokers) != 0 {
+					t.Errorf("version %d tells of node %d and %v", version, p.CurrentLeader.LeaderID, resp.Brokers)
+				}
+				continue
+			}
+			topic, _ := other.Image().Topic("r")
+			known, _ := topic.Partition(0)
+			if p.CurrentLeader.LeaderID != lead.ID || p.CurrentLeader.LeaderEpoch != int32(known.LeaderEpoch) {
+				t.Errorf("version %d: node %d leads in epoch %d, want node %d in epoch %d",
+					version, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, lead.ID, known.LeaderEpoch)
+			}
+			if len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != lead.ID || resp.Brokers[0].Host != lead.Host ||
+				resp.Brokers[0].Port != 9092 || resp.Brokers[0].Rack == nil || *resp.Brokers[0].Rack != lead.Host {
+				t.Errorf("version %d: endpoints %+v", version, resp.Brokers)
+			}
 		}
-		topic, _ := other.Image().Topic("r")
-		known, _ := topic.Partition(0)
-		if p.CurrentLeader.LeaderID != int32(lead.id) || p.CurrentLeader.LeaderEpoch != int32(known.LeaderEpoch) {
-			t.Errorf("version %d: node %d leads in epoch %d, want node %d in epoch %d",
-				version, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, lead.id, known.LeaderEpoch)
-		}
-		if len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != int32(lead.id) || resp.Brokers[0].Host != lead.name() ||
-			resp.Brokers[0].Port != 9092 || resp.Brokers[0].Rack == nil || *resp.Brokers[0].Rack != lead.name() {
-			t.Errorf("version %d: endpoints %+v", version, resp.Brokers)
-		}
-	}
+	})
 }
 
 // KIP-951 also applies to a Produce or Fetch sent to a node that has no replica.
 func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, map[string]string{"offsets.topic.replication.factor": "1"})
-	c.assigned("r", []int32{1})
-	lead := c.leader("r")
-	other := c.nodes[1]
-	wait.Until(c.t, "the other node to know the topic", func() bool {
-		_, ok := other.Image().Topic("r")
-		return ok
-	})
-	topic, _ := other.Image().Topic("r")
-	known, _ := topic.Partition(0)
-	check := func(what string, code int16, leader, epoch int32, nodes int, host string) {
-		t.Helper()
-		if code != kerr.NotLeaderForPartition.Code || leader != int32(lead.id) || epoch != int32(known.LeaderEpoch) ||
-			nodes != 1 || host != lead.name() {
-			t.Errorf(
-				"%s: error %d, node %d leads in epoch %d, %d endpoints, the first %q; want error %d, node %d, epoch %d and its endpoint",
-				what, code, leader, epoch, nodes, host, kerr.NotLeaderForPartition.Code, lead.id, known.LeaderEpoch,
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, map[string]string{"offsets.topic.replication.factor": "1"})
+		c.assigned("r", []int32{1})
+		lead := c.Leader("r", 0)
+		other := c.Nodes[1]
+		wait.Until(c.T, "the other node to know the topic", func() bool {
+			_, ok := other.Image().Topic("r")
+			return ok
+		})
+		topic, _ := other.Image().Topic("r")
+		known, _ := topic.Partition(0)
+		check := func(what string, code int16, leader, epoch int32, nodes int, host string) {
+			t.Helper()
+			if code != kerr.NotLeaderForPartition.Code || leader != lead.ID || epoch != int32(known.LeaderEpoch) ||
+				nodes != 1 || host != lead.Host {
+				t.Errorf(
+					"%s: error %d, node %d leads in epoch %d, %d endpoints, the first %q; want error %d, node %d, epoch %d and its endpoint",
+					what, code, leader, epoch, nodes, host, kerr.NotLeaderForPartition.Code, lead.ID, known.LeaderEpoch,
+				)
+			}
+		}
+		for _, version := range []int16{10, 13} {
+			resp := do[*kmsg.ProduceResponse](
+				clientOf(other), produceRequest("r", topic.ID, -1, build(plain(), "astray")), version,
+			)
+			p := resp.Topics[0].Partitions[0]
+			host := ""
+			for _, b := range resp.Brokers {
+				host = b.Host
+			}
+			check(
+				fmt.Sprintf("Produce version %d", version), p.ErrorCode, p.CurrentLeader.LeaderID,
+				p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host,
 			)
 		}
-	}
-	for _, version := range []int16{10, 13} {
-		resp := do[*kmsg.ProduceResponse](
-			other.dial(), produceRequest("r", topic.ID, -1, build(plain(), "astray")), version,
-		)
-		p := resp.Topics[0].Partitions[0]
+		resp := do[*kmsg.FetchResponse](clientOf(other), fetchRequest("r", topic.ID, 0), 16)
+		p := one(resp)
 		host := ""
 		for _, b := range resp.Brokers {
 			host = b.Host
 		}
 		check(
-			fmt.Sprintf("Produce version %d", version), p.ErrorCode, p.CurrentLeader.LeaderID,
-			p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host,
+			"Fetch version 16", p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers),
+			host,
 		)
-	}
-	resp := do[*kmsg.FetchResponse](other.dial(), fetchRequest("r", topic.ID, 0), 16)
-	p := one(resp)
-	host := ""
-	for _, b := range resp.Brokers {
-		host = b.Host
-	}
-	check(
-		"Fetch version 16", p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host,
-	)
+	})
 }
 
 // As in Kafka, a write that is waiting when the ISR falls below min.insync.replicas keeps waiting,
@@ -325,16 +332,16 @@ func TestAWriteWaitsWhileReplicasAreTooFew(t *testing.T) {
 		})
 		c.replicated("r", "min.insync.replicas", "3")
 		c.produceAll("r", "all are there")
-		lead := c.leader("r")
-		cl := lead.dial()
-		c.nodes[lead.id%3].kill()
+		lead := c.Leader("r", 0)
+		cl := clientOf(lead)
+		c.Nodes[lead.ID%3].Kill()
 		req := produceRequest("r", [16]byte{}, -1, build(plain(), "waits"))
 		req.TimeoutMillis = 8000
 		p := do[*kmsg.ProduceResponse](cl, req, 12).Topics[0].Partitions[0]
 		if p.ErrorCode != kerr.RequestTimedOut.Code {
 			t.Errorf("the write that waited: error %d, want %d", p.ErrorCode, kerr.RequestTimedOut.Code)
 		}
-		wait.Until(c.t, "two in sync", func() bool { return len(lead.isr("r")) == 2 })
+		wait.Until(c.T, "two in sync", func() bool { return len(lead.ISR("r", 0)) == 2 })
 		if p := cl.produce("r", -1, build(plain(), "late")); p.ErrorCode != kerr.NotEnoughReplicas.Code {
 			t.Errorf("the next: error %d, want %d", p.ErrorCode, kerr.NotEnoughReplicas.Code)
 		}

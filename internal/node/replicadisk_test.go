@@ -9,9 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memcluster"
 )
 
 // A follower acknowledges a record only when it is on disk. If one partition cannot be synced
@@ -19,10 +18,10 @@ import (
 // shutdown.
 func TestAFollowerWhosePartitionCannotBeSyncedHoldsUpNothingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		ctl := f.controller(vfs.NewMem(), nil)
+		f := newFleet(t)
+		ctl := f.controller(nil, nil)
 		disk := vfs.Inject(vfs.NewMem())
-		one := f.broker(1, vfs.NewMem(), nil)
+		one := f.broker(1, nil, nil)
 		two := f.broker(2, disk, nil)
 		c := f.dial("b1:9092")
 		f.create(c, "full", 1, 2)
@@ -49,7 +48,7 @@ func TestAFollowerWhosePartitionCannotBeSyncedHoldsUpNothingElse(t *testing.T) {
 		}
 		stopped := make(chan struct{})
 		go func() {
-			f.stop(two)
+			f.Stop(two)
 			close(stopped)
 		}()
 		select {
@@ -59,8 +58,8 @@ func TestAFollowerWhosePartitionCannotBeSyncedHoldsUpNothingElse(t *testing.T) {
 			full.Remove()
 		}
 		c.c.Close()
-		f.stop(one)
-		f.stop(ctl)
+		f.Stop(one)
+		f.Stop(ctl)
 	})
 }
 
@@ -68,11 +67,11 @@ func TestAFollowerWhosePartitionCannotBeSyncedHoldsUpNothingElse(t *testing.T) {
 // disk.
 func TestAFollowerRejoinsAfterALogDirFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		ctl := f.controller(vfs.NewMem(), nil)
+		f := newFleet(t)
+		ctl := f.controller(nil, nil)
 		disk := vfs.Inject(vfs.NewMem())
 		two := map[string]string{"log.dirs": "/data,/other"}
-		lead := f.broker(1, vfs.NewMem(), nil)
+		lead := f.broker(1, nil, nil)
 		follower := f.broker(2, disk, two)
 		c := f.dial("b1:9092")
 		topics := strings.Split("abcdefgh", "") // half of them are placed in /other
@@ -85,14 +84,14 @@ func TestAFollowerRejoinsAfterALogDirFailure(t *testing.T) {
 			f.put(c, topics[i], "x")
 		}
 		time.Sleep(10 * time.Second)
-		f.stop(follower)
+		f.Stop(follower)
 		follower = f.broker(2, disk, two)
 		for _, topic := range topics {
 			f.isr(c, topic, 1, 2)
 		}
 		c.c.Close()
-		for _, n := range []*node.Node{lead, follower, ctl} {
-			f.stop(n)
+		for _, n := range []*memcluster.Node{lead, follower, ctl} {
+			f.Stop(n)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,47 +17,48 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// internalListeners configures separate inter-broker and controller listeners with the given
+// setInternalListeners configures separate inter-broker and controller listeners with the given
 // protocol. Clients use PLAINTEXT, so that the tests exercise only the connections between nodes.
-func (m *host) internalListeners(protocol string, more map[string]string) {
-	m.props = map[string]string{
+func setInternalListeners(m *memcluster.Node, protocol string, more map[string]string) {
+	m.Props = map[string]string{
 		"listeners": fmt.Sprintf(
-			"PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094,CONTROLLER://%[1]s:9093", m.name(),
+			"PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094,CONTROLLER://%[1]s:9093", m.Host,
 		),
-		"advertised.listeners":           fmt.Sprintf("PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094", m.name()),
+		"advertised.listeners":           fmt.Sprintf("PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094", m.Host),
 		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,BROKERS:" + protocol + ",CONTROLLER:" + protocol,
 		"inter.broker.listener.name":     "BROKERS",
 	}
-	maps.Copy(m.props, more)
+	maps.Copy(m.Props, more)
 }
 
 // certify writes a node's key and chain, and its CA's certificate, to its disk.
-func (m *host) certify(ca *cert.CA) {
-	m.c.t.Helper()
-	pem, err := ca.Issue(pkix.Name{CommonName: "node"}, []string{m.name()}, time.Now(), time.Hour)
+func certify(m *memcluster.Node, ca *cert.CA) {
+	m.Cluster.T.Helper()
+	pem, err := ca.Issue(pkix.Name{CommonName: "node"}, []string{m.Host}, time.Now(), time.Hour)
 	if err != nil {
-		m.c.t.Fatal(err)
+		m.Cluster.T.Fatal(err)
 	}
-	m.write("/tls/node.pem", pem)
+	writeSecret(m, "/tls/node.pem", pem)
 }
 
-func (m *host) write(name string, b []byte) {
-	m.c.t.Helper()
-	if err := m.disk.MkdirAll("/tls", 0o755); err != nil {
-		m.c.t.Fatal(err)
+func writeSecret(m *memcluster.Node, name string, b []byte) {
+	m.Cluster.T.Helper()
+	if err := m.Disk.MkdirAll("/tls", 0o755); err != nil {
+		m.Cluster.T.Fatal(err)
 	}
-	if err := vfs.WriteFileSync(m.disk, name, b, 0o600); err != nil {
-		m.c.t.Fatal(err)
+	if err := vfs.WriteFileSync(m.Disk, name, b, 0o600); err != nil {
+		m.Cluster.T.Fatal(err)
 	}
-	if err := m.disk.SyncDir("/tls"); err != nil {
-		m.c.t.Fatal(err)
+	if err := m.Disk.SyncDir("/tls"); err != nil {
+		m.Cluster.T.Fatal(err)
 	}
-	if err := m.disk.SyncDir("/"); err != nil {
-		m.c.t.Fatal(err)
+	if err := m.Disk.SyncDir("/"); err != nil {
+		m.Cluster.T.Fatal(err)
 	}
 }
 
@@ -79,70 +81,74 @@ var mutualTLS = map[string]string{
 
 // checkFailover produces, kills the leader, produces again and restarts the old leader.
 func (c *cluster) checkFailover() {
-	c.t.Helper()
+	c.T.Helper()
 	c.replicated("r", "min.insync.replicas", "2")
 	want := 0
 	for range 5 {
 		c.produceAll("r", fmt.Sprint(want))
 		want++
 	}
-	lead := c.leader("r")
-	wait.Until(c.t, "all in sync", func() bool { return len(lead.isr("r")) == 3 })
-	lead.kill()
+	lead := c.Leader("r", 0)
+	wait.Until(c.T, "all in sync", func() bool { return len(lead.ISR("r", 0)) == 3 })
+	lead.Kill()
 	c.produceAll("r", fmt.Sprint(want))
-	next := c.leader("r")
-	if got := next.readAll("r"); len(got) < want+1 {
-		c.t.Fatalf("%d records: %v", len(got), got)
+	next := c.Leader("r", 0)
+	if got := recordsOf(next, "r"); len(got) < want+1 {
+		c.T.Fatalf("%d records: %v", len(got), got)
 	}
-	c.start(lead)
-	wait.Until(c.t, "all in sync again", func() bool { return len(next.isr("r")) == 3 })
+	c.Start(lead)
+	wait.Until(c.T, "all in sync again", func() bool { return len(next.ISR("r", 0)) == 3 })
 }
 
-// certified configures the node to connect to other nodes with the given protocol over mutual TLS.
-func (m *host) certified(ca *cert.CA, protocol string) {
-	m.certify(ca)
-	m.write("/tls/ca.pem", ca.CertificatePEM())
-	m.internalListeners(protocol, mutualTLS)
+// setCertified configures the node to connect to other nodes with the given protocol over mutual TLS.
+func setCertified(m *memcluster.Node, ca *cert.CA, protocol string) {
+	certify(m, ca)
+	writeSecret(m, "/tls/ca.pem", ca.CertificatePEM())
+	setInternalListeners(m, protocol, mutualTLS)
 }
 
 func TestNodesConnectWithMutualTLS(t *testing.T) {
 	t.Parallel()
-	ca := newCA(t)
-	c := newClusterOf(t, 3, nil, func(m *host) {
-		m.certified(ca, "SSL")
+	synctest.Test(t, func(t *testing.T) {
+		ca := newCA(t)
+		c := newClusterOf(t, 3, nil, func(m *memcluster.Node) {
+			setCertified(m, ca, "SSL")
+		})
+		c.checkFailover()
 	})
-	c.checkFailover()
 }
 
 func TestNodesAuthenticateWithSCRAM(t *testing.T) {
 	suite.Bulk(t)
 	t.Parallel()
-	ca := newCA(t)
-	login := scramModule + ` required username="node" password="node-secret";`
-	c := newClusterOf(t, 3, nil, func(m *host) {
-		m.certified(ca, "SASL_SSL")
-		maps.Copy(m.props, map[string]string{
-			"ssl.principal.mapping.rules":                             "RULE:^CN=nobody$/x/", // the principal comes from SASL, not from the certificate
-			"sasl.enabled.mechanisms":                                 config.ScramSHA512,
-			"sasl.mechanism.inter.broker.protocol":                    config.ScramSHA512,
-			"sasl.mechanism.controller.protocol":                      config.ScramSHA512,
-			"listener.name.brokers.scram-sha-512.sasl.jaas.config":    login,
-			"listener.name.controller.scram-sha-512.sasl.jaas.config": login,
+	synctest.Test(t, func(t *testing.T) {
+		ca := newCA(t)
+		login := scramModule + ` required username="node" password="node-secret";`
+		c := newClusterOf(t, 3, nil, func(m *memcluster.Node) {
+			setCertified(m, ca, "SASL_SSL")
+			maps.Copy(m.Props, map[string]string{
+				"ssl.principal.mapping.rules":                             "RULE:^CN=nobody$/x/", // the principal comes from SASL, not from the certificate
+				"sasl.enabled.mechanisms":                                 config.ScramSHA512,
+				"sasl.mechanism.inter.broker.protocol":                    config.ScramSHA512,
+				"sasl.mechanism.controller.protocol":                      config.ScramSHA512,
+				"listener.name.brokers.scram-sha-512.sasl.jaas.config":    login,
+				"listener.name.controller.scram-sha-512.sasl.jaas.config": login,
+			})
 		})
+		clientOf(c.Nodes[0]).addUser(config.ScramSHA512, "node", "node-secret", 4096)
+		c.checkFailover()
 	})
-	c.nodes[0].dial().addUser(config.ScramSHA512, "node", "node-secret", 4096)
-	c.checkFailover()
 }
 
 // load produces records sequentially until stop is called, which returns the number acknowledged.
 // Nodes may be restarted meanwhile, because load uses only their addresses.
 func (c *cluster) load(topic string) (stop func() int) {
-	c.t.Helper()
+	c.T.Helper()
 	var addrs []string
-	for _, m := range c.nodes {
+	for _, m := range c.Nodes {
 		addrs = append(addrs, m.Addr("PLAINTEXT"))
 	}
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.net.Dial(ctx, "10.0.0.1", addr) }
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.Net.Dial(ctx, "10.0.0.1", addr) }
 	// acks reports whether the node at an address acknowledges a record.
 	acks := func(ctx context.Context, addr, value string) bool {
 		cl, err := wire.Dial(ctx, dial, addr, wire.ClientConfig{ClientID: "test"})
@@ -150,7 +156,7 @@ func (c *cluster) load(topic string) (stop func() int) {
 			return false
 		}
 		defer cl.Close()
-		resp, err := client{c.t, cl}.try(produceRequest(topic, [16]byte{}, -1, build(plain(), value)), 12)
+		resp, err := client{c.T, cl}.try(produceRequest(topic, [16]byte{}, -1, build(plain(), value)), 12)
 		return err == nil && resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -176,7 +182,7 @@ func (c *cluster) load(topic string) (stop func() int) {
 // wantAcked checks that the log has all acknowledged records in order. A retried record may appear
 // twice.
 func (c *cluster) wantAcked(topic string, acked int) {
-	c.t.Helper()
+	c.T.Helper()
 	next := 0
 	for _, v := range c.readFromLeader(topic) {
 		if v == fmt.Sprint(next) {
@@ -184,16 +190,16 @@ func (c *cluster) wantAcked(topic string, acked int) {
 		}
 	}
 	if next < acked {
-		c.t.Errorf("record %d of %d acked ones is missing", next, acked)
+		c.T.Errorf("record %d of %d acked ones is missing", next, acked)
 	}
 }
 
-// serial returns the serial number of the certificate that a listener presents.
-func (m *host) serial(listener string) string {
-	m.c.t.Helper()
-	nc, err := m.c.net.Dial(context.Background(), "10.0.0.1", m.Addr(listener))
+// serialOf returns the serial number of the certificate that a listener presents.
+func serialOf(m *memcluster.Node, listener string) string {
+	m.Cluster.T.Helper()
+	nc, err := m.Cluster.Net.Dial(context.Background(), "10.0.0.1", m.Addr(listener))
 	if err != nil {
-		m.c.t.Fatal(err)
+		m.Cluster.T.Fatal(err)
 	}
 	defer nc.Close()
 	tc := tls.Client(nc, &tls.Config{InsecureSkipVerify: true})
@@ -208,61 +214,61 @@ func TestCertificatesAndTheirCAAreRenewedUnderLoad(t *testing.T) {
 	t.Parallel()
 	old := newCA(t)
 	next := newCA(t)
-	c := newClusterOf(t, 3, nil, func(m *host) {
-		m.certify(old)
-		m.write("/tls/ca.pem", old.CertificatePEM())
-		m.internalListeners("SSL", mutualTLS)
+	c := newClusterOf(t, 3, nil, func(m *memcluster.Node) {
+		certify(m, old)
+		writeSecret(m, "/tls/ca.pem", old.CertificatePEM())
+		setInternalListeners(m, "SSL", mutualTLS)
 	})
 	c.replicated("r", "min.insync.replicas", "2")
 	stop := c.load("r")
 	both := append(old.CertificatePEM(), next.CertificatePEM()...)
-	for _, m := range c.nodes {
-		m.write("/tls/ca.pem", both)
+	for _, m := range c.Nodes {
+		writeSecret(m, "/tls/ca.pem", both)
 	}
-	was := make(map[*host]string)
-	for _, m := range c.nodes {
-		was[m] = m.serial("BROKERS")
-		wait.Until(c.t, "trust in the new CA", func() bool { return m.trusts(next) })
+	was := make(map[*memcluster.Node]string)
+	for _, m := range c.Nodes {
+		was[m] = serialOf(m, "BROKERS")
+		wait.Until(c.T, "trust in the new CA", func() bool { return trusts(m, next) })
 	}
-	for _, m := range c.nodes {
-		m.certify(next)
+	for _, m := range c.Nodes {
+		certify(m, next)
 	}
-	for _, m := range c.nodes {
-		wait.Until(c.t, "the new certificate", func() bool {
-			return m.serial("BROKERS") != was[m] && m.serial("CONTROLLER") != was[m]
+	for _, m := range c.Nodes {
+		wait.Until(c.T, "the new certificate", func() bool {
+			return serialOf(m, "BROKERS") != was[m] && serialOf(m, "CONTROLLER") != was[m]
 		})
-		m.write("/tls/ca.pem", next.CertificatePEM())
+		writeSecret(m, "/tls/ca.pem", next.CertificatePEM())
 	}
-	for _, m := range c.nodes { // a restart makes each node connect with its new certificate
-		c.stop(m)
-		c.start(m)
-		wait.Until(c.t, "all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
-		if m.trusts(old) {
-			t.Errorf("node %d lets in who has a certificate of the old CA", m.id)
+	for _, m := range c.Nodes { // a restart makes each node connect with its new certificate
+		c.Stop(m)
+		c.Start(m)
+		wait.Until(c.T, "all in sync", func() bool { return len(c.Leader("r", 0).ISR("r", 0)) == 3 })
+		if trusts(m, old) {
+			t.Errorf("node %d lets in who has a certificate of the old CA", m.ID)
 		}
 	}
 	c.wantAcked("r", stop())
 }
 
 // trusts reports whether the node accepts a client certificate issued by a CA.
-func (m *host) trusts(ca *cert.CA) bool {
-	m.c.t.Helper()
+func trusts(m *memcluster.Node, ca *cert.CA) bool {
+	m.Cluster.T.Helper()
 	pem, err := ca.Issue(pkix.Name{CommonName: "node"}, nil, time.Now(), time.Hour)
 	if err != nil {
-		m.c.t.Fatal(err)
+		m.Cluster.T.Fatal(err)
 	}
 	pair, err := tls.X509KeyPair(pem, pem)
 	if err != nil {
-		m.c.t.Fatal(err)
+		m.Cluster.T.Fatal(err)
 	}
-	nc, err := m.c.net.Dial(context.Background(), "10.0.0.1", m.Addr("BROKERS"))
+	nc, err := m.Cluster.Net.Dial(context.Background(), "10.0.0.1", m.Addr("BROKERS"))
 	if err != nil {
-		m.c.t.Fatal(err)
+		m.Cluster.T.Fatal(err)
 	}
 	tc := tls.Client(nc, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}})
 	cl := wire.NewClient(tc, wire.ClientConfig{})
 	defer cl.Close()
-	_, err = client{m.c.t, cl}.try(kmsg.NewPtrMetadataRequest(), 12)
+	_, err = client{m.Cluster.T, cl}.try(kmsg.NewPtrMetadataRequest(), 12)
 	return err == nil
 }
 
@@ -281,30 +287,30 @@ func TestPasswordsBetweenNodesAreRenewedUnderLoad(t *testing.T) {
 			"connection.failed.authentication.delay.ms":               "1",
 		}
 	}
-	c := newClusterOf(t, 3, nil, func(m *host) { m.internalListeners("SASL_PLAINTEXT", login("first")) })
-	admin := c.nodes[0].dial()
+	c := newClusterOf(t, 3, nil, func(m *memcluster.Node) { setInternalListeners(m, "SASL_PLAINTEXT", login("first")) })
+	admin := clientOf(c.Nodes[0])
 	admin.addUser(config.ScramSHA256, "first", "secret of first", 4096)
 	c.replicated("r", "min.insync.replicas", "2")
 	stop := c.load("r")
 	admin.addUser(config.ScramSHA256, "second", "secret of second", 4096)
-	for _, m := range c.nodes {
-		c.stop(m)
-		m.internalListeners("SASL_PLAINTEXT", login("second"))
-		c.start(m)
-		wait.Until(c.t, "all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
+	for _, m := range c.Nodes {
+		c.Stop(m)
+		setInternalListeners(m, "SASL_PLAINTEXT", login("second"))
+		c.Start(m)
+		wait.Until(c.T, "all in sync", func() bool { return len(c.Leader("r", 0).ISR("r", 0)) == 3 })
 	}
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	d := kmsg.NewAlterUserSCRAMCredentialsRequestDeletion()
 	d.Name = "first"
 	d.Mechanism = 1
 	req.Deletions = append(req.Deletions, d)
-	if got := do[*kmsg.AlterUserSCRAMCredentialsResponse](c.nodes[1].dial(), req, 0).Results[0]; got.ErrorCode != 0 {
+	if got := do[*kmsg.AlterUserSCRAMCredentialsResponse](clientOf(c.Nodes[1]), req, 0).Results[0]; got.ErrorCode != 0 {
 		t.Fatalf("deleting the first user: %+v", got)
 	}
-	for _, m := range c.nodes {
-		c.stop(m)
-		c.start(m)
-		wait.Until(c.t, "all in sync", func() bool { return len(c.leader("r").isr("r")) == 3 })
+	for _, m := range c.Nodes {
+		c.Stop(m)
+		c.Start(m)
+		wait.Until(c.T, "all in sync", func() bool { return len(c.Leader("r", 0).ISR("r", 0)) == 3 })
 	}
 	c.wantAcked("r", stop())
 }
@@ -314,25 +320,26 @@ func TestPasswordsBetweenNodesAreRenewedUnderLoad(t *testing.T) {
 func TestUnusableKeystoresAreRejected(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	c := newClusterOf(t, 1, nil, func(m *host) {
-		m.certified(ca, "SSL")
+	c := newClusterOf(t, 1, nil, func(m *memcluster.Node) {
+		setCertified(m, ca, "SSL")
 	})
-	m := c.nodes[0]
-	other, err := ca.Issue(pkix.Name{CommonName: "mail"}, []string{m.name()}, time.Now(), time.Hour)
+	m := c.Nodes[0]
+	other, err := ca.Issue(pkix.Name{CommonName: "mail"}, []string{m.Host}, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := ca.Issue(pkix.Name{CommonName: "node"}, []string{m.name()}, time.Now(), time.Hour)
+	again, err := ca.Issue(pkix.Name{CommonName: "node"}, []string{m.Host}, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.write("/tls/other.pem", other)
-	m.write("/tls/next.pem", again)
+	writeSecret(m, "/tls/other.pem", other)
+	writeSecret(m, "/tls/next.pem", again)
 	for _, x := range []struct {
 		file string
 		want int16
 	}{{"/tls/nowhere.pem", 42}, {"/tls/ca.pem", 42}, {"/tls/other.pem", 42}, {"/tls/next.pem", 0}} {
-		if got := m.dial().alter(ofBroker, "1", "listener.name.brokers.ssl.keystore.location", x.file); got != x.want {
+		if got := clientOf(m).
+			alter(ofBroker, "1", "listener.name.brokers.ssl.keystore.location", x.file); got != x.want {
 			t.Errorf("%s: error %d, want %d", x.file, got, x.want)
 		}
 	}
@@ -342,13 +349,13 @@ func TestUnusableKeystoresAreRejected(t *testing.T) {
 func TestKeysOfAnUnauthorizedClientAreNotOpened(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	c := newClusterOf(t, 1, nil, func(m *host) {
-		m.certified(ca, "SSL")
-		m.props["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-		m.props["super.users"] = "User:CN=node"
+	c := newClusterOf(t, 1, nil, func(m *memcluster.Node) {
+		setCertified(m, ca, "SSL")
+		m.Props["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+		m.Props["super.users"] = "User:CN=node"
 	})
 	const clusterAuthorizationFailed = 31
-	got := c.nodes[0].dial().alter(ofBroker, "1", "listener.name.brokers.ssl.keystore.location", "/tls/nowhere.pem")
+	got := clientOf(c.Nodes[0]).alter(ofBroker, "1", "listener.name.brokers.ssl.keystore.location", "/tls/nowhere.pem")
 	if got != clusterAuthorizationFailed {
 		t.Errorf("error %d, want %d", got, clusterAuthorizationFailed)
 	}

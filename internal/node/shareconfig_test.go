@@ -18,9 +18,9 @@ type shareSession struct {
 }
 
 func (q *jobQueue) session() *shareSession {
-	leader := q.leader("jobs")
+	leader := q.Leader("jobs", 0)
 	topic, _ := leader.Image().Topic("jobs")
-	return &shareSession{leader.dial(), kmsg.ShareFetchRequest{
+	return &shareSession{clientOf(leader), kmsg.ShareFetchRequest{
 		GroupID:          new("workers"),
 		MemberID:         new("m"),
 		MaxWaitMillis:    500,

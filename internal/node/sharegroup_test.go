@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -35,8 +36,8 @@ func newJobQueue(t *testing.T) *jobQueue {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
-	q := &jobQueue{ctx: ctx, cluster: newClusterOf(t, 3, props, func(m *host) {
-		m.props = map[string]string{"ottla.http.listener": m.name() + ":8080"}
+	q := &jobQueue{ctx: ctx, cluster: newClusterOf(t, 3, props, func(m *memcluster.Node) {
+		m.Props = map[string]string{"ottla.http.listener": m.Host + ":8080"}
 	})}
 	q.cl = q.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite())
 	q.adm = kadm.NewClient(q.cl)
@@ -53,17 +54,17 @@ func newJobQueue(t *testing.T) *jobQueue {
 }
 
 func (q *jobQueue) must(err error) {
-	q.t.Helper()
+	q.T.Helper()
 	if err != nil {
-		q.t.Fatal(err)
+		q.T.Fatal(err)
 	}
 }
 
 func (q *jobQueue) connect(opts ...kgo.Opt) *kgo.Client {
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return q.net.Dial(ctx, "10.0.0.1", addr) }
-	cl, err := kgo.NewClient(append(opts, kgo.Dialer(dial), kgo.SeedBrokers(q.nodes[2].Addr("PLAINTEXT")))...)
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return q.Net.Dial(ctx, "10.0.0.1", addr) }
+	cl, err := kgo.NewClient(append(opts, kgo.Dialer(dial), kgo.SeedBrokers(q.Nodes[2].Addr("PLAINTEXT")))...)
 	q.must(err)
-	q.t.Cleanup(cl.Close)
+	q.T.Cleanup(cl.Close)
 	return cl
 }
 
@@ -73,7 +74,7 @@ func (q *jobQueue) worker() *kgo.Client {
 
 // submit writes n jobs to a partition, and returns them.
 func (q *jobQueue) submit(partition int32, prefix string, n int) (jobs []string) {
-	q.t.Helper()
+	q.T.Helper()
 	var records []*kgo.Record
 	for i := range n {
 		jobs = append(jobs, fmt.Sprintf("%s%03d", prefix, i))
@@ -85,14 +86,14 @@ func (q *jobQueue) submit(partition int32, prefix string, n int) (jobs []string)
 
 // work accepts as many records as there are jobs, which must be those jobs on their first delivery.
 func (q *jobQueue) work(worker *kgo.Client, jobs []string) {
-	q.t.Helper()
+	q.T.Helper()
 	ctx, cancel := context.WithTimeout(q.ctx, time.Minute)
 	defer cancel()
 	var got []string
 	for len(got) < len(jobs) && ctx.Err() == nil {
 		for r := range worker.PollFetches(ctx).RecordsAll() {
 			if r.DeliveryCount() != 1 {
-				q.t.Errorf("job %s has delivery count %d", r.Value, r.DeliveryCount())
+				q.T.Errorf("job %s has delivery count %d", r.Value, r.DeliveryCount())
 			}
 			got = append(got, string(r.Value))
 			r.Ack(kgo.AckAccept)
@@ -101,13 +102,13 @@ func (q *jobQueue) work(worker *kgo.Client, jobs []string) {
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, jobs) {
-		q.t.Fatalf("the worker received %d of %d jobs: %v", len(got), len(jobs), got)
+		q.T.Fatalf("the worker received %d of %d jobs: %v", len(got), len(jobs), got)
 	}
 }
 
 // startAtZero creates the group with an offset reset.
 func (q *jobQueue) startAtZero() {
-	wait.Until(q.t, "the offset reset", func() bool {
+	wait.Until(q.T, "the offset reset", func() bool {
 		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{
 			GroupID: "workers",
 			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
@@ -120,12 +121,12 @@ func (q *jobQueue) startAtZero() {
 
 // awaitPositions waits for the start offset and the lag of each partition, as start+lag.
 func (q *jobQueue) awaitPositions(want string) {
-	q.t.Helper()
-	wait.Within(q.t, time.Minute, "the positions", func() error {
+	q.T.Helper()
+	wait.Within(q.T, time.Minute, "the positions", func() error {
 		var got []string
-		for _, m := range q.nodes {
+		for _, m := range q.Nodes {
 			if m.Node != nil {
-				got = append(got, m.sharePositions("workers")...)
+				got = append(got, sharePositionsOf(m, "workers")...)
 			}
 		}
 		if strings.Join(got, " ") != want {
@@ -135,12 +136,12 @@ func (q *jobQueue) awaitPositions(want string) {
 	})
 }
 
-// sharePositions returns the positions of a share group, or nil unless this node is its coordinator.
-func (m *host) sharePositions(group string) (positions []string) {
+// sharePositionsOf returns the positions of a share group, or nil unless this node is its coordinator.
+func sharePositionsOf(m *memcluster.Node, group string) (positions []string) {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{
 		Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}},
 	}
-	for _, t := range do[*kmsg.DescribeShareGroupOffsetsResponse](m.dial(), req, 1).Groups[0].Topics {
+	for _, t := range do[*kmsg.DescribeShareGroupOffsetsResponse](clientOf(m), req, 1).Groups[0].Topics {
 		for _, p := range t.Partitions {
 			positions = append(positions, fmt.Sprintf("%d+%d", p.StartOffset, p.Lag))
 		}
@@ -184,29 +185,29 @@ func TestAShareGroupDeliversRecordsAtReusedOffsets(t *testing.T) {
 // a worker returns.
 func testReusedOffsets(t *testing.T, grown int) {
 	q := newJobQueue(t)
-	first := q.nodes[0]
-	second := q.nodes[1]
+	first := q.Nodes[0]
+	second := q.Nodes[1]
 	q.startAtZero()
 	jobs := q.submit(0, "a", 10)
-	q.stop(second)
+	q.Stop(second)
 	jobs = append(jobs, q.submit(0, "b", 100)...)
 	worker := q.worker()
 	q.work(worker, jobs)
 	worker.Close()
 	q.awaitPositions("110+0")
 
-	first.kill()
-	q.start(second)
-	wait.Until(q.t, "the unclean election", func() bool {
+	first.Kill()
+	q.Start(second)
+	wait.Until(q.T, "the unclean election", func() bool {
 		_, _ = q.adm.ElectLeaders(q.ctx, kadm.ElectLiveReplica, kadm.TopicsSet{"jobs": {0: {}}})
 		time.Sleep(time.Second)
-		return leaderOf(second.Node, "jobs") == model.NodeID(second.id)
+		return leaderOf(second, "jobs") == model.NodeID(second.ID)
 	})
 	jobs = q.submit(0, "c", grown)
 	if grown > 100 {
-		q.start(first)
-		wait.Until(q.t, "a full ISR", func() bool { return len(second.isr("jobs")) == 2 })
-		q.stop(second)
+		q.Start(first)
+		wait.Until(q.T, "a full ISR", func() bool { return len(second.ISR("jobs", 0)) == 2 })
+		q.Stop(second)
 	}
 	q.awaitPositions(fmt.Sprintf("10+%d", grown))
 	worker = q.worker()
@@ -214,9 +215,9 @@ func testReusedOffsets(t *testing.T, grown int) {
 	q.work(worker, q.submit(0, "d", 100))
 
 	var rewinds []string
-	for _, m := range q.nodes {
+	for _, m := range q.Nodes {
 		if m.Node != nil {
-			rewinds = append(rewinds, m.scrape().value("ottla_share_rewinds_total"))
+			rewinds = append(rewinds, metricsOf(m).value("ottla_share_rewinds_total"))
 		}
 	}
 	slices.Sort(rewinds)
@@ -272,8 +273,8 @@ func (q *jobQueue) heartbeater(kind string) func() (int32, error) {
 			epoch, interval int32
 		}
 		var got outcome
-		for _, m := range q.nodes {
-			switch r := do[kmsg.Response](m.dial(), req, 1).(type) {
+		for _, m := range q.Nodes {
+			switch r := do[kmsg.Response](clientOf(m), req, 1).(type) {
 			case *kmsg.ConsumerGroupHeartbeatResponse:
 				got = outcome{r.ErrorCode, r.MemberEpoch, r.HeartbeatIntervalMillis}
 			case *kmsg.ShareGroupHeartbeatResponse:

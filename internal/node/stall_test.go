@@ -3,7 +3,6 @@ package node_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -17,10 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // stallTimeout is how long a reader may receive nothing while records are available. It is far
@@ -44,7 +41,7 @@ func TestReadersNeverStall(t *testing.T) {
 		stress(t, func() client { return f.dial() })
 	})
 	t.Run("over TCP", func(t *testing.T) {
-		n := openTCP(t)
+		n := openOnDisk(t, node.Config{}, nil) // real sockets and files, where sendfile works
 		stress(t, func() client {
 			c, err := wire.Dial(
 				context.Background(),
@@ -59,36 +56,6 @@ func TestReadersNeverStall(t *testing.T) {
 			return client{t, c}
 		})
 	})
-}
-
-// openTCP opens a node on loopback sockets and a real disk, where sendfile works.
-func openTCP(t *testing.T) *node.Node {
-	t.Helper()
-	props := config.Default()
-	props["log.dirs"] = t.TempDir()
-	props["ottla.http.listener"] = ""
-	props["listeners"] = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"
-	settings, _, err := config.Load(props)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := node.Open(context.Background(), node.Config{
-		Settings: settings,
-		FS:       vfs.OS(),
-		Log:      slog.New(slog.NewTextHandler(t.Output(), nil)),
-		Seed:     7,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if err := n.Close(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	return n
 }
 
 // stressed is a topic with the acknowledged end offsets of its partitions.

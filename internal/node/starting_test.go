@@ -14,38 +14,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/wire"
-	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // A broker that waits for its controller holds its port but refuses connections. Once it is
 // unfenced, it serves.
 func TestABrokerThatCannotStartRefusesConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
+		f := newFleet(t)
 		started := make(chan struct{})
 		go func() {
 			defer close(started)
-			n, err := f.try("b1", vfs.NewMem(), brokerAlone("b1", 1)) // its controller is down
-			if err != nil {
+			if _, err := f.try("b1", nil, brokerAlone("b1", 1)); err != nil { // its controller is down
 				t.Error(err)
-				return
 			}
-			t.Cleanup(func() { f.stop(n) })
 		}()
 		synctest.Wait()
-		if _, err := f.net.Listen("b1:9092"); !errors.Is(err, syscall.EADDRINUSE) {
+		if _, err := f.Net.Listen("b1:9092"); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Errorf("listening on the broker's port: %v, want it to be in use", err)
 		}
 		for _, after := range []time.Duration{0, 10 * time.Second} {
 			time.Sleep(after)
-			if _, err := f.net.Dial(t.Context(), "client", "b1:9092"); !errors.Is(err, syscall.ECONNREFUSED) {
+			if _, err := f.Net.Dial(t.Context(), "client", "b1:9092"); !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Errorf("connecting after %v: %v, want a refused connection", after, err)
 			}
 		}
-		f.controller(vfs.NewMem(), nil)
+		f.controller(nil, nil)
 		<-started
-		conn, err := f.net.Dial(t.Context(), "client", "b1:9092")
+		conn, err := f.Net.Dial(t.Context(), "client", "b1:9092")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,7 +65,7 @@ func TestAProducerOutlastsASlowStart(t *testing.T) {
 		producer, err := kgo.NewClient(
 			kgo.SeedBrokers("n1:9092", "n2:9092", "n3:9092"),
 			kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return c.net.Dial(ctx, "client", addr)
+				return c.Net.Dial(ctx, "client", addr)
 			}),
 		)
 		if err != nil {
@@ -80,18 +75,18 @@ func TestAProducerOutlastsASlowStart(t *testing.T) {
 		if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
-		first := c.leader("orders")
-		for _, m := range c.nodes {
-			m.kill()
+		first := c.Leader("orders", 0)
+		for _, m := range c.Nodes {
+			m.Kill()
 		}
 		var starts sync.WaitGroup
-		for _, m := range c.nodes {
+		for _, m := range c.Nodes {
 			starts.Go(func() {
 				if m != first {
 					time.Sleep(headStart)
 				}
-				if err := m.open(); err != nil {
-					t.Errorf("starting node %d: %v", m.id, err)
+				if err := m.Open(); err != nil {
+					t.Errorf("starting node %d: %v", m.ID, err)
 				}
 			})
 		}

@@ -173,7 +173,7 @@ func TestAReplicaThatIsUpgradedOnItsReturnStartsOver(t *testing.T) {
 		c.putKey("anna", "address")
 		f.halt(3)
 		c.churn()
-		if err := f.brokers[3].disk.Remove("/data/" + format.ClockFile); err != nil {
+		if err := f.brokers[3].Disk.Remove("/data/" + format.ClockFile); err != nil {
 			t.Fatal(err)
 		}
 		f.start(3)

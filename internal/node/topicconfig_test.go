@@ -481,22 +481,24 @@ func TestAChangedCleanerBackoffAppliesImmediately(t *testing.T) {
 
 func TestMinInsyncReplicasChangesWhileAReplicaIsAway(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.replicated("r", "min.insync.replicas", "2")
-	c.produceAll("r", "all are there")
-	lead := c.leader("r")
-	for _, m := range c.nodes {
-		if m != lead {
-			m.kill()
-			break
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.replicated("r", "min.insync.replicas", "2")
+		c.produceAll("r", "all are there")
+		lead := c.Leader("r", 0)
+		for _, m := range c.Nodes {
+			if m != lead {
+				m.Kill()
+				break
+			}
 		}
-	}
-	wait.Until(c.t, "two in sync", func() bool { return len(lead.isr("r")) == 2 })
-	c.produceAll("r", "two are enough")
-	cl := lead.dial()
-	send := func() int16 { return cl.produce("r", -1, build(plain(), "v")).ErrorCode }
-	cl.alterTopic("r", "min.insync.replicas", "3")
-	wait.Until(c.t, "two are not enough", func() bool { return send() == kerr.NotEnoughReplicas.Code })
-	cl.alterTopic("r", "min.insync.replicas", "1")
-	wait.Until(c.t, "they are again", func() bool { return send() == 0 })
+		wait.Until(c.T, "two in sync", func() bool { return len(lead.ISR("r", 0)) == 2 })
+		c.produceAll("r", "two are enough")
+		cl := clientOf(lead)
+		send := func() int16 { return cl.produce("r", -1, build(plain(), "v")).ErrorCode }
+		cl.alterTopic("r", "min.insync.replicas", "3")
+		wait.Until(c.T, "two are not enough", func() bool { return send() == kerr.NotEnoughReplicas.Code })
+		cl.alterTopic("r", "min.insync.replicas", "1")
+		wait.Until(c.T, "they are again", func() bool { return send() == 0 })
+	})
 }

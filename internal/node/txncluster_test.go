@@ -10,19 +10,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/leak"
-	"ottla.dev/ottla/internal/test/memnet"
 )
 
 // The transaction coordinator, the partitions and the group are spread over two brokers, so
 // verifications and markers cross the network.
 func TestTransactionsOverTwoBrokers(t *testing.T) {
 	leak.Check(t)
-	f := &fleet{t: t, net: memnet.New()}
-	f.controller(vfs.NewMem(), txnProps)
-	f.broker(1, vfs.NewMem(), txnProps)
-	f.broker(2, vfs.NewMem(), txnProps)
+	f := newFleet(t)
+	f.controller(nil, txnProps)
+	f.broker(1, nil, txnProps)
+	f.broker(2, nil, txnProps)
 	c := f.dial("b1:9092")
 	c.create("in", 4)
 	c.create("out", 4)
@@ -32,7 +30,7 @@ func TestTransactionsOverTwoBrokers(t *testing.T) {
 		return append([]kgo.Opt{
 			kgo.SeedBrokers("b1:9092"),
 			kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return f.net.Dial(ctx, "client", addr)
+				return f.Net.Dial(ctx, "client", addr)
 			}),
 			kgo.MetadataMinAge(50 * time.Millisecond),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),

@@ -3,41 +3,32 @@ package node_test
 import (
 	"fmt"
 	"maps"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memcluster"
 )
 
 // failoverLimit is the maximum time until an unresponsive node loses its leaderships.
 const failoverLimit = 3 * time.Second
 
 // leaderOf returns the leader of a topic's partition 0 according to a node.
-func leaderOf(n *node.Node, topic string) model.NodeID {
-	t, ok := n.Image().Topic(topic)
-	if !ok {
-		return model.NoNode
-	}
-	p, _ := t.Partition(0)
-	return p.Leader
-}
+func leaderOf(n *memcluster.Node, topic string) model.NodeID { return n.LeaderOf(topic, 0) }
 
 // silence partitions a host from the others, and checks that the observing node (by) sees a new
 // leader of the topic within failoverLimit. It then heals the network partition.
-func (f *fleet) silence(host, topic string, leader model.NodeID, others []string, by *node.Node) {
-	f.t.Helper()
+func (f *cluster) silence(host, topic string, leader model.NodeID, others []string, by *memcluster.Node) {
+	f.T.Helper()
 	time.Sleep(10 * time.Second) // let the cluster settle
 	if got := leaderOf(by, topic); got != leader {
-		f.t.Fatalf("%s is led by %d at first, want %d", topic, got, leader)
+		f.T.Fatalf("%s is led by %d at first, want %d", topic, got, leader)
 	}
 	cut := func(cut bool) {
 		for _, other := range others {
-			f.net.Cut(host, other, cut)
+			f.Net.Cut(host, other, cut)
 		}
 	}
 	started := time.Now()
@@ -46,7 +37,7 @@ func (f *fleet) silence(host, topic string, leader model.NodeID, others []string
 		time.Sleep(10 * time.Millisecond)
 	}
 	if d := time.Since(started); d > failoverLimit {
-		f.t.Errorf("%s is silent, and %s has another leader after %v", host, topic, d)
+		f.T.Errorf("%s is silent, and %s has another leader after %v", host, topic, d)
 	}
 	cut(false)
 }
@@ -55,10 +46,10 @@ func (f *fleet) silence(host, topic string, leader model.NodeID, others []string
 // combined mode.
 func TestASingleControllerDetectsAnUnresponsiveBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		f.controller(vfs.NewMem(), nil)
-		f.broker(1, vfs.NewMem(), nil)
-		two := f.broker(2, vfs.NewMem(), nil)
+		f := newFleet(t)
+		f.controller(nil, nil)
+		f.broker(1, nil, nil)
+		two := f.broker(2, nil, nil)
 		c := f.dial("b2:9092")
 		f.create(c, "t", 1, 2)
 		f.isr(c, "t", 1, 2)
@@ -66,11 +57,11 @@ func TestASingleControllerDetectsAnUnresponsiveBroker(t *testing.T) {
 		f.isr(c, "t", 1, 2)
 	})
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		both := f.controller(vfs.NewMem(), map[string]string{
+		f := newFleet(t)
+		both := f.controller(nil, map[string]string{
 			"process.roles": "broker,controller", "listeners": "PLAINTEXT://c:9092,CONTROLLER://c:9093",
 		})
-		f.broker(1, vfs.NewMem(), nil)
+		f.broker(1, nil, nil)
 		c := f.dial("c:9092")
 		f.create(c, "t", 1, 100)
 		f.isr(c, "t", 1, 100)
@@ -83,8 +74,8 @@ func TestASingleControllerDetectsAnUnresponsiveBroker(t *testing.T) {
 // controller.
 func TestADynamicQuorumDetectsAnUnresponsiveNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
-		var all []*node.Node
+		f := newFleet(t)
+		var all []*memcluster.Node
 		for i := range 3 {
 			props := map[string]string{
 				"process.roles": "broker,controller", "node.id": fmt.Sprint(i + 1),
@@ -93,7 +84,7 @@ func TestADynamicQuorumDetectsAnUnresponsiveNode(t *testing.T) {
 				"controller.quorum.bootstrap.servers": "n1:9093", "controller.quorum.auto.join.enable": "true",
 				"offsets.topic.replication.factor": "1",
 			}
-			all = append(all, f.open(fmt.Sprintf("n%d", i+1), vfs.NewMem(), props))
+			all = append(all, f.open(fmt.Sprintf("n%d", i+1), nil, props))
 		}
 		c := f.dial("n3:9092")
 		f.create(c, "one", 1, 2, 3) // node 1 is the active controller
@@ -108,7 +99,7 @@ func TestADynamicQuorumDetectsAnUnresponsiveNode(t *testing.T) {
 }
 
 // epochOf returns the leader epoch of a topic's partition 0 according to a node.
-func epochOf(n *node.Node, topic string) model.Epoch {
+func epochOf(n *memcluster.Node, topic string) model.Epoch {
 	t, _ := n.Image().Topic(topic)
 	p, _ := t.Partition(0)
 	return p.LeaderEpoch
@@ -118,11 +109,11 @@ func epochOf(n *node.Node, topic string) model.Epoch {
 // broker.
 func TestBrokersOutliveAControllersSlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
+		f := newFleet(t)
 		disk := vfs.Inject(vfs.NewMem())
 		f.controller(disk, nil)
-		f.broker(1, vfs.NewMem(), nil)
-		two := f.broker(2, vfs.NewMem(), nil)
+		f.broker(1, nil, nil)
+		two := f.broker(2, nil, nil)
 		c := f.dial("b2:9092")
 		f.create(c, "t", 1, 2)
 		f.isr(c, "t", 1, 2)
@@ -138,28 +129,16 @@ func TestBrokersOutliveAControllersSlowDisk(t *testing.T) {
 
 // controllers starts three dedicated controllers on the hosts c1 to c3, and returns the properties
 // with which other nodes find them.
-func (f *fleet) controllers() map[string]string {
-	f.t.Helper()
-	quorum := map[string]string{"controller.quorum.voters": "101@c1:9093,102@c2:9093,103@c3:9093"}
-	var starting sync.WaitGroup
-	for i := range 3 {
-		starting.Go(func() { // forming a new quorum needs all voters
-			host := fmt.Sprint("c", i+1)
-			props := map[string]string{
-				"process.roles": "controller",
-				"node.id":       fmt.Sprint(101 + i),
-				"listeners":     "CONTROLLER://" + host + ":9093",
-			}
-			maps.Copy(props, quorum)
-			n, err := f.try(host, vfs.NewMem(), props)
-			if err != nil {
-				f.t.Errorf("starting %s: %v", host, err)
-				return
-			}
-			f.t.Cleanup(func() { f.stop(n) })
-		})
+func (f *cluster) controllers() map[string]string {
+	f.T.Helper()
+	for i := range int32(3) {
+		f.Add(101+i, memcluster.Controller).Host = fmt.Sprint("c", i+1)
 	}
-	starting.Wait()
+	quorum := map[string]string{"controller.quorum.voters": f.Voters()}
+	for _, n := range f.Nodes {
+		n.Props = quorum
+	}
+	f.Start(f.Nodes...)
 	return quorum
 }
 
@@ -167,16 +146,16 @@ func (f *fleet) controllers() map[string]string {
 // their sessions expire.
 func TestBrokersOutliveASilentController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{t: t, net: memnet.New()}
+		f := newFleet(t)
 		quorum := f.controllers()
-		var two *node.Node
+		var two *memcluster.Node
 		for id := 1; id <= 2; id++ {
 			host := fmt.Sprint("b", id)
 			props := map[string]string{
 				"process.roles": "broker", "node.id": fmt.Sprint(id), "listeners": "PLAINTEXT://" + host + ":9092",
 			}
 			maps.Copy(props, quorum)
-			two = f.open(host, vfs.NewMem(), props)
+			two = f.open(host, nil, props)
 		}
 		c := f.dial("b2:9092")
 		f.create(c, "t", 1, 2)
@@ -189,7 +168,7 @@ func TestBrokersOutliveASilentController(t *testing.T) {
 			for _, cut := range []bool{true, false} {
 				for _, other := range hosts {
 					if other != silent {
-						f.net.Cut(silent, other, cut)
+						f.Net.Cut(silent, other, cut)
 					}
 				}
 				time.Sleep(20 * time.Second)

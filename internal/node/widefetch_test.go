@@ -47,6 +47,9 @@ func wide(t *testing.T, partitions int32, size int) (dial func() net.Conn, frame
 
 func TestAFetchOfManyPartitionsAllocatesNothing(t *testing.T) {
 	suite.Bulk(t)
+	if !suite.Alone(t) {
+		return
+	}
 	if suite.Race {
 		t.Skip("the race detector empties pools")
 	}
@@ -54,7 +57,7 @@ func TestAFetchOfManyPartitionsAllocatesNothing(t *testing.T) {
 	c := dial()
 	reply := make([]byte, 1<<20)
 	const requests = 16 * window
-	n := testing.AllocsPerRun(5, func() {
+	n := fewestAllocs(func() {
 		if err := exchange(c, frame, requests, reply); err != nil {
 			t.Fatal(err)
 		}
@@ -68,6 +71,9 @@ func TestAFetchOfManyPartitionsAllocatesNothing(t *testing.T) {
 // reads the response.
 func TestSlowReadersOfManyPartitionsHoldLittleMemory(t *testing.T) {
 	suite.Bulk(t)
+	if !suite.Alone(t) {
+		return
+	}
 	const (
 		readers    = 5
 		partitions = 200

@@ -5,13 +5,11 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/leak"
-	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -207,81 +205,84 @@ func codesIn(v reflect.Value) (codes []int16) {
 // broker coordinates.
 func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 	suite.Bulk(t)
-	leak.Check(t)
-	f := &fleet{t: t, net: memnet.New()}
-	props := map[string]string{
-		"group.initial.rebalance.delay.ms":         "0",
-		"offsets.topic.num.partitions":             "8",
-		"offsets.topic.replication.factor":         "1",
-		"transaction.state.log.num.partitions":     "8",
-		"transaction.state.log.replication.factor": "1",
-		"transaction.state.log.min.isr":            "1",
-	}
-	f.controller(vfs.NewMem(), props)
-	f.broker(1, vfs.NewMem(), props)
-	f.broker(2, vfs.NewMem(), props)
-	c := map[int32]client{1: f.dial("b1:9092"), 2: f.dial("b2:9092")}
-	topic := c[1].create("t", 1)
-	led := func(kind int8) string { // returns an ID whose coordinator is broker 2
-		var id string
-		wait.Until(t, "an id of broker 2", func() bool {
-			for i := range 100 {
-				id = fmt.Sprint("id-", kind, "-", i)
-				find := kmsg.NewPtrFindCoordinatorRequest()
-				find.CoordinatorType = kind
-				find.CoordinatorKeys = []string{id}
-				co := do[*kmsg.FindCoordinatorResponse](c[1], find, 4).Coordinators[0]
-				if co.ErrorCode != 0 || co.NodeID == 2 {
-					return co.ErrorCode == 0
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		props := map[string]string{
+			"group.initial.rebalance.delay.ms":         "0",
+			"offsets.topic.num.partitions":             "8",
+			"offsets.topic.replication.factor":         "1",
+			"transaction.state.log.num.partitions":     "8",
+			"transaction.state.log.replication.factor": "1",
+			"transaction.state.log.min.isr":            "1",
+		}
+		f.controller(nil, props)
+		f.broker(1, nil, props)
+		f.broker(2, nil, props)
+		c := map[int32]client{1: f.dial("b1:9092"), 2: f.dial("b2:9092")}
+		topic := c[1].create("t", 1)
+		led := func(kind int8) string { // returns an ID whose coordinator is broker 2
+			var id string
+			wait.Until(t, "an id of broker 2", func() bool {
+				for i := range 100 {
+					id = fmt.Sprint("id-", kind, "-", i)
+					find := kmsg.NewPtrFindCoordinatorRequest()
+					find.CoordinatorType = kind
+					find.CoordinatorKeys = []string{id}
+					co := do[*kmsg.FindCoordinatorResponse](c[1], find, 4).Coordinators[0]
+					if co.ErrorCode != 0 || co.NodeID == 2 {
+						return co.ErrorCode == 0
+					}
 				}
-			}
-			return false
-		})
-		return id
-	}
-	group := led(0)
-	id := led(1)
-	wait.Until(t, "broker 2 to know that it decides about both", func() bool { // broker 1 may apply the metadata first
-		groups := kmsg.NewPtrDescribeGroupsRequest()
-		txns := kmsg.NewPtrDescribeTransactionsRequest()
-		groups.Groups = []string{group}
-		txns.TransactionalIDs = []string{id}
-		return do[*kmsg.DescribeGroupsResponse](c[2], groups, 5).Groups[0].ErrorCode != kerr.NotCoordinator.Code &&
-			do[*kmsg.DescribeTransactionsResponse](
-				c[2], txns, 0,
-			).TransactionStates[0].ErrorCode != kerr.NotCoordinator.Code
-	})
-	const wrong = 16
-	for _, one := range coordinated {
-		id := map[bool]string{false: group, true: id}[one.txn]
-		for version := one.min; version <= one.max; version++ {
-			req := one.ask(id, topic, version)
-			name := fmt.Sprintf("%s version %d", kmsg.NameForKey(req.Key()), version)
-			codes := codesIn(reflect.ValueOf(do[kmsg.Response](c[1], req, version)))
-			if len(codes) == 0 || slices.ContainsFunc(codes, func(c int16) bool { return c != wrong }) {
-				t.Errorf("%s of broker 1: codes %v, want NOT_COORDINATOR only", name, codes)
-			}
-			wait.Until(t, name+" is decided by broker 2", func() bool {
-				codes := codesIn(reflect.ValueOf(do[kmsg.Response](c[2], one.ask(id, topic, version), version)))
-				if slices.Contains(codes, wrong) {
-					t.Errorf("%s of broker 2: codes %v", name, codes)
-				}
-				return !slices.Contains(codes, kerr.CoordinatorLoadInProgress.Code)
+				return false
 			})
+			return id
 		}
-	}
-	for broker, want := range map[int32]bool{1: false, 2: true} {
-		groups := c[broker].listGroups()
-		if slices.ContainsFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == group }) != want {
-			t.Errorf("broker %d lists %v", broker, groups)
+		group := led(0)
+		id := led(1)
+		wait.Until(t, "broker 2 to know that it decides about both", func() bool { // broker 1 may apply the metadata first
+			groups := kmsg.NewPtrDescribeGroupsRequest()
+			txns := kmsg.NewPtrDescribeTransactionsRequest()
+			groups.Groups = []string{group}
+			txns.TransactionalIDs = []string{id}
+			return do[*kmsg.DescribeGroupsResponse](c[2], groups, 5).Groups[0].ErrorCode != kerr.NotCoordinator.Code &&
+				do[*kmsg.DescribeTransactionsResponse](
+					c[2], txns, 0,
+				).TransactionStates[0].ErrorCode != kerr.NotCoordinator.Code
+		})
+		const wrong = 16
+		for _, one := range coordinated {
+			id := map[bool]string{false: group, true: id}[one.txn]
+			for version := one.min; version <= one.max; version++ {
+				req := one.ask(id, topic, version)
+				name := fmt.Sprintf("%s version %d", kmsg.NameForKey(req.Key()), version)
+				codes := codesIn(reflect.ValueOf(do[kmsg.Response](c[1], req, version)))
+				if len(codes) == 0 || slices.ContainsFunc(codes, func(c int16) bool { return c != wrong }) {
+					t.Errorf("%s of broker 1: codes %v, want NOT_COORDINATOR only", name, codes)
+				}
+				wait.Until(t, name+" is decided by broker 2", func() bool {
+					codes := codesIn(reflect.ValueOf(do[kmsg.Response](c[2], one.ask(id, topic, version), version)))
+					if slices.Contains(codes, wrong) {
+						t.Errorf("%s of broker 2: codes %v", name, codes)
+					}
+					return !slices.Contains(codes, kerr.CoordinatorLoadInProgress.Code)
+				})
+			}
 		}
-		txns := c[broker].listTransactions(kmsg.NewPtrListTransactionsRequest())
-		if slices.ContainsFunc(txns, func(x kmsg.ListTransactionsResponseTransactionState) bool {
-			return x.TransactionalID == id
-		}) != want {
-			t.Errorf("broker %d lists %v", broker, txns)
+		for broker, want := range map[int32]bool{1: false, 2: true} {
+			groups := c[broker].listGroups()
+			if slices.ContainsFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool {
+				return g.Group == group
+			}) != want {
+				t.Errorf("broker %d lists %v", broker, groups)
+			}
+			txns := c[broker].listTransactions(kmsg.NewPtrListTransactionsRequest())
+			if slices.ContainsFunc(txns, func(x kmsg.ListTransactionsResponseTransactionState) bool {
+				return x.TransactionalID == id
+			}) != want {
+				t.Errorf("broker %d lists %v", broker, txns)
+			}
 		}
-	}
+	})
 }
 
 // listGroups returns the broker's groups, once all of its group coordinators have loaded.

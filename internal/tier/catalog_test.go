@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -58,7 +59,7 @@ func (u uploads) catalogBytes() (size int64) {
 	if err != nil {
 		u.T.Fatal(err)
 	}
-	for _, p := range dirs[tiertest.DataDir].Topics[model.TierTopic] {
+	for _, p := range dirs[memcluster.DataDir].Topics[model.TierTopic] {
 		size += p.Size
 	}
 	return size

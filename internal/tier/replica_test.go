@@ -14,14 +14,15 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-const replicaDir = tiertest.DataDir + "/t-0/"
+const replicaDir = memcluster.DataDir + "/t-0/"
 
 // segmentFiles returns the sorted paths and the total size of a node's segments of t-0.
-func segmentFiles(t *testing.T, n *tiertest.Node) (paths []string, size int64) {
+func segmentFiles(t *testing.T, n *memcluster.Node) (paths []string, size int64) {
 	t.Helper()
 	names, err := vfs.Names(n.Disk, replicaDir)
 	if err != nil {
@@ -53,7 +54,7 @@ func awaitUploadsTo(c *tiertest.Cluster, offset int64) int64 {
 }
 
 // moveTo makes a node the only replica of t-0.
-func moveTo(c *tiertest.Cluster, n *tiertest.Node) {
+func moveTo(c *tiertest.Cluster, n *memcluster.Node) {
 	var req kadm.AlterPartitionAssignmentsReq
 	req.Assign("t", 0, []int32{n.ID})
 	resp, err := c.Admin().AlterPartitionAssignments(c.Context(), req)
@@ -225,7 +226,7 @@ func overwrite(disk *vfs.Mem, path string) error {
 }
 
 // contents returns the bytes of a file, or the error of reading it, as text.
-func contents(n *tiertest.Node, path string) string {
+func contents(n *memcluster.Node, path string) string {
 	data, err := vfs.ReadFile(n.Disk, path, 1<<20)
 	return fmt.Sprint(data, err)
 }

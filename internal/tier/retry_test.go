@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
@@ -51,7 +52,7 @@ func (u uploads) sendInFlight() {
 }
 
 // removeSnapshots removes the producer snapshots of t-0, as a repair does.
-func (u uploads) removeSnapshots(n *tiertest.Node) {
+func (u uploads) removeSnapshots(n *memcluster.Node) {
 	names, err := vfs.Names(n.Disk, replicaDir)
 	for _, name := range names {
 		if err == nil && strings.HasSuffix(name, format.SnapshotSuffix) {

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
@@ -35,7 +36,7 @@ func (u uploads) advanceChain(start model.Offset) {
 }
 
 // firstStart returns the first log start offset of t-0 that any of the nodes reports.
-func (u uploads) firstStart(nodes []*tiertest.Node) int64 {
+func (u uploads) firstStart(nodes []*memcluster.Node) int64 {
 	u.T.Helper()
 	const earliest = -2
 	asked := kmsg.NewListOffsetsRequestTopicPartition()
@@ -68,7 +69,7 @@ func TestANewLeaderReportsADeletionThatItHasMissed(t *testing.T) {
 		elapse(time.Minute) // for the followers to load the claimed chain
 		u.advanceChain(start)
 		leader := u.Leader("t", 0)
-		var followers []*tiertest.Node
+		var followers []*memcluster.Node
 		for _, n := range u.Nodes {
 			if n != leader {
 				followers = append(followers, n)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -24,13 +25,13 @@ func (u uploads) inSync() int {
 }
 
 // hasOffsetZero reports whether a node has the first segment of the partition.
-func hasOffsetZero(t *testing.T, n *tiertest.Node) bool {
+func hasOffsetZero(t *testing.T, n *memcluster.Node) bool {
 	paths := localSegments(t, n)
 	return len(paths) > 0 && strings.HasSuffix(paths[0], "/00000000000000000000.log")
 }
 
 // shortenFollowers replaces the disks of the partition's followers, which then copy only the tail.
-func (u uploads) shortenFollowers() (followers []*tiertest.Node) {
+func (u uploads) shortenFollowers() (followers []*memcluster.Node) {
 	leader := u.Leader("t", 0)
 	for _, n := range u.Nodes {
 		if n == leader {

@@ -19,7 +19,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -33,9 +33,6 @@ type uploads struct {
 
 // withUploads runs a test in a bubble. configs are added to those of tiertest.Tiered.
 func withUploads(t *testing.T, nodes int, props, configs tiertest.Props, test func(*testing.T, uploads)) {
-	if !suite.Full() && t.Name() != "TestClosedSegmentsMoveToTheStore" {
-		t.Skip("starts a cluster")
-	}
 	synctest.Test(t, func(t *testing.T) {
 		c := tiertest.Start(t, nodes, props)
 		all := tiertest.Tiered()
@@ -136,14 +133,14 @@ func (u uploads) gauge(name, label string) (sum float64) {
 }
 
 // localSegments returns the paths of a node's segments of the partition.
-func localSegments(t *testing.T, n *tiertest.Node) (paths []string) {
-	names, err := vfs.Names(n.Disk, tiertest.DataDir+"/t-0")
+func localSegments(t *testing.T, n *memcluster.Node) (paths []string) {
+	names, err := vfs.Names(n.Disk, memcluster.DataDir+"/t-0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range names {
 		if strings.HasSuffix(name, ".log") {
-			paths = append(paths, tiertest.DataDir+"/t-0/"+name)
+			paths = append(paths, memcluster.DataDir+"/t-0/"+name)
 		}
 	}
 	slices.Sort(paths)
@@ -478,11 +475,11 @@ func TestAGapBetweenTheStoreAndTheDiskIsReportedAndKeepsOlderRecords(t *testing.
 		n := u.Nodes[0]
 		u.Stop(n)
 		// Raise the local start behind the chain's back. .ottla_durable would overrule the checkpoint.
-		if err := n.Disk.Remove(tiertest.DataDir + "/.ottla_durable"); err != nil {
+		if err := n.Disk.Remove(memcluster.DataDir + "/.ottla_durable"); err != nil {
 			t.Fatal(err)
 		}
 		file, err := n.Disk.OpenFile(
-			tiertest.DataDir+"/log-start-offset-checkpoint", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644,
+			memcluster.DataDir+"/log-start-offset-checkpoint", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644,
 		)
 		if err != nil {
 			t.Fatal(err)
@@ -515,7 +512,7 @@ func TestALostPartitionDirectoryDoesNotCutTheChain(t *testing.T) {
 		u.Start(n)
 		u.Produce("t", 0, 50, 51) // in an epoch that the chain lacks
 		u.Stop(n)
-		if err := n.Disk.RemoveAll(tiertest.DataDir + "/t-0"); err != nil {
+		if err := n.Disk.RemoveAll(memcluster.DataDir + "/t-0"); err != nil {
 			t.Fatal(err)
 		}
 		u.Store.Inject(objstore.Rule{Op: objstore.OpGet, Delay: 5 * time.Second}) // the claim precedes the repair

@@ -14,7 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -30,9 +30,6 @@ type cluster struct {
 // run runs a test against a new cluster, in fake time.
 func run(t *testing.T, nodes int, props tiertest.Props, test func(*testing.T, cluster)) {
 	t.Helper()
-	if nodes > 1 && !suite.Full() {
-		t.Skip("starts several nodes")
-	}
 	all := tiertest.Props{
 		"ottla.tier.url":                   "",
 		"remote.log.storage.system.enable": "false",
@@ -124,22 +121,22 @@ func (c cluster) expectCommitted(group, topic string, want int64) {
 }
 
 // dirs returns the paths of a node's directories that belong to a topic name, in any state.
-func (c cluster) dirs(n *tiertest.Node, topic string) (paths []string) {
+func (c cluster) dirs(n *memcluster.Node, topic string) (paths []string) {
 	c.T.Helper()
-	names, err := vfs.Names(n.Disk, tiertest.DataDir)
+	names, err := vfs.Names(n.Disk, memcluster.DataDir)
 	if err != nil {
 		c.T.Fatal(err)
 	}
 	for _, name := range names {
 		if strings.HasPrefix(name, topic+"-") {
-			paths = append(paths, filepath.Join(tiertest.DataDir, name))
+			paths = append(paths, filepath.Join(memcluster.DataDir, name))
 		}
 	}
 	return paths
 }
 
 // wipe removes a topic's directories from a node's disk, as an operator might.
-func (c cluster) wipe(n *tiertest.Node, topic string) {
+func (c cluster) wipe(n *memcluster.Node, topic string) {
 	c.T.Helper()
 	for _, path := range c.dirs(n, topic) {
 		if err := n.Disk.RemoveAll(path); err != nil {
@@ -181,7 +178,7 @@ func (c cluster) powerFailure() {
 }
 
 // preferLeader makes the preferred replica of partition 0, which is on n, the leader.
-func (c cluster) preferLeader(topic string, n *tiertest.Node) {
+func (c cluster) preferLeader(topic string, n *memcluster.Node) {
 	c.T.Helper()
 	if _, err := c.Admin().ElectLeaders(c.Context(), kadm.ElectPreferredReplica, nil); err != nil {
 		c.T.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
 
@@ -45,7 +45,6 @@ func (c cluster) crashStates() (states []*vfs.Mem) {
 }
 
 func TestAPowerFailureAtAnyStepLosesNothing(t *testing.T) {
-	suite.Slow(t)
 	run(t, 1, nil, func(t *testing.T, c cluster) {
 		n := c.Nodes[0]
 		undeleted := 0
@@ -73,7 +72,6 @@ func TestAPowerFailureAtAnyStepLosesNothing(t *testing.T) {
 
 // The controller has brought the topic back, but the broker crashes before it revives the log, and then loses it.
 func TestALogThatVanishesAtTheLastMomentIsReportedAsLost(t *testing.T) {
-	suite.Slow(t)
 	run(t, 1, nil, func(t *testing.T, c cluster) {
 		n := c.Nodes[0]
 		checked := 0
@@ -90,7 +88,7 @@ func TestALogThatVanishesAtTheLastMomentIsReportedAsLost(t *testing.T) {
 				continue
 			}
 			checked++
-			if _, err := n.Disk.Stat(tiertest.DataDir + "/orders-0/ottla-lost-offsets"); err != nil {
+			if _, err := n.Disk.Stat(memcluster.DataDir + "/orders-0/ottla-lost-offsets"); err != nil {
 				t.Fatalf("the empty log counts as complete: %v", err)
 			}
 			c.Stop(n)

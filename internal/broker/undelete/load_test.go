@@ -14,7 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/test/clienttest"
-	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -150,15 +150,17 @@ func TestABrokerSeesOnlyTheResult(t *testing.T) {
 				cut := func(cut bool) {
 					for _, n := range c.Nodes {
 						if n != away {
-							c.Net.Cut(n.Host(), away.Host(), cut)
+							c.Net.Cut(n.Host, away.Host, cut)
 						}
 					}
 				}
 				cut(true)
 				c.Net.Kill("10.0.0.1") // the clients' connections
-				near := *c.Cluster
-				near.Nodes = slices.DeleteFunc(slices.Clone(c.Nodes), func(n *tiertest.Node) bool { return n == away })
-				rest := cluster{Cluster: &near, admin: near.Admin()}
+				// The helpers use only the nodes that the cluster lists.
+				all := c.Nodes
+				c.Nodes = slices.DeleteFunc(slices.Clone(all), func(n *memcluster.Node) bool { return n == away })
+				t.Cleanup(func() { c.Nodes = all })
+				rest := cluster{Cluster: c.Cluster, admin: c.Admin()}
 				rest.awaitISR(orders, 2)
 				rest.Produce(orders, 0, 10, 20)
 				rest.remove(orders)
@@ -166,6 +168,7 @@ func TestABrokerSeesOnlyTheResult(t *testing.T) {
 				cut(false)
 
 				rest.awaitISR(name, 3)
+				c.Nodes = all
 				if left := slices.Concat(c.dirs(away, orders), c.dirs(away, "old")); len(left) != 1 {
 					t.Fatalf("directories: %v", left)
 				}
@@ -178,7 +181,6 @@ func TestABrokerSeesOnlyTheResult(t *testing.T) {
 }
 
 func TestATieredTopicComesBackWhole(t *testing.T) {
-	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster{Cluster: tiertest.Start(t, 1, tiertest.Props{"ottla.topic.undelete.ms": "120000"})}
 		c.admin = c.Admin()
@@ -195,13 +197,15 @@ func TestATieredTopicComesBackWhole(t *testing.T) {
 		c.Expect("old", 0, 0, 200)
 
 		c.remove("old")
-		wait.Until(c.T, "the deletion of the objects", func() bool { return len(c.Store.Keys("")) == 0 })
+		const limit = 5 * time.Minute // the objects outlast the undelete period
+		isEmpty := func() bool { return len(c.Store.Keys("")) == 0 }
+		wait.Within(c.T, limit, "the deletion of the objects", wait.True(isEmpty))
 	})
 }
 
 func TestLogsComeBackInTheirLogDirs(t *testing.T) {
 	const partitions = 70 // more than are closed at once
-	run(t, 1, tiertest.Props{"log.dirs": tiertest.DataDir + ",/other"}, func(t *testing.T, c cluster) {
+	run(t, 1, tiertest.Props{"log.dirs": memcluster.DataDir + ",/other"}, func(t *testing.T, c cluster) {
 		c.CreateTopic(orders, partitions, tiertest.Props{"flush.messages": "1000000"})
 		for _, p := range []int32{0, 1, 2, partitions - 1} {
 			c.Produce(orders, p, 0, 3)

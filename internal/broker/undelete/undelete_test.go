@@ -15,7 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
-	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -169,7 +169,6 @@ func TestZeroTurnsUndeleteOff(t *testing.T) {
 }
 
 func TestDeletedTopicsGiveWayToProducers(t *testing.T) {
-	suite.Slow(t)
 	const (
 		reserve = 1 << 20
 		records = 2000 // about 2 MB
@@ -185,7 +184,7 @@ func TestDeletedTopicsGiveWayToProducers(t *testing.T) {
 		n := c.Nodes[0]
 		leave := func(bytes int64) { // above the reserve
 			n.Disk.SetSpace(1 << 40)
-			total, usable, _ := n.Disk.Space(tiertest.DataDir)
+			total, usable, _ := n.Disk.Space(memcluster.DataDir)
 			n.Disk.SetSpace(total - usable + reserve + bytes)
 		}
 
@@ -223,7 +222,7 @@ func TestOnlyACompleteReplicaLeads(t *testing.T) {
 		c.awaitISR(orders, 2)
 		c.Produce(orders, 0, 10, 20)
 		leader := c.Leader(orders, 0)
-		follower := c.Nodes[slices.IndexFunc(c.Nodes, func(n *tiertest.Node) bool {
+		follower := c.Nodes[slices.IndexFunc(c.Nodes, func(n *memcluster.Node) bool {
 			return n != leader && n != behind
 		})]
 		c.remove(orders)

@@ -172,8 +172,7 @@ func (w *world) crashSoon(h *host) {
 		mu.Lock()
 		defer mu.Unlock()
 		if left--; left == -1 {
-			h.dead.Store(true)
-			w.net.Kill(h.name) // kill the host before cloning its disk, so that no later write is acknowledged
+			h.machine.Disconnect() // before the disk is cloned, so that no later write is acknowledged
 			clone = disk.CrashClone(rng)
 			close(failed)
 		}

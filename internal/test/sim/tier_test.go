@@ -39,6 +39,8 @@ func TestTieredClusters(t *testing.T) {
 	}
 	if !suite.Full() || suite.Race {
 		n = 1
+	}
+	if suite.Race {
 		regressions = nil
 	}
 	covered := coverage{}
@@ -66,7 +68,7 @@ func TestTieredClusters(t *testing.T) {
 func (w *world) enableTiering() {
 	rng := w.stream("tiering")
 	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
-	w.store = objstore.NewMemory()
+	w.store = w.cluster.Store
 	props := map[string]string{
 		"ottla.tier.url":                           "s3://tier",
 		"remote.log.storage.system.enable":         "true",

@@ -8,20 +8,18 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/memnet"
 )
 
@@ -32,12 +30,12 @@ type world struct {
 	t       *testing.T
 	seed    uint64
 	rng     *rand.Rand // used only by the goroutine that chooses the topology and the faults
-	net     *memnet.Network
-	props   map[string]string
+	cluster *memcluster.Cluster
+	net     *memnet.Network   // the cluster's
+	props   map[string]string // the cluster's
 	hosts   []*host
 	history *history
 	log     *journal
-	level   slog.Level    // minimum level of the node log lines that the simulation records
 	pace    time.Duration // the factor by which the clients' pauses are stretched
 	// requestTimeout is how long a client waits for a connection or a response.
 	requestTimeout time.Duration
@@ -57,17 +55,16 @@ type world struct {
 
 // host is a simulated machine with its disk. It runs one node at a time.
 type host struct {
-	w           *world
-	id          int
-	name        string
-	roles       string
-	incarnation uint64
+	w       *world
+	id      int
+	name    string
+	roles   string
+	machine *memcluster.Node
 
-	node       atomic.Pointer[node.Node] // nil while the node is down
-	disk       *vfs.Mem
-	fs         *vfs.Injected // disk with the fault injection rules of this incarnation
-	dead       *atomic.Bool  // this incarnation was killed and can no longer dial
-	diskFailed bool          // an I/O error has been injected into this incarnation, or is pending
+	node       atomic.Pointer[node.Node] // the machine's node, for other goroutines; nil while it is down
+	disk       *vfs.Mem                  // the machine's
+	fs         *vfs.Injected             // disk with the fault injection rules of this incarnation
+	diskFailed bool                      // an I/O error has been injected into this incarnation, or is pending
 
 	skew        atomic.Int64 // how far the wall clock is ahead, as a time.Duration
 	skewedReads atomic.Int64 // how often a node has read the wall clock while it was wrong
@@ -91,16 +88,21 @@ type topology struct {
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
+	cluster := memcluster.New(t, 0, nil)
+	cluster.Seed = seed
 	w := &world{
-		t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), net: memnet.New(), log: &journal{start: time.Now()},
+		t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), log: &journal{start: time.Now()},
+		cluster: cluster, net: cluster.Net, props: cluster.Props,
 		slow: map[string]time.Duration{}, pace: 1, requestTimeout: 2 * time.Second, maxInFlight: 4,
 	}
 	w.history = newHistory(w)
 	w.shared.records = map[partOffset]*sharedRecord{}
 	w.corruptions = corruptions{ranges: map[part][]corruptRange{}, waiting: map[part]time.Time{}}
+	level := slog.LevelInfo
 	if os.Getenv("OTTLA_SIM_LOG") == "debug" {
-		w.level = slog.LevelDebug
+		level = slog.LevelDebug
 	}
+	cluster.Log = slog.NewTextHandler(&lines{w.log}, &slog.HandlerOptions{Level: level, ReplaceAttr: noTime})
 	w.net.SetDelay(w.delay)
 	w.build()
 	return w
@@ -115,32 +117,30 @@ func (w *world) build() {
 		{controllers: 3, brokers: 3},
 		{combined: 3, brokers: 1},
 	}[w.rng.IntN(5)]
-	add := func(id int, roles string) {
-		h := &host{w: w, id: id, name: fmt.Sprintf("n%d", id), roles: roles}
-		h.setDisk(vfs.NewMem())
+	add := func(id int, roles memcluster.Roles) {
+		machine := w.cluster.Add(int32(id), roles)
+		h := &host{w: w, id: id, name: machine.Host, roles: string(roles), machine: machine}
+		h.setDisk(machine.Disk)
+		machine.WallClock = h.wallClock
+		// With 1, the node replicates with Kafka's protocol, so about half of the clusters mix both protocols.
+		inFlight := []string{"1", "2", "2", "4"}[w.stream("pipeline", h.name).IntN(4)]
+		machine.Props["ottla.replica.fetch.max.in.flight"] = inFlight
 		w.hosts = append(w.hosts, h)
 	}
 	for i := range topo.controllers {
-		add(101+i, "controller")
+		add(101+i, memcluster.Controller)
 	}
 	for i := range topo.combined {
-		add(1+i, "broker,controller")
+		add(1+i, memcluster.Combined)
 	}
 	for i := range topo.brokers {
-		add(1+topo.combined+i, "broker")
+		add(1+topo.combined+i, memcluster.Broker)
 	}
-	var voters []string
-	for _, h := range w.hosts {
-		if h.roles != "broker" {
-			voters = append(voters, fmt.Sprintf("%d@%s:9093", h.id, h.name))
-		}
-	}
+
 	pick := func(of ...string) string { return of[w.rng.IntN(len(of))] }
-	w.props = map[string]string{
+	maps.Copy(w.props, map[string]string{
 		"log.dirs":                  pick("/data", "/data1,/data2"),
-		"ottla.http.listener":       "",
-		"controller.listener.names": "CONTROLLER",
-		"controller.quorum.voters":  strings.Join(voters, ","),
+		"controller.quorum.voters":  w.cluster.Voters(),
 		"broker.session.timeout.ms": pick("1000", "3000"), "broker.heartbeat.interval.ms": pick("200", "500"),
 		"controller.quorum.election.timeout.ms": pick("300", "1000"),
 		"metadata.max.idle.interval.ms":         pick("500", "2000"),
@@ -157,7 +157,7 @@ func (w *world) build() {
 		"share.coordinator.state.topic.num.partitions": "1", "group.share.min.record.lock.duration.ms": "1000",
 		"share.coordinator.snapshot.update.records.per.snapshot": "10",
 		"share.coordinator.state.topic.prune.interval.ms":        "7000",
-	}
+	})
 	// Small journals are reused and overflow within a run. A separate stream keeps the other choices of a seed.
 	wal := w.stream("write-ahead journal")
 	w.props["ottla.log.journal.mode"] = []string{"on", "on", "on", "off"}[wal.IntN(4)]
@@ -200,73 +200,31 @@ func (w *world) setSlow(h *host, most time.Duration) {
 
 // open starts a node on the host's disk. It returns false if the node fails to start within limit.
 func (h *host) open(limit time.Duration) bool {
-	w := h.w
-	all := config.Default()
-	maps.Copy(all, w.props)
-	all["process.roles"] = h.roles
-	all["node.id"] = fmt.Sprint(h.id)
-	// With 1, the node replicates with Kafka's protocol, so about half of the clusters mix both protocols.
-	all["ottla.replica.fetch.max.in.flight"] = []string{"1", "2", "2", "4"}[w.stream("pipeline", h.name).IntN(4)]
-	var listeners []string
-	if h.broker() {
-		listeners = append(listeners, fmt.Sprintf("PLAINTEXT://%s:9092", h.name))
-		all["advertised.listeners"] = listeners[0]
-	}
-	if h.roles != "broker" {
-		listeners = append(listeners, fmt.Sprintf("CONTROLLER://%s:9093", h.name))
-	}
-	if !h.broker() {
-		delete(all, "advertised.listeners")
-	}
-	all["listeners"] = strings.Join(listeners, ",")
-	settings, _, err := config.Load(all)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	h.incarnation++
-	dead := new(atomic.Bool)
-	h.dead = dead
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		if dead.Load() {
-			return nil, syscall.ENETUNREACH
-		}
-		return w.net.Dial(ctx, h.name, addr)
-	}
-	n, err := node.Open(ctx, node.Config{
-		Settings: settings, FS: h.fs, Network: w.net, Dial: dial, Seed: w.seed<<20 + h.incarnation<<10 + uint64(h.id),
-		WallClock: h.wallClock,
-		S3:        w.store.Opener(),
-		Log: slog.New(
-			slog.NewTextHandler(&lines{w.log}, &slog.HandlerOptions{Level: w.level, ReplaceAttr: noTime}),
-		).With("on", h.id),
-	})
-	if err != nil {
-		w.note("node %d did not start: %v", h.id, err)
+	if err := h.machine.OpenWithin(limit); err != nil {
+		h.w.note("node %d did not start: %v", h.id, err)
 		return false
 	}
-	h.node.Store(n)
-	w.note("node %d is up", h.id)
+	h.node.Store(h.machine.Node)
+	h.w.note("node %d is up", h.id)
 	return true
 }
 
 // setDisk replaces the host's disk and clears its injected faults.
 func (h *host) setDisk(disk *vfs.Mem) {
+	h.machine.Disk = disk
 	h.disk = disk
-	h.fs = vfs.Inject(disk)
+	h.fs = h.machine.Faults()
 	h.diskFailed = false
 }
 
 // stop stops the node cleanly.
 func (h *host) stop() {
-	n := h.node.Swap(nil)
-	if n == nil {
+	if h.node.Swap(nil) == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	if err := n.Close(ctx); err != nil {
+	if err := h.machine.Close(ctx); err != nil {
 		h.w.note("stopping node %d: %v", h.id, err)
 	}
 	h.w.note("node %d is stopped", h.id)
@@ -276,18 +234,11 @@ func (h *host) stop() {
 // disk, so the dying node's later writes are discarded. If rng is not nil, a random part of the
 // unsynced data survives.
 func (h *host) crash(rng *rand.Rand) {
-	n := h.node.Swap(nil)
-	if n == nil {
+	if h.node.Swap(nil) == nil {
 		return
 	}
-	h.dead.Store(true)
-	h.w.net.Kill(h.name)
-	old := h.fs
-	h.setDisk(h.disk.CrashClone(rng))
-	old.Clear() // the node cannot be closed while its disk hangs
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = n.Close(ctx)
+	h.machine.Crash(rng)
+	h.setDisk(h.machine.Disk)
 }
 
 // brokers returns the hosts with a running broker.

@@ -1,12 +1,9 @@
 package tiertest
 
 import (
-	"context"
 	"fmt"
 	"strings"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,7 +25,6 @@ const (
 	valueBytes = 1000
 	// segmentBytes makes a segment hold about 15 such records.
 	segmentBytes = 16 << 10
-	pollInterval = 100 * time.Millisecond
 )
 
 // Tiered returns the configs of a topic that has small segments, and keeps only the active one locally.
@@ -41,79 +37,16 @@ func Tiered() Props {
 	}
 }
 
-// Context returns a context that ends after five minutes, or with the test.
-func (c *Cluster) Context() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	c.T.Cleanup(cancel)
-	return ctx
-}
-
-// Client returns a client that is closed with the test. It produces to the partition that a record names.
+// Client returns a client that is closed with the test. It produces small, uncompressed batches to the
+// partition that a record names.
 func (c *Cluster) Client(opts ...kgo.Opt) *kgo.Client {
 	c.T.Helper()
-	var seeds []string
-	for _, n := range c.Nodes {
-		seeds = append(seeds, n.Host()+":9092")
-	}
 	base := []kgo.Opt{
-		kgo.SeedBrokers(seeds...),
-		kgo.Dialer(c.Net.Dialer("10.0.0.1")),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerBatchMaxBytes(segmentBytes / 4),
-		kgo.MetadataMinAge(pollInterval),
-		kgo.DisableClientMetrics(),
 	}
-	client, err := kgo.NewClient(append(base, opts...)...)
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	c.T.Cleanup(client.Close)
-	return client
-}
-
-// Admin returns an admin client that is closed with the test.
-func (c *Cluster) Admin() *kadm.Client { return kadm.NewClient(c.Client()) }
-
-// CreateTopic creates a topic with the default replication factor, and waits until all running nodes
-// know it.
-func (c *Cluster) CreateTopic(name string, partitions int32, configs Props) {
-	c.T.Helper()
-	values := make(map[string]*string)
-	for key, value := range configs {
-		values[key] = &value
-	}
-	if created, err := c.Admin().CreateTopic(c.Context(), partitions, -1, values, name); err != nil {
-		c.T.Fatalf("creating %s: %v: %s", name, err, created.ErrMessage)
-	}
-	for _, n := range c.Nodes {
-		wait.Until(c.T, "the metadata of "+name, func() bool {
-			if n.Node == nil {
-				return true
-			}
-			_, known := n.Image().Topic(name)
-			return known
-		})
-	}
-}
-
-// Leader waits until a partition has a running leader, and returns it.
-func (c *Cluster) Leader(topic string, partition int32) *Node {
-	c.T.Helper()
-	var leader *Node
-	wait.Until(c.T, "a leader of "+topic, func() bool {
-		t, ok := c.Running().Image().Topic(topic)
-		if !ok {
-			return false
-		}
-		p, ok := t.Partition(partition)
-		if !ok || p.Leader < 1 {
-			return false
-		}
-		leader = c.Nodes[p.Leader-1]
-		return leader.Node != nil
-	})
-	return leader
+	return c.Cluster.Client(append(base, opts...)...)
 }
 
 // Value returns the value of the record with the given number.

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
@@ -42,9 +43,8 @@ func inCluster(t *testing.T, nodes int, p props, test func(*testing.T, cluster))
 	})
 }
 
-func long(t *testing.T) {
-	suite.Slow(t)
-}
+// pause lets the fake time of inCluster pass.
+func pause(d time.Duration) { time.Sleep(d) }
 
 func must[T any](v T, err error) T {
 	if err != nil {
@@ -149,7 +149,7 @@ func (c cluster) keysWith(text string) []string {
 	return slices.DeleteFunc(c.Store.Keys(""), func(key string) bool { return !strings.Contains(key, text) })
 }
 
-func failing(n *tiertest.Node) bool {
+func failing(n *memcluster.Node) bool {
 	for _, family := range must(n.Metrics().Gather()) {
 		for _, m := range family.Metric {
 			if strings.Contains(m.String(), string(condition.BackupFailing)) && m.GetGauge().GetValue() > 0 {
@@ -197,7 +197,6 @@ func TestPointsAreCompleteAndIncremental(t *testing.T) {
 // A relay writes each number to one partition after the other, so in any real state of the cluster no
 // partition is ahead of the one before it, or more than one record behind the first.
 func TestTheCutIsOneInstant(t *testing.T) {
-	long(t)
 	inCluster(t, 3, nil, func(t *testing.T, c cluster) {
 		const partitions = 6
 		c.CreateTopic("relay", partitions, props{"retention.ms": "-1"})
@@ -219,7 +218,7 @@ func TestTheCutIsOneInstant(t *testing.T) {
 					t.Error(err)
 				}
 				slowest = max(slowest, time.Since(began))
-				time.Sleep(time.Millisecond)
+				pause(time.Millisecond)
 			}
 		})
 		var last map[string]content
@@ -271,7 +270,7 @@ func compacted() (broker, topic props) {
 func (c cluster) churn(topic string) {
 	for range 6 {
 		c.write(topic, "filler", "x")
-		time.Sleep(time.Second)
+		pause(time.Second)
 	}
 }
 
@@ -308,7 +307,7 @@ func TestNothingBelowTheCutIsRemovedBeforeItIsCopied(t *testing.T) {
 		var tasks sync.WaitGroup
 		var p backupop.Point
 		tasks.Go(func() { p = must(c.try()) })
-		time.Sleep(time.Second)
+		pause(time.Second)
 		tasks.Go(func() {
 			var offsets kadm.Offsets
 			offsets.AddOffset("purged", 0, 10, -1)
@@ -325,7 +324,7 @@ func TestNothingBelowTheCutIsRemovedBeforeItIsCopied(t *testing.T) {
 		if got := found["kv-0"].table(); !maps.Equal(got, map[string]string{"k": "old"}) {
 			t.Errorf("%v", got)
 		}
-		time.Sleep(5 * time.Second)
+		pause(5 * time.Second)
 		found = c.read(c.backup(), "")
 		found["purged-0"].expect(t, 10, 10)
 		found["expiring-0"].expect(t, 10, 10)
@@ -333,7 +332,6 @@ func TestNothingBelowTheCutIsRemovedBeforeItIsCopied(t *testing.T) {
 }
 
 func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
-	long(t)
 	inCluster(t, 3, nil, func(t *testing.T, c cluster) {
 		c.CreateTopic("safe", 3, nil)
 		c.Produce("safe", 0, 0, 5)
@@ -342,7 +340,7 @@ func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
 
 		c.Start(c.Nodes[0])
 		must(c.Admin().CreateTopic(c.Context(), 1, 1, nil, "single"))
-		time.Sleep(time.Second)
+		pause(time.Second)
 		c.Leader("single", 0).Kill()
 		if _, err := c.try(); err == nil || !strings.Contains(err.Error(), "partition single-0 has no leader") {
 			t.Errorf("%v", err)
@@ -400,10 +398,10 @@ func TestScheduleAndRetention(t *testing.T) {
 		const rounds = 20
 		for i := range rounds {
 			c.Produce("a", 0, i, i+1)
-			time.Sleep(2 * time.Second)
+			pause(2 * time.Second)
 		}
 		must(c.Admin().DeleteTopic(c.Context(), "deleted"))
-		time.Sleep(20 * time.Second)
+		pause(20 * time.Second)
 		points := c.points()
 		if len(points) < 2 || len(points) > 4 || c.status().AgeMs > 3000 {
 			t.Fatalf("%+v, %+v", points, c.status())
@@ -426,7 +424,7 @@ func TestScheduleAndRetention(t *testing.T) {
 
 		// While backups fail, all points pass their retention.
 		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Err: objstore.Permanent(objstore.ErrDown)})
-		time.Sleep(20 * time.Second)
+		pause(20 * time.Second)
 		if points = c.points(); len(points) != 1 || !failing(c.Running()) {
 			t.Fatalf("%+v, %+v", points, c.status())
 		}
@@ -437,7 +435,6 @@ func TestScheduleAndRetention(t *testing.T) {
 }
 
 func TestSecretsAreSealedOrLeftOut(t *testing.T) {
-	long(t) // deriving a key is slow
 	const password = "hunter2-hunter2"
 	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
 		c.CreateTopic("configs", 1, props{"cleanup.policy": "compact"})
@@ -492,7 +489,6 @@ func TestScheduleGoesOnWhenTheKeyChanges(t *testing.T) {
 }
 
 func TestBrokersMustAgreeOnStoreAndKey(t *testing.T) {
-	long(t)
 	inCluster(t, 1, props{"remote.log.storage.system.enable": "false"}, func(t *testing.T, c cluster) {
 		other := c.Join()
 		for want, p := range map[string]props{
@@ -503,7 +499,7 @@ func TestBrokersMustAgreeOnStoreAndKey(t *testing.T) {
 			c.Stop(other)
 			other.Props = p
 			c.Start(other)
-			time.Sleep(time.Second)
+			pause(time.Second)
 			if _, err := backupop.Run(c.Context(), c.client.Broker(1), nil); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("%v: %v", p, err)
 			}
@@ -517,7 +513,6 @@ func TestBrokersMustAgreeOnStoreAndKey(t *testing.T) {
 
 func TestDedicatedControllerAndManyPartitions(t *testing.T) {
 	suite.Bulk(t)
-	long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		nodes := tiertest.New(t, 1, nil)

@@ -16,7 +16,6 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/objstore"
-	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
@@ -56,21 +55,18 @@ func TestLeasesEndTheFreezeAndThePins(t *testing.T) {
 		wait.Until(c.T, "the pins", func() bool { return step("backup.prepare")["ready"] == true })
 		var offsets kadm.Offsets
 		offsets.AddOffset("a", 0, 1, -1)
-		time.Sleep(10 * time.Second)
+		pause(10 * time.Second)
 		if err := must(c.Admin().DeleteRecords(c.Context(), offsets)).Error(); err != nil {
 			t.Error(err)
 		}
-		if suite.Full() {
-			time.Sleep(16 * time.Minute)
-			if markers := c.keysWith("/begun/"); len(markers) > 0 {
-				t.Errorf("dead markers remain: %v", markers)
-			}
+		pause(16 * time.Minute)
+		if markers := c.keysWith("/begun/"); len(markers) > 0 {
+			t.Errorf("dead markers remain: %v", markers)
 		}
 	})
 }
 
 func TestAttemptsSurviveADeathAndAnOutageDuringTheCopy(t *testing.T) {
-	long(t)
 	inCluster(t, 3, nil, func(t *testing.T, c cluster) {
 		c.CreateTopic("a", 3, nil)
 		for partition := range int32(3) {
@@ -82,10 +78,10 @@ func TestAttemptsSurviveADeathAndAnOutageDuringTheCopy(t *testing.T) {
 			_, err := c.try()
 			done <- err
 		}()
-		time.Sleep(time.Second)
+		pause(time.Second)
 		c.Nodes[2].Kill()
 		heal := c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: ".batches", Err: objstore.ErrDown})
-		time.Sleep(15 * time.Second)
+		pause(15 * time.Second)
 		heal()
 		if err := <-done; err != nil {
 			t.Fatal(err)
@@ -101,7 +97,6 @@ func TestAttemptsSurviveADeathAndAnOutageDuringTheCopy(t *testing.T) {
 }
 
 func TestIncrementAfterAnUncleanElection(t *testing.T) {
-	long(t)
 	inCluster(t, 3, props{"min.insync.replicas": "1"}, func(t *testing.T, c cluster) {
 		fourth := c.Join()
 		fifth := c.Join()
@@ -109,7 +104,7 @@ func TestIncrementAfterAnUncleanElection(t *testing.T) {
 		request.Assign("a", 0, []int32{fourth.ID, fifth.ID})
 		c.CreateTopic("a", 1, props{"unclean.leader.election.enable": "true"})
 		must(c.Admin().AlterPartitionAssignments(c.Context(), request))
-		time.Sleep(5 * time.Second)
+		pause(5 * time.Second)
 		c.Produce("a", 0, 0, 5)
 		c.Stop(fifth)
 		c.write("a", "", "lost")
@@ -124,7 +119,6 @@ func TestIncrementAfterAnUncleanElection(t *testing.T) {
 }
 
 func TestLargePartitionIsCopiedInPieces(t *testing.T) {
-	long(t)
 	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
 		const records = 40
 		c.CreateTopic("a", 1, props{"segment.bytes": "3000000"})
@@ -141,7 +135,6 @@ func TestLargePartitionIsCopiedInPieces(t *testing.T) {
 }
 
 func TestPointsHoldRemoteSegments(t *testing.T) {
-	long(t)
 	inCluster(t, 1, props{"ottla.backup.retention.ms": "0"}, func(t *testing.T, c cluster) {
 		const records = 1500 // enough segments for an index object
 		c.CreateTopic("a", 1, tiertest.Tiered())
@@ -157,7 +150,7 @@ func TestPointsHoldRemoteSegments(t *testing.T) {
 		var offsets kadm.Offsets
 		offsets.AddOffset("a", 0, records, -1)
 		must(c.Admin().DeleteRecords(c.Context(), offsets))
-		time.Sleep(10 * time.Minute)
+		pause(10 * time.Minute)
 		c.read(p, "")
 	})
 }
@@ -168,7 +161,7 @@ func TestRequestDuringABackupGetsALaterCut(t *testing.T) {
 		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: "/metadata", Times: 1, Delay: 5 * time.Second})
 		var first sync.WaitGroup
 		first.Go(func() { must(c.try()) })
-		time.Sleep(time.Second)
+		pause(time.Second)
 		c.Produce("a", 0, 0, 1)
 		c.read(c.backup(), "")["a-0"].expect(t, 0, 1)
 		first.Wait()
@@ -176,7 +169,6 @@ func TestRequestDuringABackupGetsALaterCut(t *testing.T) {
 }
 
 func TestSilentStoreFailsTheBackupAndNoProducer(t *testing.T) {
-	long(t)
 	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
 		c.CreateTopic("a", 1, nil)
 		c.backup()
@@ -187,7 +179,7 @@ func TestSilentStoreFailsTheBackupAndNoProducer(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		time.Sleep(time.Second)
+		pause(time.Second)
 		began := time.Now()
 		c.Produce("a", 0, 0, 1)
 		if took := time.Since(began); took > 500*time.Millisecond {
@@ -208,7 +200,7 @@ func TestTopicDeletedDuringTheCopy(t *testing.T) {
 		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Contains: ".part", Times: 1, Delay: 5 * time.Second})
 		var deletion sync.WaitGroup
 		deletion.Go(func() {
-			time.Sleep(time.Second)
+			pause(time.Second)
 			must(c.Admin().DeleteTopic(c.Context(), "a"))
 		})
 		found := c.read(c.backup(), "")
@@ -222,7 +214,6 @@ func TestTopicDeletedDuringTheCopy(t *testing.T) {
 
 // Each point must have every record that was acknowledged before it was requested.
 func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
-	long(t)
 	inCluster(t, 3, props{"ottla.backup.retention.ms": "0"}, func(t *testing.T, c cluster) {
 		const partitions = 3
 		c.CreateTopic("a", partitions, nil)
@@ -234,7 +225,7 @@ func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
 		load.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ { // these fail while a node is down
 				admin.CreateTopic(ctx, 2, 3, nil, fmt.Sprint("brief", i))
-				time.Sleep(700 * time.Millisecond)
+				pause(700 * time.Millisecond)
 				admin.DeleteTopic(ctx, fmt.Sprint("brief", i))
 			}
 		})
@@ -247,7 +238,7 @@ func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
 			victim := c.Nodes[round%len(c.Nodes)]
 			var death sync.WaitGroup
 			death.Go(func() {
-				time.Sleep(time.Duration(round) * 40 * time.Millisecond) // in another step each time
+				pause(time.Duration(round) * 40 * time.Millisecond) // in another step each time
 				victim.Kill()
 			})
 			p, err := c.try()
@@ -263,7 +254,7 @@ func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
 				}
 			}
 			c.Start(victim)
-			time.Sleep(5 * time.Second)
+			pause(5 * time.Second)
 		}
 		if stored < 6 {
 			t.Errorf("%d points", stored)
@@ -280,7 +271,7 @@ func TestBackupsRequireRightsOnTheCluster(t *testing.T) {
 		c.backup()
 		acls := kadm.NewACLs().Allow("User:ANONYMOUS").Clusters().Operations(kadm.OpDescribe, kadm.OpClusterAction)
 		must(c.Admin().CreateACLs(c.Context(), acls))
-		time.Sleep(time.Second)
+		pause(time.Second)
 		if _, err := c.try(); !errors.Is(err, kerr.ClusterAuthorizationFailed) || len(c.points()) != 1 {
 			t.Errorf("without the right Alter: %v", err)
 		}

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -95,7 +96,9 @@ func (c *cluster) send(req *kmsg.FetchRequest) ([]kmsg.FetchResponseTopicPartiti
 	return c.sendTo(c.Leader(topic, 0), req)
 }
 
-func (c *cluster) sendTo(n *tiertest.Node, req *kmsg.FetchRequest) ([]kmsg.FetchResponseTopicPartition, time.Duration) {
+func (c *cluster) sendTo(n *memcluster.Node, req *kmsg.FetchRequest) (
+	[]kmsg.FetchResponseTopicPartition, time.Duration,
+) {
 	c.T.Helper()
 	ctx := c.Context()
 	began := time.Now()
@@ -120,7 +123,7 @@ func (c *cluster) list(timestamp int64) kmsg.ListOffsetsResponseTopicPartition {
 }
 
 // replaceLeader stops the leader of partition 0, and returns its successor.
-func (c *cluster) replaceLeader() *tiertest.Node {
+func (c *cluster) replaceLeader() *memcluster.Node {
 	old := c.Leader(topic, 0)
 	c.Stop(old)
 	c.client = c.Client()

@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -51,7 +51,7 @@ func TestNodesAgreeAlthoughANewerPointAppears(t *testing.T) {
 		_, err = prepare(twin, twin.Nodes[1])
 		wantError(t, err, "node 2 was already prepared")
 
-		for _, n := range []*tiertest.Node{c.Nodes[0], c.Nodes[2]} {
+		for _, n := range []*memcluster.Node{c.Nodes[0], c.Nodes[2]} {
 			plan := must(prepare(c, n, func(r *restore.Request) { r.At = time.Now() }))
 			if plan.Cluster != first.Cluster || plan.Point != first.Point || plan.Newer != 1 {
 				t.Fatalf("node %d restored %+v, node 2 %+v", n.ID, plan.Agreement, first.Agreement)
@@ -91,7 +91,6 @@ func TestNodesThatStartAtOnceAgree(t *testing.T) {
 }
 
 func TestForgottenRestoreIsNotContinued(t *testing.T) {
-	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := replace(backedUp(t, nil), 3, nil)
 		first := must(prepare(c, c.Nodes[0]))
@@ -162,7 +161,7 @@ func TestDedicatedControllerAndBrokers(t *testing.T) {
 				n.Props = tiertest.Props{
 					"controller.quorum.voters":         "1@n1:9093",
 					"process.roles":                    "broker",
-					"listeners":                        "PLAINTEXT://" + n.Host() + ":9092",
+					"listeners":                        "PLAINTEXT://" + n.Host + ":9092",
 					"default.replication.factor":       "2",
 					"offsets.topic.replication.factor": "2",
 				}
@@ -190,7 +189,6 @@ func TestDedicatedControllerAndBrokers(t *testing.T) {
 }
 
 func TestSecretsNeedTheKey(t *testing.T) {
-	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		key := tiertest.Props{"ottla.backup.key": "a passphrase of some length"}
 		old := tiertest.Start(t, 1, key)
@@ -253,7 +251,6 @@ func TestOldPointExpiresUnlessItIsKept(t *testing.T) {
 }
 
 func TestDynamicQuorumIsRestoredFromTheOldProperties(t *testing.T) {
-	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		old := tiertest.Start(t, 3, nil)
 		old.CreateTopic("t", 1, nil)

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/restore"
 )
@@ -56,14 +57,14 @@ func replace(old *tiertest.Cluster, n int, props tiertest.Props) *tiertest.Clust
 	return c
 }
 
-func request(c *tiertest.Cluster, n *tiertest.Node) *restore.Request {
+func request(c *tiertest.Cluster, n *memcluster.Node) *restore.Request {
 	settings, _, err := config.Load(n.Properties())
 	check(c.T, err)
 	return &restore.Request{Store: c.Store, FS: n.Disk, Settings: settings, SameStore: true}
 }
 
 // prepare restores a node, and then cuts its power. options may change the request.
-func prepare(c *tiertest.Cluster, n *tiertest.Node, options ...func(*restore.Request)) (*restore.Plan, error) {
+func prepare(c *tiertest.Cluster, n *memcluster.Node, options ...func(*restore.Request)) (*restore.Plan, error) {
 	req := request(c, n)
 	for _, change := range options {
 		change(req)

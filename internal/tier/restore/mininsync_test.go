@@ -7,13 +7,11 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
 func TestFewerNodesGetALowerMinInsync(t *testing.T) {
-	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		props := tiertest.Props{"min.insync.replicas": "2", "transaction.state.log.min.isr": "2"}
 		old := tiertest.Start(t, 3, props)

@@ -22,7 +22,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/clienttest"
-	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
@@ -32,9 +32,6 @@ import (
 func TestClusterOfAnySizeHasTheSameRecordsAndOffsets(t *testing.T) {
 	for _, size := range [][2]int{{3, 3}, {3, 1}, {1, 3}} {
 		t.Run(fmt.Sprintf("%d to %d", size[0], size[1]), func(t *testing.T) {
-			if !suite.Full() && size != [2]int{1, 3} {
-				t.Skip("slow: runs in ./test full")
-			}
 			synctest.Test(t, func(t *testing.T) { restoreRecords(t, size[0], size[1]) })
 		})
 	}
@@ -193,7 +190,7 @@ func decideCommit(c *tiertest.Cluster, id string) {
 // sameBytes checks that all nodes have the same first segment of the partitions.
 func sameBytes(c *tiertest.Cluster, partitions ...string) {
 	for _, partition := range partitions {
-		name := path.Join(tiertest.DataDir, partition, strings.Repeat("0", 20)+".log")
+		name := path.Join(memcluster.DataDir, partition, strings.Repeat("0", 20)+".log")
 		first := must(vfs.ReadFile(c.Nodes[0].Disk, name, 1<<20))
 		for _, n := range c.Nodes[1:] {
 			if !bytes.Equal(first, must(vfs.ReadFile(n.Disk, name, 1<<20))) {
@@ -252,7 +249,6 @@ func TestGroupsKeepTheirProgressAndLoseTheirMembers(t *testing.T) {
 }
 
 func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
-	suite.Slow(t)
 	for name, props := range map[string]tiertest.Props{
 		"in place":        nil,
 		"download":        nil,
@@ -299,7 +295,6 @@ func TestTieredRecordsStayInTheStoreOrAreDownloaded(t *testing.T) {
 }
 
 func TestSurvivingClusterKeepsWhatARestoredOneReads(t *testing.T) {
-	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		old := tiertest.Start(t, 1, tiertest.Props{
 			"ottla.backup.retention.ms": "60000", "ottla.topic.undelete.ms": "0",
@@ -373,7 +368,6 @@ func tryCopy(c *tiertest.Cluster, name, as string, progress restore.Progress) er
 }
 
 func TestTopicIsCopiedIntoARunningCluster(t *testing.T) {
-	suite.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := tiertest.Start(t, 3, nil)
 		compacted := compact(c, "compacted")
