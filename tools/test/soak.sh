@@ -17,13 +17,13 @@ step_sim() {
     -run '^Test(CoordinatorsSurviveEverything|Members|Consumers|Mixed|Commits|Transactions|WhateverHappens)'
 }
 
-# histories PACKAGE TESTS N runs N seeds, or OTTLA_SEEDS, in one process for each core: a scenario is
+# histories PACKAGE TESTS N [FLAG...] runs N seeds, or OTTLA_SEEDS, in one process for each core: a scenario is
 # repeatable only on a single thread.
 histories() {
   local rc=0 jobs=$cores each first=$random_seed pid pids=()
   each=$(((${OTTLA_SEEDS:-$3} + jobs - 1) / jobs))
   say "$jobs processes with $each seeds each, starting at $first"
-  go test -c -o "$logs/histories.test" "$1" || return 1
+  go test -c -o "$logs/histories.test" "${@:4}" "$1" || return 1
   for (( ; jobs > 0; jobs--, first += each)); do
     (cd "$1" && OTTLA_TEST_FULL=1 OTTLA_SEED=$first OTTLA_SEEDS=$each \
       "$logs/histories.test" -test.v -test.run "$2" -test.timeout 12h | grep -Ev '^=== ') &
@@ -38,10 +38,11 @@ step_power() {
 }
 
 step_clusters() {
-  local rc=0
-  histories ./internal/test/sim '^TestClusters$' 10000 || rc=1
-  histories ./internal/test/sim '^TestPartialFailures$' 2000 || rc=1
-  histories ./internal/test/sim '^TestTieredClusters$' 2000 || rc=1
+  local rc=0 overlay
+  overlay=$(go -C tools run ./seeded) || return 1
+  histories ./internal/test/sim '^TestClusters$' 10000 -overlay "$overlay" || rc=1
+  histories ./internal/test/sim '^TestPartialFailures$' 2000 -overlay "$overlay" || rc=1
+  histories ./internal/test/sim '^TestTieredClusters$' 2000 -overlay "$overlay" || rc=1
   return $rc
 }
 
