@@ -81,6 +81,8 @@ func edits() []edit {
 		// because each timer draws a random number when it starts.
 		replace("runtime/select.go", "\t\tif c.timer != nil {\n\t\t\tblockTimerChan(c)\n\t\t}\n\t}\n",
 			"\t}\n\tfor _, i := range pollorder {\n\t\tif c := scases[i].c; c.timer != nil { blockTimerChan(c) }\n\t}\n"),
+		insertBefore("runtime/select.go", "// lock all the channels involved in the select",
+			"seededOrderTies(scases, pollorder, lockorder) "),
 
 		// Hashes are the same in every process.
 		replace("runtime/alg.go", "uintptr(bootstrapRand())", "uintptr(seededMix(uint64(i + 1)))"),

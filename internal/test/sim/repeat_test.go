@@ -135,7 +135,7 @@ func TestTheSeedDecidesEachChoiceOfTheRuntime(t *testing.T) {
 		wg.Wait()
 		return order
 	}
-	reversed := false
+	reversed := false // alternates between runs, to stand for another layout of the heap
 	choices := map[string]func() []int{
 		"goroutines": func() []int { return concurrently(runtime.Gosched) },
 		"timers":     func() []int { return concurrently(func() { time.Sleep(time.Second) }) },
@@ -167,6 +167,24 @@ func TestTheSeedDecidesEachChoiceOfTheRuntime(t *testing.T) {
 				case <-a:
 					order = append(order, i)
 				case <-b:
+				}
+			}
+			return order
+		},
+		"cases with the same channel, wherever it is in memory": func() (order []int) {
+			reversed = !reversed
+			for i := range n {
+				twice := make(chan struct{})
+				other := make(chan struct{})
+				if reversed {
+					twice, other = other, twice
+				}
+				go close(twice)
+				select {
+				case <-twice:
+					order = append(order, i)
+				case <-twice:
+				case <-other:
 				}
 			}
 			return order
