@@ -98,7 +98,8 @@ func (s *stream) abandon(cause error) error {
 	switch {
 	case r.Required && (s.catalog.Table(r.ID()) == nil || !s.captures(r.ID())): // its topic no longer has a table
 	case r.Required:
-		problem := fmt.Errorf("cannot read the rows that the topic of %s lacks after a DDL statement: %w", r.ID(), cause)
+		problem := fmt.Errorf("cannot read the rows that the topic of %s lacks after a DDL statement: %w",
+			r.ID(), cause)
 		if !s.emitter.Warnings.Tolerate(cdc.Warning{Fault: cdc.MissingRows, Table: r.ID(), Message: problem.Error()}) {
 			return cdc.MissingRows.Stop(problem)
 		}

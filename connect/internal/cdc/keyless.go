@@ -22,8 +22,11 @@ func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step
 		e.Warnings.Add(Warning{
 			Fault: MissingRows,
 			Table: id,
-			Message: fmt.Sprintf("the topic of %s lacks rows that no unique index identifies, because they have no key and "+
-				"it has cleanup.policy=compact; add a primary key, set message.key.columns, or change the policy", id),
+			Message: fmt.Sprintf(
+				"the topic of %s lacks rows that no unique index identifies, because they have no key and "+
+					"it has cleanup.policy=compact; add a primary key, set message.key.columns, or change the policy",
+				id,
+			),
 		})
 		e.record.Position = c.Position(step) // now with the warning
 	}
@@ -52,9 +55,12 @@ func (e *Emitter) truncate(ctx context.Context, c *Change, r connect.Record) err
 			e.Warnings.Add(Warning{
 				Fault: StaleRows,
 				Table: id,
-				Message: fmt.Sprintf("the topic of %s keeps rows that the table has lost, because its truncate event was "+
-					"rejected, as by a topic with cleanup.policy=compact (the worker's log has the cause); "+
-					"remove those rows where the topic is consumed, or to accept that, set skipped.operations=t", id),
+				Message: fmt.Sprintf(
+					"the topic of %s keeps rows that the table has lost, because its truncate event was "+
+						"rejected, as by a topic with cleanup.policy=compact (the worker's log has the cause); "+
+						"remove those rows where the topic is consumed, or to accept that, set skipped.operations=t",
+					id,
+				),
 			})
 			record.Position = c.Position(StepLast) // now with the warning
 		}

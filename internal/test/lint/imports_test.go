@@ -46,9 +46,11 @@ var fences = []fence{
 	},
 	{
 		"github.com/twmb/franz-go/pkg/kmsg",
-		"internal/kafka/wire internal/metadata/controller internal/coord/... internal/broker/replication internal/metadata/quorum internal/metadata/link " +
+		"internal/kafka/wire internal/metadata/controller internal/coord/... " +
+			"internal/broker/replication internal/metadata/quorum internal/metadata/link " +
 			"internal/broker/audit internal/broker internal/tier/... internal/broker/queue internal/broker/api/... " +
-			"internal/metadata/operation internal/metadata/backupop internal/storage/dump internal/node ottlatest " + kafkaClients,
+			"internal/metadata/operation internal/metadata/backupop internal/storage/dump internal/node ottlatest " +
+			kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},
 	{
@@ -71,7 +73,11 @@ var fences = []fence{
 		"internal/security/kerberos",
 		"only the kerberos package may depend on the Kerberos library",
 	},
-	{"github.com/pierrec/lz4/...", "internal/kafka/batch", "only the batch package may depend on compression libraries"},
+	{
+		"github.com/pierrec/lz4/...",
+		"internal/kafka/batch",
+		"only the batch package may depend on compression libraries",
+	},
 	{
 		module + "/internal/data/schema/...",
 		"internal/data/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/... " +
@@ -93,7 +99,11 @@ var fences = []fence{
 		"github.com/twmb/avro/...", "internal/data/schema/... internal/iceberg/... connect/...",
 		"it is too large for the core build",
 	},
-	{"github.com/bufbuild/protocompile/...", "internal/data/schema/... connect/...", "it is too large for the core build"},
+	{
+		"github.com/bufbuild/protocompile/...",
+		"internal/data/schema/... connect/...",
+		"it is too large for the core build",
+	},
 	{
 		"github.com/spf13/cobra",
 		"internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...",
@@ -117,7 +127,8 @@ var fences = []fence{
 		"it imports the values of SQL, which is not part of the core build",
 	},
 	{
-		"github.com/cockroachdb/pebble/...", "internal/sys/pebbledisk internal/engine/runtime internal/iceberg/keyindex",
+		"github.com/cockroachdb/pebble/...",
+		"internal/sys/pebbledisk internal/engine/runtime internal/iceberg/keyindex",
 		"it is too large for the core build",
 	},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},

@@ -77,7 +77,8 @@ func TestPackagesImportOnlyLowerLayers(t *testing.T) {
 				ours = true
 			}
 			if ours && !mayImport(dirs, p.dir, dep) {
-				t.Errorf("%s imports %s, which is not in a lower layer; see %s and innerLayers", p.dir, dep, architecture)
+				t.Errorf("%s imports %s, which is not in a lower layer; see %s and innerLayers",
+					p.dir, dep, architecture)
 			}
 		}
 	}

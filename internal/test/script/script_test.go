@@ -212,7 +212,8 @@ func TestScriptIsIncompleteIfItCannotInstall(t *testing.T) {
 	r.mustRun("rm " + filepath.Join(r.bin, "kcat"))
 	r.standIn(r.bin, "apt-get", "echo apt-get ran; exit 1")
 	out := r.expectIncomplete(remedy)
-	if announced := strings.Index(out, "will be installed"); announced < 0 || announced > strings.Index(out, "apt-get ran") {
+	if announced := strings.Index(out, "will be installed"); announced < 0 ||
+		announced > strings.Index(out, "apt-get ran") {
 		t.Errorf("the installation is not announced first:\n%s", out)
 	}
 	if out := r.mustRun("./test quick"); strings.Contains(out, "apt-get") {
