@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/cdc"
@@ -30,6 +32,7 @@ func TestSmokeLastingWarnings(t *testing.T) {
 		"unsent_key":     unsentKey,
 		"harmful_setup":  harmfulSetUp,
 		"no_free_slot":   noFreeSlot,
+		"long_writer":    longTransaction,
 		"compacted":      compactedTopic,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -191,6 +194,24 @@ func noFreeSlot(d *database) {
 	d.expect(s, "t c [2]")
 	d.exec("SELECT pg_drop_replication_slot('a')")
 	d.expect(s, "added r [1] last")
+}
+
+func longTransaction(d *database) {
+	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE added (id int PRIMARY KEY)",
+		"INSERT INTO t VALUES (1); INSERT INTO added VALUES (1)")
+	d.config["table.include.list"] = "public.t"
+	offsets := d.oneByOne(nil, "t r [1] last")
+	writer := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
+	defer closeConn(d.Context(), writer)
+	must(writer.Exec(d.Context(), "BEGIN; INSERT INTO t VALUES (3)"))
+	d.config["table.include.list"] = "public.t,public.added"
+	s := d.start(offsets)
+	d.awaitWarning("for public.added, because its snapshot waits for the end of a long transaction")
+	d.exec("INSERT INTO t VALUES (2)")
+	d.expect(s, "t c [2]")
+	awaitSQL(d.T, d.pg, "NOT EXISTS (SELECT FROM pg_replication_slots WHERE temporary)")
+	must(writer.Exec(d.Context(), "COMMIT"))
+	d.expect(s, "t c [3]", "added r [1] last")
 }
 
 func compactedTopic(d *database) {

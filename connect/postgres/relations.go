@@ -199,6 +199,7 @@ func (s *stream) settle(reached lsn) {
 			}
 		}
 	}
-	s.setConditions(wholeLedger, settlement.streamWarnings(next))
-	s.finished = len(settlement.due(next)) > 0 && !settlement.lacksSlot()
+	obstacle := s.snapshotObstacle(settlement.server)
+	s.setConditions(wholeLedger, settlement.streamWarnings(next, obstacle))
+	s.finished = len(settlement.due(next)) > 0 && obstacle == ""
 }

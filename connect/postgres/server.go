@@ -16,6 +16,7 @@ type server struct {
 	superuser           bool
 	slots, maxSlots     int
 	maxSenders          int
+	oldestXID           int64 // all earlier transactions have ended
 	slot                slotState
 	tables              []tableInfo
 	definitions         map[uint32]relation // of the captured tables, without defaults
@@ -60,6 +61,8 @@ func (srv *server) readNow(ctx context.Context, conn *pgx.Conn, s *settings) err
 	return pgx.BeginTxFunc(ctx, conn, options, func(pgx.Tx) error { return srv.read(ctx, conn, s) })
 }
 
+const oldestXID = "txid_snapshot_xmin(txid_current_snapshot())"
+
 // Amazon RDS grants replication through a role, and hosted services have their own superusers.
 const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in_recovery(), current_setting('wal_level'),
 		rolsuper OR rolreplication OR EXISTS (SELECT FROM pg_roles WHERE rolname = 'rds_replication' AND pg_has_role(oid, 'MEMBER')),
@@ -67,7 +70,7 @@ const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in
 		rolsuper OR EXISTS (SELECT FROM pg_roles WHERE rolname IN ('rds_superuser', 'cloudsqlsuperuser', 'alloydbsuperuser', 'azure_pg_admin', 'neon_superuser', 'supabase_privileged_role')
 			AND pg_has_role(oid, 'MEMBER')),
 		(SELECT count(*) FROM pg_replication_slots), current_setting('max_replication_slots')::int, current_setting('max_wal_senders')::int,
-		coalesce(p.oid, 0), coalesce(puballtables, false),
+		` + oldestXID + `, coalesce(p.oid, 0), coalesce(puballtables, false),
 		coalesce(to_json(p)->>'pubviaroot' = 'true', false), coalesce(to_json(p)->>'pubgencols' = 's', false),
 		concat(CASE WHEN pubinsert THEN 'c' END, CASE WHEN pubupdate THEN 'u' END, CASE WHEN pubdelete THEN 'd' END,
 			CASE WHEN pubtruncate THEN 't' END)
@@ -77,7 +80,7 @@ const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in
 func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error {
 	err := conn.QueryRow(ctx, serverQuery, s.publication).Scan(
 		&srv.version, &srv.standby, &srv.walLevel, &srv.replicates, &srv.creates, &srv.superuser,
-		&srv.slots, &srv.maxSlots, &srv.maxSenders,
+		&srv.slots, &srv.maxSlots, &srv.maxSenders, &srv.oldestXID,
 		&srv.publicationOID, &srv.allTables, &srv.viaRoot, &srv.sendsStored, &srv.operations,
 	)
 	if err != nil || srv.version < oldestVersion {

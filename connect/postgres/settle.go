@@ -258,13 +258,10 @@ func (s settlement) due(l *ledger) []reading {
 	return slices.DeleteFunc(s.owed(l), func(r reading) bool { return !r.readable })
 }
 
-// lacksSlot reports whether the server has no room for the temporary slot of a snapshot.
-func (s settlement) lacksSlot() bool { return s.server.slots >= s.server.maxSlots }
-
-// streamWarnings is warnings for a stream, which postpones a snapshot that cannot get its slot.
-func (s settlement) streamWarnings(l *ledger) []string {
+// streamWarnings is warnings for a stream, which postpones a snapshot while there is an obstacle.
+func (s settlement) streamWarnings(l *ledger, obstacle string) []string {
 	messages := s.warnings(l)
-	if !s.lacksSlot() {
+	if obstacle == "" {
 		return messages
 	}
 	var waiting []string
@@ -275,9 +272,8 @@ func (s settlement) streamWarnings(l *ledger) []string {
 		return messages
 	}
 	return append(messages, fmt.Sprintf(
-		"the topic may differ from the table for %s, because its snapshot waits for a free replication slot; "+
-			"drop an unused slot, or raise max_replication_slots and restart the server",
-		enumerate(slices.Compact(waiting)),
+		"the topic may differ from the table for %s, because its snapshot waits for %s",
+		enumerate(slices.Compact(waiting)), obstacle,
 	))
 }
 

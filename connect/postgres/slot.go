@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
@@ -84,6 +85,7 @@ type plan struct {
 	resume               bool // the stream continues from the stored offset
 	snapshot             bool
 	added                bool // the snapshot reads only what the ledger requires
+	postponable          bool // the stream may continue instead, and the snapshot follow later
 	dropSlot, createSlot bool
 	warning              string
 }
@@ -144,8 +146,9 @@ type createdSlot struct {
 	start          lsn
 }
 
-// createSlot creates the connector's slot, or a temporary one that ends with its connection.
-func (t *task) createSlot(ctx context.Context, temporary bool) (s createdSlot, err error) {
+// createSlot creates the connector's slot, or a temporary one that ends with its connection. Unless
+// maxWait is 0, it fails with lockNotAvailable after it has waited that long for an open transaction.
+func (t *task) createSlot(ctx context.Context, temporary bool, maxWait time.Duration) (s createdSlot, err error) {
 	s.name = t.slot
 	options := "LOGICAL pgoutput EXPORT_SNAPSHOT"
 	if temporary {
@@ -157,6 +160,12 @@ func (t *task) createSlot(ctx context.Context, temporary bool) (s createdSlot, e
 	t.report("creating replication slot " + s.name + ", which waits for the server's open transactions to end")
 	if s.conn, err = openReplication(ctx, t.env, queryTimeout); err != nil {
 		return s, err
+	}
+	if maxWait > 0 { // the server must end the wait: it would keep the slot for a client that has only left
+		if err := s.conn.Exec(ctx, fmt.Sprint("SET lock_timeout = ", maxWait.Milliseconds())).Close(); err != nil {
+			closeConn(ctx, s.conn)
+			return s, fmt.Errorf("cannot set lock_timeout: %w", err)
+		}
 	}
 	result, err := pglogrepl.ParseCreateReplicationSlot(s.conn.Exec(
 		ctx, "CREATE_REPLICATION_SLOT "+quote(s.name)+" "+options,

@@ -56,7 +56,7 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 		return err
 	}
 	defer closeConn(ctx, s.conn)
-	start, err := s.begin(ctx, p.createSlot)
+	start, err := s.begin(ctx, p)
 	if err != nil {
 		return err
 	}
@@ -186,13 +186,18 @@ func (o offset) completed() offset {
 }
 
 // begin starts the transaction and returns the position in the stream that it corresponds to.
-func (s *snapshot) begin(ctx context.Context, createSlot bool) (o offset, err error) {
+func (s *snapshot) begin(ctx context.Context, p plan) (o offset, err error) {
 	if err := initialize(ctx, s.conn, s.cfg); err != nil {
 		return o, err
 	}
 	statements := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;"
 	if s.streams() {
-		slot, err := s.createSlot(ctx, !createSlot)
+		var slot createdSlot
+		if p.postponable {
+			slot, err = s.createSlotOrPostpone(ctx)
+		} else {
+			slot, err = s.createSlot(ctx, !p.createSlot, 0)
+		}
 		if err != nil {
 			return o, err
 		}

@@ -32,8 +32,9 @@ type task struct {
 	withInserts bool    // the stream also subscribes to the insert publication
 	findsTables bool    // the task must publish new tables, so it reviews the catalog more often
 
-	warnings warnings
-	gauges   map[string]float64
+	postponed postponement
+	warnings  warnings
+	gauges    map[string]float64
 }
 
 func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err error) {
@@ -141,9 +142,9 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	default:
 		err = t.startAtSlot(ctx, slot, p.createSlot)
 	}
-	for err == nil {
+	for err == nil || errors.Is(err, errPostponed) {
 		if err = t.replicate(ctx, 0); err == nil {
-			err = t.snapshot(ctx, plan{resume: true, snapshot: true, added: true})
+			err = t.snapshot(ctx, plan{resume: true, snapshot: true, added: true, postponable: true})
 		}
 	}
 	return err
@@ -152,7 +153,7 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 // startAtSlot stores the slot's position as the first offset.
 func (t *task) startAtSlot(ctx context.Context, slot slotState, create bool) error {
 	if create {
-		created, err := t.createSlot(ctx, false)
+		created, err := t.createSlot(ctx, false, 0)
 		if err != nil {
 			return err
 		}

@@ -127,7 +127,8 @@ func (t *task) noteReview(r *review, took time.Duration) {
 		// An earlier one is kept, or a stream that stays behind would never reach any.
 		t.unsettled = cmp.Or(t.unsettled, &r.server)
 		if t.position.ledger != nil {
-			t.setConditions(wholeLedger, t.settlement(&r.server).streamWarnings(t.position.ledger))
+			obstacle := t.snapshotObstacle(&r.server)
+			t.setConditions(wholeLedger, t.settlement(&r.server).streamWarnings(t.position.ledger, obstacle))
 		}
 	}
 	for oid := range t.warnings.conditions {
