@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -68,6 +69,15 @@ func resolveSecret(key string, props map[string]string, declared map[string]*pro
 	return resolve(props[key], providers)
 }
 
+// hasPlaceholder reports whether a secret, or a quoted JAAS option in it, is ${NAME} or $(NAME). Nothing resolves that:
+// it is left over from a template, or lacks the name of its provider.
+func hasPlaceholder(secret string) bool {
+	return regexp.MustCompile(`(^|")\$(\{[A-Za-z_][\w.-]*\}|\([A-Za-z_][\w.-]*\))("|$)`).MatchString(secret)
+}
+
+// IsUnresolvedKey reports whether a value of ottla.backup.key only names the key, so that anyone can guess it.
+func IsUnresolvedKey(key string) bool { return len(IntendedReferences(key)) > 0 || hasPlaceholder(key) }
+
 // BackupKey returns the passphrase for the secrets in restore points, or "". It is "" with an error if
 // ottla.backup.key is an unresolved reference.
 func (c *Config) BackupKey() (string, error) {
@@ -75,6 +85,10 @@ func (c *Config) BackupKey() (string, error) {
 	if refs := IntendedReferences(key); len(refs) > 0 {
 		return "", fmt.Errorf("%s has a reference to config provider %q that cannot be resolved; "+
 			"supply the variable or file that it names", OttlaBackupKey, refs[0].Provider)
+	}
+	if hasPlaceholder(key) {
+		return "", fmt.Errorf("%s is a placeholder that cannot be resolved; for a variable, write ${env:NAME}",
+			OttlaBackupKey)
 	}
 	return key, nil
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -57,6 +58,32 @@ func TestUnresolvedReferenceIsNoSecret(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("%s=%s: got %v, want %q", key, written, err, want)
 			}
+		}
+	}
+}
+
+func TestPlaceholderIsNoBackupKey(t *testing.T) {
+	for written, isKey := range map[string]bool{
+		"${BACKUP_KEY}": false, "$(BACKUP_KEY)": false, `"${BACKUP_KEY}"`: false, "x7${q}k": true, "$ecret": true,
+	} {
+		key, err := mustLoad(t, profile(string(OttlaBackupKey), written)).BackupKey()
+		if (key == written) != isKey || (err == nil) != isKey || IsUnresolvedKey(written) == isKey {
+			t.Errorf("%s: got the key %q, %v", written, key, err)
+		}
+	}
+}
+
+func TestPlaceholderInASecretIsAWarning(t *testing.T) {
+	for key, written := range map[string]string{
+		"delegation.token.secret.key": "${TOKEN_KEY}",
+		"sasl.jaas.config":            loginClasses[Plain] + ` required user_a="${PASSWORD}";`,
+	} {
+		_, warnings, err := Load(profile(key, written))
+		isReported := slices.ContainsFunc(warnings, func(w Warning) bool {
+			return w.Key == key && strings.Contains(w.Text, "placeholder")
+		})
+		if err != nil || !isReported {
+			t.Errorf("%s: got %v, %v", key, warnings, err)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func (r *Request) Key(p *point.Point) (key string, exposed bool) {
 	candidates := []string{r.WrittenKey, r.Settings.String(config.OttlaBackupKey), documentedReference}
 	slices.Sort(candidates)
 	for _, text := range slices.Compact(candidates) { // each attempt is slow by design
-		if len(config.IntendedReferences(text)) == 0 {
+		if !config.IsUnresolvedKey(text) {
 			continue
 		}
 		if reader, err := point.NewReader(r.Store, p, text); err == nil && reader.Unsealed() {
