@@ -43,10 +43,11 @@ import (
 
 // publicRoutes are the routes that need no credentials on purpose, by listener.
 var publicRoutes = map[string][]string{
-	"connect": {"GET /health"},
-	"iceberg": {"GET /health"},
-	"node":    {"GET /healthz", "GET /metrics", "GET /readyz"},
-	"console": {"GET /static/{name}", "GET /login", "POST /login", "GET /login/oidc", "GET /login/callback"},
+	"connect":  {"GET /health"},
+	"iceberg":  {"GET /health"},
+	"registry": {"/{$}", "GET /health"},
+	"node":     {"GET /healthz", "GET /metrics", "GET /readyz"},
+	"console":  {"GET /static/{name}", "GET /login", "POST /login", "GET /login/oidc", "GET /login/callback"},
 }
 
 // An outcome is what a listener does with a caller that has no credentials.

@@ -115,8 +115,11 @@ func TestPermissions(t *testing.T) {
 		}
 	}
 	for request, want := range map[string]Permission{
-		"GET /schemas/ids/1":                        {Level: AnyUser},
-		"POST /subjects/a-value":                    {Level: AnyUser},
+		"GET /":                  {Level: Public},
+		"GET /health":            {Level: Public},
+		"POST /":                 {},
+		"GET /schemas/ids/1":     {Level: AnyUser},
+		"POST /subjects/a-value": {Level: AnyUser},
 		"POST /compatibility/subjects/a/versions/1": {Level: AnyUser},
 		"POST /subjects/a-key/versions":             {Level: WriteTopic, Topic: "a"},
 		"POST /subjects/a-key-value/versions":       {Level: WriteTopic, Topic: "a-key"},

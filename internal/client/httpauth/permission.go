@@ -130,8 +130,11 @@ func RegistryPermission(r *http.Request) Permission {
 	if inContext {
 		path = path[2:]
 	}
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch {
-	case r.Method == http.MethodGet, r.Method == http.MethodHead, post && path.is("subjects", "*"),
+	case reads && !inContext && (path.is("") || path.is("health")): // probes have no credentials
+		return Permission{Level: Public}
+	case reads, post && path.is("subjects", "*"),
 		post &&
 			(path.is("compatibility", "subjects", "*", "versions") ||
 				path.is("compatibility", "subjects", "*", "versions", "*")):
