@@ -162,10 +162,8 @@ func (k kind) users(props properties, n *cli.Node) (*httpauth.Users, error) {
 	}
 	switch {
 	case method == "basic", limit == byListener:
-	case hasLocalACLs && limit == byACLs:
-		cfg.Guest = localACLs{*n}.guestOfAnonymousService
 	case hasLocalACLs:
-		cfg.Guest = localACLs{*n}.guest
+		cfg.Guest = localACLs{*n}.guestOf(kafka)
 	default:
 		if cfg.Guest, err = remoteGuest(kafka); err != nil {
 			return nil, err
@@ -197,18 +195,16 @@ func (n localACLs) byHost(by httpauth.Caller, topics []string) (_ httpauth.Right
 	return n.rights(who, by, topics), true
 }
 
-func (n localACLs) guest(_ context.Context, by httpauth.Caller, topics []string) (httpauth.Rights, error) {
-	return n.rights(n.principal(by), by, topics), nil
-}
-
-// guestOfAnonymousService allows everything to a caller that the brokers cannot tell from the service.
-func (n localACLs) guestOfAnonymousService(
-	ctx context.Context, by httpauth.Caller, topics []string,
-) (httpauth.Rights, error) {
-	if by.Local || !n.Running.HasHostACLs(model.Anonymous()) {
-		return httpauth.AllRights(), nil
+// guestOf returns the rights of the guests of a service. One that the brokers cannot tell from the service may do
+// everything. That is decided for each request, because a dynamic ssl.client.auth can give the service a principal.
+func (n localACLs) guestOf(kafka properties) httpauth.GuestRights {
+	return func(_ context.Context, by httpauth.Caller, topics []string) (httpauth.Rights, error) {
+		serviceIsAnonymous := restrictionOf(&n.Node, kafka) == byACLs
+		if serviceIsAnonymous && (by.Local || !n.Running.HasHostACLs(model.Anonymous())) {
+			return httpauth.AllRights(), nil
+		}
+		return n.rights(n.principal(by), by, topics), nil
 	}
-	return n.guest(ctx, by, topics)
 }
 
 // principal returns who a caller would be on the node's SSL listeners. The service may trust other issuers than they.
