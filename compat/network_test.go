@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"testing"
 
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -32,7 +33,7 @@ const unusedMAC = "02:00:00:00:00:01" // no interface has this MAC address
 func newNetwork(t *testing.T, n int) *network {
 	t.Helper()
 	if runtime.GOOS != "linux" || os.Getuid() != 0 {
-		t.Skip("networks are cut in network namespaces, which only root can make, on Linux")
+		suite.Missing(t, "network namespaces", suite.AsRoot)
 	}
 	testbed.Program(t, "ip")
 	id := os.Getpid() % (128 * 250) // the second byte of the address is at most 255
@@ -46,14 +47,16 @@ func newNetwork(t *testing.T, n int) *network {
 	})
 	w.hosts = []*netHost{{dev: w.bridge, ip: address(254)}}
 	if _, err := try("ip", "link", "add", w.bridge, "type", "bridge"); err != nil {
-		t.Skip("no bridge can be made here: ", err)
+		t.Log(err)
+		suite.Missing(t, "network bridges", suite.AsRoot)
 	}
 	w.ip(w.hosts[0], "addr", "add", w.hosts[0].ip+"/24", "dev", w.bridge)
 	w.ip(w.hosts[0], "link", "set", w.bridge, "up")
 	for i := range n {
 		h := &netHost{ns: fmt.Sprintf("%sn%d", w.bridge, i+1), dev: "eth0", ip: address(i + 1)}
 		if _, err := try("ip", "netns", "add", h.ns); err != nil {
-			t.Skip("no network namespace can be made here: ", err)
+			t.Log(err)
+			suite.Missing(t, "network namespaces", suite.AsRoot)
 		}
 		w.hosts = append(w.hosts, h)
 		w.ip(w.hosts[0], "link", "add", h.ns+"v", "type", "veth", "peer", "name", h.dev, "netns", h.ns)

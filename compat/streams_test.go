@@ -41,11 +41,6 @@ func (a *streamsApp) start(t *testing.T) {
 	testbed.StartNodes(t, a.Node)
 }
 
-func (a *streamsApp) stop(t *testing.T) {
-	t.Helper()
-	testbed.Stop(t, a.Process)
-}
-
 // A Kafka Streams application with two processes counts words with exactly_once_v2, using a
 // repartition topic and a store with a changelog. Its processes are killed and stopped, and the
 // broker is killed. Every count of every word must appear exactly once and in order.

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -17,7 +18,7 @@ import (
 // a program in place of the binary that prints how it was called.
 func TestImageScripts(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, for chroot")
+		suite.Missing(t, "chroot", suite.AsRoot)
 	}
 	need(t, "bash")
 	testbed.Reads(t, "../deploy/image")

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // TestInstall installs the host's archive and .deb into temporary directories and uses them.
@@ -150,7 +151,7 @@ func newDpkgRoot(t *testing.T) (root string, options []string) {
 	t.Helper()
 	need(t, "dpkg", "useradd")
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to install a package that creates a user")
+		suite.Missing(t, "the right to install a package", suite.AsRoot)
 	}
 	root = t.TempDir()
 	check(t, files{

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
@@ -33,7 +34,7 @@ const threadNetns = "/proc/thread-self/ns/net"
 func newNetns(t *testing.T) *netns {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, for chroot and network namespaces")
+		suite.Missing(t, "chroot", suite.AsRoot)
 	}
 	n := &netns{}
 	err := onThread(func() (err error) {
@@ -46,7 +47,7 @@ func newNetns(t *testing.T) *netns {
 		return loopbackUp()
 	})
 	if errors.Is(err, unix.EPERM) {
-		t.Skip("needs CAP_SYS_ADMIN, for network namespaces")
+		suite.Missing(t, "network namespaces", suite.AsRoot)
 	}
 	check(t, err)
 	t.Cleanup(func() { n.handle.Close() })

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -41,11 +42,13 @@ func onSmallDisk(t *testing.T, test func(t *testing.T, dir string)) {
 	out, err := cmd.CombinedOutput()
 	switch exit := (*exec.ExitError)(nil); {
 	case err != nil && !errors.As(err, &exit):
-		t.Skip("no namespaces can be made here: ", err)
+		t.Log(err)
+		suite.Missing(t, "user namespaces", suite.AsRoot)
 	case err != nil:
 		t.Errorf("%v\n%s", err, out)
 	case strings.Contains(string(out), "--- SKIP"):
-		t.Skipf("%s", out)
+		t.Logf("%s", out)
+		suite.Missing(t, "the right to mount tmpfs", suite.AsRoot)
 	}
 	t.Logf("%s", out)
 }

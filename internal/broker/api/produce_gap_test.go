@@ -242,9 +242,11 @@ func (w *fixture) values() (values []string) {
 // With Kafka's responses, librdkafka stores a, a, b, c in the first case and b, c in the second, and
 // reports success in both.
 func TestLibrdkafkaMeetsANewLeader(t *testing.T) {
+	suite.System(t)
+	suite.Slow(t)
 	kcat, err := exec.LookPath("kcat")
-	if err != nil || !suite.Full() {
-		t.Skip("needs kcat: runs in ./test full")
+	if err != nil {
+		suite.Missing(t, "kcat", "sudo apt-get install kcat")
 	}
 	for name, script := range map[string]func(scriptedBroker){
 		"duplicate": func(s scriptedBroker) {

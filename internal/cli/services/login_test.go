@@ -121,14 +121,16 @@ func securities() map[string]security {
 		},
 		"SSL requested with everyone allowed": {
 			ssl, merged(requested, everyone), certificate,
-			outcomes{serves, notStart, rejects}, outcomes{serves, notStart, rejects},
+			outcomes{serves, notStart, rejects},
+			outcomes{serves, notStart, rejects},
 		},
 		"SSL required": {ssl, required, certificate, onlyConsole, withoutPasswords},
 		"SSL required on one listener": {
 			ssl, properties{"listener.name.l0.ssl.client.auth": "required"}, certificate, onlyConsole, withoutPasswords,
 		},
 		"PLAIN": {
-			[]string{"SASL_SSL"}, merged(plain, acls, properties{"sasl.mechanism.inter.broker.protocol": "PLAIN"}),
+			[]string{"SASL_SSL"},
+			merged(plain, acls, properties{"sasl.mechanism.inter.broker.protocol": "PLAIN"}),
 			password, closed, closed,
 		},
 		"PLAIN and PLAINTEXT":         {mixed, plain, password, closed, closed},
@@ -163,7 +165,8 @@ func securities() map[string]security {
 				"ottla.console.oidc.client.id":       "console",
 			}),
 			properties{"sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": "file://DIR/token"},
-			outcomes{notStart, rejects, rejects}, closed,
+			outcomes{notStart, rejects, rejects},
+			closed,
 		},
 		"GSSAPI": {
 			mixed,
@@ -177,7 +180,8 @@ func securities() map[string]security {
 				"sasl.kerberos.service.name": "kafka",
 				"sasl.jaas.config":           kerberosModule + `principal="service@HOME";`,
 			},
-			outcomes{notStart, rejects, rejects}, closed,
+			outcomes{notStart, rejects, rejects},
+			closed,
 		},
 	}
 }

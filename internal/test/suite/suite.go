@@ -50,7 +50,10 @@ func Bulk(tb testing.TB) {
 	}
 }
 
-// Missing skips a test because a program that it needs is not installed and cannot be installed from
+// AsRoot is the remedy for a missing privilege.
+const AsRoot = "run the tests with sudo, on Linux and outside a restricted container"
+
+// Missing skips a test because it needs a program or a privilege that it cannot get from
 // here. remedy is the command that helps. ./test recognizes the message, and ends with "incomplete".
 func Missing(tb testing.TB, program, remedy string) {
 	tb.Helper()
