@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154 # runner.sh sets the variables
-# The part of ./test that installs programs. Only Debian packages go outside the cache directory.
+# The part of ./test that installs programs.
 
 # Debian has the KDC and ip there, outside the PATH of users.
 PATH=$PATH:/usr/sbin
@@ -110,6 +110,7 @@ start_installing() {
   packages=$(debian_packages "${systems[@]}")
   say "Go modules, Kafka's jars, Python and npm packages, and databases from conda-forge are downloaded on first use,"
   say "into the caches of Go, Maven, pip, npm and micromamba, and into $cache."
+  if [ "$(id -u)" = 0 ]; then say "PostgreSQL does not run as root, so its builds go into /var/cache/ottla-test."; fi
   if [ -n "$packages" ] && can_install; then
     say "These Debian packages will be installed. To avoid that, interrupt now and run ./test quick:"
     say "$packages"
