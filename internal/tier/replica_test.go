@@ -1,6 +1,7 @@
 package tier_test
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -116,10 +117,15 @@ func TestANewReplicaKnowsTheProducers(t *testing.T) {
 		moveTo(c, joined)
 		joined.Kill()
 		c.Start(joined)
-		c.Leader("t", 0)
-		described, err := c.Admin().DescribeProducers(c.Context(), kadm.TopicsSet{"t": {0: {}}})
-		if _, known := described["t"].Partitions[0].ActiveProducers[id]; err != nil || !known {
-			t.Errorf("the new leader does not know producer %d: %v, %+v", id, err, described)
+		// The client may ask the other node for the leader, and that node can learn of the election last.
+		var described kadm.DescribedProducersTopics
+		client := c.Admin()
+		wait.For(t, "a response of the new leader", func() (err error) {
+			described, err = client.DescribeProducers(c.Context(), kadm.TopicsSet{"t": {0: {}}})
+			return cmp.Or(err, described["t"].Partitions[0].Err)
+		})
+		if _, known := described["t"].Partitions[0].ActiveProducers[id]; !known {
+			t.Errorf("the new leader does not know producer %d: %+v", id, described)
 		}
 	})
 }
