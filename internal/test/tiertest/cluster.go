@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/internal/test/memcluster"
 )
@@ -35,6 +36,7 @@ func Start(t *testing.T, n int, props Props) *Cluster {
 // New is like Start, but starts no node, so that the test can prepare the disks or replace the store.
 func New(t *testing.T, n int, props Props) *Cluster {
 	c := memcluster.New(t, n, props)
+	c.Net.SetDelay(clientLatency)
 	replicas := fmt.Sprint(min(n, maxReplicas))
 	maps.Copy(c.Defaults, Props{
 		"default.replication.factor":                       replicas,
@@ -52,4 +54,13 @@ func New(t *testing.T, n int, props Props) *Cluster {
 		"log.initial.task.delay.ms":           "0",
 	})
 	return &Cluster{c}
+}
+
+// clientLatency delays the requests of clients. Fake time advances only while all goroutines wait, so
+// without it, a client that repeats a request at once would stop the timers that end its retries.
+func clientLatency(from, _ string) time.Duration {
+	if from == memcluster.ClientHost {
+		return 200 * time.Microsecond
+	}
+	return 0
 }
