@@ -132,6 +132,7 @@ func (c *cluster) replaceLeader() *memcluster.Node {
 
 func TestOnlyRemoteReadsWaitForTheStore(t *testing.T) {
 	runCluster(t, 1, 2, func(t *testing.T, c *cluster) {
+		c.Net.SetDelay(nil) // the test compares the broker's waits exactly
 		c.fill(0, 1)
 		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Stall: true})
 		got, took := c.send(c.fetchRequest(0, records-1))
@@ -192,6 +193,7 @@ func TestRemotePartitionsShareOneBudget(t *testing.T) {
 
 func TestMissingObjectIsAnErrorAndNoReset(t *testing.T) {
 	runCluster(t, 1, 1, func(t *testing.T, c *cluster) {
+		c.Net.SetDelay(nil) // the test compares the broker's waits exactly
 		c.fill(0)
 		keys := c.Store.Keys("")
 		isLog := func(key string) bool { return strings.HasSuffix(key, segment.LogSuffix) }
