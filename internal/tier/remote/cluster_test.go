@@ -168,6 +168,7 @@ func TestOnlyRemoteReadsWaitForTheStore(t *testing.T) {
 func TestRemotePartitionsShareOneBudget(t *testing.T) {
 	const partitions = 8
 	runCluster(t, 1, partitions, func(t *testing.T, c *cluster) {
+		c.Net.SetDelay(nil) // the test compares the broker's waits exactly
 		const latency = 30 * time.Millisecond
 		c.fill(0, 1, 2, 3, 4, 5, 6, 7)
 		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Delay: latency})
