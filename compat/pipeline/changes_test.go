@@ -118,6 +118,14 @@ func (p *platform) startRunner() {
 	p.runner = testbed.Start(p.T, p.command("serve", "--state-dir", p.stateDir, "--set", "session.timeout.ms=4000"))
 }
 
+// restartRunner returns when the runner has read the catalog. Until then, it exits if the broker is killed.
+func (p *platform) restartRunner() {
+	p.startRunner()
+	wait.Until(p.T, "the runner's first query", func() bool {
+		return strings.Contains(p.runner.Output(), "starting the query")
+	})
+}
+
 // rows returns the rows of a statement in a form that compares with PostgreSQL's.
 func (p *platform) rows(statement string) ([]string, error) {
 	var warnings strings.Builder
@@ -143,7 +151,7 @@ func (p *platform) changeThroughFaults() {
 		}
 	}
 	for i, process := range []struct{ kill, start func() }{
-		{p.runner.Kill, p.startRunner},
+		{p.runner.Kill, p.restartRunner},
 		{p.broker.Kill, p.broker.Start},
 		{p.worker.Kill, p.worker.Start},
 	} {
