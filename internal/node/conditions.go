@@ -44,6 +44,11 @@ func (n *Node) conditions() (found []condition.Condition) {
 	if jump, ok := n.clock.Jump(); ok {
 		found = append(found, clockCondition(jump))
 	}
+	for _, part := range n.Parts() {
+		if c, isProblem := part.Condition(); isProblem {
+			found = append(found, c)
+		}
+	}
 	if n.broker == nil {
 		return found
 	}
@@ -145,6 +150,7 @@ func (r reporter) Report() condition.Report {
 		Cluster:    r.n.clusterID.String(),
 		Node:       int32(r.n.cfg.Settings.NodeID()),
 		Conditions: r.n.conditions(),
+		Parts:      r.n.Parts(),
 	}
 	if r.n.started.Load() {
 		report.MetadataOffset = int64(r.n.Image().Offset())

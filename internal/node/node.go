@@ -111,6 +111,7 @@ type Node struct {
 	started   atomic.Bool // Open has succeeded
 	// serviceConditions returns the problems of the services inside the node; see AddConditions.
 	serviceConditions atomic.Pointer[func() []condition.Condition]
+	partSources       partSources
 
 	logDirs        []*storage.LogDir // entries of log.dirs that could be opened, in order
 	meta           *storage.LogDir   // metadata.log.dir; may be one of logDirs

@@ -30,6 +30,8 @@ const (
 	RemoteDataLost        Kind = "remote_data_lost"
 	BackupFailing         Kind = "backup_failing"
 	CatalogUnavailable    Kind = "catalog_unavailable"
+	PartFailed            Kind = "part_failed"
+	PartDegraded          Kind = "part_degraded"
 )
 
 // Definition holds what all conditions of one kind have in common.
@@ -137,6 +139,16 @@ func Definitions() []Definition {
 			Fix: "remove the cause, which `ottla cluster health` shows; " +
 				"until then, Iceberg tables can be neither read nor written through this node",
 		},
+		{
+			Kind:  PartFailed,
+			Level: Bad,
+			Fix:   "remove the cause, which `ottla cluster health` shows",
+		},
+		{
+			Kind:  PartDegraded,
+			Level: Warn,
+			Fix:   "remove the cause, which `ottla cluster health` shows",
+		},
 	}
 }
 
@@ -162,6 +174,8 @@ type Report struct {
 	// MetadataOffset is the offset of the last metadata record that the node has applied.
 	MetadataOffset int64       `json:"metadata_offset"`
 	Conditions     []Condition `json:"conditions,omitempty"`
+	// Parts lists what should run. Those that are problems are also among the Conditions.
+	Parts []Part `json:"parts,omitempty"`
 	// MetadataBlocked means that the node cannot append to its metadata log: the disk is full or stalled.
 	MetadataBlocked bool `json:"metadata_blocked,omitempty"`
 }

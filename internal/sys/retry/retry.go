@@ -1,0 +1,54 @@
+// Package retry pauses between the attempts of an operation. What is worth another attempt is the caller's decision.
+package retry
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+// Sleep waits for d. If ctx ends first, or has already ended, it returns the context's error.
+func Sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+	return ctx.Err()
+}
+
+// Backoff yields pauses that double from First up to Max. It is not safe for concurrent use.
+//
+// Each pause is shortened by up to half at random, so that callers who failed together do not return together. It is
+// never lengthened, so Max is a true bound.
+type Backoff struct {
+	First, Max time.Duration
+
+	failures int
+}
+
+// After returns the pause that follows the given number of failures in a row, which is at least 1. It is for a caller
+// that counts them itself.
+func (b *Backoff) After(failures int) time.Duration {
+	limit := min(b.First, b.Max)
+	for ; failures > 1 && 0 < limit && limit < b.Max; failures-- {
+		limit += min(limit, b.Max-limit) // doubles without overflow
+	}
+	if limit <= 0 {
+		return 0
+	}
+	return limit - rand.N(limit/2+1) //nolint:gosec // jitter
+}
+
+// Next counts a failure, and returns the pause that follows it.
+func (b *Backoff) Next() time.Duration {
+	b.failures++
+	return b.After(b.failures)
+}
+
+// Wait counts a failure, and sleeps for the pause that follows it.
+func (b *Backoff) Wait(ctx context.Context) error { return Sleep(ctx, b.Next()) }
+
+// Reset makes the next pause the first again.
+func (b *Backoff) Reset() { b.failures = 0 }
