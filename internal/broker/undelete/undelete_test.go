@@ -79,10 +79,13 @@ func bringsEverythingBack(t *testing.T, c cluster, event func(cluster)) {
 		if start := c.Offset(orders, 0, tiertest.Earliest); start != 20 {
 			t.Fatalf("the log starts at %d, want 20", start)
 		}
-		configs := c.Running().Image().Config(image.ConfigResource{Type: image.TopicConfig, Name: orders})
-		if len(configs) != 2 || configs["retention.ms"] != "123456789" {
-			t.Fatalf("configs: %v", configs)
-		}
+		wait.For(t, "the configs", func() error { // a node that has just started may be behind the leader
+			configs := c.Running().Image().Config(image.ConfigResource{Type: image.TopicConfig, Name: orders})
+			if len(configs) != 2 || configs["retention.ms"] != "123456789" {
+				return fmt.Errorf("configs: %v", configs)
+			}
+			return nil
+		})
 	}
 	check()
 	c.powerFailure()

@@ -56,8 +56,8 @@ func New(t *testing.T, n int, props Props) *Cluster {
 	return &Cluster{c}
 }
 
-// clientLatency delays the requests of clients. Fake time advances only while all goroutines wait, so
-// without it, a client that repeats a request at once would stop the timers that end its retries.
+// clientLatency delays the requests of clients. Fake time advances only while all goroutines wait, so each request
+// finds that all nodes have applied what the previous one changed.
 func clientLatency(from, _ string) time.Duration {
 	if from == memcluster.ClientHost {
 		return 200 * time.Microsecond
