@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"math"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,11 +56,36 @@ func random(t *rapid.T, v reflect.Value) {
 	}
 }
 
+// groupMessages returns a constructor for each record of share groups and streams groups.
+func groupMessages() []func() message {
+	return []func() message{
+		func() message { return NewShareGroupKey() },
+		func() message { return NewShareGroupMemberKey() },
+		func() message { return NewShareGroupMemberMetadataValue() },
+		func() message { return NewShareGroupMetadataValue() },
+		func() message { return NewShareGroupTargetAssignmentMetadataValue() },
+		func() message { return NewShareGroupTargetAssignmentMemberValue() },
+		func() message { return NewShareGroupCurrentMemberAssignmentValue() },
+		func() message { return NewShareGroupStatePartitionMetadataValue() },
+		func() message { return NewShareStateKey() },
+		func() message { return NewShareSnapshotValue() },
+		func() message { return NewShareUpdateValue() },
+		func() message { return NewStreamsGroupKey() },
+		func() message { return NewStreamsGroupMemberKey() },
+		func() message { return NewStreamsGroupMetadataValue() },
+		func() message { return NewStreamsGroupMemberMetadataValue() },
+		func() message { return NewStreamsGroupTargetAssignmentMetadataValue() },
+		func() message { return NewStreamsGroupTargetAssignmentMemberValue() },
+		func() message { return NewStreamsGroupCurrentMemberAssignmentValue() },
+		func() message { return NewStreamsGroupTopologyValue() },
+	}
+}
+
 // A record round-trips unchanged in the highest version. In every version, decoding and re-encoding
 // yields the same bytes.
 func TestWrittenRecordsReadBack(t *testing.T) {
-	for class, create := range messages() {
-		t.Run(class, func(t *testing.T) {
+	for _, create := range slices.AppendSeq(groupMessages(), maps.Values(messages())) {
+		t.Run(reflect.TypeOf(create()).Elem().Name(), func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				m := create()
 				random(t, reflect.ValueOf(m).Elem())
