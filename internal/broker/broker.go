@@ -137,8 +137,8 @@ type Broker struct {
 	// limits the bytes fetched for the balancer's reassignments.
 	outbound, inbound, balanced *quota
 
-	remoteLogs RemoteLogs // nil without tiered storage
-	chains     Chains     // nil without tiered storage
+	remoteLogs atomic.Pointer[RemoteLogs] // nil until the broker has an object store, and never again
+	chains     Chains                     // nil without tiered storage
 	deleted    deletedTopics
 
 	assigns assigner
@@ -150,8 +150,8 @@ type Broker struct {
 	checks   readChecks
 	scrubbed sync.Map
 
-	// deleteRemote is nil on a broker without an object store.
-	deleteRemote RemoteDeleter
+	// deleteRemote is nil until the broker has an object store.
+	deleteRemote atomic.Pointer[RemoteDeleter]
 
 	totals totals
 	events events

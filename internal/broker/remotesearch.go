@@ -30,7 +30,7 @@ func (p *Partition) ExactStart() (model.Offset, error) {
 	return min(c.Start, p.Log().EndOffset()), nil
 }
 
-// hasCatalog reports whether this broker has a store, and any partition can have a chain.
+// hasCatalog reports whether any partition can have a chain.
 func (b *Broker) hasCatalog() bool {
 	_, exists := b.Image().Topic(model.TierTopic)
 	return exists && b.chains != nil
@@ -115,7 +115,7 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64, limit model.Off
 			return storage.OffsetTime{}, false, err
 		}
 		if c != nil {
-			found, ok, err := p.isrs.b.remoteLogs.OffsetForTime(ctx, c, ts, min(local, limit))
+			found, ok, err := p.isrs.b.remote().OffsetForTime(ctx, c, ts, min(local, limit))
 			if p.expiredMeanwhile(c, err) {
 				continue
 			}
@@ -148,7 +148,7 @@ func (p *Partition) MaxTimestamp(ctx context.Context, limit model.Offset) (stora
 	if ok {
 		least = found.Timestamp
 	}
-	earlier, better, err := p.isrs.b.remoteLogs.MaxTimestamp(ctx, c, least, min(local, limit))
+	earlier, better, err := p.isrs.b.remote().MaxTimestamp(ctx, c, least, min(local, limit))
 	if p.expiredMeanwhile(c, err) {
 		return p.MaxTimestamp(ctx, limit)
 	}
@@ -201,7 +201,7 @@ func (p *Partition) chainBelow(local model.Offset) (*chain.Chain, error) {
 	if !p.Tiered() || p.StartOffset() >= local {
 		return nil, nil
 	}
-	if p.isrs.b.remoteLogs == nil {
+	if p.isrs.b.remote() == nil {
 		return nil, errNoStore
 	}
 	c := p.exactChain()

@@ -82,7 +82,7 @@ func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	if _, ok := c.Find(from); !ok {
 		return nil, storage.ErrMisfit
 	}
-	if r.b.remoteLogs == nil {
+	if r.b.remote() == nil {
 		return nil, errNoStore
 	}
 	ctx, cancel := context.WithTimeout(r.b.ctx, storeReadTimeout)
@@ -90,7 +90,7 @@ func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	read := RemoteRead{Partition: r.p.Name()}
 	read.BatchRead = storage.BatchRead{From: from, Through: c.End, Limit: c.End, MaxBytes: restoreBytes, MinOne: true}
 	for {
-		got := r.b.remoteLogs.Read(c, read)
+		got := r.b.remote().Read(c, read)
 		if got.Err != nil {
 			return nil, got.Err
 		}

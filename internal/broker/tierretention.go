@@ -12,8 +12,8 @@ import (
 // given epoch, and then raises the local one to it. Package tier implements it.
 type RemoteDeleter func(ctx context.Context, p *Partition, epoch model.Epoch, start model.Offset) error
 
-// SetRemoteDeleter enables DeleteRecords for tiered partitions. It must be called before Load.
-func (b *Broker) SetRemoteDeleter(d RemoteDeleter) { b.deleteRemote = d }
+// SetRemoteDeleter enables DeleteRecords for tiered partitions. It may be called at any time.
+func (b *Broker) SetRemoteDeleter(d RemoteDeleter) { b.deleteRemote.Store(&d) }
 
 // LocalCleanup returns the retention of a tiered topic's local segments.
 func (s *Settings) LocalCleanup() storage.Cleanup {

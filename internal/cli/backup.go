@@ -28,6 +28,7 @@ A point is complete or it does not exist: if a partition has no leader or the st
 command fails. An interrupted command does not stop the backup. --timeout applies to each
 request, not to the backup.
 
+Set the store with: ottla config set cluster ottla.tier.url=file:///path, or s3://bucket/prefix.
 With ottla.backup.interval.ms the cluster writes points by itself. ottla storage restore reads them.`,
 		Example: "  ottla cluster backup\n  ottla cluster backup --list -o json",
 		Args:    arguments(0, 0),

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -101,13 +100,15 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 	flags.BoolVar(&c.request.Download, "download", false,
 		"copy tiered records to the disks, so that the new cluster needs no objects of the old one")
 	flags.BoolVar(&c.request.NoExpiry, "no-expiry", false, "set retention.ms=-1 on the restored topics")
+	flags.BoolVar(&c.request.NoStore, "no-store", false,
+		"do not make URL the cluster-wide ottla.tier.url of the new cluster, as in a rehearsal")
 	flags.BoolVar(&c.request.WithoutSecrets, "without-secrets", false, "restore without ottla.backup.key")
 	flags.StringVar(&c.location.Endpoint, "endpoint", "", "`URL` of the S3 server (default: ottla.tier.endpoint)")
 	flags.StringVar(&c.location.Region, "region", "", "S3 `region` (default: ottla.tier.region)")
 	c.flag(cmd)
 	c.running.flags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("execute", "list", "verify", "abandon")
-	for _, other := range []string{"list", "verify", "abandon", "brokers", "controllers", "download"} {
+	for _, other := range []string{"list", "verify", "abandon", "brokers", "controllers", "download", "no-store"} {
 		cmd.MarkFlagsMutuallyExclusive("as", other)
 	}
 	cmd.MarkFlagsMutuallyExclusive("topic", "list", "verify", "abandon", "release")
@@ -181,11 +182,7 @@ func (c *restoreCommand) openStore() (err error) {
 		return err
 	}
 	r.WrittenKey = c.src.backupKey
-	own := objstore.Location{
-		URL:      r.Settings.String(config.OttlaTierURL),
-		Endpoint: r.Settings.String(config.OttlaTierEndpoint),
-		Region:   r.Settings.String(config.OttlaTierRegion),
-	}
+	own := objstore.Location(r.Settings.Store())
 	address, _ := objstore.ParseLocation(c.location) // parse has checked it
 	if address.Bucket != "" && c.location.Endpoint == "" {
 		c.location.Endpoint = own.Endpoint
@@ -195,6 +192,7 @@ func (c *restoreCommand) openStore() (err error) {
 	}
 	ownAddress, err := objstore.ParseLocation(own)
 	r.SameStore = err == nil && ownAddress == address && own.Endpoint == c.location.Endpoint
+	r.Location = c.location
 	r.Store, err = objstore.Open(r.FS, c.location, c.S3)
 	return err
 }

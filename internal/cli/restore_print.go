@@ -86,6 +86,7 @@ type restorePlan struct {
 	Controllers []model.NodeID      `json:"controllers,omitempty"`
 	Brokers     []model.NodeID      `json:"brokers,omitempty"`
 	Remaining   []model.NodeID      `json:"remaining_nodes,omitempty"`
+	Store       *config.Store       `json:"store,omitempty"`
 	Loss        []string            `json:"loss"`
 	Partitions  []restoredPartition `json:"partitions"`
 }
@@ -97,6 +98,7 @@ func (c *restoreCommand) printPlan(p *restore.Plan) error {
 		Controllers: p.ControllerIDs(),
 		Brokers:     p.Brokers,
 		Remaining:   p.Remaining,
+		Store:       p.Store,
 		Loss:        lossOf(p),
 	}
 	if p.Joins || c.execute { // otherwise the ID is not final
@@ -126,6 +128,10 @@ func (c *restoreCommand) printPlan(p *restore.Plan) error {
 	printFact(c.Out, "This node", fmt.Sprintf("node %d copies %s into %s",
 		p.Node, output.Bytes(p.LocalBytes()), strings.Join(c.request.Settings.LogDirs(), ", ")))
 	printFact(c.Out, "Metadata", describeMetadata(p))
+	if p.Store != nil {
+		printFact(c.Out, "Store", "the new cluster uses "+p.Store.URL+", under its own ID",
+			"for a rehearsal or a read-only store, add --no-store")
+	}
 	printFact(c.Out, "Tiered records", c.describeTiered(p)...)
 	printFact(c.Out, "Loss", plan.Loss...)
 	fmt.Fprintln(c.Out)

@@ -57,14 +57,8 @@ func (n *Node) conditions() (found []condition.Condition) {
 			"no active controller has accepted a heartbeat for %v, so leaders and ISRs cannot change",
 			d.Round(time.Second))))
 	}
-	if n.backup != nil {
-		found = append(found, n.backup.Conditions()...)
-	}
 	found = append(found, n.broker.LinkConditions()...)
-	if n.tier != nil {
-		found = append(found, n.tier.Conditions()...)
-		found = append(found, n.reader.Conditions()...)
-	}
+	found = append(found, n.storeConditions()...)
 	found = append(found, n.broker.Conditions()...)
 	if ofServices := n.serviceConditions.Load(); ofServices != nil {
 		found = append(found, (*ofServices)()...)

@@ -35,6 +35,7 @@ func (n *Node) configs() controller.Configs {
 		CheckClient: config.ValidateClient,
 		List:        config.ListDefault,
 
+		CheckStore:        checkStoreSyntax,
 		CheckGroupTimings: s.ValidateGroupTimings,
 		CheckTiering: func(img *image.Image, old, next map[string]string) error {
 			return n.dynamic.settings(s, img).ValidateTiering(old, next)
@@ -68,7 +69,7 @@ func providerSources() config.Sources {
 }
 
 // reconfigured applies dynamic broker configs to the components outside package broker: connection
-// limits and listener security.
+// limits, listener security and the object store.
 func (n *Node) reconfigured(s *config.Config) {
 	for i, l := range n.limits {
 		l.Set(n.connectionLimits(s, i == 1))
@@ -77,6 +78,7 @@ func (n *Node) reconfigured(s *config.Config) {
 		p.own.Set(listenerLimits(s, p.Name))
 	}
 	n.reconfigureSecurity(s)
+	n.useStore(s.Store())
 }
 
 // applied applies a new metadata image to the components outside package broker.
@@ -87,8 +89,8 @@ func (n *Node) applied(img *image.Image, d *image.Delta) {
 	if d != nil {
 		n.queue.Changed(d)
 	}
-	if n.tier != nil {
-		n.tier.MetadataChanged()
+	if s := n.store.services.Load(); s != nil {
+		s.tier.MetadataChanged()
 	}
 }
 

@@ -288,6 +288,12 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {
 		own = append(own, image.FeatureRange{Name: feature.Tiering, Max: 1})
 	}
+	if !n.cfg.Settings.HasOwnStore() {
+		own = append(own, image.FeatureRange{Name: feature.ClusterStore, Max: 1})
+	}
+	if n.cfg.Settings.TiersInClusterStore() {
+		own = append(own, image.FeatureRange{Name: feature.ClusterTiering, Max: 1})
+	}
 	return own
 }
 

@@ -200,7 +200,7 @@ func (m *migrator) newGuest() *Node {
 		host:        n,
 		cfg:         n.cfg,
 		rand:        split(m.rand),
-		metrics:     n.metrics.NewPart(),
+		metrics:     n.metrics.NewPart("guest"),
 		codecs:      n.codecs,
 		clock:       n.clock,
 		clusterID:   n.clusterID,

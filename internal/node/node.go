@@ -46,9 +46,6 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/tier"
-	"ottla.dev/ottla/internal/tier/backup"
-	"ottla.dev/ottla/internal/tier/remote"
 )
 
 // Network creates a node's listeners. The zero Config uses the operating system's network.
@@ -142,13 +139,7 @@ type Node struct {
 	broker         *broker.Broker
 	queue          *queue.Service  // runs share groups; set together with broker
 	operations     operation.Table // the broker's handlers; complete before clients are served
-
-	// These are nil unless the node is a broker with ottla.tier.url.
-	store   objstore.Store
-	catalog *tier.Catalog
-	tier    *tier.Service
-	reader  *remote.Reader
-	backup  *backup.Service
+	store          storeSwitch     // backups and tiered storage of a broker
 
 	replays      kerberos.ReplayCache
 	resolved     sync.Once // sets canonical
@@ -215,7 +206,7 @@ func (n *Node) steps() []func(context.Context) error {
 		n.findMetadata,    // locates the metadata log
 		n.findMigration,   // fails early on the directory of an Apache Kafka voter
 		n.loadSecurity,    // fails early on a wrong password or certificate
-		n.openStore,       // fails early on a malformed URL
+		n.checkOwnStore,   // fails early on a malformed URL
 		n.openAuditTopic,  // before any request can be audited
 		n.bind,            // fails early on a port in use, the most common error
 		n.findCluster,     // determines the cluster ID
@@ -334,6 +325,7 @@ func (n *Node) serve(context.Context) error {
 			Image:              n.Image,
 			Current:            n.settings,
 			CheckKeys:          n.checkKeys,
+			CheckStore:         n.checkNewStore,
 			Quotas:             n.quotas,
 		}))
 	}

@@ -2,105 +2,237 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier"
+	"ottla.dev/ottla/internal/tier/backup"
 	"ottla.dev/ottla/internal/tier/remote"
 )
 
-// openStore opens the object store of a broker that has one. It does no I/O, so a store that is down
-// does not keep the node from starting.
-func (n *Node) openStore(context.Context) error {
-	s := n.cfg.Settings
-	if !s.IsBroker() || s.String(config.OttlaTierURL) == "" {
-		return nil
-	}
-	location := objstore.Location{
-		URL:      s.String(config.OttlaTierURL),
-		Endpoint: s.String(config.OttlaTierEndpoint),
-		Region:   s.String(config.OttlaTierRegion),
-	}
-	store, err := objstore.Open(n.cfg.FS, location, n.cfg.S3)
-	if err != nil {
-		return fmt.Errorf("%s: %w", config.OttlaTierURL, err)
-	}
-	n.store = store
-	return nil
+// storeMetrics names the part of the registry that has the metrics of storeServices.
+const storeMetrics = "store"
+
+// storeCatchUp limits how long a request for a backup waits for the metadata that may name a store.
+const storeCatchUp = 2 * time.Second
+
+// storeServices are the components of a broker that use one object store. They remember what that store holds, so
+// another store gets new ones.
+type storeServices struct {
+	operations operation.Table
+	tier       *tier.Service
+	reader     *remote.Reader
+	backup     *backup.Service
 }
 
-// newTier builds the broker's part of tiered storage, if it has an object store.
+// storeSwitch keeps a broker's storeServices in step with its configuration.
+type storeSwitch struct {
+	catalog *tier.Catalog
+	// services is nil without a usable store. failure is set if the configured store cannot be opened.
+	services atomic.Pointer[storeServices]
+	failure  atomic.Pointer[error]
+
+	mu       sync.Mutex
+	location config.Store
+	rand     *mathrand.Rand
+	run      context.Context    // nil until the broker has its metadata
+	stop     context.CancelFunc // ends the services that were started last
+	stopped  chan struct{}      // is closed when those have ended
+}
+
+// newTier builds what a broker needs before it has a store. None of it runs or holds data.
 func (n *Node) newTier() {
-	if n.store == nil {
-		return
-	}
-	n.catalog = tier.NewCatalog(n.broker, &n.operations, func(ctx context.Context) error {
+	n.store.rand = n.source()
+	n.store.catalog = tier.NewCatalog(n.broker, &n.operations, func(ctx context.Context) error {
 		topic := kmsg.CreateTopicsRequestTopic{Topic: model.TierTopic}
 		return api.EnsureTopic(ctx, n.link, n.Image(), n.cfg.Settings, topic)
 	})
-	n.reader = n.newRemote()
-	n.broker.SetRemoteLogs(n.reader)
-	n.broker.SetChains(n.catalog)
+	n.broker.SetChains(n.store.catalog)
 	n.broker.ServeSeeds(&n.operations)
-	n.backup = n.newBackup()
-	tier.HandleSharing(&n.operations, n.broker, n.store)
-	n.tier = tier.New(tier.Config{
-		Broker:     n.broker,
-		Store:      n.store,
-		Catalog:    n.catalog,
-		ClusterID:  n.clusterID,
-		Operations: &n.operations,
-		Held:       n.backup.Held,
-		Rand:       n.source(),
-		Metrics:    n.metrics,
-		Log:        n.log(brokerLogger),
-	})
+	n.operations.Delegate(n.storeOperations)
 }
 
-// newRemote builds the reader of remote segments.
-func (n *Node) newRemote() *remote.Reader {
+// storeOperations returns the handlers of the current storeServices, or nil.
+func (n *Node) storeOperations(ctx context.Context, name string) *operation.Table {
+	if n.store.services.Load() == nil && backup.NeedsStore(name) {
+		// The client may just have set the store through another broker.
+		ctx, cancel := context.WithTimeout(ctx, storeCatchUp)
+		defer cancel()
+		_ = n.link.WaitCaughtUp(ctx) // without a controller, the broker goes by the metadata that it has
+	}
+	if s := n.store.services.Load(); s != nil {
+		return &s.operations
+	}
+	return nil
+}
+
+// useStore replaces the storeServices if the store has changed. It does no I/O and waits for nothing, because the
+// broker calls it while it applies metadata.
+func (n *Node) useStore(location config.Store) {
+	w := &n.store
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if location == w.location {
+		return
+	}
+	w.location = location
+	if w.stop != nil {
+		w.stop()
+	}
+	w.services.Store(nil)
+	w.failure.Store(nil)
+	n.metrics.RemovePart(storeMetrics)
+	if location.URL == "" {
+		return
+	}
+	store, err := n.openStore(location)
+	if err != nil {
+		n.log(nodeLogger).Error("cannot use the cluster's object store", "error", err)
+		w.failure.Store(&err)
+		return
+	}
+	w.services.Store(n.newStoreServices(store))
+	if w.run != nil {
+		n.log(nodeLogger).Info("using a new object store", "url", location.URL)
+		n.runStoreLocked()
+	}
+}
+
+// newStoreServices builds the components for a store, and connects the broker to them.
+func (n *Node) newStoreServices(store objstore.Store) *storeServices {
+	metrics := n.metrics.NewPart(storeMetrics)
 	var dirs []remote.LogDir
 	for _, dir := range n.broker.LogDirs() {
 		dirs = append(dirs, dir)
 	}
-	return remote.New(remote.Config{
-		Store:    n.store,
+	s := new(storeServices)
+	s.reader = remote.New(remote.Config{
+		Store:    store,
 		Settings: n.broker.Settings,
 		Memory:   n.cfg.Memory,
 		FS:       n.cfg.FS,
 		Dirs:     dirs,
 		Codecs:   n.codecs,
-		Metrics:  n.metrics,
+		Metrics:  metrics,
 		Log:      n.log(brokerLogger),
+	})
+	n.broker.SetRemoteLogs(s.reader)
+	s.backup = backup.New(backup.Config{
+		Broker:     n.broker,
+		Store:      store,
+		ClusterID:  n.clusterID,
+		Codecs:     n.codecs,
+		Chains:     n.store.catalog.Get,
+		Operations: &s.operations,
+		Rand:       split(n.store.rand),
+		Metrics:    metrics,
+		Log:        n.log(brokerLogger),
+	})
+	tier.HandleSharing(&s.operations, n.broker, store)
+	s.tier = tier.New(tier.Config{
+		Broker:     n.broker,
+		Store:      store,
+		Catalog:    n.store.catalog,
+		ClusterID:  n.clusterID,
+		Operations: &s.operations,
+		Held:       s.backup.Held,
+		Rand:       split(n.store.rand),
+		Metrics:    metrics,
+		Log:        n.log(brokerLogger),
+	})
+	return s
+}
+
+// runStoreLocked runs the current storeServices, once their predecessors have ended.
+func (n *Node) runStoreLocked() {
+	w := &n.store
+	s := w.services.Load()
+	previous := w.stopped
+	stopped := make(chan struct{})
+	ctx, stop := context.WithCancel(w.run)
+	w.stop = stop
+	w.stopped = stopped
+	n.run(ctx, "backups and tiered storage", func(ctx context.Context) error {
+		defer close(stopped)
+		if previous != nil {
+			<-previous
+		}
+		runs := []func(context.Context) error{s.tier.Run, s.reader.Run, s.backup.Run}
+		errs := make([]error, len(runs))
+		var running sync.WaitGroup
+		for i, run := range runs {
+			running.Go(func() { errs[i] = run(ctx) })
+		}
+		running.Wait()
+		return errors.Join(errs...)
 	})
 }
 
-// startTier starts the work of tiered storage once the broker has its metadata. It returns an error if
-// the broker could not serve the cluster's tiered topics: it would report their local start offsets, and
-// consumers would skip the remote records.
+// startTier starts the work with the store once the broker has its metadata.
 func (n *Node) startTier(run context.Context) error {
+	w := &n.store
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := n.checkTieredTopics(); err != nil {
+		return err
+	}
+	w.run = run
+	if w.services.Load() != nil {
+		n.runStoreLocked()
+	}
+	return nil
+}
+
+// checkTieredTopics returns an error if the broker could not serve the cluster's tiered topics: it would report their
+// local start offsets, and consumers would skip the remote records.
+func (n *Node) checkTieredTopics() error {
 	const shown = 5
 	img := n.Image()
 	topics := controller.TieredTopics(img)
+	if len(topics) == 0 {
+		return nil
+	}
 	topics = topics[:min(len(topics), shown)]
-	if len(topics) > 0 && !n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {
+	if failure := n.store.failure.Load(); failure != nil {
+		return fmt.Errorf("the topics %q have remote.storage.enable=true, and this broker cannot use the cluster's "+
+			"object store: %w", topics, *failure)
+	}
+	s := n.cfg.Settings
+	inClusterStore := s.TiersInClusterStore() && n.store.services.Load() != nil
+	if !s.Bool(config.RemoteLogStorageSystemEnable) && !inClusterStore {
 		return fmt.Errorf("the topics %q have remote.storage.enable=true, so this broker needs %s=true and the "+
 			"cluster's %s", topics, config.RemoteLogStorageSystemEnable, config.OttlaTierURL)
 	}
-	if foreign := controller.ForeignBrokers(img); len(topics) > 0 && len(foreign) > 0 {
+	if foreign := controller.ForeignBrokers(img); len(foreign) > 0 {
 		return fmt.Errorf("the topics %q have remote.storage.enable=true, and brokers %v run Apache Kafka, whose "+
 			"remote storage Ottla cannot read; tiered storage is not supported in a mixed cluster", topics, foreign)
 	}
-	if n.tier != nil {
-		n.run(run, "tiered storage", n.tier.Run)
-		n.run(run, "remote reads", n.reader.Run)
-		n.run(run, "backups", n.backup.Run)
-	}
 	return nil
+}
+
+// storeConditions returns the problems of backups and tiered storage. It does no I/O.
+func (n *Node) storeConditions() (found []condition.Condition) {
+	if failure := n.store.failure.Load(); failure != nil {
+		what := fmt.Sprintf("this broker cannot use the cluster's object store: %v", *failure)
+		found = append(found, condition.New(condition.BackupFailing, what))
+	}
+	if s := n.store.services.Load(); s != nil {
+		found = append(found, s.backup.Conditions()...)
+		found = append(found, s.tier.Conditions()...)
+		found = append(found, s.reader.Conditions()...)
+	}
+	return found
 }

@@ -276,6 +276,12 @@ func (c call) validateBroker(name string, next map[string]string, set []string) 
 	if err == nil {
 		err = c.s.cfg.CheckKeys(then, set)
 	}
+	if err == nil && then.Store() != current.Store() {
+		if !c.mayCluster(acl.AlterConfigs) {
+			return denied(acl.Cluster)
+		}
+		c.usage.exclude(func() { err = c.s.cfg.CheckStore(c.s.ctx, then.Store()) })
+	}
 	if err == nil {
 		return nil
 	}

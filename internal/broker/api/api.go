@@ -73,6 +73,9 @@ type Config struct {
 	// proposed configuration. Its argument set lists the changed properties. CheckKeys is nil on a
 	// node without a broker.
 	CheckKeys func(then *config.Config, set []string) error
+	// CheckStore returns an error if the cluster cannot change to an object store. It writes to that store. It is
+	// nil on a node without a broker.
+	CheckStore func(context.Context, config.Store) error
 	// Configs computes and validates the result of a config change.
 	Configs controller.Configs
 	// Loggers gives access to this node's log levels.

@@ -367,6 +367,7 @@ func (c *Config) dynamic(cluster, broker map[string]string) (_ *Config, unresolv
 	next.rawBroker = maps.Clone(broker)
 	next.cluster, unresolved[0] = c.resolveDynamic(cluster, true)
 	next.broker, unresolved[1] = c.resolveDynamic(broker, false)
+	next.dropOverruledStore()
 	next.values = maps.Clone(c.values)
 	l := &loader{c: &next}
 	for _, p := range brokerTable().rows {

@@ -55,6 +55,8 @@ func ValidateBroker(key, val string, forAll bool) error {
 		return nil
 	case !p.alterable():
 		return fmt.Errorf("%s %w", key, ErrReadOnly)
+	case IsStoreKey(key):
+		return validateStoreKey(key, val, forAll)
 	case slices.Contains(perListener, key):
 		return fmt.Errorf("%s %w", key, ErrPerListener)
 	case forAll && p.Dynamic == PerBroker:

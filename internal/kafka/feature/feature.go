@@ -25,8 +25,14 @@ const (
 	// supports CleanedOffsetTag, and keeps tombstones until the other replicas no longer need them.
 	Compaction = "ottla.compaction"
 	// Tiering is an Ottla feature that is never finalized. A broker registers it if it has
-	// remote.log.storage.system.enable=true. Topics can be tiered only while all brokers have it.
+	// remote.log.storage.system.enable=true. Topics can be tiered only while all brokers have it, or ClusterTiering.
 	Tiering = "ottla.tiering"
+	// ClusterStore is an Ottla feature that is never finalized. A broker that registers it uses the object store of
+	// the cluster-wide configs, because its properties name none.
+	ClusterStore = "ottla.cluster.store"
+	// ClusterTiering is an Ottla feature that is never finalized. A broker that registers it has ClusterStore, and
+	// counts as having Tiering while the cluster has a store.
+	ClusterTiering = "ottla.cluster.tiering"
 	// Operations is an Ottla feature that is never finalized. A broker that registers it serves
 	// OperationTag, and keeps deleted topics for ottla.topic.undelete.ms.
 	Operations = "ottla.operations"

@@ -145,13 +145,23 @@ func Points(ctx context.Context, to kmsg.Requestor) (all ListResponse, _ error) 
 	}
 }
 
+// noStoreError explains an operation.ErrUnsupported, whose own message would only distract from the remedy.
+type noStoreError struct{ error }
+
+func (noStoreError) Error() string {
+	return "backups require ottla.tier.url on all brokers, which must run Ottla; set it with " +
+		"`ottla config set cluster ottla.tier.url=file:///path`, or with an s3://bucket/prefix URL"
+}
+
+func (e noStoreError) Unwrap() error { return e.error }
+
 // call runs an operation, and retries it while the coordinator is unavailable.
 func call[Response any](ctx context.Context, to kmsg.Requestor, name string, req any) (Response, error) {
 	deadline := time.Now().Add(failoverTimeout)
 	for {
 		resp, err := operation.Call[Response](ctx, to, name, req)
 		if errors.Is(err, operation.ErrUnsupported) {
-			return resp, fmt.Errorf("backups require ottla.tier.url in the properties of all brokers: %w", err)
+			return resp, noStoreError{err}
 		}
 		if !errors.Is(err, kerr.CoordinatorNotAvailable) || time.Now().After(deadline) || !sleep(ctx, lastPoll) {
 			return resp, err

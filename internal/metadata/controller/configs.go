@@ -339,6 +339,11 @@ func (c *Controller) configChanges(
 			return recs, e
 		}
 	}
+	if res.Type == image.BrokerConfig && res.Name == "" {
+		if e := c.checkStore(img, next); e != nil {
+			return recs, e
+		}
+	}
 	if check := c.cfg.Configs.CheckGroupTimings; res.Type == image.GroupConfig && check != nil {
 		if err := check(next); err != nil {
 			return recs, reject(kerr.InvalidConfig, "%s", reply(err))

@@ -26,6 +26,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/quota"
@@ -104,6 +105,8 @@ type Configs struct {
 	CheckClient func(key, value string) error
 	// CheckTiering validates the change of a topic's overrides against the rules of tiered storage.
 	CheckTiering func(img *image.Image, old, next map[string]string) error
+	// CheckStore validates the syntax of an object store's location.
+	CheckStore func(config.Store) error
 	// CheckGroupTimings validates all overrides of a group together.
 	CheckGroupTimings func(overrides map[string]string) error
 	// List reports whether a key of a resource type has the list type, which APPEND and SUBTRACT

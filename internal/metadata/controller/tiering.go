@@ -1,11 +1,14 @@
 package controller
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -34,11 +37,70 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 	if c.migrating() {
 		return reject(kerr.InvalidConfig, "Tiered storage cannot be enabled. %s", finishMigrationFirst)
 	}
-	if ids := brokersWithout(img, feature.Tiering); len(ids) > 0 {
-		return reject(kerr.InvalidConfig, "Tiered storage is disabled on brokers %v. Every registered broker must "+
-			"run Ottla with remote.log.storage.system.enable=true and ottla.tier.url.", ids)
+	enabling := []string{feature.Tiering}
+	if ClusterStore(img).URL != "" {
+		enabling = append(enabling, feature.ClusterTiering)
+	}
+	if ids := brokersWithout(img, enabling...); len(ids) > 0 {
+		return reject(kerr.InvalidConfig, "Tiered storage is disabled on brokers %v. Set a store with `ottla config set "+
+			"cluster ottla.tier.url=URL`, or run every registered broker with remote.log.storage.system.enable=true "+
+			"and ottla.tier.url.", ids)
 	}
 	return nil
+}
+
+// ClusterStore returns the object store of the cluster-wide configs.
+func ClusterStore(img *image.Image) config.Store {
+	return config.StoreIn(img.Config(image.ConfigResource{Type: image.BrokerConfig}))
+}
+
+// checkStore validates the object store in the next cluster-wide configs, if it changes.
+func (c *Controller) checkStore(img *image.Image, configs map[string]string) *apiError {
+	next := config.StoreIn(configs)
+	if next == ClusterStore(img) {
+		return nil
+	}
+	err := CheckStoreChange(img, next)
+	if check := c.cfg.Configs.CheckStore; err == nil && check != nil {
+		err = check(next)
+	}
+	if err != nil {
+		return reject(kerr.InvalidRequest, "%s", reply(err))
+	}
+	return nil
+}
+
+// CheckStoreChange returns an error if the cluster's object store must not be replaced with next, which may be none.
+func CheckStoreChange(img *image.Image, next config.Store) error {
+	const shown = 5
+	others := brokersWithout(img, feature.ClusterStore)
+	if next.URL != "" && len(others) > 0 {
+		return fmt.Errorf("brokers %v would ignore a cluster-wide ottla.tier.url: they have one in their properties, "+
+			"or run Apache Kafka or an earlier release of Ottla", others)
+	}
+	inUse := ClusterStore(img).URL != "" && len(others) < len(slices.Collect(img.Brokers()))
+	if !inUse {
+		return nil
+	}
+	const refused = "the object store cannot be changed or removed, because it holds the segments of "
+	if topics := TieredTopics(img); len(topics) > 0 {
+		return fmt.Errorf(refused+"tiered topics, such as %q; switch their tiering off first, or copy the objects and "+
+			"set the new ottla.tier.url in the properties of all brokers", topics[:min(len(topics), shown)])
+	}
+	if keepsDeletedTieredTopic(img) {
+		return errors.New(refused + "a deleted topic that can still be undeleted; wait for ottla.topic.undelete.ms")
+	}
+	return nil
+}
+
+// keepsDeletedTieredTopic reports whether a tiered topic can be undeleted.
+func keepsDeletedTieredTopic(img *image.Image) bool {
+	for deleted := range trash.All(img) {
+		if IsTrue(deleted.Configs()[remoteStorageKey]) {
+			return true
+		}
+	}
+	return false
 }
 
 // unlessCatalogInUse returns a topic that is to be deleted, or an error if it lists the remote segments of
@@ -47,11 +109,7 @@ func unlessCatalogInUse(img *image.Image, t *image.Topic) (*image.Topic, *apiErr
 	if t.Name != model.TierTopic {
 		return t, nil
 	}
-	used := len(TieredTopics(img)) > 0
-	for deleted := range trash.All(img) {
-		used = used || IsTrue(deleted.Configs()[remoteStorageKey])
-	}
-	if used {
+	if len(TieredTopics(img)) > 0 || keepsDeletedTieredTopic(img) {
 		return nil, reject(kerr.InvalidTopicException,
 			"%s cannot be deleted while there are tiered topics: they would lose their remote records.", t.Name)
 	}
@@ -73,11 +131,12 @@ func checkTieringSupport(img *image.Image, have []kmsg.BrokerRegistrationRequest
 // ForeignBrokers returns the registered brokers that run Apache Kafka.
 func ForeignBrokers(img *image.Image) []model.NodeID { return brokersWithout(img, feature.Liveness) }
 
-// brokersWithout returns the registered brokers that lack a feature.
-func brokersWithout(img *image.Image, name string) []model.NodeID {
+// brokersWithout returns the registered brokers that have none of the features.
+func brokersWithout(img *image.Image, names ...string) []model.NodeID {
+	wanted := func(f image.FeatureRange) bool { return slices.Contains(names, f.Name) }
 	var ids []model.NodeID
 	for b := range img.Brokers() {
-		if !slices.ContainsFunc(b.Features, func(f image.FeatureRange) bool { return f.Name == name }) {
+		if !slices.ContainsFunc(b.Features, wanted) {
 			ids = append(ids, b.ID)
 		}
 	}

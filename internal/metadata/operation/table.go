@@ -28,6 +28,22 @@ const CheckedByHandler acl.Operation = -1
 // first request is served.
 type Table struct {
 	handlers map[string]handler
+	delegate func(ctx context.Context, name string) *Table
+}
+
+// Delegate makes the table pass each operation that it lacks to the table that other returns, which may be nil. It is
+// for components that come and go while the broker runs.
+func (t *Table) Delegate(other func(ctx context.Context, name string) *Table) { t.delegate = other }
+
+func (t *Table) find(ctx context.Context, name string) (handler, bool) {
+	h, ok := t.handlers[name]
+	if ok || t.delegate == nil {
+		return h, ok
+	}
+	if other := t.delegate(ctx, name); other != nil {
+		return other.find(ctx, name)
+	}
+	return handler{}, false
 }
 
 type handler struct {
@@ -74,7 +90,7 @@ func (t *Table) run(ctx context.Context, caller Caller, value []byte) (any, erro
 	if err := json.Unmarshal(value, &req); err != nil {
 		return nil, Errorf(kerr.InvalidRequest, "malformed operation: %v", err)
 	}
-	h, ok := t.handlers[req.Name]
+	h, ok := t.find(ctx, req.Name)
 	if !ok {
 		return nil, Errorf(kerr.UnsupportedVersion, "the broker does not have the operation %.100q: "+
 			"the feature is not configured there, or the broker runs another release", req.Name)

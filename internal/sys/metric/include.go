@@ -9,20 +9,27 @@ import (
 )
 
 // NewPart returns an empty registry whose metrics r also exports, in place of those of the previous
-// part. It is for a component that is restarted inside a node, and so registers its metrics again.
-func (r *Registry) NewPart() *Registry {
+// part of that name. It is for a component that is restarted inside a node, and so registers its metrics again.
+func (r *Registry) NewPart(name string) *Registry {
 	part := &Registry{reg: prometheus.NewRegistry(), bound: r.bound}
-	r.part.Store(part)
+	r.parts.Store(name, part)
 	return part
 }
 
-// withPart adds the series of the part, except for those that the families already have.
-func (r *Registry) withPart(families []*dto.MetricFamily) []*dto.MetricFamily {
-	part := r.part.Load()
-	if part == nil {
-		return families
+// RemovePart stops the export of a part's metrics.
+func (r *Registry) RemovePart(name string) { r.parts.Delete(name) }
+
+// withParts adds the series of the parts to families, which are sorted by name.
+func (r *Registry) withParts(families []*dto.MetricFamily) []*dto.MetricFamily {
+	for _, part := range r.parts.Range {
+		extra, _ := part.(*Registry).reg.Gather() // the result has every metric that could be collected
+		families = merge(families, extra)
 	}
-	extra, _ := part.reg.Gather() // the result has every metric that could be collected
+	return families
+}
+
+// merge adds the series of extra to families, which are sorted by name, except for those that they already have.
+func merge(families, extra []*dto.MetricFamily) []*dto.MetricFamily {
 	for _, f := range extra {
 		at, found := slices.BinarySearchFunc(families, f.GetName(), func(f *dto.MetricFamily, name string) int {
 			return strings.Compare(f.GetName(), name)

@@ -8,9 +8,9 @@ import (
 func TestPartAddsItsSeriesAndReplacesThePreviousPart(t *testing.T) {
 	r := New()
 	r.Gauge("ottla_shared", "Shared.", "of").WithLabelValues("node").Set(1)
-	r.NewPart().Gauge("ottla_old", "Old.").WithLabelValues().Set(1)
+	r.NewPart("guest").Gauge("ottla_old", "Old.").WithLabelValues().Set(1)
 
-	part := r.NewPart()
+	part := r.NewPart("guest")
 	shared := part.Gauge("ottla_shared", "Shared.", "of")
 	shared.WithLabelValues("node").Set(2)
 	shared.WithLabelValues("part").Set(3)

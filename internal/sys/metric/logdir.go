@@ -20,7 +20,7 @@ const (
 // "folder".
 func (r *Registry) gather() ([]*dto.MetricFamily, error) {
 	families, err := r.reg.Gather()
-	families = r.withPart(families)
+	families = r.withParts(families)
 	for _, f := range families {
 		if strings.HasPrefix(f.GetName(), deprecatedLogDirPrefix) {
 			continue

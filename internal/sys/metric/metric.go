@@ -19,7 +19,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync/atomic"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -34,7 +34,7 @@ const prefix = "ottla_"
 type Registry struct {
 	reg   *prometheus.Registry
 	bound int
-	part  atomic.Pointer[Registry] // see NewPart; usually nil
+	parts sync.Map // of *Registry, by name; see NewPart
 }
 
 // defaultBound is the default maximum number of series of a per-topic, per-partition, per-group or

@@ -28,6 +28,12 @@ const (
 	forwardedSuffix = ".forwarded"
 )
 
+// NeedsStore reports whether an operation starts or lists backups, so that a broker without a store fails a user's
+// command. The other operations are only polled, or follow one of these.
+func NeedsStore(name string) bool {
+	return slices.Contains([]string{backupop.Start, backupop.Start + forwardedSuffix, backupop.List, prepareStep}, name)
+}
+
 // handleClients adds the operations of package backupop.
 func (s *Service) handleClients() {
 	c := &s.coordinator

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
@@ -27,6 +28,9 @@ const (
 	doneSuffix  = ".done"
 
 	agreementVersion = 1
+	// storeAgreementVersion is for a point with a cluster-wide store. A release that knows only agreementVersion
+	// would give its node the old cluster's store.
+	storeAgreementVersion = 2
 
 	// joinWindow is how long after its last activity an unfinished restore is continued by other nodes.
 	// Without a limit, a forgotten attempt would bring back its old point after a real disaster.
@@ -52,6 +56,8 @@ type Agreement struct {
 	NoExpiry bool `json:"no_expiry"`
 	// Tiering is set if the new cluster has tiered storage.
 	Tiering bool `json:"tiering"`
+	// Store is the cluster-wide store of the new cluster, or nil.
+	Store *config.Store `json:"store,omitempty"`
 
 	// These properties apply only if the number of brokers changes.
 	ReplicationFactor         int32 `json:"replication_factor"`
@@ -141,7 +147,7 @@ func readAttempt(ctx context.Context, store objstore.Store, key string) (*attemp
 	if err := json.Unmarshal(text, &t.Agreement); err != nil {
 		return nil, fmt.Errorf("%s is corrupt; delete it from the store: %w", key, err)
 	}
-	if t.Version != agreementVersion {
+	if t.Version != agreementVersion && t.Version != storeAgreementVersion {
 		return nil, fmt.Errorf("%s has version %d; restore with the release that wrote it", key, t.Version)
 	}
 	if len(t.Brokers) == 0 || len(t.Controllers) == 0 {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
@@ -84,6 +85,7 @@ func convert(a *Agreement, old *image.Image) (*image.Image, error) {
 			})
 		}
 	}
+	records = append(records, storeRecords(a.Store)...)
 	records = append(records, &record.ProducerIdsRecord{
 		BrokerID:       none,
 		BrokerEpoch:    none,
@@ -172,7 +174,7 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 	return min(factor, len(c.Brokers))
 }
 
-// config leaves out the configs that refer to the old brokers or to their replica moves.
+// config leaves out the configs that refer to the old brokers, to their replica moves or to their store.
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	switch {
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:
@@ -186,6 +188,8 @@ func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 			return c.topicMinInsync(r)
 		}
 	case r.ResourceType != image.BrokerConfig:
+	case config.IsStoreKey(r.Name):
+		return nil
 	case r.ResourceName != "":
 		if !slices.Equal(c.Brokers, c.oldBrokers) {
 			return nil
@@ -206,7 +210,8 @@ func (p *Plan) DroppedBrokerConfigs() (ids []string) {
 	for resource, configs := range p.Old.Configs() {
 		_, hasTask := configs[balance.TaskKey]
 		onlyTask := hasTask && len(configs) == 1
-		if resource.Type == image.BrokerConfig && !onlyTask && p.New.Config(resource) == nil {
+		ofOneBroker := resource.Type == image.BrokerConfig && resource.Name != ""
+		if ofOneBroker && !onlyTask && p.New.Config(resource) == nil {
 			ids = append(ids, resource.Name)
 		}
 	}

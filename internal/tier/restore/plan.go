@@ -33,6 +33,10 @@ type Request struct {
 	Brokers     []model.NodeID // empty to derive them
 	Controllers []Controller   // for a quorum without controller.quorum.voters; empty to derive them
 
+	// Location is that of Store. A new cluster gets it as its cluster-wide store if the old one had such a store.
+	Location objstore.Location
+	// NoStore leaves the new cluster without a cluster-wide store.
+	NoStore bool
 	// SameStore is set if Store is the node's ottla.tier.url, so that tiered records can stay in it.
 	SameStore bool
 	// Download copies tiered records to the disks even so.
@@ -166,7 +170,6 @@ func (p *Plan) start(ctx context.Context, found *Survey) (err error) {
 		InternalReplicationFactor: s.Int(config.OffsetsTopicReplicationFactor),
 		MinInsync:                 s.Int(config.MinInsyncReplicas),
 	}
-	p.Download = req.Download || !req.SameStore || !p.Tiering
 	if err := p.open(ctx); err != nil {
 		return err
 	}
@@ -174,6 +177,8 @@ func (p *Plan) start(ctx context.Context, found *Survey) (err error) {
 		return errors.New("the restore point has tiered topics, and the properties of a broker decide how they are " +
 			"restored; run the command on a broker first")
 	}
+	p.chooseStore()
+	p.Download = req.Download || !p.keepsStore() || !p.Tiering
 	for _, topic := range p.Topics {
 		if _, ok := p.Old.Topic(topic); !ok {
 			return missingTopic(topic, p.Manifest)
@@ -240,9 +245,11 @@ func (p *Plan) checkAgreed(found *Survey) error {
 		return p.contradicted("its controllers are " + human.IDs(p.ControllerIDs()))
 	case req.NoExpiry && !p.NoExpiry:
 		return p.contradicted("it keeps the topics' retention.ms")
+	case req.NoStore && p.Store != nil:
+		return p.contradicted("it gives the new cluster this store")
 	case req.WithoutSecrets && p.Secrets:
 		return p.contradicted("it restores the secrets")
-	case tiersInPlace && (req.Download || req.Settings.IsBroker() && !req.SameStore):
+	case tiersInPlace && (req.Download || req.Settings.IsBroker() && !p.keepsStore()):
 		return p.contradicted("it leaves the tiered records in this store, which must be each broker's ottla.tier.url")
 	}
 	if err := p.admit(req.Settings); err != nil {

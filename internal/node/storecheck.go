@@ -1,0 +1,117 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/sys/objstore"
+)
+
+// storeProbeTimeout limits the test of a store that a client proposes.
+const storeProbeTimeout = 5 * time.Second
+
+// checkOwnStore fails the startup of a broker whose properties have a malformed store. It does no I/O, so a store
+// that is down does not keep the node from starting.
+func (n *Node) checkOwnStore(context.Context) error {
+	s := n.cfg.Settings
+	if !s.IsBroker() || !s.HasOwnStore() {
+		return nil
+	}
+	if _, err := n.openStore(s.Store()); err != nil {
+		return err
+	}
+	if err := n.checkStoreDir(s.Store(), absolute); err != nil { // earlier releases have accepted it
+		n.log(nodeLogger).Warn("unsafe object store", "error", err)
+	}
+	return nil
+}
+
+// openStore opens a store without I/O.
+func (n *Node) openStore(location config.Store) (objstore.Store, error) {
+	if !n.cfg.Settings.HasOwnStore() {
+		if err := n.checkStoreDir(location, absolute); err != nil {
+			return nil, err
+		}
+	}
+	store, err := objstore.Open(n.cfg.FS, objstore.Location(location), n.cfg.S3)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", config.OttlaTierURL, err)
+	}
+	return store, nil
+}
+
+// checkNewStore returns an error if the cluster must not change to a store, or if this broker could not use it.
+func (n *Node) checkNewStore(ctx context.Context, next config.Store) error {
+	// The active controller repeats this check, unless it runs an earlier release.
+	if err := controller.CheckStoreChange(n.Image(), next); err != nil || next.URL == "" {
+		return err
+	}
+	if err := n.checkStoreDir(next, withoutLinks); err != nil {
+		return err
+	}
+	store, err := n.openStore(next)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
+	defer cancel()
+	if err := objstore.Probe(ctx, store); err != nil {
+		return fmt.Errorf("broker %d cannot use %s: %w", n.cfg.Settings.NodeID(), next.URL, err)
+	}
+	return nil
+}
+
+// checkStoreSyntax returns an error if the location of a store is malformed. Without a URL, an endpoint may be set
+// in advance.
+func checkStoreSyntax(location config.Store) (err error) {
+	switch {
+	case location.URL != "":
+		_, err = objstore.ParseLocation(objstore.Location(location))
+	case location.Endpoint != "":
+		_, err = objstore.ParseEndpoint(location.Endpoint)
+	}
+	return err
+}
+
+// checkStoreDir returns an error if a store is inside one of the node's directories. It compares the paths that
+// normalize returns.
+func (n *Node) checkStoreDir(location config.Store, normalize func(string) string) error {
+	address, _ := objstore.ParseLocation(objstore.Location(location)) // openStore reports the error
+	if address.Dir == "" {
+		return nil
+	}
+	s := n.cfg.Settings
+	for _, dir := range append([]string{s.MetadataLogDir()}, s.LogDirs()...) {
+		relative, err := filepath.Rel(normalize(dir), normalize(address.Dir))
+		if err == nil && filepath.IsLocal(relative) {
+			return fmt.Errorf("%s: %s is inside the log directory %s of broker %d, and would be lost with it; "+
+				"choose another directory, preferably on another disk",
+				config.OttlaTierURL, address.Dir, dir, s.NodeID())
+		}
+	}
+	return nil
+}
+
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		return abs
+	}
+	return path
+}
+
+// withoutLinks returns an absolute path in which the symbolic links are resolved. Its end need not exist.
+func withoutLinks(path string) string {
+	path = absolute(path)
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	parent := filepath.Dir(path)
+	if parent == path {
+		return path
+	}
+	return filepath.Join(withoutLinks(parent), filepath.Base(path))
+}

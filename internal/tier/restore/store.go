@@ -1,0 +1,48 @@
+package restore
+
+import (
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// chooseStore gives the new cluster a cluster-wide store if the old one had one. That is the store which the restore
+// reads, and never the one that the point names: the point may have been copied from a store that is lost, or that a
+// rehearsal must not touch.
+func (p *Plan) chooseStore() {
+	if controller.ClusterStore(p.Old).URL == "" {
+		return
+	}
+	p.Version = storeAgreementVersion
+	if p.req.NoStore || p.req.Settings.HasOwnStore() {
+		return
+	}
+	p.Store = new(config.Store(p.req.Location))
+	p.Tiering = p.req.Settings.TiersInClusterStore()
+}
+
+// keepsStore reports whether the node will use the store from which it is restored.
+func (p *Plan) keepsStore() bool {
+	return p.req.SameStore || p.Store != nil && !p.req.Settings.HasOwnStore()
+}
+
+// storeRecords returns the cluster-wide configs that name a store, which may be nil.
+func storeRecords(store *config.Store) (records []record.Metadata) {
+	if store == nil {
+		return nil
+	}
+	add := func(key config.StringKey, value string) {
+		if value != "" {
+			records = append(records, &record.ConfigRecord{
+				ResourceType: image.BrokerConfig,
+				Name:         string(key),
+				Value:        &value,
+			})
+		}
+	}
+	add(config.OttlaTierURL, store.URL)
+	add(config.OttlaTierEndpoint, store.Endpoint)
+	add(config.OttlaTierRegion, store.Region)
+	return records
+}
