@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -63,7 +64,7 @@ func (c *cluster) rates(ctx context.Context, t *table) error {
 		p.report(t)
 	}
 	cpu := c.cpu()
-	pause(ctx, 5*time.Second)
+	_ = retry.Sleep(ctx, 5*time.Second)
 	t.add("idle, broker CPU s per second", c.side, (c.cpu()-cpu).Seconds()/5)
 	return nil
 }
@@ -143,9 +144,9 @@ func (p *loadRun) run(ctx context.Context) error {
 	measured := make(chan struct{})
 	go func() {
 		defer close(measured)
-		pause(ctx, time.Until(p.from))
+		_ = retry.Sleep(ctx, time.Until(p.from))
 		before := p.c.cpu()
-		pause(ctx, time.Until(p.to))
+		_ = retry.Sleep(ctx, time.Until(p.to))
 		p.cpu = p.c.cpu() - before
 	}()
 	slots := make(chan struct{}, 200) // limits in-flight requests; time spent waiting for a slot counts as latency
@@ -154,7 +155,7 @@ func (p *loadRun) run(ctx context.Context) error {
 		if late := time.Since(due); late > 100*time.Millisecond && due.Before(p.from) {
 			due = due.Add(late) // drop the backlog from the warm-up
 		}
-		pause(ctx, time.Until(due))
+		_ = retry.Sleep(ctx, time.Until(due))
 		slots <- struct{}{}
 		at := i % p.partitions
 		when := due
@@ -296,7 +297,7 @@ func (c *cluster) full(ctx context.Context, t *table) error {
 		}
 		wg.Go(func() { errs <- produceLoop(runCtx, n, i%partitions, batch, &sent) })
 	}
-	pause(runCtx, c.b.warm)
+	_ = retry.Sleep(runCtx, c.b.warm)
 	cpu := c.cpu()
 	bytes := sent.Load()
 	began := time.Now()

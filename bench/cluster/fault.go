@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -88,7 +89,7 @@ func (c *cluster) inject(ctx context.Context, t *tracker, f fault) (gap, healed 
 	if err := wait.Every(ctx, pollInterval, time.Minute, func() error { return t.since(struck) }); err != nil {
 		return 0, 0, err
 	}
-	pause(ctx, time.Second) // include delayed effects of the fault
+	_ = retry.Sleep(ctx, time.Second) // include delayed effects of the fault
 	gap = t.longest()
 	again := time.Now()
 	if f.signal == syscall.SIGSTOP {
@@ -130,7 +131,7 @@ func (c *cluster) settle(ctx context.Context, t *tracker) error {
 	}); err != nil {
 		return err
 	}
-	pause(ctx, time.Second)
+	_ = retry.Sleep(ctx, time.Second)
 	now := time.Now()
 	return wait.Every(ctx, pollInterval, time.Minute, func() error { return t.since(now) })
 }

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -63,7 +64,7 @@ func (t *tracker) watch(ctx context.Context) {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				t.refreshLeaders(ctx, i)
-				pause(ctx, 2*backoff)
+				_ = retry.Sleep(ctx, 2*backoff)
 			}
 		})
 	}
@@ -99,7 +100,7 @@ func (t *tracker) run(ctx context.Context, p int32) {
 	for ctx.Err() == nil {
 		leader := t.leaders[p].Load()
 		if leader < 0 {
-			pause(ctx, backoff)
+			_ = retry.Sleep(ctx, backoff)
 			continue
 		}
 		if cl == nil || at != leader {
@@ -113,7 +114,7 @@ func (t *tracker) run(ctx context.Context, p int32) {
 			cancel()
 			if err != nil {
 				t.leaders[p].CompareAndSwap(leader, -1)
-				pause(ctx, backoff)
+				_ = retry.Sleep(ctx, backoff)
 				continue
 			}
 			cl = got
@@ -123,7 +124,7 @@ func (t *tracker) run(ctx context.Context, p int32) {
 		cancel()
 		if err == nil {
 			t.acked(p)
-			pause(ctx, backoff)
+			_ = retry.Sleep(ctx, backoff)
 			continue
 		}
 		if k := kerr.TypedErrorForCode(kerrCode(err)); k != nil && !k.Retriable && ctx.Err() == nil {
@@ -136,7 +137,7 @@ func (t *tracker) run(ctx context.Context, p int32) {
 			cl = nil
 		}
 		t.leaders[p].CompareAndSwap(leader, -1)
-		pause(ctx, backoff)
+		_ = retry.Sleep(ctx, backoff)
 	}
 	if cl != nil {
 		cl.Close()
@@ -223,14 +224,4 @@ func produce(ctx context.Context, cl *wire.Client, topic string, p int32, record
 	}
 	got := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 	return got.BaseOffset, kerr.ErrorForCode(got.ErrorCode)
-}
-
-// pause sleeps for d, or until ctx is cancelled.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -197,10 +198,7 @@ func (s *minimalStore) syncFiles(span time.Duration, hurry <-chan struct{}) erro
 	began := time.Now()
 	step := min(span/time.Duration(len(files)), maxCheckpointStep)
 	for i, f := range files {
-		select {
-		case <-time.After(time.Until(began.Add(time.Duration(i) * step))):
-		case <-hurry:
-		}
+		retry.SleepUnless(hurry, time.Until(began.Add(time.Duration(i)*step)))
 		all.Go(f.Sync)
 	}
 	return all.Wait()

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // side is a system under test: a broker or the baseline server.
@@ -148,10 +149,7 @@ func (b *bench) start(ctx context.Context, s scenario, name, dir string) (*side,
 	}
 	b.table.add(toFirstAck, name, float64(time.Since(server.Started).Microseconds())/1000)
 	const calm = 3 * time.Second
-	select {
-	case <-time.After(calm):
-	case <-ctx.Done():
-	}
+	_ = retry.Sleep(ctx, calm)
 	b.table.add(idleMemory, name, float64(server.Resident())/1e6)
 	return ready(ctx, s, side)
 }

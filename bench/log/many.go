@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // partitionRuns holds one broker's results with many partitions.
@@ -120,15 +121,9 @@ func (b *bench) runLifecycle(ctx context.Context, kind string, topics []string, 
 
 // measureIdle lets a broker settle for ten seconds and measures its CPU time in the next ten.
 func measureIdle(ctx context.Context, r *rig.Broker) result {
-	wait := func(d time.Duration) {
-		select {
-		case <-ctx.Done():
-		case <-time.After(d):
-		}
-	}
-	wait(10 * time.Second)
+	_ = retry.Sleep(ctx, 10*time.Second)
 	began := time.Now()
 	cpu := r.CPU()
-	wait(10 * time.Second)
+	_ = retry.Sleep(ctx, 10*time.Second)
 	return result{time.Since(began), r.CPU() - cpu}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/bench/rig"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -141,12 +142,12 @@ func (r *run) report(format string, args ...any) {
 // measureIdle sends no requests to either process.
 func (r *run) measureIdle(ctx context.Context) error {
 	r.report("settling (broker PID %d, service PID %d)", r.broker.PID(), r.service.PID())
-	if err := sleep(ctx, r.settle); err != nil {
+	if err := retry.Sleep(ctx, r.settle); err != nil {
 		return err
 	}
 	brokerBefore := r.broker.CPU()
 	serviceBefore := r.service.CPU()
-	if err := sleep(ctx, r.idle); err != nil {
+	if err := retry.Sleep(ctx, r.idle); err != nil {
 		return err
 	}
 	broker := 100 * float64(r.broker.CPU()-brokerBefore) / float64(r.idle)
@@ -182,17 +183,8 @@ func (r *run) await(ctx context.Context, path string, ok func(page string) bool)
 		if err == nil && ok(page) {
 			return nil
 		}
-		if stopped := sleep(ctx, pollInterval); stopped != nil {
+		if stopped := retry.Sleep(ctx, pollInterval); stopped != nil {
 			return errors.Join(err, stopped)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
 	}
 }

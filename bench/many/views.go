@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // restTime is longer than a query takes to start resting.
@@ -172,7 +174,7 @@ func (r *run) firstRecord(ctx context.Context, i int) (time.Duration, error) {
 		return 0, err
 	}
 	defer consumer.Close()
-	if err := sleep(ctx, time.Second); err != nil { // the consumer connects meanwhile
+	if err := retry.Sleep(ctx, time.Second); err != nil { // the consumer connects meanwhile
 		return 0, err
 	}
 	start := time.Now()
@@ -185,11 +187,11 @@ func (r *run) firstRecord(ctx context.Context, i int) (time.Duration, error) {
 
 // measureOutage kills the broker while the views rest.
 func (r *run) measureOutage(ctx context.Context) error {
-	if err := errors.Join(sleep(ctx, restTime), r.broker.Stop(true)); err != nil {
+	if err := errors.Join(retry.Sleep(ctx, restTime), r.broker.Stop(true)); err != nil {
 		return err
 	}
 	before := r.service.CPU()
-	if err := sleep(ctx, r.outage); err != nil {
+	if err := retry.Sleep(ctx, r.outage); err != nil {
 		return err
 	}
 	load := 100 * float64(r.service.CPU()-before) / float64(r.outage)
@@ -205,7 +207,7 @@ func (r *run) measureOutage(ctx context.Context) error {
 	}
 	r.report("outage: runner %.0f %% of a core; all views have a new record %.1f s after the broker responds",
 		load, time.Since(back).Seconds())
-	return sleep(ctx, time.Second) // for the last commit after a repartition topic
+	return retry.Sleep(ctx, time.Second) // for the last commit after a repartition topic
 }
 
 // verify checks that every view has counted each record once.

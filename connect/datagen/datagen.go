@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 //go:embed doc.md
@@ -116,10 +117,8 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 			})
 		}
 		if interval > 0 {
-			select {
-			case <-ctx.Done():
-				return ctx.Err()
-			case <-time.After(rand.N(interval)): //nolint:gosec // test data
+			if err := retry.Sleep(ctx, rand.N(interval)); err != nil { //nolint:gosec // test data
+				return err
 			}
 		}
 		record := connect.SourceRecord{Record: connect.Record{Topic: c.String("kafka.topic"), Headers: []connect.Header{

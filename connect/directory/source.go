@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -53,10 +54,7 @@ func (s *source) run(ctx context.Context) (err error) {
 			activity += fmt.Sprintf("; %d not matched by input.file.pattern", s.census.unmatched)
 		}
 		s.report(connect.Progress{Activity: activity})
-		select {
-		case <-ctx.Done():
-		case <-time.After(s.poll):
-		}
+		_ = retry.Sleep(ctx, s.poll)
 	}
 	return ctx.Err()
 }

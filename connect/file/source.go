@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -65,7 +66,7 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 		switch {
 		case errors.Is(err, os.ErrNotExist):
 			env.Host.Report(connect.Progress{Activity: "waiting for " + s.name + " to be created"})
-			err = pause(ctx)
+			err = awaitPoll(ctx)
 		case err != nil:
 		case info.Mode().IsRegular():
 			err = errors.Join(s.follow(ctx, f, info), f.Close())
@@ -79,9 +80,9 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 	}
 }
 
-// pause waits until the next multiple of pollInterval, so that one wake-up of the process serves all sources.
-func pause(ctx context.Context) error {
-	return sleep(ctx, pollInterval-time.Duration(time.Now().UnixNano())%pollInterval)
+// awaitPoll waits until the next multiple of pollInterval, so that one wake-up of the process serves all sources.
+func awaitPoll(ctx context.Context) error {
+	return retry.Sleep(ctx, pollInterval-time.Duration(time.Now().UnixNano())%pollInterval)
 }
 
 // awaitChange pauses while the name refers to the open file, and that has the size and time that it had at first.
@@ -89,10 +90,10 @@ func pause(ctx context.Context) error {
 func (s *source) awaitChange(ctx context.Context, opened os.FileInfo, size int64) error {
 	before, err := os.Stat(s.name)
 	if err != nil {
-		return pause(ctx)
+		return awaitPoll(ctx)
 	}
 	for range maxQuietPolls {
-		if err := pause(ctx); err != nil {
+		if err := awaitPoll(ctx); err != nil {
 			return err
 		}
 		now, err := os.Stat(s.name)
@@ -101,15 +102,6 @@ func (s *source) awaitChange(ctx context.Context, opened os.FileInfo, size int64
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }
 
 // follow reads a regular file until another one has taken its name.
@@ -146,7 +138,7 @@ func (s *source) follow(ctx context.Context, f *os.File, opened os.FileInfo) err
 			}
 			rotated = other && exists
 			if rotated {
-				err = sleep(ctx, pollInterval)
+				err = retry.Sleep(ctx, pollInterval)
 			} else {
 				err = s.awaitChange(ctx, opened, size)
 			}
@@ -219,7 +211,7 @@ func (s *source) stream(ctx context.Context, r io.Reader, reopen bool) error {
 			return err
 		}
 		if end || errors.Is(err, syscall.EAGAIN) {
-			err = pause(ctx)
+			err = awaitPoll(ctx)
 		}
 		if err != nil {
 			return err

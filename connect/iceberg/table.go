@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"time"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/maintain"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -217,7 +217,8 @@ func (t *table) writeProperties() map[string]string {
 func (t *table) retry(ctx context.Context, operation func() error) error {
 	defer delete(t.warnings, warnRetry)
 	var deadline time.Time
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	for {
 		err := operation()
 		conflict := errors.Is(err, iceberg.ErrConflict)
 		if !conflict && !errors.Is(err, iceberg.ErrUnavailable) && !errors.Is(err, iceberg.ErrCommitUnknown) {
@@ -232,10 +233,8 @@ func (t *table) retry(ctx context.Context, operation func() error) error {
 			t.warn(warnRetry, "retrying after an error of the catalog: "+err.Error())
 			t.report()
 		}
-		select {
-		case <-ctx.Done():
+		if backoff.Wait(ctx) != nil { // its jitter keeps tasks from conflicting again
 			return errors.Join(err, ctx.Err())
-		case <-time.After(rand.N(backoff)): //nolint:gosec // jitter, so that tasks do not conflict again
 		}
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -146,7 +148,7 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 			Activity: "translating the offsets of " + human.Count(int64(len(t.current)), "group", "groups"),
 			Gauges:   map[string]float64{"groups": float64(len(t.current))},
 		})
-		if !sleep(ctx, max(minInterval, wait-time.Since(now))) {
+		if retry.Sleep(ctx, max(minInterval, wait-time.Since(now))) != nil {
 			return ctx.Err()
 		}
 	}
@@ -157,7 +159,7 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 func (t *checkpointTask) tolerate(ctx context.Context, step int, err error) error {
 	subject := fmt.Sprint("step ", step)
 	var brokers *kadm.ShardErrors
-	if ctx.Err() == nil && (kerr.IsRetriable(err) || errors.As(err, &brokers) && !brokers.AllFailed) {
+	if ctx.Err() == nil && (errclass.Retriable(err) || errors.As(err, &brokers) && !brokers.AllFailed) {
 		t.warn(subject, err.Error()+"; retrying")
 		return nil
 	}
@@ -182,7 +184,7 @@ func (t *checkpointTask) load(ctx context.Context) (err error) {
 		}
 		return err
 	})
-	if isDenied(err) {
+	if errclass.Denied(err) {
 		t.warn("checkpoints", fmt.Sprintf("%v; grant READ, or checkpoints can move back after a restart", err))
 	} else if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return err
@@ -337,10 +339,9 @@ func (t *checkpointTask) syncGroups(ctx context.Context) error {
 			return ctx.Err()
 		case errors.Is(err, context.DeadlineExceeded):
 			return err
-		case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.IllegalGeneration),
-			errors.Is(err, kerr.RebalanceInProgress):
+		case errclass.LostMembership(err):
 			// The group has become active, and the coordinator has rejected the commit.
-		case errors.Is(err, kerr.GroupAuthorizationFailed), isDenied(err):
+		case errclass.Denied(err):
 			problems = append(problems, fmt.Sprintf(
 				"cannot sync the offsets of group %s to %v; grant READ on the group and its topics", group, err,
 			))

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
 // requestItems limits the topics, ACLs or groups in one request.
@@ -23,10 +25,6 @@ func responseError(code int16, message *string) error {
 		return fmt.Errorf("%w (%s)", err, *message)
 	}
 	return err
-}
-
-func isDenied(err error) bool {
-	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed)
 }
 
 // topicID returns an ID as Kafka prints it, or "" if the cluster has no topic IDs.
@@ -223,7 +221,7 @@ func (f *flow) createInternalTopic(ctx context.Context, side, name, property str
 		return err
 	case errors.Is(cause, kerr.InvalidReplicationFactor):
 		return fmt.Errorf("cannot create topic %s in %s: %w; lower %s", name, f.cluster(side), cause, property)
-	case isDenied(cause), errors.Is(cause, kerr.PolicyViolation):
+	case errclass.Denied(cause), errors.Is(cause, kerr.PolicyViolation):
 		f.warn(
 			"internal topic",
 			fmt.Sprintf("cannot create topic %s in %s: %v; create it with one partition and cleanup.policy=compact",

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // heartbeatTasks ignores the property enabled: the heartbeats that a flow mirrors are written by the
@@ -31,7 +32,7 @@ func runHeartbeats(ctx context.Context, env connect.Env, task connect.SourceTask
 		if err := f.emitInternal(ctx, task, heartbeatsTopic, partition, now, key, value); err != nil {
 			return err
 		}
-		if !sleep(ctx, every) {
+		if retry.Sleep(ctx, every) != nil {
 			break
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 type (
@@ -36,7 +38,7 @@ func (f *flow) repeat(ctx context.Context, name string, step func(context.Contex
 			problems = append(problems, fmt.Sprintf("%v; correct that, or set %s.enabled=false", err, name))
 		}
 		f.warn(name, problems...)
-		if !sleep(ctx, every) {
+		if retry.Sleep(ctx, every) != nil {
 			return
 		}
 	}
@@ -133,7 +135,7 @@ func (f *flow) syncConfigsOf(ctx context.Context, topics []string) (problems []s
 	}
 	fail := func(remote string, err error) {
 		remedy := "add the config to config.properties.exclude"
-		if isDenied(err) {
+		if errclass.Denied(err) {
 			remedy = "grant DESCRIBE_CONFIGS in both clusters and ALTER_CONFIGS in the target cluster"
 		}
 		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) { // it is new, or has been deleted

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -61,7 +63,7 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 	background.Go(func() { t.syncs.run(running) })
 	background.Go(func() { stop(t.monitor(running)) })
 	background.Go(func() {
-		for sleep(running, time.Second) {
+		for retry.Sleep(running, time.Second) == nil {
 			t.reportProgress()
 		}
 	})
@@ -70,7 +72,7 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 		background.Go(func() { t.repeat(running, "sync.topic.acls", t.syncACLs) })
 	}
 	for err == nil {
-		if err = t.consume(running); err == nil && !sleep(running, minInterval) {
+		if err = t.consume(running); err == nil && retry.Sleep(running, minInterval) != nil {
 			err = running.Err()
 		}
 	}
@@ -165,7 +167,7 @@ func (t *sourceTask) inspect(ctx context.Context) (map[topicPartition]span, erro
 // monitor ends a consumer that is outdated. It returns when ctx ends or the source cluster is
 // unreachable.
 func (t *sourceTask) monitor(ctx context.Context) error {
-	for sleep(ctx, inspectInterval) {
+	for retry.Sleep(ctx, inspectInterval) == nil {
 		spans, err := t.inspect(ctx)
 		if err != nil {
 			return err
@@ -331,7 +333,7 @@ func (t *sourceTask) handle(
 ) (valid bool, _ error) {
 	p := t.partitions[topicPartition{Topic: topic.Topic, Partition: fetched.Partition}]
 	if p == nil { // an error of the whole topic or client
-		if fetched.Err == nil || kerr.IsRetriable(fetched.Err) || isDenied(fetched.Err) {
+		if fetched.Err == nil || errclass.Retriable(fetched.Err) || errclass.Denied(fetched.Err) {
 			return fetched.Err == nil, nil
 		}
 		return false, fmt.Errorf("cannot read from %s: %w", t.cluster(source), fetched.Err)
@@ -369,7 +371,7 @@ func (t *sourceTask) handle(
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		t.update(func() { p.epoch = nil }) // it has not explained the error, so the range must
 		return false, nil
-	case kerr.IsRetriable(err):
+	case errclass.Retriable(err):
 		return false, nil
 	}
 	return false, t.suspend(p, fetched.Err)
@@ -380,7 +382,7 @@ func (t *sourceTask) handle(
 func (t *sourceTask) suspend(p *partition, cause error) error {
 	err := fmt.Errorf("cannot read partition %v of %s at offset %d: %w",
 		p.topicPartition, t.cluster(source), p.next, cause)
-	if isDenied(cause) {
+	if errclass.Denied(cause) {
 		err = fmt.Errorf("%w; grant READ, or add the topic to topics.exclude", err)
 	}
 	t.update(func() {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -117,7 +118,7 @@ func (w *syncWriter) acknowledgement(tp topicPartition, r *kgo.Record) func(conn
 }
 
 func (w *syncWriter) run(ctx context.Context) {
-	for round := 1; w.producer != nil && sleep(ctx, syncInterval); round++ {
+	for round := 1; w.producer != nil && retry.Sleep(ctx, syncInterval) == nil; round++ {
 		w.flush(ctx, round%4 == 0 && w.due.Swap(false)) // transactions commit many times a second
 	}
 }
@@ -164,7 +165,7 @@ func (w *syncWriter) flush(ctx context.Context, all bool) {
 				err,
 			),
 		)
-		sleep(ctx, time.Second)
+		_ = retry.Sleep(ctx, time.Second)
 	}
 }
 

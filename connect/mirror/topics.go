@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -199,7 +200,7 @@ func (f *flow) createRemoteTopics(
 		switch {
 		case cause == nil:
 			continue
-		case kerr.IsRetriable(cause):
+		case errclass.Retriable(cause):
 			return nil, fmt.Errorf("cannot create topic %s in %s: %w", f.remote(topic), f.cluster(target), cause)
 		case errors.Is(cause, kerr.InvalidReplicationFactor):
 			remedy = "lower replication.factor"

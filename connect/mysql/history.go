@@ -16,7 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -179,7 +181,7 @@ func (h *history) bounds(ctx context.Context) (start, end int64, err error) {
 			return first.Offset, last.Offset, nil
 		}
 		// A new topic has no leader at first.
-		if err != nil && !kerr.IsRetriable(err) || sleep(ctx, 100*time.Millisecond) != nil {
+		if err != nil && !errclass.Retriable(err) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return 0, 0, fmt.Errorf("cannot read the schema history topic %s: %w", h.topic, cmp.Or(err, ctx.Err()))
 		}
 	}

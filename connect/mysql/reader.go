@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // reportRows is how many rows a snapshot reads between two reports.
@@ -117,7 +118,7 @@ func (r *reader) finish(ctx context.Context) error {
 	if err := r.worker.Commit(ctx); err != nil {
 		return err
 	}
-	return sleep(ctx, r.cfg.Millis("streaming.delay.ms"))
+	return retry.Sleep(ctx, r.cfg.Millis("streaming.delay.ms"))
 }
 
 // hold keeps a table from being altered, and checks that it is the one that the view listed. MySQL

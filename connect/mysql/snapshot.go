@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // view is a consistent state of the server, with its position in the binary log.
@@ -117,7 +118,7 @@ func (t *task) lock(c *conn, timeout string, tables []listedTable) error {
 
 // snapshot stores the definitions of the tables, and emits them and the rows after a cursor.
 func (t *task) snapshot(ctx context.Context, from *cursor) error {
-	if err := sleep(ctx, t.cfg.Millis("snapshot.delay.ms")); err != nil {
+	if err := retry.Sleep(ctx, t.cfg.Millis("snapshot.delay.ms")); err != nil {
 		return err
 	}
 	v, err := t.openView(ctx)

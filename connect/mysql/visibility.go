@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // maxChunkWait is how long the stream stands still for a transaction to become visible.
@@ -87,7 +88,7 @@ func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting stri
 		if visible, err := s.isVisible(); visible || err != nil {
 			return "", err
 		}
-		if err := sleep(ctx, 2*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 2*time.Millisecond); err != nil {
 			return "", err
 		}
 	}

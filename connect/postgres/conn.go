@@ -285,12 +285,3 @@ const (
 func quote(name string) string         { return pgx.Identifier{name}.Sanitize() }
 func quoteTable(id cdc.TableID) string { return pgx.Identifier{id.Namespace, id.Name}.Sanitize() }
 func literal(text string) string       { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}

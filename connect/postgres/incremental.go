@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -177,7 +178,7 @@ func (n *chunkReader) awaitVisible(ctx context.Context, conn *pgx.Conn) (bool, e
 			return xid-uint32(next) > 1<<24 &&
 				!slices.ContainsFunc(running, func(r int64) bool { return uint32(r) == xid })
 		})
-		if len(n.recent) > 0 && (time.Since(start) > maxChunkWait || sleep(ctx, 2*time.Millisecond) != nil) {
+		if len(n.recent) > 0 && (time.Since(start) > maxChunkWait || retry.Sleep(ctx, 2*time.Millisecond) != nil) {
 			return false, ctx.Err()
 		}
 	}

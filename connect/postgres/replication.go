@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // replicate streams changes from the current position until all transactions that commit before
@@ -78,7 +80,8 @@ func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	}
 	start := time.Now()
 	timeoutSeconds := float64(t.cfg.Int("slot.max.retries")) * t.cfg.Millis("slot.retry.delay.ms").Seconds()
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
+	backoff := retry.Backoff{First: 20 * time.Millisecond, Max: 2 * time.Second}
+	for {
 		conn, err := openReplication(ctx, t.env, replicationTimeout)
 		if err != nil {
 			return nil, err
@@ -101,7 +104,7 @@ func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 			return nil, fmt.Errorf("%w; stop the other connector, or give each its own slot.name", err)
 		}
 		t.report("waiting for replication slot " + t.slot + ", which another connection is using")
-		if err := sleep(ctx, pause); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return nil, err
 		}
 		// The other connection may have consumed changes.

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // progressRows is the number of rows between two reports of a snapshot's progress.
@@ -45,7 +46,7 @@ type heldRow struct {
 
 func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	if !p.added {
-		if err := sleep(ctx, t.cfg.Millis("snapshot.delay.ms")); err != nil {
+		if err := retry.Sleep(ctx, t.cfg.Millis("snapshot.delay.ms")); err != nil {
 			return err
 		}
 	}

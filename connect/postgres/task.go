@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // task is a run of the connector. All but stored belongs to the goroutine of run.
@@ -132,7 +133,7 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	switch {
 	case p.snapshot:
 		if err = t.snapshot(ctx, p); err == nil && !p.added {
-			err = sleep(ctx, t.cfg.Millis("streaming.delay.ms"))
+			err = retry.Sleep(ctx, t.cfg.Millis("streaming.delay.ms"))
 		}
 	case p.resume:
 		if t.position.snapshot != nil {
@@ -214,7 +215,7 @@ func (t *task) dropSlotOnStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	err := t.exec(ctx, dropSlotSQL(t.slot))
-	for sqlState(err) == objectInUse && sleep(ctx, 50*time.Millisecond) == nil {
+	for sqlState(err) == objectInUse && retry.Sleep(ctx, 50*time.Millisecond) == nil {
 		err = t.exec(ctx, dropSlotSQL(t.slot))
 	}
 	if err != nil {

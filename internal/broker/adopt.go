@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A leader that was elected uncleanly, or whose disk has lost data, may have less than the object store.
@@ -44,9 +45,10 @@ func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
 // adoptChain retries continueChain until it succeeds or the epoch is over.
 func (b *Broker) adoptChain(p *Partition, epoch model.Epoch) {
 	logged := time.Now()
-	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
+	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	for {
 		// The image is published after the roles in it are applied.
-		if !sleepUntil(b.ctx, time.Now().Add(pause)) || p.Role().Dead != nil {
+		if backoff.Wait(b.ctx) != nil || p.Role().Dead != nil {
 			return
 		}
 		part, ok := b.current(p)

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -75,7 +76,8 @@ func (a *assigner) forget(p *Partition) {
 
 // run sends assignments until none are pending.
 func (a *assigner) run() {
-	for wait := 10 * time.Millisecond; ; {
+	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: maxAssignPause}
+	for {
 		batch := a.take()
 		if batch == nil {
 			return
@@ -86,11 +88,10 @@ func (a *assigner) run() {
 				"replicas", len(batch), "error", err)
 		}
 		if complete {
-			wait = 10 * time.Millisecond
+			backoff.Reset()
 			continue
 		}
-		sleepUntil(a.b.ctx, time.Now().Add(wait))
-		wait = min(2*wait, maxAssignPause)
+		_ = backoff.Wait(a.b.ctx)
 	}
 }
 

@@ -41,10 +41,10 @@ func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*follow
 	return ready, next
 }
 
-// pause suspends fetching a partition for its current backoff, and doubles the backoff.
+// pause suspends fetching a partition after a failure, for longer each time.
 func (f *fetcher) pause(it *followed) {
-	it.after = time.Now().Add(it.wait)
-	it.wait = min(2*it.wait, f.backoff())
+	it.failures++
+	it.after = time.Now().Add(f.backoff(it.failures))
 	f.paused++
 }
 

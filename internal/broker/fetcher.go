@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // fetcher replicates partitions from one leader. It sends Kafka's Fetch request for the records
@@ -52,9 +53,9 @@ type fetcher struct {
 	// The remaining fields are owned by the fetcher's goroutine.
 
 	client    *wire.Client
-	pipelined bool          // the leader serves a pipeline on this connection
-	fresh     bool          // no fetch has completed on this connection yet
-	wait      time.Duration // backoff after the next connection failure
+	pipelined bool // the leader serves a pipeline on this connection
+	fresh     bool // no fetch has completed on this connection yet
+	failures  int  // of the connection, in a row
 	session   fetchSession
 	have      map[model.TopicIDPartition]*followed // the goroutine's copy of parts
 	paused    int                                  // number of partitions that are paused for a backoff
@@ -65,13 +66,13 @@ type fetcher struct {
 	appends   []storage.Append
 }
 
-// followed is a fetcher's state for one partition. after and wait are owned by the fetcher's
+// followed is a fetcher's state for one partition. after and failures are owned by the fetcher's
 // goroutine.
 type followed struct {
-	p     *Partition
-	epoch model.Epoch   // current leader epoch
-	after time.Time     // do not fetch before this time; zero if not paused
-	wait  time.Duration // backoff after the next error
+	p        *Partition
+	epoch    model.Epoch // current leader epoch
+	after    time.Time   // do not fetch before this time; zero if not paused
+	failures int         // in a row
 
 	// fetchOffset is the offset that the leader reads the next response from.
 	fetchOffset model.Offset
@@ -104,7 +105,6 @@ func newFetcher(b *Broker, s source) *fetcher {
 		b:      b,
 		wake:   make(signal, 1),
 		parts:  make(map[model.TopicIDPartition]*followed),
-		wait:   minBackoff,
 	}
 }
 
@@ -118,7 +118,7 @@ func (f *fetcher) add(p *Partition, epoch model.Epoch) {
 		}
 		old.removed.Store(true)
 	}
-	f.parts[p.id()] = &followed{p: p, epoch: epoch, wait: minBackoff, behind: true}
+	f.parts[p.id()] = &followed{p: p, epoch: epoch, behind: true}
 	f.markStaleLocked()
 	if f.waits {
 		f.interruptLocked()
@@ -221,21 +221,26 @@ func (f *fetcher) run() {
 			err = f.round(ready, f.maxWait(time.Now(), next))
 		}
 		if err == nil {
-			f.wait = minBackoff
+			f.failures = 0
 			continue
 		}
 		f.disconnect()
 		if f.b.ctx.Err() != nil || errors.Is(err, context.Canceled) { // shutting down, or interrupted
 			continue
 		}
-		f.b.cfg.Log.Debug("replica fetch failed; backing off", "leader", f.leader, "error", err, "backoff", f.wait)
-		f.sleep(f.wait)
-		f.wait = min(2*f.wait, f.backoff())
+		f.failures++
+		pause := f.backoff(f.failures)
+		f.b.cfg.Log.Debug("replica fetch failed; backing off", "leader", f.leader, "error", err, "backoff", pause)
+		f.sleep(pause)
 	}
 }
 
-func (f *fetcher) backoff() time.Duration {
-	return max(minBackoff, f.millis(config.ReplicaFetchBackoffMs))
+// backoff returns the pause after a number of failures in a row. It has no jitter, so that partitions that failed
+// together return in one request.
+func (f *fetcher) backoff(failures int) time.Duration {
+	longest := max(minBackoff, f.millis(config.ReplicaFetchBackoffMs))
+	backoff := retry.Backoff{First: minBackoff, Max: longest, Exact: true}
+	return backoff.After(failures)
 }
 
 func (f *fetcher) millis(key config.IntKey) time.Duration {

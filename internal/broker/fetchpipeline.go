@@ -302,7 +302,7 @@ func (p *pipeline) receive(r *round, body []byte) {
 		p.track(r, it)
 	}
 	p.f.passOnMoved()
-	p.f.wait = minBackoff
+	p.f.failures = 0
 	p.f.mu.Lock()
 	p.f.watch.begun++
 	p.f.mu.Unlock()

@@ -83,7 +83,7 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 				f.b.balanced.record(n)
 			}
 		}
-		it.wait = minBackoff
+		it.failures = 0
 		return nil
 	case errors.Is(err, storage.ErrFull):
 		f.followOffsets(it, rp) // only a higher log start offset lets retention free space on a follower
@@ -100,7 +100,7 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 	}
 	if err != nil && !errors.Is(err, storage.ErrFenced) && !errors.Is(err, storage.ErrClosed) {
 		f.b.cfg.Log.Debug("replica fetch failed for a partition; backing off",
-			"partition", p.Name().String(), "leader", f.leader, "error", err, "backoff", it.wait)
+			"partition", p.Name().String(), "leader", f.leader, "error", err, "backoff", f.backoff(it.failures+1))
 		f.pause(it)
 	}
 	return nil

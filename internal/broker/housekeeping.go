@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Housekeep runs the periodic tasks of one log directory until ctx ends or the directory fails:
@@ -61,7 +62,7 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 				next = c
 			}
 		}
-		if !sleepUntil(ctx, next.next) || f.Failed() != nil {
+		if retry.Sleep(ctx, time.Until(next.next)) != nil || f.Failed() != nil {
 			return nil
 		}
 		now := time.Now()
@@ -84,18 +85,6 @@ type periodicTask struct {
 	every time.Duration
 	next  time.Time
 	do    func() error
-}
-
-// sleepUntil sleeps until the given time. It returns false if ctx ends first.
-func sleepUntil(ctx context.Context, at time.Time) bool {
-	t := time.NewTimer(time.Until(at))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // retain applies retention to all logs in a log directory.

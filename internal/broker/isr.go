@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // recovering is LeaderRecoveryState 1 (KIP-704).
@@ -62,7 +63,8 @@ func (i *isrs) live(id model.NodeID) bool {
 
 // run sends pending changes until there are none.
 func (i *isrs) run() {
-	for wait := minBackoff; ; {
+	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	for {
 		i.mu.Lock()
 		if len(i.pending) == 0 || i.b.ctx.Err() != nil {
 			i.running = false
@@ -73,13 +75,10 @@ func (i *isrs) run() {
 		i.pending = make(map[*Partition]struct{})
 		i.mu.Unlock()
 		if i.send(parts) {
-			wait = minBackoff
+			backoff.Reset()
 			continue
 		}
-		if !sleepUntil(i.b.ctx, time.Now().Add(wait)) {
-			continue
-		}
-		wait = min(2*wait, maxBackoff)
+		_ = backoff.Wait(i.b.ctx)
 	}
 }
 
@@ -215,7 +214,7 @@ func (p *Partition) proposalRejected() {
 // ISRs, until ctx ends.
 func (b *Broker) WatchFollowers(ctx context.Context) error {
 	every := max(b.isrs.lag/2, minInterval)
-	for sleepUntil(ctx, time.Now().Add(every)) {
+	for retry.Sleep(ctx, every) == nil {
 		var lagging []*Partition
 		for _, f := range b.cfg.LogDirs {
 			for p := range b.hosted(f) {

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage/producer"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Bounds of the backoff before a failed marker write is retried. The transaction's outcome is
@@ -24,6 +25,8 @@ import (
 const (
 	markerPause    = 20 * time.Millisecond
 	markerPauseMax = time.Second
+	// markerWarnAfter is the number of failures at which the backoff reaches its bound.
+	markerWarnAfter = 6
 )
 
 // markers writes the markers of the transactions that this node's coordinators have committed or
@@ -59,15 +62,15 @@ type ending struct {
 	left       map[model.TopicPartition]struct{}
 	again      []model.TopicPartition // unwritten partitions whose marker write failed and awaits a retry
 	due        time.Time              // when to retry the failed partitions
-	pause      time.Duration
-	warned     bool
+	backoff    retry.Backoff
 }
 
 // take starts writing the markers of a transaction that a coordinator has committed or aborted.
 func (m *markers) take(state model.TopicPartition, epoch model.Epoch, t txn.Markers) {
 	e := &ending{
 		key: endingKey{state, t.TransactionalID}, epoch: epoch, txn: t, generation: t.Generation,
-		left: make(map[model.TopicPartition]struct{}, len(t.Partitions)), pause: markerPause,
+		left:    make(map[model.TopicPartition]struct{}, len(t.Partitions)),
+		backoff: retry.Backoff{First: markerPause, Max: markerPauseMax},
 	}
 	for _, tp := range t.Partitions {
 		e.left[tp] = struct{}{}
@@ -218,12 +221,12 @@ func (m *markers) written(e *ending, tp model.TopicPartition, err error) {
 
 // retryLocked schedules a retry of a partition's marker after the transaction's backoff.
 func (m *markers) retryLocked(e *ending, tp model.TopicPartition, err error) {
+	pause := e.backoff.Next()
 	if len(e.again) == 0 {
-		e.due = time.Now().Add(e.pause)
+		e.due = time.Now().Add(pause)
 	}
 	e.again = append(e.again, tp)
-	if e.pause = min(2*e.pause, markerPauseMax); e.pause == markerPauseMax && !e.warned {
-		e.warned = true
+	if e.backoff.Failures() == markerWarnAfter {
 		m.log.Warn("cannot write a transaction marker; retrying until it succeeds",
 			"transactional.id", e.key.id, "partition", tp.String(), "error", err)
 	}

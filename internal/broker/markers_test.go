@@ -13,15 +13,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/storage/producer"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // ending adds a transaction with unwritten markers to m.
 func (m *markers) ending(id string, parts ...model.TopicPartition) *ending {
 	e := &ending{
-		key:   endingKey{model.TopicPartition{Topic: model.TxnTopic}, id},
-		txn:   txn.Markers{TransactionalID: id, Partitions: parts},
-		left:  make(map[model.TopicPartition]struct{}),
-		pause: markerPause,
+		key:     endingKey{model.TopicPartition{Topic: model.TxnTopic}, id},
+		txn:     txn.Markers{TransactionalID: id, Partitions: parts},
+		left:    make(map[model.TopicPartition]struct{}),
+		backoff: retry.Backoff{First: markerPause, Max: markerPauseMax},
 	}
 	for _, tp := range parts {
 		e.left[tp] = struct{}{}
@@ -59,9 +60,9 @@ func TestEachFailedMarkerHasItsOwnBackoff(t *testing.T) {
 	defer m.close()
 	slow := m.ending("a", t0)
 	fast := m.ending("b", t0)
-	slow.pause = time.Hour
+	slow.backoff = retry.Backoff{First: time.Hour, Max: time.Hour}
 	m.written(slow, t0, ErrNotLeader)
-	fast.pause = time.Minute
+	fast.backoff = retry.Backoff{First: time.Minute, Max: time.Minute}
 	m.written(fast, t0, ErrNotLeader)
 	if !m.wakes.Equal(fast.due) || !fast.due.Before(slow.due) {
 		t.Errorf("the next try is at %v; they are due at %v and %v", m.wakes, slow.due, fast.due)

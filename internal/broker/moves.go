@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Errors returned by MoveReplica.
@@ -68,9 +69,9 @@ type move struct {
 
 	// The remaining fields are owned by the worker that took the move from the queue.
 
-	after time.Time     // earliest time of the next attempt
-	pause time.Duration // backoff after the next failure
-	most  int64         // byte limit for the next Swap
+	after   time.Time // earliest time of the next attempt
+	backoff retry.Backoff
+	most    int64 // byte limit for the next Swap
 }
 
 func newMoves(b *Broker) moves {
@@ -155,7 +156,7 @@ func (m *moves) start(p *Partition, to *storage.LogDir) {
 	}
 	m.b.cfg.Log.Info("moving replica to another log directory",
 		"partition", p.Name().String(), "from", p.Log().LogDir().Path(), "to", to.Path())
-	x := &move{p: p, to: to, pause: minMovePause, most: swapBytes}
+	x := &move{p: p, to: to, backoff: retry.Backoff{First: minMovePause, Max: maxMovePause}, most: swapBytes}
 	m.by[p] = x
 	m.queue = append(m.queue, x)
 	if m.workers < m.limit() && m.b.ctx.Err() == nil {
@@ -270,7 +271,7 @@ func (m *moves) step(x *move) (done bool) {
 		return true // the next start cleans up or resumes
 	case err == nil, errors.Is(err, storage.ErrLagging):
 		x.after = time.Time{}
-		x.pause = minMovePause
+		x.backoff.Reset()
 		return false
 	case errors.Is(err, storage.ErrFull):
 		log.Warn("replica move paused: the destination log directory is full; retrying", "error", err)
@@ -278,8 +279,7 @@ func (m *moves) step(x *move) (done bool) {
 		log.Warn("replica move failed; restarting it from scratch", "error", err)
 		m.discard(x)
 	}
-	x.after = time.Now().Add(x.pause)
-	x.pause = min(2*x.pause, maxMovePause)
+	x.after = time.Now().Add(x.backoff.Next())
 	return false
 }
 

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // If a log cannot be opened because its disk is full, its partition stays offline. Opening is
@@ -42,7 +43,7 @@ func (b *Broker) reopenLater(p *Partition) {
 // retries less often while a disk is still full.
 func (b *Broker) keepReopening() {
 	last := time.Now()
-	for sleepUntil(b.ctx, time.Now().Add(reopenPause)) {
+	for retry.Sleep(b.ctx, reopenPause) == nil {
 		if time.Since(last) < reopenMost && slices.ContainsFunc(b.cfg.LogDirs, (*storage.LogDir).Full) {
 			continue
 		}

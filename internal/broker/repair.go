@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A replica whose log has lost records (storage.Loss) is incomplete. Unless it is the
@@ -103,7 +104,8 @@ func (r *repair) run() {
 	b := r.b
 	p := r.p
 	damaged := p.damaged()
-	for pause := minBackoff; p.Role().Dead == nil; pause = min(2*pause, maxBackoff) {
+	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	for p.Role().Dead == nil {
 		select {
 		case b.repairs <- struct{}{}:
 		case <-b.ctx.Done():
@@ -117,7 +119,7 @@ func (r *repair) run() {
 		}
 		if progress {
 			r.since = time.Now()
-			pause = minBackoff
+			backoff.Reset()
 		}
 		if !p.needsRepair() || damaged && !p.damaged() { // a repair is reported before any catching up
 			break
@@ -125,7 +127,7 @@ func (r *repair) run() {
 		if p.damaged() {
 			r.explain(err)
 		}
-		if !sleepUntil(b.ctx, time.Now().Add(pause)) {
+		if backoff.Wait(b.ctx) != nil {
 			return
 		}
 	}

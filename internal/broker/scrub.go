@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Corruption in an open log is found in two ways: by a background scan (the scrub), and by
@@ -37,7 +38,7 @@ const (
 // RecordExtents periodically records the offset range and size of each log of a log directory in
 // .ottla_durable, until ctx ends or the directory fails.
 func (b *Broker) RecordExtents(ctx context.Context, f *storage.LogDir) error {
-	for pause := minExtentPause; sleepUntil(ctx, time.Now().Add(pause)) && f.Failed() == nil; {
+	for pause := minExtentPause; retry.Sleep(ctx, pause) == nil && f.Failed() == nil; {
 		started := time.Now()
 		if err := f.SaveExtents(); err != nil && f.Failed() == nil {
 			b.cfg.Log.Warn("cannot record the durable offsets of a log directory", "log_dir", f.Path(), "error", err)
@@ -52,7 +53,7 @@ func (b *Broker) RecordExtents(ctx context.Context, f *storage.LogDir) error {
 func (b *Broker) Scrub(ctx context.Context, f *storage.LogDir) error {
 	pace := storage.NewThrottle(0)
 	pause := config.Span(b.cfg.Settings.Long(config.LogInitialTaskDelayMs), time.Millisecond)
-	for sleepUntil(ctx, time.Now().Add(pause)) && f.Failed() == nil {
+	for retry.Sleep(ctx, pause) == nil && f.Failed() == nil {
 		started := time.Now()
 		if b.scrubPass(ctx, f, pace) {
 			b.scrubbed.Store(f, time.Now())

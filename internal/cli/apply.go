@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -149,7 +150,7 @@ func (a *applyCommand) prepare(
 			reported = obstacle.Error()
 			fmt.Fprintf(a.host.Err, "waiting: %s\n", reported)
 		}
-		if sleep(ctx, waitPause) != nil {
+		if retry.Sleep(ctx, waitPause) != nil {
 			return run, err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -38,8 +39,8 @@ func retryRefused(dial client.Dial, seed string, until time.Time) client.Dial {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		for {
 			conn, err := dial(ctx, network, addr)
-			retry := addr == seed && errors.Is(err, syscall.ECONNREFUSED) && time.Now().Before(until)
-			if !retry || sleep(ctx, redialPause) != nil {
+			starting := addr == seed && errors.Is(err, syscall.ECONNREFUSED) && time.Now().Before(until)
+			if !starting || retry.Sleep(ctx, redialPause) != nil {
 				return conn, err
 			}
 		}

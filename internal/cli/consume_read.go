@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -283,7 +284,7 @@ func (r *reader) groupError(err error) error {
 				"which `ottla group describe %[1]s` shows; if it is a share group, use --share %[1]s",
 			group,
 		)
-	case !admin.IsTransientGroupError(err):
+	case !errclass.Rejoinable(err):
 		return fmt.Errorf("group %s: %w", group, err)
 	case r.outside:
 		return nil

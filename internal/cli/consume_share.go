@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -201,8 +202,7 @@ func (w *shareWorker) work(ctx context.Context, a *admin.Client, f *consumeFlags
 			return err
 		}
 		for _, e := range fetches.Errors() {
-			var k *kerr.Error
-			if errors.As(e.Err, &k) && !k.Retriable && k != kerr.UnknownMemberID && k != kerr.FencedMemberEpoch {
+			if !errclass.Rejoinable(e.Err) && !errors.Is(e.Err, kerr.FencedMemberEpoch) {
 				return admin.GroupError(w.group, e.Err)
 			}
 		}

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const devClusterLong = `Runs a cluster on this machine until SIGTERM or Ctrl-C. Each node is a combined broker and
@@ -157,7 +158,7 @@ func (d *devCluster) ready(ctx context.Context) error {
 		if err == nil && len(m.Brokers) == d.count {
 			return nil
 		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -269,7 +270,7 @@ func (d *devCluster) supervise(ctx context.Context, i int) error {
 			err,
 			restartDelay,
 		)
-		if sleep(ctx, restartDelay) != nil {
+		if retry.Sleep(ctx, restartDelay) != nil {
 			return nil
 		}
 	}
@@ -323,7 +324,7 @@ func listening(ctx context.Context, addr string) bool {
 			_ = c.Close() // nothing was sent, so a close error does not matter
 			return true
 		}
-		if sleep(ctx, 20*time.Millisecond) != nil {
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			return false
 		}
 	}

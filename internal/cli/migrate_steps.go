@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -225,10 +226,8 @@ func (m *migration) poll(
 			fmt.Fprintf(m.h.Err, "  waiting: %s\n", waitingFor)
 			reported = time.Now()
 		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, interval); err != nil {
+			return err
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -73,7 +74,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 		return err
 	}
 	if !output.IsTerminal(h.Out) || !t.form.IsText() {
-		if err := sleep(ctx, t.every); err != nil {
+		if err := retry.Sleep(ctx, t.every); err != nil {
 			return err
 		}
 		now, err := t.sample(ctx, adm)
@@ -99,7 +100,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 			return err
 		}
 		s.Show(width, height)
-		if sleep(ctx, t.every) != nil {
+		if retry.Sleep(ctx, t.every) != nil {
 			return nil
 		}
 		now, err := t.sample(ctx, adm)

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -58,14 +59,14 @@ func (e readError) Unwrap() error { return e.error }
 func (s *Shard) awaitRetry(cause error, d time.Duration) {
 	var failed readError
 	if !errors.As(cause, &failed) {
-		s.pause(d)
+		retry.SleepUnless(s.quit, d)
 		return
 	}
-	for s.pause(reloadPause); d > reloadPause && !s.isClosed(); d -= reloadPause {
+	for retry.SleepUnless(s.quit, reloadPause); d > reloadPause && !s.isClosed(); d -= reloadPause {
 		if _, err := s.cfg.Log.Read(failed.at, loadBytes); err == nil {
 			return
 		}
-		s.pause(reloadPause)
+		retry.SleepUnless(s.quit, reloadPause)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/clock"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // ShardConfig configures a Shard. All fields except Codec, Effect and Ready are required.
@@ -180,20 +181,22 @@ func (s *Shard) pushLocked(e event) {
 // an unreadable log may become readable later, and an operation whose write failed could otherwise
 // recur immediately.
 func (s *Shard) loadAndServe() {
-	for failed := 0; ; {
+	// awaitRetry waits in whole steps of reloadPause.
+	backoff := retry.Backoff{First: reloadPause, Max: loadPauseMax, Exact: true}
+	for {
 		err := s.load()
 		switch {
 		case errors.Is(err, errEnded):
 			s.end()
 			return
 		case err != nil:
-			failed++
+			pause := backoff.Next()
 			s.cfg.Logger.Error("coordinator failed to load its partition; retrying",
-				"epoch", s.cfg.Epoch, "attempts", failed, "error", err)
-			s.awaitRetry(err, min(loadPauseMax, reloadPause<<min(failed-1, 10)))
+				"epoch", s.cfg.Epoch, "attempts", backoff.Failures(), "error", err)
+			s.awaitRetry(err, pause)
 			continue
 		}
-		failed = 0
+		backoff.Reset()
 		// Start accepting requests before calling finishLoading, because an effect that
 		// finishLoading starts may submit its result immediately.
 		s.mu.Lock()
@@ -204,7 +207,7 @@ func (s *Shard) loadAndServe() {
 		} else if s.serve() {
 			return
 		}
-		s.pause(reloadPause)
+		retry.SleepUnless(s.quit, reloadPause)
 	}
 }
 
@@ -212,7 +215,7 @@ func (s *Shard) loadAndServe() {
 func (s *Shard) run() {
 	GrowStack()
 	if !s.serve() {
-		s.pause(reloadPause)
+		retry.SleepUnless(s.quit, reloadPause)
 		s.loadAndServe()
 	}
 }
@@ -248,16 +251,6 @@ func (s *Shard) serve() bool {
 		}
 		clear(events)
 		s.spare = reuse(events)
-	}
-}
-
-// pause waits for d, or until the Shard is closed.
-func (s *Shard) pause(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-s.quit:
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/clock"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -110,7 +111,7 @@ func (n *Node) watchClock(ctx context.Context) error {
 				n.saveClock(s)
 			})
 		}
-		sleepFor(ctx, clockCheckInterval)
+		_ = retry.Sleep(ctx, clockCheckInterval)
 	}
 	return nil
 }

@@ -24,6 +24,7 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // controllerHandler serves a controller listener. It handles Raft messages between voters as soon
@@ -316,7 +317,8 @@ func (n *Node) controllerListener() link.LocalListener {
 // tools can find it and features are upgraded only if all controllers support them.
 func (n *Node) registerController(ctx context.Context) error {
 	req := n.controllerRegistration()
-	for wait := 10 * time.Millisecond; ctx.Err() == nil; wait = min(2*wait, time.Second) {
+	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
+	for ctx.Err() == nil {
 		if n.knowsController(req.IncarnationID) {
 			return nil
 		}
@@ -330,7 +332,7 @@ func (n *Node) registerController(ctx context.Context) error {
 		if ctx.Err() == nil {
 			n.log(nodeLogger).Debug("controller registration failed; retrying", "error", err)
 		}
-		sleepFor(ctx, wait)
+		_ = backoff.Wait(ctx)
 	}
 	return nil
 }

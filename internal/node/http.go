@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -53,7 +54,7 @@ func (n *Node) listenHTTP() error {
 	go func() { // exits after close
 		// Serve retries EMFILE and ENFILE by itself, but not ENOMEM.
 		for vfs.Shortage(h.server.Serve(dualListener{clients, h})) {
-			sleepFor(n.background, 100*time.Millisecond)
+			_ = retry.Sleep(n.background, 100*time.Millisecond)
 		}
 	}()
 	n.http = h

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // The active controller keeps a connection to every other unfenced broker. When a broker's process
@@ -72,7 +73,7 @@ func (n *Node) watchBrokers(ctx context.Context) error {
 // metadata.
 func (n *Node) awaitBrokers(ctx context.Context, seen *image.Image) {
 	if s := n.quorum.Status(); !s.Active || len(s.Voters) > 1 {
-		sleepFor(ctx, watchEvery)
+		_ = retry.Sleep(ctx, watchEvery)
 		return
 	}
 	_ = n.quorum.Metadata().Wait(ctx, seen.Offset()+1) // fails only when ctx ends
@@ -102,10 +103,10 @@ func (w *watch) run(ctx context.Context) {
 		if refused >= refusals {
 			w.report(ctx)
 			refused = 0
-			sleepFor(ctx, watchEvery)
+			_ = retry.Sleep(ctx, watchEvery)
 			continue
 		}
-		sleepFor(ctx, refusedPause)
+		_ = retry.Sleep(ctx, refusedPause)
 	}
 }
 
@@ -135,14 +136,5 @@ func (w *watch) report(ctx context.Context) {
 	resp, err := w.n.quorum.Do(ctx, req, controller.Requester{Local: true})
 	if err == nil && resp.(*kmsg.BrokerHeartbeatResponse).IsFenced {
 		w.n.log(nodeLogger).Info("fenced a broker whose address refuses connections", "broker", w.broker.ID)
-	}
-}
-
-func sleepFor(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -171,7 +172,7 @@ func (n *Node) upkeep(ctx context.Context) error {
 		if changed || !filled {
 			filled = n.fillBallast()
 		}
-		sleepFor(ctx, upkeepPause)
+		_ = retry.Sleep(ctx, upkeepPause)
 		wait, cancel := context.WithCancel(ctx)
 		retry := time.AfterFunc(ballastRetry, cancel)
 		if filled {

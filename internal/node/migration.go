@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -307,7 +308,7 @@ func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterSurve
 		move := migrate.NextMove(self, peers.reports)
 		if move.Kind == migrate.Stay {
 			waiting.note(m, move.Why)
-			sleepFor(ctx, handoverPoll)
+			_ = retry.Sleep(ctx, handoverPoll)
 			continue
 		}
 		if move.Kind == migrate.SealLog && self.Leaving && self.Stage == migrate.OttlaQuorum {

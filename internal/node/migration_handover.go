@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // perform makes one move of a hand-over. A crash at any point leaves a record from which the same
@@ -123,7 +124,7 @@ func (m *migrator) adopt(ctx context.Context, move migrate.Move) error {
 	if err := m.host.downloadSnapshot(ctx, move.From, snapshotOf(move.Decision)); err != nil {
 		m.host.log(quorumLogger).Info("cannot copy the snapshot of the hand-over; retrying",
 			"from", move.From.ID, "error", err)
-		sleepFor(ctx, handoverPoll)
+		_ = retry.Sleep(ctx, handoverPoll)
 		return nil
 	}
 	return m.recordDecision(move.Decision)

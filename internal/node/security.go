@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/security/token"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -205,7 +206,7 @@ func (n *Node) checkKeys(then *config.Config, set []string) error {
 // watchCertificates periodically reloads changed keystores and truststores until ctx ends.
 func (n *Node) watchCertificates(ctx context.Context) error {
 	for ctx.Err() == nil {
-		sleepFor(ctx, reloadInterval)
+		_ = retry.Sleep(ctx, reloadInterval)
 		n.reloadCertificates()
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -74,14 +75,8 @@ func (s *shortages) retry(path string, err error, failures int) bool {
 			"error", err,
 		)
 	}
-	t := time.NewTimer(min(time.Millisecond<<min(failures, 8), 250*time.Millisecond))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-s.ended:
-		return false
-	}
+	backoff := retry.Backoff{First: time.Millisecond, Max: 250 * time.Millisecond}
+	return retry.SleepUnless(s.ended, backoff.After(failures+1))
 }
 
 // end stops the retries: operations that are waiting for descriptors or memory, and all later ones,

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // This file binds the functions and casts that depend on the catalog or the session.
@@ -110,7 +111,7 @@ func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
 		return typed(integer(int64(oid), e.Span), namedType("regtype"))
 	case name == "pg_sleep" && len(e.Args) == 1 && b.system.ctx != nil:
 		seconds := b.argument(b.expr(s, e.Args[0]), "double precision")
-		return b.volatile(value.TypeText(), e.Span, sleep(b.system.ctx), seconds)
+		return b.volatile(value.TypeText(), e.Span, pgSleep(b.system.ctx), seconds)
 	case (name == "array_lower" || name == "array_upper") && len(e.Args) == 2:
 		lower, upper := b.arrayBounds(b.exprs(s, e.Args), e.Span)
 		return map[string]*expr{"array_lower": lower, "array_upper": upper}[name]
@@ -162,16 +163,14 @@ func (b *binder) argument(e *expr, param string) *expr {
 	return b.castTo(e, to)
 }
 
-func sleep(ctx context.Context) native {
+func pgSleep(ctx context.Context) native {
 	const longest = 365 * 24 * time.Hour
 	return func(a []value.Value) (value.Value, error) {
 		seconds := min(max(a[0].Float(), 0), longest.Seconds())
-		select {
-		case <-time.After(time.Duration(seconds * float64(time.Second))):
-			return value.String(""), nil
-		case <-ctx.Done():
-			return value.Value{}, ctx.Err()
+		if err := retry.Sleep(ctx, time.Duration(seconds*float64(time.Second))); err != nil {
+			return value.Value{}, err
 		}
+		return value.String(""), nil
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -36,10 +37,10 @@ func StateOf(err error) sqlstate.Code {
 }
 
 func kafkaState(err *kerr.Error) sqlstate.Code {
-	switch err {
-	case kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
-		kerr.TransactionalIDAuthorizationFailed:
+	if errclass.Denied(err) {
 		return sqlstate.InsufficientPrivilege
+	}
+	switch err {
 	case kerr.SaslAuthenticationFailed:
 		return sqlstate.InvalidAuthorization
 	case kerr.UnknownTopicOrPartition, kerr.UnknownTopicID:

@@ -154,14 +154,6 @@ func (k *scheduler) run() {
 	}
 }
 
-// pause lets a slow task wait for d, or until the scheduler is stopped.
-func (k *scheduler) pause(d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-k.stopping:
-	}
-}
-
 func (k *scheduler) isStopped() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -155,7 +156,7 @@ func (s *Syncer) shrink(f vfs.File, step int64, deadline time.Time) error {
 			return err
 		}
 		if time.Now().Before(deadline) {
-			s.scheduler.pause(shrinkPause)
+			retry.SleepUnless(s.scheduler.stopping, shrinkPause)
 		}
 	}
 	return nil

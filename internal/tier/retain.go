@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // maintain applies retention to the claimed chain of a tiered partition, and rolls its active segment if
@@ -100,7 +101,7 @@ func (s *Service) deleteRecords(ctx context.Context, p *broker.Partition, epoch 
 				return nil
 			}
 		}
-		if !waitFor(ctx, retryInterval) {
+		if retry.Sleep(ctx, retryInterval) != nil {
 			return broker.ErrTimeout
 		}
 	}

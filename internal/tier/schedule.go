@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -91,19 +92,9 @@ func (s *Service) schedule(ctx context.Context) {
 		select {
 		case <-time.After(pause):
 		case <-s.work.wake:
-			waitFor(ctx, gatherDelay)
+			_ = retry.Sleep(ctx, gatherDelay)
 		case <-ctx.Done():
 		}
-	}
-}
-
-// waitFor sleeps. It returns false if ctx ends first.
-func waitFor(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -147,7 +148,7 @@ func (q *copyQuota) take(ctx context.Context, n int64) error {
 		if wait == 0 {
 			return nil
 		}
-		if !waitFor(ctx, wait) {
+		if retry.Sleep(ctx, wait) != nil {
 			return fmt.Errorf("waiting for the upload quota: %w", ctx.Err())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -190,7 +191,7 @@ func (w *Worker) watchJava(ctx context.Context) {
 			w.log.Warn("cannot list the connectors of the Java cluster", "error", err)
 		}
 		down = err != nil
-		if !store.Sleep(ctx, interval) {
+		if retry.Sleep(ctx, interval) != nil {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/move"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/spec"
@@ -235,7 +236,7 @@ func (e javaEnd) Stop(ctx context.Context) error {
 		if err != nil || idle && len(c.Info.Tasks) == 0 && len(c.Status.Tasks) == 0 {
 			return err
 		}
-		if !store.Sleep(ctx, javaStopInterval) {
+		if retry.Sleep(ctx, javaStopInterval) != nil {
 			return fmt.Errorf("timeout waiting for the tasks of connector %s to stop on the Java cluster", e.name)
 		}
 	}

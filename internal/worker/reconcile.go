@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/group"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
@@ -258,7 +259,7 @@ func (w *Worker) awaitEarlierTasks(ctx context.Context, r *runner, c store.Conne
 			return nil
 		}
 		r.meter.Report(connect.Progress{Activity: "waiting for the tasks of the previous config to stop"})
-		if !store.Sleep(ctx, stopCheckInterval) {
+		if retry.Sleep(ctx, stopCheckInterval) != nil {
 			return ctx.Err()
 		}
 	}
@@ -318,7 +319,7 @@ func (w *Worker) runConnector(
 			return err
 		}
 		r.healthy()
-		if interval := p.tasksInterval(); interval == 0 || !store.Sleep(ctx, interval) {
+		if interval := p.tasksInterval(); interval == 0 || retry.Sleep(ctx, interval) != nil {
 			return nil
 		}
 	}

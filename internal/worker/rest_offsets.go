@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
@@ -177,7 +178,7 @@ func (w *Worker) awaitLastCommits(ctx context.Context, name string) (stopped boo
 		if tasks, known := w.liveTasks(name); known && len(tasks) == 0 {
 			return true, nil
 		}
-		if !store.Sleep(ctx, stopCheckInterval) {
+		if retry.Sleep(ctx, stopCheckInterval) != nil {
 			return false, fmt.Errorf("timeout waiting for the tasks of connector %s to stop", name)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
@@ -172,7 +173,7 @@ func (f *foreground) runConnector(ctx context.Context, r *runner) error {
 			return err
 		}
 		r.healthy()
-		if interval := p.tasksInterval(); interval == 0 || !store.Sleep(ctx, interval) {
+		if interval := p.tasksInterval(); interval == 0 || retry.Sleep(ctx, interval) != nil {
 			return nil
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
@@ -94,7 +95,8 @@ func (r *runner) log() *slog.Logger {
 func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner) error) {
 	first := r.rt.settings.Millis("ottla.restart.backoff.ms")
 	longest := r.rt.settings.Millis("ottla.restart.backoff.max.ms")
-	for wait := first; ; wait = min(2*wait, max(first, longest)) {
+	backoff := retry.Backoff{First: first, Max: max(first, longest), Exact: true}
+	for {
 		started := time.Now()
 		err := r.try(ctx, attempt)
 		switch {
@@ -116,11 +118,12 @@ func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner
 		// The back-off starts over only after an attempt that was healthy and outlasted the longest
 		// wait. A task that fails soon after each recovery keeps slowing down.
 		if r.status().State != store.Failed && time.Since(started) > longest {
-			wait = first
+			backoff.Reset()
 		}
+		wait := backoff.Next()
 		r.log().Error("failed; restarting after a back-off", "error", err, "wait", wait)
 		r.fail(err, time.Now().Add(wait))
-		if !store.Sleep(ctx, wait) {
+		if retry.Sleep(ctx, wait) != nil {
 			return
 		}
 	}

@@ -2,10 +2,11 @@ package httpclient
 
 import (
 	"context"
-	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -20,15 +21,13 @@ type Backoff struct {
 	Constant bool // otherwise the delay doubles, and a random part of up to half of it is left out
 }
 
-// Delay returns the time to wait before a retry, counted from 0. It is at least what the
+// Delay returns the time to wait after an attempt, counted from 0. It is at least what the
 // Retry-After header of the response requests. The response may be nil.
-func (b Backoff) Delay(retry int, resp *Response, now time.Time) time.Duration {
+func (b Backoff) Delay(attempt int, resp *Response, now time.Time) time.Duration {
 	delay := b.Initial
 	if !b.Constant {
-		for ; retry > 0 && delay > 0 && delay < maxGrowth; retry-- {
-			delay = min(2*delay, maxGrowth)
-		}
-		delay -= rand.N(delay/2 + 1) //nolint:gosec // jitter
+		backoff := retry.Backoff{First: b.Initial, Max: max(b.Initial, maxGrowth)}
+		delay = backoff.After(attempt + 1)
 	}
 	if resp == nil {
 		return delay
@@ -44,14 +43,8 @@ func (b Backoff) Delay(retry int, resp *Response, now time.Time) time.Duration {
 }
 
 // Wait waits for the Delay, or returns the error of ctx if that ends first.
-func (b Backoff) Wait(ctx context.Context, retry int, resp *Response) error {
-	timer := time.NewTimer(b.Delay(retry, resp, time.Now()))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err()
+func (b Backoff) Wait(ctx context.Context, attempt int, resp *Response) error {
+	return retry.Sleep(ctx, b.Delay(attempt, resp, time.Now()))
 }
 
 // Transient reports whether a status usually means that the same request can succeed later.

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/coord/sharegroup"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 func unavailable(why error) *share.Response {
@@ -124,7 +125,7 @@ func (s *Service) call(ctx context.Context, req *share.Request, wanted func() bo
 			}
 			return last
 		}
-		if !s.retriable(req, last) || !pause(ctx, backoff(failures)) {
+		if !s.retriable(req, last) || retry.Sleep(ctx, backoff(failures)) != nil {
 			return last
 		}
 		s.noteRetry(req, last, failures)

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Dead letters (KIP-1191) take three steps: the records become Archiving in the share coordinator,
@@ -69,7 +70,7 @@ func (p *partition) writeDeadLetters() {
 						"group", p.key.Group, "partition", p.local.Name().String(), "error", err)
 				})
 			}
-			if !pause(p.s.ctx, backoff(failures)) {
+			if retry.Sleep(p.s.ctx, backoff(failures)) != nil {
 				return
 			}
 			failures++

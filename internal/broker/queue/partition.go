@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/iolock"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Error is a Kafka error with a specific message.
@@ -189,11 +190,11 @@ func (p *partition) load() {
 	for failures := 0; initial < 0; failures++ {
 		var err error
 		initial, err = p.initial(settings.Share.Reset)
-		if isTemporary(err) && p.alive() && pause(p.s.ctx, backoff(failures)) {
+		if isTemporary(err) && p.alive() && retry.Sleep(p.s.ctx, backoff(failures)) == nil {
 			continue
 		}
 		if errors.Is(err, broker.ErrRemoteLost) {
-			pause(p.s.ctx, maxBackoff) // the clients fetch again at once, which repeats the search
+			_ = retry.Sleep(p.s.ctx, maxBackoff) // the clients fetch again at once, which repeats the search
 		}
 		if err != nil {
 			p.fail(err)

@@ -33,6 +33,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Config holds the dependencies of a Service. All fields except Metrics are required.
@@ -150,17 +151,6 @@ const maxBackoff = 500 * time.Millisecond
 
 // backoff returns the pause after a number of consecutive failures, counted from 0.
 func backoff(failures int) time.Duration {
-	return min(10*time.Millisecond<<min(failures, 10), maxBackoff)
-}
-
-// pause waits for d, and reports false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	b := retry.Backoff{First: 10 * time.Millisecond, Max: maxBackoff}
+	return b.After(failures + 1)
 }

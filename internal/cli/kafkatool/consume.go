@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -204,7 +204,7 @@ func (c *call) printRecords(
 					idle,
 				)
 				return n, nil // as in Kafka
-			case !admin.IsTransientGroupError(e.Err):
+			case !errclass.Rejoinable(e.Err):
 				return n, e.Err
 			case e.Err.Error() != warned: // the client retries, perhaps for ever
 				warned = e.Err.Error()

@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Env is what a tool runs in.
@@ -199,10 +200,8 @@ func (c *call) await(ctx context.Context, wait time.Duration) error {
 			fmt.Fprintf(c.Err, "WARN Connection to %s could not be established; retrying for up to %v.\n",
 				c.get("bootstrap-server"), wait)
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return err
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

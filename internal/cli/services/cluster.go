@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -44,10 +45,8 @@ func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) 
 		if first {
 			fmt.Fprintf(h.Err, "waiting up to %v for %s\n", f.Timeout(), props["bootstrap.servers"])
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 200*time.Millisecond) != nil {
 			return nil, f.Explain(err)
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }

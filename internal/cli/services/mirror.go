@@ -20,6 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -159,7 +160,8 @@ type mirrorRunner struct {
 
 // run returns when ctx ends or the flow's config is rejected.
 func (r *mirrorRunner) run(ctx context.Context) error {
-	for backoff := time.Second; ; backoff = min(2*backoff, maxBackoff) {
+	backoff := retry.Backoff{First: time.Second, Max: maxBackoff}
+	for {
 		err := r.attempt(ctx)
 		if errors.As(err, &invalidFlow{}) {
 			return err
@@ -168,10 +170,8 @@ func (r *mirrorRunner) run(ctx context.Context) error {
 			r.failure = err
 			r.progress.unavailable(err, time.Now())
 		}
-		select {
-		case <-ctx.Done():
+		if backoff.Wait(ctx) != nil {
 			return r.failure
-		case <-time.After(backoff):
 		}
 	}
 }

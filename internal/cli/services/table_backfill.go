@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -50,10 +51,7 @@ func (b *backfill) run(ctx context.Context) error {
 		if done {
 			return b.checkComplete(ctx, status)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(backfillPoll):
-		}
+		_ = retry.Sleep(ctx, backfillPoll)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const registryEnv = "OTTLA_REGISTRY_URL"
@@ -211,10 +212,7 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 			if time.Since(start) >= c.connection.Timeout() {
 				fail(fmt.Errorf("the schema registry is unavailable: %w", err))
 			}
-			select {
-			case <-time.After(registryBackoff):
-			case <-ctx.Done():
-			}
+			_ = retry.Sleep(ctx, registryBackoff)
 			codec, err = registry(lookup)
 		}
 		return codec, err

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/metadata/migrate"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -212,9 +213,7 @@ func (c *Client) checksum(
 			next = int64(b.NextOffset())
 		}
 		if next == from {
-			select {
-			case <-time.After(followerPause):
-			case <-ctx.Done():
+			if retry.Sleep(ctx, followerPause) != nil {
 				return "", fmt.Errorf("broker %d does not serve offset %d", broker, next)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -225,7 +226,7 @@ func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found
 	if err != nil || len(before) == 0 {
 		return nil, err
 	}
-	if err := sleep(ctx, interval); err != nil {
+	if err := retry.Sleep(ctx, interval); err != nil {
 		return nil, err
 	}
 	after, err := sample()

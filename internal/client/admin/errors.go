@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -48,14 +48,8 @@ func (e *UnreachableError) Error() string {
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
-// IsUnsupported reports whether err means that the broker does not support a request. It matches
-// error messages because kgo does not export these errors.
-func IsUnsupported(err error) bool {
-	return errors.Is(err, kerr.UnsupportedVersion) ||
-		err != nil &&
-			(strings.Contains(err.Error(), "broker is too old") ||
-				strings.Contains(err.Error(), "request key is unknown"))
-}
+// IsUnsupported reports whether err means that the broker does not support a request.
+func IsUnsupported(err error) bool { return errclass.Unsupported(err) }
 
 // ErrNoResult is the error for an item that is missing from a response. Without this check, a
 // lookup in a kadm result map would return a zero value, which looks like success.
@@ -170,12 +164,3 @@ func Unshard(err error) error {
 func (e brokerError) Error() string { return e.message }
 
 func (e brokerError) Unwrap() error { return e.code }
-
-// IsTransientGroupError reports whether a member recovers from an error of its group session by
-// joining again.
-func IsTransientGroupError(err error) bool {
-	var code *kerr.Error
-	return !errors.As(err, &code) || code.Retriable ||
-		errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.IllegalGeneration) ||
-		errors.Is(err, kerr.RebalanceInProgress)
-}

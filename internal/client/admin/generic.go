@@ -1,22 +1,6 @@
 package admin
 
-import (
-	"context"
-	"sort"
-	"time"
-)
-
-// sleep waits for d, or returns the context's error if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+import "sort"
 
 // deref returns *p, or the zero value if p is nil.
 func deref[T any](p *T) (v T) {

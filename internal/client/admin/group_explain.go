@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -47,7 +48,7 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 			return nil, GroupError(name, err)
 		}
 		if i == 0 {
-			if err := sleep(ctx, interval); err != nil {
+			if err := retry.Sleep(ctx, interval); err != nil {
 				return nil, err
 			}
 		}

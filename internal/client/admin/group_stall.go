@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -126,7 +127,7 @@ func (c *Client) recheckDoubtful(
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2)
 	}
-	if sleep(ctx, wait) != nil {
+	if retry.Sleep(ctx, wait) != nil {
 		return
 	}
 	ctx, cancel := c.step(ctx)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
 )
@@ -183,7 +184,7 @@ func (c *Client) probe(ctx context.Context, b Broker, cluster string) nodeState 
 			n := askBroker(ctx, c.cl.Broker(int(b.ID)), b.ID)
 			return n, n.err
 		},
-		func(_ nodeState, err error) bool { return isConnectionError(err) })
+		func(_ nodeState, err error) bool { return errclass.Disconnected(err) })
 	return n
 }
 

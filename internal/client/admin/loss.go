@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/integrity"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -234,7 +235,7 @@ func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 				return -1, err
 			}
 		}
-		if err := sleep(ctx, 100*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return -1, fmt.Errorf("waiting for a leader: %w", err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Move is a planned change of a partition's replicas.
@@ -74,7 +75,7 @@ func (c *Client) poll(
 			return s, nil
 		}
 		wasDone = done
-		if sleep(ctx, pollInterval) != nil {
+		if retry.Sleep(ctx, pollInterval) != nil {
 			return nil, ErrInterrupted
 		}
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
 // displayPatience limits the retries for an offset that a command can also show as unknown.
@@ -49,7 +51,7 @@ func anyPending(listed kadm.ListedOffsets, counts func(kadm.ListedOffset) bool) 
 	listed.Each(func(o kadm.ListedOffset) {
 		// If the metadata lists a partition that its leader does not know, the topic is new.
 		opening := o.Partition >= 0 && errors.Is(o.Err, kerr.UnknownTopicOrPartition)
-		pending = pending || counts(o) && (opening || isTransient(o.Err) || isConnectionError(o.Err))
+		pending = pending || counts(o) && (opening || isTransient(o.Err) || errclass.Disconnected(o.Err))
 	})
 	return pending
 }

@@ -3,16 +3,16 @@ package admin
 import (
 	"context"
 	"errors"
-	"io"
-	"net"
 	"reflect"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // The Kafka client retries broken connections and some error codes, but it returns most errors of
@@ -36,8 +36,10 @@ func Retry[T any](ctx context.Context, attempt func() (T, error)) (T, error) {
 func retryWhile[T any](ctx context.Context, attempt func() (T, error), again func(T, error) bool) (T, error) {
 	deadline, limited := ctx.Deadline()
 	result, err := attempt()
-	for pause := firstRetryPause; limited && again(result, err); pause = min(2*pause, maxRetryPause) {
-		if time.Until(deadline) < 2*pause || sleep(ctx, pause) != nil {
+	backoff := retry.Backoff{First: firstRetryPause, Max: maxRetryPause}
+	for limited && again(result, err) {
+		pause := backoff.Next()
+		if time.Until(deadline) < 2*pause || retry.Sleep(ctx, pause) != nil {
 			break
 		}
 		next, nextErr := attempt()
@@ -63,8 +65,7 @@ func (r retrying) Request(ctx context.Context, req kmsg.Request) (kmsg.Response,
 	return Retry(ctx, func() (kmsg.Response, error) { return r.Requestor.Request(ctx, req) })
 }
 
-// isTransient reports whether a request that failed with err is likely to succeed soon. Some codes
-// that Kafka marks as retriable are left out, because for a command they are the result.
+// isTransient reports whether a request that failed with err is likely to succeed soon.
 func isTransient(err error) bool {
 	var shards *kadm.ShardErrors
 	if errors.As(err, &shards) {
@@ -72,29 +73,14 @@ func isTransient(err error) bool {
 			return isTransient(s.Err) || isBrokerDown(s)
 		})
 	}
-	var code *kerr.Error
-	if !errors.As(err, &code) {
-		return false
-	}
-	switch code {
-	case kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.InconsistentTopicID,
-		kerr.UnstableOffsetCommit, kerr.CorruptMessage, kerr.ElectionNotNeeded,
-		kerr.PreferredLeaderNotAvailable, kerr.EligibleLeadersNotAvailable:
-		return false
-	}
-	return code.Retriable
+	return errclass.Transient(err)
 }
 
 // isBrokerDown reports whether a part of a request failed because its broker has just stopped. The
 // next attempt goes to the broker that takes over. It is false for a bootstrap server, so that a
 // wrong address fails at once.
-func isBrokerDown(s kadm.ShardError) bool { return s.Broker.NodeID >= 0 && isConnectionError(s.Err) }
-
-// isConnectionError reports whether a broker refused or closed the connection. A host name that does
-// not resolve is a mistake in the configuration instead.
-func isConnectionError(err error) bool {
-	closed := errors.Is(err, io.EOF) || errors.As(err, new(*kgo.ErrFirstReadEOF))
-	return closed || errors.As(err, new(*net.OpError)) && !errors.As(err, new(*net.DNSError))
+func isBrokerDown(s kadm.ShardError) bool {
+	return s.Broker.NodeID >= 0 && errclass.Disconnected(s.Err)
 }
 
 // hasTransient reports whether a result has a transient error at any depth. The types of kmsg have

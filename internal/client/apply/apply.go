@@ -18,7 +18,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
@@ -26,6 +25,8 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // REST sends a request with a JSON body, unless that is nil, and decodes the response into result, unless that is nil.
@@ -110,10 +111,9 @@ const (
 // poll calls done until it returns true, the limit has passed, or ctx ends.
 func poll(ctx context.Context, limit time.Duration, done func() bool) {
 	deadline := time.Now().Add(limit)
-	for pause := firstPause; !done() && time.Now().Before(deadline); pause = min(2*pause, maxPause) {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+	backoff := retry.Backoff{First: firstPause, Max: maxPause}
+	for !done() && time.Now().Before(deadline) {
+		if backoff.Wait(ctx) != nil {
 			return
 		}
 	}
@@ -123,15 +123,12 @@ func poll(ctx context.Context, limit time.Duration, done func() bool) {
 func (c *Cluster) retry(ctx context.Context, read func() error) (err error) {
 	poll(ctx, c.Timeout, func() bool {
 		err = read()
-		return !kerr.IsRetriable(err)
+		return !errclass.Retriable(err)
 	})
 	return err
 }
 
-func isDenied(err error) bool {
-	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) ||
-		errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.As(err, new(deniedError))
-}
+func isDenied(err error) bool { return errclass.Denied(err) || errors.As(err, new(deniedError)) }
 
 // deniedError is a response of a REST interface with the status 403.
 type deniedError struct{ error }

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
 // A writer sends the changes of a plan to the brokers.
@@ -136,7 +137,7 @@ func (w *writer) sendBatch(ctx context.Context, batch []*plan.Change, send reque
 					result = cmp.Or(err, admin.ErrNoResult)
 				}
 				failed[change] = result
-				return !kerr.IsRetriable(result)
+				return !errclass.Retriable(result)
 			})
 			return len(batch) < pending
 		})

@@ -7,6 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
 var (
@@ -91,9 +93,8 @@ func (e *TopicError) Unwrap() error { return e.Err }
 // Retriable reports whether an error of this package may go away by itself, such as that of a
 // leader change or a lost connection.
 func Retriable(err error) bool {
-	if code, ok := errors.AsType[*kerr.Error](err); ok {
-		// The protocol calls CORRUPT_MESSAGE retriable, but in a Fetch response it means lost records.
-		return code.Retriable && code != kerr.CorruptMessage
+	if errclass.HasCode(err) {
+		return errclass.RetriableFetch(err)
 	}
 	if errors.Is(err, kgo.ErrClientClosed) {
 		return false

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // NoPartition is the partition of an Update whose error concerns the whole topic.
@@ -49,7 +51,7 @@ func Follow(ctx context.Context, topic *Topic, cfg Config, handle func(Update) e
 			}
 		}
 		if err == nil && len(r.calls) == 0 && r.finished() {
-			sleep(ctx, retryBackoff) // only a new partition can bring more records
+			_ = retry.Sleep(ctx, retryBackoff) // only a new partition can bring more records
 		}
 	}
 }
@@ -107,7 +109,7 @@ func (r *Reader) pollOne(ctx context.Context) (Update, error) {
 	case len(updates) > 0:
 		return updates[0], updates[0].Err
 	case r.known > 0:
-		sleep(ctx, retryBackoff)
+		_ = retry.Sleep(ctx, retryBackoff)
 		return Update{}, kerr.UnknownTopicOrPartition
 	}
 	return Update{}, nil

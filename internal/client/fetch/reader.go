@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -152,7 +154,7 @@ func (r *Reader) poll(ctx context.Context, wait func(context.Context)) ([]Update
 	if len(r.calls) > 0 {
 		wait(ctx)
 	} else if r.known == 0 || r.failing() {
-		sleep(ctx, retryBackoff)
+		_ = retry.Sleep(ctx, retryBackoff)
 	}
 	if ctx.Err() != nil {
 		return nil, ctx.Err()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -77,7 +79,8 @@ func (t *Topic) Fetch(ctx context.Context, partition int32, from Position, opts 
 	for attempt := 1; ; attempt++ {
 		result := t.attempt(ctx, cursor, opts, attempt > 1)
 		cursor = result.Cursor
-		if !Retriable(result.Err) || attempt == fetchAttempts || !sleep(ctx, time.Duration(attempt)*fetchBackoff) {
+		final := !Retriable(result.Err) || attempt == fetchAttempts
+		if final || retry.Sleep(ctx, time.Duration(attempt)*fetchBackoff) != nil {
 			return result
 		}
 	}
@@ -106,12 +109,6 @@ func (t *Topic) attempt(ctx context.Context, cursor Cursor, opts Options, retry 
 		result.Err = kerr.OffsetNotAvailable // the broker is throttling, or still reading remote storage
 	}
 	return result
-}
-
-// sleep waits for d, and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	await(ctx, nil, d)
-	return ctx.Err() == nil
 }
 
 // await waits until a channel is ready, ctx ends or the timeout passes.

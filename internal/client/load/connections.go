@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // connPlan is the broker address and the partitions of one connection.
@@ -119,10 +121,8 @@ func (c *Cluster) Make(
 		if err == nil && hasLeaders(topics[name]) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 5*time.Millisecond) != nil {
 			return errors.Join(ctx.Err(), err)
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/console/ui"
 )
 
@@ -51,9 +52,7 @@ func Status(err error) int {
 	switch {
 	case errors.As(err, &known):
 		return known.Status
-	case errors.As(err, new(*kadm.AuthError)),
-		is(kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
-			kerr.TransactionalIDAuthorizationFailed, kerr.DelegationTokenAuthorizationFailed):
+	case errors.As(err, new(*kadm.AuthError)), errclass.Denied(err):
 		return http.StatusForbidden
 	case is(kerr.UnknownTopicOrPartition, kerr.GroupIDNotFound, kerr.TransactionalIDNotFound):
 		return http.StatusNotFound

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // CommandOn is like Command, for a command such as "group delete", its operands and its flags. An
@@ -19,10 +21,8 @@ func (r *Request) CommandOn(command string, operands []string, flags ...string) 
 // shows it. A change reaches the brokers and workers shortly after it is accepted.
 func (r *Request) Settle(done func() bool) {
 	for end := time.Now().Add(2 * time.Second); !done() && time.Now().Before(end); {
-		select {
-		case <-r.Ctx.Done():
+		if retry.Sleep(r.Ctx, 50*time.Millisecond) != nil {
 			return
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A conn sends requests to the right brokers. kgo provides the connections; the runtime schedules its own
@@ -35,8 +37,8 @@ type conn struct {
 const (
 	minRetryDelay = 2 * time.Millisecond
 	maxRetryDelay = 500 * time.Millisecond
-	// quietRetryDelay is the longest delay that is routine, as in a leader change, and so is not reported.
-	quietRetryDelay = 200 * time.Millisecond
+	// quietRetryTime is the sum of the delays that is routine, as in a leader change, and so is not reported.
+	quietRetryTime = 250 * time.Millisecond
 )
 
 func dial(ctx context.Context, opts []kgo.Opt, topics []string, report func(error)) (*conn, error) {
@@ -92,14 +94,10 @@ func retriable(err error) bool {
 	if errors.As(err, new(abortError)) {
 		return false
 	}
-	if code := (*kerr.Error)(nil); errors.As(err, &code) {
-		return code.Retriable || code == kerr.ConcurrentTransactions
+	if errclass.HasCode(err) {
+		return errclass.RetriableTransaction(err)
 	}
 	return errors.As(err, new(transportError)) || fetch.Retriable(err)
-}
-
-func isAny(err error, targets ...error) bool {
-	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
 // send sends a request once. to is a broker or the client.
@@ -111,28 +109,21 @@ func send[Response kmsg.Response](ctx context.Context, to kmsg.Requestor, req km
 	return resp.(Response), nil
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
-}
-
 // retry calls f until it succeeds, its error is not retriable, or ctx ends.
 func (c *conn) retry(ctx context.Context, f func() error) error {
-	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+	backoff := retry.Backoff{First: minRetryDelay, Max: maxRetryDelay}
+	var waited time.Duration
+	for {
 		err := f()
 		if err == nil || !retriable(err) {
 			return err
 		}
-		if ctx.Err() == nil && delay > quietRetryDelay {
+		if ctx.Err() == nil && waited > quietRetryTime {
 			c.report(err)
 		}
-		if stopped := sleep(ctx, delay); stopped != nil {
+		delay := backoff.Next()
+		waited += delay
+		if stopped := retry.Sleep(ctx, delay); stopped != nil {
 			return fmt.Errorf("%w (%w)", err, stopped)
 		}
 	}
@@ -231,7 +222,7 @@ func (co *coordinator) call(ctx context.Context, f func(*kgo.Broker) error) erro
 			co.nodeID.Store(resp.NodeID)
 		}
 		err := f(node)
-		if errors.As(err, new(transportError)) || isAny(err, kerr.NotCoordinator, kerr.CoordinatorNotAvailable) {
+		if errors.As(err, new(transportError)) || errclass.Is(err, kerr.NotCoordinator, kerr.CoordinatorNotAvailable) {
 			co.node.Store(nil)
 			err = co.conn.refreshAfter(err) // the broker may have a new address
 		}

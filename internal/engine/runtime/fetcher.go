@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A fetcher keeps feeds filled, with at most one request to each broker. Only its loop uses it.
@@ -270,7 +271,7 @@ func (f *fetcher) pauseAfterErrors(results []fetch.Result) {
 	}
 	if retried != nil && c.ctx.Err() == nil {
 		c.report(c.refreshAfter(retried))
-		_ = sleep(c.ctx, fetchBackoff) // it fails only when the loop is closing
+		_ = retry.Sleep(c.ctx, fetchBackoff) // it fails only when the loop is closing
 	}
 }
 

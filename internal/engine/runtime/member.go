@@ -15,6 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -41,7 +44,7 @@ type member struct {
 
 // lostMembership reports whether an error shows that the member's tasks may belong to others.
 func lostMembership(err error) bool {
-	return isAny(err, kerr.UnknownMemberID, kerr.IllegalGeneration, kerr.RebalanceInProgress, kerr.GroupIDNotFound)
+	return errclass.LostMembership(err) || errors.Is(err, kerr.GroupIDNotFound)
 }
 
 func (m *member) explain(err error) error {
@@ -67,7 +70,7 @@ func (m *member) join(ctx context.Context, s subscription) (a assignment, mine s
 		s.Nonce = rand.Text()
 		a, err = m.joinOnce(ctx, &s)
 		switch {
-		case isAny(err, kerr.UnknownMemberID, kerr.GroupIDNotFound):
+		case errclass.Is(err, kerr.UnknownMemberID, kerr.GroupIDNotFound):
 			m.id = ""
 			continuous = false
 		case lostMembership(err) || errors.Is(err, kerr.MemberIDRequired):
@@ -80,7 +83,7 @@ func (m *member) join(ctx context.Context, s subscription) (a assignment, mine s
 				return a, a.Workers[i], continuous && m.generation == previous+1, nil
 			}
 		}
-		if err := sleep(ctx, 5*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 5*time.Millisecond); err != nil {
 			return a, mine, false, err
 		}
 	}
@@ -201,7 +204,7 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 	id := m.id
 	generation := m.generation
 	l.background(func() func() error {
-		for signaled := false; sleep(ctx, m.untilHeartbeat(interval)) == nil; {
+		for signaled := false; retry.Sleep(ctx, m.untilHeartbeat(interval)) == nil; {
 			if m.shared != nil && m.resting.Load() &&
 				m.shared.heartbeat(ctx, m.nodeID.Load(), m.heartbeatRequest(id, generation), interval) {
 				continue

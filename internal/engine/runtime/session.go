@@ -10,7 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/engine/task"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // errFinished ends the session of a bounded run.
@@ -51,7 +53,7 @@ func (s *session) run(parent context.Context, c *conn) error {
 	grace, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
 	context.AfterFunc(ctx, func() {
-		if sleep(grace, s.timing.grace) == nil {
+		if retry.Sleep(grace, s.timing.grace) == nil {
 			cancel()
 		}
 	})
@@ -63,7 +65,7 @@ func (s *session) run(parent context.Context, c *conn) error {
 	start := func(f func() error) {
 		wg.Go(func() {
 			switch err := s.contain(f); {
-			case err == nil || isAny(err, errReplan, errFinished):
+			case err == nil || errclass.Is(err, errReplan, errFinished):
 				stop(err)
 			case ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.As(err, new(abortError))):
 				if grace.Err() != nil || !errors.Is(err, context.Canceled) {
@@ -124,7 +126,7 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 		c.cl.Close() // only the setup needed it
 		refresh = func() error { return needs("Describe", c.metadata.RefreshVia(ctx, s.cfg.Shared.metadata)) }
 	}
-	for checked := time.Now(); sleep(ctx, s.cfg.Shared.UntilNext(pause)) == nil; {
+	for checked := time.Now(); retry.Sleep(ctx, s.cfg.Shared.UntilNext(pause)) == nil; {
 		if s.options.Bounded && s.endedHere() && isClosed(loaded) {
 			if ended, err := s.ended(ctx, group); err != nil {
 				return err
@@ -249,7 +251,7 @@ func (s *session) claim(sl *slot) error {
 		if free {
 			return nil
 		}
-		if err := sleep(sl.ctx, 5*time.Millisecond); err != nil {
+		if err := retry.Sleep(sl.ctx, 5*time.Millisecond); err != nil {
 			return err
 		}
 	}

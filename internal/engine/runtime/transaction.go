@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -29,10 +30,7 @@ func newTransaction(c *conn, id string, timeout time.Duration) *transaction {
 
 // classify marks the errors after which a new producer epoch, or a new group generation, can continue.
 func classify(err error) error {
-	if isAny(err, kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.InvalidTxnState,
-		kerr.TransactionAbortable, kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID,
-		kerr.TransactionCoordinatorFenced,
-		kerr.UnknownServerError) || lostMembership(err) {
+	if errclass.Abortable(err) || lostMembership(err) {
 		return abortError{err}
 	}
 	return err

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -248,7 +250,7 @@ func (w *worker) recover(ctx context.Context, cause error) error {
 		return err
 	}
 	if w.aborts++; w.aborts > 1 {
-		_ = sleep(ctx, min(time.Duration(w.aborts)*abortBackoff, maxAbortBackoff))
+		_ = retry.Sleep(ctx, min(time.Duration(w.aborts)*abortBackoff, maxAbortBackoff))
 	}
 	if lostMembership(cause) {
 		w.signal = kerr.RebalanceInProgress

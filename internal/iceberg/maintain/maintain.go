@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // The table properties that control maintenance, in addition to Iceberg's gc.enabled and history.expire.*.
@@ -35,7 +36,7 @@ const (
 )
 
 const (
-	// A job that fails waits for firstBackoff, and twice as long after each further failure.
+	// A job that fails waits for up to firstBackoff, and twice as long after each further failure.
 	firstBackoff = 5 * time.Second
 	maxBackoff   = 10 * time.Minute
 	// restFactor makes a job that reads all manifests wait for this multiple of its duration.
@@ -85,7 +86,7 @@ type scheduledJob struct {
 	job
 	name      string
 	err       error // of the last run
-	backoff   time.Duration
+	failures  int   // in a row
 	notBefore time.Time
 }
 
@@ -177,12 +178,13 @@ func (m *Maintainer) Err() error {
 
 func (j *scheduledJob) record(err error) {
 	if err == nil {
-		j.backoff = 0
+		j.failures = 0
 		return
 	}
 	j.err = fmt.Errorf("cannot %s: %w", j.name, err)
-	j.backoff = min(max(2*j.backoff, firstBackoff), maxBackoff)
-	j.notBefore = time.Now().Add(j.backoff)
+	j.failures++
+	backoff := retry.Backoff{First: firstBackoff, Max: maxBackoff}
+	j.notBefore = time.Now().Add(backoff.After(j.failures))
 }
 
 func enabled(m *iceberg.Metadata) bool {

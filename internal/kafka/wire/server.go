@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Handler serves requests.
@@ -228,28 +229,23 @@ func (s *Server) list() []*Conn {
 
 // acceptLoop accepts until the server stops.
 func (s *Server) acceptLoop() error {
-	const (
-		firstPause = 5 * time.Millisecond
-		lastPause  = time.Second
-	)
-	pause := firstPause
+	backoff := retry.Backoff{First: 5 * time.Millisecond, Max: time.Second}
 	for !s.stopped() {
 		nc, err := s.cfg.Listener.Accept()
 		switch {
 		case err == nil:
-			pause = firstPause
+			backoff.Reset()
 			s.accept(nc)
-			if !s.sleep(s.delay()) {
+			if d := s.delay(); d > 0 && !retry.SleepUnless(s.stop, d) {
 				return nil
 			}
 		case s.stopped():
 			return nil
 		case transient(err):
 			s.cfg.Log.Warn("failed to accept a connection; retrying", "listener", s.cfg.Name, "error", err)
-			if !s.sleep(pause) {
+			if !retry.SleepUnless(s.stop, backoff.Next()) {
 				return nil
 			}
-			pause = min(2*pause, lastPause)
 		default:
 			return fmt.Errorf("wire: accept on listener %s: %w", s.cfg.Name, err)
 		}
@@ -275,21 +271,6 @@ func (s *Server) stopped() bool {
 	case <-s.stop:
 		return true
 	default:
-		return false
-	}
-}
-
-// sleep waits for d. It returns false if the server stops first.
-func (s *Server) sleep(d time.Duration) bool {
-	if d <= 0 {
-		return !s.stopped()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-s.stop:
 		return false
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Names of the operations. All but Start require the right Describe on the cluster.
@@ -113,7 +114,8 @@ func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point
 	if err != nil {
 		return Point{}, err
 	}
-	for wait := firstPoll; sleep(ctx, wait); wait = min(2*wait, lastPoll) {
+	backoff := retry.Backoff{First: firstPoll, Max: lastPoll}
+	for backoff.Wait(ctx) == nil {
 		state, err := call[Progress](ctx, to, Poll, ticket)
 		switch {
 		case err != nil:
@@ -163,18 +165,9 @@ func call[Response any](ctx context.Context, to kmsg.Requestor, name string, req
 		if errors.Is(err, operation.ErrUnsupported) {
 			return resp, noStoreError{err}
 		}
-		if !errors.Is(err, kerr.CoordinatorNotAvailable) || time.Now().After(deadline) || !sleep(ctx, lastPoll) {
+		moving := errors.Is(err, kerr.CoordinatorNotAvailable) && !time.Now().After(deadline)
+		if !moving || retry.Sleep(ctx, lastPoll) != nil {
 			return resp, err
 		}
-	}
-}
-
-// sleep reports whether d has passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

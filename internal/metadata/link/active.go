@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Local is the controller in this process.
@@ -133,7 +134,8 @@ func (a *Active) Committed(ctx context.Context) (model.Offset, error) {
 func (a *Active) retry(
 	ctx context.Context, req kmsg.Request, once func(context.Context, kmsg.Request) (kmsg.Response, error),
 ) (kmsg.Response, error) {
-	for wait := minPause; ; wait = min(2*wait, maxPause) {
+	backoff := retry.Backoff{First: minPause, Max: maxPause}
+	for {
 		resp, err := once(ctx, req)
 		if err == nil || isMismatch(err) || errors.Is(err, errEnvelope) || errors.Is(err, quorum.ErrClosed) ||
 			errors.Is(err, quorum.ErrBusy) {
@@ -143,7 +145,7 @@ func (a *Active) retry(
 			a.cfg.Log.Debug("request to the active controller failed; retrying",
 				"request", kmsg.NameForKey(req.Key()), "error", err)
 		}
-		if !pause(ctx, max(wait, a.cfg.Timeouts.Backoff)) {
+		if retry.Sleep(ctx, max(backoff.Next(), a.cfg.Timeouts.Backoff)) != nil {
 			return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(ctx.Err(), err))
 		}
 	}

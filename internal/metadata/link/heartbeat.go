@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // sendHeartbeats sends BrokerHeartbeat requests: frequently while the broker waits to be unfenced
@@ -150,7 +151,7 @@ func (l *Link) watchFailure(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if !pause(ctx, l.cfg.FailureTimeout) {
+		if retry.Sleep(ctx, l.cfg.FailureTimeout) != nil {
 			return nil
 		}
 		l.mu.Lock()

@@ -29,6 +29,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Controller sends requests to the active controller, which may be local or remote.
@@ -347,7 +348,8 @@ func (l *Link) register(ctx context.Context) error {
 		reqCtx = limited
 	}
 	var rejection error // the last error code from the controller
-	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
+	for {
 		req := *l.cfg.Registration
 		failed := l.cfg.LogDirs.FailedLogDirs()
 		req.LogDirs = asBytes(l.cfg.LogDirs.UsableLogDirs())
@@ -379,7 +381,7 @@ func (l *Link) register(ctx context.Context) error {
 			return fmt.Errorf("registering broker %d with the controller: %w", l.cfg.Registration.BrokerID, err)
 		}
 		l.cfg.Log.Debug("registration not accepted yet", "error", err)
-		if !pause(ctx, wait) {
+		if backoff.Wait(ctx) != nil {
 			return nil
 		}
 	}
@@ -389,15 +391,4 @@ func (l *Link) register(ctx context.Context) error {
 func final(err error) bool {
 	return errors.Is(err, kerr.InconsistentClusterID) || errors.Is(err, kerr.UnsupportedVersion) ||
 		errors.Is(err, kerr.InvalidRegistration)
-}
-
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

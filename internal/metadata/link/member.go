@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Membership reports this node's view of the quorum.
@@ -53,7 +54,7 @@ const (
 
 // Run reconciles the voter set periodically until ctx is done.
 func (m *Member) Run(ctx context.Context) error {
-	for wait := 50 * time.Millisecond; pause(ctx, wait); wait = reconcileInterval {
+	for wait := 50 * time.Millisecond; retry.Sleep(ctx, wait) == nil; wait = reconcileInterval {
 		err := m.reconcile(ctx)
 		if err == nil || ctx.Err() != nil {
 			continue

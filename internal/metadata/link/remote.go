@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Remote connects a broker to controllers in other processes. As in Kafka, it discovers the leader
@@ -136,7 +137,8 @@ func ClusterID(
 	t quorum.Timeouts,
 ) (model.ClusterID, error) {
 	var last error
-	for wait := retryPause; ; wait = min(2*wait, time.Second) {
+	backoff := retry.Backoff{First: retryPause, Max: time.Second}
+	for {
 		for _, addr := range servers {
 			limited, cancel := context.WithTimeout(ctx, max(dialTimeout, t.Connect+t.Request))
 			id, err := requestClusterID(limited, dial, addr)
@@ -149,7 +151,7 @@ func ClusterID(
 			}
 			last = err
 		}
-		if !pause(ctx, wait) {
+		if backoff.Wait(ctx) != nil {
 			return "", fmt.Errorf("controller.quorum.bootstrap.servers: requesting the cluster ID: %w",
 				errors.Join(last, ctx.Err()))
 		}
@@ -206,7 +208,7 @@ func (r *Remote) retry(
 				r.hangUp(lc, c)
 			}
 		}
-		if !pause(ctx, max(retryPause, r.cfg.Timeouts.Backoff)) {
+		if retry.Sleep(ctx, max(retryPause, r.cfg.Timeouts.Backoff)) != nil {
 			return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(err, ctx.Err()))
 		}
 	}

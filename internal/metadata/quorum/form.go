@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // ErrNotVoter is returned when the other controllers have a quorum in which this node's directory
@@ -74,7 +75,8 @@ func form(
 	static = slices.Clone(static)
 	slices.SortFunc(static, func(a, b Voter) int { return int(a.ID - b.ID) })
 	notice := time.Now()
-	for pause := formPause; ; pause = min(2*pause, formMaxPause) {
+	backoff := retry.Backoff{First: formPause, Max: formMaxPause}
+	for {
 		f := formRound{me: d.hello(), found: make([]hello, len(static)), why: make([]error, len(static))}
 		for i, v := range static {
 			if v.ID == f.me.node {
@@ -102,8 +104,7 @@ func form(
 			p.log.Info("waiting for the other controllers", "missing", f.missing(static))
 			notice = time.Now()
 		}
-		sleep(ctx, pause)
-		if err := ctx.Err(); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return nil, cluster, fmt.Errorf("waiting for the controllers of controller.quorum.voters (%s): %w",
 				f.missing(static), err)
 		}

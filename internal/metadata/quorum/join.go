@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // This file implements how a non-voting controller joins the quorum. It searches for the leader,
@@ -188,7 +189,7 @@ func (q *Quorum) handleJoin(body []byte) (joinResponse, error) {
 
 const (
 	joinInterval      = 500 * time.Millisecond // interval between checks for a leader
-	joinFirstInterval = 20 * time.Millisecond  // initial interval while there is no leader
+	joinFirstInterval = 40 * time.Millisecond  // initial interval while there is no leader
 	// maxDuplicateIDRetries is how many joinDuplicateID responses this node tolerates before it
 	// gives up. That takes about 15 s, enough for the leader to notice that a previous incarnation
 	// is dead.
@@ -206,9 +207,10 @@ type Joiner interface {
 func (q *Quorum) StayJoined(ctx context.Context, p Joiner, servers []string) error {
 	duplicates := 0 // number of joinDuplicateID responses
 	lastLogged := ""
-	for pause := joinFirstInterval; ctx.Err() == nil; sleep(ctx, pause) {
+	backoff := retry.Backoff{First: joinFirstInterval, Max: joinInterval, Exact: true}
+	for ; ctx.Err() == nil; _ = backoff.Wait(ctx) {
 		if q.hasLeader() {
-			pause = joinInterval
+			backoff.First = joinInterval
 			continue
 		}
 		got, err := q.findLeader(ctx, p, servers)
@@ -234,7 +236,6 @@ func (q *Quorum) StayJoined(ctx context.Context, p Joiner, servers []string) err
 		default:
 			duplicates = 0
 		}
-		pause = min(2*pause, joinInterval)
 	}
 	return nil
 }

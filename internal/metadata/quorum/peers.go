@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -113,7 +114,7 @@ func (p *Peers) Send(to Voter, frame []byte, urgent bool) {
 // run maintains the connection until Close. Frames that cannot be sent are dropped, because they
 // would be stale by the time the voter is back.
 func (l *peerConn) run() {
-	pause := redialPause
+	backoff := retry.Backoff{First: redialPause, Max: maxRedial}
 	refusals := 0
 	for l.p.ctx.Err() == nil {
 		l.p.mu.Lock()
@@ -127,11 +128,10 @@ func (l *peerConn) run() {
 					l.p.refused(to)
 				}
 			}
-			sleep(l.p.ctx, max(pause, l.p.Timeouts.Backoff))
-			pause = min(2*pause, maxRedial)
+			_ = retry.Sleep(l.p.ctx, max(backoff.Next(), l.p.Timeouts.Backoff))
 			continue
 		}
-		pause = redialPause
+		backoff.Reset()
 		refusals = 0
 		l.serve(client, to)
 		client.Close()
@@ -197,16 +197,6 @@ func (p *Peers) connect(to Voter) (*wire.Client, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, max(dialTimeout, p.Timeouts.Connect))
 	defer cancel()
 	return wire.Dial(ctx, p.dial, to.Address(), wire.ClientConfig{ClientID: "ottla-controller"})
-}
-
-// sleep waits for d or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 // greet exchanges hellos with the controller at a voter's address.

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -231,10 +232,7 @@ func (r *Replica) Run(ctx context.Context) error {
 			return err
 		case err != nil:
 			r.cfg.Log.Debug("metadata fetch failed; retrying", "error", err)
-			select {
-			case <-time.After(fetchPause):
-			case <-ctx.Done():
-			}
+			_ = retry.Sleep(ctx, fetchPause)
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -271,15 +272,14 @@ func (w *writer) append(ctx context.Context, entries []*pb.Entry) error {
 
 // whileFull retries f while the disk is full.
 func whileFull(ctx context.Context, log *slog.Logger, f func() error) error {
-	for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
+	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: 2 * time.Second}
+	for {
 		err := f()
 		if !errors.Is(err, storage.ErrFull) {
 			return err
 		}
 		log.Error("cannot write metadata; waiting for free disk space", "error", err)
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if backoff.Wait(ctx) != nil {
 			return err
 		}
 	}

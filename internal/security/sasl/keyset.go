@@ -22,6 +22,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -121,7 +122,7 @@ func redirected(next *http.Request, via []*http.Request) error {
 // run refreshes the keys periodically until ctx is done.
 func (k *keySet) run(ctx context.Context) {
 	wait := time.Duration(0)
-	failures := 0
+	backoff := retry.Backoff{First: max(k.retry, time.Millisecond), Max: max(k.maxRetry, time.Millisecond), Exact: true}
 	if k.url.Scheme == "file" {
 		wait = max(k.refresh, time.Millisecond)
 	}
@@ -138,10 +139,9 @@ func (k *keySet) run(ctx context.Context) {
 		wait = max(k.refresh, time.Second)
 		if err := k.load(ctx); err != nil && ctx.Err() == nil {
 			k.log.Warn("failed to load the OAuth signing keys (JWKS)", "url", k.url.Redacted(), "error", err)
-			wait = min(max(k.retry, time.Millisecond)<<min(failures, 20), max(k.maxRetry, time.Millisecond))
-			failures++
+			wait = backoff.Next()
 		} else {
-			failures = 0
+			backoff.Reset()
 		}
 	}
 }

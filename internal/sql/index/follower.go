@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -123,10 +124,7 @@ func (r *round) run(ctx context.Context) error {
 		case time.Since(failingSince) >= r.timeout:
 			return fmt.Errorf("cannot read topic %s: %w", r.topic, err)
 		default:
-			select {
-			case <-time.After(retryBackoff):
-			case <-ctx.Done():
-			}
+			_ = retry.Sleep(ctx, retryBackoff)
 		}
 	}
 }

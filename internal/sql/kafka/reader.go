@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -137,10 +138,7 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 	}
 	if len(updates) == 0 && r.Follow {
 		// None of the selected partitions exists yet, so the fetcher has not waited.
-		select {
-		case <-time.After(maxWait):
-		case <-ctx.Done():
-		}
+		_ = retry.Sleep(ctx, maxWait)
 	}
 	f.Warnings = r.warnings
 	r.warnings = nil

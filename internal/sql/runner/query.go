@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -85,18 +86,20 @@ func (q *query) drop() { q.cancel(errDropped) }
 func (q *query) run() {
 	defer q.cancel(nil)
 	q.log.Info("starting the query")
-	for backoff := minBackoff; q.ctx.Err() == nil; backoff = min(2*backoff, maxBackoff) {
+	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	for q.ctx.Err() == nil {
 		start := time.Now()
 		err := q.attempt()
 		if q.ctx.Err() != nil {
 			break
 		}
 		if time.Since(start) > maxBackoff {
-			backoff = minBackoff
+			backoff.Reset()
 		}
-		q.log.Error("the query failed; retrying", "error", err, "backoff", backoff)
+		pause := backoff.Next()
+		q.log.Error("the query failed; retrying", "error", err, "backoff", pause)
 		q.runner.requestReport()
-		sleep(q.ctx, backoff)
+		_ = retry.Sleep(q.ctx, pause)
 	}
 	if errors.Is(context.Cause(q.ctx), errDropped) {
 		q.log.Info("stopped the query, which was dropped")
@@ -154,11 +157,11 @@ func (q *query) runWatched(app *runtime.App) error {
 	watcher.Go(func() {
 		defer cancel()
 		shared := q.runner.shared
-		for ; ctx.Err() == nil; sleep(ctx, shared.UntilNext(checkInterval)) {
+		for ; ctx.Err() == nil; _ = retry.Sleep(ctx, shared.UntilNext(checkInterval)) {
 			if !errors.As(q.checkTopics(ctx, shared.Metadata()), new(topicError)) {
 				continue
 			}
-			sleep(ctx, confirmAfter)
+			_ = retry.Sleep(ctx, confirmAfter)
 			if err := q.checkTopics(ctx, q.runner.client); errors.As(err, new(topicError)) {
 				q.mu.Lock()
 				lost = err

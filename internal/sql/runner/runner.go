@@ -27,6 +27,7 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Config configures a runner. Zero values of the numbers mean the defaults of package runtime.
@@ -121,7 +122,7 @@ func (r *Runner) run(ctx context.Context) {
 	var running sync.WaitGroup
 	id := []byte(rand.Text())
 	running.Go(func() { r.reportAll(ctx, id) })
-	for logged := ""; ctx.Err() == nil; sleep(ctx, pollInterval) {
+	for logged := ""; ctx.Err() == nil; _ = retry.Sleep(ctx, pollInterval) {
 		err := r.follow(ctx, &running)
 		if errors.Is(err, kerr.UnknownTopicOrPartition) || ctx.Err() != nil {
 			err = nil
@@ -133,7 +134,7 @@ func (r *Runner) run(ctx context.Context) {
 		r.readErr = err
 		r.mu.Unlock()
 		if err != nil {
-			sleep(ctx, minBackoff)
+			_ = retry.Sleep(ctx, minBackoff)
 		}
 	}
 	running.Wait()
@@ -142,13 +143,6 @@ func (r *Runner) run(ctx context.Context) {
 	}
 	if r.applied >= 0 {
 		_ = r.produce(context.Background(), id, nil) // otherwise the last report expires
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }
 

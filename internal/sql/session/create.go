@@ -17,11 +17,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // NoRunner is the warning that persistent queries make no progress.
@@ -348,7 +350,7 @@ func (c *call) write(ctx context.Context, e catalog.Entry, remove bool) (_ int64
 	defer client.Close()
 	defer context.AfterFunc(ctx, client.Close)() // an idempotent producer does not give up on a record that it has sent
 	switch err := client.ProduceSync(ctx, r).FirstErr(); {
-	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed):
+	case errclass.Denied(err):
 		return 0, errNotAdministrator
 	case err != nil:
 		return 0, fmt.Errorf("cannot write to the topic %s: %w", catalog.Topic, cmp.Or(ctx.Err(), err))
@@ -359,7 +361,7 @@ func (c *call) write(ctx context.Context, e catalog.Entry, remove bool) (_ int64
 // awaitRunner warns if no runner reports. Runners start to report once they have found a new catalog.
 func (c *call) awaitRunner(ctx context.Context, isNew bool) {
 	const discovery = 3 * time.Second
-	for start := time.Now(); pause(ctx) == nil; {
+	for start := time.Now(); retry.Sleep(ctx, pollInterval) == nil; {
 		switch reports, err := c.reports(ctx); {
 		case err != nil:
 			c.options.Warn(err.Error())

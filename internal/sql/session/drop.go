@@ -12,10 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // stopTimeout is how long DROP waits for runners, including one that has crashed.
@@ -98,16 +100,15 @@ func (c *call) stop(ctx context.Context, e catalog.Entry) error {
 		} else if plan, err = runtime.PlanReset(ctx, c.client, e.Application()); err == nil {
 			break
 		}
-		var code *kerr.Error
-		if time.Since(start) >= stopTimeout ||
-			errors.As(err, &code) && !code.Retriable && !errors.Is(code, kerr.NonEmptyGroup) {
+		final := errclass.HasCode(err) && !errclass.Retriable(err) && !errors.Is(err, kerr.NonEmptyGroup)
+		if final || time.Since(start) >= stopTimeout {
 			return err
 		}
 		if !warned && time.Since(start) >= 5*time.Second {
 			warned = true
 			c.options.Warn(fmt.Sprintf("waiting up to %v for the runners to stop %s", stopTimeout, e.Name))
 		}
-		if err := pause(ctx); err != nil {
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}

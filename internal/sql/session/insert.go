@@ -13,10 +13,12 @@ import (
 
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -72,21 +74,20 @@ func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (Re
 // the partitions. The rows are inserted either way, so a failure only ends the wait.
 func awaitMarkers(ctx context.Context, client *kgo.Client) {
 	id, _ := client.OptValue(kgo.TransactionalID).(string)
-	for delay := time.Millisecond; ; delay = min(2*delay, pollInterval) {
+	backoff := retry.Backoff{First: time.Millisecond, Max: pollInterval}
+	for {
 		described, err := kadm.NewClient(client).DescribeTransactions(ctx, id)
 		if err != nil || described[id].State != "PrepareCommit" {
 			return
 		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if backoff.Wait(ctx) != nil {
 			return
 		}
 	}
 }
 
 func timeoutHint(err error, timeout time.Duration) string {
-	if errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.ProducerFenced) {
+	if errclass.Superseded(err) {
 		return fmt.Sprintf("; an INSERT must end within %v of its first row, so split it with WHERE, or use --follow",
 			timeout)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
@@ -28,6 +29,7 @@ import (
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A Session is a way to reach a cluster.
@@ -311,20 +313,11 @@ const pollInterval = 200 * time.Millisecond
 // retry calls f until the timeout while it returns a retriable error of Kafka, as for a new topic.
 func (c *call) retry(ctx context.Context, f func() error) error {
 	for start := time.Now(); ; {
-		if err := f(); !kerr.IsRetriable(err) || time.Since(start) >= c.Timeout {
+		if err := f(); !errclass.Retriable(err) || time.Since(start) >= c.Timeout {
 			return err
 		}
-		if err := pause(ctx); err != nil {
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
-	}
-}
-
-func pause(ctx context.Context) error {
-	select {
-	case <-time.After(pollInterval):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

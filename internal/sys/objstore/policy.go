@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A Policy says how long to wait for a store, and how to retry.
@@ -48,36 +49,26 @@ func isPermanent(err error) bool {
 
 // Wait sleeps before the retry that follows the given number of failures, or until ctx ends.
 func (p Policy) Wait(ctx context.Context, failures int) error {
-	limit := min(p.Backoff, maxBackoff)
-	for ; failures > 1 && 0 < limit && limit < maxBackoff; failures-- {
-		limit = min(2*limit, maxBackoff)
-	}
-	wait := rand.N(limit + 1) //nolint:gosec // jitter
+	backoff := retry.Backoff{First: p.Backoff, Max: maxBackoff, Exact: p.Jitter != nil}
+	wait := backoff.After(failures)
 	if p.Jitter != nil {
-		wait = p.Jitter(limit)
+		wait = p.Jitter(wait)
 	}
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
+	return retry.Sleep(ctx, wait)
 }
 
 // Retry calls attempt until it succeeds, fails permanently or has used up the retries. An attempt that does
 // not call [Progress] for the timeout is canceled. Retry does not wait for a canceled attempt, which may
 // hang in a system call, so an attempt must hand over its results only by returning them.
 func Retry[T any](ctx context.Context, p Policy, attempt func(context.Context) (T, error)) (T, error) {
-	return retry(ctx, p, func() (T, error) {
+	return repeat(ctx, p, func() (T, error) {
 		limited, cancel := context.WithCancel(ctx)
 		defer cancel()
 		return watch(limited, p.Timeout, attempt)
 	})
 }
 
-func retry[T any](ctx context.Context, p Policy, attempt func() (T, error)) (T, error) {
+func repeat[T any](ctx context.Context, p Policy, attempt func() (T, error)) (T, error) {
 	for failures := 1; ; failures++ {
 		result, err := attempt()
 		if err == nil {

@@ -19,7 +19,7 @@ func (g *guard) Get(ctx context.Context, key string, offset, length int64) (io.R
 		return nil, fmt.Errorf("cannot read %s: the offset %d is negative", key, offset)
 	}
 	r := &reader{guard: g, ctx: ctx, key: key, offset: offset, left: length}
-	first, err := retry(ctx, g.policy, r.open)
+	first, err := repeat(ctx, g.policy, r.open)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", key, err)
 	}
@@ -122,7 +122,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		if r.left == 0 {
 			return 0, io.EOF
 		}
-		data, err := retry(r.ctx, r.policy, r.fill)
+		data, err := repeat(r.ctx, r.policy, r.fill)
 		if err != nil {
 			r.err = fmt.Errorf("cannot read %s at byte %d: %w", r.key, r.offset, err)
 			return 0, r.err

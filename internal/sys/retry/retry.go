@@ -9,13 +9,24 @@ import (
 
 // Sleep waits for d. If ctx ends first, or has already ended, it returns the context's error.
 func Sleep(ctx context.Context, d time.Duration) error {
+	SleepUnless(ctx.Done(), d)
+	return ctx.Err()
+}
+
+// SleepUnless is Sleep for a caller that is stopped by closing a channel. It reports whether the channel is still open.
+func SleepUnless(stop <-chan struct{}, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
-	case <-ctx.Done():
+	case <-stop:
 	case <-timer.C:
 	}
-	return ctx.Err()
+	select {
+	case <-stop:
+		return false
+	default:
+		return true
+	}
 }
 
 // Backoff yields pauses that double from First up to Max. It is not safe for concurrent use.
@@ -24,6 +35,9 @@ func Sleep(ctx context.Context, d time.Duration) error {
 // never lengthened, so Max is a true bound.
 type Backoff struct {
 	First, Max time.Duration
+	// Exact turns the jitter off. It is for pauses that a documented property prescribes, and for a caller that gives
+	// up after a number of attempts, which must take a known time.
+	Exact bool
 
 	failures int
 }
@@ -38,6 +52,9 @@ func (b *Backoff) After(failures int) time.Duration {
 	if limit <= 0 {
 		return 0
 	}
+	if b.Exact {
+		return limit
+	}
 	return limit - rand.N(limit/2+1) //nolint:gosec // jitter
 }
 
@@ -49,6 +66,9 @@ func (b *Backoff) Next() time.Duration {
 
 // Wait counts a failure, and sleeps for the pause that follows it.
 func (b *Backoff) Wait(ctx context.Context) error { return Sleep(ctx, b.Next()) }
+
+// Failures returns the number of failures that Next and Wait have counted since the last Reset.
+func (b *Backoff) Failures() int { return b.failures }
 
 // Reset makes the next pause the first again.
 func (b *Backoff) Reset() { b.failures = 0 }

@@ -31,6 +31,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -182,26 +184,15 @@ func (n *Network) await(ctx context.Context, w direction) error {
 			if delay == nil {
 				return nil
 			}
-			return sleep(ctx, delay(w.from, w.to)+delay(w.to, w.from))
+			if roundTrip := delay(w.from, w.to) + delay(w.to, w.from); roundTrip > 0 {
+				return retry.Sleep(ctx, roundTrip)
+			}
+			return nil
 		}
 		select {
 		case <-healed:
 		case <-ctx.Done():
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

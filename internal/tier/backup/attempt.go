@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -110,7 +111,8 @@ func (a *attempt) call(ctx context.Context, node model.NodeID, name string) (sta
 func (a *attempt) await(ctx context.Context, name string, timeout time.Duration, done func(state) bool) error {
 	var last backupop.Progress
 	changed := time.Now()
-	for wait := firstPoll; ; wait = min(2*wait, lastPoll) {
+	backoff := retry.Backoff{First: firstPoll, Max: lastPoll}
+	for {
 		if err := a.broadcast(ctx, name, callTimeout); err != nil {
 			return err
 		}
@@ -132,8 +134,8 @@ func (a *attempt) await(ctx context.Context, name string, timeout time.Duration,
 			return fmt.Errorf("broker %d has made no progress for %v; check its disks and its connection to the "+
 				"object store", a.nodes[busy], timeout)
 		}
-		if err := sleep(ctx, wait); err != nil {
-			return err
+		if backoff.Wait(ctx) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }
@@ -186,7 +188,7 @@ func (a *attempt) checkCut(ctx context.Context) error {
 	defer cancel()
 	for _, s := range a.states {
 		for a.cfg.Broker.Image().Offset() < s.MetadataOffset {
-			if sleep(ctx, firstPoll) != nil {
+			if retry.Sleep(ctx, firstPoll) != nil {
 				return retryf("the metadata of broker %d is behind", a.cfg.Broker.NodeID())
 			}
 		}

@@ -180,16 +180,6 @@ func (e retriable) Unwrap() error { return e.error }
 
 func retryf(format string, args ...any) error { return retriable{fmt.Errorf(format, args...)} }
 
-// sleep waits for d, and returns the cause if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 // keyInfo returns the description of a key, which may be nil.
 func keyInfo(key *point.Key) point.KeyInfo {
 	if key == nil {

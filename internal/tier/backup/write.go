@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -97,7 +98,7 @@ func (c *coordinator) discard(ctx context.Context, id point.ID) {
 
 // fill stores all that the manifest names, and completes p.
 func (c *coordinator) fill(ctx context.Context, p *point.Point, key *point.Key, report reporter) error {
-	backoff := firstBackoff
+	backoff := retry.Backoff{First: firstBackoff, Max: lastBackoff, Exact: true}
 	for number := 1; ; number++ {
 		a := &attempt{
 			Service: c.Service,
@@ -115,10 +116,9 @@ func (c *coordinator) fill(ctx context.Context, p *point.Point, key *point.Key, 
 			return fmt.Errorf("%w (after %d attempts)", err, number)
 		}
 		report(func(progress *backupop.Progress) { progress.Retry = err.Error() })
-		if err := sleep(ctx, backoff); err != nil {
-			return err
+		if backoff.Wait(ctx) != nil {
+			return context.Cause(ctx)
 		}
-		backoff = min(2*backoff, lastBackoff)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -181,7 +182,7 @@ func (r *Reader) startLocked(it *item, load func(context.Context, *item) (conten
 			r.finish(it, loaded)
 			return
 		}
-		pause(r.ctx, r.fail(it, err))
+		_ = retry.Sleep(r.ctx, r.fail(it, err))
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		it.enter(idle)
@@ -268,6 +269,6 @@ func (r *Reader) fail(it *item, err error) time.Duration {
 	failed := *it
 	r.mu.Unlock()
 	r.reportFailure(&failed)
-	const maxDoublings = 8
-	return min(firstPause<<min(failed.failures-1, maxDoublings), maxPause)
+	backoff := retry.Backoff{First: firstPause, Max: maxPause}
+	return backoff.After(failed.failures)
 }

@@ -33,7 +33,7 @@ func run(t *testing.T, props map[string]string, test func(t *testing.T, f *fixtu
 
 // elapse lets time pass in the bubble.
 func elapse(d time.Duration) {
-	pause(context.Background(), d)
+	time.Sleep(d)
 	synctest.Wait()
 }
 

@@ -27,6 +27,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -113,7 +114,7 @@ func (r *Reader) Run(ctx context.Context) error {
 			return nil
 		case <-r.filled:
 		}
-		for pause(ctx, sweepInterval) && r.sweep() {
+		for retry.Sleep(ctx, sweepInterval) == nil && r.sweep() {
 		}
 	}
 }
@@ -124,16 +125,4 @@ func (r *Reader) close() {
 	r.mu.Unlock()
 	r.loads.Wait()
 	r.removeIf(func(*item) bool { return true })
-}
-
-// pause waits for d, and reports false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 
 	// A node that meets a rival restore withdraws, waits for a random time and plans again.
 	claimRounds  = 8
-	claimBackoff = 200 * time.Millisecond
+	claimBackoff = 800 * time.Millisecond
 )
 
 // errRival means that another node started a restore at the same time.
@@ -39,6 +40,7 @@ type Result struct {
 
 // Claim plans the restore of a node and makes the plan binding for all nodes.
 func Claim(ctx context.Context, req *Request) (*Plan, error) {
+	backoff := retry.Backoff{First: claimBackoff, Max: time.Minute}
 	for round := 1; ; round++ {
 		p, err := NewPlan(ctx, req)
 		if err != nil {
@@ -54,10 +56,8 @@ func Claim(ctx context.Context, req *Request) (*Plan, error) {
 		if round == claimRounds {
 			return nil, fmt.Errorf("%w; cancel both with --abandon, and try again", err)
 		}
-		select {
-		case <-time.After(time.Duration(randomUint64() % uint64(claimBackoff<<round))):
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := backoff.Wait(ctx); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -254,10 +255,8 @@ func (c *partitionCopy) flush(ctx context.Context) error {
 		}
 		c.leader = nil
 		req.Retry = true
-		select {
-		case <-time.After(importPause):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, importPause); err != nil {
+			return err
 		}
 	}
 }

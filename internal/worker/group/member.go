@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -93,7 +94,7 @@ func (m *Member) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		for store.Sleep(ctx, m.cfg.Heartbeat) {
+		for retry.Sleep(ctx, m.cfg.Heartbeat) == nil {
 			_ = m.Confirm(ctx) // Confirm acts on the outcome
 		}
 	})
@@ -119,7 +120,8 @@ func (m *Member) waiting(err error) {
 // that only after the client's retries, which take most of a minute. All other errors are left to it.
 func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 	warn := time.Now().Add(3 * time.Second) // a new cluster first creates the topic
-	for wait := 20 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	backoff := retry.Backoff{First: 20 * time.Millisecond, Max: time.Second}
+	for {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey = m.cfg.Group
 		req.CoordinatorKeys = []string{m.cfg.Group}
@@ -141,7 +143,7 @@ func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 			m.cfg.Log.Warn("cannot join the group; retrying", "group", m.cfg.Group, "error", err)
 			warn = time.Now().Add(30 * time.Second)
 		}
-		if !store.Sleep(ctx, wait) {
+		if backoff.Wait(ctx) != nil {
 			return
 		}
 	}
@@ -178,7 +180,7 @@ func (m *Member) Join(ctx context.Context) error {
 		default:
 			m.cfg.Log.Warn("cannot join the group; retrying", "group", m.cfg.Group, "error", err)
 			m.waiting(err)
-			store.Sleep(ctx, time.Second)
+			_ = retry.Sleep(ctx, time.Second)
 		}
 	}
 }

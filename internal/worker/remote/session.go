@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -76,7 +77,7 @@ func (s *Session) Do(ctx context.Context, method, path string, body, result any)
 			return 0, s.failure(ctx, method, err)
 		}
 		err = s.decode(code, text, result)
-		if !isRebalance(err) || time.Now().After(deadline) || !store.Sleep(ctx, rebalanceRetry) {
+		if !isRebalance(err) || time.Now().After(deadline) || retry.Sleep(ctx, rebalanceRetry) != nil {
 			return code, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -173,7 +174,7 @@ func (s *source) interval() time.Duration {
 func (s *source) commitPeriodically(ctx context.Context) {
 	settled := time.AfterFunc(settleTime, s.Healthy)
 	defer settled.Stop()
-	for interval := s.interval(); store.Sleep(ctx, interval); {
+	for interval := s.interval(); retry.Sleep(ctx, interval) == nil; {
 		err := Protect(func() error {
 			if s.TransactionalID == "" {
 				return s.commit()

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/worker/store"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // lagInterval is how often a sink that is not polling looks up the ends of its partitions.
@@ -57,7 +57,7 @@ func (l *lag) report() {
 }
 
 func (l *lag) watch(ctx context.Context, admin *kadm.Client) {
-	for store.Sleep(ctx, lagInterval) {
+	for retry.Sleep(ctx, lagInterval) == nil {
 		topics := map[string]bool{}
 		l.mu.Lock()
 		for tp := range l.spans {

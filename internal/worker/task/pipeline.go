@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/spec"
-	"ottla.dev/ottla/internal/worker/store"
 )
 
 const (
@@ -187,8 +187,9 @@ func (p *pipeline) retry(
 ) (keep bool, _ *RecordError) {
 	start := time.Now()
 	longest := max(time.Millisecond, p.cfg.Spec.Common.Millis("errors.retry.delay.max.ms"))
-	wait := min(firstRetryDelay, longest)
+	backoff := retry.Backoff{First: firstRetryDelay, Max: longest, Exact: true}
 	for failure != nil && isRetriable(failure.Err) {
+		wait := backoff.Next()
 		if p.retryTimeout >= 0 {
 			wait = min(wait, p.retryTimeout-time.Since(start))
 		}
@@ -197,11 +198,10 @@ func (p *pipeline) retry(
 		}
 		p.cfg.Env.Log.Warn("retrying a record", "stage", failure.Stage, "error", failure.Err, "wait", wait)
 		p.cfg.Meter.SetError(failure.Err.Error())
-		if !store.Sleep(ctx, wait) {
+		if retry.Sleep(ctx, wait) != nil {
 			break
 		}
 		keep, failure = again()
-		wait = min(2*wait, longest)
 	}
 	return keep, failure
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -268,11 +269,9 @@ func (s *sink) fetchError(fetches kgo.Fetches) error {
 	for _, f := range fetches.Errors() {
 		var loss *kgo.ErrDataLoss
 		var session *kgo.ErrGroupSession
-		var broker *kerr.Error
 
 		// The consumer joins its group again after a network error or a retriable error code.
-		transient := errors.As(f.Err, &session) &&
-			(!errors.As(f.Err, &broker) || broker.Retriable || broker == kerr.RebalanceInProgress)
+		transient := errors.As(f.Err, &session) && errclass.Rejoinable(f.Err)
 		switch err := s.reading(f.Topic).Explain(f.Err); {
 		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // the end of a poll
 		case transient, errors.As(err, &loss), errors.Is(err, kerr.UnknownMemberID),

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -163,7 +164,7 @@ func (s *source) producerOptions() []kgo.Opt {
 //
 // It returns the first such error, which need not be err.
 func (s *source) abort(err error) error {
-	if s.TransactionalID != "" && store.IsFenced(err) {
+	if s.TransactionalID != "" && errclass.Fenced(err) {
 		err = fmt.Errorf(
 			"the producer was fenced, because another instance of the task started or its transaction timed out: %w",
 			err,

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -72,7 +73,7 @@ func Linger(ctx context.Context, d time.Duration) (context.Context, context.Canc
 	go func() {
 		select {
 		case <-ctx.Done():
-			store.Sleep(late, d)
+			_ = retry.Sleep(late, d)
 			cancel()
 		case <-late.Done():
 		}

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -118,7 +119,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 			failures++
 			s.env.Log.Warn("cannot write to the database; retrying", "attempt", failures, "error", err)
 			s.report(fmt.Sprintf("retry %d of %d: %v", failures, s.retries, err))
-			if err := sleep(ctx, s.backoff); err != nil {
+			if err := retry.Sleep(ctx, s.backoff); err != nil {
 				return err
 			}
 		case !transient && mode == batched:
@@ -311,15 +312,6 @@ func (s *sink) warn(message string) {
 
 func (s *sink) report(activity string) {
 	s.env.Host.Report(connect.Progress{Activity: activity, Warnings: slices.Clone(s.warnings)})
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }
 
 // validate connects without changing anything. An outage or a missing table is only a warning,

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Connector returns the source without its names and documentation.
@@ -65,10 +66,8 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 			return err
 		}
 		p.report("", 0)
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(max(time.Millisecond, s.Millis("poll.interval.ms"))):
+		if err := retry.Sleep(ctx, max(time.Millisecond, s.Millis("poll.interval.ms"))); err != nil {
+			return err
 		}
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
@@ -20,6 +19,7 @@ import (
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Validate checks the properties and the connection.
@@ -239,10 +239,5 @@ func (t *topic) limitRate(ctx context.Context) error {
 	if every := t.cfg.Int("rate.limiting.every.n"); every == 0 || t.bulkWrites%every != 0 {
 		return nil
 	}
-	select {
-	case <-time.After(t.cfg.Millis("rate.limiting.timeout")):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return retry.Sleep(ctx, t.cfg.Millis("rate.limiting.timeout"))
 }
