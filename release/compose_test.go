@@ -80,13 +80,12 @@ func TestCompose(t *testing.T) {
 	}
 	for i, c := range containers {
 		healthcheck := project.Services[names[i]].Healthcheck.Test
-		if healthcheck[0] != "CMD" {
-			t.Fatalf("the health check %q needs a shell", healthcheck)
+		if healthcheck[0] != "CMD" || healthcheck[1] != "wget" {
+			t.Fatalf("the health check %q is not a call of wget", healthcheck)
 		}
-		c.process.Await(t, "the health check", func() error {
-			_, err := c.exec("", healthcheck[1:]...)
-			return err
-		})
+		// The test's containers lack the image's wget, so the test sends its request.
+		url := healthcheck[len(healthcheck)-1]
+		c.process.Await(t, "the health check", func() error { return httpGet(c.net, url) })
 	}
 	rollout{
 		engine: e,

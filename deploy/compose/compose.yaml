@@ -15,8 +15,9 @@ x-node: &node
   read_only: true
   restart: unless-stopped
   stop_grace_period: 60s
+  # Healthy while this node serves and is in sync, so `up --wait` returns when the next one may be stopped.
   healthcheck:
-    test: [CMD, /ottla, cluster, health]
+    test: [CMD, wget, -q, -Y, "off", -O, "-", "http://127.0.0.1:8080/readyz?check=restart"]
     interval: 5s
     timeout: 20s
     start_period: 2m

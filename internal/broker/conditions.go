@@ -82,7 +82,7 @@ func (b *Broker) coordinatorLoading(p *Partition) bool {
 // Conditions returns the problems of the partitions that this node leads, with one condition for
 // all partitions that have the same kind of problem.
 func (b *Broker) Conditions() []condition.Condition {
-	found := b.writeConditions()
+	found := b.writeConditions(func(string) bool { return true })
 	if held := b.HeldTombstones(); len(held) > 0 {
 		found = append(found, condition.New(condition.TombstonesHeld, fmt.Sprintf(
 			"compaction keeps expired tombstones and markers in %s (first: %s) until broker %s has them",
@@ -91,7 +91,12 @@ func (b *Broker) Conditions() []condition.Condition {
 	return found
 }
 
-func (b *Broker) writeConditions() []condition.Condition {
+// WriteConditionsOf returns those of the Conditions that concern the writes to one topic.
+func (b *Broker) WriteConditionsOf(topic string) []condition.Condition {
+	return b.writeConditions(func(name string) bool { return name == topic })
+}
+
+func (b *Broker) writeConditions(ofTopic func(name string) bool) []condition.Condition {
 	type summary struct {
 		kind        condition.Kind
 		coordinator string
@@ -106,6 +111,9 @@ func (b *Broker) writeConditions() []condition.Condition {
 		failing = *last
 	}
 	for _, f := range failing {
+		if !ofTopic(f.p.Topic.Name) {
+			continue
+		}
 		history := f.history.add(b.sampleWrites(f.p, now)) // it may have recovered since the last pass
 		if !history.failing() {
 			continue

@@ -1,22 +1,24 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newClusterHealth(h Host, c *cluster) *cobra.Command {
-	var f form
-	cmd := &cobra.Command{
-		Use:   "health",
-		Short: "Check the health of a cluster",
-		Long: `Prints one line per problem in a cluster: its level (bad or warn), and a description with the
+const healthLong = `Prints one line per problem in a cluster: its level (bad or warn), and a description with the
 node, the cause and the fix.
+
+With --all, it lists everything that should run, and its state: listeners, certificates,
+coordinators, services, connectors, tasks, views, tables and the backup schedule. Other problems
+are then printed to standard error.
 
 The exit code is 0 if there are no problems or only warnings, and 3 if a problem is bad:
 
@@ -25,31 +27,71 @@ The exit code is 0 if there are no problems or only warnings, and 3 if a problem
   - a partition or coordinator whose writes have failed or stalled for 15 seconds
   - a live broker that does not respond within a quarter of --timeout, or has lost the controller
   - a controller quorum without a majority, or one that has voters down and would lose its
-    majority with one more failure`,
-		Args: arguments(0, 0),
+    majority with one more failure
+  - something that should run and has failed, such as a listener at its connection limit, an
+    expired certificate, the group coordinator or a connector`
+
+func newClusterHealth(h Host, c *cluster) *cobra.Command {
+	var f form
+	var all bool
+	cmd := &cobra.Command{
+		Use:     "health",
+		Short:   "Check the health of a cluster",
+		Long:    healthLong,
+		Example: "  ottla cluster health\n  ottla cluster health --all",
+		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withHealth(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
+			return c.withHealth(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) (err error) {
 				found := s.Health()
-				if len(found) == 0 && f.IsText() {
+				switch {
+				case all:
+					err = printParts(h, f, s)
+				case len(found) == 0 && f.IsText():
 					fmt.Fprintf(h.Out, h.wording().Pick("the cluster is healthy: %s, %s\n", "all is well: %s, %s\n"),
 						human.Count(len(s.Brokers), "broker", "brokers"),
 						human.Count(len(s.Partitions), "partition", "partitions"))
-					return nil
+				default:
+					err = printProblems(h.Out, f, found)
 				}
-				err := printProblems(h.Out, f, found)
 				if err == nil && admin.AnyBad(found) {
-					return exitError{
-						3,
-						fmt.Errorf("the cluster is unhealthy: found %s",
-							human.Count(len(found), "problem", "problems")),
-					}
+					problems := human.Count(len(found), "problem", "problems")
+					return exitError{3, fmt.Errorf("the cluster is unhealthy: found %s", problems)}
 				}
 				return err
 			})
 		},
 	}
 	f.flag(cmd)
+	cmd.Flags().BoolVar(&all, "all", false, "list everything that should run, also what works")
 	return cmd
+}
+
+// partRow is a line of `ottla cluster health --all`.
+type partRow struct {
+	State  condition.State    `json:"state"`
+	Kind   condition.PartKind `json:"kind"`
+	Name   string             `json:"name"`
+	Nodes  []int32            `json:"nodes"` // that report it
+	Detail string             `json:"detail"`
+	Fix    string             `json:"fix" show:"wide"`
+}
+
+// printParts prints what should run, and warns of the problems that are not about a part.
+func printParts(h Host, f form, s *admin.Cluster) error {
+	rows := []partRow{}
+	for _, e := range s.PartList() {
+		rows = append(rows, partRow{e.State, e.Kind, e.Name, e.Nodes, cmp.Or(e.Cause, e.Detail), e.Fix})
+	}
+	if err := f.Print(h.Out, rows); err != nil {
+		return err
+	}
+	if len(rows) == 0 {
+		warning(h.Err, "no node lists what should run; Apache Kafka and earlier releases of Ottla do not")
+	}
+	for _, p := range s.HealthWithoutParts() {
+		fmt.Fprintf(h.Err, "%s: %s\n", p.Level, output.Escape(p.String()))
+	}
+	return nil
 }
 
 func newRestartCheck(h Host, c *cluster) *cobra.Command {
@@ -58,7 +100,9 @@ func newRestartCheck(h Host, c *cluster) *cobra.Command {
 		Use:   "restart-check BROKER",
 		Short: "Check whether a node can be stopped safely",
 		Long: `Checks whether a node can be stopped now without a partition losing its leader or rejecting
-writes, and without the controller quorum losing its majority. Prints one line per obstacle.
+writes, and without the controller quorum losing its majority. The nodes that would take over
+must have working listeners and certificates, and the node's own keystores must still load. A
+failed service, connector or view is no obstacle. Prints one line per obstacle.
 
 The exit code is 0 if the node can be stopped and 3 if not. A rolling restart script should
 wait for 0 before it stops each node.`,

@@ -110,6 +110,8 @@ func TestClusterCommands(t *testing.T) {
 		"",
 	)
 	s.want("cluster health", 0, `all is well: 1 broker, 6 partitions\n`, "")
+	s.eventually("cluster health --all",
+		`(working\tlistener\t\w+\t1\t127\.0\.0\.1:\d+\n){2,3}(idle\tcoordinator\t\w+\t1\t__\w+\n){3}`)
 	s.want(
 		"cluster restart-check 1",
 		3,

@@ -14,8 +14,10 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/clock"
 	"ottla.dev/ottla/internal/sys/metric"
@@ -29,9 +31,9 @@ const (
 	controllerReportTimeout = 2 * time.Second
 )
 
-// conditions returns the node's current problems, causes before effects. It is the only source of
-// /readyz, of the metric and of Report. It does no I/O, and takes no lock that is held across I/O.
-func (n *Node) conditions() (found []condition.Condition) {
+// conditionsWith returns the node's current problems and those of some of its parts, causes before effects. It is the
+// only source of /readyz, of the metric and of Report. It does no I/O, and takes no lock that is held across I/O.
+func (n *Node) conditionsWith(parts []condition.Part) (found []condition.Condition) {
 	if !n.started.Load() { // the fields below are still being assigned
 		return nil
 	}
@@ -44,7 +46,7 @@ func (n *Node) conditions() (found []condition.Condition) {
 	if jump, ok := n.clock.Jump(); ok {
 		found = append(found, clockCondition(jump))
 	}
-	for _, part := range n.Parts() {
+	for _, part := range parts {
 		if c, isProblem := part.Condition(); isProblem {
 			found = append(found, c)
 		}
@@ -126,7 +128,7 @@ func (n *Node) registerConditionMetrics() {
 		"condition", "level")
 	t.Register(func(s metric.Scrape) {
 		counts := make(map[condition.Kind]int)
-		for _, c := range n.conditions() {
+		for _, c := range n.conditionsWith(n.Parts()) {
 			counts[c.Kind]++
 		}
 		for _, d := range condition.Definitions() {
@@ -140,15 +142,19 @@ type reporter struct{ n *Node }
 
 // Report returns the node's conditions.
 func (r reporter) Report() condition.Report {
+	parts := r.n.Parts()
 	report := condition.Report{
 		Cluster:    r.n.clusterID.String(),
 		Node:       int32(r.n.cfg.Settings.NodeID()),
-		Conditions: r.n.conditions(),
-		Parts:      r.n.Parts(),
+		Conditions: r.n.conditionsWith(parts),
+		Parts:      parts,
+		NotReady:   true,
 	}
 	if r.n.started.Load() {
 		report.MetadataOffset = int64(r.n.Image().Offset())
 		report.MetadataBlocked = len(r.n.dirConditions(r.n.meta)) > 0
+		report.NotReady = r.n.whyNotReady(parts) != ""
+		report.OutOfSync = !report.NotReady && r.n.whyOutOfSync(report.Conditions) != ""
 	}
 	return report
 }
@@ -171,33 +177,43 @@ func (r reporter) ControllerReports(ctx context.Context) []condition.Report {
 	return slices.Concat(reports...)
 }
 
-func (r reporter) askController(ctx context.Context, c *image.Controller) (reports []condition.Report) {
+func (r reporter) askController(ctx context.Context, c *image.Controller) []condition.Report {
 	listener := r.n.cfg.Settings.Controllers()
 	at := slices.IndexFunc(c.Endpoints, func(e image.Endpoint) bool { return e.Name == listener })
 	if at < 0 {
 		return nil
 	}
-	conn, err := wire.Dial(ctx, r.n.dialControllers(), c.Endpoints[at].Address(), wire.ClientConfig{ClientID: "ottla"})
-	if err != nil {
-		return nil
-	}
-	defer conn.Close()
 	const controllerEndpoints = 2
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.SetVersion(1)
 	req.EndpointType = controllerEndpoints
 	req.UnknownTags.Set(feature.ConditionsTag, []byte(feature.OfNode))
-	resp, err := conn.Do(ctx, req)
+	resp, err := requestOnce(ctx, r.n.dialControllers(), c.Endpoints[at].Address(), req)
 	if err != nil {
 		return nil
 	}
-	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
+	return r.n.reportsOf(c.ID, &resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+}
+
+// requestOnce sends a request to another node on a connection of its own.
+func requestOnce(ctx context.Context, dial link.Dial, addr string, req kmsg.Request) (kmsg.Response, error) {
+	conn, err := wire.Dial(ctx, dial, addr, wire.ClientConfig{ClientID: "ottla"})
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.Do(ctx, req)
+}
+
+// reportsOf returns the report of a node, if the tags of its response have one.
+func (n *Node) reportsOf(id model.NodeID, tags *kmsg.Tags) (reports []condition.Report) {
+	tags.Each(func(tag uint32, value []byte) {
 		if tag == feature.ConditionsTag && json.Unmarshal(value, &reports) != nil {
 			reports = nil
 		}
 	})
-	// The address of a controller that was removed may belong to another node by now.
+	// The address of a node that was removed may belong to another one by now.
 	return slices.DeleteFunc(reports, func(report condition.Report) bool {
-		return report.Node != int32(c.ID) || report.Cluster != r.n.clusterID.String()
+		return report.Node != int32(id) || report.Cluster != n.clusterID.String()
 	})
 }

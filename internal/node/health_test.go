@@ -40,11 +40,12 @@ func newInspected(t *testing.T, brokers int, props map[string]string) *inspected
 	for id := 1; id <= brokers; id++ {
 		host := fmt.Sprintf("b%d", id)
 		all := map[string]string{
-			"ottla.http.listener":                      host + ":8080",
-			"replica.lag.time.max.ms":                  "30000", // the default
-			"transaction.state.log.replication.factor": "1",
-			"offsets.topic.num.partitions":             "1",
-			"offsets.topic.replication.factor":         fmt.Sprint(brokers),
+			"ottla.http.listener":                              host + ":8080",
+			"replica.lag.time.max.ms":                          "30000", // the default
+			"transaction.state.log.replication.factor":         "1",
+			"share.coordinator.state.topic.replication.factor": "1",
+			"offsets.topic.num.partitions":                     "1",
+			"offsets.topic.replication.factor":                 fmt.Sprint(brokers),
 		}
 		maps.Copy(all, props)
 		c.hosts[host] = c.broker(id, nil, all)
@@ -92,17 +93,16 @@ func (c *inspected) wantHealth(pattern string) {
 	}
 }
 
-// wantCondition checks that /readyz and the metric of a host report a bad condition, and that the
-// probe of the Helm chart keeps the host reachable.
+// wantCondition checks that the body of /readyz and the metric of a host report a bad condition, and
+// that the host stays reachable with the probes of all releases.
 func (c *inspected) wantCondition(host string, kind condition.Kind) {
 	c.T.Helper()
 	addr := c.hosts[host].HTTPAddr()
-	status, text := get(c.T, c.Net, addr, "/readyz")
-	if status != http.StatusServiceUnavailable || !strings.Contains(text, condition.New(kind, "").Fix) {
-		c.T.Errorf("/readyz of %s is %d without the fix for %s: %s", host, status, kind, text)
-	}
-	if status, text := get(c.T, c.Net, addr, "/readyz?exclude=writes"); status != http.StatusOK {
-		c.T.Errorf("/readyz?exclude=writes of %s is %d: %s", host, status, text)
+	for _, probe := range []string{"/readyz", "/readyz?exclude=writes"} {
+		status, text := get(c.T, c.Net, addr, probe)
+		if status != http.StatusOK || !strings.Contains(text, condition.New(kind, "").Fix) {
+			c.T.Errorf("%s of %s is %d, want 200 with the fix for %s: %s", probe, host, status, kind, text)
+		}
 	}
 	series := fmt.Sprintf(`ottla_node_conditions{condition=%q,level="bad"}`, kind)
 	if v := scrape(c.T, c.Net, addr).value(series); v == "0" || v == "" {
@@ -110,7 +110,7 @@ func (c *inspected) wantCondition(host string, kind condition.Kind) {
 	}
 }
 
-// wantNothingBad checks health and the /readyz of all nodes.
+// wantNothingBad checks health and the strictest probe of all nodes.
 func (c *inspected) wantNothingBad() {
 	c.T.Helper()
 	for _, line := range c.health() {
@@ -119,8 +119,9 @@ func (c *inspected) wantNothingBad() {
 		}
 	}
 	for host, n := range c.hosts {
-		if status, text := get(c.T, c.Net, n.HTTPAddr(), "/readyz"); status != http.StatusOK {
-			c.T.Errorf("/readyz of %s is %d: %s", host, status, text)
+		status, text := get(c.T, c.Net, n.HTTPAddr(), restartProbe)
+		if status != http.StatusOK || strings.Contains(text, "bad: ") {
+			c.T.Errorf("%s of %s is %d: %s", restartProbe, host, status, text)
 		}
 	}
 }
@@ -315,5 +316,10 @@ func TestHealthNamesACoordinatorThatCannotWrite(t *testing.T) {
 		conn.commit("g", "t", 1, 2)
 		time.Sleep(20 * time.Second)
 		c.wantHealth(`^bad: broker 1: the group coordinator cannot write to 1 partition .* waits for broker 2$`)
+		failed := func(e condition.Entry) bool { return e.Name == "group" && e.State == condition.Failed }
+		if s := c.inspect(); !slices.ContainsFunc(s.PartList(), failed) ||
+			strings.Count(fmt.Sprint(s.Health()), "group coordinator") != 1 {
+			t.Errorf("the list is %+v, and health reports %v", s.PartList(), s.Health())
+		}
 	})
 }

@@ -37,6 +37,7 @@ func (n *Node) listenHTTP() error {
 	if err != nil {
 		return bindError(string(config.OttlaHTTPListener), addr, err)
 	}
+	socket = n.WatchListener(socket, Watch{Name: "http"})
 	h := &httpServer{socket: socket}
 	mux := http.NewServeMux()
 	for pattern, handler := range n.monitoringRoutes(h) {

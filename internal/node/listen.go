@@ -129,8 +129,13 @@ func (p *port) start(n *Node, h handler) {
 	if throttled > 0 {
 		throttled = max(throttled/max(1, len(s.BrokerListeners())), 1)
 	}
+	protected := p.Name == s.InterBroker() && len(s.BrokerListeners()) > 1
+	usage := p.own.Usage
+	if !protected { // otherwise it evicts the connections of other listeners instead of waiting
+		usage = func() (int, int) { return tighterUsage(p.own, limits) }
+	}
 	cfg := wire.Config{
-		Listener:     p.socket,
+		Listener:     n.WatchListener(p.socket, Watch{Name: p.Name, Usage: usage, essential: true}),
 		Name:         p.Name,
 		Log:          n.log(wireLogger),
 		Metrics:      n.metrics,
@@ -141,7 +146,7 @@ func (p *port) start(n *Node, h handler) {
 		Limits:       []*wire.Limits{limits},
 		Connected:    connected,
 		MaxThrottled: throttled,
-		Protected:    p.Name == s.InterBroker() && len(s.BrokerListeners()) > 1,
+		Protected:    protected,
 		IdleTimeout:  config.Span(s.Long(config.ConnectionsMaxIdleMs), time.Millisecond),
 	}
 	n.applySecurity(p, h, &cfg)
@@ -156,6 +161,16 @@ func (p *port) start(n *Node, h handler) {
 			}
 		}
 	}()
+}
+
+// tighterUsage returns the usage of the limit that is closer to being reached.
+func tighterUsage(a, b *wire.Limits) (open, limit int) {
+	open, limit = a.Usage()
+	otherOpen, otherLimit := b.Usage()
+	if limit == 0 || (otherLimit > 0 && otherLimit-otherOpen < limit-open) {
+		return otherOpen, otherLimit
+	}
+	return open, limit
 }
 
 // pipes returns the total number of pipes for the broker's listeners: an eighth of Linux's per-user

@@ -109,6 +109,7 @@ type Node struct {
 	// serviceConditions returns the problems of the services inside the node; see AddConditions.
 	serviceConditions atomic.Pointer[func() []condition.Condition]
 	partSources       partSources
+	last              lastBroker
 
 	logDirs        []*storage.LogDir // entries of log.dirs that could be opened, in order
 	meta           *storage.LogDir   // metadata.log.dir; may be one of logDirs
@@ -190,6 +191,7 @@ func newNode(cfg Config) *Node {
 	s := cfg.Settings
 	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
 	n.registerConditionMetrics()
+	n.registerPartMetrics()
 	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))
 	n.quotas = quota.NewMeters(clientRates(s))
 	for i := range n.limits {

@@ -1,15 +1,44 @@
 package node
 
 import (
+	"cmp"
+	"maps"
+	"net"
+	"slices"
 	"sync"
+	"time"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/tier/backup"
 )
 
 // partSources are the functions that report what should run in a node.
 type partSources struct {
 	mu  sync.Mutex
 	all []func() []condition.Part
+	// named has the listeners and their certificates. A listener that is opened again replaces its entries.
+	named map[string]func() []condition.Part
+}
+
+func (s *partSources) set(kind condition.PartKind, name string, source func() []condition.Part) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.named == nil {
+		s.named = make(map[string]func() []condition.Part)
+	}
+	s.named[string(kind)+" "+name] = source
+}
+
+func (s *partSources) list() (sources []func() []condition.Part) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(s.named)) {
+		sources = append(sources, s.named[key])
+	}
+	return append(sources, s.all...)
 }
 
 // AddParts makes the node also report the parts that source returns, such as a service inside it. The function must
@@ -20,13 +49,118 @@ func (n *Node) AddParts(source func() []condition.Part) {
 	n.partSources.all = append(n.partSources.all, source)
 }
 
-// Parts returns what should run in this node, and whether it does.
-func (n *Node) Parts() (parts []condition.Part) {
-	n.partSources.mu.Lock()
-	sources := n.partSources.all
-	n.partSources.mu.Unlock()
-	for _, source := range sources {
-		parts = append(parts, source()...)
+// Watch describes a listener for Node.WatchListener.
+type Watch struct {
+	// Name identifies the listener in the node. A later listener with the same name replaces it.
+	Name string
+	// Certificates is nil without TLS. Its owner must call Refresh.
+	Certificates *cert.Store
+	// Usage, if not nil, returns the number of open connections, and the limit at which new ones are not served.
+	Usage func() (open, limit int)
+
+	essential bool // see condition.Part.Essential
+}
+
+// WatchListener makes the node probe a listening TCP socket, and report it and its certificates as parts. The server
+// must accept from the returned listener, which hides the probes from it, and close that one. A listener that stays
+// closed is reported as failed.
+func (n *Node) WatchListener(socket net.Listener, w Watch) net.Listener {
+	probed := newProbedListener(w.Name, socket, n.cfg.Dial, w.Usage)
+	// The controller listeners of a migration belong to the guest, and the host reports them.
+	cmp.Or(n.host, n).partSources.set(condition.Listener, w.Name, func() []condition.Part {
+		parts := []condition.Part{probed.part()}
+		if w.Certificates != nil {
+			parts = append(parts, w.Certificates.Parts(time.Now())...)
+		}
+		return markEssential(parts, w.essential)
+	})
+	return probed
+}
+
+// WatchCertificates makes the node report certificates that were not passed to WatchListener, for example because
+// they are loaded later. A later call with the same name replaces them.
+func (n *Node) WatchCertificates(name string, store *cert.Store) {
+	n.watchCertificatesOf(name, store, false)
+}
+
+func (n *Node) watchCertificatesOf(name string, store *cert.Store, essential bool) {
+	n.partSources.set(condition.Certificate, name, func() []condition.Part {
+		return markEssential(store.Parts(time.Now()), essential)
+	})
+}
+
+func markEssential(parts []condition.Part, essential bool) []condition.Part {
+	for i := range parts {
+		parts[i].Essential = essential
 	}
 	return parts
+}
+
+// Parts returns what should run in this node, and whether it does. It does no I/O.
+func (n *Node) Parts() (parts []condition.Part) {
+	for _, source := range n.partSources.list() {
+		parts = append(parts, source()...)
+	}
+	if n.started.Load() && n.broker != nil {
+		parts = append(parts, n.coordinatorParts()...)
+		parts = append(parts, n.backupParts()...)
+	}
+	return condition.Distinct(parts)
+}
+
+func (n *Node) backupParts() []condition.Part {
+	if s := n.store.services.Load(); s != nil {
+		return s.backup.Parts()
+	}
+	failure := n.store.failure.Load()
+	if failure == nil || n.settings().Long(config.OttlaBackupIntervalMs) == 0 {
+		return nil
+	}
+	return []condition.Part{backup.ProblemPart(condition.Failed, (*failure).Error())}
+}
+
+// registerPartMetrics exports the number of parts in each state, and the names of as many as ottla.metrics.series
+// allows, those with problems first.
+func (n *Node) registerPartMetrics() {
+	c := n.metrics.NewCollector()
+	counts := c.Gauge("ottla_parts", "Number of things that should run, by kind and state.", "kind", "state")
+	problems := map[condition.Kind]metric.Emit{
+		condition.PartFailed: c.Gauge("ottla_part_failed",
+			"1 if the part has the condition part_failed, otherwise 0.", "kind", "name"),
+		condition.PartDegraded: c.Gauge("ottla_part_degraded",
+			"1 if the part has the condition part_degraded, otherwise 0.", "kind", "name"),
+	}
+	c.Register(func(s metric.Scrape) {
+		parts := n.Parts()
+		inState := make(map[condition.Part]int)
+		for _, p := range parts {
+			inState[condition.Part{Kind: p.Kind, State: p.State}]++
+		}
+		for _, kind := range condition.PartKinds() {
+			for _, state := range condition.States() {
+				counts(s, float64(inState[condition.Part{Kind: kind, State: state}]), string(kind), string(state))
+			}
+		}
+		for kind, gauge := range problems {
+			largest := n.metrics.Largest()
+			for labels, value := range partsWithCondition(parts, kind) {
+				largest.Add(value, labels[0], labels[1])
+			}
+			largest.Emit(s, gauge)
+		}
+	})
+}
+
+// partsWithCondition returns 1 or 0 for each kind and name of parts. Two certificates can have one name.
+func partsWithCondition(parts []condition.Part, kind condition.Kind) map[[2]string]float64 {
+	values := make(map[[2]string]float64)
+	for _, p := range parts {
+		labels := [2]string{string(p.Kind), p.Name}
+		if c, _ := p.Condition(); c.Kind == kind {
+			values[labels] = 1
+		} else if _, known := values[labels]; !known {
+			values[labels] = 0
+		}
+	}
+	return values
 }

@@ -1,43 +1,202 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// serveReadiness handles /readyz. It fails while the node has a bad condition, and lists all
-// conditions in the body. With ?exclude=writes it ignores them: a probe that routes clients must
-// keep a node with a full disk reachable, for reads and for the deletion that frees the space.
-func (n *Node) serveReadiness(h *httpServer, w http.ResponseWriter, r *http.Request) {
-	if !h.ready.Load() {
-		http.Error(w, "starting or stopping", http.StatusServiceUnavailable)
+// peerReportTimeout is how long the check for rolling restarts waits for the other brokers.
+const peerReportTimeout = 2 * time.Second
+
+// serveReadiness handles /readyz, which fails if this node cannot serve clients. Problems that other nodes may share do
+// not count, because they would take all nodes out of a load balancer at once. The body lists them.
+//
+// With ?check=restart it also fails while the node could not take over from another. The parameter exclude, which an
+// earlier release needed for routing clients, is ignored.
+func (n *Node) serveReadiness(_ *httpServer, w http.ResponseWriter, r *http.Request) {
+	check := r.URL.Query().Get("check")
+	if check != "" && check != "restart" {
+		http.Error(w, "unknown check; the only one is check=restart", http.StatusBadRequest)
 		return
 	}
-	var lines []string
-	ready := true
-	if !slices.Contains(r.URL.Query()["exclude"], "writes") {
-		for _, c := range n.conditions() {
-			lines = append(lines, fmt.Sprintf("%s: node %d: %s; %s", c.Level, n.cfg.Settings.NodeID(), c.What, c.Fix))
-			ready = ready && c.Level != condition.Bad
-		}
+	parts := n.Parts()
+	// The route needs no credentials, so it does not show the errors of services and their work.
+	parts = slices.DeleteFunc(parts, func(p condition.Part) bool { return !p.Essential })
+	conditions := n.conditionsWith(parts)
+
+	status := http.StatusServiceUnavailable
+	verdict := n.whyNotReady(parts)
+	if verdict == "" && check != "" {
+		verdict = n.whyNoRestart(r.Context(), conditions)
+	}
+	if verdict == "" {
+		status = http.StatusOK
+		verdict = "ready"
+	}
+	lines := []string{verdict}
+	for _, c := range conditions {
+		lines = append(lines, fmt.Sprintf("%s: node %d: %s; %s", c.Level, n.cfg.Settings.NodeID(), c.What, c.Fix))
+	}
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	_, _ = fmt.Fprintln(w, strings.Join(lines, "\n"))
+}
+
+// whyNotReady returns why /readyz fails, or "".
+func (n *Node) whyNotReady(parts []condition.Part) string {
+	h := n.http
+	if h == nil {
+		return ""
+	}
+	if !h.ready.Load() {
+		return "starting or stopping"
 	}
 	if !h.caught.Load() && n.broker != nil {
 		if behind, one := n.broker.CatchingUp(); behind > 0 {
-			lines = append(lines, fmt.Sprintf("catching up: %d replicas are not in sync yet, including %s",
-				behind, one))
-			ready = false
-		} else {
-			h.caught.Store(true)
+			return fmt.Sprintf("catching up: %d replicas are not in sync yet, including %s", behind, one)
+		}
+		h.caught.Store(true)
+	}
+
+	listeners := n.cfg.Settings.BrokerListeners()
+	if n.broker == nil {
+		listeners = n.cfg.Settings.ControllerListeners()
+	}
+	for _, l := range listeners {
+		failed := slices.ContainsFunc(parts, func(p condition.Part) bool {
+			return p.Kind == condition.Listener && p.Name == l.Name && p.State == condition.Failed
+		})
+		if !failed {
+			return ""
 		}
 	}
-	if !ready {
-		http.Error(w, strings.Join(lines, "\n"), http.StatusServiceUnavailable)
-		return
+	return "no listener accepts new clients"
+}
+
+// whyOutOfSync returns why the node could not take over from another, or "". The node must be serving.
+func (n *Node) whyOutOfSync(conditions []condition.Condition) string {
+	for _, c := range conditions {
+		switch c.Kind {
+		// With these, the node's own metadata may be too old to show that it has left the ISRs.
+		case condition.DiskFull, condition.DiskStalled, condition.DiskReadOnly, condition.DiskFailed,
+			condition.ControllerUnreachable:
+			return "out of sync: " + c.What
+		}
 	}
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, _ = fmt.Fprintln(w, strings.Join(slices.Insert(lines, 0, "ready"), "\n"))
+	if n.broker == nil {
+		if n.quorum != nil && n.quorum.Status().Leader == model.NoNode {
+			return "out of sync: this controller knows no active controller"
+		}
+		return ""
+	}
+	if self, ok := n.Image().Broker(n.cfg.Settings.NodeID()); !ok || self.Fenced {
+		return "out of sync: this broker is fenced"
+	}
+	if behind, one := n.broker.CatchingUp(); behind > 0 {
+		return fmt.Sprintf("out of sync: %d replicas are not in their ISR, including %s", behind, one)
+	}
+	return ""
+}
+
+// lastBroker remembers whether this broker is the one that passes the check for rolling restarts although it is out
+// of sync.
+type lastBroker struct {
+	asking atomic.Bool // one request at a time queries the other brokers
+	is     atomic.Bool
+}
+
+// whyNoRestart returns why the check for rolling restarts fails on a node that is ready, or "".
+//
+// Kubernetes has one probe for both routing and disruption budgets. If no broker is in sync, as when all disks are
+// full, one of them therefore passes, so that clients can still connect. The others keep the budget exhausted.
+func (n *Node) whyNoRestart(ctx context.Context, conditions []condition.Condition) string {
+	why := n.whyOutOfSync(conditions)
+	if why == "" || n.broker == nil {
+		n.last.is.Store(false)
+		return why
+	}
+	if n.last.asking.CompareAndSwap(false, true) {
+		n.last.is.Store(isLastBroker(int32(n.cfg.Settings.NodeID()), n.askBrokers(ctx)))
+		n.last.asking.Store(false)
+	}
+	if n.last.is.Load() {
+		return ""
+	}
+	return why
+}
+
+// peerReport is another broker's report, or the error of requesting it.
+type peerReport struct {
+	condition.Report
+	err error
+}
+
+// isLastBroker reports whether a broker that is ready but out of sync must pass the check, because no other does.
+func isLastBroker(self int32, peers []peerReport) bool {
+	// A broker that gets no sign from any other may be cut off from a cluster that works.
+	isolated := len(peers) > 0
+	for _, p := range peers {
+		var lookup *net.DNSError
+		isDown := errors.Is(p.err, syscall.ECONNREFUSED) || (errors.As(p.err, &lookup) && lookup.IsNotFound)
+		if p.err == nil || isDown {
+			isolated = false
+		}
+		if p.err == nil && !p.NotReady && (!p.OutOfSync || p.Node < self) {
+			return false
+		}
+	}
+	return !isolated
+}
+
+// askBrokers requests the reports of all other registered brokers, including fenced ones.
+func (n *Node) askBrokers(ctx context.Context) []peerReport {
+	ctx, cancel := context.WithTimeout(ctx, peerReportTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(slices.Collect(n.Image().Brokers()), func(b *image.Broker) bool {
+		return b.ID == n.cfg.Settings.NodeID()
+	})
+	peers := make([]peerReport, len(others))
+	var wg sync.WaitGroup
+	for i, b := range others {
+		wg.Go(func() { peers[i] = n.askBroker(ctx, b) })
+	}
+	wg.Wait()
+	return peers
+}
+
+// askBroker requests the report of one broker. One that responds without a report counts as ready and in sync.
+func (n *Node) askBroker(ctx context.Context, b *image.Broker) peerReport {
+	endpoint, ok := b.Endpoint(n.cfg.Settings.InterBroker())
+	if !ok {
+		return peerReport{err: errors.New("it has no inter-broker listener")}
+	}
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	req.SetVersion(2)                                 // the first with tagged fields
+	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no partitions
+	req.UnknownTags.Set(feature.ConditionsTag, []byte(feature.OfNode))
+	resp, err := requestOnce(ctx, n.dialBrokers(), endpoint.Address(), req)
+	if err != nil {
+		return peerReport{err: err}
+	}
+	if reports := n.reportsOf(b.ID, &resp.(*kmsg.DescribeLogDirsResponse).UnknownTags); len(reports) > 0 {
+		return peerReport{Report: reports[0]}
+	}
+	return peerReport{}
 }

@@ -70,12 +70,14 @@ type Voter struct {
 	Lag    int64  `json:"lag"`       // number of records behind the active controller
 	Silent int64  `json:"silent_ms"` // time since its last fetch; -1 if it has not fetched since the last election
 
-	cannotWrite bool // it has reported that its metadata directory is full or stalled
+	contact     int64 // time of its last fetch by the active controller's clock, in Unix milliseconds
+	cannotWrite bool  // it has reported that its metadata directory is full or stalled
+	dead        bool  // it has fetched recently, but its node has stopped since
 }
 
 // Healthy reports whether the voter counts toward the majority: it has fetched in the last 5
-// seconds, lags by at most 1000 records, and can write the next one.
-func (v Voter) Healthy() bool { return v.caughtUp() && !v.cannotWrite }
+// seconds, lags by at most 1000 records, can write the next one, and is not known to be dead.
+func (v Voter) Healthy() bool { return v.caughtUp() && !v.cannotWrite && !v.dead }
 
 func (v Voter) caughtUp() bool { return v.Lag <= 1000 && v.Silent >= 0 && v.Silent <= 5000 }
 

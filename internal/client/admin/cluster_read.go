@@ -311,7 +311,13 @@ func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
 		if v.LastFetchTimestamp > 0 {
 			silent = now - v.LastFetchTimestamp
 		}
-		s.Voters = append(s.Voters, Voter{ID: v.ReplicaID, Role: role, Lag: end - v.LogEndOffset, Silent: silent})
+		s.Voters = append(s.Voters, Voter{
+			ID:      v.ReplicaID,
+			Role:    role,
+			Lag:     end - v.LogEndOffset,
+			Silent:  silent,
+			contact: v.LastFetchTimestamp,
+		})
 	}
 	sortBy(s.Voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
 }

@@ -95,7 +95,7 @@ func (s *Cluster) placement() (found []Problem) {
 }
 
 // impossibleFactors reports topics that cannot be created on first use because their replication
-// factor exceeds the number of live brokers.
+// factor exceeds the number of live brokers. Ottla's nodes report those of the coordinators themselves.
 func (s *Cluster) impossibleFactors() (found []Problem) {
 	live := 0
 	for _, b := range s.Brokers {
@@ -123,7 +123,8 @@ func (s *Cluster) impossibleFactors() (found []Problem) {
 		{"default.replication.factor", "", Warn, "a topic can be created only with an explicit replication factor"},
 	} {
 		exists := slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Topic == c.topic })
-		if n := s.factors[c.property]; n > live && !exists {
+		reported := c.topic != "" && s.reportsCoordinators()
+		if n := s.factors[c.property]; n > live && !exists && !reported {
 			found = append(found, Problem{
 				c.level,
 				fmt.Sprintf("%s=%d exceeds the %s: %s",
@@ -162,7 +163,7 @@ func (c *Client) checkDisks(ctx context.Context, s *Cluster) ([]Problem, error) 
 
 // reportsFull reports whether Health already lists a log directory as full.
 func (s *Cluster) reportsFull(broker int32, dir string) bool {
-	return slices.ContainsFunc(s.nodeProblems(broker), func(p Problem) bool {
+	return slices.ContainsFunc(s.problemsOf(s.node(broker)), func(p Problem) bool {
 		return strings.Contains(p.What, dir+" is full")
 	})
 }

@@ -16,9 +16,14 @@ const (
 	fixRetryLater  = "check the active controller, then retry"
 )
 
-// Health checks the nodes, partitions, brokers and controller quorum, and returns the problems
-// found. The nodes' own conditions, such as a full disk, are known only after InspectCluster.
+// Health checks the nodes, partitions, brokers, controller quorum and PartList, and returns the
+// problems found. The nodes' own conditions, such as a full disk, are known only after InspectCluster.
 func (s *Cluster) Health() []Problem {
+	return append(s.HealthWithoutParts(), s.partHealth()...)
+}
+
+// HealthWithoutParts is Health for a caller that shows the PartList itself.
+func (s *Cluster) HealthWithoutParts() []Problem {
 	return slices.Concat(s.nodeHealth(), s.partitionHealth(), s.brokerHealth(), s.quorumHealth())
 }
 
@@ -211,6 +216,12 @@ func (s *Cluster) quorumHealth() (out []Problem) {
 				fmt.Sprintf("controller %d has not contacted the active controller since the last election", v.ID),
 				fixController,
 			})
+		} else if v.dead {
+			out = append(out, Problem{
+				Warn,
+				fmt.Sprintf("controller %d does not respond, and has stopped contacting the active controller", v.ID),
+				fixController,
+			})
 		} else if !v.caughtUp() {
 			out = append(out, Problem{
 				Warn,
@@ -270,16 +281,14 @@ func (s *Cluster) RestartCheck(id int32) (out []Problem) {
 			out = append(out, s.problemsOf(n)...)
 		}
 	}
+	out = append(out, s.partObstacles(id)...)
 	up := 0
-	voter := false
 	for _, v := range s.Voters {
-		if v.ID == id {
-			voter = true
-		} else if v.Healthy() {
+		if v.ID != id && v.Healthy() {
 			up++
 		}
 	}
-	if voter && len(s.Voters) > 1 && 2*up <= len(s.Voters) {
+	if s.isVoter(id) && len(s.Voters) > 1 && 2*up <= len(s.Voters) {
 		out = append(out, Problem{
 			Bad,
 			fmt.Sprintf("the controller quorum would lose its majority: only %d of the %d other voters are caught up",

@@ -17,15 +17,6 @@ import (
 // for it rejects writes.
 const largeBatch = 1 << 20
 
-// nodeProblems returns the problems that InspectCluster has found with one node.
-func (s *Cluster) nodeProblems(id int32) []Problem {
-	at := slices.IndexFunc(s.nodes, func(n nodeState) bool { return n.id == id })
-	if at < 0 {
-		return nil
-	}
-	return s.problemsOf(s.nodes[at])
-}
-
 // nodeHealth returns the problems of all nodes.
 func (s *Cluster) nodeHealth() (out []Problem) {
 	denied := false
@@ -45,13 +36,11 @@ func (s *Cluster) nodeHealth() (out []Problem) {
 	return out
 }
 
+// problemsOf returns the problems of a node, without those of its parts.
 func (s *Cluster) problemsOf(n nodeState) (out []Problem) {
-	name := fmt.Sprintf("broker %d", n.id)
-	if n.controller {
-		name = fmt.Sprintf("controller %d", n.id)
-	}
+	name := n.name()
 	b := deref(s.Broker(n.id))
-	conditions := deref(n.report).Conditions
+	conditions := n.ownConditions()
 	switch {
 	case n.report != nil:
 	case n.silent() && (n.fenced || b.State != "live"):

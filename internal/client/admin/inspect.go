@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -41,6 +42,21 @@ type nodeState struct {
 	dirs   []kmsg.DescribeLogDirsResponseDir
 	// staleAt is the offset of the newest metadata, if the node has stopped applying it; otherwise 0.
 	staleAt int64
+}
+
+// node returns the state of a node, which is empty if it was not asked.
+func (s *Cluster) node(id int32) nodeState {
+	if at := slices.IndexFunc(s.nodes, func(n nodeState) bool { return n.id == id }); at >= 0 {
+		return s.nodes[at]
+	}
+	return nodeState{id: id}
+}
+
+func (n nodeState) name() string {
+	if n.controller {
+		return fmt.Sprintf("controller %d", n.id)
+	}
+	return fmt.Sprintf("broker %d", n.id)
 }
 
 // silent reports whether the node has sent no response, not even an error code.
@@ -84,11 +100,12 @@ func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
 			return n.id == v.ID && deref(n.report).MetadataBlocked
 		})
 	}
+	full.findDeadVoters(ctx, source)
 	return full, nil
 }
 
-// InspectNodes returns the problems of single nodes, by node ID. They are a part of those that
-// Cluster.Health returns. The cost does not depend on the number of partitions.
+// InspectNodes returns the problems of single nodes, by node ID. Cluster.Health returns them too,
+// and those of the whole cluster, such as a failed connector. It reads no metadata of partitions.
 func (c *Client) InspectNodes(ctx context.Context) (map[int32][]Problem, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
@@ -98,7 +115,7 @@ func (c *Client) InspectNodes(ctx context.Context) (map[int32][]Problem, error) 
 	}
 	found := make(map[int32][]Problem)
 	for _, n := range slices.Concat(s.nodes, askControllers(ctx, source)) {
-		found[n.id] = s.problemsOf(n)
+		found[n.id] = append(s.problemsOf(n), n.partProblems(func(condition.Part) bool { return true })...)
 	}
 	return found, nil
 }

@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -14,6 +15,8 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const (
@@ -27,6 +30,7 @@ const (
 type diagnosis struct {
 	problems []admin.Problem // the bad ones first
 	moves    []admin.RunningMove
+	parts    []condition.Entry
 }
 
 // diagnose runs the checks of `ottla doctor`. With an error, the result has the findings so far.
@@ -41,8 +45,9 @@ func diagnose(r *web.Request) (diagnosis, error) {
 			return d, err
 		}
 		d.moves = c.Status().Moves
+		d.parts = c.PartList()
 		d.problems, err = r.Admin.Diagnose(ctx, c, sampleInterval)
-		d.problems = append(d.problems, failedConnectors(ctx, r.Connect())...)
+		d.problems = append(d.problems, failedConnectors(ctx, r.Connect(), d.parts)...)
 
 		// "bad" sorts before "warn".
 		slices.SortStableFunc(d.problems, func(a, b admin.Problem) int {
@@ -70,7 +75,8 @@ func (d *diagnosis) addNodeProblems(r *web.Request) {
 	d.problems = append(missing, d.problems...)
 }
 
-func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Problem) {
+// failedConnectors returns the failures that a worker reports and the nodes do not, as with Apache Kafka.
+func failedConnectors(ctx context.Context, connect *web.REST, parts []condition.Entry) (found []admin.Problem) {
 	type unit struct{ State string }
 	var all map[string]struct {
 		Status struct {
@@ -89,7 +95,8 @@ func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Pro
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if s := all[name].Status; slices.Contains(append(s.Tasks, s.Connector), unit{"FAILED"}) {
+		s := all[name].Status
+		if slices.Contains(append(s.Tasks, s.Connector), unit{"FAILED"}) && !listsFailure(parts, name) {
 			found = append(found, admin.Problem{
 				Level: admin.Bad,
 				What:  connectorPrefix + name + failedSuffix,
@@ -98,6 +105,45 @@ func failedConnectors(ctx context.Context, connect *web.REST) (found []admin.Pro
 		}
 	}
 	return found
+}
+
+// listsFailure reports whether a connector or one of its tasks is among the failed parts.
+func listsFailure(parts []condition.Entry, connector string) bool {
+	return slices.ContainsFunc(parts, func(e condition.Entry) bool {
+		return e.State == condition.Failed && connectorOf(e.Kind, e.Name) == connector
+	})
+}
+
+// connectorOf returns the connector that a part belongs to, or "".
+func connectorOf(kind condition.PartKind, name string) string {
+	switch kind {
+	case condition.Connector:
+		return name
+	case condition.Task: // it is named like a partition
+		return topicOfPartition(name)
+	}
+	return ""
+}
+
+// partTable lists what should run, the problems first.
+func partTable(r *web.Request, parts []condition.Entry) ui.Node {
+	type row = condition.Entry
+	tones := map[condition.State]ui.Tone{
+		condition.Working: ui.Good, condition.Degraded: ui.Warn, condition.Failed: ui.Bad,
+	}
+	urgency := map[condition.State]int{condition.Degraded: 1, condition.Failed: 2}
+	rows := slices.Clone(parts)
+	slices.SortStableFunc(rows, func(a, b row) int { return urgency[b.State] - urgency[a.State] })
+	table := ui.Table[row]{Label: "parts", URL: r.URL, Prefix: "parts_", Rows: rows, Columns: []ui.Column[row]{
+		{Title: "State", Cell: func(e row) ui.Node {
+			return ui.Badge(cmp.Or(tones[e.State], ui.Neutral), string(e.State))
+		}},
+		{Title: "Kind", Cell: func(e row) ui.Node { return strings.ReplaceAll(string(e.Kind), "_", " ") }},
+		{Title: "Name", Cell: func(e row) ui.Node { return e.Name }},
+		{Title: "Nodes", Wide: true, Cell: func(e row) ui.Node { return human.IDs(e.Nodes) }},
+		{Title: "Detail", Wide: true, Wrap: true, Cell: func(e row) ui.Node { return cmp.Or(e.Cause, e.Detail) }},
+	}}
+	return ui.If(len(rows) > 0, ui.Card("What should run", nil, table))
 }
 
 // sentence states the cluster's health. It says "Healthy" only if all checks have run; err is that

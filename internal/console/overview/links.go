@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/kafka/condition"
 )
 
 // The text around the name in the finding about a failed connector.
@@ -64,8 +65,9 @@ func (s subjects) pages(what string) (refs []ui.Ref) {
 		}
 	}
 
-	if rest, ok := strings.CutPrefix(what, connectorPrefix); ok {
-		name := strings.TrimSuffix(rest, failedSuffix)
+	part, _, _ := strings.Cut(strings.TrimSuffix(what, failedSuffix), ": ")
+	kind, name, _ := strings.Cut(part, " ")
+	if name = connectorOf(condition.PartKind(kind), name); name != "" {
 		add("Connector "+name, "connectors", name)
 		return refs
 	}

@@ -21,6 +21,8 @@ func TestFindingsLinkToTheirSubjects(t *testing.T) {
 		"hanging transaction: read_committed consumers of orders-0 block": "/transactions /topics/orders",
 		"the controller quorum has no leader":                             "/brokers",
 		"connector a/b has failed":                                        "/connectors/a%2Fb",
+		"connector my-sink: broker 1 has failed":                          "/connectors/my-sink",
+		"task my-sink-0: it has failed":                                   "/connectors/my-sink",
 	} {
 		var got []string
 		for _, page := range known.pages(what) {

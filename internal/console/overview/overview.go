@@ -117,6 +117,7 @@ func page(r *web.Request) (*ui.Page, error) {
 			findings(checks, subjectsOf(r, checks), checksErr),
 			ui.If(n.topics == 0, firstSteps(r)), charts(r, usage),
 			ui.Grid(busiest(c, usage), largestLags(lags, lagsErr), disks(usage)), moves(checks.moves),
+			partTable(r, checks.parts),
 		},
 	}, nil
 }

@@ -1,10 +1,13 @@
 // Package condition defines the problems that a node knows about itself, such as a full disk or a
 // partition whose writes do not complete.
 //
-// A node computes one list of conditions, from memory only. That list decides /readyz, is exported
-// as the metric ottla_node_conditions, and reaches `ottla cluster health`, `ottla doctor` and the
-// console as a Report. A Condition carries its own level and text, so a command can show the
-// conditions of a newer node.
+// A node computes one list of conditions, from memory only. That list is exported as the metric
+// ottla_node_conditions, and reaches `ottla cluster health`, `ottla doctor` and the console as a
+// Report. A Condition carries its own level and text, so a command can show the conditions of a
+// newer node.
+//
+// A list of known problems would call anything else healthy. A node therefore also lists each Part
+// that its configuration and the stored state say should run, and a part that does not is a condition.
 package condition
 
 import "slices"
@@ -37,7 +40,7 @@ const (
 // Definition holds what all conditions of one kind have in common.
 type Definition struct {
 	Kind Kind
-	// Level is Bad if writes fail or may fail at any moment.
+	// Level is Bad if a part has failed, or if writes fail or may fail at any moment.
 	Level string
 	Fix   string
 }
@@ -178,4 +181,8 @@ type Report struct {
 	Parts []Part `json:"parts,omitempty"`
 	// MetadataBlocked means that the node cannot append to its metadata log: the disk is full or stalled.
 	MetadataBlocked bool `json:"metadata_blocked,omitempty"`
+	// NotReady means that the node's /readyz fails.
+	NotReady bool `json:"not_ready,omitempty"`
+	// OutOfSync means that the node is ready, but could not take over from another.
+	OutOfSync bool `json:"out_of_sync,omitempty"`
 }

@@ -16,7 +16,11 @@ func TestEachKindHasAnAlertRuleWithItsLevelAndFix(t *testing.T) {
 	}
 	severities := map[string]string{condition.Bad: "critical", condition.Warn: "warning"}
 	for _, d := range condition.Definitions() {
-		_, rest, _ := strings.Cut(string(text), fmt.Sprintf("ottla_node_conditions{condition=%q} > 0", d.Kind))
+		expr := fmt.Sprintf("ottla_node_conditions{condition=%q} > 0", d.Kind)
+		if d.Kind == condition.PartFailed || d.Kind == condition.PartDegraded { // these rules name the part
+			expr = fmt.Sprintf("(ottla_%s) > 0", d.Kind)
+		}
+		_, rest, _ := strings.Cut(string(text), expr)
 		rule, _, _ := strings.Cut(rest, "- alert:")
 		rule = strings.ToLower(strings.ReplaceAll(rule, "''", "'"))
 		if !strings.Contains(rule, "severity: "+severities[d.Level]) ||

@@ -1,5 +1,7 @@
 package condition
 
+import "strings"
+
 // PartKind is a kind of thing that should run. The values are label values of a metric, and must not change.
 type PartKind string
 
@@ -15,6 +17,21 @@ const (
 	Table          PartKind = "table"
 	BackupSchedule PartKind = "backup_schedule"
 )
+
+// PartKinds returns all kinds of parts, each before those that depend on it.
+func PartKinds() []PartKind {
+	return []PartKind{Listener, Certificate, Coordinator, Service, Connector, Task, View, Table, BackupSchedule}
+}
+
+// OfCluster reports whether parts of this kind exist once in a cluster, whichever nodes report them. Their problems
+// are not those of a node.
+func (k PartKind) OfCluster() bool {
+	switch k {
+	case Coordinator, Connector, Task, View, Table, BackupSchedule:
+		return true
+	}
+	return false
+}
 
 // State is what a part is doing. The values are label values of a metric, and must not change.
 type State string
@@ -33,27 +50,44 @@ const (
 	Failed   State = "failed"
 )
 
+// States returns all states. If nodes disagree about a part, the later one counts.
+func States() []State { return []State{Idle, Starting, Working, Paused, Degraded, Failed} }
+
 // Part is something that should run, according to the configuration or the stored state, and whether it does.
 type Part struct {
-	Kind  PartKind `json:"kind"`
-	Name  string   `json:"name"`
-	State State    `json:"state"`
-	Cause string   `json:"cause,omitempty"` // why it is not working
-	Fix   string   `json:"fix,omitempty"`
+	Kind   PartKind `json:"kind"`
+	Name   string   `json:"name"`
+	State  State    `json:"state"`
+	Detail string   `json:"detail,omitempty"` // such as an address or a date of expiry
+	Cause  string   `json:"cause,omitempty"`  // why it is not working
+	Fix    string   `json:"fix,omitempty"`
+
+	// HasCondition means that the node reports the problem as a condition of another kind, such as BackupFailing.
+	HasCondition bool `json:"has_condition,omitempty"`
+	// Essential means that the node needs the part to serve Kafka clients or to replicate.
+	Essential bool `json:"essential,omitempty"`
+	// BlocksStart means that the problem would keep the part from starting again.
+	BlocksStart bool `json:"blocks_start,omitempty"`
 }
 
-// Condition returns the problem that a part is, if it is one.
+// Condition returns the problem that a part is, if it is one and no other condition reports it.
 func (p Part) Condition() (_ Condition, isProblem bool) {
-	var c Condition
-	what := string(p.Kind) + " " + p.Name + ": " + p.Cause
-	switch p.State {
-	case Failed:
-		c = New(PartFailed, what)
-	case Degraded:
-		c = New(PartDegraded, what)
+	var kind Kind
+	switch {
+	case p.HasCondition:
+		return Condition{}, false
+	case p.State == Failed:
+		kind = PartFailed
+	case p.State == Degraded:
+		kind = PartDegraded
 	default:
-		return c, false
+		return Condition{}, false
 	}
+	what := strings.ReplaceAll(p.Cause, "\n", "; ")
+	if p.Kind != Coordinator { // its cause names it
+		what = string(p.Kind) + " " + p.Name + ": " + what
+	}
+	c := New(kind, what)
 	if p.Fix != "" {
 		c.Fix = p.Fix
 	}

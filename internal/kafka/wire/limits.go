@@ -64,6 +64,13 @@ func (l *Limits) Set(cfg LimitsConfig) {
 	evict(others, excess)
 }
 
+// Usage returns the number of connections and their limit, which is 0 if there is none.
+func (l *Limits) Usage() (open, limit int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.count, l.cfg.MaxConns
+}
+
 // evictableLocked returns the servers whose connections may be evicted to meet these limits. It
 // excludes protected servers, and a server whose own per-listener limits these are.
 func (l *Limits) evictableLocked() (servers []*Server) {

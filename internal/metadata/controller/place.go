@@ -95,6 +95,12 @@ func shuffle[T any](r *rand.Rand, s []T) {
 	r.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] })
 }
 
+// CheckReplicationFactor returns an error if a new topic could not get rf replicas.
+func CheckReplicationFactor(img *image.Image, rf int) error {
+	anyOrder := rand.New(rand.NewPCG(0, 0)) //nolint:gosec // the order of the brokers does not matter
+	return newPlacer(img, anyOrder).check(rf)
+}
+
 // check returns an error if a partition with rf replicas cannot be placed.
 func (p *placer) check(rf int) error {
 	if p.total < rf {

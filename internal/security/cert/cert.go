@@ -40,6 +40,7 @@ type Store struct {
 	fs       vfs.FS
 	listener string
 	current  atomic.Pointer[material]
+	failure  atomic.Pointer[error] // why the inputs last read are not in use; nil if they are
 
 	mu sync.Mutex // serializes Refresh
 	// seen is the digest of the inputs last read, valid or not. It is guarded by mu.
@@ -55,6 +56,10 @@ type material struct {
 	verify  bool // verify server host names against their certificates
 	server  *tls.Config
 	client  *tls.Config // client configuration, without ServerName set
+
+	// The certificates that Parts judges.
+	presented [][]stored
+	trusted   []stored
 }
 
 // Open loads a Store from a listener's properties.
@@ -82,14 +87,16 @@ func (s *Store) Refresh(settings *config.Config) (renewed bool, err error) {
 	} else {
 		s.seen = sum
 	}
-	if err != nil {
-		return false, err
+	var m *material
+	if err == nil {
+		m, err = s.next(own, &in)
 	}
-	m, err := s.next(own, &in)
 	if err != nil {
+		s.failure.Store(new(err))
 		return false, err
 	}
 	s.current.Store(m)
+	s.failure.Store(nil)
 	return true, nil
 }
 
@@ -111,11 +118,14 @@ func (s *Store) next(own *config.Config, in *inputs) (*material, error) {
 	}
 	if old := s.current.Load(); old != nil {
 		if err := sameOwners(own, old.chains, m.chains); err != nil {
-			return nil, err
+			return nil, ownerError{err}
 		}
 	}
 	return m, nil
 }
+
+// ownerError rejects a valid certificate as the replacement of the current one.
+type ownerError struct{ error }
 
 // Server returns the TLS configuration for connections accepted by the listener.
 func (s *Store) Server() *tls.Config {
@@ -282,6 +292,7 @@ func (in *inputs) material(own *config.Config) (*material, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", in.keyName, err)
 		}
+		m.presented = presentedChains(m.chains, in.keyName)
 	}
 	if in.trust != nil {
 		certs, err := parseTruststore(
@@ -296,6 +307,7 @@ func (in *inputs) material(own *config.Config) (*material, error) {
 		m.roots = x509.NewCertPool()
 		for _, c := range certs {
 			m.roots.AddCert(c)
+			m.trusted = append(m.trusted, stored{Certificate: c, source: in.trustName, trusted: true})
 		}
 	}
 	if m.rules, err = parseRules(own.String(config.SSLPrincipalMappingRules)); err != nil {

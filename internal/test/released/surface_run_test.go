@@ -340,6 +340,7 @@ func (p *product) cluster() {
 	p.exit("replicas cannot be moved", "cluster drain 2 --execute")
 	p.close(second)
 	p.await("topic describe pair -o json", `"in_sync":[1]`)
+	p.json("cluster health --all")
 	for line, more := range map[string][]string{
 		"cluster health": nil, "cluster restart-check 1": nil, "doctor --for 0s": {p.t.TempDir()},
 	} {

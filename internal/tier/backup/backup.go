@@ -26,8 +26,6 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/metric"
@@ -89,48 +87,6 @@ func (s *Service) Run(ctx context.Context) error {
 	s.coordinator.run(ctx)
 	s.worker.close()
 	return nil
-}
-
-// Conditions returns the problems of backups. It does not block.
-func (s *Service) Conditions() []condition.Condition {
-	conditions := s.failureConditions()
-	if _, err := s.cfg.Broker.Settings().BackupKey(); err != nil {
-		what := "restore points leave out the secrets: " + err.Error()
-		conditions = append(conditions, condition.New(condition.BackupFailing, what))
-	}
-	return conditions
-}
-
-// failureConditions returns the problems of scheduled backups.
-func (s *Service) failureConditions() []condition.Condition {
-	status := s.coordinator.status()
-	if status.IntervalMs == 0 {
-		return nil
-	}
-	if !s.coordinates() {
-		return s.scheduleConditions()
-	}
-	if status.Error == "" {
-		return nil
-	}
-	what := "scheduled backups are failing: " + status.Error
-	if status.Last != nil {
-		age := time.Duration(status.AgeMs) * time.Millisecond
-		what += fmt.Sprintf("; the last restore point is %v old", age.Round(time.Second))
-	}
-	return []condition.Condition{condition.New(condition.BackupFailing, what)}
-}
-
-// scheduleConditions returns the conditions of a broker that has an interval and does not coordinate.
-func (s *Service) scheduleConditions() []condition.Condition {
-	s.coordinator.mu.Lock()
-	defer s.coordinator.mu.Unlock()
-	if !s.coordinator.unscheduled {
-		return nil
-	}
-	what := fmt.Sprintf("scheduled backups do not run: broker %d coordinates them, and lacks %s or %s",
-		s.coordinatorID(), config.OttlaTierURL, config.OttlaBackupIntervalMs)
-	return []condition.Condition{condition.New(condition.BackupFailing, what)}
 }
 
 func (s *Service) registerMetrics() {

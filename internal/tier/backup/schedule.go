@@ -58,6 +58,8 @@ type coordinator struct {
 	err     error
 	// unscheduled is set if this broker has an interval, and the coordinator has none.
 	unscheduled bool
+	// scheduledSince is since when this broker has coordinated with an interval; zero if it does not coordinate.
+	scheduledSince time.Time
 }
 
 // job is one backup.
@@ -139,6 +141,7 @@ func (c *coordinator) run(ctx context.Context) {
 			c.checkSchedule(ctx)
 			continue
 		}
+		c.noteSchedule()
 		if j := c.nextJob(); j != nil {
 			c.runJob(ctx, j)
 			c.nextTidy = time.Time{}
@@ -163,6 +166,7 @@ func (c *coordinator) resign() {
 	c.loaded = false
 	c.last = nil
 	c.err = nil
+	c.scheduledSince = time.Time{}
 }
 
 // checkSchedule finds out whether the coordinator lacks the interval that this broker has. No backup would

@@ -24,7 +24,7 @@ groups:
         annotations:
           summary: '{{ $value }} partitions have no leader'
           description: 'Start the brokers that host their replicas. `ottla cluster health` lists the first affected partitions, and `ottla topic describe` shows the missing replicas.'
-      # The next rules fire for the conditions that `ottla cluster health` and /readyz report, which have
+      # The next rules fire for the conditions that `ottla cluster health` reports, which has
       # the details. A node has already waited out short disturbances, so the rules need no delay.
       - alert: OttlaDiskRejectsWrites
         expr: 'ottla_node_conditions{condition="disk_full"} > 0'
@@ -122,6 +122,22 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} keeps expired tombstones for absent replicas'
           description: 'Start the absent brokers, or move their replicas with `ottla cluster reassign`.'
+      # One alert for each listener, certificate, coordinator, service, connector, task, view or table, however many
+      # nodes report it. A part can fail for a moment while its node restarts.
+      - alert: OttlaPartFailed
+        expr: 'max by (kind, name) (ottla_part_failed) > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.kind }} {{ $labels.name }} does not work'
+          description: 'Remove the cause, which `ottla cluster health` shows.'
+      - alert: OttlaPartDegraded
+        expr: 'max by (kind, name) (ottla_part_degraded) > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.kind }} {{ $labels.name }} needs attention'
+          description: 'Remove the cause, which `ottla cluster health` shows.'
       - alert: OttlaUnderReplicated
         expr: 'ottla_replicas_under_replicated > 0'
         for: 10m

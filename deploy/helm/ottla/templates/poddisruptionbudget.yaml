@@ -1,4 +1,4 @@
-# A pod is available once its replicas are in sync, so evictions wait as a rolling update does.
+# A pod is available only while its replicas are in sync, so no other is evicted meanwhile.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -153,10 +153,10 @@ spec:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
-          # /readyz fails after a start until every replica on the node is back in its ISR. A node
-          # that cannot write must stay in the Service, for reads and for the deletion that frees its disk.
+          # This fails while the node is out of sync, so that no second pod is evicted. It never fails on all pods
+          # that can serve, which would empty the Services. An earlier image needs exclude=writes for that.
           readinessProbe:
-            httpGet: {path: "/readyz?exclude=writes", port: http}
+            httpGet: {path: "/readyz?check=restart&exclude=writes", port: http}
             periodSeconds: 2
             timeoutSeconds: 5
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}

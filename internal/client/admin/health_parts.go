@@ -1,0 +1,114 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// PartList returns what should run in the cluster, and whether it does, with each part once. It needs InspectCluster,
+// and is empty for Apache Kafka and earlier releases of Ottla.
+func (s *Cluster) PartList() []condition.Entry {
+	// The other nodes' view of the cluster's parts may be old.
+	anyCurrent := slices.ContainsFunc(s.nodes, nodeState.current)
+	var reports []condition.Report
+	for _, n := range s.nodes {
+		if n.report == nil {
+			continue
+		}
+		report := *n.report
+		if anyCurrent && !n.current() {
+			report.Parts = n.ownParts()
+		}
+		reports = append(reports, report)
+	}
+	return condition.Merge(reports)
+}
+
+// current reports whether the node is a broker that reports parts, and whose metadata is up to date.
+func (n nodeState) current() bool {
+	return len(deref(n.report).Parts) > 0 && !n.controller && !n.fenced && n.staleAt == 0 && !n.impaired()
+}
+
+// ownParts returns the parts of the node itself, without those of the cluster.
+func (n nodeState) ownParts() []condition.Part {
+	return slices.DeleteFunc(slices.Clone(deref(n.report).Parts), func(p condition.Part) bool {
+		return p.Kind.OfCluster()
+	})
+}
+
+// ownConditions returns the node's conditions without those of parts. A node lists these too, for commands of earlier
+// releases.
+func (n nodeState) ownConditions() []condition.Condition {
+	ofParts := make(map[condition.Condition]bool)
+	for _, p := range deref(n.report).Parts {
+		if c, isProblem := p.Condition(); isProblem {
+			ofParts[c] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(deref(n.report).Conditions), func(c condition.Condition) bool {
+		return ofParts[c]
+	})
+}
+
+// partHealth returns the problems of the parts.
+func (s *Cluster) partHealth() (out []Problem) {
+	for _, e := range s.PartList() {
+		c, isProblem := e.Condition()
+		if !isProblem {
+			continue
+		}
+		switch {
+		case e.Kind.OfCluster():
+		case len(e.Nodes) == 1:
+			c.What = s.node(e.Nodes[0]).name() + ": " + c.What
+		default:
+			c.What = fmt.Sprintf("nodes %s: %s", human.IDs(e.Nodes), c.What)
+		}
+		out = append(out, Problem{Level(c.Level), c.What, c.Fix})
+	}
+	return out
+}
+
+// partProblems returns the problems of those of the node's own parts that selected accepts.
+func (n nodeState) partProblems(selected func(condition.Part) bool) (out []Problem) {
+	for _, p := range n.ownParts() {
+		if c, isProblem := p.Condition(); isProblem && selected(p) {
+			out = append(out, Problem{Level(c.Level), n.name() + ": " + c.What, c.Fix})
+		}
+	}
+	return out
+}
+
+// partObstacles returns the parts because of which a node should not be stopped. Services and their work are never
+// among them, because they move to other nodes or wait.
+func (s *Cluster) partObstacles(id int32) (out []Problem) {
+	stopping := s.node(id)
+	for _, p := range stopping.partProblems(func(p condition.Part) bool { return p.BlocksStart }) {
+		out = append(out, Problem{Bad, p.What + "; the node would not start again", p.Fix})
+	}
+
+	isDown := func(p condition.Part) bool { return p.Essential && p.State == condition.Failed }
+	own := stopping.ownParts()
+	isObstacle := func(p condition.Part) bool {
+		// If the node has the same problem, nothing is lost with it, and the repair may need its restart.
+		shared := slices.ContainsFunc(own, func(q condition.Part) bool {
+			return isDown(q) && q.Kind == p.Kind && (p.Kind == condition.Certificate || q.Name == p.Name)
+		})
+		return isDown(p) && !shared
+	}
+	for _, n := range s.nodes {
+		takesOver := s.sharesWith(id, n.id) || (s.isVoter(id) && s.isVoter(n.id))
+		if n.id != id && takesOver {
+			out = append(out, n.partProblems(isObstacle)...)
+		}
+	}
+	return out
+}
+
+// reportsCoordinators reports whether the nodes check the coordinators themselves.
+func (s *Cluster) reportsCoordinators() bool {
+	return slices.ContainsFunc(s.PartList(), func(e condition.Entry) bool { return e.Kind == condition.Coordinator })
+}

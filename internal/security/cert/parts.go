@@ -1,0 +1,199 @@
+package cert
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+)
+
+const (
+	// A certificate is reported during the last fifth of its lifetime, and for at most three weeks. A fixed
+	// time would report a short-lived certificate always, although it is renewed on schedule.
+	warningShare   = 5
+	longestWarning = 21 * 24 * time.Hour
+
+	// maxChosenCAs is the size above which a truststore is taken for a bundle of public CAs. Some of those
+	// have always expired, and no client uses them.
+	maxChosenCAs = 10
+	// maxChain ends the search for issuers among CAs that have signed each other.
+	maxChain = 8
+)
+
+const (
+	fixRenew  = "replace the certificate; the listener loads the new one without a restart"
+	fixClock  = "check the node's clock, or install a certificate that is already valid"
+	fixCA     = "add the CA's successor, and remove this certificate once nothing depends on it"
+	fixReload = "correct the file or the property"
+)
+
+// stored is a certificate with the file or property that holds it.
+type stored struct {
+	*x509.Certificate
+	source  string
+	trusted bool // it is in the truststore
+}
+
+// Parts returns the state of the certificates that connections depend on: those that the listener presents, their
+// issuers, and the CAs of its clients. It does no I/O.
+func (s *Store) Parts(now time.Time) (parts []condition.Part) {
+	m := s.current.Load()
+	var listed []*x509.Certificate
+	add := func(c stored, required bool) {
+		if !slices.ContainsFunc(listed, c.Equal) {
+			listed = append(listed, c.Certificate)
+			parts = append(parts, c.part(now, required))
+		}
+	}
+
+	for _, chain := range m.presented {
+		add(chain[0], true)
+		for depth, issuer := range issuers(chain[0], slices.Concat(m.trusted, chain[1:]), now) {
+			// Clients can have another path to a root than the upper end of the chain.
+			add(issuer, depth == 0 || issuer.trusted)
+		}
+	}
+	if m.server.ClientAuth != tls.NoClientCert || len(m.presented) == 0 {
+		anyValid := slices.ContainsFunc(m.trusted, func(c stored) bool { return c.validAt(now) })
+		for _, ca := range currentCAs(m.trusted, now) {
+			add(ca, !anyValid)
+		}
+	}
+
+	if err := s.failure.Load(); err != nil && len(parts) > 0 {
+		parts[0] = withReloadFailure(parts[0], *err)
+	}
+	return parts
+}
+
+func withReloadFailure(p condition.Part, err error) condition.Part {
+	cause := "its keystore or truststore cannot be reloaded, so the previous one stays in use: " + err.Error()
+	if p.State == condition.Working {
+		p.State = condition.Degraded
+		p.Cause = cause
+	} else {
+		p.Cause += "; " + cause
+	}
+	p.Fix = fixReload
+	p.BlocksStart = !errors.As(err, new(ownerError)) // a start has no previous certificate to compare with
+	return p
+}
+
+// part judges a certificate by its period of validity. One that is not required is at worst degraded.
+func (c stored) part(now time.Time, required bool) condition.Part {
+	until := c.NotAfter.UTC().Format(time.RFC3339)
+	p := condition.Part{
+		Kind:   condition.Certificate,
+		Name:   c.name(),
+		State:  condition.Degraded,
+		Detail: fmt.Sprintf("in %s, valid until %s", c.source, until),
+		Fix:    fixRenew,
+	}
+	if c.trusted {
+		p.Fix = fixCA
+	}
+	warning := min(c.NotAfter.Sub(c.NotBefore)/warningShare, longestWarning)
+	switch {
+	case now.After(c.NotAfter):
+		p.Cause = fmt.Sprintf("expired at %s (in %s)", until, c.source)
+	case now.Before(c.NotBefore):
+		p.Cause = fmt.Sprintf("not valid before %s (in %s)", c.NotBefore.UTC().Format(time.RFC3339), c.source)
+		p.Fix = fixClock
+	case c.NotAfter.Sub(now) < warning:
+		p.Cause = fmt.Sprintf("expires at %s (in %s)", until, c.source)
+	default:
+		p.State = condition.Working
+		p.Fix = ""
+	}
+	if required && !c.validAt(now) {
+		p.State = condition.Failed
+	}
+	return p
+}
+
+// name returns the subject, which may be empty if there are alternative names.
+func (c stored) name() string {
+	if subject := c.Subject.String(); subject != "" {
+		return subject
+	}
+	return cmp.Or(append(alternatives(c.Certificate), "without a name")...)
+}
+
+func (c stored) validAt(now time.Time) bool {
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
+}
+
+// outlasts reports whether c is of more use than other: it is valid and other is not, or it expires later.
+func (c stored) outlasts(other stored, now time.Time) bool {
+	if c.validAt(now) != other.validAt(now) {
+		return c.validAt(now)
+	}
+	return c.NotAfter.After(other.NotAfter)
+}
+
+// issued reports whether the names and key IDs make c an issuer of child. It verifies no signature.
+func (c stored) issued(child stored) bool {
+	hasKeyIDs := len(c.SubjectKeyId) > 0 && len(child.AuthorityKeyId) > 0
+	if hasKeyIDs && !bytes.Equal(c.SubjectKeyId, child.AuthorityKeyId) {
+		return false
+	}
+	return bytes.Equal(c.RawSubject, child.RawIssuer)
+}
+
+// issuers returns the path from a certificate's issuer towards a root, with the candidate that lasts longest at each
+// step.
+func issuers(c stored, candidates []stored, now time.Time) (path []stored) {
+	for len(path) < maxChain && !c.trusted && !c.issued(c) {
+		var best stored
+		for _, candidate := range candidates {
+			if candidate.issued(c) && (best.Certificate == nil || candidate.outlasts(best, now)) {
+				best = candidate
+			}
+		}
+		if best.Certificate == nil {
+			break
+		}
+		path = append(path, best)
+		c = best
+	}
+	return path
+}
+
+// currentCAs returns the CAs of a truststore that have no successor in it. For a bundle, it returns only the one that
+// lasts longest.
+func currentCAs(trusted []stored, now time.Time) []stored {
+	isBundle := len(trusted) > maxChosenCAs
+	return slices.DeleteFunc(slices.Clone(trusted), func(ca stored) bool {
+		return slices.ContainsFunc(trusted, func(other stored) bool {
+			return (isBundle || bytes.Equal(other.RawSubject, ca.RawSubject)) && other.outlasts(ca, now)
+		})
+	})
+}
+
+// presentedChains returns the parsed chains that a listener uses as a server or as a client.
+func presentedChains(chains []tls.Certificate, source string) (presented [][]stored) {
+	asServer := preferring(chains, x509.ExtKeyUsageServerAuth)
+	asClient := preferring(chains, x509.ExtKeyUsageClientAuth)
+	for _, chain := range chains {
+		same := func(c tls.Certificate) bool { return c.Leaf == chain.Leaf }
+		// Without any chain for clients, preferring returns all, also those that a newer one has replaced.
+		usedAsClient := len(asClient) < len(chains) && slices.ContainsFunc(asClient, same)
+		if !usedAsClient && !slices.ContainsFunc(asServer, same) {
+			continue
+		}
+		parsed := []stored{{Certificate: chain.Leaf, source: source}}
+		for _, der := range chain.Certificate[1:] {
+			if c, err := x509.ParseCertificate(der); err == nil {
+				parsed = append(parsed, stored{Certificate: c, source: source})
+			}
+		}
+		presented = append(presented, parsed)
+	}
+	return presented
+}

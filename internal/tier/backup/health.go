@@ -1,0 +1,135 @@
+package backup
+
+import (
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
+)
+
+const (
+	partName = "backups"
+	// shortestOverdue is the least time by which a scheduled restore point must be late to be reported.
+	shortestOverdue = 15 * time.Second
+)
+
+// Conditions returns the problems of backups. It does not block.
+func (s *Service) Conditions() (found []condition.Condition) {
+	for _, what := range []string{s.scheduleProblem(), s.keyProblem()} {
+		if what != "" {
+			found = append(found, condition.New(condition.BackupFailing, what))
+		}
+	}
+	return found
+}
+
+// Parts returns the state of the schedule, if there is one and this broker knows it. Its problems are among the
+// Conditions. It does not block.
+func (s *Service) Parts() []condition.Part {
+	status := s.coordinator.status()
+	if status.IntervalMs == 0 {
+		return nil
+	}
+	if cause := s.scheduleProblem(); cause != "" {
+		return []condition.Part{ProblemPart(condition.Failed, cause)}
+	}
+	if cause := s.keyProblem(); cause != "" {
+		return []condition.Part{ProblemPart(condition.Degraded, cause)}
+	}
+	if !s.coordinates() {
+		return nil
+	}
+	p := condition.Part{
+		Kind:   condition.BackupSchedule,
+		Name:   partName,
+		State:  condition.Working,
+		Detail: fmt.Sprintf("every %v", config.Span(status.IntervalMs, time.Millisecond)),
+	}
+	if status.Last == nil {
+		p.State = condition.Starting
+	}
+	return []condition.Part{p}
+}
+
+// ProblemPart returns the schedule as a part whose problem a condition of the kind BackupFailing reports.
+func ProblemPart(state condition.State, cause string) condition.Part {
+	return condition.Part{
+		Kind:         condition.BackupSchedule,
+		Name:         partName,
+		State:        state,
+		Cause:        cause,
+		Fix:          condition.New(condition.BackupFailing, cause).Fix,
+		HasCondition: true,
+	}
+}
+
+func (s *Service) keyProblem() string {
+	if _, err := s.cfg.Broker.Settings().BackupKey(); err != nil {
+		return "restore points leave out the secrets: " + err.Error()
+	}
+	return ""
+}
+
+// scheduleProblem returns why scheduled backups do not produce restore points, or "".
+func (s *Service) scheduleProblem() string {
+	status := s.coordinator.status()
+	if status.IntervalMs == 0 {
+		return ""
+	}
+	if !s.coordinates() {
+		return s.coordinatorProblem()
+	}
+	interval := config.Span(status.IntervalMs, time.Millisecond)
+	var what string
+	switch late := s.coordinator.lateness(interval); {
+	case status.Error != "":
+		what = "scheduled backups are failing: " + status.Error
+	case late > max(interval, shortestOverdue): // it hangs, or takes longer than the interval
+		what = fmt.Sprintf("scheduled backups are overdue: the next restore point was due %v ago",
+			late.Round(time.Second))
+	default:
+		return ""
+	}
+	if status.Last != nil {
+		age := time.Duration(status.AgeMs) * time.Millisecond
+		what += fmt.Sprintf("; the last restore point is %v old", age.Round(time.Second))
+	}
+	return what
+}
+
+// coordinatorProblem is scheduleProblem for a broker that has an interval and does not coordinate.
+func (s *Service) coordinatorProblem() string {
+	s.coordinator.mu.Lock()
+	defer s.coordinator.mu.Unlock()
+	if !s.coordinator.unscheduled {
+		return ""
+	}
+	return fmt.Sprintf("scheduled backups do not run: broker %d coordinates them, and lacks %s or %s",
+		s.coordinatorID(), config.OttlaTierURL, config.OttlaBackupIntervalMs)
+}
+
+// noteSchedule starts the time in which this broker answers for the schedule, so that the first backup after a start
+// or after setting the interval is not late at once.
+func (c *coordinator) noteSchedule() {
+	unscheduled := c.cfg.Broker.Settings().Long(config.OttlaBackupIntervalMs) == 0
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if unscheduled || c.scheduledSince.IsZero() {
+		c.scheduledSince = time.Now()
+	}
+}
+
+// lateness returns for how long the next restore point has been due.
+func (c *coordinator) lateness(interval time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.scheduledSince.IsZero() {
+		return 0
+	}
+	late := time.Since(c.scheduledSince)
+	if c.last != nil {
+		late = min(late, time.Since(c.lastAt)-interval)
+	}
+	return late
+}
