@@ -37,7 +37,7 @@ func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 	t.maintainedAt = time.Now()
 	err := t.loadOnce(ctx)
 	if errors.Is(err, iceberg.ErrUnavailable) {
-		t.warn(warnRetry, "cannot reach the catalog: "+err.Error())
+		t.warn(warnRetry, iceberg.WarnUnreachable+err.Error())
 		return nil
 	} else if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (t *table) runMaintenance(
 		err = errors.Join(err, t.adopt(next))
 	}
 	if err != nil {
-		t.warn(warnMaintenance, "maintenance failed: "+err.Error())
+		t.warn(warnMaintenance, iceberg.WarnMaintenance+err.Error())
 		return
 	}
 	delete(t.warnings, warnMaintenance)

@@ -1,7 +1,6 @@
 package iceberg
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -33,7 +32,7 @@ func (s *sink) report() {
 		}
 		for _, warning := range t.allWarnings() {
 			if len(progress.Warnings) < maxWarnings {
-				progress.Warnings = append(progress.Warnings, fmt.Sprintf("table %s: %s", name, warning))
+				progress.Warnings = append(progress.Warnings, iceberg.TableWarning(name, warning))
 			}
 		}
 	}

@@ -230,7 +230,7 @@ func (t *table) retry(ctx context.Context, operation func() error) error {
 			return fmt.Errorf("still failing after %v: %w", retryTimeout, err)
 		}
 		if !conflict {
-			t.warn(warnRetry, "retrying after an error of the catalog: "+err.Error())
+			t.warn(warnRetry, iceberg.WarnRetrying+err.Error())
 			t.report()
 		}
 		if backoff.Wait(ctx) != nil { // its jitter keeps tasks from conflicting again

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -29,10 +30,9 @@ Machine checks, for a node that runs or will run here: the open file limit, the 
 free space and fsync latency of the disk that holds DIR (default: the current directory).
 Acknowledgements wait for an fsync. The check writes a small file in DIR and removes it.
 
-SQL checks: persistent queries that have dropped late rows.
-
-Connect checks, with --connect-url: failed, unassigned and restarted connectors and tasks, skipped
-records, and the warnings of connectors.
+SQL and Connect checks: Ottla's nodes report the views, connectors, tasks and Iceberg tables that
+do not work or have warnings. On other clusters, doctor checks the views itself, and the connectors
+of the worker at --connect-url. That also adds those of a Java cluster, and restarted tasks.
 
 The exit code is 3 if a problem has the level bad, and 0 otherwise.`
 
@@ -83,6 +83,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 	}
 	checked := fmt.Sprintf("this machine (a 4 KB fsync takes %v)", machine.Fsync.Round(10*time.Microsecond))
 	var found []admin.Problem
+	var reported []condition.Entry
 	err = c.withHealth(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
 		checked = fmt.Sprintf(
 			"%s, %s, %s",
@@ -90,6 +91,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 			human.Count(len(s.Partitions), "partition", "partitions"),
 			checked,
 		)
+		reported = s.PartList()
 		found, err = a.Diagnose(ctx, s, f.over)
 		inStore, hasStore := a.CheckStore(ctx, s)
 		found = append(found, inStore...)
@@ -108,10 +110,10 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		}
 	}
 	if err == nil && h.Services != nil {
-		found = append(found, h.Services.DiagnoseQueries(ctx, c.client, c.timeout)...)
+		found = append(found, h.Services.DiagnoseQueries(ctx, c.client, c.timeout, reported)...)
 	}
 	if worker := c.endpoint(f.connect, "OTTLA_CONNECT_URL"); worker.URL != "" && h.Services != nil {
-		found = h.Services.Diagnose(ctx, worker, found)
+		found = h.Services.Diagnose(ctx, worker, found, reported)
 		checked = "connectors, " + checked
 	}
 	found = append(found, machine.Problems...)

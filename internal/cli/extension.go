@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/metric"
@@ -44,11 +45,12 @@ type Services interface {
 	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
 	Demo(ctx context.Context, d Demo, ready func()) error
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and
-	// corrects the fixes for their consumer groups.
-	Diagnose(ctx context.Context, worker Endpoint, cluster []admin.Problem) []admin.Problem
-	// DiagnoseQueries returns the problems of the persistent SQL queries of a cluster.
+	// corrects the fixes for their consumer groups. It does not repeat what the nodes have reported.
+	Diagnose(ctx context.Context, worker Endpoint, cluster []admin.Problem, reported []condition.Entry) []admin.Problem
+	// DiagnoseQueries returns the problems of the persistent SQL queries, unless the nodes have reported those.
 	DiagnoseQueries(
 		ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), timeout time.Duration,
+		reported []condition.Entry,
 	) []admin.Problem
 	Codecs
 }

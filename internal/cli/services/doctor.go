@@ -7,16 +7,23 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/services/workcheck"
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/worker"
 )
 
 // Diagnose adds the problems of the connectors of a worker's group to those of the cluster.
-func (services) Diagnose(ctx context.Context, e cli.Endpoint, cluster []admin.Problem) []admin.Problem {
+func (services) Diagnose(
+	ctx context.Context, e cli.Endpoint, cluster []admin.Problem, reported []condition.Entry,
+) []admin.Problem {
 	found := slices.Clone(cluster)
 	c := &rest{url: e.URL, config: e.CommandConfig, timeout: e.Timeout, peer: workerPeer("--connect-url")}
 	all, outage, err := c.statuses(ctx, nil)
@@ -29,41 +36,32 @@ func (services) Diagnose(ctx context.Context, e cli.Endpoint, cluster []admin.Pr
 	if outage != "" {
 		found = append(found, javaOutage(outage, all))
 	}
-	for group, name := range c.sinkGroups(ctx, all) {
-		for i, p := range found {
-			if strings.HasPrefix(p.What, "group "+group+" has no members") {
-				found[i].Fix = fmt.Sprintf(
-					"it holds the offsets of connector %s; run `ottla connect status %[1]s` for details",
-					output.Escape(name),
-				)
-			}
-		}
-	}
+	configs := c.configs(ctx)
 	for _, s := range all {
-		for _, r := range statusRows(s) {
-			add := func(level admin.Level, format string, a ...any) {
-				found = append(found, admin.Problem{
-					Level: level,
-					What:  output.Escape(r.located() + fmt.Sprintf(format, a...)),
-				})
-			}
-			switch {
-			case r.State == failed:
-				add(admin.Bad, " has failed%s: %s", r.position(), r.Detail)
-			case r.State == "UNASSIGNED":
-				add(admin.Warn, " is not assigned to a worker; if that lasts, check the workers' logs")
-			case r.Skipped != nil && *r.Skipped > 0:
-				add(admin.Warn, " has skipped %d of its records; the last error was: %s", *r.Skipped, r.LastError)
-			case r.Failures > 0:
-				add(admin.Warn, " has restarted after a failure (%d in all)%s; the last error was: %s",
-					r.Failures, r.position(), r.LastError)
-			}
-			for _, w := range r.Warnings {
-				add(admin.Warn, ": %s", connectstatus.Cause(w))
-			}
+		if s.Type != "source" {
+			explainSinkGroup(found, s.Name, configs[s.Name])
+		}
+		if !s.Connector.Details.Unreachable { // javaOutage has named it
+			found = append(found, workcheck.ConnectorProblems(s, configs[s.Name], reported, time.Now())...)
 		}
 	}
 	return found
+}
+
+// DiagnoseQueries returns the problems of the persistent queries, unless the nodes have reported those.
+func (services) DiagnoseQueries(
+	ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), timeout time.Duration,
+	reported []condition.Entry,
+) []admin.Problem {
+	if slices.ContainsFunc(reported, func(p condition.Entry) bool { return p.Kind == condition.View }) {
+		return nil
+	}
+	s := &session.Session{Connect: connect, Timeout: timeout}
+	queries, err := s.Queries(ctx)
+	if err != nil { // most users may not read the catalog, and the cluster's checks report an outage
+		return nil
+	}
+	return workcheck.QueryProblems(queries)
 }
 
 // javaOutage is the one problem for an unreachable Java cluster and all its connectors.
@@ -85,40 +83,28 @@ func javaOutage(outage string, all []worker.Status) admin.Problem {
 	}
 }
 
-// located is unit, with the runtime if there are two.
-func (r statusRow) located() string {
-	if r.Runtime == "" {
-		return r.unit()
-	}
-	return r.unit() + " (runtime " + r.Runtime + ")"
-}
-
-// sinkGroups returns the names of the sinks by their consumer groups.
-func (c *rest) sinkGroups(ctx context.Context, all []worker.Status) map[string]string {
+// configs returns the configs of the connectors by their names, or none if the user may not read them.
+func (c *rest) configs(ctx context.Context) map[string]map[string]string {
 	var expanded map[string]struct {
 		Info struct{ Config map[string]string }
 	}
-	_, _ = c.do(ctx, http.MethodGet, "/connectors?expand=info", nil, &expanded) // the user may not be allowed to read configs
-	groups := map[string]string{}
-	for _, s := range all {
-		if s.Type != "source" {
-			groups[cmp.Or(expanded[s.Name].Info.Config["consumer.override.group.id"], "connect-"+s.Name)] = s.Name
-		}
+	_, _ = c.do(ctx, http.MethodGet, "/connectors?expand=info", nil, &expanded)
+	configs := map[string]map[string]string{}
+	for name, connector := range expanded {
+		configs[name] = connector.Info.Config
 	}
-	return groups
+	return configs
 }
 
-// position returns the lag and the time of the last record in parentheses, as far as they are known.
-func (r statusRow) position() string {
-	var known []string
-	if r.Lag != nil {
-		known = append(known, fmt.Sprintf("lag %d", *r.Lag))
+// explainSinkGroup replaces the advice to delete an empty group, if that group has the offsets of a sink.
+func explainSinkGroup(problems []admin.Problem, sink string, config map[string]string) {
+	group := cmp.Or(config["consumer.override.group.id"], "connect-"+sink)
+	for i, p := range problems {
+		if strings.HasPrefix(p.What, "group "+group+" has no members") {
+			problems[i].Fix = fmt.Sprintf(
+				"it holds the offsets of connector %s; run `ottla connect status %[1]s` for details",
+				output.Escape(sink),
+			)
+		}
 	}
-	if r.LastRecord != nil {
-		known = append(known, "last record at "+r.LastRecord.String())
-	}
-	if len(known) == 0 {
-		return ""
-	}
-	return " (" + strings.Join(known, ", ") + ")"
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/services/workcheck"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -16,6 +17,7 @@ type embedded struct {
 	servers []*server
 	iceberg *catalogServer // of a node without a worker
 	console *nodeConsole   // nil until the servers have started
+	watcher *workcheck.Watcher
 }
 
 // Embed starts the services that a node's properties enable. They are ordinary clients of the node.
@@ -68,6 +70,7 @@ func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
 	if running.console, err = embedConsole(n, running.servers); err != nil {
 		return nil, errors.Join(err, running.Close(ctx))
 	}
+	running.watcher = watchStoredWork(n)
 	return running, nil
 }
 
@@ -89,6 +92,7 @@ func (e embedded) PrintWarnings(w io.Writer) {
 
 // Close closes the registry last, because the others may use it.
 func (e embedded) Close(ctx context.Context) (err error) {
+	e.watcher.Close()
 	e.console.close()
 	err = e.iceberg.close(ctx)
 	for _, s := range slices.Backward(e.servers) {

@@ -116,6 +116,9 @@ func listsFailure(parts []condition.Entry, connector string) bool {
 
 // connectorOf returns the connector that a part belongs to, or "".
 func connectorOf(kind condition.PartKind, name string) string {
+	if i := strings.LastIndexByte(name, '@'); i >= 0 { // the config topic follows, unless it is the default one
+		name = name[:i]
+	}
 	switch kind {
 	case condition.Connector:
 		return name

@@ -23,6 +23,7 @@ func TestFindingsLinkToTheirSubjects(t *testing.T) {
 		"connector a/b has failed":                                        "/connectors/a%2Fb",
 		"connector my-sink: broker 1 has failed":                          "/connectors/my-sink",
 		"task my-sink-0: it has failed":                                   "/connectors/my-sink",
+		"task my-sink-0@etl-configs: it has failed":                       "/connectors/my-sink",
 	} {
 		var got []string
 		for _, page := range known.pages(what) {

@@ -13,10 +13,16 @@ import (
 	"ottla.dev/ottla/internal/sql/catalog"
 )
 
+// The states of a Query that no runner reports.
+const (
+	StateDropping = "dropping"
+	StateNoRunner = "no runner"
+)
+
 // A Query is a persistent query, with the sum of what its runners report.
 type Query struct {
 	catalog.Entry
-	// Progress.State may also be "dropping" or "no runner". Its counts mean nothing without runners.
+	// Progress.State may also be StateDropping or StateNoRunner. Its counts mean nothing without runners.
 	catalog.Progress
 	Runners int
 }
@@ -57,7 +63,7 @@ func (c *call) queries(ctx context.Context) (all []Query, _ error) {
 	}
 	for _, e := range found.Entries() {
 		if e.Kind != catalog.Table {
-			all = append(all, summarize(e, reports))
+			all = append(all, Summarize(e, reports))
 		}
 	}
 	return all, nil
@@ -77,7 +83,8 @@ func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error
 	return reports, nil
 }
 
-func summarize(e catalog.Entry, reports []catalog.Report) Query {
+// Summarize returns a query with the sum of the reports, which are those of the running runners, the oldest first.
+func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
 	q := Query{Entry: e}
 	timed := true
@@ -127,9 +134,9 @@ func summarize(e catalog.Entry, reports []catalog.Report) Query {
 	}
 	switch {
 	case e.Dropping:
-		q.State = "dropping"
+		q.State = StateDropping
 	case len(reports) == 0:
-		q.State = "no runner"
+		q.State = StateNoRunner
 	case q.State == "":
 		q.State = catalog.Starting
 	}
@@ -174,7 +181,7 @@ func (c *call) show(ctx context.Context, open Opener) error {
 			corrected, lateTopic,
 		})
 	}
-	if slices.ContainsFunc(queries, func(q Query) bool { return q.State == "no runner" }) {
+	if slices.ContainsFunc(queries, func(q Query) bool { return q.State == StateNoRunner }) {
 		c.options.Warn(NoRunner)
 	}
 	// Scripts select columns by their position, so a new one goes at the end.

@@ -18,7 +18,7 @@ func TestATaskInTwoReportsCountsOnce(t *testing.T) {
 		Bad:    5,
 		Counts: map[string]catalog.Counts{"0_0": {Late: 3, Bad: 1}, "0_1": {Bad: 4}},
 	}
-	q := summarize(e, []catalog.Report{
+	q := Summarize(e, []catalog.Report{
 		{Queries: map[string]catalog.Progress{e.Key(): crashed}},
 		{Queries: map[string]catalog.Progress{e.Key(): successor}},
 	})
@@ -54,7 +54,7 @@ func TestACrashedRunnerDoesNotHideTheStateOfItsSuccessor(t *testing.T) {
 		for i := range c.reports { // its clock is an hour ahead
 			add("second", c.second, time.Unix(3600, 0).Add(time.Duration(i)*catalog.ReportInterval))
 		}
-		if q := summarize(e, reports.Latest()); q.State != c.want.State || q.Lag != c.want.Lag {
+		if q := Summarize(e, reports.Latest()); q.State != c.want.State || q.Lag != c.want.Lag {
 			t.Errorf("%+v: got %s with a lag of %d", c, q.State, q.Lag)
 		}
 	}

@@ -112,7 +112,7 @@ var fences = []fence{
 	},
 	{
 		module + "/internal/sql/...",
-		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services",
+		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services/...",
 		"SQL is not part of the core build",
 	},
 	{

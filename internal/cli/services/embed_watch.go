@@ -1,0 +1,24 @@
+package services
+
+import (
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/services/workcheck"
+)
+
+// watchStoredWork makes a broker report the cluster's connectors, views and tables, whichever services it has itself.
+// It returns nil for a node that is only a controller.
+func watchStoredWork(n cli.Node) *workcheck.Watcher {
+	if !n.Settings.IsBroker() {
+		return nil
+	}
+	w := workcheck.Watch(workcheck.Broker{
+		ID:            n.Settings.NodeID(),
+		Image:         n.Running.Image,
+		HighWatermark: n.Running.HighWatermark,
+		ClientOptions: []kgo.Opt{kgo.SeedBrokers(interBrokerAddress(n)), kgo.Dialer(n.Running.DialAsSelf())},
+	})
+	n.Running.AddParts(w.Parts)
+	return w
+}

@@ -1,0 +1,184 @@
+package workcheck
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/worker/store"
+)
+
+// defaultConfigTopic is the config topic of workers with the default properties.
+const defaultConfigTopic = "connect-configs"
+
+// blockedAfter is how long a task may wait for one write. A commit of large files takes a while.
+const blockedAfter = 2 * time.Minute
+
+// A connectCluster is one observation of the workers that share a config topic.
+type connectCluster struct {
+	topic      string
+	connectors []store.Connector
+	workers    workers
+	status     func(store.Unit) store.Status
+}
+
+// findings judges all connectors with their tasks and tables.
+func (c connectCluster) findings(now time.Time) (found []finding) {
+	for _, connector := range c.connectors {
+		if connector.Target == store.Started && c.workers.members == 0 {
+			// Its tasks are left out, because each would repeat the cause.
+			absent := c.withoutWorker(connector.Name)
+			found = append(found, absent)
+			found = append(found, judgeTables(connector.Name, connector.Config, []finding{absent}, nil)...)
+		} else {
+			found = append(found, judgeConnector(c.statusOf(connector), connector.Config, now)...)
+		}
+	}
+	if c.topic != defaultConfigTopic { // another group of workers may have the same names
+		for i := range found {
+			found[i].Name += "@" + c.topic
+		}
+	}
+	return found
+}
+
+func (c connectCluster) withoutWorker(name string) finding {
+	const cause = "no Connect worker is running, so it copies nothing"
+	f := working(condition.Connector, name)
+	orDelete := "; if its connectors are no longer needed, delete topic " + c.topic
+	switch {
+	case c.topic == defaultConfigTopic:
+		return f.failedAfter(restartPatience, cause,
+			"start `ottla connect worker`, or set ottla.connect.enable=true on a node; if one should be running, "+
+				"check its log. Meanwhile a database keeps its log for a connector that captures its changes")
+	case isMirrorConfigTopic(c.topic):
+		// Stopping the process is also how a user ends a migration, so this is only a warning.
+		f.patience = restartPatience
+		return f.with(condition.Degraded, cause, "start `ottla connect mirror`"+orDelete)
+	}
+	return f.failedAfter(restartPatience, cause, "start a worker with config.storage.topic="+c.topic+orDelete)
+}
+
+// statusOf returns what the REST interface of a worker would report.
+func (c connectCluster) statusOf(connector store.Connector) connectstatus.Status {
+	s := connectstatus.Status{Name: connector.Name, Connector: c.stateOf(connector, store.NoTask)}
+	if connector.Target != store.Stopped {
+		for i := range connector.Tasks {
+			s.Tasks = append(s.Tasks, connectstatus.TaskStatus{ID: i, State: c.stateOf(connector, i)})
+		}
+	}
+	return s
+}
+
+// stateOf returns the state of a unit. The status topic keeps the last record of a dead worker or a replaced config,
+// so a status counts only if it is from the current owner and not older than the config.
+func (c connectCluster) stateOf(connector store.Connector, task int) connectstatus.State {
+	if connector.Target != store.Started {
+		return connectstatus.State{State: connector.Target}
+	}
+	unit := store.Unit{Connector: connector.Name, Task: task}
+	status := c.status(unit)
+	owner, owned := c.workers.plan.Workers[c.workers.plan.Owners[unit]]
+	revision := connector.Revision
+	if unit.IsTask() {
+		revision = max(revision, connector.TasksRevision)
+	}
+	current := owned && status.WorkerID == owner && status.Revision >= revision
+	notResumed := status.State.State == store.Paused || status.State.State == store.Stopped
+	if !current || notResumed {
+		return connectstatus.State{State: store.Unassigned}
+	}
+	return status.State
+}
+
+// judgeConnector returns the findings of a connector, its tasks and its tables. config is nil if it is not known.
+func judgeConnector(s connectstatus.Status, config map[string]string, now time.Time) []finding {
+	units := []finding{judgeUnit(working(condition.Connector, s.Name), s, s.Connector, now)}
+	var ofTables []tableWarning
+	for _, task := range s.Tasks {
+		state := task.State
+		if isIcebergSink(config) {
+			var cut []tableWarning
+			cut, state.Details.Warnings = cutTableWarnings(state.Details.Warnings)
+			ofTables = append(ofTables, cut...)
+		}
+		name := fmt.Sprintf("%s-%d", s.Name, task.ID) // as in Kafka Connect
+		units = append(units, judgeUnit(working(condition.Task, name), s, state, now))
+	}
+	return slices.Concat(units, judgeTables(s.Name, config, units, ofTables))
+}
+
+// judgeUnit completes the finding of a connector or task from its state.
+func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, now time.Time) finding {
+	d := state.Details
+	f.crashes = d.Failures
+	f.lastError = d.LastError
+	name := human.ShellWord(of.Name)
+	switch state.State {
+	case store.Paused, store.Stopped:
+		return f.with(condition.Paused, "", "")
+	case store.Failed:
+		f.crashed = true
+		f.lastError = state.Detail()
+		fix := "remove the cause, then wait for the next attempt or run `ottla connect restart " + name + " --failed`"
+		return f.failedAfter(crashPatience, "it has failed"+circumstances(of, d)+": "+state.Detail(), fix)
+	case store.Running:
+		if warnings := warningsOf(d, now); len(warnings) > 0 {
+			return f.with(condition.Degraded, strings.Join(warnings, "; "), "see `ottla connect status "+name+"`")
+		}
+		return f
+	}
+	return f.failedAfter(handoverPatience, "it is not assigned to a worker, or its worker has not started it",
+		"if that lasts, check the workers' logs")
+}
+
+// warningsOf returns what needs attention in a running connector or task.
+func warningsOf(d connectstatus.Details, now time.Time) (warnings []string) {
+	if waited := now.Sub(time.UnixMilli(d.WaitingSince)); d.WaitingFor != "" && waited >= blockedAfter {
+		warnings = append(warnings, fmt.Sprintf("it has waited %v for %s", waited.Round(time.Second), d.WaitingFor))
+	}
+	if d.Skipped > 0 {
+		warnings = append(warnings,
+			fmt.Sprintf("it has skipped %d of its records; the last error was: %s", d.Skipped, d.LastError))
+	}
+	return append(warnings, d.Warnings...)
+}
+
+// circumstances returns the runtime, the lag and the time of the last record in parentheses, as far as they are known.
+func circumstances(of connectstatus.Status, d connectstatus.Details) string {
+	var known []string
+	if of.Runtime != "" {
+		known = append(known, "runtime "+of.Runtime)
+	}
+	if d.Lag != nil {
+		known = append(known, fmt.Sprintf("lag %d", *d.Lag))
+	}
+	if d.LastRecordTime > 0 {
+		known = append(known, "last record at "+human.Timestamp(d.LastRecordTime).String())
+	}
+	if len(known) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(known, ", ") + ")"
+}
+
+// mirrorConfigTopic returns the config topic of the dedicated MirrorMaker that copies from a cluster.
+func mirrorConfigTopic(source string) string { return "mm2-configs." + source + ".internal" }
+
+func isMirrorConfigTopic(name string) bool {
+	source := strings.TrimSuffix(strings.TrimPrefix(name, "mm2-configs."), ".internal")
+	return name == mirrorConfigTopic(source)
+}
+
+// isMirrored reports whether a topic is MirrorMaker's copy of one in another cluster, whose alias is its prefix.
+func isMirrored(name string, exists func(topic string) bool) bool {
+	source, _, prefixed := strings.Cut(name, ".")
+	if !prefixed {
+		return false
+	}
+	return exists(mirrorConfigTopic(source)) || exists(source+".checkpoints.internal") || exists(source+".heartbeats")
+}

@@ -1,0 +1,13 @@
+// Package workcheck compares the work that a cluster has stored with what runs. Each connector, task, persistent query
+// and Iceberg table becomes a condition.Part that is working, paused by a user, or reported with its cause.
+//
+// The list comes from the topics of Connect and SQL, and never from a service in the same process. It is therefore the
+// same whether a service runs in this node, in another one, as a separate process, or not at all.
+//
+// The rules are pure functions from one observation to findings (connect_rules.go, sql_rules.go). A history turns
+// successive findings into parts, and so hides the gaps of a normal restart or rebalance (history.go).
+//
+// A [Watcher] runs in each broker, and observes the state topics whose first partition the broker leads, so one node
+// reports each part. It only reads, with the broker's own principal. Without such topics it has neither a client nor
+// a goroutine. `ottla doctor` applies the same rules to what the nodes do not report (doctor.go).
+package workcheck

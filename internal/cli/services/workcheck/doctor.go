@@ -1,0 +1,57 @@
+package workcheck
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sql/session"
+)
+
+// ConnectorProblems returns the problems of a connector whose status is from a worker's REST interface, except those
+// that the nodes have reported. config is nil if it is not known.
+func ConnectorProblems(
+	s connectstatus.Status, config map[string]string, reported []condition.Entry, now time.Time,
+) (problems []admin.Problem) {
+	for _, f := range judgeConnector(s, config, now) {
+		// One observation cannot show whether a task keeps restarting, so any restart is worth a warning.
+		if f.State == condition.Working && f.crashes > 0 && f.Kind != condition.Table {
+			const format = "it has restarted after a failure (%d in all); the last error was: %s"
+			f = f.with(condition.Degraded, fmt.Sprintf(format, f.crashes, f.lastError), "")
+		}
+		if problem, ok := f.problem(); ok && !slices.ContainsFunc(reported, f.isReportedAs) {
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// QueryProblems returns the problems of persistent queries, for a cluster whose nodes report none.
+func QueryProblems(queries []session.Query) (problems []admin.Problem) {
+	for _, q := range queries {
+		if problem, ok := judgeQuery(q).problem(); ok {
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// problem returns what a single observation shows. A handover is then only a warning, because it may have just begun.
+func (f finding) problem() (admin.Problem, bool) {
+	c, isProblem := f.Condition()
+	problem := admin.Problem{Level: admin.Level(c.Level), What: c.What, Fix: f.Fix}
+	if f.patience == handoverPatience {
+		problem.Level = admin.Warn
+	}
+	return problem, isProblem
+}
+
+// isReportedAs reports whether a node's part is the same one, and at least as bad as the finding.
+func (f finding) isReportedAs(p condition.Entry) bool {
+	same := p.Kind == f.Kind && (p.Name == f.Name || strings.HasPrefix(p.Name, f.Name+"@"))
+	return same && (p.State == condition.Failed || p.State == f.State)
+}

@@ -1,0 +1,63 @@
+package workcheck
+
+import (
+	"fmt"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// judgeQuery returns the finding of a materialized view or another persistent query.
+func judgeQuery(q session.Query) finding {
+	f := working(condition.View, q.Name)
+	lastError := withoutRows(q.LastError)
+	switch q.State {
+	case session.StateDropping:
+		return f.with(condition.Paused, "it is being dropped", "")
+	case session.StateNoRunner:
+		return f.failedAfter(restartPatience, "no SQL runner is running, so its result is not updated",
+			"start `ottla sql serve`, or set ottla.sql.enable=true on a node; if one should be running, check its log")
+	case catalog.Failed:
+		f.crashed = true
+		f.lastError = lastError
+		return f.failedAfter(crashPatience, "it has failed: "+lastError,
+			"remove the cause; the runner tries again within a minute")
+	case catalog.Restoring: // this takes as long as the state is large
+		return f.with(condition.Starting, "it is restoring its state", "")
+	case catalog.Running:
+		return judgeResult(f, q)
+	}
+	cause := "it is still " + q.State
+	if lastError != "" {
+		cause += "; the last error was: " + lastError
+	}
+	return f.failedAfter(handoverPatience, cause, "if that lasts, check the runners' logs")
+}
+
+// withoutRows removes the key and the value that the error of a gap quotes. Health needs only Describe on the cluster,
+// which allows reading no record.
+func withoutRows(text string) string {
+	topic, _, quotesRow := strings.Cut(text, ", row (")
+	if !quotesRow {
+		return text
+	}
+	return topic + " has a row with an unknown value; SHOW QUERIES names it, and the remedy"
+}
+
+// judgeResult completes the finding of a running query from what its result may lack.
+func judgeResult(f finding, q session.Query) finding {
+	switch {
+	case q.DataLoss != "":
+		return f.with(condition.Degraded, "its result may be wrong: "+q.DataLoss,
+			"to compute the result from what the topics have now, drop it and create it again")
+	case q.Late > 0:
+		cause := human.Count(q.Late, "row came", "rows came") + " too late, and may be missing from its result"
+		fix := fmt.Sprintf(`see those of the last week with: ottla sql 'SELECT * FROM "%s"'; `+
+			"to include such rows, create it again with a longer grace or corrections", q.LateTopic())
+		return f.with(condition.Degraded, cause, fix)
+	}
+	return f
+}

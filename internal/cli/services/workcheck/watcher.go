@@ -1,0 +1,252 @@
+package workcheck
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sql/catalog"
+)
+
+const (
+	// interval is the pause between two observations.
+	interval = 2 * time.Second
+	// slowInterval takes its place for requests whose outcome has not changed for a long time.
+	slowInterval = 10 * time.Second
+	// observeTimeout limits the observation of one topic. What it has read by then is not read again.
+	observeTimeout = 5 * time.Second
+	// parallelTopics is how many topics are observed at a time.
+	parallelTopics = 8
+)
+
+// Broker is what a Watcher needs of its node. The functions do no I/O.
+type Broker struct {
+	ID    model.NodeID
+	Image func() *image.Image
+	// HighWatermark returns that of a partition that has a replica on this broker.
+	HighWatermark func(model.TopicPartition) (model.Offset, bool)
+	// ClientOptions connect to the cluster as this broker.
+	ClientOptions []kgo.Opt
+}
+
+// A Watcher keeps the list of the parts that a broker is responsible for. Its methods are safe for concurrent use.
+type Watcher struct {
+	broker  Broker
+	running context.Context
+	stop    context.CancelFunc
+
+	// round is held during a round of observations, and guards the fields below.
+	round   sync.Mutex
+	timer   *time.Timer // of the next round; a timer needs no goroutine
+	conn    connection
+	scanned model.Offset // of the image that topics reflects
+	topics  map[model.UUID]*watchedTopic
+
+	mu    sync.Mutex
+	parts []condition.Part
+}
+
+// Watch starts a watcher, which must be closed.
+func Watch(b Broker) *Watcher {
+	w := &Watcher{broker: b, conn: connection{options: b.ClientOptions}, scanned: model.NoOffset}
+	w.running, w.stop = context.WithCancel(context.Background())
+	w.round.Lock()
+	defer w.round.Unlock()
+	w.timer = time.AfterFunc(0, w.observeAll)
+	return w
+}
+
+// Parts returns the result of the last round. It does no I/O. The caller must not change the slice.
+func (w *Watcher) Parts() []condition.Part {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.parts
+}
+
+// Close stops the watcher, and waits for its requests. It is safe to call on nil.
+func (w *Watcher) Close() {
+	if w == nil {
+		return
+	}
+	w.stop()
+	w.round.Lock()
+	defer w.round.Unlock()
+	w.timer.Stop()
+	w.conn.close()
+}
+
+// observeAll is one round.
+func (w *Watcher) observeAll() {
+	w.round.Lock()
+	defer w.round.Unlock()
+	if w.running.Err() != nil {
+		return
+	}
+	at := cluster{image: w.broker.Image(), highWatermark: w.broker.HighWatermark, conn: &w.conn}
+	w.scan(at.image)
+	topics := slices.SortedFunc(maps.Values(w.topics), func(a, b *watchedTopic) int {
+		return cmp.Compare(a.name, b.name)
+	})
+	var g errgroup.Group
+	g.SetLimit(parallelTopics)
+	for _, t := range topics {
+		if !t.isForeign {
+			g.Go(func() error {
+				t.observe(w.running, at)
+				return nil
+			})
+		}
+	}
+	_ = g.Wait() // no goroutine returns an error
+	w.conn.closeIfUnused()
+
+	var parts []condition.Part
+	for _, t := range topics {
+		parts = append(parts, t.parts...)
+	}
+	w.mu.Lock()
+	w.parts = parts
+	w.mu.Unlock()
+	w.timer.Reset(interval)
+}
+
+// scan brings the set of watched topics in line with an image.
+func (w *Watcher) scan(img *image.Image) {
+	if img.Offset() == w.scanned {
+		return
+	}
+	w.scanned = img.Offset()
+	topics := map[model.UUID]*watchedTopic{}
+	for _, t := range stateTopics(img, w.broker.ID) {
+		topics[t.ID] = w.topics[t.ID]
+		if topics[t.ID] == nil {
+			topics[t.ID] = &watchedTopic{name: t.Name, reader: newReader(t.Name)}
+		}
+	}
+	w.topics = topics
+}
+
+// stateTopics returns the topics that a broker leads and that may define work. A config topic can have any name, but
+// workers accept only one that is compacted and has a single partition. Its first records decide.
+func stateTopics(img *image.Image, broker model.NodeID) (topics []*image.Topic) {
+	exists := func(name string) bool {
+		_, found := img.Topic(name)
+		return found
+	}
+	names := []string{catalog.Topic, defaultConfigTopic}
+	for resource, configs := range img.Configs() {
+		compacted := resource.Type == image.TopicConfig && configs["cleanup.policy"] == "compact"
+		if compacted && admin.RoleByName(resource.Name, exists) == admin.UserTopic {
+			names = append(names, resource.Name)
+		}
+	}
+	for _, name := range names {
+		t, found := img.Topic(name)
+		if !found {
+			continue
+		}
+		first, found := t.Partition(0)
+		fits := t.NumPartitions() == 1 || name == catalog.Topic || name == defaultConfigTopic
+		if found && fits && first.Leader == broker {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+// A reader follows one state topic, and whatever shows that its work runs.
+type reader interface {
+	// observe returns errForeign if the topic turns out not to be a state topic.
+	observe(ctx context.Context, at cluster) ([]finding, error)
+	// expectsWork reports whether the topic probably defines work, so that a failure to observe it matters.
+	expectsWork() bool
+}
+
+var errForeign = errors.New("the topic belongs to no service")
+
+func newReader(topic string) reader {
+	if topic == catalog.Topic {
+		return newSQLReader()
+	}
+	return newConnectReader(topic)
+}
+
+// A watchedTopic is a state topic with the parts that it defines.
+type watchedTopic struct {
+	name      string
+	reader    reader
+	isForeign bool
+	history   history
+	parts     []condition.Part
+
+	failingSince time.Time // zero unless the last observation failed
+	retryAt      time.Time
+}
+
+func (t *watchedTopic) observe(ctx context.Context, at cluster) {
+	if time.Now().Before(t.retryAt) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	defer cancel()
+	found, err := t.reader.observe(ctx, at)
+	switch {
+	case err == nil:
+		t.failingSince = time.Time{}
+		t.history, t.parts = t.history.next(found, time.Now())
+	case errors.Is(err, errForeign):
+		t.isForeign = true
+		t.reader = nil
+		t.parts = nil
+	default:
+		t.fail(err, time.Now())
+	}
+}
+
+// fail keeps the last parts through a short outage. After that they may be wrong, so the failure takes their place.
+func (t *watchedTopic) fail(err error, now time.Time) {
+	if t.failingSince.IsZero() {
+		t.failingSince = now
+	}
+	if now.Sub(t.failingSince) >= restartPatience {
+		t.retryAt = now.Add(slowInterval) // each denial is a line in the audit log
+		t.parts = nil
+		if t.reader.expectsWork() {
+			t.parts = []condition.Part{unobserved(t.name, err)}
+		}
+	}
+	if follower.IsLoss(err) { // what has been read is no longer what the topic has
+		t.reader = newReader(t.name)
+	}
+}
+
+// unobserved returns the part that stands for the work in a topic that cannot be checked. That work may well be
+// running, so it is only a warning.
+func unobserved(topic string, err error) condition.Part {
+	fix := "check the partitions of that topic, and that this broker can connect to the inter-broker listeners"
+	if isDenied(err) {
+		fix = "add the brokers' principal to super.users, or allow it Read on the topics of Connect and SQL, " +
+			"and Describe on the cluster and on the workers' groups"
+	}
+	cause := fmt.Sprintf("it is unknown whether the work in topic %s is running: %v", topic, err)
+	return working(condition.Service, "health check of "+topic).with(condition.Degraded, cause, fix).Part
+}
+
+func isDenied(err error) bool {
+	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) ||
+		errors.Is(err, kerr.ClusterAuthorizationFailed)
+}
