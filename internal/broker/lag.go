@@ -73,6 +73,30 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 	})
 }
 
+// GroupOffset is an offset that a consumer group has committed.
+type GroupOffset struct {
+	Group string
+	group.Committed
+	// End is the partition's high watermark, if EndKnown is set.
+	End      model.Offset
+	EndKnown bool
+}
+
+// GroupOffsets returns the offsets of the groups that this broker coordinates. It waits for at most lagTimeout.
+func (b *Broker) GroupOffsets() (all []GroupOffset) {
+	ctx, cancel := context.WithTimeout(b.ctx, lagTimeout)
+	defer cancel()
+	groups := b.surveyGroups(ctx)
+	ends := b.ends(ctx, groups)
+	for _, g := range groups {
+		for _, c := range g.Committed {
+			end, known := ends[c.TopicPartition]
+			all = append(all, GroupOffset{Group: g.ID, Committed: c, End: end, EndKnown: known})
+		}
+	}
+	return all
+}
+
 // surveyGroups returns the groups of all local group coordinators.
 func (b *Broker) surveyGroups(ctx context.Context) (all []group.Summary) {
 	shards := b.Coordinators(model.OffsetsTopic)

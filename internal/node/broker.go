@@ -20,6 +20,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.authority = n.newAuthority(n.Image)
 	n.broker = n.newBroker()
 	n.queue = n.newQueue()
+	n.kafkaNames.SetBroker(n.broker)
 	n.newTier()
 	n.serveImports()
 	n.link = n.newLink()

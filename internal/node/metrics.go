@@ -1,12 +1,23 @@
 package node
 
 import (
+	"cmp"
+
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/node/kafkanames"
 	"ottla.dev/ottla/internal/sys/metric"
 )
+
+// registerKafkaNames makes the node also serve its metrics under Kafka's names.
+func (n *Node) registerKafkaNames() {
+	n.kafkaNames = kafkanames.New(n.cfg.Settings.String(config.OttlaMetricsKafkaNames), n.metrics.Bound())
+	n.metrics.Derive(n.kafkaNames.Derive)
+}
 
 // registerClusterMetrics registers the cluster-wide metrics. Only the active controller reports
 // them, so that a sum over all nodes is correct.
 func (n *Node) registerClusterMetrics() {
+	cmp.Or(n.host, n).kafkaNames.SetController(n.quorum.Metadata().Image)
 	t := n.metrics.NewCollector()
 	active := t.Gauge("ottla_controller_active", "1 if this node is the active controller.")
 	brokers := t.Gauge(

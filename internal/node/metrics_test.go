@@ -228,7 +228,7 @@ func TestPagesNameTheMetricsThatNodesServe(t *testing.T) {
 			}
 		}
 		for name, kind := range served {
-			if !documented[name] {
+			if !documented[name] && !strings.HasPrefix(name, "kafka_") { // package kafkanames checks those
 				t.Errorf("metrics.md does not have %s", name)
 			}
 			total := strings.HasSuffix(name, "_total")

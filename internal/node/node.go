@@ -39,6 +39,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/kafkanames"
 	"ottla.dev/ottla/internal/security/kerberos"
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
@@ -83,6 +84,8 @@ type Node struct {
 	rand    *mathrand.Rand // used at startup only; components get their own sources
 	metrics *metric.Registry
 	codecs  *batch.Codecs
+
+	kafkaNames *kafkanames.Deriver // nil in the guest of a migration
 
 	clock        *clock.Clock // the time of day, guarded against jumps of cfg.WallClock
 	clockResumed bool         // the time of the last run is known
@@ -190,6 +193,7 @@ func newNode(cfg Config) *Node {
 	n.defaults()
 	s := cfg.Settings
 	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
+	n.registerKafkaNames()
 	n.registerConditionMetrics()
 	n.registerPartMetrics()
 	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))

@@ -32,9 +32,10 @@ const prefix = "ottla_"
 
 // Registry holds the metrics of one node.
 type Registry struct {
-	reg   *prometheus.Registry
-	bound int
-	parts sync.Map // of *Registry, by name; see NewPart
+	reg    *prometheus.Registry
+	bound  int
+	derive func([]*dto.MetricFamily) []*dto.MetricFamily // see Derive; may be nil
+	parts  sync.Map                                      // of *Registry, by name; see NewPart
 }
 
 // defaultBound is the default maximum number of series of a per-topic, per-partition, per-group or
@@ -53,6 +54,10 @@ func New() *Registry {
 
 // SetBound sets the limit that Bound returns. It must be called before the registry is used.
 func (r *Registry) SetBound(n int) { r.bound = n }
+
+// Derive makes Handler also serve the metrics that f computes from the registry's own. Their names need no prefix.
+// It must be called before the registry is used.
+func (r *Registry) Derive(f func(own []*dto.MetricFamily) []*dto.MetricFamily) { r.derive = f }
 
 // Bound returns the maximum number of series of a per-topic, per-partition, per-group or per-client
 // metric. Any further values are aggregated under the label value Other.
@@ -109,11 +114,19 @@ func (r *Registry) Handler() http.Handler {
 		return promhttp.HandlerFor(prometheus.NewRegistry(), promhttp.HandlerOpts{})
 	}
 	return promhttp.HandlerFor(
-		prometheus.GathererFunc(r.gather), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError},
+		prometheus.GathererFunc(r.gatherWithDerived), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError},
 	)
 }
 
-// Gather returns the current value of every metric.
+func (r *Registry) gatherWithDerived() ([]*dto.MetricFamily, error) {
+	families, err := r.gather()
+	if r.derive != nil {
+		families = merge(families, r.derive(families))
+	}
+	return families, err
+}
+
+// Gather returns the current value of every metric, except the derived ones.
 func (r *Registry) Gather() ([]*dto.MetricFamily, error) { return r.gather() }
 
 // check panics if a name lacks Ottla's prefix. Names are literals, so this is a programming error.

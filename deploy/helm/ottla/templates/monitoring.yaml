@@ -22,6 +22,10 @@ spec:
         - {action: replace, targetLabel: job, replacement: ottla}
         # A pod keeps its name when it is recreated, but not its address.
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+        # Strimzi's dashboards and rules select by these labels.
+        - {action: replace, targetLabel: kubernetes_pod_name, sourceLabels: [__meta_kubernetes_pod_name]}
+        - {action: replace, targetLabel: strimzi_io_cluster, replacement: {{ include "ottla.name" . | quote }}}
+        - {action: replace, targetLabel: strimzi_io_name, replacement: {{ print (include "ottla.name" .) "-kafka" | quote }}}
 {{- if .Values.monitoring.alerts }}
 {{- $service := print (include "ottla.name" .) "-nodes" }}
 {{- $scope := printf "namespace=%q,service=%q" .Release.Namespace $service }}
