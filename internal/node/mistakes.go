@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
@@ -28,6 +29,10 @@ const (
 	tlsOnHTTP        = "client sent a TLS handshake to the HTTP listener; use http://, or the port of a broker listener"
 )
 
+// unsupportedRequest is the log message for a client that does not negotiate versions, or is too old.
+const unsupportedRequest = "client sent an unsupported request, so its connection was closed; " +
+	"upgrade the client, or remove the setting that pins its Kafka version"
+
 // mistakeInterval is the minimum time between two log lines about the same mistake on a listener.
 // Clients retry several times a second.
 const mistakeInterval = 10 * time.Second
@@ -37,7 +42,7 @@ type mistakeLog struct {
 	log *slog.Logger
 
 	mu    sync.Mutex
-	kinds map[string]mistakeCount // by message
+	kinds map[string]mistakeCount // by message, or by API for unsupportedRequest
 }
 
 type mistakeCount struct {
@@ -49,17 +54,20 @@ func newMistakeLog(log *slog.Logger, listener, protocol string) *mistakeLog {
 	return &mistakeLog{log: log.With("listener", listener, "protocol", protocol), kinds: make(map[string]mistakeCount)}
 }
 
-func (m *mistakeLog) report(message, address string) {
+func (m *mistakeLog) report(message, address string) { m.reportAs(message, message, address) }
+
+// reportAs logs a mistake, unless one of the same kind was just logged. The number of kinds must be bounded.
+func (m *mistakeLog) reportAs(kind, message, address string, details ...any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	count := m.kinds[message]
+	count := m.kinds[kind]
 	if time.Since(count.logged) < mistakeInterval {
 		count.suppressed++
-		m.kinds[message] = count
+		m.kinds[kind] = count
 		return
 	}
-	m.kinds[message] = mistakeCount{logged: time.Now()}
-	m.log.Warn(message, "address", address, "suppressed", count.suppressed)
+	m.kinds[kind] = mistakeCount{logged: time.Now()}
+	m.log.Warn(message, append(details, "address", address, "suppressed", count.suppressed)...)
 }
 
 // closed logs the mistake, if any, that ended a connection to a Kafka listener.
@@ -68,7 +76,10 @@ func (m *mistakeLog) closed(c *wire.Conn, cause error, h handler) {
 	if g, ok := h.(*controllerHandler); ok {
 		_, lost = g.strangers.LoadAndDelete(c)
 	}
+	request, isUnsupported := errors.AsType[*api.UnsupportedError](cause)
 	switch {
+	case isUnsupported:
+		m.reportAs(request.API, unsupportedRequest, c.Host(), "error", request, "client_id", request.ClientID)
 	case errors.Is(cause, wire.ErrTLSClient):
 		m.report(tlsOnPlaintext, c.Host())
 	case errors.Is(cause, wire.ErrPlaintextClient):

@@ -62,6 +62,11 @@ func TestTheLogNamesConnectionMistakes(t *testing.T) {
 			{"4", versions, "connected to a controller listener"},
 			{"5", versions, "Kafka request to the HTTP listener"},
 			{"1", get, "HTTP request to a Kafka listener"},
+			{"1", frame("old", &kmsg.ProduceRequest{Version: 2}), "unsupported Produce request version 2"},
+			{"1", frame("old", &kmsg.FetchRequest{Version: 1}), "unsupported Fetch request version 1"},
+			{"1", frame("old", &kmsg.LeaderAndISRRequest{}), "API key 4 (LeaderAndISR) is not supported"},
+			{"4", frame("app", &kmsg.ProduceRequest{Version: 7}), "API key 0 (Produce) is not supported"},
+			{"3", frame("new", &kmsg.SASLHandshakeRequest{Version: 2}), "unsupported SASLHandshake request version 2"},
 		} {
 			for range 3 {
 				send(c.port, c.text)

@@ -207,12 +207,11 @@ func (s *Server) random() uint64 {
 func (s *Server) Serve(r *wire.Request) {
 	e := s.offered(r.Key)
 	if e == nil {
-		r.Close(fmt.Errorf("API key %d is not supported on this listener", r.Key))
+		r.Close(unsupportedAPI(r))
 		return
 	}
 	if (r.Version < e.min || r.Version > e.max) && e.key != kmsg.ApiVersions {
-		r.Close(fmt.Errorf("unsupported %s request version %d; supported versions are %d to %d",
-			e.key.Name(), r.Version, e.min, e.max))
+		r.Close(unsupportedVersion(r, e.min, e.max))
 		return
 	}
 	c := call{s: s, Request: r, usage: s.begin(r)}

@@ -89,12 +89,22 @@ func (s *saslSession) serveAuthenticated(r *wire.Request) (taken bool) {
 	return false
 }
 
+// The newest versions of the requests that a session serves.
+const (
+	maxHandshakeVersion    = 1
+	maxAuthenticateVersion = 2
+)
+
 // handshake handles SaslHandshake (key 17, versions 0 and 1, KIP-43 and KIP-152), in which the
 // client selects a mechanism. v0 is followed by bare frames, v1 by SaslAuthenticate requests.
 func (s *saslSession) handshake(r *wire.Request) {
+	if r.Version > maxHandshakeVersion {
+		r.Close(unsupportedVersion(r, 0, maxHandshakeVersion))
+		return
+	}
 	body := codec.NewReader(r.Body, false)
 	mechanism := strings.Clone(body.Text())
-	if body.Failed() || r.Version < 0 || r.Version > 1 || r.Version == 0 && s.authenticated {
+	if body.Failed() || r.Version == 0 && s.authenticated {
 		r.Close(fmt.Errorf(
 			"SaslHandshake request (version %d) is malformed, or its version is not allowed in this state", r.Version,
 		))
@@ -148,10 +158,14 @@ func (s *saslSession) token(r *wire.Request) {
 // authenticate handles SaslAuthenticate (key 36, versions 0 to 2, KIP-152), which carries one SASL
 // message. v1 adds the session lifetime (KIP-368).
 func (s *saslSession) authenticate(r *wire.Request) {
+	if r.Version > maxAuthenticateVersion {
+		r.Close(unsupportedVersion(r, 0, maxAuthenticateVersion))
+		return
+	}
 	body := codec.NewReader(r.Body, r.Version >= 2)
 	msg := body.Bytes()
 	body.Tags(nil)
-	if body.Failed() || msg == nil || r.Version < 0 || r.Version > 2 {
+	if body.Failed() || msg == nil {
 		r.Close(fmt.Errorf("malformed SaslAuthenticate request (version %d)", r.Version))
 		return
 	}
