@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -77,16 +78,53 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	s.Get(path + "/delete").Confirm(name).Has("No connectors yet")
 }
 
-func TestSchemaVersionsAndTheirDifferences(t *testing.T) {
+// newShopWithRegistry returns a shop whose console has a schema registry, and that registry's server.
+func newShopWithRegistry(t *testing.T) (*shop, *httptest.Server) {
 	s := newShop(t)
 	r, err := registry.Open(t.Context(), registry.Config{ClientOptions: []kgo.Opt{kgo.SeedBrokers(s.bootstrap...)}})
 	s.must(err)
 	server := httptest.NewServer(r.Handler())
-	defer func() {
+	t.Cleanup(func() {
 		server.Close()
-		s.must(r.Close(t.Context()))
-	}()
+		s.must(r.Close(context.WithoutCancel(t.Context())))
+	})
 	s.open(web.Config{Registry: &web.Service{URL: server.URL}})
+	return s, server
+}
+
+func TestProduceFormUsesTheTopicsSchema(t *testing.T) {
+	s, server := newShopWithRegistry(t)
+	const form = "/topics/orders/produce"
+	wantFormats := func(want string) {
+		t.Helper()
+		if got := strings.Join(s.Get(form).Find(`<option value="(\w+)" selected`), " "); got != want {
+			t.Errorf("the formats of key and value are %q, want %q", got, want)
+		}
+	}
+	register := func(subject, schema string) {
+		body := map[string]string{"schema": schema}
+		testbed.REST{TB: t, URL: server.URL}.Do(http.MethodPost, "/subjects/"+subject+"/versions", body, nil)
+	}
+	wantFormats("text text")
+	s.Post(form, "value", "plain").Lacks("schema")
+
+	register("orders-value", `{"type":"record","name":"Order","fields":[{"name":"id","type":"int"}]}`)
+	wantFormats("text registry")
+	s.Post(form, "value", `{"id":2}`, "value-as", "text").Has("not encoded with the schema of orders-value")
+	s.Post(form, "value-as", "null").Lacks("not encoded")
+	s.Post(form, "value", "plain").Has("some values are invalid")
+
+	register("orders-key", `"string"`)
+	wantFormats("registry registry")
+	s.Post(form, "key-as", "registry", "value", `{"id":2}`, "value-as", "registry").Lacks("not encoded").Confirm("")
+	s.Get("/topics/orders/export").Has(`"value":"\u0000\u0000\u0000\u0000\u0001\u0004"`)
+
+	server.Close()
+	s.Post(form, "value", "plain").Has("Cannot check whether orders-value has a schema")
+}
+
+func TestSchemaVersionsAndTheirDifferences(t *testing.T) {
+	s, server := newShopWithRegistry(t)
 
 	const path = "/schemas/orders-value"
 	register := func(fields string) *consoletest.Page {

@@ -1,10 +1,13 @@
 package topics
 
 import (
+	"context"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -20,7 +23,58 @@ import (
 const (
 	null            = "null" // the format of a missing key or value
 	maxCommandBytes = 4000   // the preview of a larger record shows no command
+	// schemaLookup limits how long a page waits for the registry to learn whether a topic has a schema.
+	schemaLookup = 3 * time.Second
 )
+
+// hasSchema reports whether the registry has a schema for the topic's keys or values. An error means that this is
+// unknown.
+func (t *topic) hasSchema(part string) (bool, error) {
+	if t.r.Registry() == nil {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(t.r.Ctx, schemaLookup)
+	defer cancel()
+	path := "/subjects/" + url.PathEscape(t.Name+"-"+part) + "/versions/latest"
+	err := t.r.Registry().Do(ctx, http.MethodGet, path, nil, nil)
+	if response, ok := errors.AsType[*web.StatusError](err); ok && response.Status == http.StatusNotFound {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// defaultFormat returns the format of a new key or value.
+func (t *topic) defaultFormat(part string) string {
+	if found, _ := t.hasSchema(part); found { // the preview reports the error
+		return "registry"
+	}
+	return "text"
+}
+
+// submittedFormat returns the format that the form gives the key or the value.
+func (t *topic) submittedFormat(part string) string {
+	if format := t.r.Value(part + "-as"); format != "" {
+		return format
+	}
+	return t.defaultFormat(part)
+}
+
+// schemaWarning returns a warning if a key or value may bypass the topic's schema, or nil. Hex is for bytes that are
+// already encoded.
+func (t *topic) schemaWarning(part string, data []byte) ui.Node {
+	if format := t.submittedFormat(part); data == nil || format != "text" && format != "json" {
+		return nil
+	}
+	subject := t.Name + "-" + part
+	switch found, err := t.hasSchema(part); {
+	case err != nil:
+		return ui.Notice(ui.Warn, "Cannot check whether "+subject+" has a schema", err.Error())
+	case found:
+		return ui.Notice(ui.Warn, "The "+part+" is not encoded with the schema of "+subject,
+			"Consumers that expect the schema stop at this record.")
+	}
+	return nil
+}
 
 // produceForm is empty or, with the parameter copy=PARTITION/OFFSET, filled from that record.
 func (t *topic) produceForm() (*ui.Form, error) {
@@ -59,6 +113,10 @@ func (t *topic) produceForm() (*ui.Form, error) {
 
 	key, keyFormat := editable(m.Key, "\r\n")
 	value, valueFormat := editable(m.Value, "\r")
+	if !copied {
+		keyFormat = t.defaultFormat("key")
+		valueFormat = t.defaultFormat("value")
+	}
 	if copied && len(m.Key.Raw) == 0 && m.Key.Raw != nil {
 		keyFormat = "hex" // empty text would be null
 	}
@@ -145,13 +203,13 @@ func (t *topic) submitted() (*kgo.Record, error) {
 	invalid := web.FieldErrors{}
 	var err error
 
-	// An empty key in the format text means that the record has none.
-	if format := r.Value("key-as"); r.Form.Get("key") != "" || format != "text" && format != "" {
+	// An empty key in a default format means that the record has none.
+	if format := t.submittedFormat("key"); r.Form.Get("key") != "" || format != "text" && format != "registry" {
 		if record.Key, err = t.encode(r.Form.Get("key"), format, t.Name+"-key"); err != nil {
 			invalid["key"] = err.Error()
 		}
 	}
-	if record.Value, err = t.encode(r.Form.Get("value"), r.Value("value-as"), t.Name+"-value"); err != nil {
+	if record.Value, err = t.encode(r.Form.Get("value"), t.submittedFormat("value"), t.Name+"-value"); err != nil {
 		invalid["value"] = err.Error()
 	}
 	if text := r.Value("partition"); text != "" {
@@ -212,12 +270,12 @@ func (t *topic) planProduce() (*web.Plan, error) {
 		Crumbs:  crumbs(t.Name),
 		Button:  "Produce",
 		Private: true,
-		Preview: ui.Facts(
+		Preview: []ui.Node{t.schemaWarning("key", record.Key), t.schemaWarning("value", record.Value), ui.Facts(
 			"Partition", where,
 			"Key", ui.Mono(brief(m.Key)),
 			"Value", []ui.Node{ui.Mono(brief(m.Value)), ui.Muted(" ", ui.Bytes(len(record.Value)))},
 			"Headers", len(record.Headers),
-		),
+		)},
 	}
 	if line := "{" + recordFields(record) + "}"; len(line) <= maxCommandBytes {
 		p.Command = `printf '%s\n' ` + strings.TrimPrefix(ui.Shell(line), "ottla ") + " | " +
