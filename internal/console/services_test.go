@@ -106,7 +106,7 @@ func TestProduceFormUsesTheTopicsSchema(t *testing.T) {
 		testbed.REST{TB: t, URL: server.URL}.Do(http.MethodPost, "/subjects/"+subject+"/versions", body, nil)
 	}
 	wantFormats("text text")
-	s.Post(form, "value", "plain").Lacks("schema")
+	s.Post(form, "value", "plain").Lacks("not encoded", "Cannot check")
 
 	register("orders-value", `{"type":"record","name":"Order","fields":[{"name":"id","type":"int"}]}`)
 	wantFormats("text registry")

@@ -80,9 +80,9 @@ func TestDashboardsGetKafkasFigures(t *testing.T) {
 			messages  = "kafka_server_brokertopicmetrics_messagesin"
 		)
 		c.await(map[string][]float64{
-			messages + `_total{topic="t"}`:                      {0, 10},
-			messages + `persec_total{topic="t"}`:                {0, 10},
-			messages + `persec{topic="t"}`:                      {0, 10},
+			messages + `_total{topic="t"}`:                      {0, 0, 10},
+			messages + `persec_total{topic="t"}`:                {0, 0, 10},
+			messages + `persec{topic="t"}`:                      {0, 0, 10},
 			"kafka_cluster_partition_replicascount" + partition: {0, 2},
 			"kafka_cluster_partition_atminisr" + partition:      {0, 1},
 			"kafka_cluster_partition_underminisr" + partition:   {0, 0},
