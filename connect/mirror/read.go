@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/client/follower"
 )
 
 // readTimeout ends a read that makes no progress.
@@ -73,7 +72,7 @@ func (f *flow) readTopic(
 	switch {
 	case err == nil, ctx.Err() != nil:
 		return from, ctx.Err()
-	case follower.IsLoss(err):
+	case fetch.IsLoss(err):
 		return from, fail(fmt.Errorf("%w: %w", errReplaced, err))
 	case fetch.Retriable(err), errors.Is(err, context.DeadlineExceeded):
 		return from, fail(fmt.Errorf("%w: %w", kerr.RequestTimedOut, err)) // so that the task tolerates it

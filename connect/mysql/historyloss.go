@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/statetopic"
 )
 
 // lossKey is the key of a record that marks the history before it as incomplete. The record has no
@@ -17,7 +17,8 @@ const lossKey = "ottla-lost-records"
 // guard calls work, and cancels it if the topic is truncated or deleted. The offsets of the remaining
 // records would not show that to the next task, so guard then marks the hole in the topic.
 func (h *history) guard(ctx context.Context, work func(context.Context) error) error {
-	watcher, err := follower.Start(follower.Config{Topic: h.topic, Options: h.reading, Apply: func([]*kgo.Record) {}})
+	ignore := func([]*kgo.Record) {}
+	watcher, err := statetopic.Follow(statetopic.Config{Topic: h.topic, Options: h.reading, Apply: ignore})
 	if err != nil {
 		return err
 	}
@@ -30,7 +31,7 @@ func (h *history) guard(ctx context.Context, work func(context.Context) error) e
 	err = work(guarded)
 	watcher.Close()
 	lost := watcher.Err()
-	if !follower.IsLoss(lost) {
+	if !statetopic.IsLost(lost) {
 		return err
 	}
 	if err := h.markLoss(ctx); err != nil {

@@ -130,7 +130,7 @@ func (s *state) deleteVersion(subject string, number int, permanently bool) (any
 func (v *version) softDeleted() (*kgo.Record, error) {
 	var value map[string]json.RawMessage
 	if err := json.Unmarshal(v.value, &value); err != nil {
-		return nil, permanent{err}
+		return nil, err
 	}
 	value["deleted"] = json.RawMessage("true")
 	return &kgo.Record{Key: v.key, Value: marshal(value)}, nil

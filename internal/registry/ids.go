@@ -3,7 +3,6 @@ package registry
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -11,13 +10,12 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/statetopic"
 )
 
 // highestIDs is the highest schema ID of each context.
@@ -68,8 +66,9 @@ type idTopic struct {
 	options  []kgo.Opt
 	log      *slog.Logger
 
-	follower *follower.Follower // nil until the first read, and after close
+	follower *statetopic.Follower // nil until the first read, and after close
 	denied   atomic.Bool
+	doubted  atomic.Bool // a write was denied, so the next read checks the ACLs again
 
 	mu      sync.Mutex
 	highest highestIDs
@@ -80,8 +79,11 @@ func (t *idTopic) read(ctx context.Context, isolation fetch.Isolation) (highestI
 	if t.denied.Load() {
 		return nil, nil
 	}
+	if t.doubted.Swap(false) {
+		t.close()
+	}
 	err := t.open(ctx)
-	if isDenial(err) {
+	if errclass.Forbidden(err) {
 		t.denied.Store(true)
 		t.log.Warn("cannot use the schema registry's ID topic, so schema IDs can be assigned again if the schema "+
 			"topic is lost while no instance runs; allow Create, Read and Write on the ID topic, and restart",
@@ -91,73 +93,39 @@ func (t *idTopic) read(ctx context.Context, isolation fetch.Isolation) (highestI
 	if err == nil {
 		err = t.follower.Sync(ctx, isolation)
 	}
-	if errors.As(err, new(*follower.LostError)) {
+	if statetopic.IsLost(err) {
 		t.close() // the next attempt starts again, and the next commit writes the IDs
 		return nil, fmt.Errorf("topic %s has lost records", t.name)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("topic %s: %w", t.name, err)
+		return nil, err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.highest), nil
 }
 
-// isDenial reports whether the cluster's ACLs or rules exclude a topic.
-func isDenial(err error) bool {
-	denials := []error{
-		kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed, kerr.PolicyViolation,
-		kerr.InvalidTopicException,
-	}
-	return slices.ContainsFunc(denials, func(denial error) bool { return errors.Is(err, denial) })
-}
-
-func (t *idTopic) open(ctx context.Context) (err error) {
+func (t *idTopic) open(ctx context.Context) error {
 	if t.follower != nil {
 		return nil
 	}
-	if err := t.prepare(ctx); err != nil {
-		return err
-	}
-	t.highest = highestIDs{}
-	t.follower, err = follower.Start(follower.Config{Topic: t.name, Options: t.options, Apply: t.apply})
-	return err
-}
-
-// prepare creates the topic if it is missing, and checks that the principal may read and write it. A
-// denied write would abort the transaction of a registration.
-func (t *idTopic) prepare(ctx context.Context) error {
-	client, err := kgo.NewClient(t.options...)
+	admin, err := kgo.NewClient(t.options...)
 	if err != nil {
 		return err
 	}
-	defer client.Close()
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &t.name}}
-	req.IncludeTopicAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, client)
+	defer admin.Close()
+	// Retention is no reason to stop the registry, because it writes lost IDs again.
+	spec := statetopic.Spec{Name: t.name, AnyPolicy: true, Replicas: t.replicas, Log: t.log}
+	topic, err := statetopic.Prepare(ctx, admin, spec)
 	if err != nil {
 		return err
 	}
-	if len(resp.Topics) != 1 {
-		return errors.New("the Metadata response lacks the topic")
-	}
-	err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		configs := map[string]*string{"cleanup.policy": new("compact")}
-		if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, t.replicas, configs, t.name); err != nil {
-			return err
-		}
-	}
-	if err != nil {
-		return err // also after the creation, because only the next attempt shows the permissions
-	}
-	const needed = 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationWrite
-	allowed := resp.Topics[0].AuthorizedOperations // negative if the broker does not report them
-	if allowed >= 0 && allowed&needed != needed {
+	if !topic.Usable { // a denied write would abort the transaction of a registration
 		return kerr.TopicAuthorizationFailed
 	}
-	return nil
+	t.highest = highestIDs{}
+	t.follower, err = statetopic.Follow(statetopic.Config{Topic: t.name, Options: t.options, Apply: t.apply})
+	return err
 }
 
 func (t *idTopic) apply(records []*kgo.Record) {

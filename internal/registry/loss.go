@@ -5,17 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/statetopic"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
-const (
-	// logStartInterval is how often an instance checks that retention has spared the records it has read.
-	logStartInterval = 30 * time.Second
-	// guardInterval is how often an instance that has lost its topic checks what has become of it.
-	guardInterval = 500 * time.Millisecond
-)
+// guardInterval is how often an instance that has lost its topic checks what has become of it.
+const guardInterval = 500 * time.Millisecond
 
 // A lossError is the response while the schema topic lacks records.
 type lossError struct{ error }
@@ -37,22 +37,23 @@ func (s *store) lossLocked() error {
 		restoreElsewhere = "Send POST /restore to an instance that was running at the time. If there is none, " +
 			"POST /restore?force=true continues without the lost schemas, and their IDs stay reserved"
 	)
-	var cause string
+	var cause error
 	remedy := restoreElsewhere
 	switch lacking := s.assigned.above(s.state.highestID); {
 	case s.state.marker().lost:
-		cause = fmt.Sprintf("another instance has found that topic %s was truncated or deleted", s.topic)
+		cause = &statetopic.LostError{Topic: s.topic, Err: errors.New("another instance has found that")}
 	case len(lacking) > 0:
 		context := lacking[0]
-		cause = fmt.Sprintf("topic %s was truncated or deleted: %s has been assigned, but the topic ends at ID %d",
-			s.topic, schemaID{context, s.assigned[context]}, s.state.highestID[context])
+		shortfall := fmt.Errorf("%s has been assigned, but the topic ends at ID %d",
+			schemaID{context, s.assigned[context]}, s.state.highestID[context])
+		cause = &statetopic.LostError{Topic: s.topic, Err: shortfall}
 	case s.detached():
-		cause = s.follower.Err().Error()
+		cause = s.follower.Err()
 		remedy = restoreHere
 	default:
 		return nil
 	}
-	return lossError{fail(codeStore, "The schema registry has lost schemas and rejects changes: %s. %s", cause, remedy)}
+	return lossError{fail(codeStore, "The schema registry has lost schemas and rejects changes: %v. %s", cause, remedy)}
 }
 
 // watch runs for the life of the registry, and guards its topic after each loss.
@@ -63,7 +64,7 @@ func (r *Registry) watch() {
 		if err := s.recordIDs(s.running); err != nil && s.running.Err() == nil {
 			r.log.Warn("cannot record the highest schema IDs; the next change tries again", "error", err)
 		}
-		s.awaitDetached()
+		<-s.follower.Done()
 		if s.running.Err() == nil {
 			r.logLoss(s)
 			r.guard(s)
@@ -90,61 +91,21 @@ func (s *store) recordIDs(ctx context.Context) error {
 	return err
 }
 
-// awaitDetached waits until the store no longer follows its topic.
-func (s *store) awaitDetached() {
-	for {
-		select {
-		case <-s.follower.Done():
-			return
-		case <-time.After(logStartInterval):
-			_ = s.verify(s.running) // the follower logs that the cluster is unreachable
-		}
-	}
-}
-
-// verify brings the state up to date, and detaches the store if retention or DeleteRecords has removed
-// a record that the state rests on. The follower is past such records, and does not miss them.
-func (s *store) verify(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, min(refreshTimeout, s.timeout))
-	defer cancel()
-	start, startErr := s.follower.LogStart(ctx, 0)
-	// Compaction also advances the log start offset, but only past records that later ones have replaced.
-	// Those later ones must be applied first.
-	if err := errors.Join(startErr, s.catchUp(ctx)); err != nil {
-		return err
-	}
-	if oldest := s.oldestOffset(start); oldest < start {
-		s.follower.Abandon(fmt.Errorf("retention or a DeleteRecords request has removed offsets %d to %d",
-			oldest, start-1))
-	}
-	return nil
-}
-
-// oldestOffset returns the lowest offset of a record that compaction must keep, or limit if that is lower.
-func (s *store) oldestOffset(limit int64) int64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for _, offset := range s.offsets {
-		limit = min(limit, offset)
-	}
-	return limit
-}
-
 // guard looks after the topic on behalf of a detached store, until that is replaced or closed.
 func (r *Registry) guard(old *store) {
 	// Without the ID topic, only a marker in the schema topic itself can stop an instance that starts now.
 	// And a topic that held nothing needs no operator.
-	missing := reportTopic
+	prepare := statetopic.Check
 	if old.ids.denied.Load() || newState(old.level).replaces(old.state) {
-		missing = createTopic
+		prepare = statetopic.Prepare
 	}
 	var logged string
 	for {
-		err := r.guardTopic(old, missing)
+		err := r.guardTopic(old, prepare)
 		if old.running.Err() != nil {
 			return
 		}
-		if err != nil && !errors.Is(err, errNoTopic) && err.Error() != logged {
+		if err != nil && !errors.Is(err, statetopic.ErrMissing) && err.Error() != logged {
 			logged = err.Error()
 			r.log.Warn("cannot use the schema topic; retrying", "topic", old.topic, "error", err)
 		}
@@ -156,8 +117,8 @@ func (r *Registry) guard(old *store) {
 
 // guardTopic follows the topic that now has the name, and keeps it marked as lost until it can replace
 // the state of old.
-func (r *Registry) guardTopic(old *store, missing ifMissing) error {
-	next, err := openStore(old.running, r.settings, r.options, r.log, missing)
+func (r *Registry) guardTopic(old *store, prepare preparation) error {
+	next, err := r.openStore(old.running, prepare)
 	if err != nil {
 		return err
 	}
@@ -166,7 +127,7 @@ func (r *Registry) guardTopic(old *store, missing ifMissing) error {
 			return nil, topic.markLost(old.state), nil
 		})
 		if err == nil && (!old.pause() || next.detached()) {
-			err = errNoTopic
+			err = statetopic.ErrMissing
 		}
 	}
 	if err != nil {
@@ -176,14 +137,7 @@ func (r *Registry) guardTopic(old *store, missing ifMissing) error {
 }
 
 // pause waits for guardInterval, and reports whether the store is still open.
-func (s *store) pause() bool {
-	select {
-	case <-s.running.Done():
-		return false
-	case <-time.After(guardInterval):
-		return true
-	}
-}
+func (s *store) pause() bool { return retry.Sleep(s.running, guardInterval) == nil }
 
 // replaces reports whether s can take over from a detached store.
 func (s *store) replaces(old *store) bool {
@@ -220,7 +174,10 @@ func (r *Registry) health(q *request) (any, error) {
 		return nil, fail(http.StatusServiceUnavailable, "%v", loss)
 	}
 	if err != nil {
-		return nil, fail(http.StatusServiceUnavailable, "Cannot read topic %s: %v", s.topic, err)
+		return nil, fail(http.StatusServiceUnavailable, "The schema registry is unavailable: %v", err)
+	}
+	if gap := s.follower.Gap(); gap != nil {
+		return members{"status": "healthy", "warning": gap.String()}, nil
 	}
 	return members{"status": "healthy"}, nil
 }
@@ -240,22 +197,34 @@ func (r *Registry) restore(q *request) (any, error) {
 			if topic.loss == nil {
 				return restored{}, nil, nil
 			}
-			return topic.restore(topic.state, topic.assigned, force)
+			return old.restore(topic, topic.state, force)
 		})
 	}
 
-	next, err := openStore(ctx, r.settings, r.options, r.log, createTopic)
+	next, err := r.openStore(ctx, statetopic.Prepare)
 	if err != nil {
 		return nil, fmt.Errorf("cannot restore topic %s: %w", old.topic, err)
+	}
+	if err := next.verify(ctx); err != nil {
+		return nil, errors.Join(err, next.close(context.Background()))
 	}
 	response, err := next.commit(ctx, func(topic snapshot) (any, []*kgo.Record, error) {
 		if topic.replaces(old.state) && topic.loss == nil { // another request was faster
 			return restored{}, nil, nil
 		}
-		return topic.restore(old.state, topic.assigned, force)
+		return next.restore(topic, old.state, force)
 	})
 	if err != nil {
 		return nil, errors.Join(err, next.close(context.Background()))
 	}
 	return response, r.replace(old, next)
+}
+
+// restore is state.restore, and also accepts the offsets that the topic has lost, which readers would go on reporting.
+func (s *store) restore(topic snapshot, known *state, force bool) (any, []*kgo.Record, error) {
+	response, records, err := topic.restore(known, topic.assigned, force)
+	if gap := s.follower.Gap(); gap != nil && err == nil {
+		records = slices.Insert(records, 0, gap.Accept())
+	}
+	return response, records, err
 }

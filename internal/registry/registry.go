@@ -7,10 +7,8 @@
 // or compatibility check. Starting parses nothing, and a registration parses only the stored schemas
 // that it resembles (identity.go) or must be compatible with.
 //
-// There is no leader. All instances write with one transactional ID: an instance initializes that
-// ID, which fences the previous writer, reads to the end of the topic, decides, and commits. A
-// decision that rests on an outdated state therefore cannot commit, however long its instance
-// stalls, and no schema ID is assigned twice. See docs/formats/registry.md.
+// There is no leader. The instances fence each other as package statetopic describes, so no schema ID is
+// assigned twice. See docs/formats/registry.md.
 //
 // Records outlive the topic, so an ID must not be assigned again even if the topic is lost. An instance
 // that detects a loss keeps its state, serves it, and rejects changes until an operator restores the
@@ -34,6 +32,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/statetopic"
 )
 
 // Config configures a registry.
@@ -46,12 +45,15 @@ type Config struct {
 	ClientOptions []kgo.Opt
 	Log           *slog.Logger          // nil discards the log
 	Metrics       prometheus.Registerer // may be nil
+	// Waiting, unless it is nil, receives the reason while the registry waits for brokers.
+	Waiting func(error)
 }
 
 type settings struct {
 	servers              []string
 	topic, level         string
-	replicas, maxBytes   int
+	replicas             int // 0 if it is not set
+	maxBytes             int
 	timeout, initTimeout time.Duration
 	mutableMode          bool
 	skipValidation       bool
@@ -80,12 +82,14 @@ func parseSettings(props map[string]string) (settings, error) {
 		topic:   text("kafkastore.topic", "_schemas"),
 		level: strings.ToUpper(text("schema.compatibility.level",
 			text("avro.compatibility.level", "BACKWARD"))),
-		replicas:       number("kafkastore.topic.replication.factor", "3", 1<<15-1),
 		maxBytes:       number("kafkastore.max.request.size", "1048576", 16<<20),
 		timeout:        time.Duration(number("kafkastore.timeout.ms", "30000", 1<<31-1)) * time.Millisecond,
 		initTimeout:    time.Duration(number("kafkastore.init.timeout.ms", "60000", 1<<31-1)) * time.Millisecond,
 		mutableMode:    flag("mode.mutability", "true"),
 		skipValidation: flag("kafkastore.topic.skip.validation", "false"),
+	}
+	if text("kafkastore.topic.replication.factor", "") != "" {
+		s.replicas = number("kafkastore.topic.replication.factor", "", 1<<15-1)
 	}
 	if !validLevel(s.level) {
 		errs = append(errs, fmt.Errorf("invalid schema.compatibility.level %q: must be one of %s", s.level, levels))
@@ -97,6 +101,7 @@ func parseSettings(props map[string]string) (settings, error) {
 type Registry struct {
 	settings   settings
 	options    []kgo.Opt
+	waiting    func(error)
 	log        *slog.Logger
 	requests   *prometheus.CounterVec
 	metrics    prometheus.Registerer
@@ -126,11 +131,12 @@ func Open(ctx context.Context, cfg Config) (*Registry, error) {
 	r := &Registry{
 		settings: s,
 		options:  cfg.ClientOptions,
+		waiting:  cfg.Waiting,
 		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 		metrics:  cfg.Metrics,
 	}
-	if r.current, err = openStore(ctx, s, r.options, r.log, createTopic); err != nil {
-		return nil, fmt.Errorf("schema registry: topic %s: %w", s.topic, err)
+	if r.current, err = r.openStore(ctx, statetopic.Prepare); err != nil {
+		return nil, fmt.Errorf("schema registry: %w", err)
 	}
 	r.running, r.stop = context.WithCancel(context.Background())
 	r.watcher.Go(r.watch)

@@ -1,195 +1,127 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// refreshTimeout is how long a request that changes nothing waits for the cluster.
-const refreshTimeout = 5 * time.Second
+const (
+	// refreshTimeout is how long a request that changes nothing waits for the cluster.
+	refreshTimeout     = 5 * time.Second
+	transactionTimeout = 30 * time.Second
+	// batchOverhead is what a batch needs in addition to its largest record.
+	batchOverhead = 1024
+)
 
-// A store follows the topic and appends to it.
+// A store has the state of the schema topic, and changes it.
 type store struct {
 	settings
-	options   []kgo.Opt
 	log       *slog.Logger
 	clusterID string
-	follower  *follower.Follower
+	follower  *statetopic.Follower
+	writer    *statetopic.Writer
+	ids       *idTopic
 	running   context.Context // ends when the store closes
 	stop      context.CancelFunc
+	growing   sync.WaitGroup
 
 	mu    sync.RWMutex // never held during a parse or a compatibility check; see snapshot
 	state *state
-	// offsets has the offset of each record that compaction must keep, by key.
-	offsets map[string]int64
 	// assigned is what the ID topic had before the state was last synchronized. The state falls short
 	// of it only if the schema topic has lost records.
 	assigned highestIDs
-
-	turn   chan struct{} // a lock on writer and ids
-	writer *kgo.Client   // nil, or the client that last held the transactional ID
-	ids    *idTopic
 }
 
-// ifMissing is what openStore does if the schema topic does not exist.
-type ifMissing int
+// A preparation is statetopic.Prepare, which creates a missing topic, or statetopic.Check.
+type preparation func(context.Context, *kgo.Client, statetopic.Spec) (statetopic.Info, error)
 
-const (
-	createTopic ifMissing = iota
-	reportTopic           // fail with errNoTopic
-)
-
-var errNoTopic = errors.New("the topic does not exist")
-
-func openStore(
-	ctx context.Context, set settings, options []kgo.Opt, log *slog.Logger, missing ifMissing,
-) (_ *store, err error) {
-	s := &store{
-		settings: set,
-		log:      log,
-		state:    newState(set.level),
-		offsets:  map[string]int64{},
-		assigned: highestIDs{},
-		options: slices.Concat(
-			[]kgo.Opt{kgo.SeedBrokers(set.servers...), kgo.ClientID("ottla-registry")},
-			options,
-			[]kgo.Opt{
-				kgo.DefaultProduceTopic(set.topic),
-				kgo.RecordPartitioner(kgo.ManualPartitioner()),
-				kgo.ProducerLinger(0),
-				kgo.ProducerBatchMaxBytes(int32(set.maxBytes) + 1024), kgo.MetadataMinAge(100 * time.Millisecond),
-			},
-		),
-		turn: make(chan struct{}, 1),
-	}
-	s.ids = &idTopic{name: model.RegistryIDsPrefix + set.topic, options: s.options, log: log}
-	admin, err := s.client()
+func (r *Registry) openStore(ctx context.Context, prepare preparation) (*store, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.settings.initTimeout)
+	defer cancel()
+	options := slices.Concat(
+		[]kgo.Opt{kgo.SeedBrokers(r.settings.servers...), kgo.ClientID("ottla-registry")},
+		r.options,
+		[]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond)},
+	)
+	admin, err := kgo.NewClient(options...)
 	if err != nil {
 		return nil, err
 	}
 	defer admin.Close()
-	ctx, cancel := context.WithTimeout(ctx, set.initTimeout)
-	defer cancel()
-	if err := retry(ctx, func() error { return s.prepareTopic(ctx, kadm.NewClient(admin), missing) }); err != nil {
-		return nil, err
+	spec := statetopic.Spec{
+		Name:          r.settings.topic,
+		Ordered:       true,
+		AnyPolicy:     r.settings.skipValidation,
+		Replicas:      int16(r.settings.replicas),
+		Flexible:      true, // a file that was written for three brokers has always worked on a single node
+		Transactional: true,
+		Log:           r.log,
+		Waiting:       r.waiting,
 	}
-	s.follower, err = follower.Start(follower.Config{
-		Topic:   set.topic,
-		Options: s.options,
-		Apply:   s.apply,
-		Retrying: func(err error) {
-			log.Warn("cannot read the schema topic; retrying", "topic", set.topic, "error", err)
-		},
+	var topic statetopic.Info
+	err = statetopic.Retry(ctx, func() (err error) {
+		topic, err = prepare(ctx, admin, spec)
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.running, s.stop = context.WithCancel(context.Background())
-	if err := retry(ctx, func() error { return s.syncBoth(ctx, fetch.ReadCommitted) }); err != nil {
+
+	s, err := followStore(r.settings, topic, options, r.log)
+	if err != nil {
+		return nil, err
+	}
+	if err := statetopic.Retry(ctx, func() error { return s.syncBoth(ctx, fetch.ReadCommitted) }); err != nil {
 		return nil, errors.Join(err, s.close(context.WithoutCancel(ctx)))
+	}
+	if topic.Created && topic.Replicas < s.replicas {
+		s.log.Warn("the cluster is configured for fewer replicas than kafkastore.topic.replication.factor; "+
+			"adding them as brokers join", "topic", s.topic, "replicas", topic.Replicas)
+		s.growing.Go(func() { statetopic.Grow(s.running, options, s.log, s.replicas, s.topic, s.ids.name) })
 	}
 	return s, nil
 }
 
-func (s *store) client(options ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(slices.Concat(s.options, options)...)
-}
-
-// permanent marks an error that another attempt would repeat.
-type permanent struct{ error }
-
-func (p permanent) Unwrap() error { return p.error }
-
-func isPermanent(err error) bool {
-	if errors.As(err, new(*follower.LostError)) || errors.Is(err, follower.ErrClosed) || fetch.IsCorrupt(err) {
-		return true
+func followStore(set settings, topic statetopic.Info, options []kgo.Opt, log *slog.Logger) (_ *store, err error) {
+	s := &store{
+		settings:  set,
+		log:       log,
+		clusterID: topic.ClusterID,
+		state:     newState(set.level),
+		assigned:  highestIDs{},
 	}
-	return errors.As(err, new(permanent)) || errors.As(err, new(*apiError)) || slices.ContainsFunc([]error{
-		kerr.TopicAuthorizationFailed, kerr.TransactionalIDAuthorizationFailed, kerr.ClusterAuthorizationFailed,
-		kerr.SaslAuthenticationFailed, kerr.MessageTooLarge, kerr.InvalidTopicException, kerr.PolicyViolation,
-	}, func(e error) bool { return errors.Is(err, e) })
-}
-
-// retry repeats try with random back-off, so that instances that fence each other make progress.
-func retry(ctx context.Context, try func() error) error {
-	var last error
-	for limit := 20 * time.Millisecond; ; limit = min(2*limit, time.Second) {
-		err := try()
-		if err == nil || isPermanent(err) {
-			return err
-		}
-		if last == nil || ctx.Err() == nil {
-			last = err
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w; last error: %w", context.Cause(ctx), last)
-		case <-time.After(rand.N(limit)): //nolint:gosec // jitter
-		}
+	available := min(cmp.Or(set.replicas, statetopic.UsualReplicas), topic.Brokers)
+	s.ids = &idTopic{
+		name:     model.RegistryIDsPrefix + set.topic,
+		replicas: int16(max(available, topic.Replicas)), // changes need both topics, so it must be as available
+		options:  options,
+		log:      log,
 	}
-}
-
-func (s *store) prepareTopic(ctx context.Context, admin *kadm.Client, missing ifMissing) error {
-	meta, err := admin.Metadata(ctx, s.topic)
+	s.follower, err = statetopic.Follow(statetopic.Config{Topic: set.topic, Options: options, Apply: s.apply, Log: log})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	s.clusterID = meta.Cluster
-	topic := meta.Topics[s.topic]
-	replicas := min(s.replicas, len(meta.Brokers))
-	// Changes need both topics, so the ID topic must not be the less available one.
-	s.ids.replicas = int16(max(replicas, topic.Partitions.NumReplicas()))
-	if errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {
-		if missing == reportTopic {
-			return permanent{errNoTopic}
-		}
-		_, err := admin.CreateTopic(
-			ctx, 1, int16(replicas), map[string]*string{"cleanup.policy": new("compact")}, s.topic,
-		)
-		if err == nil {
-			s.log.Info("created the schema topic", "topic", s.topic, "replication_factor", replicas)
-		}
-		return err
-	}
-	if topic.Err != nil {
-		return topic.Err
-	}
-	if n := len(topic.Partitions); n != 1 {
-		return permanent{fmt.Errorf("it has %d partitions and must have one", n)}
-	}
-	if s.skipValidation {
-		return nil
-	}
-	all, err := admin.DescribeTopicConfigs(ctx, s.topic)
-	if err != nil {
-		return err
-	}
-	configs, err := all.On(s.topic, nil)
-	for _, c := range configs.Configs {
-		if c.Key == "cleanup.policy" && c.MaybeValue() != "compact" {
-			return permanent{
-				fmt.Errorf("cleanup.policy is %s, so retention would delete schemas; set it to compact",
-					c.MaybeValue()),
-			}
-		}
-	}
-	return errors.Join(err, configs.Err)
+	s.writer = s.follower.NewWriter(statetopic.WriterConfig{
+		TransactionalID: "ottla-registry-" + set.topic,
+		Timeout:         transactionTimeout,
+		Options:         []kgo.Opt{kgo.ProducerBatchMaxBytes(int32(set.maxBytes) + batchOverhead)},
+		Sync:            s.syncBoth,
+	})
+	s.running, s.stop = context.WithCancel(context.Background())
+	return s, nil
 }
 
 func (s *store) apply(records []*kgo.Record) {
@@ -199,10 +131,8 @@ func (s *store) apply(records []*kgo.Record) {
 		s.state = s.state.clone()
 	}
 	for _, r := range records {
-		if len(r.Value) > 0 {
-			s.offsets[string(r.Key)] = r.Offset
-		} else {
-			delete(s.offsets, string(r.Key))
+		if statetopic.IsMark(r) {
+			continue
 		}
 		if err := s.state.apply(r.Key, r.Value); err != nil {
 			s.log.Warn("skipping an invalid record of the schema topic",
@@ -213,15 +143,10 @@ func (s *store) apply(records []*kgo.Record) {
 
 // detached reports whether the store has stopped following its topic because that has lost records. Its
 // state then never changes again, and may be read without mu.
-func (s *store) detached() bool { return errors.As(s.follower.Err(), new(*follower.LostError)) }
-
-// catchUp waits until the state has every change that any instance has acknowledged.
-func (s *store) catchUp(ctx context.Context) error {
-	return retry(ctx, func() error { return s.follower.Sync(ctx, fetch.ReadCommitted) })
-}
+func (s *store) detached() bool { return statetopic.IsLost(s.follower.Err()) }
 
 // syncBoth reads the ID topic and then the schema topic to their ends. In this order, a concurrent
-// registration cannot look like a loss. The caller holds turn.
+// registration cannot look like a loss. Only openStore and the writer call it.
 func (s *store) syncBoth(ctx context.Context, isolation fetch.Isolation) error {
 	assigned, err := s.ids.read(ctx, isolation)
 	if err != nil {
@@ -237,11 +162,19 @@ func (s *store) syncBoth(ctx context.Context, isolation fetch.Isolation) error {
 	return nil
 }
 
-// refresh is catchUp for a request that can use an outdated state rather than wait for long.
+// refresh waits until the state has every change that any instance has acknowledged. It is for a request that
+// can use an outdated state rather than wait for long.
 func (s *store) refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(refreshTimeout, s.timeout))
 	defer cancel()
-	return s.catchUp(ctx)
+	return statetopic.Retry(ctx, func() error { return s.follower.Sync(ctx, fetch.ReadCommitted) })
+}
+
+// verify is refresh, and also detaches the store if records of its state have been removed.
+func (s *store) verify(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, min(refreshTimeout, s.timeout))
+	defer cancel()
+	return statetopic.Retry(ctx, func() error { return s.follower.Verify(ctx) })
 }
 
 // A snapshot is the state at one moment. It does not change until it is released.
@@ -294,83 +227,23 @@ func (s *store) commit(ctx context.Context, d decision) (response any, err error
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	defer context.AfterFunc(s.running, cancel)()
-	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	if err := s.running.Err(); err != nil { // close may have had its turn, and would not close new clients
-		return nil, err
-	}
-	err = retry(ctx, func() (err error) {
-		response, err = s.attempt(ctx, d)
-		if err != nil && !errors.As(err, new(*apiError)) {
-			s.dropWriter()
-		}
-		if errors.Is(err, kerr.TopicAuthorizationFailed) {
-			s.ids.close() // the next change checks again whether the ACLs allow the ID topic
-		}
-		return err
-	})
-	return response, err
-}
-
-func (s *store) dropWriter() {
-	if s.writer != nil {
-		s.writer.Close()
-		s.writer = nil
-	}
-}
-
-// attempt holds the transactional ID from before it reads until it commits. A client is never used
-// after an error, because it could take the ID back without reading again.
-func (s *store) attempt(ctx context.Context, d decision) (_ any, err error) {
-	if s.writer == nil {
-		s.writer, err = s.client(kgo.TransactionalID("ottla-registry-"+s.topic), kgo.TransactionTimeout(30*time.Second))
+	err = s.writer.Update(ctx, func() (records []*kgo.Record, err error) {
+		response, records, err = s.decide(d)
 		if err != nil {
-			return nil, permanent{err}
+			return nil, err
 		}
-	}
-	writer := s.writer
-	defer context.AfterFunc(ctx, writer.Close)() // a produce request in flight ignores ctx
-	if _, _, err := writer.ProducerID(ctx); err != nil {
-		return nil, fmt.Errorf("initializing the transactional ID ottla-registry-%s: %w", s.topic, err)
-	}
-	if err := s.syncBoth(ctx, fetch.ReadUncommitted); err != nil {
-		return nil, err
-	}
-	response, records, err := s.decide(d)
-	if err != nil {
-		return nil, err
-	}
-	all := slices.Concat(records, s.ids.records(s.highestAfter(records)))
-	if len(all) == 0 {
-		return response, nil
-	}
-	for _, r := range records {
-		if n := len(r.Key) + len(r.Value); n > s.maxBytes {
-			return nil, fail(
-				codeTooLarge,
-				"Schema too large: its record has %d bytes, and kafkastore.max.request.size is %d",
-				n,
-				s.maxBytes,
-			)
+		for _, r := range records {
+			if n := len(r.Key) + len(r.Value); n > s.maxBytes {
+				return nil, fail(codeTooLarge,
+					"Schema too large: its record has %d bytes, and kafkastore.max.request.size is %d", n, s.maxBytes)
+			}
 		}
+		return slices.Concat(records, s.ids.records(s.highestAfter(records))), nil
+	})
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		s.ids.doubted.Store(true)
 	}
-	if err := writer.BeginTransaction(); err != nil {
-		return nil, err
-	}
-	if err := writer.ProduceSync(ctx, all...).FirstErr(); err != nil {
-		return nil, err
-	}
-	if err := client.Commit(ctx, writer); err != nil {
-		return nil, err
-	}
-	if len(records) == 0 {
-		return response, nil
-	}
-	return response, s.follower.Await(ctx, 0, records[len(records)-1].Offset+1)
+	return response, err
 }
 
 // highestAfter returns the highest IDs that the topic will have with some more records.
@@ -388,13 +261,10 @@ func (s *store) highestAfter(records []*kgo.Record) highestIDs {
 func (s *store) close(ctx context.Context) error {
 	s.stop()
 	s.follower.Close()
-	select {
-	case s.turn <- struct{}{}:
-		s.dropWriter()
-		s.ids.close()
-		<-s.turn
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	s.growing.Wait()
+	if err := s.writer.Close(ctx); err != nil {
+		return err
 	}
+	s.ids.close()
+	return nil
 }

@@ -16,6 +16,16 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// NeedsTopic reports whether a CREATE TABLE defines a new table, as it would in a database, rather than describe the
+// records of a topic.
+func NeedsTopic(s syntax.Statement, topics []string) bool {
+	return len(s.Options) == 0 && len(s.Columns) > 0 && !hasTopic(topics, s.Name)
+}
+
+func hasTopic(topics []string, name syntax.Name) bool {
+	return len(named(topics, name, func(topic string) string { return topic })) > 0
+}
+
 // DeclareTable checks a CREATE TABLE, and returns the table as far as the statement defines it. InspectTable
 // completes it.
 func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
@@ -39,6 +49,11 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 		},
 		"unavailable_value_placeholder": func(v syntax.Name) { t.Placeholder = v.Text },
 	})
+	if !hasTopic(topics, topic) {
+		b.failAs(sqlstate.UndefinedTable, topic.Span,
+			"unknown topic %q: create it with `ottla topic create %s`, unless you are only not authorized to describe it%s",
+			topic.Text, human.ShellWord(topic.Text), suggest(topic.Text, topics))
+	}
 	t.Topic = b.topicNamed(topic, topics)
 	b.limitColumns(s.Name.Span, len(s.Columns))
 	for i, name := range s.Columns {

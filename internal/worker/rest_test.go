@@ -1,6 +1,8 @@
 package worker_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -9,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/test/testbed"
@@ -177,7 +180,15 @@ func TestBadWorkerProperties(t *testing.T) {
 	}) {
 		name, value, _ := strings.Cut(property, "=")
 		base := with(r.props, "status.storage.topic", name+"-status")
-		_, err := worker.Open(t.Context(), workertest.Config(with(base, name, value), r.plugins()))
+		cfg := workertest.Config(with(base, name, value), r.plugins())
+		ctx, giveUp := context.WithCancel(t.Context())
+		cfg.Waiting = func(err error) {
+			if errors.Is(err, kerr.InvalidReplicationFactor) {
+				giveUp()
+			}
+		}
+		_, err := worker.Open(ctx, cfg)
+		giveUp()
 		contains(t, fmt.Sprint(err), message)
 	}
 }

@@ -34,7 +34,7 @@ const (
 // or when all tasks of a source have finished, and an error if that commit fails. It calls
 // onStatus, unless that is nil, after each change of state, every second, and before it returns.
 func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onStatus func(Status)) error {
-	rt, err := openRuntime(ctx, cfg)
+	rt, err := openRuntime(ctx, cfg, false)
 	if err != nil {
 		return err
 	}

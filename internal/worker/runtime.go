@@ -30,8 +30,8 @@ type runtime struct {
 	offsets  *store.Offsets
 }
 
-// openRuntime checks the worker's properties and opens its offsets topic.
-func openRuntime(ctx context.Context, cfg Config) (_ *runtime, err error) {
+// openRuntime checks the worker's properties and opens its offsets topic. inGroup is false for Run.
+func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
@@ -46,10 +46,19 @@ func openRuntime(ctx context.Context, cfg Config) (_ *runtime, err error) {
 	if rt.options, err = rt.connection("", nil, id); err != nil {
 		return nil, fmt.Errorf("invalid worker properties: %w", err)
 	}
-	if rt.offsets, err = store.OpenOffsets(ctx, rt.options, rt.settings.topic("offset"), nil); err != nil {
+	if rt.offsets, err = store.OpenOffsets(ctx, rt.options, rt.ownTopic("offset", inGroup), nil); err != nil {
 		return nil, err
 	}
 	return rt, nil
+}
+
+// ownTopic describes an internal topic that is opened at the start. A group writes its configs in transactions.
+func (rt *runtime) ownTopic(kind string, inGroup bool) store.Topic {
+	t := rt.settings.topic(kind)
+	t.Transactional = inGroup
+	t.Log = rt.log
+	t.Waiting = rt.cfg.Waiting
+	return t
 }
 
 func clientKinds() []string { return []string{"producer", "consumer", "admin"} }
@@ -150,6 +159,7 @@ func (rt *runtime) sourceOffsets(ctx context.Context, p *prepared) (_ *store.Off
 		return nil, nil, err
 	}
 	t.Name = name
+	t.Log = rt.log
 	offsets, err := store.OpenOffsets(ctx, producer.Options, t, rt.offsets)
 	if err != nil {
 		return nil, nil, err

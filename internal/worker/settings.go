@@ -267,9 +267,9 @@ func (s *settings) topic(kind string) store.Topic {
 	t := store.Topic{Name: cmp.Or(strings.TrimSpace(props["topic"]), name), Partitions: 1, Configs: props}
 
 	// Properties defines *.storage.replication.factor as a family, which has checked the value
-	// already.
+	// already. Without the property, package statetopic chooses at least the broker's default.
 	replicas, _ := connect.ConfigDef{
-		{Name: "replication.factor", Type: connect.PropertyInt, Default: "-1"},
+		{Name: "replication.factor", Type: connect.PropertyInt, Default: "0"},
 	}.Parse(props)
 	t.ReplicationFactor = int16(replicas.Int("replication.factor"))
 	if kind != "config" {

@@ -46,7 +46,8 @@ type Config struct {
 	Metrics       prometheus.Registerer // optional
 	// Iceberg is the catalog of the Iceberg sinks that name none. It may be nil.
 	Iceberg *catalog.Catalog
-	// Waiting, unless it is nil, receives each error after which a Worker retries to join its group.
+	// Waiting, unless it is nil, receives each error after which a Worker retries to create its topics or to
+	// join its group.
 	Waiting func(error)
 
 	// ResetOffsets makes Run delete the connector's offsets, once its config has been validated.
@@ -86,7 +87,7 @@ type Worker struct {
 // Open creates the internal topics if they are missing, reads them, joins the group and starts the
 // worker's share of the connectors. ctx limits only Open itself.
 func Open(ctx context.Context, cfg Config) (*Worker, error) {
-	rt, err := openRuntime(ctx, cfg)
+	rt, err := openRuntime(ctx, cfg, true)
 	if err != nil {
 		return nil, err
 	}
@@ -157,12 +158,13 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	}
 	w.clusterID = cluster.Cluster
 
-	w.configs, err = store.OpenConfigs(ctx, w.options, s.topic("config"), s.String("group.id"), w.log, w.levels.put)
+	configTopic := w.ownTopic("config", true)
+	w.configs, err = store.OpenConfigs(ctx, w.options, configTopic, s.String("group.id"), w.log, w.levels.put)
 	if err != nil {
 		return err
 	}
 	w.closers = append(w.closers, w.configs.Close)
-	if w.statuses, err = store.OpenStatuses(ctx, w.options, s.topic("status")); err != nil {
+	if w.statuses, err = store.OpenStatuses(ctx, w.options, w.ownTopic("status", true)); err != nil {
 		return err
 	}
 	w.closers = append(w.closers, w.statuses.Close)

@@ -59,12 +59,13 @@ func startRegistry(ctx context.Context, raw properties, l launch) (*server, erro
 		ctx,
 		props,
 		l,
-		func(ctx context.Context, _ string, metrics prometheus.Registerer, _ func(error)) (backend, error) {
+		func(ctx context.Context, _ string, metrics prometheus.Registerer, waiting func(error)) (backend, error) {
 			return registry.Open(ctx, registry.Config{
 				Properties:    props,
 				ClientOptions: opts,
 				Log:           l.log,
 				Metrics:       metrics,
+				Waiting:       waiting,
 			})
 		},
 	)

@@ -30,7 +30,7 @@ func (c *Client) Diagnose(ctx context.Context, s *Cluster, interval time.Duratio
 		return append(found, disks...), fmt.Errorf("describing log directories: %w", err)
 	}
 	corrupt, err := c.checkCorruption(ctx, s)
-	found = slices.Concat(found, disks, corrupt, c.checkSchemaTopics(ctx, s))
+	found = slices.Concat(found, disks, corrupt, c.checkSchemaTopics(ctx, s), c.checkStateTopics(ctx, s))
 	if err != nil {
 		return found, err
 	}

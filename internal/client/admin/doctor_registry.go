@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -77,7 +78,9 @@ func (c *Client) endsInLossMarker(ctx context.Context, topic string, from, to in
 	source := fetch.NewTopic(fetch.Via(c.cl), topic)
 	bounds := fetch.Range{From: fetch.At(from), To: to}
 	err := fetch.ReadRange(ctx, source, 0, bounds, fetch.Config{}, func(r *kgo.Record) error {
-		last = slices.Clone(r.Value)
+		if !statetopic.IsMark(r) {
+			last = slices.Clone(r.Value)
+		}
 		return nil
 	})
 	var marker struct{ Lost bool }

@@ -70,6 +70,14 @@ func (e *BeyondEndError) Error() string {
 
 func (*BeyondEndError) Unwrap() error { return kerr.OffsetOutOfRange }
 
+// IsLoss reports whether an error of this package means that what a reader has read is no longer what the topic has.
+func IsLoss(err error) bool {
+	return errors.Is(err, ErrTopicDeleted) ||
+		errors.As(err, new(*TruncationError)) ||
+		errors.As(err, new(*DeletedError)) ||
+		errors.As(err, new(*BeyondEndError))
+}
+
 // A RequestError means that a request got no usable response.
 type RequestError struct {
 	Key kmsg.Key

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/console/browse"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
@@ -240,7 +240,7 @@ func (q *query) since(ends map[int32]int64) (c browse.Cursor, err error) {
 			if end < low {
 				// The log was truncated or recreated, unless only the high watermark of a new leader lags.
 				_, _, err := q.fetch(q.r.Ctx, p, low, 1)
-				if follower.IsLoss(err) {
+				if fetch.IsLoss(err) {
 					return c, err
 				}
 			}

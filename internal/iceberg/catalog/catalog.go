@@ -4,9 +4,8 @@
 // are in the warehouse. A commit writes a new metadata file, and then replaces the location if that is still the
 // one that it started from.
 //
-// There is no leader. As in the schema registry, all instances write with one transactional ID: an instance
-// initializes the ID, which fences the previous writer, reads to the end of the topic, decides, and commits
-// (store.go). Each request first reads to the end of the topic, so no instance responds from an outdated state.
+// There is no leader. The instances fence each other as package statetopic describes (store.go). Each request first
+// reads to the end of the topic, so no instance responds from an outdated state.
 //
 // The topic and the warehouse vouch for each other (session.go). An instance serves nothing while the topic lacks
 // a change that the warehouse knows of, or while its warehouse is not the one that the other instances use.
@@ -130,7 +129,7 @@ func (c *Catalog) open(ctx context.Context) (*session, error) {
 	if s := c.opened(); s != nil {
 		return s, s.store.catchUp(ctx)
 	}
-	s, err := openSession(ctx, c.cfg)
+	s, err := openSession(ctx, c.cfg, c.waiting)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.current = s
@@ -138,6 +137,13 @@ func (c *Catalog) open(ctx context.Context) (*session, error) {
 		c.problem = nil
 	}
 	return s, err
+}
+
+// waiting records why a session cannot open yet.
+func (c *Catalog) waiting(cause error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.problem = unavailable(cause)
 }
 
 // abandon closes a session whose state no longer matches the topic. The warehouse learns of the loss first, or else

@@ -9,7 +9,7 @@ import (
 	"log/slog"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
@@ -24,16 +24,19 @@ type session struct {
 // A lossError means that a session must not be used any longer.
 type lossError struct{ error }
 
-func lossf(format string, args ...any) error { return lossError{fmt.Errorf(format, args...)} }
+// lossf describes a loss that the follower has not seen itself.
+func lossf(format string, args ...any) error {
+	return lossError{&statetopic.LostError{Topic: topic, Err: fmt.Errorf(format, args...)}}
+}
 
 func isLoss(err error) bool {
-	return errors.As(err, new(lossError)) || errors.As(err, new(*follower.LostError))
+	return errors.As(err, new(lossError)) || statetopic.IsLost(err)
 }
 
 // errMismatch marks a loss that the settings or the warehouse cause, rather than the topic.
 var errMismatch = errors.New("the warehouse is not that of the catalog")
 
-func openSession(ctx context.Context, cfg Config) (_ *session, err error) {
+func openSession(ctx context.Context, cfg Config, waiting func(error)) (_ *session, err error) {
 	s := &session{log: cfg.Log}
 	defer func() {
 		if isLoss(err) && !errors.Is(err, errMismatch) {
@@ -55,14 +58,14 @@ func openSession(ctx context.Context, cfg Config) (_ *session, err error) {
 			return nil, err
 		}
 	}
-	exists, err := prepareTopic(ctx, cfg, s.warehouse != nil && known.ID == "")
-	switch {
+	err = prepareTopic(ctx, cfg, s.warehouse != nil && known.ID == "", waiting)
+	switch missing := errors.Is(err, statetopic.ErrMissing); {
+	case missing && s.warehouse == nil:
+		return nil, ErrNoCatalog
+	case missing:
+		return nil, lossf("it does not exist, or the warehouse belongs to another cluster")
 	case err != nil:
 		return nil, err
-	case !exists && s.warehouse == nil:
-		return nil, ErrNoCatalog
-	case !exists:
-		return nil, lossf("topic %s was deleted, or the warehouse belongs to another cluster", topic)
 	}
 	s.store, err = openStore(cfg)
 	if err != nil {
@@ -147,35 +150,23 @@ func (s *session) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Compaction also advances the log start offset, but only past records that later ones have replaced. Those
-	// must be applied first.
-	var start int64
-	err = retry(ctx, func() (err error) {
-		start, err = s.store.follower.LogStart(ctx, 0)
-		return cmp.Or(s.store.follower.Err(), err)
-	})
-	if err != nil {
-		return err
-	}
-	if err := s.store.catchUp(ctx); err != nil {
+	if err := s.store.verify(ctx); err != nil {
 		return err
 	}
 	h := s.store.header()
 	if h.ID == "" {
-		return lossf("topic %s has been emptied, or the warehouse belongs to another cluster", topic)
+		return lossf("it has been emptied, or the warehouse belongs to another cluster")
 	}
 	if err := s.checkShared(ctx, h); err != nil {
 		return err
 	}
-	switch oldest := s.store.oldestOffset(start); {
+	switch {
 	case known.Lost != "":
-		return lossf("%s", known.Lost)
+		return lossError{errors.New(known.Lost)}
 	case known.ID != "" && known.ID != h.ID:
-		return lossf("topic %s was replaced, or the warehouse belongs to another cluster", topic)
+		return lossf("it was replaced, or the warehouse belongs to another cluster")
 	case known.Sequence > h.Sequence:
-		return lossf("topic %s ends at change %d, but there were %d", topic, h.Sequence, known.Sequence)
-	case oldest < start:
-		return lossf("offsets %d to %d of topic %s were deleted", oldest, start-1, topic)
+		return lossf("it ends at change %d, but there were %d", h.Sequence, known.Sequence)
 	case known.Sequence < h.Sequence:
 		return s.warehouse.setCheckpoint(ctx, checkpoint{ID: h.ID, Sequence: h.Sequence})
 	}
@@ -198,7 +189,7 @@ func (s *session) checkShared(ctx context.Context, h header) error {
 }
 
 func mismatch(format string, args ...any) error {
-	return failure{class: errMismatch, error: lossf(format, args...)}
+	return failure{class: errMismatch, error: lossError{fmt.Errorf(format, args...)}}
 }
 
 func (s *session) explainLoss(cause error) error {
@@ -220,7 +211,7 @@ func (s *session) leave(ctx context.Context, cause error) error {
 	}
 	next := checkpoint{ID: h.ID, Sequence: max(h.Sequence, known.Sequence)}
 	// Records can also be deleted before they are read because compaction has replaced them.
-	if lost := new(*follower.LostError); errors.As(cause, lost) && !errors.As(cause, new(*fetch.DeletedError)) {
+	if lost := new(*statetopic.LostError); errors.As(cause, lost) && !errors.As(cause, new(*fetch.DeletedError)) {
 		next.Lost = (*lost).Error()
 	}
 	if next.Sequence == known.Sequence && next.Lost == "" {

@@ -104,15 +104,13 @@ type state struct {
 	namespaces map[string]namespaceEntry
 	tables     map[string]tableEntry
 
-	offsets map[string]int64 // of the records that compaction must keep, by key
-	pending []edit           // read since the last header
+	pending []edit // read since the last header
 }
 
 func newState() *state {
 	return &state{
 		namespaces: map[string]namespaceEntry{},
 		tables:     map[string]tableEntry{},
-		offsets:    map[string]int64{},
 	}
 }
 
@@ -137,13 +135,10 @@ func (s *state) replay(r *kgo.Record) error {
 	default:
 		return fmt.Errorf("unknown type %q", e.key.Type)
 	}
-	if len(r.Value) == 0 {
-		delete(s.offsets, string(r.Key))
-	} else {
+	if len(r.Value) > 0 {
 		if err := json.Unmarshal(r.Value, value); err != nil {
 			return fmt.Errorf("invalid value: %w", err)
 		}
-		s.offsets[string(r.Key)] = r.Offset
 	}
 	if e.key.Type != headerType {
 		s.pending = append(s.pending, e)

@@ -8,15 +8,14 @@ package catalog
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/sql"
 )
 
@@ -72,13 +71,22 @@ func (e *Entry) Owns(topicID [16]byte) bool {
 // A Catalog is the state of the topic up to an offset. The zero value is empty.
 type Catalog struct {
 	// Next is the offset after the last record that was applied.
-	Next  int64
+	Next int64
+	// Gap is set by Read if the topic has lost records, so that entries may be missing.
+	Gap *statetopic.Gap
+
 	byKey map[string]Entry
 }
 
 // Apply applies a record. An invalid one removes its key, and is returned as an error.
 func (c *Catalog) Apply(r *kgo.Record) error {
+	if r.Partition != 0 { // an administrator has added partitions, which no client writes
+		return nil
+	}
 	c.Next = r.Offset + 1
+	if statetopic.IsMark(r) {
+		return nil
+	}
 	if c.byKey == nil {
 		c.byKey = map[string]Entry{}
 	}
@@ -123,39 +131,4 @@ func (c *Catalog) Tables() (tables []sql.Table) {
 		}
 	}
 	return tables
-}
-
-// Request returns the request for all records of a topic of this package.
-func Request(topic string) sql.Request {
-	return sql.Request{
-		Topic:      topic,
-		Partition:  func(p int32) bool { return p == 0 },
-		LastOffset: math.MaxInt64,
-		Since:      -1,
-	}
-}
-
-func readAll(ctx context.Context, source sql.Source, req sql.Request, f func(*kgo.Record)) error {
-	r, err := source.Open(ctx, req)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	for _, _, remaining := r.Extent(); remaining > 0; {
-		fetch, err := r.Poll(ctx)
-		if err != nil {
-			return err
-		}
-		for _, record := range fetch.Records {
-			f(record)
-		}
-		remaining = fetch.Remaining
-	}
-	return nil
-}
-
-// Read returns the catalog up to the end of the history of source. It skips invalid records, which runners log.
-func Read(ctx context.Context, source sql.Source) (*Catalog, error) {
-	c := new(Catalog)
-	return c, readAll(ctx, source, Request(Topic), func(r *kgo.Record) { _ = c.Apply(r) })
 }

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"slices"
 	"time"
 
@@ -69,11 +70,28 @@ const (
 
 // ReadReports returns the latest report of each runner that is running, the oldest first.
 func ReadReports(ctx context.Context, source sql.Source, now time.Time) ([]Report, error) {
-	req := Request(ReportTopic)
-	req.Since = now.Add(-ReportLife).UnixMilli()
+	reader, err := source.Open(ctx, sql.Request{
+		Topic:      ReportTopic,
+		Partition:  func(p int32) bool { return p == 0 },
+		LastOffset: math.MaxInt64,
+		Since:      now.Add(-ReportLife).UnixMilli(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
 	var reports Reports
-	err := readAll(ctx, source, req, reports.Apply)
-	return reports.Latest(), err
+	for _, _, remaining := reader.Extent(); remaining > 0; {
+		fetch, err := reader.Poll(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, record := range fetch.Records {
+			reports.Apply(record)
+		}
+		remaining = fetch.Remaining
+	}
+	return reports.Latest(), nil
 }
 
 // Reports collects the records of ReportTopic.

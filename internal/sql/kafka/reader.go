@@ -29,7 +29,6 @@ const (
 type reader struct {
 	sql.Request
 	timeout     time.Duration
-	idleWait    time.Duration
 	topic       *fetch.Topic
 	fetcher     *fetch.Reader
 	closeClient func()
@@ -61,9 +60,7 @@ func (r *reader) newPartition(id int32) *partition {
 // start creates the fetcher, once the history of each partition is known.
 func (r *reader) start(topic *fetch.Topic) {
 	cfg := fetch.Config{Select: r.selectRange, MaxWait: maxWait, Timeout: r.timeout}
-	if r.idleWait > 0 {
-		cfg.MaxWait = r.idleWait
-	} else if r.Follow {
+	if r.Follow {
 		cfg.MetadataAge = metadataAge
 	}
 	r.topic = topic

@@ -31,8 +31,6 @@ type Source struct {
 	Connect func() (*kgo.Client, error)
 	// Timeout limits a request, and how long a query over history retries a partition.
 	Timeout time.Duration
-	// IdleWait, if set, is how long a poll may wait for a record. It is for a topic that gets no new partitions.
-	IdleWait time.Duration
 
 	ends historyEnds
 }
@@ -65,7 +63,6 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	cluster.Any = s.Client // it is already connected, and a reader without records never needs its own
 	topic := fetch.NewTopic(cluster, req.Topic)
 	r := &reader{Request: req, timeout: s.Timeout, closeClient: client.Close, partitions: map[int32]*partition{}}
-	r.idleWait = s.IdleWait
 	r.extension = s.newExtension(r)
 	if err := s.findHistory(ctx, r, topic); err != nil {
 		client.Close()

@@ -10,7 +10,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -18,16 +17,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/function"
-	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/sys/metric"
-	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Config configures a runner. Zero values of the numbers mean the defaults of package runtime.
@@ -47,7 +43,6 @@ type Config struct {
 
 const (
 	pollInterval   = 400 * time.Millisecond
-	catalogWait    = 3 * time.Second
 	requestTimeout = 15 * time.Second
 )
 
@@ -95,13 +90,13 @@ func Start(cfg Config) (*Runner, error) {
 	return r, nil
 }
 
-func (r *Runner) connect() (*kgo.Client, error) {
+func (r *Runner) connect(more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(r.cfg.Client, []kgo.Opt{
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DisableIdempotentWrite(),
 		kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(pollInterval),
-	})...)
+	}, more)...)
 }
 
 // Close stops the queries after a last commit, so that other runners take their tasks at once.
@@ -122,21 +117,8 @@ func (r *Runner) run(ctx context.Context) {
 	var running sync.WaitGroup
 	id := []byte(rand.Text())
 	running.Go(func() { r.reportAll(ctx, id) })
-	for logged := ""; ctx.Err() == nil; _ = retry.Sleep(ctx, pollInterval) {
-		err := r.follow(ctx, &running)
-		if errors.Is(err, kerr.UnknownTopicOrPartition) || ctx.Err() != nil {
-			err = nil
-		} else if err.Error() != logged {
-			logged = err.Error()
-			r.cfg.Log.Error("cannot read the catalog of SQL queries; retrying", "topic", catalog.Topic, "error", err)
-		}
-		r.mu.Lock()
-		r.readErr = err
-		r.mu.Unlock()
-		if err != nil {
-			_ = retry.Sleep(ctx, minBackoff)
-		}
-	}
+	watch := catalogWatch{runner: r, running: &running}
+	watch.run(ctx)
 	running.Wait()
 	if err := r.state.close(); err != nil {
 		r.cfg.Log.Error("cannot close the state directory", "error", err)
@@ -146,42 +128,11 @@ func (r *Runner) run(ctx context.Context) {
 	}
 }
 
-// follow reads the catalog from its start, and applies it until an error. The queries keep running meanwhile.
-func (r *Runner) follow(ctx context.Context, running *sync.WaitGroup) error {
-	req := catalog.Request(catalog.Topic)
-	req.Follow = true
-	source := kafka.Source{Client: r.client, Connect: r.connect, Timeout: requestTimeout, IdleWait: catalogWait}
-	reader, err := source.Open(ctx, req)
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	var c catalog.Catalog
-	for applied := int64(-1); ; {
-		f, err := reader.Poll(ctx)
-		if err != nil {
-			return err
-		}
-		for _, text := range f.Warnings {
-			r.cfg.Log.Warn(text)
-		}
-		for _, record := range f.Records {
-			if err := c.Apply(record); err != nil {
-				r.cfg.Log.Warn("skipping a record of the catalog", "error", err)
-			}
-		}
-		if f.Remaining == 0 && c.Next != applied {
-			applied = c.Next
-			r.apply(ctx, &c, running)
-		}
-	}
-}
-
 // apply starts the queries of the catalog, and stops all others.
-func (r *Runner) apply(ctx context.Context, c *catalog.Catalog, running *sync.WaitGroup) {
+func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup) {
 	wanted := map[string]catalog.Entry{}
 	applications := map[string]bool{}
-	for _, e := range c.Entries() {
+	for _, e := range c.entries {
 		if e.Kind != catalog.Table && !e.Dropping {
 			wanted[e.Key()] = e
 			applications[e.Application()] = true
@@ -189,7 +140,10 @@ func (r *Runner) apply(ctx context.Context, c *catalog.Catalog, running *sync.Wa
 	}
 	current, _, _ := r.snapshot()
 	for _, q := range current {
-		if _, ok := wanted[q.Key()]; !ok {
+		// A query whose entry has been lost goes on until an operator accepts the loss, or reuses its name.
+		hasName := func(e catalog.Entry) bool { return e.Name == q.Name }
+		isLost := c.incomplete && !slices.ContainsFunc(c.entries, hasName)
+		if _, ok := wanted[q.Key()]; !ok && !isLost {
 			q.drop()
 		}
 		delete(wanted, q.Key())
@@ -210,8 +164,7 @@ func (r *Runner) apply(ctx context.Context, c *catalog.Catalog, running *sync.Wa
 			r.requestReport()
 		})
 	}
-	r.applied = c.Next
-	r.readErr = nil
+	r.applied = c.next
 	r.mu.Unlock()
 	r.requestReport()
 }

@@ -63,6 +63,7 @@ func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
 	case !a.read || !a.write:
 		return nil, errNotAdministrator
 	case !a.exists:
+		c.warnIfDeleted(ctx)
 		return nil, nil
 	}
 	found, err := c.readCatalog(ctx)

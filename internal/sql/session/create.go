@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,10 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
@@ -90,6 +87,10 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 	if err != nil {
 		return "", err
 	}
+	isNew := sql.NeedsTopic(s, topics)
+	if isNew {
+		topics = append(topics, s.Name.Text)
+	}
 	t, err := sql.DeclareTable(s, topics)
 	if err = cmp.Or(err, checkName(s, t.Name)); err != nil {
 		return "", err
@@ -111,16 +112,44 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 			"the table would hide the topic %q; choose another name",
 			t.Name)
 	}
+	if isNew {
+		return c.createTableAndTopic(ctx, s, t)
+	}
 	if t, err = c.inspectTable(ctx, s, t); err != nil {
 		return "", err
 	}
-	if _, err := c.createCatalog(ctx); err != nil {
+	if _, err := c.prepareCatalog(ctx); err != nil {
 		return "", err
 	}
 	if err := c.register(ctx, c.newEntry(catalog.Table, s, t)); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("Created table %s.", t.Name), nil
+}
+
+// createTableAndTopic keeps all records of the topic. Compaction would lose rows whose records have other keys than the
+// table, or none.
+func (c *call) createTableAndTopic(ctx context.Context, s syntax.Statement, t sql.Table) (string, error) {
+	const brokersDefault = -1
+	if _, err := c.prepareCatalog(ctx); err != nil {
+		return "", err
+	}
+	configs := map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+	if _, err := c.createTopic(ctx, t.Topic, brokersDefault, brokersDefault, configs); err != nil {
+		return "", fmt.Errorf("%w; an administrator can create it with `ottla topic create %s`", err, t.Topic)
+	}
+	var inspected sql.Table
+	err := c.retry(ctx, func() (err error) { // until the brokers know the topic, which the next statement needs too
+		inspected, err = c.inspectTable(ctx, s, t)
+		return err
+	})
+	if err == nil {
+		err = c.register(ctx, c.newEntry(catalog.Table, s, inspected))
+	}
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Created table %s and its topic.", t.Name), nil
 }
 
 // inspectTable lets an administrator who may not read a topic still declare its columns.
@@ -168,7 +197,7 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	if err := cmp.Or(checkTarget(s, e, entries), c.checkTopics(ctx, e.Inputs, q.Target)); err != nil {
 		return "", err
 	}
-	first, err := c.createCatalog(ctx)
+	first, err := c.prepareCatalog(ctx)
 	if err == nil && e.Kind == catalog.View {
 		err = c.createView(ctx, s, e)
 	} else if err == nil {
@@ -273,39 +302,6 @@ func (c *call) createTopic(
 	return resp.ID, nil
 }
 
-// createCatalog creates the topics of package catalog, and reports whether one was missing.
-func (c *call) createCatalog(ctx context.Context) (created bool, _ error) {
-	for _, topic := range []string{catalog.ReportTopic, catalog.Topic} { // a runner waits for the second
-		if a, err := c.access(ctx, topic); err != nil {
-			return false, err
-		} else if a.exists {
-			continue
-		}
-		brokers, err := kadm.NewClient(c.client).ListBrokers(ctx)
-		if err != nil {
-			return false, err
-		}
-		configs := map[string]string{"cleanup.policy": "compact", "segment.bytes": "16777216"}
-		if topic == catalog.ReportTopic {
-			configs = map[string]string{
-				"cleanup.policy":         "delete",
-				"retention.ms":           "600000",
-				"segment.ms":             "600000",
-				"message.timestamp.type": "LogAppendTime",
-			}
-		}
-		switch _, err := c.createTopic(ctx, topic, 1, int16(min(len(brokers), 3)), configs); {
-		case errors.Is(err, kerr.TopicAuthorizationFailed):
-			return false, fmt.Errorf("%w; the first statement also needs Create on the topics that start with %s",
-				errNotAdministrator, catalog.Topic)
-		case err != nil && !errors.Is(err, kerr.TopicAlreadyExists):
-			return false, err
-		}
-		created = true
-	}
-	return created, nil
-}
-
 // unknownOutcome is an error after which the catalog may have the entry.
 type unknownOutcome struct{ error }
 
@@ -329,33 +325,6 @@ func (c *call) register(ctx context.Context, e catalog.Entry) error {
 			"%q already exists: another client has just created it", e.Name), err)
 	}
 	return nil
-}
-
-// write stores an entry or its tombstone, and returns the offset.
-func (c *call) write(ctx context.Context, e catalog.Entry, remove bool) (_ int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	r := &kgo.Record{Topic: catalog.Topic, Key: []byte(e.Key())}
-	if !remove {
-		if r.Value, err = json.Marshal(e); err != nil {
-			return 0, err
-		}
-	}
-	client, err := c.Connect(
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1),
-	)
-	if err != nil {
-		return 0, err
-	}
-	defer client.Close()
-	defer context.AfterFunc(ctx, client.Close)() // an idempotent producer does not give up on a record that it has sent
-	switch err := client.ProduceSync(ctx, r).FirstErr(); {
-	case errclass.Denied(err):
-		return 0, errNotAdministrator
-	case err != nil:
-		return 0, fmt.Errorf("cannot write to the topic %s: %w", catalog.Topic, cmp.Or(ctx.Err(), err))
-	}
-	return r.Offset, nil
 }
 
 // awaitRunner warns if no runner reports. Runners start to report once they have found a new catalog.

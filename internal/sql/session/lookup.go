@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -24,6 +23,8 @@ type definitions struct {
 	tables  []sql.Table
 	catalog *fetch.Topic
 	watch   index.Watch
+	// incomplete definitions are not kept, so that each statement warns of the loss.
+	incomplete bool
 }
 
 // usesIndexes reports whether the session makes lookups, and so keeps its definitions.
@@ -31,7 +32,7 @@ func (s *Session) usesIndexes() bool { return s.Indexes != nil && s.KeepClient }
 
 // keptTables is visibleTables for a session that keeps its definitions. It reads the catalog only if that has changed.
 func (c *call) keptTables(ctx context.Context, topics []string) ([]sql.Table, error) {
-	if !slices.Contains(topics, catalog.Topic) {
+	if !c.listsCatalog(ctx, topics) {
 		c.known.Store(nil)
 		return nil, nil
 	}
@@ -50,7 +51,9 @@ func (c *call) keptTables(ctx context.Context, topics []string) ([]sql.Table, er
 		c.samples.clear() // a view may have been created again, with other types
 	}
 	d.topics = topics
-	c.known.Store(&d)
+	if !d.incomplete {
+		c.known.Store(&d)
+	}
 	return d.tables, nil
 }
 
@@ -77,6 +80,7 @@ func (c *call) readDefinitions(ctx context.Context, d *definitions) error {
 		return err
 	}
 	d.tables = found.Tables()
+	d.incomplete = found.Gap != nil
 	d.watch = index.Watch{Topic: catalog.Topic, ID: d.catalog.Metadata().ID, End: found.Next}
 	return nil
 }

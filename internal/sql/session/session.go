@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -71,6 +70,7 @@ type call struct {
 	reusable *keptPlan
 	// foundNoTables means that planning has looked for views and declared tables, and found none.
 	foundNoTables bool
+	lossWarning   sync.Once
 }
 
 const defaultMemory = 64 << 20
@@ -286,7 +286,7 @@ func (c *call) visibleTables(ctx context.Context, topics []string) ([]sql.Table,
 
 // visibleCatalog returns an empty catalog to a user who may not read it; see warnOfHiddenTables.
 func (c *call) visibleCatalog(ctx context.Context, topics []string) (*catalog.Catalog, error) {
-	if !slices.Contains(topics, catalog.Topic) {
+	if !c.listsCatalog(ctx, topics) {
 		return new(catalog.Catalog), nil
 	}
 	found, err := c.readCatalog(ctx)
@@ -294,18 +294,6 @@ func (c *call) visibleCatalog(ctx context.Context, topics []string) (*catalog.Ca
 		return new(catalog.Catalog), nil
 	}
 	return found, err
-}
-
-// readCatalog returns the current catalog, which must exist.
-func (c *call) readCatalog(ctx context.Context) (found *catalog.Catalog, err error) {
-	err = c.retry(ctx, func() error {
-		found, err = catalog.Read(ctx, c.source())
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the catalog of SQL views: %w", err)
-	}
-	return found, nil
 }
 
 const pollInterval = 200 * time.Millisecond

@@ -51,6 +51,7 @@ func (c *call) queries(ctx context.Context) (all []Query, _ error) {
 				catalog.ReportTopic,
 		)
 	case !a.exists:
+		c.warnIfDeleted(ctx)
 		return nil, nil
 	}
 	found, err := c.readCatalog(ctx)

@@ -34,7 +34,7 @@ type fence struct {
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/client/admin internal/client internal/client/httpauth internal/registry/... internal/worker/... " +
 	"internal/client/load internal/cli/... internal/data/decode internal/client/apply " +
-	"internal/client/fetch internal/client/follower internal/engine/runtime internal/iceberg/catalog " +
+	"internal/client/fetch internal/client/statetopic internal/engine/runtime internal/iceberg/catalog " +
 	"internal/client/errclass " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka streams/... examples/... " +
@@ -219,7 +219,7 @@ func TestFetchRuleRejectsFetchRequests(t *testing.T) {
 	}{
 		{"internal/client/admin", "k.FetchRequest{}", true},
 		{"internal/client", "k.NewPtrFetchRequest()", true},
-		{"internal/client/follower", "k.NewFetchRequest()", true},
+		{"internal/client/statetopic", "k.NewFetchRequest()", true},
 		{"connect/mirror", "k.NewFetchRequestTopicPartition()", true},
 		{"internal/client/admin", "k.NewPtrOffsetFetchRequest()", false},
 		{"internal/client/fetch", "k.NewPtrFetchRequest()", false},

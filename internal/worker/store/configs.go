@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -14,11 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/statetopic"
 )
 
 // The target states of a connector.
@@ -84,12 +81,9 @@ func (c Connector) TasksCurrent() bool {
 // Configs is the config topic.
 type Configs struct {
 	log
-	opts          []kgo.Opt
-	transactionID string
-	logger        *slog.Logger
-	onLevel       func(logger, level string)
-	writer        chan struct{} // held during Update; a channel, so that the wait can end with a context
-	unfenced      bool          // the principal may not use the transactional ID; guarded by writer
+	writer  *statetopic.Writer
+	logger  *slog.Logger
+	onLevel func(logger, level string)
 
 	// These are guarded by mu. An entry without a Config is a connector that does not exist, but has
 	// a target state or a count of fenced tasks.
@@ -104,22 +98,21 @@ type Configs struct {
 func OpenConfigs(
 	ctx context.Context, opts []kgo.Opt, t Topic, group string, logger *slog.Logger, onLevel func(logger, level string),
 ) (*Configs, error) {
-	c := &Configs{
-		opts: opts, transactionID: "connect-cluster-" + group, logger: logger, onLevel: onLevel,
-		writer: make(chan struct{}, 1), connectors: map[string]Connector{}, java: map[string]JavaName{},
-	}
-	t.Partitions = 1 // revisions are offsets, so all records need one order
-	if err := c.open(ctx, opts, t, c.apply); err != nil {
+	c := &Configs{logger: logger, onLevel: onLevel, connectors: map[string]Connector{}, java: map[string]JavaName{}}
+	spec := t.spec()
+	spec.Partitions = 1
+	spec.Ordered = true // revisions are offsets, so all records need one order
+	spec.Log = logger
+	if err := c.open(ctx, opts, spec, c.apply); err != nil {
 		return nil, err
 	}
-	ends, err := c.follower.Ends(ctx, fetch.ReadUncommitted)
-	if err == nil && len(ends) != 1 {
-		err = fmt.Errorf("config.storage.topic %s has %d partitions, but must have exactly one", t.Name, len(ends))
-	}
-	if err == nil {
-		err = c.Sync(ctx)
-	}
-	if err != nil {
+	c.writer = c.follower.NewWriter(statetopic.WriterConfig{
+		TransactionalID: "connect-cluster-" + group, // that of a Java worker, which is thereby fenced too
+		Timeout:         writeTransactionTimeout,
+		Options:         []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())},
+		AllowUnfenced:   true,
+	})
+	if err := c.Sync(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -330,105 +323,23 @@ func (b *Batch) Delete(c Connector) {
 	}
 }
 
-// Update is an atomic read-modify-write that any worker may call. All workers write with one
-// transactional ID. Update takes it over, which fences the previous writer, reads the topic to its
-// end, and commits what decide adds to the batch. If another worker has taken over in between, the
-// commit fails and Update starts again, so decide may run several times. The result is visible to
-// Get when Update returns.
+// Update is an atomic read-modify-write that any worker may call. It reads the topic to its end, and
+// commits what decide adds to the batch. If another worker has written in between, it starts again, so
+// decide may run several times. The result is visible to Get when Update returns.
 func (c *Configs) Update(ctx context.Context, decide func(*Batch) error) error {
-	select {
-	case c.writer <- struct{}{}:
-		defer func() { <-c.writer }()
-	case <-ctx.Done():
-		return fmt.Errorf("timeout waiting for an earlier write to topic %s: %w", c.topic, ctx.Err())
-	}
-	for wait := 20 * time.Millisecond; ; wait = min(2*wait, time.Second) {
-		err := c.tryUpdate(ctx, decide)
-		if err == nil {
-			return c.Sync(ctx)
-		}
-
-		// Two writers that retried in step would fence each other forever.
-		jitter := time.Duration(time.Now().UnixNano()) % wait
-		if !IsFenced(err) || !Sleep(ctx, wait+jitter) {
-			return err
-		}
-	}
+	return c.readError(c.writer.Update(ctx, func() ([]*kgo.Record, error) {
+		var batch Batch
+		err := decide(&batch)
+		return batch.records, err
+	}))
 }
 
-// tryUpdate uses a new producer each time, because only initializing one fences the other writers.
-// That must precede Sync: the commit then succeeds only if nothing was written after what decide
-// saw.
-func (c *Configs) tryUpdate(ctx context.Context, decide func(*Batch) error) error {
-	producer, err := kgo.NewClient(slices.Concat(c.opts, []kgo.Opt{
-		kgo.TransactionalID(c.transactionID),
-		kgo.TransactionTimeout(writeTransactionTimeout),
-		kgo.WithContext(ctx),
-		kgo.DefaultProduceTopic(c.topic),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
-	})...)
-	if err != nil {
-		return err
-	}
-	defer producer.Close()
-
-	if !c.unfenced {
-		if err := InitProducer(ctx, producer); errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-			c.unfenced = true
-			c.logger.Warn(
-				"not authorized to use the transactional ID, so of two concurrent changes to a connector on "+
-					"different workers the last one wins; grant WRITE on it",
-				"transactional_id",
-				c.transactionID,
-			)
-		} else if err != nil {
-			return fmt.Errorf("cannot start a transaction on topic %s: %w",
-				c.topic, Use{TransactionalID: c.transactionID}.Explain(err))
-		}
-	}
-
-	if err := c.Sync(ctx); err != nil {
-		return err
-	}
-	var batch Batch
-	if err := decide(&batch); err != nil || len(batch.records) == 0 {
-		return err
-	}
-
-	if c.unfenced {
-		return c.write(ctx, batch.records...)
-	}
-	if err = producer.BeginTransaction(); err == nil {
-		err = producer.ProduceSync(ctx, batch.records...).FirstErr()
-		if err == nil {
-			err = client.Commit(ctx, producer)
-		} else {
-			_ = producer.EndTransaction(ctx, kgo.TryAbort) // the write's error is the cause
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("cannot write to topic %s: %w", c.topic, Use{Operation: "Write", Topic: c.topic}.Explain(err))
-	}
-	return nil
-}
-
-// InitProducer obtains the producer ID of a transactional client, which fences earlier producers
-// with the same transactional ID and ends their transaction.
-func InitProducer(ctx context.Context, producer *kgo.Client) error {
-	for {
-		_, _, err := producer.ProducerID(ctx)
-		if err == nil || !kerr.IsRetriable(err) && !errors.Is(err, kerr.ConcurrentTransactions) ||
-			!Sleep(ctx, 100*time.Millisecond) {
-			return err
-		}
-	}
-}
-
-// IsFenced reports whether an error means that another producer took over the transactional ID.
-func IsFenced(err error) bool {
-	return errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch) ||
-		errors.Is(err, kerr.InvalidTxnState) ||
-		errors.Is(err, kerr.TransactionAbortable) || errors.Is(err, kerr.ConcurrentTransactions)
+// Close stops reading and writing.
+func (c *Configs) Close() {
+	c.log.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	_ = c.writer.Close(ctx) // a write that is still running finishes in the background
 }
 
 // marshal encodes JSON without escaping HTML, as Java does.

@@ -7,82 +7,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/statetopic"
 )
 
-// Topic describes a topic to create if it is missing.
-type Topic struct {
-	Name              string
-	Partitions        int32 // -1 for the broker's default
-	ReplicationFactor int16 // -1 for the broker's default
-	Configs           map[string]string
-}
-
-// Create creates the topic unless it exists.
-func (t Topic) Create(ctx context.Context, admin *kadm.Client) error {
-	configs := map[string]*string{}
-	for name, value := range t.Configs {
-		configs[name] = &value
-	}
-	resp, err := admin.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, configs, t.Name)
-	for kerr.IsRetriable(err) && Sleep(ctx, 100*time.Millisecond) { // such as while a controller is elected
-		resp, err = admin.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, configs, t.Name)
-	}
-	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		if topics, _ := admin.ListTopics(ctx, t.Name); topics.Has(t.Name) && topics[t.Name].Err == nil {
-			return nil
-		}
-		return fmt.Errorf(
-			"cannot create topic %s: %w (the principal needs Create on topic %[1]s, or access to it if it exists)",
-			t.Name,
-			err,
-		)
-	}
-	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		return fmt.Errorf("cannot create topic %s: %w %s", t.Name, err, resp.ErrMessage)
-	}
-	return nil
-}
-
-// TopicConfig returns a config of a topic, or "" if the principal may not read it.
-func TopicConfig(ctx context.Context, admin *kadm.Client, topic, name string) string {
-	resources, _ := admin.DescribeTopicConfigs(ctx, topic) // optional: Connect does not require this permission
-	for _, r := range resources {
-		for _, c := range r.Configs {
-			if c.Key == name {
-				return c.MaybeValue()
-			}
-		}
-	}
-	return ""
-}
-
-// Sleep waits for d and reports whether ctx is still active.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-	return ctx.Err() == nil
-}
+// closeTimeout limits each step of Close that needs the cluster.
+const closeTimeout = 5 * time.Second
 
 // log follows the committed records of a compacted topic.
 type log struct {
 	topic    string
+	spec     statetopic.Spec
+	options  []kgo.Opt
 	client   *kgo.Client
-	follower *follower.Follower
+	follower *statetopic.Follower
 
 	mu      sync.Mutex // also guards the state that apply builds
 	changed chan struct{}
@@ -90,19 +34,22 @@ type log struct {
 
 // open creates the topic if it is missing and starts to read it. It calls apply, with l.mu held,
 // for each record.
-func (l *log) open(ctx context.Context, opts []kgo.Opt, t Topic, apply func(*kgo.Record)) (err error) {
-	l.topic = t.Name
+func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, apply func(*kgo.Record)) (err error) {
+	l.topic = spec.Name
+	l.spec = spec
+	l.options = opts
 	l.changed = make(chan struct{})
-	l.client, err = kgo.NewClient(slices.Concat(opts, []kgo.Opt{
-		kgo.DefaultProduceTopic(t.Name), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	l.client, err = l.connect(
+		kgo.DefaultProduceTopic(l.topic), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.AllowIdempotentProduceCancellation(),
-	})...)
+	)
 	if err != nil {
 		return err
 	}
-	if err = l.prepare(ctx, t); err == nil {
-		l.follower, err = follower.Start(follower.Config{
-			Topic:   t.Name,
+	if _, err = statetopic.Prepare(ctx, l.client, spec); err == nil {
+		l.follower, err = statetopic.Follow(statetopic.Config{
+			Topic:   l.topic,
+			Log:     spec.Log,
 			Options: opts,
 			Apply:   func(records []*kgo.Record) { l.applyAll(records, apply) },
 		})
@@ -111,7 +58,7 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, t Topic, apply func(*kgo
 		l.client.Close()
 		return err
 	}
-	// This waits for the leaders of a new topic, and fails if the principal may not describe it.
+	// This waits for the leaders of a new topic.
 	if _, err := l.follower.Ends(ctx, fetch.ReadUncommitted); err != nil {
 		l.Close()
 		return l.readError(err)
@@ -119,23 +66,20 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, t Topic, apply func(*kgo
 	return nil
 }
 
-func (l *log) prepare(ctx context.Context, t Topic) error {
-	admin := kadm.NewClient(l.client)
-	configs := map[string]string{}
-	maps.Copy(configs, t.Configs)
-	configs["cleanup.policy"] = "compact"
-	t.Configs = configs
-	if err := t.Create(ctx, admin); err != nil {
-		return err
+func (t Topic) spec() statetopic.Spec {
+	return statetopic.Spec{
+		Name:          t.Name,
+		Partitions:    t.Partitions,
+		Replicas:      t.ReplicationFactor,
+		Transactional: t.Transactional,
+		Configs:       t.Configs,
+		Log:           t.Log,
+		Waiting:       t.Waiting,
 	}
-	if policy := TopicConfig(ctx, admin, t.Name, "cleanup.policy"); policy != "" && policy != "compact" {
-		return fmt.Errorf(
-			"topic %s has cleanup.policy=%s, so retention would delete Connect's state: set cleanup.policy=compact",
-			t.Name,
-			policy,
-		)
-	}
-	return nil
+}
+
+func (l *log) connect(more ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(slices.Concat(l.options, more)...)
 }
 
 func (l *log) applyAll(records []*kgo.Record, apply func(*kgo.Record)) {
@@ -171,28 +115,38 @@ func (l *log) Done() <-chan struct{} { return l.follower.Done() }
 // Err returns why reading has stopped, or nil.
 func (l *log) Err() error { return l.readError(l.follower.Err()) }
 
-// readError adds the topic and the remedy to an error of the follower.
+// readError adds the remedy to a loss.
 func (l *log) readError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case follower.IsLoss(err):
+	if statetopic.IsLost(err) {
 		return fmt.Errorf("%w; a restart continues with what the topic has now, "+
 			"so check the connectors' configs and offsets", err)
 	}
-	return fmt.Errorf("cannot read topic %s: %w", l.topic, Use{Operation: "Read", Topic: l.topic}.Explain(err))
+	return err
 }
 
 // write produces records and waits for their acknowledgements.
 func (l *log) write(ctx context.Context, records ...*kgo.Record) error {
-	if err := l.client.ProduceSync(ctx, records...).FirstErr(); err != nil {
-		return fmt.Errorf("cannot write to topic %s: %w", l.topic, Use{Operation: "Write", Topic: l.topic}.Explain(err))
-	}
-	return nil
+	return statetopic.Produce(ctx, l.client, records...)
 }
 
-// Close stops reading.
+// Close stops reading. It records a loss in the topic, because the next worker could not tell it from what is left.
 func (l *log) Close() {
 	l.follower.Close()
-	l.client.Close()
+	defer l.client.Close()
+	lost, isLost := errors.AsType[*statetopic.LostError](l.follower.Err())
+	if !isLost {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	spec := l.spec
+	spec.Ordered = false
+	spec.AnyPolicy = true // the mark is also needed once such a topic has been repaired
+	_, err := statetopic.Prepare(ctx, l.client, spec)
+	if err == nil {
+		err = statetopic.MarkLoss(ctx, l.connect, lost)
+	}
+	if err != nil && spec.Log != nil {
+		spec.Log.Warn("cannot record the loss, so later workers may not report it", "topic", l.topic, "error", err)
+	}
 }

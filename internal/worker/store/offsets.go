@@ -40,7 +40,7 @@ type storedOffset struct {
 // Sync, which would wait for the open transaction of a crashed task until its successor fences it.
 func OpenOffsets(ctx context.Context, opts []kgo.Opt, t Topic, parent *Offsets) (*Offsets, error) {
 	o := &Offsets{parent: parent, connectors: map[string]map[string]storedOffset{}}
-	if err := o.open(ctx, opts, t, o.apply); err != nil {
+	if err := o.open(ctx, opts, t.spec(), o.apply); err != nil {
 		return nil, err
 	}
 	return o, nil

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/statetopic"
 )
 
 // keySessionKey is the key with which Kafka Connect's workers sign their requests. Ottla's never write it.
@@ -33,6 +35,9 @@ func NewReplay() *Replay {
 
 // IsConfigKey reports whether a record with this key belongs into a config topic.
 func IsConfigKey(key []byte) bool {
+	if statetopic.IsMark(&kgo.Record{Key: key}) { // the first record of a topic that was lost
+		return true
+	}
 	kind, _, _ := parseConfigKey(string(key))
 	return kind != "" || string(key) == keySessionKey || strings.HasPrefix(string(key), keyJava)
 }

@@ -86,7 +86,7 @@ type Statuses struct {
 // OpenStatuses reads the status topic.
 func OpenStatuses(ctx context.Context, opts []kgo.Opt, t Topic) (*Statuses, error) {
 	s := &Statuses{units: map[Unit]Status{}, topics: map[string]map[string]bool{}}
-	if err := s.open(ctx, opts, t, s.apply); err != nil {
+	if err := s.open(ctx, opts, t.spec(), s.apply); err != nil {
 		return nil, err
 	}
 	if err := s.Sync(ctx); err != nil {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -229,7 +229,7 @@ func (t *watchedTopic) fail(err error, now time.Time) {
 			t.parts = []condition.Part{unobserved(t.name, err)}
 		}
 	}
-	if follower.IsLoss(err) { // what has been read is no longer what the topic has
+	if fetch.IsLoss(err) { // what has been read is no longer what the topic has
 		t.reader = newReader(t.name)
 	}
 }

@@ -1,4 +1,4 @@
-package follower_test
+package statetopic_test
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/client/follower"
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -22,7 +22,7 @@ const topic = "t"
 
 // A state is the values that a follower has applied. A test locks gate to stall the follower.
 type state struct {
-	*follower.Follower
+	*statetopic.Follower
 	t      *testing.T
 	gate   sync.Mutex
 	stalls chan struct{} // receives before each wait for gate
@@ -34,7 +34,7 @@ type state struct {
 func follow(t *testing.T, bootstrap string) *state {
 	s := &state{t: t, stalls: make(chan struct{}, 100), isolation: fetch.ReadUncommitted}
 	var err error
-	s.Follower, err = follower.Start(follower.Config{
+	s.Follower, err = statetopic.Follow(statetopic.Config{
 		Topic:   topic,
 		Options: []kgo.Opt{kgo.SeedBrokers(bootstrap), kgo.MetadataMinAge(10 * time.Millisecond)},
 		Apply: func(records []*kgo.Record) {
@@ -73,7 +73,7 @@ func (s *state) expect(want ...string) {
 
 func (s *state) expectLoss(cause string) {
 	s.t.Helper()
-	if err := s.sync(); !errors.As(err, new(*follower.LostError)) || !strings.Contains(err.Error(), cause) {
+	if err := s.sync(); !errors.As(err, new(*statetopic.LostError)) || !strings.Contains(err.Error(), cause) {
 		s.t.Fatalf("got %v, want a loss with %q", err, cause)
 	}
 	<-s.Done()
@@ -136,6 +136,28 @@ func TestOnlyUnreadDeletedRecordsAreALoss(t *testing.T) {
 	}
 	s.expectLoss("offsets 2 to 2 were deleted")
 	follow(t, bootstrap).expect("d")
+}
+
+func TestRemovedRecordsThatLaterOnesReplaceAreNoLoss(t *testing.T) {
+	t.Parallel()
+	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
+	testbed.Produce(t, bootstrap, records("a", "b", "a")...)
+	s := follow(t, bootstrap)
+	s.expect("a", "b", "a")
+	admin := kadm.NewClient(testbed.Client(t, bootstrap))
+	verifyFrom := func(offset int64) error {
+		before := kadm.Offsets{topic: {0: {Topic: topic, At: offset}}}
+		if _, err := admin.DeleteRecords(t.Context(), before); err != nil {
+			t.Fatal(err)
+		}
+		return s.Verify(t.Context())
+	}
+	if err := verifyFrom(1); err != nil {
+		t.Fatal(err)
+	}
+	if err := verifyFrom(2); !statetopic.IsLost(err) || !strings.Contains(err.Error(), "offsets 1 to 1") {
+		t.Errorf("got %v, want the loss of offset 1", err)
+	}
 }
 
 func TestSyncDoesNotSucceedAfterATruncation(t *testing.T) {

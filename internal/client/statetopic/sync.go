@@ -1,19 +1,19 @@
-package follower
+package statetopic
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/sys/retry"
 )
-
-const retryBackoff = 100 * time.Millisecond
 
 // Ends returns the offset up to which each partition can be read at an isolation level. It retries
 // while a partition has no leader.
@@ -23,42 +23,42 @@ func (f *Follower) Ends(ctx context.Context, isolation fetch.Isolation) (map[int
 	if isolation == fetch.ReadUncommitted {
 		list = admin.ListEndOffsets
 	}
+	ends, err := f.list(ctx, list)
+	return ends, f.explain(err)
+}
+
+func (f *Follower) list(
+	ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error),
+) (map[int32]kadm.ListedOffset, error) {
+	backoff := retry.Backoff{First: firstPause, Max: maxPause}
 	for {
-		ends, err := list(ctx, f.cfg.Topic)
-		err = cmp.Or(err, ends.Error())
-		if err == nil && len(ends[f.cfg.Topic]) == 0 {
+		offsets, err := list(ctx, f.cfg.Topic)
+		err = cmp.Or(err, offsets.Error())
+		if err == nil && len(offsets[f.cfg.Topic]) == 0 {
 			err = kerr.UnknownTopicOrPartition
 		}
 		if err == nil {
-			return ends[f.cfg.Topic], nil
+			return offsets[f.cfg.Topic], nil
 		}
-		if !kerr.IsRetriable(err) || !f.pause(ctx) {
+		if !errclass.Retriable(err) || !f.pause(ctx, &backoff) {
 			return nil, cmp.Or(f.Err(), err)
 		}
 	}
 }
 
-// LogStart returns the log start offset of a partition. It makes one attempt.
-func (f *Follower) LogStart(ctx context.Context, partition int32) (int64, error) {
-	starts, err := kadm.NewClient(f.syncing).ListStartOffsets(ctx, f.cfg.Topic)
-	start, found := starts.Lookup(f.cfg.Topic, partition)
-	if !found {
-		return 0, cmp.Or(err, error(kerr.UnknownTopicOrPartition))
-	}
-	return start.Offset, start.Err
-}
-
-// Sync waits until the records that were written before the call have been applied. With
-// fetch.ReadUncommitted it also waits for the outcome of the transactions that were open then.
+// Sync is a read barrier: when it returns nil, the state has everything that was written before the call, and nothing
+// that a truncation has removed. With fetch.ReadUncommitted it also waits for the outcome of the transactions that
+// were open then.
 func (f *Follower) Sync(ctx context.Context, isolation fetch.Isolation) error {
+	backoff := retry.Backoff{First: firstPause, Max: maxPause}
 	for {
 		ends, err := f.Ends(ctx, isolation)
 		if err != nil {
 			return err
 		}
 		for partition, end := range ends {
-			if err := f.Await(ctx, partition, end.Offset); err != nil {
-				return err
+			if err := f.await(ctx, partition, end.Offset); err != nil {
+				return f.explain(err)
 			}
 		}
 		err = f.confirm(ctx, ends)
@@ -66,15 +66,25 @@ func (f *Follower) Sync(ctx context.Context, isolation fetch.Isolation) error {
 			return f.Err()
 		}
 		// If records are lost, the follower is about to find that out too, and to stop.
-		if !fetch.Retriable(err) && !IsLoss(err) || !f.pause(ctx) {
-			return cmp.Or(f.Err(), errors.Join(ctx.Err(), err))
+		again := fetch.Retriable(err) || fetch.IsLoss(err)
+		if !again || !f.pause(ctx, &backoff) {
+			return cmp.Or(f.Err(), f.explain(errors.Join(ctx.Err(), err)))
 		}
 	}
 }
 
-// Await waits until the records before an offset have been applied. It fails early if the partition
+// explain adds the topic and the remedy to an error of reading.
+func (f *Follower) explain(err error) error {
+	if err == nil || IsLost(err) {
+		return err
+	}
+	use := client.Use{Operation: "Read", Topic: f.cfg.Topic}
+	return fmt.Errorf("cannot read topic %s: %w", f.cfg.Topic, use.Explain(err))
+}
+
+// await waits until the records before an offset have been applied. It fails early if the partition
 // has an error that retries do not resolve, such as a missing ACL or corrupt records.
-func (f *Follower) Await(ctx context.Context, partition int32, offset int64) error {
+func (f *Follower) await(ctx context.Context, partition int32, offset int64) error {
 	for {
 		p, changed := f.progressOf(partition)
 		next := max(p.position.Offset, 0)
@@ -127,12 +137,6 @@ func (f *Follower) confirm(ctx context.Context, ends map[int32]kadm.ListedOffset
 }
 
 // pause waits before a retry, and reports whether both ctx and the follower are still active.
-func (f *Follower) pause(ctx context.Context) bool {
-	select {
-	case <-time.After(retryBackoff):
-		return true
-	case <-ctx.Done():
-	case <-f.done:
-	}
-	return false
+func (f *Follower) pause(ctx context.Context, backoff *retry.Backoff) bool {
+	return backoff.Wait(ctx) == nil && f.Err() == nil
 }

@@ -1,20 +1,12 @@
-// Package follower keeps a state in memory up to date with the committed records of a topic, as
-// Connect and the schema registry do with their compacted topics.
-//
-// A Follower passes each record to the state's owner once. [Follower.Sync] is a read barrier: when it
-// returns, the state has everything that was written before the call, and nothing that the topic has
-// lost. A record that was applied cannot be taken back, so a follower stops for good when its topic is
-// truncated or deleted, or when records are deleted before it has read them. The state then no
-// longer describes the topic.
-//
-// All methods are safe for concurrent use.
-package follower
+package statetopic
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -24,44 +16,37 @@ import (
 // ErrClosed is why a follower has stopped after Close.
 var ErrClosed = errors.New("the reader of the topic is closed")
 
-// A LostError is why a follower has stopped, if the state no longer matches the topic.
-type LostError struct {
-	Topic string
-	Err   error // see "Lost records" in package fetch
-}
-
-func (e *LostError) Error() string {
-	return fmt.Sprintf("topic %s was truncated or deleted: %v", e.Topic, e.Err)
-}
-
-func (e *LostError) Unwrap() error { return e.Err }
-
-// Config describes a Follower. One goroutine calls both functions.
+// Config describes a Follower.
 type Config struct {
 	Topic string
 	// Options are those of the follower's Kafka clients.
 	Options []kgo.Opt
-	// Apply receives the next records of one partition.
+	// Apply receives the next records of one partition. One goroutine calls it.
 	Apply func([]*kgo.Record)
-	// Retrying, unless it is nil, receives the first of consecutive errors in a partition.
-	Retrying func(error)
+	// MaxWait is as in fetch.Config.
+	MaxWait time.Duration
+	Log     *slog.Logger // may be nil
 }
 
 // A Follower reads all partitions of a topic from their start, in the background.
 type Follower struct {
 	cfg   Config
+	log   *slog.Logger
 	topic *fetch.Topic
 	// polling waits for new records, and delays any other Fetch request on its connections. Sync
 	// therefore has a client of its own.
 	polling, syncing *kgo.Client
 
-	cancel context.CancelCauseFunc
-	done   chan struct{}
-	err    error // valid once done is closed
+	cancel  context.CancelCauseFunc
+	done    chan struct{}
+	err     error // valid once done is closed
+	watcher sync.WaitGroup
 
 	mu         sync.Mutex
 	partitions map[int32]progress // includes fetch.NoPartition while the topic has not been found
 	changed    chan struct{}      // closed and replaced when partitions changes
+	evidence   evidence
+	next       int64 // the offset after the last record of the first partition
 }
 
 type progress struct {
@@ -69,8 +54,8 @@ type progress struct {
 	err      error          // of the last fetch
 }
 
-// Start starts a follower, which must be closed. The topic need not exist yet.
-func Start(cfg Config) (*Follower, error) {
+// Follow starts a follower, which must be closed. The topic need not exist yet.
+func Follow(cfg Config) (*Follower, error) {
 	polling, err := kgo.NewClient(cfg.Options...)
 	if err != nil {
 		return nil, err
@@ -83,6 +68,7 @@ func Start(cfg Config) (*Follower, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	f := &Follower{
 		cfg:        cfg,
+		log:        orDiscard(cfg.Log),
 		topic:      fetch.NewTopic(fetch.Via(polling), cfg.Topic),
 		polling:    polling,
 		syncing:    syncing,
@@ -90,16 +76,19 @@ func Start(cfg Config) (*Follower, error) {
 		done:       make(chan struct{}),
 		partitions: map[int32]progress{},
 		changed:    make(chan struct{}),
+		evidence:   evidence{live: map[recordKey]int64{}},
 	}
 	go f.run(ctx)
+	f.watcher.Go(func() { f.watch(ctx) })
 	return f, nil
 }
 
 func (f *Follower) run(ctx context.Context) {
 	defer close(f.done)
-	f.err = fetch.Follow(ctx, f.topic, fetch.Config{}, f.handle)
+	defer f.cancel(nil) // ends watch
+	f.err = fetch.Follow(ctx, f.topic, fetch.Config{MaxWait: f.cfg.MaxWait}, f.handle)
 	switch {
-	case IsLoss(f.err):
+	case fetch.IsLoss(f.err):
 		f.err = &LostError{Topic: f.cfg.Topic, Err: f.err}
 	case ctx.Err() != nil:
 		f.err = context.Cause(ctx)
@@ -107,10 +96,11 @@ func (f *Follower) run(ctx context.Context) {
 }
 
 func (f *Follower) handle(u fetch.Update) error {
-	if IsLoss(u.Err) {
+	if fetch.IsLoss(u.Err) {
 		return fmt.Errorf("partition %d: %w", u.Partition, u.Err)
 	}
 	if len(u.Records) > 0 {
+		f.note(u.Records)
 		f.cfg.Apply(u.Records)
 	}
 	f.mu.Lock()
@@ -120,19 +110,40 @@ func (f *Follower) handle(u fetch.Update) error {
 	close(f.changed)
 	f.changed = make(chan struct{})
 	f.mu.Unlock()
-	if u.Err != nil && !failing && f.cfg.Retrying != nil {
-		f.cfg.Retrying(u.Err)
+	if u.Err != nil && !failing {
+		f.log.Warn("cannot read a service's topic; retrying", "topic", f.cfg.Topic, "error", u.Err)
 	}
 	return nil
 }
 
-// IsLoss reports whether an error of package fetch means that what a reader has read is no longer
-// what the topic has.
-func IsLoss(err error) bool {
-	return errors.Is(err, fetch.ErrTopicDeleted) ||
-		errors.As(err, new(*fetch.TruncationError)) ||
-		errors.As(err, new(*fetch.DeletedError)) ||
-		errors.As(err, new(*fetch.BeyondEndError))
+// note precedes Apply, so that Gap is never older than the state.
+func (f *Follower) note(records []*kgo.Record) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, r := range records {
+		f.evidence.apply(r)
+		if r.Partition == 0 {
+			f.next = r.Offset + 1
+		}
+	}
+}
+
+func (f *Follower) afterLastRecord() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.next
+}
+
+// Stalled returns an error of the last fetches that retries do not resolve, such as a missing ACL, or nil.
+func (f *Follower) Stalled() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, p := range f.partitions {
+		if p.err != nil && !fetch.Retriable(p.err) {
+			return f.explain(p.err)
+		}
+	}
+	return nil
 }
 
 // progressOf returns the progress of a partition, and a channel that is closed when it may have changed.
@@ -159,17 +170,11 @@ func (f *Follower) Err() error {
 	}
 }
 
-// Abandon stops the follower with a *LostError, for a loss that only the state's owner can detect. It
-// waits until Apply has returned. The follower must still be closed.
-func (f *Follower) Abandon(cause error) {
-	f.cancel(&LostError{Topic: f.cfg.Topic, Err: cause})
-	<-f.done
-}
-
 // Close stops the follower, and waits until Apply has returned.
 func (f *Follower) Close() {
 	f.cancel(ErrClosed)
 	<-f.done
 	f.polling.Close()
 	f.syncing.Close()
+	f.watcher.Wait()
 }

@@ -1,0 +1,154 @@
+package statetopic
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// UsualReplicas is the replication factor of a topic on a cluster with enough brokers, unless another is configured.
+const UsualReplicas = 3
+
+const (
+	brokersDefault = -1
+
+	// The settings that can make a creation wait.
+	ownSetting         = "the replication factor in the service's properties"
+	defaultSetting     = "default.replication.factor"
+	transactionSetting = "transaction.state.log.replication.factor"
+
+	// growInterval is how often Grow looks for new brokers.
+	growInterval = 5 * time.Second
+)
+
+// A factor is a number of replicas, and the setting that demands it.
+type factor struct {
+	count   int16
+	setting string
+}
+
+// chooseReplicas returns the factor of a new topic. It has the setting also after kerr.InvalidReplicationFactor.
+func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, error) {
+	own := factor{count: spec.Replicas, setting: ownSetting}
+	if spec.Replicas == brokersDefault {
+		own.setting = defaultSetting
+	}
+	if spec.Replicas != 0 && !spec.Flexible {
+		return own, nil
+	}
+	cluster, transactionLog, err := describe(ctx, cl, model.TxnTopic)
+	if cluster == nil {
+		return own, err
+	}
+	wanted := cmp.Or(spec.Replicas, UsualReplicas)
+	available := int16(min(len(cluster.Brokers), int(wanted)))
+	if available == spec.Replicas {
+		return own, nil
+	}
+
+	// A trial shows the default without the right to describe the cluster, and fails until the brokers for it are up.
+	chosen := factor{setting: defaultSetting}
+	chosen.count, err = requestTopic(ctx, kadm.NewClient(cl).ValidateCreateTopics, spec, brokersDefault)
+	if err != nil {
+		return chosen, err
+	}
+	chosen.count = max(chosen.count, available, 1)
+
+	// Many clusters leave the default at 1, but the transaction log shows whether they are meant to have more brokers.
+	if spec.Transactional && chosen.count < wanted {
+		var needed int16
+		if transactionLog != nil {
+			needed = int16(len(transactionLog.Partitions[0].Replicas))
+		} else if len(cluster.Brokers) > 0 {
+			needed, err = transactionReplicas(ctx, cl, spec, cluster.Brokers[0].NodeID)
+		}
+		if needed > chosen.count {
+			chosen = factor{count: min(needed, wanted), setting: transactionSetting}
+		}
+	}
+	if spec.Replicas > 0 {
+		chosen.count = min(chosen.count, spec.Replicas)
+	}
+	return chosen, err
+}
+
+// transactionReplicas returns the replication factor that the transaction log will get.
+func transactionReplicas(ctx context.Context, cl *kgo.Client, spec Spec, broker int32) (int16, error) {
+	admin := kadm.NewClient(cl)
+	configs, err := valuesOf(admin.DescribeBrokerConfigs(ctx, broker))
+	if n, invalid := strconv.ParseInt(configs[transactionSetting], 10, 16); invalid == nil {
+		return int16(n), nil
+	}
+	if errclass.Retriable(err) || errclass.Disconnected(err) {
+		return 0, err
+	}
+
+	// The principal may not read the setting. A cluster that has ACLs has been up before, so its brokers are registered,
+	// and the controller also places replicas on registered brokers that are down.
+	for n := int16(UsualReplicas); n > 1; n-- {
+		_, err := requestTopic(ctx, admin.ValidateCreateTopics, spec, n)
+		if !errors.Is(err, kerr.InvalidReplicationFactor) {
+			return n, err
+		}
+	}
+	return 1, nil
+}
+
+// Grow adds replicas to topics with one partition as brokers join, and returns when all have the given number, or when
+// ctx ends. It is for a Flexible topic that has just been created with fewer.
+func Grow(ctx context.Context, options []kgo.Opt, log *slog.Logger, replicas int, topics ...string) {
+	cl, err := kgo.NewClient(options...)
+	if err != nil {
+		log.Warn("cannot add the configured replicas to a service's topic", "error", err)
+		return
+	}
+	defer cl.Close()
+	isDone := func(topic string) bool {
+		n, err := addReplicas(ctx, cl, topic, replicas)
+		if errclass.Permanent(err) {
+			fix := fmt.Sprintf("ottla cluster reassign %s --replication-factor %d --execute", topic, replicas)
+			log.Warn("cannot add the configured replicas to a service's topic", "error", err, "fix", fix)
+		}
+		return n >= replicas || isPermanent(err)
+	}
+	topics = slices.Clone(topics)
+	for len(topics) > 0 && retry.Sleep(ctx, growInterval) == nil {
+		topics = slices.DeleteFunc(topics, isDone)
+	}
+}
+
+// addReplicas returns the number of in-sync replicas. The others may belong to a move, which ends with fewer.
+func addReplicas(ctx context.Context, cl *kgo.Client, name string, wanted int) (int, error) {
+	cluster, topic, err := describe(ctx, cl, name)
+	if err != nil {
+		return 0, err
+	}
+	current := topic.Partitions[0].Replicas
+	next := slices.Clone(current)
+	for _, b := range cluster.Brokers {
+		if len(next) < wanted && !slices.Contains(next, b.NodeID) {
+			next = append(next, b.NodeID)
+		}
+	}
+	inSync := len(topic.Partitions[0].ISR)
+	if len(next) == len(current) {
+		return inSync, nil
+	}
+	var req kadm.AlterPartitionAssignmentsReq
+	req.Assign(name, 0, next)
+	resp, err := kadm.NewClient(cl).AlterPartitionAssignments(ctx, req)
+	return inSync, cmp.Or(err, resp.Error())
+}

@@ -1,0 +1,278 @@
+package statetopic
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+)
+
+const (
+	// creationTimeout limits the wait for brokers and for a controller.
+	creationTimeout = time.Minute
+	// segmentBytes bounds the uncompacted part of a topic, which an instance reads when it starts.
+	segmentBytes = "16777216"
+)
+
+// ErrMissing means that the topic does not exist.
+var ErrMissing = errors.New("the topic does not exist")
+
+// An InvalidError means that a topic exists, but cannot keep the state. Its message has the command that repairs it.
+type InvalidError struct{ error }
+
+// Spec describes a topic.
+type Spec struct {
+	Name string
+	// Ordered rejects a topic with several partitions.
+	Ordered bool
+	// AllowUnlimited accepts unlimited retention in place of compaction. It keeps the state just as well, but other
+	// programs that use the topic may not accept it.
+	AllowUnlimited bool
+	// AnyPolicy even accepts a topic whose retention deletes records.
+	AnyPolicy bool
+
+	// Partitions are those of a new topic. 0 means one, and -1 the brokers' default.
+	Partitions int32
+	// Replicas are those of a new topic. 0 leaves them to this package, and -1 means the brokers' default.
+	Replicas int16
+	// Flexible allows fewer than Replicas on a cluster that is configured for fewer. The caller then calls Grow.
+	Flexible bool
+	// Transactional means that the service needs transactions, and so may as well wait for the brokers that they need.
+	Transactional bool
+	// Configs are those of a new topic.
+	Configs map[string]string
+
+	Log *slog.Logger // may be nil
+	// Waiting, unless it is nil, receives the reason while the creation waits for brokers.
+	Waiting func(error)
+}
+
+// Info describes an existing topic and its cluster.
+type Info struct {
+	ClusterID string
+	Brokers   int // that are up
+	Replicas  int // of the first partition
+	// Usable is false if the brokers report that the principal may not both read and write the topic.
+	Usable bool
+	// Created means that this call of Prepare has created the topic.
+	Created bool
+}
+
+func orDiscard(log *slog.Logger) *slog.Logger { return cmp.Or(log, slog.New(slog.DiscardHandler)) }
+
+// Prepare creates a compacted topic if it is missing, and is otherwise like Check.
+func Prepare(ctx context.Context, cl *kgo.Client, spec Spec) (Info, error) {
+	info, err := Check(ctx, cl, spec)
+	if errclass.Denied(err) { // brokers do not reveal whether the topic exists
+		return info, explainCreation(spec.Name, kerr.TopicAuthorizationFailed)
+	}
+	if !errors.Is(err, ErrMissing) {
+		return info, err
+	}
+	created, err := createCompacted(ctx, cl, spec)
+	if err != nil {
+		return info, err
+	}
+
+	// The brokers learn of the topic a moment after the controller.
+	ctx, cancel := context.WithTimeout(ctx, creationTimeout)
+	defer cancel()
+	isEarly := func(err error) bool { return errors.Is(err, ErrMissing) }
+	err = repeat(ctx, isEarly, func() (err error) {
+		info, err = Check(ctx, cl, spec)
+		return err
+	})
+	info.Created = created
+	return info, err
+}
+
+func createCompacted(ctx context.Context, cl *kgo.Client, spec Spec) (created bool, _ error) {
+	own := spec.Configs
+	spec.Configs = map[string]string{"segment.bytes": segmentBytes}
+	maps.Copy(spec.Configs, own)
+	spec.Configs["cleanup.policy"] = "compact"
+	created, err := Create(ctx, cl, spec)
+	if own["segment.bytes"] == "" && errclass.Is(err, kerr.PolicyViolation, kerr.InvalidConfig) {
+		delete(spec.Configs, "segment.bytes") // a cluster's policy may exclude small segments
+		return Create(ctx, cl, spec)
+	}
+	return created, err
+}
+
+// Create creates a topic with exactly the configs of spec, unless it exists. It waits up to a minute for the brokers.
+// A service calls it directly for a topic that accompanies its state and is not compacted.
+func Create(ctx context.Context, cl *kgo.Client, spec Spec) (created bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, creationTimeout)
+	defer cancel()
+	log := orDiscard(spec.Log)
+	var logged string
+	again := func(err error) bool { return errclass.Retriable(err) || errors.Is(err, kerr.InvalidReplicationFactor) }
+	err := repeat(ctx, again, func() error {
+		replicas, err := chooseReplicas(ctx, cl, spec)
+		if err == nil {
+			_, err = requestTopic(ctx, kadm.NewClient(cl).CreateTopics, spec, replicas.count)
+		}
+		if !errors.Is(err, kerr.InvalidReplicationFactor) {
+			return explainCreation(spec.Name, err)
+		}
+		err = fmt.Errorf("cannot create topic %s yet: waiting for brokers; start them, or lower %s: %w",
+			spec.Name, replicas.setting, err)
+		if spec.Waiting != nil {
+			spec.Waiting(err)
+		}
+		if logged != err.Error() {
+			logged = err.Error()
+			log.Warn("too few brokers for a service's topic", "topic", spec.Name, "error", err)
+		}
+		return err
+	})
+	if errors.Is(err, kerr.TopicAlreadyExists) {
+		return false, nil
+	}
+	if err == nil {
+		log.Info("created a service's topic", "topic", spec.Name)
+	}
+	return err == nil, err
+}
+
+// A creation is kadm.Client.CreateTopics or ValidateCreateTopics.
+type creation func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error)
+
+// requestTopic returns the replication factor of the topic, or -1 if the controller does not reveal it.
+func requestTopic(ctx context.Context, send creation, spec Spec, replicas int16) (int16, error) {
+	configs := map[string]*string{}
+	for name, value := range spec.Configs {
+		configs[name] = &value
+	}
+	responses, err := send(ctx, cmp.Or(spec.Partitions, 1), replicas, configs, spec.Name)
+	if err != nil {
+		return 0, err
+	}
+	resp, err := responses.On(spec.Name, nil)
+	if resp.Err != nil && resp.ErrMessage != "" {
+		return 0, fmt.Errorf("%w %s", resp.Err, resp.ErrMessage)
+	}
+	return resp.ReplicationFactor, cmp.Or(err, resp.Err)
+}
+
+func explainCreation(topic string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errclass.Denied(err):
+		return fmt.Errorf(
+			"cannot create topic %s: %w (the principal needs Create on topic %[1]s, or access to it if it exists)",
+			topic, err)
+	}
+	return fmt.Errorf("cannot create topic %s: %w", topic, err)
+}
+
+// Check returns ErrMissing or an *InvalidError unless the topic can keep a state. It creates nothing.
+func Check(ctx context.Context, cl *kgo.Client, spec Spec) (info Info, _ error) {
+	err := repeat(ctx, errclass.Retriable, func() (err error) {
+		info, err = check(ctx, cl, spec)
+		return err
+	})
+	if err != nil {
+		return info, fmt.Errorf("topic %s: %w", spec.Name, err)
+	}
+	return info, nil
+}
+
+func check(ctx context.Context, cl *kgo.Client, spec Spec) (Info, error) {
+	cluster, topic, err := describe(ctx, cl, spec.Name)
+	if err != nil {
+		return Info{}, err
+	}
+	info := Info{
+		Brokers:  len(cluster.Brokers),
+		Replicas: len(topic.Partitions[0].Replicas),
+		Usable:   allows(topic, kmsg.ACLOperationRead) && allows(topic, kmsg.ACLOperationWrite),
+	}
+	if cluster.ClusterID != nil {
+		info.ClusterID = *cluster.ClusterID
+	}
+	if n := len(topic.Partitions); spec.Ordered && n != 1 {
+		return info, &InvalidError{fmt.Errorf("it has %d partitions, but must have exactly one; "+
+			"copy any records that are needed, and delete it with `ottla topic delete %s`", n, spec.Name)}
+	}
+	// Connect has never needed the right to describe configs. Without it, a loss is still found when it happens.
+	if spec.AnyPolicy || !allows(topic, kmsg.ACLOperationDescribeConfigs) {
+		return info, nil
+	}
+	return info, checkRetention(ctx, cl, spec)
+}
+
+// describe requests the metadata of a topic; that of kadm may be cached. It also returns the cluster's if the topic
+// has an error.
+func describe(
+	ctx context.Context, cl *kgo.Client, name string,
+) (*kmsg.MetadataResponse, *kmsg.MetadataResponseTopic, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	req.AllowAutoTopicCreation = false
+	req.IncludeTopicAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(resp.Topics) != 1 {
+		return nil, nil, errors.New("the Metadata response lacks the topic")
+	}
+	topic := &resp.Topics[0]
+	switch err := kerr.ErrorForCode(topic.ErrorCode); {
+	case errors.Is(err, kerr.UnknownTopicOrPartition):
+		return resp, nil, ErrMissing
+	case err != nil:
+		return resp, nil, err
+	case len(topic.Partitions) == 0:
+		return resp, nil, kerr.LeaderNotAvailable
+	}
+	return resp, topic, nil
+}
+
+// allows is also true if the broker does not report the operations.
+func allows(topic *kmsg.MetadataResponseTopic, op kmsg.ACLOperation) bool {
+	return topic.AuthorizedOperations < 0 || topic.AuthorizedOperations&(1<<op) != 0
+}
+
+func checkRetention(ctx context.Context, cl *kgo.Client, spec Spec) error {
+	configs, err := valuesOf(kadm.NewClient(cl).DescribeTopicConfigs(ctx, spec.Name))
+	if errclass.Denied(err) || errclass.Unsupported(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	policy := configs["cleanup.policy"]
+	isUnlimited := func(name string) bool { return strings.HasPrefix(configs[name], "-") }
+	keepsAll := spec.AllowUnlimited && isUnlimited("retention.ms") && isUnlimited("retention.bytes")
+	if !strings.Contains(policy, "delete") || keepsAll {
+		return nil
+	}
+	return &InvalidError{fmt.Errorf("cleanup.policy is %s, so retention can delete the state that it holds; "+
+		"set it to compact with `ottla config set topic %s cleanup.policy=compact`", policy, spec.Name)}
+}
+
+// valuesOf returns the configs of the one resource that was described.
+func valuesOf(resources kadm.ResourceConfigs, err error) (map[string]string, error) {
+	values := map[string]string{}
+	for _, resource := range resources {
+		err = cmp.Or(err, resource.Err)
+		for _, c := range resource.Configs {
+			values[c.Key] = c.MaybeValue()
+		}
+	}
+	return values, err
+}
