@@ -65,6 +65,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 				"run `ottla connect worker` or `ottla registry serve` instead",
 		)
 	}
+	if s.Bool(config.OttlaServicesEnable) {
+		return nil, errors.New("ottla.services.enable is supported only by `ottla serve`")
+	}
 	if s.Bool(config.OttlaSQLEnable) {
 		return nil, errors.New("ottla.sql.enable is supported only by `ottla serve`; run `ottla sql serve` instead")
 	}

@@ -24,6 +24,8 @@ const (
 	idleGoroutines = 27 // excluding the Go runtime's own goroutines
 	idleSockets    = 3  // the client, controller and HTTP listeners
 	idleLog        = "__cluster_metadata-0"
+	// An offered service has a listener, and a goroutine that accepts its connections.
+	offeredServices = 4
 )
 
 // footprint lists the goroutines, sockets and child processes of a node, as observed from outside
@@ -37,12 +39,12 @@ type footprint struct {
 
 // excess describes the resources in f that exceed the limits for an idle node.
 func (f footprint) excess() (parts []string) {
-	if len(f.goroutines) > idleGoroutines {
+	if limit := idleGoroutines + offeredServices; len(f.goroutines) > limit {
 		parts = append(parts, fmt.Sprintf("%d goroutines, the limit is %d; created by\n  %s",
-			len(f.goroutines), idleGoroutines, strings.Join(f.goroutines, "\n  ")))
+			len(f.goroutines), limit, strings.Join(f.goroutines, "\n  ")))
 	}
-	if f.sockets > idleSockets {
-		parts = append(parts, fmt.Sprintf("%d sockets, the limit is %d", f.sockets, idleSockets))
+	if limit := idleSockets + offeredServices; f.sockets > limit {
+		parts = append(parts, fmt.Sprintf("%d sockets, the limit is %d", f.sockets, limit))
 	}
 	if f.children > 0 {
 		parts = append(parts, fmt.Sprintf("%d child processes", f.children))

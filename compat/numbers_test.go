@@ -80,6 +80,11 @@ func launchDefault(t *testing.T, b *broker, properties ...string) (httpAddr stri
 	t.Helper()
 	httpAddr = testbed.FreeAddr(t)
 	args := slices.Concat(b.in, []string{b.exe, "serve"})
+	if b.exe == testbed.Ottla(t) { // the core build rejects these properties
+		for _, service := range []string{"connect", "registry", "iceberg", "sql"} {
+			args = append(args, "--set", "ottla."+service+".listener=127.0.0.1:0")
+		}
+	}
 	for _, p := range append(
 		[]string{
 			"listeners=PLAINTEXT://" + b.Addr + ",CONTROLLER://127.0.0.1:0",

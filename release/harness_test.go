@@ -174,6 +174,7 @@ func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	env := []string{"PATH=" + path, "HOME=" + dir, "XDG_CONFIG_HOME=" + dir, "OTTLA_BOOTSTRAP_SERVER=" + addrs[0]}
 	serveArgs = append(serveArgs, "--set", "log.dirs=data", "--set", "ottla.http.listener="+addrs[2],
 		"--set", fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addrs[0], addrs[1]))
+	serveArgs = append(serveArgs, "--set", "ottla.services.enable=false") // they have fixed ports
 	cmd := exec.Command("/bin/sh", "-c", "exec ottla serve "+strings.Join(serveArgs, " "))
 	cmd.Dir = dir
 	cmd.Env = env

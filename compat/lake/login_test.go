@@ -50,6 +50,7 @@ func startWithLogin(t *testing.T, w warehouse) (terminal, string) {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:node;User:admin;User:ANONYMOUS", // the controller's listener has no authentication
 		"ottla.http.listener=" + testbed.FreeAddr(t),
+		"ottla.services.enable=false",
 		"ottla.connect.enable=true",
 		"ottla.connect.listener=" + connect,
 		"ottla.connect.config=" + admin,

@@ -50,9 +50,15 @@ func (term terminal) python(t *testing.T, script string) string {
 // serve starts a node, and waits for its worker.
 func (term terminal) serve(t *testing.T, script string) {
 	t.Helper()
+	term.serveUntil(t, script, "Connect worker started")
+}
+
+// serveUntil starts a node, and waits until it has printed a text.
+func (term terminal) serveUntil(t *testing.T, script, text string) {
+	t.Helper()
 	node := testbed.Start(t, term.command("sh", "-ec", strings.Replace(script, "ottla serve", "exec ottla serve", 1)))
-	node.Await(t, "the worker starts", func() error {
-		if !strings.Contains(node.Output(), "Connect worker started") {
+	node.Await(t, "the node prints "+text, func() error {
+		if !strings.Contains(node.Output(), text) {
 			return errors.New(node.Output())
 		}
 		return nil
@@ -66,8 +72,8 @@ func TestManual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	catalog := testbed.FreeAddr(t)
-	text := strings.ReplaceAll(string(page), "127.0.0.1:8181", catalog)
+	at := testbed.FreeAddresses(t)
+	text := strings.ReplaceAll(string(page), "127.0.0.1:8181", at.Iceberg)
 	var blocks []string
 	for _, match := range regexp.MustCompile("(?s)```[a-z]+\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		blocks = append(blocks, match[1])
@@ -84,11 +90,8 @@ func TestManual(t *testing.T) {
 		t.Fatalf("the page has %d code blocks, want %d", len(blocks), blockCount)
 	}
 
-	broker := testbed.FreeAddr(t)
-	connect := testbed.FreeAddr(t)
-	term := newTerminal(t, testbed.Ottla(t), broker, connect)
-	flags := append(testbed.NodeFlags(t, broker), "--set", "ottla.connect.listener="+connect)
-	term.serve(t, strings.TrimSpace(blocks[serve])+" "+strings.Join(flags, " "))
+	term := newTerminal(t, testbed.Ottla(t), at.Broker, at.Connect)
+	term.serveUntil(t, strings.TrimSpace(blocks[serve])+" "+strings.Join(at.Flags(t), " "), "ready after")
 	printed := term.run(t, blocks[createOrders])
 
 	query := testbed.IcebergRequest{Op: "sql", SQL: blocks[duckDBQuery]}

@@ -118,7 +118,7 @@ func (p *platform) startRunner() {
 	p.runner = testbed.Start(p.T, p.command("serve", "--state-dir", p.stateDir, "--set", "session.timeout.ms=4000"))
 }
 
-// restartRunner returns when the runner has read the catalog. Until then, it exits if the broker is killed.
+// restartRunner returns when the runner has read the catalog. Until it has connected, it waits only for --timeout.
 func (p *platform) restartRunner() {
 	p.startRunner()
 	wait.Until(p.T, "the runner's first query", func() bool {

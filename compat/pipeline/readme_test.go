@@ -16,15 +16,77 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// The README's commands run as written. Only the node's ports are replaced.
-func TestReadmeFromTablesToFileAndView(t *testing.T) {
+// A reader follows the README in one directory. Only the ports differ from the page.
+type reader struct {
+	*testing.T
+	dir  string
+	env  []string
+	at   testbed.Addresses
+	node *process.Process
+}
+
+func newReader(t *testing.T, exe string, env ...string) *reader {
+	r := &reader{T: t, dir: t.TempDir(), at: testbed.FreeAddresses(t)}
+	r.env = slices.Concat(env, r.at.Env(), []string{
+		"PATH=" + filepath.Dir(exe) + ":" + os.Getenv("PATH"), "HOME=" + r.dir,
+	})
+	return r
+}
+
+func (r *reader) shell(script string) *exec.Cmd {
+	cmd := exec.Command("sh", "-ec", strings.ReplaceAll(script, "127.0.0.1:5433", r.at.Postgres))
+	cmd.Dir = r.dir
+	cmd.Env = r.env
+	return cmd
+}
+
+// serveLine matches a block's last line if it starts a node without flags.
+var serveLine = regexp.MustCompile(`(?m)^(go run \./cmd/)?ottla serve\n\z`)
+
+// run runs a block. One that starts a node first stops the previous one, as the text before it says.
+func (r *reader) run(block string) string {
+	r.Helper()
+	if !serveLine.MatchString(block) {
+		return testbed.Run(r.T, r.shell(block))
+	}
+	r.stop()
+	serve := "exec ottla serve " + strings.Join(r.at.Flags(r.T), " ")
+	r.node = testbed.Start(r.T, r.shell(serveLine.ReplaceAllLiteralString(block, serve)))
+	awaitReady(r.T, r.node)
+	return ""
+}
+
+func (r *reader) stop() {
+	if r.node != nil {
+		r.node.End(os.Interrupt)
+		r.node = nil
+	}
+}
+
+// await repeats a script until it prints a text.
+func (r *reader) await(script, want string) {
+	r.Helper()
+	wait.For(r.T, script, r.node.WhileRunning(func() error {
+		got, err := r.shell(script).CombinedOutput()
+		if err != nil || !strings.Contains(string(got), want) {
+			return fmt.Errorf("got %q (%v), want %q", got, err, want)
+		}
+		return nil
+	}))
+}
+
+// slotHasAll gives yes once PostgreSQL may discard all changes, so that a restored connector cannot read them again.
+const slotHasAll = "SELECT 'yes' FROM pg_replication_slots WHERE confirmed_flush_lsn >= pg_current_wal_lsn()"
+
+// All blocks of the README run in order, except those that install and test Ottla. A check follows each section.
+func TestSmokeReadme(t *testing.T) {
 	testbed.Require(t)
 	testbed.Program(t, "psql")
-	exe := testbed.Ottla(t)
 	pg := testbed.StartPostgres(t)
 	pg.Exec("postgres", "CREATE DATABASE shop")
 	pg.Exec(
@@ -35,69 +97,83 @@ func TestReadmeFromTablesToFileAndView(t *testing.T) {
 		"INSERT INTO customers VALUES (7, 'Ann')",
 		"CREATE TABLE keyless AS SELECT 1 AS n",
 	)
-
-	blocks := readmeBlocks(t, "Import and export")
-	commands := regexp.MustCompile(`\bottla (serve|connect) `).FindAllString(strings.Join(blocks, ""), -1)
-	if len(blocks) != 2 || len(commands) != 3 {
-		t.Fatalf("the README has %d commands in %d blocks, want 3 in 2", len(commands), len(blocks))
-	}
-	dir := t.TempDir()
-	rest := testbed.FreeAddr(t)
-	broker := testbed.FreeAddr(t)
-	ownPort := strings.NewReplacer("127.0.0.1:5433", testbed.FreeAddr(t))
-	shell := func(script string) *exec.Cmd {
-		cmd := exec.Command("sh", "-ec", ownPort.Replace(script))
-		cmd.Dir = dir
-		cmd.Env = []string{
-			"PATH=" + filepath.Dir(exe) + ":" + os.Getenv("PATH"), "HOME=" + dir, "OTTLA_CONNECT_URL=http://" + rest,
-			"PGPORT=" + pg.Port, "PGUSER=" + testbed.PostgresUser, "PGPASSWORD=" + testbed.Password,
-			"OTTLA_BOOTSTRAP_SERVER=" + broker,
+	login := []string{"PGPORT=" + pg.Port, "PGUSER=" + testbed.PostgresUser, "PGPASSWORD=" + testbed.Password}
+	r := newReader(t, testbed.Ottla(t), login...)
+	file := filepath.Join(r.dir, "ottla-files", "orders.jsonl")
+	psql := readmeBlocks(t, "Process")[2]
+	awaitSpent := func(row string) { r.await(psql, row+"\n(1 row)") }
+	expect := func(printed, want string) {
+		if !strings.Contains(printed, want) {
+			t.Errorf("the commands printed %q, want %q", printed, want)
 		}
-		return cmd
 	}
-	flags := append(testbed.NodeFlags(t, broker), "--set", "ottla.connect.listener="+rest)
-	node := testbed.Start(t, shell(strings.Replace(
-		blocks[0], "ottla serve", "exec ottla serve "+strings.Join(flags, " "), 1,
-	)))
-	node.Await(t, "the node is ready", func() error {
-		if !strings.Contains(node.Output(), "ready after") {
-			return fmt.Errorf("it printed %q", node.Output())
-		}
-		return nil
-	})
-	testbed.Run(t, shell(blocks[1]))
+	checks := map[string]func(printed string){
+		"Write and read": func(printed string) { expect(printed, "Hello, Kafka\n") },
+		"Store":          func(printed string) { expect(printed, "Hello, Kafka\n") },
+		"Import and export": func(string) {
+			awaitEvents(t, file, "r 1 tea", "r 2 Käse")
+			text, _ := os.ReadFile(file)
+			expect(string(text), `"price":"12.50","paid":null`)
+			testbed.Consume(t, r.at.Broker, "shop.public.customers", 1)
+		},
+		"Process": func(string) {
+			awaitSpent(" Ann  | 12.60")
+			pg.Exec("shop", "UPDATE keyless SET n = 2") // fails if the table is published
+			pg.Exec(
+				"shop",
+				"INSERT INTO orders VALUES (3, 'rice', 0.2, NULL, 7)",
+				"UPDATE customers SET name = 'Anna'",
+				"UPDATE orders SET item = 'coffee' WHERE id = 1",
+				"DELETE FROM orders WHERE id = 2",
+			)
+			awaitEvents(t, file, "r 1 tea", "r 2 Käse", "c 3 rice", "u 1 coffee", "d 2 ", "tombstone")
+			awaitSpent(" Anna | 12.70")
+		},
+		"Analyze": func(printed string) { expect(printed, "is up to date: 2 rows") },
+		"Back up and restore": func(string) {
+			awaitSpent(" Anne | 12.70")
 
-	file := filepath.Join(dir, "out", "orders.jsonl")
-	awaitEvents(t, file, "r 1 tea", "r 2 Käse")
-	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), `"price":"12.50","paid":null`) {
-		t.Errorf("the file lacks a readable decimal and a null: %s (%v)", text, err)
-	}
-	process := readmeBlocks(t, "Process")
-	awaitSpent := func(want string) {
-		wait.Within(t, testbed.Timeout, "the view", func() error {
-			got, err := shell(process[2]).Output() // psql
-			if err == nil && !strings.Contains(string(got), want+"\n(1 row)") {
-				err = fmt.Errorf("got %q, want %q", got, want)
+			// Everything goes on, although no command has used a service since the restore.
+			pg.Exec("shop", "INSERT INTO orders VALUES (4, 'salt', 1, NULL, 7)")
+			awaitSpent(" Anne | 13.70")
+			r.await("cat "+file, `"item":"salt"`)
+			expect(r.run(readmeBlocks(t, "Analyze")[0]), "is up to date: 3 rows")
+			if status := r.run("ottla connect status"); strings.Count(status, "RUNNING") < 3 {
+				t.Errorf("ottla connect status printed:\n%s", status)
 			}
-			return err
-		})
+			r.run("ottla cluster backup")
+			r.await("ottla cluster health", "")
+		},
 	}
-	testbed.Consume(t, broker, "shop.public.customers", 1)
-	testbed.Run(t, shell(process[1]))
-	awaitSpent(" Ann  | 12.60")
 
-	pg.Exec("shop", "UPDATE keyless SET n = 2") // fails if the table is published
-	pg.Exec(
-		"shop",
-		"INSERT INTO orders VALUES (3, 'rice', 0.2, NULL, 7)",
-		"UPDATE customers SET name = 'Anna'",
-		"UPDATE orders SET item = 'coffee' WHERE id = 1",
-		"DELETE FROM orders WHERE id = 2",
-	)
-	awaitEvents(t, file, "r 1 tea", "r 2 Käse", "c 3 rice", "u 1 coffee", "d 2 ", "tombstone")
-	awaitSpent(" Anna | 12.70")
-	if status := testbed.Run(t, shell("ottla connect status")); strings.Count(status, "RUNNING") < 2 {
-		t.Errorf("ottla connect status printed:\n%s", status)
+	var starts []string
+	for _, heading := range readmeHeadings(t) {
+		if heading == "Install" || heading == "Test" {
+			continue
+		}
+		var printed string
+		for _, block := range readmeBlocks(t, heading) {
+			if strings.Contains(block, "ottla serve") && !serveLine.MatchString(block) {
+				t.Fatalf("the README starts a node with flags:\n%s", block)
+			}
+			if serveLine.MatchString(block) {
+				starts = append(starts, heading)
+			}
+			if strings.Contains(block, "storage restore") { // the backup lacks this change
+				pg.Exec("shop", "UPDATE customers SET name = 'Anne'")
+				awaitSpent(" Anne | 12.70")
+				r.await(`psql -h localhost shop -Atc "`+slotHasAll+`"`, "yes")
+				r.stop()
+			}
+			printed += r.run(block)
+		}
+		if check := checks[heading]; check != nil {
+			check(printed)
+			delete(checks, heading)
+		}
+	}
+	if want := []string{"Run", "Back up and restore"}; !slices.Equal(starts, want) || len(checks) > 0 {
+		t.Errorf("a node starts in the sections %q, want %q; %d checks have no section", starts, want, len(checks))
 	}
 }
 
@@ -128,16 +204,29 @@ func TestReadmeQuery(t *testing.T) {
 	}
 }
 
-// readmeBlocks returns the shell blocks of a section of the README.
-func readmeBlocks(t *testing.T, heading string) (blocks []string) {
+func readme(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile("../../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
+	return string(page)
+}
+
+func readmeHeadings(t *testing.T) (headings []string) {
+	t.Helper()
+	for _, m := range regexp.MustCompile(`(?m)^## (.*)$`).FindAllStringSubmatch(readme(t), -1) {
+		headings = append(headings, m[1])
+	}
+	return headings
+}
+
+// readmeBlocks returns the code blocks of a section of the README.
+func readmeBlocks(t *testing.T, heading string) (blocks []string) {
+	t.Helper()
+	_, section, _ := strings.Cut(readme(t), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+	for _, m := range regexp.MustCompile("(?s)```[a-z]*\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, m[1])
 	}
 	return blocks

@@ -41,36 +41,21 @@ func awaitReady(t *testing.T, node *process.Process) {
 	})
 }
 
-// The README's commands run as written. Only the node's ports are replaced.
+// runReadmeBackup tries the other forms of the README's restore command on its backup.
 func runReadmeBackup(t *testing.T, exe string) {
 	blocks := readmeBlocks(t, "Back up and restore")
-	dir := t.TempDir()
-	broker := testbed.FreeAddr(t)
-	shell := func(script string) *exec.Cmd {
-		cmd := exec.Command("sh", "-ec", script)
-		cmd.Dir = dir
-		cmd.Env = []string{
-			"PATH=" + filepath.Dir(exe) + ":" + os.Getenv("PATH"), "HOME=" + dir, "OTTLA_BOOTSTRAP_SERVER=" + broker,
-		}
-		return cmd
-	}
-	serve := func(script string) *process.Process {
-		flags := strings.Join(testbed.NodeFlags(t, broker), " ")
-		node := testbed.Start(t, shell(strings.Replace(script, "ottla serve", "exec ottla serve "+flags, 1)))
-		awaitReady(t, node)
-		return node
-	}
+	r := newReader(t, exe)
 	expect := func(script, want string) {
 		t.Helper()
-		if got := testbed.Run(t, shell(script)); !strings.Contains(got, want) {
+		if got := r.run(script); !strings.Contains(got, want) {
 			t.Errorf("%s printed %q, want %q", script, got, want)
 		}
 	}
-	node := serve(blocks[0])
-	testbed.Run(t, shell("ottla topic create hello; printf 'deleted\nHello, Kafka\n' | ottla produce hello"))
-	testbed.Run(t, shell("ottla topic delete-records hello --before 1"))
-	testbed.Run(t, shell(blocks[1]))
-	node.End(os.Interrupt)
+	r.run("ottla serve\n")
+	r.run("ottla topic create hello; printf 'deleted\nHello, Kafka\n' | ottla produce hello")
+	r.run("ottla topic delete-records hello --before 1")
+	r.run(blocks[0])
+	r.stop()
 
 	const restore = `ottla storage restore "file://$PWD/backups" `
 	expect(restore, "--execute will fail: ")
@@ -78,7 +63,7 @@ func runReadmeBackup(t *testing.T, exe string) {
 	expect(restore+"--verify", "is intact")
 	expect(restore+"--verify -o json", `"topics":1,`)
 	expect(restore+"-o json", `{"topic":"hello","partition":0,"start":1,"end":2,`)
-	serve(blocks[2])
+	r.run(blocks[1])
 	expect("ottla consume hello --end -o '{offset} {value}'", "1 Hello, Kafka\n")
 
 	copyTopic := restore + "--topic hello --as again --execute"

@@ -29,7 +29,7 @@ type Demo struct {
 	Broker, Console, Connect, Registry string
 	Export                             string // a directory that connectors may write to
 
-	controller, postgres string
+	controller, postgres, iceberg string
 }
 
 func newDevDemo(h Host) *cobra.Command {
@@ -61,12 +61,13 @@ func demoAddresses(free bool) (d Demo, err error) {
 	d = Demo{
 		Broker:     defaultServer,
 		controller: "127.0.0.1:9093",
-		postgres:   "127.0.0.1:5433", // 5432 is left to a PostgreSQL server
-		Console:    "127.0.0.1:8080",
-		Connect:    "127.0.0.1:8083",
-		Registry:   "127.0.0.1:8081",
+		postgres:   DefaultPostgresAddress,
+		iceberg:    DefaultIcebergAddress,
+		Console:    DefaultHTTPAddress,
+		Connect:    DefaultConnectAddress,
+		Registry:   DefaultRegistryAddress,
 	}
-	all := []*string{&d.Broker, &d.controller, &d.Console, &d.Connect, &d.Registry, &d.postgres}
+	all := []*string{&d.Broker, &d.controller, &d.Console, &d.Connect, &d.Registry, &d.postgres, &d.iceberg}
 	for i := 0; i < len(all) && !free; i++ {
 		l, err := net.Listen("tcp", *all[i])
 		free = err != nil || l.Close() != nil
@@ -85,13 +86,14 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: slog.LevelError}))
-	src := &settingsSource{set: []string{
+	src := &settingsSource{services: true, set: []string{
 		"listeners=PLAINTEXT://" + d.Broker + ",CONTROLLER://" + d.controller, "log.dirs=" + filepath.Join(dir, "data"),
 		"ottla.http.listener=" + d.Console,
 		"ottla.connect.enable=true", "ottla.connect.listener=" + d.Connect, "ottla.connect.allowed.paths=" + d.Export,
 		"ottla.registry.enable=true", "ottla.registry.listener=" + d.Registry,
 		"ottla.sql.enable=true", "ottla.sql.state.dir=" + filepath.Join(dir, "sql"),
 		"ottla.sql.listener=" + d.postgres,
+		"ottla.iceberg.listener=" + d.iceberg,
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 	}}
 	s, err := src.load(log)
@@ -130,6 +132,7 @@ func (d Demo) printReady(h Host, took time.Duration) {
 		d.Registry,
 	)
 	fmt.Fprintf(h.Out, "  postgres    postgres://%s/ottla\n", d.postgres)
+	fmt.Fprintf(h.Out, "  iceberg     http://%s\n", d.iceberg)
 	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n",
 		took.Milliseconds())
 	fmt.Fprintf(

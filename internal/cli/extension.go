@@ -40,7 +40,7 @@ type ServiceCommands interface {
 // Services adds Connect and the schema registry to the command line.
 type Services interface {
 	ServiceCommands
-	// Embed starts the services that a node's properties enable.
+	// Embed sets up the services that a node's properties enable.
 	Embed(ctx context.Context, n Node) (Embedded, error)
 	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
 	Demo(ctx context.Context, d Demo, ready func()) error
@@ -90,6 +90,8 @@ type Node struct {
 	Running    *node.Node
 	Metrics    *metric.Registry
 	S3         objstore.Opener // nil in a program without the S3 client
+
+	defaultHTTP bool // the user has not chosen the address of the HTTP listener
 }
 
 // Embedded are the services that run inside a node.
@@ -117,7 +119,9 @@ func (c *cluster) endpoint(url, variable string) Endpoint {
 
 // checkEmbedding returns an error if a node's properties enable a service that the binary lacks.
 func (h Host) checkEmbedding(s *config.Config) error {
-	for _, key := range []config.BoolKey{config.OttlaConnectEnable, config.OttlaRegistryEnable} {
+	for _, key := range []config.BoolKey{
+		config.OttlaServicesEnable, config.OttlaConnectEnable, config.OttlaRegistryEnable,
+	} {
 		if s.Bool(key) && h.Services == nil {
 			return errCoreBuild(string(key))
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/logwriter"
@@ -33,9 +34,17 @@ images override FILE, and --set overrides them. A JAAS file that KAFKA_OPTS name
 Empty log directories are formatted automatically. A record is flushed to disk before it is
 acknowledged, unless log.flush.interval.messages is set. The node logs to stderr.
 
-ottla.connect.enable=true and ottla.registry.enable=true also run a Connect worker and a schema
-registry in the process. The HTTP listener also serves the web console, if it is on a loopback
-address or ottla.console.enable is true.`
+Without FILE and --env, or with ottla.services.enable=true, the node also offers these services
+on 127.0.0.1. Each starts at its first use, or at once if it has stored work. If its port is in
+use, it takes a free one, with a warning.
+
+  8080  the web console   off with ottla.console.enable=false
+  8081  schema registry   off with ottla.registry.enable=false
+  8083  Connect worker    off with ottla.connect.enable=false; files in ottla-files
+  5433  SQL, for psql     off with ottla.sql.enable=false
+  8181  Iceberg catalog   off with ottla.iceberg.warehouse= (empty); tables in ottla-warehouse
+
+The two directories are next to the first log directory.`
 
 // closeTimeout limits a clean shutdown. If it expires, the next start recovers the data on disk.
 const closeTimeout = 30 * time.Second
@@ -44,7 +53,7 @@ const closeTimeout = 30 * time.Second
 const servicesCloseTimeout = 15 * time.Second
 
 func newServe(h Host) *cobra.Command {
-	var src settingsSource
+	src := settingsSource{services: h.Services != nil}
 	var quiet bool
 	var level slog.Level
 	cmd := &cobra.Command{
@@ -83,12 +92,14 @@ func newServe(h Host) *cobra.Command {
 				}
 			}
 			limitMemory(log)
-			return serve(
-				cmd.Context(),
-				h,
-				Node{Settings: s, File: src.file, Referenced: append(src.referenced, s.Keytabs()...), Log: log},
-				quiet,
-			)
+			self := Node{
+				Settings:    s,
+				File:        src.file,
+				Referenced:  append(src.referenced, s.Keytabs()...),
+				Log:         log,
+				defaultHTTP: src.defaultHTTP,
+			}
+			return serve(cmd.Context(), h, self, quiet)
 		},
 	}
 	src.flags(cmd)
@@ -101,13 +112,23 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 	began := time.Now()
 	s := self.Settings
 	log := self.Log
-	n, err := node.Open(ctx, node.Config{Settings: s, Log: log, S3: h.S3, Progress: recoveryProgress(h.Err, began)})
+	cfg := node.Config{Settings: s, Log: log, S3: h.S3, Progress: recoveryProgress(h.Err, began)}
+	if self.defaultHTTP {
+		cfg.HTTPFallback = FreeAddress
+	}
+	n, err := node.Open(ctx, cfg)
 	if err != nil && ctx.Err() != nil {
 		log.Info("stopped before startup completed", "cause", err)
 		return nil
 	}
 	if err != nil {
 		return err
+	}
+	var moved []condition.Part
+	if key := config.OttlaHTTPListener; self.defaultHTTP && n.HTTPAddr() != s.String(key) {
+		moved = append(moved, MovedListener("http", key, s.String(key), "http://"+n.HTTPAddr()))
+		log.Warn("listener http: " + moved[0].Cause + "; " + moved[0].Fix)
+		n.AddParts(func() []condition.Part { return moved })
 	}
 	var services Embedded
 	var failed error
@@ -123,7 +144,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 			log.Info("Kafka Server started (Transitioning from RECOVERY to RUNNING)")
 		}
 		if !quiet {
-			printReady(h, s, n, services, time.Since(began))
+			printReady(h, s, n, services, moved, time.Since(began))
 		}
 		select {
 		case <-ctx.Done():
@@ -134,7 +155,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), servicesCloseTimeout)
 		defer cancel()
 		if err := services.Close(stop); err != nil {
-			log.Warn("Connect, the schema registry or the SQL runner did not stop cleanly", "error", err)
+			log.Warn("a service did not stop cleanly", "error", err)
 		}
 	}
 	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
@@ -159,7 +180,7 @@ func recoveryProgress(w io.Writer, began time.Time) func(open, total int) {
 	}
 }
 
-func printReady(h Host, s *config.Config, n *node.Node, services Embedded, took time.Duration) {
+func printReady(h Host, s *config.Config, n *node.Node, services Embedded, moved []condition.Part, took time.Duration) {
 	w := h.Out
 	fmt.Fprintf(w, "ottla %s, Apache Kafka %s protocol: node %d of cluster %s\n\n",
 		version(), kafkaRelease, s.NodeID(), n.ClusterID())
@@ -178,6 +199,9 @@ func printReady(h Host, s *config.Config, n *node.Node, services Embedded, took 
 	fmt.Fprintf(w, "  data        %s (%s)\n", strings.Join(s.LogDirs(), ", "), durability(s, h.wording()))
 	for _, e := range s.Exposed(h.wording()) { // also logged, but the log level may hide it
 		fmt.Fprintf(w, "\nWARNING: %s.\n", e.Text)
+	}
+	for _, part := range moved {
+		PrintProblem(w, part)
 	}
 	if services != nil {
 		services.PrintWarnings(w)

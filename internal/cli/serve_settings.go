@@ -25,15 +25,17 @@ func inContainer() bool { return os.Getenv(containerVariable) == "true" }
 // settingsSource says where a node's configuration comes from. In order of precedence, that is
 // --set, the environment, the file and the defaults.
 type settingsSource struct {
-	file    string
-	set     []string
-	env     bool // read the variables of Kafka's container images
-	offline bool // no listener will be opened
+	file     string
+	set      []string
+	env      bool // read the variables of Kafka's container images
+	offline  bool // no listener will be opened
+	services bool // the program has services to offer
 
 	// load sets these fields.
 	referenced  readFiles           // the files that were read for secrets
 	environment *config.Environment // empty without env
 	backupKey   string              // as written, with its references
+	defaultHTTP bool                // the HTTP listener has the built-in loopback address
 }
 
 // flags adds the flags that override the file.
@@ -70,6 +72,11 @@ func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if src.services {
+		src.addServiceDefaults(props, ours)
+	}
+	const httpKey = string(config.OttlaHTTPListener)
+	src.defaultHTTP = ours[httpKey] && props[httpKey] == DefaultHTTPAddress
 	load := config.LoadOffline
 	if !src.offline {
 		load = config.ReadJVM(config.Sources{Env: src.javaOptions, ReadFile: src.referenced.read}).Load
@@ -132,7 +139,7 @@ func (src *settingsSource) properties(log *slog.Logger) (props map[string]string
 		props["log.dirs"] = containerLogDir(vfs.OS(), src.environment.Bitnami, whole)
 	}
 	if whole {
-		return props, nil, nil
+		return props, map[string]bool{}, nil
 	}
 	if src.env {
 		config.AddController(props)
@@ -167,7 +174,7 @@ func (src *settingsSource) readFile() (map[string]string, error) {
 }
 
 func newConfigValidate(h Host) *cobra.Command {
-	var src settingsSource
+	src := settingsSource{services: h.Services != nil}
 	cmd := &cobra.Command{
 		Use:   "validate [FILE]",
 		Short: "Check the configuration of a node without starting it",

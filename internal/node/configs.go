@@ -89,6 +89,9 @@ func (n *Node) applied(img *image.Image, d *image.Delta) {
 	if d != nil {
 		n.queue.Changed(d)
 	}
+	if d == nil || len(d.Topics) > 0 {
+		n.watchers.notify()
+	}
 	if s := n.store.services.Load(); s != nil {
 		s.tier.MetadataChanged()
 	}

@@ -34,6 +34,9 @@ func (n *Node) listenHTTP() error {
 		return nil
 	}
 	socket, err := n.cfg.Network.Listen(addr)
+	if isAddressInUse(err) && n.cfg.HTTPFallback != "" {
+		socket, err = n.cfg.Network.Listen(n.cfg.HTTPFallback)
+	}
 	if err != nil {
 		return bindError(string(config.OttlaHTTPListener), addr, err)
 	}

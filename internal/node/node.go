@@ -71,6 +71,8 @@ type Config struct {
 	Seed uint64
 	// S3 opens an s3:// URL in ottla.tier.url. It is nil in a program without the S3 client.
 	S3 objstore.Opener
+	// HTTPFallback, unless it is empty, is the address of the HTTP listener if ottla.http.listener is in use.
+	HTTPFallback string
 	// Progress, if not nil, is called during startup with the number of logs opened so far.
 	Progress func(open, total int)
 	// WallClock returns the time of day, which may jump; nil means time.Now. Tests set it to give a node
@@ -113,6 +115,7 @@ type Node struct {
 	serviceConditions atomic.Pointer[func() []condition.Condition]
 	partSources       partSources
 	last              lastBroker
+	watchers          metadataWatchers
 
 	logDirs        []*storage.LogDir // entries of log.dirs that could be opened, in order
 	meta           *storage.LogDir   // metadata.log.dir; may be one of logDirs

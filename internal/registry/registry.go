@@ -190,6 +190,9 @@ func (r *Registry) Handler() http.Handler { return r.routes() }
 // memory may have the only copy of the schemas.
 func (r *Registry) Failed() <-chan error { return nil }
 
+// Problem returns an error while the registry rejects changes because its topic has lost records. It does no I/O.
+func (r *Registry) Problem() error { return r.store().loss() }
+
 // Close stops the registry. Requests that wait for the cluster fail.
 func (r *Registry) Close(ctx context.Context) error {
 	for _, c := range r.collectors {

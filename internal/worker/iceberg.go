@@ -9,6 +9,12 @@ import (
 	"ottla.dev/ottla/internal/iceberg/catalog"
 )
 
+// Catalog is the cluster's Iceberg catalog, as *catalog.Catalog has it.
+type Catalog interface {
+	Local(ctx context.Context) (iceberg.Catalog, error)
+	Report(ctx context.Context, topic string) (catalog.Report, error)
+}
+
 // IcebergCatalog gives the Iceberg sink the cluster's own catalog. It is not part of connect.Host, because its types
 // are internal.
 func (h host) IcebergCatalog(ctx context.Context) (iceberg.Catalog, error) {

@@ -255,6 +255,13 @@ func checkClient(kind string, props map[string]string) []connect.Problem {
 	return problems
 }
 
+// StateTopics returns the config topic and the offsets topic of a worker with these resolved properties.
+func StateTopics(props map[string]string) (configs, offsets store.Topic) {
+	var s settings
+	s.Config, _ = Properties().Parse(props) // Open reports the problems
+	return s.topic("config"), s.topic("offset")
+}
+
 // topic describes the internal topic "config", "offset" or "status". Its default name starts with
 // the group ID, so that two groups on one cluster do not share their state by accident.
 func (s *settings) topic(kind string) store.Topic {

@@ -24,7 +24,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/worker/group"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -45,7 +44,7 @@ type Config struct {
 	Access        Access
 	Metrics       prometheus.Registerer // optional
 	// Iceberg is the catalog of the Iceberg sinks that name none. It may be nil.
-	Iceberg *catalog.Catalog
+	Iceberg Catalog
 	// Waiting, unless it is nil, receives each error after which a Worker retries to create its topics or to
 	// join its group.
 	Waiting func(error)
@@ -211,6 +210,17 @@ func (w *Worker) release() {
 // Failed delivers the error that has made the worker unusable, such as a denied group or a
 // truncated internal topic. The worker has then stopped its tasks, and the caller should close it.
 func (w *Worker) Failed() <-chan error { return w.failed }
+
+// Problem returns an error while the worker is not a member of its group, and therefore runs nothing. It does no I/O.
+func (w *Worker) Problem() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.plan.Member == "" {
+		return fmt.Errorf("the worker is not a member of group %s, and runs no connectors until it has joined",
+			w.settings.String("group.id"))
+	}
+	return nil
+}
 
 // Close stops the tasks, which commit their offsets, and leaves the group, so that other workers
 // take over at once. If ctx ends first, Close skips what remains of that and returns an error.

@@ -14,13 +14,18 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// maxDrops is how many closed connections in a row a service puts down to a broker that stops. A listener with another
+// security protocol closes all of them.
+const maxDrops = 3
+
 // reach checks that the cluster accepts a client with the given properties, so that a wrong address
 // or password is reported as it is by other commands. It waits up to --timeout for a broker that is
-// still starting. It returns the cluster's log directories on this machine.
+// still starting, or restarts meanwhile. It returns the cluster's log directories on this machine.
 func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) (logDirs []string, err error) {
 	opts, err := client.Options(props, vfs.OS())
 	if err != nil {
@@ -35,14 +40,21 @@ func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) 
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(ctx, f.Timeout())
 	defer cancel()
+	drops := 0
 	for first := true; ; first = false {
-		var op *net.OpError
 		if err = cl.Ping(ctx); err == nil {
 			return localLogDirs(ctx, cl), nil
-		} else if !errors.As(err, &op) || op.Op != "dial" {
+		}
+		op, isNetwork := errors.AsType[*net.OpError](err)
+		switch {
+		case isNetwork && op.Op == "dial":
+			drops = 0
+		case errclass.Disconnected(err) && drops < maxDrops:
+			drops++
+		default:
 			return nil, f.Explain(err)
 		}
-		if first {
+		if first && drops == 0 {
 			fmt.Fprintf(h.Err, "waiting up to %v for %s\n", f.Timeout(), props["bootstrap.servers"])
 		}
 		if retry.Sleep(ctx, 200*time.Millisecond) != nil {

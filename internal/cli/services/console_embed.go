@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
@@ -31,6 +32,7 @@ type nodeConsole struct {
 	server       *web.Server // nil if the console is off
 	url, warning string
 	off          error // why it is off, if the startup summary must say so
+	missing      bool  // it is offered, but could not be set up
 }
 
 // embedConsole serves the console, or else a message at / that says why it is off. That is an error
@@ -42,7 +44,8 @@ func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
 	var cfg web.Config
 	var secure *tls.Config
 	off := whyConsoleOff(s, at)
-	if off == nil {
+	isWanted := off == nil
+	if isWanted {
 		cfg, secure, off = consoleConfig(n, services)
 	}
 	if off != nil && mode == "true" {
@@ -52,7 +55,7 @@ func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
 		if mode == "false" || !s.IsBroker() { // the user expects no console
 			off = nil
 		}
-		return &nodeConsole{off: off}, nil
+		return &nodeConsole{off: off, missing: isWanted && offersServices(s)}, nil
 	}
 	if cfg.Direct = mode != "true"; cfg.Direct && cfg.Login == nil {
 		cfg.Hosts = configuredHosts(s) // the machine's other names reach a loopback address only through a proxy
@@ -318,6 +321,17 @@ func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional b
 			return c, nil
 		},
 	}, nil
+}
+
+func (c *nodeConsole) parts() []condition.Part {
+	switch {
+	case c == nil:
+	case c.server != nil:
+		return []condition.Part{{Kind: condition.Service, Name: "console", State: condition.Working}}
+	case c.missing:
+		return []condition.Part{missingService("console", c.off)}
+	}
+	return nil
 }
 
 func (c *nodeConsole) printAddress(w io.Writer) {

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // demoTimeout limits the set-up of the demo.
@@ -140,19 +141,9 @@ func createDemoView(ctx context.Context, broker string) error {
 func awaitPath(ctx context.Context, c *rest, path string) error {
 	for {
 		_, err := c.do(ctx, http.MethodGet, path, nil, nil)
-		if err == nil || !pause(ctx, 50*time.Millisecond) {
+		if err == nil || retry.Sleep(ctx, 50*time.Millisecond) != nil {
 			return err
 		}
-	}
-}
-
-// pause waits for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -188,7 +179,7 @@ func (c demoConsumer) run(ctx context.Context, client *kgo.Client) {
 		}
 		client.PollRecords(ctx, limit)
 		_ = client.CommitUncommittedOffsets(ctx) // the next commit makes up for a failed one
-		if !pause(ctx, time.Second) {
+		if retry.Sleep(ctx, time.Second) != nil {
 			return
 		}
 	}

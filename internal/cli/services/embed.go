@@ -5,73 +5,238 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"net"
+	"net/http"
 	"slices"
+	"strings"
+	"syscall"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services/workcheck"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
-// embedded are the servers inside a node.
+// embedded are the services inside a node. It does not change after Embed.
 type embedded struct {
-	servers []*server
-	iceberg *catalogServer // of a node without a worker
-	console *nodeConsole   // nil until the servers have started
-	watcher *workcheck.Watcher
+	servers   []*server
+	listeners []condition.Part // those that are not at their default address; the node probes the bound ones
+	missing   []condition.Part // the offered services that could not be set up
+	console   *nodeConsole     // nil until the servers have started
+	watcher   *workcheck.Watcher
 }
 
-// Embed starts the services that a node's properties enable. They are ordinary clients of the node.
+// Embed sets up the services that a node's properties enable. They are ordinary clients of the node.
 func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
-	if n.Settings.String(config.OttlaSQLListener) != "" && !n.Settings.Bool(config.OttlaSQLEnable) {
+	return embed(ctx, n, s.table())
+}
+
+func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, error) {
+	if n.Settings.String(config.OttlaSQLListener) != "" && switchedBy(config.OttlaSQLEnable)(n.Settings) == modeOff {
 		return nil, fmt.Errorf("%s requires %s=true", config.OttlaSQLListener, config.OttlaSQLEnable)
 	}
 	var running embedded
+	files := protectedFiles(n)
+	for _, row := range table {
+		how := row.mode(n.Settings)
+		if how == modeOff {
+			continue
+		}
+		l := launch{
+			protected: files,
+			log:       n.Log.With("service", row.name),
+			embedded:  true,
+			metrics:   n.Metrics,
+			registry:  nodeRegistry(n.Settings, running.find("registry")),
+			catalog:   running.find(catalogName),
+			s3:        n.S3,
+			node:      &n,
+		}
+		err := running.add(ctx, row, how, l)
+		switch {
+		case err == nil:
+		case how == modeRequired:
+			return nil, errors.Join(fmt.Errorf("%s: %w", row.title, err), running.Close(ctx))
+		case isListenError(err) && row.hasOwnAddress(n.Settings):
+			return nil, errors.Join(fmt.Errorf("%s: %w", row.name, err), running.Close(ctx))
+		default:
+			l.log.Warn("the service is off", "cause", err)
+			running.missing = append(running.missing, missingService(row.name, err))
+		}
+	}
+	var err error
+	if running.console, err = embedConsole(n, running.servers); err != nil {
+		return nil, errors.Join(err, running.Close(ctx))
+	}
+	n.Running.AddParts(running.parts)
+	n.Running.AddConditions(running.conditions)
+	n.Running.WatchMetadata(running.startForWork)
+	running.watcher = watchStoredWork(n)
+	return running, nil
+}
+
+func protectedFiles(n cli.Node) protected {
 	files := protected{secret: slices.Concat(n.Settings.LogDirs(), n.Referenced, []string{
 		n.Settings.MetadataLogDir(), n.File, n.Settings.String(config.OttlaConnectConfig),
 	})}
 	files.add(n.Settings.Static())
 	files.addFile(n.Settings.String(config.OttlaRegistryConfig))
 	files.addFile(n.Settings.String(config.OttlaSQLConfig))
-	for _, service := range []struct {
-		kind
-		start starter
-	}{{registryKind(), startRegistry}, {workerKind(), s.startWorker}, {sqlKind(), startSQL}} {
-		if !n.Settings.Bool(service.enable) {
-			continue
-		}
-		var started *server
-		props, err := service.embeddedProperties(n)
-		if err == nil {
-			started, err = service.start(ctx, props, launch{
-				protected: files,
-				log:       n.Log.With("service", service.name),
-				embedded:  true,
-				metrics:   n.Metrics,
-				registry:  nodeRegistry(n.Settings),
-				s3:        n.S3,
-				node:      &n,
-			})
-		}
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("%s: %w", service.enable, err), running.Close(ctx))
-		}
-		running.servers = append(running.servers, started)
-	}
-	var err error
-	running.iceberg, err = embedCatalog(n, launch{
-		protected: files,
-		log:       n.Log.With("service", "iceberg"),
-		s3:        n.S3,
-		node:      &n,
-	})
+	return files
+}
+
+// add sets up one service.
+func (e *embedded) add(ctx context.Context, row service, how mode, l launch) error {
+	n := *l.node
+	props, err := row.kind.embeddedProperties(n)
 	if err != nil {
-		return nil, errors.Join(err, running.Close(ctx))
+		return err
 	}
-	if running.console, err = embedConsole(n, running.servers); err != nil {
-		return nil, errors.Join(err, running.Close(ctx))
+	if how == modeOffered {
+		if l.demand, err = row.demand(n, props); err != nil {
+			return err
+		}
 	}
-	running.watcher = watchStoredWork(n)
-	return running, nil
+	var started *server
+	var problem *condition.Part
+	if offersServices(n.Settings) && !row.hasOwnAddress(n.Settings) {
+		started, problem, err = row.startAtDefault(ctx, props, l)
+	} else {
+		started, err = row.start(ctx, props, l)
+	}
+	if err != nil {
+		return err
+	}
+	if problem != nil {
+		l.log.Warn("listener " + problem.Name + ": " + problem.Cause + "; " + problem.Fix)
+		e.listeners = append(e.listeners, *problem)
+	}
+	e.servers = append(e.servers, started)
+	return nil
+}
+
+// hasOwnAddress reports whether the user has set the address of the listener, if only to an empty one.
+func (row service) hasOwnAddress(s *config.Config) bool {
+	own, _ := readProperties(s.String(row.kind.file)) // embeddedProperties reports the error
+	_, isInFile := own[row.listener.key]
+	return isInFile || s.IsSet(string(row.listener.nodeKey))
+}
+
+// startAtDefault starts a service at an address that the user has not chosen. Nothing that is wrong with that listener
+// may keep stored work from running, so it moves to a free port, or is left out. The part, unless it is nil, says so.
+func (row service) startAtDefault(ctx context.Context, props properties, l launch) (*server, *condition.Part, error) {
+	at := row.listener
+	startAt := func(address string) (*server, error) {
+		own := maps.Clone(props)
+		own[at.key] = address
+		return row.start(ctx, own, l)
+	}
+	started, err := startAt(at.address)
+	if err == nil {
+		return started, nil, nil
+	}
+	if errors.Is(err, syscall.EADDRINUSE) {
+		started, err = startAt(cli.FreeAddress)
+	}
+	if err == nil {
+		moved := cli.MovedListener(at.name, at.nodeKey, at.address, started.url())
+		if at.variable != "" {
+			moved.Fix += fmt.Sprintf(". Until then, give commands %s=%s", at.variable, started.url())
+		}
+		return started, &moved, nil
+	}
+	if !at.optional {
+		return nil, nil, err
+	}
+	missing := missingService(at.name, err)
+	missing.Kind = condition.Listener
+	missing.Fix = fmt.Sprintf("remove the cause and restart the node, or set %s to an empty value", at.nodeKey)
+	started, err = startAt("")
+	return started, &missing, err
+}
+
+// demand returns what tells an offered service that it is needed, or nil if it must start at once.
+func (row service) demand(n cli.Node, raw properties) (*demand, error) {
+	props, err := raw.resolved()
+	if err != nil {
+		return nil, err
+	}
+	if !isClientOf(n, props.under(row.kind.clientPrefix)) {
+		return nil, nil //nolint:nilnil // the node's metadata may not be that of the service's cluster
+	}
+	return &demand{
+		hasWork: func() bool { return row.hasWork(n.Running.Image(), props) },
+		obstacle: func() error {
+			if row.obstacle == nil {
+				return nil
+			}
+			return row.obstacle(n.Running.Image(), props)
+		},
+		empty: func(r *http.Request) (reply, bool) {
+			if r.Method != http.MethodGet {
+				return reply{}, false
+			}
+			return row.unused(n, r)
+		},
+	}, nil
+}
+
+func isListenError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "listen"
+}
+
+func missingService(name string, cause error) condition.Part {
+	return condition.Part{
+		Kind:  condition.Service,
+		Name:  name,
+		State: condition.Degraded,
+		Cause: "off: " + strings.ReplaceAll(cause.Error(), "\n", "; "),
+		Fix:   fmt.Sprintf("remove the cause and restart the node, or set %s=false", config.OttlaServicesEnable),
+	}
+}
+
+// find returns the server of a service, or nil.
+func (e embedded) find(name string) *server {
+	for _, s := range e.servers {
+		if s.kind.name == name {
+			return s
+		}
+	}
+	return nil
+}
+
+func (e embedded) startForWork() {
+	for _, s := range e.servers {
+		s.supervisor.startForWork()
+	}
+}
+
+func (e embedded) parts() (parts []condition.Part) {
+	for _, s := range e.servers {
+		part := s.supervisor.part(s.kind.name)
+		part.HasCondition = part.Name == catalogName && part.State == condition.Failed
+		parts = append(parts, part)
+	}
+	return slices.Concat(parts, e.missing, e.console.parts(), e.listeners)
+}
+
+// conditions reports a failed catalog, which has a kind of condition of its own. In a node without that service, the
+// worker's own instance counts.
+func (e embedded) conditions() []condition.Condition {
+	instance := e.find(catalogName)
+	if worker := e.find("connect"); instance == nil && worker != nil {
+		instance = worker.iceberg
+	}
+	if instance == nil {
+		return nil
+	}
+	part := instance.supervisor.part(catalogName)
+	if part.State != condition.Failed {
+		return nil
+	}
+	return []condition.Condition{condition.New(condition.CatalogUnavailable, "Iceberg: "+part.Cause)}
 }
 
 func (e embedded) PrintAddresses(w io.Writer) {
@@ -79,7 +244,12 @@ func (e embedded) PrintAddresses(w io.Writer) {
 	for _, s := range e.servers {
 		s.printAddresses(w)
 	}
-	e.iceberg.printAddress(w)
+	for _, part := range e.missing {
+		fmt.Fprintf(w, "  %-12s%s\n", part.Name, part.Cause)
+	}
+	if worker := e.find("connect"); worker != nil && worker.files != "" {
+		fmt.Fprintf(w, "  %-12s%s (for connectors)\n", "files", worker.files)
+	}
 }
 
 func (e embedded) PrintWarnings(w io.Writer) {
@@ -87,14 +257,15 @@ func (e embedded) PrintWarnings(w io.Writer) {
 	for _, s := range e.servers {
 		s.printWarnings(w)
 	}
-	e.iceberg.printWarnings(w)
+	for _, part := range e.listeners {
+		cli.PrintProblem(w, part)
+	}
 }
 
-// Close closes the registry last, because the others may use it.
+// Close closes the services in reverse order, because each may use those before it while it stops.
 func (e embedded) Close(ctx context.Context) (err error) {
 	e.watcher.Close()
 	e.console.close()
-	err = e.iceberg.close(ctx)
 	for _, s := range slices.Backward(e.servers) {
 		err = errors.Join(err, s.close(ctx))
 	}

@@ -4,24 +4,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker"
 )
 
-const icebergPrefix = "ottla.iceberg."
+const (
+	catalogName   = "iceberg"
+	icebergPrefix = "ottla.iceberg."
+)
 
 // icebergKeys returns the properties of the catalog, which a node and a worker have under the same names.
 func icebergKeys() []config.StringKey {
@@ -31,39 +36,55 @@ func icebergKeys() []config.StringKey {
 	}
 }
 
-// catalogServer is an instance of the Iceberg catalog with its listener. Its methods are safe to call on nil.
-type catalogServer struct {
-	catalog *catalog.Catalog
-	http    *httpauth.Server // nil without a listener
+// catalogBackend is an instance of the Iceberg catalog, which retries all failures.
+type catalogBackend struct {
+	*catalog.Catalog
+	checked chan struct{} // closed after the first check; nil for an instance that waits to be used
 }
 
-// embedCatalog starts the catalog of a node that has no worker, or returns nil if its properties have none. It has the
-// credentials that the worker would have.
-func embedCatalog(n cli.Node, l launch) (*catalogServer, error) {
-	s := n.Settings
-	if s.Bool(config.OttlaConnectEnable) ||
-		s.String(config.OttlaIcebergListener)+s.String(config.OttlaIcebergWarehouse) == "" {
-		return nil, nil //nolint:nilnil // no catalog is a valid setting
+func (catalogBackend) Failed() <-chan error { return nil }
+
+func (b catalogBackend) Problem() error {
+	if b.checked == nil {
+		return b.Catalog.Problem()
 	}
-	raw, err := workerKind().embeddedProperties(n)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", config.OttlaIcebergWarehouse, err)
+	select {
+	case <-b.checked:
+		return b.Catalog.Problem()
+	default:
+		return errStarting
 	}
+}
+
+// startOwnCatalog starts the catalog of a worker whose node, if there is one, has none. Without a warehouse, the
+// instance has no listener, and uses the cluster's catalog once a connector needs it.
+func startOwnCatalog(ctx context.Context, props properties, access worker.Access, l launch) (*server, error) {
+	l.demand = nil
+	if l.node != nil { // these properties are those of the node's catalog
+		props = maps.Clone(props)
+		for _, key := range icebergKeys() {
+			delete(props, string(key))
+		}
+	}
+	return serveCatalog(ctx, props, access, l)
+}
+
+// startCatalog starts the catalog of a node. It has the properties and the credentials that the worker would have.
+func startCatalog(ctx context.Context, raw properties, l launch) (*server, error) {
 	props, referenced, err := raw.resolve()
 	if err != nil {
 		return nil, err
 	}
-	return startCatalog(props, l.protected.access(props, referenced), l)
+	return serveCatalog(ctx, props, l.protected.access(props, referenced), l)
 }
 
-// startCatalog starts the catalog that a worker's resolved properties describe. If they describe none, the instance
-// has no listener, and uses the cluster's catalog once a connector needs it.
-func startCatalog(props properties, access worker.Access, l launch) (_ *catalogServer, err error) {
+// serveCatalog starts the catalog that a worker's resolved properties describe.
+func serveCatalog(ctx context.Context, props properties, access worker.Access, l launch) (*server, error) {
 	cfg, err := catalogConfig(props, access, l)
 	if err != nil {
 		return nil, err
 	}
-	s := &catalogServer{}
+	s := &server{kind: kind{name: catalogName}}
 	if address := props[string(config.OttlaIcebergListener)]; address != "" {
 		s.http, err = listenForCatalog(address, props, l)
 		if err != nil {
@@ -71,17 +92,107 @@ func startCatalog(props properties, access worker.Access, l launch) (_ *catalogS
 		}
 		cfg.URI = catalogURI(address, s.http.URLs()[0], props)
 	}
-	s.catalog, err = catalog.Start(cfg)
+	l.embedded = true // a worker in its own process does not wait for the warehouse either
+	err = s.open(ctx, l, func(ctx context.Context, _ func(error)) (backend, error) {
+		return openCatalog(ctx, cfg, access, l)
+	})
 	if err != nil {
-		return nil, errors.Join(err, s.close(context.Background()))
+		return nil, errors.Join(err, s.closeListeners(ctx))
 	}
 	if s.http != nil {
-		s.http.Serve(s.catalog.Handler())
-	}
-	if l.node != nil {
-		l.node.Running.AddConditions(s.conditions)
+		s.http.Serve(s.backend.Handler())
 	}
 	return s, nil
+}
+
+func openCatalog(ctx context.Context, cfg catalog.Config, access worker.Access, l launch) (backend, error) {
+	isOffered := l.demand != nil
+	if isOffered && cfg.Warehouse.URL == "" {
+		if err := useDefaultWarehouse(&cfg, access, *l.node); err != nil {
+			return nil, err
+		}
+	}
+	c, err := catalog.Start(cfg)
+	if err != nil {
+		return nil, err
+	}
+	b := catalogBackend{Catalog: c}
+	if isOffered || cfg.Warehouse.URL != "" {
+		// Requests do not wait for the check, because the catalog must reject a caller without credentials at once.
+		b.checked = make(chan struct{})
+		go func() { // ends when the catalog closes, at the latest
+			defer close(b.checked)
+			_ = c.Check(ctx) // Problem has the result
+		}()
+	}
+	return b, nil
+}
+
+// useDefaultWarehouse gives each cluster a directory of its own, so that a node whose data was deleted starts with an
+// empty catalog. A catalog that is elsewhere, such as one that was restored under a new cluster ID, keeps the warehouse
+// that its topic names.
+func useDefaultWarehouse(cfg *catalog.Config, access worker.Access, n cli.Node) error {
+	exists := catalogHasWork(n.Running.Image(), nil)
+	parent, err := createBesideData(n.Settings, warehouseDir)
+	if err != nil && exists {
+		return nil //nolint:nilerr // the catalog reports a warehouse that it cannot use
+	}
+	if err != nil {
+		return fmt.Errorf("cannot use the default warehouse: %w; set %s", err, config.OttlaIcebergWarehouse)
+	}
+	access.Paths = append(slices.Clip(access.Paths), parent)
+	cfg.Storage.AllowLocal = allowLocal(access)
+	own := filepath.Join(parent, n.Running.ClusterID().String())
+	if _, err := os.Stat(own); err != nil && exists {
+		return nil //nolint:nilerr // as above
+	}
+	cfg.Warehouse.URL = (&url.URL{Scheme: "file", Path: own}).String()
+	return os.MkdirAll(own, 0o755)
+}
+
+func allowLocal(access worker.Access) func(path string) error {
+	return func(path string) error {
+		_, err := access.Path(path)
+		return err
+	}
+}
+
+// supervisedCatalog is the catalog as a worker sees it.
+type supervisedCatalog struct{ *server }
+
+func (c supervisedCatalog) use(ctx context.Context) (*catalog.Catalog, error) {
+	now, err := c.supervisor.use(ctx)
+	if errors.Is(err, catalog.ErrNoCatalog) {
+		return nil, err
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", iceberg.ErrUnavailable, err)
+	}
+	return now.backend.(catalogBackend).Catalog, nil
+}
+
+func (c supervisedCatalog) Local(ctx context.Context) (iceberg.Catalog, error) {
+	running, err := c.use(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return running.Local(ctx)
+}
+
+// Report does not start the catalog, because the console requests it for each topic that it shows.
+func (c supervisedCatalog) Report(ctx context.Context, topic string) (catalog.Report, error) {
+	if c.supervisor.isUnused() {
+		return catalog.Report{
+			URI:           c.url(),
+			Authenticates: c.http != nil && c.http.Authenticates(),
+			Tables:        []catalog.TableReport{},
+		}, nil
+	}
+	running, err := c.use(ctx)
+	if err != nil {
+		return catalog.Report{}, err
+	}
+	return running.Report(ctx, topic)
 }
 
 func catalogConfig(props properties, access worker.Access, l launch) (cfg catalog.Config, err error) {
@@ -99,17 +210,18 @@ func catalogConfig(props properties, access worker.Access, l launch) (cfg catalo
 		Region:   props[string(config.OttlaIcebergRegion)],
 	}
 	for _, key := range icebergKeys() {
-		if props[string(key)] != "" && cfg.Warehouse.URL == "" {
+		hasDefault := l.demand != nil && key == config.OttlaIcebergListener
+		if props[string(key)] != "" && cfg.Warehouse.URL == "" && !hasDefault {
 			return cfg, fmt.Errorf("%s requires %s, such as s3://bucket/prefix or file:///path",
 				key, config.OttlaIcebergWarehouse)
 		}
 	}
-	cfg.Storage.AllowLocal = func(path string) error {
-		_, err := access.Path(path)
-		return err
-	}
+	cfg.Storage.AllowLocal = allowLocal(access)
 	cfg.Storage.S3 = func(location objstore.Location, _ map[string]string) (objstore.Store, error) {
 		return objstore.Open(vfs.OS(), location, l.s3)
+	}
+	if err := cfg.Validate(); err != nil {
+		return cfg, err
 	}
 	cfg.Users, err = workerKind().users(props, l.node)
 	if err != nil {
@@ -148,38 +260,4 @@ func catalogURI(configured, bound string, props properties) string {
 	}
 	return u.Scheme + "://" +
 		workerID(properties{"rest.advertised.host.name": props["rest.advertised.host.name"]}, bound)
-}
-
-func (s *catalogServer) conditions() []condition.Condition {
-	if err := s.catalog.Problem(); err != nil {
-		return []condition.Condition{condition.New(condition.CatalogUnavailable, "Iceberg: "+err.Error())}
-	}
-	return nil
-}
-
-func (s *catalogServer) printAddress(w io.Writer) {
-	if s != nil && s.http != nil {
-		fmt.Fprintf(w, "  iceberg     %s\n", strings.Join(s.http.URLs(), ", "))
-	}
-}
-
-func (s *catalogServer) printWarnings(w io.Writer) {
-	if s == nil || s.http == nil {
-		return
-	}
-	for _, text := range s.http.Warnings() {
-		fmt.Fprintf(w, "\nWARNING: %s.\n", text)
-	}
-}
-
-func (s *catalogServer) close(ctx context.Context) (err error) {
-	if s != nil && s.http != nil {
-		drain, cancel := context.WithTimeout(ctx, drainTimeout)
-		defer cancel()
-		err = s.http.Close(drain)
-	}
-	if s != nil && s.catalog != nil {
-		err = errors.Join(err, s.catalog.Close(ctx))
-	}
-	return err
 }

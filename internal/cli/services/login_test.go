@@ -327,15 +327,22 @@ type site struct {
 	routes    []string
 }
 
+// sitesOf returns the listeners of a registry, a worker and a catalog, in that order.
 func sitesOf(servers []*server) (sites []site) {
 	tables := map[string][]string{"connect": worker.Routes(), "registry": registry.Routes()}
+	var catalogs []site
 	for _, s := range servers {
-		sites = append(sites, site{s.kind.name, s.http.URLs()[0], append(tables[s.kind.name], "GET "+metricsPath)})
-		if s.iceberg != nil {
-			sites = append(sites, site{"iceberg", s.iceberg.http.URLs()[0], catalog.Routes()})
+		instance := s.iceberg
+		if s.kind.name == catalogName {
+			instance = s
+		} else {
+			sites = append(sites, site{s.kind.name, s.url(), append(tables[s.kind.name], "GET "+metricsPath)})
+		}
+		if instance != nil {
+			catalogs = append(catalogs, site{catalogName, instance.url(), catalog.Routes()})
 		}
 	}
-	return sites
+	return append(sites, catalogs...)
 }
 
 // A visitor sends requests.

@@ -23,7 +23,9 @@ REST interface and /metrics are on http://127.0.0.1:8081, unless listeners is se
 
 If the registry has credentials for the cluster, or with ottla.registry.authentication=basic,
 requests need the password of a user of the cluster. Registering a schema then needs WRITE on the
-subject's topic, and other changes need ALTER on the cluster.`
+subject's topic, and other changes need ALTER on the cluster.
+
+A node without a properties file already has a registry at that address; see "ottla serve --help".`
 
 func registryKind() kind {
 	return kind{

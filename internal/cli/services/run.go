@@ -77,12 +77,12 @@ func (s services) run(
 		Version:    cli.Version(),
 		Access:     worker.Access{Unrestricted: true},
 	}
-	tables, err := startCatalog(resolved, cfg.Access, launch{log: log, s3: h.S3})
+	tables, err := startOwnCatalog(ctx, resolved, cfg.Access, launch{log: log, s3: h.S3})
 	if err != nil {
 		return err
 	}
 	defer tables.close(context.WithoutCancel(ctx))
-	cfg.Iceberg = tables.catalog
+	cfg.Iceberg = supervisedCatalog{tables}
 	cfg.ResetOffsets = reset
 	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
 	var last worker.Status

@@ -9,12 +9,14 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/sql/pgwire"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
@@ -26,20 +28,31 @@ const (
 	metricsPath = "/metrics"
 )
 
-// backend is a worker, a registry or a SQL runner.
-type backend interface {
+// runnable is what a server serves: a backend, or the supervisor of one.
+type runnable interface {
 	Handler() http.Handler
 	Failed() <-chan error
 	Close(ctx context.Context) error
 }
 
+// backend is a worker, a registry, an Iceberg catalog or a SQL runner.
+type backend interface {
+	runnable
+	// Problem returns why the backend cannot do its work now, or nil. It does no I/O.
+	Problem() error
+}
+
 // server is a backend with its listeners.
 type server struct {
-	kind     kind
-	http     *httpauth.Server // nil for a SQL runner without a listener
-	backend  backend
-	iceberg  *catalogServer // nil unless it is a worker
-	postgres *sqlListener   // nil unless a SQL runner accepts PostgreSQL clients
+	kind       kind
+	http       *httpauth.Server // nil for a catalog or a SQL runner without a listener
+	backend    runnable
+	supervisor *supervisor // the backend, or nil outside a node
+
+	iceberg  *server            // a worker's own catalog; nil if it uses that of its node
+	files    string             // a worker's default directory; "" for none
+	postgres *sqlListener       // nil unless a SQL runner accepts PostgreSQL clients
+	cancel   context.CancelFunc // ends a SQL runner's requests to the registry; nil for the others
 }
 
 // launch holds what a server gets from the command or node that starts it.
@@ -47,7 +60,9 @@ type launch struct {
 	protected protected
 	log       *slog.Logger
 	embedded  bool             // open the backend in the background; see supervisor
+	demand    *demand          // nil to start at once
 	metrics   *metric.Registry // of the node
+	catalog   *server          // that of the node; nil if it has none
 	registry  cli.Endpoint     // the default of a SQL runner
 	s3        objstore.Opener  // nil in a program without the S3 client
 	node      *cli.Node        // nil outside a node
@@ -66,17 +81,16 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 	own := prometheus.NewRegistry()
 	metrics := metric.New()
 	metrics.Collector(own)
-	var b backend
+	s := &server{kind: k, http: listeners}
 	url := listeners.URLs()[0]
-	if l.embedded {
-		b = supervise(log, func(ctx context.Context, waiting func(error)) (backend, error) {
-			return open(ctx, url, own, waiting)
-		})
-	} else if b, err = open(ctx, url, own, nil); err != nil {
+	err = s.open(ctx, l, func(ctx context.Context, waiting func(error)) (backend, error) {
+		return open(ctx, url, own, waiting)
+	})
+	if err != nil {
 		return nil, errors.Join(err, listeners.Close(ctx))
 	}
 	scrape := metrics.Handler()
-	rest := b.Handler()
+	rest := s.backend.Handler()
 	for _, w := range listeners.Warnings() {
 		log.Warn(w)
 	}
@@ -87,7 +101,29 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 			rest.ServeHTTP(w, r)
 		}
 	}))
-	return &server{kind: k, http: listeners, backend: b}, nil
+	return s, nil
+}
+
+// open opens the backend or, inside a node, leaves that to a supervisor.
+func (s *server) open(ctx context.Context, l launch, open attempt) (err error) {
+	if !l.embedded {
+		s.backend, err = open(ctx, nil)
+		return err
+	}
+	s.supervisor = supervise(l.log, l.demand, open)
+	s.backend = s.supervisor
+	return nil
+}
+
+// url returns the address of the server's first listener, or "" if it has none.
+func (s *server) url() string {
+	switch {
+	case s.postgres != nil:
+		return fmt.Sprintf("postgres://%s/%s", s.postgres.server.Addr(), pgwire.Database)
+	case s.http != nil:
+		return s.http.URLs()[0]
+	}
+	return ""
 }
 
 // wait blocks until ctx ends or the server fails, and then closes the server.
@@ -110,8 +146,15 @@ func (s *server) wait(ctx context.Context) (failed error) {
 }
 
 func (s *server) close(ctx context.Context) error {
+	if s == nil {
+		return nil
+	}
+	err := s.closeListeners(ctx)
+	if s.cancel != nil {
+		s.cancel()
+	}
 	// The catalog closes last, because sinks commit when they stop.
-	return errors.Join(s.closeListeners(ctx), s.backend.Close(ctx), s.iceberg.close(ctx))
+	return errors.Join(err, s.backend.Close(ctx), s.iceberg.close(ctx))
 }
 
 func (s *server) closeListeners(ctx context.Context) error {
@@ -124,23 +167,30 @@ func (s *server) closeListeners(ctx context.Context) error {
 	return errors.Join(err, s.http.Close(drain))
 }
 
-// printAddresses prints the server's line of a startup summary.
+// printAddresses prints the server's lines of a startup summary.
 func (s *server) printAddresses(w io.Writer) {
-	text := "runs persistent queries"
-	if s.http != nil && s.kind.metricsOnly {
-		text += "; metrics on " + strings.Join(s.http.URLs(), "/metrics, ") + "/metrics"
-	} else if s.http != nil {
-		text = strings.Join(s.http.URLs(), ", ")
+	const runner = "runs persistent queries"
+	line := func(text string) { fmt.Fprintf(w, "  %-12s%s\n", s.kind.name, text) }
+	switch {
+	case s.http != nil && s.kind.metricsOnly:
+		line(runner + "; metrics on " + strings.Join(s.http.URLs(), "/metrics, ") + "/metrics")
+	case s.http != nil:
+		line(strings.Join(s.http.URLs(), ", "))
+	case s.kind.metricsOnly && (s.postgres == nil || s.supervisor == nil):
+		line(runner)
 	}
-	fmt.Fprintf(w, "  %-12s%s\n", s.kind.name, text)
 	s.postgres.printAddress(w)
-	s.iceberg.printAddress(w)
+	if s.iceberg != nil {
+		s.iceberg.printAddresses(w)
+	}
 }
 
 // printWarnings repeats the warnings in the log, because the log level may hide them there.
 func (s *server) printWarnings(w io.Writer) {
 	s.postgres.printWarning(w)
-	s.iceberg.printWarnings(w)
+	if s.iceberg != nil {
+		s.iceberg.printWarnings(w)
+	}
 	if s.http == nil {
 		return
 	}
@@ -178,6 +228,9 @@ func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []str
 	if err != nil && ctx.Err() != nil {
 		log.Info("stopped before startup completed", "cause", err)
 		return nil
+	} else if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("%w\nIf that is a node without a properties file, it already offers this service; "+
+			"to run your own, start the node with --set %s=false", err, k.enable)
 	} else if err != nil {
 		return err
 	}

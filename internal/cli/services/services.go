@@ -22,7 +22,8 @@ const connectLong = `Runs connectors, which import records into topics (sources)
 configs, worker properties and the REST interface are those of Kafka Connect.
 
   ottla connect run orders.json            run one connector in the foreground
-  ottla connect worker                     run a worker
+  ottla serve                              run a node, which has a worker
+  ottla connect worker                     or run only a worker, for any cluster
   ottla connect create orders.json         in another terminal
   ottla connect status
 

@@ -88,28 +88,25 @@ func (services) SQLServe(h cli.Host) *cobra.Command {
 	return cmd
 }
 
-// nodeRegistry returns the registry that a runner inside a node uses by default.
-func nodeRegistry(s *config.Config) cli.Endpoint {
+// nodeRegistry returns the registry that a runner inside a node uses by default. own is the node's, or nil.
+func nodeRegistry(s *config.Config, own *server) cli.Endpoint {
 	e := cli.Endpoint{CommandConfig: s.String(config.OttlaSQLConfig), Timeout: 15 * time.Second}
-	if s.Bool(config.OttlaRegistryEnable) {
-		e.URL = s.String(config.OttlaRegistryListener)
+	if own == nil {
+		return e
+	}
+	// The default address may belong to another node, whose schemas have the same IDs.
+	e.URL = own.url()
+	if named := s.String(config.OttlaRegistryListener); strings.HasPrefix(named, "https://") {
+		e.URL = named // the certificate has that name
 	}
 	return e
 }
 
 // sqlBackend is a runner. It has no REST interface, and retries all failures.
-type sqlBackend struct {
-	*runner.Runner
-	cancel context.CancelFunc
-}
+type sqlBackend struct{ *runner.Runner }
 
 func (sqlBackend) Handler() http.Handler { return http.NotFoundHandler() }
 func (sqlBackend) Failed() <-chan error  { return nil }
-
-func (b sqlBackend) Close(ctx context.Context) error {
-	b.cancel()
-	return b.Runner.Close(ctx)
-}
 
 func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	props, err := raw.resolved()
@@ -135,6 +132,7 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 		return nil, err
 	}
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	s.cancel = cancel
 	l.registry.URL = cmp.Or(props["schema.registry.url"], l.registry.URL)
 	cfg.Registry = lazyRegistry(requests, l.registry)
 	s.postgres, err = listenSQL(props, l, cfg)
@@ -142,8 +140,10 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 		cancel()
 		return nil, errors.Join(fmt.Errorf("%s: %w", sqlListenerKey, err), s.closeListeners(ctx))
 	}
-	r, err := runner.Start(cfg)
-	s.backend = (sqlBackend{r, cancel})
+	err = s.open(ctx, l, func(context.Context, func(error)) (backend, error) {
+		r, err := runner.Start(cfg)
+		return sqlBackend{r}, err
+	})
 	if err != nil {
 		cancel()
 		return nil, errors.Join(err, s.closeListeners(ctx))

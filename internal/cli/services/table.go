@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
@@ -30,9 +32,10 @@ A compacted topic, Debezium's change events and a materialized view with changin
 table with the latest row of each key. Any other topic gives a row for each record. The format is
 taken from the first and last records.
 
-It needs a Connect worker, and a node or worker with ottla.iceberg.warehouse; for another catalog,
-add --set iceberg.catalog.uri=URL. Running it again waits for the same connector, and changes only
-what the flags name. The exit code is 1 if the connector fails or the table lacks records.`
+It needs a Connect worker and an Iceberg catalog, which a node offers unless it has a properties
+file; for another catalog, add --set iceberg.catalog.uri=URL. Running it again waits for the same
+connector, and changes only what the flags name.
+The exit code is 1 if the connector fails or the table lacks records.`
 
 // The properties of the Iceberg sink that the command sets.
 const (
@@ -167,14 +170,17 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 		timeout: workerTimeout,
 		peer:    workerPeer("--connect-url"),
 	}
+	if err := c.checkDefaultWorker(ctx, cl); err != nil {
+		return err
+	}
 	wait := backfill{tableCommand: c, source: source}
 	r, err := c.worker.do(ctx, http.MethodGet, connectorPath(c.connector, "/config"), nil, &c.config)
 	switch {
 	case r.status == http.StatusNotFound:
 		err = c.create(ctx, source, chosen)
 	case r.status == 0 && err != nil:
-		err = fmt.Errorf("%w\nA node runs a worker with ottla.connect.enable=true, and a catalog with "+
-			"ottla.iceberg.listener and ottla.iceberg.warehouse", err)
+		err = fmt.Errorf("%w\nA node with a properties file offers a worker and a catalog with "+
+			"ottla.services.enable=true, and only a worker with ottla.connect.enable=true", err)
 	case err == nil:
 		wait.updated, err = c.update(ctx, chosen)
 	}
@@ -187,6 +193,31 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 		}
 	}
 	return c.printResult(ctx, source)
+}
+
+// checkDefaultWorker rejects the worker of another cluster, which has the default address if two nodes run on one
+// machine. It would fill the table from its own topic of the same name.
+func (c *tableCommand) checkDefaultWorker(ctx context.Context, cl *kgo.Client) error {
+	if c.worker.url != "" {
+		return nil
+	}
+	var worker struct {
+		Cluster string `json:"kafka_cluster_id"`
+	}
+	_, _ = c.worker.do(ctx, http.MethodGet, "/", nil, &worker) // the next request reports a worker that is down
+	if worker.Cluster == "" {
+		return nil
+	}
+	own, err := kadm.NewClient(cl).BrokerMetadata(ctx)
+	if err != nil {
+		return c.connection.Explain(err)
+	}
+	if own.Cluster != worker.Cluster {
+		return fmt.Errorf("the worker at %s belongs to cluster %s, and the topic to cluster %s; "+
+			"select a worker of that cluster with --connect-url or %s",
+			c.worker.peer.address, output.Escape(worker.Cluster), output.Escape(own.Cluster), urlEnv)
+	}
+	return nil
 }
 
 func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen map[string]string) error {

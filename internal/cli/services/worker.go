@@ -36,7 +36,9 @@ With ottla.connect.java.url, the worker hands each connector that needs a plugin
 in to that Kafka Connect cluster, and shows the connectors of both runtimes together.
 
 With ottla.iceberg.listener and ottla.iceberg.warehouse, the worker also serves the cluster's
-Iceberg catalog.`
+Iceberg catalog.
+
+A node without a properties file already has a worker at that address; see "ottla serve --help".`
 
 func workerKind() kind {
 	own := []string{"allowed.env", "allowed.paths"}
@@ -79,33 +81,63 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 	if _, set := props["admin.listeners"]; set {
 		l.log.Warn("admin.listeners has no effect; /admin is served by the same listeners as the rest")
 	}
-	tables, err := startCatalog(props, access, l)
-	if err != nil {
-		return nil, err
+	var own *server
+	tables := l.catalog
+	if tables == nil {
+		if own, err = startOwnCatalog(ctx, props, access, l); err != nil {
+			return nil, err
+		}
+		tables = own
 	}
+	files := defaultFiles(props, l)
 	started, err := workerKind().start(
 		ctx,
 		props,
 		l,
 		func(ctx context.Context, url string, metrics prometheus.Registerer, waiting func(error)) (backend, error) {
+			allowed := access
+			if files != "" {
+				allowed.Paths = createFiles(l)
+			}
 			return worker.Open(ctx, worker.Config{
 				Properties: raw,
 				Plugins:    s.plugins(),
 				Log:        l.log,
 				Version:    cli.Version(),
 				WorkerID:   workerID(props, url),
-				Access:     access,
+				Access:     allowed,
 				Metrics:    metrics,
 				Waiting:    waiting,
-				Iceberg:    tables.catalog,
+				Iceberg:    supervisedCatalog{tables},
 			})
 		},
 	)
 	if err != nil {
-		return nil, errors.Join(err, tables.close(ctx))
+		return nil, errors.Join(err, own.close(ctx))
 	}
-	started.iceberg = tables
+	started.iceberg = own
+	started.files = files
 	return started, nil
+}
+
+// defaultFiles returns the directory that connectors may use although no property names it, or "".
+func defaultFiles(props properties, l launch) string {
+	_, isSet := props[string(config.OttlaConnectAllowedPaths)]
+	if isSet || l.node == nil || !offersServices(l.node.Settings) {
+		return ""
+	}
+	dir, _ := besideData(l.node.Settings, filesDir) // a node without a place for it has none
+	return dir
+}
+
+// createFiles returns the allowed paths of a worker with the default directory. Most connectors work without one.
+func createFiles(l launch) []string {
+	dir, err := createBesideData(l.node.Settings, filesDir)
+	if err != nil {
+		l.log.Warn("connectors cannot use files; set "+string(config.OttlaConnectAllowedPaths), "error", err)
+		return nil
+	}
+	return []string{dir}
 }
 
 // keystores returns the files with private keys that props name.

@@ -52,6 +52,15 @@ type Config struct {
 	Log     *slog.Logger  // nil discards the log
 }
 
+// Validate returns the error with which Start would fail. It does not use the cluster or the warehouse.
+func (cfg Config) Validate() error {
+	if cfg.Warehouse.URL == "" {
+		return nil
+	}
+	_, err := newWarehouse(cfg.Warehouse, cfg.Storage)
+	return err
+}
+
 // A Catalog is an instance of the catalog. Its methods are safe for concurrent use.
 type Catalog struct {
 	cfg     Config
@@ -70,10 +79,8 @@ type Catalog struct {
 func Start(cfg Config) (*Catalog, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	if cfg.Warehouse.URL != "" {
-		if _, err := newWarehouse(cfg.Warehouse, cfg.Storage); err != nil {
-			return nil, err
-		}
+	if err := cfg.Validate(); err != nil {
+		return nil, err
 	}
 	c := &Catalog{cfg: cfg, opening: make(chan struct{}, 1)}
 	c.running, c.stop = context.WithCancel(context.Background())

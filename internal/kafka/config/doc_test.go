@@ -88,7 +88,8 @@ broker.rack=${env:ZONE}
 ## Without a file
 
 Without a properties file, ` + "`ottla serve`" +
-	` starts a single node on the loopback interface with this configuration:
+	` starts a single node on the loopback interface. It
+[offers every service](getting-started.md#services), and has this configuration:
 
 ` + "```properties\n"
 

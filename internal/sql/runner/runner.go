@@ -99,6 +99,14 @@ func (r *Runner) connect(more ...kgo.Opt) (*kgo.Client, error) {
 	}, more)...)
 }
 
+// Problem returns why the last attempt to read the catalog has failed, or nil. It does no I/O.
+func (r *Runner) Problem() error {
+	if _, _, err := r.snapshot(); err != nil {
+		return fmt.Errorf("cannot read the queries in topic %s: %w", catalog.Topic, err)
+	}
+	return nil
+}
+
 // Close stops the queries after a last commit, so that other runners take their tasks at once.
 func (r *Runner) Close(ctx context.Context) error {
 	r.stop()

@@ -220,7 +220,9 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 			))
 		}
 	}
-	c.awaitRunner(ctx, first)
+	// A runner starts when the catalog appears, which may have been just now, for a table that this query reads.
+	hasQueries := slices.ContainsFunc(entries, func(other catalog.Entry) bool { return other.Kind != catalog.Table })
+	c.awaitRunner(ctx, first || (len(entries) > 0 && !hasQueries))
 	if e.Kind == catalog.Insert {
 		return fmt.Sprintf("Created query %s, which keeps writing to %s.", e.Name, q.Target), nil
 	}

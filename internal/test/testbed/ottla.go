@@ -21,14 +21,51 @@ type Broker struct {
 	client *kgo.Client
 }
 
-// NodeFlags returns the flags with which `ottla serve` listens for clients on addr, and on no fixed port.
+// NodeFlags returns the flags with which `ottla serve` listens for clients on addr, and on no fixed port. The node has
+// only the services that further flags turn on.
 func NodeFlags(tb testing.TB, addr string) []string {
+	tb.Helper()
+	return append(portFlags(tb, addr), "--set", "ottla.services.enable=false")
+}
+
+func portFlags(tb testing.TB, addr string) []string {
 	tb.Helper()
 	return []string{
 		"--set",
 		"listeners=PLAINTEXT://" + addr + ",CONTROLLER://" + FreeAddr(tb),
 		"--set",
 		"ottla.http.listener=" + FreeAddr(tb),
+	}
+}
+
+// Addresses replace the default ones of a node that offers every service.
+type Addresses struct {
+	Broker, Connect, Registry, Iceberg, Postgres string
+}
+
+// FreeAddresses returns addresses that are not in use.
+func FreeAddresses(tb testing.TB) Addresses {
+	tb.Helper()
+	return Addresses{FreeAddr(tb), FreeAddr(tb), FreeAddr(tb), FreeAddr(tb), FreeAddr(tb)}
+}
+
+// Flags returns the flags that move `ottla serve` to the addresses, and change nothing else.
+func (a Addresses) Flags(tb testing.TB) []string {
+	tb.Helper()
+	return append(portFlags(tb, a.Broker),
+		"--set", "ottla.connect.listener="+a.Connect,
+		"--set", "ottla.registry.listener="+a.Registry,
+		"--set", "ottla.iceberg.listener="+a.Iceberg,
+		"--set", "ottla.sql.listener="+a.Postgres,
+	)
+}
+
+// Env returns the variables that direct the commands to the addresses.
+func (a Addresses) Env() []string {
+	return []string{
+		"OTTLA_BOOTSTRAP_SERVER=" + a.Broker,
+		"OTTLA_CONNECT_URL=http://" + a.Connect,
+		"OTTLA_REGISTRY_URL=http://" + a.Registry,
 	}
 }
 

@@ -1,0 +1,50 @@
+package services
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"ottla.dev/ottla/internal/kafka/config"
+)
+
+// The default directories of a node with ottla.services.enable. They are next to its first log directory, and not in
+// it: a log directory has only partitions, and these files must remain when it is replaced from a backup.
+const (
+	filesDir     = "ottla-files"     // connectors may use it
+	warehouseDir = "ottla-warehouse" // has a warehouse for each cluster ID
+)
+
+// besideData returns the path of a default directory. It is relative if that of the log directory is.
+func besideData(s *config.Config, name string) (string, error) {
+	dir := filepath.Join(s.LogDirs()[0], "..", name)
+	isInside := func(logDir string) bool { return contains(logDir, dir) }
+	if slices.ContainsFunc(s.LogDirs(), isInside) || isInside(s.MetadataLogDir()) {
+		return "", fmt.Errorf("%s is in a log directory", dir)
+	}
+	return dir, nil
+}
+
+// createBesideData returns the absolute path of a default directory, and creates it if it is missing.
+func createBesideData(s *config.Config, name string) (string, error) {
+	dir, err := besideData(s, name)
+	if err != nil {
+		return "", err
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	info, err := os.Lstat(dir)
+	if err != nil {
+		return "", err
+	}
+	// In a shared parent such as /tmp, another user could have put a link to this user's files there.
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) != os.Geteuid() {
+		return "", fmt.Errorf("%s belongs to another user", dir)
+	}
+	return filepath.Abs(dir)
+}
