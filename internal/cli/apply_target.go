@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
@@ -93,10 +94,11 @@ func (t *applyTarget) connectAs(file *clientConfig, mechanism sasl.Mechanism) (*
 	if err != nil {
 		return nil, err
 	}
+	failover := client.NewFailover(seeds, t.dialer(file, seeds))
 	return kgo.NewClient(
-		kgo.SeedBrokers(seeds...),
+		kgo.SeedBrokers(failover.Live(t.timeout/shareOfTimeout)...),
 		kgo.ClientID("ottla-password-check"),
-		kgo.Dialer(t.dialer(file, seeds)),
+		kgo.Dialer(failover.Dial),
 		kgo.SASL(mechanism),
 		kgo.RetryTimeout(t.timeout),
 		kgo.MetadataMinAge(10*time.Millisecond),

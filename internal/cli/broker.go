@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -85,6 +86,10 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 					described, err := describeConfigs(
 						ctx, client, []entity{{kmsg.ConfigResourceTypeBroker, args[0]}}, nil,
 					)
+					if errclass.Unlisted(err) { // it has just stopped
+						d.Brokers[0].State = "fenced"
+						return nil
+					}
 					if err == nil {
 						d.Configs = changed(described[0])
 					}

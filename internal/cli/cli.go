@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/text/human"
@@ -45,6 +46,8 @@ type Host struct {
 	Streams func(Host) *cobra.Command
 	// S3 opens s3:// stores. It is nil in a program without the S3 client.
 	S3 objstore.Opener
+	// Dial, if not nil, opens the connections to brokers that do not use TLS.
+	Dial client.Dial
 }
 
 // ottla returns the program name to show in suggested commands.
@@ -105,7 +108,7 @@ func execute(ctx context.Context, h Host) error {
 	root.SetIn(h.In)
 	root.SetOut(h.Out)
 	root.SetErr(h.Err)
-	return root.ExecuteContext(ctx)
+	return root.ExecuteContext(context.WithValue(ctx, dialKey{}, h.Dial))
 }
 
 const rootLong = `Ottla is an event streaming platform that is compatible with Kafka clients and tools.

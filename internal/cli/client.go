@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -46,6 +47,10 @@ type cluster struct {
 
 	stderr func() io.Writer // for warnings; nil discards them
 	warned sync.Once        // a command may create several clients
+
+	// network returns Host.Dial. It may be nil.
+	network func() client.Dial
+	repeats admin.Repeats
 
 	unreachable atomic.Pointer[admin.UnreachableError] // the most recent connection failure
 	suspect     atomic.Pointer[string]                 // the address of the last failed connection that was not probed yet
@@ -84,6 +89,7 @@ func (c *cluster) flags(cmd *cobra.Command) {
 	flags.DurationVar(&c.timeout, "timeout", 15*time.Second, "maximum `time` for a request, including connecting")
 	env := map[string]string{"bootstrap-server": serversEnv, "command-config": configEnv, "profile": profileEnv}
 	c.stderr = cmd.ErrOrStderr
+	c.network = func() client.Dial { return dialOf(cmd.Root().Context()) }
 	c.changed = flags.Changed
 	c.isSet = func(flag string) bool { return flags.Changed(flag) || os.Getenv(env[flag]) != "" }
 	_ = cmd.RegisterFlagCompletionFunc("profile", completeProfiles(-1))
@@ -152,7 +158,8 @@ func (c *cluster) resolve() (*clientConfig, error) {
 	return file, nil
 }
 
-// client creates a Kafka client, which connects on its first request.
+// client creates a Kafka client, which connects on its first request. Of several bootstrap servers,
+// it gets those that respond.
 func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	file, err := c.resolve()
 	if err != nil {
@@ -162,16 +169,18 @@ func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	failover := client.NewFailover(seeds, c.dialer(file, seeds))
 	base := []kgo.Opt{
-		kgo.SeedBrokers(seeds...),
+		kgo.SeedBrokers(failover.Live(c.timeout / shareOfTimeout)...),
 		kgo.ClientID(cmp.Or(c.override("client.id"), "ottla-cli")),
 		kgo.Rack(c.override("client.rack")),
 		kgo.RequestTimeoutOverhead(c.timeout),
 		kgo.RetryTimeout(c.timeout),
 		kgo.MetadataMinAge(250 * time.Millisecond), // discover new topics quickly
-		kgo.WithHooks(c),
+		kgo.WithHooks(c, &c.repeats),
+		client.RefreshOnFailure(),
 	}
-	dial := []kgo.Opt{kgo.Dialer(c.dialer(file, seeds))}
+	dial := []kgo.Opt{kgo.Dialer(failover.Dial)}
 	return kgo.NewClient(slices.Concat(base, file.opts, dial, opts)...)
 }
 
@@ -266,7 +275,8 @@ func (c *cluster) withAdmin(ctx context.Context, f func(context.Context, *admin.
 		return err
 	}
 	defer client.Close()
-	return c.explain(f(ctx, admin.New(client, admin.Options{Timeout: c.timeout, Annotate: c.explain})))
+	options := admin.Options{Timeout: c.timeout, Annotate: c.explain, Repeats: &c.repeats}
+	return c.explain(f(ctx, admin.New(client, options)))
 }
 
 // withHealth is like withState, but the state includes the conditions of the nodes.

@@ -18,18 +18,41 @@ const (
 	startGrace = time.Second
 	// redialPause is the time between those attempts.
 	redialPause = 10 * time.Millisecond
+	// shareOfTimeout limits a wait for the bootstrap servers, so that time is left to report their errors.
+	shareOfTimeout = 4
 )
+
+// dialKey is the key of Host.Dial in the context of the root command, where the connection flags find it.
+type dialKey struct{}
+
+func dialOf(ctx context.Context) client.Dial {
+	if ctx == nil { // the command is run without RunContext
+		return nil
+	}
+	dial, _ := ctx.Value(dialKey{}).(client.Dial)
+	return dial
+}
+
+// hostDial returns Host.Dial.
+func (c *cluster) hostDial() client.Dial {
+	if c.network == nil {
+		return nil
+	}
+	return c.network()
+}
 
 // dialer returns the dial function of a client with the given bootstrap servers.
 func (c *cluster) dialer(file *clientConfig, seeds []string) client.Dial {
 	dial := file.dial
+	if dial == nil {
+		dial = c.hostDial()
+	}
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: c.timeout}).DialContext
 	}
 	if len(seeds) != 1 { // the client tries the next one
 		return dial
 	}
-	const shareOfTimeout = 4 // leaves time to report the refusal instead of a timeout
 	return retryRefused(dial, seeds[0], time.Now().Add(min(startGrace, c.timeout/shareOfTimeout)))
 }
 

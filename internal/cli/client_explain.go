@@ -138,7 +138,7 @@ func isProtocolError(err error) bool {
 func (c *cluster) probe() error {
 	addr := c.suspect.Swap(nil)
 	file := c.resolved.Load()
-	if addr == nil || file == nil {
+	if addr == nil || file == nil || c.hostDial() != nil { // Probe knows only the machine's network
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), min(c.timeout, 3*time.Second))

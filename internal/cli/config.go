@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 const configLong = `Shows and changes the dynamic configs of a running cluster. KIND and NAME select the entity:
@@ -87,26 +89,13 @@ func newConfigList(h Host, c *cluster) *cobra.Command {
 				}
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
-				of, err := configured(ctx, client, strings.Join(args, ""))
-				if err != nil {
+				var items []configSet
+				err := admin.RetryListing(ctx, func() (err error) {
+					items, err = listOverrides(ctx, client, strings.Join(args, ""))
 					return err
-				}
-				of = slices.DeleteFunc(of, func(e entity) bool {
-					kind, _ := e.kindAndName()
-					return len(args) == 1 && kind != args[0]
 				})
-				described, err := describeConfigs(ctx, client, of, nil)
 				if err != nil {
 					return err
-				}
-				items := []configSet{}
-				for i, e := range of {
-					kind, name := e.kindAndName()
-					for _, c := range described[i] {
-						if c.own(e) {
-							items = append(items, configSet{kind, name, c.Name, c.Value, c.Default})
-						}
-					}
 				}
 				return f.Print(h.Out, items)
 			})
@@ -114,6 +103,32 @@ func newConfigList(h Host, c *cluster) *cobra.Command {
 	}
 	f.flag(cmd)
 	return cmd
+}
+
+// listOverrides returns the dynamic configs of one kind of entity, or of all kinds if only is empty.
+func listOverrides(ctx context.Context, client *kgo.Client, only string) ([]configSet, error) {
+	of, err := configured(ctx, client, only)
+	if err != nil {
+		return nil, err
+	}
+	of = slices.DeleteFunc(of, func(e entity) bool {
+		kind, _ := e.kindAndName()
+		return only != "" && kind != only
+	})
+	described, err := describeConfigs(ctx, client, of, nil)
+	if err != nil {
+		return nil, err
+	}
+	items := []configSet{}
+	for i, e := range of {
+		kind, name := e.kindAndName()
+		for _, c := range described[i] {
+			if c.own(e) {
+				items = append(items, configSet{kind, name, c.Name, c.Value, c.Default})
+			}
+		}
+	}
+	return items, nil
 }
 
 func kindNames() (words []string) {

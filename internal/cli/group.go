@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -79,8 +78,8 @@ func newGroupDelete(h Host, c *cluster) *cobra.Command {
 		ValidArgsFunction: c.completeGroups(0),
 
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				resp, err := adm.DeleteGroups(ctx, names...)
+			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				resp, err := a.DeleteGroups(ctx, names...)
 				if len(resp) == 0 && err != nil {
 					return err
 				}

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/kafkatool"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/storage/format"
@@ -88,12 +89,13 @@ func (h Host) connectKafkaTool(servers, file string, overrides []string) (kafkat
 		overrides: overrides,
 		timeout:   30 * time.Second,
 		changed:   func(string) bool { return true },
+		network:   func() client.Dial { return h.Dial },
 	}
 	resolved, err := c.resolve()
 	if err != nil {
 		return kafkatool.Cluster{}, err
 	}
-	return kafkatool.Cluster{Properties: resolved.props, Client: c.client, Explain: c.explain}, nil
+	return kafkatool.Cluster{Properties: resolved.props, Client: c.client, Explain: c.explain, Repeats: &c.repeats}, nil
 }
 
 func readProperties(file string) (map[string]string, error) {

@@ -143,8 +143,12 @@ func (l *topSample) gap(figures string, err error) {
 func (t *top) sample(ctx context.Context, adm *kadm.Client) (*topSample, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	l := &topSample{at: time.Now()}
-	if err := l.query(ctx, adm); err != nil {
+	var l *topSample
+	err := admin.RetryListing(ctx, func() error {
+		l = &topSample{at: time.Now()}
+		return l.query(ctx, adm)
+	})
+	if err != nil {
 		return nil, t.explain(err)
 	}
 	for _, page := range t.metrics {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -65,7 +66,8 @@ func newTopicCreate(h Host, c *cluster) *cobra.Command {
 							r.ReplicationFactor,
 							model.UUID(r.ID),
 						)
-					case lenient && errors.Is(r.Err, kerr.TopicAlreadyExists):
+					case lenient && errors.Is(r.Err, kerr.TopicAlreadyExists),
+						c.repeats.Filter(kmsg.CreateTopics, r.Err) == nil:
 						fmt.Fprintf(h.Out, "%s exists\n", r.Topic)
 					default:
 						errs = append(errs, notCreated(r.Topic, admin.WithMessage(r.Err, r.ErrMessage)))

@@ -59,7 +59,7 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 						))
 					}
 					if resize {
-						errs = append(errs, resizeTopic(ctx, h, kadm.NewClient(client), name, func(int) int {
+						errs = append(errs, c.resizeTopic(ctx, h, kadm.NewClient(client), name, func(int) int {
 							return int(partitions)
 						}))
 					}
@@ -76,7 +76,7 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 }
 
 // resizeTopic raises the number of partitions of a topic to the result of total for the current number.
-func resizeTopic(ctx context.Context, h Host, adm *kadm.Client, name string, total func(int) int) error {
+func (c *cluster) resizeTopic(ctx context.Context, h Host, adm *kadm.Client, name string, total func(int) int) error {
 	topic, err := admin.TopicDetail(ctx, adm, name)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func resizeTopic(ctx context.Context, h Host, adm *kadm.Client, name string, tot
 	if r, ok := resp[name]; err == nil && !ok {
 		err = admin.ErrNoResult
 	} else if r.Err != nil {
-		err = admin.WithMessage(r.Err, r.ErrMessage)
+		err = c.repeats.Filter(kmsg.CreatePartitions, admin.WithMessage(r.Err, r.ErrMessage))
 	}
 	if err != nil {
 		return admin.TopicError(name, err)
@@ -125,7 +125,7 @@ func newTopicAddPartitions(h Host, c *cluster) *cobra.Command {
 				return err
 			}
 			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				return resizeTopic(ctx, h, adm, args[0], func(have int) int { return have + int(more) })
+				return c.resizeTopic(ctx, h, adm, args[0], func(have int) int { return have + int(more) })
 			})
 		},
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -29,13 +30,14 @@ With --erase, the deletion is final and the files are removed at once. If no top
 
 // topicDeletion is one run of `topic delete`.
 type topicDeletion struct {
-	h Host
+	h       Host
+	repeats *admin.Repeats
 
 	lenient, erase bool
 }
 
 func newTopicDelete(h Host, c *cluster) *cobra.Command {
-	d := topicDeletion{h: h}
+	d := topicDeletion{h: h, repeats: &c.repeats}
 	var internal bool
 	var guard topicGuard
 	cmd := &cobra.Command{
@@ -108,7 +110,7 @@ func (d topicDeletion) missing(ctx context.Context, client *kgo.Client, name str
 			return err
 		}
 	}
-	if !d.lenient {
+	if !d.lenient && !d.repeats.Lost(kmsg.DeleteTopics) {
 		return fmt.Errorf("topic %s does not exist; use --if-exists to ignore this", name)
 	}
 	fmt.Fprintf(d.h.Out, "%s does not exist\n", name)

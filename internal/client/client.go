@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
@@ -23,8 +24,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// dialTimeout is the default of franz-go.
+const dialTimeout = 10 * time.Second
+
 // Options returns the options for the security properties in props. It reads keystores,
-// truststores and token files from fs. It does not set the seed brokers; see Servers.
+// truststores and token files from fs. It does not set the seed brokers; see Servers. If
+// bootstrap.servers has several addresses, the options dial through a Failover.
 func Options(props map[string]string, fs vfs.FS) (opts []kgo.Opt, err error) {
 	protocol := strings.ToUpper(props["security.protocol"])
 	switch protocol {
@@ -35,6 +40,12 @@ func Options(props map[string]string, fs vfs.FS) (opts []kgo.Opt, err error) {
 	dial, err := TLSDialer(props, fs)
 	if err != nil {
 		return nil, err
+	}
+	if servers := Servers(props["bootstrap.servers"]); len(servers) > 1 {
+		if dial == nil {
+			dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
+		}
+		dial = NewFailover(servers, dial).Dial
 	}
 	if dial != nil {
 		opts = append(opts, kgo.Dialer(dial))

@@ -107,7 +107,7 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 	if err != nil || !ok {
 		return cmp.Or(err, admin.ErrNoResult)
 	}
-	return admin.WithMessage(r.Err, r.ErrMessage)
+	return c.target.Repeats.Filter(kmsg.AlterUserSCRAMCredentials, admin.WithMessage(r.Err, r.ErrMessage))
 }
 
 func (c *call) describeQuotas(ctx context.Context, entities []entity) error {

@@ -161,6 +161,8 @@ func (c *call) describeGroups(ctx context.Context, names []string) error {
 }
 
 func (c *call) printLag(ctx context.Context, g *admin.Group) error {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
 	// The offsets are fetched again for their leader epochs.
 	committed, err := admin.Retry(ctx, func() (kadm.OffsetResponses, error) {
 		return c.adm.FetchOffsets(ctx, g.Group)
@@ -257,7 +259,11 @@ func (c *call) printMembers(g *admin.Group) {
 }
 
 func (c *call) printState(ctx context.Context, g *admin.Group) error {
-	coordinator := c.adm.FindGroupCoordinators(ctx, g.Group)[g.Group]
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	coordinator, _ := admin.Retry(ctx, func() (kadm.FindCoordinatorResponse, error) {
+		return c.adm.FindGroupCoordinators(ctx, g.Group)[g.Group], nil
+	})
 	if coordinator.Err != nil {
 		return coordinator.Err
 	}
@@ -289,7 +295,7 @@ func (c *call) printState(ctx context.Context, g *admin.Group) error {
 const exceptions = "org.apache.kafka.common.errors."
 
 func (c *call) deleteGroups(ctx context.Context, names []string) error {
-	results, err := c.adm.DeleteGroups(ctx, names...)
+	results, err := c.admin.DeleteGroups(ctx, names...)
 	if err != nil {
 		return err
 	}

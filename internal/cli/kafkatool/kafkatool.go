@@ -51,6 +51,8 @@ type Cluster struct {
 	Client     func(...kgo.Opt) (*kgo.Client, error)
 	// Explain adds the likely cause to an error of a client.
 	Explain func(error) error
+	// Repeats is a hook of the clients.
+	Repeats *admin.Repeats
 }
 
 // A tool is one of Kafka's scripts.
@@ -89,10 +91,11 @@ func Names() (names []string) {
 type call struct {
 	Env
 	args
-	target Cluster // set by connect
-	client *kgo.Client
-	adm    *kadm.Client
-	admin  *admin.Client
+	target  Cluster // set by connect
+	client  *kgo.Client
+	adm     *kadm.Client
+	admin   *admin.Client
+	timeout time.Duration
 }
 
 // errReported ends a tool that has printed its failure in Kafka's words.
@@ -168,12 +171,18 @@ func (c *call) connect(ctx context.Context, wait time.Duration) (err error) {
 	if c.client, err = c.target.Client(); err != nil {
 		return err
 	}
+	c.timeout = timeout
 	c.adm = kadm.NewClient(c.client)
-	c.admin = admin.New(c.client, admin.Options{Timeout: timeout})
+	c.admin = admin.New(c.client, admin.Options{Timeout: timeout, Repeats: c.target.Repeats})
 	if wait == 0 {
 		wait = timeout
 	}
 	return c.await(ctx, wait)
+}
+
+// step returns the context for one request, within which package admin retries it.
+func (c *call) step(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, c.timeout)
 }
 
 func (c *call) await(ctx context.Context, wait time.Duration) error {

@@ -109,6 +109,7 @@ func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) 
 		return cmp.Or(err, admin.ErrNoResult)
 	}
 	err = admin.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+	err = c.target.Repeats.Filter(kmsg.CreateTopics, err)
 	if err == nil {
 		c.printf("Created topic %s.", t.Topic)
 	} else if errors.Is(err, kerr.TopicAlreadyExists) && c.has("if-not-exists") {
@@ -171,7 +172,7 @@ func (c *call) withTopics(ctx context.Context, action string, partitions int32) 
 	c.warnOfRisks(ctx, admin.TopicChange{Delete: true}, names...)
 	deleted, err := c.adm.DeleteTopics(ctx, names...)
 	for _, r := range deleted.Sorted() {
-		if r.Err != nil {
+		if c.target.Repeats.Filter(kmsg.DeleteTopics, r.Err) != nil {
 			return admin.WithMessage(r.Err, r.ErrMessage)
 		}
 	}
@@ -205,7 +206,8 @@ func (c *call) addPartitions(ctx context.Context, topics []kadm.TopicDetail, tot
 		return err
 	}
 	for _, t := range resp.Topics {
-		err = cmp.Or(err, admin.ResponseError(t.ErrorCode, t.ErrorMessage))
+		failure := admin.ResponseError(t.ErrorCode, t.ErrorMessage)
+		err = cmp.Or(err, c.target.Repeats.Filter(kmsg.CreatePartitions, failure))
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/engine/runtime"
 )
 
@@ -66,7 +67,11 @@ func (r *reset) run(ctx context.Context, id string) error {
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(ctx, r.connection.Timeout())
 	defer cancel()
-	plan, err := runtime.PlanReset(ctx, cl, id)
+	var plan runtime.ResetPlan
+	err = admin.RetryListing(ctx, func() (err error) {
+		plan, err = runtime.PlanReset(ctx, cl, id)
+		return err
+	})
 	if err != nil {
 		return r.connection.Explain(err)
 	}
@@ -89,7 +94,8 @@ func (r *reset) run(ctx context.Context, id string) error {
 		return fmt.Errorf("application %q not found: it has no group and no internal topics", id)
 	}
 	if r.execute {
-		if err := runtime.Reset(ctx, cl, plan); err != nil {
+		_, err := admin.Retry(ctx, func() (struct{}, error) { return struct{}{}, runtime.Reset(ctx, cl, plan) })
+		if err != nil {
 			return r.connection.Explain(err)
 		}
 	}

@@ -137,7 +137,7 @@ func (c *Client) DeleteACLs(ctx context.Context, remove []acl.Binding) ([]acl.Bi
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s: %w", remove[i].String(), err)
-		case len(r.MatchingACLs) == 0:
+		case len(r.MatchingACLs) == 0 && !c.repeats.Lost(kmsg.DeleteACLs):
 			return fmt.Errorf("ACL not found: %s; `ottla acl list` shows the existing ACLs", remove[i].String())
 		}
 		return nil

@@ -19,6 +19,9 @@ type Options struct {
 	// in a result instead of being returned. If the annotated error wraps an *UnreachableError,
 	// health checks report that broker as the cause.
 	Annotate func(error) error
+
+	// Repeats, if set, must be a hook of the Kafka client.
+	Repeats *Repeats
 }
 
 // Client runs administrative operations on one cluster.
@@ -27,6 +30,7 @@ type Client struct {
 	adm      *kadm.Client
 	timeout  time.Duration
 	annotate func(error) error
+	repeats  *Repeats
 }
 
 // New returns a Client that sends its requests through cl. The caller remains responsible for
@@ -35,7 +39,7 @@ func New(cl *kgo.Client, opts Options) *Client {
 	if opts.Annotate == nil {
 		opts.Annotate = func(err error) error { return err }
 	}
-	return &Client{cl, kadm.NewClient(cl), cmp.Or(opts.Timeout, 15*time.Second), opts.Annotate}
+	return &Client{cl, kadm.NewClient(cl), cmp.Or(opts.Timeout, 15*time.Second), opts.Annotate, opts.Repeats}
 }
 
 // step returns the context for one step of an operation.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -73,11 +74,31 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 	return found
 }
 
-// DeleteGroup deletes a group that has no members, and its committed offsets.
-func (c *Client) DeleteGroup(ctx context.Context, name string) error {
+// DeleteGroups deletes groups, and waits for their coordinators. The result has the error of each group whose
+// coordinator has responded.
+func (c *Client) DeleteGroups(ctx context.Context, names ...string) (kadm.DeleteGroupResponses, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	resp, err := c.adm.DeleteGroups(ctx, name)
+	results := make(kadm.DeleteGroupResponses)
+	pending := slices.Clone(names)
+	_, err := Retry(ctx, func() (kadm.DeleteGroupResponses, error) {
+		resp, err := c.adm.DeleteGroups(ctx, pending...)
+		for name, r := range resp {
+			r.Err = c.repeats.Filter(kmsg.DeleteGroups, r.Err)
+			results[name] = r
+		}
+		pending = slices.DeleteFunc(pending, func(name string) bool {
+			r, responded := resp[name]
+			return responded && !isTransient(r.Err)
+		})
+		return resp, err
+	})
+	return results, err
+}
+
+// DeleteGroup deletes a group that has no members, and its committed offsets.
+func (c *Client) DeleteGroup(ctx context.Context, name string) error {
+	resp, err := c.DeleteGroups(ctx, name)
 	if r, ok := resp[name]; ok && r.Err == nil {
 		return nil
 	} else if ok {

@@ -89,7 +89,7 @@ func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
 	}
 	// A broker responds in order, so this request must precede those that wait for the active controller.
 	controllers := askControllers(ctx, source)
-	full, err := c.readCluster(ctx, source, silentNodes(s.nodes))
+	full, err := c.readCluster(ctx, preferring{source, c.cl}, silentNodes(s.nodes))
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,8 @@ func anyPending(listed kadm.ListedOffsets, counts func(kadm.ListedOffset) bool) 
 	listed.Each(func(o kadm.ListedOffset) {
 		// If the metadata lists a partition that its leader does not know, the topic is new.
 		opening := o.Partition >= 0 && errors.Is(o.Err, kerr.UnknownTopicOrPartition)
-		pending = pending || counts(o) && (opening || isTransient(o.Err) || errclass.Disconnected(o.Err))
+		stopped := errclass.Disconnected(o.Err) || errclass.Unlisted(o.Err)
+		pending = pending || counts(o) && (opening || stopped || isTransient(o.Err))
 	})
 	return pending
 }

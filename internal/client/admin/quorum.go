@@ -205,7 +205,7 @@ func (c *Client) AddVoter(ctx context.Context, r QuorumReplica, listeners []kmsg
 	if err != nil {
 		return err
 	}
-	return ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	return c.repeats.Filter(kmsg.AddRaftVoter, ResponseError(resp.ErrorCode, resp.ErrorMessage))
 }
 
 // RemoveVoter makes a voter an observer.
@@ -219,7 +219,7 @@ func (c *Client) RemoveVoter(ctx context.Context, id int32, directory model.UUID
 	if err != nil {
 		return err
 	}
-	return ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	return c.repeats.Filter(kmsg.RemoveRaftVoter, ResponseError(resp.ErrorCode, resp.ErrorMessage))
 }
 
 // UnregisterBroker removes a broker's registration.
@@ -232,5 +232,5 @@ func (c *Client) UnregisterBroker(ctx context.Context, id int32) error {
 	if err != nil {
 		return err
 	}
-	return ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	return c.repeats.Filter(kmsg.UnregisterBroker, ResponseError(resp.ErrorCode, resp.ErrorMessage))
 }

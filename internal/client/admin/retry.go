@@ -18,7 +18,8 @@ import (
 // The Kafka client retries broken connections and some error codes, but it returns most errors of
 // single partitions, groups and resources inside a successful response. Retry and Retrying repeat
 // such a request. They are for requests that are safe to repeat: those that read, and those that
-// set a state. A request that creates or deletes something would fail on its own earlier success.
+// set a state. A request that creates or deletes something would fail on its own earlier success;
+// see Repeats.
 
 const (
 	firstRetryPause = 50 * time.Millisecond
@@ -30,6 +31,15 @@ const (
 // type of package kadm or a response of package kmsg.
 func Retry[T any](ctx context.Context, attempt func() (T, error)) (T, error) {
 	return retryWhile(ctx, attempt, func(result T, err error) bool { return isTransient(err) || hasTransient(result) })
+}
+
+// RetryListing is Retry for an attempt that lists the brokers and then sends a request to each. It also starts again
+// if one of them has left in between.
+func RetryListing(ctx context.Context, attempt func() error) error {
+	_, err := retryWhile(ctx,
+		func() (struct{}, error) { return struct{}{}, attempt() },
+		func(_ struct{}, err error) bool { return isTransient(err) || errclass.Unlisted(err) })
+	return err
 }
 
 // retryWhile is Retry with the caller's own test of the results.
@@ -62,7 +72,23 @@ func (r retrying) Request(ctx context.Context, req kmsg.Request) (kmsg.Response,
 	if req.Key() == kmsg.Metadata.Int16() { // its error codes describe the partitions, and are the result
 		return r.Requestor.Request(ctx, req)
 	}
-	return Retry(ctx, func() (kmsg.Response, error) { return r.Requestor.Request(ctx, req) })
+	return retryWhile(ctx,
+		func() (kmsg.Response, error) { return r.Requestor.Request(ctx, req) },
+		func(resp kmsg.Response, err error) bool {
+			return isTransient(err) || hasTransient(resp) || errclass.Unlisted(err) && !namesBroker(req)
+		})
+}
+
+// preferring sends requests to one broker, and through the whole client if that broker has stopped.
+type preferring struct{ broker, client kmsg.Requestor }
+
+// Request implements kmsg.Requestor.
+func (p preferring) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := p.broker.Request(ctx, req)
+	if errclass.BrokerDown(err) || errclass.Unlisted(err) {
+		return p.client.Request(ctx, req)
+	}
+	return resp, err
 }
 
 // isTransient reports whether a request that failed with err is likely to succeed soon.
@@ -73,14 +99,27 @@ func isTransient(err error) bool {
 			return isTransient(s.Err) || isBrokerDown(s)
 		})
 	}
-	return errclass.Transient(err)
+	return errclass.Transient(err) || errclass.BrokerDown(err)
 }
 
 // isBrokerDown reports whether a part of a request failed because its broker has just stopped. The
-// next attempt goes to the broker that takes over. It is false for a bootstrap server, so that a
-// wrong address fails at once.
+// next attempt goes to the broker that takes over. It is false if no bootstrap server responds, so
+// that a wrong address fails at once.
 func isBrokerDown(s kadm.ShardError) bool {
-	return s.Broker.NodeID >= 0 && errclass.Disconnected(s.Err)
+	if errclass.Unlisted(s.Err) {
+		return !namesBroker(s.Req)
+	}
+	return errclass.BrokerDown(s.Err) || s.Broker.NodeID >= 0 && errclass.Disconnected(s.Err)
+}
+
+// namesBroker reports whether a request may be about one broker, so that no other can take it over.
+func namesBroker(req kmsg.Request) bool {
+	switch req.(type) {
+	case *kmsg.DescribeConfigsRequest, *kmsg.AlterConfigsRequest, *kmsg.IncrementalAlterConfigsRequest,
+		*kmsg.DescribeLogDirsRequest, *kmsg.AlterReplicaLogDirsRequest:
+		return true
+	}
+	return false
 }
 
 // hasTransient reports whether a result has a transient error at any depth. The types of kmsg have

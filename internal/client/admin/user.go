@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -95,6 +96,10 @@ func (c *Client) DeleteCredentials(ctx context.Context, user, mechanism string) 
 	}
 	for i, credential := range remove { // a request may name a user only once
 		done, err := c.adm.AlterUserSCRAMs(ctx, remove[i:i+1], nil)
+		if result, ok := done[user]; ok {
+			result.Err = c.repeats.Filter(kmsg.AlterUserSCRAMCredentials, result.Err)
+			done[user] = result
+		}
 		if err == nil {
 			err = alteredCredential(done, user)
 		}

@@ -119,11 +119,13 @@ func poll(ctx context.Context, limit time.Duration, done func() bool) {
 	}
 }
 
-// retry repeats a read while it fails with a retriable code, as for a topic that another client has just deleted.
-func (c *Cluster) retry(ctx context.Context, read func() error) (err error) {
-	poll(ctx, c.Timeout, func() bool {
+// retry repeats a read while it fails with a retriable code, as for a topic that another client has just deleted,
+// or while another broker can take over.
+func (r *reader) retry(ctx context.Context, read func() error) (err error) {
+	poll(ctx, r.Timeout, func() bool {
 		err = read()
-		return !errclass.Retriable(err)
+		moved := r.broker == anyBroker && (errclass.BrokerDown(err) || errclass.Unlisted(err))
+		return !errclass.Retriable(err) && !moved
 	})
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
 // confirm waits until every broker shows the accepted changes of a phase. Brokers learn of a change after the
@@ -59,7 +60,8 @@ func (r *Run) await(ctx context.Context, broker int32, changes []*plan.Change) (
 	poll(ctx, r.cluster.Patience, func() bool {
 		pending, err = r.invisible(ctx, broker, changes)
 		if err != nil {
-			return isDenied(err) || errors.Is(err, kerr.SaslAuthenticationFailed)
+			stopped := broker != anyBroker && (errors.As(err, new(*errclass.DownError)) || errclass.Unlisted(err))
+			return stopped || isDenied(err) || errors.Is(err, kerr.SaslAuthenticationFailed)
 		}
 		changes = slices.DeleteFunc(slices.Clone(changes), func(c *plan.Change) bool { return pending[c] == nil })
 		return len(changes) == 0

@@ -3,15 +3,18 @@
 // Each function reports whether an error, or one that it wraps, is in a class. All return false for nil. The classes
 // overlap, because the same code calls for different actions in a read, a transaction and a command:
 //
-//   - Repeat the request: Retriable, RetriableFetch, RetriableTransaction, Transient and Disconnected.
+//   - Repeat the request: Retriable, RetriableFetch, RetriableTransaction, Transient, Disconnected, BrokerDown and
+//     Unlisted.
 //   - Start again with a new epoch or generation: Superseded, Fenced, Abortable, LostMembership and Rejoinable.
 //   - Give up: Denied, Forbidden, Permanent and Unsupported.
 package errclass
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 
@@ -55,6 +58,24 @@ func Disconnected(err error) bool {
 	closed := Is(err, io.EOF, io.ErrUnexpectedEOF) || errors.As(err, new(*kgo.ErrFirstReadEOF))
 	return closed || errors.As(err, new(*net.OpError)) && !errors.As(err, new(*net.DNSError))
 }
+
+// A DownError is the failure of a connection to one broker, while another broker of the cluster responds.
+type DownError struct{ Err error }
+
+func (e *DownError) Error() string { return e.Err.Error() }
+
+func (e *DownError) Unwrap() error { return e.Err }
+
+// BrokerDown reports whether a request failed with the broker that it was routed to, so that it can succeed once
+// another has taken over. Unlike Disconnected, it is false for a wrong address.
+func BrokerDown(err error) bool {
+	interrupted := kgo.IsRetryableBrokerErr(err) && !Is(err, context.DeadlineExceeded, os.ErrDeadlineExceeded)
+	return errors.As(err, new(*DownError)) || interrupted
+}
+
+// Unlisted reports whether a request was routed to a broker that is not in the metadata, or has just left it. Another
+// attempt helps unless the request names that broker. franz-go does not export the error.
+func Unlisted(err error) bool { return err != nil && strings.HasSuffix(err.Error(), "unknown broker") }
 
 // Superseded reports whether the producer's epoch has ended: another producer has taken its transactional ID, or the
 // coordinator has aborted a transaction that timed out.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -20,7 +21,9 @@ func TestClasses(t *testing.T) {
 		"Transient": Transient, "Disconnected": Disconnected, "Superseded": Superseded, "Fenced": Fenced,
 		"Abortable": Abortable, "LostMembership": LostMembership, "Rejoinable": Rejoinable, "Denied": Denied,
 		"Forbidden": Forbidden, "Permanent": Permanent, "Unsupported": Unsupported,
+		"BrokerDown": BrokerDown, "Unlisted": Unlisted,
 	}
+	refused := os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	for _, c := range []struct {
 		err error
 		in  string
@@ -37,8 +40,10 @@ func TestClasses(t *testing.T) {
 		{kerr.SaslAuthenticationFailed, "Permanent"},
 		{kerr.InvalidReplicationFactor, ""},
 		{kerr.UnsupportedVersion, "Unsupported"},
-		{io.ErrUnexpectedEOF, "Disconnected Rejoinable"},
-		{&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, "Disconnected Rejoinable"},
+		{io.ErrUnexpectedEOF, "Disconnected BrokerDown Rejoinable"},
+		{&DownError{&net.OpError{Op: "dial", Err: refused}}, "Disconnected BrokerDown Rejoinable"},
+		{errors.New("unknown broker"), "Unlisted Rejoinable"},
+		{&net.OpError{Op: "dial", Err: refused}, "Disconnected Rejoinable"},
 		{&net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}}, "Rejoinable"},
 		{context.DeadlineExceeded, "Rejoinable"},
 		{errors.New("broker is too old"), "Unsupported Rejoinable"},

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
@@ -20,17 +21,18 @@ type dialer struct {
 	mechanisms []sasl.Mechanism // only the first mechanism is used
 }
 
-func newDialer(client *kgo.Client) dialer {
+func newDialer(cl *kgo.Client) dialer {
 	d := dialer{dial: new(net.Dialer).DialContext}
-	if f, ok := client.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)); ok && f != nil {
+	if f, ok := cl.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)); ok && f != nil {
 		d.dial = f
 	}
-	d.mechanisms, _ = client.OptValue(kgo.SASL).([]sasl.Mechanism)
+	d.mechanisms, _ = cl.OptValue(kgo.SASL).([]sasl.Mechanism)
 	return d
 }
 
 func (d dialer) connect(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := d.dial(ctx, "tcp", addr)
+	conn = client.Unwatched(conn)
 	if err != nil || len(d.mechanisms) == 0 {
 		return conn, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -109,7 +110,7 @@ func (s *session) acquire(idle time.Duration) (c *connection, release func(), er
 	}
 
 	if s.conn == nil {
-		cl, err := kgo.NewClient(s.options...)
+		cl, err := kgo.NewClient(append(slices.Clip(s.options), client.RefreshOnFailure())...)
 		if err != nil {
 			return nil, nil, err
 		}

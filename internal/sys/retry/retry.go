@@ -1,4 +1,16 @@
-// Package retry pauses between the attempts of an operation. What is worth another attempt is the caller's decision.
+// Package retry pauses between the attempts of an operation. What is worth another attempt is the caller's decision;
+// for Kafka's errors, package errclass has the classes.
+//
+// Sleep is a pause that ends with a context, also for a loop that polls. Backoff makes the pauses of a loop grow:
+//
+//	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
+//	for attempt() != nil {
+//		if err := backoff.Wait(ctx); err != nil {
+//			return err
+//		}
+//	}
+//
+// Both work on the fake time of testing/synctest. The seed of the cluster simulation also determines the jitter.
 package retry
 
 import (
