@@ -17,8 +17,7 @@ import (
 )
 
 // httpServer serves the monitoring endpoints: /metrics for Prometheus, and for orchestrators
-// /healthz (the process is alive) and /readyz (clients are served, writes work, and the next node
-// may be restarted). All methods are safe to call on nil.
+// /healthz (the process is alive) and /readyz (see serveReadiness). All methods are safe to call on nil.
 type httpServer struct {
 	ready   atomic.Bool
 	caught  atomic.Bool // all replicas have been in sync at some point since startup

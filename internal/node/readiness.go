@@ -29,7 +29,7 @@ const peerReportTimeout = 2 * time.Second
 //
 // With ?check=restart it also fails while the node could not take over from another. The parameter exclude, which an
 // earlier release needed for routing clients, is ignored.
-func (n *Node) serveReadiness(_ *httpServer, w http.ResponseWriter, r *http.Request) {
+func (n *Node) serveReadiness(h *httpServer, w http.ResponseWriter, r *http.Request) {
 	check := r.URL.Query().Get("check")
 	if check != "" && check != "restart" {
 		http.Error(w, "unknown check; the only one is check=restart", http.StatusBadRequest)
@@ -41,7 +41,7 @@ func (n *Node) serveReadiness(_ *httpServer, w http.ResponseWriter, r *http.Requ
 	conditions := n.conditionsWith(parts)
 
 	status := http.StatusServiceUnavailable
-	verdict := n.whyNotReady(parts)
+	verdict := n.whyNotReady(h, parts)
 	if verdict == "" && check != "" {
 		verdict = n.whyNoRestart(r.Context(), conditions)
 	}
@@ -59,9 +59,8 @@ func (n *Node) serveReadiness(_ *httpServer, w http.ResponseWriter, r *http.Requ
 	_, _ = fmt.Fprintln(w, strings.Join(lines, "\n"))
 }
 
-// whyNotReady returns why /readyz fails, or "".
-func (n *Node) whyNotReady(parts []condition.Part) string {
-	h := n.http
+// whyNotReady returns why /readyz fails, or "". It takes the server, which handles requests before n.http is set.
+func (n *Node) whyNotReady(h *httpServer, parts []condition.Part) string {
 	if h == nil {
 		return ""
 	}
