@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -253,6 +255,27 @@ func TestHealthNamesCoordinatorsWhoseTopicsCannotBeCreated(t *testing.T) {
 		time.Sleep(reportLimit)
 		if s := c.inspect(); len(s.Health()) > 0 || len(s.Partitions) > 0 {
 			t.Errorf("with two brokers: %v, and the partitions %v", s.Health(), s.Partitions)
+		}
+	})
+}
+
+func TestHealthNamesABackupScheduleWithoutAStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{memcluster.Start(t, 1, nil)}
+		code := clientOf(c.Node(1)).alter(kmsg.ConfigResourceTypeBroker, "", "ottla.backup.interval.ms", "60000")
+		if code != 0 {
+			t.Fatalf("error %d", code)
+		}
+		time.Sleep(time.Second)
+		s := c.inspect()
+		if got := lines(s.Health()); len(got) != 1 || !strings.Contains(got[0], "scheduled backups do not run") {
+			t.Errorf("health reports %q", got)
+		}
+		failed := func(e condition.Entry) bool {
+			return e.Kind == condition.BackupSchedule && e.State == condition.Failed
+		}
+		if !slices.ContainsFunc(s.PartList(), failed) {
+			t.Errorf("the list is %+v", s.PartList())
 		}
 	})
 }

@@ -112,11 +112,11 @@ func (n *Node) backupParts() []condition.Part {
 	if s := n.store.services.Load(); s != nil {
 		return s.backup.Parts()
 	}
-	failure := n.store.failure.Load()
-	if failure == nil || n.settings().Long(config.OttlaBackupIntervalMs) == 0 {
+	problem := n.storeProblem()
+	if problem == "" || n.settings().Long(config.OttlaBackupIntervalMs) == 0 {
 		return nil
 	}
-	return []condition.Part{backup.ProblemPart(condition.Failed, (*failure).Error())}
+	return []condition.Part{backup.ProblemPart(condition.Failed, problem)}
 }
 
 // registerPartMetrics exports the number of parts in each state, and the names of as many as ottla.metrics.series

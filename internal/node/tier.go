@@ -223,10 +223,21 @@ func (n *Node) checkTieredTopics() error {
 	return nil
 }
 
+// storeProblem returns why the broker lacks a store that its configuration needs, or "".
+func (n *Node) storeProblem() string {
+	if failure := n.store.failure.Load(); failure != nil {
+		return fmt.Sprintf("this broker cannot use the cluster's object store: %v", *failure)
+	}
+	if s := n.settings(); s.Store().URL == "" && s.Long(config.OttlaBackupIntervalMs) > 0 {
+		return fmt.Sprintf("scheduled backups do not run: %s is set, but %s is not",
+			config.OttlaBackupIntervalMs, config.OttlaTierURL)
+	}
+	return ""
+}
+
 // storeConditions returns the problems of backups and tiered storage. It does no I/O.
 func (n *Node) storeConditions() (found []condition.Condition) {
-	if failure := n.store.failure.Load(); failure != nil {
-		what := fmt.Sprintf("this broker cannot use the cluster's object store: %v", *failure)
+	if what := n.storeProblem(); what != "" {
 		found = append(found, condition.New(condition.BackupFailing, what))
 	}
 	if s := n.store.services.Load(); s != nil {
