@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord/share"
@@ -135,6 +136,11 @@ func (s *side) readLog(topic, id string, show func(key, value []byte) string) (a
 	at, _ := s.vars[place].(int64)
 	for {
 		batches, err := s.fetchOne(topic, p, at)
+		if errors.Is(err, kerr.OffsetOutOfRange) { // every five minutes, the share coordinator deletes superseded records
+			if at, err = s.logStart(topic, p); err == nil {
+				batches, err = s.fetchOne(topic, p, at)
+			}
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -245,6 +251,24 @@ func (s *side) fetchOne(topic string, p int32, at int64) ([]byte, error) {
 	}
 	got := resp.Topics[0].Partitions[0]
 	return got.RecordBatches, kerrOf(got.ErrorCode)
+}
+
+// logStart returns the log start offset of a partition.
+func (s *side) logStart(topic string, p int32) (int64, error) {
+	const earliest = -2
+	asked := kmsg.NewListOffsetsRequestTopicPartition()
+	asked.Partition = p
+	asked.Timestamp = earliest
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{asked}},
+	}
+	resp := kmsg.NewPtrListOffsetsResponse()
+	if err := s.roundTrip("broker", 6, req, resp); err != nil {
+		return 0, err
+	}
+	got := resp.Topics[0].Partitions[0]
+	return got.Offset, kerrOf(got.ErrorCode)
 }
 
 // coordinatorRecord is a coordinator record that package record can decode.
