@@ -62,6 +62,9 @@ func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, err
 	// A trial shows the default without the right to describe the cluster, and fails until the brokers for it are up.
 	chosen := factor{setting: defaultSetting}
 	chosen.count, err = requestTopic(ctx, kadm.NewClient(cl).ValidateCreateTopics, spec, brokersDefault)
+	if errors.Is(err, kerr.PolicyViolation) { // a policy may reject the default, and still allow the chosen number
+		err = nil
+	}
 	if err != nil {
 		return chosen, err
 	}
