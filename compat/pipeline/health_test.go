@@ -81,11 +81,13 @@ func (o *operator) awaitHealth(patterns ...string) {
 const healthy = "^all is well"
 
 // importLines creates the connector "importer", which copies a file of JSON lines to the topic "lines".
-func (o *operator) importLines(file string) {
+func (o *operator) importLines(file string, properties ...string) {
 	o.Helper()
 	o.ottla("topic", "create", "lines")
-	config := o.write("importer.properties", "name=importer", "connector.class=FileStreamSource", "topic=lines",
-		"file="+file, "value.converter=StringConverter")
+	config := o.write("importer.properties", append(properties,
+		"name=importer", "connector.class=FileStreamSource", "topic=lines", "file="+file,
+		"value.converter=StringConverter",
+	)...)
 	o.await([]string{"connect", "create", config, "--replace"}, "^(created|updated) importer")
 	o.await([]string{"consume", "lines", "--end"}, "who")
 }
