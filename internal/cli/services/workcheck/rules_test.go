@@ -148,7 +148,7 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 		},
 		"a failure has one line, and no password": {
 			func(s *sinkScene) {
-				s.failTask("cannot open postgres://ann:hunter22@db/shop\nconnection refused")
+				s.failTask("cannot open postgres://ann:dummy@db/shop\nconnection refused")
 				s.task.Details.Lag = new(int64(3))
 			},
 			[]string{connectorWorks, `task out-0 failed it has failed \(lag 3\): cannot open postgres://ann:\[hidden\]@db/shop; ` +
@@ -238,7 +238,7 @@ func TestQueriesAreJudged(t *testing.T) {
 		{catalog.Progress{State: catalog.Restoring}, "starting it is restoring its state"},
 		{catalog.Progress{State: catalog.Rebalancing}, "failed it is still rebalancing .*"},
 		{
-			catalog.Progress{State: catalog.Failed, LastError: "GET https://sql:hunter22@registry/: 401"},
+			catalog.Progress{State: catalog.Failed, LastError: "GET https://sql:dummy@registry/: 401"},
 			`failed it has failed: GET https://sql:\[hidden\]@registry/: 401 .*`,
 		},
 		{
