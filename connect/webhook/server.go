@@ -25,7 +25,6 @@ const (
 	maxHeaderBytes = 32 << 10
 	idleTimeout    = 75 * time.Second // longer than the 60 s of common load balancers
 	drainTime      = 3 * time.Second  // for the requests in progress when the task stops
-	reloadInterval = time.Minute      // of the keystore
 )
 
 // server is a running task.
@@ -122,12 +121,10 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	return err
 }
 
-// supervise reports progress and renews the certificate until the task ends.
+// supervise reports progress until the task ends.
 func (s *server) supervise(ctx context.Context, activity string, ended <-chan error) error {
 	report := time.NewTicker(time.Second)
-	reload := time.NewTicker(reloadInterval)
 	defer report.Stop()
-	defer reload.Stop()
 	for {
 		p := connect.Progress{Activity: activity, Gauges: map[string]float64{
 			"accepted_requests": float64(s.accepted.Load()), "unauthorized_requests": float64(s.unauthorized.Load()),
@@ -154,13 +151,6 @@ func (s *server) supervise(ctx context.Context, activity string, ended <-chan er
 		case err := <-ended:
 			return err
 		case <-report.C:
-		case <-reload.C:
-			if s.keys == nil {
-				continue
-			}
-			if _, err := s.keys.Reload(); err != nil {
-				s.env.Log.Warn("cannot reload the keystore; keeping the previous certificate", "error", err)
-			}
 		}
 	}
 }

@@ -7,7 +7,6 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -77,8 +76,8 @@ func Servers(list string) (addrs []string) {
 // Dial opens a connection, as net.Dialer.DialContext does.
 type Dial = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// TLSDialer returns a dialer for the ssl.* properties, which are the same as a listener's. It returns
-// nil if security.protocol does not use TLS.
+// TLSDialer returns a dialer for the ssl.* properties, which are the same as a listener's. Each
+// connection uses the files as they are then. It returns nil if security.protocol does not use TLS.
 func TLSDialer(props map[string]string, fs vfs.FS) (Dial, error) {
 	if !strings.HasSuffix(strings.ToUpper(props["security.protocol"]), "SSL") {
 		return nil, nil
@@ -93,18 +92,11 @@ func TLSDialer(props map[string]string, fs vfs.FS) (Dial, error) {
 	if err != nil {
 		return nil, err
 	}
-	store, err := cert.Open(fs, settings, "client")
+	store, err := cert.FollowClient(fs, settings, "client")
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		host, _, err := net.SplitHostPort(addr)
-		if err != nil {
-			return nil, err
-		}
-		d := tls.Dialer{Config: store.Client(host)}
-		return d.DialContext(ctx, network, addr)
-	}, nil
+	return store.Dial, nil
 }
 
 // saslMechanism returns the mechanism that sasl.mechanism and sasl.jaas.config describe.

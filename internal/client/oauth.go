@@ -66,11 +66,12 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 				"or clientId and clientSecret in sasl.jaas.config",
 		)
 	}
-	trust, err := cert.HTTPSClient(fs, options)
+	trust, err := cert.FollowHTTPS(fs, options)
 	if err != nil {
 		return nil, fmt.Errorf("ssl options in sasl.jaas.config: %w", err)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DisableKeepAlives: true}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	trust.Secure(transport)
 	tokens := credentials.TokenSource(
 		context.WithValue(
 			context.Background(), oauth2.HTTPClient, &http.Client{Transport: transport, Timeout: tokenTimeout},

@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -150,6 +151,15 @@ type Update struct {
 	Removals            []string          `json:"removals,omitzero"`
 	Statistics          *StatisticsFile   `json:"statistics,omitempty"`
 	PartitionStatistics *StatisticsFile   `json:"partition-statistics,omitempty"`
+}
+
+// UnmarshalJSON stops at an update that is no object. Package json would go on, and allocate an Update for each "0,".
+func (u *Update) UnmarshalJSON(data []byte) error {
+	if !bytes.HasPrefix(data, []byte("{")) {
+		return invalid("an update must be an object")
+	}
+	type plain Update
+	return json.Unmarshal(data, (*plain)(u))
 }
 
 // SetProperties adds or replaces table properties.

@@ -12,6 +12,9 @@ const (
 	DeletePosID      = 2147483545
 )
 
+// maxNameBytes limits the dotted names of all fields together. Each repeats the names of the fields around it.
+const maxNameBytes = 8 << 20
+
 // A Schema lists the columns of a table. Files refer to them by ID, so that a column can be renamed.
 type Schema struct {
 	ID                 int     `json:"schema-id"`
@@ -138,7 +141,12 @@ func (s Schema) renumbered() (Schema, map[int]int) {
 func (s Schema) Validate() error {
 	nameOf := map[int]string{}
 	names := map[string]bool{}
+	nameBytes := 0
 	for name, field := range s.all() {
+		nameBytes += len(name)
+		if nameBytes > maxNameBytes {
+			return invalid("the schema is too large: the full names of its fields have more than %d bytes", maxNameBytes)
+		}
 		if other, taken := nameOf[field.ID]; taken {
 			return invalid("fields %q and %q have the same ID %d", other, name, field.ID)
 		}

@@ -1,7 +1,6 @@
 package iceberg
 
 import (
-	"encoding/json"
 	"fmt"
 	"math/big"
 	"slices"
@@ -65,17 +64,6 @@ type Field struct {
 	Type     Type   `json:"type"`
 	Doc      string `json:"doc,omitempty"`
 	Extra    Extra  `json:"-"`
-}
-
-func (f Field) MarshalJSON() ([]byte, error) {
-	type plain Field
-	return marshalWith(plain(f), f.Extra)
-}
-
-func (f *Field) UnmarshalJSON(data []byte) (err error) {
-	type plain Field
-	f.Extra, err = unmarshalKnown(data, (*plain)(f))
-	return err
 }
 
 // ParseType parses the name of a primitive type, such as "long", "decimal(9,2)" or "fixed[16]".
@@ -250,80 +238,4 @@ func DecimalBytes(precision int) int {
 
 func powerOfTen(exponent int) *big.Int {
 	return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(exponent)), nil)
-}
-
-// nestedJSON has the members of the JSON forms of structs, lists and maps.
-type nestedJSON struct {
-	Type            string  `json:"type"`
-	Fields          []Field `json:"fields,omitzero"`
-	ElementID       *int    `json:"element-id,omitempty"`
-	Element         *Type   `json:"element,omitempty"`
-	ElementRequired *bool   `json:"element-required,omitempty"`
-	KeyID           *int    `json:"key-id,omitempty"`
-	Key             *Type   `json:"key,omitempty"`
-	ValueID         *int    `json:"value-id,omitempty"`
-	Value           *Type   `json:"value,omitempty"`
-	ValueRequired   *bool   `json:"value-required,omitempty"`
-}
-
-func (t Type) MarshalJSON() ([]byte, error) {
-	nested := nestedJSON{Type: t.Kind.String()}
-	switch t.Kind {
-	case Struct:
-		nested.Fields = orEmpty(t.Fields)
-	case List:
-		nested.ElementID = &t.Element.ID
-		nested.Element = &t.Element.Type
-		nested.ElementRequired = &t.Element.Required
-	case Map:
-		nested.KeyID = &t.Key.ID
-		nested.Key = &t.Key.Type
-		nested.ValueID = &t.Value.ID
-		nested.Value = &t.Value.Type
-		nested.ValueRequired = &t.Value.Required
-	default:
-		return json.Marshal(t.String())
-	}
-	return json.Marshal(nested)
-}
-
-func (t *Type) UnmarshalJSON(data []byte) error {
-	var name string
-	if json.Unmarshal(data, &name) == nil {
-		parsed, err := ParseType(name)
-		if err != nil {
-			// The table can still be loaded, so that an error can name its format version.
-			parsed = Type{Kind: Other, Name: name}
-		}
-		*t = parsed
-		return nil
-	}
-	var nested nestedJSON
-	if err := json.Unmarshal(data, &nested); err != nil {
-		return err
-	}
-	var err error
-	switch nested.Type {
-	case "struct":
-		*t = Type{Kind: Struct, Fields: nested.Fields}
-	case "list":
-		*t = Type{Kind: List}
-		t.Element, err = nestedField("element", nested.ElementID, nested.Element, nested.ElementRequired)
-	case "map":
-		*t = Type{Kind: Map}
-		t.Key, err = nestedField("key", nested.KeyID, nested.Key, new(true))
-		if err == nil {
-			t.Value, err = nestedField("value", nested.ValueID, nested.Value, nested.ValueRequired)
-		}
-	default:
-		err = invalid("unknown nested type %q", nested.Type)
-	}
-	return err
-}
-
-func nestedField(name string, id *int, t *Type, required *bool) (*Field, error) {
-	if id == nil || t == nil || required == nil {
-		return nil, invalid("the %s of a list or map lacks its ID, its type, or whether it is required", name)
-	}
-	return &Field{ID: *id, Name: name, Required: *required, Type: *t}, nil
 }

@@ -3,12 +3,10 @@ package node
 import (
 	"context"
 	"crypto/tls"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
-	"sync"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/link"
@@ -71,81 +69,14 @@ func (h *httpServer) route(monitoring http.Handler) http.HandlerFunc {
 			monitoring.ServeHTTP(w, r)
 			return
 		}
-		if conn, ok := r.Context().Value(connKey{}).(*dualConn); ok {
-			if secure, ok := conn.stream.(*tls.Conn); ok {
-				r = r.WithContext(r.Context()) // a copy
-				r.TLS = new(secure.ConnectionState())
-			}
-		}
 		c.handler.ServeHTTP(w, r)
 	}
 }
 
-type connKey struct{}
-
-func withConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, c)
-}
-
-func (h *httpServer) servesTLS() bool {
-	c := h.console.Load()
-	return c != nil && c.tls != nil
-}
-
-// dualListener accepts both HTTP and HTTPS if the console has TLS.
-type dualListener struct {
-	net.Listener
-	server *httpServer
-}
-
-func (l dualListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if c := l.server.console.Load(); err == nil && c != nil && c.tls != nil {
-		conn = &dualConn{Conn: conn, tls: c.tls}
+// consoleTLS returns nil while the listener speaks only plain HTTP.
+func (h *httpServer) consoleTLS() *tls.Config {
+	if c := h.console.Load(); c != nil {
+		return c.tls
 	}
-	return conn, err
-}
-
-// dualConn is a TLS connection if its first byte starts a TLS handshake, and otherwise a plain one.
-type dualConn struct {
-	net.Conn
-	tls    *tls.Config
-	once   sync.Once
-	stream io.ReadWriter
-}
-
-func (c *dualConn) detect() {
-	const handshakeRecord = 0x16
-	first := make([]byte, 1)
-	n, _ := io.ReadFull(c.Conn, first) // the next read fails in the same way
-	plain := &peekedConn{c.Conn, first[:n]}
-	c.stream = plain
-	if first[0] == handshakeRecord {
-		c.stream = tls.Server(plain, c.tls)
-	}
-}
-
-func (c *dualConn) Read(p []byte) (int, error) {
-	c.once.Do(c.detect)
-	return c.stream.Read(p)
-}
-
-func (c *dualConn) Write(p []byte) (int, error) {
-	c.once.Do(c.detect)
-	return c.stream.Write(p)
-}
-
-// peekedConn is a connection whose first bytes have been read.
-type peekedConn struct {
-	net.Conn
-	peeked []byte
-}
-
-func (c *peekedConn) Read(p []byte) (int, error) {
-	if len(c.peeked) == 0 {
-		return c.Conn.Read(p)
-	}
-	n := copy(p, c.peeked)
-	c.peeked = c.peeked[n:]
-	return n, nil
+	return nil
 }

@@ -1,19 +1,15 @@
 package node
 
 import (
-	"container/list"
-	"log/slog"
 	"maps"
 	"net"
 	"net/http"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/metric"
-	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // httpServer serves the monitoring endpoints: /metrics for Prometheus, and for orchestrators
@@ -23,7 +19,7 @@ type httpServer struct {
 	caught  atomic.Bool // all replicas have been in sync at some point since startup
 	console atomic.Pointer[console]
 	socket  net.Listener
-	server  *http.Server
+	server  *listener.HTTP
 }
 
 // listenHTTP opens ottla.http.listener, unless it is empty.
@@ -45,21 +41,9 @@ func (n *Node) listenHTTP() error {
 	for pattern, handler := range n.monitoringRoutes(h) {
 		mux.Handle(pattern, handler)
 	}
-	conns := &httpConns{max: n.shares.http, at: make(map[net.Conn]*list.Element)}
-	h.server = &http.Server{
-		Handler: h.route(mux), ConnContext: withConn, ConnState: conns.track, MaxHeaderBytes: 16 << 10,
-		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
-		ErrorLog: slog.NewLogLogger(n.log(nodeLogger).Handler(), slog.LevelWarn),
-	}
-	clients := httpOnly{
-		keepOpen{socket}, newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP"), h.servesTLS,
-	}
-	go func() { // exits after close
-		// Serve retries EMFILE and ENFILE by itself, but not ENOMEM.
-		for vfs.Shortage(h.server.Serve(dualListener{clients, h})) {
-			_ = retry.Sleep(n.background, 100*time.Millisecond)
-		}
-	}()
+	mistakes := newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")
+	clients := listener.OptionalTLS(httpOnly{socket, mistakes, h.consoleTLS}, h.consoleTLS)
+	h.server = listener.ServeHTTP(h.route(mux), n.shares.http, n.log(nodeLogger), clients)
 	n.http = h
 	return nil
 }
@@ -83,15 +67,9 @@ func (h *httpServer) setReady(ready bool) {
 
 func (h *httpServer) close() {
 	if h != nil {
-		_ = h.socket.Close()
 		_ = h.server.Close()
 	}
 }
-
-// keepOpen is a listener that stays open when http.Server.Serve returns.
-type keepOpen struct{ net.Listener }
-
-func (keepOpen) Close() error { return nil }
 
 // Metrics returns the registry that /metrics serves, for services that run inside the node.
 func (n *Node) Metrics() *metric.Registry { return n.metrics }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -120,8 +121,8 @@ func (g *controllerHandler) admit(r *wire.Request) bool {
 // would wait for the end of a line, which their first message need not contain.
 type httpOnly struct {
 	net.Listener
-	mistakes  *mistakeLog
-	servesTLS func() bool // the console also accepts HTTPS
+	mistakes *mistakeLog
+	tls      func() *tls.Config // nil unless the console also accepts HTTPS
 }
 
 func (l httpOnly) Accept() (net.Conn, error) {
@@ -129,7 +130,7 @@ func (l httpOnly) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &httpConn{Conn: conn, mistakes: l.mistakes, servesTLS: l.servesTLS()}, nil
+	return &httpConn{Conn: conn, mistakes: l.mistakes, servesTLS: l.tls() != nil}, nil
 }
 
 type httpConn struct {

@@ -53,7 +53,7 @@ func (n *Node) AddParts(source func() []condition.Part) {
 type Watch struct {
 	// Name identifies the listener in the node. A later listener with the same name replaces it.
 	Name string
-	// Certificates is nil without TLS. Its owner must call Refresh.
+	// Certificates is nil without TLS. Its owner must call Refresh, unless it is from cert.Follow.
 	Certificates *cert.Store
 	// Usage, if not nil, returns the number of open connections, and the limit at which new ones are not served.
 	Usage func() (open, limit int)

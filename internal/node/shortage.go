@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -25,15 +26,16 @@ type descriptors struct {
 	throttled  int // connections held open because their address exceeds its connection rate
 }
 
-// maxHTTPConns bounds the connections to the HTTP listener, whatever the limit of open files.
-const maxHTTPConns = 1024
-
 func divideDescriptors(limit int, broker, controller bool) descriptors {
 	if limit <= 0 {
-		return descriptors{http: maxHTTPConns}
+		return descriptors{http: listener.MaxConnections}
 	}
 	conns := limit - 3*(limit/8)
-	d := descriptors{logs: limit / 4, http: min(max(conns/16, 1), maxHTTPConns), throttled: min(max(conns/32, 1), 1000)}
+	d := descriptors{
+		logs:      limit / 4,
+		http:      min(max(conns/16, 1), listener.MaxConnections),
+		throttled: min(max(conns/32, 1), 1000),
+	}
 	conns = max(conns-d.http-d.throttled, 2)
 	switch {
 	case broker && controller:

@@ -17,6 +17,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sys/intake"
 )
 
 const (
@@ -109,8 +111,9 @@ func (r *Registry) handlers(clusterID string) map[string]handler {
 
 func (r *Registry) routes() http.Handler {
 	mux := http.NewServeMux()
+	gate := intake.NewGate(r.settings.limits())
 	for pattern, h := range r.handlers(r.store().clusterID) {
-		mux.Handle(pattern, r.serve(h))
+		mux.Handle(pattern, r.serve(gate, h))
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if escaped := req.URL.EscapedPath(); len(escaped) > 1 && strings.HasSuffix(escaped, "/") {
@@ -161,10 +164,12 @@ func unrouted(mux *http.ServeMux, req *http.Request) error {
 	return fail(http.StatusNotFound, "HTTP 404 Not Found: the path is unknown or not supported")
 }
 
-func (r *Registry) serve(h handler) http.Handler {
+func (r *Registry) serve(gate *intake.Gate, h handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		ticket := gate.Enter()
+		defer ticket.Release()
 		var response any
-		q, err := r.parseRequest(w, req)
+		q, err := parseRequest(req, ticket)
 		if err == nil {
 			response, err = h(q)
 		}
@@ -172,7 +177,7 @@ func (r *Registry) serve(h handler) http.Handler {
 	})
 }
 
-func (r *Registry) parseRequest(w http.ResponseWriter, req *http.Request) (q *request, err error) {
+func parseRequest(req *http.Request, ticket *intake.Ticket) (q *request, err error) {
 	q = &request{Request: req, query: req.URL.Query()}
 	q.context, _ = req.Context().Value(contextKey{}).(string)
 	q.subjectName = parseSubject(req.PathValue("subject"), q.context)
@@ -199,15 +204,9 @@ func (r *Registry) parseRequest(w http.ResponseWriter, req *http.Request) (q *re
 			)
 		}
 	}
-	limit := 2 * int64(r.settings.maxBytes) // a request may have white space that is not stored
-	if q.body, err = io.ReadAll(http.MaxBytesReader(w, req.Body, limit)); errors.As(err, new(*http.MaxBytesError)) {
-		return nil, fail(
-			http.StatusRequestEntityTooLarge,
-			"Request too large: the limit is %d bytes, twice kafkastore.max.request.size",
-			limit,
-		)
-	} else if err != nil {
-		return nil, fail(codeBadRequest, "Cannot read the request body: %v", err)
+	q.body, err = readBody(req, ticket)
+	if err != nil {
+		return nil, fail(intake.StatusOf(err), "Cannot accept the request: %v", err)
 	}
 	return q, nil
 }

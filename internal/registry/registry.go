@@ -82,7 +82,7 @@ func parseSettings(props map[string]string) (settings, error) {
 		topic:   text("kafkastore.topic", "_schemas"),
 		level: strings.ToUpper(text("schema.compatibility.level",
 			text("avro.compatibility.level", "BACKWARD"))),
-		maxBytes:       number("kafkastore.max.request.size", "1048576", 16<<20),
+		maxBytes:       number("kafkastore.max.request.size", strconv.Itoa(defaultMaxBytes), 16<<20),
 		timeout:        time.Duration(number("kafkastore.timeout.ms", "30000", 1<<31-1)) * time.Millisecond,
 		initTimeout:    time.Duration(number("kafkastore.init.timeout.ms", "60000", 1<<31-1)) * time.Millisecond,
 		mutableMode:    flag("mode.mutability", "true"),

@@ -91,7 +91,7 @@ func (s *settings) javaCluster(log *slog.Logger) (*remote.Cluster, error) {
 		return nil, nil
 	}
 	var err error
-	if cfg.TLS, err = cert.HTTPSClient(vfs.OS(), s.WithPrefix(JavaPrefix)); err != nil {
+	if cfg.TLS, err = cert.FollowHTTPS(vfs.OS(), s.WithPrefix(JavaPrefix)); err != nil {
 		return nil, fmt.Errorf("invalid worker properties: %sssl.*: %w", JavaPrefix, err)
 	}
 	return remote.New(cfg), nil

@@ -1,11 +1,11 @@
 package worker
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"mime"
 	"net/http"
@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -22,6 +23,8 @@ const (
 	requestTimeout = 90 * time.Second
 	// maxBody keeps a config within the size of a Kafka record.
 	maxBody = 512 << 10
+	// bodyMemory is what a request of any size may take.
+	bodyMemory = intake.Ratio * maxBody
 )
 
 // restError is the body of an error response.
@@ -57,6 +60,7 @@ func reject(code int, format string, args ...any) error {
 type request struct {
 	*http.Request
 	response http.Header
+	ticket   *intake.Ticket
 	caughtUp bool // catchUp has run
 }
 
@@ -134,12 +138,13 @@ func (w *Worker) endpoints() map[string]map[string]endpoint {
 // Handler returns Kafka Connect's REST interface. It does not authenticate: the caller must.
 func (w *Worker) Handler() http.Handler {
 	mux := http.NewServeMux()
+	gate := intake.NewGate(intake.Limits{Size: maxBody, Memory: bodyMemory})
 	for path, methods := range w.endpoints() {
-		mux.Handle(path, serve(methods))
+		mux.Handle(path, serve(gate, methods))
 
 		// Kafka Connect also accepts a trailing slash.
 		if path != "/" && path != "/{$}" {
-			mux.Handle(path+"/{$}", serve(methods))
+			mux.Handle(path+"/{$}", serve(gate, methods))
 		}
 	}
 	return mux
@@ -147,11 +152,12 @@ func (w *Worker) Handler() http.Handler {
 
 // serve returns the handler of one path. It selects the method itself, because ServeMux would
 // respond to a wrong one in plain text, and clients expect a restError.
-func serve(methods map[string]endpoint) http.HandlerFunc {
+func serve(gate *intake.Gate, methods map[string]endpoint) http.HandlerFunc {
 	return func(rw http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		r.Body = http.MaxBytesReader(rw, r.Body, maxBody)
+		ticket := gate.Enter()
+		defer ticket.Release()
 
 		code := 0
 		body := any(nil)
@@ -159,7 +165,7 @@ func serve(methods map[string]endpoint) http.HandlerFunc {
 		if r.Header.Get(remote.ForwardedHeader) != "" {
 			err = reject(http.StatusLoopDetected, "an Ottla worker cannot be the Java cluster of another")
 		} else if e := methods[strings.Replace(r.Method, "HEAD", "GET", 1)]; e != nil {
-			code, body, err = e(request{Request: r.WithContext(ctx), response: rw.Header()})
+			code, body, err = e(request{Request: r.WithContext(ctx), response: rw.Header(), ticket: ticket})
 		} else if methods != nil {
 			rw.Header().Set("Allow", strings.Join(slices.Sorted(maps.Keys(methods)), ", "))
 			err = reject(http.StatusMethodNotAllowed, "HTTP 405 Method Not Allowed")
@@ -184,6 +190,24 @@ func serve(methods map[string]endpoint) http.HandlerFunc {
 	}
 }
 
+// readBody reads a JSON body, and reserves the memory for it.
+func (r request) readBody() ([]byte, error) {
+	text, err := r.ticket.ReadBody(r.Request)
+	if err != nil {
+		return nil, err
+	}
+	shape, err := intake.Scan(text)
+	if err != nil {
+		return nil, err
+	}
+	// The values of a config have parts too: the items of lists, and references to config providers.
+	shape.Elements = int64(bytes.Count(text, []byte(",")) + bytes.Count(text, []byte("[")))
+	shape.Objects = int64(bytes.Count(text, []byte("{")))
+	// A validation has an entry for each property.
+	weights := intake.Weights{Bytes: 12, Objects: 600, Elements: 100, Members: 1800}
+	return text, r.ticket.Admit(r.Context(), weights.Memory(shape))
+}
+
 // decode reads a JSON body. Its errors do not quote the body, which may hold secrets.
 func (r request) decode(v any) error {
 	// A page of another site can make a browser send a form or plain text, but not the type JSON.
@@ -195,13 +219,11 @@ func (r request) decode(v any) error {
 		}
 	}
 
-	text, err := io.ReadAll(r.Body)
-	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
-		return reject(http.StatusRequestEntityTooLarge, "the request body is larger than %d bytes", maxBody)
+	text, err := r.readBody()
+	if err != nil {
+		return reject(intake.StatusOf(err), "%v", err)
 	}
-	if err == nil {
-		err = json.Unmarshal(text, v)
-	}
+	err = json.Unmarshal(text, v)
 
 	var syntax *json.SyntaxError
 	var mismatch *json.UnmarshalTypeError

@@ -211,7 +211,9 @@ func validation(p *prepared, raw map[string]string) Validation {
 	}
 
 	v := Validation{Name: p.Connector.Class, Groups: []string{}}
-	for _, d := range definitions(def) {
+	all := definitions(def)
+	v.Configs = slices.Grow(v.Configs, len(all))
+	for _, d := range all {
 		property, _ := def.Lookup(d.Name)
 		c := ValidatedProperty{Definition: d}
 		c.Value.Name = d.Name

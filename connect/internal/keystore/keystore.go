@@ -76,11 +76,8 @@ func ClientProperties(prefix string) connect.ConfigDef {
 	})
 }
 
-// Store is the loaded keys and certificates.
-type Store struct {
-	*cert.Store
-	settings *config.Config
-}
+// Store is the loaded keys and certificates. It reloads changed files.
+type Store = cert.Store
 
 // Open loads the stores that the properties with this prefix name. overrides replaces some of the
 // properties, by their names without the prefix.
@@ -93,19 +90,16 @@ func Open(env connect.Env, prefix string, overrides map[string]string) (*Store, 
 		}
 	}
 	maps.Copy(options, overrides)
-	s := new(Store)
-	var err error
-	if s.settings, err = config.ClientSSL(options); err == nil {
-		s.Store, err = cert.Open(allowedFiles{host: env.Host}, s.settings, "")
+	var s *Store
+	settings, err := config.ClientSSL(options)
+	if err == nil {
+		s, err = cert.Follow(allowedFiles{host: env.Host}, settings, "", env.Log)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("invalid %sssl.* properties: %w", prefix, err)
 	}
 	return s, nil
 }
-
-// Reload reads the files again and reports whether they changed. After an error the Store is unchanged.
-func (s *Store) Reload() (renewed bool, err error) { return s.Refresh(s.settings) }
 
 // allowedFiles has the methods of vfs.FS that package cert calls.
 type allowedFiles struct {

@@ -254,7 +254,7 @@ func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
 		)
 	}
 	cfg.Login = login
-	return consoleTLS(s, store, cfg, !both)
+	return consoleTLS(n, store, cfg, !both)
 }
 
 // saslLogins adds the kinds of login that a SASL listener allows. l may be the zero value.
@@ -284,13 +284,13 @@ func saslLogins(s *config.Config, l config.Listener, login *web.Login) error {
 
 // consoleTLS returns the TLS configuration of a listener's store or, if that is nil, of the node's
 // ssl.* properties. With optional, a browser without a certificate gets as far as the login page.
-func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional bool) (*tls.Config, error) {
-	own := store == nil
-	if own {
+func consoleTLS(n cli.Node, store *cert.Store, cfg *web.Config, optional bool) (*tls.Config, error) {
+	if store == nil {
 		var err error
-		if store, err = cert.Open(vfs.OS(), s, "console"); err != nil {
+		if store, err = cert.Follow(vfs.OS(), n.Settings, "console", cfg.Log); err != nil {
 			return nil, err
 		}
+		n.Running.WatchCertificates("console", store)
 	}
 	if store.Leaf() == nil {
 		return nil, errors.New(
@@ -299,15 +299,9 @@ func consoleTLS(s *config.Config, store *cert.Store, cfg *web.Config, optional b
 	}
 	cfg.Hosts = append(cfg.Hosts, store.Leaf().DNSNames...)
 	certificates := cfg.Login.Certificate != nil
-	log := cfg.Log
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			if own { // the node reloads only the stores of its listeners
-				if _, err := store.Refresh(s); err != nil {
-					log.Error("cannot reload the TLS certificates; keeping the previous ones", "error", err)
-				}
-			}
 			c, err := store.Server().GetConfigForClient(hello)
 			if err != nil || !optional {
 				return c, err

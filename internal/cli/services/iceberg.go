@@ -234,6 +234,7 @@ func catalogConfig(props properties, access worker.Access, l launch) (cfg catalo
 // listenForCatalog binds a listener with the worker's settings for TLS, host names and authentication.
 func listenForCatalog(address string, props properties, l launch) (*httpauth.Server, error) {
 	k := workerKind()
+	k.label = "iceberg"
 	k.risk = "change and drop all Iceberg tables, and read their metadata"
 	// The catalog checks passwords itself, because it also accepts tokens and has errors of its own.
 	k.need = func(*http.Request) httpauth.Permission { return httpauth.Permission{Level: httpauth.Public} }

@@ -16,6 +16,8 @@ import (
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -24,6 +26,7 @@ const defaultCacheTime = 10 * time.Second
 // kind describes how the worker and the registry differ in their listener's properties.
 type kind struct {
 	name         string // "connect", "registry" or "sql"
+	label        string // names its listener in the node's health, if that differs from name
 	clientPrefix string // of the Kafka client properties
 	risk         string
 	need         func(*http.Request) httpauth.Permission
@@ -91,7 +94,23 @@ func (k kind) listen(props properties, l launch) (*httpauth.Server, error) {
 	if len(cfg.Methods) == 0 {
 		cfg.Methods = []string{http.MethodGet, http.MethodPost, http.MethodHead}
 	}
+	cfg.Watch = func(index int, socket net.Listener, certificates *cert.Store) net.Listener {
+		name := cmp.Or(k.label, k.name)
+		if index > 0 {
+			name += " " + strconv.Itoa(index+1)
+		}
+		return l.watch(name, socket, certificates)
+	}
 	return httpauth.Listen(cfg)
+}
+
+// watch adds a listener and its certificates, which may be nil, to the health of the node, if there is one. The
+// server must accept from the result.
+func (l launch) watch(name string, socket net.Listener, certificates *cert.Store) net.Listener {
+	if l.node == nil || l.node.Running == nil {
+		return socket
+	}
+	return l.node.Running.WatchListener(socket, node.Watch{Name: name, Certificates: certificates})
 }
 
 // notice returns the warning for a service whose callers cannot log in, although it has credentials.

@@ -106,9 +106,11 @@ func (c *rest) open() error {
 		if err != nil {
 			return err
 		}
-		if transport.TLSClientConfig, err = cert.HTTPSClient(vfs.OS(), props); err != nil {
+		trust, err := cert.FollowHTTPS(vfs.OS(), props)
+		if err != nil {
 			return fmt.Errorf("--command-config %s: %w", c.config, err)
 		}
+		trust.Secure(transport)
 		// The password of the cluster must not cross the network unencrypted by accident.
 		private := base.Scheme == "https" || base.Hostname() == "localhost" || net.ParseIP(base.Hostname()).IsLoopback()
 		if m, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil && private && m.Options["username"] != "" {

@@ -2,7 +2,6 @@ package services
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -65,7 +64,11 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 	if err != nil {
 		return nil, fmt.Errorf("invalid address %q: expected host:port", props[sqlListenerKey])
 	}
-	cfg, err := sqlListenerConfig(props, l)
+	certificates, err := sqlCertificates(props, l.node, l.log)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := sqlListenerConfig(props, l, certificates)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +82,7 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 	if err != nil {
 		return nil, err
 	}
-	s := &sqlListener{server: pgwire.Serve(listener, cfg), indexes: cfg.Indexes}
+	s := &sqlListener{server: pgwire.Serve(l.watch("postgres", listener, certificates), cfg), indexes: cfg.Indexes}
 	at, _ := netip.ParseAddrPort(listener.Addr().String()) // a bound address is valid
 	if cfg.Cluster.Scram == nil && cfg.Cluster.Passwords == nil && !at.Addr().IsLoopback() {
 		s.warning = fmt.Sprintf("anyone who can reach %s may read and write all topics with SQL: "+
@@ -100,7 +103,7 @@ func sqlIndexes(props properties, stateDir string) (_ *index.Store, err error) {
 	return index.NewStore(cfg), err
 }
 
-func sqlListenerConfig(props properties, l launch) (cfg pgwire.Config, err error) {
+func sqlListenerConfig(props properties, l launch, certificates *cert.Store) (cfg pgwire.Config, err error) {
 	number := props.numbers(&err)
 	timeout := number(sqlListenerKey+".query.timeout.ms", pgwire.DefaultQueryTimeout.Milliseconds(), 1, math.MaxInt32)
 	cfg = pgwire.Config{
@@ -118,9 +121,8 @@ func sqlListenerConfig(props properties, l launch) (cfg pgwire.Config, err error
 	default:
 		return cfg, fmt.Errorf("invalid %s.ssl.required %q: expected true or false", sqlListenerKey, required)
 	}
-	cfg.TLS, err = sqlListenerTLS(props, l.node, l.log)
-	if err != nil {
-		return cfg, err
+	if certificates != nil {
+		cfg.TLS = certificates.Server().GetConfigForClient
 	}
 	cfg.Cluster, err = sqlCluster(props, l.node)
 	if err != nil {
@@ -137,18 +139,16 @@ func sqlListenerConfig(props properties, l launch) (cfg pgwire.Config, err error
 	return cfg, nil
 }
 
-// sqlListenerTLS uses the listener's own keystore or else, in a node, that of a SASL_SSL listener. It returns nil if
-// there is neither.
-func sqlListenerTLS(
-	props properties, n *cli.Node, log *slog.Logger,
-) (func(*tls.ClientHelloInfo) (*tls.Config, error), error) {
+// sqlCertificates uses the listener's own keystore or else, in a node, that of a SASL_SSL listener. It returns nil
+// if there is neither.
+func sqlCertificates(props properties, n *cli.Node, log *slog.Logger) (*cert.Store, error) {
 	own := props.under(sqlListenerKey + ".")
 	if own["ssl.keystore.location"] == "" {
 		if n == nil {
 			return nil, nil
 		}
 		if l, ok := listenerWith(n.Settings, "SASL_SSL"); ok {
-			return n.Running.Certificates(l.Name).Server().GetConfigForClient, nil
+			return n.Running.Certificates(l.Name), nil
 		}
 		return nil, nil
 	}
@@ -157,16 +157,7 @@ func sqlListenerTLS(
 	if err != nil {
 		return nil, err
 	}
-	store, err := cert.Open(vfs.OS(), settings, "postgres")
-	if err != nil {
-		return nil, err
-	}
-	return func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if _, err := store.Refresh(settings); err != nil {
-			log.Error("cannot reload the TLS certificates; keeping the previous ones", "error", err)
-		}
-		return store.Server().GetConfigForClient(hello)
-	}, nil
+	return cert.Follow(vfs.OS(), settings, "postgres", log)
 }
 
 // sqlCluster returns how the listener's users reach the brokers. They never get the runner's credentials, so they must

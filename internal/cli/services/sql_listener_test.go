@@ -208,7 +208,7 @@ func TestSQLListenerNeverLendsTheCredentialsOfTheRunner(t *testing.T) {
 		},
 	} {
 		props["bootstrap.servers"] = "127.0.0.1:1" // never dialed
-		if _, err := sqlListenerConfig(props, launch{}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := sqlListenerConfig(props, launch{}, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", props, err, want)
 		}
 	}

@@ -2,21 +2,14 @@ package httpauth
 
 import (
 	"net/http"
-	"net/netip"
-	"net/url"
-	"slices"
-	"strings"
+
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
-// This file keeps web pages from using a browser to reach a listener, which matters most for a
-// loopback listener without authentication.
-
-// checkHost prevents DNS rebinding, which needs a name that the page's owner controls. An IP
-// address is therefore always accepted.
+// checkHost also accepts the names in the certificate.
 func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) bool {
-	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
-	_, err := netip.ParseAddr(host)
-	if err == nil || host == "" || strings.EqualFold(host, "localhost") || listed(s.cfg.Hosts, host) {
+	host := listener.Host(r)
+	if listener.AllowsHost(s.cfg.Hosts, host) {
 		return true
 	}
 	if s.certs != nil && s.certs.Leaf() != nil && s.certs.Leaf().VerifyHostname(host) == nil {
@@ -28,15 +21,11 @@ func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) bool {
 // checkOrigin rejects cross-origin requests unless they are configured, and responds to CORS
 // preflight requests. It reports whether the request still needs a response.
 func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
-	origin := r.Header.Get("Origin")
-	scheme := "http://"
-	if r.TLS != nil {
-		scheme = "https://"
-	}
-	if origin == "" || strings.EqualFold(origin, scheme+r.Host) {
+	if !listener.CrossOrigin(r) {
 		return true
 	}
-	if !listed(s.cfg.Origins, origin) {
+	origin := r.Header.Get("Origin")
+	if !listener.Listed(s.cfg.Origins, origin) {
 		return reject(w, http.StatusForbidden, "Origin %.255q is not allowed: add it to access.control.allow.origin",
 			origin)
 	}
@@ -46,7 +35,7 @@ func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	if preflight {
 		method = requested
 	}
-	if !listed(s.cfg.Methods, method) {
+	if !listener.Listed(s.cfg.Methods, method) {
 		return reject(
 			w,
 			http.StatusForbidden,
@@ -63,8 +52,4 @@ func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 		w.WriteHeader(http.StatusNoContent)
 	}
 	return !preflight
-}
-
-func listed(list []string, value string) bool {
-	return slices.ContainsFunc(list, func(item string) bool { return item == "*" || strings.EqualFold(item, value) })
 }

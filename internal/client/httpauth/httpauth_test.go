@@ -6,8 +6,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -22,6 +20,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -85,7 +84,7 @@ func TestHostAndOrigin(t *testing.T) {
 		{403, "POST", []string{"Origin", "https://ui.example"}},
 		{204, "OPTIONS", []string{"Origin", "https://ui.example", "Access-Control-Request-Method", "PUT"}},
 		{403, "OPTIONS", []string{"Origin", "https://ui.example", "Access-Control-Request-Method", "DELETE"}},
-		{431, "GET", []string{"Large", strings.Repeat("x", maxHeaderBytes+8192)}},
+		{431, "GET", []string{"Large", strings.Repeat("x", listener.MaxHeaderBytes+8192)}},
 	} {
 		if got := status(t, c.method, url, c.headers...); got != c.want {
 			t.Errorf("%s %.60q: status %d, want %d", c.method, c.headers, got, c.want)
@@ -269,22 +268,5 @@ func TestExposureWarnings(t *testing.T) {
 		if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", c.addr, got, c.want)
 		}
-	}
-}
-
-func TestTheLongestIdleConnectionIsClosedAtTheLimit(t *testing.T) {
-	s := &Server{conns: map[net.Conn]time.Time{}}
-	idle, peer := net.Pipe()
-	s.conns[idle] = time.Unix(1, 0)
-	for range maxConnections {
-		c, _ := net.Pipe()
-		s.track(c, http.StateNew)
-		s.track(c, http.StateActive)
-	}
-	if _, kept := s.conns[idle]; kept || len(s.conns) != maxConnections {
-		t.Fatalf("%d connections; the idle one is kept: %v", len(s.conns), kept)
-	}
-	if _, err := io.ReadAll(peer); err != nil {
-		t.Error(err)
 	}
 }

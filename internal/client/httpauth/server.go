@@ -1,6 +1,6 @@
-// Package httpauth is the HTTP listener of the Connect worker and the schema registry. It provides
-// TLS, timeouts and size limits, checks the Host and Origin headers, and authenticates requests as
-// users of the Kafka cluster.
+// Package httpauth is the HTTP listener of the services, such as the Connect worker and the schema
+// registry. To package listener it adds their properties, CORS, and the authentication of requests
+// as users of the Kafka cluster.
 //
 // It has no users or rules of its own. To check a password it authenticates to the cluster as that
 // user, and the cluster reports which operations its ACLs allow (KIP-430). It therefore works with
@@ -20,23 +20,11 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/vfs"
-)
-
-const (
-	maxHeaderBytes = 32 << 10
-	maxBodyBytes   = 32 << 20 // each service has a lower limit of its own
-	maxConnections = 1024
-	headerTimeout  = 10 * time.Second
-	readTimeout    = time.Minute
-	writeTimeout   = 2 * time.Minute // longer than the request timeout of either service
-	idleTimeout    = 2 * time.Minute
-	reloadInterval = 10 * time.Second // of the keystore and truststore
 )
 
 // Config configures a Server.
@@ -58,6 +46,10 @@ type Config struct {
 	// Origins are the web origins that may send cross-origin requests, with the given Methods.
 	Origins, Methods []string
 
+	// Watch, if not nil, is called for each socket when it starts to be served, and returns what to accept from
+	// instead. certificates is nil for an http listener.
+	Watch func(index int, socket net.Listener, certificates *cert.Store) net.Listener
+
 	Users *Users                         // nil disables authentication
 	Need  func(*http.Request) Permission // what a request requires; used only with Users
 	Log   *slog.Logger
@@ -65,25 +57,17 @@ type Config struct {
 
 // Server is a set of listeners that serve one handler.
 type Server struct {
-	cfg       Config
-	ssl       *config.Config
-	certs     *cert.Store // nil without an https listener
-	listeners []listener
-	http      *http.Server
-	serving   sync.WaitGroup
-	stop      context.CancelFunc
-	failed    chan error
-
-	mu    sync.Mutex
-	conns map[net.Conn]time.Time // since when each has waited for a request; zero during a request
+	cfg     Config
+	ssl     *config.Config
+	certs   *cert.Store // nil without an https listener
+	sockets []socket
+	http    *listener.HTTP // nil until it serves
 }
 
-type listener struct {
+type socket struct {
 	net.Listener
 	scheme string
 }
-
-func (l listener) url() string { return l.scheme + "://" + l.Addr().String() }
 
 // Listen binds the listeners. Connections wait until Serve is called.
 func Listen(cfg Config) (*Server, error) {
@@ -91,16 +75,7 @@ func Listen(cfg Config) (*Server, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	cfg.Hosts = slices.Clone(cfg.Hosts)
-	s := &Server{cfg: cfg, stop: func() {}, failed: make(chan error, 1), conns: map[net.Conn]time.Time{}}
-	s.http = &http.Server{
-		ConnState:         s.track,
-		MaxHeaderBytes:    maxHeaderBytes,
-		ErrorLog:          slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
-		ReadHeaderTimeout: headerTimeout,
-		ReadTimeout:       readTimeout,
-		WriteTimeout:      writeTimeout,
-		IdleTimeout:       idleTimeout,
-	}
+	s := &Server{cfg: cfg}
 	if len(cfg.Listeners) == 0 {
 		return nil, errors.New("no listener is configured: expected http://host:port or https://host:port")
 	}
@@ -125,14 +100,11 @@ func (s *Server) listen(text string) error {
 			return fmt.Errorf("listener %s: %w", text, err)
 		}
 	}
-	socket, err := net.Listen("tcp", u.Host)
+	bound, err := net.Listen("tcp", u.Host)
 	if err != nil {
 		return fmt.Errorf("cannot listen on %s: %w", text, err)
 	}
-	if u.Scheme == "https" {
-		socket = tls.NewListener(socket, s.certs.Server())
-	}
-	s.listeners = append(s.listeners, listener{socket, u.Scheme})
+	s.sockets = append(s.sockets, socket{bound, u.Scheme})
 	s.cfg.Hosts = append(s.cfg.Hosts, u.Hostname())
 	return nil
 }
@@ -141,7 +113,7 @@ func (s *Server) openCertificates() (err error) {
 	if s.ssl, err = config.ClientSSL(s.cfg.SSL); err != nil {
 		return err
 	}
-	if s.certs, err = cert.Open(s.cfg.FS, s.ssl, "https"); err != nil {
+	if s.certs, err = cert.Follow(s.cfg.FS, s.ssl, "https", s.cfg.Log); err != nil {
 		return err
 	}
 	if s.certs.Leaf() == nil {
@@ -152,8 +124,8 @@ func (s *Server) openCertificates() (err error) {
 
 // URLs returns the bound address of each listener, such as http://127.0.0.1:8083.
 func (s *Server) URLs() (urls []string) {
-	for _, l := range s.listeners {
-		urls = append(urls, l.url())
+	for _, l := range s.sockets {
+		urls = append(urls, l.scheme+"://"+l.Addr().String())
 	}
 	return urls
 }
@@ -165,7 +137,7 @@ func (s *Server) Authenticates() bool {
 
 // Warnings describes each way in which the listeners are open to others.
 func (s *Server) Warnings() (all []string) {
-	for _, l := range s.listeners {
+	for _, l := range s.sockets {
 		addr, _ := netip.ParseAddrPort(l.Addr().String())
 		if w := s.exposure(l.scheme, addr); w != "" {
 			all = append(all, w)
@@ -196,12 +168,12 @@ func (s *Server) exposure(scheme string, addr netip.AddrPort) string {
 	return ""
 }
 
-// Serve starts to pass the requests that pass all checks to h. It does not block.
+// Serve starts to pass the requests that pass all checks to h. It does not block. h limits the
+// bodies that it reads; see package intake.
 func (s *Server) Serve(h http.Handler) {
 	s.ServePages(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		if s.checkHost(w, r) && s.checkOrigin(w, r) && s.authorize(w, r) {
-			r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 			h.ServeHTTP(w, r)
 		}
 	}))
@@ -209,83 +181,41 @@ func (s *Server) Serve(h http.Handler) {
 
 // ServePages is like Serve, for a handler that checks requests itself, as the web console does.
 func (s *Server) ServePages(h http.Handler) {
-	s.http.Handler = h
-	for _, l := range s.listeners {
-		s.serving.Go(func() {
-			if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-				select {
-				case s.failed <- fmt.Errorf("listener %s: %w", l.url(), err):
-				default:
-				}
-			}
-		})
+	var sockets []net.Listener
+	for i, l := range s.sockets {
+		var certificates *cert.Store
+		if l.scheme == "https" {
+			certificates = s.certs
+		}
+		accepting := l.Listener
+		if s.cfg.Watch != nil {
+			accepting = s.cfg.Watch(i, accepting, certificates)
+		}
+		if certificates != nil {
+			accepting = tls.NewListener(accepting, certificates.Server())
+		}
+		sockets = append(sockets, accepting)
 	}
-	if s.certs != nil {
-		ctx, stop := context.WithCancel(context.Background())
-		s.stop = stop
-		s.serving.Go(func() { s.reloadCertificates(ctx) })
-	}
+	s.http = listener.ServeHTTP(h, listener.MaxConnections, s.cfg.Log, sockets...)
 }
 
-func (s *Server) reloadCertificates(ctx context.Context) {
-	tick := time.NewTicker(reloadInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if renewed, err := s.certs.Refresh(s.ssl); err != nil {
-			s.cfg.Log.Error("cannot reload the TLS certificates; keeping the previous ones", "error", err)
-		} else if renewed {
-			s.cfg.Log.Info("reloaded the TLS certificates")
-		}
+// Failed delivers an error if a listener stops accepting connections. Before Serve, it returns nil.
+func (s *Server) Failed() <-chan error {
+	if s.http == nil {
+		return nil
 	}
+	return s.http.Failed()
 }
-
-// track enforces maxConnections. It closes the connection that has waited longest for a request, so
-// that idle connections cannot lock other clients out.
-func (s *Server) track(c net.Conn, state http.ConnState) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch state {
-	case http.StateNew, http.StateIdle:
-		s.conns[c] = time.Now()
-	case http.StateActive:
-		s.conns[c] = time.Time{}
-	default:
-		delete(s.conns, c)
-	}
-	if state != http.StateNew || len(s.conns) <= maxConnections {
-		return
-	}
-	for other, since := range s.conns {
-		if !since.IsZero() && since.Before(s.conns[c]) {
-			c = other
-		}
-	}
-	delete(s.conns, c)
-	if secure, ok := c.(*tls.Conn); ok {
-		c = secure.NetConn() // closing the TLS layer may block
-	}
-	_ = c.Close()
-}
-
-// Failed delivers an error if a listener stops accepting connections.
-func (s *Server) Failed() <-chan error { return s.failed }
 
 // Close closes the listeners, and waits for running requests until ctx ends.
-func (s *Server) Close(ctx context.Context) (err error) {
-	s.stop()
-	if s.http.Shutdown(ctx) != nil {
-		err = s.http.Close()
+func (s *Server) Close(ctx context.Context) error {
+	if s.http != nil {
+		return s.http.Shutdown(ctx)
 	}
-	for _, l := range s.listeners {
-		_ = l.Close() // Shutdown has closed it if it was served
+	for _, l := range s.sockets {
+		_ = l.Close() // nothing has been served
 	}
-	s.serving.Wait()
-	return err
+	return nil
 }
 
 // reject writes an error in the format that Connect and the registry share. It returns false.

@@ -71,7 +71,7 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 	typed := r.Value("_name")
 	if step != "" { // the preview carries the form in one field, so that no value is altered
 		var err error
-		if r.Form, err = url.ParseQuery(r.Form.Get("_form")); err != nil {
+		if r.Form, err = url.ParseQuery(r.Form.Get(previewedForm)); err != nil {
 			return Errorf(http.StatusBadRequest, "Invalid form: %w", err)
 		}
 	}
@@ -192,7 +192,7 @@ func (c Change) showPreview(w http.ResponseWriter, r *Request, p *Plan, problem 
 		Crumbs: p.Crumbs,
 		Lead:   "Nothing changes until you confirm.",
 		Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
-			ui.Hidden("_form", r.Form.Encode()), ui.Hidden("_plan", p.digest()), fields, footer),
+			ui.Hidden(previewedForm, r.Form.Encode()), ui.Hidden("_plan", p.digest()), fields, footer),
 	})
 	return nil
 }

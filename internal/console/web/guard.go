@@ -4,17 +4,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
-	"net/url"
-	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
-const (
-	maxBodyBytes = 8 << 20
-
-	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
-)
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+	"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
 // guard sets the security headers and rejects requests that another site has caused. It reports
 // whether the request still needs a response.
@@ -26,13 +22,9 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
-	r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 
-	// DNS rebinding needs a name that the other site controls, so an IP address is always accepted.
-	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
+	host := listener.Host(r)
 	address, notAddress := netip.ParseAddr(host)
-	listed := func(name string) bool { return name == "*" || strings.EqualFold(name, host) }
-	origin := r.Header.Get("Origin")
 	site := r.Header.Get("Sec-Fetch-Site")
 
 	// A link from another site may open a page: a GET changes nothing, and that site cannot read it.
@@ -44,14 +36,12 @@ func (s *Server) guard(w http.ResponseWriter, r *http.Request) bool {
 	// A proxy on the same host would open a console that is meant for local users to the network.
 	case s.cfg.Direct && (isProxied(r) || notAddress == nil && !address.IsLoopback()):
 		problem = "The web console is off for requests through a proxy. To turn it on, set ottla.console.enable=true"
-	case notAddress != nil && !listed("localhost") && !slices.ContainsFunc(s.cfg.Hosts, listed):
+	case !listener.AllowsHost(s.cfg.Hosts, host):
 		problem = fmt.Sprintf("Host %.255q is not allowed: add it to ottla.console.allowed.hosts or --allowed-hosts",
 			host)
-	// Without TLS here, the page may still be https://, behind a proxy that terminates TLS.
-	case origin != "" && !strings.EqualFold(origin, "https://"+r.Host) &&
-		(r.TLS != nil || !strings.EqualFold(origin, "http://"+r.Host)):
+	case listener.CrossOrigin(r):
 		problem = fmt.Sprintf("Origin %.255q is not allowed: the console accepts requests only from its own pages",
-			origin)
+			r.Header.Get("Origin"))
 	// same-site is another port of this host, or a sibling domain; neither is the console.
 	case (site == "cross-site" || site == "same-site") && !link:
 		problem = "Cross-site request is not allowed: the console accepts requests only from its own pages"

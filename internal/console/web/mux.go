@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/sys/intake"
 )
 
 const (
@@ -112,7 +113,9 @@ func (m *Mux) handle(pattern string, timeout time.Duration, serve func(http.Resp
 			conn:     conn,
 		}
 
-		if err = r.parse(); err == nil {
+		ticket := s.forms.Enter()
+		defer ticket.Release()
+		if err = r.parse(ticket); err == nil {
 			// The body has been read, and the listener's read deadline would cancel a long request.
 			_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 			r.auditRequest()
@@ -126,9 +129,9 @@ func (m *Mux) handle(pattern string, timeout time.Duration, serve func(http.Resp
 }
 
 // parse reads the form and checks the CSRF token.
-func (r *Request) parse() error {
-	if err := r.http.ParseForm(); err != nil {
-		return Errorf(http.StatusBadRequest, "Invalid form (the limit is %d MiB): %w", maxBodyBytes>>20, err)
+func (r *Request) parse(ticket *intake.Ticket) error {
+	if err := readForm(r.http, ticket); err != nil {
+		return Errorf(intake.StatusOf(err), "Cannot accept the form: %w", err)
 	}
 	r.Form = r.http.Form
 

@@ -24,6 +24,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/sys/intake"
 )
 
 // Config configures a Server.
@@ -77,6 +78,7 @@ type Server struct {
 	pages    []string // the patterns of pages and changes; see Pages
 	routes   []string // all patterns of mux
 	assets   map[string]asset
+	forms    *intake.Gate
 
 	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
@@ -92,6 +94,7 @@ func New(cfg Config, sections func() []Section) *Server {
 	cfg.Idle = cmp.Or(cfg.Idle, 30*time.Second)
 	cfg.Recheck = cmp.Or(cfg.Recheck, time.Minute)
 	s := &Server{cfg: cfg, list: sections}
+	s.forms = intake.NewGate(intake.Limits{Size: maxFormBytes, Memory: formMemory})
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }

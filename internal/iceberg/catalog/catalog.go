@@ -24,6 +24,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
@@ -64,6 +65,7 @@ func (cfg Config) Validate() error {
 // A Catalog is an instance of the catalog. Its methods are safe for concurrent use.
 type Catalog struct {
 	cfg     Config
+	gate    *intake.Gate
 	running context.Context // ends when the catalog closes
 	stop    context.CancelFunc
 	watcher sync.WaitGroup
@@ -83,6 +85,7 @@ func Start(cfg Config) (*Catalog, error) {
 		return nil, err
 	}
 	c := &Catalog{cfg: cfg, opening: make(chan struct{}, 1)}
+	c.gate = intake.NewGate(intake.Limits{Size: maxBodyBytes, Memory: bodyMemory})
 	c.running, c.stop = context.WithCancel(context.Background())
 	c.watcher.Go(c.watch)
 	return c, nil

@@ -191,7 +191,7 @@ func TestNamespaces(t *testing.T) {
 	}
 	c.expect("POST "+all, `{"namespace":["big"],"properties":{"k":"`+strings.Repeat("v", maxRecordBytes)+`"}}`,
 		400, "the limit is")
-	c.expect("POST "+all, strings.Repeat(" ", maxBodyBytes+1), 413, "more than")
+	c.expect("POST "+all, strings.Repeat(" ", maxBodyBytes+1), 413, "larger than")
 
 	const nested = all + "/a%1Fb%2Fc%20d"
 	c.expect("GET "+all+"?parent=a", "", 200, `"namespaces":[["a","b/c d"]]`)

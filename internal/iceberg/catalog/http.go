@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -15,13 +13,22 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/sys/intake"
 )
 
 const (
 	maxBodyBytes = 16 << 20
+	// bodyMemory is what a request of any size may take. It is enough for a table of 30,000 columns.
+	bodyMemory = 64 << 20
 	// purgeTimeout replaces the timeout of a request that deletes a table's files.
 	purgeTimeout = time.Hour
 )
+
+// bodyWeights are dominated by an iceberg.Update, the largest struct that an object decodes to, and by the copies of
+// a table's metadata that are encoded for its file and for the response.
+func bodyWeights() intake.Weights {
+	return intake.Weights{Bytes: 12, Objects: 600, Elements: 350, Members: 400}
+}
 
 // members is a JSON object.
 type members = map[string]any
@@ -32,6 +39,7 @@ type request struct {
 	session  *session
 	by       caller
 	response http.Header
+	ticket   *intake.Ticket
 }
 
 // An endpoint returns the body of the response, or nil for a response without one.
@@ -71,6 +79,8 @@ func (c *Catalog) Handler() http.Handler {
 		timeout := c.cfg.Timeout
 		if isPurge(r) {
 			timeout = purgeTimeout
+			// The listener's own deadline is shorter. Without a listener, there is none to extend.
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(purgeTimeout + time.Minute))
 		}
 		ctx, cancel := c.limitTo(r.Context(), timeout)
 		defer cancel()
@@ -98,7 +108,8 @@ func withSpaces(r *http.Request) *http.Request {
 
 func (c *Catalog) serve(handle endpoint) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		q := request{Request: r, response: w.Header()}
+		q := request{Request: r, response: w.Header(), ticket: c.gate.Enter()}
+		defer q.ticket.Release()
 		var body any
 		var err error
 		q.by, err = c.authenticate(r)
@@ -163,9 +174,12 @@ func (c *Catalog) respondError(w http.ResponseWriter, r *http.Request, err error
 }
 
 func (r request) decode(body any) error {
-	data, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes+1))
-	if len(data) > maxBodyBytes || errors.As(err, new(*http.MaxBytesError)) {
-		return fail(errTooLarge, "the request has more than %d bytes", maxBodyBytes)
+	data, err := r.ticket.ReadJSON(r.Request, bodyWeights())
+	switch intake.StatusOf(err) {
+	case http.StatusRequestEntityTooLarge:
+		return fail(errTooLarge, "%w", err)
+	case http.StatusServiceUnavailable:
+		return fail(iceberg.ErrUnavailable, "%w", err)
 	}
 	if err == nil {
 		err = json.Unmarshal(data, body)

@@ -16,9 +16,10 @@ import (
 
 // A session is a topic and a warehouse that were found to belong together.
 type session struct {
-	store     *store
-	warehouse *warehouse
-	log       *slog.Logger
+	store       *store
+	warehouse   *warehouse
+	log         *slog.Logger
+	checkpoints checkpointWriter
 }
 
 // A lossError means that a session must not be used any longer.
@@ -168,7 +169,7 @@ func (s *session) verify(ctx context.Context) error {
 	case known.Sequence > h.Sequence:
 		return lossf("it ends at change %d, but there were %d", h.Sequence, known.Sequence)
 	case known.Sequence < h.Sequence:
-		return s.warehouse.setCheckpoint(ctx, checkpoint{ID: h.ID, Sequence: h.Sequence})
+		return s.checkpoints.advance(ctx, s.warehouse, known, checkpoint{ID: h.ID, Sequence: h.Sequence})
 	}
 	return nil
 }
@@ -217,5 +218,5 @@ func (s *session) leave(ctx context.Context, cause error) error {
 	if next.Sequence == known.Sequence && next.Lost == "" {
 		return nil
 	}
-	return s.warehouse.setCheckpoint(ctx, next)
+	return s.warehouse.setLastCheckpoint(ctx, next)
 }

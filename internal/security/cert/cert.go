@@ -3,7 +3,8 @@
 //
 // A Store holds the last valid state of the files and properties. Refresh reloads them, and keeps
 // the previous state if the new one is invalid. Every handshake uses the Store's current state, so
-// renewing certificates needs no restart and does not affect open connections.
+// renewing certificates needs no restart and does not affect open connections. A node calls Refresh
+// for its Kafka listeners, whose properties can change too. All other servers and clients use Follow.
 //
 // Files may be PEM (key and chain together, or certificates only), PKCS#12, or Java's older JKS and
 // JCEKS formats. As in Java, the format is detected from the contents: since Java 9, most files
@@ -19,7 +20,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -41,6 +42,10 @@ type Store struct {
 	listener string
 	current  atomic.Pointer[material]
 	failure  atomic.Pointer[error] // why the inputs last read are not in use; nil if they are
+
+	followed *config.Config // the listener's settings, if the Store refreshes itself
+	log      *slog.Logger   // of those refreshes
+	anyOwner bool           // a new certificate may have any subject and names
 
 	mu sync.Mutex // serializes Refresh
 	// seen is the digest of the inputs last read, valid or not. It is guarded by mu.
@@ -77,16 +82,19 @@ func Open(fs vfs.FS, settings *config.Config, listener string) (*Store, error) {
 func (s *Store) Refresh(settings *config.Config) (renewed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own := settings.For(s.listener, "")
+	return s.refreshLocked(settings.For(s.listener, ""))
+}
+
+func (s *Store) refreshLocked(own *config.Config) (renewed bool, err error) {
 	in, err := s.read(own)
 	if err != nil && s.current.Load() == nil {
 		return false, err
 	}
-	if sum := in.sum(own, err); sum == s.seen {
+	sum := in.sum(own, err)
+	if sum == s.seen {
 		return false, nil
-	} else {
-		s.seen = sum
 	}
+	s.seen = sum
 	var m *material
 	if err == nil {
 		m, err = s.next(own, &in)
@@ -116,7 +124,7 @@ func (s *Store) next(own *config.Config, in *inputs) (*material, error) {
 	if err != nil {
 		return nil, err
 	}
-	if old := s.current.Load(); old != nil {
+	if old := s.current.Load(); old != nil && !s.anyOwner {
 		if err := sameOwners(own, old.chains, m.chains); err != nil {
 			return nil, ownerError{err}
 		}
@@ -131,14 +139,13 @@ type ownerError struct{ error }
 func (s *Store) Server() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.current.Load().server, nil },
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.latest().server, nil },
 	}
 }
 
 // Client returns the TLS configuration for one connection to the same listener on another node.
 func (s *Store) Client(host string) *tls.Config {
-	m := s.current.Load()
-	c := m.client.Clone()
+	c := s.latest().client.Clone()
 	c.ServerName = host
 	return c
 }
@@ -171,22 +178,6 @@ func (s *Store) Leaf() *x509.Certificate {
 // Skipped returns an error for each entry of the keystore and truststore that is not used
 // because its algorithm or encoding is not supported.
 func (s *Store) Skipped() []error { return s.current.Load().skipped }
-
-// HTTPSClient returns the TLS configuration for an OAuth endpoint from the ssl.* options of a
-// JAAS login module. As in Kafka, the server's host name is always verified.
-func HTTPSClient(fs vfs.FS, options map[string]string) (*tls.Config, error) {
-	options = maps.Clone(options)
-	delete(options, string(config.SSLEndpointIdentificationAlgorithm))
-	settings, err := config.ClientSSL(options)
-	if err != nil {
-		return nil, err
-	}
-	s, err := Open(fs, settings, "")
-	if err != nil {
-		return nil, err
-	}
-	return s.Client(""), nil
-}
 
 // inputs holds the raw contents of a Store's keystore and truststore.
 type inputs struct {

@@ -41,8 +41,9 @@ type stored struct {
 }
 
 // Parts returns the state of the certificates that connections depend on: those that the listener presents, their
-// issuers, and the CAs of its clients. It does no I/O.
+// issuers, and the CAs of its clients. It never waits long for I/O.
 func (s *Store) Parts(now time.Time) (parts []condition.Part) {
+	s.catchUp()
 	m := s.current.Load()
 	var listed []*x509.Certificate
 	add := func(c stored, required bool) {

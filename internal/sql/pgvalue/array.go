@@ -119,13 +119,14 @@ func flatten(array value.Value, element Type) (lengths []int64, items []value.Va
 
 // arrayReader reads a binary array. It allocates only for elements that are present, whatever the header claims.
 type arrayReader struct {
+	size    int // of the whole array
 	rest    []byte
 	element Type
 	err     error
 }
 
 func decodeBinaryArray(data []byte, element Type) (value.Value, error) {
-	r := &arrayReader{rest: data, element: element}
+	r := &arrayReader{size: len(data), rest: data, element: element}
 	dimensions := r.int32()
 	r.int32() // whether an element is NULL
 	elementOID := uint32(r.int32())
@@ -185,6 +186,9 @@ func (r *arrayReader) appendDimension(dst []byte, lengths []int) []byte {
 			dst = r.appendDimension(dst, lengths[1:])
 		} else {
 			dst = value.AppendTyped(dst, r.nextElement())
+		}
+		if r.err == nil {
+			r.err = CheckGrowth(r.size, len(dst))
 		}
 	}
 	return append(dst, ']')

@@ -20,6 +20,23 @@ var (
 	errNotFinite = sqlstate.Errorf(sqlstate.NumericValueOutOfRange, "NaN and Infinity are not supported")
 )
 
+// A value can be much larger than its text: the numeric 1e999 has a thousand digits.
+const (
+	maxGrowth = 4
+	// freeGrowth is the size to which parameters may grow however short they are.
+	freeGrowth = 4 << 20
+)
+
+// CheckGrowth returns an error if parameters have grown out of proportion while they were decoded. Both sizes are in
+// bytes.
+func CheckGrowth(sent, decoded int) error {
+	if limit := max(maxGrowth*sent, freeGrowth); decoded > limit {
+		return sqlstate.Errorf(sqlstate.ProgramLimitExceeded,
+			"parameters too large: %d bytes decode to more than %d, which is the limit for that size", sent, limit)
+	}
+	return nil
+}
+
 // Decode reads a parameter that is not NULL. The result does not refer to data.
 func Decode(data []byte, t Type, format Format) (value.Value, error) {
 	switch {
@@ -68,35 +85,62 @@ func parse(text string, t Type) (value.Value, error) {
 		return v, nil
 	case t.OID == pgtype.TimestampOID:
 		return value.ParseLocalTime(text)
-	case t.OID == pgtype.JSONArrayOID, t.OID == pgtype.JSONBArrayOID, t.OID == pgtype.TimestampArrayOID:
-		return parseElements(text, t.element())
+	case t.Kind == value.Array:
+		return parseArray(text, t)
 	}
 	// A length or precision belongs to the column, and must not truncate what is compared with it.
 	return value.CastTo(value.String(text), t.Unsized())
 }
 
-// parseElements reads an array whose elements a cast from text would read in another way than parse does.
-func parseElements(text string, element Type) (value.Value, error) {
-	texts, err := value.CastTo(value.String(text), value.ArrayOf(value.TypeText()))
-	if err != nil {
-		return texts, err
+// parseArray is the cast of a text to an array, which stops at the limit of CheckGrowth.
+func parseArray(text string, t Type) (value.Value, error) {
+	untyped := value.Type{Kind: value.Array} // a cast to it leaves the elements as they are
+	items, err := value.CastTo(value.String(text), untyped)
+	if err == nil {
+		err = CheckGrowth(len(text), len(items.S))
 	}
-	array := []byte{'['}
+	if err != nil {
+		return value.Value{}, err
+	}
+	array, err := appendElements(nil, items, t, len(text))
+	return value.Value{Kind: value.Array, S: string(array)}, err
+}
+
+// appendElements appends a dimension of an array of type t, whose text has the size sent.
+func appendElements(dst []byte, items value.Value, t Type, sent int) (_ []byte, err error) {
+	dst = append(dst, '[')
 	separator := ""
-	for it := texts.Items(); it.Next(); separator = "," {
-		item := it.Value()
-		if item.Kind == value.Array {
-			item, err = parseElements(item.S, element)
-		} else if !item.IsNull() {
-			item, err = parse(item.S, element)
+	for it := items.Items(); it.Next(); separator = "," {
+		dst = append(dst, separator...)
+		if item := it.Value(); item.Kind == value.Array {
+			dst, err = appendElements(dst, item, t, sent)
+		} else {
+			item, err = parseElement(item, t)
+			dst = value.AppendTyped(dst, item)
+		}
+		if err == nil {
+			err = CheckGrowth(sent, len(dst))
 		}
 		if err != nil {
-			return item, err
+			return nil, err
 		}
-		array = append(array, separator...)
-		array = value.AppendTyped(array, item)
 	}
-	return value.Value{Kind: value.Array, S: string(append(array, ']'))}, nil
+	return append(dst, ']'), nil
+}
+
+func parseElement(item value.Value, array Type) (value.Value, error) {
+	switch {
+	case item.IsNull():
+		return item, nil
+	// A cast from text would read these in another way than parse does.
+	case array.OID == pgtype.JSONArrayOID, array.OID == pgtype.JSONBArrayOID, array.OID == pgtype.TimestampArrayOID:
+		text, err := value.CastTo(item, value.TypeText())
+		if err != nil {
+			return text, err
+		}
+		return parse(text.S, array.element())
+	}
+	return value.CastTo(item, array.Unsized().Element())
 }
 
 // decodeFixed reads a binary value that has the size of its type.

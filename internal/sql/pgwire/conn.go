@@ -15,6 +15,8 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/intake"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 // The types of a client's messages.
@@ -39,7 +41,8 @@ const (
 type conn struct {
 	transport
 	server *Server
-	raw    net.Conn // the socket below any TLS
+	raw    net.Conn       // the socket below any TLS
+	ticket *intake.Ticket // of the current message
 	pid    uint32
 	secret [secretSize]byte
 
@@ -64,6 +67,7 @@ func newConn(s *Server, socket net.Conn) *conn {
 		transport:  newTransport(socket),
 		server:     s,
 		raw:        socket,
+		ticket:     s.messages.Enter(),
 		statements: map[string]*statement{},
 		portals:    map[string]*portal{},
 		tx:         transaction{status: idle},
@@ -100,6 +104,7 @@ func (c *conn) shutDown() {
 }
 
 func (c *conn) close() {
+	c.ticket.Release()
 	c.closePortals(func(*portal) bool { return true })
 	c.server.remove(c)
 	c.socket.Close()
@@ -140,22 +145,50 @@ func (c *conn) handleMessages() error {
 		if err := c.handle(kind, body); err != nil {
 			return err
 		}
+		c.ticket.Release()
 	}
 	return io.EOF
 }
 
 func (c *conn) nextMessage() (kind byte, body []byte, err error) {
 	if c.tx.status == idle {
-		return c.readMessage(maxMessage)
+		return c.readRequest()
 	}
 	if timeout := c.settings.duration(idleInTransactionTimeout); timeout > 0 {
 		c.socket.SetReadDeadline(time.Now().Add(timeout))
 		defer c.socket.SetReadDeadline(time.Time{})
 	}
-	kind, body, err = c.readMessage(maxMessage)
+	kind, body, err = c.readRequest()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = sqlstate.Errorf(sqlstate.IdleInTransactionTimeout,
 			"terminating connection due to idle-in-transaction timeout")
+	}
+	return kind, body, err
+}
+
+// readRequest is readMessage after the login, when messages may be large.
+func (c *conn) readRequest() (kind byte, body []byte, err error) {
+	kind, err = c.in.ReadByte()
+	if err != nil {
+		return 0, nil, err
+	}
+	size, err := c.readSize(maxMessage)
+	if err != nil {
+		return 0, nil, err
+	}
+	if size <= flushSize {
+		body, err = c.readSmall(size)
+		return kind, body, err
+	}
+	// A client that stalls must not keep its share of the budget.
+	c.socket.SetReadDeadline(time.Now().Add(listener.RequestTimeout))
+	defer c.socket.SetReadDeadline(time.Time{})
+	body, err = c.ticket.Read(c.in, int64(size))
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		err = protocolError("the message was not complete within %v", listener.RequestTimeout)
+	case errors.As(err, new(*intake.Rejection)):
+		err = sqlstate.With(sqlstate.OutOfMemory, err)
 	}
 	return kind, body, err
 }

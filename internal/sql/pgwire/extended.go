@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/pgvalue"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/intake"
 )
 
 // The objects of Describe and Close.
@@ -86,6 +87,10 @@ func declaredTypes(oids []uint32) ([]value.Type, error) {
 }
 
 func (c *conn) handleBind(body []byte) error {
+	// Parameters take no more than this, because pgvalue.CheckGrowth limits their growth.
+	if err := c.ticket.Admit(c.server.ctx, intake.Ratio*int64(len(body))); err != nil {
+		return sqlstate.With(sqlstate.OutOfMemory, err)
+	}
 	var msg pgproto3.Bind
 	if err := decodeMessage(&msg, body); err != nil {
 		return err
@@ -127,6 +132,7 @@ func decodeParams(s *statement, data [][]byte, f formats) ([]value.Value, error)
 		return nil, err
 	}
 	params := make([]value.Value, len(data))
+	var sent, decoded int
 	for i, param := range data {
 		if param == nil {
 			continue
@@ -136,6 +142,11 @@ func decodeParams(s *statement, data [][]byte, f formats) ([]value.Value, error)
 			return nil, fmt.Errorf("parameter $%d: %w", i+1, err)
 		}
 		params[i] = v
+		sent += len(param)
+		decoded += len(v.S)
+		if err := pgvalue.CheckGrowth(sent, decoded); err != nil {
+			return nil, err
+		}
 	}
 	return params, nil
 }

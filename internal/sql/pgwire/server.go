@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"crypto/tls"
-	"errors"
 	"log/slog"
 	"net"
 	"os"
@@ -16,6 +15,8 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/sys/intake"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 // The defaults of Config.
@@ -32,9 +33,8 @@ const Database = "ottla"
 const (
 	// spareSockets are accepted beyond MaxConnections, so that a full server can still cancel queries and tell a
 	// client why it is rejected.
-	spareSockets  = 128
-	acceptBackoff = 100 * time.Millisecond
-	secretSize    = 4 // of a cancellation key in protocol 3.0
+	spareSockets = 128
+	secretSize   = 4 // of a cancellation key in protocol 3.0
 )
 
 // Config configures a Server.
@@ -71,7 +71,8 @@ type Server struct {
 	ctx      context.Context // ends when the server closes
 	stop     context.CancelCauseFunc
 	serving  sync.WaitGroup
-	sockets  chan struct{} // has an element for each open socket
+	sockets  *listener.Conns
+	messages *intake.Gate
 
 	mu      sync.Mutex
 	conns   map[uint32]*conn // those that have logged in, by process ID
@@ -81,7 +82,7 @@ type Server struct {
 var errShutdown = sqlstate.Errorf(sqlstate.AdminShutdown, "terminating connection: the server is shutting down")
 
 // Serve accepts connections in the background until Close, which also closes the listener.
-func Serve(listener net.Listener, cfg Config) *Server {
+func Serve(socket net.Listener, cfg Config) *Server {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, DefaultMaxConnections)
 	cfg.QueryMemory = cmp.Or(cfg.QueryMemory, DefaultQueryMemory)
 	cfg.QueryTimeout = cmp.Or(cfg.QueryTimeout, DefaultQueryTimeout)
@@ -89,10 +90,11 @@ func Serve(listener net.Listener, cfg Config) *Server {
 	cfg.SpillBytes = cmp.Or(cfg.SpillBytes, DefaultSpillBytes)
 	s := &Server{
 		cfg:      cfg,
-		listener: listener,
+		listener: listener.Persistent(socket, cfg.Log),
 		sessions: sessions{cluster: cfg.Cluster, indexes: cfg.Indexes, shared: map[identity]*sharedSession{}},
 		spill:    spillSpace{dir: cfg.SpillDir, limit: cfg.SpillBytes},
-		sockets:  make(chan struct{}, cfg.MaxConnections+spareSockets),
+		sockets:  listener.NewConns(cfg.MaxConnections + spareSockets),
+		messages: intake.NewGate(intake.Limits{Size: maxMessage, Memory: messageMemory}),
 		conns:    map[uint32]*conn{},
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
@@ -114,26 +116,14 @@ func (s *Server) Close() error {
 func (s *Server) accept() {
 	for {
 		socket, err := s.listener.Accept()
-		if errors.Is(err, net.ErrClosed) || err != nil && s.ctx.Err() != nil {
+		if err != nil { // the listener is closed
 			return
 		}
-		if err != nil { // such as a lack of file descriptors
-			s.cfg.Log.Warn("cannot accept a PostgreSQL connection", "error", err)
-			select {
-			case <-time.After(acceptBackoff):
-			case <-s.ctx.Done():
-			}
-			continue
-		}
-		select {
-		case s.sockets <- struct{}{}:
-			s.serving.Go(func() {
-				newConn(s, socket).serve()
-				<-s.sockets
-			})
-		default:
-			socket.Close()
-		}
+		s.sockets.Add(socket)
+		s.serving.Go(func() {
+			defer s.sockets.Remove(socket)
+			newConn(s, socket).serve()
+		})
 	}
 }
 
@@ -152,6 +142,7 @@ func (s *Server) admit(c *conn) error {
 	}
 	_, _ = rand.Read(c.secret[:]) // never fails
 	s.conns[c.pid] = c
+	s.sockets.Set(c.raw, listener.Kept)
 	return nil
 }
 

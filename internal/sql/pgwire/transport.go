@@ -17,6 +17,8 @@ const (
 	lengthSize = 4 // a length counts its own bytes
 
 	maxMessage = 8 << 20
+	// messageMemory is what the parameters of a message of any size may take while they are decoded.
+	messageMemory = 32 << 20
 	// maxLoginMessage limits what a client can send before it has logged in.
 	maxLoginMessage = 10_000
 
@@ -45,7 +47,7 @@ func protocolError(format string, a ...any) error {
 	return sqlstate.Errorf(sqlstate.ProtocolViolation, format, a...)
 }
 
-// readMessage returns the type and body of the next message. The body is valid until the next read.
+// readMessage returns the type and body of the next message of a login. The body is valid until the next read.
 func (t *transport) readMessage(limit int) (kind byte, body []byte, err error) {
 	kind, err = t.in.ReadByte()
 	if err != nil {
@@ -55,34 +57,37 @@ func (t *transport) readMessage(limit int) (kind byte, body []byte, err error) {
 	return kind, body, err
 }
 
-// readBody reads a length and that many bytes. Memory grows only with the bytes that arrive.
+// readBody reads a length and that many bytes. The limit must be small.
 func (t *transport) readBody(limit int) ([]byte, error) {
-	header, err := t.in.Peek(lengthSize)
+	size, err := t.readSize(limit)
 	if err != nil {
 		return nil, err
+	}
+	return t.readSmall(size)
+}
+
+// readSize reads the length of a message, and returns the size of its body.
+func (t *transport) readSize(limit int) (int, error) {
+	header, err := t.in.Peek(lengthSize)
+	if err != nil {
+		return 0, err
 	}
 	length := int64(binary.BigEndian.Uint32(header))
 	_, _ = t.in.Discard(lengthSize) // they are buffered
 	if length < lengthSize {
-		return nil, protocolError("invalid message length %d", length)
+		return 0, protocolError("invalid message length %d", length)
 	}
 	if length > int64(limit) {
-		return nil, protocolError("message too large: %d bytes; the limit is %d", length, limit)
+		return 0, protocolError("message too large: %d bytes; the limit is %d", length, limit)
 	}
-	body := t.body[:0]
-	for missing := int(length) - lengthSize; missing > 0; {
-		start := len(body)
-		step := min(missing, max(start, readBufferSize))
-		body = slices.Grow(body, step)[:start+step]
-		if _, err := io.ReadFull(t.in, body[start:]); err != nil {
-			return nil, err
-		}
-		missing -= step
-	}
-	if cap(body) <= flushSize {
-		t.body = body
-	}
-	return body, nil
+	return int(length) - lengthSize, nil
+}
+
+// readSmall reads a body into the buffer that the connection keeps.
+func (t *transport) readSmall(size int) ([]byte, error) {
+	t.body = slices.Grow(t.body[:0], size)[:size]
+	_, err := io.ReadFull(t.in, t.body)
+	return t.body, err
 }
 
 // send queues a message.

@@ -9,13 +9,14 @@ package remote
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
+
+	"ottla.dev/ottla/internal/security/cert"
 )
 
 // ForwardedHeader marks every request to the Java cluster. An Ottla worker rejects a request that has
@@ -30,7 +31,7 @@ const idleTimeout = 20 * time.Second
 type Config struct {
 	URLs           []string // without a trailing slash or credentials
 	User, Password string
-	TLS            *tls.Config
+	TLS            *cert.Store   // nil for the system's roots
 	Timeout        time.Duration // of Read, for each URL
 }
 
@@ -79,7 +80,11 @@ func HadNoEffect(err error) bool {
 
 // New returns a client. It opens no connection yet.
 func New(cfg Config) *Cluster {
-	return &Cluster{cfg: cfg, transport: &http.Transport{TLSClientConfig: cfg.TLS, IdleConnTimeout: idleTimeout}}
+	transport := &http.Transport{IdleConnTimeout: idleTimeout}
+	if cfg.TLS != nil {
+		cfg.TLS.Secure(transport)
+	}
+	return &Cluster{cfg: cfg, transport: transport}
 }
 
 // Close closes the idle connections.

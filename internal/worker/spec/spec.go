@@ -188,8 +188,16 @@ func (s *Spec) parseSteps(plugins connect.Plugins) {
 	}
 }
 
+// maxAliases limits the transforms, the predicates and the groups of topics. Each adds the properties of a plugin.
+const maxAliases = 500
+
 func (s *Spec) aliases(property string) (unique []string) {
-	for _, alias := range s.Common.List(property) {
+	all := s.Common.List(property)
+	if len(all) > maxAliases {
+		s.Fail(property, "has %d aliases, and the limit is %d", len(all), maxAliases)
+		return nil
+	}
+	for _, alias := range all {
 		if slices.Contains(unique, alias) {
 			s.Fail(property, "duplicate alias %q", alias)
 		} else {

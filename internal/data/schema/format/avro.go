@@ -59,6 +59,20 @@ func ParseAvro(text string, deps []Dependency) (*Avro, error) {
 type avroParser struct {
 	named     map[string]*Avro
 	importing bool
+	nameBytes int // see qualify
+}
+
+// maxAvroNameBytes limits the full names that a schema defines and uses. Each repeats its namespace.
+const maxAvroNameBytes = 4 << 20
+
+// qualify returns a full name, and counts it against maxAvroNameBytes.
+func (p *avroParser) qualify(name, namespace string) (string, error) {
+	full := qualify(name, namespace)
+	p.nameBytes += len(full)
+	if p.nameBytes > maxAvroNameBytes {
+		return "", fmt.Errorf("schema too large: its full names have more than %d bytes", maxAvroNameBytes)
+	}
+	return full, nil
 }
 
 func (p *avroParser) parseText(text string) (*Avro, error) {
@@ -104,7 +118,11 @@ func (p *avroParser) parse(v any, namespace string) (*Avro, error) {
 		if avroPrimitive(v) {
 			return &Avro{Type: v}, nil
 		}
-		if a := cmp.Or(p.named[qualify(v, namespace)], p.named[v]); a != nil {
+		full, err := p.qualify(v, namespace)
+		if err != nil {
+			return nil, err
+		}
+		if a := cmp.Or(p.named[full], p.named[v]); a != nil {
 			return a, nil
 		}
 		return nil, fmt.Errorf("undefined type %q; define it first, or add a reference", v)
@@ -176,7 +194,9 @@ func (p *avroParser) define(a *Avro, o Object, namespace string) (err error) {
 	if s, ok := o.Get("namespace").(string); ok {
 		namespace = s
 	}
-	a.Name = qualify(o.String("name"), namespace)
+	if a.Name, err = p.qualify(o.String("name"), namespace); err != nil {
+		return err
+	}
 	a.Doc = o.String("doc")
 	a.imported = p.importing
 	namespace, name := SplitName(a.Name)
@@ -191,7 +211,9 @@ func (p *avroParser) define(a *Avro, o Object, namespace string) (err error) {
 		return err
 	}
 	for i, alias := range a.Aliases {
-		a.Aliases[i] = qualify(alias, namespace)
+		if a.Aliases[i], err = p.qualify(alias, namespace); err != nil {
+			return err
+		}
 	}
 	switch a.Type {
 	case "enum":

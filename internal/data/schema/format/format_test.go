@@ -222,6 +222,7 @@ func TestInvalidSchemas(t *testing.T) {
 			"not among the schema's references",
 		},
 		{TypeJSON, `{"allOf":[` + strings.Repeat("{},", maxJSONObjects) + `{}]}`, "too large"},
+		{TypeJSON, `{"pattern":"` + strings.Repeat("a{999}", 500) + `"}`, "pattern too large"},
 		{TypeJSON, `{"type":"text"}`, "type"},
 		{TypeJSON, `{"maximum":1e999999}`, "out of range"},
 		{TypeAvro, strings.Repeat("[", 5000), "levels deep"},

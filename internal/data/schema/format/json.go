@@ -3,8 +3,6 @@ package format
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"regexp/syntax"
 	"strings"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
@@ -31,7 +29,7 @@ func ParseJSON(text string, deps []Dependency) (*JSON, error) {
 	c := jsonschema.NewCompiler()
 	c.DefaultDraft(jsonschema.Draft7)
 	c.UseLoader(loader)
-	c.UseRegexpEngine(compilePattern)
+	c.UseRegexpEngine(new(patterns).parse)
 	compiled, err := c.Compile(jsonBase + rootFile)
 	if err != nil {
 		return nil, err
@@ -89,23 +87,6 @@ func countObjects(v any) (n int) {
 		}
 	}
 	return n
-}
-
-// opaquePattern is a pattern with syntax that Go lacks, such as lookahead. It can be compared with
-// another pattern, but not matched.
-type opaquePattern string
-
-func (p opaquePattern) MatchString(string) bool { return true }
-func (p opaquePattern) String() string          { return string(p) }
-
-func compilePattern(expr string) (jsonschema.Regexp, error) {
-	re, err := regexp.Compile(expr)
-	e := new(syntax.Error)
-	if errors.As(err, &e) && e.Code != syntax.ErrMissingParen && e.Code != syntax.ErrMissingBracket &&
-		e.Code != syntax.ErrUnexpectedParen {
-		return opaquePattern(expr), nil
-	}
-	return re, err
 }
 
 // Text returns the schema without white space. Normalization sorts the members of its objects.

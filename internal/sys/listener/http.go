@@ -1,0 +1,84 @@
+package listener
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// The limits of an HTTP listener.
+const (
+	MaxConnections = 1024
+	MaxHeaderBytes = 32 << 10
+
+	headerTimeout   = 10 * time.Second // also of a TLS handshake
+	responseTimeout = 2 * time.Minute  // longer than any service takes for a request; a stream sets its own
+	idleTimeout     = 2 * time.Minute
+)
+
+// HTTP serves one handler on a set of sockets.
+type HTTP struct {
+	server  *http.Server
+	conns   *Conns
+	serving sync.WaitGroup
+	failed  chan error
+}
+
+// ServeHTTP serves h in the background until Close, with at most maxConnections on all sockets together. A socket may
+// be one of tls.NewListener or of OptionalTLS.
+func ServeHTTP(h http.Handler, maxConnections int, log *slog.Logger, sockets ...net.Listener) *HTTP {
+	s := &HTTP{conns: NewConns(maxConnections), failed: make(chan error, len(sockets))}
+	s.server = &http.Server{
+		Handler:           withOptionalTLS(h),
+		ConnContext:       rememberOptionalTLS,
+		ConnState:         s.track,
+		MaxHeaderBytes:    MaxHeaderBytes,
+		ReadHeaderTimeout: headerTimeout,
+		ReadTimeout:       RequestTimeout,
+		WriteTimeout:      responseTimeout,
+		IdleTimeout:       idleTimeout,
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+	}
+	for _, socket := range sockets {
+		s.serving.Go(func() {
+			if err := s.server.Serve(Persistent(socket, log)); !errors.Is(err, http.ErrServerClosed) {
+				s.failed <- fmt.Errorf("listener %s: %w", socket.Addr(), err)
+			}
+		})
+	}
+	return s
+}
+
+// track is called for a new connection before the server accepts the next one.
+func (s *HTTP) track(conn net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateNew:
+		s.conns.Add(conn)
+	case http.StateActive:
+		s.conns.Set(conn, Busy)
+	case http.StateIdle:
+		s.conns.Set(conn, Waiting)
+	default:
+		s.conns.Remove(conn)
+	}
+}
+
+// Failed delivers an error if a socket stops accepting connections before Close.
+func (s *HTTP) Failed() <-chan error { return s.failed }
+
+// Shutdown closes the sockets, waits for the running requests until ctx ends, and then closes all connections.
+func (s *HTTP) Shutdown(ctx context.Context) error {
+	_ = s.server.Shutdown(ctx) // Close ends what remains
+	return s.Close()
+}
+
+// Close closes the sockets and all connections.
+func (s *HTTP) Close() error {
+	defer s.serving.Wait()
+	return s.server.Close()
+}
