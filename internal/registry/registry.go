@@ -88,7 +88,7 @@ func parseSettings(props map[string]string) (settings, error) {
 		mutableMode:    flag("mode.mutability", "true"),
 		skipValidation: flag("kafkastore.topic.skip.validation", "false"),
 	}
-	if text("kafkastore.topic.replication.factor", "") != "" {
+	if strings.TrimSpace(props["kafkastore.topic.replication.factor"]) != "" {
 		s.replicas = number("kafkastore.topic.replication.factor", "", 1<<15-1)
 	}
 	if !validLevel(s.level) {

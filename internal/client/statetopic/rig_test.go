@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -72,20 +73,35 @@ func (r *rig) options() []kgo.Opt {
 	return []kgo.Opt{kgo.SeedBrokers(r.seed), kgo.Dialer(dial), kgo.DisableClientMetrics()}
 }
 
-// A lossyConn delivers an EndTxn request, but reports an error that the client does not retry.
+// A lossyConn can hide that a commit has succeeded. A client gets such an error if it repeats the request after a lost
+// response, and another instance has taken the transactional ID by then.
 type lossyConn struct {
 	net.Conn
 	rig *rig
+	// untilCode is the number of bytes up to the end of the error code that is to be replaced.
+	untilCode atomic.Int32
 }
 
 func (c *lossyConn) Write(request []byte) (int, error) {
-	const keyAt = 4
-	n, err := c.Conn.Write(request)
-	if kmsg.Key(binary.BigEndian.Uint16(request[keyAt:])) != kmsg.EndTxn || !c.rig.loseCommit.Swap(false) {
-		return n, err
+	const (
+		keyAt   = 4
+		codeEnd = 15 // after the size, the correlation ID, the header's tags, the throttle time and the code
+	)
+	if kmsg.Key(binary.BigEndian.Uint16(request[keyAt:])) == kmsg.EndTxn && c.rig.loseCommit.Swap(false) {
+		c.untilCode.Store(codeEnd)
 	}
-	_, _ = c.Read(make([]byte, 1)) // the response has been sent
-	return 0, errors.New("the response is lost")
+	return c.Conn.Write(request)
+}
+
+func (c *lossyConn) Read(response []byte) (int, error) {
+	n, err := c.Conn.Read(response)
+	if left := int(c.untilCode.Load()); left > 0 {
+		if left <= n {
+			response[left-1] = byte(kerr.ProducerFenced.Code)
+		}
+		c.untilCode.Add(int32(-n))
+	}
+	return n, err
 }
 
 // Write receives the services' log.
