@@ -46,8 +46,10 @@ func TestServiceOutlastsABrokerThatStopsWhileItConnects(t *testing.T) {
 	broker := startConsoleNode(t, nil).Addr("PLAINTEXT")
 	const always = 1 << 30
 	for drops, wantError := range map[int]bool{maxDrops: false, always: true} {
-		flags := addServiceFlags(new(cobra.Command), slog.LevelInfo)
+		cmd := new(cobra.Command)
+		flags := addServiceFlags(cmd, slog.LevelInfo)
 		props := properties{"bootstrap.servers": dropConnections(t, broker, drops)}
+		noError(t, cmd.ParseFlags([]string{"-b", props["bootstrap.servers"]}))
 		if _, err := flags.reach(t.Context(), cli.Host{Err: io.Discard}, props); (err != nil) != wantError {
 			t.Errorf("after %d closed connections: got %v", drops, err)
 		}
