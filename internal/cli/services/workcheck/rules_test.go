@@ -151,7 +151,7 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 				s.failTask("cannot open postgres://ann:dummy@db/shop\nconnection refused")
 				s.task.Details.Lag = new(int64(3))
 			},
-			[]string{connectorWorks, `task out-0 failed it has failed \(lag 3\): cannot open postgres://ann:\[hidden\]@db/shop; ` +
+			[]string{connectorWorks, `task out-0 failed it has failed \(lag 3\): cannot open postgres://ann:\[hidden\].db/shop; ` +
 				"connection refused .*ottla connect restart out --failed`"},
 		},
 		"warnings and skipped records": {
@@ -239,7 +239,7 @@ func TestQueriesAreJudged(t *testing.T) {
 		{catalog.Progress{State: catalog.Rebalancing}, "failed it is still rebalancing .*"},
 		{
 			catalog.Progress{State: catalog.Failed, LastError: "GET https://sql:dummy@registry/: 401"},
-			`failed it has failed: GET https://sql:\[hidden\]@registry/: 401 .*`,
+			`failed it has failed: GET https://sql:\[hidden\].registry/: 401 .*`,
 		},
 		{
 			catalog.Progress{State: catalog.Failed, LastError: "topic pay, row (id = 7): 1e999 is out of range"},
