@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/test/process"
@@ -45,8 +47,8 @@ func TestHealthNamesEachPartThatBreaks(t *testing.T) {
 			t.Errorf("the cluster has no %s", kind)
 		}
 	}
-	for entry, f := range faults {
-		if f.inject != nil && !slices.Contains(entries, entry) {
+	for entry := range faults {
+		if !slices.Contains(entries, entry) {
 			t.Errorf("the cluster does not list %s", entry)
 		}
 	}
@@ -105,7 +107,7 @@ func partFaults() map[string]partFault {
 		"listener connect":    neverFull,
 		"listener registry":   neverFull,
 		"listener iceberg":    neverFull,
-		"listener postgres":   {impossible: "health does not know its limit of sessions, and a node needs its port to start"},
+		"listener postgres":   {inject: (*secured).leakSession, cause: "connections"},
 
 		"certificate CN=ca": {inject: (*secured).ageCA, cause: "expires at"},
 
@@ -160,6 +162,13 @@ func leak(address func(member) string) func(*secured) func() {
 			}
 		}
 	}
+}
+
+// leakSession takes the only session of the last node's PostgreSQL listener.
+func (c *secured) leakSession() (repair func()) {
+	conn, err := pgx.Connect(c.Context(), "postgres://admin:"+testbed.Password+"@"+c.last().postgres+"/ottla")
+	c.check(err)
+	return func() { c.check(conn.Close(c.Context())) }
 }
 
 func ageCertificate(node int) func(*secured) func() {
@@ -284,7 +293,7 @@ type secured struct {
 
 type member struct {
 	*process.Node
-	internal, connect, registry string
+	internal, connect, registry, postgres string
 }
 
 func (c *secured) last() member { return c.members[nodeCount-1] }
@@ -333,7 +342,7 @@ func startSecured(t *testing.T) *secured {
 		"ottla.backup.key=the key of this test's backups",
 	})
 	for _, n := range nodes {
-		m := member{n, testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)}
+		m := member{n, testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)}
 		c.members = append(c.members, m)
 		c.check(n.Configure(append(nodes.Membership(n, shared...),
 			"listeners=CLIENTS://"+m.Addr+",INTERNAL://"+m.internal+",CONTROLLER://"+m.Controller,
@@ -342,7 +351,7 @@ func startSecured(t *testing.T) *secured {
 			"ottla.connect.listener="+m.connect,
 			"ottla.registry.listener="+m.registry,
 			"ottla.iceberg.listener="+testbed.FreeAddr(t),
-			"ottla.sql.listener="+testbed.FreeAddr(t),
+			"ottla.sql.listener="+m.postgres,
 			"ottla.sql.state.dir="+filepath.Join(n.Dir, "sql"),
 		)...))
 		c.start(m)
@@ -396,7 +405,7 @@ func (c *secured) serviceProperties() []string {
 		"ottla.connect.allowed.paths=" + c.path("files"),
 		"ottla.iceberg.warehouse=file://" + c.path("files/lake"),
 		"ottla.registry.config=" + c.credentials("registry", "kafkastore."),
-		"ottla.sql.config=" + c.credentials("sql", ""),
+		"ottla.sql.config=" + c.credentials("sql", "", "ottla.sql.listener.max.connections=1"),
 	}
 }
 

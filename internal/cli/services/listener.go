@@ -99,18 +99,17 @@ func (k kind) listen(props properties, l launch) (*httpauth.Server, error) {
 		if index > 0 {
 			name += " " + strconv.Itoa(index+1)
 		}
-		return l.watch(name, socket, certificates)
+		return l.watch(socket, node.Watch{Name: name, Certificates: certificates})
 	}
 	return httpauth.Listen(cfg)
 }
 
-// watch adds a listener and its certificates, which may be nil, to the health of the node, if there is one. The
-// server must accept from the result.
-func (l launch) watch(name string, socket net.Listener, certificates *cert.Store) net.Listener {
+// watch adds a listener to the health of the node, if there is one. The server must accept from the result.
+func (l launch) watch(socket net.Listener, w node.Watch) net.Listener {
 	if l.node == nil || l.node.Running == nil {
 		return socket
 	}
-	return l.node.Running.WatchListener(socket, node.Watch{Name: name, Certificates: certificates})
+	return l.node.Running.WatchListener(socket, w)
 }
 
 // notice returns the warning for a service whose callers cannot log in, although it has credentials.

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sql/index"
@@ -82,7 +84,7 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 	if err != nil {
 		return nil, err
 	}
-	s := &sqlListener{server: pgwire.Serve(l.watch("postgres", listener, certificates), cfg), indexes: cfg.Indexes}
+	s := &sqlListener{server: serveWatched(listener, cfg, l, certificates), indexes: cfg.Indexes}
 	at, _ := netip.ParseAddrPort(listener.Addr().String()) // a bound address is valid
 	if cfg.Cluster.Scram == nil && cfg.Cluster.Passwords == nil && !at.Addr().IsLoopback() {
 		s.warning = fmt.Sprintf("anyone who can reach %s may read and write all topics with SQL: "+
@@ -90,6 +92,20 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 		l.log.Warn(s.warning)
 	}
 	return s, nil
+}
+
+// serveWatched starts the server, and makes the node report when it rejects clients for their number.
+func serveWatched(socket net.Listener, cfg pgwire.Config, l launch, certificates *cert.Store) *pgwire.Server {
+	var started atomic.Pointer[pgwire.Server] // the server needs the watched socket, so the watch comes first
+	usage := func() (open, limit int) {
+		if server := started.Load(); server != nil {
+			return server.Usage()
+		}
+		return 0, 0
+	}
+	watched := l.watch(socket, node.Watch{Name: "postgres", Certificates: certificates, Usage: usage})
+	started.Store(pgwire.Serve(watched, cfg))
+	return started.Load()
 }
 
 // sqlIndexes returns a store that holds nothing before the first lookup.

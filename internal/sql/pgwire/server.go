@@ -105,6 +105,13 @@ func Serve(socket net.Listener, cfg Config) *Server {
 // Addr returns the address of the listener.
 func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
+// Usage returns the number of connections that have logged in, and the limit at which further ones are rejected.
+func (s *Server) Usage() (open, limit int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns), s.cfg.MaxConnections
+}
+
 // Close cancels all queries, closes all connections, and waits until they have ended.
 func (s *Server) Close() error {
 	s.stop(errShutdown)
