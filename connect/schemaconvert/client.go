@@ -18,11 +18,21 @@ import (
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
+// A registryHost is a worker, which can reach the registry of its node as the connector's principal.
+type registryHost interface {
+	RegistryTransport(network http.RoundTripper) http.RoundTripper
+}
+
 func newClient(env connect.Env) (*sr.Client, error) {
 	c := env.Config
 	transport := &http.Transport{IdleConnTimeout: 10 * time.Second} // no proxy from the environment
+	var route http.RoundTripper = transport
+	hasCertificate := len(c.WithPrefix("schema.registry.ssl.keystore.")) > 0
+	if host, ok := env.Host.(registryHost); ok && !hasCertificate {
+		route = host.RegistryTransport(transport)
+	}
 	opts := []sr.ClientOpt{sr.UserAgent("ottla"), sr.HTTPClient(&http.Client{
-		Transport: limitedTransport{transport}, Timeout: c.Millis("http.read.timeout.ms"),
+		Transport: limitedTransport{route}, Timeout: c.Millis("http.read.timeout.ms"),
 	})}
 	var urls []string
 	for _, text := range c.List("schema.registry.url") {

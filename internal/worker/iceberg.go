@@ -3,8 +3,10 @@ package worker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 )
@@ -20,6 +22,16 @@ type Catalog interface {
 func (h host) IcebergCatalog(ctx context.Context) (iceberg.Catalog, error) {
 	if h.rt.cfg.Iceberg == nil {
 		return nil, catalog.ErrNoCatalog
+	}
+	if h.rt.cfg.Owners != nil { // no ACLs apply to the local catalog
+		need := httpauth.Permission{Level: httpauth.AlterCluster}
+		switch isAllowed, err := h.allowed(ctx, need); {
+		case err != nil:
+			return nil, fmt.Errorf("%w: cannot check the owner's permissions: %w", iceberg.ErrUnavailable, err)
+		case !isAllowed:
+			return nil, fmt.Errorf("%s is not authorized: the cluster's catalog requires %s of a connector's owner",
+				h.prepared.owner.Principal, need)
+		}
 	}
 	return h.rt.cfg.Iceberg.Local(ctx)
 }

@@ -48,7 +48,8 @@ func (e ottlaEnd) admit(ctx context.Context, config map[string]string) error {
 		return reject(http.StatusBadRequest, "%s; use --config to move the connector with a config that Ottla can run",
 			reason)
 	}
-	return e.accept(ctx, e.name, config)
+	_, err := e.accept(ctx, e.name, config) // a worker with a Java cluster has no owners
+	return err
 }
 
 func (e ottlaEnd) Stop(ctx context.Context) error {
@@ -61,7 +62,7 @@ func (e ottlaEnd) Stop(ctx context.Context) error {
 func (e ottlaEnd) Create(ctx context.Context, config map[string]string) error {
 	return e.write(ctx, func(b *store.Batch) error {
 		b.PutTarget(e.name, store.Stopped) // first, so that no worker sees the config without it
-		b.PutConfig(e.name, config)
+		b.PutConfig(e.name, config, "")
 		return nil
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
@@ -25,6 +26,7 @@ type prepared struct {
 	*spec.Spec
 	name   string
 	redact func(string) string // removes the secrets of the connector and of the worker
+	owner  httpauth.Actor      // whose rights its clients have; with Config.Owners, the zero value gets no client
 }
 
 // prepare resolves and parses a config. It returns an error only if the class is unknown; all else
@@ -200,8 +202,9 @@ func (rt *runtime) env(p *prepared, taskID int, meter *task.Meter) connect.Env {
 }
 
 // validate adds the problems that only files, plugin instances and the other system reveal, and
-// removes secrets from all of them.
+// removes secrets from all of them. It acts for the sender of the request.
 func (rt *runtime) validate(ctx context.Context, p *prepared) {
+	p.owner = httpauth.ActorOf(ctx)
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
 	defer cancel()
 	add := func(err error) {

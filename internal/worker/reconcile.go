@@ -221,11 +221,15 @@ func (w *Worker) attempt(c store.Connector, u store.Unit, g goal) func(context.C
 			return nil // the runner stays idle and only reports its state
 		}
 
+		owner, err := w.tasksOwner(c)
+		if err != nil {
+			return err
+		}
 		if err := w.awaitEarlierTasks(ctx, r, c); err != nil {
 			return err
 		}
 		fenced := func(ctx context.Context) error { return w.checkTasksCurrent(ctx, c) }
-		return r.runTask(ctx, c.Tasks[u.Task], confirm, fenced)
+		return r.runTask(ctx, owner, c.Tasks[u.Task], confirm, fenced)
 	}
 }
 
@@ -299,7 +303,11 @@ func (w *Worker) hasEarlierTask(c store.Connector) bool {
 func (w *Worker) runConnector(
 	ctx context.Context, r *runner, c store.Connector, confirm func(context.Context) error,
 ) error {
-	p, err := r.prepare(c.Config)
+	owner, err := w.configOwner(c)
+	if err != nil {
+		return err
+	}
+	p, err := r.prepare(owner, c.Config)
 	if err != nil {
 		return err
 	}
@@ -331,8 +339,9 @@ func (w *Worker) putTasks(
 ) error {
 	needed := func() bool {
 		now, _ := w.configs.Get(c.Name)
+		_, unowned := w.tasksOwner(now)
 		return now.Revision == c.Revision && now.TargetRevision == c.TargetRevision &&
-			(!now.TasksCurrent() || !sameTasks(now.Tasks, tasks))
+			(!now.TasksCurrent() || !sameTasks(now.Tasks, tasks) || unowned != nil)
 	}
 
 	// Check once without a transaction, which would fence other writers for nothing, and again inside
@@ -340,11 +349,15 @@ func (w *Worker) putTasks(
 	if !needed() {
 		return nil
 	}
+	signature, err := w.signTasks(ctx, c, tasks)
+	if err != nil {
+		return err
+	}
 	return w.update(ctx, func(ctx context.Context, b *store.Batch) error {
 		if !needed() {
 			return nil
 		}
-		b.PutTasks(c.Name, tasks)
+		b.PutTasks(c.Name, tasks, signature)
 		return confirm(ctx) // an error discards the batch, so a zombie stores nothing
 	})
 }

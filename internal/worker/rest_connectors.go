@@ -192,33 +192,33 @@ func setName(name string, config map[string]string) error {
 	return nil
 }
 
-// accept adds the name to a config and validates it.
+// accept adds the name to a config, validates it, and returns the signature to store with it.
 //
 // It may contact the connector's system, so callers run it before the transaction on the config
 // topic, not inside.
-func (w *Worker) accept(ctx context.Context, name string, config map[string]string) error {
+func (w *Worker) accept(ctx context.Context, name string, config map[string]string) (signature string, _ error) {
 	if err := setName(name, config); err != nil {
-		return err
+		return "", err
 	}
 	if reason := w.needsJava(config); reason != "" { // a new connector would have gone to the Java cluster
-		return changesRuntime(name, connectstatus.Java, reason)
+		return "", changesRuntime(name, connectstatus.Java, reason)
 	}
 
 	p, err := w.prepare(config)
 	if err != nil {
-		return reject(http.StatusBadRequest, "%v", err)
+		return "", reject(http.StatusBadRequest, "%v", err)
 	}
 	w.validate(ctx, p)
 	problems := slices.DeleteFunc(p.Problems, func(p connect.Problem) bool { return p.Warning })
 	if len(problems) > 0 {
-		return reject(
+		return "", reject(
 			http.StatusBadRequest,
 			"Connector configuration is invalid and contains the following %d error(s):\n%v",
 			len(problems),
 			connect.Errors(problems),
 		)
 	}
-	return nil
+	return w.signConfig(ctx, name, config)
 }
 
 func (w *Worker) created(r request, name string, config map[string]string) (int, any, error) {
@@ -258,7 +258,7 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 	if owner := w.locate(r.Context(), name); owner != "" {
 		return 0, nil, nameTaken(name, owner)
 	}
-	err = w.accept(r.Context(), name, config)
+	signature, err := w.accept(r.Context(), name, config)
 	if err == nil {
 		err = w.update(r.Context(), func(_ context.Context, b *store.Batch) error {
 			// The target comes first, so that no worker sees the config without it and starts the
@@ -266,7 +266,7 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 			if target != store.Started {
 				b.PutTarget(name, target)
 			}
-			b.PutConfig(name, config)
+			b.PutConfig(name, config, signature)
 			if owner := w.owner(name); owner != "" {
 				return nameTaken(name, owner)
 			}
@@ -303,15 +303,15 @@ func (w *Worker) putConfig(r request) (int, any, error) {
 		return w.createOnJava(r, name, config, "")
 	}
 
-	err = w.accept(r.Context(), name, config)
+	signature, err := w.accept(r.Context(), name, config)
 	var c store.Connector
 	var existed bool
 	if err == nil {
 		err = w.update(r.Context(), func(_ context.Context, b *store.Batch) error {
 			// Storing the same config again would give it a new revision and restart the tasks.
 			c, existed = w.configs.Get(name)
-			if !maps.Equal(c.Config, config) {
-				b.PutConfig(name, config)
+			if !maps.Equal(c.Config, config) || !w.isSendersOwn(r.Context(), c) {
+				b.PutConfig(name, config, signature)
 			}
 			return w.checkOttlaMayWrite(name)
 		})
@@ -337,12 +337,16 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 	w.catchUp(r)
 	for {
 		c, err := w.connector(r)
-		if err == nil {
-			c.Config, err = body.over(c.Config, true)
+		if err != nil {
+			return 0, nil, err
 		}
-		if err == nil {
-			err = w.accept(r.Context(), c.Name, c.Config)
+		if _, err := w.configOwner(c); err != nil { // the sender would sign properties that anyone may have written
+			return 0, nil, reject(http.StatusConflict, "%v", err)
 		}
+		if c.Config, err = body.over(c.Config, true); err != nil {
+			return 0, nil, err
+		}
+		signature, err := w.accept(r.Context(), c.Name, c.Config)
 		if err != nil {
 			return 0, nil, err
 		}
@@ -350,7 +354,7 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 		var current bool
 		err = w.change(r, func(now store.Connector, b *store.Batch) error {
 			if current = now.Revision == c.Revision; current && !maps.Equal(now.Config, c.Config) {
-				b.PutConfig(c.Name, c.Config)
+				b.PutConfig(c.Name, c.Config, signature)
 			}
 			return nil
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
@@ -33,10 +34,14 @@ func (w *Worker) withConnector(r request, f func(store.Connector, *prepared) err
 	if err != nil {
 		return err
 	}
+	if _, err := w.configOwner(c); err != nil { // the config chooses the group or topic that the sender changes
+		return reject(http.StatusConflict, "%v", err)
+	}
 	p, err := w.prepare(c.Config)
 	if err != nil {
 		return reject(http.StatusBadRequest, "%v", err)
 	}
+	p.owner = httpauth.ActorOf(r.Context())
 	if invalid := connect.Errors(p.Problems); invalid != nil {
 		return reject(http.StatusBadRequest, "invalid connector config: %s", p.redact(invalid.Error()))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
@@ -160,7 +161,7 @@ func (f *foreground) runners() []*runner {
 }
 
 func (f *foreground) runConnector(ctx context.Context, r *runner) error {
-	p, err := r.prepare(f.raw)
+	p, err := r.prepare(httpauth.Actor{}, f.raw)
 	if err != nil {
 		return err
 	}
@@ -206,7 +207,9 @@ func (f *foreground) replaceTasks(ctx context.Context, p *prepared, configs []ma
 	// Without a group, no other worker can take a task over or replace its config.
 	always := func(context.Context) error { return nil }
 	for i, config := range configs {
-		attempt := func(ctx context.Context, r *runner) error { return r.runTask(ctx, config, always, always) }
+		attempt := func(ctx context.Context, r *runner) error {
+			return r.runTask(ctx, httpauth.Actor{}, config, always, always)
+		}
 		unit := store.Unit{Connector: p.name, Task: i}
 		f.tasks = append(f.tasks, f.start(unit, store.Running, f.notify, attempt))
 	}

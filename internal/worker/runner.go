@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
@@ -202,11 +203,12 @@ func (r *runner) status() store.State {
 }
 
 // prepare resolves a config for an attempt, so that a restart picks up rotated secrets.
-func (r *runner) prepare(raw map[string]string) (*prepared, error) {
+func (r *runner) prepare(owner httpauth.Actor, raw map[string]string) (*prepared, error) {
 	p, err := r.rt.prepare(raw)
 	if err != nil {
 		return nil, err
 	}
+	p.owner = owner
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.redact = p.redact
@@ -221,9 +223,9 @@ func (r *runner) prepare(raw map[string]string) (*prepared, error) {
 
 // runTask is one attempt of a task. confirm and fenced are those of task.Config.
 func (r *runner) runTask(
-	ctx context.Context, raw map[string]string, confirm, fenced func(context.Context) error,
+	ctx context.Context, owner httpauth.Actor, raw map[string]string, confirm, fenced func(context.Context) error,
 ) error {
-	p, err := r.prepare(raw)
+	p, err := r.prepare(owner, raw)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
@@ -43,7 +44,7 @@ func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err
 	}
 	rt.log = rt.logger(spec.Redactor(rt.settings.secrets))
 	id := cmp.Or(rt.settings.String("client.id"), "connect-"+rt.settings.String("group.id"))
-	if rt.options, err = rt.connection("", nil, id); err != nil {
+	if rt.options, err = rt.connection(httpauth.Actor{}, "", nil, id); err != nil {
 		return nil, fmt.Errorf("invalid worker properties: %w", err)
 	}
 	if rt.offsets, err = store.OpenOffsets(ctx, rt.options, rt.ownTopic("offset", inGroup), nil); err != nil {
@@ -73,8 +74,11 @@ func isSecurity(name string) bool {
 // The worker's credentials go only where the worker's properties send them. A client for another
 // cluster inherits none, and one that overrides a sasl.* property inherits only the mechanism.
 //
-// kind is "producer", "consumer" or "admin", or "" for the worker's own clients.
-func (rt *runtime) connection(kind string, overrides map[string]string, clientID string) ([]kgo.Opt, error) {
+// kind is "producer", "consumer" or "admin", or "" for the worker's own clients. owner matters only with
+// Config.Owners.
+func (rt *runtime) connection(
+	owner httpauth.Actor, kind string, overrides map[string]string, clientID string,
+) ([]kgo.Opt, error) {
 	props := map[string]string{"bootstrap.servers": rt.settings.String("bootstrap.servers")}
 	for _, from := range []map[string]string{rt.settings.props, rt.settings.WithPrefix(kind + ".")} {
 		for name, value := range from {
@@ -87,7 +91,17 @@ func (rt *runtime) connection(kind string, overrides map[string]string, clientID
 	// Remove what the client must not inherit. Otherwise a connector could point bootstrap.servers or
 	// a token endpoint at its author's server and receive the worker's password.
 	servers := client.Servers(overrides["bootstrap.servers"])
-	otherCluster := len(servers) > 0 && !slices.Equal(servers, client.Servers(props["bootstrap.servers"]))
+	// An owner's dialer logs in as the node at any address, so no client that names an address may have it.
+	actsAsOwner := rt.cfg.Owners != nil && kind != ""
+	sameServers := slices.Equal(servers, client.Servers(props["bootstrap.servers"]))
+	otherCluster := len(servers) > 0 && (actsAsOwner || !sameServers)
+	last := rt.cfg.ClientOptions
+	if actsAsOwner && !otherCluster {
+		var err error
+		if last, err = rt.ownerOptions(owner, overrides); err != nil {
+			return nil, err
+		}
+	}
 	ownSASL := len(spec.WithPrefix(overrides, "sasl.")) > 0
 	maps.DeleteFunc(props, func(name, _ string) bool {
 		_, overridden := overrides[name]
@@ -117,7 +131,7 @@ func (rt *runtime) connection(kind string, overrides map[string]string, clientID
 	if otherCluster {
 		return opts, nil
 	}
-	return append(opts, rt.cfg.ClientOptions...), nil
+	return append(opts, last...), nil
 }
 
 // client describes a Kafka client of a connector.
@@ -131,7 +145,7 @@ func (rt *runtime) client(p *prepared, kind string, taskID int) (c task.Client, 
 	maps.Copy(props, overrides)
 	c.Config, _ = task.ClientDef(kind).Parse(props) // both parts have been checked
 	id := fmt.Sprintf("connector-%s-%s-%d", strings.Replace(kind, "admin", "adminclient", 1), p.name, max(taskID, 0))
-	if c.Options, err = rt.connection(kind, overrides, id); err != nil {
+	if c.Options, err = rt.connection(p.owner, kind, overrides, id); err != nil {
 		return c, connect.Problem{Property: kind + ".override.security.protocol", Message: err.Error()}
 	}
 	return c, nil
@@ -211,7 +225,7 @@ func (h host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
 		overrides = h.prepared.Common.WithPrefix("producer.override.")
 	}
 	maps.Copy(overrides, properties)
-	return h.rt.connection("producer", overrides, "connector-"+h.prepared.name)
+	return h.rt.connection(h.prepared.owner, "producer", overrides, "connector-"+h.prepared.name)
 }
 
 func (h host) Report(p connect.Progress) {

@@ -41,8 +41,13 @@ type Config struct {
 	// brokers, a dialer or SASL. Clients that a connector points at another cluster do not get them;
 	// that is any other value of bootstrap.servers than the one in Properties.
 	ClientOptions []kgo.Opt
-	Access        Access
-	Metrics       prometheus.Registerer // optional
+	// Owners, unless it is nil, gives each connector the rights of its owner. Only the worker's own clients then get
+	// ClientOptions, and a client of a connector that names any bootstrap.servers gets nothing from the worker.
+	Owners  Owners
+	Access  Access
+	Metrics prometheus.Registerer // optional
+	// Registry is how converters reach a schema registry in the same process. It may be nil.
+	Registry RegistryRoute
 	// Iceberg is the catalog of the Iceberg sinks that name none. It may be nil.
 	Iceberg Catalog
 	// Waiting, unless it is nil, receives each error after which a Worker retries to create its topics or to

@@ -49,6 +49,7 @@ func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, erro
 			embedded:  true,
 			metrics:   n.Metrics,
 			registry:  nodeRegistry(n.Settings, running.find("registry")),
+			schemas:   running.find("registry"),
 			catalog:   running.find(catalogName),
 			s3:        n.S3,
 			node:      &n,
@@ -92,6 +93,9 @@ func (e *embedded) add(ctx context.Context, row service, how mode, l launch) err
 	props, err := row.kind.embeddedProperties(n)
 	if err != nil {
 		return err
+	}
+	if row.kind.knowsCallersByCertificate(props, &n) {
+		row.start = withHTTPS(row.start, row.listener.key)
 	}
 	if how == modeOffered {
 		if l.demand, err = row.demand(n, props); err != nil {

@@ -47,6 +47,12 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 		return nil, fmt.Errorf("%s must not be in a log directory, whose subdirectories are partitions",
 			config.OttlaSQLStateDir)
 	}
+	delete(props, k.clientPrefix+viaNodeKey)
+	if !namesConnection(props.under(k.clientPrefix)) {
+		if viaNode, err := k.connectByDefault(n, props); viaNode || err != nil {
+			return props, err
+		}
+	}
 	resolved, err := props.resolved()
 	if err != nil {
 		return nil, err
@@ -111,28 +117,37 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 	if props[key+".bootstrap.servers"] != "" {
 		return nil
 	}
+	l, mechanisms, ok := passwordListener(n, protocol)
+	if !ok {
+		return errors.New(
+			"the node requires authentication, so REST requests need passwords, but no listener accepts them: " +
+				"add a SASL listener with SCRAM or PLAIN",
+		)
+	}
+	props[key+".bootstrap.servers"] = clientAddress(n, l)
+	props[key+".security.protocol"] = l.Protocol
+	props[key+".sasl.mechanisms"] = cmp.Or(props[key+".sasl.mechanisms"], strings.Join(mechanisms, ","))
+	return nil
+}
+
+// passwordListener returns a listener that takes passwords, preferably with the given protocol, and its mechanisms.
+func passwordListener(n cli.Node, protocol string) (_ config.Listener, mechanisms []string, found bool) {
 	for _, p := range []string{protocol, "SASL_SSL", "SASL_PLAINTEXT"} {
 		l, ok := listenerWith(n.Settings, p)
 		if !ok || !config.UsesSASL(p) {
 			continue
 		}
-		mechanisms := slices.DeleteFunc(
+		mechanisms = slices.DeleteFunc(
 			slices.Clone(n.Settings.For(l.Name, "").List(config.SASLEnabledMechanisms)),
 			func(m string) bool {
 				return m != config.Plain && m != config.ScramSHA256 && m != config.ScramSHA512
 			},
 		)
 		if len(mechanisms) > 0 {
-			props[key+".bootstrap.servers"] = clientAddress(n, l)
-			props[key+".security.protocol"] = p
-			props[key+".sasl.mechanisms"] = cmp.Or(props[key+".sasl.mechanisms"], strings.Join(mechanisms, ","))
-			return nil
+			return l, mechanisms, true
 		}
 	}
-	return errors.New(
-		"the node requires authentication, so REST requests need passwords, but no listener accepts them: " +
-			"add a SASL listener with SCRAM or PLAIN",
-	)
+	return config.Listener{}, nil, false
 }
 
 // listenerWith returns a broker listener with the given protocol, preferring one for clients to the

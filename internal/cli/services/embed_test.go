@@ -279,7 +279,8 @@ func startNodeWithPasswords(t *testing.T, password string) (n *offeringNode, fil
 func TestOfferedServiceThatCannotBeSetUpIsAWarning(t *testing.T) {
 	n, credentials := startNodeWithPasswords(t, "s")
 	e := n.offer(nil)
-	expectState(t, e, condition.Degraded, "registry", catalogName, "connect", "sql", "console")
+	expectState(t, e, condition.Degraded, "connect", "console") // the node is no super user, and has no certificate
+	expectState(t, e, condition.Idle, "registry", catalogName, "sql")
 	var summary strings.Builder
 	e.PrintAddresses(&summary)
 	if !strings.Contains(summary.String(), "  connect     off: the node requires authentication") {

@@ -1,8 +1,6 @@
 package services
 
 import (
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services/workcheck"
 )
@@ -17,7 +15,7 @@ func watchStoredWork(n cli.Node) *workcheck.Watcher {
 		ID:            n.Settings.NodeID(),
 		Image:         n.Running.Image,
 		HighWatermark: n.Running.HighWatermark,
-		ClientOptions: []kgo.Opt{kgo.SeedBrokers(interBrokerAddress(n)), kgo.Dialer(n.Running.DialAsSelf())},
+		ClientOptions: selfOptions(n),
 	})
 	n.Running.AddParts(w.Parts)
 	return w

@@ -228,6 +228,7 @@ func catalogConfig(props properties, access worker.Access, l launch) (cfg catalo
 		return cfg, fmt.Errorf("%sauthentication: %w", workerKind().prefix(), err)
 	}
 	cfg.ClientOptions, err = clientOptions(props)
+	cfg.ClientOptions = append(cfg.ClientOptions, l.stateOptions(props)...)
 	return cfg, err
 }
 

@@ -118,6 +118,8 @@ func (k kind) notice(props properties, n *cli.Node, users *httpauth.Users) strin
 	switch {
 	case k.metricsOnly, users.TakesPasswords(), restrictionOf(n, props.under(k.clientPrefix)) < byCredentials:
 		return ""
+	case k.knowsCallersByCertificate(props, n):
+		return ""
 	case k.lends(props, n):
 		return key + " is none, so the cluster's ACLs do not apply to callers: each may " + k.risk
 	case n != nil:

@@ -36,7 +36,7 @@ const (
 	unrestricted restriction = iota
 	// byACLs means that the service is User:ANONYMOUS like its callers, but the cluster has ACLs, which may name hosts.
 	byACLs
-	// byCredentials means that the service has a principal of its own.
+	// byCredentials means that the service has a principal of its own, or that of its node.
 	byCredentials
 	// byListener means that a listener of the node accepts no client without credentials.
 	byListener
@@ -63,6 +63,8 @@ func restrictionOf(n *cli.Node, kafka properties) restriction {
 	switch {
 	case requiresCredentials:
 		return byListener
+	case isViaNode(n, kafka):
+		return byCredentials
 	case hasSASL, hasCertificate && !isClientOf(*n, kafka), hasCertificate && readsCertificates && hasACLs:
 		return byCredentials
 	case hasACLs:
@@ -71,9 +73,12 @@ func restrictionOf(n *cli.Node, kafka properties) restriction {
 	return unrestricted
 }
 
-// credentialsOf reports how the clients of a service authenticate. A worker has properties for each kind of client.
+// clientKindPrefixes returns the prefixes of client properties. A worker has properties for each kind of client.
+func clientKindPrefixes() []string { return []string{"", "admin.", "consumer.", "producer."} }
+
+// credentialsOf reports how the clients of a service authenticate.
 func credentialsOf(kafka properties) (hasSASL, hasCertificate bool) {
-	for _, prefix := range []string{"", "admin.", "consumer.", "producer."} {
+	for _, prefix := range clientKindPrefixes() {
 		get := func(name string) string { return cmp.Or(kafka[prefix+name], kafka[name]) }
 		protocol := strings.ToUpper(get("security.protocol"))
 		hasKeystore := get("ssl.keystore.location") != "" || get("ssl.keystore.key") != ""
@@ -161,6 +166,11 @@ func (k kind) users(props properties, n *cli.Node) (*httpauth.Users, error) {
 		cfg.ByHost = localACLs{*n}.byHost
 	}
 	switch {
+	case k.knowsCallersByCertificate(props, n):
+		if method == "basic" {
+			return nil, errors.New("no listener of the node accepts a password alone; use client certificates")
+		}
+		cfg.Guest = localACLs{*n}.certificateRights
 	case method == "basic", limit == byListener:
 	case hasLocalACLs:
 		cfg.Guest = localACLs{*n}.guestOf(kafka)
@@ -218,7 +228,7 @@ func (n localACLs) principal(by httpauth.Caller) model.Principal {
 		intermediates.AddCert(issuer)
 	}
 	for _, l := range n.Settings.BrokerListeners() {
-		if clientAuth(n.Node, l) == tls.NoClientCert {
+		if l.Protocol != "SSL" || clientAuth(n.Node, l) == tls.NoClientCert {
 			continue
 		}
 		_, untrusted := chain[0].Verify(x509.VerifyOptions{

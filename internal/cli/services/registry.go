@@ -53,11 +53,13 @@ func startRegistry(ctx context.Context, raw properties, l launch) (*server, erro
 		return nil, err
 	}
 	k := registryKind()
-	opts, err := client.Options(props.under(k.clientPrefix), vfs.OS())
+	kafka := props.under(k.clientPrefix)
+	opts, err := client.Options(kafka, vfs.OS())
 	if err != nil {
 		return nil, err
 	}
-	return k.start(
+	opts = append(opts, l.stateOptions(kafka)...)
+	started, err := k.start(
 		ctx,
 		props,
 		l,
@@ -71,4 +73,9 @@ func startRegistry(ctx context.Context, raw properties, l launch) (*server, erro
 			})
 		},
 	)
+	if err != nil {
+		return nil, err
+	}
+	started.ofNode = l.node != nil && isClientOf(*l.node, kafka)
+	return started, nil
 }

@@ -49,6 +49,7 @@ type server struct {
 	backend    runnable
 	supervisor *supervisor // the backend, or nil outside a node
 
+	ofNode   bool               // a registry that is a client of the node that it runs in
 	iceberg  *server            // a worker's own catalog; nil if it uses that of its node
 	files    string             // a worker's default directory; "" for none
 	postgres *sqlListener       // nil unless a SQL runner accepts PostgreSQL clients
@@ -63,6 +64,7 @@ type launch struct {
 	demand    *demand          // nil to start at once
 	metrics   *metric.Registry // of the node
 	catalog   *server          // that of the node; nil if it has none
+	schemas   *server          // the registry of the node; nil if it has none
 	registry  cli.Endpoint     // the default of a SQL runner
 	s3        objstore.Opener  // nil in a program without the S3 client
 	node      *cli.Node        // nil outside a node
@@ -90,7 +92,7 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 		return nil, errors.Join(err, listeners.Close(ctx))
 	}
 	scrape := metrics.Handler()
-	rest := s.backend.Handler()
+	rest := k.withSender(props, l.node, s.backend.Handler())
 	for _, w := range listeners.Warnings() {
 		log.Warn(w)
 	}

@@ -113,6 +113,10 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
+	isRunnerOffered := l.demand != nil // it then stays idle; see runnerLacksCredentials
+	if isViaNode(l.node, props) && !isRunnerOffered {
+		return nil, errRunnerNeedsCredentials
+	}
 	cfg, err := runnerConfig(props)
 	if err != nil {
 		return nil, err
@@ -134,7 +138,10 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s.cancel = cancel
 	l.registry.URL = cmp.Or(props["schema.registry.url"], l.registry.URL)
-	cfg.Registry = lazyRegistry(requests, l.registry)
+	cfg.Registry = l.localRegistryFor(props).reader(requests, l.registry.URL)
+	if cfg.Registry == nil {
+		cfg.Registry = lazyRegistry(requests, l.registry)
+	}
 	s.postgres, err = listenSQL(props, l, cfg)
 	if err != nil {
 		cancel()

@@ -77,6 +77,13 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 	if _, problems := worker.Properties().Parse(props); l.embedded && connect.Errors(problems) != nil { // retrying would not help
 		return nil, fmt.Errorf("invalid worker properties: %w", connect.Errors(problems))
 	}
+	var owners worker.Owners
+	if isViaNode(l.node, props) {
+		if err := checkOwners(*l.node, props[worker.JavaPrefix+"url"] != ""); err != nil {
+			return nil, err
+		}
+		owners = &nodeOwners{node: *l.node}
+	}
 	access := l.protected.access(props, referenced)
 	if _, set := props["admin.listeners"]; set {
 		l.log.Warn("admin.listeners has no effect; /admin is served by the same listeners as the rest")
@@ -109,6 +116,10 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 				Metrics:    metrics,
 				Waiting:    waiting,
 				Iceberg:    supervisedCatalog{tables},
+				Registry:   l.localRegistryFor(props).route(),
+
+				ClientOptions: l.stateOptions(props),
+				Owners:        owners,
 			})
 		},
 	)

@@ -23,6 +23,10 @@ import (
 // parallelLogins is how many passwords are compared or written at a time.
 const parallelLogins = 8
 
+// OwnerKeyPrefix starts the names of the SCRAM users whose credentials nodes use as keys, to sign the owners of
+// connectors. They are neither exported nor pruned, because they have no password and connectors stop without them.
+const OwnerKeyPrefix = "ottla-owner-key-"
+
 // scramNumbers maps the names of the mechanisms to their numbers in the protocol.
 func scramNumbers() map[string]int8 {
 	return map[string]int8{config.ScramSHA256: 1, config.ScramSHA512: 2}
@@ -49,7 +53,7 @@ func (r *reader) readUsers(ctx context.Context) error {
 				}
 			}
 		}
-		if len(mechanisms) > 0 {
+		if len(mechanisms) > 0 && !strings.HasPrefix(result.User, OwnerKeyPrefix) {
 			r.have.Users[result.User] = manifest.User{Mechanisms: mechanisms}
 		}
 	}

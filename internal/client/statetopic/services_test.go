@@ -85,7 +85,7 @@ func openConnect(r *rig) (instance, error) {
 				if _, taken := configs.Get(name); taken {
 					return errors.New("the connector exists")
 				}
-				b.PutConfig(name, map[string]string{})
+				b.PutConfig(name, map[string]string{}, "")
 				return nil
 			})
 		},

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 const maxServiceBytes = 64 << 20
@@ -63,6 +64,12 @@ func (c *REST) Do(ctx context.Context, method, path string, body, result any) er
 		if sent, err = json.Marshal(body); err != nil {
 			return err
 		}
+	}
+	if user := c.request.User; user != "" { // for a service in the same process, which gets no password
+		ctx = httpauth.WithActor(ctx, httpauth.Actor{
+			Principal: model.Principal{Type: model.UserPrincipal, Name: user},
+			Address:   clientAddress(c.request.http),
+		})
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.service.URL+path, bytes.NewReader(sent))
 	if err != nil {

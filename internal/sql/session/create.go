@@ -25,7 +25,7 @@ import (
 
 // NoRunner is the warning that persistent queries make no progress.
 const NoRunner = "no SQL runner is running, so persistent queries make no progress; " +
-	"start `ottla sql serve`, or set ottla.sql.enable=true on a node"
+	"start `ottla sql serve`, or set ottla.sql.enable=true on a node (with authentication, also ottla.sql.config)"
 
 // maxName leaves room in the names of internal topics.
 const maxName = 160

@@ -38,6 +38,10 @@ const (
 	keyLogger      = "logger-cluster-"
 )
 
+// ownerHeader holds a signature. It is not a member of the value, because a backup removes the secrets only from values
+// that have exactly Connect's form.
+const ownerHeader = "ottla_owner"
+
 // writeTransactionTimeout is how long the open transaction of a crashed writer can block the
 // readers of the config topic.
 const writeTransactionTimeout = 10 * time.Second
@@ -54,6 +58,11 @@ type Connector struct {
 
 	Tasks         []map[string]string
 	TasksRevision int64
+
+	// Signature and TasksSignature name the owner of Config and of Tasks. They are empty unless the worker that
+	// stored those runs connectors as their owners, and this package does not verify them.
+	Signature      string
+	TasksSignature string
 
 	// FencedTasks is the number of tasks that may have a transactional producer.
 	FencedTasks    int
@@ -151,6 +160,8 @@ type configValue struct {
 	TaskCount  int               `json:"task-count"`
 	Level      string            `json:"level"`
 	Restart
+
+	signature string // from ownerHeader
 }
 
 // apply runs with c.mu held.
@@ -176,6 +187,11 @@ func (c *Configs) apply(r *kgo.Record) {
 		return
 	}
 
+	for _, header := range r.Headers {
+		if header.Key == ownerHeader {
+			v.signature = string(header.Value)
+		}
+	}
 	next := c.connectors[name].with(kind, task, v, r.Value == nil, c.revision)
 	next.Name = name
 	next.Target = cmp.Or(next.Target, Started)
@@ -197,6 +213,7 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 	case deleted:
 	case kind == keyConnector:
 		c.Config = v.Properties
+		c.Signature = v.signature
 		c.Revision = revision
 	case kind == keyTask:
 		c.staged = withEntry(c.staged, task, v.Properties)
@@ -204,6 +221,7 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 		// Task configs take effect together, so that no worker runs a mix of old and new ones.
 		c.Tasks = nil
 		c.TasksRevision = revision
+		c.TasksSignature = v.signature
 		for i := range v.Tasks {
 			if c.staged[i] == nil { // compaction removed it; the connector's owner writes a new set
 				c.Tasks = nil
@@ -270,9 +288,17 @@ func (b *Batch) add(key string, value any) {
 	b.records = append(b.records, r)
 }
 
-// PutConfig sets a connector's config.
-func (b *Batch) PutConfig(name string, config map[string]string) {
+// signLast adds a signature, unless it is empty, to the last record.
+func (b *Batch) signLast(signature string) {
+	if signature != "" {
+		b.records[len(b.records)-1].Headers = []kgo.RecordHeader{{Key: ownerHeader, Value: []byte(signature)}}
+	}
+}
+
+// PutConfig sets a connector's config. The signature may be empty.
+func (b *Batch) PutConfig(name string, config map[string]string, signature string) {
 	b.add(keyConnector+name, map[string]any{"properties": config})
+	b.signLast(signature)
 }
 
 // PutTarget sets a connector's target state.
@@ -284,12 +310,13 @@ func (b *Batch) PutTarget(name, target string) {
 	b.add(keyTarget+name, map[string]string{"state": old, "state.v2": target})
 }
 
-// PutTasks replaces a connector's task configs.
-func (b *Batch) PutTasks(name string, tasks []map[string]string) {
+// PutTasks replaces a connector's task configs. The signature may be empty.
+func (b *Batch) PutTasks(name string, tasks []map[string]string, signature string) {
 	for i, config := range tasks {
 		b.add(taskKey(keyTask, name, i), map[string]any{"properties": config})
 	}
 	b.add(keyCommit+name, map[string]int{"tasks": len(tasks)})
+	b.signLast(signature)
 }
 
 // PutFenced records that the producers of earlier tasks are fenced, and how many tasks follow.

@@ -1,0 +1,125 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/worker/store"
+)
+
+// Owners lets a worker run each connector as its owner, who is the sender of the request that stored its config; see
+// httpauth.ActorOf. The owner is stored in a signature of the config, because Write on the config topic must not be
+// enough to act as another principal.
+type Owners interface {
+	// Sign returns a text that names the owner of content.
+	Sign(ctx context.Context, owner httpauth.Actor, content []byte) (string, error)
+	// Verify returns the owner for whom Sign has returned a signature of content, on any worker.
+	Verify(signature string, content []byte) (httpauth.Actor, error)
+	// ClientOptions returns the seed brokers and the dialer of a client that has the rights of an owner.
+	ClientOptions(owner httpauth.Actor) []kgo.Opt
+}
+
+var errNoSender = errors.New("the worker has no credentials, and does not know for which user it acts")
+
+// signedContent includes the group, so that a signature is not valid in another Connect cluster.
+func (rt *runtime) signedContent(kind, connector string, values ...any) []byte {
+	content, _ := json.Marshal([]any{kind, rt.settings.String("group.id"), connector, values}) // strings always encode
+	return content
+}
+
+// signConfig makes the sender of a request the owner of a config. It returns "" if connectors have no owners.
+func (rt *runtime) signConfig(ctx context.Context, name string, config map[string]string) (string, error) {
+	if rt.cfg.Owners == nil {
+		return "", nil
+	}
+	sender := httpauth.ActorOf(ctx)
+	if sender == (httpauth.Actor{}) {
+		return "", errNoSender
+	}
+	return rt.cfg.Owners.Sign(ctx, sender, rt.signedContent("config", name, config))
+}
+
+// configOwner returns the owner of a connector's config, which is the zero value if connectors have no owners.
+func (rt *runtime) configOwner(c store.Connector) (httpauth.Actor, error) {
+	return rt.verify(c.Name, c.Signature, rt.signedContent("config", c.Name, c.Config))
+}
+
+// signTasks passes the owner of a config on to the task configs that were derived from it. Tasks run only from those,
+// so they need a signature of their own.
+func (rt *runtime) signTasks(ctx context.Context, c store.Connector, tasks []map[string]string) (string, error) {
+	if rt.cfg.Owners == nil || len(tasks) == 0 {
+		return "", nil
+	}
+	owner, err := rt.configOwner(c)
+	if err != nil {
+		return "", err
+	}
+	return rt.cfg.Owners.Sign(ctx, owner, rt.signedContent("tasks", c.Name, c.Signature, tasks))
+}
+
+// tasksOwner is like configOwner, for the task configs.
+func (rt *runtime) tasksOwner(c store.Connector) (httpauth.Actor, error) {
+	if len(c.Tasks) == 0 {
+		return httpauth.Actor{}, nil
+	}
+	return rt.verify(c.Name, c.TasksSignature, rt.signedContent("tasks", c.Name, c.Signature, c.Tasks))
+}
+
+func (rt *runtime) verify(connector, signature string, content []byte) (owner httpauth.Actor, err error) {
+	switch {
+	case rt.cfg.Owners == nil:
+		return owner, nil
+	case signature == "":
+		err = errors.New("it was not stored by a worker that records owners")
+	default:
+		owner, err = rt.cfg.Owners.Verify(signature, content)
+	}
+	if err != nil {
+		return owner, fmt.Errorf("connector %s has no valid owner: %w. Review its config and store it with "+
+			"PUT /connectors/%[1]s/config to run it as your user, or give the worker credentials in "+
+			"ottla.connect.config", connector, err)
+	}
+	return owner, nil
+}
+
+// isSendersOwn reports whether storing a connector's config again would leave it with the same owner.
+func (rt *runtime) isSendersOwn(ctx context.Context, c store.Connector) bool {
+	if rt.cfg.Owners == nil {
+		return true
+	}
+	owner, err := rt.configOwner(c)
+	return err == nil && owner.Principal == httpauth.ActorOf(ctx).Principal
+}
+
+// ownerOptions returns the options of a connector's client that names no brokers.
+func (rt *runtime) ownerOptions(owner httpauth.Actor, overrides map[string]string) ([]kgo.Opt, error) {
+	if slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), isSecurity) {
+		return nil, errors.New("a client with security properties of its own also needs bootstrap.servers; " +
+			"without either, it has the rights of the connector's owner")
+	}
+	if owner == (httpauth.Actor{}) {
+		return nil, errNoSender
+	}
+	return rt.cfg.Owners.ClientOptions(owner), nil
+}
+
+// allowed reports whether the brokers give the connector's principal a permission.
+func (h host) allowed(ctx context.Context, need httpauth.Permission) (bool, error) {
+	options, err := h.KafkaOptions(nil)
+	if err != nil {
+		return false, err
+	}
+	cl, err := kgo.NewClient(options...)
+	if err != nil {
+		return false, err
+	}
+	defer cl.Close()
+	return httpauth.Allowed(ctx, cl, need)
+}
