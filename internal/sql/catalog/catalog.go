@@ -75,7 +75,8 @@ type Catalog struct {
 	// Gap is set by Read if the topic has lost records, so that entries may be missing.
 	Gap *statetopic.Gap
 
-	byKey map[string]Entry
+	byKey   map[string]Entry
+	removed map[string]bool // the keys that have had a tombstone
 }
 
 // Apply applies a record. An invalid one removes its key, and is returned as an error.
@@ -89,6 +90,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	}
 	if c.byKey == nil {
 		c.byKey = map[string]Entry{}
+		c.removed = map[string]bool{}
 	}
 	key := string(r.Key)
 	e := Entry{first: r.Offset}
@@ -97,6 +99,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	}
 	delete(c.byKey, key)
 	if r.Value == nil {
+		c.removed[key] = true
 		return nil
 	}
 	err := json.Unmarshal(r.Value, &e)
@@ -122,6 +125,9 @@ func (c *Catalog) Entries() []Entry {
 	})
 	return slices.CompactFunc(all, func(a, b Entry) bool { return a.Name == b.Name })
 }
+
+// Removed returns the keys of the entries that a tombstone has removed. Such an entry is not lost.
+func (c *Catalog) Removed() map[string]bool { return maps.Clone(c.removed) }
 
 // Tables returns the views and declared tables.
 func (c *Catalog) Tables() (tables []sql.Table) {

@@ -20,9 +20,14 @@ const catalogWait = 3 * time.Second
 // A revision is the catalog up to an offset.
 type revision struct {
 	entries []catalog.Entry
+	removed map[string]bool // as in catalog.Catalog.Removed
 	next    int64
 	// incomplete means that the topic has lost records, and that no operator has accepted that.
 	incomplete bool
+}
+
+func revisionOf(c *catalog.Catalog, incomplete bool) revision {
+	return revision{entries: c.Entries(), removed: c.Removed(), next: c.Next, incomplete: incomplete}
 }
 
 // A catalogWatch passes each revision of the catalog to its runner. The queries keep running while it cannot.
@@ -127,9 +132,10 @@ func (w *catalogWatch) load(ctx context.Context, c *followedCatalog) error {
 	if err := c.follower.Verify(ctx); err != nil || w.lost == nil {
 		return err
 	}
-	found := c.current().entries
+	found := c.current()
 	isMissing := func(known catalog.Entry) bool {
-		return !slices.ContainsFunc(found, func(e catalog.Entry) bool { return e.Key() == known.Key() })
+		hasKey := func(e catalog.Entry) bool { return e.Key() == known.Key() }
+		return !found.removed[known.Key()] && !slices.ContainsFunc(found.entries, hasKey)
 	}
 	if slices.ContainsFunc(w.last.entries, isMissing) { // none is if the topic has been undeleted
 		if err := statetopic.MarkLoss(ctx, w.runner.connect, w.lost); err != nil {
@@ -177,5 +183,5 @@ func followCatalog(cfg Config) (_ *followedCatalog, err error) {
 func (c *followedCatalog) current() revision {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return revision{entries: c.catalog.Entries(), next: c.catalog.Next, incomplete: c.follower.Gap() != nil}
+	return revisionOf(&c.catalog, c.follower.Gap() != nil)
 }

@@ -150,7 +150,7 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 	for _, q := range current {
 		// A query whose entry has been lost goes on until an operator accepts the loss, or reuses its name.
 		hasName := func(e catalog.Entry) bool { return e.Name == q.Name }
-		isLost := c.incomplete && !slices.ContainsFunc(c.entries, hasName)
+		isLost := c.incomplete && !c.removed[q.Key()] && !slices.ContainsFunc(c.entries, hasName)
 		if _, ok := wanted[q.Key()]; !ok && !isLost {
 			q.drop()
 		}
