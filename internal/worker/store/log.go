@@ -119,9 +119,19 @@ func (l *log) Err() error { return l.readError(l.follower.Err()) }
 func (l *log) readError(err error) error {
 	if statetopic.IsLost(err) {
 		return fmt.Errorf("%w; a restart continues with what the topic has now, "+
-			"so check the connectors' configs and offsets", err)
+			"so check the connectors' configs and offsets", l.withUndeleteSteps(err))
 	}
 	return err
+}
+
+// withUndeleteSteps adds to the error of a deleted topic how to bring it back. Close, and any worker that starts, takes
+// its name for a new topic.
+func (l *log) withUndeleteSteps(err error) error {
+	if !errors.Is(err, fetch.ErrTopicDeleted) {
+		return err
+	}
+	return fmt.Errorf("%w; to bring it back on an Ottla cluster, stop all workers, remove the topic that they have "+
+		"created in its place with `ottla topic delete --erase %s`, and run `ottla topic undelete %[2]s`", err, l.topic)
 }
 
 // write produces records and waits for their acknowledgements.
@@ -144,7 +154,8 @@ func (l *log) Close() {
 	spec.AnyPolicy = true // the mark is also needed once such a topic has been repaired
 	_, err := statetopic.Prepare(ctx, l.client, spec)
 	if err == nil {
-		err = statetopic.MarkLoss(ctx, l.connect, lost)
+		marked := statetopic.LostError{Topic: l.topic, Err: l.withUndeleteSteps(lost.Err)}
+		err = statetopic.MarkLoss(ctx, l.connect, &marked)
 	}
 	if err != nil && spec.Log != nil {
 		spec.Log.Warn("cannot record the loss, so later workers may not report it", "topic", l.topic, "error", err)
