@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -14,18 +16,34 @@ func (n *Node) DialAsSelf() func(ctx context.Context, network, addr string) (net
 	return n.dialBrokers()
 }
 
+// CurrentSettings returns the node's settings with the dynamic ones. It does no I/O.
+func (n *Node) CurrentSettings() *config.Config { return n.settings() }
+
 // HighWatermark returns that of a partition, if this node has a replica of it. It does no I/O.
 func (n *Node) HighWatermark(tp model.TopicPartition) (_ model.Offset, found bool) {
-	if n.broker == nil {
-		return 0, false
-	}
-	topic := n.broker.Topic(tp.Topic)
-	if topic == nil {
-		return 0, false
-	}
-	p := topic.Partition(tp.Partition)
+	p := n.replicaOf(tp)
 	if p == nil {
 		return 0, false
 	}
 	return p.High(), true
+}
+
+// LogStart returns the log start offset of a partition, if this node has an open replica of it. It does no I/O.
+func (n *Node) LogStart(tp model.TopicPartition) (_ model.Offset, found bool) {
+	p := n.replicaOf(tp)
+	if p == nil || p.Log() == nil {
+		return 0, false
+	}
+	return p.StartOffset(), true
+}
+
+func (n *Node) replicaOf(tp model.TopicPartition) *broker.Partition {
+	if n.broker == nil {
+		return nil
+	}
+	topic := n.broker.Topic(tp.Topic)
+	if topic == nil {
+		return nil
+	}
+	return topic.Partition(tp.Partition)
 }

@@ -128,6 +128,11 @@ func (g *gathering) canceled() bool {
 // gatherAll sends a request to all of this node's coordinators for an internal topic and calls done
 // after the last response. The callback got receives the responses, one at a time.
 func (c call) gatherAll(topic string, req kmsg.Request, got func(resp kmsg.Response, err error), done func()) {
+	if !c.hasAllCoordinators(topic) {
+		got(nil, coord.ErrNotCoordinator)
+		done()
+		return
+	}
 	shards := c.s.cfg.Broker.Coordinators(topic)
 	if len(shards) == 0 {
 		done()
@@ -148,6 +153,25 @@ func (c call) gatherAll(topic string, req kmsg.Request, got func(resp kmsg.Respo
 			}
 		})
 	}
+}
+
+// hasAllCoordinators is false while Metadata responses name this node as the leader of a partition
+// whose coordinator it has not started yet. A listing would silently lack that partition.
+func (c call) hasAllCoordinators(topic string) bool {
+	b := c.s.cfg.Broker
+	t, found := b.Image().Topic(topic)
+	if !found {
+		return true
+	}
+	for index, p := range t.Partitions() {
+		if p.Leader != b.NodeID() {
+			continue
+		}
+		if _, err := b.CoordinatorOf(model.TopicPartition{Topic: topic, Partition: index}); err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // Coordinator types of FindCoordinator.

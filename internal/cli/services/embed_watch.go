@@ -14,6 +14,8 @@ func watchStoredWork(n cli.Node) *workcheck.Watcher {
 	w := workcheck.Watch(workcheck.Broker{
 		ID:            n.Settings.NodeID(),
 		Image:         n.Running.Image,
+		Settings:      n.Running.CurrentSettings,
+		LogStart:      n.Running.LogStart,
 		HighWatermark: n.Running.HighWatermark,
 		ClientOptions: selfOptions(n),
 	})

@@ -328,13 +328,13 @@ func (c *Client) surveyOffsets(ctx context.Context, s *survey) error {
 }
 
 func (c *Client) surveyGroups(ctx context.Context, s *survey) error {
-	groups, err := Retry(ctx, func() (kadm.ListedGroups, error) { return c.adm.ListGroups(ctx) })
+	groups, err := c.ListGroups(ctx)
 	if err != nil {
 		return err
 	}
 	var committing []string
-	for _, g := range groups.Sorted() {
-		if g.ProtocolType != "share" {
+	for _, g := range groups {
+		if g.Protocol != "share" {
 			committing = append(committing, g.Group)
 			continue
 		}

@@ -30,7 +30,8 @@ func (c *Client) Diagnose(ctx context.Context, s *Cluster, interval time.Duratio
 		return append(found, disks...), fmt.Errorf("describing log directories: %w", err)
 	}
 	corrupt, err := c.checkCorruption(ctx, s)
-	found = slices.Concat(found, disks, corrupt, c.checkSchemaTopics(ctx, s), c.checkStateTopics(ctx, s))
+	ofServices := s.withoutReported(slices.Concat(c.checkSchemaTopics(ctx, s), c.checkStateTopics(ctx, s)))
+	found = slices.Concat(found, disks, corrupt, ofServices)
 	if err != nil {
 		return found, err
 	}
@@ -189,6 +190,9 @@ func checkSpace(where string, total, usable int64) []Problem {
 // checkGroups samples all groups twice, interval apart, and reports those that make no progress.
 func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found []Problem, err error) {
 	listed, err := c.ListGroups(ctx)
+	if errors.Is(err, errNoCoordinator) { // Health reports that, and the other groups can still be checked
+		err = nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -316,7 +320,7 @@ func (c *Client) checkTransactions(ctx context.Context, s *Cluster) (found []Pro
 	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	open, err := openTxns(ctx, c.adm, scope)
+	open, err := c.openTxns(ctx, scope)
 	for _, o := range open {
 		name := fmt.Sprintf("%s-%d", o.Topic, o.Partition)
 		held := fmt.Sprintf("read_committed consumers of %s are blocked at offset %d", name, o.Start)

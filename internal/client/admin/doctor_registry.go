@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -30,7 +29,6 @@ func (c *Client) checkSchemaTopics(ctx context.Context, s *Cluster) (found []Pro
 	}
 	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
-	const fix = "do not restart the registry, and send it POST /restore"
 	for _, idTopic := range idTopics {
 		topic := strings.TrimPrefix(idTopic, model.RegistryIDsPrefix)
 		// In this order, a first registration that runs meanwhile does not look like a loss.
@@ -39,17 +37,9 @@ func (c *Client) checkSchemaTopics(ctx context.Context, s *Cluster) (found []Pro
 		}
 		switch start, end, err := c.firstPartitionRange(ctx, topic); {
 		case errors.Is(err, kerr.UnknownTopicOrPartition), err == nil && start == end:
-			found = append(found, Problem{
-				Level: Bad,
-				What:  "the schema registry has assigned IDs, but its topic " + topic + " is missing or empty",
-				Fix:   fix + "; if it is no longer in use, run `ottla topic delete " + idTopic + "`",
-			})
+			found = append(found, MissingSchemas(topic))
 		case err == nil && c.endsInLossMarker(ctx, topic, max(start, end-markerOffsets), end):
-			found = append(found, Problem{
-				Level: Bad,
-				What:  "the schema registry rejects changes, because its topic " + topic + " has lost records",
-				Fix:   fix,
-			})
+			found = append(found, LostSchemas(topic))
 		}
 	}
 	return found
@@ -83,6 +73,5 @@ func (c *Client) endsInLossMarker(ctx context.Context, topic string, from, to in
 		}
 		return nil
 	})
-	var marker struct{ Lost bool }
-	return err == nil && json.Unmarshal(last, &marker) == nil && marker.Lost
+	return err == nil && IsSchemaLossMarker(last)
 }

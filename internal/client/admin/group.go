@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -40,32 +40,15 @@ type ListedGroup struct {
 	Coordinator int32  `json:"coordinator"`
 }
 
-// ListGroups lists the groups of all brokers. If some brokers fail, it returns the groups of the
-// others together with the error.
+// ListGroups lists the groups of all brokers. If some brokers fail, or the list may be incomplete for
+// another reason, it returns the groups that it has together with the error.
 func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	var groups []ListedGroup
-	var errs []error
-	shards, _ := retryWhile(ctx,
-		func() ([]kgo.ResponseShard, error) {
-			return c.cl.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()), ctx.Err()
-		},
-		func(shards []kgo.ResponseShard, _ error) bool {
-			return slices.ContainsFunc(shards, func(s kgo.ResponseShard) bool {
-				return isBrokerDown(kadm.ShardError{Broker: s.Meta, Err: s.Err})
-			})
-		})
+	shards, err := c.listCoordinated(ctx, model.OffsetsTopic, kmsg.NewPtrListGroupsRequest())
 	for _, shard := range shards {
-		if shard.Err != nil {
-			errs = append(errs, shard.Err)
-			continue
-		}
 		resp := shard.Resp.(*kmsg.ListGroupsResponse)
-		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			errs = append(errs, err)
-			continue
-		}
 		for _, g := range resp.Groups {
 			groups = append(groups, ListedGroup{
 				g.Group, strings.ToLower(g.GroupType), g.ProtocolType, g.GroupState, shard.Meta.NodeID,
@@ -73,7 +56,7 @@ func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 		}
 	}
 	sortBy(groups, func(a, b ListedGroup) int { return cmp.Compare(a.Group, b.Group) })
-	return groups, errors.Join(errs...)
+	return groups, Unshard(err)
 }
 
 // Group is a snapshot of a classic, consumer (KIP-848), share (KIP-932) or streams (KIP-1071) group.

@@ -78,7 +78,7 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	pending, err := pendingFindings(ctx, c.adm, second)
+	pending, err := c.pendingFindings(ctx, second)
 	if found = append(pending, found...); len(found) == 0 {
 		found = []Finding{{fmt.Sprintf("No problems found: the group is %s and has no lag.", second.State), ""}}
 	}
@@ -386,7 +386,7 @@ func (g *Group) isConsuming() bool { return g.State == "Stable" || g.State == "R
 
 // pendingFindings reports offset commits that are pending in open transactions, and explains those
 // transactions.
-func pendingFindings(ctx context.Context, adm *kadm.Client, g *Group) ([]Finding, error) {
+func (c *Client) pendingFindings(ctx context.Context, g *Group) ([]Finding, error) {
 	pending := make(PartitionSet)
 	for _, p := range g.Partitions {
 		if p.Pending {
@@ -404,14 +404,14 @@ func pendingFindings(ctx context.Context, adm *kadm.Client, g *Group) ([]Finding
 		),
 		"the transaction must commit or abort; see the following findings",
 	}}
-	details, err := adm.ListTopicsWithInternal(ctx, model.OffsetsTopic)
+	details, err := c.adm.ListTopicsWithInternal(ctx, model.OffsetsTopic)
 	if err != nil || len(details[model.OffsetsTopic].Partitions) == 0 {
 		found[0].Fix = "the transaction must commit or abort; list open transactions with `ottla txn list --state Ongoing`"
 		return found, nil //nolint:nilerr // the user may not be authorized for the topic, and the finding is still valid
 	}
 	scope := make(kadm.TopicsSet)
 	scope.Add(model.OffsetsTopic, model.CoordinatorPartition(g.Group, len(details[model.OffsetsTopic].Partitions)))
-	open, err := openTxns(ctx, adm, scope)
+	open, err := c.openTxns(ctx, scope)
 	for i := range open {
 		found = append(found, open[i].explain(time.Now()))
 	}

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -12,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/statetopic"
-	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/kafka/condition"
 )
 
-// holdsState reports whether a service keeps its state in the topic through package statetopic.
-func (r TopicRole) holdsState() bool {
+// HoldsState reports whether a service keeps its state in the topic through package statetopic.
+func (r TopicRole) HoldsState() bool {
 	return slices.Contains([]TopicRole{
 		SchemasTopic, SchemaIDsTopic, ConnectConfigsTopic, ConnectOffsetsTopic, ConnectStatusTopic, SQLCatalogTopic,
 		IcebergTopic,
@@ -34,16 +33,17 @@ func (c *Client) checkStateTopics(ctx context.Context, s *Cluster) []Problem {
 	exists := func(topic string) bool { return replicas[topic] > 0 }
 	roles, _ := c.ServiceTopics(ctx) // after an error, those with the usual names remain
 	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(replicas)), func(topic string) bool {
-		return !RoleByName(topic, exists).holdsState() && !roles[topic].holdsState()
+		return !RoleByName(topic, exists).HoldsState() && !roles[topic].HoldsState()
 	})
 
 	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
 	readable := c.permitted(ctx, kmsg.ACLOperationRead, topics)
+	configured := max(s.factors["default.replication.factor"], s.factors["transaction.state.log.replication.factor"])
 	found := make([][]Problem, len(topics))
 	var wg sync.WaitGroup
 	for i, topic := range topics {
-		found[i] = s.fewStateReplicas(topic, replicas[topic])
+		found[i] = FewStateReplicas(topic, replicas[topic], configured, len(s.Brokers))
 		wg.Go(func() {
 			found[i] = append(found[i], c.stateRetention(ctx, topic)...)
 			// The registry writes lost IDs again.
@@ -59,28 +59,24 @@ func (c *Client) checkStateTopics(ctx context.Context, s *Cluster) []Problem {
 	return slices.Concat(found...)
 }
 
-// fewStateReplicas reports a topic that has fewer replicas than the brokers' settings give a new one. Earlier releases
-// created such topics while a cluster was starting.
-func (s *Cluster) fewStateReplicas(topic string, replicas int) []Problem {
-	configured := max(s.factors["default.replication.factor"], s.factors["transaction.state.log.replication.factor"])
-	want := min(configured, statetopic.UsualReplicas, len(s.Brokers))
-	if replicas >= want {
-		return nil
-	}
-	return []Problem{{
-		Level: Warn,
-		What: fmt.Sprintf("topic %s holds the state of a service, but has %s where the brokers are configured for %d",
-			topic, human.Count(replicas, "replica", "replicas"), configured),
-		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`", topic, want),
-	}}
+// withoutReported removes the problems that Health has from a node. The fix names the topic, and nodes shorten a cause.
+func (s *Cluster) withoutReported(problems []Problem) []Problem {
+	parts := s.PartList()
+	return slices.DeleteFunc(problems, func(p Problem) bool {
+		return slices.ContainsFunc(parts, func(e condition.Entry) bool {
+			c, isProblem := e.Condition()
+			return isProblem && c.Fix == p.Fix && Level(c.Level) == p.Level
+		})
+	})
 }
 
 func (c *Client) stateRetention(ctx context.Context, topic string) []Problem {
 	_, err := statetopic.Check(ctx, c.cl, statetopic.Spec{Name: topic, AllowUnlimited: true})
-	if !errors.As(err, new(*statetopic.InvalidError)) { // the cluster's checks report an outage
+	invalid, isInvalid := errors.AsType[*statetopic.InvalidError](err)
+	if !isInvalid { // the cluster's checks report an outage
 		return nil
 	}
-	return []Problem{{Level: Warn, What: err.Error()}}
+	return []Problem{InvalidStateTopic(topic, invalid)}
 }
 
 func (c *Client) stateGap(ctx context.Context, topic string) []Problem {
@@ -88,11 +84,7 @@ func (c *Client) stateGap(ctx context.Context, topic string) []Problem {
 	if gap == nil {
 		return nil
 	}
-	level := Warn
-	if gap.Witnessed != "" {
-		level = Bad
-	}
-	return []Problem{{Level: level, What: gap.Problem(), Fix: gap.Remedy()}}
+	return []Problem{StateGap(gap)}
 }
 
 // deletedSQLCatalog is for a cluster that lists only the reports of the SQL runners, who write none without a catalog.
@@ -104,11 +96,5 @@ func (c *Client) deletedSQLCatalog(ctx context.Context) []Problem {
 	if _, end, err := c.firstPartitionRange(ctx, sqlCatalog+"_status"); err != nil || end == 0 {
 		return nil
 	}
-	lost := statetopic.LostError{Topic: sqlCatalog, Err: errors.New("it went missing after SQL runners had read it")}
-	return []Problem{{
-		Level: Bad,
-		What:  lost.Error(),
-		Fix: "restore it with `ottla topic undelete " + sqlCatalog + "`; " +
-			"if SQL is no longer in use, run `ottla topic delete " + sqlCatalog + "_status`",
-	}}
+	return []Problem{DeletedSQLCatalog()}
 }

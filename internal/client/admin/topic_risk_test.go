@@ -39,7 +39,7 @@ func TestRoleByRecord(t *testing.T) {
 		{`{"keytype":"rsa"}`, `{}`, UserTopic},
 		{"", "", UserTopic},
 	} {
-		if got := roleByRecord([]byte(c.key), []byte(c.value)); got != c.want {
+		if got := RoleByRecord([]byte(c.key), []byte(c.value)); got != c.want {
 			t.Errorf("key %s has role %d, want %d", c.key, got, c.want)
 		}
 	}

@@ -168,9 +168,9 @@ func RoleByName(name string, exists func(topic string) bool) TopicRole {
 	return UserTopic
 }
 
-// roleByRecord returns the role of a compacted topic that has a record in the format of a schema registry
+// RoleByRecord returns the role of a compacted topic that has a record in the format of a schema registry
 // or of Connect, be they Ottla's or others.
-func roleByRecord(key, value []byte) TopicRole {
+func RoleByRecord(key, value []byte) TopicRole {
 	var registryKey struct {
 		Type  string `json:"keytype"`
 		Magic *int   `json:"magic"`

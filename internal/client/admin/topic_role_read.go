@@ -69,16 +69,21 @@ func (c *Client) ServiceTopics(ctx context.Context) (map[string]TopicRole, error
 		return nil, err
 	}
 	roles := c.announcedRoles(ctx)
-	hints := []string{"schema", "registry", "connect", "config", "offset", "status"}
 	candidates := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(topic string) bool {
 		known := roles[topic] != UserTopic ||
 			RoleByName(topic, func(name string) bool { return all[name] }) != UserTopic
-		lower := strings.ToLower(topic)
-		return known || !slices.ContainsFunc(hints, func(hint string) bool { return strings.Contains(lower, hint) })
+		return known || !SuggestsService(topic)
 	})
 	compacted, _ := c.compactedTopics(ctx, candidates)
 	maps.Copy(roles, c.rolesByRecords(ctx, compacted[:min(len(compacted), maxSampledTopics)]))
 	return roles, nil
+}
+
+// SuggestsService reports whether a topic is named like one of a schema registry or of Connect.
+func SuggestsService(topic string) bool {
+	hints := []string{"schema", "registry", "connect", "config", "offset", "status"}
+	lower := strings.ToLower(topic)
+	return slices.ContainsFunc(hints, func(hint string) bool { return strings.Contains(lower, hint) })
 }
 
 // topicNames returns the topics that the user may describe.
@@ -219,7 +224,7 @@ func (c *Client) sample(ctx context.Context, topic string, starts, ends map[int3
 		// A topic that cannot be read shows no role.
 		_ = fetch.ReadRange(ctx, source, partition, bounds, fetch.Config{}, func(r *kgo.Record) error {
 			seen++
-			role = roleByRecord(r.Key, r.Value)
+			role = RoleByRecord(r.Key, r.Value)
 			if role != UserTopic || seen == sampledRecords {
 				return enough
 			}

@@ -9,7 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -22,8 +24,8 @@ type ListedTransaction struct {
 }
 
 // ListTransactions lists the transactional IDs that match the filters; an empty filter matches
-// all. State names are case-insensitive. If some brokers fail, it returns the IDs of the others
-// together with the error.
+// all. State names are case-insensitive. If some brokers fail, or the list may be incomplete for
+// another reason, it returns the IDs that it has together with the error.
 func (c *Client) ListTransactions(
 	ctx context.Context, producers []int64, states []string,
 ) (listed []ListedTransaction, err error) {
@@ -39,12 +41,19 @@ func (c *Client) ListTransactions(
 		}
 		filter = append(filter, txnStates[i])
 	}
-	txns, err := Retry(ctx, func() (kadm.ListedTransactions, error) {
-		return c.adm.ListTransactions(ctx, producers, filter)
-	})
-	for _, t := range txns.Sorted() {
-		listed = append(listed, ListedTransaction{t.TxnID, t.ProducerID, t.State, t.Coordinator})
+	req := kmsg.NewPtrListTransactionsRequest()
+	req.ProducerIDFilters = producers
+	req.StateFilters = filter
+	shards, err := c.listCoordinated(ctx, model.TxnTopic, req)
+	for _, shard := range shards {
+		for _, t := range shard.Resp.(*kmsg.ListTransactionsResponse).TransactionStates {
+			listed = append(listed,
+				ListedTransaction{t.TransactionalID, t.ProducerID, t.TransactionState, shard.Meta.NodeID})
+		}
 	}
+	sortBy(listed, func(a, b ListedTransaction) int { return strings.Compare(a.ID, b.ID) })
+	// A deposed coordinator may still list an ID.
+	listed = slices.CompactFunc(listed, func(a, b ListedTransaction) bool { return a.ID == b.ID })
 	return listed, err
 }
 

@@ -82,7 +82,7 @@ func (c *Client) AbortHanging(ctx context.Context, topic string, p int32, start 
 	defer cancel()
 	scope := make(kadm.TopicsSet)
 	scope.Add(topic, p)
-	open, err := openTxns(ctx, c.adm, scope)
+	open, err := c.openTxns(ctx, scope)
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ func (c *Client) ExplainTransaction(ctx context.Context, name string) ([]Finding
 		}
 		if d, there := details[topic].Partitions[p]; there && details[topic].Err == nil {
 			known = true
-			if found, err = explainPartition(ctx, adm, d, now); err != nil {
+			if found, err = c.explainPartition(ctx, d, now); err != nil {
 				return nil, err
 			}
 		}
@@ -59,7 +59,7 @@ func (c *Client) ExplainTransaction(ctx context.Context, name string) ([]Finding
 }
 
 // explainPartition explains which transactions block the read_committed consumers of a partition.
-func explainPartition(ctx context.Context, adm *kadm.Client, d kadm.PartitionDetail, now time.Time) ([]Finding, error) {
+func (c *Client) explainPartition(ctx context.Context, d kadm.PartitionDetail, now time.Time) ([]Finding, error) {
 	name := fmt.Sprintf("%s-%d", d.Topic, d.Partition)
 	if d.Leader < 0 {
 		return []Finding{{
@@ -71,7 +71,7 @@ func explainPartition(ctx context.Context, adm *kadm.Client, d kadm.PartitionDet
 			),
 		}}, nil
 	}
-	listed, err := ListOffsetRanges(ctx, adm, []string{d.Topic})
+	listed, err := ListOffsetRanges(ctx, c.adm, []string{d.Topic})
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func explainPartition(ctx context.Context, adm *kadm.Client, d kadm.PartitionDet
 	}
 	scope := make(kadm.TopicsSet)
 	scope.Add(d.Topic, d.Partition)
-	open, err := openTxns(ctx, adm, scope)
+	open, err := c.openTxns(ctx, scope)
 	switch {
 	case err != nil:
 		return nil, err

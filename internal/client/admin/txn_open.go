@@ -34,12 +34,12 @@ func (o *OpenTransaction) compare(b *OpenTransaction) int {
 // openTxns queries the partition leaders for open transactions, and the coordinators for the state
 // of each. A transaction may complete between the two queries, so it is reported as hanging only if
 // a second query of the leader still shows it as open.
-func openTxns(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) ([]OpenTransaction, error) {
-	open, failed := openProducers(ctx, adm, scope)
+func (c *Client) openTxns(ctx context.Context, scope kadm.TopicsSet) ([]OpenTransaction, error) {
+	open, failed := openProducers(ctx, c.adm, scope)
 	if len(open) == 0 {
 		return nil, failed
 	}
-	known, err := txnsOf(ctx, adm, open)
+	known, err := c.txnsOf(ctx, open)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func openTxns(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) ([]Op
 	if len(again) == 0 {
 		return open, failed
 	}
-	still, err := openProducers(ctx, adm, again)
+	still, err := openProducers(ctx, c.adm, again)
 	if err != nil {
 		return nil, err
 	}
@@ -131,26 +131,24 @@ func sortedProducers(described kadm.DescribedProducersTopics) []kadm.DescribedPr
 
 // txnsOf returns the coordinators' state for the producers of the open transactions, by producer
 // ID.
-func txnsOf(ctx context.Context, adm *kadm.Client, open []OpenTransaction) (map[int64]*Transaction, error) {
+func (c *Client) txnsOf(ctx context.Context, open []OpenTransaction) (map[int64]*Transaction, error) {
 	var producers []int64
 	for _, o := range open {
 		producers = append(producers, o.Producer)
 	}
 	slices.Sort(producers)
-	listed, err := Retry(ctx, func() (kadm.ListedTransactions, error) {
-		return adm.ListTransactions(ctx, slices.Compact(producers), nil)
-	})
+	listed, err := c.ListTransactions(ctx, slices.Compact(producers), nil)
 	if err != nil { // with a partial result, the transactions of the failed coordinator would appear to be hanging
 		return nil, err
 	}
 	known := make(map[int64]*Transaction)
-	for _, id := range listed.TransactionalIDs() {
-		switch t, err := describeTxn(ctx, adm, id); {
+	for _, l := range listed {
+		switch t, err := describeTxn(ctx, c.adm, l.ID); {
 		case errors.Is(err, kerr.TransactionalIDNotFound):
 		case err != nil:
-			return nil, txnError(id, err)
+			return nil, txnError(l.ID, err)
 		default:
-			known[listed[id].ProducerID] = t
+			known[l.Producer] = t
 		}
 	}
 	return known, nil
@@ -171,7 +169,7 @@ func (c *Client) FindHanging(ctx context.Context, topics []string, minAge time.D
 			return nil, TopicError(t.Topic, t.Err)
 		}
 	}
-	open, err := openTxns(ctx, c.adm, details.TopicsSet())
+	open, err := c.openTxns(ctx, details.TopicsSet())
 	cutoff := human.Timestamp(time.Now().Add(-minAge).UnixMilli())
 	return slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.Hanging == "" || o.Last > cutoff }), err
 }

@@ -87,13 +87,15 @@ func MarkLoss(ctx context.Context, connect Connect, lost *LostError) error {
 	return Append(ctx, connect, mark(lost.Topic, string(cause)))
 }
 
-// marks is what the records of markKey have reported.
-type marks struct {
+// Marks is what the records that report or accept a loss amount to. The zero value is that of a topic without any. It
+// is not safe for concurrent use.
+type Marks struct {
 	witnessed string
 	accepted  int64 // a value of Gap.Removed
 }
 
-func (m *marks) apply(r *kgo.Record) {
+// Apply applies the next committed record of the topic.
+func (m *Marks) Apply(r *kgo.Record) {
 	if !IsMark(r) {
 		return
 	}
@@ -101,13 +103,14 @@ func (m *marks) apply(r *kgo.Record) {
 	_ = json.Unmarshal(r.Value, &value) // an invalid value is skipped below
 	switch value := value.(type) {
 	case float64:
-		*m = marks{accepted: int64(value)}
+		*m = Marks{accepted: int64(value)}
 	case string:
 		m.witnessed = value
 	}
 }
 
-func (m *marks) gap(topic string, removed int64) *Gap {
+// Gap returns the loss that has not been accepted, or nil. removed is the sum of the log start offsets.
+func (m *Marks) Gap(topic string, removed int64) *Gap {
 	if m.witnessed == "" && removed <= m.accepted {
 		return nil
 	}
@@ -122,7 +125,7 @@ type recordKey struct {
 
 // evidence is what a follower needs to recognize removed records.
 type evidence struct {
-	marks
+	marks Marks
 	// live has the offset of each record that compaction must keep.
 	live map[recordKey]int64
 	// unread is the number of offsets that had been removed at the start. It is valid once verified is set.
@@ -131,7 +134,7 @@ type evidence struct {
 }
 
 func (e *evidence) apply(r *kgo.Record) {
-	e.marks.apply(r)
+	e.marks.Apply(r)
 	key := recordKey{partition: r.Partition, key: string(r.Key)}
 	if r.Key != nil && len(r.Value) > 0 {
 		e.live[key] = r.Offset
@@ -191,7 +194,7 @@ func (f *Follower) Verify(ctx context.Context) error {
 func (f *Follower) Gap() *Gap {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.evidence.gap(f.cfg.Topic, f.evidence.unread)
+	return f.evidence.marks.Gap(f.cfg.Topic, f.evidence.unread)
 }
 
 // watch calls Verify until ctx ends.

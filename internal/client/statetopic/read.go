@@ -33,16 +33,16 @@ func Read(
 	if err != nil {
 		return nil, err
 	}
-	var found marks
+	var found Marks
 	err = fetch.ReadRange(ctx, topic, 0, bounds, fetch.Config{Timeout: timeout}, func(r *kgo.Record) error {
-		found.apply(r)
+		found.Apply(r)
 		apply(r)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return found.gap(name, removed), nil
+	return found.Gap(name, removed), nil
 }
 
 // extent returns the committed offsets of the first partition, and the sum of all log start offsets.

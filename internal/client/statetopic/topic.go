@@ -28,8 +28,18 @@ const (
 // ErrMissing means that the topic does not exist.
 var ErrMissing = errors.New("the topic does not exist")
 
-// An InvalidError means that a topic exists, but cannot keep the state. Its message has the command that repairs it.
-type InvalidError struct{ error }
+// An InvalidError means that a topic exists, but cannot keep the state. Its remedy has the command that repairs it.
+type InvalidError struct{ Problem, Remedy string }
+
+func (e *InvalidError) Error() string { return e.Problem + "; " + e.Remedy }
+
+// UnsafeRetention returns the error for a topic whose cleanup policy lets retention delete records.
+func UnsafeRetention(topic, policy string) *InvalidError {
+	return &InvalidError{
+		Problem: fmt.Sprintf("cleanup.policy is %s, so retention can delete the state that it holds", policy),
+		Remedy:  fmt.Sprintf("set it to compact with `ottla config set topic %s cleanup.policy=compact`", topic),
+	}
+}
 
 // Spec describes a topic.
 type Spec struct {
@@ -204,8 +214,10 @@ func check(ctx context.Context, cl *kgo.Client, spec Spec) (Info, error) {
 		info.ClusterID = *cluster.ClusterID
 	}
 	if n := len(topic.Partitions); spec.Ordered && n != 1 {
-		return info, &InvalidError{fmt.Errorf("it has %d partitions, but must have exactly one; "+
-			"copy any records that are needed, and delete it with `ottla topic delete %s`", n, spec.Name)}
+		return info, &InvalidError{
+			Problem: fmt.Sprintf("it has %d partitions, but must have exactly one", n),
+			Remedy:  "copy any records that are needed, and delete it with `ottla topic delete " + spec.Name + "`",
+		}
 	}
 	// Connect has never needed the right to describe configs. Without it, a loss is still found when it happens.
 	if spec.AnyPolicy || !allows(topic, kmsg.ACLOperationDescribeConfigs) {
@@ -261,8 +273,7 @@ func checkRetention(ctx context.Context, cl *kgo.Client, spec Spec) error {
 	if !strings.Contains(policy, "delete") || keepsAll {
 		return nil
 	}
-	return &InvalidError{fmt.Errorf("cleanup.policy is %s, so retention can delete the state that it holds; "+
-		"set it to compact with `ottla config set topic %s cleanup.policy=compact`", policy, spec.Name)}
+	return UnsafeRetention(spec.Name, policy)
 }
 
 // valuesOf returns the configs of the one resource that was described.

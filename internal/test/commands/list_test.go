@@ -51,7 +51,7 @@ func clusterReads() []read {
 		{command: "export", args: "--only topics --only acls --only quotas --only brokers", shows: "orders"},
 		{command: "group describe", args: "billing", shows: "orders"},
 		{command: "group explain", args: "billing --for 100ms", shows: "billing"},
-		{command: "group list"}, // for a moment, neither the old nor the new coordinator lists a group
+		{command: "group list", shows: "billing"},
 		{command: "group reset-offsets", args: "billing --topic orders --to-earliest", shows: "orders"},
 		{command: "quota list", shows: "producer_byte_rate"},
 		{command: "sql", args: "'SELECT sum(n) + 1000 FROM orders'", shows: "1006"},
@@ -63,7 +63,7 @@ func clusterReads() []read {
 		{command: "txn describe", args: "till", shows: "till"},
 		{command: "txn explain", args: "till", shows: "till"},
 		{command: "txn find-hanging"},
-		{command: "txn list"}, // as with group list
+		{command: "txn list", shows: "till"},
 		{command: "user list", shows: "anna"},
 
 		{command: "kafka-acls", args: "--list", shows: "User:anna"},

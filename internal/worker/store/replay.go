@@ -67,5 +67,8 @@ func (p *Replay) Connectors() []Connector {
 // Status returns the status of a unit, or the zero value.
 func (p *Replay) Status(u Unit) Status { return p.statuses.Get(u) }
 
-// LastUsedByJava reports whether the last record that shows its writer is from a worker of Kafka Connect.
+// SetUsedByJava records whose workers were seen to use the topic. A later record that shows its writer overrules it.
+func (p *Replay) SetUsedByJava(byJava bool) { p.byJava = byJava }
+
+// LastUsedByJava reports whether the last sign of the topic's workers is from those of Kafka Connect.
 func (p *Replay) LastUsedByJava() bool { return p.byJava }

@@ -62,13 +62,13 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 		return nil, nil
 	}
 
-	// Kafka Connect's workers do not announce their topics, and the workers of a mirrored topic are in another cluster.
-	r.elsewhere = r.stored.LastUsedByJava() || isMirrored(r.configs.name, at.hasTopic)
 	running, err := r.findWorkers(ctx, at)
+	// Kafka Connect's workers do not announce their topics, and the workers of a mirrored topic are in another cluster.
+	isCopy := r.group == "" && isMirrored(r.configs.name, at.hasTopic)
+	r.elsewhere = running.members == 0 && (r.stored.LastUsedByJava() || isCopy)
 	if err != nil {
 		return nil, err
 	}
-	r.elsewhere = r.elsewhere && running.members == 0
 	if r.elsewhere {
 		return nil, nil
 	}
@@ -98,11 +98,14 @@ func (r *connectReader) readConfigs(ctx context.Context, at cluster) error {
 	})
 
 	// A user's topic that the broker may not or cannot read is not tried again.
-	unreadable := isDenied(err) || fetch.IsCorrupt(err) || errors.Is(err, kgo.ErrMaxDecompress)
-	if unreadable && !r.recognized && !r.expectsWork() {
+	if isUnreadable(err) && !r.recognized && !r.expectsWork() {
 		return errForeign
 	}
 	return err
+}
+
+func isUnreadable(err error) bool {
+	return isDenied(err) || fetch.IsCorrupt(err) || errors.Is(err, kgo.ErrMaxDecompress)
 }
 
 func (r *connectReader) readStatuses(ctx context.Context, at cluster, topic string) error {
@@ -128,6 +131,9 @@ func (r *connectReader) findWorkers(ctx context.Context, at cluster) (workers, e
 		r.group = found.group
 		r.missingSince = time.Time{}
 	}
+	if found.configTopic == r.configs.name { // workers that take over from Kafka Connect need not write to the topic
+		r.stored.SetUsedByJava(false)
+	}
 	return found, err
 }
 
@@ -144,6 +150,9 @@ func (r *connectReader) knownWorkers(ctx context.Context, at cluster) (workers, 
 	for _, w := range described {
 		if w.rebalancing || w.configTopic == r.configs.name {
 			return w, nil
+		}
+		if w.members > 0 && w.configTopic == "" { // Kafka Connect has taken the group back
+			r.stored.SetUsedByJava(true)
 		}
 	}
 	return workers{}, err

@@ -4,6 +4,8 @@
 // The list comes from the topics of Connect and SQL, and never from a service in the same process. It is therefore the
 // same whether a service runs in this node, in another one, as a separate process, or not at all.
 //
+// It also reports a service's topic that has lost records or can lose them (loss_reader.go).
+//
 // The rules are pure functions from one observation to findings (connect_rules.go, sql_rules.go). A history turns
 // successive findings into parts, and so hides the gaps of a normal restart or rebalance (history.go).
 //

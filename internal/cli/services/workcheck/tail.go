@@ -22,9 +22,9 @@ const (
 
 // cluster is what the readers use in one round.
 type cluster struct {
-	image         *image.Image
-	highWatermark func(model.TopicPartition) (model.Offset, bool)
-	conn          *connection
+	broker Broker
+	image  *image.Image
+	conn   *connection
 }
 
 func (c cluster) hasTopic(name string) bool {
@@ -161,7 +161,7 @@ func (t *tail) decode(result *fetch.Result, apply func(*kgo.Record) error) error
 // readLed is read for the first partition of a topic that this broker leads. It sends no request if there is nothing
 // new, so that a service without work costs nothing.
 func (t *tail) readLed(ctx context.Context, at cluster, apply func(*kgo.Record) error) error {
-	end, local := at.highWatermark(model.TopicPartition{Topic: t.name})
+	end, local := at.broker.HighWatermark(model.TopicPartition{Topic: t.name})
 	if local && int64(end) == t.positions[0].Offset {
 		return nil
 	}

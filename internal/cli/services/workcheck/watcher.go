@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -31,14 +33,17 @@ const (
 	observeTimeout = 5 * time.Second
 	// parallelTopics is how many topics are observed at a time.
 	parallelTopics = 8
+	// checkPrefix starts the name of the part that stands for a check that fails.
+	checkPrefix = "health check of "
 )
 
 // Broker is what a Watcher needs of its node. The functions do no I/O.
 type Broker struct {
-	ID    model.NodeID
-	Image func() *image.Image
-	// HighWatermark returns that of a partition that has a replica on this broker.
-	HighWatermark func(model.TopicPartition) (model.Offset, bool)
+	ID       model.NodeID
+	Image    func() *image.Image
+	Settings func() *config.Config
+	// LogStart and HighWatermark return those of a partition that has a replica on this broker.
+	LogStart, HighWatermark func(model.TopicPartition) (model.Offset, bool)
 	// ClientOptions connect to the cluster as this broker.
 	ClientOptions []kgo.Opt
 }
@@ -54,7 +59,7 @@ type Watcher struct {
 	timer   *time.Timer // of the next round; a timer needs no goroutine
 	conn    connection
 	scanned model.Offset // of the image that topics reflects
-	topics  map[model.UUID]*watchedTopic
+	topics  map[watchKey]*watchedTopic
 
 	mu    sync.Mutex
 	parts []condition.Part
@@ -96,10 +101,10 @@ func (w *Watcher) observeAll() {
 	if w.running.Err() != nil {
 		return
 	}
-	at := cluster{image: w.broker.Image(), highWatermark: w.broker.HighWatermark, conn: &w.conn}
+	at := cluster{broker: w.broker, image: w.broker.Image(), conn: &w.conn}
 	w.scan(at.image)
 	topics := slices.SortedFunc(maps.Values(w.topics), func(a, b *watchedTopic) int {
-		return cmp.Compare(a.name, b.name)
+		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.purpose, b.purpose))
 	})
 	var g errgroup.Group
 	g.SetLimit(parallelTopics)
@@ -118,6 +123,10 @@ func (w *Watcher) observeAll() {
 	for _, t := range topics {
 		parts = append(parts, t.parts...)
 	}
+	// Both checks of one topic may have failed.
+	parts = slices.CompactFunc(parts, func(a, b condition.Part) bool {
+		return a.Name == b.Name && strings.HasPrefix(a.Name, checkPrefix)
+	})
 	w.mu.Lock()
 	w.parts = parts
 	w.mu.Unlock()
@@ -130,27 +139,48 @@ func (w *Watcher) scan(img *image.Image) {
 		return
 	}
 	w.scanned = img.Offset()
-	topics := map[model.UUID]*watchedTopic{}
+	topics := map[watchKey]*watchedTopic{}
+	watch := func(t *image.Topic, p purpose, isKnown bool) {
+		key := watchKey{t.ID, p}
+		watched := w.topics[key]
+		if watched == nil || watched.isForeign && isKnown {
+			watched = &watchedTopic{name: t.Name, purpose: p, reader: newReader(t.Name, p)}
+		}
+		topics[key] = watched
+	}
 	for _, t := range stateTopics(img, w.broker.ID) {
-		topics[t.ID] = w.topics[t.ID]
-		if topics[t.ID] == nil {
-			topics[t.ID] = &watchedTopic{name: t.Name, reader: newReader(t.Name)}
+		watch(t, forWork, false)
+	}
+	names := lossCandidates(img)
+	for _, t := range w.topics { // a topic stays a service's when it is no longer compacted
+		if t.purpose == forLoss && !t.isForeign && t.reader.expectsWork() {
+			names = append(names, t.name)
+		}
+	}
+	for _, name := range names {
+		if t, found := img.Topic(name); found && leadsFirstPartition(w.broker.ID, t) {
+			watch(t, forLoss, roleByName(img, name) != admin.UserTopic)
 		}
 	}
 	w.topics = topics
 }
 
+func leadsFirstPartition(broker model.NodeID, t *image.Topic) bool {
+	first, found := t.Partition(0)
+	return found && first.Leader == broker
+}
+
+func roleByName(img *image.Image, topic string) admin.TopicRole {
+	return admin.RoleByName(topic, cluster{image: img}.hasTopic)
+}
+
 // stateTopics returns the topics that a broker leads and that may define work. A config topic can have any name, but
 // workers accept only one that is compacted and has a single partition. Its first records decide.
 func stateTopics(img *image.Image, broker model.NodeID) (topics []*image.Topic) {
-	exists := func(name string) bool {
-		_, found := img.Topic(name)
-		return found
-	}
 	names := []string{catalog.Topic, defaultConfigTopic}
 	for resource, configs := range img.Configs() {
 		compacted := resource.Type == image.TopicConfig && configs["cleanup.policy"] == "compact"
-		if compacted && admin.RoleByName(resource.Name, exists) == admin.UserTopic {
+		if compacted && roleByName(img, resource.Name) == admin.UserTopic {
 			names = append(names, resource.Name)
 		}
 	}
@@ -159,9 +189,8 @@ func stateTopics(img *image.Image, broker model.NodeID) (topics []*image.Topic) 
 		if !found {
 			continue
 		}
-		first, found := t.Partition(0)
 		fits := t.NumPartitions() == 1 || name == catalog.Topic || name == defaultConfigTopic
-		if found && fits && first.Leader == broker {
+		if fits && leadsFirstPartition(broker, t) {
 			topics = append(topics, t)
 		}
 	}
@@ -172,14 +201,30 @@ func stateTopics(img *image.Image, broker model.NodeID) (topics []*image.Topic) 
 type reader interface {
 	// observe returns errForeign if the topic turns out not to be a state topic.
 	observe(ctx context.Context, at cluster) ([]finding, error)
-	// expectsWork reports whether the topic probably defines work, so that a failure to observe it matters.
+	// expectsWork reports whether the topic probably belongs to a service, so that a failure to observe it matters.
 	expectsWork() bool
 }
 
 var errForeign = errors.New("the topic belongs to no service")
 
-func newReader(topic string) reader {
-	if topic == catalog.Topic {
+// A purpose is what a topic is watched for.
+type purpose int8
+
+const (
+	forWork purpose = iota
+	forLoss
+)
+
+type watchKey struct {
+	topic   model.UUID
+	purpose purpose
+}
+
+func newReader(topic string, p purpose) reader {
+	switch {
+	case p == forLoss:
+		return newLossReader(topic)
+	case topic == catalog.Topic:
 		return newSQLReader()
 	}
 	return newConnectReader(topic)
@@ -188,6 +233,7 @@ func newReader(topic string) reader {
 // A watchedTopic is a state topic with the parts that it defines.
 type watchedTopic struct {
 	name      string
+	purpose   purpose
 	reader    reader
 	isForeign bool
 	history   history
@@ -208,6 +254,9 @@ func (t *watchedTopic) observe(ctx context.Context, at cluster) {
 	case err == nil:
 		t.failingSince = time.Time{}
 		t.history, t.parts = t.history.next(found, time.Now())
+		if t.purpose == forLoss { // a topic is listed only while it has a problem
+			t.parts = slices.DeleteFunc(t.parts, func(p condition.Part) bool { return p.State == condition.Starting })
+		}
 	case errors.Is(err, errForeign):
 		t.isForeign = true
 		t.reader = nil
@@ -226,24 +275,27 @@ func (t *watchedTopic) fail(err error, now time.Time) {
 		t.retryAt = now.Add(slowInterval) // each denial is a line in the audit log
 		t.parts = nil
 		if t.reader.expectsWork() {
-			t.parts = []condition.Part{unobserved(t.name, err)}
+			t.parts = []condition.Part{t.unobserved(err)}
 		}
 	}
 	if fetch.IsLoss(err) { // what has been read is no longer what the topic has
-		t.reader = newReader(t.name)
+		t.reader = newReader(t.name, t.purpose)
 	}
 }
 
-// unobserved returns the part that stands for the work in a topic that cannot be checked. That work may well be
-// running, so it is only a warning.
-func unobserved(topic string, err error) condition.Part {
+// unobserved returns the part that stands for a topic that cannot be checked. All may be well with it, so it is only a
+// warning.
+func (t *watchedTopic) unobserved(err error) condition.Part {
 	fix := "check the partitions of that topic, and that this broker can connect to the inter-broker listeners"
 	if isDenied(err) {
-		fix = "add the brokers' principal to super.users, or allow it Read on the topics of Connect and SQL, " +
+		fix = "add the brokers' principal to super.users, or allow it Read on the topics of the services, " +
 			"and Describe on the cluster and on the workers' groups"
 	}
-	cause := fmt.Sprintf("it is unknown whether the work in topic %s is running: %v", topic, err)
-	return working(condition.Service, "health check of "+topic).with(condition.Degraded, cause, fix).Part
+	cause := fmt.Sprintf("it is unknown whether the work in topic %s is running: %v", t.name, err)
+	if t.purpose == forLoss {
+		cause = fmt.Sprintf("it is unknown whether topic %s has lost records: %v", t.name, err)
+	}
+	return working(condition.Service, checkPrefix+t.name).with(condition.Degraded, cause, fix).Part
 }
 
 func isDenied(err error) bool {

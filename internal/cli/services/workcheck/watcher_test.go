@@ -59,6 +59,8 @@ func (c *watchedCluster) watch(n *memcluster.Node, dial dialer) {
 	c.watchers[n] = Watch(Broker{
 		ID:            model.NodeID(n.ID),
 		Image:         n.Node.Image,
+		Settings:      n.Node.CurrentSettings,
+		LogStart:      n.Node.LogStart,
 		HighWatermark: n.Node.HighWatermark,
 		ClientOptions: []kgo.Opt{kgo.SeedBrokers(n.BrokerAddr()), kgo.Dialer(counted)},
 	})
@@ -265,6 +267,25 @@ func TestTopicsOfOthersAreNotJudged(t *testing.T) {
 	})
 }
 
+func TestWorkersThatTookOverFromJavaAreMissed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startWatched(t, 1, nil)
+		const sessionKey = `{"key":"a2V5","algorithm":"HmacSHA256","creation-timestamp":1}`
+		first := c.startWorker("w1", nil)
+		first.create("in")
+		c.await("connector in working", "task in-0 working")
+		first.stop()
+
+		// Kafka Connect has had the connector since.
+		c.produce(defaultConfigTopic, "session-key", sessionKey)
+		c.await()
+		second := c.startWorker("w2", nil)
+		c.await("connector in working", "task in-0 working")
+		second.stop()
+		c.await("connector in failed no Connect worker .*")
+	})
+}
+
 func TestAClusterWithoutWorkCostsNoRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startWatched(t, 1, nil)
@@ -341,12 +362,13 @@ func TestAWatcherThatMayNotReadIsReported(t *testing.T) {
 			c.check(err)
 		}
 		c.createCompacted("prices", "tea", "3")
-		c.startWorker("w1", nil).create("in")
+		c.startWorker("w1", map[string]string{"status.storage.partitions": "1"}).create("in")
 		const unknown = "service health check of connect-configs degraded it is unknown whether .*"
-		c.await(unknown + "TOPIC_AUTHORIZATION_FAILED.*super.users.*")
+		c.await(unknown+"TOPIC_AUTHORIZATION_FAILED.*super.users.*",
+			"service health check of connect-status degraded it is unknown whether topic connect-status has lost .*")
 
 		// The list of groups is empty for this principal, which must not pass for a lack of workers.
-		allow(kadm.NewACLs().Topics("connect-configs", "connect-status"), kadm.OpRead)
+		allow(kadm.NewACLs().Topics("connect-configs", "connect-offsets", "connect-status"), kadm.OpRead)
 		c.await(unknown + "cannot list the groups: CLUSTER_AUTHORIZATION_FAILED.*")
 
 		allow(kadm.NewACLs().Groups("connect-cluster"), kadm.OpDescribe)

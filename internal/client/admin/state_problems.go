@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"ottla.dev/ottla/internal/client/statetopic"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file has the problems of the services' topics. Both Diagnose and the brokers look for them.
+
+// StateGap is the problem of a loss that has not been accepted.
+func StateGap(gap *statetopic.Gap) Problem {
+	level := Warn
+	if gap.Witnessed != "" {
+		level = Bad
+	}
+	return Problem{Level: level, What: gap.Problem(), Fix: gap.Remedy()}
+}
+
+// InvalidStateTopic is the problem of a topic that cannot keep a state.
+func InvalidStateTopic(topic string, invalid *statetopic.InvalidError) Problem {
+	return Problem{Level: Warn, What: "topic " + topic + ": " + invalid.Problem, Fix: invalid.Remedy}
+}
+
+// FewStateReplicas reports a topic that has fewer replicas than the brokers' settings give a new one. Earlier releases
+// created such topics while a cluster was starting.
+func FewStateReplicas(topic string, replicas, configured, brokers int) []Problem {
+	want := min(configured, statetopic.UsualReplicas, brokers)
+	if replicas >= want {
+		return nil
+	}
+	return []Problem{{
+		Level: Warn,
+		What: fmt.Sprintf("topic %s holds the state of a service, but has %s where the brokers are configured for %d",
+			topic, human.Count(replicas, "replica", "replicas"), configured),
+		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`", topic, want),
+	}}
+}
+
+// DeletedSQLCatalog is the problem of a cluster that has reports of SQL runners, but no catalog.
+func DeletedSQLCatalog() Problem {
+	lost := statetopic.LostError{Topic: sqlCatalog, Err: errors.New("it went missing after SQL runners had read it")}
+	return Problem{
+		Level: Bad,
+		What:  lost.Error(),
+		Fix: "restore it with `ottla topic undelete " + sqlCatalog + "`; " +
+			"if SQL is no longer in use, run `ottla topic delete " + sqlCatalog + "_status`",
+	}
+}
+
+// MissingSchemas is the problem of a registry whose ID topic has records, while its own topic has none.
+func MissingSchemas(topic string) Problem {
+	return Problem{
+		Level: Bad,
+		What:  "the schema registry has assigned IDs, but its topic " + topic + " is missing or empty",
+		Fix: "do not restart the registry, and send it POST /restore; " +
+			"if it is no longer in use, run `ottla topic delete " + model.RegistryIDsPrefix + topic + "`",
+	}
+}
+
+// LostSchemas is the problem of a registry whose topic ends in its loss marker.
+func LostSchemas(topic string) Problem {
+	return Problem{
+		Level: Bad,
+		What:  "the schema registry rejects changes, because its topic " + topic + " has lost records",
+		Fix:   "do not restart the registry, and send it POST /restore to repair topic " + topic,
+	}
+}
+
+// IsSchemaLossMarker reports whether the value of a record marks a registry's topic as lost.
+func IsSchemaLossMarker(value []byte) bool {
+	var marker struct{ Lost bool }
+	return json.Unmarshal(value, &marker) == nil && marker.Lost
+}
