@@ -470,3 +470,12 @@ func TestPerIPOverridesNormalizeAddresses(t *testing.T) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
+
+func TestAStaticBackupIntervalWithoutAStoreNamesBothRemedies(t *testing.T) {
+	_, _, err := Load(profile("ottla.backup.interval.ms", "60000"))
+	for _, want := range []string{"requires ottla.tier.url in the same properties", "set it cluster-wide"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error is %v, want %q in it", err, want)
+		}
+	}
+}

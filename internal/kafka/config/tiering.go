@@ -18,12 +18,13 @@ func (l *loader) objectStore() {
 	if c.String(OttlaTierURL) != "" || !l.skipNetwork && !c.isBroker {
 		return
 	}
-	const remedy = "requires ottla.tier.url, such as s3://bucket/prefix or file:///path"
+	const remedy = "requires ottla.tier.url in the same properties, such as s3://bucket/prefix or file:///path"
 	if c.Bool(RemoteLogStorageSystemEnable) {
 		l.fail(string(RemoteLogStorageSystemEnable), "true", remedy+"; Kafka's storage plugins cannot be loaded")
 	}
 	if ms := c.Long(OttlaBackupIntervalMs); ms > 0 {
-		l.fail(string(OttlaBackupIntervalMs), fmt.Sprint(ms), remedy)
+		l.fail(string(OttlaBackupIntervalMs), fmt.Sprint(ms), remedy+"; with a cluster-wide store, "+
+			"remove the interval from the properties and set it cluster-wide too")
 	}
 }
 
