@@ -283,8 +283,12 @@ func TestOfferedServiceThatCannotBeSetUpIsAWarning(t *testing.T) {
 	expectState(t, e, condition.Idle, "registry", catalogName, "sql")
 	var summary strings.Builder
 	e.PrintAddresses(&summary)
-	if !strings.Contains(summary.String(), "  connect     off: the node requires authentication") {
-		t.Errorf("the summary is:\n%s", &summary)
+	for _, line := range []string{
+		"  connect     off: the node requires authentication", "  sql         persistent queries do not run here",
+	} {
+		if !strings.Contains(summary.String(), line) {
+			t.Errorf("the summary lacks %q:\n%s", line, &summary)
+		}
 	}
 
 	// The runner works without the listener, which would need a certificate for passwords.

@@ -174,6 +174,8 @@ func (s *server) printAddresses(w io.Writer) {
 	const runner = "runs persistent queries"
 	line := func(text string) { fmt.Fprintf(w, "  %-12s%s\n", s.kind.name, text) }
 	switch {
+	case s.kind.metricsOnly && s.supervisor != nil && s.supervisor.obstacle() != nil:
+		line(s.supervisor.obstacle().Error())
 	case s.http != nil && s.kind.metricsOnly:
 		line(runner + "; metrics on " + strings.Join(s.http.URLs(), "/metrics, ") + "/metrics")
 	case s.http != nil:
