@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -94,19 +95,24 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 }
 
 // budget is a non-blocking rate limiter that allows a burst of one second.
-type budget struct{ paid atomic.Pointer[time.Time] } // time until which the budget is used up; nil at first
+type budget struct {
+	mu   sync.Mutex
+	paid time.Time // until which the budget is used up
+}
 
 func (x *budget) take(n int64) bool {
 	now := time.Now()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	from := now
-	paid := x.paid.Load()
-	if paid != nil && paid.After(now) {
-		from = *paid
+	if x.paid.After(now) {
+		from = x.paid
 	}
 	if from.Sub(now) >= time.Second {
 		return false
 	}
-	return x.paid.CompareAndSwap(paid, new(from.Add(time.Duration(n)*time.Second/verifyRate)))
+	x.paid = from.Add(time.Duration(n) * time.Second / verifyRate)
+	return true
 }
 
 // readChecks decides which fetch reads are verified for corruption.

@@ -33,3 +33,11 @@ func TestReadsAreVerifiedWithinABudgetAndWhenTheyRepeat(t *testing.T) {
 		}
 	})
 }
+
+// On a slow machine every fetch of older records is within the budget, and so on the hot path.
+func TestTakingFromTheBudgetAllocatesNothing(t *testing.T) {
+	var x budget
+	if n := testing.AllocsPerRun(100, func() { x.take(1) }); n > 0 {
+		t.Errorf("%v allocations a call", n)
+	}
+}
