@@ -30,7 +30,12 @@ var errNoSender = errors.New("the worker has no credentials, and does not know f
 
 // signedContent includes the group, so that a signature is not valid in another Connect cluster.
 func (rt *runtime) signedContent(kind, connector string, values ...any) []byte {
-	content, _ := json.Marshal([]any{kind, rt.settings.String("group.id"), connector, values}) // strings always encode
+	return encodeSigned(kind, rt.settings.String("group.id"), connector, values)
+}
+
+// encodeSigned defines a stored format; see docs/formats/connect.md.
+func encodeSigned(kind, group, connector string, values []any) []byte {
+	content, _ := json.Marshal([]any{kind, group, connector, values}) // strings always encode
 	return content
 }
 
