@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Fake time advances only while all goroutines wait, so a client that repeats a request without a pause would stop the
@@ -36,7 +38,7 @@ func (c *pacedConn) Write(p []byte) (int, error) {
 	}
 	c.writes++
 	if c.writes > spinWrites {
-		time.Sleep(spinPause)
+		_ = retry.Sleep(context.Background(), spinPause) // the context never ends
 	}
 	return c.Conn.Write(p)
 }
