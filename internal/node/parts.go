@@ -105,7 +105,22 @@ func (n *Node) Parts() (parts []condition.Part) {
 		parts = append(parts, n.coordinatorParts()...)
 		parts = append(parts, n.backupParts()...)
 	}
-	return condition.Distinct(parts)
+	return condition.Distinct(withoutContradicted(parts))
+}
+
+// withoutContradicted drops a listener that passes its probes if another source reports a problem of it, such as that
+// it is not at its default address.
+func withoutContradicted(parts []condition.Part) []condition.Part {
+	isProblem := func(p condition.Part) bool { return p.State == condition.Degraded || p.State == condition.Failed }
+	troubled := make(map[string]bool)
+	for _, p := range parts {
+		if p.Kind == condition.Listener && isProblem(p) {
+			troubled[p.Name] = true
+		}
+	}
+	return slices.DeleteFunc(parts, func(p condition.Part) bool {
+		return p.Kind == condition.Listener && !isProblem(p) && troubled[p.Name]
+	})
 }
 
 func (n *Node) backupParts() []condition.Part {

@@ -226,6 +226,13 @@ func TestDefaultAddressInUse(t *testing.T) {
 		if part.State != condition.Degraded || !strings.Contains(part.Cause, n.address+" is in use") {
 			t.Errorf("listener %s: got %+v", name, part)
 		}
+		listed := slices.DeleteFunc(n.Parts(), func(p condition.Part) bool {
+			return p.Kind != condition.Listener || p.Name != name
+		})
+		seemsWell := slices.ContainsFunc(listed, func(p condition.Part) bool { return p.Cause == "" })
+		if seemsWell || !slices.Contains(listed, part) {
+			t.Errorf("the node lists listener %s as %+v", name, listed)
+		}
 	}
 	var summary strings.Builder
 	e.PrintWarnings(&summary)
