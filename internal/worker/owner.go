@@ -100,7 +100,7 @@ func (rt *runtime) isSendersOwn(ctx context.Context, c store.Connector) bool {
 		return true
 	}
 	owner, err := rt.configOwner(c)
-	return err == nil && owner.Principal == httpauth.ActorOf(ctx).Principal
+	return err == nil && owner == httpauth.ActorOf(ctx) // the address counts too, because ACLs can name it
 }
 
 // ownerOptions returns the options of a connector's client that names no brokers.

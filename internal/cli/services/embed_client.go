@@ -48,7 +48,9 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 			config.OttlaSQLStateDir)
 	}
 	delete(props, k.clientPrefix+viaNodeKey)
-	if !namesConnection(props.under(k.clientPrefix)) {
+	// Users who log in elsewhere may not be the principals of the same names here, whose rights the node would lend.
+	logsInElsewhere := props[k.prefix()+"authentication.bootstrap.servers"] != ""
+	if !namesConnection(props.under(k.clientPrefix)) && !logsInElsewhere {
 		if viaNode, err := k.connectByDefault(n, props); viaNode || err != nil {
 			return props, err
 		}
