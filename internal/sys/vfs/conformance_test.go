@@ -464,7 +464,9 @@ func conformSpace(t *testing.T, fsys FS, dir string) {
 	if info.Mode() != 0o400 {
 		t.Fatalf("mode %v, want 0400", info.Mode())
 	}
-	if _, mem := base(fsys).(*Mem); mem || os.Getuid() != 0 {
+	_, isMem := base(fsys).(*Mem)
+	_, isDryRun := fsys.(*Overlay) // it records modes, but does not enforce them
+	if isMem || (!isDryRun && os.Getuid() != 0) {
 		_, err = fsys.OpenFile(name, os.O_RDWR, 0)
 		mustFail(t, err, fs.ErrPermission)
 	}
