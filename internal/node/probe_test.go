@@ -36,7 +36,7 @@ func TestAProbeShowsALostAcceptLoopAndNeverReachesTheServer(t *testing.T) {
 		defer l.Close()
 		want := func(state condition.State, cause string) {
 			t.Helper()
-			time.Sleep(2 * probeInterval)
+			time.Sleep(2*probeInterval + time.Second) // ends between two probes, so that none races with the next step
 			if p := l.part(); p.State != state || !strings.Contains(p.Cause, cause) {
 				t.Errorf("got %+v, want %s: %s", p, state, cause)
 			}
