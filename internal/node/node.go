@@ -145,7 +145,7 @@ type Node struct {
 	authority      *api.Authorizer // authorizer of the broker listeners; nil if none is configured
 	broker         *broker.Broker
 	queue          *queue.Service  // runs share groups; set together with broker
-	operations     operation.Table // the broker's handlers; complete before clients are served
+	operations     operation.Table // the broker's handlers
 	store          storeSwitch     // backups and tiered storage of a broker
 
 	replays      kerberos.ReplayCache

@@ -7,14 +7,18 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
 )
 
-// This file is what the check of the stored connectors and views needs of a broker. It is not in the core build.
+// This file is what the services and the check of their stored work need of a broker. It is not in the core build.
 
 // DialAsSelf returns a dialer for the inter-broker listener. Its connections have the rights of this node.
 func (n *Node) DialAsSelf() func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return n.dialBrokers()
 }
+
+// Operations returns the handlers of the broker, to which the node's services add theirs.
+func (n *Node) Operations() *operation.Table { return &n.operations }
 
 // CurrentSettings returns the node's settings with the dynamic ones. It does no I/O.
 func (n *Node) CurrentSettings() *config.Config { return n.settings() }

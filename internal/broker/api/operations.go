@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"net/netip"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -31,6 +32,11 @@ func (c call) serveOperation(req *kmsg.DescribeClusterRequest, resp *kmsg.Descri
 
 // caller implements operation.Caller.
 type caller struct{ c call }
+
+func (x caller) Identity() operation.Identity {
+	address, _ := netip.ParseAddr(x.c.host()) // zero for a connection in memory
+	return operation.Identity{Principal: x.c.principal(), Address: address, ByToken: x.c.peer().token}
+}
 
 func (x caller) May(op acl.Operation, kind acl.ResourceType, name string) bool {
 	return x.c.may(op, kind, name)

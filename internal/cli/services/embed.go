@@ -38,6 +38,7 @@ func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, erro
 	}
 	var running embedded
 	files := protectedFiles(n)
+	owners := ownersOf(n)
 	for _, row := range table {
 		how := row.mode(n.Settings)
 		if how == modeOff {
@@ -53,6 +54,7 @@ func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, erro
 			catalog:   running.find(catalogName),
 			s3:        n.S3,
 			node:      &n,
+			owners:    owners,
 		}
 		err := running.add(ctx, row, how, l)
 		switch {

@@ -20,14 +20,10 @@ import (
 
 // This file sets up a service that has no credentials in a node that needs them. Such a service reaches its own topics
 // and groups as the node. The node is a super user, so nothing that a user has written may run on those connections:
-// connectors run as their owners (owners.go), and persistent queries do not run.
+// connectors and persistent queries run as their owners (owners.go).
 
 // viaNodeKey is among the client properties of such a service. Only embeddedProperties sets it.
 const viaNodeKey = "ottla.via.node"
-
-var errRunnerNeedsCredentials = fmt.Errorf("persistent queries do not run here: the node requires authentication, so "+
-	"the runner needs a principal of its own. Set %s to a file with security.protocol and its credentials",
-	config.OttlaSQLConfig)
 
 // isViaNode reports whether a service connects as its node. n is nil outside a node.
 func isViaNode(n *cli.Node, kafka properties) bool { return n != nil && kafka[viaNodeKey] != "" }
@@ -197,13 +193,18 @@ func (k kind) withSender(props properties, n *cli.Node, next http.Handler) http.
 
 // checkOwners returns why a worker that connects as its node cannot run connectors as their owners.
 func checkOwners(n cli.Node, hasJavaCluster bool) error {
-	switch {
-	case hasJavaCluster:
+	if hasJavaCluster {
 		return errors.New("the connectors of a Java cluster cannot run as their owners, so the service needs a " +
 			"principal of its own: add its credentials to the file that ottla.connect.config names")
-	case strings.TrimSpace(n.Settings.String(config.SuperUsers)) == "":
-		return errors.New("the node requires authentication, and can run connectors as their owners only as a super " +
-			"user: add the nodes' principals to super.users, or set ottla.connect.config to a file with credentials")
 	}
-	return nil
+	return checkSuperUser(n, "connectors", config.OttlaConnectConfig)
+}
+
+// checkSuperUser fails if no node may act as the owner of some work.
+func checkSuperUser(n cli.Node, work string, file config.StringKey) error {
+	if strings.TrimSpace(n.Settings.String(config.SuperUsers)) != "" {
+		return nil
+	}
+	return fmt.Errorf("the node requires authentication, and can run %s as their owners only as a super user: add the "+
+		"nodes' principals to super.users, or set %s to a file with credentials", work, file)
 }

@@ -27,7 +27,6 @@ import (
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/test/consoletest"
@@ -240,13 +239,6 @@ func TestServicesNeedNoCredentialsFile(t *testing.T) {
 	b.Post("/login", "user", "service", "password", "s", "next", "/topics")
 	admin.gets("204", http.MethodPut, n.connector("avro")+"/stop", nil)
 	b.Await("/connectors/avro/offsets", "kafka_offset")
-
-	// A query has no owner that a runner could verify.
-	n.produce(&kgo.Record{Topic: "_ottla_sql"})
-	part := partOf(n.embedded, condition.Service, "sql")
-	if part.State != condition.Idle || !strings.Contains(part.Cause, "ottla.sql.config") {
-		t.Errorf("the runner: got %+v", part)
-	}
 }
 
 func TestServicesWithCredentialsReachTheRegistry(t *testing.T) {

@@ -117,10 +117,9 @@ func (s services) table() []service {
 				address:  cli.DefaultPostgresAddress,
 				optional: true,
 			},
-			start:    startSQL,
-			hasWork:  func(img *image.Image, _ properties) bool { return hasTopic(img, sqlcatalog.Topic) },
-			obstacle: runnerLacksCredentials,
-			unused:   unusedHealth,
+			start:   startSQL,
+			hasWork: func(img *image.Image, _ properties) bool { return hasTopic(img, sqlcatalog.Topic) },
+			unused:  unusedHealth,
 		},
 	}
 }
@@ -190,14 +189,6 @@ func lacksSharedWarehouse(img *image.Image, props properties) error {
 		return nil
 	}
 	return fmt.Errorf("several brokers have no default warehouse, so %w", catalog.ErrNoCatalog)
-}
-
-// runnerLacksCredentials leaves a node with only the PostgreSQL listener, whose users have their own credentials.
-func runnerLacksCredentials(_ *image.Image, props properties) error {
-	if props[viaNodeKey] != "" {
-		return errRunnerNeedsCredentials
-	}
-	return nil
 }
 
 // workerHasWork ignores the offsets topic, which `ottla connect run` creates too. The connectors of a Java cluster

@@ -291,7 +291,7 @@ func TestOfferedServiceThatCannotBeSetUpIsAWarning(t *testing.T) {
 	var summary strings.Builder
 	e.PrintAddresses(&summary)
 	for _, line := range []string{
-		"  connect     off: the node requires authentication", "  sql         persistent queries do not run here",
+		"  connect     off: the node requires authentication", "  sql         the node requires authentication",
 	} {
 		if !strings.Contains(summary.String(), line) {
 			t.Errorf("the summary lacks %q:\n%s", line, &summary)

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -32,9 +33,9 @@ const (
 	ownerKeyPoll       = 10 * time.Millisecond
 )
 
-var errSignature = errors.New("the signature does not match, so the record was changed outside the REST interface")
+var errSignature = errors.New("the signature does not match, so the record was changed after it had been signed")
 
-// nodeOwners signs and verifies the owners of stored work; see worker.Owners and docs/formats/connect.md.
+// nodeOwners signs and verifies the owners of stored work; see worker.Owners, runner.Owners and docs/formats/connect.md.
 //
 // The key is the ServerKey of a SCRAM user whose password has been discarded. Unlike a topic, which a wildcard ACL
 // would expose, such a credential cannot be read by clients, and changing it takes Alter on the cluster, which allows
@@ -42,6 +43,8 @@ var errSignature = errors.New("the signature does not match, so the record was c
 type nodeOwners struct {
 	node     cli.Node
 	creating sync.Mutex
+	// runsQueries is set if the SQL runner of this node needs owners.
+	runsQueries atomic.Bool
 }
 
 func (o *nodeOwners) ClientOptions(owner httpauth.Actor) []kgo.Opt {
@@ -52,7 +55,7 @@ func (o *nodeOwners) ClientOptions(owner httpauth.Actor) []kgo.Opt {
 func (o *nodeOwners) Sign(ctx context.Context, owner httpauth.Actor, content []byte) (string, error) {
 	key, err := o.signingKey(ctx)
 	if err != nil {
-		return "", fmt.Errorf("cannot create the key that signs the owners of connectors: %w", err)
+		return "", fmt.Errorf("cannot create the key that signs owners: %w", err)
 	}
 	named := string(feature.FormatAssume(owner.Principal, owner.Address))
 	return key.Name + " " + ownerMAC(key, named, content) + " " + named, nil

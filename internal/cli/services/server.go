@@ -68,6 +68,7 @@ type launch struct {
 	registry  cli.Endpoint     // the default of a SQL runner
 	s3        objstore.Opener  // nil in a program without the S3 client
 	node      *cli.Node        // nil outside a node
+	owners    *nodeOwners      // nil outside a node
 }
 
 // opener opens a backend whose first listener is at url. waiting is that of attempt, or nil.

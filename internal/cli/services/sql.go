@@ -113,13 +113,14 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	isRunnerOffered := l.demand != nil // it then stays idle; see runnerLacksCredentials
-	if isViaNode(l.node, props) && !isRunnerOffered {
-		return nil, errRunnerNeedsCredentials
-	}
 	cfg, err := runnerConfig(props)
 	if err != nil {
 		return nil, err
+	}
+	if isViaNode(l.node, props) {
+		if err := l.runQueriesAsOwners(&cfg, runnerClientID(props)); err != nil {
+			return nil, err
+		}
 	}
 	s := &server{kind: sqlKind()}
 	cfg.Log = l.log
@@ -190,12 +191,12 @@ func runnerConfig(props properties) (cfg runner.Config, err error) {
 		cfg.StateDir = filepath.Join(cache, "ottla", "sql")
 	}
 	cfg.Client, err = client.Options(props, vfs.OS())
-	cfg.Client = append(
-		cfg.Client,
-		kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...),
-		kgo.ClientID(cmp.Or(props["client.id"], "ottla-sql")),
-	)
+	cfg.Client = append(cfg.Client, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), runnerClientID(props))
 	return cfg, err
+}
+
+func runnerClientID(props properties) kgo.Opt {
+	return kgo.ClientID(cmp.Or(props["client.id"], "ottla-sql"))
 }
 
 // contains reports whether path is dir or lies below it, judging by their names.

@@ -82,7 +82,7 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 		if err := checkOwners(*l.node, props[worker.JavaPrefix+"url"] != ""); err != nil {
 			return nil, err
 		}
-		owners = &nodeOwners{node: *l.node}
+		owners = l.owners
 	}
 	access := l.protected.access(props, referenced)
 	if _, set := props["admin.listeners"]; set {

@@ -30,7 +30,7 @@ func TestWorkersTakeTurnsWithLargeBatches(t *testing.T) {
 	must(t, err)
 	synctest.Test(t, func(t *testing.T) {
 		storage := &Storage{memory: 32 << 20}
-		shared := &Shared{lender: newLender(storage.memory)}
+		shared := &Shared{common: &common{lender: newLender(storage.memory)}}
 		storage.workers.Store(workers)
 		c := &conn{ctx: t.Context()}
 		c.cluster.Broker = func(int32) kmsg.Requestor { return oneBatch(large) }
@@ -73,7 +73,7 @@ func TestALoanKeepsThePartitionLimitAndDoesNotWaitForAHungBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		storage := &Storage{memory: minMemory}
 		storage.workers.Store(20)
-		shared := &Shared{lender: newLender(storage.memory)}
+		shared := &Shared{common: &common{lender: newLender(storage.memory)}}
 		broker := make(hungBroker, 1)
 		c := &conn{ctx: t.Context()}
 		c.cluster.Broker = func(int32) kmsg.Requestor { return broker }

@@ -3,6 +3,7 @@ package runtime
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -24,9 +25,14 @@ type Shared struct {
 	conn     *conn
 	watcher  *fetch.Watcher
 	metadata *fetch.RecentMetadata
-	codecs   *batch.Codecs
-	created  time.Time
-	lender   lender
+	*common
+}
+
+// common is what the applications of all principals in a process share.
+type common struct {
+	codecs  *batch.Codecs
+	created time.Time
+	lender  lender
 
 	awake atomic.Int64 // the number of workers that do not rest
 }
@@ -34,6 +40,17 @@ type Shared struct {
 // NewShared takes the options of Config.Client, and the memory budget of the applications' Storage. It connects when
 // it is first used.
 func NewShared(options []kgo.Opt, memory int64) (*Shared, error) {
+	p := &common{codecs: batch.NewCodecs(), created: time.Now(), lender: newLender(cmp.Or(memory, defaultMemory))}
+	return p.connect(options)
+}
+
+// As returns connections for another principal, whose options override those of s. The applications of both have one
+// memory budget and one schedule.
+func (s *Shared) As(overrides []kgo.Opt) (*Shared, error) {
+	return s.connect(slices.Concat(s.options, overrides))
+}
+
+func (p *common) connect(options []kgo.Opt) (*Shared, error) {
 	c, err := dial(context.Background(), options, nil, func(error) {})
 	if err != nil {
 		return nil, err
@@ -43,9 +60,7 @@ func NewShared(options []kgo.Opt, memory int64) (*Shared, error) {
 		conn:     c,
 		watcher:  fetch.NewWatcher(c.ctx, c.cluster, restingFetchWait),
 		metadata: fetch.NewRecentMetadata(c.cluster.Any, sharedMetadataAge),
-		codecs:   batch.NewCodecs(),
-		created:  time.Now(),
-		lender:   newLender(cmp.Or(memory, defaultMemory)),
+		common:   p,
 	}, nil
 }
 

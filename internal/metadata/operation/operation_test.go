@@ -23,6 +23,8 @@ type connection struct {
 
 func (c connection) May(op acl.Operation, _ acl.ResourceType, _ string) bool { return op == c.right }
 
+func (connection) Identity() operation.Identity { return operation.Identity{} }
+
 func (c connection) MaySee(op acl.Operation, kind acl.ResourceType, name string) bool {
 	return c.May(op, kind, name)
 }

@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/netip"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -18,25 +21,37 @@ type Caller interface {
 	May(op acl.Operation, kind acl.ResourceType, name string) bool
 	// MaySee is like May, but does not audit a denial. It is for filtering lists.
 	MaySee(op acl.Operation, kind acl.ResourceType, name string) bool
+	// Identity returns who the caller is. It is zero for a broker that calls itself.
+	Identity() Identity
+}
+
+// An Identity is what a broker has established about a client.
+type Identity struct {
+	Principal model.Principal
+	Address   netip.Addr
+	ByToken   bool // it has authenticated with a delegation token
 }
 
 // CheckedByHandler, as the right of a handler, means that it needs no right on the cluster, because it
 // checks the rights on the resources that a request names.
 const CheckedByHandler acl.Operation = -1
 
-// Table holds the handlers of a broker. The zero value is empty. All handlers must be added before the
-// first request is served.
+// Table holds the handlers of a broker. The zero value is empty. Handlers may be added while it serves requests.
 type Table struct {
-	handlers map[string]handler
 	delegate func(ctx context.Context, name string) *Table
+
+	mu       sync.RWMutex
+	handlers map[string]handler
 }
 
 // Delegate makes the table pass each operation that it lacks to the table that other returns, which may be nil. It is
-// for components that come and go while the broker runs.
+// for components that come and go while the broker runs. Call it before the first request is served.
 func (t *Table) Delegate(other func(ctx context.Context, name string) *Table) { t.delegate = other }
 
 func (t *Table) find(ctx context.Context, name string) (handler, bool) {
+	t.mu.RLock()
 	h, ok := t.handlers[name]
+	t.mu.RUnlock()
 	if ok || t.delegate == nil {
 		return h, ok
 	}
@@ -56,6 +71,8 @@ type handler struct {
 func Handle[Request, Response any](
 	t *Table, name string, right acl.Operation, serve func(context.Context, Caller, Request) (Response, error),
 ) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if t.handlers == nil {
 		t.handlers = make(map[string]handler)
 	}
@@ -137,5 +154,6 @@ func (t *Table) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 // self is the Caller of a broker's calls to itself.
 type self struct{}
 
+func (self) Identity() Identity                                  { return Identity{} }
 func (self) May(acl.Operation, acl.ResourceType, string) bool    { return true }
 func (self) MaySee(acl.Operation, acl.ResourceType, string) bool { return true }

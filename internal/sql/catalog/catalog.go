@@ -54,11 +54,21 @@ type Entry struct {
 	Settings sql.Settings    `json:"settings,omitzero"`
 	Plan     json.RawMessage `json:"plan,omitempty"`
 
+	Ownership Ownership `json:"-"` // the signature is in a header of the record
+
 	first int64 // the offset at which the reader first saw it
 }
 
 // Key returns the key of the entry's records.
 func (e *Entry) Key() string { return e.Name + "/" + e.ID }
+
+func (e *Entry) encode() ([]byte, error) {
+	value, err := json.Marshal(e)
+	if err != nil {
+		return nil, fmt.Errorf("cannot encode %s: %w", e.Name, err)
+	}
+	return value, nil
+}
 
 // Application returns the ID of the query's consumer group, and the prefix of its internal topics.
 func (e *Entry) Application() string { return Topic + "-" + e.Name + "-" + e.ID }
@@ -93,7 +103,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 		c.removed = map[string]bool{}
 	}
 	key := string(r.Key)
-	e := Entry{first: r.Offset}
+	e := Entry{first: r.Offset, Ownership: ownershipOf(r)}
 	if old, known := c.byKey[key]; known {
 		e.first = old.first
 	}

@@ -2,9 +2,7 @@ package catalog
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -73,9 +71,13 @@ func Prepare(
 func Write(ctx context.Context, connect statetopic.Connect, e Entry, remove bool) (_ int64, err error) {
 	r := &kgo.Record{Topic: Topic, Key: []byte(e.Key())}
 	if !remove {
-		if r.Value, err = json.Marshal(e); err != nil {
-			return 0, fmt.Errorf("cannot encode %s: %w", e.Name, err)
+		if r.Value, err = e.encode(); err != nil {
+			return 0, err
 		}
+	}
+	shouldRun := !remove && !e.Dropping
+	if shouldRun && e.Ownership.Signature != "" {
+		r.Headers = []kgo.RecordHeader{{Key: ownerHeader, Value: []byte(e.Ownership.Signature)}}
 	}
 	if err := statetopic.Append(ctx, connect, r); err != nil {
 		return 0, err

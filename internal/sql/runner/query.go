@@ -109,35 +109,47 @@ func (q *query) run() {
 	}
 }
 
-func (q *query) attempt() (err error) {
-	app, timed, err := q.open()
-	if err == nil {
-		// A broker may not know a new topic yet, so a missing one counts only if it has stopped the query before.
-		if err = q.checkTopics(q.ctx, q.runner.client); errors.As(err, new(missingError)) &&
-			!errors.As(q.failure, new(topicError)) {
-			err = nil
-		}
-	}
-	if err == nil {
-		q.mu.Lock()
-		q.app = app
-		q.timed = timed
-		q.mu.Unlock()
-		err = q.runWatched(app)
-	}
+// attempt runs the query once, and records how that has ended.
+func (q *query) attempt() error {
+	err := q.runOnce()
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.app != nil {
+		q.totals = q.totals.plus(q.app.Status())
+	}
 	q.app = nil
 	q.failure = err
 	q.recovered = false
 	q.stopping = false
-	if app != nil {
-		q.totals = q.totals.plus(app.Status())
-	}
 	if err != nil {
 		q.totals.failures++
 	}
 	return err
+}
+
+func (q *query) runOnce() error {
+	shared, release, err := q.runner.shared.acquire(q.Entry)
+	if err != nil {
+		return err
+	}
+	defer release()
+	app, timed, err := q.open(shared)
+	if err != nil {
+		return err
+	}
+
+	// A broker may not know a new topic yet, so a missing one counts only if it has stopped the query before.
+	err = q.checkTopics(q.ctx, q.runner.client)
+	mayBeNew := errors.As(err, new(missingError)) && !errors.As(q.failure, new(topicError))
+	if err != nil && !mayBeNew {
+		return err
+	}
+
+	q.mu.Lock()
+	q.app = app
+	q.timed = timed
+	q.mu.Unlock()
+	return q.runWatched(app, shared)
 }
 
 // topicError reports that a topic of the query was deleted or replaced. It wraps a missingError if the
@@ -150,13 +162,12 @@ type (
 func (e topicError) Unwrap() error { return e.error }
 
 // runWatched runs the application until it ends or loses a topic, for which it would wait forever.
-func (q *query) runWatched(app *runtime.App) error {
+func (q *query) runWatched(app *runtime.App, shared *runtime.Shared) error {
 	ctx, cancel := context.WithCancel(q.ctx)
 	var lost error
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		defer cancel()
-		shared := q.runner.shared
 		for ; ctx.Err() == nil; _ = retry.Sleep(ctx, shared.UntilNext(checkInterval)) {
 			if !errors.As(q.checkTopics(ctx, shared.Metadata()), new(topicError)) {
 				continue
@@ -230,7 +241,7 @@ func (q *query) checkTopics(ctx context.Context, broker kmsg.Requestor) error {
 	return err
 }
 
-func (q *query) open() (_ *runtime.App, timed bool, err error) {
+func (q *query) open(shared *runtime.Shared) (_ *runtime.App, timed bool, err error) {
 	defer func() { // the plan comes from a topic, and the runner may be inside a broker
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("invalid plan: %v", cause)
@@ -261,7 +272,7 @@ func (q *query) open() (_ *runtime.App, timed bool, err error) {
 	}
 	config := runtime.Config{
 		ID:                q.Application(),
-		Shared:            q.runner.shared,
+		Shared:            shared,
 		Storage:           storage,
 		Workers:           cfg.Workers,
 		Logger:            q.log,

@@ -19,6 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -29,6 +30,8 @@ import (
 // Config configures a runner. Zero values of the numbers mean the defaults of package runtime.
 type Config struct {
 	Client []kgo.Opt
+	// Owners makes each query run as its owner. If it is nil, queries run as the principal of Client.
+	Owners Owners
 	// StateDir has a subdirectory for each runner on the machine.
 	StateDir string
 	Memory   int64 // for all queries together
@@ -50,7 +53,7 @@ const (
 type Runner struct {
 	cfg    Config
 	client *kgo.Client
-	shared *runtime.Shared // all queries run as the runner's principal
+	shared connections
 	state  *stateDir
 	stop   context.CancelFunc
 	done   chan struct{}
@@ -79,7 +82,9 @@ func Start(cfg Config) (*Runner, error) {
 	if r.client, err = r.connect(); err != nil {
 		return nil, err
 	}
-	if r.shared, err = runtime.NewShared(cfg.Client, cfg.Memory); err != nil {
+	r.shared.owners = cfg.Owners
+	r.shared.byOwner = map[httpauth.Actor]*ownerConnections{}
+	if r.shared.own, err = runtime.NewShared(cfg.Client, cfg.Memory); err != nil {
 		r.client.Close()
 		return nil, err
 	}
@@ -121,7 +126,7 @@ func (r *Runner) Close(ctx context.Context) error {
 func (r *Runner) run(ctx context.Context) {
 	defer close(r.done)
 	defer r.client.Close()
-	defer r.shared.Close()
+	defer r.shared.own.Close()
 	var running sync.WaitGroup
 	id := []byte(rand.Text())
 	running.Go(func() { r.reportAll(ctx, id) })
@@ -199,8 +204,8 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 	for failing := false; ctx.Err() == nil; {
 		select {
 		case <-r.wake:
-		case <-time.After(r.shared.UntilNext(pollInterval)):
-			if r.shared.Resting() && !due() {
+		case <-time.After(r.shared.own.UntilNext(pollInterval)):
+			if r.shared.own.Resting() && !due() {
 				continue
 			}
 		case <-ctx.Done():

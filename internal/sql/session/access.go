@@ -21,7 +21,7 @@ var errNotAdministrator = sqlstate.Errorf(
 	sqlstate.InsufficientPrivilege,
 	"permission denied: creating or dropping views, persistent queries and tables needs Read and Write on the topic "+
 		catalog.Topic+
-		". That is an administrator's right, because a runner reads and writes topics with its own permissions",
+		". That is an administrator's right, because it decides what the runners read and write",
 )
 
 // access is what the user may do with a topic.

@@ -25,7 +25,7 @@ import (
 
 // NoRunner is the warning that persistent queries make no progress.
 const NoRunner = "no SQL runner is running, so persistent queries make no progress; " +
-	"start `ottla sql serve`, or set ottla.sql.enable=true on a node (with authentication, also ottla.sql.config)"
+	"start `ottla sql serve`, or set ottla.sql.enable=true on a node"
 
 // maxName leaves room in the names of internal topics.
 const maxName = 160
@@ -311,6 +311,11 @@ func (e unknownOutcome) Unwrap() error { return e.error }
 
 // register adds an entry, and removes it again if another with its name came first.
 func (c *call) register(ctx context.Context, e catalog.Entry) error {
+	if e.Kind != catalog.Table {
+		if err := catalog.Sign(ctx, c.client, c.Timeout, &e); err != nil {
+			return fmt.Errorf("cannot record the owner of %s: %w", e.Name, err)
+		}
+	}
 	var found *catalog.Catalog
 	_, err := c.write(ctx, e, false)
 	if errors.Is(err, errNotAdministrator) {

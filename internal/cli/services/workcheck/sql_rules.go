@@ -19,8 +19,7 @@ func judgeQuery(q session.Query) finding {
 		return f.with(condition.Paused, "it is being dropped", "")
 	case session.StateNoRunner:
 		return f.failedAfter(restartPatience, "no SQL runner is running, so its result is not updated",
-			"start `ottla sql serve`, or set ottla.sql.enable=true on a node (with authentication, also "+
-				"ottla.sql.config); if one should be running, check its log")
+			"start `ottla sql serve`, or set ottla.sql.enable=true on a node; if one should be running, check its log")
 	case catalog.Failed:
 		f.crashed = true
 		f.lastError = lastError

@@ -1,0 +1,58 @@
+package services
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/runner"
+)
+
+// ownersOf makes the broker of a node sign the owners of queries.
+func ownersOf(n cli.Node) *nodeOwners {
+	o := &nodeOwners{node: n}
+	operation.Handle(n.Running.Operations(), catalog.SignOperation, operation.CheckedByHandler, o.signQuery)
+	return o
+}
+
+// runQueriesAsOwners completes the config of a runner that connects as its node.
+func (l launch) runQueriesAsOwners(cfg *runner.Config, clientID kgo.Opt) error {
+	cfg.Client = append(selfOptions(*l.node), clientID)
+	cfg.Owners = l.owners
+
+	err := checkSuperUser(*l.node, "persistent queries", config.OttlaSQLConfig)
+	isOffered := l.demand != nil
+	switch {
+	case err == nil:
+		l.owners.runsQueries.Store(true)
+	case isOffered: // the PostgreSQL listener is useful without the runner
+		l.demand.obstacle = func() error { return err }
+	default:
+		return err
+	}
+	return nil
+}
+
+// signQuery serves catalog.SignOperation. Once the cluster has a key, every broker signs, so that a query can be created
+// while the nodes that will run it are down.
+func (o *nodeOwners) signQuery(ctx context.Context, caller operation.Caller, digest catalog.Digest) (string, error) {
+	who := caller.Identity()
+	needsOwner := o.runsQueries.Load()
+	switch {
+	case !needsOwner && (who.ByToken || o.findKey() == nil):
+		return "", nil
+	case !caller.May(acl.Write, acl.Topic, catalog.Topic):
+		return "", operation.Errorf(kerr.TopicAuthorizationFailed, "that needs Write on the topic %s", catalog.Topic)
+	case who.ByToken:
+		return "", operation.Errorf(kerr.DelegationTokenRequestNotAllowed,
+			"the query would keep its owner's rights after the delegation token has expired; log in without a token")
+	}
+	return o.Sign(ctx, httpauth.Actor{Principal: who.Principal, Address: who.Address}, digest.Content())
+}
