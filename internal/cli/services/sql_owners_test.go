@@ -80,6 +80,8 @@ func TestViewHasTheRightsOfItsOwner(t *testing.T) {
 	admin.countInto("theirs", "open")
 	admin.awaitRow("SELECT n FROM mine", "1", "")
 
+	admin.awaitRow("SHOW QUERIES", "mine", "User:reader at 127.0.0.1")
+
 	before := len(slices.Collect(n.Image().ACLs()))
 	_, err = acls.DeleteACLs(t.Context(), readersACLs(kadm.NewACLs().Topics("open")))
 	noError(t, err)

@@ -73,12 +73,12 @@ func Sign(ctx context.Context, client *kgo.Client, timeout time.Duration, e *Ent
 		case signature != "":
 			e.Ownership = Ownership{Signature: signature, Digest: digest}
 			return nil
-		case err == nil, errors.Is(err, operation.ErrUnsupported):
-			hasResponse = true
 		case errclass.HasCode(err):
 			return err
-		default:
+		case errclass.Disconnected(err), errclass.Unlisted(err), errors.Is(err, context.DeadlineExceeded):
 			unreachable = err
+		default: // the broker needs no owners, or does not know the request
+			hasResponse = true
 		}
 	}
 	if hasResponse {

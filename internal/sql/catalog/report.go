@@ -47,6 +47,8 @@ type Progress struct {
 	LastError  string `json:"last_error,omitempty"`
 	// DataLoss describes the last truncation of a topic that the runner has found since it started.
 	DataLoss string `json:"data_loss,omitempty"`
+	// RunsAs is the verified owner and its address, if the query has their rights instead of the runner's.
+	RunsAs string `json:"runs_as,omitempty"`
 	// Counts has the shares of Late, Bad and Corrected by task. The last report of a runner that has crashed lists
 	// the same tasks as that of its successor.
 	Counts map[string]Counts `json:"counts,omitempty"`

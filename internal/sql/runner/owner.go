@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
 )
@@ -22,49 +23,78 @@ type Owners interface {
 
 // connections hands out the connections that the queries of one principal share. It is safe for concurrent use.
 type connections struct {
-	own    *runtime.Shared // as the runner's principal
-	owners Owners          // nil if all queries use own
+	own     clients // as the runner's principal
+	connect statetopic.Connect
+	owners  Owners // nil if all queries use own
 
 	mu      sync.Mutex
 	byOwner map[httpauth.Actor]*ownerConnections
 }
 
+// clients have the rights of one principal.
+type clients struct {
+	*runtime.Shared
+	direct *kgo.Client // has no cached metadata
+}
+
+func (c clients) Close() {
+	c.Shared.Close()
+	c.direct.Close()
+}
+
 type ownerConnections struct {
-	shared  *runtime.Shared
+	clients
 	queries int
 }
 
-// acquire returns the connections for a query, which calls release when it has stopped.
-func (c *connections) acquire(e catalog.Entry) (_ *runtime.Shared, release func(), _ error) {
+// ownerOf returns the verified owner of a query, or the zero value if it runs as the runner.
+func (c *connections) ownerOf(e catalog.Entry) (owner httpauth.Actor, err error) {
+	switch claim := e.Ownership; {
+	case c.owners == nil:
+	case claim.Signature == "":
+		err = errors.New("it was created by an earlier release, or while no node could sign it")
+	default:
+		owner, err = c.owners.Verify(claim.Signature, claim.Digest.Content())
+	}
+	if err != nil {
+		return httpauth.Actor{}, fmt.Errorf("the query has no valid owner: %w. To continue it, put credentials in "+
+			"ottla.sql.config, or leave it to another runner with ottla.sql.enable=false. To run it as your user, "+
+			"drop it and create it again; it then processes its inputs from their start", err)
+	}
+	return owner, nil
+}
+
+// acquire returns the connections for a result of ownerOf. The query calls release when it has stopped.
+func (c *connections) acquire(owner httpauth.Actor) (_ clients, release func(), _ error) {
 	if c.owners == nil {
 		return c.own, func() {}, nil
 	}
-	owner, err := c.verify(e.Ownership)
-	if err != nil {
-		return nil, nil, fmt.Errorf("the query has no valid owner: %w. Drop it and create it again to run it as your "+
-			"user, or give the runner credentials in ottla.sql.config", err)
-	}
-
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	held := c.byOwner[owner]
 	if held == nil {
-		shared, err := c.own.As(c.owners.ClientOptions(owner))
+		opened, err := c.open(c.owners.ClientOptions(owner))
 		if err != nil {
-			return nil, nil, err
+			return clients{}, nil, err
 		}
-		held = &ownerConnections{shared: shared}
+		held = &ownerConnections{clients: opened}
 		c.byOwner[owner] = held
 	}
 	held.queries++
-	return held.shared, func() { c.release(owner) }, nil
+	return held.clients, func() { c.release(owner) }, nil
 }
 
-func (c *connections) verify(claim catalog.Ownership) (httpauth.Actor, error) {
-	if claim.Signature == "" {
-		return httpauth.Actor{}, errors.New("it was created by an earlier release, or before a node recorded owners")
+func (c *connections) open(options []kgo.Opt) (clients, error) {
+	direct, err := c.connect(options...)
+	if err != nil {
+		return clients{}, err
 	}
-	return c.owners.Verify(claim.Signature, claim.Digest.Content())
+	shared, err := c.own.As(options)
+	if err != nil {
+		direct.Close()
+		return clients{}, err
+	}
+	return clients{Shared: shared, direct: direct}, nil
 }
 
 func (c *connections) release(owner httpauth.Actor) {
@@ -77,6 +107,6 @@ func (c *connections) release(owner httpauth.Actor) {
 	}
 	c.mu.Unlock()
 	if isLast {
-		held.shared.Close()
+		held.Close()
 	}
 }

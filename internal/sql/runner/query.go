@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql"
@@ -46,7 +47,8 @@ type query struct {
 	cancel context.CancelCauseFunc
 
 	mu        sync.Mutex
-	app       *runtime.App // nil between attempts
+	app       *runtime.App   // nil between attempts
+	runsAs    httpauth.Actor // zero for the runner
 	timed     bool
 	failure   error // of the last attempt
 	recovered bool  // the current attempt was seen running
@@ -128,18 +130,25 @@ func (q *query) attempt() error {
 }
 
 func (q *query) runOnce() error {
-	shared, release, err := q.runner.shared.acquire(q.Entry)
+	owner, err := q.runner.shared.ownerOf(q.Entry)
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	q.runsAs = owner
+	q.mu.Unlock()
+	shared, release, err := q.runner.shared.acquire(owner)
 	if err != nil {
 		return err
 	}
 	defer release()
-	app, timed, err := q.open(shared)
+	app, timed, err := q.open(shared.Shared)
 	if err != nil {
 		return err
 	}
 
 	// A broker may not know a new topic yet, so a missing one counts only if it has stopped the query before.
-	err = q.checkTopics(q.ctx, q.runner.client)
+	err = q.checkTopics(q.ctx, shared.direct)
 	mayBeNew := errors.As(err, new(missingError)) && !errors.As(q.failure, new(topicError))
 	if err != nil && !mayBeNew {
 		return err
@@ -162,7 +171,7 @@ type (
 func (e topicError) Unwrap() error { return e.error }
 
 // runWatched runs the application until it ends or loses a topic, for which it would wait forever.
-func (q *query) runWatched(app *runtime.App, shared *runtime.Shared) error {
+func (q *query) runWatched(app *runtime.App, shared clients) error {
 	ctx, cancel := context.WithCancel(q.ctx)
 	var lost error
 	var watcher sync.WaitGroup
@@ -173,7 +182,7 @@ func (q *query) runWatched(app *runtime.App, shared *runtime.Shared) error {
 				continue
 			}
 			_ = retry.Sleep(ctx, confirmAfter)
-			if err := q.checkTopics(ctx, q.runner.client); errors.As(err, new(topicError)) {
+			if err := q.checkTopics(ctx, shared.direct); errors.As(err, new(topicError)) {
 				q.mu.Lock()
 				lost = err
 				q.failure = err
@@ -187,7 +196,7 @@ func (q *query) runWatched(app *runtime.App, shared *runtime.Shared) error {
 	cancel()
 	watcher.Wait()
 	if lost == nil && err != nil {
-		lost = q.checkTopics(q.ctx, q.runner.client)
+		lost = q.checkTopics(q.ctx, shared.direct)
 	}
 	if errors.As(lost, new(topicError)) {
 		return lost
@@ -296,6 +305,9 @@ func (q *query) progress() (catalog.Progress, totals) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	p := catalog.Progress{State: catalog.Starting}
+	if q.runsAs != (httpauth.Actor{}) {
+		p.RunsAs = fmt.Sprintf("%s at %s", q.runsAs.Principal, q.runsAs.Address)
+	}
 	s := runtime.Status{}
 	if q.app != nil {
 		s = q.app.Status()

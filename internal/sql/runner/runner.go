@@ -82,11 +82,16 @@ func Start(cfg Config) (*Runner, error) {
 	if r.client, err = r.connect(); err != nil {
 		return nil, err
 	}
-	r.shared.owners = cfg.Owners
-	r.shared.byOwner = map[httpauth.Actor]*ownerConnections{}
-	if r.shared.own, err = runtime.NewShared(cfg.Client, cfg.Memory); err != nil {
+	shared, err := runtime.NewShared(cfg.Client, cfg.Memory)
+	if err != nil {
 		r.client.Close()
 		return nil, err
+	}
+	r.shared = connections{
+		own:     clients{Shared: shared, direct: r.client},
+		connect: r.connect,
+		owners:  cfg.Owners,
+		byOwner: map[httpauth.Actor]*ownerConnections{},
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	r.stop = stop
@@ -125,7 +130,6 @@ func (r *Runner) Close(ctx context.Context) error {
 
 func (r *Runner) run(ctx context.Context) {
 	defer close(r.done)
-	defer r.client.Close()
 	defer r.shared.own.Close()
 	var running sync.WaitGroup
 	id := []byte(rand.Text())

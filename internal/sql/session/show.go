@@ -96,6 +96,7 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 			continue
 		}
 		q.Runners++
+		q.Owner = cmp.Or(p.RunsAs, q.Owner)
 		if isSuperseded(e, r, reports[i+1:]) {
 			p.Lag = 0
 		} else if q.State == "" || slices.Index(order, p.State) < slices.Index(order, q.State) {
