@@ -1,0 +1,166 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+)
+
+// This file converts the records of a poll and passes them to the connector.
+
+func origin(r *kgo.Record) connect.Origin {
+	return connect.Origin{
+		TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition},
+		Offset:         r.Offset,
+	}
+}
+
+// convert returns the records for the sink. If one fails, it returns those before it, and how many
+// records of the batch they account for.
+func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*connect.SinkRecord, n int, _ error) {
+	records = make([]*connect.SinkRecord, 0, len(batch))
+	var assignment connect.Assignment
+	for i, in := range batch {
+		if i == 0 || batch[i-1].Partition != in.Partition || batch[i-1].Topic != in.Topic {
+			assignment = s.partitions[origin(in).TopicPartition].assignment
+		}
+		if in.Attrs.IsControl() {
+			continue
+		}
+		out, failure := s.decode(ctx, in, assignment)
+		if failure != nil {
+			if err := s.skip(ctx, in, failure); err != nil {
+				return records, i, err
+			}
+			if s.audit != nil {
+				s.audit.sink.Skipped(origin(in))
+			}
+		} else if out != nil {
+			records = append(records, out)
+		}
+	}
+	return records, len(batch), nil
+}
+
+// decode runs the converters and transforms. It returns no record if one fails or filters it out.
+func (s *sink) decode(
+	ctx context.Context, in *kgo.Record, assignment connect.Assignment,
+) (*connect.SinkRecord, *RecordError) {
+	out := &connect.SinkRecord{
+		Origin:      origin(in),
+		Size:        int(size(in)),
+		LeaderEpoch: in.LeaderEpoch,
+		Assignment:  assignment,
+	}
+	keep, failure := s.pipeline.decode(ctx, in, out)
+	if failure != nil {
+		keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
+			return s.pipeline.decode(ctx, in, out)
+		})
+	}
+	if failure != nil || !keep {
+		return nil, failure
+	}
+	return out, nil
+}
+
+// deliver writes a batch. The records before a bad one are still written, so that the task
+// restarts at the bad record.
+func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
+	records, n, bad := s.convert(ctx, batch) // n includes control, filtered and skipped records
+	return s.write(ctx, batch[:n], records, bad)
+}
+
+// write passes the converted records of a batch to the sink, and advances past the batch. bad is the
+// error of the record that follows it, or nil.
+func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connect.SinkRecord, bad error) error {
+	if len(records) > 0 {
+		s.batch = batch
+		s.index = nil
+
+		count := len(records)
+		bytes := totalSize(records)
+		first := records[0].Origin
+		skipped := s.Meter.skipped.Load()
+
+		err := s.put(ctx, records)
+		s.batch = nil
+		s.index = nil
+		if written := s.keepWritten(records, err); written > 0 {
+			s.countWritten(written, totalSize(records[:written]), skipped)
+			if written < count {
+				count -= written
+				first = records[written].Origin
+			}
+		}
+		if failure := (*RecordError)(nil); errors.As(err, &failure) {
+			return err
+		} else if err != nil {
+			return fmt.Errorf("cannot write %d records starting with %s: %w", count, first, err)
+		}
+		s.countWritten(count, bytes, skipped)
+	}
+
+	// Advance each partition past its last record in the batch, once nothing of it can be lost.
+	if err := s.awaitDeadLetters(); err != nil {
+		return err
+	}
+	for i, r := range batch {
+		if i == len(batch)-1 || batch[i+1].Partition != r.Partition || batch[i+1].Topic != r.Topic {
+			p := s.partitions[origin(r).TopicPartition]
+			p.next = r.Offset + 1
+			p.nextEpoch = new(r.LeaderEpoch)
+		}
+	}
+	if err := s.flush(ctx); err != nil {
+		return err
+	}
+	s.lag.update(s.partitions)
+	if bad == nil {
+		s.Healthy()
+	}
+	return bad
+}
+
+func totalSize(records []*connect.SinkRecord) (bytes int) {
+	for _, r := range records {
+		bytes += r.Size
+	}
+	return bytes
+}
+
+// countWritten adds the records of a Put to the meter, except those that the sink rejected during
+// it. skipped is the meter's count of skipped records before the Put.
+func (s *sink) countWritten(records, bytes int, skipped int64) {
+	s.Meter.records.Add(max(0, int64(records)-(s.Meter.skipped.Load()-skipped)))
+	s.Meter.bytes.Add(int64(bytes))
+	s.Meter.lastRecord.Store(time.Now().UnixMilli())
+}
+
+// keepWritten makes the records that a failed Put has written safe to commit, and returns their number.
+//
+// It does not apply to a BufferedSink, where only Flush tells what is stored.
+func (s *sink) keepWritten(records []*connect.SinkRecord, err error) int {
+	var partial connect.PartialError
+	_, buffered := s.sink.(connect.BufferedSink)
+	if buffered || !errors.As(err, &partial) || s.awaitDeadLetters() != nil {
+		return 0
+	}
+	written := records[:max(0, min(partial.Written, len(records)))]
+	for _, r := range written {
+		p := s.partitions[r.Origin.TopicPartition]
+		p.next = r.Origin.Offset + 1
+		p.safe = r.Origin.Offset + 1
+	}
+	return len(written)
+}
+
+func (s *sink) put(ctx context.Context, records []*connect.SinkRecord) error {
+	defer s.Meter.await(waitingForSink)()
+	return s.sink.Put(ctx, records)
+}
