@@ -7,13 +7,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
@@ -175,7 +172,7 @@ func (k kind) users(props properties, n *cli.Node) (*httpauth.Users, error) {
 	case hasLocalACLs:
 		cfg.Guest = localACLs{*n}.guestOf(kafka)
 	default:
-		if cfg.Guest, err = remoteGuest(kafka); err != nil {
+		if cfg.Guest, err = remoteGuest(kafka, cfg.CacheTime); err != nil {
 			return nil, err
 		}
 	}
@@ -241,63 +238,4 @@ func (n localACLs) principal(by httpauth.Caller) model.Principal {
 		}
 	}
 	return model.Anonymous()
-}
-
-// remoteGuest asks the brokers for the rights of a client without credentials. They cannot be asked about a caller's
-// certificate, which therefore counts only in a cluster without ACLs, where all who are admitted are equal.
-func remoteGuest(kafka properties) (httpauth.GuestRights, error) {
-	own, err := clientOptions(kafka)
-	if err != nil {
-		return nil, err
-	}
-	anonymous, err := transportOf(kafka)
-	if err != nil {
-		return nil, err
-	}
-	return func(ctx context.Context, by httpauth.Caller, topics []string) (httpauth.Rights, error) {
-		if by.TLS != nil && lacksAuthorizer(ctx, own) {
-			return httpauth.AllRights(), nil
-		}
-		none := httpauth.Rights{Anonymous: true}
-		if config.UsesSASL(strings.ToUpper(kafka["security.protocol"])) {
-			return none, nil
-		}
-		rights, err := anonymousRights(ctx, anonymous, topics)
-		// A broker that requires a certificate rejects the handshake, or closes the connection after it.
-		if failed, ok := errors.AsType[*net.OpError](err); err != nil && (!ok || failed.Op != "dial") {
-			return none, nil
-		}
-		return rights, err
-	}, nil
-}
-
-func anonymousRights(ctx context.Context, options []kgo.Opt, topics []string) (rights httpauth.Rights, err error) {
-	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{kgo.DisableClientMetrics()})...)
-	if err != nil {
-		return rights, err
-	}
-	defer cl.Close()
-	for _, broker := range cl.SeedBrokers() {
-		if rights, err = httpauth.RightsOf(ctx, broker, topics); err == nil {
-			break
-		}
-	}
-	rights.Anonymous = true
-	return rights, err
-}
-
-// lacksAuthorizer reports whether the brokers say that they have no ACLs.
-func lacksAuthorizer(ctx context.Context, options []kgo.Opt) bool {
-	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{kgo.DisableClientMetrics()})...)
-	if err != nil {
-		return false
-	}
-	defer cl.Close()
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType = kmsg.ACLResourceTypeCluster
-	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
-	req.Operation = kmsg.ACLOperationAny
-	req.PermissionType = kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, cl)
-	return err == nil && resp.ErrorCode == kerr.SecurityDisabled.Code
 }
