@@ -69,10 +69,12 @@ func resolveSecret(key string, props map[string]string, declared map[string]*pro
 	return resolve(props[key], providers)
 }
 
+var secretPlaceholder = regexp.MustCompile(`(^|")\$(\{[A-Za-z_][\w.-]*\}|\([A-Za-z_][\w.-]*\))("|$)`)
+
 // hasPlaceholder reports whether a secret, or a quoted JAAS option in it, is ${NAME} or $(NAME). Nothing resolves that:
 // it is left over from a template, or lacks the name of its provider.
 func hasPlaceholder(secret string) bool {
-	return regexp.MustCompile(`(^|")\$(\{[A-Za-z_][\w.-]*\}|\([A-Za-z_][\w.-]*\))("|$)`).MatchString(secret)
+	return secretPlaceholder.MatchString(secret)
 }
 
 // IsUnresolvedKey reports whether a value of ottla.backup.key only names the key, so that anyone can guess it.
