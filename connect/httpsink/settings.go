@@ -75,11 +75,8 @@ func readSettings(env connect.Env) *settings {
 	if !c.Bool("https.host.verifier.enabled") {
 		overrides["ssl.endpoint.identification.algorithm"] = ""
 	}
-	store, err := keystore.Open(env, "https.", overrides)
+	s.client.TLS, err = keystore.OpenClient(env, "https.", overrides)
 	s.check("https.ssl.truststore.location", err)
-	if err == nil {
-		s.client.TLS = store.Client("")
-	}
 	s.readHeaders(s.header, "headers", "header.separator")
 	s.readHeaders(s.header, "sensitive.headers", "header.separator")
 	s.readBody()

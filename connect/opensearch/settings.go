@@ -112,10 +112,9 @@ func commonSettings(env connect.Env, tlsPrefix string) *settings {
 	if !secure {
 		return s
 	}
-	if store, err := keystore.Open(env, tlsPrefix, nil); err != nil {
+	var err error
+	if s.client.TLS, err = keystore.OpenClient(env, tlsPrefix, nil); err != nil {
 		s.fail(tlsPrefix+"ssl.truststore.location", "%v", err)
-	} else {
-		s.client.TLS = store.Client("")
 	}
 	return s
 }
@@ -176,8 +175,7 @@ func aivenSettings(env connect.Env) *settings {
 	s := commonSettings(env, "connection.")
 	c := env.Config
 	if c.Bool("connection.trust.all.certificates") && s.client.TLS != nil {
-		s.client.TLS.InsecureSkipVerify = true
-		s.client.TLS.VerifyConnection = nil
+		s.client.TLS.TrustAll = true
 		s.warn("connection.trust.all.certificates",
 			"the server is not authenticated; set connection.ssl.truststore.location instead")
 	}

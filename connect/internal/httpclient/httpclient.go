@@ -10,7 +10,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -23,12 +22,14 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ottla.dev/ottla/connect/internal/keystore"
 )
 
 // Options configures a Client.
 type Options struct {
-	TLS   *tls.Config
-	Proxy *url.URL // nil for direct connections
+	TLS   *keystore.Client // nil for Go's defaults
+	Proxy *url.URL         // nil for direct connections
 	// ConnectTimeout limits the TCP connection. A TLS handshake may take the longer of the two timeouts.
 	ConnectTimeout time.Duration
 	// Timeout limits each pause while the request is sent, and then the time until the response is complete.
@@ -43,15 +44,25 @@ type Client struct {
 
 // New returns a client. It does not connect.
 func New(o Options) *Client {
-	return &Client{o, &http.Transport{
+	dialer := &net.Dialer{Timeout: o.ConnectTimeout}
+	transport := &http.Transport{
 		Proxy:                  http.ProxyURL(o.Proxy),
-		TLSClientConfig:        o.TLS,
-		DialContext:            (&net.Dialer{Timeout: o.ConnectTimeout}).DialContext,
+		DialContext:            dialer.DialContext,
 		TLSHandshakeTimeout:    max(o.ConnectTimeout, o.Timeout),
 		IdleConnTimeout:        30 * time.Second,
 		MaxIdleConnsPerHost:    16,
 		MaxResponseHeaderBytes: 256 << 10,
-	}}
+	}
+	if o.TLS != nil {
+		transport.TLSClientConfig = o.TLS.Snapshot() // package http has no hook for a handshake through a proxy
+		transport.DialTLSContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			// The transport applies no timeout here, and lets a dial outlive its request.
+			ctx, cancel := context.WithTimeout(ctx, o.ConnectTimeout+transport.TLSHandshakeTimeout)
+			defer cancel()
+			return o.TLS.Dial(ctx, dialer, network, addr)
+		}
+	}
+	return &Client{o, transport}
 }
 
 // Close closes the idle connections.

@@ -169,18 +169,68 @@ func TestTLSFromProperties(t *testing.T) {
 			"p.ssl.truststore.type":                   "PEM",
 			"p.ssl.endpoint.identification.algorithm": c.algorithm,
 		})
-		store, err := keystore.Open(env, "p.", nil)
+		store, err := keystore.OpenClient(env, "p.", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		resp, err := do(t, Options{TLS: store.Client("")}, Request{URL: server.URL})
+		resp, err := do(t, Options{TLS: store}, Request{URL: server.URL})
 		if err == nil && string(resp.Body) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: got %v, %v", c, resp, err)
 		}
 		env.Host = denyingHost{}
-		if _, err := keystore.Open(env, "p.", nil); err == nil || !strings.Contains(err.Error(), "denied") {
+		if _, err := keystore.OpenClient(env, "p.", nil); err == nil || !strings.Contains(err.Error(), "denied") {
 			t.Errorf("got %v for a path that is not allowed", err)
 		}
+	}
+}
+
+// serveWithNewCA starts a server that responds with the client's name, and writes that client's files to dir.
+func serveWithNewCA(t *testing.T, dir, name string) string {
+	ca, err := cert.NewCA(name, time.Now(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pem, err := ca.Issue(pkix.Name{CommonName: name + " peer"}, []string{"127.0.0.1"}, time.Now(), time.Hour)
+	pair, pairErr := tls.X509KeyPair(pem, pem)
+	keyErr := os.WriteFile(filepath.Join(dir, "key.pem"), pem, 0o600)
+	trustErr := os.WriteFile(filepath.Join(dir, "ca.pem"), ca.CertificatePEM(), 0o600)
+	if err := errors.Join(err, pairErr, keyErr, trustErr); err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.TLS.PeerCertificates[0].Subject.CommonName)
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestTLSFilesAreReloaded(t *testing.T) {
+	dir := t.TempDir()
+	old := serveWithNewCA(t, dir, "old")
+	keys, err := keystore.OpenClient(connecttest.Env(t, keystore.ClientProperties(""), map[string]string{
+		"ssl.keystore.location":   filepath.Join(dir, "key.pem"),
+		"ssl.keystore.type":       "PEM",
+		"ssl.truststore.location": filepath.Join(dir, "ca.pem"),
+		"ssl.truststore.type":     "PEM",
+	}), "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := New(Options{TLS: keys, ConnectTimeout: time.Minute, Timeout: time.Minute})
+	defer c.Close()
+	resp, err := c.Do(t.Context(), Request{URL: serveWithNewCA(t, dir, "new"), MaxResponse: 100})
+	if err != nil || string(resp.Body) != "new peer" {
+		t.Fatalf("after the rotation: got %v, %v", resp, err)
+	}
+	if _, err := c.Do(t.Context(), Request{URL: old}); err == nil {
+		t.Error("the removed CA is still trusted")
+	}
+	keys.TrustAll = true
+	if _, err := c.Do(t.Context(), Request{URL: old}); err != nil {
+		t.Errorf("with TrustAll: %v", err)
 	}
 }
 

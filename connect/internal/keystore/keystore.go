@@ -79,9 +79,17 @@ func ClientProperties(prefix string) connect.ConfigDef {
 // Store is the loaded keys and certificates. It reloads changed files.
 type Store = cert.Store
 
-// Open loads the stores that the properties with this prefix name. overrides replaces some of the
-// properties, by their names without the prefix.
+// Open loads the stores of a server, which the properties with this prefix name. overrides
+// replaces some of the properties, by their names without the prefix.
 func Open(env connect.Env, prefix string, overrides map[string]string) (*Store, error) {
+	return open(env, prefix, overrides, func(files vfs.FS, settings *config.Config, name string) (*Store, error) {
+		return cert.Follow(files, settings, name, env.Log)
+	})
+}
+
+type followFunc func(files vfs.FS, settings *config.Config, name string) (*Store, error)
+
+func open(env connect.Env, prefix string, overrides map[string]string, follow followFunc) (*Store, error) {
 	options := map[string]string{}
 	for name, value := range env.Config.WithPrefix(prefix + "ssl.") {
 		// As in Kafka, only the host name check is changed by an empty value.
@@ -93,7 +101,7 @@ func Open(env connect.Env, prefix string, overrides map[string]string) (*Store, 
 	var s *Store
 	settings, err := config.ClientSSL(options)
 	if err == nil {
-		s, err = cert.Follow(allowedFiles{host: env.Host}, settings, "", env.Log)
+		s, err = follow(allowedFiles{host: env.Host}, settings, "")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("invalid %sssl.* properties: %w", prefix, err)

@@ -99,11 +99,16 @@ func (s *Store) Dial(ctx context.Context, network, addr string) (net.Conn, error
 	}
 	dialer := tls.Dialer{Config: s.Client(host)}
 	conn, err := dialer.DialContext(ctx, network, addr)
+	return conn, s.Explain(err)
+}
+
+// Explain adds to the error of a connection why the changed files are not in use, if they are not. err may be nil.
+func (s *Store) Explain(err error) error {
 	if failure := s.failure.Load(); err != nil && failure != nil {
 		// Only the first error may decide whether the caller tries again.
 		err = fmt.Errorf("%w (the changed TLS files are not in use: %s)", err, (*failure).Error())
 	}
-	return conn, err
+	return err
 }
 
 // Secure makes a transport use the Store. Connections through a proxy keep its present state, because package http

@@ -19,6 +19,7 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
+	"go.mongodb.org/mongo-driver/v2/x/mongo/driver/ocsp"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
@@ -65,17 +66,14 @@ func Open(ctx context.Context, host connect.Host, s Settings) (*Client, error) {
 		return nil, err
 	}
 	opts := s.Base.SetAppName("Ottla").ApplyURI(uri.forDriver())
-	opts.SetDialer(&net.Dialer{Control: func(network, address string, _ syscall.RawConn) error {
-		return checkAddress(network, address)
-	}})
-	// A certificate could name any address as its OCSP responder. Java does not contact one either.
-	opts.SetDisableOCSPEndpointCheck(true)
-	opts.TLSConfig = nil
+	d := dialer{revoked: ocsp.NewCache()}
 	if uri.usesTLS(s.TLS) {
-		if opts.TLSConfig, err = tlsConfig(host, uri, s); err != nil {
+		if d.keys, err = openKeys(host, uri, s); err != nil {
 			return nil, err
 		}
 	}
+	opts.SetDialer(d)
+	opts.TLSConfig = nil
 	driver, err := mongo.Connect(opts)
 	if err != nil {
 		return nil, fmt.Errorf("invalid connection settings for %s: %w", uri.Servers(), err)
@@ -116,6 +114,37 @@ func (c *Client) Close() {
 	_ = c.Disconnect(ctx) // the connections are closed even if it fails
 }
 
+// dialer also performs the TLS handshake, because the driver would keep the first certificates for all connections.
+type dialer struct {
+	keys    *keystore.Client // nil without TLS
+	revoked ocsp.Cache
+}
+
+func (d dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	checked := &net.Dialer{Control: func(network, address string, _ syscall.RawConn) error {
+		return checkAddress(network, address)
+	}}
+	if d.keys == nil {
+		return checked.DialContext(ctx, network, address)
+	}
+	conn, err := d.keys.Dial(ctx, checked, network, address)
+	if err != nil {
+		return nil, err
+	}
+	state := conn.(*tls.Conn).ConnectionState()
+	if len(state.VerifiedChains) == 0 { // the host name check is off, and with it the driver's check of revocation
+		return conn, nil
+	}
+	// Only a stapled response counts: a certificate could name any address as its OCSP responder. Java does not
+	// contact one either.
+	stapled := &ocsp.VerifyOptions{Cache: d.revoked, DisableEndpointChecking: true}
+	if err := ocsp.Verify(ctx, state, stapled); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
 // checkAddress runs for each resolved address, also for those that a server or an SRV record names.
 func checkAddress(network, address string) error {
 	const awsMetadataIPv6 = "fd00:ec2::254"
@@ -129,7 +158,7 @@ func checkAddress(network, address string) error {
 	return nil
 }
 
-func tlsConfig(host connect.Host, uri *URI, s Settings) (*tls.Config, error) {
+func openKeys(host connect.Host, uri *URI, s Settings) (*keystore.Client, error) {
 	properties := map[string]string{}
 	add := func(kind, format string, store Store) {
 		if store.Path == "" {
@@ -153,11 +182,11 @@ func tlsConfig(host connect.Host, uri *URI, s Settings) (*tls.Config, error) {
 	if s.AnyHostName || uri.anyHostName {
 		properties["ssl.endpoint.identification.algorithm"] = ""
 	}
-	store, err := keystore.Open(connect.Env{Host: host}, "", properties)
+	keys, err := keystore.OpenClient(connect.Env{Host: host}, "", properties)
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the TLS keys and certificates: %w", err)
 	}
-	return store.Client(""), nil // the driver sets the name of each server
+	return keys, nil
 }
 
 // HasCode reports whether err is an error of the server with one of these codes.
