@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/keystore"
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
@@ -60,7 +60,7 @@ func newClient(env connect.Env) (*sr.Client, error) {
 	}
 	if ssl := c.WithPrefix("schema.registry.ssl."); len(ssl) > 0 {
 		var err error
-		if transport.DialTLSContext, err = tlsDialer(env.Host, ssl); err != nil {
+		if transport.DialTLSContext, err = tlsDialer(env, ssl); err != nil {
 			return nil, fmt.Errorf("schema.registry.ssl.*: %w", err)
 		}
 	}
@@ -69,27 +69,26 @@ func newClient(env connect.Env) (*sr.Client, error) {
 
 type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// tlsDialer borrows the dialer of a Kafka client that never connects, so that keystores are read
-// in all of Kafka's formats and only from the paths that the worker allows.
-func tlsDialer(host connect.Host, ssl map[string]string) (dialer, error) {
-	props := map[string]string{"bootstrap.servers": "localhost:9092", "security.protocol": "SSL"}
-	for name, value := range ssl {
-		props["ssl."+name] = value
+// A tlsHost is a worker. Its dialer may also read the worker's own truststore, which a plugin may not open.
+type tlsHost interface {
+	TLSDialer(ssl map[string]string) (dialer, error)
+}
+
+func tlsDialer(env connect.Env, ssl map[string]string) (dialer, error) {
+	if host, ok := env.Host.(tlsHost); ok {
+		props := map[string]string{}
+		for name, value := range ssl {
+			props["ssl."+name] = value
+		}
+		return host.TLSDialer(props)
 	}
-	opts, err := host.KafkaOptions(props)
+	keys, err := keystore.OpenClient(env, "schema.registry.", nil)
 	if err != nil {
 		return nil, err
 	}
-	cl, err := kgo.NewClient(append(opts, kgo.DisableClientMetrics())...)
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	dial, ok := cl.OptValue(kgo.Dialer).(dialer)
-	if !ok {
-		return nil, errors.New("the Kafka client has no dialer")
-	}
-	return dial, nil
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		return keys.Dial(ctx, new(net.Dialer), network, address)
+	}, nil
 }
 
 // limitedTransport bounds the size of a response.

@@ -18,15 +18,12 @@ import (
 	"time"
 
 	"github.com/twmb/avro"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/registry"
-	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -309,13 +306,6 @@ func TestEmptyStructsCannotExhaustMemory(t *testing.T) {
 	}
 }
 
-// fileHost builds Kafka options as a worker does.
-type fileHost struct{ connect.Host }
-
-func (fileHost) KafkaOptions(props map[string]string) ([]kgo.Opt, error) {
-	return client.Options(props, vfs.OS())
-}
-
 func TestAuthenticationAndOutage(t *testing.T) {
 	r := start(t)
 	value := record("R", "a", of(connect.TypeBoolean), true)
@@ -336,7 +326,6 @@ func TestAuthenticationAndOutage(t *testing.T) {
 		props["schema.registry.ssl.truststore.type"] = "PEM"
 		props["schema.registry.ssl.truststore.location"] = store
 		env := connecttest.Env(t, Avro().Config, props)
-		env.Host = fileHost{env.Host}
 		c, err := Avro().New(env)
 		if err != nil {
 			t.Fatal(err)

@@ -36,15 +36,9 @@ func Options(props map[string]string, fs vfs.FS) (opts []kgo.Opt, err error) {
 	default:
 		return nil, errors.New("invalid security.protocol: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
 	}
-	dial, err := TLSDialer(props, fs)
+	dial, err := dialer(props, fs)
 	if err != nil {
 		return nil, err
-	}
-	if servers := Servers(props["bootstrap.servers"]); len(servers) > 1 {
-		if dial == nil {
-			dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
-		}
-		dial = NewFailover(servers, dial).Dial
 	}
 	if dial != nil {
 		opts = append(opts, kgo.Dialer(dial))
@@ -57,6 +51,22 @@ func Options(props map[string]string, fs vfs.FS) (opts []kgo.Opt, err error) {
 		opts = append(opts, kgo.SASL(mechanism))
 	}
 	return opts, nil
+}
+
+// dialer returns nil if the default dialer of franz-go will do.
+func dialer(props map[string]string, fs vfs.FS) (Dial, error) {
+	dial, err := TLSDialer(props, fs)
+	if servers := Servers(props["bootstrap.servers"]); err == nil && len(servers) > 1 {
+		dial = NewFailover(servers, orPlaintext(dial)).Dial
+	}
+	return dial, err
+}
+
+func orPlaintext(dial Dial) Dial {
+	if dial == nil {
+		return (&net.Dialer{Timeout: dialTimeout}).DialContext
+	}
+	return dial
 }
 
 // Servers splits a value of bootstrap.servers into addresses. As in Kafka, an address may start

@@ -105,7 +105,7 @@ func speakKafka(conn net.Conn, l *Listener) {
 func roundTrip(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
 	const (
 		correlation = 1
-		maxResponse = 1 << 16
+		maxResponse = 1 << 20 // room for the brokers of any cluster
 	)
 	_, err := conn.Write(
 		kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla-probe")).AppendRequest(nil, req, correlation),

@@ -7,10 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -27,6 +31,10 @@ type Owners interface {
 }
 
 var errNoSender = errors.New("the worker has no credentials, and does not know for which user it acts")
+
+var errAnonymous = errors.New("bootstrap.servers names the worker's own cluster, where the client would be " +
+	"User:ANONYMOUS instead of the connector's owner; remove that property, or name a listener with authentication " +
+	"and give the client credentials")
 
 // signedContent includes the group, so that a signature is not valid in another Connect cluster.
 func (rt *runtime) signedContent(kind, connector string, values ...any) []byte {
@@ -113,6 +121,39 @@ func (rt *runtime) ownerOptions(owner httpauth.Actor, overrides map[string]strin
 		return nil, errNoSender
 	}
 	return rt.cfg.Owners.ClientOptions(owner), nil
+}
+
+// anonymousGuard returns the options that keep a connector's client with its own bootstrap.servers from being
+// User:ANONYMOUS in the worker's cluster. At the worker's address, that principal may have more rights than the owner.
+func (rt *runtime) anonymousGuard(p *prepared, props map[string]string, files vfs.FS) ([]kgo.Opt, error) {
+	protocol := strings.ToUpper(props["security.protocol"])
+	if rt.cfg.IsAnonymous == nil || strings.HasPrefix(protocol, "SASL_") {
+		return nil, nil
+	}
+	hasKeystore := strings.TrimSpace(props["ssl.keystore.location"]+props["ssl.keystore.key"]) != ""
+	dial, err := client.IdentifyingDialer(props, files, func(cluster *kmsg.MetadataResponse) error {
+		if !rt.cfg.IsAnonymous(cluster, protocol == "SSL" && hasKeystore) {
+			return nil
+		}
+		if p.abort != nil {
+			p.abort(fmt.Errorf("%s: %w", props["bootstrap.servers"], errAnonymous))
+		}
+		return errAnonymous
+	})
+	return []kgo.Opt{kgo.Dialer(dial)}, err
+}
+
+// failIfAnonymous calls run, and ends it with an error if anonymousGuard rejects one of its connections. A producer or
+// consumer would otherwise retry forever, in a task that seems healthy.
+func (p *prepared) failIfAnonymous(ctx context.Context, run func(context.Context) error) error {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	p.abort = abort
+	err := run(ctx)
+	if cause := context.Cause(ctx); errors.Is(cause, errAnonymous) {
+		return cause
+	}
+	return err
 }
 
 // allowed reports whether the brokers give the connector's principal a permission.

@@ -27,6 +27,7 @@ type prepared struct {
 	name   string
 	redact func(string) string // removes the secrets of the connector and of the worker
 	owner  httpauth.Actor      // whose rights its clients have; with Config.Owners, the zero value gets no client
+	abort  func(cause error)   // ends the attempt of a task; nil outside one
 }
 
 // prepare resolves and parses a config. It returns an error only if the class is unknown; all else

@@ -232,7 +232,12 @@ func (r *runner) runTask(
 	if err := confirm(ctx); err != nil {
 		return err
 	}
+	return p.failIfAnonymous(ctx, func(ctx context.Context) error { return r.runPrepared(ctx, p, confirm, fenced) })
+}
 
+func (r *runner) runPrepared(
+	ctx context.Context, p *prepared, confirm, fenced func(context.Context) error,
+) (err error) {
 	rt := r.rt
 	s := r.rt.settings
 	r.meter.Report(connect.Progress{}) // the meter outlives attempts, so clear the last activity

@@ -14,7 +14,6 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
@@ -44,7 +43,7 @@ func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err
 	}
 	rt.log = rt.logger(spec.Redactor(rt.settings.secrets))
 	id := cmp.Or(rt.settings.String("client.id"), "connect-"+rt.settings.String("group.id"))
-	if rt.options, err = rt.connection(httpauth.Actor{}, "", nil, id); err != nil {
+	if rt.options, err = rt.connection(nil, "", nil, id); err != nil {
 		return nil, fmt.Errorf("invalid worker properties: %w", err)
 	}
 	if rt.offsets, err = store.OpenOffsets(ctx, rt.options, rt.ownTopic("offset", inGroup), nil); err != nil {
@@ -74,10 +73,9 @@ func isSecurity(name string) bool {
 // The worker's credentials go only where the worker's properties send them. A client for another
 // cluster inherits none, and one that overrides a sasl.* property inherits only the mechanism.
 //
-// kind is "producer", "consumer" or "admin", or "" for the worker's own clients. owner matters only with
-// Config.Owners.
+// kind is "producer", "consumer" or "admin", or "" for the worker's own clients, for which p is nil.
 func (rt *runtime) connection(
-	owner httpauth.Actor, kind string, overrides map[string]string, clientID string,
+	p *prepared, kind string, overrides map[string]string, clientID string,
 ) ([]kgo.Opt, error) {
 	props := map[string]string{"bootstrap.servers": rt.settings.String("bootstrap.servers")}
 	for _, from := range []map[string]string{rt.settings.props, rt.settings.WithPrefix(kind + ".")} {
@@ -98,7 +96,7 @@ func (rt *runtime) connection(
 	last := rt.cfg.ClientOptions
 	if actsAsOwner && !otherCluster {
 		var err error
-		if last, err = rt.ownerOptions(owner, overrides); err != nil {
+		if last, err = rt.ownerOptions(p.owner, overrides); err != nil {
 			return nil, err
 		}
 	}
@@ -129,7 +127,9 @@ func (rt *runtime) connection(
 		kgo.ClientID(fmt.Sprintf("%.250s", clientID)), // kgo rejects an ID of more than 256 bytes
 	)
 	if otherCluster {
-		return opts, nil
+		if last, err = rt.anonymousGuard(p, props, files); err != nil {
+			return nil, err
+		}
 	}
 	return append(opts, last...), nil
 }
@@ -145,7 +145,7 @@ func (rt *runtime) client(p *prepared, kind string, taskID int) (c task.Client, 
 	maps.Copy(props, overrides)
 	c.Config, _ = task.ClientDef(kind).Parse(props) // both parts have been checked
 	id := fmt.Sprintf("connector-%s-%s-%d", strings.Replace(kind, "admin", "adminclient", 1), p.name, max(taskID, 0))
-	if c.Options, err = rt.connection(p.owner, kind, overrides, id); err != nil {
+	if c.Options, err = rt.connection(p, kind, overrides, id); err != nil {
 		return c, connect.Problem{Property: kind + ".override.security.protocol", Message: err.Error()}
 	}
 	return c, nil
@@ -225,7 +225,15 @@ func (h host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
 		overrides = h.prepared.Common.WithPrefix("producer.override.")
 	}
 	maps.Copy(overrides, properties)
-	return h.rt.connection(h.prepared.owner, "producer", overrides, "connector-"+h.prepared.name)
+	return h.rt.connection(h.prepared, "producer", overrides, "connector-"+h.prepared.name)
+}
+
+// TLSDialer returns a dialer for ssl.* properties, for a server other than Kafka. It may read the same files as the
+// connector's Kafka clients; see Access.Truststores.
+func (h host) TLSDialer(ssl map[string]string) (client.Dial, error) {
+	props := map[string]string{"security.protocol": "SSL"}
+	maps.Copy(props, ssl)
+	return client.TLSDialer(props, guardedFS{FS: vfs.OS(), access: h.Access})
 }
 
 func (h host) Report(p connect.Progress) {

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/worker/group"
@@ -43,7 +44,11 @@ type Config struct {
 	ClientOptions []kgo.Opt
 	// Owners, unless it is nil, gives each connector the rights of its owner. Only the worker's own clients then get
 	// ClientOptions, and a client of a connector that names any bootstrap.servers gets nothing from the worker.
-	Owners  Owners
+	Owners Owners
+	// IsAnonymous, unless it is nil, reports whether such a client without SASL, which has received this response, is
+	// User:ANONYMOUS in the worker's own cluster. Its connection is then rejected.
+	IsAnonymous func(cluster *kmsg.MetadataResponse, hasCertificate bool) bool
+
 	Access  Access
 	Metrics prometheus.Registerer // optional
 	// Registry is how converters reach a schema registry in the same process. It may be nil.

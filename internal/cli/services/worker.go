@@ -120,6 +120,7 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 
 				ClientOptions: l.stateOptions(props),
 				Owners:        owners,
+				IsAnonymous:   anonymousCheck(l.node, props),
 			})
 		},
 	)
