@@ -6,39 +6,34 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/internal/sys/intake"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
-const (
-	maxHeaderBytes = 32 << 10
-	idleTimeout    = 75 * time.Second // longer than the 60 s of common load balancers
-	drainTime      = 3 * time.Second  // for the requests in progress when the task stops
-)
+// drainTime is for the requests in progress when the task stops.
+const drainTime = 3 * time.Second
 
 // server is a running task.
 type server struct {
 	env     connect.Env
 	auth    authenticator
 	decoder decoder
+	gate    *intake.Gate
 	keys    *keystore.Store // nil without TLS
 
-	slots       chan struct{} // one for each request in progress
-	queue       chan *request // unbuffered, so that a request that gives up before its turn is never written
-	stopped     chan struct{} // the writer has ended
-	writing     atomic.Pointer[time.Time]
-	connections atomic.Int64
+	slots   chan struct{} // one for each request in progress
+	queue   chan *request // unbuffered, so that a request that gives up before its turn is never written
+	stopped chan struct{} // the writer has ended
+	writing atomic.Pointer[time.Time]
 
 	accepted, unauthorized, invalid, unavailable atomic.Int64
 }
@@ -63,6 +58,7 @@ func newServer(env connect.Env) (*server, []connect.Problem) {
 	s := &server{
 		env:     env,
 		decoder: newDecoder(c),
+		gate:    newGate(c),
 		slots:   make(chan struct{}, c.Int("max.concurrent.requests")),
 		queue:   make(chan *request),
 		stopped: make(chan struct{}),
@@ -89,40 +85,32 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	if err := connect.Errors(problems); err != nil {
 		return err
 	}
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", env.Config.String("listen.address"))
+	socket, err := new(net.ListenConfig).Listen(ctx, "tcp", env.Config.String("listen.address"))
 	if err != nil {
 		return fmt.Errorf("%w; listen.address must be an address of this worker with a port that nothing else uses",
 			err)
 	}
-	url := "http://" + listener.Addr().String() + env.Config.String("path")
+	url := "http://" + socket.Addr().String() + env.Config.String("path")
 	if s.keys != nil {
-		listener = tls.NewListener(listener, s.keys.Server())
+		socket = tls.NewListener(socket, s.keys.Server())
 		url = strings.Replace(url, "http", "https", 1)
 	}
-	server := &http.Server{
-		Handler: s, ConnState: s.limitConnections, MaxHeaderBytes: maxHeaderBytes, IdleTimeout: idleTimeout,
-		ReadTimeout: env.Config.Millis("read.timeout.ms"), ReadHeaderTimeout: env.Config.Millis("read.timeout.ms"),
-		WriteTimeout: 2*env.Config.Millis("read.timeout.ms") + env.Config.Millis("ack.timeout.ms") + time.Second,
-		ErrorLog:     slog.NewLogLogger(env.Log.Handler(), slog.LevelDebug),
-	}
+	serving := httpConfig(env.Config).Serve(s, env.Log, socket)
 	// The writer outlives ctx, to finish the requests that were accepted.
 	writing, stopWriting := context.WithCancel(context.WithoutCancel(ctx))
-	ended := make(chan error, 2)
-	var all sync.WaitGroup
-	all.Go(func() { ended <- server.Serve(listener) })
-	all.Go(func() { ended <- s.write(writing, task) })
-	err = s.supervise(ctx, "listening on "+url, ended)
+	ended := make(chan error, 1)
+	go func() { ended <- s.write(writing, task) }()
+	err = s.supervise(ctx, "listening on "+url, serving, ended)
 	draining, cancel := context.WithTimeout(writing, drainTime)
 	defer cancel()
-	_ = server.Shutdown(draining) // Close ends what remains
+	_ = serving.Shutdown(draining) // err is why the task ends
 	stopWriting()
-	_ = server.Close() // the listener is already closed
-	all.Wait()
+	<-s.stopped
 	return err
 }
 
 // supervise reports progress until the task ends.
-func (s *server) supervise(ctx context.Context, activity string, ended <-chan error) error {
+func (s *server) supervise(ctx context.Context, activity string, serving *listener.HTTP, ended <-chan error) error {
 	report := time.NewTicker(time.Second)
 	defer report.Stop()
 	for {
@@ -130,7 +118,7 @@ func (s *server) supervise(ctx context.Context, activity string, ended <-chan er
 			"accepted_requests": float64(s.accepted.Load()), "unauthorized_requests": float64(s.unauthorized.Load()),
 			"invalid_requests":     float64(s.invalid.Load()),
 			"unavailable_requests": float64(s.unavailable.Load()),
-			"connections":          float64(s.connections.Load()),
+			"connections":          float64(serving.Connections()),
 		}}
 		if s.stalled() {
 			p.Warnings = append(
@@ -150,19 +138,10 @@ func (s *server) supervise(ctx context.Context, activity string, ended <-chan er
 			return ctx.Err()
 		case err := <-ended:
 			return err
+		case err := <-serving.Failed():
+			return err
 		case <-report.C:
 		}
-	}
-}
-
-func (s *server) limitConnections(c net.Conn, state http.ConnState) {
-	switch state {
-	case http.StateNew:
-		if s.connections.Add(1) > s.env.Config.Int("max.connections") {
-			c.Close()
-		}
-	case http.StateClosed:
-		s.connections.Add(-1)
 	}
 }
 
@@ -201,10 +180,6 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *server) handle(w http.ResponseWriter, r *http.Request) response {
 	c := s.env.Config
 	signature, err := s.auth.checkHeaders(r.Header, time.Now())
-	tooLarge := failed(
-		http.StatusRequestEntityTooLarge,
-		"the body has more than "+c.String("max.body.bytes")+" bytes (max.body.bytes)",
-	)
 	switch encoding := r.Header.Get("Content-Encoding"); {
 	case r.URL.Path != c.String("path"):
 		return failed(http.StatusNotFound, "unknown path")
@@ -214,8 +189,9 @@ func (s *server) handle(w http.ResponseWriter, r *http.Request) response {
 		return failed(http.StatusUnauthorized, err.Error())
 	case encoding != "" && encoding != "identity":
 		return failed(http.StatusUnsupportedMediaType, "compressed bodies are not supported")
-	case r.ContentLength > c.Int("max.body.bytes"):
-		return tooLarge
+	case r.ContentLength > c.Int("max.body.bytes"): // before any 503, which would invite a retry
+		message := "the body has more than " + c.String("max.body.bytes") + " bytes (max.body.bytes)"
+		return failed(http.StatusRequestEntityTooLarge, message)
 	case s.stalled():
 		return failed(http.StatusServiceUnavailable, "Kafka is not acknowledging records; nothing was written")
 	}
@@ -225,37 +201,39 @@ func (s *server) handle(w http.ResponseWriter, r *http.Request) response {
 	default:
 		return failed(http.StatusServiceUnavailable, "too many concurrent requests; nothing was written")
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, c.Int("max.body.bytes")))
-	switch {
-	case errors.As(err, new(*http.MaxBytesError)):
-		return tooLarge
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return failed(http.StatusRequestTimeout, "the request was not complete within read.timeout.ms")
-	case err != nil:
-		return failed(http.StatusBadRequest, "the body is incomplete")
+	ticket := s.gate.Enter()
+	defer ticket.Release()
+	// ReadBody would hold the slot while it discards a rejected body, whose sender may not be authenticated yet.
+	body, err := ticket.Read(r.Body, r.ContentLength)
+	if err != nil {
+		return notAdmitted(err)
 	}
 	if signature != nil {
 		if err := s.auth.checkBody(signature, body); err != nil {
 			return failed(http.StatusUnauthorized, err.Error())
 		}
 	}
-	return s.submit(&request{r.Header, body, make(chan response, 1)})
+	// A request that has arrived is written even if its sender has closed its half of the connection.
+	waiting, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), c.Millis("ack.timeout.ms"))
+	defer cancel()
+	if err := s.admit(waiting, ticket, body); err != nil {
+		return notAdmitted(err)
+	}
+	return s.submit(waiting, &request{r.Header, body, make(chan response, 1)})
 }
 
-func (s *server) submit(r *request) response {
-	timeout := time.NewTimer(s.env.Config.Millis("ack.timeout.ms"))
-	defer timeout.Stop()
+func (s *server) submit(ctx context.Context, r *request) response {
 	select {
 	case s.queue <- r:
 	case <-s.stopped:
 		return failed(http.StatusServiceUnavailable, "the task is stopping; nothing was written")
-	case <-timeout.C:
+	case <-ctx.Done():
 		return failed(http.StatusServiceUnavailable, "timeout waiting for Kafka; nothing was written")
 	}
 	select {
 	case resp := <-r.result:
 		return resp
-	case <-timeout.C:
+	case <-ctx.Done():
 		return failed(http.StatusServiceUnavailable, "timeout waiting for Kafka; the records may still be written")
 	}
 }

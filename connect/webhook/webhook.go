@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 //go:embed doc.md
@@ -123,7 +124,7 @@ func config() connect.ConfigDef {
 		{
 			Name:    "max.body.bytes",
 			Type:    integer,
-			Default: "1000000",
+			Default: strconv.Itoa(defaultMaxBody),
 			Check:   connect.AtLeast(positive),
 			Doc:     "The largest body. Each record must also fit `producer.override.max.request.size` and the topic's `max.message.bytes`.",
 		},
@@ -137,21 +138,21 @@ func config() connect.ConfigDef {
 		{
 			Name:    "max.concurrent.requests",
 			Type:    integer,
-			Default: "64",
+			Default: strconv.Itoa(defaultMaxRequests),
 			Check:   connect.AtLeast(positive),
 			Doc:     "The most requests that are being read or written at a time.",
 		},
 		{
 			Name:    "max.connections",
 			Type:    integer,
-			Default: "1024",
+			Default: strconv.Itoa(listener.MaxConnections),
 			Check:   connect.AtLeast(positive),
-			Doc:     "The most open connections. Further ones are closed at once.",
+			Doc:     "The most open connections. A further one replaces the longest idle one, or else is closed.",
 		},
 		{
 			Name:    "read.timeout.ms",
 			Type:    integer,
-			Default: "10000",
+			Default: strconv.FormatInt(defaultReadTimeout.Milliseconds(), 10),
 			Check:   connect.AtLeast(positive),
 			Doc:     "How long a sender may take to send a whole request.",
 		},

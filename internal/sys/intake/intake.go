@@ -169,6 +169,7 @@ func (t *Ticket) receive(bytes int64) bool {
 	if bytes <= exempt {
 		return true
 	}
+	bytes = min(bytes, receivedBudget) // a request that needs more runs alone
 	if !t.gate.received.TryAcquire(bytes - t.received) {
 		return false
 	}

@@ -115,3 +115,14 @@ func TestOnlyBytesThatHaveArrivedUseTheBudget(t *testing.T) {
 		t.Errorf("after the first request has ended: %v", err)
 	}
 }
+
+func TestSizeLimitMayExceedTheBudget(t *testing.T) {
+	const size = 2 * receivedBudget
+	gate := NewGate(Limits{Size: size})
+	if !gate.Enter().receive(size) {
+		t.Error("a request within the limit is rejected")
+	}
+	if gate.Enter().receive(exempt + 1) {
+		t.Error("it does not run alone")
+	}
+}

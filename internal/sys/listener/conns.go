@@ -75,6 +75,12 @@ func (c *Conns) Remove(conn net.Conn) {
 	c.removeLocked(conn)
 }
 
+func (c *Conns) count() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.places)
+}
+
 func (c *Conns) putLocked(conn net.Conn, state State) {
 	c.places[conn] = place{state, c.byState[state].PushBack(conn)}
 }

@@ -21,10 +21,23 @@ const (
 	idleTimeout     = 2 * time.Minute
 )
 
+// HTTPConfig has the settings of a listener whose user chooses its limits.
+type HTTPConfig struct {
+	MaxConnections int
+	// KeepBusy means that a connection with a request is never closed for another. The handler must limit those.
+	KeepBusy bool
+
+	HeaderTimeout, RequestTimeout, ResponseTimeout time.Duration
+
+	// ErrorLevel is the log level for the errors of single connections, such as a failed TLS handshake.
+	ErrorLevel slog.Level
+}
+
 // HTTP serves one handler on a set of sockets.
 type HTTP struct {
 	server  *http.Server
 	conns   *Conns
+	active  State // of a connection with a request
 	serving sync.WaitGroup
 	failed  chan error
 }
@@ -32,17 +45,32 @@ type HTTP struct {
 // ServeHTTP serves h in the background until Close, with at most maxConnections on all sockets together. A socket may
 // be one of tls.NewListener or of OptionalTLS.
 func ServeHTTP(h http.Handler, maxConnections int, log *slog.Logger, sockets ...net.Listener) *HTTP {
-	s := &HTTP{conns: NewConns(maxConnections), failed: make(chan error, len(sockets))}
+	cfg := HTTPConfig{
+		MaxConnections:  maxConnections,
+		HeaderTimeout:   headerTimeout,
+		RequestTimeout:  RequestTimeout,
+		ResponseTimeout: responseTimeout,
+		ErrorLevel:      slog.LevelWarn,
+	}
+	return cfg.Serve(h, log, sockets...)
+}
+
+// Serve is ServeHTTP with these settings.
+func (c HTTPConfig) Serve(h http.Handler, log *slog.Logger, sockets ...net.Listener) *HTTP {
+	s := &HTTP{conns: NewConns(c.MaxConnections), active: Busy, failed: make(chan error, len(sockets))}
+	if c.KeepBusy {
+		s.active = Kept
+	}
 	s.server = &http.Server{
 		Handler:           withOptionalTLS(h),
 		ConnContext:       rememberOptionalTLS,
 		ConnState:         s.track,
 		MaxHeaderBytes:    MaxHeaderBytes,
-		ReadHeaderTimeout: headerTimeout,
-		ReadTimeout:       RequestTimeout,
-		WriteTimeout:      responseTimeout,
+		ReadHeaderTimeout: c.HeaderTimeout,
+		ReadTimeout:       c.RequestTimeout,
+		WriteTimeout:      c.ResponseTimeout,
 		IdleTimeout:       idleTimeout,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		ErrorLog:          slog.NewLogLogger(log.Handler(), c.ErrorLevel),
 	}
 	for _, socket := range sockets {
 		s.serving.Go(func() {
@@ -60,13 +88,16 @@ func (s *HTTP) track(conn net.Conn, state http.ConnState) {
 	case http.StateNew:
 		s.conns.Add(conn)
 	case http.StateActive:
-		s.conns.Set(conn, Busy)
+		s.conns.Set(conn, s.active)
 	case http.StateIdle:
 		s.conns.Set(conn, Waiting)
 	default:
 		s.conns.Remove(conn)
 	}
 }
+
+// Connections returns the number of open connections.
+func (s *HTTP) Connections() int { return s.conns.count() }
 
 // Failed delivers an error if a socket stops accepting connections before Close.
 func (s *HTTP) Failed() <-chan error { return s.failed }

@@ -3,7 +3,7 @@
 // request's body are in package intake, and certificates reload themselves; see cert.Follow.
 //
 // The caller binds the socket, so a node can use a network that a test has replaced. A listener without connections
-// has one goroutine, and no timer. Every listener runs the conformance tests in internal/test/listeners.
+// has one goroutine, and no timer. The services run the conformance tests in internal/test/listeners.
 package listener
 
 import (

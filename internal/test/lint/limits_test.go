@@ -159,6 +159,13 @@ func limitsInTheCode(c constants, defaults *config.Config) map[string]string {
 
 		"PostgreSQL | " + largeMessage: seconds("listener.RequestTimeout"),
 
+		"Webhook | Connections":          count("listener.MaxConnections"),
+		"Webhook | Requests in progress": count("webhook.defaultMaxRequests"),
+		"Webhook | A body":               size("webhook.defaultMaxBody"),
+
+		"Webhook | Time to send a request, with its headers":              seconds("webhook.defaultReadTimeout"),
+		"Webhook | Memory of a request, before transforms and converters": proportional("webhook.bodyMemory"),
+
 		"SQL | A query":                       size("syntax.MaxLength"),
 		"SQL | Nesting of a query":            levels("syntax.MaxDepth"),
 		"SQL | Parameters":                    count("syntax.MaxParams"),
