@@ -386,3 +386,19 @@ func TestClientsGetTheStoresAddressButNoKeys(t *testing.T) {
 func offsetsOf(topic string) string {
 	return `{"sequence":1,"time-ms":5,"partitions":{"` + topic + `/id/2":{"next":7,"from":3}}}`
 }
+
+func TestACommitAddsALimitedNumberOfDefinitions(t *testing.T) {
+	c := startWithTable(t, configFor(t.TempDir(), newCluster(t).Bootstrap()...))
+	commit := func(update string, n int) string {
+		return `{"requirements":[],"updates":[` + strings.Repeat(update+",", n-1) + update + `]}`
+	}
+	for _, update := range []string{
+		`{"action":"add-schema",` + oneColumn + `}`,
+		`{"action":"add-spec","spec":{"fields":[]}}`,
+		`{"action":"add-sort-order","sort-order":{"fields":[]}}`,
+	} {
+		c.expect("POST "+tables+"/t", commit(update, 1000), 200, "")
+		c.expect("POST "+tables+"/t", commit(update, 1001), 400, "at most 1000 schemas")
+	}
+	c.expect("POST "+tables+"/t", commit(`{"action":"remove-snapshots","snapshot-ids":[1]}`, 1001), 200, "")
+}

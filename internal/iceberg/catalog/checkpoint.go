@@ -25,8 +25,11 @@ type checkpointWriter struct {
 	lasting error
 }
 
-// advance replaces the checkpoint known with next, unless that was tried a moment ago. One failure is no error,
-// because another instance may just have written the key, and because the checkpoint may lag.
+// advance writes next over the checkpoint known, which the caller has read from the warehouse. Within
+// checkpointInterval of the last attempt, it writes nothing.
+//
+// It returns a write error only once two attempts in a row have failed to replace the same checkpoint. A single failure
+// is expected if another instance has just written the key, and only leaves the checkpoint behind until the next check.
 func (c *checkpointWriter) advance(ctx context.Context, w *warehouse, known, next checkpoint) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

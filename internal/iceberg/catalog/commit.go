@@ -13,7 +13,10 @@ import (
 
 const (
 	maxTablesPerCommit = 100
-	cleanupTimeout     = 10 * time.Second
+	// maxDefinitionsPerCommit bounds the time of a commit, which compares each new schema, partition spec and sort
+	// order with all earlier ones. A limit on all updates would reject Java's expiry, which sends one per snapshot.
+	maxDefinitionsPerCommit = 1000
+	cleanupTimeout          = 10 * time.Second
 )
 
 // A version is the next version of a table, before the catalog has it.
@@ -82,7 +85,23 @@ func checkCommits(requests []iceberg.CommitRequest) error {
 		}
 		seen[tablePath(*req.Identifier)] = true
 	}
+	if n := countDefinitions(requests); n > maxDefinitionsPerCommit {
+		return invalid("a commit may add at most %d schemas, partition specs and sort orders, but this one adds %d; "+
+			"split it", maxDefinitionsPerCommit, n)
+	}
 	return nil
+}
+
+func countDefinitions(requests []iceberg.CommitRequest) (n int) {
+	for _, req := range requests {
+		for _, update := range req.Updates {
+			switch update.Action {
+			case iceberg.ActionAddSchema, iceberg.ActionAddSpec, iceberg.ActionAddSortOrder:
+				n++
+			}
+		}
+	}
+	return n
 }
 
 func (s *session) prepareCommit(ctx context.Context, by caller, req iceberg.CommitRequest) (*version, error) {
