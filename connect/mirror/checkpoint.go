@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
@@ -57,7 +58,7 @@ func checkpointTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[
 
 func (f *flow) listGroups(ctx context.Context, side string) (groups kadm.ListedGroups, _ error) {
 	err := f.withAdmin(ctx, side, func(ctx context.Context, cl *kgo.Client) (err error) {
-		if groups, err = kadm.NewClient(cl).ListGroups(ctx); err != nil {
+		if groups, err = admin.GroupsByName(ctx, cl); err != nil {
 			return fmt.Errorf("cannot list groups: %w", err)
 		}
 		return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
@@ -68,8 +69,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 		return err
 	}
 	defer client.Close()
-	adm := kadm.NewClient(client)
-	before, err := t.sample(ctx, adm)
+	before, err := t.sample(ctx, client)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 		if err := retry.Sleep(ctx, t.every); err != nil {
 			return err
 		}
-		now, err := t.sample(ctx, adm)
+		now, err := t.sample(ctx, client)
 		if err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 		if retry.Sleep(ctx, t.every) != nil {
 			return nil
 		}
-		now, err := t.sample(ctx, adm)
+		now, err := t.sample(ctx, client)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -140,13 +140,13 @@ func (l *topSample) gap(figures string, err error) {
 }
 
 // sample queries the cluster and the metrics endpoints.
-func (t *top) sample(ctx context.Context, adm *kadm.Client) (*topSample, error) {
+func (t *top) sample(ctx context.Context, client *kgo.Client) (*topSample, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	var l *topSample
 	err := admin.RetryListing(ctx, func() error {
 		l = &topSample{at: time.Now()}
-		return l.query(ctx, adm)
+		return l.query(ctx, client)
 	})
 	if err != nil {
 		return nil, t.explain(err)
@@ -163,7 +163,8 @@ func (t *top) sample(ctx context.Context, adm *kadm.Client) (*topSample, error) 
 
 // query fills the sample from the cluster. If only some brokers fail, for example because they are
 // down, their data is omitted and a warning is recorded.
-func (l *topSample) query(ctx context.Context, adm *kadm.Client) (err error) {
+func (l *topSample) query(ctx context.Context, client *kgo.Client) (err error) {
+	adm := kadm.NewClient(client)
 	if l.meta, err = adm.Metadata(ctx); err != nil {
 		return err
 	}
@@ -177,9 +178,7 @@ func (l *topSample) query(ctx context.Context, adm *kadm.Client) (err error) {
 		return fmt.Errorf("describing log directories: %w", admin.Unshard(err))
 	}
 	l.gap("sizes are", err)
-	if l.groups, err = adm.ListGroups(ctx); err != nil && len(l.groups) == 0 {
-		return fmt.Errorf("listing groups: %w", admin.Unshard(err))
-	}
+	l.groups, err = admin.GroupsByName(ctx, client)
 	l.gap("the list of groups is", err)
 	l.committed = adm.FetchManyOffsets(ctx, l.groups.Groups()...)
 	for _, name := range l.groups.Groups() {

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,15 +13,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // Each broker lists only the groups or transactions that it coordinates, and brokers learn of a new leader at different
 // times. For a moment no broker lists those of a partition, and none responds with an error. A listing is complete if
 // the leader of each partition has taken part, and has known of its leadership both before and after.
 
+// Both errors have a retriable code, so that a service which outlasts elections also outlasts them.
 var (
-	errCoordinatorMoving = errors.New("the list may be incomplete, because a coordinator is moving")
-	errNoCoordinator     = errors.New("the list is incomplete, because a coordinator is not available")
+	errCoordinatorMoving = WithMessage(kerr.CoordinatorNotAvailable,
+		"the list may be incomplete, because a coordinator is moving")
+	errNoCoordinator = WithMessage(kerr.CoordinatorNotAvailable,
+		"the list is incomplete, because a coordinator is not available")
 )
 
 // confirmShare is the divisor of the remaining time that the leaders get to confirm their partitions. The rest is for
@@ -38,18 +42,40 @@ type leadership struct{ leader, epoch int32 }
 func (c *Client) listCoordinated(ctx context.Context, topic string, req kmsg.Request) ([]kgo.ResponseShard, error) {
 	return retryWhile(ctx,
 		func() ([]kgo.ResponseShard, error) { return c.listOnce(ctx, topic, req) },
-		func(_ []kgo.ResponseShard, err error) bool {
-			return errors.Is(err, errCoordinatorMoving) || isTransient(err)
-		})
+		func(_ []kgo.ResponseShard, err error) bool { return isTransient(err) })
+}
+
+// GroupsByName replaces kadm's ListGroups, which omits the groups of a moving or offline coordinator without an error.
+// It lists the groups in the given states, or all. With an error, it returns those that it has. It retries only during
+// the first half of the time of ctx, which leaves the caller time to use an incomplete list.
+func GroupsByName(ctx context.Context, cl *kgo.Client, states ...string) (kadm.ListedGroups, error) {
+	c := New(cl, Options{})
+	retryTime := c.timeout
+	if deadline, limited := ctx.Deadline(); limited {
+		retryTime = time.Until(deadline) / 2
+	}
+	retries, cancel := context.WithTimeout(ctx, retryTime)
+	defer cancel()
+
+	req := kmsg.NewPtrListGroupsRequest()
+	req.StatesFilter = states
+	shards, err := retryWhile(retries,
+		func() ([]kgo.ResponseShard, error) { return c.listOnce(ctx, model.OffsetsTopic, req) },
+		func(_ []kgo.ResponseShard, err error) bool { return isTransient(err) })
+	groups := kadm.ListedGroups{}
+	for _, g := range groupsIn(shards) {
+		groups[g.Group] = kadm.ListedGroup{
+			Coordinator: g.Coordinator, Group: g.Group, ProtocolType: g.Protocol, State: g.State,
+		}
+	}
+	return groups, err
 }
 
 func (c *Client) listOnce(ctx context.Context, topic string, req kmsg.Request) ([]kgo.ResponseShard, error) {
-	// A request for all topics leaves no denial in the audit log.
-	all, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.cl)
+	leaders, err := readLeaderships(ctx, c.cl, topic)
 	if err != nil {
 		return nil, err
 	}
-	leaders := leadershipsIn(all, topic)
 	unconfirmed := c.confirmLeaders(ctx, topic, leaders)
 	shards, err := splitListing(req, c.cl.RequestSharded(ctx, req))
 	if err != nil {
@@ -118,14 +144,10 @@ func (c *Client) confirmLeaders(ctx context.Context, topic string, leaders map[i
 	var g errgroup.Group
 	for broker, partitions := range led {
 		g.Go(func() error {
-			req := kmsg.NewPtrMetadataRequest()
-			req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-			req.AllowAutoTopicCreation = false
-			resp, err := req.RequestWith(ctx, c.cl.Broker(int(broker)))
+			own, err := readLeaderships(ctx, c.cl.Broker(int(broker)), topic)
 			if err != nil {
 				return fmt.Errorf("broker %d: %w", broker, err)
 			}
-			own := leadershipsIn(resp, topic)
 			for _, partition := range partitions {
 				if l, known := own[partition]; !known || l != leaders[partition] {
 					return fmt.Errorf("the brokers disagree on the leader of %s-%d", topic, partition)
@@ -137,16 +159,20 @@ func (c *Client) confirmLeaders(ctx context.Context, topic string, leaders map[i
 	return g.Wait()
 }
 
-// leadershipsIn returns those of a topic's partitions. It has none if the topic is missing or hidden.
-func leadershipsIn(resp *kmsg.MetadataResponse, topic string) map[int32]leadership {
+// readLeaderships returns those of a topic's partitions. It has none if the topic is missing or hidden.
+func readLeaderships(ctx context.Context, from kmsg.Requestor, topic string) (map[int32]leadership, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	req.AllowAutoTopicCreation = false
+	resp, err := req.RequestWith(ctx, from)
+	if err != nil {
+		return nil, err
+	}
 	leaders := map[int32]leadership{}
 	for _, t := range resp.Topics {
-		if deref(t.Topic) != topic {
-			continue
-		}
 		for _, p := range t.Partitions {
 			leaders[p.Partition] = leadership{leader: p.Leader, epoch: p.LeaderEpoch}
 		}
 	}
-	return leaders
+	return leaders, nil
 }

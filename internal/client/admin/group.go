@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -45,8 +46,12 @@ type ListedGroup struct {
 func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	var groups []ListedGroup
 	shards, err := c.listCoordinated(ctx, model.OffsetsTopic, kmsg.NewPtrListGroupsRequest())
+	return groupsIn(shards), Unshard(err)
+}
+
+// groupsIn returns the groups in ListGroups responses, sorted by name.
+func groupsIn(shards []kgo.ResponseShard) (groups []ListedGroup) {
 	for _, shard := range shards {
 		resp := shard.Resp.(*kmsg.ListGroupsResponse)
 		for _, g := range resp.Groups {
@@ -56,7 +61,8 @@ func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
 		}
 	}
 	sortBy(groups, func(a, b ListedGroup) int { return cmp.Compare(a.Group, b.Group) })
-	return groups, Unshard(err)
+	// A deposed coordinator may still list a group.
+	return slices.CompactFunc(groups, func(a, b ListedGroup) bool { return a.Group == b.Group })
 }
 
 // Group is a snapshot of a classic, consumer (KIP-848), share (KIP-932) or streams (KIP-1071) group.

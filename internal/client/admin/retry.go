@@ -93,6 +93,9 @@ func (p preferring) Request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 
 // isTransient reports whether a request that failed with err is likely to succeed soon.
 func isTransient(err error) bool {
+	if errors.Is(err, errNoCoordinator) { // its partition is offline
+		return false
+	}
 	var shards *kadm.ShardErrors
 	if errors.As(err, &shards) {
 		return slices.ContainsFunc(shards.Errs, func(s kadm.ShardError) bool {

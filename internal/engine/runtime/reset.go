@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -49,7 +50,7 @@ func isInternal(id, topic string) bool {
 func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error) {
 	plan := ResetPlan{ID: id}
 	adm := kadm.NewClient(cl)
-	groups, err := adm.ListGroups(ctx)
+	groups, err := admin.GroupsByName(ctx, cl)
 	if err != nil {
 		return plan, fmt.Errorf("cannot list the groups: %w", err)
 	}
