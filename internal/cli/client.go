@@ -29,6 +29,8 @@ const configEnv = "OTTLA_COMMAND_CONFIG"
 // profileEnv is the environment variable that sets the default of --profile.
 const profileEnv = "OTTLA_PROFILE"
 
+const defaultTimeout = 15 * time.Second
+
 // cluster holds the connection settings of a command and creates its Kafka clients.
 type cluster struct {
 	servers   string
@@ -59,14 +61,8 @@ type cluster struct {
 
 // flags adds the connection flags to cmd and its subcommands.
 func (c *cluster) flags(cmd *cobra.Command) {
+	c.selectionFlags(cmd)
 	flags := cmd.PersistentFlags()
-	flags.StringVarP(
-		&c.servers,
-		"bootstrap-server",
-		"b",
-		cmp.Or(os.Getenv(serversEnv), defaultServer),
-		"bootstrap brokers, as `host:port`,… (environment: "+serversEnv+")",
-	)
 	flags.StringVar(
 		&c.config,
 		"command-config",
@@ -80,13 +76,25 @@ func (c *cluster) flags(cmd *cobra.Command) {
 		nil,
 		"client property, as `key=value`, with Kafka's or librdkafka's name (may be repeated)",
 	)
+	flags.DurationVar(&c.timeout, "timeout", defaultTimeout, "maximum `time` for a request, including connecting")
+}
+
+// selectionFlags adds the flags that name a cluster.
+func (c *cluster) selectionFlags(cmd *cobra.Command) {
+	flags := cmd.PersistentFlags()
+	flags.StringVarP(
+		&c.servers,
+		"bootstrap-server",
+		"b",
+		cmp.Or(os.Getenv(serversEnv), defaultServer),
+		"bootstrap brokers, as `host:port`,… (environment: "+serversEnv+")",
+	)
 	flags.StringVar(
 		&c.profile,
 		"profile",
 		os.Getenv(profileEnv),
 		"`name` of a connection profile; see 'ottla profile' (environment: "+profileEnv+")",
 	)
-	flags.DurationVar(&c.timeout, "timeout", 15*time.Second, "maximum `time` for a request, including connecting")
 	env := map[string]string{"bootstrap-server": serversEnv, "command-config": configEnv, "profile": profileEnv}
 	c.stderr = cmd.ErrOrStderr
 	c.network = func() client.Dial { return dialOf(cmd.Root().Context()) }
@@ -154,6 +162,7 @@ func (c *cluster) resolve() (*clientConfig, error) {
 			}
 		})
 	}
+	file.named = named
 	c.resolved.Store(file)
 	return file, nil
 }
@@ -275,8 +284,12 @@ func (c *cluster) withAdmin(ctx context.Context, f func(context.Context, *admin.
 		return err
 	}
 	defer client.Close()
-	options := admin.Options{Timeout: c.timeout, Annotate: c.explain, Repeats: &c.repeats}
-	return c.explain(f(ctx, admin.New(client, options)))
+	return c.explain(f(ctx, c.admin(client)))
+}
+
+// admin wraps a client of c.
+func (c *cluster) admin(client *kgo.Client) *admin.Client {
+	return admin.New(client, admin.Options{Timeout: c.timeout, Annotate: c.explain, Repeats: &c.repeats})
 }
 
 // withHealth is like withState, but the state includes the conditions of the nodes.

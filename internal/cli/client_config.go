@@ -28,6 +28,8 @@ type clientConfig struct {
 	// lostServers is set if servers is empty although the file appears to specify them:
 	// bootstrap.servers is blank or misspelled.
 	lostServers bool
+	// named is set by cluster.resolve unless the servers are only the default.
+	named bool
 }
 
 // clientKeys lists the properties that control where a command connects and how it authenticates.

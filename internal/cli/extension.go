@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
-	"os"
 	"strings"
 	"time"
 
@@ -99,22 +97,6 @@ type Embedded interface {
 	PrintAddresses(w io.Writer)
 	PrintWarnings(w io.Writer)
 	Close(ctx context.Context) error
-}
-
-// Endpoint is a REST interface that a command uses in addition to the cluster.
-type Endpoint struct {
-	URL           string // "" for the default
-	CommandConfig string // a client properties file with TLS settings and a password; "" for none
-	Timeout       time.Duration
-}
-
-// endpoint returns the Endpoint at url or, if that is empty, in an environment variable.
-func (c *cluster) endpoint(url, variable string) Endpoint {
-	e := Endpoint{URL: cmp.Or(url, os.Getenv(variable)), Timeout: c.timeout}
-	if c.isSet != nil && c.isSet("command-config") { // not the file of a profile, which is for one cluster
-		e.CommandConfig = c.config
-	}
-	return e
 }
 
 // checkEmbedding returns an error if a node's properties enable a service that the binary lacks.

@@ -56,17 +56,22 @@ type (
 // Routes returns the patterns of all routes, as http.ServeMux takes them. Each may follow /contexts/NAME.
 func Routes() []string { return slices.Sorted(maps.Keys(new(Registry).handlers(""))) }
 
+// Identity returns the response to GET /v1/metadata/id.
+func Identity(clusterID string) any {
+	return members{"id": clusterID, "scope": members{
+		"path":     []string{},
+		"clusters": members{"kafka-cluster": clusterID, "schema-registry-cluster": "schema-registry"},
+	}}
+}
+
 func (r *Registry) handlers(clusterID string) map[string]handler {
 	constant := func(v any) handler { return func(*request) (any, error) { return v, nil } }
 	handlers := map[string]handler{
-		"/{$}":               constant(members{}),
-		"GET /health":        r.health,
-		"POST /restore":      r.restore,
-		"GET /schemas/types": constant([]string{"JSON", "PROTOBUF", "AVRO"}),
-		"GET /v1/metadata/id": constant(members{"id": clusterID, "scope": members{
-			"path":     []string{},
-			"clusters": members{"kafka-cluster": clusterID, "schema-registry-cluster": "schema-registry"},
-		}}),
+		"/{$}":                           constant(members{}),
+		"GET /health":                    r.health,
+		"POST /restore":                  r.restore,
+		"GET /schemas/types":             constant([]string{"JSON", "PROTOBUF", "AVRO"}),
+		"GET /v1/metadata/id":            constant(Identity(clusterID)),
 		"GET /contexts":                  r.read(listContexts),
 		"GET /schemas":                   r.read(listSchemas),
 		"GET /schemas/ids/{id}":          r.readImmutable(getSchema),

@@ -23,12 +23,8 @@ const minWorkerTimeout = 100 * time.Second
 
 // AddServices implements cli.ApplyServices.
 func (services) AddServices(cluster *apply.Cluster, e cli.ApplyEndpoints) {
-	worker := &rest{
-		url:     e.Connect.URL,
-		config:  e.Connect.CommandConfig,
-		timeout: max(e.Connect.Timeout, minWorkerTimeout),
-		peer:    workerPeer("--connect"),
-	}
+	worker := workerPeer("--connect").client(e.Connect)
+	worker.timeout = max(worker.timeout, minWorkerTimeout)
 	cluster.Connect = worker.request
 	cluster.Registry = registryClient(e.Registry).request
 	cluster.SQL = views{

@@ -31,9 +31,9 @@ func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) 
 	if err != nil {
 		return nil, err
 	}
-	cl, err := kgo.NewClient(append(
-		opts, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), kgo.ClientID("ottla-cli"),
-	)...)
+	opts = append(opts, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), kgo.ClientID("ottla-cli"))
+	f.kafka = opts
+	cl, err := kgo.NewClient(opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -61,6 +61,23 @@ func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) 
 			return nil, f.Explain(err)
 		}
 	}
+}
+
+// Endpoint is that of the connection flags, for the cluster that reach has checked. The flags alone lack the
+// credentials in the service's own file.
+func (f *serviceFlags) Endpoint(url, variable string) cli.Endpoint {
+	e := f.Connection.Endpoint(url, variable)
+	e.Cluster = func(ctx context.Context, use func(context.Context, *kgo.Client) error) error {
+		cl, err := kgo.NewClient(f.kafka...)
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		ctx, cancel := context.WithTimeout(ctx, f.Timeout())
+		defer cancel()
+		return use(ctx, cl)
+	}
+	return e
 }
 
 // localLogDirs returns the log directories that the brokers report and that exist on this machine.

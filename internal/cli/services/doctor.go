@@ -25,7 +25,7 @@ func (services) Diagnose(
 	ctx context.Context, e cli.Endpoint, cluster []admin.Problem, reported []condition.Entry,
 ) []admin.Problem {
 	found := slices.Clone(cluster)
-	c := &rest{url: e.URL, config: e.CommandConfig, timeout: e.Timeout, peer: workerPeer("--connect-url")}
+	c := workerPeer("--connect-url").client(e)
 	all, outage, err := c.statuses(ctx, nil)
 	if err != nil {
 		return append(found, admin.Problem{

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/iceberg/catalog"
+	"ottla.dev/ottla/internal/registry"
 )
 
 // This file has the responses of a service that has never stored anything. They cover what probes, `ottla doctor` and
@@ -51,6 +52,8 @@ func unusedRegistry(n cli.Node, r *http.Request) (reply, bool) {
 	switch {
 	case r.URL.Path == "/":
 		return succeed(struct{}{})
+	case r.URL.Path == registryIdentityPath:
+		return succeed(registry.Identity(n.Running.ClusterID().String()))
 	case r.URL.Path == "/subjects":
 		return succeed([]string{})
 	case r.URL.Path == "/schemas/types": // the commands request it before they look up an ID

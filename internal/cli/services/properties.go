@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -82,6 +83,7 @@ type serviceFlags struct {
 	*cli.Connection
 	set   []string
 	level slog.Level
+	kafka []kgo.Opt // set by reach
 }
 
 func addServiceFlags(cmd *cobra.Command, level slog.Level) *serviceFlags {

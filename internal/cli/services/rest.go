@@ -14,9 +14,11 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
@@ -33,10 +35,27 @@ const (
 )
 
 // peer describes the server in defaults and error messages.
-type peer struct{ name, address, flag, start string }
+type peer struct {
+	name, address, flag, variable, start string
+
+	identityPath string // responds with a serviceIdentity
+	// isShared reports whether a cluster may use the server of another one. It is nil if none may.
+	isShared func(context.Context, *kgo.Client) (bool, error)
+}
 
 func workerPeer(flag string) peer {
-	return peer{name: "worker", address: "127.0.0.1:8083", flag: flag, start: "ottla connect worker"}
+	return peer{
+		name:         "worker",
+		address:      cli.DefaultConnectAddress,
+		flag:         flag,
+		variable:     urlEnv,
+		start:        "ottla connect worker",
+		identityPath: "/",
+	}
+}
+
+func (p peer) client(e cli.Endpoint) *rest {
+	return &rest{url: e.URL, config: e.CommandConfig, timeout: e.Timeout, peer: p, cluster: e.Cluster}
 }
 
 // rest is a client of the REST interface of a Connect worker or a schema registry.
@@ -44,6 +63,8 @@ type rest struct {
 	url, user, config string
 	timeout           time.Duration
 	peer              peer
+	cluster           cli.WithCluster // may be nil
+	checked           atomic.Bool     // checkDefault has accepted the server
 
 	// These are set by open.
 	base     *url.URL // without credentials
@@ -65,14 +86,15 @@ func restFlags(cmd *cobra.Command) *rest {
 		},
 	)
 	flags.StringVar(&c.user, "user", "", "user `name` for HTTP Basic authentication, with the password in "+passwordEnv)
-	c.commandConfigFlag(cmd)
+	c.clusterFlags(cmd)
 	flags.DurationVar(
 		&c.timeout, "timeout", 100*time.Second, "maximum `time` for a request; validating a config can take long",
 	)
 	return c
 }
 
-func (c *rest) commandConfigFlag(cmd *cobra.Command) {
+func (c *rest) clusterFlags(cmd *cobra.Command) {
+	c.cluster = cli.ClusterFlags(cmd, &c.config)
 	cmd.Flags().StringVar(
 		&c.config,
 		"command-config",
@@ -135,7 +157,15 @@ type response struct {
 
 // do sends a request with a JSON body, unless that is nil, and decodes the response into result,
 // unless that is nil. A status other than 2xx is an error.
-func (c *rest) do(ctx context.Context, method, path string, body, result any) (r response, err error) {
+func (c *rest) do(ctx context.Context, method, path string, body, result any) (response, error) {
+	if r, err := c.checkDefault(ctx); err != nil {
+		return r, err
+	}
+	return c.exchange(ctx, method, path, body, result)
+}
+
+// exchange is do for a server of any cluster.
+func (c *rest) exchange(ctx context.Context, method, path string, body, result any) (r response, err error) {
 	if c.http == nil {
 		if err := c.open(); err != nil {
 			return r, err

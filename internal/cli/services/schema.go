@@ -59,7 +59,7 @@ func schemaFlags(cmd *cobra.Command) schemaClient {
 			return nil
 		},
 	)
-	c.commandConfigFlag(cmd)
+	c.clusterFlags(cmd)
 	flags.DurationVar(&c.timeout, "timeout", schemaTimeout, "maximum `time` for a request")
 	return schemaClient{c}
 }

@@ -22,9 +22,15 @@ import (
 // This file lets produce and consume use the schemas in a registry.
 
 func registryClient(e cli.Endpoint) *rest {
-	return &rest{url: e.URL, config: e.CommandConfig, timeout: e.Timeout, peer: peer{
-		name: "schema registry", address: "127.0.0.1:8081", flag: "--registry", start: "ottla registry serve",
-	}}
+	return peer{
+		name:         "schema registry",
+		address:      cli.DefaultRegistryAddress,
+		flag:         "--registry",
+		variable:     registryURLEnv,
+		start:        "ottla registry serve",
+		identityPath: registryIdentityPath,
+		isShared:     lacksRegistry,
+	}.client(e)
 }
 
 func (c *rest) getSchema(ctx context.Context, path string, into any) error {
@@ -126,8 +132,8 @@ func (services) SchemaRegistry(ctx context.Context, e cli.Endpoint) (decode.Regi
 	return lookup.Registry(c.getSchema).Codecs(ctx), nil
 }
 
-// lazyRegistry connects to the registry when a record needs it. If a registry that was named is unavailable, the
-// error is temporary. Otherwise such a record may just be binary data.
+// lazyRegistry connects to the registry when a record needs it. If a registry that was named is unavailable, or the
+// default one is of another cluster, the error is temporary. Otherwise such a record may just be binary data.
 func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
 	var mu sync.Mutex
 	var registry decode.Registry
@@ -143,7 +149,7 @@ func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
 		switch {
 		case registry != nil:
 			return registry(request)
-		case e.URL != "" || ctx.Err() != nil:
+		case e.URL != "", ctx.Err() != nil, errors.Is(err, cli.ErrDefaultAddress):
 			return nil, decode.Unavailable(err)
 		}
 		return nil, errors.New(err.Error()) // never temporary

@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
@@ -163,22 +161,14 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 	if err != nil {
 		return c.connection.Explain(err)
 	}
-	worker := c.connection.Endpoint(c.workerURL, urlEnv)
-	c.worker = &rest{
-		url:     worker.URL,
-		config:  worker.CommandConfig,
-		timeout: workerTimeout,
-		peer:    workerPeer("--connect-url"),
-	}
-	if err := c.checkDefaultWorker(ctx, cl); err != nil {
-		return err
-	}
+	c.worker = workerPeer("--connect-url").client(c.connection.Endpoint(c.workerURL, urlEnv))
+	c.worker.timeout = workerTimeout
 	wait := backfill{tableCommand: c, source: source}
 	r, err := c.worker.do(ctx, http.MethodGet, connectorPath(c.connector, "/config"), nil, &c.config)
 	switch {
 	case r.status == http.StatusNotFound:
 		err = c.create(ctx, source, chosen)
-	case r.status == 0 && err != nil:
+	case r.status == 0 && err != nil && !errors.Is(err, cli.ErrDefaultAddress):
 		err = fmt.Errorf("%w\nA node with a properties file offers a worker and a catalog with "+
 			"ottla.services.enable=true, and only a worker with ottla.connect.enable=true", err)
 	case err == nil:
@@ -195,31 +185,6 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 	return c.printResult(ctx, source)
 }
 
-// checkDefaultWorker rejects the worker of another cluster, which has the default address if two nodes run on one
-// machine. It would fill the table from its own topic of the same name.
-func (c *tableCommand) checkDefaultWorker(ctx context.Context, cl *kgo.Client) error {
-	if c.worker.url != "" {
-		return nil
-	}
-	var worker struct {
-		Cluster string `json:"kafka_cluster_id"`
-	}
-	_, _ = c.worker.do(ctx, http.MethodGet, "/", nil, &worker) // the next request reports a worker that is down
-	if worker.Cluster == "" {
-		return nil
-	}
-	own, err := kadm.NewClient(cl).BrokerMetadata(ctx)
-	if err != nil {
-		return c.connection.Explain(err)
-	}
-	if own.Cluster != worker.Cluster {
-		return fmt.Errorf("the worker at %s belongs to cluster %s, and the topic to cluster %s; "+
-			"select a worker of that cluster with --connect-url or %s",
-			c.worker.peer.address, output.Escape(worker.Cluster), output.Escape(own.Cluster), urlEnv)
-	}
-	return nil
-}
-
 func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen map[string]string) error {
 	c.config = chosen
 	if _, err := c.report(ctx); err != nil { // names the settings if there is no catalog
@@ -228,6 +193,11 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 	plan, err := source.plan(ctx, c.format, chosen)
 	if err != nil {
 		return c.connection.Explain(err)
+	}
+	if plan.setsRegistry(chosen) { // the sample of an empty topic has not used it
+		if _, err := registryClient(source.registry).checkDefault(ctx); errors.Is(err, cli.ErrDefaultAddress) {
+			return err
+		}
 	}
 	c.config = map[string]string{
 		"name":                                 c.connector,

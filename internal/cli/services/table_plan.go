@@ -344,6 +344,13 @@ func (p *tablePlan) chooseKeys(seen *survey) error {
 	return nil
 }
 
+// setsRegistry reports whether a converter gets registryURL, because the chosen properties have no other.
+func (p *tablePlan) setsRegistry(chosen map[string]string) bool {
+	forKeys := p.key.registry && chosen["key.converter.schema.registry.url"] == ""
+	forValues := p.value.registry && chosen["value.converter.schema.registry.url"] == ""
+	return forKeys || forValues
+}
+
 func (p *tablePlan) properties() map[string]string {
 	config := map[string]string{upsertProperty: strconv.FormatBool(p.upsert)}
 	if p.key.name != "" {

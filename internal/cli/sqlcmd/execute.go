@@ -197,6 +197,9 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 	connect := sync.OnceValues(func() (decode.Registry, error) {
 		endpoint := c.connection.Endpoint(c.registry, registryEnv)
 		registry, err := services.SchemaRegistry(ctx, endpoint)
+		if errors.Is(err, cli.ErrDefaultAddress) {
+			fail(err)
+		}
 		if err != nil && endpoint.URL != "" {
 			fail(fmt.Errorf("cannot use the schema registry in --registry or %s: %w", registryEnv, err))
 		}

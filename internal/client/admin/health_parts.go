@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
@@ -25,6 +27,25 @@ func (s *Cluster) PartList() []condition.Entry {
 		reports = append(reports, report)
 	}
 	return condition.Merge(reports)
+}
+
+// HasService reports whether a broker has the service with the name, in any state. It is false for Apache Kafka.
+func (c *Client) HasService(ctx context.Context, name string) (bool, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	cluster, err := c.adm.BrokerMetadata(ctx)
+	if err != nil {
+		return false, err
+	}
+	isService := func(p condition.Part) bool { return p.Kind == condition.Service && p.Name == name }
+	for _, id := range cluster.Brokers.NodeIDs() {
+		n := askBroker(ctx, c.cl.Broker(int(id)), id)
+		if slices.ContainsFunc(n.ownParts(), isService) {
+			return true, nil
+		}
+		err = cmp.Or(err, n.err)
+	}
+	return false, err
 }
 
 // current reports whether the node is a broker that reports parts, and whose metadata is up to date.

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// ErrDefaultAddress means that the service at a default address is, or may be, that of another cluster.
+var ErrDefaultAddress = errors.New("cannot use the default address")
+
+// Endpoint is a REST interface that a command uses in addition to the cluster.
+type Endpoint struct {
+	URL           string // "" for the default
+	CommandConfig string // a client properties file with TLS settings and a password; "" for none
+	Timeout       time.Duration
+	Cluster       WithCluster // to which the service at the default address must belong; nil for any
+}
+
+// WithCluster calls f with a client of the cluster that a command is for. If there is none, it does nothing.
+type WithCluster func(ctx context.Context, f func(context.Context, *kgo.Client) error) error
+
+// endpoint returns the Endpoint at url or, if that is empty, in an environment variable.
+func (c *cluster) endpoint(url, variable string) Endpoint {
+	e := Endpoint{URL: cmp.Or(url, os.Getenv(variable)), Timeout: c.timeout, Cluster: c.withClient}
+	if c.isSet != nil && c.isSet("command-config") { // not the file of a profile, which is for one cluster
+		e.CommandConfig = c.config
+	}
+	return e
+}
+
+// ClusterFlags adds --bootstrap-server and --profile to a command that needs only a REST interface, and has its own
+// --command-config. Such a command is for a cluster only if a flag, a variable, a profile or that file names one.
+func ClusterFlags(cmd *cobra.Command, commandConfig *string) WithCluster {
+	c := &cluster{timeout: defaultTimeout}
+	c.selectionFlags(cmd)
+	c.stderr = nil // the file need not have been written for a Kafka client
+	isSet := c.isSet
+	c.isSet = func(flag string) bool { return isSet(flag) || cmd.Flags().Changed(flag) }
+	return func(ctx context.Context, f func(context.Context, *kgo.Client) error) error {
+		c.config = *commandConfig
+		file, err := c.resolve()
+		if err != nil || !file.named {
+			return err
+		}
+		return c.withClient(ctx, f)
+	}
+}
