@@ -10,8 +10,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -112,14 +115,12 @@ func newTokenCreate(h Host, c *cluster) *cobra.Command {
 				}
 				req.Owner = &of[0]
 			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				t, err := adm.CreateDelegationToken(ctx, req)
-				if err != nil {
-					return tokenError(err)
-				}
-				t.Renewers = req.Renewers // the response does not include them
-				return f.Print(h.Out, []tokenListed{newTokenListed(&t)})
-			})
+			t, err := c.createToken(cmd.Context(), req)
+			if err != nil {
+				return c.explain(tokenError(err))
+			}
+			t.Renewers = req.Renewers // the response does not include them
+			return f.Print(h.Out, []tokenListed{newTokenListed(&t)})
 		},
 	}
 	cmd.Flags().StringVar(&owner, "owner", "", "owner of the token, as `Type:name` (default: the authenticated user)")
@@ -132,6 +133,30 @@ func newTokenCreate(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().Var((*dayDuration)(&life), "max-life", "maximum `lifetime` of the token; 0 uses the cluster's maximum")
 	f.flag(cmd)
 	return cmd
+}
+
+var errTokenUnconfirmed = errors.New("the cluster has not confirmed the token, but may have created it; " +
+	"look for it with `ottla token list` before you create another")
+
+// createToken repeats its request only if that has not reached a broker, because each copy creates a token.
+func (c *cluster) createToken(ctx context.Context, req kadm.CreateDelegationToken) (kadm.DelegationToken, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	var token kadm.DelegationToken
+	err := admin.RetryListing(ctx, func() error {
+		client, err := c.client(kgo.RequestRetries(0))
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		token, err = kadm.NewClient(client).CreateDelegationToken(ctx, req)
+		// A controller that times out or resigns may have written the token already.
+		if c.repeats.Lost(kmsg.CreateDelegationToken) || errclass.Transient(err) {
+			return errTokenUnconfirmed
+		}
+		return err
+	})
+	return token, err
 }
 
 func newTokenList(h Host, c *cluster) *cobra.Command {
@@ -207,7 +232,7 @@ func newTokenExpire(h Host, c *cluster) *cobra.Command {
 				at, err := adm.ExpireDelegationToken(ctx, hmac, after)
 				switch {
 				case err != nil:
-					return tokenError(err)
+					return c.repeats.Explain(kmsg.ExpireDelegationToken, tokenError(err), "ottla token list")
 				case after < 0:
 					fmt.Fprintln(h.Out, "ended")
 				default:

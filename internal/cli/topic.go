@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -48,14 +48,21 @@ func newTopicCreate(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				resp, err := adm.CreateTopics(ctx, partitions, factor, settings, names...)
+			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+				resp, err := kadm.NewClient(client).CreateTopics(ctx, partitions, factor, settings, names...)
 				if err != nil {
 					return err
 				}
 				var errs []error
 				for _, name := range slices.Sorted(maps.Keys(resp)) {
 					r := resp[name]
+					want := admin.TopicSpec{
+						Name: name, Partitions: partitions, ReplicationFactor: factor, Configs: settings,
+					}
+					var failure error
+					if !lenient || !errors.Is(r.Err, kerr.TopicAlreadyExists) {
+						failure = c.admin(client).ConfirmTopic(ctx, want, admin.WithMessage(r.Err, r.ErrMessage))
+					}
 					switch {
 					case r.Err == nil:
 						fmt.Fprintf(
@@ -66,11 +73,10 @@ func newTopicCreate(h Host, c *cluster) *cobra.Command {
 							r.ReplicationFactor,
 							model.UUID(r.ID),
 						)
-					case lenient && errors.Is(r.Err, kerr.TopicAlreadyExists),
-						c.repeats.Filter(kmsg.CreateTopics, r.Err) == nil:
+					case failure == nil:
 						fmt.Fprintf(h.Out, "%s exists\n", r.Topic)
 					default:
-						errs = append(errs, notCreated(r.Topic, admin.WithMessage(r.Err, r.ErrMessage)))
+						errs = append(errs, notCreated(r.Topic, failure))
 					}
 				}
 				return errors.Join(errs...)

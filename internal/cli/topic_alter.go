@@ -59,7 +59,7 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 						))
 					}
 					if resize {
-						errs = append(errs, c.resizeTopic(ctx, h, kadm.NewClient(client), name, func(int) int {
+						errs = append(errs, c.resizeTopic(ctx, h, client, name, func(int) int {
 							return int(partitions)
 						}))
 					}
@@ -76,7 +76,8 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 }
 
 // resizeTopic raises the number of partitions of a topic to the result of total for the current number.
-func (c *cluster) resizeTopic(ctx context.Context, h Host, adm *kadm.Client, name string, total func(int) int) error {
+func (c *cluster) resizeTopic(ctx context.Context, h Host, client *kgo.Client, name string, total func(int) int) error {
+	adm := kadm.NewClient(client)
 	topic, err := admin.TopicDetail(ctx, adm, name)
 	if err != nil {
 		return err
@@ -94,7 +95,8 @@ func (c *cluster) resizeTopic(ctx context.Context, h Host, adm *kadm.Client, nam
 	if r, ok := resp[name]; err == nil && !ok {
 		err = admin.ErrNoResult
 	} else if r.Err != nil {
-		err = c.repeats.Filter(kmsg.CreatePartitions, admin.WithMessage(r.Err, r.ErrMessage))
+		spec := admin.TopicSpec{Name: name, Partitions: int32(want)}
+		err = c.admin(client).ConfirmPartitions(ctx, spec, admin.WithMessage(r.Err, r.ErrMessage))
 	}
 	if err != nil {
 		return admin.TopicError(name, err)
@@ -124,8 +126,8 @@ func newTopicAddPartitions(h Host, c *cluster) *cobra.Command {
 			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{AddPartitions: true}, args[0]); err != nil {
 				return err
 			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				return c.resizeTopic(ctx, h, adm, args[0], func(have int) int { return have + int(more) })
+			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+				return c.resizeTopic(ctx, h, client, args[0], func(have int) int { return have + int(more) })
 			})
 		},
 	}

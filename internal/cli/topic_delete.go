@@ -105,6 +105,12 @@ func (d topicDeletion) run(ctx context.Context, client *kgo.Client, names []stri
 
 // missing handles a name that no topic has.
 func (d topicDeletion) missing(ctx context.Context, client *kgo.Client, name string) error {
+	if d.erase && d.repeats.Lost(kmsg.DeleteTopics) {
+		// Erasing by name would also destroy earlier topics of that name.
+		return fmt.Errorf("topic %s is deleted, but not erased, because the response with its ID was lost; "+
+			"repeat the command to erase all deleted topics of that name, which `ottla topic list --deleted` shows",
+			name)
+	}
 	if d.erase {
 		if erased, err := d.eraseKept(ctx, client, trash.EraseRequest{Name: name}); erased || err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -34,6 +35,7 @@ func newTopicUndelete(h Host, c *cluster) *cobra.Command {
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				resp, err := operation.Call[trash.UndeleteResponse](ctx, client, trash.UndeleteOperation, req)
 				if err != nil {
+					err = c.repeats.Explain(kmsg.DescribeCluster, err, "ottla topic list") // it carries the operation
 					return fmt.Errorf("cannot undelete %s: %w", req.Name, err)
 				}
 				for _, text := range resp.Warnings {

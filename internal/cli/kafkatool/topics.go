@@ -109,13 +109,24 @@ func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) 
 		return cmp.Or(err, admin.ErrNoResult)
 	}
 	err = admin.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
-	err = c.target.Repeats.Filter(kmsg.CreateTopics, err)
-	if err == nil {
-		c.printf("Created topic %s.", t.Topic)
-	} else if errors.Is(err, kerr.TopicAlreadyExists) && c.has("if-not-exists") {
+	if errors.Is(err, kerr.TopicAlreadyExists) && c.has("if-not-exists") {
 		return nil
 	}
-	return err
+	want := admin.TopicSpec{
+		Name:              t.Topic,
+		Partitions:        partitions,
+		ReplicationFactor: factor,
+		Assignment:        assignment,
+		Configs:           map[string]*string{},
+	}
+	for _, config := range t.Configs {
+		want.Configs[config.Name] = config.Value
+	}
+	if err := c.admin.ConfirmTopic(ctx, want, err); err != nil {
+		return err
+	}
+	c.printf("Created topic %s.", t.Topic)
+	return nil
 }
 
 // topicPattern returns the test for Kafka's topic filters: a regular expression in which commas
@@ -194,9 +205,17 @@ func (c *call) addPartitions(ctx context.Context, topics []kadm.TopicDetail, tot
 		return err
 	}
 	req := kmsg.NewPtrCreatePartitionsRequest()
+	wanted := map[string]admin.TopicSpec{}
 	for _, t := range topics {
 		r := kmsg.CreatePartitionsRequestTopic{Topic: t.Topic, Count: total}
-		for _, replicas := range assignment[min(len(assignment), len(t.Partitions)):] { // the option also lists the existing partitions
+		existing := min(len(assignment), len(t.Partitions)) // the option lists them too, without any effect
+		added := assignment[existing:]
+		wanted[t.Topic] = admin.TopicSpec{
+			Name:       t.Topic,
+			Partitions: total,
+			Assignment: slices.Concat(make([][]int32, existing), added),
+		}
+		for _, replicas := range added {
 			r.Assignment = append(r.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: replicas})
 		}
 		req.Topics = append(req.Topics, r)
@@ -207,7 +226,7 @@ func (c *call) addPartitions(ctx context.Context, topics []kadm.TopicDetail, tot
 	}
 	for _, t := range resp.Topics {
 		failure := admin.ResponseError(t.ErrorCode, t.ErrorMessage)
-		err = cmp.Or(err, c.target.Repeats.Filter(kmsg.CreatePartitions, failure))
+		err = cmp.Or(err, c.admin.ConfirmPartitions(ctx, wanted[t.Topic], failure))
 	}
 	return err
 }

@@ -205,7 +205,7 @@ func (c *Client) AddVoter(ctx context.Context, r QuorumReplica, listeners []kmsg
 	if err != nil {
 		return err
 	}
-	return c.repeats.Filter(kmsg.AddRaftVoter, ResponseError(resp.ErrorCode, resp.ErrorMessage))
+	return c.confirmVoter(ctx, r, ResponseError(resp.ErrorCode, resp.ErrorMessage))
 }
 
 // RemoveVoter makes a voter an observer.

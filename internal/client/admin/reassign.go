@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
@@ -117,7 +118,7 @@ func (c *Client) StartReassignment(ctx context.Context, plan *Reassignment) erro
 		errs = append(errs, fmt.Errorf("the change was accepted for %s",
 			human.Count(n, "other partition", "other partitions")))
 	}
-	return errors.Join(errs...)
+	return c.repeats.Explain(kmsg.AlterPartitionAssignments, errors.Join(errs...), "ottla topic describe")
 }
 
 // AwaitReassignment waits until the partitions have the planned replicas. It fails if a

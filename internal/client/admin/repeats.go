@@ -2,6 +2,7 @@ package admin
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -35,7 +36,8 @@ func (r *Repeats) Lost(key kmsg.Key) bool {
 	return lost
 }
 
-// Filter returns err, or nil if an earlier copy of the request with the key may have caused it.
+// Filter returns err, or nil if an earlier copy of the request with the key may have caused it. It is for requests
+// that remove something, whose error proves the wanted state. "Already exists" does not; see [Client.ConfirmTopic].
 func (r *Repeats) Filter(key kmsg.Key, err error) error {
 	if r.Lost(key) && errors.Is(err, alreadyDone(key)) {
 		return nil
@@ -43,21 +45,25 @@ func (r *Repeats) Filter(key kmsg.Key, err error) error {
 	return err
 }
 
-// alreadyDone returns the error that a request gets when it is repeated after its success, or nil.
+// Explain is for a request whose error does not show whether an earlier copy has succeeded. If there was one, it adds
+// that to err, with the command that shows the outcome.
+func (r *Repeats) Explain(key kmsg.Key, err error, command string) error {
+	if err == nil || !r.Lost(key) {
+		return err
+	}
+	return fmt.Errorf("%w\nThe response to an earlier attempt was lost, and that attempt may have succeeded; "+
+		"check with `%s`", err, command)
+}
+
+// alreadyDone returns the error that a removal gets when it is repeated after its success, or nil.
 func alreadyDone(key kmsg.Key) error {
 	switch key {
-	case kmsg.CreateTopics:
-		return kerr.TopicAlreadyExists
 	case kmsg.DeleteTopics:
 		return kerr.UnknownTopicOrPartition
-	case kmsg.CreatePartitions:
-		return kerr.InvalidPartitions
 	case kmsg.DeleteGroups:
 		return kerr.GroupIDNotFound
 	case kmsg.AlterUserSCRAMCredentials:
 		return kerr.ResourceNotFound
-	case kmsg.AddRaftVoter:
-		return kerr.DuplicateVoter
 	case kmsg.RemoveRaftVoter:
 		return kerr.VoterNotFound
 	case kmsg.UnregisterBroker:

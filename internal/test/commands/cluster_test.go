@@ -133,7 +133,7 @@ func TestReadsSucceedWhileANodeIsSilent(t *testing.T) {
 // changes returns commands that change the cluster, in an order in which they succeed, and their requests.
 func changes() []change {
 	return []change{
-		{"topic create new --replication-factor 2", kmsg.CreateTopics},
+		{"topic create new --replication-factor 2 -c min.cleanable.dirty.ratio=0.50", kmsg.CreateTopics},
 		{"topic add-partitions new 1", kmsg.CreatePartitions},
 		{"group reset-offsets a --topic new --to-earliest --execute", kmsg.OffsetCommit},
 		{"group reset-offsets b --topic new --to-earliest --execute", kmsg.OffsetCommit},
@@ -190,21 +190,29 @@ func (c *lossyConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// runLosing is run, with the first response to the request of a change lost.
+func (s *shell) runLosing(c change) (code int, text string) {
+	var lost atomic.Bool
+	lossy := *s
+	lossy.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := s.dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return &lossyConn{Conn: conn, key: c.key, lost: &lost}, nil
+	}
+	code, text = lossy.run(c.line, "")
+	if !lost.Load() {
+		s.t.Errorf("%s sends no %s request", c.line, c.key.Name())
+	}
+	return code, text
+}
+
 func TestAChangeDoesNotFailOnItsOwnSuccess(t *testing.T) {
 	inBubble(t, func(t *testing.T, f fixture) {
 		for _, c := range changes() {
-			var lost atomic.Bool
-			lossy := *f.shell
-			lossy.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				conn, err := f.dial(ctx, network, addr)
-				if err != nil {
-					return nil, err
-				}
-				return &lossyConn{Conn: conn, key: c.key, lost: &lost}, nil
-			}
-			lossy.must(c.line, "")
-			if !lost.Load() {
-				t.Errorf("%s sends no %s request", c.line, c.key.Name())
+			if code, text := f.runLosing(c); code != 0 {
+				t.Fatalf("%s: exit code %d\n%s", c.line, code, text)
 			}
 			settle()
 		}
