@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/worker/group"
 )
 
@@ -73,7 +73,7 @@ func describeWorkers(ctx context.Context, client *kgo.Client, groups ...string) 
 
 // listWorkers returns the stable groups of workers. With an error, it has those of the brokers that responded.
 func listWorkers(ctx context.Context, client *kgo.Client) ([]workers, error) {
-	listed, listErr := kadm.NewClient(client).ListGroups(ctx, stableGroup)
+	listed, listErr := admin.GroupsByName(ctx, client, stableGroup)
 	if listErr != nil {
 		listErr = fmt.Errorf("cannot list the groups: %w", listErr)
 	}
