@@ -150,6 +150,9 @@ func limitsInTheCode(c constants, defaults *config.Config) map[string]string {
 		"Catalog | Memory of a request":                             proportional("iceberg/catalog.bodyMemory"),
 		"Catalog | The dotted names of a schema's fields, together": size("internal/iceberg.maxNameBytes"),
 
+		"Catalog | Schemas, partition specs and sort orders that a commit adds, together": count(
+			"iceberg/catalog.maxDefinitionsPerCommit"),
+
 		"PostgreSQL | Connections that have logged in":        count("pgwire.DefaultMaxConnections"),
 		"PostgreSQL | Further connections":                    count("pgwire.spareSockets"),
 		"PostgreSQL | Time for a login":                       seconds("pgwire.loginTimeout"),
