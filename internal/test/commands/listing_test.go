@@ -58,7 +58,8 @@ func TestAListDoesNotReadTheMetadataOfOtherTopics(t *testing.T) {
 		c := memcluster.Start(t, 1, nil)
 		cost := func() int64 {
 			var read bytesRead
-			if _, err := admin.New(c.Client(kgo.WithHooks(&read)), admin.Options{}).ListGroups(t.Context()); err != nil {
+			cl := c.Client(kgo.WithHooks(&read))
+			if _, err := admin.New(cl, admin.Options{}).ListGroups(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			return read.Load()
