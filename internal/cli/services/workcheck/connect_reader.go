@@ -15,8 +15,8 @@ import (
 
 const (
 	// searchEagerlyFor is how long each round lists the cluster's groups while no worker is found. That outlasts
-	// restartPatience, so a worker that returns in time is never reported as missing.
-	searchEagerlyFor = 2 * restartPatience
+	// restartGrace, so a worker that returns in time is never reported as missing.
+	searchEagerlyFor = 2 * restartGrace
 	// maxSampled is how many records may precede the first connector, such as those of deleted ones.
 	maxSampled = 1000
 )

@@ -52,15 +52,15 @@ func (c connectCluster) withoutWorker(name string) finding {
 	orDelete := "; if its connectors are no longer needed, delete topic " + c.topic
 	switch {
 	case c.topic == defaultConfigTopic:
-		return f.failedAfter(restartPatience, cause,
+		return f.failedAfter(restartGrace, cause,
 			"start `ottla connect worker`, or set ottla.connect.enable=true on a node; if one should be running, "+
 				"check its log. Meanwhile a database keeps its log for a connector that captures its changes")
 	case isMirrorConfigTopic(c.topic):
 		// Stopping the process is also how a user ends a migration, so this is only a warning.
-		f.patience = restartPatience
+		f.grace = restartGrace
 		return f.with(condition.Degraded, cause, "start `ottla connect mirror`"+orDelete)
 	}
-	return f.failedAfter(restartPatience, cause, "start a worker with config.storage.topic="+c.topic+orDelete)
+	return f.failedAfter(restartGrace, cause, "start a worker with config.storage.topic="+c.topic+orDelete)
 }
 
 // statusOf returns what the REST interface of a worker would report.
@@ -125,14 +125,14 @@ func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, no
 		f.crashed = true
 		f.lastError = state.Detail()
 		fix := "remove the cause, then wait for the next attempt or run `ottla connect restart " + name + " --failed`"
-		return f.failedAfter(crashPatience, "it has failed"+circumstances(of, d)+": "+state.Detail(), fix)
+		return f.failedAfter(crashGrace, "it has failed"+circumstances(of, d)+": "+state.Detail(), fix)
 	case store.Running:
 		if warnings := warningsOf(d, now); len(warnings) > 0 {
 			return f.with(condition.Degraded, strings.Join(warnings, "; "), "see `ottla connect status "+name+"`")
 		}
 		return f
 	}
-	return f.failedAfter(handoverPatience, "it is not assigned to a worker, or its worker has not started it",
+	return f.failedAfter(handoverGrace, "it is not assigned to a worker, or its worker has not started it",
 		"if that lasts, check the workers' logs")
 }
 

@@ -44,7 +44,7 @@ func QueryProblems(queries []session.Query) (problems []admin.Problem) {
 func (f finding) problem() (admin.Problem, bool) {
 	c, isProblem := f.Condition()
 	problem := admin.Problem{Level: admin.Level(c.Level), What: c.What, Fix: f.Fix}
-	if f.patience == handoverPatience {
+	if f.grace == handoverGrace {
 		problem.Level = admin.Warn
 	}
 	return problem, isProblem

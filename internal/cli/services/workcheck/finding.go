@@ -11,15 +11,15 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
-// How long a trouble may last in normal operation. With the time that it takes to notice one, each stays below 30
-// seconds.
+// The grace periods: how long a trouble may last in normal operation. With the time that it takes to notice one, each
+// stays below 30 seconds.
 const (
-	// crashPatience covers the first attempts after an error, such as that of a broker that restarts.
-	crashPatience = 5 * time.Second
-	// restartPatience covers the restart of a process.
-	restartPatience = 15 * time.Second
-	// handoverPatience covers a rebalance that waits for the session of a crashed member.
-	handoverPatience = 25 * time.Second
+	// crashGrace covers the first attempts after an error, such as that of a broker that restarts.
+	crashGrace = 5 * time.Second
+	// restartGrace covers the restart of a process.
+	restartGrace = 15 * time.Second
+	// handoverGrace covers a rebalance that waits for the session of a crashed member.
+	handoverGrace = 25 * time.Second
 )
 
 // maxCause is the most characters of a cause. A node's report has those of all its parts.
@@ -28,8 +28,8 @@ const maxCause = 1000
 // A finding is what one observation shows of a part.
 type finding struct {
 	condition.Part
-	// patience is how long the state must last before it is reported.
-	patience time.Duration
+	// grace is the grace period: how long the state must last before it is reported.
+	grace time.Duration
 	// crashed means that the part has stopped with an error, and waits for its next attempt.
 	crashed bool
 	// crashes is how often it has done so since a worker started it, and lastError the latest cause.
@@ -49,9 +49,9 @@ func (f finding) with(state condition.State, cause, fix string) finding {
 	return f
 }
 
-// failedAfter returns the finding with a failure that counts once it has lasted for patience.
-func (f finding) failedAfter(patience time.Duration, cause, fix string) finding {
-	f.patience = patience
+// failedAfter returns the finding with a failure that counts once it has outlasted the grace period.
+func (f finding) failedAfter(grace time.Duration, cause, fix string) finding {
+	f.grace = grace
 	return f.with(condition.Failed, cause, fix)
 }
 
@@ -72,6 +72,6 @@ func worstFirst(a, b finding) int {
 	}
 	return cmp.Or(
 		cmp.Compare(slices.Index(order, a.State), slices.Index(order, b.State)),
-		cmp.Compare(a.patience, b.patience),
+		cmp.Compare(a.grace, b.grace),
 	)
 }

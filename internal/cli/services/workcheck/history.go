@@ -26,7 +26,7 @@ type history map[partID]track
 // A track is the history of one part.
 type track struct {
 	shown        condition.Part
-	troubleSince time.Time // zero unless the last finding had patience
+	troubleSince time.Time // zero unless the last finding had a grace period
 
 	crashed   bool  // as in the last finding
 	crashes   int64 // likewise
@@ -94,7 +94,7 @@ func (t *track) withRelapses(f finding) finding {
 
 // show decides what to report. A problem does not end because another trouble has taken its place.
 func (t *track) show(f finding, now time.Time) {
-	if f.patience == 0 {
+	if f.grace == 0 {
 		t.troubleSince = time.Time{}
 		t.shown = f.Part
 		return
@@ -102,7 +102,7 @@ func (t *track) show(f finding, now time.Time) {
 	if t.troubleSince.IsZero() {
 		t.troubleSince = now
 	}
-	overdue := now.Sub(t.troubleSince) >= f.patience
+	overdue := now.Sub(t.troubleSince) >= f.grace
 	switch {
 	case overdue, t.shown.State == condition.Failed:
 		t.shown = f.Part

@@ -43,11 +43,11 @@ func TestHistoryHidesOnlyWhatPasses(t *testing.T) {
 			case 'p':
 				f = f.with(condition.Paused, "", "")
 			case 'n':
-				f = f.failedAfter(restartPatience, "no worker", "")
+				f = f.failedAfter(restartGrace, "no worker", "")
 			case 'h':
-				f = f.failedAfter(handoverPatience, "unassigned", "")
+				f = f.failedAfter(handoverGrace, "unassigned", "")
 			case 'c':
-				f = f.failedAfter(crashPatience, "an error", "")
+				f = f.failedAfter(crashGrace, "an error", "")
 				f.crashed = true
 			case '+':
 				crashes++

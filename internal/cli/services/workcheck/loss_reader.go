@@ -154,7 +154,7 @@ func (r *lossReader) checkCatalogExists(at cluster) []finding {
 	if end == 0 || at.hasTopic(catalog.Topic) {
 		return nil
 	}
-	return []finding{topicFinding(catalog.Topic, admin.DeletedSQLCatalog(), crashPatience)}
+	return []finding{topicFinding(catalog.Topic, admin.DeletedSQLCatalog(), crashGrace)}
 }
 
 // checkSchemasExist is for the ID topic of a registry.
@@ -168,7 +168,7 @@ func (r *lossReader) checkSchemasExist(ctx context.Context, at cluster) ([]findi
 		return nil, err
 	}
 	// The extent may be from before the first registration.
-	return []finding{topicFinding(topic, admin.MissingSchemas(topic), restartPatience)}, nil
+	return []finding{topicFinding(topic, admin.MissingSchemas(topic), restartGrace)}, nil
 }
 
 // extentOf sends requests only if this broker lacks a replica, and then once in slowInterval. A reader always passes
@@ -238,18 +238,18 @@ func (c cluster) risksOf(name string) (found []finding) {
 	configured := max(
 		settings.Int(config.DefaultReplicationFactor), settings.Int(config.TransactionStateLogReplicationFactor))
 	for _, few := range admin.FewStateReplicas(name, fewest, int(configured), c.image.NumBrokers()) {
-		found = append(found, topicFinding(name, few, restartPatience)) // a registry adds replicas by itself
+		found = append(found, topicFinding(name, few, restartGrace)) // a registry adds replicas by itself
 	}
 	return found
 }
 
-// topicFinding returns a problem of a topic that counts once it has lasted for patience.
-func topicFinding(topic string, p admin.Problem, patience time.Duration) finding {
+// topicFinding returns a problem of a topic that counts once it has outlasted the grace period.
+func topicFinding(topic string, p admin.Problem, grace time.Duration) finding {
 	state := condition.Degraded
 	if p.Level == admin.Bad {
 		state = condition.Failed
 	}
 	f := working(condition.Service, "topic "+topic).with(state, p.What, p.Fix)
-	f.patience = patience
+	f.grace = grace
 	return f
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // silentAfter is how long a runner counts as running after a report has arrived. It is shorter than
-// catalog.ReportLife, because restartPatience follows it.
+// catalog.ReportLife, because restartGrace follows it.
 const silentAfter = 3 * catalog.ReportInterval
 
 // A sqlReader observes the catalog of persistent queries, and the reports of the runners.

@@ -18,12 +18,12 @@ func judgeQuery(q session.Query) finding {
 	case session.StateDropping:
 		return f.with(condition.Paused, "it is being dropped", "")
 	case session.StateNoRunner:
-		return f.failedAfter(restartPatience, "no SQL runner is running, so its result is not updated",
+		return f.failedAfter(restartGrace, "no SQL runner is running, so its result is not updated",
 			"start `ottla sql serve`, or set ottla.sql.enable=true on a node; if one should be running, check its log")
 	case catalog.Failed:
 		f.crashed = true
 		f.lastError = lastError
-		return f.failedAfter(crashPatience, "it has failed: "+lastError,
+		return f.failedAfter(crashGrace, "it has failed: "+lastError,
 			"remove the cause; the runner tries again within a minute")
 	case catalog.Restoring: // this takes as long as the state is large
 		return f.with(condition.Starting, "it is restoring its state", "")
@@ -34,7 +34,7 @@ func judgeQuery(q session.Query) finding {
 	if lastError != "" {
 		cause += "; the last error was: " + lastError
 	}
-	return f.failedAfter(handoverPatience, cause, "if that lasts, check the runners' logs")
+	return f.failedAfter(handoverGrace, cause, "if that lasts, check the runners' logs")
 }
 
 // withoutRows removes the key and the value that the error of a gap quotes. Health needs only Describe on the cluster,

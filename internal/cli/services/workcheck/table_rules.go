@@ -46,7 +46,7 @@ func judgeTables(connector string, config map[string]string, units []finding, wa
 		f := working(condition.Table, w.table)
 		fix := "see `ottla connect status " + human.ShellWord(connector) + "`"
 		if iceberg.IsFailureWarning(w.text) {
-			found = append(found, f.failedAfter(restartPatience, w.text, fix))
+			found = append(found, f.failedAfter(restartGrace, w.text, fix))
 		} else {
 			found = append(found, f.with(condition.Degraded, w.text, fix))
 		}
@@ -68,7 +68,7 @@ func judgeWriters(table, connector string, units []finding) finding {
 		return f.with(condition.Paused, "", "")
 	case condition.Failed:
 		f.crashed = worst.crashed
-		return f.failedAfter(worst.patience, "connector "+connector+" does not write it: "+worst.Cause, worst.Fix)
+		return f.failedAfter(worst.grace, "connector "+connector+" does not write it: "+worst.Cause, worst.Fix)
 	}
 	return f
 }

@@ -72,6 +72,10 @@ func (c *connection) close() {
 }
 
 // A tail reads the committed records that a topic has received since the last call. It never waits for more.
+//
+// A broker has one for each compacted topic that may be a service's, so it must cost nothing between calls, and stop
+// after one batch of a user's topic. A statetopic.Follower keeps two clients and every key, and statetopic.Read starts
+// from the first record each time.
 type tail struct {
 	name string
 	// skipsHistory makes the first call only find the end of each partition.

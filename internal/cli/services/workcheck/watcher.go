@@ -271,7 +271,7 @@ func (t *watchedTopic) fail(err error, now time.Time) {
 	if t.failingSince.IsZero() {
 		t.failingSince = now
 	}
-	if now.Sub(t.failingSince) >= restartPatience {
+	if now.Sub(t.failingSince) >= restartGrace {
 		t.retryAt = now.Add(slowInterval) // each denial is a line in the audit log
 		t.parts = nil
 		if t.reader.expectsWork() {
