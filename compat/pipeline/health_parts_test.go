@@ -119,12 +119,9 @@ func partFaults() map[string]partFault {
 		},
 
 		"service registry": {inject: (*secured).loseSchemas, cause: "_schemas"},
-		"service iceberg": {
-			inject: deny("connect", "all", "--topic", "__ottla_iceberg"),
-			names:  "Iceberg: the catalog is unavailable: .*" + denied,
-		},
-		"service connect": {inject: deny("connect", "read", "--group", "connect-cluster"), cause: "group"},
-		"service sql":     {inject: deny("sql", "read", "--topic", "_ottla_sql"), cause: "_ottla_sql"},
+		"service iceberg":  {inject: deny("connect", "all", "--topic", "__ottla_iceberg"), cause: denied},
+		"service connect":  {inject: deny("connect", "read", "--group", "connect-cluster"), cause: "group"},
+		"service sql":      {inject: deny("sql", "read", "--topic", "_ottla_sql"), cause: "_ottla_sql"},
 		"service console": {
 			inject: misconfigure("ottla.console.oidc.issuer=https://127.0.0.1"),
 			cause:  "requires OAUTHBEARER",

@@ -61,17 +61,7 @@ func (n *Node) conditionsWith(parts []condition.Part) (found []condition.Conditi
 	}
 	found = append(found, n.broker.LinkConditions()...)
 	found = append(found, n.storeConditions()...)
-	found = append(found, n.broker.Conditions()...)
-	if ofServices := n.serviceConditions.Load(); ofServices != nil {
-		found = append(found, (*ofServices)()...)
-	}
-	return found
-}
-
-// AddConditions makes a broker also report the problems of a service inside it. It may be called once. The
-// function must do no I/O.
-func (n *Node) AddConditions(ofService func() []condition.Condition) {
-	n.serviceConditions.Store(&ofService)
+	return append(found, n.broker.Conditions()...)
 }
 
 func (n *Node) dirConditions(dir *storage.LogDir) []condition.Condition {

@@ -180,8 +180,8 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 		c := newChecked(t, map[string]string{
 			"listener.name.secure.max.connections":     "10",
 			"listener.name.controller.max.connections": "30",
-			"ottla.tier.url":           "s3://bucket",
-			"ottla.backup.interval.ms": "5000",
+			"ottla.tier.url":                           "s3://bucket",
+			"ottla.backup.interval.ms":                 "5000",
 		})
 		wantHealthy := func(when string) {
 			time.Sleep(reportLimit)
@@ -321,6 +321,22 @@ func TestTheSeriesOfPartsAreBoundedAndKeepTheProblems(t *testing.T) {
 		}
 		if status, text := get(t, c.Net, c.Node(1).HTTPAddr(), restartProbe); text != "ready\n" {
 			t.Errorf("with a failed task, the probe is %d: %s", status, text)
+		}
+	})
+}
+
+func TestAFailedCatalogKeepsItsKindOfCondition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newChecked(t, nil)
+		c.Node(1).AddParts(func() []condition.Part {
+			return []condition.Part{{Kind: condition.Service, Name: "iceberg", State: condition.Failed, Cause: "lost"}}
+		})
+		if got := lines(c.inspect().Health()); !slices.Equal(got, []string{"warn: broker 1: service iceberg: lost"}) {
+			t.Errorf("health reports %q", got)
+		}
+		const series = `ottla_node_conditions{condition="catalog_unavailable",level="warn"}`
+		if got := metricsOf(c.Node(1)).value(series); got != "1" {
+			t.Errorf("%s is %q", series, got)
 		}
 	})
 }

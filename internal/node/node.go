@@ -29,7 +29,6 @@ import (
 	"ottla.dev/ottla/internal/broker/audit"
 	"ottla.dev/ottla/internal/broker/queue"
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/quota"
@@ -111,11 +110,10 @@ type Node struct {
 	shortages shortages
 	ballast   *ballast
 	started   atomic.Bool // Open has succeeded
-	// serviceConditions returns the problems of the services inside the node; see AddConditions.
-	serviceConditions atomic.Pointer[func() []condition.Condition]
-	partSources       partSources
-	last              lastBroker
-	watchers          metadataWatchers
+
+	partSources partSources
+	last        lastBroker
+	watchers    metadataWatchers
 
 	logDirs        []*storage.LogDir // entries of log.dirs that could be opened, in order
 	meta           *storage.LogDir   // metadata.log.dir; may be one of logDirs

@@ -73,7 +73,6 @@ func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, erro
 		return nil, errors.Join(err, running.Close(ctx))
 	}
 	n.Running.AddParts(running.parts)
-	n.Running.AddConditions(running.conditions)
 	n.Running.WatchMetadata(running.startForWork)
 	running.watcher = watchStoredWork(n)
 	return running, nil
@@ -221,28 +220,16 @@ func (e embedded) startForWork() {
 
 func (e embedded) parts() (parts []condition.Part) {
 	for _, s := range e.servers {
-		part := s.supervisor.part(s.kind.name)
-		part.HasCondition = part.Name == catalogName && part.State == condition.Failed
-		parts = append(parts, part)
+		parts = append(parts, s.supervisor.part(s.kind.name))
+		if s.iceberg == nil {
+			continue
+		}
+		// A worker has this instance also in a cluster without a catalog, so only its failure is listed.
+		if own := s.iceberg.supervisor.part(catalogName); own.State == condition.Failed {
+			parts = append(parts, own)
+		}
 	}
 	return slices.Concat(parts, e.missing, e.console.parts(), e.listeners)
-}
-
-// conditions reports a failed catalog, which has a kind of condition of its own. In a node without that service, the
-// worker's own instance counts.
-func (e embedded) conditions() []condition.Condition {
-	instance := e.find(catalogName)
-	if worker := e.find("connect"); instance == nil && worker != nil {
-		instance = worker.iceberg
-	}
-	if instance == nil {
-		return nil
-	}
-	part := instance.supervisor.part(catalogName)
-	if part.State != condition.Failed {
-		return nil
-	}
-	return []condition.Condition{condition.New(condition.CatalogUnavailable, "Iceberg: "+part.Cause)}
 }
 
 func (e embedded) PrintAddresses(w io.Writer) {

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -24,7 +25,7 @@ import (
 )
 
 const (
-	catalogName   = "iceberg"
+	catalogName   = condition.CatalogService
 	icebergPrefix = "ottla.iceberg."
 )
 

@@ -33,6 +33,9 @@ func (k PartKind) OfCluster() bool {
 	return false
 }
 
+// CatalogService is the name of the service that is the Iceberg catalog.
+const CatalogService = "iceberg"
+
 // State is what a part is doing. The values are label values of a metric, and must not change.
 type State string
 
@@ -76,6 +79,8 @@ func (p Part) Condition() (_ Condition, isProblem bool) {
 	switch {
 	case p.HasCondition:
 		return Condition{}, false
+	case p.State == Failed && p.Kind == Service && p.Name == CatalogService:
+		kind = CatalogUnavailable // users' alert rules select this kind
 	case p.State == Failed:
 		kind = PartFailed
 	case p.State == Degraded:
