@@ -228,6 +228,25 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 	})
 }
 
+func TestReadinessNamesNoKeystore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newChecked(t, nil)
+		for fault, want := range map[string]string{
+			"a certificate expires in use":   "certificate CN=n2: expired at",
+			"a certificate will expire":      "certificate CN=n2: expires at",
+			"a certificate is not valid yet": "certificate CN=n2: not valid before",
+			"a keystore is garbled":          "cannot be reloaded",
+		} {
+			partFaults()[fault].inject(c)
+			time.Sleep(reportLimit)
+			_, text := get(t, c.Net, c.Node(2).HTTPAddr(), "/readyz")
+			if !strings.Contains(text, want) || strings.Contains(text, "node.pem") {
+				t.Errorf("%s: the body is %s", fault, text)
+			}
+		}
+	})
+}
+
 func TestHealthNamesCoordinatorsWhoseTopicsCannotBeCreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{memcluster.Start(t, 1, map[string]string{

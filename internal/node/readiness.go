@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,9 +36,7 @@ func (n *Node) serveReadiness(h *httpServer, w http.ResponseWriter, r *http.Requ
 		http.Error(w, "unknown check; the only one is check=restart", http.StatusBadRequest)
 		return
 	}
-	parts := n.Parts()
-	// The route needs no credentials, so it does not show the errors of services and their work.
-	parts = slices.DeleteFunc(parts, func(p condition.Part) bool { return !p.Essential })
+	parts := publicParts(n.Parts())
 	conditions := n.conditionsWith(parts)
 
 	status := http.StatusServiceUnavailable
@@ -57,6 +56,18 @@ func (n *Node) serveReadiness(h *httpServer, w http.ResponseWriter, r *http.Requ
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	_, _ = fmt.Fprintln(w, strings.Join(lines, "\n"))
+}
+
+// publicParts returns what a route that needs no credentials may show: neither the errors of services and their work,
+// nor the paths of keystores.
+func publicParts(parts []condition.Part) (public []condition.Part) {
+	for _, p := range parts {
+		if p.Essential {
+			p.Cause = cmp.Or(p.PublicCause, p.Cause)
+			public = append(public, p)
+		}
+	}
+	return public
 }
 
 // whyNotReady returns why /readyz fails, or "". It takes the server, which handles requests before n.http is set.

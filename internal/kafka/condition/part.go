@@ -65,6 +65,8 @@ type Part struct {
 	Cause  string   `json:"cause,omitempty"`  // why it is not working
 	Fix    string   `json:"fix,omitempty"`
 
+	// PublicCause, if it is set, replaces Cause for callers who have not logged in. It names no files.
+	PublicCause string `json:"-"`
 	// HasCondition means that the node reports the problem as a condition of another kind, such as BackupFailing.
 	HasCondition bool `json:"has_condition,omitempty"`
 	// Essential means that the node needs the part to serve Kafka clients or to replicate.

@@ -74,13 +74,14 @@ func (s *Store) Parts(now time.Time) (parts []condition.Part) {
 }
 
 func withReloadFailure(p condition.Part, err error) condition.Part {
-	cause := "its keystore or truststore cannot be reloaded, so the previous one stays in use: " + err.Error()
+	cause := "its keystore or truststore cannot be reloaded, so the previous one stays in use"
 	if p.State == condition.Working {
 		p.State = condition.Degraded
-		p.Cause = cause
 	} else {
-		p.Cause += "; " + cause
+		cause = "; " + cause
 	}
+	p.PublicCause += cause
+	p.Cause += cause + ": " + err.Error()
 	p.Fix = fixReload
 	p.BlocksStart = !errors.As(err, new(ownerError)) // a start has no previous certificate to compare with
 	return p
@@ -102,16 +103,18 @@ func (c stored) part(now time.Time, required bool) condition.Part {
 	warning := min(c.NotAfter.Sub(c.NotBefore)/warningShare, longestWarning)
 	switch {
 	case now.After(c.NotAfter):
-		p.Cause = fmt.Sprintf("expired at %s (in %s)", until, c.source)
+		p.PublicCause = "expired at " + until
 	case now.Before(c.NotBefore):
-		p.Cause = fmt.Sprintf("not valid before %s (in %s)", c.NotBefore.UTC().Format(time.RFC3339), c.source)
+		p.PublicCause = "not valid before " + c.NotBefore.UTC().Format(time.RFC3339)
 		p.Fix = fixClock
 	case c.NotAfter.Sub(now) < warning:
-		p.Cause = fmt.Sprintf("expires at %s (in %s)", until, c.source)
+		p.PublicCause = "expires at " + until
 	default:
 		p.State = condition.Working
 		p.Fix = ""
+		return p
 	}
+	p.Cause = fmt.Sprintf("%s (in %s)", p.PublicCause, c.source)
 	if required && !c.validAt(now) {
 		p.State = condition.Failed
 	}
