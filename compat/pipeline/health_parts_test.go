@@ -21,13 +21,16 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
+// namedWithin is how soon health must name a fault.
+const namedWithin = 30 * time.Second
+
 // The list of what should run comes from the cluster, so a new kind of part fails this test until it has a fault here.
-// How soon health names a fault is only logged; the tests of each kind assert it in fake time.
 func TestHealthNamesEachPartThatBreaks(t *testing.T) {
 	c := startSecured(t)
 	c.addWork()
@@ -65,14 +68,9 @@ type partFault struct {
 	inject func(*secured) (repair func())
 	// names matches the line of `ottla cluster health`. By default, that is the entry with the cause.
 	names, cause string
-	// impossible is why a user cannot break the part in this cluster. It takes the place of inject.
-	impossible string
 }
 
 func (c *secured) breakAndRepair(entry string, f partFault) {
-	if f.impossible != "" {
-		c.Skip(f.impossible)
-	}
 	if f.inject == nil {
 		c.Fatal("partFaults has no way to break this part")
 	}
@@ -82,7 +80,7 @@ func (c *secured) breakAndRepair(entry string, f partFault) {
 	repair := f.inject(c)
 	broken := time.Now()
 	isNamed := func() error { return c.matches(c.health(), "^(bad|warn)\t.*"+f.names) }
-	if err := wait.Every(c.Context(), time.Second, time.Minute, isNamed); err != nil {
+	if err := wait.Every(c.Context(), time.Second, namedWithin, isNamed); err != nil {
 		c.Error(err)
 	} else {
 		c.Logf("named after %v", time.Since(broken).Round(time.Second))
@@ -98,15 +96,14 @@ const (
 
 func partFaults() map[string]partFault {
 	const denied = "AUTHORIZATION_FAILED"
-	neverFull := partFault{impossible: "at its limit it closes old connections, and a node does not start without its port"}
 	faults := map[string]partFault{
 		"listener CLIENTS":    {inject: leak(func(m member) string { return m.Addr }), cause: "connections"},
 		"listener INTERNAL":   {inject: leak(func(m member) string { return m.internal }), cause: "connections"},
 		"listener CONTROLLER": {inject: leak(func(m member) string { return m.Controller }), cause: "connections"},
-		"listener http":       neverFull,
-		"listener connect":    neverFull,
-		"listener registry":   neverFull,
-		"listener iceberg":    neverFull,
+		"listener http":       {inject: leakHTTP(func(m member) string { return m.http }), cause: "connections"},
+		"listener connect":    {inject: leakHTTP(func(m member) string { return m.connect }), cause: "connections"},
+		"listener registry":   {inject: leakHTTP(func(m member) string { return m.registry }), cause: "connections"},
+		"listener iceberg":    {inject: leakHTTP(func(m member) string { return m.iceberg }), cause: "connections"},
 		"listener postgres":   {inject: (*secured).leakSession, cause: "connections"},
 
 		"certificate CN=ca": {inject: (*secured).ageCA, cause: "expires at"},
@@ -146,17 +143,28 @@ func partFaults() map[string]partFault {
 
 // leak opens idle connections to a listener of the last node, until it is near its limit.
 func leak(address func(member) string) func(*secured) func() {
-	return func(c *secured) func() {
-		var conns []net.Conn
-		for range maxConnections * 9 / 10 {
-			conn, err := net.Dial("tcp", address(c.last()))
-			c.check(err)
-			conns = append(conns, conn)
-		}
-		return func() {
-			for _, conn := range conns {
-				conn.Close()
-			}
+	return func(c *secured) func() { return c.hold(address(c.last()), maxConnections*9/10, "") }
+}
+
+// leakHTTP fills an HTTP listener of the last node. That keeps an idle connection only after its first request.
+func leakHTTP(address func(member) string) func(*secured) func() {
+	const request = "OPTIONS * HTTP/1.1\r\nHost: localhost\r\n\r\n"
+	return func(c *secured) func() { return c.hold(address(c.last()), listener.MaxConnections, request) }
+}
+
+// hold opens n connections, and sends a request on each.
+func (c *secured) hold(address string, n int, request string) (release func()) {
+	var conns []net.Conn
+	for range n {
+		conn, err := net.Dial("tcp", address)
+		c.check(err)
+		conns = append(conns, conn)
+		_, err = conn.Write([]byte(request))
+		c.check(err)
+	}
+	return func() {
+		for _, conn := range conns {
+			conn.Close()
 		}
 	}
 }
@@ -290,7 +298,7 @@ type secured struct {
 
 type member struct {
 	*process.Node
-	internal, connect, registry, postgres string
+	internal, http, connect, registry, iceberg, postgres string
 }
 
 func (c *secured) last() member { return c.members[nodeCount-1] }
@@ -339,15 +347,18 @@ func startSecured(t *testing.T) *secured {
 		"ottla.backup.key=the key of this test's backups",
 	})
 	for _, n := range nodes {
-		m := member{n, testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t), testbed.FreeAddr(t)}
+		m := member{Node: n}
+		for _, address := range []*string{&m.internal, &m.http, &m.connect, &m.registry, &m.iceberg, &m.postgres} {
+			*address = testbed.FreeAddr(t)
+		}
 		c.members = append(c.members, m)
 		c.check(n.Configure(append(nodes.Membership(n, shared...),
 			"listeners=CLIENTS://"+m.Addr+",INTERNAL://"+m.internal+",CONTROLLER://"+m.Controller,
 			"ssl.keystore.location="+c.issue(m, time.Now()),
-			"ottla.http.listener="+testbed.FreeAddr(t),
+			"ottla.http.listener="+m.http,
 			"ottla.connect.listener="+m.connect,
 			"ottla.registry.listener="+m.registry,
-			"ottla.iceberg.listener="+testbed.FreeAddr(t),
+			"ottla.iceberg.listener="+m.iceberg,
 			"ottla.sql.listener="+m.postgres,
 			"ottla.sql.state.dir="+filepath.Join(n.Dir, "sql"),
 		)...))
@@ -389,8 +400,8 @@ func (c *secured) securityProperties() []string {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:node;User:admin;User:CN=n1;User:CN=n2;User:CN=n3",
 	}
-	for _, listener := range []string{"clients", "internal", "controller"} {
-		lines = append(lines, fmt.Sprintf("listener.name.%s.max.connections=%d", listener, maxConnections))
+	for _, name := range []string{"clients", "internal", "controller"} {
+		lines = append(lines, fmt.Sprintf("listener.name.%s.max.connections=%d", name, maxConnections))
 	}
 	return lines
 }

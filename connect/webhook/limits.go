@@ -26,7 +26,7 @@ const bodyMemory = 128 << 20
 func httpConfig(c connect.Config) listener.HTTPConfig {
 	read := c.Millis("read.timeout.ms")
 	return listener.HTTPConfig{
-		MaxConnections:  int(c.Int("max.connections")),
+		Conns:           listener.NewConns(int(c.Int("max.connections"))),
 		KeepBusy:        true, // a sender that loses its response repeats records that were written
 		HeaderTimeout:   read,
 		RequestTimeout:  read,

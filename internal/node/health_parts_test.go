@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
@@ -225,6 +226,19 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 			repair()
 			wantHealthy("after " + name)
 		}
+	})
+}
+
+func TestAFullHTTPListenerIsAWarningAndStillServes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newChecked(t, nil)
+		defer c.leak(c.Node(2).HTTPAddr(), listener.MaxConnections)()
+		time.Sleep(time.Second)
+		got := lines(c.inspect().Health())
+		if len(got) != 1 || !strings.HasPrefix(got[0], "warn: broker 2: listener http: ") {
+			t.Errorf("health reports %q", got)
+		}
+		c.wantStatuses("/readyz", 200, 200, 200)
 	})
 }
 

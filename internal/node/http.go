@@ -35,7 +35,8 @@ func (n *Node) listenHTTP() error {
 	if err != nil {
 		return bindError(string(config.OttlaHTTPListener), addr, err)
 	}
-	socket = n.WatchListener(socket, Watch{Name: "http"})
+	conns := listener.NewConns(n.shares.http)
+	socket = n.WatchListener(socket, Watch{Name: "http", Usage: conns.Usage, Evicts: true})
 	h := &httpServer{socket: socket}
 	mux := http.NewServeMux()
 	for pattern, handler := range n.monitoringRoutes(h) {
@@ -43,7 +44,7 @@ func (n *Node) listenHTTP() error {
 	}
 	mistakes := newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")
 	clients := listener.OptionalTLS(httpOnly{socket, mistakes, h.consoleTLS}, h.consoleTLS)
-	h.server = listener.ServeHTTP(h.route(mux), n.shares.http, n.log(nodeLogger), clients)
+	h.server = listener.ServeHTTP(h.route(mux), conns, n.log(nodeLogger), clients)
 	n.http = h
 	return nil
 }

@@ -55,8 +55,10 @@ type Watch struct {
 	Name string
 	// Certificates is nil without TLS. Its owner must call Refresh, unless it is from cert.Follow.
 	Certificates *cert.Store
-	// Usage, if not nil, returns the number of open connections, and the limit at which new ones are not served.
+	// Usage, if not nil, returns the number of open connections, and their limit.
 	Usage func() (open, limit int)
+	// Evicts means that the listener still serves new connections at its limit, because it closes old ones.
+	Evicts bool
 
 	essential bool // see condition.Part.Essential
 }
@@ -65,7 +67,7 @@ type Watch struct {
 // must accept from the returned listener, which hides the probes from it, and close that one. A listener that stays
 // closed is reported as failed.
 func (n *Node) WatchListener(socket net.Listener, w Watch) net.Listener {
-	probed := newProbedListener(w.Name, socket, n.cfg.Dial, w.Usage)
+	probed := newProbedListener(socket, n.cfg.Dial, w)
 	// The controller listeners of a migration belong to the guest, and the host reports them.
 	cmp.Or(n.host, n).partSources.set(condition.Listener, w.Name, func() []condition.Part {
 		parts := []condition.Part{probed.part()}

@@ -30,9 +30,8 @@ const (
 // accepted connection counts as a success. Between probes there is only a timer.
 type probedListener struct {
 	net.Listener
-	name  string
 	dial  Dial
-	usage func() (open, limit int) // may be nil
+	watch Watch
 
 	open      context.Context // ends with Close
 	close     context.CancelFunc
@@ -56,8 +55,8 @@ type probe struct {
 }
 
 // newProbedListener starts to probe a socket that is listening.
-func newProbedListener(name string, socket net.Listener, dial Dial, usage func() (int, int)) *probedListener {
-	l := &probedListener{Listener: socket, name: name, dial: dial, usage: usage}
+func newProbedListener(socket net.Listener, dial Dial, w Watch) *probedListener {
+	l := &probedListener{Listener: socket, dial: dial, watch: w}
 	l.open, l.close = context.WithCancel(context.Background())
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -181,14 +180,20 @@ func (l *probedListener) part() condition.Part {
 	const fixLimit = "close the connections that clients have leaked, or raise the limit; " +
 		"a Kafka listener is limited by max.connections and by the open file limit"
 	var open, limit int
-	if l.usage != nil {
-		open, limit = l.usage()
+	if l.watch.Usage != nil {
+		open, limit = l.watch.Usage()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	overdue := !l.unanswered.IsZero() && time.Since(l.unanswered) >= acceptTimeout
+	crowded := limit > 0 && open*100 >= limit*crowdedPercent
 
-	p := condition.Part{Kind: condition.Listener, Name: l.name, State: condition.Working, Detail: l.Addr().String()}
+	p := condition.Part{
+		Kind:   condition.Listener,
+		Name:   l.watch.Name,
+		State:  condition.Working,
+		Detail: l.Addr().String(),
+	}
 	problem := func(state condition.State, cause, fix string) condition.Part {
 		p.State = state
 		p.Cause = cause
@@ -196,7 +201,7 @@ func (l *probedListener) part() condition.Part {
 		return p
 	}
 	switch {
-	case limit > 0 && open >= limit:
+	case limit > 0 && open >= limit && !l.watch.Evicts:
 		cause := fmt.Sprintf("it has reached the limit of %d connections, so new clients are not served", limit)
 		return problem(condition.Failed, cause, fixLimit)
 	case overdue && l.open.Err() != nil:
@@ -210,7 +215,11 @@ func (l *probedListener) part() condition.Part {
 			cause += ": " + l.latest.err.Error()
 		}
 		return problem(condition.Degraded, cause, "check the machine's addresses, firewall and open file limit")
-	case limit > 0 && open*100 >= limit*crowdedPercent:
+	case crowded && l.watch.Evicts:
+		cause := fmt.Sprintf("%d of its %d connections are in use, and at the limit it closes the oldest", open, limit)
+		return problem(condition.Degraded, cause,
+			"close the connections that clients have leaked, or spread the clients over more nodes")
+	case crowded:
 		return problem(condition.Degraded, fmt.Sprintf("%d of its %d connections are in use", open, limit), fixLimit)
 	case !l.hasWorked:
 		p.State = condition.Starting

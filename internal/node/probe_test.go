@@ -32,7 +32,7 @@ func TestAProbeShowsALostAcceptLoopAndNeverReachesTheServer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := newProbedListener("test", socket, network.Dialer("node"), nil)
+		l := newProbedListener(socket, network.Dialer("node"), Watch{Name: "test"})
 		defer l.Close()
 		want := func(state condition.State, cause string) {
 			t.Helper()
@@ -71,7 +71,7 @@ func TestAListenerThatOnlyTheProbeCannotReachHasNotFailed(t *testing.T) {
 			t.Fatal(err)
 		}
 		blocked := func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EPERM }
-		l := newProbedListener("test", socket, blocked, nil)
+		l := newProbedListener(socket, blocked, Watch{Name: "test"})
 		defer l.Close()
 		acceptOne(l)
 		time.Sleep(probeInterval + acceptTimeout)
@@ -87,7 +87,7 @@ func TestAProbeIsRecognizedOnARealSocket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := newProbedListener("test", socket, new(net.Dialer).DialContext, nil)
+		l := newProbedListener(socket, new(net.Dialer).DialContext, Watch{Name: "test"})
 		accepted := acceptOne(l)
 		wait.Until(t, "the end of the probe", func() bool {
 			l.mu.Lock()

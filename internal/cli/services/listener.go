@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -94,12 +95,12 @@ func (k kind) listen(props properties, l launch) (*httpauth.Server, error) {
 	if len(cfg.Methods) == 0 {
 		cfg.Methods = []string{http.MethodGet, http.MethodPost, http.MethodHead}
 	}
-	cfg.Watch = func(index int, socket net.Listener, certificates *cert.Store) net.Listener {
+	cfg.Watch = func(index int, socket net.Listener, certificates *cert.Store, conns *listener.Conns) net.Listener {
 		name := cmp.Or(k.label, k.name)
 		if index > 0 {
 			name += " " + strconv.Itoa(index+1)
 		}
-		return l.watch(socket, node.Watch{Name: name, Certificates: certificates})
+		return l.watch(socket, node.Watch{Name: name, Certificates: certificates, Usage: conns.Usage, Evicts: true})
 	}
 	return httpauth.Listen(cfg)
 }

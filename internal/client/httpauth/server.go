@@ -47,8 +47,8 @@ type Config struct {
 	Origins, Methods []string
 
 	// Watch, if not nil, is called for each socket when it starts to be served, and returns what to accept from
-	// instead. certificates is nil for an http listener.
-	Watch func(index int, socket net.Listener, certificates *cert.Store) net.Listener
+	// instead. certificates is nil for an http listener. All sockets share conns.
+	Watch func(index int, socket net.Listener, certificates *cert.Store, conns *listener.Conns) net.Listener
 
 	Users *Users                         // nil disables authentication
 	Need  func(*http.Request) Permission // what a request requires; used only with Users
@@ -181,6 +181,7 @@ func (s *Server) Serve(h http.Handler) {
 
 // ServePages is like Serve, for a handler that checks requests itself, as the web console does.
 func (s *Server) ServePages(h http.Handler) {
+	conns := listener.NewConns(listener.MaxConnections)
 	var sockets []net.Listener
 	for i, l := range s.sockets {
 		var certificates *cert.Store
@@ -189,14 +190,14 @@ func (s *Server) ServePages(h http.Handler) {
 		}
 		accepting := l.Listener
 		if s.cfg.Watch != nil {
-			accepting = s.cfg.Watch(i, accepting, certificates)
+			accepting = s.cfg.Watch(i, accepting, certificates, conns)
 		}
 		if certificates != nil {
 			accepting = tls.NewListener(accepting, certificates.Server())
 		}
 		sockets = append(sockets, accepting)
 	}
-	s.http = listener.ServeHTTP(h, listener.MaxConnections, s.cfg.Log, sockets...)
+	s.http = listener.ServeHTTP(h, conns, s.cfg.Log, sockets...)
 }
 
 // Failed delivers an error if a listener stops accepting connections. Before Serve, it returns nil.

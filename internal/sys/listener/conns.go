@@ -37,6 +37,13 @@ type place struct {
 // NewConns returns an empty set that holds at most limit connections.
 func NewConns(limit int) *Conns { return &Conns{limit: limit, places: map[net.Conn]place{}} }
 
+// Usage returns the number of connections, and their limit.
+func (c *Conns) Usage() (open, limit int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.places), c.limit
+}
+
 // Add adds a connection that is Waiting, and closes one if there are then too many.
 func (c *Conns) Add(conn net.Conn) {
 	c.mu.Lock()

@@ -23,7 +23,8 @@ const (
 
 // HTTPConfig has the settings of a listener whose user chooses its limits.
 type HTTPConfig struct {
-	MaxConnections int
+	// Conns limits the connections of all sockets together.
+	Conns *Conns
 	// KeepBusy means that a connection with a request is never closed for another. The handler must limit those.
 	KeepBusy bool
 
@@ -42,11 +43,11 @@ type HTTP struct {
 	failed  chan error
 }
 
-// ServeHTTP serves h in the background until Close, with at most maxConnections on all sockets together. A socket may
+// ServeHTTP serves h in the background until Close. conns limits the connections of all sockets together. A socket may
 // be one of tls.NewListener or of OptionalTLS.
-func ServeHTTP(h http.Handler, maxConnections int, log *slog.Logger, sockets ...net.Listener) *HTTP {
+func ServeHTTP(h http.Handler, conns *Conns, log *slog.Logger, sockets ...net.Listener) *HTTP {
 	cfg := HTTPConfig{
-		MaxConnections:  maxConnections,
+		Conns:           conns,
 		HeaderTimeout:   headerTimeout,
 		RequestTimeout:  RequestTimeout,
 		ResponseTimeout: responseTimeout,
@@ -57,7 +58,7 @@ func ServeHTTP(h http.Handler, maxConnections int, log *slog.Logger, sockets ...
 
 // Serve is ServeHTTP with these settings.
 func (c HTTPConfig) Serve(h http.Handler, log *slog.Logger, sockets ...net.Listener) *HTTP {
-	s := &HTTP{conns: NewConns(c.MaxConnections), active: Busy, failed: make(chan error, len(sockets))}
+	s := &HTTP{conns: c.Conns, active: Busy, failed: make(chan error, len(sockets))}
 	if c.KeepBusy {
 		s.active = Kept
 	}

@@ -84,7 +84,7 @@ func (s pipeSocket) exchange(text string) (string, time.Duration) {
 func servePipes(t *testing.T) pipeSocket {
 	socket := make(pipeSocket)
 	readAll := func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }
-	s := ServeHTTP(http.HandlerFunc(readAll), MaxConnections, slog.New(slog.DiscardHandler), socket)
+	s := ServeHTTP(http.HandlerFunc(readAll), NewConns(MaxConnections), slog.New(slog.DiscardHandler), socket)
 	t.Cleanup(func() { s.Close() })
 	return socket
 }
