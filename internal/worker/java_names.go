@@ -68,6 +68,7 @@ func (j *javaSide) isDuplicate(name string) bool {
 // survey is the result of listing the connectors of the Java cluster.
 type survey struct {
 	before     map[string]store.JavaName // the records from before the list was requested
+	withStatus bool
 	connectors map[string]remote.Connector
 }
 
@@ -88,6 +89,9 @@ func (v *survey) take(ctx context.Context, s *remote.Session) (err error) {
 		} else if !remote.IsNotFound(err) {
 			return err
 		}
+	}
+	if v.withStatus {
+		return s.AddStatuses(ctx, v.connectors)
 	}
 	return nil
 }
@@ -158,14 +162,8 @@ func (w *Worker) record(ctx context.Context, v survey) {
 
 // surveyJava lists the connectors of the Java cluster, and records their names.
 func (w *Worker) surveyJava(ctx context.Context, withStatus bool) (map[string]remote.Connector, error) {
-	v := survey{before: w.configs.JavaNames()}
-	err := w.java.read(ctx, func(ctx context.Context, s *remote.Session) error {
-		if err := v.take(ctx, s); err != nil || !withStatus {
-			return err
-		}
-		return s.AddStatuses(ctx, v.connectors)
-	})
-	if err != nil {
+	v := survey{before: w.configs.JavaNames(), withStatus: withStatus}
+	if err := w.java.read(ctx, v.take); err != nil {
 		return nil, err
 	}
 	w.record(ctx, v)
@@ -173,9 +171,10 @@ func (w *Worker) surveyJava(ctx context.Context, withStatus bool) (map[string]re
 }
 
 // watchJava notices connectors that are created or deleted directly on the Java cluster, and its outages.
+// It publishes their statuses.
 func (w *Worker) watchJava(ctx context.Context) {
 	for down := false; ; {
-		v := survey{before: w.configs.JavaNames()}
+		v := survey{before: w.configs.JavaNames(), withStatus: true}
 		err := w.java.cluster.Read(ctx, v.take)
 		interval := javaRetryInterval
 		switch {
@@ -191,6 +190,10 @@ func (w *Worker) watchJava(ctx context.Context) {
 			w.log.Warn("cannot list the connectors of the Java cluster", "error", err)
 		}
 		down = err != nil
+		if down {
+			v.connectors = w.unreachableConnectors(err)
+		}
+		w.publishJava(ctx, v.connectors)
 		if retry.Sleep(ctx, interval) != nil {
 			return
 		}

@@ -195,6 +195,17 @@ func unreachable(name string, record store.JavaName, cause error) remote.Connect
 	}
 }
 
+// unreachableConnectors returns the connectors that the config topic has for a Java cluster that is down.
+func (w *Worker) unreachableConnectors(cause error) map[string]remote.Connector {
+	all := map[string]remote.Connector{}
+	for name, record := range w.configs.JavaNames() {
+		if w.owner(name) == connectstatus.Java {
+			all[name] = unreachable(name, record, cause)
+		}
+	}
+	return all
+}
+
 // javaConnectors returns the connectors of the Java cluster for a list. If it is down, they are those in
 // the config topic, and the response has a notice.
 func (w *Worker) javaConnectors(r request, withStatus bool) map[string]remote.Connector {
@@ -202,12 +213,7 @@ func (w *Worker) javaConnectors(r request, withStatus bool) map[string]remote.Co
 	if err == nil {
 		return all
 	}
-	all = map[string]remote.Connector{}
-	for name, record := range w.configs.JavaNames() {
-		if w.owner(name) == connectstatus.Java {
-			all[name] = unreachable(name, record, err)
-		}
-	}
+	all = w.unreachableConnectors(err)
 	if w.java.cluster != nil || len(all) > 0 {
 		r.notice(err.Error())
 	}

@@ -115,6 +115,9 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 
 	lifetime, cancel := context.WithCancel(context.Background())
 	w.cancel = cancel
+	if w.configs.LastUsedByJava() {
+		w.background.Go(func() { w.recordTakeover(lifetime) })
+	}
 	w.background.Go(func() { w.reconcileLoop(lifetime) })
 	w.background.Go(func() { w.statusLoop(lifetime) })
 	w.background.Go(func() { w.participate(lifetime) })

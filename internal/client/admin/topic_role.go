@@ -190,6 +190,8 @@ func RoleByRecord(key, value []byte) TopicRole {
 		{keyPrefix: "task-", member: "properties", role: ConnectConfigsTopic},
 		{keyPrefix: "java-connector-", member: "type", role: ConnectConfigsTopic},
 		{keyPrefix: "session-key", member: "algorithm", role: ConnectConfigsTopic},
+		{keyPrefix: "ottla-takeover", member: "group", role: ConnectConfigsTopic},
+		{keyPrefix: "status-java-connector-", member: "status", role: ConnectStatusTopic},
 		{keyPrefix: "status-connector-", member: "worker_id", role: ConnectStatusTopic},
 		{keyPrefix: "status-task-", member: "worker_id", role: ConnectStatusTopic},
 		{keyPrefix: "status-topic-", member: "topic", role: ConnectStatusTopic},

@@ -99,6 +99,7 @@ type Configs struct {
 	connectors map[string]Connector
 	java       map[string]JavaName
 	revision   int64
+	usedBy     usage
 	loaded     bool // the records from before the start have been read; their log levels do not apply
 }
 
@@ -167,6 +168,7 @@ type configValue struct {
 // apply runs with c.mu held.
 func (c *Configs) apply(r *kgo.Record) {
 	c.revision = r.Offset + 1
+	c.usedBy.apply(r)
 	if name, ok := strings.CutPrefix(string(r.Key), keyJava); ok {
 		c.applyJava(name, r)
 		return

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/json"
 	"log/slog"
 	"strings"
 
@@ -10,15 +9,11 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 )
 
-// keySessionKey is the key with which Kafka Connect's workers sign their requests. Ottla's never write it.
-const keySessionKey = "session-key"
-
 // Replay holds what the records of a config topic and a status topic amount to. It is for an observer that fetches
 // them itself, and neither creates nor writes a topic. It is not safe for concurrent use.
 type Replay struct {
 	configs  Configs
-	statuses Statuses
-	byJava   bool
+	statuses *Statuses
 }
 
 // NewReplay returns the state of empty topics.
@@ -29,7 +24,7 @@ func NewReplay() *Replay {
 			connectors: map[string]Connector{},
 			java:       map[string]JavaName{},
 		},
-		statuses: Statuses{units: map[Unit]Status{}, topics: map[string]map[string]bool{}},
+		statuses: newStatuses(),
 	}
 }
 
@@ -38,22 +33,13 @@ func IsConfigKey(key []byte) bool {
 	if statetopic.IsMark(&kgo.Record{Key: key}) { // the first record of a topic that was lost
 		return true
 	}
-	kind, _, _ := parseConfigKey(string(key))
-	return kind != "" || string(key) == keySessionKey || strings.HasPrefix(string(key), keyJava)
+	text := string(key)
+	kind, _, _ := parseConfigKey(text)
+	return kind != "" || text == keySessionKey || text == keyTakeover || strings.HasPrefix(text, keyJava)
 }
 
 // ApplyConfig applies the next record of the config topic.
-func (p *Replay) ApplyConfig(r *kgo.Record) {
-	p.configs.apply(r)
-
-	var task configValue
-	switch kind, _, _ := parseConfigKey(string(r.Key)); {
-	case string(r.Key) == keySessionKey:
-		p.byJava = true
-	case kind == keyTask && json.Unmarshal(r.Value, &task) == nil:
-		p.byJava = task.Properties["task.class"] != ""
-	}
-}
+func (p *Replay) ApplyConfig(r *kgo.Record) { p.configs.apply(r) }
 
 // ApplyStatus applies the next record of the status topic.
 func (p *Replay) ApplyStatus(r *kgo.Record) { p.statuses.apply(r) }
@@ -67,8 +53,17 @@ func (p *Replay) Connectors() []Connector {
 // Status returns the status of a unit, or the zero value.
 func (p *Replay) Status(u Unit) Status { return p.statuses.Get(u) }
 
+// JavaNames returns the records of the Java cluster's connectors.
+func (p *Replay) JavaNames() map[string]JavaName { return p.configs.JavaNames() }
+
+// JavaStatuses returns the statuses of the Java cluster's connectors.
+func (p *Replay) JavaStatuses() map[string]JavaStatus { return p.statuses.Java() }
+
+// TakenOverBy returns the group whose workers last took the topic over from Kafka Connect, or "".
+func (p *Replay) TakenOverBy() string { return p.configs.usedBy.takeover.Group }
+
 // SetUsedByJava records whose workers were seen to use the topic. A later record that shows its writer overrules it.
-func (p *Replay) SetUsedByJava(byJava bool) { p.byJava = byJava }
+func (p *Replay) SetUsedByJava(byJava bool) { p.configs.usedBy.java = byJava }
 
 // LastUsedByJava reports whether the last sign of the topic's workers is from those of Kafka Connect.
-func (p *Replay) LastUsedByJava() bool { return p.byJava }
+func (p *Replay) LastUsedByJava() bool { return p.configs.LastUsedByJava() }

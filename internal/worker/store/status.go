@@ -81,11 +81,16 @@ type Statuses struct {
 	log
 	units  map[Unit]Status
 	topics map[string]map[string]bool // by connector
+	java   map[string]JavaStatus
+}
+
+func newStatuses() *Statuses {
+	return &Statuses{units: map[Unit]Status{}, topics: map[string]map[string]bool{}, java: map[string]JavaStatus{}}
 }
 
 // OpenStatuses reads the status topic.
 func OpenStatuses(ctx context.Context, opts []kgo.Opt, t Topic) (*Statuses, error) {
-	s := &Statuses{units: map[Unit]Status{}, topics: map[string]map[string]bool{}}
+	s := newStatuses()
 	if err := s.open(ctx, opts, t.spec(), s.apply); err != nil {
 		return nil, err
 	}
@@ -98,6 +103,10 @@ func OpenStatuses(ctx context.Context, opts []kgo.Opt, t Topic) (*Statuses, erro
 
 // apply runs with s.mu held. It skips records that it does not understand.
 func (s *Statuses) apply(r *kgo.Record) {
+	if name, ok := strings.CutPrefix(string(r.Key), keyJavaStatus); ok {
+		s.applyJava(name, r)
+		return
+	}
 	key := strings.TrimPrefix(string(r.Key), "status-")
 	if rest, ok := strings.CutPrefix(key, "topic-"); ok {
 		topic, name, _ := strings.Cut(rest, ":connector-")

@@ -1,6 +1,7 @@
 package workcheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,8 +58,7 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 	if err := r.readConfigs(ctx, at); err != nil {
 		return nil, err
 	}
-	connectors := r.stored.Connectors()
-	if len(connectors) == 0 {
+	if !r.hasConnectors() {
 		return nil, nil
 	}
 
@@ -77,8 +77,19 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 			return nil, err
 		}
 	}
-	observed := connectCluster{topic: r.configs.name, connectors: connectors, workers: running, status: r.stored.Status}
+	observed := connectCluster{
+		topic:        r.configs.name,
+		connectors:   r.stored.Connectors(),
+		workers:      running,
+		status:       r.stored.Status,
+		javaNames:    r.stored.JavaNames(),
+		javaStatuses: r.stored.JavaStatuses(),
+	}
 	return observed.findings(time.Now()), nil
+}
+
+func (r *connectReader) hasConnectors() bool {
+	return len(r.stored.Connectors()) > 0 || len(r.stored.JavaNames()) > 0
 }
 
 func (r *connectReader) readConfigs(ctx context.Context, at cluster) error {
@@ -93,7 +104,7 @@ func (r *connectReader) readConfigs(ctx context.Context, at cluster) error {
 			return err
 		}
 		r.stored.ApplyConfig(record)
-		r.recognized = r.recognized || len(r.stored.Connectors()) > 0
+		r.recognized = r.recognized || r.hasConnectors()
 		return nil
 	})
 
@@ -131,7 +142,7 @@ func (r *connectReader) findWorkers(ctx context.Context, at cluster) (workers, e
 		r.group = found.group
 		r.missingSince = time.Time{}
 	}
-	if found.configTopic == r.configs.name { // workers that take over from Kafka Connect need not write to the topic
+	if found.configTopic == r.configs.name { // workers of earlier releases do not record a takeover
 		r.stored.SetUsedByJava(false)
 	}
 	return found, err
@@ -151,11 +162,17 @@ func (r *connectReader) knownWorkers(ctx context.Context, at cluster) (workers, 
 		if w.rebalancing || w.configTopic == r.configs.name {
 			return w, nil
 		}
-		if w.members > 0 && w.configTopic == "" { // Kafka Connect has taken the group back
-			r.stored.SetUsedByJava(true)
-		}
+		r.noteReturnToJava(w)
 	}
 	return workers{}, err
+}
+
+// noteReturnToJava checks whether Kafka Connect has taken the topic's group back, which need not leave a record.
+func (r *connectReader) noteReturnToJava(w workers) {
+	areJava := w.members > 0 && !w.rebalancing && w.configTopic == ""
+	if areJava && w.group == cmp.Or(r.group, r.stored.TakenOverBy()) {
+		r.stored.SetUsedByJava(true)
+	}
 }
 
 // search looks among all groups, which is expensive in a cluster that has many.
@@ -176,6 +193,7 @@ func (r *connectReader) search(ctx context.Context, at cluster) (workers, error)
 		if w.configTopic == r.configs.name {
 			return w, nil
 		}
+		r.noteReturnToJava(w)
 	}
 	if err == nil && r.group == "" {
 		err = checkSeesAllGroups(ctx, client)

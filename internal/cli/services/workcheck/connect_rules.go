@@ -24,6 +24,10 @@ type connectCluster struct {
 	connectors []store.Connector
 	workers    workers
 	status     func(store.Unit) store.Status
+
+	// These describe the connectors that a Java cluster runs for the workers.
+	javaNames    map[string]store.JavaName
+	javaStatuses map[string]store.JavaStatus
 }
 
 // findings judges all connectors with their tasks and tables.
@@ -38,6 +42,7 @@ func (c connectCluster) findings(now time.Time) (found []finding) {
 			found = append(found, judgeConnector(c.statusOf(connector), connector.Config, now)...)
 		}
 	}
+	found = append(found, c.javaFindings(now)...)
 	if c.topic != defaultConfigTopic { // another group of workers may have the same names
 		for i := range found {
 			found[i].Name += "@" + c.topic
@@ -57,8 +62,7 @@ func (c connectCluster) withoutWorker(name string) finding {
 				"check its log. Meanwhile a database keeps its log for a connector that captures its changes")
 	case isMirrorConfigTopic(c.topic):
 		// Stopping the process is also how a user ends a migration, so this is only a warning.
-		f.grace = restartGrace
-		return f.with(condition.Degraded, cause, "start `ottla connect mirror`"+orDelete)
+		return f.degradedAfter(restartGrace, cause, "start `ottla connect mirror`"+orDelete)
 	}
 	return f.failedAfter(restartGrace, cause, "start a worker with config.storage.topic="+c.topic+orDelete)
 }
@@ -124,7 +128,11 @@ func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, no
 	case store.Failed:
 		f.crashed = true
 		f.lastError = state.Detail()
-		fix := "remove the cause, then wait for the next attempt or run `ottla connect restart " + name + " --failed`"
+		restart := "run `ottla connect restart " + name + " --failed`"
+		if of.Runtime != connectstatus.Java { // Kafka Connect restarts nothing by itself
+			restart = "wait for the next attempt or " + restart
+		}
+		fix := "remove the cause, then " + restart
 		return f.failedAfter(crashGrace, "it has failed"+circumstances(of, d)+": "+state.Detail(), fix)
 	case store.Running:
 		if warnings := warningsOf(d, now); len(warnings) > 0 {

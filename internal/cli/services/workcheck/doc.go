@@ -6,7 +6,7 @@
 //
 // It also reports a service's topic that has lost records or can lose them (loss_reader.go).
 //
-// The rules are pure functions from one observation to findings (connect_rules.go, sql_rules.go). A history turns
+// The rules are pure functions from one observation to findings (the files *_rules.go). A history turns
 // successive findings into parts, and so hides the gaps of a normal restart or rebalance (history.go).
 //
 // A [Watcher] runs in each broker, and observes the state topics whose first partition the broker leads, so one node

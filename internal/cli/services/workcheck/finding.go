@@ -55,6 +55,12 @@ func (f finding) failedAfter(grace time.Duration, cause, fix string) finding {
 	return f.with(condition.Failed, cause, fix)
 }
 
+// degradedAfter is failedAfter for a warning.
+func (f finding) degradedAfter(grace time.Duration, cause, fix string) finding {
+	f.grace = grace
+	return f.with(condition.Degraded, cause, fix)
+}
+
 // presentable returns a cause as one short line without the passwords of URLs and connection strings. A worker has
 // already removed the secrets of a connector's config, but a runner removes nothing.
 func presentable(cause string) string {

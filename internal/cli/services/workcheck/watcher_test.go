@@ -283,6 +283,15 @@ func TestWorkersThatTookOverFromJavaAreMissed(t *testing.T) {
 		c.await("connector in working", "task in-0 working")
 		second.stop()
 		c.await("connector in failed no Connect worker .*")
+
+		// A new leader of the topic has seen neither kind of workers.
+		c.watch(c.Nodes[0], c.Nodes[0].DialAsSelf())
+		c.await("connector in failed no Connect worker .*")
+
+		// Kafka Connect returns, and writes nothing.
+		c.joinAsJava("connect-cluster")
+		c.watch(c.Nodes[0], c.Nodes[0].DialAsSelf())
+		c.staysClean(namedWithin)
 	})
 }
 

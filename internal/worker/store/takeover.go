@@ -1,0 +1,48 @@
+package store
+
+import (
+	"encoding/json"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const (
+	// keySessionKey is the key with which Kafka Connect's workers sign their requests. Ottla's never write it.
+	keySessionKey = "session-key"
+	// keyTakeover is the key whose value is a takeover.
+	keyTakeover = "ottla-takeover"
+)
+
+// A takeover records that Ottla's workers have replaced those of Kafka Connect on a config topic.
+type takeover struct {
+	Group string `json:"group"`
+}
+
+// usage is what the records of a config topic show of its workers.
+type usage struct {
+	java     bool // the last record that shows its writer is from Kafka Connect
+	takeover takeover
+}
+
+func (u *usage) apply(r *kgo.Record) {
+	var task configValue
+	key := string(r.Key)
+	switch kind, _, _ := parseConfigKey(key); {
+	case key == keySessionKey:
+		u.java = true
+	case key == keyTakeover && json.Unmarshal(r.Value, &u.takeover) == nil:
+		u.java = false
+	case kind == keyTask && json.Unmarshal(r.Value, &task) == nil:
+		u.java = task.Properties["task.class"] != ""
+	}
+}
+
+// LastUsedByJava reports whether the last sign of the topic's workers is from those of Kafka Connect.
+func (c *Configs) LastUsedByJava() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.usedBy.java
+}
+
+// PutTakeover records that a group of Ottla's workers now runs the topic's connectors.
+func (b *Batch) PutTakeover(group string) { b.add(keyTakeover, takeover{Group: group}) }
