@@ -77,14 +77,7 @@ func isSecurity(name string) bool {
 func (rt *runtime) connection(
 	p *prepared, kind string, overrides map[string]string, clientID string,
 ) ([]kgo.Opt, error) {
-	props := map[string]string{"bootstrap.servers": rt.settings.String("bootstrap.servers")}
-	for _, from := range []map[string]string{rt.settings.props, rt.settings.WithPrefix(kind + ".")} {
-		for name, value := range from {
-			if isSecurity(name) || name == "bootstrap.servers" {
-				props[name] = value
-			}
-		}
-	}
+	props := rt.connectionProperties(kind)
 
 	// Remove what the client must not inherit. Otherwise a connector could point bootstrap.servers or
 	// a token endpoint at its author's server and receive the worker's password.
@@ -132,6 +125,19 @@ func (rt *runtime) connection(
 		}
 	}
 	return append(opts, last...), nil
+}
+
+// connectionProperties returns the worker's bootstrap servers and security properties for a kind of client.
+func (rt *runtime) connectionProperties(kind string) map[string]string {
+	props := map[string]string{"bootstrap.servers": rt.settings.String("bootstrap.servers")}
+	for _, from := range []map[string]string{rt.settings.props, rt.settings.WithPrefix(kind + ".")} {
+		for name, value := range from {
+			if isSecurity(name) || name == "bootstrap.servers" {
+				props[name] = value
+			}
+		}
+	}
+	return props
 }
 
 // client describes a Kafka client of a connector.
@@ -231,9 +237,19 @@ func (h host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
 // TLSDialer returns a dialer for ssl.* properties, for a server other than Kafka. It may read the same files as the
 // connector's Kafka clients; see Access.Truststores.
 func (h host) TLSDialer(ssl map[string]string) (client.Dial, error) {
-	props := map[string]string{"security.protocol": "SSL"}
+	// Released workers with this one address pass on their own ssl.* properties, and configs may rely on that.
+	props := h.rt.connectionProperties("producer")
+	isLocal := slices.Equal(client.Servers(props["bootstrap.servers"]), []string{"localhost:9092"})
+	inherits := isLocal && h.rt.cfg.Owners == nil
+	maps.DeleteFunc(props, func(name, _ string) bool {
+		_, overridden := ssl[name]
+		return overridden || !inherits
+	})
+	files := guardedFS{vfs.OS(), h.Access, slices.Collect(maps.Values(props))}
+
 	maps.Copy(props, ssl)
-	return client.TLSDialer(props, guardedFS{FS: vfs.OS(), access: h.Access})
+	props["security.protocol"] = "SSL"
+	return client.TLSDialer(props, files)
 }
 
 func (h host) Report(p connect.Progress) {
