@@ -81,7 +81,8 @@ func (p *product) services(m *module) {
 		"CREATE MATERIALIZED VIEW counts AS SELECT window_end, count(*) AS n FROM TUMBLE(ticks, _timestamp, INTERVAL '1 second') GROUP BY 1",
 	)
 	url, stop = p.serve("sql serve --state-dir", p.t.TempDir())
-	p.metrics(url, append(m.only("internal/sql").literals(metricName), "ottla_sql_query_watermark_seconds"))
+	runner := m.only("internal/sql").without("internal/sql/catalog") // its record header is named like a metric
+	p.metrics(url, append(runner.literals(metricName), "ottla_sql_query_watermark_seconds"))
 	stop()
 	p.ownProperties("runner", "sql serve", "ottla.sql.")
 }
