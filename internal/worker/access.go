@@ -32,6 +32,9 @@ type Access struct {
 	// Kafka clients, which never write, may use those that Paths allows.
 	Truststores []string
 	Env         []string // allowed variables; * matches any text
+	// Store returns the directory with the cluster's backups and tiered segments, or "". It is denied too, and can
+	// change while the worker runs. Store may be nil.
+	Store func() string
 }
 
 // Path returns the absolute form of a path with symbolic links resolved, or an error if it is not
@@ -56,6 +59,8 @@ func (a Access) Path(name string) (string, error) {
 		return "", fmt.Errorf(
 			"access to %s is denied: it is a truststore of a node or worker; give the connector a copy", name,
 		)
+	case err == nil && a.Store != nil && contains(a.Store()):
+		return "", fmt.Errorf("access to %s is denied: it is among the cluster's backups and tiered segments", name)
 	case !a.Unrestricted && (err != nil || !slices.ContainsFunc(a.Paths, contains)):
 		return "", fmt.Errorf("access to %s is denied: add its directory to the worker's ottla.connect.allowed.paths",
 			name)

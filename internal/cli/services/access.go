@@ -13,8 +13,9 @@ import (
 
 // protected are the files that would give a connector the rights of a node or a service.
 type protected struct {
-	secret  []string // reading them would
-	trusted []string // writing them would
+	secret  []string      // reading them would
+	trusted []string      // writing them would
+	store   func() string // see worker.Access
 }
 
 // add adds the files that resolved properties name.
@@ -73,6 +74,7 @@ func (p protected) access(props properties, referenced []string) worker.Access {
 		Env:         props.list("ottla.connect.allowed.env"),
 		Denied:      p.secret,
 		Truststores: p.trusted,
+		Store:       p.store,
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -82,6 +83,13 @@ func protectedFiles(n cli.Node) protected {
 	files := protected{secret: slices.Concat(n.Settings.LogDirs(), n.Referenced, []string{
 		n.Settings.MetadataLogDir(), n.File, n.Settings.String(config.OttlaConnectConfig),
 	})}
+	files.store = func() string {
+		dir := fileOf(n.Running.CurrentSettings().Store().URL)
+		if dir == "" {
+			return ""
+		}
+		return filepath.Join(dir, n.Running.ClusterID().String())
+	}
 	files.add(n.Settings.Static())
 	files.addFile(n.Settings.String(config.OttlaRegistryConfig))
 	files.addFile(n.Settings.String(config.OttlaSQLConfig))
@@ -176,7 +184,7 @@ func (row service) demand(n cli.Node, raw properties) (*demand, error) {
 			if row.obstacle == nil {
 				return nil
 			}
-			return row.obstacle(n.Running.Image(), props)
+			return row.obstacle(n, props)
 		},
 		empty: func(r *http.Request) (reply, bool) {
 			if r.Method != http.MethodGet {

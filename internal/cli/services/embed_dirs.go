@@ -29,9 +29,38 @@ func besideData(s *config.Config, name string) (string, error) {
 	return dir, nil
 }
 
+// usableBesideData is besideData for a directory that exists, or that the node may create.
+func usableBesideData(s *config.Config, name string) (string, error) {
+	dir, err := besideData(s, name)
+	if err != nil {
+		return "", err
+	}
+	if _, err := os.Lstat(dir); err == nil {
+		return dir, nil
+	}
+	parent := filepath.Dir(dir)
+	// In a container, what is next to a volume is lost with the container.
+	if logDir := s.LogDirs()[0]; isOnOtherDevice(logDir, parent) {
+		return "", fmt.Errorf("%s does not exist, and is not created because the log directory %s is a volume of its own",
+			dir, logDir)
+	}
+	const writable = 0x2 // W_OK
+	if err := syscall.Access(parent, writable); err != nil {
+		return "", fmt.Errorf("%s does not exist, and cannot be created: %w", dir, err)
+	}
+	return dir, nil
+}
+
+// isOnOtherDevice does not follow a link at dir, which is no mount point.
+func isOnOtherDevice(dir, parent string) bool {
+	var inner, outer syscall.Stat_t
+	return syscall.Lstat(filepath.Clean(dir), &inner) == nil && syscall.Stat(parent, &outer) == nil &&
+		inner.Dev != outer.Dev
+}
+
 // createBesideData returns the absolute path of a default directory, and creates it if it is missing.
 func createBesideData(s *config.Config, name string) (string, error) {
-	dir, err := besideData(s, name)
+	dir, err := usableBesideData(s, name)
 	if err != nil {
 		return "", err
 	}

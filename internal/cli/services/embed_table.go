@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/cli"
-	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -38,7 +37,7 @@ type service struct {
 	// hasWork reports whether the service has stored state, which it must then act on or guard.
 	hasWork func(*image.Image, properties) bool
 	// obstacle returns why an offered service must not start. It may be nil.
-	obstacle func(*image.Image, properties) error
+	obstacle func(cli.Node, properties) error
 	unused   unusedReply
 }
 
@@ -117,9 +116,10 @@ func (s services) table() []service {
 				address:  cli.DefaultPostgresAddress,
 				optional: true,
 			},
-			start:   startSQL,
-			hasWork: func(img *image.Image, _ properties) bool { return hasTopic(img, sqlcatalog.Topic) },
-			unused:  unusedHealth,
+			start:    startSQL,
+			hasWork:  func(img *image.Image, _ properties) bool { return hasTopic(img, sqlcatalog.Topic) },
+			obstacle: cannotRunQueries,
+			unused:   unusedHealth,
 		},
 	}
 }
@@ -181,16 +181,6 @@ func registryHasWork(img *image.Image, props properties) bool {
 
 func catalogHasWork(img *image.Image, _ properties) bool { return hasTopic(img, model.IcebergTopic) }
 
-// lacksSharedWarehouse keeps a cluster from creating its catalog in a directory that only one of its machines has. The
-// warehouse cannot be changed later.
-func lacksSharedWarehouse(img *image.Image, props properties) error {
-	hasWarehouse := props[string(config.OttlaIcebergWarehouse)] != "" || catalogHasWork(img, props)
-	if hasWarehouse || img.NumBrokers() <= 1 {
-		return nil
-	}
-	return fmt.Errorf("several brokers have no default warehouse, so %w", catalog.ErrNoCatalog)
-}
-
 // workerHasWork ignores the offsets topic, which `ottla connect run` creates too. The connectors of a Java cluster
 // are work that no topic of this cluster shows.
 func workerHasWork(img *image.Image, props properties) bool {
@@ -200,9 +190,9 @@ func workerHasWork(img *image.Image, props properties) bool {
 
 // belongsToOtherWorkers keeps an offered worker from the topics of another Connect cluster, such as Kafka Connect with
 // the same default names. The worker would lock that cluster out of its group, or run its connectors a second time.
-func belongsToOtherWorkers(img *image.Image, props properties) error {
+func belongsToOtherWorkers(n cli.Node, props properties) error {
 	_, offsets := worker.StateTopics(props)
-	topic, exists := img.Topic(offsets.Name)
+	topic, exists := n.Running.Image().Topic(offsets.Name)
 	if !exists || offsets.Partitions < 1 || topic.NumPartitions() == int(offsets.Partitions) {
 		return nil
 	}

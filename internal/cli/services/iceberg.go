@@ -8,12 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
@@ -129,35 +125,6 @@ func openCatalog(ctx context.Context, cfg catalog.Config, access worker.Access, 
 	return b, nil
 }
 
-// useDefaultWarehouse gives each cluster a directory of its own, so that a node whose data was deleted starts with an
-// empty catalog. A catalog that is elsewhere, such as one that was restored under a new cluster ID, keeps the warehouse
-// that its topic names.
-func useDefaultWarehouse(cfg *catalog.Config, access worker.Access, n cli.Node) error {
-	exists := catalogHasWork(n.Running.Image(), nil)
-	parent, err := createBesideData(n.Settings, warehouseDir)
-	if err != nil && exists {
-		return nil //nolint:nilerr // the catalog reports a warehouse that it cannot use
-	}
-	if err != nil {
-		return fmt.Errorf("cannot use the default warehouse: %w; set %s", err, config.OttlaIcebergWarehouse)
-	}
-	access.Paths = append(slices.Clip(access.Paths), parent)
-	cfg.Storage.AllowLocal = allowLocal(access)
-	own := filepath.Join(parent, n.Running.ClusterID().String())
-	if _, err := os.Stat(own); err != nil && exists {
-		return nil //nolint:nilerr // as above
-	}
-	cfg.Warehouse.URL = (&url.URL{Scheme: "file", Path: own}).String()
-	return os.MkdirAll(own, 0o755)
-}
-
-func allowLocal(access worker.Access) func(path string) error {
-	return func(path string) error {
-		_, err := access.Path(path)
-		return err
-	}
-}
-
 // supervisedCatalog is the catalog as a worker sees it.
 type supervisedCatalog struct{ *server }
 
@@ -217,7 +184,7 @@ func catalogConfig(props properties, access worker.Access, l launch) (cfg catalo
 				key, config.OttlaIcebergWarehouse)
 		}
 	}
-	cfg.Storage.AllowLocal = allowLocal(access)
+	cfg.Storage.AllowLocal = allowLocal(access, fileOf(cfg.Warehouse.URL))
 	cfg.Storage.S3 = func(location objstore.Location, _ map[string]string) (objstore.Store, error) {
 		return objstore.Open(vfs.OS(), location, l.s3)
 	}

@@ -118,7 +118,7 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 		return nil, err
 	}
 	if isViaNode(l.node, props) {
-		if err := l.runQueriesAsOwners(&cfg, runnerClientID(props)); err != nil {
+		if err := l.runQueriesAsOwners(&cfg, props); err != nil {
 			return nil, err
 		}
 	}

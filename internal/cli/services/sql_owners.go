@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
@@ -22,22 +21,25 @@ func ownersOf(n cli.Node) *nodeOwners {
 	return o
 }
 
+// cannotRunQueries returns why the runner of a node has neither credentials nor a way to act as the queries' owners.
+func cannotRunQueries(n cli.Node, props properties) error {
+	if !isViaNode(&n, props) {
+		return nil
+	}
+	return checkSuperUser(n, "persistent queries", config.OttlaSQLConfig)
+}
+
 // runQueriesAsOwners completes the config of a runner that connects as its node.
-func (l launch) runQueriesAsOwners(cfg *runner.Config, clientID kgo.Opt) error {
-	cfg.Client = append(selfOptions(*l.node), clientID)
+func (l launch) runQueriesAsOwners(cfg *runner.Config, props properties) error {
+	cfg.Client = append(selfOptions(*l.node), runnerClientID(props))
 	cfg.Owners = l.owners
 
-	err := checkSuperUser(*l.node, "persistent queries", config.OttlaSQLConfig)
-	isOffered := l.demand != nil
-	switch {
-	case err == nil:
-		l.owners.runsQueries.Store(true)
-	case isOffered: // the PostgreSQL listener is useful without the runner
-		l.demand.obstacle = func() error { return err }
-	default:
-		return err
+	err := cannotRunQueries(*l.node, props)
+	l.owners.runsQueries.Store(err == nil)
+	if l.demand != nil { // an offered runner stays idle instead, and the PostgreSQL listener is useful without it
+		return nil
 	}
-	return nil
+	return err
 }
 
 // signQuery serves catalog.SignOperation. Once the cluster has a key, every broker signs, so that a query can be created

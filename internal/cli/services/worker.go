@@ -138,7 +138,7 @@ func defaultFiles(props properties, l launch) string {
 	if isSet || l.node == nil || !offersServices(l.node.Settings) {
 		return ""
 	}
-	dir, _ := besideData(l.node.Settings, filesDir) // a node without a place for it has none
+	dir, _ := usableBesideData(l.node.Settings, filesDir) // a node without a place for it has none
 	return dir
 }
 

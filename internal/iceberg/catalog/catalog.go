@@ -42,7 +42,10 @@ const (
 type Config struct {
 	// Warehouse is where tables are created. Without a URL, the instance uses the catalog that another has created.
 	Warehouse objstore.Location
-	Storage   iceberg.Storage
+	// Adopt gets the URL of the warehouse that an instance without one has found. If it returns true, the instance
+	// continues as if that were its Warehouse, also after the topic is lost. It may be nil.
+	Adopt   func(warehouse string) bool
+	Storage iceberg.Storage
 	// ClientOptions are those of the instance's Kafka clients, including the seed brokers.
 	ClientOptions []kgo.Opt
 	// Users authenticates and authorizes REST requests. nil allows all of them.
@@ -70,6 +73,7 @@ type Catalog struct {
 	stop    context.CancelFunc
 	watcher sync.WaitGroup
 	opening chan struct{} // a lock that is held while a session opens
+	adopted string        // see Config.Adopt; guarded by opening
 
 	mu      sync.Mutex
 	current *session // nil until the catalog is used, and after a loss
@@ -139,7 +143,7 @@ func (c *Catalog) open(ctx context.Context) (*session, error) {
 	if s := c.opened(); s != nil {
 		return s, s.store.catchUp(ctx)
 	}
-	s, err := openSession(ctx, c.cfg, c.waiting)
+	s, err := openSession(ctx, c.sessionConfig(), c.waiting, c.found)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.current = s
@@ -147,6 +151,19 @@ func (c *Catalog) open(ctx context.Context) (*session, error) {
 		c.problem = nil
 	}
 	return s, err
+}
+
+func (c *Catalog) sessionConfig() Config {
+	cfg := c.cfg
+	cfg.Warehouse.URL = cmp.Or(cfg.Warehouse.URL, c.adopted)
+	return cfg
+}
+
+// found gets the warehouse that the topic names, while a session without one opens.
+func (c *Catalog) found(warehouse string) {
+	if c.cfg.Adopt != nil && c.cfg.Adopt(warehouse) {
+		c.adopted = warehouse
+	}
 }
 
 // waiting records why a session cannot open yet.

@@ -10,8 +10,8 @@ import (
 
 // ErrNoCatalog means that no node or worker of the cluster has created a catalog.
 var ErrNoCatalog = errors.New("the cluster has no Iceberg catalog: add ottla.iceberg.listener=127.0.0.1:8181 and " +
-	"ottla.iceberg.warehouse=s3://BUCKET/PREFIX or file:///DIRECTORY to the properties of a node or worker, and add " +
-	"a directory to ottla.connect.allowed.paths too. To use another catalog, set the connector's iceberg.catalog.uri")
+	"ottla.iceberg.warehouse=s3://BUCKET/PREFIX or file:///DIRECTORY to the properties of a node or worker. " +
+	"To use another catalog, set the connector's iceberg.catalog.uri")
 
 // The classes of error that package iceberg does not have.
 var (

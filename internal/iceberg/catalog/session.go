@@ -37,7 +37,9 @@ func isLoss(err error) bool {
 // errMismatch marks a loss that the settings or the warehouse cause, rather than the topic.
 var errMismatch = errors.New("the warehouse is not that of the catalog")
 
-func openSession(ctx context.Context, cfg Config, waiting func(error)) (_ *session, err error) {
+func openSession(
+	ctx context.Context, cfg Config, waiting func(error), found func(warehouse string),
+) (_ *session, err error) {
 	s := &session{log: cfg.Log}
 	defer func() {
 		if isLoss(err) && !errors.Is(err, errMismatch) {
@@ -74,6 +76,9 @@ func openSession(ctx context.Context, cfg Config, waiting func(error)) (_ *sessi
 	}
 	if err := s.store.catchUp(ctx); err != nil {
 		return nil, err
+	}
+	if h := s.store.header(); s.warehouse == nil && h.ID != "" {
+		found(h.Warehouse)
 	}
 	if err := s.join(ctx, cfg, known); err != nil {
 		return nil, err
@@ -198,8 +203,9 @@ func (s *session) explainLoss(cause error) error {
 	if s.warehouse != nil {
 		file = s.warehouse.checkpointLocation()
 	}
-	return fmt.Errorf("it has lost records: %w. The tables' files are intact. To start again with an empty catalog, "+
-		"delete the topic and then %s, and register each table's newest metadata file", cause, file)
+	return fmt.Errorf("it has lost records: %w. The tables' files are intact. To continue from what a restored "+
+		"topic has, delete %s. To start again with an empty catalog, delete the topic first, and afterwards register "+
+		"each table's newest metadata file", cause, file)
 }
 
 // leave makes sure that the warehouse knows of every change that the session has seen. If cause shows that the
