@@ -259,10 +259,12 @@ func kafkaTool(t *testing.T, name string) javaClass {
 	t.Helper()
 	path := jars(t, "kafka-tools", toolsVersion)
 	own := filepath.Join(filepath.Dir(path), "kafka-tools-"+toolsVersion+".jar")
+	// In the shared JVM, each such client would keep reconnecting to its stopped broker, and slow all later tests.
+	leaksClient := name == "TransactionsCommand"
 	return javaClass{
 		jars:  path,
 		own:   own,
 		name:  "org.apache.kafka.tools." + name,
-		alone: strings.HasPrefix(name, "Verifiable"),
+		alone: leaksClient || strings.HasPrefix(name, "Verifiable"),
 	}
 }

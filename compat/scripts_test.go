@@ -174,7 +174,7 @@ func runKafkasTool(t *testing.T, input string, words []string) (string, error) {
 			name: "kafka.admin.ConfigCommand",
 		}
 	}
-	tool.alone = words[0] == "kafka-console-producer" // it flushes in a shutdown hook
+	tool.alone = tool.alone || words[0] == "kafka-console-producer" // it flushes in a shutdown hook
 	var out, errs bytes.Buffer
 	err := tool.call(t, input, &out, &errs, words[1:]...)
 	return out.String(), err
