@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
@@ -45,7 +44,7 @@ func checkpointTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[
 		return nil, err
 	}
 	groups, err := f.findGroups(ctx)
-	if err != nil {
+	if err != nil && !isPartial(err) { // the tasks warn of a partial list
 		return nil, err
 	}
 	f.report(connect.Progress{})
@@ -58,13 +57,24 @@ func checkpointTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[
 
 func (f *flow) listGroups(ctx context.Context, side string) (groups kadm.ListedGroups, _ error) {
 	err := f.withAdmin(ctx, side, func(ctx context.Context, cl *kgo.Client) (err error) {
-		if groups, err = admin.GroupsByName(ctx, cl); err != nil {
+		if groups, err = f.lister(cl).GroupsByName(ctx); err != nil {
 			return fmt.Errorf("cannot list groups: %w", err)
 		}
 		return nil
 	})
 	return groups, err
 }
+
+// isPartial reports whether an error concerns only some coordinators or brokers, so that the result is still of use.
+func isPartial(err error) bool {
+	if brokers, ok := errors.AsType[*kadm.ShardErrors](err); ok {
+		return !brokers.AllFailed
+	}
+	return errors.Is(err, kerr.CoordinatorNotAvailable)
+}
+
+// partialWarning returns the warning about a partial list of groups.
+func partialWarning(err error) string { return err.Error() + "; continuing with the available groups" }
 
 // findGroups returns the source cluster's consumer groups that pass the filter.
 func (f *flow) findGroups(ctx context.Context) ([]string, error) {
@@ -101,6 +111,7 @@ type checkpointTask struct {
 	wanted       func(topic string) bool
 
 	groups    []string
+	partial   bool // the last list may have lacked some groups
 	syncs     map[topicPartition]history
 	syncsRead position                      // in the offset-syncs topic
 	emitted   map[checkpointKey]*checkpoint // the latest in the checkpoints topic
@@ -159,8 +170,7 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 // a leader election. A restart would lose the offset syncs that compaction has removed from their topic.
 func (t *checkpointTask) tolerate(ctx context.Context, step int, err error) error {
 	subject := fmt.Sprint("step ", step)
-	var brokers *kadm.ShardErrors
-	if ctx.Err() == nil && (errclass.Retriable(err) || errors.As(err, &brokers) && !brokers.AllFailed) {
+	if ctx.Err() == nil && (errclass.Retriable(err) || isPartial(err)) {
 		t.warn(subject, err.Error()+"; retrying")
 		return nil
 	}
@@ -195,10 +205,20 @@ func (t *checkpointTask) load(ctx context.Context) (err error) {
 
 func (t *checkpointTask) refresh(ctx context.Context) error {
 	groups, err := t.findGroups(ctx)
-	if err != nil {
+	if err != nil && !isPartial(err) {
 		return err
 	}
-	t.groups = slices.DeleteFunc(groups, func(group string) bool { return !t.owns(group) })
+	groups = slices.DeleteFunc(groups, func(group string) bool { return !t.owns(group) })
+	t.partial = err != nil
+	if t.partial { // a missing group may still exist, and its checkpoints must not move back
+		t.warn("groups", partialWarning(err))
+		groups = append(groups, t.groups...)
+		slices.Sort(groups)
+		t.groups = slices.Compact(groups)
+		return nil
+	}
+	t.warn("groups")
+	t.groups = groups
 	maps.DeleteFunc(t.emitted, func(key checkpointKey, _ *checkpoint) bool {
 		_, exists := slices.BinarySearch(t.groups, key.group)
 		return !exists
@@ -240,6 +260,11 @@ func (t *checkpointTask) readSyncs(ctx context.Context) (problems []string, err 
 
 // translate emits the checkpoints that have changed.
 func (t *checkpointTask) translate(ctx context.Context) error {
+	if t.partial { // the next regular refresh may be minutes away, or disabled
+		if err := t.refresh(ctx); err != nil {
+			return err
+		}
+	}
 	problems, err := t.readSyncs(ctx)
 	if err != nil {
 		return err
@@ -325,11 +350,13 @@ func (t *checkpointTask) syncGroups(ctx context.Context) error {
 		t.warn("sync")
 		return nil
 	}
+	var problems []string
 	listed, err := t.listGroups(ctx, target)
-	if err != nil {
+	if isPartial(err) { // if a missing group is active, its coordinator rejects the commit
+		problems = append(problems, partialWarning(err))
+	} else if err != nil {
 		return err
 	}
-	var problems []string
 	for _, group := range slices.Sorted(maps.Keys(t.current)) {
 		if state := listed[group].State; state != "" && state != "Empty" && state != "Dead" {
 			continue

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 // The two sides of a flow, as they appear in property names.
@@ -32,8 +33,9 @@ type flow struct {
 	required, optional *connect.Schema // of bytes
 
 	mu       sync.Mutex
-	admins   map[string]*kgo.Client // by side
-	warnings map[string][]string    // by subject
+	admins   map[string]*kgo.Client        // by side
+	listers  map[*kgo.Client]*admin.Client // by admin client
+	warnings map[string][]string           // by subject
 }
 
 func newFlow(env connect.Env) *flow {
@@ -41,6 +43,7 @@ func newFlow(env connect.Env) *flow {
 		Env:      env,
 		policy:   newPolicy(env.Config),
 		admins:   map[string]*kgo.Client{},
+		listers:  map[*kgo.Client]*admin.Client{},
 		warnings: map[string][]string{},
 		required: &connect.Schema{Type: connect.TypeBytes},
 		optional: &connect.Schema{Type: connect.TypeBytes, Optional: true},
@@ -121,6 +124,16 @@ func (f *flow) withAdmin(ctx context.Context, side string, step func(context.Con
 		return fmt.Errorf("%s: %w", f.cluster(side), err)
 	}
 	return nil
+}
+
+// lister returns the client that lists groups through cl. It is kept, because it remembers a denial.
+func (f *flow) lister(cl *kgo.Client) *admin.Client {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.listers[cl] == nil {
+		f.listers[cl] = admin.New(cl, admin.Options{})
+	}
+	return f.listers[cl]
 }
 
 // warn replaces the warnings about a subject, and logs those that are new.

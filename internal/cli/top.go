@@ -69,7 +69,8 @@ func (t *top) run(ctx context.Context, h Host) error {
 		return err
 	}
 	defer client.Close()
-	before, err := t.sample(ctx, client)
+	lister := t.admin(client) // one for all samples, because it remembers a denial
+	before, err := t.sample(ctx, client, lister)
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 		if err := retry.Sleep(ctx, t.every); err != nil {
 			return err
 		}
-		now, err := t.sample(ctx, client)
+		now, err := t.sample(ctx, client, lister)
 		if err != nil {
 			return err
 		}
@@ -103,7 +104,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 		if retry.Sleep(ctx, t.every) != nil {
 			return nil
 		}
-		now, err := t.sample(ctx, client)
+		now, err := t.sample(ctx, client, lister)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -140,13 +141,13 @@ func (l *topSample) gap(figures string, err error) {
 }
 
 // sample queries the cluster and the metrics endpoints.
-func (t *top) sample(ctx context.Context, client *kgo.Client) (*topSample, error) {
+func (t *top) sample(ctx context.Context, client *kgo.Client, lister *admin.Client) (*topSample, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	var l *topSample
 	err := admin.RetryListing(ctx, func() error {
 		l = &topSample{at: time.Now()}
-		return l.query(ctx, client)
+		return l.query(ctx, client, lister)
 	})
 	if err != nil {
 		return nil, t.explain(err)
@@ -163,7 +164,7 @@ func (t *top) sample(ctx context.Context, client *kgo.Client) (*topSample, error
 
 // query fills the sample from the cluster. If only some brokers fail, for example because they are
 // down, their data is omitted and a warning is recorded.
-func (l *topSample) query(ctx context.Context, client *kgo.Client) (err error) {
+func (l *topSample) query(ctx context.Context, client *kgo.Client, lister *admin.Client) (err error) {
 	adm := kadm.NewClient(client)
 	if l.meta, err = adm.Metadata(ctx); err != nil {
 		return err
@@ -178,7 +179,7 @@ func (l *topSample) query(ctx context.Context, client *kgo.Client) (err error) {
 		return fmt.Errorf("describing log directories: %w", admin.Unshard(err))
 	}
 	l.gap("sizes are", err)
-	l.groups, err = admin.GroupsByName(ctx, client)
+	l.groups, err = lister.GroupsByName(ctx)
 	l.gap("the list of groups is", err)
 	l.committed = adm.FetchManyOffsets(ctx, l.groups.Groups()...)
 	for _, name := range l.groups.Groups() {

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -31,6 +32,7 @@ type Client struct {
 	timeout  time.Duration
 	annotate func(error) error
 	repeats  *Repeats
+	hidden   sync.Map // the names of the coordinators' topics that the principal may not describe
 }
 
 // New returns a Client that sends its requests through cl. The caller remains responsible for
@@ -39,7 +41,13 @@ func New(cl *kgo.Client, opts Options) *Client {
 	if opts.Annotate == nil {
 		opts.Annotate = func(err error) error { return err }
 	}
-	return &Client{cl, kadm.NewClient(cl), cmp.Or(opts.Timeout, 15*time.Second), opts.Annotate, opts.Repeats}
+	return &Client{
+		cl:       cl,
+		adm:      kadm.NewClient(cl),
+		timeout:  cmp.Or(opts.Timeout, 15*time.Second),
+		annotate: opts.Annotate,
+		repeats:  opts.Repeats,
+	}
 }
 
 // step returns the context for one step of an operation.

@@ -48,8 +48,7 @@ func (c *Client) listCoordinated(ctx context.Context, topic string, req kmsg.Req
 // GroupsByName replaces kadm's ListGroups, which omits the groups of a moving or offline coordinator without an error.
 // It lists the groups in the given states, or all. With an error, it returns those that it has. It retries only during
 // the first half of the time of ctx, which leaves the caller time to use an incomplete list.
-func GroupsByName(ctx context.Context, cl *kgo.Client, states ...string) (kadm.ListedGroups, error) {
-	c := New(cl, Options{})
+func (c *Client) GroupsByName(ctx context.Context, states ...string) (kadm.ListedGroups, error) {
 	retryTime := c.timeout
 	if deadline, limited := ctx.Deadline(); limited {
 		retryTime = time.Until(deadline) / 2
@@ -72,7 +71,7 @@ func GroupsByName(ctx context.Context, cl *kgo.Client, states ...string) (kadm.L
 }
 
 func (c *Client) listOnce(ctx context.Context, topic string, req kmsg.Request) ([]kgo.ResponseShard, error) {
-	leaders, err := readLeaderships(ctx, c.cl, topic)
+	leaders, err := c.readLeaderships(ctx, c.cl, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +143,7 @@ func (c *Client) confirmLeaders(ctx context.Context, topic string, leaders map[i
 	var g errgroup.Group
 	for broker, partitions := range led {
 		g.Go(func() error {
-			own, err := readLeaderships(ctx, c.cl.Broker(int(broker)), topic)
+			own, err := c.readLeaderships(ctx, c.cl.Broker(int(broker)), topic)
 			if err != nil {
 				return fmt.Errorf("broker %d: %w", broker, err)
 			}
@@ -160,9 +159,12 @@ func (c *Client) confirmLeaders(ctx context.Context, topic string, leaders map[i
 }
 
 // readLeaderships returns those of a topic's partitions. It has none if the topic is missing or hidden.
-func readLeaderships(ctx context.Context, from kmsg.Requestor, topic string) (map[int32]leadership, error) {
+func (c *Client) readLeaderships(ctx context.Context, from kmsg.Requestor, topic string) (map[int32]leadership, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	// The broker logs each denial. A request for all topics costs more, but causes none, and shows a later grant.
+	if _, isHidden := c.hidden.Load(topic); !isHidden {
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	}
 	req.AllowAutoTopicCreation = false
 	resp, err := req.RequestWith(ctx, from)
 	if err != nil {
@@ -170,6 +172,14 @@ func readLeaderships(ctx context.Context, from kmsg.Requestor, topic string) (ma
 	}
 	leaders := map[int32]leadership{}
 	for _, t := range resp.Topics {
+		if deref(t.Topic) != topic {
+			continue
+		}
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			c.hidden.Store(topic, true)
+		} else {
+			c.hidden.Delete(topic)
+		}
 		for _, p := range t.Partitions {
 			leaders[p.Partition] = leadership{leader: p.Leader, epoch: p.LeaderEpoch}
 		}

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
 // A repeated request that creates something gets the same error whether its first copy or another client has created
@@ -97,6 +99,9 @@ func (c *Client) compareConfigs(ctx context.Context, want TopicSpec) error {
 			return all[0], all[0].Err
 		},
 		func(_ kadm.ResourceConfig, err error) bool { return isPending(err) })
+	if errclass.Denied(err) && len(want.Configs) == 0 { // creating a topic does not require DescribeConfigs
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("its configs cannot be compared with the request, whose first response was lost: %w", err)
 	}

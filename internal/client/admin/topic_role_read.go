@@ -146,7 +146,7 @@ func (c *Client) announcedRoles(ctx context.Context) map[string]TopicRole {
 	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
 	roles := map[string]TopicRole{}
-	groups, _ := GroupsByName(ctx, c.cl) // after an error, it has the groups of the brokers that responded
+	groups, _ := c.GroupsByName(ctx) // after an error, it has the groups of the brokers that responded
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	for _, g := range groups {
 		if g.ProtocolType == "connect" {

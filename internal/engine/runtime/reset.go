@@ -50,7 +50,7 @@ func isInternal(id, topic string) bool {
 func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error) {
 	plan := ResetPlan{ID: id}
 	adm := kadm.NewClient(cl)
-	groups, err := admin.GroupsByName(ctx, cl)
+	groups, err := admin.New(cl, admin.Options{}).GroupsByName(ctx)
 	if err != nil {
 		return plan, fmt.Errorf("cannot list the groups: %w", err)
 	}

@@ -73,7 +73,7 @@ func describeWorkers(ctx context.Context, client *kgo.Client, groups ...string) 
 
 // listWorkers returns the stable groups of workers. With an error, it has those of the brokers that responded.
 func listWorkers(ctx context.Context, client *kgo.Client) ([]workers, error) {
-	listed, listErr := admin.GroupsByName(ctx, client, stableGroup)
+	listed, listErr := admin.New(client, admin.Options{}).GroupsByName(ctx, stableGroup)
 	if listErr != nil {
 		listErr = fmt.Errorf("cannot list the groups: %w", listErr)
 	}
