@@ -55,10 +55,14 @@ func (w *Worker) javaStatusChanges(connectors map[string]remote.Connector) map[s
 		old := stored[name]
 		_, hasWriter := plan.Workers[old.Member]
 		ofAnother := hasWriter && old.Member != plan.Member
-		return ofAnother || reflect.DeepEqual(status, &old)
+		// The exception goes one way only: the Java cluster is reachable if any worker reaches it.
+		knowsMore := status != nil && !isUnreachable(*status) && isUnreachable(old)
+		return ofAnother && !knowsMore || reflect.DeepEqual(status, &old)
 	})
 	return changes
 }
+
+func isUnreachable(s store.JavaStatus) bool { return s.Status.Connector.Details.Unreachable }
 
 func withoutStackTraces(s Status) Status {
 	cause := func(trace string) string { return fmt.Sprintf("%.*s", maxJavaCause, connectstatus.Cause(trace)) }

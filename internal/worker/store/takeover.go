@@ -20,8 +20,9 @@ type takeover struct {
 
 // usage is what the records of a config topic show of its workers.
 type usage struct {
-	java     bool // the last record that shows its writer is from Kafka Connect
-	takeover takeover
+	java                bool // the last record that shows its writer is from Kafka Connect
+	javaWithoutTakeover bool // the same, if the takeover is not counted
+	takeover            takeover
 }
 
 func (u *usage) apply(r *kgo.Record) {
@@ -30,10 +31,15 @@ func (u *usage) apply(r *kgo.Record) {
 	switch kind, _, _ := parseConfigKey(key); {
 	case key == keySessionKey:
 		u.java = true
+		u.javaWithoutTakeover = true
+	case key == keyTakeover && r.Value == nil: // the result must be the same after compaction
+		u.takeover = takeover{}
+		u.java = u.javaWithoutTakeover
 	case key == keyTakeover && json.Unmarshal(r.Value, &u.takeover) == nil:
 		u.java = false
 	case kind == keyTask && json.Unmarshal(r.Value, &task) == nil:
 		u.java = task.Properties["task.class"] != ""
+		u.javaWithoutTakeover = u.java
 	}
 }
 

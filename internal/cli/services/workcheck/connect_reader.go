@@ -82,6 +82,7 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 		connectors:   r.stored.Connectors(),
 		workers:      running,
 		status:       r.stored.Status,
+		takenOver:    r.stored.TakenOverBy() != "",
 		javaNames:    r.stored.JavaNames(),
 		javaStatuses: r.stored.JavaStatuses(),
 	}

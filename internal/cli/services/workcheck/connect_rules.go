@@ -24,6 +24,7 @@ type connectCluster struct {
 	connectors []store.Connector
 	workers    workers
 	status     func(store.Unit) store.Status
+	takenOver  bool // from Kafka Connect
 
 	// These describe the connectors that a Java cluster runs for the workers.
 	javaNames    map[string]store.JavaName
@@ -54,7 +55,10 @@ func (c connectCluster) findings(now time.Time) (found []finding) {
 func (c connectCluster) withoutWorker(name string) finding {
 	const cause = "no Connect worker is running, so it copies nothing"
 	f := working(condition.Connector, name)
-	orDelete := "; if its connectors are no longer needed, delete topic " + c.topic
+	otherwise := "; if its connectors are no longer needed, delete topic " + c.topic
+	if c.takenOver {
+		otherwise = ", or start the Java workers that had the topic before"
+	}
 	switch {
 	case c.topic == defaultConfigTopic:
 		return f.failedAfter(restartGrace, cause,
@@ -62,9 +66,9 @@ func (c connectCluster) withoutWorker(name string) finding {
 				"check its log. Meanwhile a database keeps its log for a connector that captures its changes")
 	case isMirrorConfigTopic(c.topic):
 		// Stopping the process is also how a user ends a migration, so this is only a warning.
-		return f.degradedAfter(restartGrace, cause, "start `ottla connect mirror`"+orDelete)
+		return f.degradedAfter(restartGrace, cause, "start `ottla connect mirror`"+otherwise)
 	}
-	return f.failedAfter(restartGrace, cause, "start a worker with config.storage.topic="+c.topic+orDelete)
+	return f.failedAfter(restartGrace, cause, "start a worker with config.storage.topic="+c.topic+otherwise)
 }
 
 // statusOf returns what the REST interface of a worker would report.
@@ -140,8 +144,12 @@ func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, no
 		}
 		return f
 	}
-	return f.failedAfter(handoverGrace, "it is not assigned to a worker, or its worker has not started it",
-		"if that lasts, check the workers' logs")
+	cause := "it is not assigned to a worker, or its worker has not started it"
+	if of.Runtime == connectstatus.Java && state.State == store.Unassigned {
+		cause += "; after a Java worker leaves, Kafka Connect waits for scheduled.rebalance.max.delay.ms, " +
+			"by default 5 minutes"
+	}
+	return f.failedAfter(handoverGrace, cause, "if that lasts, check the workers' logs")
 }
 
 // warningsOf returns what needs attention in a running connector or task.

@@ -63,7 +63,8 @@ func (c connectCluster) judgeUnreported(f finding, record store.JavaName, now ti
 	case now.UnixMilli() < record.ReservedUntil:
 		return f.with(condition.Starting, "it is being created on the Java cluster", "")
 	}
+	// The fix must not be to delete it: a worker of an earlier release would forward that to a live Java cluster.
 	return f.degradedAfter(handoverGrace, unknown+"no worker reports it",
-		"check that the workers are upgraded and have ottla.connect.java.url; if the Java cluster is retired, "+
-			"run `ottla connect delete "+human.ShellWord(f.Name)+"`")
+		"it may be running: see `ottla connect status "+human.ShellWord(f.Name)+"`, "+
+			"and check that the workers are upgraded and have ottla.connect.java.url")
 }

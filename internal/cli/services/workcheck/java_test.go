@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/worker"
@@ -102,6 +103,9 @@ func TestAConnectorOfTheJavaClusterIsReportedThroughItsLife(t *testing.T) {
 
 		java.run("j", "FAILED", "Outer\n\tat A.b(A.java:1)\nCaused by: hunter2 is wrong")
 		c.await(works[0], `task j-0 failed it has failed \(runtime java\): \[hidden\] is wrong .*then run .*`)
+		java.run("j", "UNASSIGNED", "")
+		time.Sleep(handoverGrace)
+		c.await(works[0], "task j-0 failed .* scheduled.rebalance.max.delay.ms.*")
 		java.list.Store("")
 		c.await("connector j failed the Java cluster is unreachable: .*")
 		java.run("j", "RUNNING", "")
@@ -110,7 +114,7 @@ func TestAConnectorOfTheJavaClusterIsReportedThroughItsLife(t *testing.T) {
 		second.kill()
 		c.await("connector j degraded .* no Ottla worker is running .*")
 		c.startWorker("w3", nil)
-		c.await("connector j degraded .* no worker reports it .*")
+		c.await("connector j degraded .* no worker reports it .*it may be running.*java.url.?")
 		c.startWorker("w4", props)
 		c.await(works...)
 		java.list.Store("{}")
@@ -133,5 +137,37 @@ func TestAConnectorInBothRuntimesIsReported(t *testing.T) {
 		w.put("/connectors/in/stop", "")
 		c.produce(defaultConfigTopic, "java-connector-in", `{"type":"source","move":{"to":"java","state":"STARTED"}}`)
 		c.await("connector in degraded its move to the runtime java is incomplete .*")
+	})
+}
+
+func TestTheJavaClusterIsReachableIfOneWorkerReachesIt(t *testing.T) {
+	broken := startFakeJava(t)
+	intact := startFakeJava(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := startWatched(t, 1, nil)
+		broken.run("j", "RUNNING", "")
+		intact.run("j", "RUNNING", "")
+		c.startWorker("w1", map[string]string{worker.JavaPrefix + "url": broken.url})
+		c.await("connector j working", "task j-0 working")
+		c.startWorker("w2", map[string]string{worker.JavaPrefix + "url": intact.url})
+		broken.list.Store("")
+		c.staysClean(namedWithin)
+
+		written := c.endOffsets("connect-status")
+		c.staysClean(namedWithin)
+		if now := c.endOffsets("connect-status"); now != written {
+			t.Errorf("the workers have overwritten each other %d times", now-written)
+		}
+	})
+}
+
+func TestATakeoverLeavesTheTopicToJava(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startWatched(t, 1, nil)
+		c.createCompacted("etl", "connector-j", storedConfig, "session-key", "{}", "ottla-takeover", `{"group":"g"}`)
+		c.await("connector j@etl failed .*=etl, or start the Java workers .*")
+		tombstone := &kgo.Record{Topic: "etl", Key: []byte("ottla-takeover")}
+		c.check(c.Client().ProduceSync(c.Context(), tombstone).FirstErr())
+		c.await()
 	})
 }
