@@ -35,19 +35,45 @@ func (c *cluster) endpoint(url, variable string) Endpoint {
 }
 
 // ClusterFlags adds --bootstrap-server and --profile to a command that needs only a REST interface, and has its own
-// --command-config. Such a command is for a cluster only if a flag, a variable, a profile or that file names one.
-func ClusterFlags(cmd *cobra.Command, commandConfig *string) WithCluster {
-	c := &cluster{timeout: defaultTimeout}
+// --command-config. Such a command must work without access to the brokers, and its environment may be meant for other
+// commands. So the only error of the result is an ErrDefaultAddress for a cluster that one of the two flags names.
+func ClusterFlags(cmd *cobra.Command, commandConfig *string, timeout *time.Duration) WithCluster {
+	c := &cluster{}
 	c.selectionFlags(cmd)
 	c.stderr = nil // the file need not have been written for a Kafka client
 	isSet := c.isSet
 	c.isSet = func(flag string) bool { return isSet(flag) || cmd.Flags().Changed(flag) }
 	return func(ctx context.Context, f func(context.Context, *kgo.Client) error) error {
 		c.config = *commandConfig
-		file, err := c.resolve()
-		if err != nil || !file.named {
+		c.timeout = *timeout
+		err := c.withNamed(ctx, f)
+		isMismatch := errors.Is(err, ErrDefaultAddress)
+		byFlag := c.changed("bootstrap-server") || c.changed("profile")
+		switch {
+		case isMismatch && byFlag:
 			return err
+		case isMismatch:
+			warning(cmd.ErrOrStderr(), "%v", err)
+		case err != nil && byFlag:
+			warning(cmd.ErrOrStderr(), "using the default address without checking its cluster: %v", err)
 		}
-		return c.withClient(ctx, f)
+		return nil
 	}
+}
+
+// withNamed calls f if a flag, a variable, a profile or a file names a cluster. Unlike withClient, it spends no time
+// on diagnosing an error.
+func (c *cluster) withNamed(ctx context.Context, f func(context.Context, *kgo.Client) error) error {
+	file, err := c.resolve()
+	if err != nil || !file.named {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	client, err := c.client()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	return f(ctx, client)
 }

@@ -64,6 +64,7 @@ type rest struct {
 	timeout           time.Duration
 	peer              peer
 	cluster           cli.WithCluster // may be nil
+	clusterTimeout    time.Duration   // for a cluster from clusterFlags
 	checked           atomic.Bool     // checkDefault has accepted the server
 
 	// These are set by open.
@@ -94,7 +95,8 @@ func restFlags(cmd *cobra.Command) *rest {
 }
 
 func (c *rest) clusterFlags(cmd *cobra.Command) {
-	c.cluster = cli.ClusterFlags(cmd, &c.config)
+	c.clusterTimeout = optionalClusterTimeout
+	c.cluster = cli.ClusterFlags(cmd, &c.config, &c.clusterTimeout)
 	cmd.Flags().StringVar(
 		&c.config,
 		"command-config",

@@ -2,8 +2,10 @@ package services
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,6 +19,9 @@ import (
 // would change the other cluster's connectors, or decode records with other schemas that have the same IDs.
 
 const registryIdentityPath = "/v1/metadata/id"
+
+// optionalClusterTimeout limits the check in a command that does not otherwise need the brokers.
+const optionalClusterTimeout = 2 * time.Second
 
 // serviceIdentity is how a worker or a registry names its cluster.
 type serviceIdentity struct {
@@ -48,48 +53,65 @@ func (c *rest) checkDefault(ctx context.Context) (response, error) {
 	if r.status == 0 || r.status == http.StatusServiceUnavailable {
 		return r, err
 	}
-	if id := identity.cluster(); id != "" {
-		err := c.cluster(ctx, func(ctx context.Context, cl *kgo.Client) error { return c.peer.suits(ctx, cl, id) })
-		if err != nil {
-			// The cause is not wrapped, so that no caller replaces the message with that of a network error.
-			return response{}, fmt.Errorf("%w: the %s at %s belongs to cluster %s: %s\n"+
-				"Select a %[2]s with %[6]s or %[7]s; a node prints its addresses when it starts",
-				cli.ErrDefaultAddress, c.peer.name, c.peer.address, output.Escape(id), err.Error(),
-				c.peer.flag, c.peer.variable)
-		}
+	owner := identity.cluster()
+	if owner == "" {
+		isDefinitive := err == nil || r.status == http.StatusNotFound || r.status == http.StatusForbidden
+		c.checked.Store(isDefinitive)
+		return r, nil
+	}
+	err = c.cluster(ctx, func(ctx context.Context, cl *kgo.Client) error { return c.peer.suits(ctx, cl, owner) })
+	switch {
+	case errors.Is(err, cli.ErrDefaultAddress):
+		return response{}, err
+	case err != nil: // only from a command that cannot work without its cluster
+		// The cause is not wrapped, so that no caller replaces the message with that of a network error.
+		return response{}, c.peer.unsuitable(owner, err.Error())
 	}
 	c.checked.Store(true)
 	return r, nil
 }
 
-// suits returns an error unless the cluster of cl may use a server that belongs to the cluster with the ID owner.
+// unsuitable returns a cli.ErrDefaultAddress whose text also serves as a warning.
+func (p peer) unsuitable(owner, reason string) error {
+	return admin.WithMessage(cli.ErrDefaultAddress, fmt.Sprintf(
+		"the %s at the default address %s belongs to cluster %s: %s\n"+
+			"Select a %[1]s with %[5]s or %[6]s; a node prints its addresses when it starts",
+		p.name, p.address, output.Escape(owner), reason, p.flag, p.variable))
+}
+
+// suits returns a cli.ErrDefaultAddress if the cluster of cl must not use a server of the cluster with the ID owner,
+// and another error if that is not known.
 func (p peer) suits(ctx context.Context, cl *kgo.Client, owner string) error {
 	own, err := admin.Retry(ctx, func() (kadm.Metadata, error) { return kadm.NewClient(cl).BrokerMetadata(ctx) })
 	if err != nil {
 		return fmt.Errorf("cannot read the ID of this command's cluster: %w", err)
 	}
-	if own.Cluster == owner {
+	if own.Cluster == owner || own.Cluster == "" {
 		return nil
 	}
-	mismatch := fmt.Errorf("this command is for cluster %s", output.Escape(own.Cluster))
+	mismatch := "this command is for cluster " + output.Escape(own.Cluster)
 	if p.isShared == nil {
-		return mismatch
+		return p.unsuitable(owner, mismatch)
 	}
 	switch isShared, err := p.isShared(ctx, cl); {
 	case err != nil:
-		return fmt.Errorf("%w, which may have its own: %w", mismatch, err)
+		return fmt.Errorf("%s, which may have its own %s: %w", mismatch, p.name, err)
 	case !isShared:
-		return fmt.Errorf("%w, which has its own", mismatch)
+		return p.unsuitable(owner, mismatch+", which has its own")
 	}
 	return nil
 }
 
-// lacksRegistry reports whether a cluster has neither a registry in a node, nor the topic of a separate one. The
-// schemas of its records can then only be in the registry of another cluster.
+// lacksRegistry reports whether a cluster shows neither a registry in a node, nor the topic of a separate one. The
+// schemas of its records are then taken to be in the registry of another cluster.
 func lacksRegistry(ctx context.Context, cl *kgo.Client) (bool, error) {
-	inNode, err := admin.New(cl, admin.Options{}).HasService(ctx, registryKind().name)
-	if inNode || err != nil {
-		return false, err
+	var options admin.Options
+	if deadline, limited := ctx.Deadline(); limited {
+		options.Timeout = time.Until(deadline) / 2 // a silent broker must leave time for the topics
+	}
+	// This fails without Describe on the cluster, or if a broker is down. The topics then decide.
+	if inNode, _ := admin.New(cl, options).HasService(ctx, registryKind().name); inNode {
+		return false, nil
 	}
 	topics, err := kadm.NewClient(cl).ListTopics(ctx)
 	if err != nil {

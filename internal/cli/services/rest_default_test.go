@@ -5,12 +5,18 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/ottlatest"
 )
 
 func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
@@ -29,6 +35,7 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 		cmd.SetContext(t.Context())
 		c := client(cmd)
 		c.peer.address = address
+		c.clusterTimeout = wait.Limit
 		noError(t, cmd.ParseFlags(args))
 		if _, err := c.do(t.Context(), http.MethodGet, "/", nil, nil); !errors.Is(err, want) {
 			t.Errorf("the %s with %v: got %v, want %v", c.peer.name, args, err, want)
@@ -56,4 +63,63 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 	}))
 	defer confluent.Close()
 	expect(nil, consume, confluent.URL, toSecond)
+}
+
+func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {
+	denyAll := ottlatest.Property("authorizer.class.name", config.StandardAuthorizer)
+	broker := ottlatest.NewCluster(t, denyAll).Bootstrap()[0]
+	down := testbed.FreeAddr(t)
+	var failing atomic.Bool
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if failing.Load() {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		_, _ = io.WriteString(w, `{"id":"other","scope":{"clusters":{"kafka-cluster":"other"}}}`)
+	}))
+	defer other.Close()
+
+	var stderr strings.Builder
+	command := func(client func(*cobra.Command) *rest, args ...string) *rest {
+		cmd := &cobra.Command{}
+		cmd.SetContext(t.Context())
+		cmd.SetErr(&stderr)
+		c := client(cmd)
+		c.peer.address = other.URL
+		noError(t, cmd.ParseFlags(args))
+		return c
+	}
+	patient := func(cmd *cobra.Command) *rest {
+		c := restFlags(cmd)
+		c.clusterTimeout = wait.Limit
+		return c
+	}
+	expect := func(c *rest, want error, warning string) {
+		t.Helper()
+		stderr.Reset()
+		_, err := c.checkDefault(t.Context())
+		printed := stderr.String()
+		if !errors.Is(err, want) || !strings.Contains(printed, warning) || warning == "" && printed != "" {
+			t.Errorf("got %v and the warning %q, want %v and %q", err, printed, want, warning)
+		}
+	}
+
+	expect(command(restFlags, "-b", down), nil, "without checking")
+	t.Setenv("OTTLA_BOOTSTRAP_SERVER", down)
+	expect(command(restFlags), nil, "")
+	t.Setenv("OTTLA_BOOTSTRAP_SERVER", broker)
+	expect(command(patient), nil, "belongs to cluster other")
+
+	c := command(patient, "-b", broker)
+	failing.Store(true)
+	expect(c, nil, "")
+	failing.Store(false)
+	expect(c, cli.ErrDefaultAddress, "")
+
+	consume := func(cmd *cobra.Command) *rest {
+		return registryClient(cli.ConnectionFlags(cmd).Endpoint("", registryURLEnv))
+	}
+	expect(command(consume), nil, "")
+
+	t.Setenv("OTTLA_PROFILE", "no-such-profile")
+	expect(command(restFlags), nil, "")
 }
