@@ -15,7 +15,10 @@ type collector struct {
 	runners                func() []*runner
 	connector, task, gauge *prometheus.Desc
 	values                 []taskMetric
+	kafka                  kafkaMetrics
 }
+
+type sendMetric func(desc *prometheus.Desc, kind prometheus.ValueType, v float64, labels ...string)
 
 type taskMetric struct {
 	desc  *prometheus.Desc
@@ -50,6 +53,7 @@ func newCollector(runners func() []*runner) *collector {
 
 	return &collector{
 		runners: runners,
+		kafka:   newKafkaMetrics(),
 		connector: prometheus.NewDesc("ottla_connect_connector_state",
 			"1 for the current state of a connector.", []string{"connector", "state"}, nil),
 		task:  desc("state", "1 for the current state of a task.", "state"),
@@ -100,6 +104,8 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.connector
 	ch <- c.task
 	ch <- c.gauge
+	ch <- c.kafka.status
+	ch <- c.kafka.failedTasks
 	for _, m := range c.values {
 		ch <- m.desc
 	}
@@ -112,7 +118,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 
-	for _, r := range c.runners() {
+	runners := c.runners()
+	c.kafka.collect(runners, send)
+	for _, r := range runners {
 		s := r.status()
 		name := r.unit.Connector
 		task := strconv.Itoa(r.unit.Task)

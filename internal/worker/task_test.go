@@ -57,7 +57,8 @@ func TestABadRecordFailsTheTaskUntilItIsTolerated(t *testing.T) {
 	contains(t, task.Trace, "in-0 at offset 1", "VALUE_CONVERTER")
 	equal(t, []any{task.Details.FailedRecord, *task.Details.Lag}, []any{"in-0 at offset 1", 3})
 	wait.For(t, "the metrics show the failure", func() error {
-		if metric(t, metrics, "ottla_connect_task_state", "failed") != 1 {
+		if metric(t, metrics, "ottla_connect_task_state", "failed") != 1 ||
+			metric(t, metrics, "kafka_connect_worker_connector_failed_task_count", "c") != 1 {
 			return errors.New("they do not")
 		}
 		return nil
@@ -92,6 +93,8 @@ func TestABadRecordFailsTheTaskUntilItIsTolerated(t *testing.T) {
 	awaitBody(t, w.URL, "/connectors/c/offsets", `{"kafka_offset":4}`)
 	equal(t, metric(t, metrics, "ottla_connect_task_dead_letters_total", "c"), 2)
 	equal(t, metric(t, metrics, "ottla_connect_task_records_total", "c"), 1)
+	equal(t, metric(t, metrics, "kafka_connect_worker_connector_failed_task_count", "c"), 0)
+	equal(t, metric(t, metrics, "kafka_connect_connector_status", "running"), 1)
 }
 
 func metric(t *testing.T, registry *prometheus.Registry, name, label string) float64 {

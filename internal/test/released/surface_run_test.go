@@ -405,7 +405,7 @@ func (p *product) metrics(url string, inSource []string) {
 				break
 			}
 			check(p.t, err)
-			if name := family.GetName(); strings.HasPrefix(name, "ottla_") {
+			if name := family.GetName(); strings.HasPrefix(name, "ottla_") || slices.Contains(inSource, name) {
 				served = append(served, name)
 				p.found.add("metric %s %s", name, strings.ToLower(family.GetType().String()))
 				for _, label := range family.GetMetric()[0].GetLabel() {
