@@ -68,7 +68,11 @@ func read(r *web.Request) (state, error) {
 		wait   = 40 * time.Millisecond
 	)
 	load := func(ctx context.Context) (s state, _ error) {
-		c, err := r.Admin.DescribeCluster(ctx)
+		a, err := r.SeparateAdmin("controller")
+		if err != nil {
+			return s, err
+		}
+		c, err := a.DescribeCluster(ctx)
 		if err == nil {
 			s.Status = c.Status()
 			s.remaining, s.stuck = c.Remaining()

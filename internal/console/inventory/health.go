@@ -11,11 +11,18 @@ import (
 // NodeProblems returns the problems of single nodes, such as a full disk, by node ID. It does not
 // hold up the page: the error is web.ErrPending until they are known.
 func NodeProblems(r *web.Request) (map[int32][]admin.Problem, error) {
-	const (
-		maxAge = 5 * time.Second
-		wait   = 20 * time.Millisecond
-	)
+	const wait = 20 * time.Millisecond
+	return NodeProblemsWithin(r, wait)
+}
+
+// NodeProblemsWithin is NodeProblems for a caller that can wait longer.
+func NodeProblemsWithin(r *web.Request, wait time.Duration) (map[int32][]admin.Problem, error) {
+	const maxAge = 5 * time.Second
 	return web.Soon(r, "node problems", maxAge, wait, func(ctx context.Context) (map[int32][]admin.Problem, error) {
-		return r.Admin.InspectNodes(ctx)
+		a, err := r.SeparateAdmin("nodes")
+		if err != nil {
+			return nil, err
+		}
+		return a.InspectNodes(ctx)
 	})
 }

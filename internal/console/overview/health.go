@@ -40,13 +40,17 @@ func diagnose(r *web.Request) (diagnosis, error) {
 		wait   = 20 * time.Millisecond
 	)
 	load := func(ctx context.Context) (d diagnosis, err error) {
-		c, err := r.Admin.InspectCluster(ctx)
+		a, err := r.SeparateAdmin("controller")
+		if err != nil {
+			return d, err
+		}
+		c, err := a.InspectCluster(ctx)
 		if err != nil {
 			return d, err
 		}
 		d.moves = c.Status().Moves
 		d.parts = c.PartList()
-		d.problems, err = r.Admin.Diagnose(ctx, c, sampleInterval)
+		d.problems, err = a.Diagnose(ctx, c, sampleInterval)
 		d.problems = append(d.problems, failedConnectors(ctx, r.Connect(), d.parts)...)
 
 		// "bad" sorts before "warn".
@@ -150,7 +154,7 @@ func partTable(r *web.Request, parts []condition.Entry) ui.Node {
 }
 
 // sentence states the cluster's health. It says "Healthy" only if all checks have run; err is that
-// of diagnose.
+// of diagnose. The metadata alone is no sign of health: without an active controller, it lists dead brokers as live.
 func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 	live := ui.Count(brokers, "broker is", "brokers are") + " live"
 	state := func(tone ui.Tone, word, rest string) ui.Node {
@@ -174,17 +178,15 @@ func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 			ui.Count(n.underReplicated, "partition is", "partitions are")+" under-replicated, and "+live+".",
 		)
 	case admin.AnyBad(d.problems):
-		return state(
-			ui.Bad,
-			"Needs attention:",
-			live+" and all replicas are in sync, but the checks have "+
-				ui.Count(len(d.problems), "finding", "findings")+".",
-		)
+		return state(ui.Bad, "Needs attention:",
+			"the checks have "+ui.Count(len(d.problems), "finding", "findings")+".")
 	case len(d.problems) > 0:
 		return state(ui.Warn, "Working, with "+ui.Count(len(d.problems), "warning", "warnings")+":",
 			live+" and all replicas are in sync.")
 	case errors.Is(err, web.ErrPending):
-		return state(ui.Good, "Online:", live+" and all replicas are in sync; further checks are running.")
+		return state(ui.Neutral, "Checking:", "a broker responds; further checks are running.")
+	case err != nil && web.Status(err) != http.StatusForbidden:
+		return state(ui.Warn, "Unknown:", "a broker responds, but the checks could not finish.")
 	case err != nil:
 		return state(ui.Good, "Online:", live+", and the topics that you may describe are in sync.")
 	}

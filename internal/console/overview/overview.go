@@ -22,6 +22,8 @@ const (
 	listedMoves = 20
 	// fullDisk is the used fraction from which a disk is shown as a warning.
 	fullDisk = 0.9
+	// badgeWait is how long the badge, which loads after its page, waits for the reports of the nodes.
+	badgeWait = time.Second
 )
 
 // Section returns the overview.
@@ -53,7 +55,7 @@ func badge(r *web.Request) (ui.Node, error) {
 		return ui.Link("/", ui.Badge(ui.Bad, "Unreachable").Add(ui.A("title", err.Error()))), nil
 	}
 	b := ui.Badge(ui.Good, "Online")
-	nodes, _ := inventory.NodeProblems(r) // none until they are known
+	nodes, err := inventory.NodeProblemsWithin(r, badgeWait)
 	failing := 0
 	for _, problems := range nodes {
 		if admin.AnyBad(problems) {
@@ -67,6 +69,10 @@ func badge(r *web.Request) (ui.Node, error) {
 		b = ui.Badge(ui.Bad, ui.Count(failing, "node", "nodes")+" failing")
 	case n.underReplicated > 0:
 		b = ui.Badge(ui.Warn, ui.Int(n.underReplicated)+" under-replicated")
+	case errors.Is(err, web.ErrPending):
+		b = ui.Badge(ui.Neutral, "Checking")
+	case err != nil:
+		b = ui.Badge(ui.Warn, "Unknown").Add(ui.A("title", err.Error()))
 	}
 	return ui.Link("/", b), nil
 }

@@ -1,0 +1,33 @@
+package overview
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+)
+
+func TestTheMetadataAloneIsNoSignOfHealth(t *testing.T) {
+	for word, c := range map[string]struct {
+		problems []admin.Problem
+		err      error
+		good     bool
+	}{
+		"Healthy":         {good: true},
+		"Online":          {err: kerr.TopicAuthorizationFailed, good: true},
+		"Checking":        {err: web.ErrPending},
+		"Unknown":         {err: context.DeadlineExceeded},
+		"Needs attention": {problems: []admin.Problem{{Level: admin.Bad}}, err: web.ErrPending},
+	} {
+		got := string(ui.Render(sentence(3, totals{}, diagnosis{problems: c.problems}, c.err), ""))
+		reassures := strings.Contains(got, string(ui.Good)) || strings.Contains(got, "are live")
+		if !strings.Contains(got, word) || reassures != c.good {
+			t.Errorf("%s: %s", word, got)
+		}
+	}
+}
