@@ -96,6 +96,10 @@ func (f *Failover) Dial(ctx context.Context, network, addr string) (net.Conn, er
 		return nil, &errclass.DownError{Err: &net.OpError{Op: "dial", Net: network, Err: errSilent}}
 	}
 	conn, err := f.dial(ctx, network, addr)
+	if errclass.Untrusted(err) && f.anotherResponds(ctx, addr) {
+		// franz-go tries another broker only after a *net.OpError.
+		return nil, &errclass.DownError{Err: &net.OpError{Op: "dial", Net: network, Err: err}}
+	}
 	if err != nil {
 		// The name of a stopped container does not resolve. In an advertised address that is usually a mistake.
 		down := errclass.Disconnected(err) || errors.As(err, new(*net.DNSError)) && slices.Contains(f.servers, addr)

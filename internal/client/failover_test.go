@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -59,7 +60,12 @@ func withServers(t *testing.T, test func(t *testing.T, dial Dial)) {
 				}
 			}()
 		}
-		test(t, network.Dialer("client"))
+		test(t, func(ctx context.Context, kind, addr string) (net.Conn, error) {
+			if addr == "untrusted:1" {
+				return nil, &tls.CertificateVerificationError{Err: errors.New("unknown authority")}
+			}
+			return network.Dialer("client")(ctx, kind, addr)
+		})
 		time.Sleep(2 * checkTimeout)
 	})
 }
@@ -93,6 +99,8 @@ func TestABrokerIsDownOnlyIfAnotherResponds(t *testing.T) {
 		{addr: "refusing:1", servers: []string{"refusing:1"}},
 		{addr: "closing:1", servers: []string{"closing:1", "refusing:1"}},
 		{addr: "silent:1", servers: []string{"silent:1", "refusing:1"}},
+		{addr: "untrusted:1", servers: []string{"up:1"}, down: true},
+		{addr: "untrusted:1", servers: []string{"untrusted:1", "refusing:1"}},
 		{addr: "up:1", servers: []string{"up:1", "up:2"}}, // it rejects the client
 	} {
 		withServers(t, func(t *testing.T, dial Dial) {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 )
 
@@ -90,8 +91,13 @@ func (s *Cluster) silentBroker(b Broker, err error) []Problem {
 	default:
 		what = fmt.Sprintf("%s: %v", what, err)
 	}
+	if errclass.Untrusted(err) {
+		return []Problem{{Bad, what, fixUntrusted}}
+	}
 	return []Problem{{Bad, what, fixSilent}}
 }
+
+const fixUntrusted = "replace the broker's certificate, or add its CA to this client's truststore"
 
 const fixSilent = "check the broker's process, disk and log, and the network between this machine and it"
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -109,6 +110,11 @@ func (s *Cluster) partObstacles(id int32) (out []Problem) {
 	stopping := s.node(id)
 	for _, p := range stopping.partProblems(func(p condition.Part) bool { return p.BlocksStart }) {
 		out = append(out, Problem{Bad, p.What + "; the node would not start again", p.Fix})
+	}
+	// Such a node still replicates on its open connections, but its report is out of reach.
+	if errclass.Untrusted(stopping.err) && !stopping.fenced {
+		what := fmt.Sprintf("%s may be unable to rejoin the cluster: %v", stopping.name(), stopping.err)
+		out = append(out, Problem{Bad, what, fixUntrusted})
 	}
 
 	isDown := func(p condition.Part) bool { return p.Essential && p.State == condition.Failed }

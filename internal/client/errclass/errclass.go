@@ -6,11 +6,12 @@
 //   - Repeat the request: Retriable, RetriableFetch, RetriableTransaction, Transient, Disconnected, BrokerDown and
 //     Unlisted.
 //   - Start again with a new epoch or generation: Superseded, Fenced, Abortable, LostMembership and Rejoinable.
-//   - Give up: Denied, Forbidden, Permanent and Unsupported.
+//   - Give up: Denied, Forbidden, Permanent, Untrusted and Unsupported.
 package errclass
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -58,6 +59,9 @@ func Disconnected(err error) bool {
 	closed := Is(err, io.EOF, io.ErrUnexpectedEOF) || errors.As(err, new(*kgo.ErrFirstReadEOF))
 	return closed || errors.As(err, new(*net.OpError)) && !errors.As(err, new(*net.DNSError))
 }
+
+// Untrusted reports whether the client has rejected a broker's certificate.
+func Untrusted(err error) bool { return errors.As(err, new(*tls.CertificateVerificationError)) }
 
 // A DownError is the failure of a connection to one broker, while another broker of the cluster responds.
 type DownError struct{ Err error }
