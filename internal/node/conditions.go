@@ -144,7 +144,7 @@ func (r reporter) Report() condition.Report {
 		report.MetadataOffset = int64(r.n.Image().Offset())
 		report.MetadataBlocked = len(r.n.dirConditions(r.n.meta)) > 0
 		report.NotReady = r.n.whyNotReady(r.n.http, parts) != ""
-		report.OutOfSync = !report.NotReady && r.n.whyOutOfSync(report.Conditions) != ""
+		report.OutOfSync = !report.NotReady && r.n.whyNoTakeover(report.Conditions) != ""
 	}
 	return report
 }

@@ -82,12 +82,13 @@ func (n *Node) WatchListener(socket net.Listener, w Watch) net.Listener {
 // WatchCertificates makes the node report certificates that were not passed to WatchListener, for example because
 // they are loaded later. A later call with the same name replaces them.
 func (n *Node) WatchCertificates(name string, store *cert.Store) {
-	n.watchCertificatesOf(name, store, false)
+	n.partSources.set(condition.Certificate, name, func() []condition.Part { return store.Parts(time.Now()) })
 }
 
-func (n *Node) watchCertificatesOf(name string, store *cert.Store, essential bool) {
+// watchKafkaCertificates is WatchCertificates for a Kafka listener.
+func (n *Node) watchKafkaCertificates(name string, store *cert.Store) {
 	n.partSources.set(condition.Certificate, name, func() []condition.Part {
-		return markEssential(store.Parts(time.Now()), essential)
+		return markEssential(store.PartsFor(n.peersOn(name), time.Now()), true)
 	})
 }
 

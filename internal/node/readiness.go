@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -100,7 +101,18 @@ func (n *Node) whyNotReady(h *httpServer, parts []condition.Part) string {
 	return "no listener accepts new clients"
 }
 
-// whyOutOfSync returns why the node could not take over from another, or "". The node must be serving.
+const certificateRejected = "other nodes will reject this node's certificate"
+
+// whyNoTakeover returns why the node could not take over from another, or "". The node must be serving.
+func (n *Node) whyNoTakeover(conditions []condition.Condition) string {
+	why := n.whyOutOfSync(conditions)
+	if why == "" && n.rejectedByPeers() { // it stays in sync only while its connections last
+		return certificateRejected
+	}
+	return why
+}
+
+// whyOutOfSync returns why the node does not keep up with the cluster, or "".
 func (n *Node) whyOutOfSync(conditions []condition.Condition) string {
 	for _, c := range conditions {
 		switch c.Kind {
@@ -137,13 +149,16 @@ type lastBroker struct {
 // Kubernetes has one probe for both routing and disruption budgets. If no broker is in sync, as when all disks are
 // full, one of them therefore passes, so that clients can still connect. The others keep the budget exhausted.
 func (n *Node) whyNoRestart(ctx context.Context, conditions []condition.Condition) string {
-	why := n.whyOutOfSync(conditions)
+	why := n.whyNoTakeover(conditions)
 	if why == "" || n.broker == nil {
 		n.last.is.Store(false)
 		return why
 	}
 	if n.last.asking.CompareAndSwap(false, true) {
-		n.last.is.Store(isLastBroker(int32(n.cfg.Settings.NodeID()), n.askBrokers(ctx)))
+		peers := n.askBrokers(ctx)
+		// Brokers that all reject each other cannot select one, and may still serve clients on another listener.
+		allRejected := why == certificateRejected && rejectsAll(peers)
+		n.last.is.Store(allRejected || isLastBroker(int32(n.cfg.Settings.NodeID()), peers))
 		n.last.asking.Store(false)
 	}
 	if n.last.is.Load() {
@@ -156,6 +171,13 @@ func (n *Node) whyNoRestart(ctx context.Context, conditions []condition.Conditio
 type peerReport struct {
 	condition.Report
 	err error
+}
+
+// rejectsAll reports whether no other broker has responded, and the certificate of at least one is the reason.
+func rejectsAll(peers []peerReport) bool {
+	responded := func(p peerReport) bool { return p.err == nil }
+	untrusted := func(p peerReport) bool { return errors.As(p.err, new(*tls.CertificateVerificationError)) }
+	return !slices.ContainsFunc(peers, responded) && slices.ContainsFunc(peers, untrusted)
 }
 
 // isLastBroker reports whether a broker that is ready but out of sync must pass the check, because no other does.

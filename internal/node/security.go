@@ -96,7 +96,7 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 			return fmt.Errorf("listener %s: %w", name, err)
 		}
 		g.certs = store
-		n.watchCertificatesOf(name, store, true)
+		n.watchKafkaCertificates(name, store)
 		n.warnSkipped(g)
 	}
 	if local && config.UsesSASL(g.protocol) {

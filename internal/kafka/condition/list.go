@@ -17,9 +17,11 @@ func Distinct(parts []Part) (distinct []Part) {
 	for _, p := range parts {
 		key := p
 		key.Essential = false
+		key.BlocksStart = false
 		at, repeated := index[key]
 		if repeated {
 			distinct[at].Essential = distinct[at].Essential || p.Essential
+			distinct[at].BlocksStart = distinct[at].BlocksStart || p.BlocksStart
 			continue
 		}
 		index[key] = len(distinct)

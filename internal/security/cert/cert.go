@@ -43,6 +43,9 @@ type Store struct {
 	current  atomic.Pointer[material]
 	failure  atomic.Pointer[error] // why the inputs last read are not in use; nil if they are
 
+	initial *material // what Open has loaded
+	opened  time.Time
+
 	followed *config.Config // the listener's settings, if the Store refreshes itself
 	log      *slog.Logger   // of those refreshes
 	anyOwner bool           // a new certificate may have any subject and names
@@ -74,6 +77,8 @@ func Open(fs vfs.FS, settings *config.Config, listener string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.initial = s.current.Load()
+	s.opened = time.Now()
 	return s, nil
 }
 
@@ -126,14 +131,17 @@ func (s *Store) next(own *config.Config, in *inputs) (*material, error) {
 	}
 	if old := s.current.Load(); old != nil && !s.anyOwner {
 		if err := sameOwners(own, old.chains, m.chains); err != nil {
-			return nil, ownerError{err}
+			return nil, ownerError{error: err, next: m}
 		}
 	}
 	return m, nil
 }
 
 // ownerError rejects a valid certificate as the replacement of the current one.
-type ownerError struct{ error }
+type ownerError struct {
+	error
+	next *material // what a restart would load
+}
 
 // Server returns the TLS configuration for connections accepted by the listener.
 func (s *Store) Server() *tls.Config {
@@ -345,8 +353,10 @@ func (m *material) clientConfig(base *tls.Config) {
 			for _, c := range state.PeerCertificates[1:] {
 				o.Intermediates.AddCert(c)
 			}
-			_, err := state.PeerCertificates[0].Verify(o)
-			return err
+			if _, err := state.PeerCertificates[0].Verify(o); err != nil {
+				return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+			}
+			return nil
 		}
 	}
 }

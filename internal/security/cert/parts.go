@@ -31,6 +31,7 @@ const (
 	fixClock  = "check the node's clock, or install a certificate that is already valid"
 	fixCA     = "add the CA's successor, and remove this certificate once nothing depends on it"
 	fixReload = "correct the file or the property"
+	fixPeers  = "install a certificate for this node's advertised host, from a CA that is in every node's truststore"
 )
 
 // stored is a certificate with the file or property that holds it.
@@ -42,7 +43,11 @@ type stored struct {
 
 // Parts returns the state of the certificates that connections depend on: those that the listener presents, their
 // issuers, and the CAs of its clients. It never waits long for I/O.
-func (s *Store) Parts(now time.Time) (parts []condition.Part) {
+func (s *Store) Parts(now time.Time) []condition.Part { return s.PartsFor(Peers{}, now) }
+
+// PartsFor is Parts for a listener between nodes. It also verifies the certificates as the peers would: those in use,
+// and those that a restart would load.
+func (s *Store) PartsFor(peers Peers, now time.Time) (parts []condition.Part) {
 	s.catchUp()
 	m := s.current.Load()
 	var listed []*x509.Certificate
@@ -67,10 +72,37 @@ func (s *Store) Parts(now time.Time) (parts []condition.Part) {
 		}
 	}
 
-	if err := s.failure.Load(); err != nil && len(parts) > 0 {
-		parts[0] = withReloadFailure(parts[0], *err)
+	failure := s.failure.Load()
+	if r := s.rejectionBy(peers, m, now); r != nil {
+		at := slices.IndexFunc(parts, func(p condition.Part) bool { return p.State == condition.Failed })
+		if at < 0 { // no period of validity explains it
+			at = max(0, slices.IndexFunc(listed, r.leaf.Equal))
+			parts[at] = withRejection(parts[at], r.err)
+		}
+		parts[at].BlocksStart = failure == nil // otherwise a start loads other files
+	}
+	if failure != nil && len(parts) > 0 {
+		parts[0] = withReloadFailure(parts[0], *failure)
+		parts[0].BlocksStart = s.blocksStart(*failure, peers, now)
 	}
 	return parts
+}
+
+// blocksStart reports whether the files that a reload has failed on would keep the node from rejoining its cluster.
+func (s *Store) blocksStart(failure error, peers Peers, now time.Time) bool {
+	var changed ownerError
+	if errors.As(failure, &changed) { // a start has no previous certificate to compare with
+		return s.rejectionBy(peers, changed.next, now) != nil
+	}
+	return true
+}
+
+func withRejection(p condition.Part, err error) condition.Part {
+	p.State = condition.Failed
+	p.PublicCause = "other nodes will reject it on new connections"
+	p.Cause = fmt.Sprintf("%s: %v (%s)", p.PublicCause, err, p.Detail)
+	p.Fix = fixPeers
+	return p
 }
 
 func withReloadFailure(p condition.Part, err error) condition.Part {
@@ -83,7 +115,6 @@ func withReloadFailure(p condition.Part, err error) condition.Part {
 	p.PublicCause += cause
 	p.Cause += cause + ": " + err.Error()
 	p.Fix = fixReload
-	p.BlocksStart = !errors.As(err, new(ownerError)) // a start has no previous certificate to compare with
 	return p
 }
 
