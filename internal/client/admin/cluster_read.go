@@ -26,7 +26,7 @@ import (
 func (c *Client) DescribeCluster(ctx context.Context) (*Cluster, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	return c.readCluster(ctx, anyBroker{c.cl}, nil)
+	return c.readCluster(ctx, AnyBroker(c.cl), nil)
 }
 
 // readCluster reads the state of the cluster from one source, which is the client or a particular

@@ -89,7 +89,7 @@ func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
 	}
 	// A broker responds in order, so this request must precede those that wait for the active controller.
 	controllers := askControllers(ctx, source)
-	full, err := c.readCluster(ctx, preferring{source, anyBroker{c.cl}}, silentNodes(s.nodes))
+	full, err := c.readCluster(ctx, preferring{source, AnyBroker(c.cl)}, silentNodes(s.nodes))
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (c *Client) InspectNodes(ctx context.Context) (map[int32][]Problem, error) 
 // inspectBrokers returns a Cluster that has only the brokers and their states, and the source from
 // which to read the rest.
 func (c *Client) inspectBrokers(ctx context.Context) (*Cluster, kmsg.Requestor, error) {
-	cl := anyBroker{c.cl}
+	cl := AnyBroker(c.cl)
 	meta, err := hedge(ctx, func(ctx context.Context) (*kmsg.MetadataResponse, error) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{}

@@ -67,7 +67,7 @@ type Cluster struct {
 func Topics(r *web.Request) (*Cluster, error) {
 	roles, _ := web.Soon(r, "inventory/roles", rolesMaxAge, rolesWait, r.Admin.ServiceTopics)
 	return web.Cached(r, "inventory/topics", maxAge, func(ctx context.Context) (*Cluster, error) {
-		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, r.Kafka)
+		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, admin.AnyBroker(r.Kafka))
 		if err != nil {
 			return nil, err
 		}
@@ -134,7 +134,7 @@ func (c *Cluster) Topic(name string) *Topic {
 func Describe(ctx context.Context, cl *kgo.Client, name string) (*Topic, []kmsg.MetadataResponseBroker, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	resp, err := req.RequestWith(ctx, cl)
+	resp, err := req.RequestWith(ctx, admin.AnyBroker(cl))
 	if err != nil {
 		return nil, nil, err
 	}
