@@ -364,10 +364,10 @@ func TestAFailedCatalogKeepsItsKindOfCondition(t *testing.T) {
 		c.Node(1).AddParts(func() []condition.Part {
 			return []condition.Part{{Kind: condition.Service, Name: "iceberg", State: condition.Failed, Cause: "lost"}}
 		})
-		if got := lines(c.inspect().Health()); !slices.Equal(got, []string{"warn: broker 1: service iceberg: lost"}) {
+		if got := lines(c.inspect().Health()); !slices.Equal(got, []string{"bad: broker 1: service iceberg: lost"}) {
 			t.Errorf("health reports %q", got)
 		}
-		const series = `ottla_node_conditions{condition="catalog_unavailable",level="warn"}`
+		const series = `ottla_node_conditions{condition="catalog_unavailable",level="bad"}`
 		if got := metricsOf(c.Node(1)).value(series); got != "1" {
 			t.Errorf("%s is %q", series, got)
 		}

@@ -138,7 +138,7 @@ func Definitions() []Definition {
 		},
 		{
 			Kind:  CatalogUnavailable,
-			Level: Warn, // the node's topics are not affected
+			Level: Bad,
 			Fix: "remove the cause, which `ottla cluster health` shows; " +
 				"until then, Iceberg tables can be neither read nor written through this node",
 		},

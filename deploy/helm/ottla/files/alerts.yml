@@ -64,7 +64,7 @@ groups:
           description: 'Run `ottla cluster backup` to see the cause; a restore loses what was written since the last point.'
       - alert: OttlaCatalogUnavailable
         expr: 'ottla_node_conditions{condition="catalog_unavailable"} > 0'
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: 'the Iceberg catalog of {{ $labels.instance }} is unavailable'
           description: 'Remove the cause, which `ottla cluster health` shows; until then, Iceberg tables can be neither read nor written through this node.'
