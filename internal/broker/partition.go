@@ -113,6 +113,9 @@ type Partition struct {
 	behindSince atomic.Int64
 	caughtUp    atomic.Bool // the follower has reached the high watermark since the node started
 
+	// consumed means that a consumer has fetched since the last call of TakeConsumed.
+	consumed atomic.Bool
+
 	// traffic holds the counts that have not been added to the topic's totals yet.
 	traffic traffic
 

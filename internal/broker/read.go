@@ -71,6 +71,9 @@ func (p *Partition) Read(r Read) (s Slice) {
 	if s.Role, s.Err = p.serve(r); s.Err != nil {
 		return s
 	}
+	if r.Replica < 0 && !p.consumed.Load() { // the load spares concurrent fetches a write
+		p.consumed.Store(true)
+	}
 	follows := r.Replica >= 0 && r.Broker != restoring
 	if follows && (r.Replica == s.Role.Leader || !contains(s.Role.Replicas, r.Replica)) {
 		s.Err = ErrNotLeader
@@ -135,6 +138,9 @@ func (p *Partition) Read(r Read) (s Slice) {
 	}
 	return s
 }
+
+// TakeConsumed reports whether a consumer has fetched from this replica since the last call, even without a result.
+func (p *Partition) TakeConsumed() bool { return p.consumed.Swap(false) }
 
 // outOfRange returns the error of a read outside the log, which spans start to end, or else what it must
 // wait for. Consumers reset their position after a RangeError, so it is returned only if it is certain.

@@ -32,6 +32,17 @@ func (n *Node) HighWatermark(tp model.TopicPartition) (_ model.Offset, found boo
 	return p.High(), true
 }
 
+// Unread reports whether it is certain that no consumer has fetched a partition that this node leads since the last
+// call. It does no I/O.
+func (n *Node) Unread(tp model.TopicPartition) bool {
+	p := n.replicaOf(tp)
+	if p == nil {
+		return false
+	}
+	followersServe := n.broker.Selects() && len(p.Role().Replicas) > 1
+	return !p.TakeConsumed() && !followersServe
+}
+
 // LogStart returns the log start offset of a partition, if this node has an open replica of it. It does no I/O.
 func (n *Node) LogStart(tp model.TopicPartition) (_ model.Offset, found bool) {
 	p := n.replicaOf(tp)

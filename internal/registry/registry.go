@@ -190,8 +190,14 @@ func (r *Registry) Handler() http.Handler { return r.routes() }
 // memory may have the only copy of the schemas.
 func (r *Registry) Failed() <-chan error { return nil }
 
-// Problem returns an error while the registry rejects changes because its topic has lost records. It does no I/O.
-func (r *Registry) Problem() error { return r.store().loss() }
+// Problem returns an error while the registry cannot use its topic, or that has lost records. It does no I/O.
+func (r *Registry) Problem() error {
+	s := r.store()
+	if err := s.loss(); err != nil {
+		return err
+	}
+	return s.follower.Problem()
+}
 
 // Close stops the registry. Requests that wait for the cluster fail.
 func (r *Registry) Close(ctx context.Context) error {

@@ -110,7 +110,13 @@ func followStore(set settings, topic statetopic.Info, options []kgo.Opt, log *sl
 		options:  options,
 		log:      log,
 	}
-	s.follower, err = statetopic.Follow(statetopic.Config{Topic: set.topic, Options: options, Apply: s.apply, Log: log})
+	s.follower, err = statetopic.Follow(statetopic.Config{
+		Topic:   set.topic,
+		Options: options,
+		Apply:   s.apply,
+		Writes:  true,
+		Log:     log,
+	})
 	if err != nil {
 		return nil, err
 	}

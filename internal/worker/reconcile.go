@@ -98,6 +98,10 @@ func (w *Worker) claim() group.Claim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	claim := group.Claim{WorkerID: w.cfg.WorkerID, Topics: map[string]string{}}
+	if err := w.publishing.Err(); err != nil {
+		claim.StatusError = err.Error()
+	}
+	w.claimedOutage = claim.StatusError != ""
 	for _, kind := range []string{"config", "offset", "status"} {
 		claim.Topics[kind] = w.settings.topic(kind).Name
 	}

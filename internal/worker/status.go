@@ -100,10 +100,31 @@ func (w *Worker) statusLoop(ctx context.Context) {
 			periodic = true
 		}
 		limited, cancel := context.WithTimeout(ctx, requestTimeout)
-		if err := w.publishStatuses(limited, periodic); err != nil && ctx.Err() == nil {
+		err := w.publishStatuses(limited, periodic)
+		cancel()
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
 			w.log.Warn("cannot publish the status of tasks", "error", err)
 		}
-		cancel()
+		if periodic { // the other calls leave some differences unwritten, so their success proves nothing
+			w.notePublication(err)
+		}
+	}
+}
+
+// notePublication joins the group again when an outage of the status topic starts or ends. The claim is then the only
+// way for the brokers to learn that the stored statuses are outdated. The tasks keep running.
+func (w *Worker) notePublication(err error) {
+	w.publishing.Note(err)
+	inOutage := w.publishing.Err() != nil
+	w.mu.Lock()
+	claimed := w.claimedOutage
+	generation := w.plan.Generation
+	w.mu.Unlock()
+	if claimed != inOutage {
+		w.member.Rejoin(generation)
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/worker/group"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -85,12 +86,15 @@ type Worker struct {
 	failed     chan error
 	wake       chan struct{} // of the reconcile loop
 	publish    chan struct{} // of the status loop
+	publishing statetopic.Outage
 
 	// mu is taken after the group member's lock, and before those of runners and stores.
 	mu      sync.Mutex
 	plan    group.Plan // the zero Plan while the worker is not a member
 	local   map[store.Unit]*assigned
 	closing bool // Close has started, so reconcile must not start runners
+	// claimedOutage means that the last claim had a StatusError.
+	claimedOutage bool
 }
 
 // Open creates the internal topics if they are missing, reads them, joins the group and starts the
@@ -224,7 +228,8 @@ func (w *Worker) release() {
 // truncated internal topic. The worker has then stopped its tasks, and the caller should close it.
 func (w *Worker) Failed() <-chan error { return w.failed }
 
-// Problem returns an error while the worker is not a member of its group, and therefore runs nothing. It does no I/O.
+// Problem returns an error while the worker is not a member of its group, and therefore runs nothing, or cannot use
+// one of its topics. It does no I/O.
 func (w *Worker) Problem() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -232,7 +237,7 @@ func (w *Worker) Problem() error {
 		return fmt.Errorf("the worker is not a member of group %s, and runs no connectors until it has joined",
 			w.settings.String("group.id"))
 	}
-	return nil
+	return cmp.Or(w.configs.Problem(), w.offsets.Problem(), w.statuses.Problem(), w.publishing.Err())
 }
 
 // Close stops the tasks, which commit their offsets, and leaves the group, so that other workers

@@ -17,6 +17,7 @@ func watchStoredWork(n cli.Node) *workcheck.Watcher {
 		Settings:      n.Running.CurrentSettings,
 		LogStart:      n.Running.LogStart,
 		HighWatermark: n.Running.HighWatermark,
+		Unread:        n.Running.Unread,
 		ClientOptions: selfOptions(n),
 	})
 	n.Running.AddParts(w.Parts)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -19,6 +20,12 @@ func StateGap(gap *statetopic.Gap) Problem {
 		level = Bad
 	}
 	return Problem{Level: level, What: gap.Problem(), Fix: gap.Remedy()}
+}
+
+// StateSpec returns the retention that a service's topic needs, both to keep its records and for the service to start.
+func StateSpec(topic string) statetopic.Spec {
+	startsUncompacted := topic == sqlCatalog || strings.HasPrefix(topic, model.RegistryIDsPrefix)
+	return statetopic.Spec{Name: topic, AllowUnlimited: startsUncompacted}
 }
 
 // InvalidStateTopic is the problem of a topic that cannot keep a state.

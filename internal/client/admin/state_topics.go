@@ -71,7 +71,7 @@ func (s *Cluster) withoutReported(problems []Problem) []Problem {
 }
 
 func (c *Client) stateRetention(ctx context.Context, topic string) []Problem {
-	_, err := statetopic.Check(ctx, c.cl, statetopic.Spec{Name: topic, AllowUnlimited: true})
+	_, err := statetopic.Check(ctx, c.cl, StateSpec(topic))
 	invalid, isInvalid := errors.AsType[*statetopic.InvalidError](err)
 	if !isInvalid { // the cluster's checks report an outage
 		return nil

@@ -4,6 +4,7 @@
 //   - [Prepare] creates the topic and validates it; [Check] only validates it.
 //   - A [Follower] passes each committed record to the state's owner once. [Read] does that up to the present end.
 //   - A [Writer] commits a change only if it was decided on the current state.
+//   - [Follower.Problem] and an [Outage] report to the service's health that it cannot use a topic.
 //
 // # Replicas
 //

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -23,6 +24,8 @@ type Config struct {
 	Options []kgo.Opt
 	// Apply receives the next records of one partition. One goroutine calls it.
 	Apply func([]*kgo.Record)
+	// Writes means that the service must be able to write the topic, which Follower.Problem then covers.
+	Writes bool
 	// MaxWait is as in fetch.Config.
 	MaxWait time.Duration
 	Log     *slog.Logger // may be nil
@@ -41,6 +44,9 @@ type Follower struct {
 	done    chan struct{}
 	err     error // valid once done is closed
 	watcher sync.WaitGroup
+
+	reading, access Outage
+	deniedWriter    atomic.Pointer[Writer] // set while the ACLs deny its transactional ID
 
 	mu         sync.Mutex
 	partitions map[int32]progress // includes fetch.NoPartition while the topic has not been found

@@ -24,6 +24,8 @@ const (
 	markKey = "ottla-state-loss"
 	// verifyInterval is how often a follower checks that the topic still has the records that it has read.
 	verifyInterval = 10 * time.Second
+	// recheckInterval takes its place while the follower has a problem.
+	recheckInterval = 2 * time.Second
 )
 
 // A LostError means that the topic lacks records of the state.
@@ -197,18 +199,20 @@ func (f *Follower) Gap() *Gap {
 	return f.evidence.marks.Gap(f.cfg.Topic, f.evidence.unread)
 }
 
-// watch calls Verify until ctx ends.
+// watch calls inspect until ctx ends.
 func (f *Follower) watch(ctx context.Context) {
 	var logged Gap
 	for {
-		limited, cancel := context.WithTimeout(ctx, verifyInterval)
-		err := f.Verify(limited) // handle logs that the topic cannot be read
-		cancel()
+		err := f.inspect(ctx) // handle logs that the topic cannot be read
 		if gap := f.Gap(); err == nil && gap != nil && *gap != logged {
 			logged = *gap
 			f.log.Warn("a service's topic has lost records", "topic", f.cfg.Topic, "error", gap.String())
 		}
-		if retry.Sleep(ctx, verifyInterval) != nil {
+		pause := verifyInterval
+		if f.Problem() != nil {
+			pause = recheckInterval
+		}
+		if retry.Sleep(ctx, pause) != nil {
 			return
 		}
 	}

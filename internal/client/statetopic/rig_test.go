@@ -227,3 +227,15 @@ func (r *rig) deleteTopic() {
 	_, err := r.Admin().DeleteTopic(r.Context(), r.service.topic)
 	r.must(err)
 }
+
+// allow adds an ACL. The first one of a resource ends the access to all other operations.
+func (r *rig) allow(acl *kadm.ACLBuilder, op kadm.ACLOperation) (repair func()) {
+	acl = acl.Allow("User:ANONYMOUS").AllowHosts("*").Operations(op).ResourcePatternType(kadm.ACLPatternLiteral)
+	_, err := r.Admin().CreateACLs(r.Context(), acl)
+	r.must(err)
+	time.Sleep(time.Second) // until the brokers know it
+	return func() {
+		_, err := r.Admin().DeleteACLs(r.Context(), acl)
+		r.must(err)
+	}
+}

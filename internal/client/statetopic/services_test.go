@@ -35,6 +35,8 @@ type instance struct {
 	// list returns a text that has all names.
 	list  func() (string, error)
 	close func()
+	// problem is what the health of a node shows.
+	problem func() error
 }
 
 func services() []service {
@@ -68,8 +70,9 @@ func openRegistry(r *rig) (instance, error) {
 			_, err := call(h, "POST", "/subjects/"+name+"/versions", body)
 			return err
 		},
-		list:  func() (string, error) { return call(h, "GET", "/subjects", "") },
-		close: func() { opened.Close(context.Background()) },
+		list:    func() (string, error) { return call(h, "GET", "/subjects", "") },
+		problem: opened.Problem,
+		close:   func() { opened.Close(context.Background()) },
 	}, nil
 }
 
@@ -94,7 +97,8 @@ func openConnect(r *rig) (instance, error) {
 			all, _ := configs.All()
 			return fmt.Sprint(all), err
 		},
-		close: configs.Close,
+		problem: configs.Problem,
+		close:   configs.Close,
 	}, nil
 }
 
@@ -135,8 +139,9 @@ func openSQL(r *rig) (instance, error) {
 			_, err := r.sql("CREATE TABLE " + name + " (id int PRIMARY KEY)")
 			return err
 		},
-		list:  func() (string, error) { return r.sql("SHOW TABLES") },
-		close: func() { running.Close(context.Background()) },
+		list:    func() (string, error) { return r.sql("SHOW TABLES") },
+		problem: running.Problem,
+		close:   func() { running.Close(context.Background()) },
 	}, nil
 }
 
@@ -155,8 +160,9 @@ func openIceberg(r *rig) (instance, error) {
 			_, err := call(h, "POST", "/v1/namespaces", `{"namespace": ["`+name+`"]}`)
 			return err
 		},
-		list:  func() (string, error) { return call(h, "GET", "/v1/namespaces", "") },
-		close: func() { started.Close(context.Background()) },
+		list:    func() (string, error) { return call(h, "GET", "/v1/namespaces", "") },
+		problem: started.Problem,
+		close:   func() { started.Close(context.Background()) },
 	}, nil
 }
 

@@ -63,6 +63,7 @@ func (f *Follower) Sync(ctx context.Context, isolation fetch.Isolation) error {
 		}
 		err = f.confirm(ctx, ends)
 		if err == nil {
+			f.reading.Note(nil)
 			return f.Err()
 		}
 		// If records are lost, the follower is about to find that out too, and to stop.

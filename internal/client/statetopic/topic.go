@@ -33,14 +33,6 @@ type InvalidError struct{ Problem, Remedy string }
 
 func (e *InvalidError) Error() string { return e.Problem + "; " + e.Remedy }
 
-// UnsafeRetention returns the error for a topic whose cleanup policy lets retention delete records.
-func UnsafeRetention(topic, policy string) *InvalidError {
-	return &InvalidError{
-		Problem: fmt.Sprintf("cleanup.policy is %s, so retention can delete the state that it holds", policy),
-		Remedy:  fmt.Sprintf("set it to compact with `ottla config set topic %s cleanup.policy=compact`", topic),
-	}
-}
-
 // Spec describes a topic.
 type Spec struct {
 	Name string
@@ -66,6 +58,22 @@ type Spec struct {
 	Log *slog.Logger // may be nil
 	// Waiting, unless it is nil, receives the reason while the creation waits for brokers.
 	Waiting func(error)
+}
+
+// CheckPolicy returns an error unless the service accepts a cleanup.policy. unlimited means that retention.ms and
+// retention.bytes are both negative.
+func (s Spec) CheckPolicy(policy string, unlimited bool) *InvalidError {
+	if s.AnyPolicy || !strings.Contains(policy, "delete") || s.AllowUnlimited && unlimited {
+		return nil
+	}
+	effect := "retention can delete the state that it holds"
+	if unlimited {
+		effect = "its service rejects it when it starts, even with unlimited retention"
+	}
+	return &InvalidError{
+		Problem: fmt.Sprintf("cleanup.policy is %s, so %s", policy, effect),
+		Remedy:  fmt.Sprintf("set it to compact with `ottla config set topic %s cleanup.policy=compact`", s.Name),
+	}
 }
 
 // Info describes an existing topic and its cluster.
@@ -267,13 +275,12 @@ func checkRetention(ctx context.Context, cl *kgo.Client, spec Spec) error {
 	if err != nil {
 		return err
 	}
-	policy := configs["cleanup.policy"]
 	isUnlimited := func(name string) bool { return strings.HasPrefix(configs[name], "-") }
-	keepsAll := spec.AllowUnlimited && isUnlimited("retention.ms") && isUnlimited("retention.bytes")
-	if !strings.Contains(policy, "delete") || keepsAll {
-		return nil
+	unlimited := isUnlimited("retention.ms") && isUnlimited("retention.bytes")
+	if invalid := spec.CheckPolicy(configs["cleanup.policy"], unlimited); invalid != nil {
+		return invalid
 	}
-	return UnsafeRetention(spec.Name, policy)
+	return nil
 }
 
 // valuesOf returns the configs of the one resource that was described.

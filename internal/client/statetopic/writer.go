@@ -77,6 +77,7 @@ func (w *Writer) Update(ctx context.Context, decide Decision) error {
 	c := change{decide: decide}
 	err := Retry(ctx, func() error {
 		err := w.attempt(ctx, &c)
+		w.noteAttempt(err)
 		if err != nil {
 			w.drop() // after an error, the client could take the ID back without reading again
 		}
@@ -255,11 +256,16 @@ func producerOptions() []kgo.Opt {
 func Produce(ctx context.Context, producer *kgo.Client, records ...*kgo.Record) error {
 	for _, result := range producer.ProduceSync(ctx, records...) {
 		if result.Err != nil {
-			use := client.Use{Operation: "Write", Topic: result.Record.Topic}
-			return fmt.Errorf("cannot write to topic %s: %w", use.Topic, use.Explain(result.Err))
+			return ExplainWrite(result.Record.Topic, result.Err)
 		}
 	}
 	return nil
+}
+
+// ExplainWrite adds the topic and the remedy to an error of writing.
+func ExplainWrite(topic string, err error) error {
+	use := client.Use{Operation: "Write", Topic: topic}
+	return fmt.Errorf("cannot write to topic %s: %w", topic, use.Explain(err))
 }
 
 // Connect returns a new client with additional options.

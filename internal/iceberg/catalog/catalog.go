@@ -199,8 +199,11 @@ func (c *Catalog) Check(ctx context.Context) error {
 	if err == nil {
 		err = s.verify(limited)
 		if isLoss(err) && c.abandon(limited, s, err) == nil {
-			_, err = c.open(limited)
+			s, err = c.open(limited)
 		}
+	}
+	if err == nil {
+		err = s.store.follower.Problem()
 	}
 	err = unavailable(err)
 	if ctx.Err() != nil {

@@ -69,6 +69,7 @@ func openStore(cfg Config) (_ *store, err error) {
 		Topic:   topic,
 		Options: clientOptions(cfg),
 		Apply:   s.apply,
+		Writes:  true,
 		Log:     cfg.Log,
 	})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -20,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -60,6 +62,7 @@ type Runner struct {
 	wake   chan struct{} // requests a report
 
 	functions func() function.Index // builds it for the first query
+	reporting statetopic.Outage
 
 	mu      sync.Mutex
 	queries map[string]*query // by their keys in the catalog, until they have stopped
@@ -109,12 +112,12 @@ func (r *Runner) connect(more ...kgo.Opt) (*kgo.Client, error) {
 	}, more)...)
 }
 
-// Problem returns why the last attempt to read the catalog has failed, or nil. It does no I/O.
+// Problem returns why the runner cannot read the catalog or write its reports, or nil. It does no I/O.
 func (r *Runner) Problem() error {
 	if _, _, err := r.snapshot(); err != nil {
 		return fmt.Errorf("cannot read the queries in topic %s: %w", catalog.Topic, err)
 	}
-	return nil
+	return r.reporting.Err()
 }
 
 // Close stops the queries after a last commit, so that other runners take their tasks at once.
@@ -229,14 +232,45 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 		sent = time.Now()
 		last = report
 		if err == nil {
-			err = r.produce(ctx, id, data)
+			err = r.sendReport(ctx, id, data)
 		}
+		r.reporting.Note(err)
 		if err != nil && !failing && ctx.Err() == nil {
 			r.cfg.Log.Warn("cannot write the runner's status, so SHOW QUERIES does not show it",
 				"topic", catalog.ReportTopic, "error", err)
 		}
 		failing = err != nil
 	}
+}
+
+// sendReport writes a report. After a failure, it prepares the topic for the next one.
+func (r *Runner) sendReport(ctx context.Context, id, report []byte) error {
+	err := r.produce(ctx, id, report)
+	if err == nil {
+		return nil
+	}
+	if err := r.restoreReportTopic(ctx); err != nil {
+		return err
+	}
+	return statetopic.ExplainWrite(catalog.ReportTopic, err)
+}
+
+// restoreReportTopic creates the topic of the reports if it has been deleted. It held nothing that lasts.
+func (r *Runner) restoreReportTopic(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catalog.ReportInterval)
+	defer cancel()
+	find := func(topic string) error {
+		_, err := statetopic.Check(ctx, r.client, statetopic.Spec{Name: topic, AnyPolicy: true})
+		return err
+	}
+	switch err := find(catalog.ReportTopic); {
+	case err == nil: // it may be a new topic, and the client keeps the ID of the old one
+		r.client.PurgeTopicsFromProducing(catalog.ReportTopic)
+	case errors.Is(err, statetopic.ErrMissing) && find(catalog.Topic) == nil: // deleting both topics removes SQL
+		r.client.PurgeTopicsFromProducing(catalog.ReportTopic)
+		return catalog.CreateReports(ctx, r.client, nil)
+	}
+	return nil
 }
 
 func (r *Runner) produce(ctx context.Context, key, value []byte) error {

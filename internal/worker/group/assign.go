@@ -14,6 +14,8 @@ type Claim struct {
 	Units    []store.Unit `json:"units"` // assigned to it, or still stopping
 	// Topics has the group's topics by kind: config, offset and status. Commands recognize them by it.
 	Topics map[string]string `json:"topics,omitempty"`
+	// StatusError is why the worker cannot publish statuses. Those in the status topic may then be outdated.
+	StatusError string `json:"status_error,omitempty"`
 }
 
 // Plan is the result of a rebalance. Every member receives all of it.

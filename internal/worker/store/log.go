@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
@@ -25,8 +26,10 @@ type log struct {
 	topic    string
 	spec     statetopic.Spec
 	options  []kgo.Opt
-	client   *kgo.Client
 	follower *statetopic.Follower
+
+	clientMu sync.Mutex
+	client   *kgo.Client // is not replaced once the follower has stopped
 
 	mu      sync.Mutex // also guards the state that apply builds
 	changed chan struct{}
@@ -39,10 +42,7 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, ap
 	l.spec = spec
 	l.options = opts
 	l.changed = make(chan struct{})
-	l.client, err = l.connect(
-		kgo.DefaultProduceTopic(l.topic), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.AllowIdempotentProduceCancellation(),
-	)
+	l.client, err = l.newClient()
 	if err != nil {
 		return err
 	}
@@ -51,6 +51,7 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, ap
 			Topic:   l.topic,
 			Log:     spec.Log,
 			Options: opts,
+			Writes:  true,
 			Apply:   func(records []*kgo.Record) { l.applyAll(records, apply) },
 		})
 	}
@@ -80,6 +81,32 @@ func (t Topic) spec() statetopic.Spec {
 
 func (l *log) connect(more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(l.options, more)...)
+}
+
+func (l *log) newClient() (*kgo.Client, error) {
+	return l.connect(
+		kgo.DefaultProduceTopic(l.topic), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.AllowIdempotentProduceCancellation(),
+	)
+}
+
+func (l *log) currentClient() *kgo.Client {
+	l.clientMu.Lock()
+	defer l.clientMu.Unlock()
+	return l.client
+}
+
+// replaceClient is for a client that has been denied a producer ID. It would not request one again.
+func (l *log) replaceClient(denied *kgo.Client) {
+	l.clientMu.Lock()
+	defer l.clientMu.Unlock()
+	if l.client != denied || l.follower.Err() != nil {
+		return
+	}
+	if next, err := l.newClient(); err == nil { // the options have been valid before
+		l.client = next
+		denied.Close()
+	}
 }
 
 func (l *log) applyAll(records []*kgo.Record, apply func(*kgo.Record)) {
@@ -115,6 +142,9 @@ func (l *log) Done() <-chan struct{} { return l.follower.Done() }
 // Err returns why reading has stopped, or nil.
 func (l *log) Err() error { return l.readError(l.follower.Err()) }
 
+// Problem returns why the topic cannot be read or written, or nil. It does no I/O.
+func (l *log) Problem() error { return l.follower.Problem() }
+
 // readError adds the remedy to a loss.
 func (l *log) readError(err error) error {
 	if statetopic.IsLost(err) {
@@ -136,13 +166,19 @@ func (l *log) withUndeleteSteps(err error) error {
 
 // write produces records and waits for their acknowledgements.
 func (l *log) write(ctx context.Context, records ...*kgo.Record) error {
-	return statetopic.Produce(ctx, l.client, records...)
+	client := l.currentClient()
+	err := statetopic.Produce(ctx, client, records...)
+	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		l.replaceClient(client)
+	}
+	return err
 }
 
 // Close stops reading. It records a loss in the topic, because the next worker could not tell it from what is left.
 func (l *log) Close() {
 	l.follower.Close()
-	defer l.client.Close()
+	client := l.currentClient()
+	defer client.Close()
 	lost, isLost := errors.AsType[*statetopic.LostError](l.follower.Err())
 	if !isLost {
 		return
@@ -152,7 +188,7 @@ func (l *log) Close() {
 	spec := l.spec
 	spec.Ordered = false
 	spec.AnyPolicy = true // the mark is also needed once such a topic has been repaired
-	_, err := statetopic.Prepare(ctx, l.client, spec)
+	_, err := statetopic.Prepare(ctx, client, spec)
 	if err == nil {
 		marked := statetopic.LostError{Topic: l.topic, Err: l.withUndeleteSteps(lost.Err)}
 		err = statetopic.MarkLoss(ctx, l.connect, &marked)

@@ -94,7 +94,7 @@ func (r *connectReader) hasConnectors() bool {
 }
 
 func (r *connectReader) readConfigs(ctx context.Context, at cluster) error {
-	err := r.configs.readLed(ctx, at, func(record *kgo.Record) error {
+	err := r.configs.readFirst(ctx, at, func(record *kgo.Record) error {
 		if !r.recognized && r.configs.name != defaultConfigTopic {
 			r.sampled++
 			if !store.IsConfigKey(record.Key) || r.sampled > maxSampled {

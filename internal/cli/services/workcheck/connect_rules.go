@@ -100,6 +100,10 @@ func (c connectCluster) stateOf(connector store.Connector, task int) connectstat
 	if !current || notResumed {
 		return connectstatus.State{State: store.Unassigned}
 	}
+	if cause := c.workers.statusErrors[c.workers.plan.Owners[unit]]; cause != "" {
+		status.Details.Warnings = append(slices.Clip(status.Details.Warnings),
+			"its state is unknown, because worker "+owner+" cannot publish its status: "+cause)
+	}
 	return status.State
 }
 

@@ -4,12 +4,14 @@
 // The list comes from the topics of Connect and SQL, and never from a service in the same process. It is therefore the
 // same whether a service runs in this node, in another one, as a separate process, or not at all.
 //
-// It also reports a service's topic that has lost records or can lose them (loss_reader.go).
+// It also reports a service's topic that has lost records or can lose them (loss_reader.go), or that no instance reads
+// (unserved.go).
 //
 // The rules are pure functions from one observation to findings (the files *_rules.go). A history turns
 // successive findings into parts, and so hides the gaps of a normal restart or rebalance (history.go).
 //
-// A [Watcher] runs in each broker, and observes the state topics whose first partition the broker leads, so one node
-// reports each part. It only reads, with the broker's own principal. Without such topics it has neither a client nor
-// a goroutine. `ottla doctor` applies the same rules to what the nodes do not report (doctor.go).
+// A [Watcher] runs in each broker. The leader of a state topic's first partition reports its parts. The in-sync
+// followers observe the work too, so that its history outlasts the leader (standby.go). A watcher only reads, with the
+// broker's own principal. Without such topics it has neither a client nor a goroutine. `ottla doctor` applies the same
+// rules to what the nodes do not report (doctor.go).
 package workcheck

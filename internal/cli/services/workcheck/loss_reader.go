@@ -95,12 +95,12 @@ func (r *lossReader) observe(ctx context.Context, at cluster) ([]finding, error)
 	if gap := r.marks.Gap(name, removed); gap != nil {
 		found = append(found, topicFinding(name, admin.StateGap(gap), 0))
 	}
-	return append(found, at.risksOf(name)...), nil
+	return slices.Concat(found, at.risksOf(name), at.unserved(name, role)), nil
 }
 
 // read applies the new records of the first partition, which has the marks, and returns the removed offsets.
 func (r *lossReader) read(ctx context.Context, at cluster, role admin.TopicRole) (removed int64, _ error) {
-	err := r.first.readLed(ctx, at, func(record *kgo.Record) error {
+	err := r.first.readFirst(ctx, at, func(record *kgo.Record) error {
 		r.marks.Apply(record)
 		if role == admin.SchemasTopic && !statetopic.IsMark(record) {
 			r.schemasLost = admin.IsSchemaLossMarker(record.Value)
@@ -216,17 +216,19 @@ func (c cluster) localExtent(name string) (sum extent, complete bool) {
 	return sum, true
 }
 
-// risksOf reports the retention and the replicas of a service's topic, if they can make it lose records.
+// risksOf reports the configs and the replicas of a service's topic, if they can make it lose records or stop the
+// service.
 func (c cluster) risksOf(name string) (found []finding) {
 	settings := c.broker.Settings()
 	t := settings.Topic(c.image.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
-	if t.Delete && (t.RetentionMs >= 0 || t.RetentionBytes >= 0) {
-		policy := "delete"
-		if t.Compact {
-			policy = "compact,delete"
+	unlimited := t.RetentionMs < 0 && t.RetentionBytes < 0
+	for _, invalid := range []*statetopic.InvalidError{
+		admin.StateSpec(name).CheckPolicy(cleanupPolicy(t), unlimited),
+		statetopic.CheckMessageLimit(name, int(t.MaxMessageBytes)),
+	} {
+		if invalid != nil {
+			found = append(found, topicFinding(name, admin.InvalidStateTopic(name, invalid), 0))
 		}
-		unsafe := admin.InvalidStateTopic(name, statetopic.UnsafeRetention(name, policy))
-		found = append(found, topicFinding(name, unsafe, 0))
 	}
 
 	fewest := statetopic.UsualReplicas
@@ -241,6 +243,17 @@ func (c cluster) risksOf(name string) (found []finding) {
 		found = append(found, topicFinding(name, few, restartGrace)) // a registry adds replicas by itself
 	}
 	return found
+}
+
+func cleanupPolicy(t config.Topic) string {
+	var policies []string
+	if t.Compact {
+		policies = append(policies, "compact")
+	}
+	if t.Delete {
+		policies = append(policies, "delete")
+	}
+	return strings.Join(policies, ",")
 }
 
 // topicFinding returns a problem of a topic that counts once it has outlasted the grace period.

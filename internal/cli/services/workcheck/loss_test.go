@@ -23,7 +23,12 @@ const lossKey = "ottla-state-loss"
 
 func (c *watchedCluster) setPolicy(topic, policy string) {
 	c.T.Helper()
-	change := []kadm.AlterConfig{{Name: "cleanup.policy", Value: &policy}}
+	c.setConfig(topic, "cleanup.policy", policy)
+}
+
+func (c *watchedCluster) setConfig(topic, name, value string) {
+	c.T.Helper()
+	change := []kadm.AlterConfig{{Name: name, Value: &value}}
 	altered, err := c.Admin().AlterTopicConfigs(c.Context(), change, topic)
 	c.check(err)
 	c.check(altered[0].Err)
@@ -72,6 +77,7 @@ func startReporting(t *testing.T, nodes int, props memcluster.Props) *watchedClu
 func TestALossIsReportedUntilItIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startReporting(t, 1, nil)
+		c.serve(model.IcebergTopic)
 		for _, topic := range []string{
 			"_schemas", "connect-configs", "connect-offsets", "connect-status", catalog.Topic, model.IcebergTopic,
 			"etl-offsets",

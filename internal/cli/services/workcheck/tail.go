@@ -162,9 +162,9 @@ func (t *tail) decode(result *fetch.Result, apply func(*kgo.Record) error) error
 	return result.Err
 }
 
-// readLed is read for the first partition of a topic that this broker leads. It sends no request if there is nothing
+// readFirst is read for the first partition of a topic, which this broker has. It sends no request if there is nothing
 // new, so that a service without work costs nothing.
-func (t *tail) readLed(ctx context.Context, at cluster, apply func(*kgo.Record) error) error {
+func (t *tail) readFirst(ctx context.Context, at cluster, apply func(*kgo.Record) error) error {
 	end, local := at.broker.HighWatermark(model.TopicPartition{Topic: t.name})
 	if local && int64(end) == t.positions[0].Offset {
 		return nil

@@ -44,6 +44,8 @@ type Broker struct {
 	Settings func() *config.Config
 	// LogStart and HighWatermark return those of a partition that has a replica on this broker.
 	LogStart, HighWatermark func(model.TopicPartition) (model.Offset, bool)
+	// Unread reports whether no consumer has fetched a partition that this broker leads since the last call.
+	Unread func(model.TopicPartition) bool
 	// ClientOptions connect to the cluster as this broker.
 	ClientOptions []kgo.Opt
 }
@@ -61,8 +63,8 @@ type Watcher struct {
 	scanned model.Offset // of the image that topics reflects
 	topics  map[watchKey]*watchedTopic
 
-	mu    sync.Mutex
-	parts []condition.Part
+	mu       sync.Mutex
+	outcomes []outcome
 }
 
 // Watch starts a watcher, which must be closed.
@@ -75,11 +77,19 @@ func Watch(b Broker) *Watcher {
 	return w
 }
 
-// Parts returns the result of the last round. It does no I/O. The caller must not change the slice.
-func (w *Watcher) Parts() []condition.Part {
+// Parts returns the result of the last round. It does no I/O.
+func (w *Watcher) Parts() (parts []condition.Part) {
+	img := w.broker.Image()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.parts
+	for _, o := range w.outcomes {
+		o.follow(img) // the leader may have changed since the round
+		parts = append(parts, o.reportedBy(w.broker.ID)...)
+	}
+	// Both checks of one topic may have failed.
+	return slices.CompactFunc(parts, func(a, b condition.Part) bool {
+		return a.Name == b.Name && strings.HasPrefix(a.Name, checkPrefix)
+	})
 }
 
 // Close stops the watcher, and waits for its requests. It is safe to call on nil.
@@ -119,16 +129,15 @@ func (w *Watcher) observeAll() {
 	_ = g.Wait() // no goroutine returns an error
 	w.conn.closeIfUnused()
 
-	var parts []condition.Part
+	var outcomes []outcome
 	for _, t := range topics {
-		parts = append(parts, t.parts...)
+		t.follow(at.image)
+		if len(t.parts) > 0 {
+			outcomes = append(outcomes, t.outcome)
+		}
 	}
-	// Both checks of one topic may have failed.
-	parts = slices.CompactFunc(parts, func(a, b condition.Part) bool {
-		return a.Name == b.Name && strings.HasPrefix(a.Name, checkPrefix)
-	})
 	w.mu.Lock()
-	w.parts = parts
+	w.outcomes = outcomes
 	w.mu.Unlock()
 	w.timer.Reset(interval)
 }
@@ -144,7 +153,11 @@ func (w *Watcher) scan(img *image.Image) {
 		key := watchKey{t.ID, p}
 		watched := w.topics[key]
 		if watched == nil || watched.isForeign && isKnown {
-			watched = &watchedTopic{name: t.Name, purpose: p, reader: newReader(t.Name, p)}
+			watched = &watchedTopic{
+				outcome: outcome{name: t.Name, leader: firstLeader(img, t.Name)},
+				purpose: p,
+				reader:  newReader(t.Name, p),
+			}
 		}
 		topics[key] = watched
 	}
@@ -158,24 +171,19 @@ func (w *Watcher) scan(img *image.Image) {
 		}
 	}
 	for _, name := range names {
-		if t, found := img.Topic(name); found && leadsFirstPartition(w.broker.ID, t) {
+		if t, found := img.Topic(name); found && firstLeader(img, name) == w.broker.ID {
 			watch(t, forLoss, roleByName(img, name) != admin.UserTopic)
 		}
 	}
 	w.topics = topics
 }
 
-func leadsFirstPartition(broker model.NodeID, t *image.Topic) bool {
-	first, found := t.Partition(0)
-	return found && first.Leader == broker
-}
-
 func roleByName(img *image.Image, topic string) admin.TopicRole {
 	return admin.RoleByName(topic, cluster{image: img}.hasTopic)
 }
 
-// stateTopics returns the topics that a broker leads and that may define work. A config topic can have any name, but
-// workers accept only one that is compacted and has a single partition. Its first records decide.
+// stateTopics returns the topics that a broker replicates and that may define work. A config topic can have any name,
+// but workers accept only one that is compacted and has a single partition. Its first records decide.
 func stateTopics(img *image.Image, broker model.NodeID) (topics []*image.Topic) {
 	names := []string{catalog.Topic, defaultConfigTopic}
 	for resource, configs := range img.Configs() {
@@ -190,7 +198,7 @@ func stateTopics(img *image.Image, broker model.NodeID) (topics []*image.Topic) 
 			continue
 		}
 		fits := t.NumPartitions() == 1 || name == catalog.Topic || name == defaultConfigTopic
-		if fits && leadsFirstPartition(broker, t) {
+		if fits && hasFirstPartition(broker, t) {
 			topics = append(topics, t)
 		}
 	}
@@ -232,12 +240,11 @@ func newReader(topic string, p purpose) reader {
 
 // A watchedTopic is a state topic with the parts that it defines.
 type watchedTopic struct {
-	name      string
+	outcome
 	purpose   purpose
 	reader    reader
 	isForeign bool
 	history   history
-	parts     []condition.Part
 
 	failingSince time.Time // zero unless the last observation failed
 	retryAt      time.Time

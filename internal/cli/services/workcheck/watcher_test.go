@@ -62,6 +62,7 @@ func (c *watchedCluster) watch(n *memcluster.Node, dial dialer) {
 		Settings:      n.Node.CurrentSettings,
 		LogStart:      n.Node.LogStart,
 		HighWatermark: n.Node.HighWatermark,
+		Unread:        n.Node.Unread,
 		ClientOptions: []kgo.Opt{kgo.SeedBrokers(n.BrokerAddr()), kgo.Dialer(counted)},
 	})
 	c.T.Cleanup(c.watchers[n].Close)

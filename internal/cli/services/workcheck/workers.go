@@ -29,6 +29,8 @@ type workers struct {
 	// The rest is empty during a rebalance, and for Kafka Connect's workers, whose metadata is not JSON.
 	configTopic, statusTopic string
 	plan                     group.Plan
+	// statusErrors has, by member ID, why a worker cannot publish statuses.
+	statusErrors map[string]string
 }
 
 func workersOf(g kmsg.DescribeGroupsResponseGroup) workers {
@@ -46,8 +48,20 @@ func workersOf(g kmsg.DescribeGroupsResponseGroup) workers {
 		w.configTopic = claim.Topics["config"]
 		w.statusTopic = claim.Topics["status"]
 		w.plan = plan
+		w.statusErrors = statusErrorsOf(g.Members)
 	}
 	return w
+}
+
+func statusErrorsOf(members []kmsg.DescribeGroupsResponseGroupMember) map[string]string {
+	causes := map[string]string{}
+	for _, m := range members {
+		var claim group.Claim
+		if json.Unmarshal(m.ProtocolMetadata, &claim) == nil {
+			causes[m.MemberID] = claim.StatusError
+		}
+	}
+	return causes
 }
 
 // describeWorkers returns those of the groups that it could describe, also with an error.
