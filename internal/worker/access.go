@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -32,9 +33,9 @@ type Access struct {
 	// Kafka clients, which never write, may use those that Paths allows.
 	Truststores []string
 	Env         []string // allowed variables; * matches any text
-	// Store returns the directory with the cluster's backups and tiered segments, or "". It is denied too, and can
-	// change while the worker runs. Store may be nil.
-	Store func() string
+	// Store returns the directory of the cluster's object store, or "". It can change while the worker runs. Its
+	// subdirectories for cluster IDs are denied too. Store may be nil.
+	Store func() (dir, clusterID string)
 }
 
 // Path returns the absolute form of a path with symbolic links resolved, or an error if it is not
@@ -59,13 +60,31 @@ func (a Access) Path(name string) (string, error) {
 		return "", fmt.Errorf(
 			"access to %s is denied: it is a truststore of a node or worker; give the connector a copy", name,
 		)
-	case err == nil && a.Store != nil && contains(a.Store()):
+	case err == nil && a.Store != nil && a.isInStore(resolved):
 		return "", fmt.Errorf("access to %s is denied: it is among the cluster's backups and tiered segments", name)
 	case !a.Unrestricted && (err != nil || !slices.ContainsFunc(a.Paths, contains)):
 		return "", fmt.Errorf("access to %s is denied: add its directory to the worker's ottla.connect.allowed.paths",
 			name)
 	}
 	return resolved, err
+}
+
+// isInStore reports whether a resolved path is in a cluster's directory of a store. That includes the cluster from which
+// this one was restored.
+func (a Access) isInStore(name string) bool {
+	store, ownID := a.Store()
+	if store == "" {
+		return false
+	}
+	for ; name != filepath.Dir(name); name = filepath.Dir(name) {
+		id := filepath.Base(name)
+		_, err := model.ParseUUID(id)
+		isClusterID := err == nil || id == ownID
+		if isClusterID && within(name, filepath.Join(store, id)) {
+			return true
+		}
+	}
+	return false
 }
 
 // within reports whether a resolved path is dir or is below it.

@@ -13,9 +13,9 @@ import (
 
 // protected are the files that would give a connector the rights of a node or a service.
 type protected struct {
-	secret  []string      // reading them would
-	trusted []string      // writing them would
-	store   func() string // see worker.Access
+	secret  []string                       // reading them would
+	trusted []string                       // writing them would
+	store   func() (dir, clusterID string) // see worker.Access
 }
 
 // add adds the files that resolved properties name.

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -83,12 +82,8 @@ func protectedFiles(n cli.Node) protected {
 	files := protected{secret: slices.Concat(n.Settings.LogDirs(), n.Referenced, []string{
 		n.Settings.MetadataLogDir(), n.File, n.Settings.String(config.OttlaConnectConfig),
 	})}
-	files.store = func() string {
-		dir := fileOf(n.Running.CurrentSettings().Store().URL)
-		if dir == "" {
-			return ""
-		}
-		return filepath.Join(dir, n.Running.ClusterID().String())
+	files.store = func() (dir, clusterID string) {
+		return fileOf(n.Running.CurrentSettings().Store().URL), n.Running.ClusterID().String()
 	}
 	files.add(n.Settings.Static())
 	files.addFile(n.Settings.String(config.OttlaRegistryConfig))

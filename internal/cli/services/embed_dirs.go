@@ -71,8 +71,9 @@ func createBesideData(s *config.Config, name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// In a shared parent such as /tmp, another user could have put a link to this user's files there.
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) != os.Geteuid() {
+	// In a shared parent such as /tmp, another user could have put a link to this user's files there. Root owns
+	// the mount point of a volume.
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 && int(stat.Uid) != os.Geteuid() {
 		return "", fmt.Errorf("%s belongs to another user", dir)
 	}
 	return filepath.Abs(dir)

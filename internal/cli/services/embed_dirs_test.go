@@ -82,7 +82,7 @@ func TestConnectorsCannotUseTheClustersStore(t *testing.T) {
 	n := startOfferingNode(t, t.TempDir(), nil)
 	files := t.TempDir()
 	access := protectedFiles(n.host).access(properties{"ottla.connect.allowed.paths": files}, nil)
-	object := filepath.Join(files, n.ClusterID().String(), "backup", "object")
+	object := filepath.Join(files, model.UUID{1}.String(), "backup", "object")
 	_, err := access.Path(object)
 	noError(t, err)
 

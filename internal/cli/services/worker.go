@@ -138,7 +138,10 @@ func defaultFiles(props properties, l launch) string {
 	if isSet || l.node == nil || !offersServices(l.node.Settings) {
 		return ""
 	}
-	dir, _ := usableBesideData(l.node.Settings, filesDir) // a node without a place for it has none
+	dir, err := usableBesideData(l.node.Settings, filesDir)
+	if err != nil {
+		l.log.Info("connectors have no default directory for files", "cause", err)
+	}
 	return dir
 }
 
