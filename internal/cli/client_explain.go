@@ -20,6 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
 func brokerAddress(b kgo.BrokerMetadata) string {
@@ -60,7 +61,9 @@ func (c *cluster) explain(err error) error {
 			return admin.MismatchError{Err: mismatch}
 		}
 	}
-	if away := c.unreachable.Load(); away != nil && (late || errors.As(err, &op) && op.Op == "dial") {
+	// client.Failover also reports an untrusted certificate as a failure to dial.
+	refused := func() bool { return errors.As(err, &op) && op.Op == "dial" && !errclass.Untrusted(err) }
+	if away := c.unreachable.Load(); away != nil && (late || refused()) {
 		switch {
 		case away.Broker >= 0 && late:
 			return fmt.Errorf("%w: %w", err, away)
@@ -72,7 +75,7 @@ func (c *cluster) explain(err error) error {
 	switch {
 	case errors.As(err, &dns):
 		return fmt.Errorf("cannot reach %s: unknown host %q; -b expects host:port", c.servers, dns.Name)
-	case errors.As(err, &op) && op.Op == "dial":
+	case refused():
 		return fmt.Errorf(
 			"cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b",
 			c.servers,

@@ -181,8 +181,8 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 		c := newChecked(t, map[string]string{
 			"listener.name.secure.max.connections":     "10",
 			"listener.name.controller.max.connections": "30",
-			"ottla.tier.url":                           "s3://bucket",
-			"ottla.backup.interval.ms":                 "5000",
+			"ottla.tier.url":           "s3://bucket",
+			"ottla.backup.interval.ms": "5000",
 		})
 		wantHealthy := func(when string) {
 			time.Sleep(reportLimit)

@@ -91,8 +91,8 @@ func TestHealthNamesACertificateThatPeersReject(t *testing.T) {
 			for _, m := range c.Nodes {
 				c.install(m, foreign, m.Host)
 			}
-			if got := c.statuses(restartProbe); got[0] != 200 {
-				t.Errorf("a problem of all nodes leaves clients no endpoint: %v", got)
+			if got := c.statuses(restartProbe); got[0] != 200 || got[2] != 503 {
+				t.Errorf("a problem of all nodes must leave an endpoint, and allow no restart: %v", got)
 			}
 			for _, m := range c.Nodes {
 				c.install(m, c.ca, m.Host)

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -156,9 +155,11 @@ func (n *Node) whyNoRestart(ctx context.Context, conditions []condition.Conditio
 	}
 	if n.last.asking.CompareAndSwap(false, true) {
 		peers := n.askBrokers(ctx)
-		// Brokers that all reject each other cannot select one, and may still serve clients on another listener.
-		allRejected := why == certificateRejected && rejectsAll(peers)
-		n.last.is.Store(allRejected || isLastBroker(int32(n.cfg.Settings.NodeID()), peers))
+		// Brokers that all reject each other may still serve clients on another listener. They cannot compare their
+		// states, so the metadata selects one.
+		responded := slices.ContainsFunc(peers, func(p peerReport) bool { return p.err == nil })
+		selected := why == certificateRejected && !responded && n.isFirstLiveBroker()
+		n.last.is.Store(selected || isLastBroker(int32(n.cfg.Settings.NodeID()), peers))
 		n.last.asking.Store(false)
 	}
 	if n.last.is.Load() {
@@ -173,11 +174,14 @@ type peerReport struct {
 	err error
 }
 
-// rejectsAll reports whether no other broker has responded, and the certificate of at least one is the reason.
-func rejectsAll(peers []peerReport) bool {
-	responded := func(p peerReport) bool { return p.err == nil }
-	untrusted := func(p peerReport) bool { return errors.As(p.err, new(*tls.CertificateVerificationError)) }
-	return !slices.ContainsFunc(peers, responded) && slices.ContainsFunc(peers, untrusted)
+// isFirstLiveBroker reports whether every broker with a lower ID is fenced.
+func (n *Node) isFirstLiveBroker() bool {
+	for b := range n.Image().Brokers() {
+		if b.ID < n.cfg.Settings.NodeID() && !b.Fenced {
+			return false
+		}
+	}
+	return true
 }
 
 // isLastBroker reports whether a broker that is ready but out of sync must pass the check, because no other does.

@@ -202,7 +202,7 @@ func (c *Client) probe(ctx context.Context, b Broker, cluster string) nodeState 
 			n := askBroker(ctx, c.cl.Broker(int(b.ID)), b.ID)
 			return n, n.err
 		},
-		func(_ nodeState, err error) bool { return errclass.Disconnected(err) })
+		func(_ nodeState, err error) bool { return errclass.Disconnected(err) && !errclass.Untrusted(err) })
 	return n
 }
 

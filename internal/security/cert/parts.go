@@ -77,9 +77,9 @@ func (s *Store) PartsFor(peers Peers, now time.Time) (parts []condition.Part) {
 		at := slices.IndexFunc(parts, func(p condition.Part) bool { return p.State == condition.Failed })
 		if at < 0 { // no period of validity explains it
 			at = max(0, slices.IndexFunc(listed, r.leaf.Equal))
-			parts[at] = withRejection(parts[at], r.err)
+			parts[at] = withRejection(parts[at], r)
 		}
-		parts[at].BlocksStart = failure == nil // otherwise a start loads other files
+		parts[at].BlocksStart = r.isCertain() && failure == nil // after a failure, a start loads other files
 	}
 	if failure != nil && len(parts) > 0 {
 		parts[0] = withReloadFailure(parts[0], *failure)
@@ -92,15 +92,19 @@ func (s *Store) PartsFor(peers Peers, now time.Time) (parts []condition.Part) {
 func (s *Store) blocksStart(failure error, peers Peers, now time.Time) bool {
 	var changed ownerError
 	if errors.As(failure, &changed) { // a start has no previous certificate to compare with
-		return s.rejectionBy(peers, changed.next, now) != nil
+		return s.rejectionBy(peers, changed.next, now).isCertain()
 	}
 	return true
 }
 
-func withRejection(p condition.Part, err error) condition.Part {
+func withRejection(p condition.Part, r *rejection) condition.Part {
 	p.State = condition.Failed
 	p.PublicCause = "other nodes will reject it on new connections"
-	p.Cause = fmt.Sprintf("%s: %v (%s)", p.PublicCause, err, p.Detail)
+	if r.doubtful {
+		p.State = condition.Degraded
+		p.PublicCause = "nodes with the same truststore as this one reject it"
+	}
+	p.Cause = fmt.Sprintf("%s: %v (%s)", p.PublicCause, r.err, p.Detail)
 	p.Fix = fixPeers
 	return p
 }

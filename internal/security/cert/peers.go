@@ -24,11 +24,15 @@ type Peers struct {
 type rejection struct {
 	leaf *x509.Certificate
 	err  error
+	// doubtful means that the node has never trusted the issuer, so its truststore may differ from those of its peers.
+	doubtful bool
 }
+
+func (r *rejection) isCertain() bool { return r != nil && !r.doubtful }
 
 // Rejected reports whether peers would reject the certificates that are in use.
 func (s *Store) Rejected(peers Peers, now time.Time) bool {
-	return s.rejectionBy(peers, s.current.Load(), now) != nil
+	return s.rejectionBy(peers, s.current.Load(), now).isCertain()
 }
 
 // rejectionBy returns why peers would reject the certificates of m, or nil.
@@ -38,7 +42,11 @@ func (s *Store) rejectionBy(peers Peers, m *material, now time.Time) *rejection 
 		if r == nil {
 			continue
 		}
-		if peers.Symmetric && !r.mayBePinned() || verify(s.initial, s.opened) == nil {
+		if verify(s.initial, s.opened) == nil {
+			return r
+		}
+		if peers.Symmetric && !r.mayBePinned() {
+			r.doubtful = errors.As(r.err, new(x509.UnknownAuthorityError))
 			return r
 		}
 	}

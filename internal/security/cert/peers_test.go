@@ -40,7 +40,7 @@ func TestCertificatesAreVerifiedAsPeersWould(t *testing.T) {
 		blocksStart bool
 	}{
 		"a foreign CA":                    {callers, nil, own, foreign, condition.Failed, true},
-		"a foreign CA from the start":     {brokers, nil, foreign, foreign, condition.Failed, true},
+		"a foreign CA from the start":     {brokers, nil, foreign, foreign, condition.Degraded, false},
 		"a foreign CA, any host":          {brokers, anyHost, own, foreign, condition.Failed, true},
 		"a foreign client certificate":    {servers, mutual, own, foreign, condition.Failed, true},
 		"an unused client certificate":    {servers, nil, own, foreign, condition.Working, false},
