@@ -66,14 +66,11 @@ type Slice struct {
 func (p *Partition) Read(r Read) (s Slice) {
 	s.setOffsets(model.NoOffset, model.NoOffset, model.NoOffset)
 	s.Nearest = model.NoNode
-	r.Epoch = max(r.Epoch, model.NoEpoch)
-	r.LastEpoch = max(r.LastEpoch, model.NoEpoch)
+	r.normalizeEpochs()
 	if s.Role, s.Err = p.serve(r); s.Err != nil {
 		return s
 	}
-	if r.Replica < 0 && !p.consumed.Load() { // the load spares concurrent fetches a write
-		p.consumed.Store(true)
-	}
+	p.noteReader(r.Replica)
 	follows := r.Replica >= 0 && r.Broker != restoring
 	if follows && (r.Replica == s.Role.Leader || !contains(s.Role.Replicas, r.Replica)) {
 		s.Err = ErrNotLeader
@@ -137,6 +134,18 @@ func (p *Partition) Read(r Read) (s Slice) {
 		s.High = p.High() // this fetch may just have advanced it
 	}
 	return s
+}
+
+// normalizeEpochs makes every negative epoch mean that there is none.
+func (r *Read) normalizeEpochs() {
+	r.Epoch = max(r.Epoch, model.NoEpoch)
+	r.LastEpoch = max(r.LastEpoch, model.NoEpoch)
+}
+
+func (p *Partition) noteReader(replica model.NodeID) {
+	if replica < 0 && !p.consumed.Load() { // the load spares concurrent fetches a write
+		p.consumed.Store(true)
+	}
 }
 
 // TakeConsumed reports whether a consumer has fetched from this replica since the last call, even without a result.

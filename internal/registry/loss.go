@@ -170,9 +170,6 @@ func (r *Registry) health(q *request) (any, error) {
 	if err == nil {
 		err = s.verify(q.Context())
 	}
-	if err == nil {
-		err = s.follower.Problem()
-	}
 	if loss := s.loss(); loss != nil {
 		return nil, fail(http.StatusServiceUnavailable, "%v", loss)
 	}

@@ -191,7 +191,8 @@ func runnerConfig(props properties) (cfg runner.Config, err error) {
 		cfg.StateDir = filepath.Join(cache, "ottla", "sql")
 	}
 	cfg.Client, err = client.Options(props, vfs.OS())
-	cfg.Client = append(cfg.Client, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...), runnerClientID(props))
+	seeds := kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...)
+	cfg.Client = append(cfg.Client, seeds, runnerClientID(props))
 	return cfg, err
 }
 

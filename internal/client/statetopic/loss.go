@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
@@ -209,7 +210,7 @@ func (f *Follower) watch(ctx context.Context) {
 			f.log.Warn("a service's topic has lost records", "topic", f.cfg.Topic, "error", gap.String())
 		}
 		pause := verifyInterval
-		if f.Problem() != nil {
+		if problem := f.Problem(); problem != nil && !errclass.Denied(problem) { // the brokers log each denial
 			pause = recheckInterval
 		}
 		if retry.Sleep(ctx, pause) != nil {

@@ -68,7 +68,7 @@ func (s Spec) CheckPolicy(policy string, unlimited bool) *InvalidError {
 	}
 	effect := "retention can delete the state that it holds"
 	if unlimited {
-		effect = "its service rejects it when it starts, even with unlimited retention"
+		effect = "its service rejects it when it starts, unless it is a registry with kafkastore.topic.skip.validation"
 	}
 	return &InvalidError{
 		Problem: fmt.Sprintf("cleanup.policy is %s, so %s", policy, effect),
@@ -264,7 +264,7 @@ func describe(
 
 // allows is also true if the broker does not report the operations.
 func allows(topic *kmsg.MetadataResponseTopic, op kmsg.ACLOperation) bool {
-	return topic.AuthorizedOperations < 0 || topic.AuthorizedOperations&(1<<op) != 0
+	return topic.AuthorizedOperations <= 0 || topic.AuthorizedOperations&(1<<op) != 0
 }
 
 func checkRetention(ctx context.Context, cl *kgo.Client, spec Spec) error {

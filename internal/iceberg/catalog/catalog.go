@@ -199,11 +199,8 @@ func (c *Catalog) Check(ctx context.Context) error {
 	if err == nil {
 		err = s.verify(limited)
 		if isLoss(err) && c.abandon(limited, s, err) == nil {
-			s, err = c.open(limited)
+			_, err = c.open(limited)
 		}
-	}
-	if err == nil {
-		err = s.store.follower.Problem()
 	}
 	err = unavailable(err)
 	if ctx.Err() != nil {
@@ -219,10 +216,16 @@ func (c *Catalog) Check(ctx context.Context) error {
 }
 
 // Problem returns the result of the last Check, which also runs in the background. It does no I/O.
+//
+// Unlike Check, which answers load balancers, it also fails while the instance can serve only reads.
 func (c *Catalog) Problem() error {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.problem
+	problem := c.problem
+	c.mu.Unlock()
+	if s := c.opened(); problem == nil && s != nil {
+		return unavailable(s.store.follower.Problem())
+	}
+	return problem
 }
 
 func (c *Catalog) watch() {

@@ -13,7 +13,8 @@ import (
 func (c connectCluster) javaFindings(now time.Time) (found []finding) {
 	for name, record := range c.javaNames {
 		status, isCurrent := c.javaStatus(name)
-		switch f := working(condition.Connector, name); {
+		f := working(condition.Connector, name)
+		switch {
 		case record.Moving():
 			found = append(found, c.judgeMove(f, record.Move, now))
 		case !isCurrent:
