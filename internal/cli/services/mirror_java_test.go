@@ -67,6 +67,7 @@ func (p mirrorPair) awaitSync(offset int64) {
 // state describes what MirrorMaker has written, apart from records and what depends on time.
 func (p mirrorPair) state() (lines []string) {
 	t := p.a.t
+	workerTopic := regexp.MustCompile(`^mm2-(configs|offsets|status)\.`)
 	for name, c := range map[string]*mirrorCluster{"a": p.a, "b": p.b} {
 		topics, err := c.ListTopics(t.Context())
 		c.check(nil, err)
@@ -75,7 +76,9 @@ func (p mirrorPair) state() (lines []string) {
 		for _, r := range configs {
 			lines = append(lines, fmt.Sprint(name, " topic ", r.Name, " ", len(topics[r.Name].Partitions)))
 			for _, config := range r.Configs {
-				if config.Source == kmsg.ConfigSourceDynamicTopicConfig {
+				// Ottla's workers keep their own topics in small segments, so that they have less to read at a start.
+				isOwnChoice := config.Key == "segment.bytes" && workerTopic.MatchString(r.Name)
+				if config.Source == kmsg.ConfigSourceDynamicTopicConfig && !isOwnChoice {
 					lines = append(lines, fmt.Sprint(
 						name, " config ", r.Name, " ", config.Key, "=", config.MaybeValue(),
 					))
