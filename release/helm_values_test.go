@@ -99,7 +99,8 @@ func TestChartRejectsMisspeltKeysInEverySection(t *testing.T) {
 	}
 }
 
-// An upgrade of the chart alone must not restart the pods.
+// An upgrade of the chart changes nothing in the pods but the readiness probe, which has to name the check for rolling
+// restarts.
 func TestChartRendersReleasedValuesAsBefore(t *testing.T) {
 	slowReleaseTest(t)
 	for _, commit := range chartReleases() {
@@ -132,7 +133,9 @@ extraVolumeMounts: [{name: tls, mountPath: /tls}]
 			t.Errorf("the properties changed from\n%v\nto\n%v", before.configMaps, after.configMaps)
 		}
 		var was, is struct{ Template any }
-		check(t, json.Unmarshal(before.spec(t, "StatefulSet"), &was))
+		withCheck := strings.Replace(string(before.spec(t, "StatefulSet")),
+			"/readyz?exclude=writes", "/readyz?check=restart&exclude=writes", 1)
+		check(t, json.Unmarshal([]byte(withCheck), &was))
 		check(t, json.Unmarshal(after.spec(t, "StatefulSet"), &is))
 		if !reflect.DeepEqual(was, is) {
 			t.Errorf("the pods changed from\n%v\nto\n%v", was, is)
