@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 
 export default {
   async overview(tab, site) {
-    await tab.go("/", "3 brokers are live", "Largest lags", site.markup);
+    await tab.go("/", "Hanging transaction", "Needs attention", "Largest lags", site.markup);
     await tab.page.locator(".chart path.line").first().waitFor({ state: "attached" });
     await tab.page.getByText("further checks are running").waitFor({ state: "hidden" });
     await tab.check("overview");
