@@ -8,7 +8,23 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/sys/tempstore"
 )
+
+// A Store holds indexes, and the other maps of their owner, within one memory budget.
+type Store struct{ *tempstore.Store }
+
+// A Map is an ordered map of bytes in a store.
+type Map = tempstore.Map
+
+// Open creates a store in a new directory under parent.
+func Open(parent string) (*Store, error) {
+	store, err := tempstore.Open(parent, "keyindex")
+	if err != nil {
+		return nil, err
+	}
+	return &Store{store}, nil
+}
 
 // A FileNumber identifies a data file within an index.
 type FileNumber uint64
@@ -48,6 +64,7 @@ type File struct {
 
 // An Index has the locations of the live rows of one snapshot, by key.
 type Index struct {
+	store   *Store
 	entries *Map  // key and location → nothing
 	stored  int64 // the number of entries, including those of files that are not in the table
 
@@ -68,6 +85,7 @@ type Index struct {
 // NewIndex returns the index of an empty table.
 func (s *Store) NewIndex() *Index {
 	return &Index{
+		store:       s,
 		entries:     s.NewMap(),
 		files:       map[FileNumber]*File{},
 		written:     map[string]FileNumber{},
@@ -97,17 +115,17 @@ func (x *Index) Rows() (rows int64) {
 // A Finder looks up keys in the index as it was at one time. Ascending keys are the fastest.
 type Finder struct {
 	index  *Index
-	cursor cursor
+	cursor tempstore.Cursor
 	found  []Location
 }
 
 // Find calls f with a finder, which is valid during the call.
 func (x *Index) Find(f func(*Finder) error) error {
-	c, err := x.entries.cursor()
+	c, err := x.entries.Cursor()
 	if err != nil {
 		return err
 	}
-	return errors.Join(f(&Finder{index: x, cursor: c}), c.close())
+	return errors.Join(f(&Finder{index: x, cursor: c}), c.Close())
 }
 
 // Lookup returns the locations of a key, with that of the newest row last. They are valid until the
@@ -118,7 +136,7 @@ func (f *Finder) Lookup(key []byte) ([]Location, error) {
 	if len(files) == 0 {
 		return nil, nil
 	}
-	err := f.cursor.scan(key, func(entry, _ []byte) error {
+	err := f.cursor.Scan(key, func(entry, _ []byte) error {
 		if _, at := splitEntry(entry); files[at.File] != nil {
 			f.found = append(f.found, at)
 		}
@@ -196,7 +214,7 @@ func (x *Index) sweep() error {
 		return nil
 	}
 	// Copying the minority writes less than deleting the majority, and leaves no tombstones to skip.
-	kept := x.entries.store.NewMap()
+	kept := x.store.NewMap()
 	err := x.entries.Scan(nil, func(entry, _ []byte) error {
 		_, at := splitEntry(entry)
 		if _, isWritten := x.writtenRows[at.File]; !isWritten && x.files[at.File] == nil {

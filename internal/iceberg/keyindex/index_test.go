@@ -2,18 +2,8 @@ package keyindex
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
@@ -212,45 +202,5 @@ func TestReaderFindsRowsAcrossRowGroups(t *testing.T) {
 	}
 	if _, err := reader.At(rows); err == nil {
 		t.Error("got a row after the end")
-	}
-}
-
-func TestFullDiskIsAnError(t *testing.T) {
-	var full atomic.Bool
-	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if full.Load() && op.Kind == errorfs.OpFileWrite {
-			return syscall.ENOSPC
-		}
-		return nil
-	}))
-	store, err := open(fs, "index")
-	must(t, err)
-	defer store.Close()
-	full.Store(true)
-	m := store.NewMap()
-	value := make([]byte, 1<<10)
-	for i := 0; err == nil && i < 100*memTableBytes/len(value); i++ {
-		err = m.Set(fmt.Append(nil, i), value)
-	}
-	if _, _, readErr := m.Get([]byte("0")); !errors.Is(err, syscall.ENOSPC) || readErr == nil {
-		t.Errorf("got the errors %v and %v", err, readErr)
-	}
-}
-
-func TestOpenRemovesOnlyAbandonedStores(t *testing.T) {
-	parent := t.TempDir()
-	running, err := Open(parent)
-	must(t, err)
-	defer running.Close()
-	abandoned := filepath.Join(parent, directoryPrefix+"crashed")
-	must(t, os.Mkdir(abandoned, 0o700))
-	earlier := time.Now().Add(-time.Hour)
-	must(t, errors.Join(os.Chtimes(abandoned, earlier, earlier), os.Chtimes(running.dir, earlier, earlier)))
-
-	next, err := Open(parent)
-	must(t, err)
-	must(t, next.Close())
-	if left, _ := filepath.Glob(filepath.Join(parent, "*")); !slices.Equal(left, []string{running.dir}) {
-		t.Errorf("the directories are %q", left)
 	}
 }

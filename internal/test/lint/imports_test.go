@@ -130,7 +130,7 @@ var fences = []fence{
 	},
 	{
 		"github.com/cockroachdb/pebble/...",
-		"internal/sys/pebbledisk internal/engine/runtime internal/iceberg/keyindex",
+		"internal/sys/pebbledisk internal/sys/tempstore internal/engine/runtime",
 		"it is too large for the core build",
 	},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},

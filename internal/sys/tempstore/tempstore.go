@@ -1,8 +1,13 @@
-package keyindex
+// Package tempstore keeps ordered maps of bytes in temporary files, for work whose keys may not fit in memory.
+//
+// A Store has a fixed memory budget, whatever the number of its keys. It is never opened again, so it writes no log
+// and does not sync. No type is safe for concurrent use.
+package tempstore
 
 import (
 	"bytes"
 	"cmp"
+	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,12 +19,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/pebbledisk"
 )
 
 const (
-	directoryPrefix = "ottla-keyindex-"
 	// abandonedAfter is far longer than a store takes from creating its directory to locking it.
 	abandonedAfter = time.Minute
 
@@ -29,7 +32,7 @@ const (
 	maxOpenFiles  = 256
 )
 
-// A Store is a temporary database on disk with a fixed memory budget, which its maps and indexes
+// A Store is a temporary database on disk with a fixed memory budget, which its maps
 // share. Once a write has failed, all later calls fail too.
 type Store struct {
 	dir   string
@@ -40,11 +43,12 @@ type Store struct {
 	key   []byte
 }
 
-// Open creates a store in a new directory under parent. It also removes the directories that crashed
-// processes have left there.
-func Open(parent string) (*Store, error) {
-	removeAbandoned(parent)
-	return open(vfs.Default, filepath.Join(parent, directoryPrefix+iceberg.NewUUID()))
+// Open creates a store in a new directory under parent, whose name includes the purpose. It also removes
+// the directories of that purpose that crashed processes have left there.
+func Open(parent, purpose string) (*Store, error) {
+	prefix := "ottla-" + purpose + "-"
+	removeAbandoned(parent, prefix)
+	return open(vfs.Default, filepath.Join(parent, prefix+rand.Text()))
 }
 
 func open(fs vfs.FS, dir string) (*Store, error) {
@@ -82,11 +86,11 @@ func (s *Store) options() *pebble.Options {
 }
 
 // removeAbandoned removes the directories whose locks are free. A failure only wastes space.
-func removeAbandoned(parent string) {
+func removeAbandoned(parent, prefix string) {
 	fs := vfs.Default
 	names, _ := fs.List(parent)
 	for _, name := range names {
-		if !strings.HasPrefix(name, directoryPrefix) {
+		if !strings.HasPrefix(name, prefix) {
 			continue
 		}
 		dir := filepath.Join(parent, name)
@@ -119,7 +123,7 @@ func (s *Store) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("key index in %s: %w", s.dir, err)
+	return fmt.Errorf("temporary files in %s: %w", s.dir, err)
 }
 
 // flush makes all writes visible to reads.
@@ -214,36 +218,37 @@ func (m *Map) Clear() error {
 // Scan calls f for the keys with a prefix, in order and as they were when it started. f may change
 // the map, and must not retain its arguments.
 func (m *Map) Scan(prefix []byte, f func(key, value []byte) error) error {
-	c, err := m.cursor()
+	c, err := m.Cursor()
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.scan(prefix, f), c.close())
+	return errors.Join(c.Scan(prefix, f), c.Close())
 }
 
-// A cursor reads a map as it was at one time. Scans of ascending prefixes are the fastest.
-type cursor struct {
+// A Cursor reads a map as it was at one time. Scans of ascending prefixes are the fastest.
+type Cursor struct {
 	m    *Map
 	iter *pebble.Iterator
 	// passed is the stored prefix of the last complete scan, after whose keys iter is. It is empty if there is none.
 	passed []byte
 }
 
-func (m *Map) cursor() (cursor, error) {
+// Cursor returns a cursor, which the caller must close.
+func (m *Map) Cursor() (Cursor, error) {
 	if err := m.store.flush(); err != nil {
-		return cursor{}, err
+		return Cursor{}, err
 	}
 	lower, upper := m.bounds()
 	iter, err := m.store.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return cursor{}, m.store.explain(err)
+		return Cursor{}, m.store.explain(err)
 	}
-	return cursor{m: m, iter: iter}, nil
+	return Cursor{m: m, iter: iter}, nil
 }
 
 // seek moves to the first key from a stored one on. It steps to a key that is near, because a seek searches
 // the index blocks of every level.
-func (c *cursor) seek(target []byte) (valid bool) {
+func (c *Cursor) seek(target []byte) (valid bool) {
 	const maxSteps = 32
 	ahead := len(c.passed) > 0 && bytes.Compare(target, c.passed) > 0 && !bytes.HasPrefix(target, c.passed)
 	c.passed = c.passed[:0]
@@ -256,7 +261,8 @@ func (c *cursor) seek(target []byte) (valid bool) {
 	return c.iter.SeekGE(target)
 }
 
-func (c *cursor) scan(prefix []byte, f func(key, value []byte) error) error {
+// Scan calls f for the keys with a prefix, in order. f must not retain its arguments.
+func (c *Cursor) Scan(prefix []byte, f func(key, value []byte) error) error {
 	for valid := c.seek(c.m.stored(prefix)); valid; valid = c.iter.Next() {
 		key := c.iter.Key()[prefixBytes:]
 		if len(key) < len(prefix) || string(key[:len(prefix)]) != string(prefix) {
@@ -274,7 +280,8 @@ func (c *cursor) scan(prefix []byte, f func(key, value []byte) error) error {
 	return c.m.store.explain(c.iter.Error())
 }
 
-func (c *cursor) close() error {
+// Close releases the cursor.
+func (c *Cursor) Close() error {
 	if err := c.iter.Close(); err != nil {
 		return c.m.store.explain(err)
 	}
