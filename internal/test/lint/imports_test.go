@@ -113,13 +113,13 @@ var fences = []fence{
 	},
 	{
 		module + "/internal/sql/...",
-		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services/...",
+		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services/... internal/test/sqlsuite",
 		"SQL is not part of the core build",
 	},
 	{
 		module + "/internal/data/value",
 		"internal/data/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
-			"streams/formats",
+			"streams/formats internal/test/sqlsuite",
 		"SQL is not part of the core build",
 	},
 	{

@@ -1,0 +1,79 @@
+package sqlsuite_test
+
+import (
+	"path/filepath"
+	"testing"
+
+	"ottla.dev/ottla/internal/test/sqlsuite"
+	"ottla.dev/ottla/internal/test/testbed"
+)
+
+// regressionZone is the time zone in which PostgreSQL runs its regression tests.
+const regressionZone = "America/Los_Angeles"
+
+// regressionFile is a file of PostgreSQL's regression tests.
+type regressionFile struct {
+	name  string
+	after []string // the files that create its tables, besides test_setup
+	zone  string
+	// undetermined has the IDs of the queries with several right answers that the recording does not recognize.
+	undetermined []string
+	// open means that the file still has different queries, which are reported without failing the test.
+	open bool
+}
+
+var regressionFiles = []regressionFile{
+	{name: "json", open: true},
+
+	{name: "jsonb", open: true},
+
+	{name: "strings", open: true},
+
+	{name: "arrays", open: true},
+
+	{name: "numeric", open: true},
+
+	{
+		name:  "horology",
+		after: []string{"date", "time", "timetz", "timestamp", "timestamptz", "interval"},
+		zone:  regressionZone,
+		open:  true,
+	},
+
+	{name: "timestamptz", zone: regressionZone, open: true},
+
+	{name: "aggregates", after: []string{"create_index", "create_aggregate"}, open: true},
+
+	{name: "window", open: true},
+
+	{name: "join", after: []string{"create_misc", "create_index"}, open: true},
+
+	{name: "subselect", after: []string{"create_index"}, open: true},
+
+	{name: "groupingsets", open: true},
+}
+
+func TestRegressionFilesOfPostgres(t *testing.T) {
+	dir := testbed.PostgresRegressionTests(t)
+	path := func(name string) string { return filepath.Join("sql", name+".sql") }
+	for _, file := range regressionFiles {
+		t.Run(file.name, func(t *testing.T) {
+			s := sqlsuite.Suite{
+				Name:     file.name,
+				Dir:      dir,
+				Setup:    []string{path("test_setup")},
+				Files:    []string{path(file.name)},
+				TimeZone: file.zone,
+			}
+			for _, name := range file.after {
+				s.Setup = append(s.Setup, path(name))
+			}
+			report := sqlsuite.Compare(t, sqlsuite.Record(t, s), file.undetermined...)
+			if file.open {
+				report.Log(t)
+			} else {
+				report.Check(t)
+			}
+		})
+	}
+}
