@@ -167,18 +167,22 @@ func unchangedValuesAreKept(d *database) {
 		return connect.Record{Topic: "c", Key: "{id: " + id + "}", Value: value}
 	}
 	handler := properties{handlerSetting: sinkPackage + "cdc.debezium.rdbms.postgres.PostgresHandler"}
-	_, err := d.put(handler,
+	task, err := d.put(merged(handler, deadLetters()),
 		event("1", "c", "'a.b': 'text', n: '', tags: ['x'], raw: 'bytes', dropped: 1"),
 		event("1", "u", "'a.b': "+unchanged+", n: '$tags', tags: ["+unchanged+"], raw: "+binary),
 		event("2", "c", "n: 'old'"),
 		event("2", "c", "n: "+unchanged),
 		event("3", "u", "n: "+unchanged),
+		event("2", "u", "other: "+unchanged),
+		event("5", "c", "n: 5"),
 	)
-	d.check(err)
+	if err != nil || len(task.Rejected) != 2 {
+		d.Fatalf("got the error %v and %d dead letters, want the two with unknown values", err, len(task.Rejected))
+	}
 	d.expectDocuments("c",
 		`{"_id": {"id": 1}, "a.b": "text", "n": "$tags", "tags": ["x"], "raw": "bytes"}`,
 		`{"_id": {"id": 2}, "n": "__debezium_unavailable_value"}`,
-		`{"_id": {"id": 3}, "n": "__debezium_unavailable_value"}`,
+		`{"_id": {"id": 5}, "n": 5}`,
 	)
 	moved := event("4", "c", "body: "+unchanged)
 	moved.Headers = []connect.Header{{Name: "__debezium.oldkey"}}
@@ -186,10 +190,22 @@ func unchangedValuesAreKept(d *database) {
 	wantError(d, err, `"body"`, "REPLICA IDENTITY FULL")
 
 	for _, model := range []string{"ReplaceOneDefaultStrategy", "UpdateOneDefaultStrategy"} {
-		_, err = d.put(properties{"collection": model, "writemodel.strategy": writeModel + model},
-			values("{_id: 1, body: 'text', n: 1}", "{_id: 1, body: "+unchanged+", n: 2}")...)
+		config := properties{
+			"collection": model, "writemodel.strategy": writeModel + model, "bulk.write.ordered": "false",
+		}
+		_, err = d.put(config, values(
+			"{_id: 1, body: 'text', n: 1}",
+			"{_id: 2, body: "+unchanged+", n: 2}",
+			"{_id: 1, body: "+unchanged+", n: 2}",
+		)...)
 		d.check(err)
 		d.expectDocuments(model, `{"_id": 1, "body": "text", "n": 2}`)
+	}
+
+	// With generated IDs, the collection is a log of the records.
+	_, err = d.put(properties{"collection": "log"}, values("{body: "+unchanged+"}")...)
+	if n := len(d.documents("log")); err != nil || n != 1 {
+		d.Errorf("got the error %v and %d documents, want one", err, n)
 	}
 }
 

@@ -26,6 +26,8 @@ type record struct {
 	*connect.SinkRecord
 	key, value  part
 	placeholder *change.Placeholder // of its topic
+	hasOwnID    bool                // its _id was generated, so no other record has it
+	keeps       bool                // one of its writes keeps stored values
 }
 
 func newRecord(r *connect.SinkRecord) *record {

@@ -15,7 +15,9 @@ func recordErrors(err error) (_ []mongo.BulkWriteError, ok bool) {
 		return nil, err == nil
 	}
 	slices.SortFunc(bulk.WriteErrors, func(a, b mongo.BulkWriteError) int { return a.Index - b.Index })
-	other := slices.ContainsFunc(bulk.WriteErrors, func(e mongo.BulkWriteError) bool { return !isDataError(e.Code) })
+	other := slices.ContainsFunc(bulk.WriteErrors, func(e mongo.BulkWriteError) bool {
+		return !isDataError(e.Code) && !lacksValue(e.WriteError)
+	})
 	return bulk.WriteErrors, !other
 }
 

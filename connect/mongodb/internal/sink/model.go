@@ -34,7 +34,7 @@ type write struct {
 	match     bson.D // the paths and values of the document to find
 	document  bson.D // the new document, or the operators of an update
 	upsert    bool
-	kept      []string // the fields whose stored values a replacement keeps
+	kept      []string // the fields whose stored values a replacement keeps; see keepingPipeline
 }
 
 // strategy returns the writes of a record.
@@ -190,13 +190,18 @@ func (m valueModel) writes(r *record, partialID bool) ([]write, error) {
 	if m.businessKey || m.operation == updateOne {
 		w.document = bsondoc.Remove(doc, "_id")
 	}
-	// The row may be an unwrapped change event.
-	unchanged := unchangedFields(r.placeholder, w.document)
-	if m.operation == replaceOne {
-		w.kept = unchanged
-	} else if m.operation == updateOne && unchanged != nil {
-		isUnchanged := func(field bson.E) bool { return slices.Contains(unchanged, field.Key) }
-		w.document = slices.DeleteFunc(slices.Clone(w.document), isUnchanged)
+	// The row may be an unwrapped change event. With an ID of its own, each record is stored as the event that it is.
+	var writes []write
+	if unchanged := unchangedFields(r.placeholder, w.document); unchanged != nil && !r.hasOwnID {
+		switch m.operation {
+		case replaceOne:
+			w.kept = unchanged
+		case updateOne:
+			writes = append(writes, write{operation: replaceOne, match: w.match, kept: unchanged, upsert: true})
+			isUnchanged := func(field bson.E) bool { return slices.Contains(unchanged, field.Key) }
+			w.document = slices.DeleteFunc(slices.Clone(w.document), isUnchanged)
+		default:
+		}
 	}
 	switch {
 	case m.timestamps:
@@ -208,7 +213,7 @@ func (m valueModel) writes(r *record, partialID bool) ([]write, error) {
 	case m.operation == updateOne:
 		w.document = bsondoc.Of("$set", w.document)
 	}
-	return []write{w}, nil
+	return append(writes, w), nil
 }
 
 // deleteByKey deletes the document that the key describes, or whose _id is the key.

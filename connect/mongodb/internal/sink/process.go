@@ -40,13 +40,11 @@ func newIDStrategy(cfg connect.Config) (idStrategy, error) {
 	class := cfg.String("document.id.strategy")
 	switch simpleName(class, idPackage) {
 	case "BsonOidStrategy":
-		return func(*record) (any, error) { return bson.NewObjectID(), nil }, nil
+		return ownID(func(*record) any { return bson.NewObjectID() }), nil
 	case "UuidStrategy":
-		return func(*record) (any, error) {
-			return randomUUID(cfg.String("document.id.strategy.uuid.format")), nil
-		}, nil
+		return ownID(func(*record) any { return randomUUID(cfg.String("document.id.strategy.uuid.format")) }), nil
 	case "KafkaMetaDataStrategy":
-		return func(r *record) (any, error) { return r.coordinates("#"), nil }, nil
+		return ownID(func(r *record) any { return r.coordinates("#") }), nil
 	case "FullKeyStrategy":
 		return projectedID("key", projection{}), nil
 	case "PartialKeyStrategy":
@@ -63,6 +61,14 @@ func newIDStrategy(cfg connect.Config) (idStrategy, error) {
 		return providedUUID("value"), nil
 	}
 	return nil, unknownClass(class)
+}
+
+// ownID returns a strategy that gives each record a document of its own.
+func ownID(generate func(*record) any) idStrategy {
+	return func(r *record) (any, error) {
+		r.hasOwnID = true
+		return generate(r), nil
+	}
 }
 
 func (r *record) coordinates(separator string) string {

@@ -63,6 +63,7 @@ type batch struct {
 	namespace reader.Namespace
 	models    []mongo.WriteModel
 	owners    []int // for each model, the position of its record in the call of Put
+	keeps     bool  // a record has unchanged values, so it depends on the writes before it
 }
 
 // put is one call of Put.
@@ -115,7 +116,8 @@ func (p *put) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		namespace, models, invalid := t.plan(newRecord(r))
+		planned := newRecord(r)
+		namespace, models, invalid := t.plan(planned)
 		limit := int(t.cfg.Int("max.batch.size"))
 		full := limit > 0 && len(p.batch.models) >= limit
 		if invalid != nil || full || t != p.batch.topic || namespace != p.batch.namespace {
@@ -129,6 +131,7 @@ func (p *put) run(ctx context.Context) error {
 				return err
 			}
 		}
+		p.batch.keeps = p.batch.keeps || planned.keeps
 		for _, model := range models {
 			p.batch.models = append(p.batch.models, model)
 			p.batch.owners = append(p.batch.owners, i)
@@ -155,11 +158,23 @@ func (s *sink) reject(ctx context.Context, t *topic, r *connect.SinkRecord, caus
 	return s.bad.Skip(ctx, r, cause, true)
 }
 
+// rejectWrite handles the failed write of the record after those that are done.
+func (p *put) rejectWrite(ctx context.Context, failure mongo.WriteError) error {
+	r := p.records[p.done]
+	if lacksValue(failure) {
+		// This must not fail the task: a repeated update also finds no document if a later record has deleted it.
+		return p.bad.Skip(ctx, r, errUnknownValue(p.batch.namespace), true)
+	}
+	return p.reject(
+		ctx, p.batch.topic, r, fmt.Errorf("MongoDB rejected the write to %s: %w", p.batch.namespace, failure),
+	)
+}
+
 // flush writes the batch, which completes the records before end.
 func (p *put) flush(ctx context.Context, end int) error {
 	b := p.batch
 	for len(b.models) > 0 {
-		ordered := b.topic.cfg.Bool("bulk.write.ordered") || b.topic.handler != nil
+		ordered := b.topic.cfg.Bool("bulk.write.ordered") || b.topic.handler != nil || b.keeps
 		collection := p.client.Database(b.namespace.Database).Collection(b.namespace.Collection)
 		_, err := collection.BulkWrite(ctx, b.models, options.BulkWrite().SetOrdered(ordered))
 		failed, ok := recordErrors(err)
@@ -169,8 +184,7 @@ func (p *put) flush(ctx context.Context, end int) error {
 		next := len(b.models)
 		for _, failure := range failed {
 			p.done = b.owners[failure.Index]
-			cause := fmt.Errorf("MongoDB rejected the write to %s: %w", b.namespace, failure.WriteError)
-			if err := p.reject(ctx, b.topic, p.records[p.done], cause); err != nil {
+			if err := p.rejectWrite(ctx, failure.WriteError); err != nil {
 				return err
 			}
 			if ordered { // the server has stopped there, so the later records are sent again

@@ -188,6 +188,7 @@ func (t *topic) plan(r *record) (n reader.Namespace, models []mongo.WriteModel, 
 			return n, nil, err
 		}
 		models = append(models, model)
+		r.keeps = r.keeps || w.kept != nil
 	}
 	return n, models, nil
 }

@@ -3,12 +3,15 @@ package sink
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/mongodb/internal/reader"
 	"ottla.dev/ottla/internal/data/change"
 )
 
@@ -51,23 +54,45 @@ func keepUnchanged(w *write, r *record, code change.Code) error {
 	w.kept = unchangedFields(r.placeholder, w.document)
 	if moved && w.kept != nil { // the delete event before this one has removed the value
 		return fmt.Errorf("a row whose key has changed lacks the value of column %q; set REPLICA IDENTITY FULL on "+
-			"the source table, skip the record, and take an incremental snapshot", w.kept[0])
+			"the source table, skip the record, and run `ottla connect snapshot`", w.kept[0])
 	}
 	return nil
 }
 
-// keepingPipeline returns an update that replaces a document, but keeps some of its fields. If there is no such
-// document or field, the replacement's placeholder remains and shows that the value is unknown.
+// unknownValueMark starts the text that a pipeline fails to convert if the stored document lacks an unchanged value.
+// An update has no other way to fail on a condition, and a bulk write does not report which filters have matched.
+const unknownValueMark = "__ottla_unknown_value:"
+
+// lacksValue reports whether a write has failed at unknownValueMark.
+func lacksValue(e mongo.WriteError) bool {
+	const conversionFailure = 241
+	return e.Code == conversionFailure && strings.Contains(e.Message, unknownValueMark)
+}
+
+func errUnknownValue(n reader.Namespace) error {
+	return fmt.Errorf("the update leaves out an unchanged large value, and %s does not have it; "+
+		"unless a later record deletes the row, read its table again with `ottla connect snapshot`", n)
+}
+
+// keepingPipeline returns an update that replaces a document, but keeps some of its fields. It fails if there is no
+// such document or field. Without a replacement, it only checks that.
 func keepingPipeline(replacement bson.Raw, kept []string) bson.A {
 	fields := bson.D{
 		{Key: "input", Value: bsondoc.Of("$objectToArray", "$$ROOT")},
 		// A path could not name a field that has a dot.
 		{Key: "cond", Value: bsondoc.Of("$in", bson.A{"$$this.k", bsondoc.Of("$literal", kept)})},
 	}
-	merged := bson.A{
-		bsondoc.Of("_id", "$_id"),
-		bsondoc.Of("$literal", replacement),
-		bsondoc.Of("$arrayToObject", bsondoc.Of("$filter", fields)),
+	stored := bsondoc.Of("$filter", fields)
+	var result any = "$$ROOT"
+	if replacement != nil {
+		result = bsondoc.Of("$mergeObjects", bson.A{
+			bsondoc.Of("_id", "$_id"),
+			bsondoc.Of("$literal", replacement),
+			bsondoc.Of("$arrayToObject", stored),
+		})
 	}
-	return bson.A{bsondoc.Of("$replaceWith", bsondoc.Of("$mergeObjects", merged))}
+	complete := bsondoc.Of("$eq", bson.A{bsondoc.Of("$size", stored), len(kept)})
+	// The server would evaluate a constant, and so fail, for every document.
+	fail := bsondoc.Of("$toInt", bsondoc.Of("$concat", bson.A{unknownValueMark, bsondoc.Of("$type", "$_id")}))
+	return bson.A{bsondoc.Of("$replaceWith", bsondoc.Of("$cond", bson.A{complete, result, fail}))}
 }
