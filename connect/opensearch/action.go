@@ -10,20 +10,29 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 const maxIDBytes = 512
+
+// opTruncate is the operation of an action that is not sent itself, but deletes the documents of its index.
+const opTruncate = "truncate"
 
 // action is one item of a bulk request.
 type action struct {
 	record   *connect.SinkRecord
 	position int // of the record in its Put
 	document document
-	op       string // index, create, update or delete
+	op       string // index, create, update, delete, or opTruncate
 	version  int64  // external; -1 if there is none
 	unique   bool   // no other record has this ID
+	sweeps   bool   // it is a delete of a truncate event, which spares a higher version
+	routing  string
 	lines    []byte
-	done     bool // written or skipped
+	source   []byte // the document, within lines
+	// unchanged are the fields of source that must get their stored values before it is sent.
+	unchanged []string
+	done      bool // written or skipped
 }
 
 // document identifies a document. The ID is empty if the cluster assigns it.
@@ -61,30 +70,15 @@ type builder struct {
 	source  []byte // reused for each document
 }
 
-// build returns nil for a record that needs no action.
-func (b *builder) build(r *connect.SinkRecord, t topicSettings) (_ *action, err error) {
+// build returns the action of an upsert, a delete or a truncation.
+func (b *builder) build(r *connect.SinkRecord, e edit, t topicSettings) (_ *action, err error) {
 	a := &action{record: r, document: document{index: t.index}, op: "index", version: -1, unique: t.id == idOffset}
 	var source []byte
-	switch behavior := b.cfg.String("behavior.on.null.values"); {
-	case r.Value != nil:
-		if source, err = b.encode(r, t); err != nil {
+	if e.op == change.Upsert {
+		a.unchanged = e.unchanged
+		if source, err = b.encode(r, e, t); err != nil {
 			return nil, err
 		}
-	case behavior == "fail":
-		return nil, errors.New("the record is a tombstone (set behavior.on.null.values to delete or ignore)")
-	case behavior == "ignore" || r.Key == nil || t.id != idKey:
-		return nil, nil
-	}
-	switch {
-	case source == nil:
-		a.op = "delete"
-	case b.stream:
-		a.op = "create"
-	case b.upsert:
-		a.op = "update"
-	}
-	if a.document.id, err = documentID(r, t.id); err != nil {
-		return nil, err
 	}
 	// An update counts versions by itself, so a delete after it cannot use the offset either.
 	if t.id == idKey && !b.stream && !b.upsert {
@@ -92,39 +86,64 @@ func (b *builder) build(r *connect.SinkRecord, t topicSettings) (_ *action, err 
 			return nil, err
 		}
 	}
-	routing, err := b.routing(r, source)
-	if err != nil {
+	switch {
+	case e.op == change.Truncate:
+		a.op = opTruncate
+		return a, nil
+	case e.op == change.Delete:
+		a.op = "delete"
+	case b.stream:
+		a.op = "create"
+	case b.upsert:
+		a.op = "update"
+	}
+	if a.document.id, err = documentID(r, e.key, t.id); err != nil {
 		return nil, err
 	}
-	a.lines = a.appendLines(make([]byte, 0, len(source)+len(t.index)+len(a.document.id)+100), routing, source)
+	if a.routing, err = b.routing(e.key, source); err != nil {
+		return nil, err
+	}
+	a.setSource(source)
 	return a, nil
 }
 
-func (a *action) appendLines(dst []byte, routing string, source []byte) []byte {
+// setSource writes the lines of the action, with a copy of its document. A delete has none.
+func (a *action) setSource(source []byte) {
+	dst := a.appendHeader(make([]byte, 0, len(source)+len(a.document.index)+len(a.document.id)+100))
+	end := "\n"
+	switch a.op {
+	case "delete":
+		a.lines = append(dst, "}}\n"...)
+		return
+	case "update":
+		dst = append(dst, `,"retry_on_conflict":3}}`+"\n"+`{"doc_as_upsert":true,"doc":`...)
+		end = "}\n"
+	default:
+		dst = append(dst, "}}\n"...)
+	}
+	a.lines = append(append(dst, source...), end...)
+	a.source = a.lines[len(dst) : len(dst)+len(source)]
+}
+
+// appendHeader appends the first line without its closing braces.
+func (a *action) appendHeader(dst []byte) []byte {
 	dst = convert.AppendJSONString(append(append(append(dst, `{"`...), a.op...), `":{"_index":`...), a.document.index)
 	if a.document.id != "" {
 		dst = convert.AppendJSONString(append(dst, `,"_id":`...), a.document.id)
 	}
-	if routing != "" {
-		dst = convert.AppendJSONString(append(dst, `,"routing":`...), routing)
+	if a.routing != "" {
+		dst = convert.AppendJSONString(append(dst, `,"routing":`...), a.routing)
 	}
 	if a.version >= 0 {
 		dst = strconv.AppendInt(append(dst, `,"version_type":"external","version":`...), a.version, 10)
 	}
-	switch a.op {
-	case "delete":
-		return append(dst, "}}\n"...)
-	case "update":
-		dst = append(dst, `,"retry_on_conflict":3}}`+"\n"+`{"doc_as_upsert":true,"doc":`...)
-		return append(append(dst, source...), "}\n"...)
-	}
-	return append(append(append(dst, "}}\n"...), source...), '\n')
+	return dst
 }
 
-func documentID(r *connect.SinkRecord, strategy string) (id string, err error) {
+func documentID(r *connect.SinkRecord, key any, strategy string) (id string, err error) {
 	switch strategy {
 	case idKey:
-		id, err = keyText(r.Key)
+		id, err = keyText(key)
 	case idOffset:
 		id = r.Topic + "+" + strconv.Itoa(int(r.Origin.Partition)) + "+" + strconv.FormatInt(r.Origin.Offset, 10)
 	}
@@ -172,9 +191,9 @@ func (b *builder) version(r *connect.SinkRecord) (int64, error) {
 		b.versionHeader)
 }
 
-func (b *builder) routing(r *connect.SinkRecord, source []byte) (string, error) {
+func (b *builder) routing(key any, source []byte) (string, error) {
 	if b.routeByKey {
-		return keyText(r.Key)
+		return keyText(key)
 	}
 	if b.routeByField == nil {
 		return "", nil
@@ -186,9 +205,9 @@ func (b *builder) routing(r *connect.SinkRecord, source []byte) (string, error) 
 }
 
 // encode returns the document, which is valid until the next call.
-func (b *builder) encode(r *connect.SinkRecord, t topicSettings) (_ []byte, err error) {
-	schema := r.ValueSchema
-	value := r.Value
+func (b *builder) encode(r *connect.SinkRecord, e edit, t topicSettings) (_ []byte, err error) {
+	schema := e.schema
+	value := e.value
 	if !t.ignoreSchema {
 		m := mapper{compact: b.cfg.Bool("compact.map.entries")}
 		if value, err = m.value(schema, value, 0, false); err != nil {

@@ -41,6 +41,8 @@ func (it item) outcome(a *action) outcome {
 		return written
 	case httpclient.Transient(it.Status), it.Status == http.StatusConflict && a.version < 0 && a.op != "create":
 		return again
+	case it.Status == http.StatusConflict && a.sweeps:
+		return written
 	case it.Status == http.StatusConflict && a.unique:
 		return exists
 	case it.Status == http.StatusConflict:

@@ -227,6 +227,27 @@ func (c *cluster) createMapping(ctx context.Context, name string, schema *connec
 	return c.put(ctx, path, mapping)
 }
 
+// hasEnvelopes reports whether the documents of an index may be whole change events, as its mapping shows.
+func (c *cluster) hasEnvelopes(ctx context.Context, name string) (bool, error) {
+	resp, err := c.call(ctx, http.MethodGet, "/"+url.PathEscape(name)+"/_mapping/field/op,source.connector", nil)
+	if err != nil || resp.Status == http.StatusNotFound {
+		return false, err
+	}
+	if resp.Status == http.StatusForbidden { // a config that has stored them must keep doing so
+		return true, nil
+	}
+	var indexes map[string]struct{ Mappings object }
+	if !resp.OK() || json.Unmarshal(resp.Body, &indexes) != nil {
+		return false, failure(resp)
+	}
+	for _, index := range indexes {
+		if index.Mappings["op"] != nil && index.Mappings["source.connector"] != nil {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // checkCluster adds the problems of the cluster's set-up to s.
 func checkCluster(ctx context.Context, s *settings) {
 	c := newCluster(s, func(error) {})

@@ -6,6 +6,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 const (
@@ -135,6 +136,17 @@ func documentConfig() connect.ConfigDef {
 			Type:    boolean,
 			Default: "false",
 			Doc:     "Whether to log and skip a record that cannot become a document, such as one without a key, instead of failing.",
+		},
+		{
+			Name:    changeProperty,
+			Default: changeAuto,
+			Values:  []string{changeAuto, changeApply, changeStore},
+			Doc:     "Whether [change events](#change-events) are applied to the documents of their rows, or stored as they are.",
+		},
+		{
+			Name:    placeholderProperty,
+			Default: change.DefaultPlaceholder,
+			Doc:     "The value with which change capture replaces an unchanged large value. The document keeps its value.",
 		},
 	}...)
 }

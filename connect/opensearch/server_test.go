@@ -30,6 +30,7 @@ func TestOpenSearch(t *testing.T) {
 	}{
 		{"versions", versions},
 		{"upserts", upserts},
+		{"change events", changeEvents},
 		{"mappings", mappings},
 		{"bad documents", badDocuments},
 		{"data streams", dataStreams},

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 // The sources of a document's ID.
@@ -33,6 +34,8 @@ type settings struct {
 
 	nodes  []node
 	client httpclient.Options
+
+	placeholder change.Placeholder
 
 	upsert          bool
 	keyID, otherID  string // the source of the ID where keys are used, and where they are ignored
@@ -73,6 +76,10 @@ func commonSettings(env connect.Env, tlsPrefix string) *settings {
 		streamTimestamp: timestampField,
 		renames:         map[string]string{},
 	}
+	var err error
+	if s.placeholder, err = change.ParsePlaceholder(c.String(placeholderProperty)); err != nil {
+		s.fail(placeholderProperty, "%v", err)
+	}
 	s.client.ConnectTimeout = c.Millis("connection.timeout.ms")
 	s.client.Timeout = c.Millis("read.timeout.ms")
 	user := c.String("connection.username")
@@ -112,7 +119,6 @@ func commonSettings(env connect.Env, tlsPrefix string) *settings {
 	if !secure {
 		return s
 	}
-	var err error
 	if s.client.TLS, err = keystore.OpenClient(env, tlsPrefix, nil); err != nil {
 		s.fail(tlsPrefix+"ssl.truststore.location", "%v", err)
 	}

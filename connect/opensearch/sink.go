@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 // minShare is the fewest actions that are worth a concurrent request.
@@ -29,6 +30,9 @@ type sink struct {
 
 	conflicts, retries atomic.Int64
 	collision          string // a warning about IDs
+	truncation         string // a warning about the last truncate event that was skipped
+	// patched are documents whose last record was an update of MongoDB that could not be applied.
+	patched map[document]bool
 }
 
 // topic is what the sink knows about a topic, as it is named after the transforms.
@@ -36,10 +40,13 @@ type topic struct {
 	topicSettings
 	origin          string // the Kafka topic of its first record
 	created, mapped bool
+	// probed is set once it is known whether the index stores envelopes instead of their rows.
+	probed, stores bool
 }
 
 func newSink(env connect.Env, task connect.SinkTask, settings *settings) *sink {
 	s := &sink{env: env, bad: badrecord.New(env, task), builder: builder{settings: settings}, bulkBytes: maxBulkBytes}
+	s.patched = map[document]bool{}
 	s.cluster = newCluster(settings, func(cause error) {
 		s.retries.Add(1)
 		s.report("retrying: " + cause.Error())
@@ -74,6 +81,14 @@ func (s *sink) report(activity string) {
 	if s.collision != "" {
 		p.Warnings = append(p.Warnings, s.collision)
 	}
+	if s.truncation != "" {
+		p.Warnings = append(p.Warnings, s.truncation)
+	}
+	if len(s.patched) > 0 {
+		p.Warnings = append(p.Warnings, "documents are outdated, because updates of MongoDB without the whole "+
+			"document were skipped; set capture.mode=change_streams_update_full in the source, and run "+
+			"`ottla connect snapshot` for it")
+	}
 	s.env.Host.Report(p)
 }
 
@@ -92,6 +107,9 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 				a.position = next
 				size = size + len(a.lines)
 				actions = append(actions, a)
+			}
+			if a != nil && a.op == opTruncate { // it is the last of its actions
+				size = maxBulkBytes
 			}
 		}
 		if err := s.write(ctx, actions); err != nil {
@@ -126,7 +144,10 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		)
 		s.env.Log.Warn(s.collision)
 	}
-	a, err := s.builder.build(r, t.topicSettings)
+	if err := s.probe(ctx, r, t); err != nil {
+		return nil, fmt.Errorf("cannot read the mapping of index %s: %w", t.index, err)
+	}
+	a, schema, err := s.action(r, t)
 	switch {
 	case errors.As(err, new(errNotObject)):
 		return nil, s.malformed(ctx, r, err)
@@ -145,8 +166,7 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		}
 		t.created = true
 	}
-	schema := r.ValueSchema
-	if !t.mapped && !t.ignoreSchema && r.Value != nil && schema != nil && schema.Type == connect.TypeStruct {
+	if !t.mapped && !t.ignoreSchema && a.source != nil && schema != nil && schema.Type == connect.TypeStruct {
 		if err := s.createMapping(ctx, t.index, schema); err != nil {
 			return nil, fmt.Errorf(
 				"cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true",
@@ -157,6 +177,55 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		t.mapped = true
 	}
 	return a, nil
+}
+
+// probe finds out, at the first envelope of a topic, whether its index has been storing envelopes.
+func (s *sink) probe(ctx context.Context, r *connect.SinkRecord, t *topic) (err error) {
+	if t.probed || !s.mayApply(t.topicSettings) || s.cfg.String(changeProperty) != changeAuto {
+		return nil
+	}
+	if fields := scan(r.Value); fields.IsEnvelope() {
+		t.stores, err = s.hasEnvelopes(ctx, t.index)
+		t.probed = err == nil
+	}
+	return err
+}
+
+// action returns the action of a record, or nil, and the schema of its document.
+func (s *sink) action(r *connect.SinkRecord, t *topic) (*action, *connect.Schema, error) {
+	e, err := s.verbatim(r)
+	if s.mayApply(t.topicSettings) && !t.stores {
+		e, err = s.interpret(r)
+	}
+	switch {
+	case err != nil, e.op == change.None, e.op == change.Delete && t.id != idKey:
+		return nil, nil, err
+	case e.op == change.Patch:
+		return nil, nil, s.skipPatch(e, t)
+	case e.op == change.Truncate:
+		if reason := s.cannotTruncate(r, t.topicSettings); reason != "" {
+			s.truncation = fmt.Sprintf("the truncate event in %v was skipped, because %s; index %s keeps the rows "+
+				"that its table has lost, so delete them", r.Origin, reason, t.index)
+			s.env.Log.Warn(s.truncation)
+			return nil, nil, nil
+		}
+	}
+	a, err := s.builder.build(r, e, t.topicSettings)
+	if err == nil {
+		delete(s.patched, a.document)
+	}
+	return a, e.schema, err
+}
+
+// skipPatch notes an outdated document. That is no error: the source also sends a patch if the document was deleted
+// before its update was read, and the delete event then follows.
+func (s *sink) skipPatch(e edit, t *topic) error {
+	const maxPatched = 100_000
+	id, err := keyText(e.key)
+	if err == nil && len(s.patched) < maxPatched {
+		s.patched[document{index: t.index, id: id}] = true
+	}
+	return err
 }
 
 func (s *sink) malformed(ctx context.Context, r *connect.SinkRecord, cause error) error {
@@ -172,8 +241,26 @@ func (s *sink) malformed(ctx context.Context, r *connect.SinkRecord, cause error
 	return s.bad.Skip(ctx, r, fmt.Errorf("malformed document: %w", cause), behavior == "warn")
 }
 
-// write sends actions in concurrent requests. All actions of a document are in the same share.
+// write applies actions, of which only the last can be a truncation.
 func (s *sink) write(ctx context.Context, actions []*action) error {
+	if last := len(actions) - 1; last >= 0 && actions[last].op == opTruncate {
+		if err := s.write(ctx, actions[:last]); err != nil {
+			return err
+		}
+		if err := s.truncate(ctx, actions[last]); err != nil {
+			return fmt.Errorf("cannot empty index %s for a truncate event: %w", actions[last].document.index, err)
+		}
+		return nil
+	}
+	ready, err := s.complete(ctx, actions)
+	if err != nil {
+		return err
+	}
+	return s.writeShares(ctx, ready)
+}
+
+// writeShares sends actions in concurrent requests. All actions of a document are in the same share.
+func (s *sink) writeShares(ctx context.Context, actions []*action) error {
 	shares := make([][]*action, max(1, min(s.inFlight, len(actions)/min(minShare, int(s.cfg.Int("batch.size"))))))
 	hash := fnv.New32a()
 	for i, a := range actions {
