@@ -20,9 +20,7 @@ import (
 func TestClusterBackup(t *testing.T) {
 	s := &testCluster{t: t, nodes: map[int]*ottla.Node{}}
 	s.start(1)
-	s.want(
-		"cluster backup", 1, "", "ottla: backups require ottla.tier.url .*`ottla config set cluster ottla.tier.url=.*",
-	)
+	s.want("cluster backup", 1, "", "ottla: backups require ottla.tier.url .*`ottla config set cluster ottla.tier.url=.*")
 	s.want("config set cluster ottla.tier.url=file://"+t.TempDir(), 0, "cluster: ottla.tier.url is .*", "")
 	s.want("cluster backup --list", 0, "", "the cluster has no restore points\n")
 	s.run("topic create orders --partitions 3")

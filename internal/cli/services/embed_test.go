@@ -128,10 +128,8 @@ func TestWhichServicesANodeRuns(t *testing.T) {
 	for text, want := range map[string][4]mode{ // the registry, the catalog, Connect and SQL
 		"":  {},
 		all: {modeOffered, modeOffered, modeOffered, modeOffered},
-		all +
-			"ottla.connect.enable=false ottla.sql.enable=true": {modeOffered, modeOffered, modeOff, modeRequired},
-		all +
-			"ottla.registry.enable=false ottla.iceberg.warehouse=": {modeOff, modeOff, modeOffered, modeOffered},
+		all + "ottla.connect.enable=false ottla.sql.enable=true":            {modeOffered, modeOffered, modeOff, modeRequired},
+		all + "ottla.registry.enable=false ottla.iceberg.warehouse=":        {modeOff, modeOff, modeOffered, modeOffered},
 		all + "process.roles=controller listeners=CONTROLLER://localhost:1": {},
 		"ottla.services.enable=false ottla.connect.enable=true":             {modeOff, modeOff, modeRequired, modeOff},
 		"ottla.iceberg.warehouse=s3://bucket":                               {modeOff, modeRequired, modeOff, modeOff},
