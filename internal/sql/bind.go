@@ -25,6 +25,7 @@ type binder struct {
 	source    string
 	functions function.Index
 	now       int64 // the value of now(), which is constant for the whole query
+	zone      value.SessionZone
 	topics    func() ([]string, error)
 	tables    func() ([]Table, error)
 	// current returns a table with the columns that its records have now.

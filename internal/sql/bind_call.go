@@ -144,7 +144,8 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 	case "concat", "concat_ws", "format", "||":
 		for i, a := range args {
 			// Only the type tells that the text has an offset, or is a name.
-			if a.typ.Unsized() == value.TypeTimestamptz() || hasCatalogText(a.typ) {
+			hasOffset := a.typ.Unsized() == value.TypeTimestamptz() || a.typ.IsZoned() && !b.zone.IsUTC()
+			if hasOffset || hasCatalogText(a.typ) {
 				args[i] = b.castTo(a, value.TypeText())
 			}
 		}
@@ -180,6 +181,9 @@ func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
 	b.demand(e, value.ArrayOf(element))
 	if !e.isLiteral() || e.val.IsNull() {
 		return e
+	}
+	if element.IsZoned() {
+		return b.coerce(e, value.ArrayOf(element))
 	}
 	v, ok := function.ArrayLiteral(e.val.S, element)
 	if !ok {

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -131,7 +132,9 @@ func (b *binder) isMonotonic(e *expr, found *unevenness) bool {
 		return false
 	}
 	arg := moving[0]
-	switch e.op {
+	op, isZoned := strings.CutPrefix(e.op, function.ZonedPrefix)
+	found.Zones = found.Zones || isZoned
+	switch op {
 	case "+", "-":
 		for _, other := range fixed {
 			varies := other.op != opConst && other.typ.Kind == value.Interval

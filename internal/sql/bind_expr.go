@@ -109,7 +109,8 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 
 // apply returns the call of a function or operator, or its value if that is constant.
 func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
-	args, result := b.infer(op, at, args)
+	args, result := b.infer(op, at, b.withInstants(op, args))
+	op, args = b.inZone(op, at, args)
 	return b.applyTyped(op, result, at, args...)
 }
 

@@ -114,6 +114,9 @@ func (b *binder) widen(e *expr, to value.Type) *expr {
 	if to.Known() && !to.IsChar() {
 		e = b.unpadded(e)
 	}
+	if isInstant(to) {
+		e = b.asInstant(e)
+	}
 	if e.typ.Kind == to.Kind && (to.Kind != value.Double || e.typ == to) {
 		return e
 	}

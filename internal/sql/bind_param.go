@@ -79,9 +79,9 @@ func (b *binder) param(e *syntax.Expr) *expr {
 }
 
 // convertParam gives a value a known type. Text is read as a literal, except that it is a string in JSON.
-func convertParam(v value.Value, typ value.Type) (value.Value, error) {
+func convertParam(v value.Value, typ value.Type, zone value.SessionZone) (value.Value, error) {
 	if v.IsNull() || v.Kind == value.Text {
-		return readLiteral(v, typ)
+		return readLiteralIn(v, typ, zone)
 	}
 	return value.CastTo(v, typ.Unsized())
 }
@@ -94,7 +94,7 @@ func (b *binder) paramValue(v value.Value, typ value.Type, e *syntax.Expr) *expr
 	case !typ.Known():
 		return constant(v, e.Span)
 	}
-	converted, err := convertParam(v, typ)
+	converted, err := convertParam(v, typ, b.zone)
 	if err != nil {
 		return b.failAs(sqlstate.Of(err), e.Span, "parameter $%d is %s, and cannot have the %s%s",
 			e.Index, typ, v.Describe(), literalHint(typ, err))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
@@ -71,16 +72,24 @@ func (b *binder) series(args []*expr, at syntax.Span) *expr {
 	}
 	for i, to := range []value.Type{element, element, step} {
 		args[i] = b.argument(args[i], to.Name)
+		if to.IsZoned() {
+			args[i] = b.asInstant(args[i])
+		}
 	}
-	return b.stable("generate_series", value.ArrayOf(element), at, generateSeries, args...)
+	zone := time.UTC
+	if element.IsZoned() {
+		zone = b.zone.Location()
+	}
+	generate := func(a []value.Value) (value.Value, error) { return generateSeries(a, zone) }
+	return b.stable("generate_series", value.ArrayOf(element), at, generate, args...)
 }
 
-func generateSeries(a []value.Value) (value.Value, error) {
+func generateSeries(a []value.Value, zone *time.Location) (value.Value, error) {
 	if slices.ContainsFunc(a, value.Value.IsNull) {
 		return value.Value{}, nil
 	}
 	current := a[0]
-	next, err := value.Arithmetic('+', current, a[2])
+	next, err := value.ArithmeticInZone('+', current, a[2], zone)
 	if err != nil {
 		return value.Value{}, err
 	}
@@ -98,7 +107,7 @@ func generateSeries(a []value.Value) (value.Value, error) {
 				"series too long: the limit is %d values", maxSeries)
 		}
 		all = append(all, current)
-		current, err = value.Arithmetic('+', current, a[2])
+		current, err = value.ArithmeticInZone('+', current, a[2], zone)
 	}
 	return value.ArrayFrom(all), nil
 }

@@ -82,6 +82,8 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 		return b.objectReference(e, to, at)
 	case hasCatalogText(from) && (to.Kind == value.Text || to.Element().Kind == value.Text && !from.IsVector()):
 		e = b.catalogText(e, at)
+	case b.castsInZone(from, to):
+		return b.zonedCast(e, to, at)
 	case from.IsChar() && !to.IsChar():
 		e = b.unpadded(e)
 	case from == value.TypeDouble() && to.Kind == value.Numeric:
@@ -113,7 +115,7 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	if to.IsObjectReference() {
 		return b.objectReference(e, to, e.span)
 	}
-	v, err := readLiteral(e.val, to)
+	v, err := readLiteralIn(e.val, to, b.zone)
 	if err != nil {
 		return b.failAs(sqlstate.Of(err), e.span, "invalid %s %q%s", to.Name, e.val.S, literalHint(to, err))
 	}
@@ -123,14 +125,19 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	return typed
 }
 
+// readLiteral is for a caller that only asks whether the literal is valid, which is the same in every zone.
 func readLiteral(v value.Value, to value.Type) (value.Value, error) {
+	return readLiteralIn(v, to, value.SessionZone{})
+}
+
+func readLiteralIn(v value.Value, to value.Type, zone value.SessionZone) (value.Value, error) {
 	switch {
 	case v.IsNull():
 		return v, nil
 	case to.Kind == value.Timestamp && !to.IsZoned():
 		return value.ParseLocalTime(v.S)
 	}
-	return value.CastTo(v, to.Unsized())
+	return value.CastInZone(v, value.TypeText(), to.Unsized(), zone.Location())
 }
 
 func literalHint(t value.Type, err error) string {
@@ -180,6 +187,9 @@ func (b *binder) atTimeZone(s scope, e *syntax.Expr) *expr {
 		if _, err := zoneOf(zone.val); err != nil {
 			return b.failAs(sqlstate.Of(err), zone.span, "%v", err)
 		}
+	}
+	if when.typ.Kind == value.Date || when.typ.Kind == value.Null && !b.zone.IsUTC() {
+		when = b.castTo(when, value.TypeTimestamptz())
 	}
 	switch t := when.typ; {
 	case t.Kind == value.Timestamp && !t.IsZoned():

@@ -54,7 +54,7 @@ func newInput(r *run, s *scan, out sink) *input {
 	}
 	if s.time != nil {
 		in.clock = engine.NewClock(r.Grace.Milliseconds(), r.Idle.Milliseconds())
-		in.timeOf = r.quietCompiler(s.layout).compile(s.time)
+		in.timeOf, in.out = clockOf(r, s, out)
 		in.latest = map[int32]*latestRecord{}
 	}
 	return in

@@ -68,15 +68,16 @@ func (q *Query) replaceableParams(s syntax.Statement, bound []*expr) []*expr {
 // Reusable reports whether Reopen can make the query run again.
 func (q *Query) Reusable() bool { return q.params != nil }
 
-// Reopen prepares a reusable query that has been closed for another run. The definitions of its tables, and the
-// types of its parameters, must be the same as before. After an error, the caller plans the statement again.
+// Reopen prepares a reusable query that has been closed for another run. The definitions of its tables, the types of
+// its parameters and the zone must be the same as before.
+// After an error, the caller plans the statement again.
 func (q *Query) Reopen(ctx context.Context, o Options) (err error) {
 	for _, param := range q.params {
 		i := param.param - 1
 		if i >= min(len(o.Params), len(o.ParamTypes)) {
 			return fmt.Errorf("there is no value for the parameter $%d", param.param)
 		}
-		if param.val, err = convertParam(o.Params[i], o.ParamTypes[i]); err != nil {
+		if param.val, err = convertParam(o.Params[i], o.ParamTypes[i], o.Zone); err != nil {
 			return err
 		}
 	}

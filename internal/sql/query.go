@@ -24,6 +24,7 @@ type Options struct {
 	// Registry has the schemas of the keys and values that have a schema ID. It may be nil.
 	Registry decode.Registry
 	Now      time.Time // the value of now()
+	Zone     value.SessionZone
 	Strict   bool
 	// Functions may be nil. A caller that plans many statements builds the index once.
 	Functions function.Index
@@ -107,6 +108,7 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 	q.options.Follow = o.Follow || q.Persistent
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
 	b.functions = q.functions
+	b.zone = o.Zone
 	b.live = q.options.Follow
 	b.topics = sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })
 	b.tables = sync.OnceValues(func() ([]Table, error) {
@@ -223,7 +225,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	}
 	q.Columns = resultColumns(outputs)
 	if d := b.destination; d != nil && d.table != nil {
-		q.assignment = newAssignment(d.table, q.Columns)
+		q.assignment = newAssignment(d.table, q.Columns, b.zone)
 		q.Columns = q.assignment.columns
 		q.options.Strict = true // a value that cannot be computed must not be stored as NULL
 	}

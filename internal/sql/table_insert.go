@@ -14,6 +14,8 @@ const notNullViolation sqlstate.Code = "23502"
 // assignment turns the rows of an INSERT's query into those of a declared table. It is an Output.
 type assignment struct {
 	Output
+	zone    value.SessionZone
+	given   []Column // of the query's rows
 	columns []Column // of the rows that it writes
 	from    []int    // for each column, its index in the query's rows, or -1
 	key     []int    // the indexes of the columns of the primary key
@@ -23,8 +25,8 @@ type assignment struct {
 
 // newAssignment returns the assignment of a query's columns to those of a table. The records have all its columns,
 // and further fields that the statement names.
-func newAssignment(t *Table, given []Column) *assignment {
-	a := new(assignment)
+func newAssignment(t *Table, given []Column, zone value.SessionZone) *assignment {
+	a := &assignment{given: given, zone: zone}
 	add := func(name string, typ value.Type) {
 		a.columns = append(a.columns, Column{Name: name, Type: typ})
 		a.from = append(a.from, slices.IndexFunc(given, func(c Column) bool { return c.Name == name }))
@@ -76,7 +78,7 @@ func (a *assignment) convert(given value.Row) (row value.Row, err error) {
 			continue
 		}
 		c := a.columns[i]
-		if row[i], err = assign(given[from], c.Type); err != nil {
+		if row[i], err = a.assign(given[from], a.given[from].Type, c.Type); err != nil {
 			return nil, sqlstate.Errorf(sqlstate.Of(err), "column %s is %s, and cannot have the %s",
 				c.Name, c.Type, given[from].Describe())
 		}
@@ -102,12 +104,12 @@ func (a *assignment) convert(given value.Row) (row value.Row, err error) {
 }
 
 // assign converts a value that is not NULL. Unlike a cast, it does not cut text off, except for spaces.
-func assign(v value.Value, to value.Type) (value.Value, error) {
-	converted, err := value.CastTo(v, to)
+func (a *assignment) assign(v value.Value, from, to value.Type) (value.Value, error) {
+	converted, err := value.CastInZone(v, from, to, a.zone.Location())
 	if err != nil || to.Kind != value.Text || !to.Sized {
 		return converted, err
 	}
-	whole, err := value.CastTo(v, value.TypeText())
+	whole, err := value.CastInZone(v, from, value.TypeText(), a.zone.Location())
 	if err == nil && strings.TrimRight(whole.S, " ") != strings.TrimRight(converted.S, " ") {
 		err = sqlstate.With(sqlstate.StringDataRightTruncation, errors.New("value too long"))
 	}

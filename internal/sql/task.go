@@ -110,7 +110,7 @@ func (t *task) readTopic(s *scan, out sink) {
 	in := &taskScan{input: input{scan: s, run: t.run, out: out, decoders: []*decoder{newDecoder(s, t.run.Registry)}}}
 	in.highest = latestRecord{time: engine.Start}
 	if s.time != nil {
-		in.timeOf = t.run.quietCompiler(s.layout).compile(s.time)
+		in.timeOf, in.out = clockOf(t.run, s, out)
 	}
 	t.scans = append(t.scans, in)
 }

@@ -33,13 +33,18 @@ type view struct {
 
 func planView(tb testing.TB, data topics, tables []sql.Table, text string) (view, error) {
 	tb.Helper()
+	return setup{tables: tables}.planView(tb, data, text)
+}
+
+func (s setup) planView(tb testing.TB, data topics, text string) (view, error) {
+	tb.Helper()
 	statements, err := syntax.Parse(text)
 	if err != nil {
 		return view{}, err
 	}
 	q, err := sql.Prepare(tb.Context(), statements[0], sql.Options{
-		Source: &memorySource{topics: data}, Now: wallClock, Follow: true,
-		Tables: func(context.Context, []string) ([]sql.Table, error) { return tables, nil },
+		Source: &memorySource{topics: data}, Now: wallClock, Follow: true, Zone: s.zone,
+		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 	})
 	if err != nil {
 		return view{}, err

@@ -96,6 +96,7 @@ func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.O
 	_, state := memoryLimits(c.memory.bytes)
 	err := f(ctx, sql.Options{
 		Registry:    c.registryDecoder(ctx, fail),
+		Zone:        c.zone.SessionZone,
 		Strict:      c.strict,
 		ShowText:    c.format == textFormat,
 		Follow:      c.follow,

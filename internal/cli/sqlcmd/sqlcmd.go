@@ -19,6 +19,7 @@ import (
 	"golang.org/x/term"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -57,6 +58,19 @@ type command struct {
 	corrections time.Duration
 	memory      size
 	registry    string
+	zone        timeZone
+}
+
+// timeZone is the value of --time-zone.
+type timeZone struct{ value.SessionZone }
+
+func (z *timeZone) String() string { return z.Name() }
+
+func (*timeZone) Type() string { return "zone" }
+
+func (z *timeZone) Set(text string) (err error) {
+	z.SessionZone, err = value.ParseSessionZone(text)
+	return err
 }
 
 // New returns the command.
@@ -93,6 +107,7 @@ func New(h cli.Host) *cobra.Command {
 		"memory",
 		"`size` of the memory that the command may use; further state goes to temporary files in $TMPDIR",
 	)
+	flags.Var(&c.zone, "time-zone", "the `zone`, such as Europe/Oslo, of days and of times without an offset")
 	flags.StringVar(
 		&c.registry,
 		"registry",

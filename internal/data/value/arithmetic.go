@@ -151,7 +151,7 @@ func timeArithmetic(op byte, a, b Value) (Value, error) {
 	return Value{}, ErrKind
 }
 
-// addInterval adds the parts of an interval to a value. Every day has 24 hours, because the session's zone is UTC.
+// addInterval adds the parts of an interval to a value. Every day has 24 hours; see ArithmeticInZone.
 func addInterval(v Value, months, days, micros int64) (Value, error) {
 	switch v.Class() {
 	case Timestamp:

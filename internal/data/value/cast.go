@@ -168,7 +168,7 @@ func castKind(v Value, to Kind) (Value, error) {
 func toText(v Value) string {
 	switch {
 	case v.Kind == Timestamp:
-		return v.Time().Format("2006-01-02 15:04:05.999999")
+		return string(AppendTimestamp(nil, v, nil))
 	case v.Kind == Double && v.extra == writtenDouble:
 		return v.S // so that (x->>'amount')::numeric is exact
 	}

@@ -1,6 +1,7 @@
 package value
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -205,14 +206,19 @@ func (s *timeScanner) offset() int {
 	return seconds
 }
 
-// zone reads the rest of the text: nothing, an offset, or the name of a zone.
+// zone reads the rest of the text: an offset, the name of a zone, or nothing, for which it returns nil.
 func (s *timeScanner) zone() *time.Location {
 	s.rest = strings.TrimLeft(s.rest, " ")
 	switch {
-	case s.err != nil, s.rest == "", s.rest == "Z":
+	case s.err != nil, s.rest == "":
+		return nil
+	case s.rest == "Z":
 		return time.UTC
 	case s.rest[0] == '+' || s.rest[0] == '-':
 		seconds := s.offset()
+		if max(seconds, -seconds) > maxOffset {
+			s.fail(ErrTimeOverflow)
+		}
 		if rest := strings.TrimLeft(s.rest, " "); rest != "" && !strings.EqualFold(rest, "UTC") {
 			s.fail(ErrTimeCast)
 		}
@@ -221,7 +227,7 @@ func (s *timeScanner) zone() *time.Location {
 	zone, err := LoadZone(s.rest)
 	if err != nil {
 		s.fail(ErrTimeCast)
-		return time.UTC
+		return nil
 	}
 	return zone
 }
@@ -240,12 +246,15 @@ func parseWallTime(text string) (midnight time.Time, clock time.Duration, zone *
 }
 
 // parseTime returns the instant of what parseWallTime reads. Without a zone, the time is in UTC.
-func parseTime(text string) (time.Time, error) {
+func parseTime(text string) (time.Time, error) { return parseTimeIn(text, time.UTC) }
+
+// parseTimeIn is parseTime with another zone for a text that names none.
+func parseTimeIn(text string, otherwise *time.Location) (time.Time, error) {
 	midnight, clock, zone, err := parseWallTime(text)
 	if err != nil {
 		return time.Time{}, err
 	}
-	return instantOf(midnight.Add(clock), zone), nil
+	return instantOf(midnight.Add(clock), cmp.Or(zone, otherwise)), nil
 }
 
 // nearestMicro rounds t to a microsecond; see roundMicros.

@@ -22,6 +22,9 @@ func LoadZone(name string) (*time.Location, error) {
 			return zone, nil
 		}
 		s := timeScanner{rest: strings.TrimLeftFunc(name, unicode.IsLetter)}
+		if _, offset, found := strings.Cut(name, ">"); found && name[0] == '<' {
+			s.rest = offset
+		}
 		west := s.offset()
 		if s.err == nil && s.rest == "" {
 			return time.FixedZone(name, -west), nil

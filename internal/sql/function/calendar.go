@@ -95,12 +95,14 @@ func makeInterval(a []value.Value) (value.Value, error) {
 	return value.MakeInterval(n[0]*monthsPerYear+n[1], n[2]*7+n[3], n[4]*microsPerHour+n[5]*microsPerMinute+seconds)
 }
 
-// age subtracts field by field. As in PostgreSQL, a borrowed month has the length of the earlier time's month.
 func age(a []value.Value) (value.Value, error) {
-	end := a[0].Time()
-	start := a[1].Time()
+	return ageOf(a[0].Time(), a[1].Time(), a[0].Micros() < a[1].Micros())
+}
+
+// ageOf subtracts field by field. As in PostgreSQL, a borrowed month has the length of the earlier time's month.
+func ageOf(end, start time.Time, isNegative bool) (value.Value, error) {
 	sign := int64(1)
-	if end.Before(start) {
+	if isNegative {
 		end, start = start, end
 		sign = -1
 	}

@@ -1,6 +1,7 @@
 package function
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -40,7 +41,8 @@ func timeFunctions() []Signature {
 		},
 		{Name: "date_trunc", Params: params{Setting, Interval}, Returns: "interval", Run: intervalTrunc},
 		{
-			Name: "date_trunc", Params: params{Setting, Moment, Setting}, Returns: "timestamptz", New: dateTruncInZone,
+			Name: "date_trunc", Params: params{Setting, Moment, Setting}, Returns: "timestamptz",
+			New:     inZone(dateTruncInZone),
 			Doc:     "The same in a time zone",
 			Example: "date_trunc('day', " + sample + ", 'Europe/Oslo')", Result: "2026-10-31T23:00:00.000Z",
 		},
@@ -140,27 +142,6 @@ func dateTrunc(a []value.Value) (value.Value, error) {
 	return timestamp(value.FromTime(time.Date(firstYear, month, 1, 0, 0, 0, 0, time.UTC)))
 }
 
-func dateTruncInZone() Implementation {
-	load := cached(value.LoadZone)
-	return func(a []value.Value) (value.Value, error) {
-		zone, err := load(a[2].S)
-		if err != nil {
-			return invalid("unknown time zone %.40q", a[2].S)
-		}
-		instant := a[1]
-		wall := value.ToZone(instant, zone)
-		start, err := dateTrunc([]value.Value{a[0], wall})
-		if err != nil {
-			return value.Value{}, err
-		}
-		// A short unit keeps the offset, which matters in the hour that the clocks show twice.
-		if micros := fixedUnit(unitName(a[0].S)); 0 < micros && micros < microsPerDay {
-			return timestamp(value.TimeMicros(instant.Micros() - (wall.Micros() - start.Micros())))
-		}
-		return timestamp(value.FromZone(start, zone))
-	}
-}
-
 func intervalTrunc(a []value.Value) (value.Value, error) {
 	unit := unitName(a[0].S)
 	months, days, micros := a[1].Parts()
@@ -228,11 +209,15 @@ func field(name string, v value.Value) (unscaled int64, scale int, err error) {
 		return clock % microsPerMinute, 0, nil
 	}
 
+	if _, isOffset := offsetField(unit, 0); isOffset { // only a timestamptz has one; see fieldInZone
+		return 0, 0, value.ErrKind
+	}
 	n, known := dateField(unit, value.TimeMicros(v.Micros()).Time())
 	switch {
 	case !known:
 		return 0, 0, argumentErrorf("unknown field %.20q: expected epoch, millennium, century, decade, year, isoyear, "+
-			"quarter, month, week, day, doy, dow, isodow, hour, minute, second, millisecond or microsecond", name)
+			"quarter, month, week, day, doy, dow, isodow, hour, minute, second, millisecond, microsecond "+
+			"or timezone", name)
 	case v.Kind == value.Timestamp:
 		return int64(n), 0, nil
 	case v.Kind != value.Interval:
@@ -257,7 +242,7 @@ func dateField(field string, t time.Time) (n int, ok bool) {
 	case "decade":
 		n = t.Year() / 10
 	case "year":
-		n = t.Year()
+		n = cmp.Or(t.Year(), -1) // the year before 1 is 1 BC
 	case "isoyear":
 		n, _ = t.ISOWeek()
 	case "quarter":

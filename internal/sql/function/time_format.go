@@ -1,10 +1,10 @@
 package function
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,21 +20,23 @@ func timeFormatFunctions() []Signature {
 		},
 		{
 			Name: "to_char", Params: params{Moment, Setting}, Returns: "text", New: toChar,
-			Doc:     "Formats a time with `" + formatPatterns + "`, the prefix `FM` and quoted text",
+			Doc: "Formats a time or an interval with `" + formatPatterns +
+				"`, the prefix `FM`, the suffix `th` and quoted text",
 			Example: "to_char(DATE '2026-11-01', 'DD Mon YYYY')", Result: "01 Nov 2026",
 		},
 		{Name: "to_char", Params: params{Clock, Setting}, Returns: "text", New: toChar},
+		{Name: "to_char", Params: params{Interval, Setting}, Returns: "text", New: toChar},
 		{
 			Name: "to_timestamp", Params: params{Number}, Returns: "timestamptz", Run: fromEpochSeconds,
 			Doc: "The time of seconds since 1970", Example: "to_timestamp(90)", Result: "1970-01-01T00:01:30.000Z",
 		},
 		{
-			Name: "to_timestamp", Params: params{Text, Setting}, Returns: "timestamptz", New: parsing(value.Timestamp),
+			Name: "to_timestamp", Params: params{Text, Setting}, Returns: "timestamptz", New: inUTC(newTimestampReader),
 			Doc:     "Reads a time with `" + readablePatterns + "`",
 			Example: "to_timestamp('1.11.2026 8:15', 'DD.MM.YYYY HH24:MI')", Result: "2026-11-01T08:15:00.000Z",
 		},
 		{
-			Name: "to_date", Params: params{Text, Setting}, Returns: "date", New: parsing(value.Date),
+			Name: "to_date", Params: params{Text, Setting}, Returns: "date", New: newDateReader,
 			Doc: "The same for a date", Example: "to_date('01 Nov 2026', 'DD Mon YYYY')", Result: "2026-11-01",
 		},
 	}
@@ -49,220 +51,182 @@ func fromEpochSeconds(a []value.Value) (value.Value, error) {
 	return timestamp(value.TimeMicros(int64(whole)*microsPerSecond + int64(math.RoundToEven(fraction*microsPerSecond))))
 }
 
-const readablePatterns = "YYYY YY MONTH MON MM DD HH24 HH12 HH MI SS MS US AM PM"
+func toChar() Implementation {
+	compile := cached(parseFormat)
+	return func(a []value.Value) (value.Value, error) {
+		parts, err := compile(a[1].S)
+		if err != nil {
+			return value.Value{}, err
+		}
+		return formatTime(a[0], nil, parts)
+	}
+}
 
-// parsing returns the implementation that reads text with a format as a timestamp or date.
-func parsing(kind value.Kind) func() Implementation {
-	return func() Implementation {
-		compile := cached(func(format string) ([]formatPart, error) {
-			parts, err := parseFormat(format)
-			for _, p := range parts {
-				if p.pattern != "" && !slices.Contains(strings.Fields(readablePatterns), p.pattern) {
-					return nil, argumentErrorf("unsupported pattern %s: expected one of %s", p.text, readablePatterns)
-				}
-			}
-			return parts, err
-		})
-		return func(a []value.Value) (value.Value, error) {
-			parts, err := compile(a[1].S)
-			if err != nil {
-				return value.Value{}, err
-			}
-			fields, ok := readFields(a[0].S, parts)
+// newZonedToChar also gets the numbers of a field without a type.
+func newZonedToChar() zonedImplementation {
+	compile := cached(parseFormat)
+	formatNumber := numberToChar()
+	return func(a []value.Value, zone *time.Location) (value.Value, error) {
+		if a[1].Kind != value.Text {
+			return value.Value{}, value.ErrKind
+		}
+		if a[0].IsNumber() {
+			return formatNumber(a)
+		}
+		parts, err := compile(a[1].S)
+		if err != nil {
+			return value.Value{}, err
+		}
+		v, err := instant(a[0], zone)
+		if err != nil {
+			return value.Value{}, err
+		}
+		return formatTime(v, zone, parts)
+	}
+}
+
+// formatTime formats a timestamp, time or interval. zone is nil for a timestamp without time zone.
+func formatTime(v value.Value, zone *time.Location, parts []formatPart) (value.Value, error) {
+	var out strings.Builder
+	switch v.Kind {
+	case value.Timestamp:
+		t := v.Time().In(cmp.Or(zone, time.UTC))
+		for _, p := range parts {
+			out.WriteString(p.formatTimestamp(t, zone != nil))
+		}
+	case value.Interval, value.TimeOfDay:
+		for _, p := range parts {
+			text, ok := p.formatDuration(v)
 			if !ok {
-				return value.Value{}, value.ErrCast
+				return invalid("unsupported pattern %s for a time or an interval", p.text)
 			}
-			v, ok := timestampOf(fields)
-			if !ok {
-				return value.Value{}, value.ErrCast
-			}
-			return checked(value.Cast(v, kind))
+			out.WriteString(text)
 		}
+	default:
+		return value.Value{}, value.ErrKind
 	}
+	return value.String(out.String()), nil
 }
 
-// readFields returns the number of each pattern. It skips one character for each literal one, and ignores text
-// after the format and patterns after the text.
-func readFields(s string, parts []formatPart) (fields map[string]int, ok bool) {
-	fields = map[string]int{"YYYY": 1, "MM": 1, "DD": 1}
-	for i, p := range parts {
-		if s == "" && i > 0 {
-			break
-		}
-		if p.pattern == "" {
-			s = s[byteOffset(s, length(p.text)):]
-			continue
-		}
-		s = strings.TrimLeft(s, " ")
-		if _, width := p.number(time.Time{}); width > 0 {
-			digits := s[:min(width, len(s)-len(strings.TrimLeft(s, "0123456789")))]
-			if digits == "" {
-				return nil, false
-			}
-			s = s[len(digits):]
-			if p.pattern == "MS" || p.pattern == "US" { // a fraction: .5 is 500 milliseconds
-				digits = (digits + "00000")[:width]
-			}
-			fields[p.pattern], _ = strconv.Atoi(digits)
-		} else if s, ok = readWord(s, p.pattern, fields); !ok {
-			return nil, false
-		}
+// clockField returns the number of a pattern for the time of day.
+func (p formatPart) clockField(micros int64) (n int, ok bool) {
+	switch {
+	case p.pattern == "HH24":
+		return int(micros / microsPerHour), true
+	case p.pattern == "HH", p.pattern == "HH12":
+		return cmp.Or(int(micros/microsPerHour%12), 12), true
+	case p.pattern == "MI":
+		return int(micros / microsPerMinute % 60), true
+	case p.pattern == "SS":
+		return int(micros / microsPerSecond % 60), true
+	case p.pattern == "SSSS", p.pattern == "SSSSS":
+		return int(micros / microsPerSecond), true
+	case p.isFraction():
+		return int(micros%microsPerSecond) / powerOfTen(secondDigits-p.width()), true
 	}
-	return fields, true
+	return 0, false
 }
 
-// readWord reads the name of a month, or AM or PM.
-func readWord(s, pattern string, fields map[string]int) (rest string, ok bool) {
-	field := "PM"
-	words := map[string]int{"AM": 0, "PM": 1}
-	if pattern == "MON" || pattern == "MONTH" {
-		field = "MM"
-		clear(words)
-		for month := time.January; month <= time.December; month++ {
-			name := month.String()
-			if pattern == "MON" {
-				name = name[:3]
-			}
-			words[name] = int(month)
-		}
-	}
-	for word, n := range words {
-		if len(s) >= len(word) && strings.EqualFold(s[:len(word)], word) {
-			fields[field] = n
-			return s[len(word):], true
-		}
-	}
-	return s, false
-}
-
-func timestampOf(fields map[string]int) (value.Value, bool) {
-	const firstShortYear = 1970 // two digits mean the year that is nearest to 2020
-	if year, found := fields["YY"]; found {
-		fields["YYYY"] = firstShortYear + (year+100-firstShortYear%100)%100
-	}
-	if hour := fields["HH"] + fields["HH12"]; hour > 12 {
-		return value.Value{}, false
-	} else if hour > 0 {
-		fields["HH24"] = hour%12 + 12*fields["PM"]
-	}
-	text := fmt.Sprintf("%04d-%02d-%02dT%02d:%02d:%02d.%06dZ", fields["YYYY"], fields["MM"], fields["DD"],
-		fields["HH24"], fields["MI"], fields["SS"], fields["MS"]*microsPerMilli+fields["US"])
-	return value.Cast(value.String(text), value.Timestamp)
-}
-
-// formatPart is a pattern of to_char and to_timestamp, or literal text.
-type formatPart struct {
-	pattern string // in upper case; "" for literal text
-	text    string // as written
-	compact bool   // the prefix FM: no padding
-}
-
-// formatPatterns has the longer ones first.
-const formatPatterns = "MONTH YYYY IYYY HH24 HH12 DDD DAY MON YY MM DD DY HH MI SS MS US IW ID AM PM Q D"
-
-func parseFormat(format string) (parts []formatPart, err error) {
-	patterns := strings.Fields(formatPatterns)
-	for s := format; s != ""; {
-		var p formatPart
-		p.compact = len(s) > 2 && strings.EqualFold(s[:2], "FM")
-		if p.compact {
-			s = s[2:]
-		}
-		i := slices.IndexFunc(patterns, func(p string) bool {
-			return len(s) >= len(p) && strings.EqualFold(s[:len(p)], p)
-		})
-		switch {
-		case slices.Contains([]string{"SSSS", "IDDD"}, strings.ToUpper(s[:min(4, len(s))])): // not two shorter patterns
-			return nil, argumentErrorf("unsupported pattern %s: expected one of %s", s[:4], formatPatterns)
-		case i >= 0:
-			p.pattern = patterns[i]
-			p.text = s[:len(patterns[i])]
-			s = s[len(patterns[i]):]
-		case s[0] == '"':
-			p.text, s, _ = strings.Cut(s[1:], `"`)
-		case (s[0]|0x20)-'a' < 26: // an ASCII letter
-			return nil, argumentErrorf("unsupported pattern at %.20q: expected one of %s, or text in double quotes",
-				s, formatPatterns)
-		default:
-			p.text = s[:byteOffset(s, 1)]
-			s = s[byteOffset(s, 1):]
-		}
-		parts = append(parts, p)
-	}
-	if !slices.ContainsFunc(parts, func(p formatPart) bool { return p.pattern != "" }) {
-		return nil, argumentErrorf(
-			"unsupported format %.20q: expected a format of a time, such as YYYY-MM-DD HH24:MI:SS, or FM990.00 for a number",
-			format,
-		)
-	}
-	return parts, nil
-}
-
-// number returns the value and the width of a numeric pattern, or a width of 0.
-func (p formatPart) number(t time.Time) (n, width int) {
-	date := func(field string) int {
-		n, _ := dateField(field, t)
+// calendarField returns the number of a numeric pattern that is not for the time of day.
+func (p formatPart) calendarField(t time.Time) int {
+	field := func(name string) int {
+		n, _ := dateField(name, t)
 		return n
 	}
 	switch p.pattern {
 	case "YYYY":
-		return t.Year(), 4
+		return max(t.Year(), 1) // the year 0 is 1 BC
+	case "YYY", "YY", "Y":
+		return max(t.Year(), 1) % powerOfTen(p.width())
 	case "IYYY":
-		return date("isoyear"), 4
-	case "YY":
-		return t.Year() % 100, 2
-	case "Q":
-		return date("quarter"), 1
-	case "MM":
-		return int(t.Month()), 2
-	case "IW":
-		return date("week"), 2
-	case "DDD":
-		return t.YearDay(), 3
-	case "DD":
-		return t.Day(), 2
+		return field("isoyear")
+	case "IYY", "IY", "I":
+		return field("isoyear") % powerOfTen(p.width())
+	case "WW":
+		return (t.YearDay()-1)/7 + 1
+	case "W":
+		return (t.Day()-1)/7 + 1
+	case "IDDD":
+		return (field("week")-1)*7 + field("isodow")
 	case "D":
-		return int(t.Weekday()) + 1, 1
-	case "ID":
-		return date("isodow"), 1
-	case "HH24":
-		return t.Hour(), 2
-	case "HH", "HH12":
-		return (t.Hour()+11)%12 + 1, 2
-	case "MI":
-		return t.Minute(), 2
-	case "SS":
-		return t.Second(), 2
-	case "MS":
-		return t.Nanosecond() / 1e6, 3
-	case "US":
-		return t.Nanosecond() / 1e3, 6
+		return field("dow") + 1
+	case "J":
+		midnight := time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
+		return int(value.FromTime(midnight).Days()) + julianDayOfEpoch
 	}
-	return 0, 0
+	return field(map[string]string{
+		"CC": "century", "Q": "quarter", "MM": "month", "IW": "week", "DDD": "doy", "DD": "day", "ID": "isodow",
+	}[p.pattern])
 }
 
-func (p formatPart) format(t time.Time) string {
-	if n, width := p.number(t); width > 0 {
-		if p.compact && p.pattern != "MS" && p.pattern != "US" {
-			width = 0
-		}
-		return fmt.Sprintf("%0*d", width, n)
+// digits returns the number of a pattern with its padding and its suffix.
+func (p formatPart) digits(n int) string {
+	width := p.width()
+	if p.compact && !p.isFraction() {
+		width = 0
+	} else if n < 0 {
+		width++
 	}
-	var word string
+	return fmt.Sprintf("%0*d", width, n) + p.ordinalOf(n)
+}
+
+func (p formatPart) ordinalOf(n int) string {
+	if p.ordinal == "" {
+		return ""
+	}
+	n = max(n, -n)
+	suffix := "TH"
+	if isTeen := n/10%10 == 1; !isTeen && 1 <= n%10 && n%10 <= 3 {
+		suffix = [...]string{1: "ST", 2: "ND", 3: "RD"}[n%10]
+	}
+	if p.ordinal == "th" {
+		return strings.ToLower(suffix)
+	}
+	return suffix
+}
+
+// formatDuration formats a part for an interval, or for a time of day. It reports false for a pattern of calendars.
+func (p formatPart) formatDuration(v value.Value) (string, bool) {
+	var months, days int64
+	micros := v.N
+	if v.Kind == value.Interval {
+		months, days, micros = v.Parts()
+	}
+	if n, ok := p.clockField(micros); ok {
+		return p.digits(n), true
+	}
 	switch p.pattern {
-	case "":
-		return p.text
-	case "MONTH", "MON":
-		word = t.Month().String()
-	case "DAY", "DY":
-		word = t.Weekday().String()
-	default:
-		word = t.Format("PM")
+	case "", "FX", "AM", "PM", "A.M.", "P.M.":
+		return p.formatTimestamp(time.UnixMicro(max(micros, 0)).UTC(), false), true
+	case "YYYY":
+		return p.digits(int(months / monthsPerYear)), true
+	case "MM":
+		return p.digits(int(months % monthsPerYear)), true
+	case "DD":
+		return p.digits(int(days)), true
 	}
-	if p.pattern == "MON" || p.pattern == "DY" {
-		word = word[:3]
-	} else if len(p.pattern) > 2 && !p.compact {
-		word = fmt.Sprintf("%-9s", word) // PostgreSQL pads to the length of the longest name
+	return "", false
+}
+
+func (p formatPart) formatTimestamp(t time.Time, isZoned bool) string {
+	switch {
+	case p.pattern == "":
+		return p.text
+	case p.width() > 0:
+		hour, minute, second := t.Clock()
+		micros := int64(hour*3600+minute*60+second)*microsPerSecond + int64(t.Nanosecond()/1e3)
+		if n, ok := p.clockField(micros); ok {
+			return p.digits(n)
+		}
+		return p.digits(p.calendarField(t))
+	case p.pattern == "Y,YYY":
+		return fmt.Sprintf("%d,%03d", t.Year()/1000, t.Year()%1000) + p.ordinalOf(t.Year())
+	case p.pattern == "TZ" && !isZoned:
+		return ""
+	}
+	word, longest := p.word(t)
+	if !p.compact {
+		word = fmt.Sprintf("%-*s", longest, word)
 	}
 	// The case of the pattern selects that of the word: MON, Mon or mon.
 	switch p.text {
@@ -274,14 +238,56 @@ func (p formatPart) format(t time.Time) string {
 	return word
 }
 
-func toChar() Implementation {
-	compile := cached(parseFormat)
-	return func(a []value.Value) (value.Value, error) {
-		parts, err := compile(a[1].S)
-		var out strings.Builder
-		for _, p := range parts {
-			out.WriteString(p.format(value.TimeMicros(a[0].Micros()).Time()))
+// word returns the text of a pattern that is not numeric, and the length to which PostgreSQL pads it.
+func (p formatPart) word(t time.Time) (word string, longest int) {
+	const longestName = len("Wednesday")
+	either := func(second bool, words ...string) string {
+		word := words[0]
+		if second {
+			word = words[1]
 		}
-		return value.String(out.String()), err
+		if strings.Contains(p.pattern, ".") {
+			return word[:1] + "." + word[1:] + "."
+		}
+		return word
 	}
+	abbreviation, east := t.Zone()
+	switch p.pattern {
+	case "MONTH":
+		return t.Month().String(), longestName
+	case "MON":
+		return t.Month().String()[:3], 0
+	case "DAY":
+		return t.Weekday().String(), longestName
+	case "DY":
+		return t.Weekday().String()[:3], 0
+	case "RM":
+		return romanMonths()[t.Month()-1], len("VIII")
+	case "AD", "BC", "A.D.", "B.C.":
+		return either(t.Year() < 1, "AD", "BC"), 0
+	case "TZ":
+		return posixAbbreviation(abbreviation), 0
+	case "TZH":
+		return string(value.AppendOffset(nil, east)[:len("+00")]), 0
+	case "TZM":
+		return fmt.Sprintf("%02d", max(east, -east)/60%60), 0
+	case "OF":
+		return string(value.AppendOffset(nil, east/60*60)), 0
+	}
+	if slices.Contains([]string{"AM", "PM", "A.M.", "P.M."}, p.pattern) {
+		return either(t.Hour() >= 12, "AM", "PM"), 0
+	}
+	return "", 0 // FX, which only matters for reading
+}
+
+// posixAbbreviation returns the part of a zone's name, such as UTC+2 or <-08>+08, that precedes its offset. Other
+// abbreviations are unchanged.
+func posixAbbreviation(name string) string {
+	if quoted, _, found := strings.Cut(name, ">"); found {
+		return strings.TrimPrefix(quoted, "<")
+	}
+	if i := strings.IndexAny(name, "+-0123456789"); i > 0 {
+		return name[:i]
+	}
+	return name
 }

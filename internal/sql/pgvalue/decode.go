@@ -89,7 +89,7 @@ func parse(text string, t Type) (value.Value, error) {
 		return parseArray(text, t)
 	}
 	// A length or precision belongs to the column, and must not truncate what is compared with it.
-	return value.CastTo(value.String(text), t.Unsized())
+	return value.CastInZone(value.String(text), value.TypeText(), t.Unsized(), t.Zone.Location())
 }
 
 // parseArray is the cast of a text to an array, which stops at the limit of CheckGrowth.
@@ -140,7 +140,7 @@ func parseElement(item value.Value, array Type) (value.Value, error) {
 		}
 		return parse(text.S, array.element())
 	}
-	return value.CastTo(item, array.Unsized().Element())
+	return value.CastInZone(item, value.TypeText(), array.Unsized().Element(), array.Zone.Location())
 }
 
 // decodeFixed reads a binary value that has the size of its type.

@@ -94,11 +94,10 @@ func appendText(dst []byte, v value.Value, t Type) []byte {
 		}
 		return append(dst, 'f')
 	case value.Timestamp:
-		dst = v.Time().AppendFormat(dst, "2006-01-02 15:04:05.999999")
 		if t.IsZoned() {
-			dst = append(dst, "+00"...)
+			return value.AppendTimestamp(dst, v, t.Zone.Location())
 		}
-		return dst
+		return value.AppendTimestamp(dst, v, nil)
 	case value.Numeric:
 		return value.AppendText(dst, v.WithPadding(true))
 	case value.Interval:

@@ -1,7 +1,7 @@
 // Package pgvalue converts SQL's values to and from the text and binary formats of the PostgreSQL protocol.
 //
 // A client learns the type of a column before its first row, while a value in a topic has its own kind. Append
-// therefore converts a value only if nothing is lost, and fails otherwise. Times are in UTC, and dates in ISO style.
+// therefore converts a value only if nothing is lost, and fails otherwise. Dates are in ISO style.
 // The package is pure.
 package pgvalue
 
@@ -37,6 +37,8 @@ type Type struct {
 	OID uint32
 	// ISOIntervals selects the text of IntervalStyle iso_8601.
 	ISOIntervals bool
+	// Zone is that of the text of a timestamptz.
+	Zone value.SessionZone
 }
 
 // TypeOf returns the type that a client sees. That of a column of unknown type is jsonb.
@@ -45,6 +47,7 @@ func TypeOf(t value.Type) Type { return Type{Type: t, OID: pgcatalog.OID(t)} }
 func (t Type) element() Type {
 	element := TypeOf(t.Element())
 	element.ISOIntervals = t.ISOIntervals
+	element.Zone = t.Zone
 	return element
 }
 

@@ -150,6 +150,7 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 			Typed:      true,
 		},
 		Follow:      query.Kind == syntax.SubscribeCommand || isPersistent,
+		Zone:        c.settings.zone(),
 		Strict:      c.settings.isOn(ottlaStrict),
 		Grace:       c.settings.duration(ottlaGrace),
 		Idle:        c.settings.duration(ottlaIdle),

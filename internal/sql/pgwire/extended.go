@@ -103,7 +103,7 @@ func (c *conn) handleBind(body []byte) error {
 		return err
 	}
 	p := &portal{statement: s, columns: c.columnsOf(s), size: len(body) + s.size}
-	p.params, err = decodeParams(s, msg.Parameters, msg.ParameterFormatCodes)
+	p.params, err = decodeParams(s, msg.Parameters, msg.ParameterFormatCodes, c.settings.zone())
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (c *conn) handleBind(body []byte) error {
 	return nil
 }
 
-func decodeParams(s *statement, data [][]byte, f formats) ([]value.Value, error) {
+func decodeParams(s *statement, data [][]byte, f formats, zone value.SessionZone) ([]value.Value, error) {
 	if len(data) != len(s.params) {
 		return nil, protocolError("bind message supplies %d parameters, but the prepared statement requires %d",
 			len(data), len(s.params))
@@ -137,7 +137,9 @@ func decodeParams(s *statement, data [][]byte, f formats) ([]value.Value, error)
 		if param == nil {
 			continue
 		}
-		v, err := pgvalue.Decode(param, s.params[i], f.of(i))
+		t := s.params[i]
+		t.Zone = zone
+		v, err := pgvalue.Decode(param, t, f.of(i))
 		if err != nil {
 			return nil, fmt.Errorf("parameter $%d: %w", i+1, err)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // The parameters that the server itself reads.
@@ -18,6 +19,7 @@ const (
 	intervalStyle            = "intervalstyle"
 	sessionAuthorization     = "session_authorization"
 	statementTimeout         = "statement_timeout"
+	timeZone                 = "timezone"
 	transactionReadOnly      = "transaction_read_only"
 
 	// These stand for the flags of `ottla sql`.
@@ -111,7 +113,7 @@ func oneOf(reason string, values ...string) func(string) (string, error) {
 	}
 }
 
-func parseBool(text string) (value, ok bool) {
+func parseBool(text string) (isOn, ok bool) {
 	switch strings.ToLower(text) {
 	case on, "true", "yes", "1":
 		return true, true
@@ -122,11 +124,11 @@ func parseBool(text string) (value, ok bool) {
 }
 
 func checkBool(text string) (string, error) {
-	value, ok := parseBool(text)
+	isOn, ok := parseBool(text)
 	switch {
 	case !ok:
 		return "", sqlstate.Errorf(sqlstate.InvalidParameterValue, "expected on or off")
-	case value:
+	case isOn:
 		return on, nil
 	}
 	return off, nil
@@ -167,12 +169,8 @@ func checkDateStyle(text string) (string, error) {
 }
 
 func checkTimeZone(text string) (string, error) {
-	switch strings.TrimPrefix(strings.ToUpper(text), "ETC/") {
-	case "UTC", "GMT", "UCT", "UNIVERSAL", "ZULU", "Z", "0", "+00", "+00:00", "UTC0", "GMT0", "GMT+00:00", "GMT-00:00":
-		return "UTC", nil
-	}
-	return "", sqlstate.Errorf(sqlstate.FeatureNotSupported,
-		"the time zone of a connection is always UTC; use AT TIME ZONE in queries")
+	zone, err := value.ParseSessionZone(text)
+	return zone.Name(), err
 }
 
 // checkDuration reads milliseconds, or a number with a unit. The result is 0 or what time.ParseDuration reads.

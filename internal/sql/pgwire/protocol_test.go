@@ -227,13 +227,40 @@ func TestSmokeConversationsWithPostgres(t *testing.T) {
 	pg := testbed.StartPostgres(t, "timezone=UTC")
 	url := pg.URL("postgres")
 	runConversations(t, url)
-	t.Run("values", func(t *testing.T) { compareValues(t, url) })
+	for _, zone := range []string{"UTC", "America/St_Johns"} {
+		t.Run("values in "+zone, func(t *testing.T) { compareValues(t, url, zone) })
+	}
+	t.Run("zones", func(t *testing.T) { compareZones(t, url) })
+}
+
+// compareZones checks the ways to name a zone, and the text of parameters, which has no offset.
+func compareZones(t *testing.T, url string) {
+	servers := []string{url, urlOf(newFixture(t, pgwire.Config{}).server)}
+	for _, zone := range []string{
+		"'asia/tokyo'", "-8", "'5.5'", "'+02:00'", "'GMT-03:30'", "'UTC+2'", "'CET'", "'PST8PDT'", "'<+05>-05'",
+		"INTERVAL '-03:30' HOUR TO MINUTE",
+	} {
+		var answers []string
+		for _, server := range servers {
+			conn := connect(t, server).PgConn()
+			must(conn.Exec(t.Context(), "SET TIME ZONE "+zone).ReadAll())
+			const query = "SELECT $1::timestamptz, extract(epoch FROM $1::timestamptz), to_char($1::timestamptz, 'TZ OF')"
+			result := conn.ExecParams(t.Context(), query, [][]byte{[]byte("2026-07-01 12:00")}, nil, nil, nil).Read()
+			answers = append(answers, fmt.Sprintf("%s %q %v", conn.ParameterStatus("TimeZone"), result.Rows, result.Err))
+			conn.Close(t.Context())
+		}
+		if answers[0] != answers[1] {
+			t.Errorf("%s: got %s, want %s", zone, answers[1], answers[0])
+		}
+	}
 }
 
 // compareValues checks both formats of each type, in results and in parameters, against PostgreSQL's bytes.
-func compareValues(t *testing.T, url string) {
+func compareValues(t *testing.T, url, zone string) {
 	theirs := connect(t, url).PgConn()
 	ours := connect(t, urlOf(newFixture(t, pgwire.Config{}).server)).PgConn()
+	must(theirs.Exec(t.Context(), "SET TIME ZONE '"+zone+"'").ReadAll())
+	must(ours.Exec(t.Context(), "SET TIME ZONE '"+zone+"'").ReadAll())
 	for _, expr := range []string{
 		"true", "'-32768'::smallint", "2147483647", "-9223372036854775807", "1.5::real", "1e-7::float8", "0.1::float8",
 		"0::numeric", "0.00", "-12345.67890", "0.00001", "100000000::numeric", "123456789012345678901234567890.5",
@@ -243,6 +270,7 @@ func compareValues(t *testing.T, url string) {
 		"'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'::uuid", `'{"bb":[1,"x",null],"c":{}}'::jsonb`, `'"x"'::jsonb`,
 		`'{"a":1}'::json`, "ARRAY[1,NULL]", "'{}'::int[]", "'{{1,2},{3,4}}'::bigint[]", "ARRAY[1.50,2]",
 		`ARRAY['a b','','null','"\']`, "ARRAY['2026-01-01 01:02:03'::timestamp]", "ARRAY[true,false]",
+		"'2026-07-01 12:00'::timestamptz", "'{2026-01-01 12:00,1880-01-01}'::timestamptz[]",
 	} {
 		for format := range int16(2) {
 			formats := []int16{format}

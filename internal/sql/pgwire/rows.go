@@ -119,14 +119,17 @@ func (c *conn) beginRows(p *portal, columns []column) (*rowWriter, error) {
 	return w, nil
 }
 
-// styled applies the connection's IntervalStyle.
+// styled applies the connection's IntervalStyle and TimeZone.
 func (c *conn) styled(columns []column) []column {
-	if style, _ := c.settings.get(intervalStyle); style != isoIntervals {
+	style, _ := c.settings.get(intervalStyle)
+	zone := c.settings.zone()
+	if style != isoIntervals && zone.IsUTC() {
 		return columns
 	}
 	columns = slices.Clone(columns)
 	for i := range columns {
-		columns[i].typ.ISOIntervals = true
+		columns[i].typ.ISOIntervals = style == isoIntervals
+		columns[i].typ.Zone = zone
 	}
 	return columns
 }

@@ -37,7 +37,8 @@ type settings struct {
 	committed map[string]string // the session's values when the transaction began
 	modified  bool              // in this transaction
 	reported  map[string]string
-	unsent    bool // reported may be out of date
+	unsent    bool              // reported may be out of date
+	loaded    value.SessionZone // the last result of zone, because loading one reads a file
 }
 
 func newSettings(user string) *settings {
@@ -112,6 +113,16 @@ func (s *settings) duration(name string) time.Duration {
 	text, _ := s.get(name)
 	d, _ := time.ParseDuration(text) // checkDuration has written it
 	return d
+}
+
+func (s *settings) zone() value.SessionZone {
+	name, _ := s.get(timeZone)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.loaded.Name() != name {
+		s.loaded, _ = value.ParseSessionZone(name) // checkTimeZone has written it
+	}
+	return s.loaded
 }
 
 func unknownParameter(name string) error {

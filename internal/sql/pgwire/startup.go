@@ -202,11 +202,7 @@ func (c *conn) applyStartupSettings(params map[string]string) error {
 		if slices.Contains([]string{"user", "database", "options", "replication"}, name) {
 			continue
 		}
-		err := c.settings.set(name, all[name], false)
-		// pgJDBC always sends the zone of its machine. Rejecting that would lock it out, so it is told the real one.
-		if err != nil && strings.EqualFold(name, "timezone") {
-			c.warn(sqlstate.Warning, err.Error())
-		} else if err != nil {
+		if err := c.settings.set(name, all[name], false); err != nil {
 			return err
 		}
 	}

@@ -41,17 +41,17 @@ func TestStartup(t *testing.T) {
 	newer := startup()
 	newer.ProtocolVersion = pgproto3.ProtocolVersion32
 	for name, e := range map[string]exchange{
-		"protocol 3.2":      {messages{newer}, "NegotiateProtocolVersion AuthenticationOk"},
-		"an extension":      {messages{startup("_pq_.x", "1")}, "NegotiateProtocolVersion AuthenticationOk"},
-		"protocol 2":        {messages{rawMessage("\x00\x00\x00\x09\x00\x02\x00\x00\x00")}, "FATAL:0A000 closed"},
-		"no terminator":     {messages{rawMessage("\x00\x00\x00\x0a\x00\x03\x00\x00a\x00")}, "FATAL:08P01 closed"},
-		"a short length":    {messages{rawMessage("\x00\x00\x00\x03")}, "FATAL:08P01 closed"},
-		"HTTP":              {messages{rawMessage("GET / HTTP/1.1\r\n\r\n")}, "FATAL:08P01 closed"},
-		"no user":           {messages{startup("user", "")}, "FATAL:28000 closed"},
-		"another database":  {messages{startup("database", "ann")}, "FATAL:3D000 closed"},
-		"replication":       {messages{startup("replication", "database")}, "AuthenticationOk FATAL:0A000 closed"},
-		"another encoding":  {messages{startup("client_encoding", "LATIN1")}, "AuthenticationOk FATAL:0A000 closed"},
-		"another time zone": {messages{startup("TimeZone", "Asia/Tokyo")}, "AuthenticationOk WARNING:01000"},
+		"protocol 3.2":     {messages{newer}, "NegotiateProtocolVersion AuthenticationOk"},
+		"an extension":     {messages{startup("_pq_.x", "1")}, "NegotiateProtocolVersion AuthenticationOk"},
+		"protocol 2":       {messages{rawMessage("\x00\x00\x00\x09\x00\x02\x00\x00\x00")}, "FATAL:0A000 closed"},
+		"no terminator":    {messages{rawMessage("\x00\x00\x00\x0a\x00\x03\x00\x00a\x00")}, "FATAL:08P01 closed"},
+		"a short length":   {messages{rawMessage("\x00\x00\x00\x03")}, "FATAL:08P01 closed"},
+		"HTTP":             {messages{rawMessage("GET / HTTP/1.1\r\n\r\n")}, "FATAL:08P01 closed"},
+		"no user":          {messages{startup("user", "")}, "FATAL:28000 closed"},
+		"another database": {messages{startup("database", "ann")}, "FATAL:3D000 closed"},
+		"replication":      {messages{startup("replication", "database")}, "AuthenticationOk FATAL:0A000 closed"},
+		"another encoding": {messages{startup("client_encoding", "LATIN1")}, "AuthenticationOk FATAL:0A000 closed"},
+		"an unknown zone":  {messages{startup("TimeZone", "Mars/Gale")}, "AuthenticationOk FATAL:22023 closed"},
 		"options": {
 			messages{startup("options", `-c application_name=a\ b`)}, "AuthenticationOk application_name=a_b",
 		},

@@ -184,7 +184,10 @@ func (c *conn) resolveExecute(ctx context.Context, p *portal) error {
 	}
 	var arguments lastRow
 	if command.Statement.Query != nil {
-		open := func([]sql.Column, bool) (sql.Output, error) { return &arguments, nil }
+		open := func(columns []sql.Column, _ bool) (sql.Output, error) {
+			arguments.columns = columns
+			return &arguments, nil
+		}
 		if _, err := c.session.Run(ctx, command.Statement, c.options(&command), open); err != nil {
 			return err
 		}
@@ -195,7 +198,9 @@ func (c *conn) resolveExecute(ctx context.Context, p *portal) error {
 			command.Name, len(target.params), len(arguments.row))
 	}
 	for i, v := range arguments.row {
-		arguments.row[i], err = assignParam(v, target.params[i])
+		t := target.params[i]
+		t.Zone = c.settings.zone()
+		arguments.row[i], err = assignParam(v, arguments.columns[i].Type, t)
 		if err != nil {
 			return fmt.Errorf("parameter $%d: %w", i+1, err)
 		}
@@ -205,18 +210,21 @@ func (c *conn) resolveExecute(ctx context.Context, p *portal) error {
 	return nil
 }
 
-func assignParam(v value.Value, t pgvalue.Type) (value.Value, error) {
+func assignParam(v value.Value, from value.Type, t pgvalue.Type) (value.Value, error) {
 	switch v.Kind {
 	case value.Null:
 		return v, nil
 	case value.Text:
 		return pgvalue.Parse(v.S, t)
 	}
-	return value.CastTo(v, t.Unsized())
+	return value.CastInZone(v, from, t.Unsized(), t.Zone.Location())
 }
 
 // lastRow is an output that keeps the last row.
-type lastRow struct{ row value.Row }
+type lastRow struct {
+	columns []sql.Column
+	row     value.Row
+}
 
 func (*lastRow) Flush() error { return nil }
 

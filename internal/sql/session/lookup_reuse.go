@@ -16,6 +16,7 @@ const planLifetime = time.Second
 type keptPlan struct {
 	query *sql.Query
 	watch index.Watch // identifies its definitions
+	zone  string
 	made  time.Time
 }
 
@@ -26,7 +27,8 @@ func (c *call) planKnown(ctx context.Context, statement syntax.Statement, source
 	o.Source = source
 	o.Tables = func(context.Context, []string) ([]sql.Table, error) { return known.tables, nil }
 
-	if kept := c.reusable; kept != nil && kept.watch == known.watch && o.Now.Sub(kept.made) < planLifetime {
+	kept := c.reusable
+	if kept != nil && kept.watch == known.watch && kept.zone == o.Zone.Name() && o.Now.Sub(kept.made) < planLifetime {
 		err := kept.query.Reopen(ctx, o)
 		if err != nil {
 			c.reusable = nil
@@ -37,7 +39,7 @@ func (c *call) planKnown(ctx context.Context, statement syntax.Statement, source
 	c.reusable = nil
 	q, err := sql.Prepare(ctx, statement, o)
 	if err == nil && q.Reusable() {
-		c.reusable = &keptPlan{query: q, watch: known.watch, made: o.Now}
+		c.reusable = &keptPlan{query: q, watch: known.watch, zone: o.Zone.Name(), made: o.Now}
 	}
 	return q, err
 }

@@ -116,7 +116,7 @@ func (p *parser) setCommand() Command {
 	}
 	s.Default = p.accept("default") || s.Name == "timezone" && p.accept("local")
 	if s.Name == "timezone" && p.accept("interval") {
-		s.Value = p.settingValue()
+		s.Value = "interval " + p.settingValue()
 		p.accept("hour", "to", "minute")
 	} else if !s.Default {
 		s.Value = strings.Join(list(p, p.settingValue), ", ")

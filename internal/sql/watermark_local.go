@@ -1,0 +1,75 @@
+package sql
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/function"
+)
+
+// A window can count in local time, as in TUMBLE(sales, at AT TIME ZONE 'Asia/Tokyo', …). A watermark cannot: it is
+// compared with the wall clock, and must not go back when the clocks are set back. So the scan follows the instants, and
+// converts each watermark for the steps after it.
+
+// clockOf returns the function for the instant that a scan's row has, and the sink for the watermarks of those instants.
+func clockOf(r *run, s *scan, out sink) (eval, sink) {
+	local := s.time.find(isToLocalTime)
+	if local == nil {
+		return r.quietCompiler(s.layout).compile(s.time), out
+	}
+	// The time may be computed further from the local one, as by date_trunc.
+	wall := new(column)
+	onWall := s.time.replace(func(e *expr) *expr {
+		if e == local {
+			return ref(wall, e.span)
+		}
+		return nil
+	})
+	if !onWall.only(func(c *column) bool { return c == wall }) {
+		onWall = ref(wall, s.time.span)
+	}
+	zoneName, instant := zoneAndInstant(local)
+	zone, _ := zoneOf(zoneName.val)
+	converted := &localWatermarks{sink: out, zone: zone, time: r.quietCompiler([]*column{wall}).compile(onWall)}
+	return r.quietCompiler(s.layout).compile(instant), converted
+}
+
+// isToLocalTime reports whether e converts an instant to what the clocks of a zone show.
+func isToLocalTime(e *expr) bool {
+	if e.op != function.ZonedCast {
+		return e.op == opToZone
+	}
+	to, _ := value.ParseType(e.args[2].val.S)
+	return isLocalTime(to)
+}
+
+// zoneAndInstant returns the operands of an expression for which isToLocalTime is true.
+func zoneAndInstant(e *expr) (zone, instant *expr) {
+	if e.op == opToZone {
+		return e.args[0], e.args[1]
+	}
+	toInstant := constant(value.String(value.TypeTimestamptz().String()), e.span)
+	return e.args[3], e.with([]*expr{e.args[0], e.args[1], toInstant, e.args[3]})
+}
+
+// localWatermarks converts watermarks from instants to the time of a scan.
+type localWatermarks struct {
+	sink
+	zone *time.Location // nil if each row names its own
+	time eval           // of a row with only the local time
+}
+
+func (l *localWatermarks) Advance(watermark int64) error {
+	if watermark == engine.Start || watermark == engine.End {
+		return l.sink.Advance(watermark)
+	}
+	lowest := value.Time(watermark - value.Day) // no zone is further west
+	if l.zone != nil {
+		lowest = value.LowestInZone(value.Time(watermark), l.zone)
+	}
+	if t, ok := value.Cast(l.time(value.Row{lowest}), value.Timestamp); ok {
+		return l.sink.Advance(t.N)
+	}
+	return nil
+}
