@@ -1,6 +1,7 @@
 package sqlsuite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/function"
@@ -67,13 +69,18 @@ func (r runner) execute(ctx context.Context, q Query, tables []*mirror, out *out
 	if len(statements) != 1 {
 		return fmt.Errorf("%w: the text was read as %d statements", errFault, len(statements))
 	}
-	query, err := sql.Prepare(ctx, statements[0], r.options(q, tables))
+	options := r.options(q, tables)
+	if options.Zone, err = value.ParseSessionZone(cmp.Or(q.Settings["timezone"], "UTC")); err != nil {
+		return err
+	}
+	query, err := sql.Prepare(ctx, statements[0], options)
 	if err != nil {
 		return err
 	}
 	defer query.Close()
 	for _, c := range query.Columns {
 		t := pgvalue.TypeOf(c.Type)
+		t.Zone = options.Zone
 		out.types = append(out.types, t)
 		out.Types = append(out.Types, t.OID)
 	}
