@@ -111,7 +111,7 @@ func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
 		return typed(integer(int64(oid), e.Span), namedType("regtype"))
 	case name == "pg_sleep" && len(e.Args) == 1 && b.system.ctx != nil:
 		seconds := b.argument(b.expr(s, e.Args[0]), "double precision")
-		return b.volatile(value.TypeText(), e.Span, pgSleep(b.system.ctx), seconds)
+		return b.volatile(value.TypeVoid(), e.Span, pgSleep(b.system.ctx), seconds)
 	case (name == "array_lower" || name == "array_upper") && len(e.Args) == 2:
 		lower, upper := b.arrayBounds(b.exprs(s, e.Args), e.Span)
 		return map[string]*expr{"array_lower": lower, "array_upper": upper}[name]

@@ -63,6 +63,9 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	if bound := b.systemExpr(s, e); bound != nil {
 		return bound
 	}
+	if bound := b.timeShorthand(s, e); bound != nil {
+		return bound
+	}
 	if bound := b.analytic(s, e); bound != nil {
 		return bound
 	}

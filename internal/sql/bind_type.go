@@ -54,6 +54,8 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 		return b.applyTyped("::json", to, e.Span, arg)
 	case e.Kind == syntax.Literal:
 		arg = b.coerce(arg, to)
+	case arg.isLiteral() && b.timeWord(arg, to) != nil:
+		arg = b.timeWord(arg, to)
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
 	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.hasTypedInputs():
@@ -114,6 +116,9 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	b.demand(e, to)
 	if to.IsObjectReference() {
 		return b.objectReference(e, to, e.span)
+	}
+	if word := b.timeWord(e, to); word != nil {
+		return word
 	}
 	v, err := readLiteralIn(e.val, to, b.zone)
 	if err != nil {

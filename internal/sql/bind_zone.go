@@ -114,8 +114,7 @@ func dependsOnZone(op string, args []*expr) bool {
 	}
 	switch op {
 	case "+", "-":
-		isZoned := func(e *expr) bool { return e.typ.IsZoned() || e.typ.Kind == value.Null }
-		return isZoned(args[0]) && movesOnCalendar(args[1], args[0]) || isZoned(args[1]) && movesOnCalendar(args[0], args[1])
+		return movesOnCalendar(args[1], args[0]) || movesOnCalendar(args[0], args[1])
 	case "date_trunc", "extract", "date_part":
 		return len(args) == 2 && mayBeInstant(args[1])
 	case "to_char":
@@ -131,9 +130,12 @@ func dependsOnZone(op string, args []*expr) bool {
 	return false
 }
 
-// movesOnCalendar reports whether e may be an interval with days or months. A fixed length is the same in every zone,
-// and stays a plain sum, in which the planner finds the bounds of joins.
+// movesOnCalendar reports whether e may be an interval with days or months, and time an instant. A fixed length is the
+// same in every zone, and stays a plain sum, in which the planner finds the bounds of joins.
 func movesOnCalendar(e, time *expr) bool {
+	if !time.typ.IsZoned() && time.typ.Kind != value.Null {
+		return false
+	}
 	if e.op != opConst {
 		return e.typ.Kind == value.Interval || e.typ.Kind == value.Null && time.typ.IsZoned()
 	}

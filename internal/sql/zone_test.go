@@ -25,9 +25,16 @@ func zoneNamed(t *testing.T, name string) value.SessionZone {
 // zoneQuery returns a query whose result depends on the session's zone, or that reads or writes a time by a format.
 func (g typedExprs) zoneQuery() string {
 	form := g.one(
-		"{timestamptz}", "{timestamptz}::date", "{timestamptz}::timestamp", "{timestamptz}::time", "{date}::timestamptz",
+		"{timestamptz}",
+		"{timestamptz}::date",
+		"{timestamptz}::timestamp",
+		"{timestamptz}::time",
+		"{date}::timestamptz",
 		"{timestamp}::timestamptz", "{timestamp}::text::timestamptz", "{timestamptz} + {interval}",
-		"{timestamptz} - {interval}", "{timestamptz} - {timestamp}", "{date} - {timestamptz}", "{date} AT TIME ZONE 'UTC'",
+		"{timestamptz} - {interval}",
+		"{timestamptz} - {timestamp}",
+		"{date} - {timestamptz}",
+		"{date} AT TIME ZONE 'UTC'",
 		"{timestamptz} < {timestamp}", "{date} >= {timestamptz}", "{date}::timestamptz IN ({date}, {timestamp})",
 		"coalesce({timestamp}, {timestamptz})", "greatest({date}, {timestamptz})", "concat({timestamptz}, '')",
 		"date_trunc('UNIT', {timestamptz})", "date_trunc('UNIT', {date})", "date_trunc('UNIT', {timestamp})",
@@ -37,11 +44,14 @@ func (g typedExprs) zoneQuery() string {
 		"to_char({timestamptz}, 'FORMAT')", "to_char({date}, 'FORMAT')", "to_char({timestamp}, 'FORMAT')",
 		"to_char({interval}, 'YYYY MM DD HH24:MI:SS')", "to_timestamp(to_char({timestamptz}, 'READ'), 'READ')",
 		"to_date(to_char({timestamp}, 'READ'), 'READ')", "make_timestamptz(2026, 3, 29, 2, 30, 0)",
+		"make_timestamptz(2026, 3, 29, 2, 30, 0, '-02:30')", "date({timestamptz})", "'epoch'::timestamptz",
+		"'tomorrow 10:30'::timestamp - current_date", "age(current_date)", "'now'::date = 'today'",
 		"(ARRAY[{timestamp}]::timestamptz[])[1]", "(ARRAY[{date}, {timestamptz}])[1]",
 		"(SELECT max(d) FROM generate_series({date}, {date}, '1 month') d)",
 	)
 	readable := []string{
-		"YYYY-MM-DD HH24:MI:SS", "YYYYMMDDHH24MI", "Mon DD, YYYY", "Mon DD YYYY", "FMDD/FMMM/YY, HH12:MI PM", "YYYY DDD",
+		"YYYY-MM-DD HH24:MI:SS", "YYYYMMDDHH24MI", "Mon DD, YYYY", "Mon DD YYYY", "FMDD/FMMM/YY, HH12:MI PM",
+		"YYYY DDD",
 		`YYYY-MM-DD"T"HH24:MI:SS.US TZH:TZM`, "Dy, DDth FMMonth YYYY", "HH24:MI", "J SSSS.MS", "DD RM YYYY",
 	}
 	for strings.Contains(form, "READ") {
@@ -53,7 +63,9 @@ func (g typedExprs) zoneQuery() string {
 	form = strings.NewReplacer(
 		"UNIT", g.one("hour", "day", "week", "month", "year"),
 		"FIELD", g.one("hour", "day", "dow", "epoch", "timezone", "timezone_hour", "timezone_minute"),
-		"FORMAT", g.one(append(readable, "TZ tz OF", "IYYY IW ID IDDD WW W CC Q", "Y,YYY YYY Y a.m. BC FF2 DAY|day")...),
+		"FORMAT", g.one(append(
+			readable, "TZ tz OF", "IYYY IW ID IDDD WW W CC Q", "Y,YYY YYY Y a.m. BC FF2 DAY|day",
+		)...),
 	).Replace(form)
 	parts := strings.Split(form, "{")
 	for i := 1; i < len(parts); i++ {

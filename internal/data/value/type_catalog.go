@@ -13,6 +13,9 @@ func TypeName() Type { return Type{Kind: Text, Name: "name"} }
 // TypeInternalChar returns "char", which holds a code of one character.
 func TypeInternalChar() Type { return Type{Kind: Text, Name: `"char"`} }
 
+// TypeVoid returns void, the type of a function without a result. Its value is empty text.
+func TypeVoid() Type { return Type{Kind: Text, Name: "void"} }
+
 // IsObjectReference reports whether t is a type such as regclass: an oid whose text is the name of its object.
 func (t Type) IsObjectReference() bool { return t.Kind == Bigint && strings.HasPrefix(t.Name, "reg") }
 
@@ -28,6 +31,8 @@ func catalogTypeNamed(name string) Type {
 		return TypeName()
 	case "character_data", "yes_or_no": // the domains of information_schema
 		return TypeVarchar()
+	case "void":
+		return TypeVoid()
 	case "cardinal_number":
 		return TypeInteger()
 	case `"char"`:

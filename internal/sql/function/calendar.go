@@ -36,6 +36,11 @@ func calendarFunctions() []Signature {
 			Example: "age(DATE '2026-11-01', DATE '2025-09-30')", Result: "1 year 1 mon 1 day",
 		},
 		{
+			Name: "isfinite", Params: params{Moment}, Returns: "boolean", Run: isFinite,
+			Doc: "True, because no time is infinite", Example: "isfinite(DATE '2026-11-01')", Result: "true",
+		},
+		{Name: "isfinite", Params: params{Interval}, Returns: "boolean", Run: isFinite},
+		{
 			Name: "justify_hours", Params: params{Interval}, Returns: "interval", Run: justify(true, false),
 			Doc: "Turns 24 hours into a day", Example: "justify_hours('27 hours')", Result: "1 day 03:00:00",
 		},
@@ -49,6 +54,8 @@ func calendarFunctions() []Signature {
 		},
 	}
 }
+
+func isFinite([]value.Value) (value.Value, error) { return value.Bool(true), nil }
 
 func makeDate(a []value.Value) (value.Value, error) {
 	const lastYear = 9999

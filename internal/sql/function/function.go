@@ -66,7 +66,10 @@ func Table() []Section {
 		{"Text", slices.Concat(textFunctions(), formattingFunctions())},
 		{"Patterns", patternFunctions()},
 		{"Binary data", binaryFunctions()},
-		{"Dates and times", slices.Concat(timeFunctions(), calendarFunctions(), zoneFunctions(), timeFormatFunctions())},
+		{
+			"Dates and times",
+			slices.Concat(timeFunctions(), calendarFunctions(), zoneFunctions(), timeFormatFunctions()),
+		},
 		{"Arrays", arrayFunctions()},
 		{"JSON", jsonFunctions()},
 	}

@@ -166,7 +166,8 @@ func (r *timeReader) set(field timeField, n int) {
 func (r *timeReader) readPattern(p formatPart, later []formatPart) {
 	switch p.pattern {
 	case "MONTH", "MON":
-		r.set(monthField, 1+r.word(names(12, p.pattern == "MON", func(i int) string { return time.Month(i + 1).String() })))
+		months := names(monthsPerYear, p.pattern == "MON", func(i int) string { return time.Month(i + 1).String() })
+		r.set(monthField, 1+r.word(months))
 	case "DAY", "DY":
 		r.set(weekdayField, r.word(names(7, p.pattern == "DY", func(i int) string { return time.Weekday(i).String() })))
 	case "RM":

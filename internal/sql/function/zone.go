@@ -66,7 +66,7 @@ func zoneFunctions() []Signature {
 		moving("date_subtract", '-'),
 		{
 			Name: "make_timestamptz", Params: slices.Concat(clock, params{Setting}), Returns: "timestamptz",
-			New:     inZone(makeTimestamptz),
+			New:     newMakeTimestamptz,
 			Doc:     "The instant of a time in a zone, by default in the session's",
 			Example: "make_timestamptz(2026, 11, 1, 8, 15, 0, 'Europe/Oslo')", Result: "2026-11-01T07:15:00.000Z",
 		},
@@ -114,6 +114,27 @@ func instant(v value.Value, zone *time.Location) (value.Value, error) {
 	return value.Instant(v, value.Type{}, zone)
 }
 
+// newMakeTimestamptz reads an offset as a timestamp's text does, where +02 is east, and not as AT TIME ZONE does.
+func newMakeTimestamptz() Implementation {
+	inNamedZone := inZone(makeTimestamptz)()
+	return func(a []value.Value) (value.Value, error) {
+		last := len(a) - 1
+		if a[last].S == "" || isASCIILetter(a[last].S[0]) {
+			return inNamedZone(a)
+		}
+		wall, err := makeTimestamp(a[:last])
+		if err != nil {
+			return value.Value{}, err
+		}
+		text := string(value.AppendTimestamp(nil, wall, nil)) + " " + a[last].S
+		v, ok := value.Cast(value.String(text), value.Timestamp)
+		if !ok || isDigit(a[last].S[0]) {
+			return invalid("invalid offset %.20q: expected one such as '+02:00'", a[last].S)
+		}
+		return v, nil
+	}
+}
+
 func makeTimestamptz(a []value.Value, zone *time.Location) (value.Value, error) {
 	wall, err := makeTimestamp(a)
 	if err != nil {
@@ -123,6 +144,9 @@ func makeTimestamptz(a []value.Value, zone *time.Location) (value.Value, error) 
 }
 
 func truncateAny(a []value.Value, zone *time.Location) (_ value.Value, err error) {
+	if a[0].Kind != value.Text {
+		return value.Value{}, value.ErrKind
+	}
 	if a[1], err = instant(a[1], zone); err != nil {
 		return value.Value{}, err
 	}
@@ -162,10 +186,11 @@ func fieldInZone(plain Implementation) zonedImplementation {
 			v = value.Time(a[1].N)
 			zone = time.UTC
 		}
+		hasFields := v.Kind == value.Timestamp || v.Kind == value.Interval || v.Kind == value.TimeOfDay
 		switch {
 		case err != nil:
 			return value.Value{}, err
-		case a[0].Kind != value.Text, v.Kind != value.Timestamp && v.Kind != value.Interval && v.Kind != value.TimeOfDay:
+		case a[0].Kind != value.Text, !hasFields:
 			return value.Value{}, value.ErrKind
 		case v.Kind != value.Timestamp, unitName(a[0].S) == "epoch":
 			return plain([]value.Value{a[0], v})

@@ -22,7 +22,7 @@ const (
 	scaleMask         = 0x7ff
 )
 
-func knownTypes() [27]typeOIDs {
+func knownTypes() [28]typeOIDs {
 	return [...]typeOIDs{
 		{"bigint", 20, 1016},
 		{"text", textOID, 1009},
@@ -46,6 +46,7 @@ func knownTypes() [27]typeOIDs {
 		{"interval", 1186, 1187},
 		{"numeric", numericOID, 1231},
 		{"regclass", 2205, 2210},
+		{"void", 2278, 0},
 		{"regtype", 2206, 2211},
 		{"uuid", 2950, 2951},
 		{"jsonb", jsonbOID, 3807},

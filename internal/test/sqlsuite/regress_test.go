@@ -37,10 +37,9 @@ var regressionFiles = []regressionFile{
 		name:  "horology",
 		after: []string{"date", "time", "timetz", "timestamp", "timestamptz", "interval"},
 		zone:  regressionZone,
-		open:  true,
 	},
 
-	{name: "timestamptz", zone: regressionZone, open: true},
+	{name: "timestamptz", zone: regressionZone},
 
 	{name: "aggregates", after: []string{"create_index", "create_aggregate"}, open: true},
 

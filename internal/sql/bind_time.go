@@ -1,0 +1,52 @@
+package sql
+
+import (
+	"strings"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// This file binds the names and words that stand for the current time, and the calls that are casts.
+
+// timeShorthand binds a call that is another way to write an expression. It returns nil for other expressions.
+func (b *binder) timeShorthand(s scope, e *syntax.Expr) *expr {
+	if e.Kind != syntax.Call || !isPlainCall(e) {
+		return nil
+	}
+	switch name := e.Name.Folded(); {
+	case len(e.Args) == 0 && (name == "transaction_timestamp" || name == "statement_timestamp"):
+		return b.currentTime(e.Span)
+	case len(e.Args) != 1:
+	case name == "date":
+		return b.cast(s, &syntax.Expr{Span: e.Span, Kind: syntax.Cast, Args: e.Args, Type: syntax.Type{Name: e.Name}})
+	case name == "age":
+		then := b.coerce(b.expr(s, e.Args[0]), value.TypeTimestamptz())
+		return b.apply(name, e.Span, b.castAt(b.currentTime(e.Span), value.TypeDate(), e.Span), then)
+	}
+	return nil
+}
+
+// timeWord returns the value of a literal such as 'now', 'epoch' or 'today 10:30' as a type, or nil if it is none.
+func (b *binder) timeWord(e *expr, to value.Type) *expr {
+	if to.Kind.Class() != value.Timestamp && to.Kind != value.TimeOfDay {
+		return nil
+	}
+	word, clock, _ := strings.Cut(strings.ToLower(strings.TrimSpace(e.val.S)), " ")
+	days, isDay := map[string]int64{"yesterday": -1, "today": 0, "tomorrow": 1}[word]
+	switch {
+	case word == "epoch" && clock == "":
+		return b.coerce(literal(value.String("1970-01-01 00:00Z"), e.span), to)
+	case !isDay && (word != "now" || clock != ""):
+		return nil
+	case b.persistent: // PostgreSQL would keep the time of the CREATE for good, which is rarely meant
+		return b.failAs(sqlstate.FeatureNotSupported, e.span,
+			"in a persistent query, %q is not supported; use now() or current_date", e.val.S)
+	case !isDay:
+		return b.castTo(b.startTime(e.span), to.Unsized())
+	}
+	today := value.ToZone(value.Time(b.now), b.zone.Location()).Days()
+	text := string(value.AppendText(nil, value.DateFromDays(today+days))) + " " + clock
+	return b.coerce(literal(value.String(text), e.span), to)
+}
