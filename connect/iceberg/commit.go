@@ -31,7 +31,7 @@ func (t *table) commit(ctx context.Context) error {
 		return err
 	}
 	t.resetSources()
-	return nil
+	return t.convertLateFiles(ctx)
 }
 
 // attempt starts from the table as it is now, so it is safe whatever became of earlier attempts. One

@@ -98,6 +98,13 @@ func tableProperties() connect.ConfigDef {
 func schemaProperties() connect.ConfigDef {
 	return connect.ConfigDef{
 		flag(evolveProperty, "Add columns, widen their types and make them optional, as records require."),
+		{
+			Name:    maxRewriteProperty,
+			Type:    connect.PropertyLong,
+			Default: "10737418240",
+			Check:   connect.AtLeast(0),
+			Doc:     "The size of the largest table that the sink rewrites to turn a `long` column into a `double`.",
+		},
 		flag(forceOptionalProperty, "Make all new columns optional."),
 		flag(ignoreCaseProperty, "Match fields with columns regardless of case."),
 		{

@@ -21,6 +21,7 @@ const (
 	lossOrder     = "order"
 	lossOldValues = "old-values"
 	lossUnfilled  = "unfilled"
+	lossWidened   = "widened"
 )
 
 // writer returns the connector and its branch, as the names of table properties have them.

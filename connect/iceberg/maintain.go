@@ -65,6 +65,9 @@ func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 		return err
 	}
 	delete(t.warnings, warnRetry)
+	if err := t.convertLateFiles(ctx); err != nil {
+		return err
+	}
 	// Only the task that committed last continues, so that tasks do not rewrite the same files.
 	if t.offsets.Sequence > 0 && t.offsets.Task == t.env.Task {
 		t.maintain(ctx)

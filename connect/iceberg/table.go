@@ -54,6 +54,7 @@ type table struct {
 	loadedAt time.Time
 	offsets  offsets // of meta
 	layout   *layout // of meta
+	widened  widened // of meta, and as far as this task has checked
 	row      []byte  // the buffer of encode
 	// projected encodes the last projection of encodeAs.
 	projection *iceberg.Schema
@@ -180,6 +181,10 @@ func (t *table) adopt(next *iceberg.Table) error {
 	if err := t.checkOffsets(stored); err != nil {
 		return err
 	}
+	widened, err := t.widened.update(m)
+	if err != nil {
+		return err
+	}
 	if t.layout == nil || !t.layout.isFor(m) {
 		layout, err := newLayout(m.Schema(), m.Spec(), m.Properties[nameMappingProperty], t.rules)
 		if err != nil {
@@ -190,6 +195,7 @@ func (t *table) adopt(next *iceberg.Table) error {
 		t.warnOfCase()
 	}
 	t.meta = next
+	t.widened = widened
 	t.loadedAt = time.Now()
 	t.adoptOffsets(stored)
 	t.incomplete = m.Incomplete()[t.writer()]

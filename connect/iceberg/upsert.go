@@ -175,6 +175,9 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err := u.createFilledColumns(ctx, row, added); err != nil {
 		return err
 	}
+	if row, err = u.followTypes(ctx, r, c, row, added != nil); err != nil {
+		return err
+	}
 	encoded, key, err := u.encodeRow(ctx, c, row)
 	if err != nil {
 		return err

@@ -131,6 +131,7 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 		return err
 	}
 	renamedInTable := slices.ContainsFunc(diff.dropped, func(name string) bool { return !u.hasColumns([]string{name}) })
+	_, repairing := header(r, rowchange.RepairHeader) // all old rows follow
 	var known []connect.Field
 	for _, f := range diff.added {
 		if renamedInTable && u.hasColumns([]string{f.Name}) {
@@ -143,8 +144,11 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 				diff.dropped[0])
 			mayBeFilled = false
 		}
-		if reason != "" && mayBeFilled && t.env.Config.String(addedColumnsProperty) != failSetting {
+		awaits := reason != "" && mayBeFilled && t.env.Config.String(addedColumnsProperty) != failSetting
+		if awaits {
 			diff.unfilled = append(diff.unfilled, f.Name)
+		}
+		if awaits || (reason != "" && repairing) {
 			f.Schema = f.Schema.Clone()
 			f.Schema.Default = nil
 			reason = ""
@@ -155,8 +159,8 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 		}
 		message := fmt.Sprintf("the old rows' values of the added column %.200q are unknown: %s", f.Name, reason)
 		if t.env.Config.String(addedColumnsProperty) != "null" {
-			return fmt.Errorf("%s; to continue with nulls, set %s=null, and then take an incremental snapshot of "+
-				"the source table", message, addedColumnsProperty)
+			return fmt.Errorf("%s; to continue with nulls, set %s=null, and then read the source table again "+
+				"with `ottla connect snapshot`", message, addedColumnsProperty)
 		}
 		t.markIncomplete(lossOldValues, fmt.Sprintf("the old rows have null in the added column %.200q until an "+
 			"incremental snapshot of the source table", f.Name))

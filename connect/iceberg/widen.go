@@ -19,6 +19,9 @@ import (
 // which keeps large IDs exact. Iceberg cannot promote a long to a double, so the first fraction replaces the column
 // by one with the same name and a new field ID, and rewrites the rows in the same commit.
 
+// maxRewriteProperty limits the size of a table in which a column is replaced.
+const maxRewriteProperty = "ottla.widening.max.bytes"
+
 // A fractionError is the mismatch of a long column and a number without a schema that a double would hold.
 type fractionError struct {
 	error
@@ -38,7 +41,7 @@ func (c *column) suggestDouble(mismatch error, schema *connect.Schema, value any
 // A widening is the state of the attempts to replace columns for one record.
 type widening struct {
 	*table
-	replaced []int // the field IDs that the last plan drops
+	replaced []int // the field IDs of the longs that the last plan drops
 	cause    error // the first mismatch that it resolves
 
 	from       *iceberg.Schema // of the rows that conversion reads
@@ -63,7 +66,7 @@ func (w *widening) plan(next iceberg.Schema, value any) (iceberg.Schema, error) 
 		if reason := w.obstacle(*column, fraction.fieldID); reason != "" {
 			return next, fmt.Errorf("%w; the column stays a long, because %s", fraction, reason)
 		}
-		w.replaced = append(w.replaced, column.ID)
+		w.replaced = append(w.replaced, fraction.fieldID)
 		makeDouble(column, fraction.fieldID)
 		lastID++
 		column.ID = lastID
@@ -113,13 +116,27 @@ func (w *widening) obstacle(column iceberg.Field, id int) string {
 	case arrangesRows(m, id):
 		return "the table is partitioned or sorted by it"
 	}
-	for name, ref := range m.Refs {
-		// Unlike a tag, a branch is read with the table's current schema.
-		if ref.Type == iceberg.Branch && name != w.settings.branch {
-			return "the table has another branch, which would lose its values"
+	if head := m.Base(w.settings.branch); head != nil {
+		size, _ := head.Total(iceberg.SummaryTotalBytes)
+		if limit := w.env.Config.Int(maxRewriteProperty); size > limit {
+			return fmt.Sprintf("the change would rewrite %d bytes while the task waits, and %s is %d",
+				size, maxRewriteProperty, limit)
 		}
 	}
+	if hasOtherBranch(m, w.settings.branch) {
+		return "the table has another branch, which would lose its values"
+	}
 	return ""
+}
+
+// hasOtherBranch ignores tags. Unlike those, a branch is read with the table's current schema.
+func hasOtherBranch(m *iceberg.Metadata, branch string) bool {
+	for name, ref := range m.Refs {
+		if ref.Type == iceberg.Branch && name != branch {
+			return true
+		}
+	}
+	return false
 }
 
 // arrangesRows reports whether any partition spec or sort order has a field as its source.
@@ -141,10 +158,17 @@ func (w *widening) commit(ctx context.Context, next iceberg.Schema) error {
 	if err := w.layout.failedWidenings[key]; err != nil {
 		return err
 	}
+	// The rewrite reads only the current columns, so it would lose the values of an earlier widening's late files.
+	if err := w.convertLateFilesOnce(ctx); err != nil {
+		return err
+	}
+	defer w.report() // ends the activity
 	var updated *iceberg.Table
 	err := w.mode.checkReplacement(&next)
 	if err == nil {
-		updated, err = w.conversionTo(next).Commit(ctx, w.meta)
+		conversion := w.conversionTo(next)
+		conversion.Properties = w.widened.with(w.replaced...).properties(w.meta.Metadata)
+		updated, err = conversion.Commit(ctx, w.meta)
 	}
 	if isMisfit(err) || errors.Is(err, maintain.ErrForeignFile) {
 		w.layout.failedWidenings[key] = misfit(fmt.Errorf("%w; the column stays a long, because %w", w.cause, err))
@@ -164,16 +188,23 @@ func (w *widening) conversionTo(next iceberg.Schema) *maintain.Conversion {
 		return w.conversion
 	}
 	w.from = from
-	w.conversion = &maintain.Conversion{
-		Options: maintainOptions(w.env, w.catalog, w.settings.branch),
+	w.conversion = w.newConversion(next, func(string) *iceberg.Schema { return from })
+	return w.conversion
+}
+
+func (t *table) newConversion(next iceberg.Schema, from func(path string) *iceberg.Schema) *maintain.Conversion {
+	return &maintain.Conversion{
+		Options: maintainOptions(t.env, t.catalog, t.settings.branch),
 		Schema:  next,
-		Convert: func(row datafile.Row) (datafile.Row, error) { return upgradeRow(row, from, &next) },
+		From:    from,
+		Convert: func(row datafile.Row, from *iceberg.Schema) (datafile.Row, error) {
+			return upgradeRow(row, from, &next)
+		},
 		Progress: func(done, total int64) {
-			activity := "changing a column of table " + w.settings.name.String() + " from long to double"
-			w.env.Host.Report(connect.Progress{Activity: activity, Done: done, Total: total, Unit: "rows"})
+			activity := "changing a column of table " + t.settings.name.String() + " from long to double"
+			t.env.Host.Report(connect.Progress{Activity: activity, Done: done, Total: total, Unit: "rows"})
 		},
 	}
-	return w.conversion
 }
 
 func (a *appender) checkReplacement(next *iceberg.Schema) error {

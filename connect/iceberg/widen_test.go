@@ -2,8 +2,12 @@ package iceberg
 
 import (
 	"errors"
+	"strings"
 	"testing"
+	"time"
 
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -133,4 +137,70 @@ func TestWideningNeverLosesAValue(t *testing.T) {
 		r.update(iceberg.SetRef("audit", iceberg.Ref{Type: iceberg.Branch, SnapshotID: head.ID}))
 		wantRejected(t, r, r.open(), "another branch")
 	})
+}
+
+// A task of an earlier release commits its rows with the field ID of the long.
+func TestWideningConvertsTheFilesOfAnEarlierRelease(t *testing.T) {
+	start := func(t *testing.T, held string, properties ...string) (*rig, *testSink, []iceberg.DataFile) {
+		r := newRig(t)
+		old := r.openAs("old", properties...)
+		must(t, old.send(jsonRecords(t, 0, held)...))
+		files, err := old.tables["db.t"].writeRows(t.Context(), func(position, []byte) bool { return true }, nil)
+		must(t, err)
+		s := r.open()
+		s.write(jsonRecords(t, 0, `{"n":2.5}`)...)
+		_, err = iceberg.Commit(t.Context(), r.catalog, r.load("db.t"), iceberg.Change{Add: files})
+		must(t, err)
+		r.wantRows("db.t", "[<nil>]", "[2.5]")
+		return r, s, files
+	}
+	wantMark := func(t *testing.T, s *testSink, reason string) {
+		t.Helper()
+		s.write(jsonRecords(t, 1, `{"n":3}`)...)
+		wantError(t, errors.New(strings.Join(s.progress().Warnings, "")), reason)
+	}
+	t.Run("at the next commit", func(t *testing.T) {
+		r, s, _ := start(t, `{"n":1}`)
+		s.write(jsonRecords(t, 1, `{"n":3}`)...)
+		s.write(jsonRecords(t, 2, `{"n":4}`)...)
+		r.wantRows("db.t", "[1]", "[2.5]", "[3]", "[4]")
+		if p := s.progress(); len(p.Warnings) > 0 {
+			t.Errorf("got the warnings %q", p.Warnings)
+		}
+	})
+	t.Run("without records, after a restart, and without statistics", func(t *testing.T) {
+		r, _, _ := start(t, `{"n":1}`, writePropsPrefix+"write.metadata.metrics.default=none")
+		s := r.open()
+		s.write(jsonRecords(t, 0, `{"n":2.5}`)...)
+		s.tables["db.t"].maintainedAt = time.Time{}
+		s.pending()
+		r.wantRows("db.t", "[1]", "[2.5]")
+	})
+	t.Run("a large number", func(t *testing.T) {
+		_, s, _ := start(t, `{"n":9007199254740993}`)
+		wantMark(t, s, "would round a value")
+	})
+	t.Run("a file that is gone", func(t *testing.T) {
+		r, s, files := start(t, `{"n":1}`)
+		removal := iceberg.Change{Remove: []iceberg.Entry{{File: files[0]}}}
+		_, err := iceberg.Commit(t.Context(), r.catalog, r.load("db.t"), removal)
+		must(t, err)
+		wantMark(t, s, "has been replaced")
+	})
+}
+
+func TestWideningIsLimitedAndShowsItsProgress(t *testing.T) {
+	r := newRig(t)
+	s := r.open(maxRewriteProperty + "=100")
+	s.write(jsonRecords(t, 0, `{"n":1}`, `{"n":2}`)...)
+	wantError(t, s.send(jsonRecords(t, 2, `{"n":0.5}`)...), maxRewriteProperty)
+
+	s = r.open()
+	host := s.env.Host.(*connecttest.Host)
+	var during connect.Progress
+	r.beforeNextCommit(func() { during = host.Progress() })
+	must(t, s.send(jsonRecords(t, 2, `{"n":0.5}`)...))
+	if !strings.Contains(during.Activity, "to double") || during.Total != 2 || host.Progress().Activity != "" {
+		t.Errorf("the progress is %+v during the rewrite, and %+v after it", during, host.Progress())
+	}
 }

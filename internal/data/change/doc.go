@@ -33,6 +33,9 @@ const (
 	PartitionsHeader = "__ottla.partitions"
 	// OldValuesHeader has the values that the older rows have in added columns.
 	OldValuesHeader = "__ottla.old.values"
+	// RepairHeader marks a row of a table that its source is reading again, or is about to. A copy need not know
+	// what the older rows have in an added column, because they all follow.
+	RepairHeader = "__ottla.repair"
 )
 
 // Kind is the type of a value, as far as the model needs to know it.

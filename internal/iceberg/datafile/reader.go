@@ -104,6 +104,21 @@ func open(r io.ReaderAt, size int64, schema *iceberg.Schema, options ReadOptions
 	return file, root, err
 }
 
+// ColumnIDs returns the field IDs of a file's primitive columns.
+func ColumnIDs(r io.ReaderAt, size int64) (ids []int, _ error) {
+	file, err := parquet.OpenFile(r, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the Parquet file: %w", err)
+	}
+	for columns := []*parquet.Column{file.Root()}; len(columns) > 0; columns = columns[1:] {
+		if columns[0].Leaf() {
+			ids = append(ids, columns[0].ID())
+		}
+		columns = append(columns, columns[0].Columns()...)
+	}
+	return ids, nil
+}
+
 func hasFieldIDs(c *parquet.Column) bool {
 	for _, child := range c.Columns() {
 		if child.ID() != 0 || hasFieldIDs(child) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,10 +24,14 @@ type Conversion struct {
 	Options
 	// Schema is the new schema. A column with another type must have a new field ID.
 	Schema iceberg.Schema
-	// Convert returns a row of the table's current schema as one of Schema.
-	Convert func(datafile.Row) (datafile.Row, error)
+	// From returns the schema with which to read a data file, or nil to leave the file as it is.
+	From func(path string) *iceberg.Schema
+	// Convert returns a row of that schema as one of Schema.
+	Convert func(row datafile.Row, from *iceberg.Schema) (datafile.Row, error)
 	// Progress is called before each data file, with numbers of rows.
 	Progress func(done, total int64)
+	// Properties are set in the same commit.
+	Properties map[string]string
 
 	// converted has the new files by the paths of a data file and its deletes. After a conflict, only the files
 	// that have changed are read, so the conversion catches up with other writers.
@@ -37,21 +42,36 @@ type Conversion struct {
 // that no attempt commits are left to the orphan sweep.
 func (c *Conversion) Commit(ctx context.Context, table *iceberg.Table) (*iceberg.Table, error) {
 	// Even a table without files gets a snapshot, which conflicts with a commit that is under way.
-	change := iceberg.Change{Branch: c.Branch, Operation: iceberg.OpReplace, Schema: &c.Schema}
-	if head := table.Metadata.Base(cmp.Or(c.Branch, iceberg.MainBranch)); head != nil {
-		var err error
-		if change.Add, err = c.convertAll(ctx, table, head); err != nil {
+	change := iceberg.Change{Branch: c.Branch, Operation: iceberg.OpReplace, Properties: c.Properties}
+	if !c.Schema.SameAs(table.Metadata.Schema()) {
+		change.Schema = &c.Schema
+	}
+	head := table.Metadata.Base(cmp.Or(c.Branch, iceberg.MainBranch))
+	if head == nil {
+		return iceberg.Commit(ctx, c.Catalog, table, change)
+	}
+	tasks, err := table.Plan(ctx, head)
+	if err != nil {
+		return nil, err
+	}
+	chosen := slices.DeleteFunc(slices.Clone(tasks), func(t iceberg.ScanTask) bool { return c.From(t.File.Path) == nil })
+	if change.Add, err = c.convertAll(ctx, table, chosen); err != nil {
+		return nil, err
+	}
+	change.Summary = inheritedSummary(head)
+	if len(chosen) < len(tasks) { // the other files may need the same delete files
+		for _, task := range chosen {
+			change.Remove = append(change.Remove, task.Entry)
+		}
+		return iceberg.Commit(ctx, c.Catalog, table, change)
+	}
+	for entry, err := range table.LiveFiles(ctx, head) {
+		if err != nil {
 			return nil, err
 		}
-		for entry, err := range table.LiveFiles(ctx, head) {
-			if err != nil {
-				return nil, err
-			}
-			change.Remove = append(change.Remove, entry.WithoutStatistics())
-		}
-		change.Summary = inheritedSummary(head)
-		change.Summary[iceberg.SummaryRows] = strconv.FormatInt(countRows(change.Add), 10)
+		change.Remove = append(change.Remove, entry.WithoutStatistics())
 	}
+	change.Summary[iceberg.SummaryRows] = strconv.FormatInt(countRows(change.Add), 10)
 	return iceberg.Commit(ctx, c.Catalog, table, change)
 }
 
@@ -63,12 +83,8 @@ func countRows(files []iceberg.DataFile) (rows int64) {
 }
 
 func (c *Conversion) convertAll(
-	ctx context.Context, table *iceberg.Table, head *iceberg.Snapshot,
+	ctx context.Context, table *iceberg.Table, tasks []iceberg.ScanTask,
 ) (files []iceberg.DataFile, _ error) {
-	tasks, err := table.Plan(ctx, head)
-	if err != nil {
-		return nil, err
-	}
 	var done, total int64
 	for _, task := range tasks {
 		total += task.File.RecordCount

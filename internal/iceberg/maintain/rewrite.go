@@ -99,9 +99,10 @@ func (r *rewrite) rewriteData(ctx context.Context, group []iceberg.ScanTask) err
 	defer out.close()
 	write := out.write
 	if c := r.conversion; c != nil {
+		schema = *c.From(group[0].File.Path)
 		out.schema = &c.Schema
 		write = func(ctx context.Context, row datafile.Row) error {
-			converted, err := c.Convert(row)
+			converted, err := c.Convert(row, &schema)
 			if err != nil {
 				return err
 			}

@@ -1,0 +1,122 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"ottla.dev/ottla/connect"
+	rowchange "ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/maintain"
+)
+
+// A migration can give a column a type to which Iceberg has no promotion. If the source then reads the table again,
+// the sink replaces the column by an empty one with the same name, which those rows fill. The schema changes before
+// the rows are committed, so records of the old type can come again. They are written without that column.
+
+// retypedPrefix starts the table property with the time of the change that last replaced a column, in nanoseconds.
+const retypedPrefix = "ottla.retyped."
+
+// followTypes returns the row to write, after it has replaced the columns whose types the source has changed.
+// isNew reports whether the row's schema differs from that of the last one.
+func (u *upserter) followTypes(
+	ctx context.Context, r *connect.SinkRecord, c *change, row datum, isNew bool,
+) (datum, error) {
+	t := u.table
+	value, isStruct := row.value.(*connect.Struct)
+	if !isStruct || t.meta == nil || !t.rules.evolve || !c.envelope || !u.isCaptured(c) {
+		return row, nil
+	}
+	property := retypedPrefix + t.writer()
+	retypedAt, _ := strconv.ParseInt(t.meta.Metadata.Properties[property], 10, 64) // 0 if there is none
+	if retypedAt > 0 && (c.time < retypedAt || u.isRepeated(c)) {
+		return withoutFields(value, u.retypedFields(value.Schema)), nil
+	}
+	if _, repairing := header(r, rowchange.RepairHeader); !repairing || !isNew || u.isRepeated(c) {
+		return row, nil
+	}
+	return row, t.retry(ctx, func() error {
+		if len(u.retypedFields(value.Schema)) == 0 {
+			return nil
+		}
+		if err := t.loadOnce(ctx); err != nil {
+			return err
+		}
+		if err := t.setProperties(ctx, map[string]string{property: strconv.FormatInt(c.time, 10)}); err != nil {
+			return err
+		}
+		return u.replaceColumns(ctx, u.retypedFields(value.Schema))
+	})
+}
+
+// retypedFields returns the fields whose columns have another type and may be replaced, with their new types.
+func (u *upserter) retypedFields(row *connect.Schema) (retyped []iceberg.Field) {
+	t := u.table
+	m := t.meta.Metadata
+	if !maintain.Created(m, t.env.Config.WithPrefix(createPropsPrefix)) || hasOtherBranch(m, t.settings.branch) {
+		return nil
+	}
+	for _, f := range row.Fields {
+		i := t.layout.rules.find(t.layout.schema.Fields, f.Name)
+		declared, ok := t.layout.rules.declared(f.Schema)
+		if i < 0 || !ok {
+			continue
+		}
+		column := t.layout.schema.Fields[i]
+		isFixed := slices.Contains(u.idColumns(), f.Name) || arrangesRows(m, column.ID)
+		if !isFixed && needsReplacement(column.Type, declared) {
+			retyped = append(retyped, iceberg.Field{Name: f.Name, Type: declared})
+		}
+	}
+	return retyped
+}
+
+// needsReplacement reports whether a column cannot evolve to have the values of another primitive type.
+func needsReplacement(column, declared iceberg.Type) bool {
+	bothAre := func(kinds ...iceberg.Kind) bool {
+		return slices.Contains(kinds, column.Kind) && slices.Contains(kinds, declared.Kind)
+	}
+	switch {
+	case !column.IsPrimitive() || !declared.IsPrimitive():
+		return false
+	case bothAre(iceberg.Int, iceberg.Long), bothAre(iceberg.Float, iceberg.Double):
+		return false
+	case bothAre(iceberg.Decimal):
+		return declared.Scale > column.Scale
+	}
+	return column.Kind != declared.Kind
+}
+
+func (u *upserter) replaceColumns(ctx context.Context, fields []iceberg.Field) error {
+	t := u.table
+	next := t.layout.schema.Clone()
+	lastID := t.meta.Metadata.LastColumnID
+	for _, f := range fields {
+		column := &next.Fields[t.layout.rules.find(next.Fields, f.Name)]
+		lastID++
+		*column = iceberg.Field{ID: lastID, Name: column.Name, Type: f.Type}
+	}
+	updated, err := iceberg.UpdateSchema(ctx, t.catalog, t.meta, next)
+	if err != nil {
+		return fmt.Errorf("cannot replace a column whose type has changed: %w", err)
+	}
+	t.env.Log.Info("replaced the columns whose types the source has changed", "table", t.settings.name.String())
+	return t.adopt(updated)
+}
+
+// withoutFields returns a row without the fields that have these names.
+func withoutFields(row *connect.Struct, fields []iceberg.Field) datum {
+	if len(fields) == 0 {
+		return datum{row.Schema, row}
+	}
+	kept := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct, Name: row.Schema.Name}}
+	for i, f := range row.Schema.Fields {
+		if !slices.ContainsFunc(fields, func(other iceberg.Field) bool { return other.Name == f.Name }) {
+			kept.Schema.Fields = append(kept.Schema.Fields, f)
+			kept.Values = append(kept.Values, row.Values[i])
+		}
+	}
+	return datum{kept.Schema, kept}
+}

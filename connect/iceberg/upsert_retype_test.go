@@ -1,0 +1,49 @@
+package iceberg
+
+import (
+	"testing"
+
+	"ottla.dev/ottla/connect"
+	rowchange "ottla.dev/ottla/internal/data/change"
+)
+
+func repairing(r *connect.SinkRecord) *connect.SinkRecord {
+	r.Headers = append(r.Headers, connect.Header{Name: rowchange.RepairHeader, Value: "pending"})
+	return r
+}
+
+func TestRepairFillsARenamedColumn(t *testing.T) {
+	id := requiredField("id", connect.TypeInt32)
+	r := newRig(t)
+	table := newCapturedTable(t, id, requiredField("a", connect.TypeInt32))
+	s := r.openUpserts()
+	s.write(table.event("r", int32(1), int32(10)))
+	table.alter(id, requiredField("b", connect.TypeInt32))
+	s.write(repairing(table.event("c", int32(2), int32(20))))
+	s.write(repairing(table.event("r", int32(1), int32(10))))
+	r.wantLive("db.t", "[1 <nil> 10]", "[2 <nil> 20]")
+	if warnings := s.progress().Warnings; len(warnings) > 0 {
+		t.Errorf("got the warnings %q", warnings)
+	}
+}
+
+func TestRepairReplacesAColumnOfAnotherType(t *testing.T) {
+	id := requiredField("id", connect.TypeInt32)
+	r := newRig(t)
+	table := newCapturedTable(t, id, requiredField("v", connect.TypeString))
+	r.openUpserts().write(table.event("r", int32(1), "one"))
+	old := table.event("c", int32(2), "two")
+	table.alter(id, requiredField("v", connect.TypeInt32))
+	first := repairing(table.event("c", int32(3), int32(30)))
+
+	// The first task ends after it has changed the schema.
+	must(t, r.openUpserts().send(old, first))
+	r.openUpserts().write(
+		old, first, repairing(table.event("r", int32(1), int32(10))), repairing(table.event("r", int32(2), int32(20))))
+	r.wantColumns("id int!, v int")
+	r.wantLive("db.t", "[1 10]", "[2 20]", "[3 30]")
+
+	// Without a repair, nothing would fill a new column.
+	table.alter(id, requiredField("v", connect.TypeString))
+	wantError(t, r.openUpserts().send(table.event("c", int32(4), "four")), "does not fit")
+}
