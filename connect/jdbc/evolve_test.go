@@ -199,6 +199,8 @@ func nullableColumns(d *db) {
 func reportedLosses(d *db) {
 	text := &connect.Schema{Type: connect.TypeString}
 	nanos := semantic(connect.TypeInt64, "time.NanoTimestamp")
+	duration := semantic(connect.TypeInt64, "time.MicroDuration")
+	interval := semantic(connect.TypeString, "time.Interval")
 	for i, c := range []struct {
 		column        string
 		schema        *connect.Schema
@@ -212,6 +214,11 @@ func reportedLosses(d *db) {
 		{"time(6)", semantic(connect.TypeInt64, "time.NanoTime"), int64(1000), int64(1001)},
 		{d.pick("timestamp", "datetime(6)", "text"), nanos, int64(0), int64(1)},
 		{d.pick("timestamp(0)", "datetime", ""), semantic(connect.TypeInt64, "time.Timestamp"), int64(1000), int64(1)},
+		{d.pick("interval(3)", "", ""), duration, int64(-1000), int64(1001)},
+		{d.pick("interval(1)", "", ""), interval, "P1Y2M3DT4H5M6.7S", "P1Y2M3DT4H5M6.78S"},
+		{d.pick("interval day to minute", "", ""), duration, int64(3660e6), int64(61e6)},
+		{d.pick("interval year to month", "", ""), interval, "P1Y2M0DT0H0M0S", "P1Y2M3DT0H0M0S"},
+		{d.pick("time", "time", ""), semantic(connect.TypeInt64, "time.Timestamp"), int64(1000), int64(86_401_000)},
 		{
 			d.pick("numeric(5,1)[]", "", ""), &connect.Schema{Type: connect.TypeArray, Value: numeric(5, 2)},
 			[]any{decimal("1.50"), nil},

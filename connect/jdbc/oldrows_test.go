@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 // announcing gives a record the header that says what the old rows have in a column of integers.
@@ -51,6 +52,25 @@ func oldRows(d *db) {
 	w.put(t.event("c", 2, 2), announcing(t.event("c", 3, 2), "level", "1"))
 	w.wantWarning(`"level": they got the column's default`)
 
+	// The same in two tasks, and a repetition of the record, which is harmless.
+	w = start("shared")
+	t = newTopic("shared", id, level)
+	w.put(t.event("c", 2, 2))
+	w = d.sink(debeziumSink, replica())
+	w.put(announcing(t.event("c", 3, 2), "level", "1"))
+	w.wantWarning(`"level": they got the column's default`)
+	repeated := announcing(newTopic("repeated", id, level).event("c", 2, 3), "level", "1")
+	start("repeated").put(repeated)
+	w = d.sink(debeziumSink, replica())
+	w.put(repeated)
+	w.wantWarning("")
+
+	w = start("repaired")
+	first := announcing(newTopic("repaired", id, level).event("c", 2, 2), "level", "null")
+	first.Headers = append(first.Headers, connect.Header{Name: change.RepairHeader})
+	w.put(first)
+	w.wantWarning("")
+
 	renamed := func(name string) topic { return newTopic(name, id, field("title", connect.TypeString)) }
 	w = d.sink(debeziumSink, replica())
 	w.put(people("renamed").event("r", 1, "a"), renamed("renamed").event("c", 2, "b"))
@@ -74,4 +94,46 @@ func skippedTruncation(d *db) {
 	w = d.sink(debeziumSink, replica(), props{"truncate.enabled": "false"})
 	w.put(t.event("t", nil, nil))
 	w.wantWarning("")
+}
+
+// The warning of a loss outlasts the task, until the user deletes it or the rows are right.
+func lastingWarnings(d *db) {
+	id := required("id", connect.TypeInt64)
+	coded := newTopic("t", id, required("code", connect.TypeInt64))
+	w := d.sink(debeziumSink, replica())
+	w.put(newTopic("t", id).row(1), coded.row(2, 20), people("u").event("t", nil, nil))
+	w = w.restart()
+	w.wantWarnings("a truncate event", `column "code" is required`)
+	d.sink(debeziumSink, replica()).wantWarnings() // another connector
+
+	w.put(coded.row(1, 10))
+	w.wantWarnings("delete this warning from the table ottla_sink_warnings")
+	d.exec("DELETE FROM ottla_sink_warnings")
+	w.restart().wantWarnings()
+
+	d.exec("DROP TABLE ottla_sink_warnings")
+	w = d.sink(debeziumSink, replica(), props{"schema.evolution": "none"})
+	w.put(people("u").event("t", nil, nil))
+	w.wantWarnings("this warning ends with the task")
+}
+
+func documentEvents(d *db) {
+	t := newTopic("t", field("id", connect.TypeString))
+	source := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{field("connector", connect.TypeString)}}
+	envelope := &connect.Schema{Type: connect.TypeStruct, Name: "t.Envelope", Fields: []connect.Field{
+		field("after", connect.TypeString), named("source", source), field("op", connect.TypeString),
+	}}
+	event := func(op, id string, document any) connect.Record {
+		r := t.tombstone(id)
+		r.ValueSchema = envelope
+		origin := connect.NewStruct(envelope.Fields[1].Schema).Set("connector", "mongodb")
+		r.Value = &connect.Struct{Schema: envelope, Values: []any{document, origin, op}}
+		return r
+	}
+	w := d.sink(debeziumSink, replica())
+	w.put(event("c", "1", `{"a": 1}`), event("c", "2", `{"a": 2}`), event("u", "1", `{"b": 1}`), event("u", "2", nil))
+	w.wantWarning("updates without their documents")
+	w.put(event("d", "2", nil))
+	w.wantWarning("")
+	d.want("SELECT id, document FROM t", `1|{"b": 1}`)
 }

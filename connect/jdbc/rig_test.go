@@ -70,11 +70,12 @@ type db struct {
 	server
 	name, url string
 	sql       *sql.DB
+	sinks     int
 }
 
 func (s server) open(t testing.TB, name string) *db {
 	url, driver, dsn := s.create(t, name)
-	d := &db{t, s, name, url, must(sql.Open(driver, dsn))}
+	d := &db{TB: t, server: s, name: name, url: url, sql: must(sql.Open(driver, dsn))}
 	d.sql.SetMaxIdleConns(0) // some tests restart the server
 	t.Cleanup(func() { _ = d.sql.Close() })
 	return d
@@ -174,12 +175,28 @@ type writer struct {
 	sink connect.Sink
 	host *connecttest.Host
 	next int64
+
+	connector connect.Connector
+	taskEnv   connect.Env
 }
 
+// sink opens a task of a new connector.
 func (d *db) sink(connector int, all ...props) *writer {
 	d.Helper()
 	c, env := d.env(connector, all...)
-	w := &writer{db: d, host: env.Host.(*connecttest.Host)}
+	d.sinks++
+	env.Connector = fmt.Sprint("sink", d.sinks)
+	return d.openTask(c, env)
+}
+
+// restart opens another task of the same connector.
+func (w *writer) restart() *writer { return w.openTask(w.connector, w.taskEnv) }
+
+func (d *db) openTask(c connect.Connector, env connect.Env) *writer {
+	d.Helper()
+	host := &connecttest.Host{}
+	env.Host = host
+	w := &writer{db: d, host: host, connector: c, taskEnv: env}
 	var err error
 	if w.sink, err = c.Sink(d.Context(), env, &w.SinkTask); err != nil {
 		d.Fatal(err)

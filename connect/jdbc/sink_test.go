@@ -18,7 +18,7 @@ func sinkTests() map[string]func(*db) {
 		"modes": insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints,
 		"evolve": evolution, "names": hostileNames,
 		"types": confluentTypes, "semantic": semanticTypes, "envelopes": envelopes, "toast": unavailableValues,
-		"old": oldRows, "truncated": skippedTruncation,
+		"old": oldRows, "lasting": lastingWarnings, "documents": documentEvents, "truncated": skippedTruncation,
 		"bad": badRows, "setup": setUpErrors,
 		"shared": tableOfAnotherTask, "json": structAsJSON,
 		"similar": similarKeys, "quoted": quotedTableNames, "strings": stringValues, "decimals": longDecimals,

@@ -18,6 +18,7 @@ type event struct {
 	row     *connect.Struct // nil for a tombstone
 	source  *connect.Struct // of an envelope
 	created bool            // the envelope's operation is not an update
+	partial bool            // it is an update of MongoDB without the document
 }
 
 // event interprets a record. It reports false for one that is skipped.
@@ -52,8 +53,8 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	case rowchange.IsEnvelopeSchema(name, func(field string) bool { return value.Schema.Index(field) >= 0 }):
 		e, ok, err = s.envelope(value)
 		if e.op == database.Truncate && !s.truncates && !s.env.Config.IsSet("truncate.enabled") {
-			s.warn("a truncate event in topic " + r.Topic + " was skipped, so the table keeps rows that its source " +
-				"lacks; delete them, and set truncate.enabled=true, or set it to false to keep such rows")
+			s.warnOfLoss("a truncate event in topic " + r.Topic + " was skipped, so the table keeps rows that its " +
+				"source lacks; delete them, and set truncate.enabled=true, or set it to false to keep such rows")
 		}
 		if ok && e.op == database.Truncate && slices.ContainsFunc(r.Headers, marksCopy) {
 			return e, false, badRecordf(
@@ -88,8 +89,18 @@ func (s *sink) envelope(value *connect.Struct) (e event, ok bool, err error) {
 		e.row, _ = value.Get("before").(*connect.Struct)
 		return e, s.deletes, nil
 	default:
-		if e.row, ok = value.Get("after").(*connect.Struct); !ok {
+		after := value.Get("after")
+		origin := rowchange.Source{}
+		origin.Connector, _ = e.source.Get("connector").(string)
+		e.row, ok = after.(*connect.Struct)
+		switch {
+		case ok:
+		case !origin.HasDocuments():
 			return e, false, badRecordf("the change event with op=%v has no struct in the field after", op)
+		case after == nil:
+			return event{partial: true}, false, nil
+		default:
+			e.row = &connect.Struct{Schema: s.documentRow, Values: []any{after}}
 		}
 		e.op = s.op
 		e.created = rowchange.Code(code) != rowchange.Updated
@@ -176,6 +187,14 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	if err != nil || sh.statement == nil {
 		return change{}, err
 	}
+	if err := s.checkDoubted(ctx, sh); err != nil {
+		return change{}, err
+	}
+	return s.encodeChange(r, e, sh, key, row)
+}
+
+// encodeChange returns the change that writes the values of a record's key and row.
+func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row []any) (change, error) {
 	c := change{record: r, statement: sh.statement, values: make([]any, 0, len(sh.fields))}
 	var unavailable []int
 	for i := range sh.fields {

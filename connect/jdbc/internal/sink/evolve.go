@@ -149,29 +149,33 @@ type unfilledColumn struct {
 	name  string
 }
 
-// checkUnfilled keeps a warning in the status for each added column that is still null in a row.
+func (c unfilledColumn) warning() string {
+	return fmt.Sprintf("table %v: column %q is required in the records, but null in rows that were "+
+		"written before it was added; unless records for them follow, %s", c.table, c.name, readAgain)
+}
+
+// resumeUnfilled makes checkUnfilled continue with the columns of which an earlier task has warned.
+func (s *sink) resumeUnfilled(table *database.Table) {
+	for _, column := range table.Columns {
+		c := unfilledColumn{table.ID, column.Name}
+		if _, known := s.unfilled[c]; !known && len(s.warnings.stored) > 0 && s.warnings.has(c.warning()) {
+			s.unfilled[c] = time.Time{}
+		}
+	}
+}
+
+// checkUnfilled keeps a warning for each added column that is still null in a row.
 // The check can scan the table, so it runs once for each lifetime of the catalog.
 func (s *sink) checkUnfilled(ctx context.Context) {
 	for _, c := range slices.Collect(maps.Keys(s.unfilled)) {
-		if s.conn == nil || time.Since(s.unfilled[c]) < catalogLifetime {
+		if time.Since(s.unfilled[c]) < catalogLifetime {
 			continue
 		}
 		s.unfilled[c] = time.Now()
-		message := fmt.Sprintf("table %v: column %q is required in the records, but null in rows that were "+
-			"written before it was added; unless records for them follow, take a new snapshot of the source table",
-			c.table, c.name)
-		query := "SELECT 1 FROM " + s.conn.QuoteTable(c.table) + " WHERE " + s.conn.Quote(c.name) + " IS NULL LIMIT 1"
-		found := false
-		err := s.conn.Query(ctx, query, nil, func([]any) error {
-			found = true
-			return nil
-		})
-		if found || err != nil {
-			s.warn(message)
-			continue
+		if found, err := s.anyRow(ctx, c.table, s.conn.Quote(c.name)+" IS NULL"); found || err != nil {
+			s.warnOfLoss(c.warning())
+		} else if s.forgetWarning(ctx, c.warning()) == nil {
+			delete(s.unfilled, c)
 		}
-		delete(s.unfilled, c)
-		s.warnings = slices.DeleteFunc(s.warnings, func(w string) bool { return w == message })
-		s.report("")
 	}
 }

@@ -1,9 +1,12 @@
 package sink
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
@@ -19,17 +22,20 @@ type history struct {
 	captured          bool
 	previous, current *connect.Schema // of the rows; previous is nil until the columns change
 	announced         *connect.Struct // the last cdc.OldValuesHeader, or nil
-	// guessed has the defaults with which columns were added, because no announcement had them yet.
-	guessed map[string]any
+	repairing         bool            // the last row had the change.RepairHeader, so all old rows follow
+	// doubted has the added fields of the last announcement whose old rows do not have the field's default.
+	doubted map[string]bool
+	partial map[string]bool // the keys of the documents whose last update was skipped
 }
 
 // follow adds a record to the history of its topic.
 func (s *sink) follow(r *connect.SinkRecord, e event) {
 	h := s.histories[r.Topic]
 	if h == nil {
-		h = &history{guessed: map[string]any{}}
+		h = &history{doubted: map[string]bool{}, partial: map[string]bool{}}
 		s.histories[r.Topic] = h
 	}
+	s.followPartial(r, h, e.partial)
 	if e.row != nil && e.row.Schema != h.current {
 		if h.current != nil && !h.current.Equal(e.row.Schema) {
 			h.previous = h.current
@@ -38,7 +44,11 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 		isRow := r.KeySchema != nil && rowchange.IsRowSchema(r.KeySchema.Name, h.current.Name)
 		h.captured = e.source != nil || isRow
 	}
-	i := slices.IndexFunc(r.Headers, func(h connect.Header) bool { return h.Name == cdc.OldValuesHeader })
+	if e.row == nil {
+		return
+	}
+	h.repairing = headerIndex(r, rowchange.RepairHeader) >= 0
+	i := headerIndex(r, cdc.OldValuesHeader)
 	if i < 0 {
 		return
 	}
@@ -46,14 +56,59 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 	if h.announced, err = cdc.ParseOldValues(r.Headers[i].Value); err != nil {
 		s.warn(fmt.Sprintf("topic %s: invalid header %s: %v", r.Topic, cdc.OldValuesHeader, err))
 	}
-	// Only one record has the header, and those of other partitions may overtake it.
-	for name, guess := range h.guessed {
-		old := cdc.OldValueOf(h.announced, name)
-		if old.Announced && (!old.Known || !reflect.DeepEqual(old.Value, guess)) {
-			s.warnOfOldRows("topic "+r.Topic, name, "they got the column's default before their value was known")
+	for _, f := range h.current.Fields {
+		old := cdc.OldValueOf(h.announced, f.Name)
+		isAdded := old.Announced && (h.previous == nil || h.previous.Index(f.Name) < 0)
+		if isAdded && !h.repairing && (!old.Known || !reflect.DeepEqual(old.Value, f.Schema.Default)) {
+			h.doubted[f.Name] = true
 		}
 	}
-	clear(h.guessed)
+}
+
+func headerIndex(r *connect.SinkRecord, name string) int {
+	return slices.IndexFunc(r.Headers, func(h connect.Header) bool { return h.Name == name })
+}
+
+// checkDoubted warns of the columns that existed before their announcement, if rows have the field's default in them.
+// Only one record has the header, and those of other partitions may overtake it, in this task or in another.
+func (s *sink) checkDoubted(ctx context.Context, sh *shape) error {
+	h := s.histories[sh.topic]
+	if len(h.doubted) == 0 {
+		return nil
+	}
+	for _, f := range sh.fields {
+		if !h.doubted[f.name] {
+			continue
+		}
+		found, err := s.hasDefault(ctx, sh.statement.Table, f)
+		if database.IsTransient(err) {
+			return err
+		}
+		if found || err != nil { // not every type can be compared
+			s.warnOfOldRows(sh.statement.Table, f.name, "they got the column's default before their value was known")
+		}
+	}
+	clear(h.doubted)
+	return nil
+}
+
+// hasDefault reports whether a row has the default of a field, or null if there is none.
+func (s *sink) hasDefault(ctx context.Context, table database.TableID, f field) (bool, error) {
+	clause, err := s.defaultClause(f, f.column.FullType)
+	if err != nil {
+		return false, err
+	}
+	test := cmp.Or(strings.Replace(clause, "DEFAULT", "=", 1), " IS NULL")
+	return s.anyRow(ctx, table, s.conn.Quote(f.column.Name)+test)
+}
+
+func (s *sink) anyRow(ctx context.Context, table database.TableID, condition string) (found bool, err error) {
+	query := "SELECT 1 FROM " + s.conn.QuoteTable(table) + " WHERE " + condition + " LIMIT 1"
+	err = s.conn.Query(ctx, query, nil, func([]any) error {
+		found = true
+		return nil
+	})
+	return found, err
 }
 
 // withOldValue returns the field of a column that is about to be added, with the value of the old rows as its default.
@@ -63,19 +118,22 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 	if h == nil || !h.captured {
 		return f
 	}
-	where := fmt.Sprintf("table %v", table.ID)
+	warn := func(reason string) {
+		if !h.repairing {
+			s.warnOfOldRows(table.ID, f.name, reason)
+		}
+		delete(h.doubted, f.name)
+	}
 	if former := s.vanishedColumn(table, h); former != "" {
-		reason := fmt.Sprintf("it may be the renamed column %q, from which you can copy them", former)
-		s.warnOfOldRows(where, f.name, reason)
+		warn(fmt.Sprintf("it may be the renamed column %q, from which you can copy them", former))
 	}
 	old := cdc.OldValueOf(h.announced, f.name)
 	switch {
 	case !old.Announced:
-		h.guessed[f.name] = f.schema.Default
 	case !old.Known:
-		s.warnOfOldRows(where, f.name, "the source does not know them either")
+		warn("the source does not know them either")
 	case old.Value != nil && (old.Schema.Type != f.schema.Type || old.Schema.Name != f.schema.Name):
-		s.warnOfOldRows(where, f.name, "a transform has changed the type of the field")
+		warn("a transform has changed the type of the field")
 	default:
 		f.schema = f.schema.Clone()
 		f.schema.Default = old.Value
@@ -105,7 +163,7 @@ func (s *sink) vanishedColumn(table *database.Table, h *history) string {
 	return ""
 }
 
-func (s *sink) warnOfOldRows(where, column, reason string) {
-	s.warn(fmt.Sprintf("%s: the old rows may lack their values in the added column %q: %s; "+
-		"an incremental snapshot of the source table corrects them", where, column, reason))
+func (s *sink) warnOfOldRows(table database.TableID, column, reason string) {
+	s.warnOfLoss(fmt.Sprintf("table %v: the old rows may lack their values in the added column %q: %s; %s",
+		table, column, reason, readAgain))
 }

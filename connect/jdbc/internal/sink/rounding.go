@@ -33,7 +33,7 @@ func (s *sink) reportLosses(table database.TableID, f *field) {
 		"give the column a type that holds the values, and write the records again",
 		table, f.column.Name, cmp.Or(f.column.SizedType, f.column.FullType), f.name)
 	encode := f.encode
-	warned := slices.Contains(s.warnings, message)
+	warned := s.warnings.has(message)
 	f.encode = func(v any) (any, error) {
 		encoded, err := encode(v)
 		if err != nil || warned {
@@ -46,7 +46,7 @@ func (s *sink) reportLosses(table database.TableID, f *field) {
 			return nil, errors.New("the column may not hold the value")
 		default:
 			warned = true
-			s.warn(message)
+			s.warnOfLoss(message)
 		}
 		return encoded, nil
 	}
@@ -166,11 +166,17 @@ func (s *sink) roundingTest(f *field) func(any) bool {
 		return roundsFloat(64)
 	case name == "date":
 		return roundsToDate()
+	case name == "interval":
+		return roundsInterval(f.column.SizedType)
 	case strings.HasPrefix(name, "time"), name == "datetime":
 		if !sized && s.target.Dialect == database.Postgres {
 			digits = postgresFractionDigits
 		}
-		return func(v any) bool { return fractionDigits(database.Text(v)) > digits }
+		isClock := name == "time" || name == "timetz"
+		return func(v any) bool {
+			text := database.Text(v)
+			return fractionDigits(text) > digits || (isClock && hasDate(text))
+		}
 	}
 	return nil
 }
@@ -239,4 +245,10 @@ func isShortNumber(v any) bool {
 func roundsToDate() func(any) bool {
 	afterMidnight := regexp.MustCompile(`^\d+-\d+-\d+[ T][0:.]*[1-9]`)
 	return func(v any) bool { return afterMidnight.MatchString(database.Text(v)) }
+}
+
+// hasDate reports whether a time of day starts with a date. That of a Time in Kafka Connect is the epoch.
+func hasDate(text string) bool {
+	date, _, _ := strings.Cut(text, ":")
+	return strings.Count(date, "-") >= 2 && !strings.HasPrefix(date, "1970-01-01")
 }

@@ -300,7 +300,7 @@ func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
 			op = database.Update
 		}
 		if created {
-			s.warn(fmt.Sprintf(
+			s.warnOfLoss(fmt.Sprintf(
 				"table %v: a new row lacks the value of column %q, because its key has changed; "+
 					"set REPLICA IDENTITY FULL on the source table",
 				table,

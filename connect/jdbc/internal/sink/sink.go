@@ -21,8 +21,6 @@ const (
 	catalogLifetime = time.Minute
 	// maxShapes limits the cached shapes and statements.
 	maxShapes = 1000
-	// maxWarnings limits the warnings in the status. The log has all of them.
-	maxWarnings = 20
 )
 
 // Confluent returns Confluent's sink without its names and documentation.
@@ -41,15 +39,19 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 				return nil, err
 			}
 			s := &sink{
-				settings:  cfg,
-				env:       env,
-				task:      task,
-				failed:    map[alterationID]bool{},
-				histories: map[string]*history{},
-				unfilled:  map[unfilledColumn]time.Time{},
+				settings:    cfg,
+				env:         env,
+				task:        task,
+				documentRow: documentSchema(),
+				failed:      map[alterationID]bool{},
+				histories:   map[string]*history{},
+				unfilled:    map[unfilledColumn]time.Time{},
 			}
 			if err := s.open(ctx, database.ReadWrite); err != nil {
 				return nil, err
+			}
+			if err := s.loadWarnings(ctx); err != nil {
+				return nil, errors.Join(err, s.Close())
 			}
 			return s, nil
 		},
@@ -70,9 +72,10 @@ type sink struct {
 	conn *database.Conn // nil after a failure
 	catalog
 	headerSchema *connect.Schema // of the last record, if the key is in the headers
+	documentRow  *connect.Schema
 
 	rejected  map[*connect.SinkRecord]bool // in this Put, so that a retry rejects no record twice
-	warnings  []string
+	warnings  warnings
 	histories map[string]*history          // by topic
 	failed    map[alterationID]bool        // they are not tried again, because each attempt locks the table
 	unfilled  map[unfilledColumn]time.Time // when each was last checked
@@ -116,7 +119,6 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 			if failures > 0 {
 				s.report("")
 			}
-			s.checkUnfilled(ctx)
 			return nil
 		}
 		s.reset(ctx, err)
@@ -181,6 +183,9 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 		}
 	}
 	changes, err := s.changes(ctx, records, mode)
+	if err == nil {
+		err = s.syncWarnings(ctx)
+	}
 	if err != nil || len(changes) == 0 {
 		return err
 	}
@@ -205,6 +210,11 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 	}
 	if err := s.conn.Exec(ctx, "COMMIT"); err != nil {
 		return commitError{fmt.Errorf("commit: %w", s.explain(err))}
+	}
+	s.checkUnfilled(ctx)
+	// An error must not repeat the committed records. The next attempt stores what is left.
+	if s.syncWarnings(ctx) != nil {
+		_ = s.Close()
 	}
 	return nil
 }
@@ -255,9 +265,9 @@ func (s *sink) write(ctx context.Context, changes []change, reorder bool) error 
 	}
 	for i, b := range batches {
 		if statements[i].mustExist && matched[i] < int64(len(b.Rows)) {
-			s.warn(fmt.Sprintf(
+			s.warnOfLoss(fmt.Sprintf(
 				"table %v: an update of a missing row was skipped, because it lacks the value of a NOT NULL column; "+
-					"unless records were delivered again after a restart, take a new snapshot of the source table",
+					"unless records were delivered again after a restart, "+readAgain,
 				b.Table,
 			))
 		}
@@ -311,23 +321,6 @@ func (s *sink) isolate(ctx context.Context, changes []change) error {
 		return err
 	}
 	return s.isolate(ctx, changes[len(changes)/2:])
-}
-
-// warn logs a warning once, and keeps it in the task's status.
-func (s *sink) warn(message string) {
-	if !slices.Contains(s.warnings, message) {
-		s.warnings = append(s.warnings, message)
-		s.env.Log.Warn(message)
-		s.report("")
-	}
-}
-
-func (s *sink) report(activity string) {
-	warnings := slices.Clone(s.warnings[:min(len(s.warnings), maxWarnings)])
-	if more := len(s.warnings) - maxWarnings; more > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d more warnings are in the worker's log", more))
-	}
-	s.env.Host.Report(connect.Progress{Activity: activity, Warnings: warnings})
 }
 
 // validate connects without changing anything. An outage or a missing table is only a warning,

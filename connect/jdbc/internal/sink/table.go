@@ -177,6 +177,7 @@ func (s *sink) ensureTable(
 		}
 	}
 	s.tables[id] = table
+	s.resumeUnfilled(table)
 	if table, err = s.addColumns(ctx, table, sh); err != nil || !s.evolve {
 		return table, err
 	}
@@ -206,10 +207,15 @@ func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape)
 			return nil, err
 		}
 		ddl := "ALTER TABLE " + s.conn.QuoteTable(id) + " ADD COLUMN " + definition + s.markColumns(id, f)
-		if table, err = s.alter(ctx, id, name, ddl); err != nil {
+		var ran bool
+		if table, ran, err = s.alter(ctx, id, name, ddl); err != nil {
 			return nil, err
 		}
-		if !f.schema.Optional && f.schema.Default == nil {
+		h := s.histories[sh.topic]
+		if ran {
+			delete(h.doubted, f.name)
+		}
+		if !f.schema.Optional && f.schema.Default == nil && !h.repairing {
 			s.unfilled[unfilledColumn{id, name}] = time.Time{}
 		}
 	}
@@ -239,12 +245,18 @@ func (s *sink) createTable(ctx context.Context, id database.TableID, sh *shape) 
 		parts = append(parts, "PRIMARY KEY ("+s.quotedColumns(sh.fields[:sh.keys])+")")
 	}
 	ddl := "CREATE TABLE " + s.conn.QuoteTable(id) + " (" + strings.Join(parts, ", ") + ")"
-	return s.alter(ctx, id, "", ddl+s.markColumns(id, sh.fields...))
+	table, ran, err := s.alter(ctx, id, "", ddl+s.markColumns(id, sh.fields...))
+	if ran { // it has no old rows
+		clear(s.histories[sh.topic].doubted)
+	}
+	return table, err
 }
 
 // alter runs DDL that creates a table or a column, and returns the table. An error does not count
-// if another task has been faster.
-func (s *sink) alter(ctx context.Context, id database.TableID, column, ddl string) (*database.Table, error) {
+// if another task has been faster; ran is then false.
+func (s *sink) alter(
+	ctx context.Context, id database.TableID, column, ddl string,
+) (_ *database.Table, ran bool, _ error) {
 	ddlErr := s.conn.Exec(ctx, ddl)
 	table, err := s.conn.Describe(ctx, id)
 	if err == nil && table != nil && (column == "" || table.Column(s.target.Dialect, column) != nil) {
@@ -254,9 +266,9 @@ func (s *sink) alter(ctx context.Context, id database.TableID, column, ddl strin
 		// Deletes that found no table now have one.
 		s.tables[id] = table
 		s.shapes = map[shapeID]*shape{}
-		return table, nil
+		return table, ddlErr == nil, nil
 	}
-	return nil, fmt.Errorf(
+	return nil, false, fmt.Errorf(
 		"cannot run %.2000s: %w", ddl, cmp.Or(ddlErr, err, fmt.Errorf("the change is not visible in table %v", id)),
 	)
 }

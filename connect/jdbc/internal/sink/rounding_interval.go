@@ -1,0 +1,52 @@
+package sink
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// roundsInterval returns the test for one of PostgreSQL's interval types, such as interval(2) or interval day to
+// minute, which drops the fields after its last one.
+func roundsInterval(sizedType string) func(any) bool {
+	digits, sized := lastSize(sizedType)
+	if !sized {
+		digits = postgresFractionDigits
+	}
+	fields := []string{"year", "month", "day", "hour", "minute", "second"}
+	last := slices.IndexFunc(fields, func(field string) bool { return strings.HasSuffix(sizedType, field) })
+	if last < 0 {
+		last = len(fields) - 1
+	}
+	iso := regexp.MustCompile(`^P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:([-.\d]+)S)?)?$`)
+	isNonzero := func(number string) bool { return strings.ContainsAny(number, "123456789") }
+	return func(v any) bool {
+		text := microsecondsAsISO(database.Text(v))
+		if fractionDigits(text) > digits {
+			return true
+		}
+		if parts := iso.FindStringSubmatch(text); parts != nil {
+			return slices.ContainsFunc(parts[1:][last+1:], isNonzero)
+		}
+		return last < len(fields)-1 // only the server knows the fields of other forms
+	}
+}
+
+// microsecondsAsISO rewrites the encoded form of a duration. It returns other text as it is.
+func microsecondsAsISO(text string) string {
+	const (
+		second = 1_000_000
+		minute = 60 * second
+		hour   = 60 * minute
+	)
+	count, isDuration := strings.CutSuffix(text, " microseconds")
+	n, err := strconv.ParseUint(strings.TrimPrefix(count, "-"), 10, 64)
+	if !isDuration || err != nil {
+		return text
+	}
+	return fmt.Sprintf("PT%dH%dM%d.%06dS", n/hour, n%hour/minute, n%minute/second, n%second)
+}

@@ -1,0 +1,176 @@
+package sink
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// A warning about a condition, such as a column that cannot be widened, ends with the task, because the next task
+// meets the condition again. A loss, such as a rounded value, shows in no later record. So its warning is stored in
+// the target database, where it lasts as long as the damaged rows, until the user deletes it.
+
+const (
+	// maxWarnings limits the warnings in the status. The log has all of them.
+	maxWarnings = 20
+	// warningsTable is in users' databases, so its name and its columns must not change.
+	warningsTable = "ottla_sink_warnings"
+	// readAgain is the remedy for rows that differ from a captured table.
+	readAgain = "read the source table again with `ottla connect snapshot`"
+)
+
+type warnings struct {
+	conditions []string
+	stored     []string // the losses in warningsTable
+	pending    []string // the losses that are yet to be stored
+	unstored   []string // the losses that the database has not taken
+	loaded     time.Time
+}
+
+func (w *warnings) has(message string) bool {
+	return slices.Contains(w.conditions, message) || slices.Contains(w.stored, message) ||
+		slices.Contains(w.pending, message) || slices.Contains(w.unstored, message)
+}
+
+// warn logs a condition once, and keeps it in the task's status.
+func (s *sink) warn(message string) { s.addWarning(&s.warnings.conditions, message) }
+
+// endWarning removes the warning of a condition.
+func (s *sink) endWarning(message string) {
+	if i := slices.Index(s.warnings.conditions, message); i >= 0 {
+		s.warnings.conditions = slices.Delete(s.warnings.conditions, i, i+1)
+		s.report("")
+	}
+}
+
+// warnOfLoss is warn for a loss.
+func (s *sink) warnOfLoss(message string) { s.addWarning(&s.warnings.pending, message) }
+
+func (s *sink) addWarning(list *[]string, message string) {
+	if !s.warnings.has(message) {
+		*list = append(*list, message)
+		s.env.Log.Warn(message)
+		s.report("")
+	}
+}
+
+func (s *sink) report(activity string) {
+	all := slices.Concat(s.warnings.conditions, s.warnings.pending)
+	for _, message := range s.warnings.stored {
+		all = append(all, message+"; then delete this warning from the table "+warningsTable)
+	}
+	for _, message := range s.warnings.unstored {
+		all = append(all, message+"; this warning ends with the task, which cannot write the table "+warningsTable)
+	}
+	if more := len(all) - maxWarnings; more > 0 {
+		all = append(all[:maxWarnings], fmt.Sprintf("%d more warnings are in the worker's log", more))
+	}
+	s.env.Host.Report(connect.Progress{Activity: activity, Warnings: all})
+}
+
+func (s *sink) warningsID() database.TableID {
+	if s.target.Dialect == database.MySQL {
+		return database.TableID{Schema: s.target.Database, Name: warningsTable}
+	}
+	return database.TableID{Name: warningsTable}
+}
+
+// syncWarnings stores the new losses, and from time to time sees what the user and other tasks have changed. It must
+// not be called in a transaction.
+func (s *sink) syncWarnings(ctx context.Context) error {
+	w := &s.warnings
+	if len(w.pending) == 0 && time.Since(w.loaded) < catalogLifetime {
+		return nil
+	}
+	for len(w.pending) > 0 {
+		message := w.pending[0]
+		if err := s.storeWarning(ctx, message); database.IsTransient(err) || ctx.Err() != nil {
+			return fmt.Errorf("cannot store a warning: %w", cmp.Or(err, ctx.Err()))
+		} else if err != nil {
+			s.env.Log.Warn("cannot store a warning", "table", warningsTable, "error", err)
+			w.unstored = append(w.unstored, message)
+		}
+		w.pending = w.pending[1:]
+	}
+	return s.loadWarnings(ctx)
+}
+
+func (s *sink) storeWarning(ctx context.Context, message string) error {
+	id := s.warningsID()
+	table, err := s.conn.Describe(ctx, id)
+	if err != nil {
+		return err
+	}
+	var createErr error
+	// A user who has not let the sink change the schema can create the table.
+	if table == nil && (s.create || s.evolve) {
+		ddl := "CREATE TABLE " + s.conn.QuoteTable(id) + " (id char(64) PRIMARY KEY, connector text, message text)"
+		// If another task has been faster, the insert still succeeds.
+		createErr = s.conn.Exec(ctx, ddl+s.pick("", " CHARACTER SET utf8mb4", ""))
+	}
+	values := []string{s.warningID(message), s.env.Connector, message}
+	for i, v := range values {
+		values[i] = s.conn.Literal(v)
+	}
+	err = s.conn.Exec(ctx, fmt.Sprintf("INSERT INTO %s (id, connector, message) VALUES (%s) %s",
+		s.conn.QuoteTable(id), strings.Join(values, ", "),
+		s.pick("ON CONFLICT DO NOTHING", "ON DUPLICATE KEY UPDATE id = id", "ON CONFLICT DO NOTHING")))
+	if err != nil {
+		return cmp.Or(createErr, err)
+	}
+	return nil
+}
+
+func (s *sink) warningID(message string) string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(s.env.Connector+"\x00"+message)))
+}
+
+// loadWarnings reads the connector's stored losses. A user who may not read the table has not written it either.
+func (s *sink) loadWarnings(ctx context.Context) error {
+	var stored []string
+	table, err := s.conn.Describe(ctx, s.warningsID())
+	if table != nil {
+		query := "SELECT id, message FROM " + s.conn.QuoteTable(table.ID) + " ORDER BY message"
+		err = s.conn.Query(ctx, query, nil, func(row []any) error {
+			// The ID tells connectors apart whose names the collation does not.
+			if message := database.Text(row[1]); database.Text(row[0]) == s.warningID(message) {
+				stored = append(stored, message)
+			}
+			return nil
+		})
+	}
+	if database.IsTransient(err) {
+		return fmt.Errorf("cannot read the table %s: %w", warningsTable, err)
+	} else if err != nil {
+		s.env.Log.Debug("cannot read the stored warnings", "table", warningsTable, "error", err)
+	}
+	s.warnings.loaded = time.Now()
+	if !slices.Equal(stored, s.warnings.stored) || len(s.warnings.unstored) > 0 {
+		s.warnings.stored = stored
+		s.report("")
+	}
+	return nil
+}
+
+// forgetWarning ends the warning of a loss that has been made good.
+func (s *sink) forgetWarning(ctx context.Context, message string) error {
+	w := &s.warnings
+	if slices.Contains(w.stored, message) {
+		id := s.conn.Literal(s.warningID(message))
+		if err := s.conn.Exec(ctx, "DELETE FROM "+s.conn.QuoteTable(s.warningsID())+" WHERE id = "+id); err != nil {
+			return err
+		}
+	}
+	for _, list := range []*[]string{&w.stored, &w.pending, &w.unstored} {
+		*list = slices.DeleteFunc(*list, func(other string) bool { return other == message })
+	}
+	s.report("")
+	return nil
+}
