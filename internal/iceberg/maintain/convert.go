@@ -54,7 +54,9 @@ func (c *Conversion) Commit(ctx context.Context, table *iceberg.Table) (*iceberg
 	if err != nil {
 		return nil, err
 	}
-	chosen := slices.DeleteFunc(slices.Clone(tasks), func(t iceberg.ScanTask) bool { return c.From(t.File.Path) == nil })
+	chosen := slices.DeleteFunc(slices.Clone(tasks), func(t iceberg.ScanTask) bool {
+		return c.From(t.File.Path) == nil
+	})
 	if change.Add, err = c.convertAll(ctx, table, chosen); err != nil {
 		return nil, err
 	}

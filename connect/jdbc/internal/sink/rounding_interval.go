@@ -22,7 +22,9 @@ func roundsInterval(sizedType string) func(any) bool {
 	if last < 0 {
 		last = len(fields) - 1
 	}
-	iso := regexp.MustCompile(`^P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:([-.\d]+)S)?)?$`)
+	iso := regexp.MustCompile(
+		`^P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:([-.\d]+)S)?)?$`,
+	)
 	isNonzero := func(number string) bool { return strings.ContainsAny(number, "123456789") }
 	return func(v any) bool {
 		text := microsecondsAsISO(database.Text(v))
