@@ -235,6 +235,10 @@ func (w *Worker) attempt(c store.Connector, u store.Unit, g goal) func(context.C
 			return err
 		}
 		fenced := func(ctx context.Context) error { return w.checkTasksCurrent(ctx, c) }
+		r.requests = func() []store.TaskRequest {
+			now, _ := w.configs.Get(c.Name)
+			return waitingRequests(now)
+		}
 		return r.runTask(ctx, owner, c.Tasks[u.Task], confirm, fenced)
 	}
 }

@@ -39,6 +39,8 @@ type runner struct {
 	done   chan struct{}
 	// stopErr is set, before done is closed, if the stop has left work uncommitted.
 	stopErr error
+	// requests returns those that wait for the task. Only its attempts use it.
+	requests func() []store.TaskRequest
 
 	mu           sync.Mutex
 	state        string
@@ -60,6 +62,7 @@ func (rt *runtime) start(
 		notify:       notify,
 		stop:         stop,
 		done:         make(chan struct{}),
+		requests:     func() []store.TaskRequest { return nil },
 		state:        state,
 		healthyState: state,
 		redact:       func(text string) string { return text },
@@ -193,6 +196,10 @@ func (r *runner) status() store.State {
 	for i := range d.Warnings {
 		d.Warnings[i] = r.redact(d.Warnings[i])
 	}
+	d.Tables = slices.Clone(d.Tables)
+	for i := range d.Tables {
+		d.Tables[i].Detail = fmt.Sprintf("%.*s", maxDetail, r.redact(d.Tables[i].Detail))
+	}
 	return store.State{
 		State:    r.state,
 		Trace:    r.trace,
@@ -253,6 +260,8 @@ func (r *runner) runPrepared(
 		Confirm:        confirm,
 		Fenced:         fenced,
 		Healthy:        r.healthy,
+		Requests:       r.requests,
+		Responded:      r.notify,
 	}
 	for kind, c := range map[string]*task.Client{
 		"producer": &cfg.Producer, "consumer": &cfg.Consumer, "admin": &cfg.Admin,

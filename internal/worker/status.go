@@ -146,7 +146,8 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 		awaited := max(a.goal.revision, c.Restart.Revision, c.TaskRestarts[u.Task])
 		outdated := old.Revision < min(a.revision, awaited)
 		changed := now.State.State != old.State.State || now.Trace != old.Trace || now.WorkerID != old.WorkerID ||
-			now.Details.Finished != old.Details.Finished
+			now.Details.Finished != old.Details.Finished ||
+			!reflect.DeepEqual(now.Details.Requests, old.Details.Requests)
 		if !a.stopping && (outdated || changed || periodic && !reflect.DeepEqual(now.State, old.State)) {
 			changes[u] = &now
 		}

@@ -22,6 +22,11 @@ type topicUse struct {
 	// sets rejection. It is nil if the task must fail instead.
 	needsTopic func(error)
 	rejection  error
+
+	// unwritable is the SourceRecord.Rejected of the rows whose table is suspended if one cannot be written. It
+	// sets failure. It is nil if the task must fail instead, or errors.tolerance decides.
+	unwritable func(error)
+	failure    error
 }
 
 func (e *Emitter) trackTopics() {
@@ -30,6 +35,12 @@ func (e *Emitter) trackTopics() {
 		e.topics.needsTopic = func(cause error) {
 			e.topics.rejection = cause
 			e.record.Position = connect.Position{} // it must not be stored without the warning
+		}
+	}
+	if !e.settings.FailsAt(StaleRows) && !e.settings.cfg.IsSet("errors.tolerance") {
+		e.topics.unwritable = func(cause error) {
+			e.topics.failure = cause
+			e.record.Position = connect.Position{} // it must not be stored without the suspension
 		}
 	}
 }
@@ -59,8 +70,9 @@ func sharedTopic(topic string, a, b TableID) *Warning {
 		a, b = b, a
 	}
 	return &Warning{
-		Fault: StaleRows,
-		Table: b,
+		Fault:     StaleRows,
+		Table:     b,
+		Incurable: true,
 		Message: fmt.Sprintf("%s and %s both have the topic %s, so a record of one replaces or deletes that of "+
 			"the other with the same key: a topic's name has '_' for each character other than ASCII letters, "+
 			"digits, '.' and '-', and ends after %d characters; rename or exclude one of them",
@@ -77,22 +89,41 @@ func (e *Emitter) EmitRow(ctx context.Context, id TableID, r connect.Record, pos
 
 // emitRecord is EmitRow for e.record.
 func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() connect.Position) error {
+	if e.Repairs.Suspended(id) {
+		e.Repairs.SkipRow()
+		e.task.Advance(position())
+		return nil
+	}
 	if err := e.ClaimTopic(id); err != nil {
 		return err
 	}
 	e.record.Position = position()
 	e.record.NeedsTopic = e.topics.needsTopic
-	e.topics.rejection = nil
-	if err := e.task.Emit(ctx, &e.record); err != nil || e.topics.rejection == nil {
-		return err
+	// Only a table with a key can be read again, and a record that fails before the stream starts shows a wrong set-up.
+	if e.Repairs.automatic && e.Repairs.streaming && e.record.Key != nil {
+		e.record.Rejected = e.topics.unwritable
 	}
-
-	e.Warnings.Add(Warning{
-		Fault: MissingRows,
-		Table: id,
-		Message: fmt.Sprintf("the records of %s are skipped: %v; rename it, exclude it, "+
-			"or give it another topic with a transform", id, e.topics.rejection),
-	})
+	e.topics.rejection = nil
+	e.topics.failure = nil
+	err := e.Repairs.emit(ctx, id, &e.record)
+	switch {
+	case err != nil:
+		return err
+	case e.topics.failure != nil:
+		if err := e.Repairs.Suspend(id, e.topics.failure); err != nil {
+			return err
+		}
+	case e.topics.rejection != nil:
+		e.Warnings.Add(Warning{
+			Fault: MissingRows,
+			Table: id,
+			Message: fmt.Sprintf("the records of %s are skipped: %v; rename it, exclude it, "+
+				"or give it another topic with a transform", id, e.topics.rejection),
+			Incurable: true,
+		})
+	default:
+		return nil
+	}
 	e.task.Advance(position())
 	return nil
 }

@@ -60,11 +60,14 @@ type Emitter struct {
 	Transactions bool
 	// Warnings are the task's lasting warnings.
 	Warnings *Warnings
+	// Repairs reads the tables again that have a warning.
+	Repairs *Repairs
 	// WithoutTruncate is the setting that turns truncate events off, for a warning to name.
 	WithoutTruncate string
 
 	settings                  *Settings
 	task                      connect.SourceTask
+	text                      *connect.Schema // of a header
 	headers                   []connect.Header
 	tombstones, skipUnchanged bool
 	record                    connect.SourceRecord // reused, because Emit does not retain it
@@ -78,23 +81,25 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 	e := &Emitter{
 		settings: s, task: task, Transactions: s.cfg.Bool("provide.transaction.metadata"),
 		tombstones: s.cfg.Bool("tombstones.on.delete"), skipUnchanged: s.cfg.Bool("skip.messages.without.change"),
-		transaction: newTransaction(s), heartbeat: newHeartbeat(s), Warnings: NewWarnings(s, env.Log),
-		WithoutTruncate: "skipped.operations=t",
+		transaction: newTransaction(s), heartbeat: newHeartbeat(s), Warnings: newWarnings(s, env.Log),
+		WithoutTruncate: "skipped.operations=t", text: &connect.Schema{Type: connect.TypeString},
 	}
+	e.Repairs = newRepairs(e, env)
+	e.Warnings.repairs = e.Repairs
 	e.trackTopics()
 	if s.cfg.Bool("extended.headers.enabled") {
 		var id [16]byte
 		_, _ = rand.Read(id[:]) // never fails
 		id[6] = id[6]&0x0f | 0x40
 		id[8] = id[8]&0x3f | 0x80
-		text := &connect.Schema{Type: connect.TypeString}
 		for _, h := range [][2]string{
 			{"connectorLogicalName", s.Prefix},
 			{"taskId", strconv.Itoa(env.Task)},
 			{"connectorName", connector},
 			{"runId", FormatUUID(id)},
 		} {
-			e.headers = append(e.headers, connect.Header{Name: "__debezium.context." + h[0], Schema: text, Value: h[1]})
+			header := connect.Header{Name: "__debezium.context." + h[0], Schema: e.text, Value: h[1]}
+			e.headers = append(e.headers, header)
 		}
 		e.headers = slices.Clip(e.headers)
 	}
@@ -111,7 +116,7 @@ func FormatUUID(id [16]byte) string {
 func (e *Emitter) Change(ctx context.Context, c *Change) error {
 	t := c.Table
 	if t.WrongKey != "" && c.Op != Truncate {
-		e.Warnings.Add(Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey})
+		e.Warnings.Add(Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey, Incurable: true})
 	}
 	before := t.value(c.Before)
 	after := t.value(c.After)
@@ -174,7 +179,7 @@ func (e *Emitter) event(
 	if step <= c.Done {
 		return nil
 	}
-	if announcement := c.Table.oldValues; announcement != nil && after != nil {
+	if announcement := c.Table.oldValues; announcement != nil && after != nil && !e.Repairs.chunk.row.Visited {
 		headers = append(slices.Clip(headers), *announcement)
 		c.Table.oldValues = nil
 	}

@@ -28,7 +28,9 @@ func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step
 					"it has cleanup.policy=compact; add a primary key, set message.key.columns, or change the policy",
 				id,
 			),
+			Incurable: true,
 		})
+		e.Repairs.SkipRow()
 		e.record.Position = c.Position(step) // now with the warning
 	}
 	return e.emitRecord(ctx, id, position)
@@ -39,9 +41,14 @@ func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step
 func (e *Emitter) EmitTruncate(
 	ctx context.Context, id TableID, r connect.Record, position func() connect.Position,
 ) error {
+	if e.Repairs.Suspended(id) {
+		e.task.Advance(position())
+		return nil
+	}
 	if err := e.ClaimTopic(id); err != nil {
 		return err
 	}
+	rejected := false
 	var lost atomic.Bool // Done also runs on a goroutine of the worker
 	record := &connect.SourceRecord{
 		Record:        r,
@@ -53,21 +60,11 @@ func (e *Emitter) EmitTruncate(
 			}
 		},
 	}
-	if !e.settings.FailsAt(StaleRows) {
+	if !e.settings.FailsAt(StaleRows) || e.Repairs.truncating {
 		record.Rejected = func(cause error) {
-			lost.Store(true)
+			rejected = true
 			e.Warnings.log.Warn("skipped a truncate event", "table", id.String(), "error", cause)
-			e.Warnings.Add(Warning{
-				Fault: StaleRows,
-				Table: id,
-				Message: fmt.Sprintf(
-					"the topic of %s keeps rows that the table has lost, because its truncate event was "+
-						"rejected, as by a topic with cleanup.policy=compact (the worker's log has the cause); "+
-						"remove those rows where the topic is consumed, or to accept that, set %s",
-					id,
-					e.WithoutTruncate,
-				),
-			})
+			e.loseTruncate(id, "rejected, as by a topic with cleanup.policy=compact (the worker's log has the cause)")
 			record.Position = position() // now with the warning
 		}
 		record.NeedsKey = record.Rejected
@@ -76,8 +73,29 @@ func (e *Emitter) EmitTruncate(
 		return err
 	}
 
-	if !lost.Load() && e.Warnings.truncated(id) {
+	switch {
+	case rejected:
+	case !lost.Load():
+		e.Repairs.noteTruncate(id)
+		if e.Warnings.truncated(id) {
+			e.task.Advance(position())
+		}
+	case e.Repairs.automatic && e.Repairs.writesDeletes(id):
+		e.loseTruncate(id, "dropped by a transform")
 		e.task.Advance(position())
 	}
 	return nil
+}
+
+// loseTruncate warns of a truncate event that was not written, unless it was only a repair's attempt.
+func (e *Emitter) loseTruncate(id TableID, how string) {
+	if e.Repairs.truncating {
+		return
+	}
+	e.Warnings.Add(Warning{
+		Fault: StaleRows,
+		Table: id,
+		Message: fmt.Sprintf("the topic of %s keeps rows that the table has lost, because its truncate event was %s; "+
+			"to accept that, set %s", id, how, e.WithoutTruncate),
+	})
 }

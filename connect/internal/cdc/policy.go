@@ -23,7 +23,10 @@ const (
 	ChangedValues Fault = "values"
 	// MissingRows means that the topic lacks rows. Reading the table again repairs that.
 	MissingRows Fault = "missing"
-	// StaleRows means that the topic has records that no later one replaces. Only a truncate event removes them.
+	// OutdatedRows means that values have changed without events, and keys have not. Reading the table again
+	// repairs that.
+	OutdatedRows Fault = "outdated"
+	// StaleRows means that the topic has records that no later one replaces. A sweep or a truncate event removes them.
 	StaleRows Fault = "stale"
 )
 

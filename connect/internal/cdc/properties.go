@@ -1,7 +1,7 @@
 // Package cdc holds what the change-capture sources share with Debezium and with each other: the
 // common properties, topic and schema names, filters, column masks, semantic types, the envelope,
 // transaction metadata and heartbeats. It also decides whether a task goes on when a topic would differ
-// from its table, and keeps the lasting [Warnings] about such topics.
+// from its table, and keeps the lasting [Warnings] about such topics, and makes their [Repairs].
 //
 // A source describes each version of a table once, with [Settings.NewTable], and passes its
 // decoded rows to an [Emitter]. Reading the database, the source block and offsets are its own.
@@ -18,7 +18,7 @@ import (
 // Properties returns the properties that all of Debezium's relational connectors have.
 func Properties() connect.ConfigDef {
 	return slices.Concat(
-		Group("Topics and records", append(recordProperties(), policyProperties()...)),
+		Group("Topics and records", slices.Concat(recordProperties(), policyProperties(), repairProperties())),
 		Group("Tables and columns", filterProperties()),
 		Group("Types", typeProperties()),
 		Group("Not supported", unsupportedProperties()),

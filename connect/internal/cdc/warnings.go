@@ -17,8 +17,13 @@ type Warning struct {
 	Fault  Fault
 	Table  TableID
 	Column string // empty unless the fault is in the values of one column
-	// Message names the table, the column, the cause and the remedy. It must not contain values or secrets.
+	// Message names the table, the column and the cause, and the remedy if that takes more than reading the table
+	// again. It must not contain values or secrets.
 	Message string
+	// Incurable is set if the fault would occur again in a reading, as ChangedValues does. It starts no repair.
+	Incurable bool
+	// Customary is set if earlier releases repaired the fault too, so that an existing connector goes on doing so.
+	Customary bool
 }
 
 // storedWarning is a Warning as an offset has it. One without a table stands for those beyond maxWarnings.
@@ -28,12 +33,18 @@ type storedWarning struct {
 	Table     string `json:"table,omitempty"`
 	Column    string `json:"column,omitempty"`
 	Message   string `json:"message"`
+	Incurable bool   `json:"incurable,omitempty"`
 	// Rereading is set if a reading of the whole table has started since the fault last occurred.
 	Rereading bool `json:"rereading,omitempty"`
 }
 
-func (s storedWarning) concerns(id TableID) bool {
-	return s.Namespace == id.Namespace && s.Table == id.Name
+func (s storedWarning) id() TableID { return TableID{Namespace: s.Namespace, Name: s.Table} }
+
+func (s storedWarning) concerns(id TableID) bool { return s.id() == id }
+
+// curable reports whether reading the table again is likely to end the warning.
+func (s storedWarning) curable() bool {
+	return !s.Incurable && s.Fault != ChangedValues && s.Table != ""
 }
 
 // sameAs reports whether both report one thing. A column has one warning, whatever the causes are.
@@ -53,12 +64,13 @@ type Warnings struct {
 	log    *slog.Logger
 	list   []storedWarning
 	stored string
+	// repairs learns of each curable fault.
+	repairs *Repairs
 	// unlisted are the tables whose warnings were only logged in this run, because the list was full.
 	unlisted map[TableID]bool
 }
 
-// NewWarnings returns an empty list.
-func NewWarnings(s *Settings, log *slog.Logger) *Warnings {
+func newWarnings(s *Settings, log *slog.Logger) *Warnings {
 	return &Warnings{cfg: s.cfg, log: log, unlisted: map[TableID]bool{}}
 }
 
@@ -81,15 +93,12 @@ func (w *Warnings) Stored() string { return w.stored }
 // Messages returns the warnings for the task's status. Each says how it ends.
 func (w *Warnings) Messages() (messages []string) {
 	for _, s := range w.list {
-		repair := "a new snapshot of the table"
-		if s.Fault == StaleRows || s.Table == "" {
-			repair = "a rebuild (delete the topic and the connector's offsets)"
-		}
+		obstacle, end := w.repairs.remedy(s)
 		property, silent := s.Fault.property()
-		messages = append(messages, fmt.Sprintf("%s. This warning ends with %s, or one start with %s=%s",
-			s.Message, repair, property, silent))
+		messages = append(messages, fmt.Sprintf("%s%s. This warning ends with %s, or one start with %s=%s",
+			s.Message, obstacle, end, property, silent))
 	}
-	return messages
+	return append(messages, w.repairs.unlisted(w.list)...)
 }
 
 // Tolerate applies the policy to a fault. It returns false if the configuration asks the task to fail,
@@ -102,20 +111,32 @@ func (w *Warnings) Tolerate(warning Warning) bool {
 	return true
 }
 
-// Add records a fault at which the task goes on, unless the configuration ignores it.
+// Add records a fault at which the task goes on, unless the configuration ignores it. If the fault is curable and
+// repairs are automatic, it also schedules one.
 func (w *Warnings) Add(warning Warning) {
+	w.record(warning, warning.stored().curable() && w.repairs.noteFault(warning))
+}
+
+func (w Warning) stored() storedWarning {
+	return storedWarning{
+		Fault:     w.Fault,
+		Namespace: w.Table.Namespace,
+		Table:     w.Table.Name,
+		Column:    w.Column,
+		Message:   w.Message,
+		Incurable: w.Incurable,
+	}
+}
+
+// record is Add without a repair. hasJob is set if Repairs remembers the table, also if the list has no room for it.
+func (w *Warnings) record(warning Warning, hasJob bool) {
 	if reactionTo(warning.Fault, w.cfg) == reactIgnore {
 		return
 	}
-	added := storedWarning{
-		Fault:     warning.Fault,
-		Namespace: warning.Table.Namespace,
-		Table:     warning.Table.Name,
-		Column:    warning.Column,
-		Message:   warning.Message,
-	}
+	added := warning.stored()
 	if i := slices.IndexFunc(w.list, added.sameAs); i >= 0 {
-		if w.list[i].Rereading { // the reading may have passed the row already
+		// A reading may have passed the row already.
+		if w.list[i].Rereading || w.list[i].Incurable != added.Incurable {
 			w.list[i] = added
 			w.encode()
 		}
@@ -128,6 +149,9 @@ func (w *Warnings) Add(warning Warning) {
 	}
 	if full {
 		w.unlisted[warning.Table] = true
+		if hasJob {
+			return
+		}
 		added = storedWarning{
 			Fault:   warning.Fault,
 			Message: "more topics differ from their tables than the status can list; the worker's log names them",
@@ -153,6 +177,23 @@ func (w *Warnings) BeginRead(id TableID) {
 // may have called. The source must call it before it takes the next position, and after that of every
 // row but the table's last.
 func (w *Warnings) EndRead(id TableID) {
+	if w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Rereading && s.Fault != StaleRows }) {
+		w.repairs.noteRead(id)
+	}
+}
+
+// beginRepair is BeginRead for a reading that also removes the keys that are gone.
+func (w *Warnings) beginRepair(id TableID) {
+	for i, s := range w.list {
+		if s.concerns(id) {
+			w.list[i].Rereading = true
+		}
+	}
+	w.encode()
+}
+
+// endRepair ends the warnings whose faults have not occurred again since beginRepair.
+func (w *Warnings) endRepair(id TableID) {
 	w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Rereading })
 }
 

@@ -45,6 +45,8 @@ type Request struct {
 	Key    string `json:"key,omitempty"`    // a column that stands in for a missing primary key
 	// Required is set if the source requested it, because the topic lacks the table's rows.
 	Required bool `json:"required,omitempty"`
+	// Repair is the ID of the cdc.Reading that it stands for, or 0. Follow adds and removes such requests.
+	Repair int64 `json:"repair,omitempty"`
 }
 
 // ID returns the name of the table.
@@ -80,6 +82,26 @@ func (q *Requests) Add(requests ...Request) (*Requests, error) {
 	return q.WithTables(tables), nil
 }
 
+// Follow returns the requests with the current reading of the repairs, and without an earlier one. If they have
+// changed, the source must drop the chunk that it holds.
+func (q *Requests) Follow(repairs *cdc.Repairs) (_ *Requests, changed bool) {
+	reading := repairs.Reading()
+	tables := q.orEmpty().Tables
+	isRepair := func(r Request) bool { return r.Repair != 0 }
+	var followed int64
+	if i := slices.IndexFunc(tables, isRepair); i >= 0 {
+		followed = tables[i].Repair
+	}
+	if followed == reading.ID {
+		return q, false
+	}
+	tables = slices.DeleteFunc(slices.Clone(tables), isRepair)
+	if reading.ID != 0 {
+		tables = append(tables, Request{Schema: reading.Table.Namespace, Table: reading.Table.Name, Repair: reading.ID})
+	}
+	return q.WithTables(tables), true
+}
+
 // WithTables replaces the tables. It keeps the progress if the first stays the same.
 func (q *Requests) WithTables(tables []Request) *Requests {
 	if len(tables) == 0 {
@@ -108,14 +130,14 @@ func (q *Requests) orEmpty() Requests {
 
 // BeginRead tells the warnings if the next chunk is the first of all rows of a table.
 func (q *Requests) BeginRead(w *cdc.Warnings) {
-	if r := q.Tables[0]; r.Filter == "" && q.After == nil {
+	if r := q.Tables[0]; r.Filter == "" && r.Repair == 0 && q.After == nil {
 		w.BeginRead(r.ID())
 	}
 }
 
 // EndRead tells the warnings that the table's last chunk has been emitted.
 func (q *Requests) EndRead(w *cdc.Warnings) {
-	if r := q.Tables[0]; r.Filter == "" {
+	if r := q.Tables[0]; r.Filter == "" && r.Repair == 0 {
 		w.EndRead(r.ID())
 	}
 }

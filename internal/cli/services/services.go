@@ -34,7 +34,7 @@ func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors := cli.Group(&cobra.Command{Use: "connect", Short: "Run and manage connectors", Long: connectLong})
 	connectors.AddCommand(
 		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
-		newOffsets(h), newMove(h),
+		newOffsets(h), newMove(h), newSnapshot(h),
 	)
 	connectors.AddCommand(newActions(h)...)
 	connectors.AddCommand(s.newMirror(h))

@@ -83,6 +83,9 @@ type Details struct {
 	Unit     string             `json:"unit,omitempty"`
 	Gauges   map[string]float64 `json:"gauges,omitempty"`
 	Warnings []string           `json:"warnings,omitempty"`
+
+	Tables   []Table   `json:"tables,omitempty"`   // of change capture, unless they are fine
+	Requests []Request `json:"requests,omitempty"` // the last ones
 }
 
 // Shown returns the state for people.
@@ -104,12 +107,24 @@ func (s State) Detail() string {
 		return text
 	case d.Finished:
 		return "finished"
+	case d.repair() != "":
+		return d.repair()
 	case d.Total > 0:
 		return strings.TrimSpace(fmt.Sprintf("%s: %d of %d %s", d.Activity, d.Done, d.Total, d.Unit))
 	case d.Done > 0:
 		return strings.TrimSpace(fmt.Sprintf("%s: %d %s", d.Activity, d.Done, d.Unit))
 	}
 	return s.Details.Activity
+}
+
+// repair describes the first table that is being repaired, or returns "".
+func (d Details) repair() string {
+	for _, t := range d.Tables {
+		if t.State == TableReading || t.State == TableRemoving {
+			return d.Activity + "; " + t.String()
+		}
+	}
+	return ""
 }
 
 // Cause returns a trace as one line. Of a Java stack trace it keeps the root cause.

@@ -71,6 +71,8 @@ type Connector struct {
 	Restart      Restart
 	TaskRestarts map[int]int64 // the revisions of the requests to restart single tasks
 
+	Requests []TaskRequest
+
 	staged map[int]map[string]string // task configs, valid once a commit record follows
 }
 
@@ -160,6 +162,7 @@ type configValue struct {
 	Tasks      int               `json:"tasks"`
 	TaskCount  int               `json:"task-count"`
 	Level      string            `json:"level"`
+	Requests   []TaskRequest     `json:"requests"`
 	Restart
 
 	signature string // from ownerHeader
@@ -212,6 +215,8 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 	case kind == keyTarget:
 		c.Target = cmp.Or(v.StateV2, v.State)
 		c.TargetRevision = revision
+	case kind == keyRequests:
+		c.Requests = v.Requests
 	case deleted:
 	case kind == keyConnector:
 		c.Config = v.Properties
@@ -254,7 +259,7 @@ func withEntry[V any](m map[int]V, key int, value V) map[int]V {
 // parseConfigKey returns the kind "" for a key that it does not know.
 func parseConfigKey(key string) (kind, name string, task int) {
 	for _, kind := range []string{
-		keyConnector, keyTarget, keyCommit, keyFencing, keyRestart, keyLogger,
+		keyConnector, keyTarget, keyCommit, keyFencing, keyRestart, keyLogger, keyRequests,
 	} {
 		if name, ok := strings.CutPrefix(key, kind); ok {
 			return kind, name, 0
@@ -344,6 +349,9 @@ func (b *Batch) Delete(c Connector) {
 	b.add(keyConnector+c.Name, nil)
 	b.add(keyTarget+c.Name, nil)
 	b.add(keyCommit+c.Name, nil)
+	if len(c.Requests) > 0 {
+		b.PutRequests(c.Name, nil)
+	}
 	for task := range c.staged {
 		b.add(taskKey(keyTask, c.Name, task), nil)
 	}

@@ -56,12 +56,16 @@ type source struct {
 	onCommit atomic.Pointer[[]func(connect.Position)]
 	stopping atomic.Bool // the source has returned
 
+	capture    *Capture
+	background sync.WaitGroup // sweeps and requests
+
 	committing sync.Mutex // serializes commits without transactions; taken before mu
 
 	mu         sync.Mutex
 	epoch      *epoch
 	topics     map[string]*topic
 	collisions collisions
+	sweeps     []*sweep
 	last       *topic // of the latest record; saves a map lookup
 	closed     bool   // finish has started, so Emit fails
 	positioned bool   // some record has had a position
@@ -84,6 +88,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	s := &source{Config: cfg, pipeline: p, graceCtx: graceCtx, fail: fail, topics: map[string]*topic{}}
 	s.buffer = &buffer{limit: cfg.Producer.Config.Int("buffer.memory"), freed: make(chan struct{}, 1)}
 	s.epoch = s.newEpoch()
+	s.capture = &Capture{Config: cfg, source: s, running: running}
 	cfg.Meter.buffer.Store(s.buffer)
 
 	admin, err := cfg.Admin.Open(kgo.WithContext(graceCtx))
@@ -113,6 +118,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	commitErr := s.finish(finished)
 	fail(nil)
 	committer.Wait()
+	s.background.Wait()
 
 	// After abort, the source sees only a canceled context; report the cause instead.
 	if lost := s.failed.Load(); lost != nil && (err == nil || errors.Is(err, context.Canceled)) {
@@ -208,7 +214,10 @@ func (s *source) Offset(ctx context.Context, partition connect.SourcePartition, 
 	return true, nil
 }
 
-func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) {
+func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) error { return s.emit(ctx, r, nil) }
+
+// emit is Emit and EmitRow. row is nil for the first.
+func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow) (err error) {
 	// Back-pressure. The wait is outside s.mu, so that commits continue.
 	if s.buffer.full() {
 		done := s.Meter.await(waitingForAcks)
@@ -235,6 +244,7 @@ func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) 
 			return s.pipeline.encode(ctx, &r.Record, out)
 		})
 	}
+	keep = keep && s.inspect(&out.Record, row)
 	if keep {
 		if failure, err = s.admit(ctx, &out.Record); err != nil {
 			return err
@@ -259,8 +269,13 @@ func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) (err error) 
 		}
 	}
 
+	return s.send(ctx, r, out, keep && failure == nil)
+}
+
+// send ends emit. The caller holds s.mu.
+func (s *source) send(ctx context.Context, r *connect.SourceRecord, out *outgoing, produced bool) (err error) {
 	// A filtered or skipped record is not produced, but its position counts all the same.
-	switch produced := keep && failure == nil; {
+	switch {
 	case produced && r.AllPartitions:
 		err = s.broadcast(ctx, out, r)
 	case produced && out.Key == nil && r.NeedsKey != nil:

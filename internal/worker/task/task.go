@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
@@ -53,6 +55,14 @@ type Config struct {
 	Fenced func(ctx context.Context) error
 	// Healthy reports that the task has done work.
 	Healthy func()
+
+	// Requests returns those that wait for a source that captures tables, and Responded reports that the status has
+	// a new response.
+	Requests  func() []store.TaskRequest
+	Responded func()
+	// OnRequest, if set, handles a request other than for a snapshot, on a goroutine of its own. ctx ends with the
+	// attempt.
+	OnRequest func(ctx context.Context, c *Capture, r store.TaskRequest)
 }
 
 // Run runs a task until ctx ends, the task fails, or a source finishes.
@@ -145,6 +155,10 @@ type Meter struct {
 	progress  connect.Progress
 	lastError string
 	topics    map[string]bool // used since the last TakeTopics
+
+	tables    []connectstatus.Table
+	requests  []connectstatus.Request // that the source has responded to
+	responses []connectstatus.Request // of Capture.Acknowledge
 }
 
 type wait struct {
@@ -201,6 +215,8 @@ func (m *Meter) Details() store.Details {
 		Total:          m.progress.Total,
 		Unit:           m.progress.Unit,
 		Warnings:       m.progress.Warnings,
+		Tables:         m.tables,
+		Requests:       slices.Concat(m.requests, m.responses),
 	}
 	if len(m.progress.Gauges) > 0 {
 		d.Gauges = m.progress.Gauges

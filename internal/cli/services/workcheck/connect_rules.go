@@ -147,6 +147,10 @@ func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, no
 		fix := "remove the cause, then " + restart
 		return f.failedAfter(crashGrace, "it has failed"+circumstances(of, d)+": "+state.Detail(), fix)
 	case store.Running:
+		if suspended := suspendedTables(d); len(suspended) > 0 {
+			return f.with(condition.Failed, strings.Join(suspended, "; "),
+				"remove the cause, then run `ottla connect snapshot "+name+" TABLE`")
+		}
 		if warnings := warningsOf(d, now); len(warnings) > 0 {
 			return f.with(condition.Degraded, strings.Join(warnings, "; "), "see `ottla connect status "+name+"`")
 		}
@@ -158,6 +162,16 @@ func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, no
 			"by default 5 minutes"
 	}
 	return f.failedAfter(handoverGrace, cause, "if that lasts, check the workers' logs")
+}
+
+// suspendedTables describes the tables whose changes a task does not capture.
+func suspendedTables(d connectstatus.Details) (descriptions []string) {
+	for _, t := range d.Tables {
+		if t.State == connectstatus.TableSuspended {
+			descriptions = append(descriptions, "table "+t.String())
+		}
+	}
+	return descriptions
 }
 
 // warningsOf returns what needs attention in a running connector or task.

@@ -1,0 +1,288 @@
+package cdc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file has what the worker requests of a source, and what the source reports.
+
+// maxRequests is how many requests an offset remembers. It is more than a worker lets wait at once.
+const maxRequests = 8
+
+// takeRequests accepts or rejects the new requests for snapshots. The status shows that only after a commit.
+func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
+	if r.worker == nil {
+		return nil
+	}
+	for _, call := range r.worker.Calls() {
+		call(ctx, visitable{r, db})
+	}
+	for _, request := range r.worker.Requests() {
+		if slices.ContainsFunc(r.state.Requests, func(a connectstatus.Request) bool { return a.ID == request.ID }) {
+			continue
+		}
+		known, err := db.Tables(ctx)
+		if err != nil {
+			return err
+		}
+		// A dropped table loses all its keys, so only a request that names it covers it.
+		if len(request.Tables) > 0 {
+			known = r.withTroubled(known)
+		}
+		earlier := r.state.Requests[max(0, len(r.state.Requests)-maxRequests+1):]
+		r.state.Requests = append(slices.Clone(earlier), r.accept(request, known))
+		r.changed()
+		if err := r.commit(ctx, db); err != nil {
+			return err
+		}
+		r.answered = r.state.Requests
+		r.report()
+	}
+	return nil
+}
+
+// withTroubled adds the tables that are dropped but still have a warning or a repair.
+func (r *Repairs) withTroubled(known []TableID) []TableID {
+	var troubled []TableID
+	for _, w := range r.emitter.Warnings.list {
+		troubled = append(troubled, w.id())
+	}
+	for _, j := range r.state.Jobs {
+		troubled = append(troubled, j.id())
+	}
+	for _, id := range troubled {
+		if id.Name != "" && !slices.Contains(known, id) {
+			known = append(known, id)
+		}
+	}
+	return known
+}
+
+func (r *Repairs) accept(request repair.Request, known []TableID) connectstatus.Request {
+	answer := connectstatus.Request{ID: request.ID}
+	tables, err := resolve(request.Tables, known)
+	added := slices.DeleteFunc(slices.Clone(tables), func(id TableID) bool { return r.jobs[id] != nil })
+	if err == nil && len(r.jobs)+len(added) > maxJobs {
+		err = fmt.Errorf("more than %d tables would wait; name fewer at a time", maxJobs)
+	}
+	if err != nil {
+		answer.Error = err.Error()
+		return answer
+	}
+	for _, id := range tables {
+		r.want(id, need{Requested: true})
+		if len(request.Tables) > 0 {
+			answer.Tables = append(answer.Tables, id.String())
+		}
+	}
+	return answer
+}
+
+// resolve returns the tables that have these names, with or without their namespaces. No name stands for all.
+func resolve(names []string, known []TableID) (tables []TableID, _ error) {
+	if len(known) == 0 {
+		return nil, errors.New("the connector captures no tables")
+	}
+	if len(names) == 0 {
+		return known, nil
+	}
+	for _, name := range names {
+		found := slices.DeleteFunc(slices.Clone(known), func(id TableID) bool { return id.String() != name })
+		if len(found) == 0 {
+			found = slices.DeleteFunc(slices.Clone(known), func(id TableID) bool { return id.Name != name })
+		}
+		switch {
+		case len(found) == 0:
+			return nil, fmt.Errorf("the connector captures no table %.200q; it has %s", name, someOf(known))
+		case len(found) > 1:
+			return nil, fmt.Errorf("the name %.200q is ambiguous: it can be %s", name, someOf(found))
+		case !slices.Contains(tables, found[0]):
+			tables = append(tables, found[0])
+		}
+	}
+	return tables, nil
+}
+
+func someOf(tables []TableID) string {
+	const most = 10
+	var names []string
+	for _, id := range tables[:min(len(tables), most)] {
+		names = append(names, id.String())
+	}
+	if len(tables) > most {
+		names = append(names, fmt.Sprintf("and %d more", len(tables)-most))
+	}
+	return strings.Join(names, ", ")
+}
+
+// visitable is the repair.Source of a poll.
+type visitable struct {
+	r  *Repairs
+	db Database
+}
+
+func (s visitable) Resolve(ctx context.Context, names []string) (tables []repair.Table, _ error) {
+	known, err := s.db.Tables(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ids, err := resolve(names, known)
+	for _, id := range ids {
+		tables = append(tables, repair.Table(id))
+	}
+	return tables, err
+}
+
+func (s visitable) Visit(v *repair.Visit) { s.r.visits = append(s.r.visits, &visit{Visit: v}) }
+
+type visit struct {
+	*repair.Visit
+	pass  pass // has an ID once the visit has started
+	ended bool
+	err   error
+}
+
+// visited returns the visit whose table is being read, or nil.
+func (r *Repairs) visited() *visit {
+	if len(r.visits) == 0 || r.visits[0].pass.Reading == 0 || r.visits[0].ended {
+		return nil
+	}
+	return r.visits[0]
+}
+
+// continueVisits ends a visit, and starts the next. It precedes the jobs that wait, because a user is waiting.
+func (r *Repairs) continueVisits(ctx context.Context, db Database) error {
+	for len(r.visits) > 0 {
+		v := r.visits[0]
+		switch {
+		case v.ended, v.Canceled():
+			if err := r.commit(ctx, db); err != nil {
+				return err
+			}
+			r.visits = r.visits[1:]
+			v.end()
+		case v.pass.Reading != 0, r.reading != nil:
+			return nil
+		default:
+			if err := r.startVisit(ctx, db, v); err != nil || v.pass.Reading == 0 {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (v *visit) end() {
+	doubt := ""
+	switch {
+	case !v.ended:
+		v.err = context.Canceled
+	case v.pass.Skipped:
+		doubt = skippedRows
+	case v.pass.Scattered:
+		doubt = scatteredRows
+	}
+	v.End(doubt, v.err)
+}
+
+func (r *Repairs) startVisit(ctx context.Context, db Database, v *visit) error {
+	id := TableID(v.Table)
+	facts, err := db.Inspect(ctx, id)
+	if err != nil || facts.Later && facts.Obstacle == "" {
+		return err
+	}
+	plan, err := r.planSweep(ctx, db, id)
+	if err != nil {
+		return err
+	}
+	switch obstacle := r.obstacle(id, facts, need{Requested: true}); {
+	case r.Suspended(id):
+		v.err = fmt.Errorf("the table is suspended: %s", r.jobs[id].Detail)
+	case obstacle != "":
+		v.err = errors.New(obstacle)
+	case facts.Reload != nil:
+		v.err = errors.New("it has no primary key")
+	default:
+		v.err = v.Start(ctx, plan, facts.Rows)
+	}
+	v.ended = v.err != nil || facts.Dropped
+	v.pass = pass{Reading: r.newID(), Mark: repair.Mark{Topic: plan.Route.Topic}}
+	return nil
+}
+
+// report shows the jobs in the task's status.
+func (r *Repairs) report() {
+	if r.worker == nil {
+		return
+	}
+	var tables []connectstatus.Table
+	for _, j := range r.state.Jobs {
+		tables = append(tables, j.status())
+	}
+	r.worker.Report(tables, r.answered)
+}
+
+func (j *job) status() connectstatus.Table {
+	return connectstatus.Table{
+		Table:     j.id().String(),
+		State:     j.State,
+		Detail:    j.Detail,
+		Rows:      j.Pass.Rows,
+		Total:     j.total,
+		Requested: j.need().Requested,
+	}
+}
+
+// command returns the command that reads tables again.
+func (r *Repairs) command(tables ...TableID) string {
+	words := []string{"ottla connect snapshot", human.ShellWord(cmp.Or(r.connector, "NAME"))}
+	for _, id := range tables {
+		words = append(words, human.ShellWord(id.String()))
+	}
+	return "`" + strings.Join(words, " ") + "`"
+}
+
+// remedy returns what a warning about a table says of its repair: what keeps it from one, and what ends the warning.
+func (r *Repairs) remedy(w storedWarning) (obstacle, end string) {
+	id := w.id()
+	j := r.jobs[id]
+	switch {
+	case w.Table == "":
+		return "", "a rebuild (delete the topic and the connector's offsets)"
+	case j != nil && j.underWay() && w.curable():
+		return "", "the repair that is under way"
+	case j != nil && !j.underWay():
+		obstacle = "; " + j.status().String()
+	}
+	return obstacle, "a new snapshot of the table (" + r.command(id) + ")"
+}
+
+// unlisted returns the warnings about the faulty tables that have none, because there are too many.
+func (r *Repairs) unlisted(listed []storedWarning) []string {
+	var tables []TableID
+	for _, j := range r.state.Jobs {
+		isListed := slices.ContainsFunc(listed, func(w storedWarning) bool { return w.concerns(j.id()) })
+		if j.need().Faulty && !isListed {
+			tables = append(tables, j.id())
+		}
+	}
+	switch len(tables) {
+	case 0:
+		return nil
+	case 1:
+		status := r.jobs[tables[0]].status()
+		return []string{fmt.Sprintf("the topic of %s may differ from the table; %s. This warning ends with a repair (%s)",
+			tables[0], status, r.command(tables[0]))}
+	}
+	return []string{fmt.Sprintf("the topics of %s may differ from their tables. This warning ends with their repair (%s)",
+		someOf(tables), r.command())}
+}

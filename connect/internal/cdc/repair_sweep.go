@@ -1,0 +1,208 @@
+package cdc
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/data/change"
+)
+
+// This file has what a sweep must know about the records of a table: where they are, how to tell them from others,
+// and what their deletes look like.
+
+// originHeader has the topic prefix of a record's connector.
+const originHeader = "__debezium.context.connectorLogicalName"
+
+// route returns what the transforms make of a table's records.
+func (r *Repairs) route(id TableID) repair.Route {
+	route, known := r.routes[id]
+	if known {
+		return route
+	}
+	s := r.emitter.settings
+	route = r.worker.Route(&connect.SourceRecord{Record: s.sampleDelete(id)}, r.emitter.tombstones)
+	if s.Skips(Delete) {
+		route = repair.Route{Topic: route.Topic}
+	}
+	r.routes[id] = route
+	return route
+}
+
+// writesDeletes reports whether a sweep can remove the keys of a table.
+func (r *Repairs) writesDeletes(id TableID) bool {
+	return r.worker != nil && (r.route(id).Event || r.route(id).Tombstone)
+}
+
+// sampleDelete returns a delete event of a table that needs no knowledge of its columns.
+func (s *Settings) sampleDelete(id TableID) connect.Record {
+	source := Struct("io.debezium.connector.Source",
+		Required("name", connect.TypeString), Required("db", connect.TypeString), Required("table", connect.TypeString))
+	columns := []Column{{Name: "id", Schema: &connect.Schema{Type: connect.TypeString}}}
+	plain := Settings{Prefix: s.Prefix, delimiter: s.delimiter, schemaAdjustment: s.schemaAdjustment}
+	t, _ := plain.NewTable(id, columns, []string{"id"}, source) // fails only for other columns
+	row := []any{"1"}
+	envelope := connect.NewStruct(t.Envelope).
+		Set("before", t.value(row)).
+		Set("source", &connect.Struct{Schema: source, Values: []any{s.Prefix, id.Namespace, id.Name}}).
+		Set("op", Delete.value())
+	return connect.Record{Topic: t.Topic, KeySchema: t.Key, Key: t.key(row), ValueSchema: t.Envelope, Value: envelope}
+}
+
+// planSweep returns the sweep of a table, without a mark.
+func (r *Repairs) planSweep(ctx context.Context, db Database, id TableID) (repair.Sweep, error) {
+	tables, err := db.Tables(ctx)
+	if err != nil {
+		return repair.Sweep{}, err
+	}
+	s := r.emitter.settings
+	route := r.route(id)
+	o := owner{prefix: s.Prefix, table: id, routed: route.Topic != s.Topic(id.Namespace, id.Name)}
+	for _, other := range tables {
+		o.shared = o.shared || other != id && r.route(other).Topic == route.Topic
+	}
+	return repair.Sweep{Route: route, Judge: o.judge, Delete: makeDelete}, nil
+}
+
+// owner recognizes the records of a table.
+type owner struct {
+	prefix string
+	table  TableID
+	routed bool // a transform gives them another topic, which other connectors may use too
+	shared bool // another table of this connector has that topic
+}
+
+func (o owner) judge(value any, header func(name string) []byte) repair.Verdict {
+	var values Values
+	fields := change.Scan(values, values.Items(value))
+	op, err := fields.RowOp()
+	var source change.Source
+	if fields.IsEnvelope() {
+		var event change.Event
+		event, err = change.ReadEnvelope(values, &fields)
+		op = event.Op
+		source = event.Source
+	}
+	if op == change.Delete {
+		return repair.Irrelevant
+	}
+	own, known := o.owns(source, header(originHeader))
+	switch {
+	case !known:
+		return repair.Unknown
+	case !own:
+		return repair.Irrelevant
+	case err == nil && op == change.Truncate:
+		return repair.Truncation
+	}
+	return repair.Upsert
+}
+
+// owns reports whether a record is the table's, by its source block or else its originHeader. Either may be missing.
+func (o owner) owns(source change.Source, origin []byte) (own, known bool) {
+	if source.Server != "" && source.Table != "" {
+		namespace := source.Schema
+		if namespace == "" {
+			namespace = source.Database
+		}
+		return source.Server == o.prefix && o.table == TableID{Namespace: namespace, Name: source.Table}, true
+	}
+	// A header converter may have written the text as JSON.
+	isOwnConnector := string(origin) == o.prefix || bytes.Contains(origin, []byte(`"`+o.prefix+`"`))
+	switch {
+	case origin != nil && !isOwnConnector:
+		return false, true
+	case o.shared, origin == nil && o.routed:
+		return false, false
+	}
+	return true, true
+}
+
+// makeDelete turns an envelope, or an unwrapped row with a mark of its operation, into its delete event.
+func makeDelete(value any) bool {
+	var values Values
+	fields := change.Scan(values, values.Items(value))
+	if !fields.IsEnvelope() {
+		replace(value, "__op", "d")
+		if _, isBoolean := member(value, change.DeletedField).(bool); isBoolean {
+			return replace(value, change.DeletedField, true)
+		}
+		return replace(value, change.DeletedField, "true") || member(value, "__op") != nil
+	}
+	replace(value, "before", fields.After.Value)
+	replace(value, "after", nil)
+	replace(value, "op", "d")
+	replace(value, "transaction", nil)
+	replace(value, "updateDescription", nil)
+	// The event is not from the log, so its position must not order it.
+	source := member(value, "source")
+	if _, isText := member(source, "snapshot").(string); isText {
+		replace(source, "snapshot", "incremental")
+	}
+	now := time.Now()
+	instants := map[string]int64{"ts_ms": now.UnixMilli(), "ts_us": now.UnixMicro(), "ts_ns": now.UnixNano()}
+	for name, instant := range instants {
+		for _, object := range []any{value, source} {
+			if _, isNumber := member(object, name).(int64); isNumber {
+				replace(object, name, instant)
+			}
+		}
+	}
+	return true
+}
+
+// member returns a member of a struct or a map, or nil.
+func member(object any, name string) (value any) {
+	switch o := object.(type) {
+	case *connect.Struct:
+		value = o.Get(name)
+	case connect.Map:
+		value, _ = o.Get(name)
+	}
+	return value
+}
+
+// replace changes a member of a struct or a map, and reports whether it has one.
+func replace(object any, name string, value any) bool {
+	switch o := object.(type) {
+	case *connect.Struct:
+		if i := o.Schema.Index(name); i >= 0 {
+			o.Values[i] = withSchema(o.Schema.Fields[i].Schema, value)
+			return true
+		}
+	case connect.Map:
+		for i := range o {
+			if o[i].Key == name {
+				o[i].Value = value
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// withSchema returns a value for a field whose schema equals its own. A struct must have the very schema of its field.
+func withSchema(schema *connect.Schema, value any) any {
+	switch v := value.(type) {
+	case *connect.Struct:
+		if v.Schema == schema {
+			return v
+		}
+		copied := connect.NewStruct(schema)
+		for i, field := range schema.Fields {
+			copied.Values[i] = withSchema(field.Schema, v.Get(field.Name))
+		}
+		return copied
+	case []any:
+		for i := range v {
+			v[i] = withSchema(schema.Value, v[i])
+		}
+	case connect.Map:
+		for i := range v {
+			v[i].Value = withSchema(schema.Value, v[i].Value)
+		}
+	}
+	return value
+}

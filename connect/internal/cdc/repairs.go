@@ -1,0 +1,409 @@
+package cdc
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/repair"
+)
+
+// This file has the state of repairs and what starts one. Package repair has the method.
+
+const (
+	maxRowsProperty = "ottla.repair.max.rows"
+	// maxJobs bounds the tables under repair, because they are part of each offset.
+	maxJobs = 2000
+)
+
+func repairProperties() connect.ConfigDef {
+	return connect.ConfigDef{
+		{
+			Name:   repair.ModeProperty,
+			Values: []string{"auto", "manual"},
+			Doc: "Whether the task reads a table again by itself if its topic may differ from it, or only warns until " +
+				"you run `ottla connect snapshot`. The default is `auto`, except for a connector whose first offset " +
+				"is from Debezium or an earlier release.",
+		},
+		{
+			Name:    maxRowsProperty,
+			Type:    connect.PropertyLong,
+			Default: "0",
+			Check:   connect.AtLeast(0),
+			Doc: "The most rows, by the database's estimate, of a table that the task reads again by itself. " +
+				"A larger one gets a warning instead. 0 sets no limit.",
+		},
+	}
+}
+
+// Database is what repairs need from a source. An error fails the task.
+type Database interface {
+	// Tables returns the captured tables.
+	Tables(ctx context.Context) ([]TableID, error)
+	Inspect(ctx context.Context, id TableID) (TableFacts, error)
+	// Truncate emits a truncate event at the current position, if it can.
+	Truncate(ctx context.Context, id TableID) error
+	// Position returns the current position, with the current warnings and repairs.
+	Position() connect.Position
+}
+
+// TableFacts decide whether a table can be read again.
+type TableFacts struct {
+	// Dropped is set if the name is captured, but no table has it. It counts as empty.
+	Dropped bool
+	// Obstacle is why the table cannot be read in chunks, with the remedy.
+	Obstacle string
+	// ChangesOnly is set if the configuration does not ask for the table's rows, so that only a request reads them.
+	ChangesOnly bool
+	Rows        int64 // an estimate
+
+	// Later is set if the source is not ready, as while its stream has not reached the statement that caused the
+	// fault. The next poll inspects the table again.
+	Later bool
+	// Reload is set for a table that cannot be read in chunks, but whose rows the source can replace by its own means,
+	// with a truncate event and a snapshot. It schedules that in the source's offset. Later is set until it is done.
+	Reload func()
+}
+
+// need is why a table is read again. The zero value is no reason.
+type need struct {
+	Faulty    bool `json:"faulty,omitempty"` // the topic may differ from the table
+	Stale     bool `json:"stale,omitempty"`  // it may even have keys that the table lacks
+	Requested bool `json:"requested,omitempty"`
+	Customary bool `json:"customary,omitempty"` // see Warning
+}
+
+func (n need) and(other need) need {
+	return need{
+		Faulty:    n.Faulty || other.Faulty,
+		Stale:     n.Stale || other.Stale,
+		Requested: n.Requested || other.Requested,
+		Customary: n.Customary || other.Customary,
+	}
+}
+
+// A job is the repair of one table. Its exported fields are stored in offsets.
+type job struct {
+	Namespace string `json:"namespace"`
+	Table     string `json:"table"`
+	State     string `json:"state"` // as in the status
+	Detail    string `json:"detail,omitempty"`
+	// Wanted is what has come up since the current pass started, so that it takes another.
+	Wanted need `json:"wanted,omitzero"`
+	Pass   pass `json:"pass,omitzero"`
+
+	started    time.Time // of the pass, if that was in this run
+	firstFault time.Time // since the last pass started
+	lastFault  time.Time
+	retryAt    time.Time
+	failures   int
+	total      int64 // an estimate of the rows
+}
+
+// A pass is a reading and its sweep. In rare cases it reads the table twice.
+type pass struct {
+	Need    need        `json:"need"`
+	Reading int64       `json:"reading,omitempty"` // the ID
+	Mark    repair.Mark `json:"mark,omitzero"`
+	Rows    int64       `json:"rows,omitempty"`
+
+	// Truncate is set if the next reading needs a truncate event, and Truncated once one has been attempted.
+	Truncate  bool `json:"truncate,omitempty"`
+	Truncated bool `json:"truncated,omitempty"`
+	// Reshaped is set from before the deletes of reshaped keys, and Swept from after them. See repair.Swept.
+	Reshaped bool `json:"reshaped,omitempty"`
+	Swept    bool `json:"swept,omitempty"`
+
+	Reloading bool `json:"reloading,omitempty"` // see TableFacts.Reload
+
+	Skipped   bool   `json:"skipped,omitempty"`   // a row has no record
+	Scattered bool   `json:"scattered,omitempty"` // a row's record has another topic than the mark
+	Flaw      string `json:"flaw,omitempty"`      // why even a complete pass leaves the topic in doubt
+}
+
+func (j *job) id() TableID { return TableID{Namespace: j.Namespace, Name: j.Table} }
+
+// need returns all reasons that are not settled.
+func (j *job) need() need { return j.Wanted.and(j.Pass.Need) }
+
+// underWay reports whether the job goes on without an operator.
+func (j *job) underWay() bool { return !connectstatus.Table{State: j.State}.Stuck() }
+
+// repairState is the member ottla_repairs of an offset.
+type repairState struct {
+	// New is set if the connector's first start found no offset.
+	New  bool   `json:"new,omitempty"`
+	Jobs []*job `json:"tables,omitempty"`
+	// Requests are the last ones that the task has accepted or rejected, so that it acts on none twice.
+	Requests []connectstatus.Request `json:"requests,omitempty"`
+}
+
+// Repairs reads the tables again whose topics may differ from them, and suspends those that cannot be captured.
+// It belongs to the task's goroutine.
+//
+// A source calls Restore at its start, and puts Stored into each offset, as the member ottla_repairs. Between
+// transactions it calls Poll, and then reads the table of Reading in chunks. Each warning that a reading can
+// cure leads to one, so a source needs no rule for what a statement does to its rows.
+type Repairs struct {
+	emitter   *Emitter
+	worker    repair.Worker[*connect.SourceRecord] // nil in a test without a worker
+	connector string
+	log       *slog.Logger
+	now       func() time.Time
+
+	state     repairState
+	jobs      map[TableID]*job
+	stored    string
+	outdated  bool // stored is
+	unsaved   bool // no position has the state yet
+	automatic bool
+	streaming bool // the source has polled
+
+	polled   time.Time
+	paces    map[TableID]pace
+	routes   map[TableID]repair.Route
+	lastID   int64
+	reading  *job
+	sweep    runningSweep
+	visits   []*visit // the first may be being read
+	chunk    chunk
+	answered []connectstatus.Request // the requests in the committed offset
+
+	truncating bool // a truncate event is a pass's own
+	truncated  bool // it was written
+}
+
+func newRepairs(e *Emitter, env connect.Env) *Repairs {
+	r := &Repairs{
+		emitter:   e,
+		connector: env.Connector,
+		log:       env.Log,
+		now:       time.Now,
+		jobs:      map[TableID]*job{},
+		paces:     map[TableID]pace{},
+		routes:    map[TableID]repair.Route{},
+	}
+	r.worker, _ = e.task.(repair.Worker[*connect.SourceRecord])
+	return r
+}
+
+// Restore takes over the state of an offset. It follows Warnings.Restore, also if there is no offset.
+func (r *Repairs) Restore(stored string, hadOffset bool) error {
+	if stored != "" {
+		err := json.Unmarshal([]byte(stored), &r.state)
+		if err != nil || slices.Contains(r.state.Jobs, nil) {
+			return fmt.Errorf("invalid member ottla_repairs of the offset; remove it, and run %s", r.command())
+		}
+	}
+	cfg := r.emitter.settings.cfg
+	r.state.New = r.state.New || !hadOffset && r.worker != nil
+	mode := cfg.String(repair.ModeProperty)
+	ignores := reactionTo(StaleRows, cfg) == reactIgnore
+	r.automatic = !ignores && (mode == "auto" || mode == "" && r.state.New)
+	r.answered = r.state.Requests
+
+	for _, j := range slices.Clone(r.state.Jobs) {
+		r.jobs[j.id()] = j
+		dismissed := ignores && !j.need().Requested && j.State != connectstatus.TableSuspended
+		switch {
+		case dismissed, j.State == connectstatus.TableFailed && !j.need().Faulty:
+			r.remove(j)
+		case j.State == connectstatus.TableReading:
+			r.reading = j
+		case j.State == connectstatus.TableSuspended:
+			r.Resume(j.id()) // the configuration may have changed
+		}
+	}
+	for _, w := range r.emitter.Warnings.list {
+		if id := w.id(); w.curable() && r.jobs[id] == nil {
+			r.noteFault(Warning{Table: id, Fault: w.Fault})
+		}
+	}
+	r.changed()
+	r.unsaved = r.Stored() != stored
+	return nil
+}
+
+// Stored returns the state as an offset has it, or "" if there is none.
+func (r *Repairs) Stored() string {
+	if !r.outdated {
+		return r.stored
+	}
+	r.outdated = false
+	text, _ := json.Marshal(r.state) // strings and numbers always encode
+	if r.stored = string(text); r.stored == "{}" {
+		r.stored = ""
+	}
+	return r.stored
+}
+
+// Automatic reports whether a warning leads to a repair.
+func (r *Repairs) Automatic() bool { return r.automatic }
+
+// repairsUnasked is Automatic for a fault that may be customary.
+func (r *Repairs) repairsUnasked(customary bool) bool {
+	cfg := r.emitter.settings.cfg
+	return r.automatic ||
+		customary && cfg.String(repair.ModeProperty) == "" && reactionTo(StaleRows, cfg) != reactIgnore
+}
+
+// noteFault schedules the repair of a fault, and reports whether it has. A fault may recur with each row.
+func (r *Repairs) noteFault(w Warning) bool {
+	if !r.repairsUnasked(w.Customary) {
+		return false
+	}
+	j := r.want(w.Table, need{Faulty: true, Stale: w.Fault == StaleRows, Customary: w.Customary})
+	if j == nil {
+		return false
+	}
+	j.lastFault = r.now()
+	if j.firstFault.IsZero() {
+		j.firstFault = j.lastFault
+	}
+	return true
+}
+
+// want adds a reason to read a table. It returns nil if there are too many tables.
+func (r *Repairs) want(id TableID, n need) *job {
+	j := r.jobs[id]
+	if j == nil {
+		if len(r.jobs) >= maxJobs {
+			return nil
+		}
+		j = r.add(id)
+	}
+	before := j.Wanted
+	j.Wanted = j.Wanted.and(n)
+	if j.State == connectstatus.TableFailed || n.Requested && !j.underWay() {
+		r.queue(j)
+	} else if j.Wanted != before {
+		r.changed()
+	}
+	return j
+}
+
+func (r *Repairs) add(id TableID) *job {
+	j := &job{Namespace: id.Namespace, Table: id.Name, State: connectstatus.TableWaiting}
+	r.jobs[id] = j
+	r.state.Jobs = append(r.state.Jobs, j)
+	return j
+}
+
+// queue makes a job that was stuck wait for its turn.
+func (r *Repairs) queue(j *job) {
+	j.retryAt = time.Time{}
+	j.failures = 0
+	r.moveTo(j, connectstatus.TableWaiting, "")
+}
+
+func (r *Repairs) remove(j *job) {
+	r.release(j)
+	delete(r.jobs, j.id())
+	r.state.Jobs = slices.DeleteFunc(r.state.Jobs, func(other *job) bool { return other == j })
+	r.changed()
+}
+
+// moveTo gives a job another state, which ends its reading or its sweep.
+func (r *Repairs) moveTo(j *job, state, detail string) {
+	r.release(j)
+	j.State = state
+	j.Detail = detail
+	r.changed()
+}
+
+func (r *Repairs) release(j *job) {
+	if r.reading == j {
+		r.reading = nil
+	}
+	if r.sweep.job == j {
+		r.sweep.cancel()
+		r.sweep = runningSweep{}
+	}
+}
+
+// stop ends a job's pass and its requests without success.
+func (r *Repairs) stop(j *job, state, detail string) {
+	if j.State != state || j.Detail != detail {
+		r.log.Warn("change capture needs attention", "table", j.id().String(), "repair", state, "reason", detail)
+	}
+	r.notePace(j)
+	j.Wanted = j.need()
+	j.Wanted.Requested = false
+	j.Pass = pass{}
+	r.moveTo(j, state, detail)
+}
+
+// changed follows each change of the state.
+func (r *Repairs) changed() {
+	r.outdated = true
+	r.unsaved = true
+	r.report()
+}
+
+// Suspend stops capturing a table until it is resumed, so that the other tables and the position in the log go on.
+// It returns an error if the configuration asks the task to fail instead. The cause names the remedy.
+func (r *Repairs) Suspend(id TableID, cause error) error {
+	if r.emitter.settings.FailsAt(StaleRows) {
+		return StaleRows.Stop(cause)
+	}
+	if r.Suspended(id) {
+		return nil
+	}
+	j := r.jobs[id]
+	if j == nil {
+		j = r.add(id)
+	}
+	j.Wanted = j.Wanted.and(need{Faulty: true, Stale: true})
+	r.stop(j, connectstatus.TableSuspended, cause.Error())
+	// An earlier release shows this warning, and knows nothing of the suspension.
+	r.emitter.Warnings.record(Warning{
+		Fault:   StaleRows,
+		Table:   id,
+		Message: fmt.Sprintf("the topic of %s lacks the changes since the table was suspended", id),
+	}, true)
+	return nil
+}
+
+// Suspended reports whether a table's records are dropped.
+func (r *Repairs) Suspended(id TableID) bool {
+	if len(r.jobs) == 0 {
+		return false
+	}
+	j := r.jobs[id]
+	return j != nil && j.State == connectstatus.TableSuspended
+}
+
+// Resume captures a suspended table and reads it again, if repairs are automatic. A source calls it if the cause
+// may have ended.
+func (r *Repairs) Resume(id TableID) {
+	if r.automatic && r.Suspended(id) {
+		r.queue(r.jobs[id])
+	}
+}
+
+// noteTruncate follows a truncate event that was written, after which the topic equals its empty table.
+func (r *Repairs) noteTruncate(id TableID) {
+	r.truncated = true
+	switch j := r.jobs[id]; {
+	case j == nil, r.truncating:
+	case j.Pass.Reloading:
+		j.Pass.Truncated = true
+		r.changed()
+	case !j.underWay():
+		r.remove(j)
+	}
+}
+
+// noteRead follows a reading of all rows that was not a repair, and has ended warnings.
+func (r *Repairs) noteRead(id TableID) {
+	isCurable := func(w storedWarning) bool { return w.concerns(id) && w.curable() }
+	j := r.jobs[id]
+	if j != nil && !j.underWay() && !j.need().Stale && !slices.ContainsFunc(r.emitter.Warnings.list, isCurable) {
+		r.remove(j)
+	}
+}

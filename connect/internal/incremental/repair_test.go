@@ -1,0 +1,251 @@
+package incremental_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/test/wait"
+)
+
+const (
+	topicA    = "p.s.a"
+	threeRows = "c 1 x, c 2 x, c 3 x"
+)
+
+// startWithRows starts the connector, and streams threeRows into table a.
+func (r *rig) startWithRows(properties ...string) {
+	r.start(properties...)
+	r.insert("a", "x", 1, 2, 3)
+	wait.Until(r, "the rows are written", func() bool { return r.details().Records == 3 })
+}
+
+func (r *rig) createTopic(partitions int32, policy string) {
+	configs := map[string]*string{"cleanup.policy": &policy}
+	_, err := kadm.NewClient(r.client).CreateTopic(r.Context(), partitions, 1, configs, topicA)
+	r.check(err)
+}
+
+func TestRepairSurvivesARestart(t *testing.T) {
+	for _, mode := range []string{"disabled", "enabled"} {
+		t.Run("exactly once "+mode, func(t *testing.T) {
+			r := newRig(t, "exactly.once.source.support", mode)
+			r.chunks = 1
+			r.startWithRows()
+			r.replace("a", cdc.StaleRows, map[int]string{1: "y", 3: "y", 4: "y"})
+			r.expectStatus("reading s.a again: 2 of about 3 rows", "a has changed. This warning ends with the repair")
+			r.worker.Stop()
+			r.locked(func() { r.chunks = -1 })
+			r.start()
+			r.expect(topicA, threeRows+", r 1 y, r 3 y, r 4 y, d 2 x, - 2")
+			r.expectStatus()
+
+			_, records := r.records(topicA)
+			for header, want := range map[string]string{change.RepairHeader: "[3 4 5]", change.CompleteHeader: "[5]"} {
+				var marked []int
+				for i, record := range records {
+					if slices.ContainsFunc(record.Headers, func(h kgo.RecordHeader) bool { return h.Key == header }) {
+						marked = append(marked, i)
+					}
+				}
+				if fmt.Sprint(marked) != want {
+					t.Errorf("the records %v have the header %s, want %s", marked, header, want)
+				}
+			}
+		})
+	}
+}
+
+func TestExistingConnectorRepairsOnRequest(t *testing.T) {
+	r := newRig(t)
+	r.start("connector.class", "test.Idle")
+	expectError(t, r.snapshot(), "does not capture the changes of tables")
+	r.worker.Do("PUT", "/connectors/c/stop", nil, nil)
+	wait.For(t, "the offset is set", func() error {
+		offset := map[string]any{"partition": map[string]any{}, "offset": map[string]any{"next": 0}}
+		return r.worker.Try("PATCH", "/connectors/c/offsets", map[string]any{"offsets": []any{offset}}, nil)
+	})
+	r.worker.Do("PATCH", "/connectors/c/config", map[string]string{"connector.class": "test.Memory"}, nil)
+	expectError(t, r.snapshot(), "is stopped")
+	r.worker.Do("PUT", "/connectors/c/resume", nil, nil)
+
+	r.insert("a", "x", 1, 2, 3)
+	r.replace("a", cdc.StaleRows, map[int]string{})
+	r.expectStatus("[] [a has changed", "`ottla connect snapshot c s.a`")
+	expectError(t, r.snapshot("a", "z"), `captures no table \"z\"; it has s.a, s.b`)
+	r.expect(topicA, threeRows)
+	r.check(r.snapshot("a"))
+	r.expect(topicA, threeRows+", d 1 x, - 1, d 2 x, - 2, d 3 x, - 3")
+	r.expectStatus()
+}
+
+func expectError(t *testing.T, err error, part string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), part) {
+		t.Fatalf("got the error %v, want %q", err, part)
+	}
+}
+
+func TestDeletesHaveTheFormOfTheTopic(t *testing.T) {
+	unwrap := []string{"transforms", "u", "transforms.u.type", "io.debezium.transforms.ExtractNewRecordState"}
+	const mode = "transforms.u.delete.tombstone.handling.mode"
+	for name, c := range map[string]struct {
+		properties []string
+		want       string
+	}{
+		"without tombstones": {[]string{"tombstones.on.delete", "false"}, "r 1 y, r 3 y, d 2 x"},
+		"unwrapped":          {unwrap, "1 y, 3 y, - 2"},
+		"rewritten":          {slices.Concat(unwrap, []string{mode, "rewrite"}), "false 1 y, false 3 y, true 2 x"},
+		"dropped":            {slices.Concat(unwrap, []string{mode, "drop"}), "1 y, 3 y"},
+		"skipped":            {[]string{"skipped.operations", "d"}, "r 1 y, r 3 y"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.startWithRows(c.properties...)
+			r.replace("a", "", map[int]string{1: "y", 3: "y"})
+			for range 2 { // the second time finds the key deleted
+				before, _ := r.records(topicA)
+				r.check(r.snapshot("a"))
+				r.expectStatus()
+				r.expect(topicA, strings.Join(append(before, c.want), ", "))
+				c.want = strings.Join(strings.Split(c.want, ", ")[:2], ", ")
+			}
+		})
+	}
+}
+
+func TestSweepKeepsTheKeysOfOtherTables(t *testing.T) {
+	route := []string{
+		"transforms.r.type", "RegexRouter", "transforms.r.regex", ".*", "transforms.r.replacement", "all",
+		"transforms.u.type", "io.debezium.transforms.ExtractNewRecordState",
+	}
+	start := func(t *testing.T, transforms string) *rig {
+		r := newRig(t)
+		r.startWithRows(append([]string{"transforms", transforms}, route...)...)
+		r.insert("b", "x", 9)
+		r.replace("a", cdc.StaleRows, map[int]string{1: "y", 3: "y"})
+		return r
+	}
+	t.Run("envelopes", func(t *testing.T) {
+		r := start(t, "r")
+		r.expect("all", threeRows+", c 9 x, r 1 y, r 3 y, d 2 x, - 2")
+		r.expectStatus()
+		r.expect("all", threeRows+", c 9 x, r 1 y, r 3 y, d 2 x, - 2")
+	})
+	t.Run("unwrapped", func(t *testing.T) {
+		r := start(t, "u,r")
+		r.expectStatus("a has changed; cannot repair the topic of s.a", "do not name their table")
+		r.expect("all", "1 x, 2 x, 3 x, 9 x, 1 y, 3 y")
+	})
+}
+
+func TestSweepKeepsAKeyThatReturnsMeanwhile(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows()
+	r.locked(func() {
+		r.decoding = func() {
+			r.insert("a", "z", 2, 3)
+			wait.Until(t, "the stream goes on during a sweep", func() bool { return r.details().Records == 6 })
+		}
+	})
+	r.replace("a", cdc.StaleRows, map[int]string{1: "y"})
+	r.expect(topicA, threeRows+", r 1 y, c 2 z, c 3 z")
+	r.expectStatus()
+	r.expect(topicA, threeRows+", r 1 y, c 2 z, c 3 z")
+}
+
+func TestRowsFollowTheDeletesOfTheirFormerKeys(t *testing.T) {
+	start := func(t *testing.T, partitions int32, policy string) *rig {
+		r := newRig(t)
+		r.createTopic(partitions, policy)
+		r.start()
+		r.insert("a", "x", 1)
+		r.expect(topicA, "c 1 x")
+		r.locked(func() { r.textKeys = true })
+		r.replace("a", cdc.StaleRows, map[int]string{1: "y"})
+		return r
+	}
+	t.Run("one partition", func(t *testing.T) {
+		r := start(t, 1, "compact")
+		r.expect(topicA, `c 1 x, r "1" y, d 1 x, - 1, r "1" y`)
+		r.expectStatus()
+	})
+	t.Run("several", func(t *testing.T) {
+		r := start(t, 2, "delete")
+		wait.Until(t, "the row follows a truncate event", func() bool {
+			list, _ := r.records(topicA)
+			return strings.Contains(strings.Join(list, ", "), `r "1" y, t, r "1" y`)
+		})
+		r.expectStatus()
+	})
+	t.Run("several that are compacted", func(t *testing.T) {
+		r := start(t, 2, "compact")
+		r.expectStatus("cannot repair", "an earlier form of the key")
+		if list, _ := r.records(topicA); slices.Contains(list, "- 1") {
+			t.Errorf("a consumer may read a delete after its row: %q", list)
+		}
+	})
+}
+
+func TestExpiredKeysAreTruncated(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows()
+	offsets := kadm.Offsets{}
+	offsets.AddOffset(topicA, 0, 2, -1)
+	_, err := kadm.NewClient(r.client).DeleteRecords(t.Context(), offsets)
+	r.check(err)
+	r.replace("a", cdc.StaleRows, map[int]string{2: "y"})
+	r.expect(topicA, "c 3 x, t, r 2 y, d 3 x, - 3")
+	r.expectStatus()
+}
+
+func TestRejectedTruncateEventBecomesDeletes(t *testing.T) {
+	r := newRig(t)
+	r.createTopic(1, "compact")
+	r.startWithRows("tombstones.on.delete", "false")
+	r.locked(func() {
+		clear(r.rows["a"])
+		r.log = append(r.log, logEntry{table: "a", op: cdc.Truncate})
+	})
+	r.expect(topicA, threeRows+", d 1 x, d 2 x, d 3 x")
+	r.expectStatus()
+}
+
+func TestLargeTableWaitsForARequest(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows("ottla.repair.max.rows", "1")
+	r.replace("a", cdc.OutdatedRows, map[int]string{1: "y", 2: "y", 3: "y"})
+	r.expectStatus("more rows than ottla.repair.max.rows", "`ottla connect snapshot c s.a`")
+	r.expect(topicA, threeRows)
+	r.check(r.snapshot())
+	r.expect(topicA, threeRows+", r 1 y, r 2 y, r 3 y")
+	r.expectStatus()
+}
+
+func TestUnwritableRowSuspendsOnlyItsTable(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows()
+	r.insert("a", strings.Repeat("x", 2<<20), 2)
+	r.insert("a", "x", 4)
+	r.insert("b", "x", 9)
+	r.expect("p.s.b", "c 9 x")
+	r.expectStatus("s.a is suspended", "record too large")
+	r.expect(topicA, threeRows)
+
+	// The row that cannot be written must not count as gone.
+	r.check(r.snapshot("s.a"))
+	r.expectStatus("some of its rows cannot be written")
+	read := threeRows + ", r 1 x, r 3 x, r 4 x"
+	r.expect(topicA, read)
+
+	r.replace("a", "", map[int]string{1: "x", 3: "x", 4: "x"})
+	r.check(r.snapshot("s.a"))
+	r.expect(topicA, read+", r 1 x, r 3 x, r 4 x, d 2 x, - 2")
+	r.expectStatus()
+}

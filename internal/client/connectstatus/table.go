@@ -1,0 +1,53 @@
+package connectstatus
+
+import "fmt"
+
+// The states of a Table.
+const (
+	TableWaiting   = "waiting"   // for its turn
+	TableReading   = "reading"   // its rows are being written again
+	TableRemoving  = "removing"  // the keys that it has lost are being deleted from its topic
+	TableBlocked   = "blocked"   // its repair cannot start, and is tried again
+	TableFailed    = "failed"    // its repair has ended without success
+	TableSuspended = "suspended" // its changes are not captured
+)
+
+// Table is a captured table whose topic is being repaired, or cannot be.
+type Table struct {
+	Table  string `json:"table"`
+	State  string `json:"state"`
+	Detail string `json:"detail,omitempty"` // why it is blocked, failed or suspended
+	Rows   int64  `json:"rows,omitempty"`   // that were read
+	Total  int64  `json:"total,omitempty"`  // an estimate
+	// Requested is set until the reading that a user has requested has ended.
+	Requested bool `json:"requested,omitempty"`
+}
+
+// Stuck reports whether the table needs an operator.
+func (t Table) Stuck() bool {
+	return t.State == TableBlocked || t.State == TableFailed || t.State == TableSuspended
+}
+
+// String describes the table's state for people.
+func (t Table) String() string {
+	switch {
+	case t.State == TableWaiting:
+		return t.Table + " is waiting to be read again"
+	case t.State == TableReading && t.Total > t.Rows:
+		return fmt.Sprintf("reading %s again: %d of about %d rows", t.Table, t.Rows, t.Total)
+	case t.State == TableReading:
+		return fmt.Sprintf("reading %s again: %d rows", t.Table, t.Rows)
+	case t.State == TableRemoving:
+		return "removing the keys that " + t.Table + " no longer has"
+	case t.State == TableSuspended:
+		return t.Table + " is suspended: " + t.Detail
+	}
+	return "cannot repair the topic of " + t.Table + ": " + t.Detail
+}
+
+// Request is a task's response to a request, such as that for a snapshot.
+type Request struct {
+	ID     string   `json:"id"`
+	Tables []string `json:"tables,omitempty"` // in full, if the request named any
+	Error  string   `json:"error,omitempty"`  // why the task has rejected it
+}

@@ -1,0 +1,144 @@
+package worker
+
+import (
+	"context"
+	"crypto/rand"
+	"net/http"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/worker/spec"
+	"ottla.dev/ottla/internal/worker/store"
+)
+
+// This file sends requests to the task of a connector that captures tables. They go through the config topic, so
+// any worker can take them, and the task responds in its status.
+
+const (
+	// responseTimeout is how long a task may take to respond. It leaves time within requestTimeout to report that.
+	responseTimeout = time.Minute
+	responsePoll    = 25 * time.Millisecond
+	// requestLifetime allows for clocks that differ.
+	requestLifetime = 5 * time.Minute
+	// maxWaitingRequests is less than the responses that a task keeps.
+	maxWaitingRequests = 4
+)
+
+// SnapshotRequest is the body of POST /connectors/NAME/snapshot, which is optional.
+type SnapshotRequest struct {
+	Tables []string `json:"tables"` // none stands for all
+}
+
+func (w *Worker) postSnapshot(r request) (int, any, error) {
+	var body SnapshotRequest
+	if r.ContentLength != 0 {
+		if err := r.decode(&body); err != nil {
+			return 0, nil, err
+		}
+	}
+	response, err := w.sendRequest(r, store.TaskRequest{Kind: store.SnapshotRequest, Tables: body.Tables})
+	return http.StatusAccepted, response, err
+}
+
+func rejectJavaSnapshot(r request) (int, any, error) {
+	return 0, nil, reject(http.StatusBadRequest,
+		"connector %s runs on Kafka Connect, which has no such request; send it an execute-snapshot signal, "+
+			"or move it with `ottla connect move`", r.PathValue("name"))
+}
+
+// sendRequest passes a request to the task of the connector that the path names, and returns its response.
+func (w *Worker) sendRequest(r request, sent store.TaskRequest) (connectstatus.Request, error) {
+	sent.ID = rand.Text()
+	sent.Expires = time.Now().Add(requestLifetime).UnixMilli()
+	others := func(c store.Connector) []store.TaskRequest {
+		return slices.DeleteFunc(waitingRequests(c), func(other store.TaskRequest) bool { return other.ID == sent.ID })
+	}
+	err := w.change(r, func(c store.Connector, b *store.Batch) error {
+		if len(others(c)) >= maxWaitingRequests {
+			return reject(http.StatusConflict, "connector %s has too many waiting requests; try again later", c.Name)
+		}
+		b.PutRequests(c.Name, append(others(c), sent))
+		return w.checkTakesRequests(c)
+	})
+	if err != nil {
+		return connectstatus.Request{}, err
+	}
+
+	response, err := w.awaitResponse(r, sent.ID)
+	// A task must not act on it after its offsets have been reset, or after its sender has seen an error.
+	withdrawal := w.update(context.WithoutCancel(r.Context()), func(_ context.Context, b *store.Batch) error {
+		if c, exists := w.configs.Get(r.PathValue("name")); exists {
+			b.PutRequests(c.Name, others(c))
+		}
+		return nil
+	})
+	if withdrawal != nil {
+		w.log.Warn("cannot remove a request from the config topic",
+			"connector", r.PathValue("name"), "error", withdrawal)
+	}
+	if response.Error != "" {
+		err = reject(http.StatusBadRequest, "%s", response.Error)
+	}
+	return response, err
+}
+
+// waitingRequests returns a copy of a connector's requests, without those that have expired.
+func waitingRequests(c store.Connector) []store.TaskRequest {
+	return slices.DeleteFunc(slices.Clone(c.Requests), func(r store.TaskRequest) bool {
+		return r.Expires < time.Now().UnixMilli()
+	})
+}
+
+// checkTakesRequests fails if waiting for a connector's task would be in vain.
+func (w *Worker) checkTakesRequests(c store.Connector) error {
+	class, err := spec.FindConnector(w.cfg.Plugins.Connectors, c.Config["connector.class"])
+	if err != nil {
+		return reject(http.StatusBadRequest, "%v", err)
+	}
+	if _, captures := class.Config.Lookup(repair.ModeProperty); !captures {
+		return reject(http.StatusBadRequest,
+			"connector %s does not capture the changes of tables, so it cannot read one again", c.Name)
+	}
+	status := w.status(c)
+	switch total := status.Total(); {
+	case c.Target == store.Paused, total.State == store.Paused && w.rehearsal.Load():
+		return reject(http.StatusConflict, "connector %s is paused; resume it first", c.Name)
+	case c.Target == store.Stopped:
+		return reject(http.StatusConflict, "connector %s is stopped; resume it first", c.Name)
+	case total.State == store.Failed:
+		return reject(http.StatusConflict, "connector %s has failed: %s", c.Name, total.Detail)
+	case len(status.Tasks) > 0 && status.Tasks[0].Details.Finished:
+		return reject(http.StatusConflict, "connector %s has finished its snapshot, and follows no changes", c.Name)
+	}
+	return nil
+}
+
+func (w *Worker) awaitResponse(r request, id string) (connectstatus.Request, error) {
+	deadline := time.Now().Add(responseTimeout)
+	for {
+		c, err := w.connector(r)
+		if err != nil {
+			return connectstatus.Request{}, err
+		}
+		state := w.state(c, 0)
+		for _, response := range state.Details.Requests {
+			if response.ID == id {
+				return response, nil
+			}
+		}
+		if err := w.checkTakesRequests(c); err != nil {
+			return connectstatus.Request{}, err
+		}
+		if time.Now().After(deadline) {
+			return connectstatus.Request{}, reject(http.StatusConflict,
+				"timeout waiting for the task of connector %s, which takes requests only while it follows the "+
+					"database's log; it is %s: %s", c.Name, state.State, state.Detail())
+		}
+		if err := retry.Sleep(r.Context(), responsePoll); err != nil {
+			return connectstatus.Request{}, err
+		}
+	}
+}

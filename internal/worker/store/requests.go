@@ -1,0 +1,29 @@
+package store
+
+import "encoding/json"
+
+// keyRequests is the prefix of the keys whose value has the requests that wait for a connector's task.
+const keyRequests = "ottla-requests-"
+
+// SnapshotRequest is the kind of a request to read tables again.
+const SnapshotRequest = "snapshot"
+
+// TaskRequest is a request to the task of a connector that captures tables. It is in the config topic until the
+// task's status has a response with its ID, or its sender has given up.
+type TaskRequest struct {
+	ID      string          `json:"id"`
+	Kind    string          `json:"kind"`
+	Tables  []string        `json:"tables,omitempty"`
+	Options json.RawMessage `json:"options,omitempty"`
+	// Expires, in milliseconds since the epoch, ends a request whose sender has crashed.
+	Expires int64 `json:"expires"`
+}
+
+// PutRequests replaces the requests that wait for a connector's task.
+func (b *Batch) PutRequests(name string, requests []TaskRequest) {
+	if len(requests) == 0 {
+		b.add(keyRequests+name, nil)
+		return
+	}
+	b.add(keyRequests+name, map[string]any{"requests": requests})
+}

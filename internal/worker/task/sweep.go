@@ -1,0 +1,339 @@
+package task
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/tempstore"
+)
+
+// This file finds the keys of a topic that have no record after a mark. See package repair.
+
+const (
+	// markTimeout limits the attempts to list a topic's offsets.
+	markTimeout = 30 * time.Second
+	// spillInterval is how often a sweep moves the keys that the source has written from memory to disk.
+	spillInterval = 100 * time.Millisecond
+)
+
+// A sweep runs on a goroutine of its own, while the source goes on.
+//
+// It reads the topic twice. The first time it notes the keys, on disk. The second time it takes only the last
+// records of those that are gone, from which it makes their deletes. The source's later records are not read
+// back: emit passes their keys to touch, and a delete is produced under the same lock.
+type sweep struct {
+	repair.Sweep
+	source *source
+
+	// These are guarded by source.mu.
+	touched    map[string]struct{}
+	touchedKey []byte // the first
+
+	ends     repair.Mark // where the scan ends
+	pipeline *pipeline   // for its converters, because those of the source are busy
+	topic    *fetch.Topic
+	spilled  time.Time
+	fresh    *tempstore.Map // the keys that have a record after the mark
+	last     *tempstore.Map // by partition and key, the offset of the last record before the mark, if it has a value
+	gone     *tempstore.Map // those of these partitions and offsets whose keys are not fresh
+
+	partitions []partitionScan
+	currentKey []byte // of a row after the mark
+	result     repair.Swept
+}
+
+// partitionScan is what a sweep has found in one partition.
+type partitionScan struct {
+	truncated int64 // the offset of the table's last truncate event, or 0
+	keyless   int64 // how many rows without a key are between that and the mark
+	gone      fetch.Range
+}
+
+func (s *source) Mark(ctx context.Context, topic string) (mark repair.Mark, err error) {
+	s.mu.Lock()
+	err = s.producer.Flush(ctx)
+	s.mu.Unlock()
+	if err != nil {
+		return mark, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, markTimeout)
+	defer cancel()
+	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: time.Second}
+	for {
+		mark, err = listEnds(ctx, fetch.Via(s.producer), topic)
+		if err == nil || !fetch.Retriable(err) || backoff.Wait(ctx) != nil {
+			return mark, err
+		}
+	}
+}
+
+func listEnds(ctx context.Context, cluster fetch.Cluster, name string) (repair.Mark, error) {
+	mark := repair.Mark{Topic: name}
+	topic := fetch.NewTopic(cluster, name)
+	if err := topic.Refresh(ctx); errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return mark, nil
+	} else if err != nil {
+		return mark, err
+	}
+	metadata := topic.Metadata()
+	mark.TopicID = hex.EncodeToString(metadata.ID[:])
+	for partition, leader := range metadata.Leaders {
+		query := fetch.OffsetQuery{Topic: name, Partition: int32(partition), Isolation: fetch.ReadUncommitted}
+		query.Timestamp = fetch.Earliest
+		start, startErr := cluster.ListOffset(ctx, leader, query)
+		query.Timestamp = fetch.Latest
+		end, endErr := cluster.ListOffset(ctx, leader, query)
+		if err := cmp.Or(startErr, endErr); err != nil {
+			return mark, err
+		}
+		mark.Ends = append(mark.Ends, end)
+		mark.Expired = mark.Expired || start > 0
+	}
+	return mark, nil
+}
+
+func (s *source) Sweep(ctx context.Context, plan repair.Sweep) <-chan repair.Swept {
+	read := make(chan struct{})
+	close(read)
+	return s.startSweep(ctx, plan, read)
+}
+
+// startSweep runs on the source's goroutine. The sweep starts to scan once read is closed.
+func (s *source) startSweep(ctx context.Context, plan repair.Sweep, read <-chan struct{}) <-chan repair.Swept {
+	w := &sweep{Sweep: plan, source: s, touched: map[string]struct{}{}}
+	s.mu.Lock()
+	s.sweeps = append(s.sweeps, w)
+	s.mu.Unlock()
+
+	// The commit follows the listing, so that no transaction of this task is open before the ends.
+	var err error
+	if w.ends, err = s.Mark(ctx, plan.Mark.Topic); err == nil {
+		err = s.Commit(ctx)
+	}
+	result := make(chan repair.Swept, 1)
+	s.background.Go(func() {
+		if err == nil {
+			err = Protect(func() error { return w.run(ctx, read) })
+		}
+		s.mu.Lock()
+		s.sweeps = slices.DeleteFunc(s.sweeps, func(other *sweep) bool { return other == w })
+		s.mu.Unlock()
+		result <- w.outcome(err)
+	})
+	return result
+}
+
+var errUnacknowledged = errors.New("with acks other than all, the topic may not show the rows that were just written")
+
+func (w *sweep) outcome(err error) repair.Swept {
+	switch {
+	case errors.Is(err, fetch.ErrTopicDeleted):
+		w.result.Outdated = true
+	case errclass.Forbidden(err):
+		w.result.Err = fmt.Errorf("the connector needs the permission Read on topic %s: %w", w.Mark.Topic, err)
+		w.result.Permanent = true
+	default:
+		w.result.Err = err
+		w.result.Permanent = errors.Is(err, errUnacknowledged)
+	}
+	return w.result
+}
+
+// touch notes a record that the source writes. The caller holds source.mu.
+func (w *sweep) touch(r *kgo.Record) {
+	if r.Key == nil || r.Topic != w.Mark.Topic {
+		return
+	}
+	w.touched[string(r.Key)] = struct{}{}
+	if w.touchedKey == nil {
+		w.touchedKey = slices.Clone(r.Key)
+	}
+}
+
+// spill moves the touched keys to fresh, if that is due.
+func (w *sweep) spill() error {
+	if time.Since(w.spilled) < spillInterval {
+		return nil
+	}
+	w.spilled = time.Now()
+	w.source.mu.Lock()
+	touched := w.touched
+	w.touched = map[string]struct{}{}
+	w.source.mu.Unlock()
+	for key := range touched {
+		if err := w.fresh.Set([]byte(key), nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *sweep) run(ctx context.Context, read <-chan struct{}) (err error) {
+	s := w.source
+	acks := s.Producer.Config.String("acks")
+	switch {
+	case len(w.Mark.Ends) == 0:
+		return nil // the topic had no records
+	case !w.continues():
+		return fetch.ErrTopicDeleted
+	case s.TransactionalID == "" && (acks == "0" || acks == "1"):
+		return errUnacknowledged
+	}
+	if w.pipeline, err = newPipeline(s.Config); err != nil {
+		return err
+	}
+	// The producer's options, because only they are sure to name the topic's cluster.
+	client, err := s.Producer.Open(kgo.WithContext(ctx), kgo.BrokerMaxReadBytes(maxResponseBytes))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	w.topic = fetch.NewTopic(fetch.Via(client), w.Mark.Topic)
+	store, err := tempstore.Open(os.TempDir(), "repair")
+	if err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(err, store.Close()) }()
+	w.fresh = store.NewMap()
+	w.last = store.NewMap()
+	w.gone = store.NewMap()
+	w.partitions = make([]partitionScan, len(w.ends.Ends))
+	if err := w.await(ctx, read); err != nil {
+		return err
+	}
+	return w.removeGone(ctx)
+}
+
+// continues reports whether the topic is still the one of the mark.
+func (w *sweep) continues() bool {
+	if w.ends.TopicID != w.Mark.TopicID || len(w.ends.Ends) < len(w.Mark.Ends) {
+		return false
+	}
+	for partition, end := range w.Mark.Ends {
+		if w.ends.Ends[partition] < end {
+			return false
+		}
+	}
+	return true
+}
+
+func (w *sweep) await(ctx context.Context, read <-chan struct{}) error {
+	for {
+		select {
+		case <-read:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(spillInterval):
+			if err := w.spill(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (w *sweep) removeGone(ctx context.Context) error {
+	for partition, end := range w.ends.Ends {
+		whole := fetch.Range{From: fetch.At(fetch.Earliest), To: end}
+		if err := w.scan(ctx, partition, whole, w.note); err != nil {
+			return err
+		}
+	}
+	err := w.last.Scan(nil, func(place, offset []byte) error { return w.selectGone(ctx, place, offset) })
+	if err != nil {
+		return err
+	}
+	for partition, found := range w.partitions {
+		w.result.Unremovable += found.keyless
+		if err := w.scan(ctx, partition, found.gone, w.removeIfGone); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *sweep) scan(
+	ctx context.Context, partition int, bounds fetch.Range, each func(context.Context, *kgo.Record) error,
+) error {
+	if bounds.To == 0 {
+		return nil
+	}
+	return fetch.ReadRange(ctx, w.topic, int32(partition), bounds, fetch.Config{}, func(r *kgo.Record) error {
+		return cmp.Or(w.spill(), each(ctx, r))
+	})
+}
+
+// note takes a record of the first scan.
+func (w *sweep) note(ctx context.Context, r *kgo.Record) error {
+	isFresh := int(r.Partition) >= len(w.Mark.Ends) || r.Offset >= w.Mark.Ends[r.Partition]
+	switch {
+	case r.Key == nil:
+		return w.noteKeyless(ctx, r, isFresh)
+	case !isFresh && r.Value == nil:
+		return w.last.Delete(inPartition(r.Partition, r.Key))
+	case !isFresh:
+		return w.last.Set(inPartition(r.Partition, r.Key), encodeOffset(r.Offset))
+	case w.currentKey == nil && r.Value != nil:
+		row, err := w.judge(ctx, r)
+		if err != nil {
+			return err
+		}
+		if row.verdict == repair.Upsert {
+			w.currentKey = slices.Clone(r.Key)
+		}
+	}
+	return w.fresh.Set(r.Key, nil)
+}
+
+func (w *sweep) noteKeyless(ctx context.Context, r *kgo.Record, isFresh bool) error {
+	if r.Value == nil {
+		return nil
+	}
+	found := &w.partitions[r.Partition]
+	row, err := w.judge(ctx, r)
+	switch {
+	case row.verdict == repair.Truncation:
+		*found = partitionScan{truncated: r.Offset}
+	case row.verdict == repair.Upsert && !isFresh:
+		found.keyless++
+	}
+	return err
+}
+
+// selectGone takes an entry of last.
+func (w *sweep) selectGone(ctx context.Context, place, offset []byte) error {
+	partition := int32(binary.BigEndian.Uint32(place))
+	_, isFresh, err := w.fresh.Get(place[partitionBytes:])
+	if err = cmp.Or(err, ctx.Err(), w.spill()); err != nil || isFresh {
+		return err
+	}
+	at := int64(binary.BigEndian.Uint64(offset))
+	bounds := &w.partitions[partition].gone
+	if bounds.To == 0 || at < bounds.From.Offset {
+		bounds.From = fetch.At(at)
+	}
+	bounds.To = max(bounds.To, at+1)
+	return w.gone.Set(inPartition(partition, offset), nil)
+}
+
+const partitionBytes = 4
+
+func inPartition(partition int32, rest []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(make([]byte, 0, partitionBytes+len(rest)), uint32(partition)), rest...)
+}
+
+func encodeOffset(offset int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(offset)) }

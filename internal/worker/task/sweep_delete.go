@@ -1,0 +1,181 @@
+package task
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/data/change"
+)
+
+// This file makes the deletes of a sweep from the last records of the keys.
+
+// judged is a decoded value. It is nil if the converter cannot read the record.
+type judged struct {
+	schema  *connect.Schema
+	value   any
+	verdict repair.Verdict
+}
+
+func (w *sweep) judge(ctx context.Context, r *kgo.Record) (row judged, err error) {
+	row.schema, row.value, err = w.pipeline.value.Decode(ctx, connect.Target{Topic: r.Topic}, r.Value)
+	if err != nil {
+		if isRetriable(err) || ctx.Err() != nil {
+			return judged{}, err
+		}
+		row = judged{} // an earlier converter may have written it
+	}
+	row.verdict = w.Judge(row.value, func(name string) []byte {
+		if i := slices.IndexFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == name }); i >= 0 {
+			return r.Headers[i].Value
+		}
+		return nil
+	})
+	return row, nil
+}
+
+// removeIfGone takes a record of the second scan.
+func (w *sweep) removeIfGone(ctx context.Context, r *kgo.Record) error {
+	if _, isGone, err := w.gone.Get(inPartition(r.Partition, encodeOffset(r.Offset))); err != nil || !isGone {
+		return err
+	}
+	// The source may have written the key since it was selected.
+	if _, isFresh, err := w.fresh.Get(r.Key); err != nil || isFresh {
+		return err
+	}
+	row, err := w.judge(ctx, r)
+	if row.verdict == repair.Unknown {
+		w.result.Unknown++
+	}
+	if err != nil || row.verdict != repair.Upsert {
+		return err
+	}
+	reshaped, err := w.isReshaped(ctx, r.Key)
+	switch {
+	case err != nil:
+		return err
+	case !reshaped:
+	case r.Offset < w.partitions[r.Partition].truncated:
+		return nil
+	case len(w.partitions) > 1:
+		w.result.Unremovable++
+		return nil
+	case !w.Reshaped:
+		w.result.Reshaped++
+		return nil
+	}
+	deletes, err := w.deletesOf(ctx, r, row)
+	if err != nil {
+		return err
+	}
+	return w.produce(ctx, deletes)
+}
+
+// isReshaped reports whether a key has another form than those of the table's current rows.
+func (w *sweep) isReshaped(ctx context.Context, key []byte) (bool, error) {
+	if w.currentKey == nil {
+		w.source.mu.Lock()
+		w.currentKey = w.touchedKey
+		w.source.mu.Unlock()
+	}
+	if w.currentKey == nil {
+		return false, nil // the table is empty
+	}
+	target := connect.Target{Role: connect.RoleKey, Topic: w.Mark.Topic}
+	currentSchema, current, currentErr := w.pipeline.key.Decode(ctx, target, w.currentKey)
+	schema, value, err := w.pipeline.key.Decode(ctx, target, key)
+	if err = cmp.Or(currentErr, err); isRetriable(err) {
+		return false, err
+	}
+	return err != nil || !reflect.DeepEqual(schema, currentSchema) || schema == nil && !sameShape(value, current), nil
+}
+
+// sameShape reports whether two values without schemas have the same names and types.
+func sameShape(a, b any) bool {
+	first, isMap := a.(connect.Map)
+	second, _ := b.(connect.Map)
+	if !isMap {
+		return reflect.TypeOf(a) == reflect.TypeOf(b)
+	}
+	return slices.EqualFunc(first, second, func(x, y connect.Entry) bool {
+		return x.Key == y.Key && sameShape(x.Value, y.Value)
+	})
+}
+
+// deletesOf returns the records that the source would have written for the delete of a row, as far as they can be
+// made from its last one.
+func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row judged) (deletes []*outgoing, _ error) {
+	add := func(value []byte) {
+		o := w.source.newOutgoing()
+		o.Topic = last.Topic
+		o.Partition = last.Partition
+		o.Key = slices.Clone(last.Key)
+		o.Value = value
+		o.Headers = headersOfDelete(last.Headers)
+		deletes = append(deletes, o)
+	}
+	if w.Route.Event && w.Delete(row.value) {
+		value, err := w.pipeline.value.Encode(ctx, connect.Target{Topic: last.Topic}, row.schema, row.value)
+		if err != nil {
+			return nil, fmt.Errorf("cannot make a delete event of the record at offset %d of %s-%d: %w",
+				last.Offset, last.Topic, last.Partition, err)
+		}
+		add(slices.Clone(value))
+	}
+	if w.Route.Tombstone || deletes == nil {
+		add(nil)
+	}
+	return deletes, nil
+}
+
+func headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
+	for _, h := range ofRow {
+		value := slices.Clone(h.Value)
+		switch h.Key {
+		case change.OldKeyHeader, change.OldValuesHeader, change.CompleteHeader, change.RepairHeader:
+			continue
+		case "__op", "__debezium-operation": // of ExtractNewRecordState; the code ends the text, or precedes a quote
+			if i := bytes.LastIndexAny(value, "cru"); i >= 0 {
+				value[i] = 'd'
+			}
+		}
+		headers = append(headers, kgo.RecordHeader{Key: h.Key, Value: value})
+	}
+	return headers
+}
+
+// produce writes the deletes of one key, unless the source has just written that key.
+func (w *sweep) produce(ctx context.Context, deletes []*outgoing) error {
+	s := w.source
+	s.buffer.wait(ctx, s.graceCtx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// The source cancels ctx before it writes anything that makes the sweep wrong.
+	if err := cmp.Or(ctx.Err(), s.usable()); err != nil {
+		return err
+	}
+	if _, isFresh := w.touched[string(deletes[0].Key)]; isFresh {
+		return nil
+	}
+	for _, o := range deletes {
+		failure, err := s.admit(ctx, &o.Record)
+		if failure != nil {
+			return failure.Err
+		}
+		if err != nil {
+			return err
+		}
+		if err := s.produce(o, nil); err != nil {
+			return err
+		}
+	}
+	w.result.Deleted++
+	return nil
+}
