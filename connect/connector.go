@@ -33,6 +33,10 @@ type Connector struct {
 	// not change the other system.
 	Validate func(ctx context.Context, env Env) []Problem
 
+	// Describe, if set, lists the tables that a source of change events would capture. It is called
+	// only for a valid configuration, and must not change the other system.
+	Describe func(ctx context.Context, env Env) ([]CapturedTable, error)
+
 	// Tasks, if set, divides the work. It returns at most maxTasks maps, one per task, with the
 	// properties that the task gets in addition to the connector's. They are stored in the config
 	// topic, so they must not contain secrets. By default a source has one task and a sink has

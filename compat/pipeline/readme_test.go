@@ -113,7 +113,8 @@ func TestSmokeReadme(t *testing.T) {
 		"Import and export": func(string) {
 			awaitEvents(t, file, "r 1 tea", "r 2 Käse")
 			text, _ := os.ReadFile(file)
-			expect(string(text), `"price":"12.50","paid":null`)
+			expect(string(text), `"paid":null`)
+			expect(r.run("ottla sql 'SELECT price FROM orders WHERE id = 1'"), "12.50\n")
 			testbed.Consume(t, r.at.Broker, "shop.public.customers", 1)
 		},
 		"Process": func(string) {
@@ -133,7 +134,7 @@ func TestSmokeReadme(t *testing.T) {
 		"Back up and restore": func(string) {
 			awaitSpent(" Anne | 12.70")
 
-			// Everything goes on, although no command has used a service since the restore.
+			// Everything goes on, although no command has used SQL or the catalog since the restore.
 			pg.Exec("shop", "INSERT INTO orders VALUES (4, 'salt', 1, NULL, 7)")
 			awaitSpent(" Anne | 13.70")
 			r.await("cat "+file, `"item":"salt"`)
@@ -246,11 +247,14 @@ func awaitEvents(t *testing.T, file string, want ...string) {
 		}
 		var got []string
 		for line := range strings.Lines(string(text)) {
-			var event *struct {
-				Op            string
-				Before, After *row
+			var record struct {
+				Payload *struct {
+					Op            string
+					Before, After *row
+				}
 			}
-			switch err := json.Unmarshal([]byte(line), &event); {
+			err := json.Unmarshal([]byte(line), &record)
+			switch event := record.Payload; {
 			case err != nil:
 				return err
 			case event == nil:

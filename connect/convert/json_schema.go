@@ -20,6 +20,11 @@ func jsonTypeName(t connect.Type) string {
 	}[t-connect.TypeInt8]
 }
 
+// AppendJSONSchema appends a schema as JsonConverter writes it in the member "schema".
+func AppendJSONSchema(dst []byte, s *connect.Schema) ([]byte, error) {
+	return new(JSONEncoder).appendSchema(dst, s, 0)
+}
+
 // appendSchema appends the member "schema" of an envelope.
 func (e *JSONEncoder) appendSchema(dst []byte, s *connect.Schema, depth int) (_ []byte, err error) {
 	switch {

@@ -34,6 +34,7 @@ func Plugins() connect.Plugins {
 			Config:         capture.Properties(),
 			Source:         capture.Run,
 			Validate:       capture.Validate,
+			Describe:       capture.Describe,
 			CheckOffset:    capture.CheckOffset,
 			PluginDefaults: cdc.PluginDefaults(),
 		},

@@ -42,6 +42,7 @@ func newConnector(class, title, manual string, def connect.ConfigDef) connect.Co
 		Config:   def,
 		Source:   run,
 		Validate: validate,
+		Describe: describeCaptured,
 		// With these, a restart reads rows again, or the stream repeats changes that the snapshot saw.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == "" &&

@@ -35,6 +35,7 @@ func Plugins() connect.Plugins {
 		Config:   properties(),
 		Source:   run,
 		Validate: validate,
+		Describe: describeCaptured,
 		// With these, a restart reads rows again.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == ""

@@ -7,11 +7,13 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/term"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
@@ -225,6 +227,33 @@ func (h Host) Confirm(ctx context.Context) error {
 		return nil
 	}
 	return confirm(ctx, h.In, h.Err)
+}
+
+// ReadPassword asks a user at a terminal for a password, without showing it. It returns "" to a script.
+func (h Host) ReadPassword(ctx context.Context, prompt string) (string, error) {
+	in, isFile := h.In.(*os.File)
+	if !isFile || !h.interactive() {
+		return "", nil
+	}
+	state, err := term.GetState(int(in.Fd()))
+	if err != nil {
+		return "", err
+	}
+	fmt.Fprint(h.Err, prompt)
+	defer fmt.Fprintln(h.Err)
+	var password []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		password, err = term.ReadPassword(int(in.Fd()))
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return string(password), err
+	case <-ctx.Done(): // the read cannot be canceled, and has switched the echo off
+		return "", errors.Join(ctx.Err(), term.Restore(int(in.Fd()), state))
+	}
 }
 
 // PrintDryRun reports that a command only previewed its changes.

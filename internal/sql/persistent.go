@@ -95,6 +95,13 @@ func (q *Query) Inputs() (topics []string) {
 	return slices.Compact(topics)
 }
 
+// WholeInputs returns the topics that must have all rows of their tables, in order.
+func (q *Query) WholeInputs() []string {
+	return slices.DeleteFunc(q.Inputs(), func(topic string) bool {
+		return !slices.ContainsFunc(q.scans, func(s *scan) bool { return s.topic == topic && s.whole })
+	})
+}
+
 // TimedInputs returns the topics whose rows can be late, in order.
 func (q *Query) TimedInputs() []string {
 	return slices.DeleteFunc(q.Inputs(), func(topic string) bool {

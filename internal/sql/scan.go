@@ -29,6 +29,7 @@ type scan struct {
 	// nestedKinds means that the query reads and writes the kinds of the values in objects and in *.
 	nestedKinds bool
 	table       *rowFormat // of a declared table with a key; otherwise nil
+	whole       bool       // see Request.Whole
 	showsText   bool       // see Options.ShowText
 	keyed       *keyed     // nil unless an index can find the rows
 	reader      Reader
@@ -163,7 +164,7 @@ func (s *scan) request(q *Query) Request {
 		Since:       s.since,
 		Follow:      q.options.Follow,
 		Lookup:      s.lookup(q),
-		Whole:       s.table != nil && s.table.Debezium,
+		Whole:       s.whole,
 		Latest:      s.upserts && s.lastOffset == math.MaxInt64,
 	}
 }

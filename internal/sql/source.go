@@ -23,7 +23,7 @@ type Request struct {
 	Since                   int64 // the lowest timestamp; negative for no bound
 	Follow                  bool  // continue after the history
 	Tail                    int64 // if positive, only so many offsets at the end of each partition's history
-	Whole                   bool  // the result depends on all records that the topic has had
+	Whole                   bool  // the result needs all rows of the table whose change events the topic has
 	// Latest means that the result needs the last record of each key. The history then grows while
 	// it is read, if compaction may have replaced its records with newer ones.
 	Latest bool

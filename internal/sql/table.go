@@ -29,6 +29,8 @@ type Table struct {
 	InferredKey     bool `json:"inferred_key,omitempty"`
 	// Placeholder is the connector's unavailable.value.placeholder, if that is not the default.
 	Placeholder string `json:"placeholder,omitempty"`
+	// Partial means that the table may lack the rows whose records have been deleted from the topic.
+	Partial bool `json:"partial,omitempty"`
 
 	// Unsupported is the part of the stored definition that this release does not know, or "".
 	Unsupported string `json:"-"`
@@ -41,6 +43,12 @@ type Table struct {
 
 // FormatDebezium is the format of a table whose topic a change data capture connector writes.
 const FormatDebezium = "debezium"
+
+// AcceptPartial is how a user sets Table.Partial.
+const AcceptPartial = "create the SQL table again with the option partial = 'true'"
+
+// DocumentColumn is the column of a table of MongoDB's change events that has the whole document.
+const DocumentColumn = "document"
 
 // TableColumn is a column of a Table.
 type TableColumn struct {

@@ -30,6 +30,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	r := relation{name: name.Text, scan: s}
 	if !t.Keyed && len(t.PrimaryKey) > 0 {
 		s.table = t.rowFormat()
+		s.whole = t.Format == FormatDebezium && !t.Partial
 	}
 
 	var keys []*expr

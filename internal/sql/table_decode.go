@@ -179,7 +179,13 @@ func (t *tableDecoder) readEvent(r *kgo.Record, fields *decode.ChangeFields) (en
 	e.Version.Source = sourcePosition(&event.Source)
 	before := fields.Before.Value
 	after := fields.After.Value
-	if fields.Code.Op() == change.Upsert && after.Kind != value.Object { // a document is no row either
+	if event.Source.HasDocuments() && t.keepsDocuments() {
+		if event.Op == change.Patch { // the document was deleted before the connector looked it up
+			return e, errNoChange
+		}
+		after = documentRow(after)
+	}
+	if fields.Code.Op() == change.Upsert && after.Kind != value.Object { // a document as text is no row either
 		err = errors.New("the change event has no row in after")
 	}
 	if err != nil {

@@ -40,6 +40,22 @@ func eventKind(op change.Op, r *kgo.Record) engine.EventKind {
 	return engine.Upsert
 }
 
+// keepsDocuments reports whether the table's columns are the key of MongoDB's events, and DocumentColumn.
+func (f *rowFormat) keepsDocuments() bool {
+	return len(f.Columns) == 2 && f.Columns[0].Name == "id" && f.Columns[1].Name == DocumentColumn
+}
+
+// documentRow returns a row whose DocumentColumn is a document. Without a schema, an event has that as JSON text.
+func documentRow(document value.Value) value.Value {
+	if document.Kind == value.Text {
+		document, _ = value.ParseJSON(document.S)
+	}
+	if document.Kind != value.Object {
+		return value.Value{}
+	}
+	return value.Value{Kind: value.Object, S: `{"` + DocumentColumn + `":` + document.S + "}"}
+}
+
 func hasHeader(r *kgo.Record, name string) bool {
 	return slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == name })
 }

@@ -156,6 +156,8 @@ type Validation struct {
 	Groups     []string            `json:"groups"`
 	Configs    []ValidatedProperty `json:"configs"`
 	Runtime    string              `json:"runtime,omitempty"`
+	// Tables is sent only for ?tables=true, and for a valid config of change capture.
+	Tables []CapturedTable `json:"tables,omitzero"`
 }
 
 // ValidatedProperty is the result of validating one property.
@@ -193,7 +195,12 @@ func (w *Worker) validateConfig(r request) (int, any, error) {
 			config["connector.class"], r.PathValue("class"))
 	}
 	w.validate(r.Context(), p)
+	var tables []CapturedTable
+	if r.flag("tables", false) {
+		tables = w.describeTables(r.Context(), p)
+	}
 	v := validation(p, config)
+	v.Tables = tables
 	v.Runtime = w.ownRuntime()
 	return http.StatusOK, v, nil
 }

@@ -15,6 +15,9 @@ import (
 // leftOutPrefix begins the text that a backup puts in the place of a secret; see docs/formats/backup.md.
 const leftOutPrefix = "left-out-of-backup-"
 
+// LacksSecrets reports whether a connector's config comes from a backup that has left out a secret.
+func LacksSecrets(config map[string]string) bool { return checkLeftOutSecrets(config) != nil }
+
 // checkLeftOutSecrets reports each property whose secret a restore did not bring back. The connector would take the
 // failed login for a fault of the other system, and its retries could lock the account.
 func checkLeftOutSecrets(raw map[string]string) (problems []connect.Problem) {

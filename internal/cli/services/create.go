@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/worker"
 )
 
 func newCreate(h cli.Host) *cobra.Command {
@@ -64,13 +66,44 @@ func (c *rest) create(ctx context.Context, h cli.Host, file connectorFile, repla
 	return err
 }
 
+// createAfresh creates a connector without the offsets that a deleted one of the same name has left.
+func (c *rest) createAfresh(ctx context.Context, name string, config map[string]string) error {
+	creation := map[string]any{"name": name, "config": config, "initial_state": "STOPPED"}
+	if _, err := c.do(ctx, http.MethodPost, "/connectors", creation, nil); err != nil {
+		return err
+	}
+	// An interruption must not leave the connector stopped.
+	ctx = context.WithoutCancel(ctx)
+	var stored struct{ Offsets []json.RawMessage }
+	_, err := c.do(ctx, http.MethodGet, connectorPath(name, "/offsets"), nil, &stored)
+	if err == nil && len(stored.Offsets) > 0 {
+		_, err = c.do(ctx, http.MethodDelete, connectorPath(name, "/offsets"), nil, nil)
+	}
+	if err == nil {
+		_, err = c.do(ctx, http.MethodPut, connectorPath(name, "/resume"), nil, nil)
+	}
+	if err != nil {
+		_, undone := c.do(ctx, http.MethodDelete, connectorPath(name, ""), nil, nil)
+		return errors.Join(err, undone)
+	}
+	return nil
+}
+
 type problemRow struct {
 	Level    string `json:"level"` // "error" or "warning"
 	Property string `json:"property"`
 	Message  string `json:"message"`
 }
 
-func (c *rest) validate(ctx context.Context, file connectorFile) (problems []problemRow, err error) {
+func (c *rest) validate(ctx context.Context, file connectorFile) ([]problemRow, error) {
+	problems, _, err := c.validateWith(ctx, file, "")
+	return problems, err
+}
+
+// validateWith takes the query of the request's URL, and also returns the tables if that asks for them.
+func (c *rest) validateWith(
+	ctx context.Context, file connectorFile, query string,
+) (problems []problemRow, tables []worker.CapturedTable, err error) {
 	var result struct {
 		Configs []struct {
 			Value struct {
@@ -78,11 +111,12 @@ func (c *rest) validate(ctx context.Context, file connectorFile) (problems []pro
 				Errors, Warnings []string
 			}
 		}
+		Tables []worker.CapturedTable
 	}
-	path := "/connector-plugins/" + url.PathEscape(file.Config["connector.class"]) + "/config/validate"
+	path := "/connector-plugins/" + url.PathEscape(file.Config["connector.class"]) + "/config/validate" + query
 	r, err := c.do(ctx, http.MethodPut, path, file.Config, &result)
 	if r.status == http.StatusBadRequest && err != nil && strings.Contains(err.Error(), "class") { // unknown or ambiguous
-		return []problemRow{{"error", "connector.class", err.Error()}}, nil
+		return []problemRow{{"error", "connector.class", err.Error()}}, nil, nil
 	}
 	for _, p := range result.Configs {
 		for _, message := range p.Value.Errors {
@@ -92,7 +126,7 @@ func (c *rest) validate(ctx context.Context, file connectorFile) (problems []pro
 			problems = append(problems, problemRow{"warning", p.Value.Name, message})
 		}
 	}
-	return problems, err
+	return problems, result.Tables, err
 }
 
 const validateLong = `Has a worker check a connector's config without creating the connector, and prints each error and

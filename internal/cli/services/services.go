@@ -25,10 +25,11 @@ configs, worker properties and the REST interface are those of Kafka Connect.
   ottla serve                              run a node, which has a worker
   ottla connect worker                     or run only a worker, for any cluster
   ottla connect create orders.json         in another terminal
+  ottla connect capture URL orders         or follow the changes of a database's table
   ottla connect status
 
 The commands other than run and worker are clients of a worker's REST interface. Except for
-move, they also work with Kafka Connect.`
+capture, move and snapshot, they also work with Kafka Connect.`
 
 func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors := cli.Group(&cobra.Command{Use: "connect", Short: "Run and manage connectors", Long: connectLong})
@@ -36,6 +37,7 @@ func (s services) Commands(h cli.Host) []*cobra.Command {
 		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
 		newOffsets(h), newMove(h), newSnapshot(h),
 	)
+	connectors.AddCommand(newCapture(h))
 	connectors.AddCommand(newActions(h)...)
 	connectors.AddCommand(s.newMirror(h))
 	registry := cli.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/worker/spec"
 )
 
 const tableLong = `Keeps an Apache Iceberg table equal to a topic. It creates a sink connector that starts at the
@@ -33,7 +34,8 @@ taken from the first and last records.
 It needs a Connect worker and an Iceberg catalog, which a node offers unless it has a properties
 file; for another catalog, add --set iceberg.catalog.uri=URL. Running it again waits for the same
 connector, and changes only what the flags name.
-The exit code is 1 if the connector fails or the table lacks records.`
+The exit code is 1 if the connector fails or the table lacks records, or if change events no
+longer have all rows of their table.`
 
 // The properties of the Iceberg sink that the command sets.
 const (
@@ -64,7 +66,7 @@ type tableCommand struct {
 	workerURL, registryURL           string
 	interval                         time.Duration
 	set                              []string
-	noWait                           bool
+	noWait, partial                  bool
 
 	topic     string
 	connector string
@@ -95,6 +97,7 @@ func (services) TopicTable(h cli.Host, connection *cli.Connection) *cobra.Comman
 	flags.DurationVar(&c.interval, "commit-interval", defaultCommitInterval, "`time` between commits to the table")
 	flags.StringArrayVar(&c.set, "set", nil, "set a property of the connector, as `key=value` (may be repeated)")
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
+	flags.BoolVar(&c.partial, "partial", false, "accept change events whose oldest records have been deleted")
 	flags.StringVar(&c.workerURL, "connect-url", "",
 		"`URL` of a Connect worker (default http://127.0.0.1:8083; environment: "+urlEnv+")")
 	flags.StringVar(&c.registryURL, "registry", "",
@@ -133,6 +136,9 @@ func (c *tableCommand) parseFlags(hasInterval bool) (map[string]string, error) {
 	}
 	if c.partitionBy != "" {
 		chosen[partitionByProperty] = c.partitionBy
+	}
+	if c.partial {
+		chosen[spec.PartialProperty] = "true"
 	}
 	if hasInterval {
 		chosen[intervalProperty] = strconv.FormatInt(c.interval.Milliseconds(), 10)
@@ -187,12 +193,22 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 
 func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen map[string]string) error {
 	c.config = chosen
-	if _, err := c.report(ctx); err != nil { // names the settings if there is no catalog
+	report, err := c.report(ctx)
+	if err != nil { // it names the settings if there is no catalog
 		return err
 	}
 	plan, err := source.plan(ctx, c.format, chosen)
+	// The sink checks a table that has rows, and one that this command cannot see.
+	_, exists := c.tableIn(report)
+	if err == nil && plan.upsert && c.usesOwnCatalog() && !exists && !isTrue(chosen[spec.PartialProperty]) {
+		err = source.checkWhole(ctx, plan.events)
+	}
 	if err != nil {
 		return c.connection.Explain(err)
+	}
+	if plan.doubtful {
+		c.h.Warn("each record becomes a row, although its key has some of its fields, as in an unwrapped change " +
+			"event. If a record replaces the earlier one of its key, use --mode upsert, with a new --table")
 	}
 	if plan.setsRegistry(chosen) { // the sample of an empty topic has not used it
 		if _, err := registryClient(source.registry).checkDefault(ctx); errors.Is(err, cli.ErrDefaultAddress) {
@@ -210,33 +226,11 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 	}
 	maps.Copy(c.config, plan.properties())
 	maps.Copy(c.config, chosen)
-	if err := c.start(ctx); err != nil {
+	// Old offsets would make it skip records that a new table lacks, whereas a table that remains knows which it has.
+	if err := c.worker.createAfresh(ctx, c.connector, c.config); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.h.Out, "created connector %s: %s\n", output.Escape(c.connector), output.Escape(plan.String()))
-	return nil
-}
-
-// start creates the connector without the offsets that a deleted one of the same name has left. Those would make it
-// skip records that a new table lacks, whereas a table that remains knows which records it has.
-func (c *tableCommand) start(ctx context.Context) error {
-	creation := map[string]any{"name": c.connector, "config": c.config, "initial_state": "STOPPED"}
-	if _, err := c.worker.do(ctx, http.MethodPost, "/connectors", creation, nil); err != nil {
-		return err
-	}
-	// An interruption must not leave the connector stopped.
-	ctx = context.WithoutCancel(ctx)
-	offsets, err := c.offsets(ctx)
-	if err == nil && len(offsets) > 0 {
-		_, err = c.worker.do(ctx, http.MethodDelete, connectorPath(c.connector, "/offsets"), nil, nil)
-	}
-	if err == nil {
-		_, err = c.worker.do(ctx, http.MethodPut, connectorPath(c.connector, "/resume"), nil, nil)
-	}
-	if err != nil {
-		_, undone := c.worker.do(ctx, http.MethodDelete, connectorPath(c.connector, ""), nil, nil)
-		return errors.Join(err, undone)
-	}
 	return nil
 }
 

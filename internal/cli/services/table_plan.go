@@ -26,6 +26,8 @@ const (
 	sqlKindsHeader = "ottla.kinds"
 	// sqlViewHeader marks a record of a materialized view with changing rows.
 	sqlViewHeader = "ottla.view"
+	// captureHeader is on each change event, unless the connector has extended.headers.enabled=false.
+	captureHeader = "__debezium.context.connectorName"
 )
 
 // A recordFormat is a way in which keys or values are serialized, and the converter that reads it.
@@ -198,7 +200,10 @@ func (s *survey) add(d *decode.Decoder, r *kgo.Record) {
 	isEnvelope := fields.IsEnvelope() && fields.Code.Op() != change.None
 	s.events = s.events || isEnvelope || isCaptured || fields.IsUnwrapped()
 	members := membersOf(&p)
-	s.foreignKeys = s.foreignKeys || !isPartOf(membersOf(&key), members)
+	hasRowKey := isPartOf(membersOf(&key), members)
+	s.foreignKeys = s.foreignKeys || !hasRowKey
+	// Unwrapping keeps the headers. So does the outbox router, but its keys are not those of rows.
+	s.events = s.events || (hasRowKey && hasHeader(r, captureHeader))
 	if format != jsonFormat || hasHeader(r, sqlKindsHeader) {
 		return
 	}
@@ -277,6 +282,8 @@ func hasHeader(r *kgo.Record, name string) bool {
 // A tablePlan is how a connector reads a topic.
 type tablePlan struct {
 	upsert      bool
+	events      bool   // the records are change events
+	doubtful    bool   // it appends records that may be unwrapped change events
 	reason      string // for the mode; may be empty
 	key, value  recordFormat
 	registryURL string
@@ -291,6 +298,7 @@ func (s *tableSource) plan(ctx context.Context, format string, chosen map[string
 	if err != nil {
 		return p, err
 	}
+	p.events = seen.events
 	p.registryURL = cmp.Or(s.registry.URL, registryClient(s.registry).peer.address)
 	if !strings.Contains(p.registryURL, "://") {
 		p.registryURL = "http://" + p.registryURL
@@ -359,6 +367,7 @@ func (p *tablePlan) chooseMode(ctx context.Context, source *tableSource, seen *s
 			p.upsert = true
 			p.reason = "the records are rows with their keys, and tombstones delete some"
 		}
+		p.doubtful = !p.upsert && !seen.foreignKeys && len(seen.values.first) > 0
 	}
 	return err
 }

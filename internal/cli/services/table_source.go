@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/metadata/gap"
 )
@@ -33,6 +34,7 @@ type tableSource struct {
 	name       string
 	partitions []offsetRange
 	gaps       gap.Topic
+	client     *kgo.Client
 	admin      *kadm.Client
 	topic      *fetch.Topic
 	registry   cli.Endpoint
@@ -51,6 +53,7 @@ func openTableSource(
 ) (*tableSource, error) {
 	s := &tableSource{
 		name:     name,
+		client:   cl,
 		admin:    kadm.NewClient(cl),
 		topic:    fetch.NewTopic(fetch.Via(cl), name),
 		registry: registry,
@@ -159,6 +162,23 @@ func (s *tableSource) sample(ctx context.Context, each func(*kgo.Record)) (tombs
 		}
 	}
 	return tombstones, nil
+}
+
+// checkWhole fails if the topic has change events, and lacks rows of their table.
+func (s *tableSource) checkWhole(ctx context.Context, hasEvents bool) error {
+	reader := changetopic.Reader{
+		Client:        s.client,
+		Timeout:       s.timeout,
+		Accept:        "add --partial",
+		ExpectsEvents: hasEvents,
+		Registry:      lazyRegistry(ctx, s.registry),
+	}
+	err := reader.Check(ctx, s.name)
+	if errors.Is(err, changetopic.ErrNoValues) {
+		return fmt.Errorf("topic %s: %w. If it had change events, read their table again with `ottla connect "+
+			"snapshot CONNECTOR TABLE`. To accept a partial table, add --partial", s.name, err)
+	}
+	return err
 }
 
 func (s *tableSource) isCompacted(ctx context.Context) (bool, error) {

@@ -53,6 +53,8 @@ type Entry struct {
 	Inputs   []string        `json:"inputs,omitempty"`
 	Settings sql.Settings    `json:"settings,omitzero"`
 	Plan     json.RawMessage `json:"plan,omitempty"`
+	// WholeInputs are the inputs that must have all rows of their tables when the query starts to read them.
+	WholeInputs []string `json:"whole_inputs,omitempty"`
 
 	Ownership Ownership `json:"-"` // the signature is in a header of the record
 

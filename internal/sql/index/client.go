@@ -30,6 +30,9 @@ var (
 	ErrUnreadable = errors.New("cannot fetch the topic")
 )
 
+// ErrLostRecords means that a request has Whole, and that the oldest records of its topic have been deleted.
+var ErrLostRecords = errors.New("the topic has lost its oldest records")
+
 // ErrChanged means that the watched topic has changed, or cannot be read.
 var ErrChanged = errors.New("the watched topic has changed")
 
@@ -106,15 +109,13 @@ func (c *Client) attempt(ctx context.Context, f *follower, req sql.Request, memo
 	}
 
 	partitions := x.positions(req.Topic, 0)
+	if req.Whole && slices.ContainsFunc(partitions, func(p partition) bool { return p.logStart > 0 }) {
+		return nil, ErrLostRecords
+	}
 	found := &reader{partitions: len(partitions)}
 	found.records = slices.DeleteFunc(records, func(r *kgo.Record) bool {
 		return r.Offset < partitions[r.Partition].logStart
 	})
-	if req.Whole && slices.ContainsFunc(partitions, func(p partition) bool { return p.logStart > 0 }) {
-		found.warnings = []string{fmt.Sprintf("topic %s has lost its oldest records, so the table may lack rows "+
-			"that have not changed since; unless compaction removed those records, set retention.ms=-1 and take "+
-			"a new snapshot", req.Topic)}
-	}
 	return found, nil
 }
 
@@ -122,7 +123,6 @@ func (c *Client) attempt(ctx context.Context, f *follower, req sql.Request, memo
 type reader struct {
 	records    []*kgo.Record
 	partitions int
-	warnings   []string
 }
 
 // Extent implements sql.Reader.
@@ -132,7 +132,7 @@ func (r *reader) Extent() (selected, partitions int, offsets int64) {
 
 // Poll implements sql.Reader.
 func (r *reader) Poll(context.Context) (sql.Fetch, error) {
-	return sql.Fetch{Records: r.records, Time: time.Now(), Warnings: r.warnings}, nil
+	return sql.Fetch{Records: r.records, Time: time.Now()}, nil
 }
 
 // FromIndex implements sql.IndexReader.

@@ -35,6 +35,7 @@ type reader struct {
 	closeClient func()
 	extension   extension
 	gaps        gap.Topic
+	lostRecords bool // a selected partition does not start at offset 0
 
 	// The extent of the query. Only total changes, and Extent reads it during a poll.
 	selected, counted int
@@ -152,7 +153,7 @@ type noProgressError struct{ error }
 func (r *reader) failure(p *partition, u *fetch.Update, stalled bool) error {
 	deleted, isDeleted := errors.AsType[*fetch.DeletedError](u.Err)
 	switch {
-	case isDeleted && !p.started:
+	case isDeleted && !p.started && !r.Whole:
 		// The partition lost its oldest records while it waited for its turn. Once records have been read,
 		// a gap is an error.
 		r.warn("%s: offsets %d to %d were deleted after the query started, and are not in the result",

@@ -31,6 +31,9 @@ type Source struct {
 	Connect func() (*kgo.Client, error)
 	// Timeout limits a request, and how long a query over history retries a partition.
 	Timeout time.Duration
+	// CheckWhole decides whether a topic that has lost its oldest records can serve a request with Whole. If it is
+	// nil, every topic can.
+	CheckWhole func(ctx context.Context, topic string) error
 
 	ends historyEnds
 }
@@ -53,8 +56,6 @@ func (s *Source) Topics(ctx context.Context) (names []string, err error) {
 
 // Open implements sql.Source.
 func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
-	defer cancel()
 	client, err := s.Connect()
 	if err != nil {
 		return nil, err
@@ -64,7 +65,11 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	topic := fetch.NewTopic(cluster, req.Topic)
 	r := &reader{Request: req, timeout: s.Timeout, closeClient: client.Close, partitions: map[int32]*partition{}}
 	r.extension = s.newExtension(r)
-	if err := s.findHistory(ctx, r, topic); err != nil {
+	err = s.findHistory(ctx, r, topic)
+	if err == nil && r.Whole && r.lostRecords && s.CheckWhole != nil {
+		err = s.CheckWhole(ctx, r.Topic)
+	}
+	if err != nil {
 		client.Close()
 		return nil, err
 	}
@@ -82,6 +87,8 @@ func (e explained) Unwrap() error { return e.cause }
 
 // findHistory selects the partitions of r, and sets the range of the history in each.
 func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic) error {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
 	if err := topic.Refresh(ctx); err != nil {
 		if denied, ok := errors.AsType[*fetch.TopicError](err); ok {
 			err = denied.Err // the message names the topic once
@@ -120,27 +127,13 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 			blocked += max(0, offsets.highWatermark[id]-offsets.lastStable[id])
 		}
 		r.total.Add(r.gaps[id].Count(p.start, p.end))
-	}
-	if r.Whole {
-		r.warnOfDeleted(offsets.logStart)
+		r.lostRecords = r.lostRecords || offsets.logStart[id] > 0
 	}
 	if blocked > 0 && !r.Follow {
 		r.warn("topic %s: %s at the end not read, blocked by an open transaction; "+
 			"`ottla txn list --state ongoing` shows it", r.Topic, human.Count(blocked, "record", "records"))
 	}
 	return nil
-}
-
-// warnOfDeleted warns if retention, or a user, has deleted records from the start of the topic.
-func (r *reader) warnOfDeleted(logStart map[int32]int64) {
-	for _, id := range slices.Sorted(maps.Keys(logStart)) {
-		if r.gaps[id].Count(0, logStart[id]) > 0 {
-			r.warn("topic %s: partition %d starts at offset %d, so the table may lack rows that have not changed "+
-				"since; unless compaction removed those records, set retention.ms=-1 and take a new snapshot",
-				r.Topic, id, logStart[id])
-			return
-		}
-	}
 }
 
 // listedOffsets are the offsets of a topic, by partition. since is nil if the query has no lower bound in time.

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql"
@@ -153,12 +155,33 @@ func (q *query) runOnce() error {
 	if err != nil && !mayBeNew {
 		return err
 	}
+	if err := q.checkWhole(shared.direct); err != nil {
+		return err
+	}
 
 	q.mu.Lock()
 	q.app = app
 	q.timed = timed
 	q.mu.Unlock()
 	return q.runWatched(app, shared)
+}
+
+// checkWhole fails if an input has lost rows of its table between the creation of the query and its first commit.
+func (q *query) checkWhole(client *kgo.Client) error {
+	reader := changetopic.Reader{
+		Client:        client,
+		Timeout:       requestTimeout,
+		Accept:        sql.AcceptPartial + ", and then " + q.Name,
+		ExpectsEvents: true,
+		Group:         q.Application(),
+		Registry:      q.runner.cfg.Registry,
+	}
+	for _, topic := range q.WholeInputs {
+		if err := reader.Check(q.ctx, topic); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // topicError reports that a topic of the query was deleted or replaced. It wraps a missingError if the

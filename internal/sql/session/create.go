@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
@@ -124,6 +125,12 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 	if err := c.register(ctx, c.newEntry(catalog.Table, s, t)); err != nil {
 		return "", err
 	}
+	if t.Format == sql.FormatDebezium && !t.Partial {
+		// Other errors are left to the queries, because an administrator need not be allowed to read the topic.
+		if err := c.checkWhole(ctx, t.Topic); errors.As(err, new(*change.IncompleteError)) {
+			c.options.Warn(err.Error())
+		}
+	}
 	return fmt.Sprintf("Created table %s.", t.Name), nil
 }
 
@@ -166,6 +173,7 @@ func (c *call) inspectTable(ctx context.Context, s syntax.Statement, t sql.Table
 func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query) (_ string, err error) {
 	e := c.newEntry(catalog.View, s, q.Table())
 	e.Inputs = q.Inputs()
+	e.WholeInputs = q.WholeInputs()
 	e.Settings = q.Settings
 	if s.Kind == syntax.Insert {
 		e.Kind = catalog.Insert
@@ -332,6 +340,18 @@ func (c *call) register(ctx context.Context, e catalog.Entry) error {
 			"%q already exists: another client has just created it", e.Name), err)
 	}
 	return nil
+}
+
+// HasRunner reports whether a runner is running. It waits a moment for one to find a new catalog.
+func (s *Session) HasRunner(ctx context.Context) bool {
+	found := true
+	c, err := s.begin(sql.Options{Warn: func(text string) { found = found && text != NoRunner }})
+	if err != nil {
+		return false
+	}
+	defer c.end()
+	c.awaitRunner(ctx, true)
+	return found
 }
 
 // awaitRunner warns if no runner reports. Runners start to report once they have found a new catalog.

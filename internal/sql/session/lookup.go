@@ -124,7 +124,7 @@ func (s *knownSource) Open(ctx context.Context, req sql.Request) (sql.Reader, er
 	if req.Lookup == nil {
 		return nil, errNoLookup
 	}
-	reader, err := s.call.lookups.Lookup(ctx, req, s.definitions.watch, s.call.options.Memory/lookupShare)
+	reader, err := s.call.lookup(ctx, req, s.definitions.watch)
 	s.failed = err != nil && !needsScan(err) && !errors.Is(err, index.ErrChanged)
 	return reader, err
 }
@@ -139,7 +139,7 @@ func (s indexedSource) Open(ctx context.Context, req sql.Request) (sql.Reader, e
 	if req.Lookup == nil {
 		return s.Source.Open(ctx, req)
 	}
-	reader, err := s.call.lookups.Lookup(ctx, req, index.Watch{}, s.call.options.Memory/lookupShare)
+	reader, err := s.call.lookup(ctx, req, index.Watch{})
 	if errors.Is(err, index.ErrUnavailable) {
 		s.call.options.Warn(fmt.Sprintf("topic %s is scanned, because it has %v", req.Topic, err))
 	}

@@ -80,7 +80,7 @@ func (h *history) create() {
 			SELECT x AS a, _key::text AS b, count(*) AS n FROM (SELECT x::text::json AS x, _key FROM input) GROUP BY 1, 2`)
 	case changeTable:
 		h.createTopic("r", h.partitions)
-		h.expect("Created table r.", table+` WITH (format = 'debezium')`)
+		h.expect("Created table r.", table+` WITH (format = 'debezium', partial = 'true')`)
 	default:
 		h.createTopic("r", h.partitions)
 		h.expect("Created table r.", table)

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
@@ -50,6 +51,7 @@ type Session struct {
 	functions function.Index
 	known     atomic.Pointer[definitions]
 	samples   sampleCache
+	origins   changetopic.Memo
 }
 
 // New returns a session whose clients have the given options.
@@ -148,9 +150,10 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 // source returns a new view of the cluster, whose history ends now.
 func (c *call) source() *kafka.Source {
 	return &kafka.Source{
-		Client:  c.client,
-		Connect: func() (*kgo.Client, error) { return c.Connect() },
-		Timeout: c.Timeout,
+		Client:     c.client,
+		Connect:    func() (*kgo.Client, error) { return c.Connect() },
+		Timeout:    c.Timeout,
+		CheckWhole: c.checkWhole,
 	}
 }
 

@@ -105,7 +105,7 @@ func otherCommands() map[string]string {
 			quota remove, quota set, schema delete, schema register, token create, token expire, token renew,
 			topic accept-loss, topic add-partitions, topic alter, topic create, topic delete, topic delete-records,
 			topic table, topic undelete, txn abort, user create, user delete, cluster end-rehearsal,
-			kafka-console-producer`,
+			connect capture, kafka-console-producer`,
 		"it joins a group":      `kafka-console-consumer`,
 		"it needs Apache Kafka": `migrate`,
 		"it runs until it is stopped": `connect mirror, connect run, connect worker, console, dev, registry serve,

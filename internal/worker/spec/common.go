@@ -13,6 +13,9 @@ import (
 // MaxTasks limits tasks.max, because each task has its own Kafka clients and buffers.
 const MaxTasks = 1024
 
+// PartialProperty lets a connect.TableSink start on a topic that lacks rows.
+const PartialProperty = "ottla.allow.partial.table"
+
 // Common returns the properties that the worker defines for every source or sink.
 func Common(sink bool) connect.ConfigDef {
 	const (
@@ -132,6 +135,14 @@ func Common(sink bool) connect.ConfigDef {
 				Name:  "topics.regex",
 				Group: common,
 				Doc:   "A regular expression for the topics to consume, instead of topics.",
+			},
+			{
+				Name:    PartialProperty,
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Group:   common,
+				Doc: "Whether a sink that keeps a table may start on a topic of change events whose oldest records " +
+					"have been deleted. Specific to Ottla.",
 			},
 			{Name: "errors.deadletterqueue.topic.name", Group: errs, Doc: "The topic that receives skipped records."},
 			{

@@ -108,7 +108,8 @@ func (a *audit) resumeIdle(ctx context.Context) error {
 	starts, _ := admin.ListStartOffsets(listCtx, names...)
 	for tp, p := range a.partitions {
 		start, listed := starts.Lookup(tp.Topic, tp.Partition)
-		if p.resumed || !listed || start.Err != nil || !topics.Has(tp.Topic) {
+		isChecked := a.task.unchecked[tp.Topic] == 0 // otherwise an offset would hide that records are missing
+		if p.resumed || !isChecked || !listed || start.Err != nil || !topics.Has(tp.Topic) {
 			continue
 		}
 		if err := a.check(ctx, tp, topics[tp.Topic].ID, start.Offset); err != nil {

@@ -58,6 +58,7 @@ func (s *sink) startAt(
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
 			s.starts[connect.TopicPartition{Topic: topic, Partition: p}] = offset.EpochOffset().Offset
+			s.noteStart(topic, offset.EpochOffset().Offset)
 		}
 	}
 	return offsets, err

@@ -50,6 +50,7 @@ type sink struct {
 	partitions map[connect.TopicPartition]*partition
 	gaps       gap.Topics                       // see gapsOf
 	starts     map[connect.TopicPartition]int64 // where the consumer began; negative at the start of the log
+	unchecked  map[string]startCheck            // see checkStarts
 	pending    map[connect.TopicPartition]int64 // from the last Flush: the first offset that is still buffered
 	active     time.Time                        // of the last assignment or record; zero before the group is joined
 
@@ -203,6 +204,9 @@ func nextPollLimit(limit, most, n int, elapsed, budget time.Duration) int {
 func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.checkStarts(ctx, fetches); err != nil {
+		return err
+	}
 	if s.audit != nil {
 		if err := s.audit.process(ctx, fetches); err != nil {
 			return err

@@ -1,0 +1,143 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/worker"
+)
+
+// missingRowsAfter is how long a connector may only stream while a table's rows are not in its topic.
+const missingRowsAfter = 40 * time.Second
+
+// A snapshotWait waits until a connector has copied the rows of its tables.
+type snapshotWait struct {
+	*captureCommand
+	progress  *progress
+	started   time.Time
+	streaming time.Time // since when the connector has read no table; zero while it does
+	stuck     bool      // one of the tables needs an operator
+	copied    bool      // at the last poll
+}
+
+func (c *captureCommand) awaitSnapshot(ctx context.Context) error {
+	w := &snapshotWait{captureCommand: c, started: time.Now()}
+	w.progress = &progress{w: c.h.Err, terminal: output.IsTerminal(c.h.Err), now: time.Now}
+	defer w.progress.clear()
+	for {
+		done, err := w.poll(ctx)
+		if ctx.Err() != nil {
+			return fmt.Errorf("interrupted; connector %s continues to copy the tables", c.name)
+		}
+		if done || err != nil {
+			return err
+		}
+		_ = retry.Sleep(ctx, backfillPoll)
+	}
+}
+
+func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
+	// The offsets come first. Once a table's topic has records, the status is no longer that from before its snapshot.
+	ends, err := w.endOffsets(ctx)
+	settling := time.Since(w.started) < statusDelay
+	if errclass.Retriable(err) && settling { // the topics are new
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	var status worker.Status
+	r, err := w.worker.do(ctx, http.MethodGet, connectorPath(w.name, "/status"), nil, &status)
+	if r.status == http.StatusNotFound && settling {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if err := w.checkRunning(status, settling); err != nil {
+		return false, err
+	}
+	w.show(status)
+
+	if !onlyStreams(status) {
+		w.streaming = time.Time{}
+	} else if w.streaming.IsZero() {
+		w.streaming = time.Now()
+	}
+	lacking := slices.IndexFunc(w.tables, func(t worker.CapturedTable) bool { return !t.Empty && ends[t.Topic] == 0 })
+	if skipsRows := slices.Contains([]string{"no_data", "never"}, w.config["snapshot.mode"]); skipsRows {
+		lacking = -1
+	}
+	if lacking >= 0 && !w.streaming.IsZero() && time.Since(w.streaming) > missingRowsAfter {
+		t := w.tables[lacking]
+		return false, fmt.Errorf("the connector has not copied the rows of %s to topic %s; run `%s connect snapshot %s %s`",
+			output.Escape(t.Name), t.Topic, w.h.Name(), w.name, output.Escape(human.ShellWord(t.Name)))
+	}
+	// The last rows may still be on their way to the topic, unless this was already so at the poll before.
+	copied := lacking < 0 && !w.streaming.IsZero() && !w.stuck
+	done = copied && w.copied
+	w.copied = copied
+	return done, nil
+}
+
+// checkRunning returns an error if the connector will not finish the snapshot by itself. While it is settling, the status
+// may be that of an earlier config.
+func (w *snapshotWait) checkRunning(status worker.Status, settling bool) error {
+	w.stuck = false
+	failure := failureOf(status)
+	switch state := status.Connector.State; {
+	case failure != nil && (w.existing == nil || !settling):
+		return errors.New(escapeLines(failure.Error()) + "\nThe topics are incomplete. The connector tries again by " +
+			"itself; to change it, repeat this command with --set")
+	case state == "PAUSED" || (state == "STOPPED" && !settling):
+		return fmt.Errorf("connector %s is %s; continue with `%s connect resume %[1]s`",
+			w.name, strings.ToLower(state), w.h.Name())
+	}
+	for _, task := range status.Tasks {
+		for _, t := range task.Details.Tables {
+			hasName := func(named worker.CapturedTable) bool { return named.Name == t.Table }
+			if !t.Stuck() || !slices.ContainsFunc(w.tables, hasName) {
+				continue
+			}
+			if !settling {
+				return errors.New(escapeLines(t.String()))
+			}
+			w.stuck = true
+		}
+	}
+	return nil
+}
+
+// show leaves out the warnings that the validation has already printed.
+func (w *snapshotWait) show(status worker.Status) {
+	isPrinted := func(warning string) bool {
+		return slices.ContainsFunc(w.warnings, func(printed string) bool { return strings.HasSuffix(warning, printed) })
+	}
+	status.Connector.Details.Warnings = slices.DeleteFunc(status.Connector.Details.Warnings, isPrinted)
+	for i := range status.Tasks {
+		details := &status.Tasks[i].Details
+		details.Warnings = slices.DeleteFunc(details.Warnings, isPrinted)
+	}
+	w.progress.show(status)
+}
+
+// onlyStreams reports whether the task of a connector follows the database's log, or has finished, and reads no table.
+func onlyStreams(status worker.Status) bool {
+	if len(status.Tasks) == 0 || status.Tasks[0].State.State != "RUNNING" {
+		return false
+	}
+	details := status.Tasks[0].Details
+	isStreaming := strings.HasPrefix(details.Activity, "streaming")
+	isRead := func(t connectstatus.Table) bool { return !t.Stuck() }
+	return details.Finished || (isStreaming && !slices.ContainsFunc(details.Tables, isRead))
+}

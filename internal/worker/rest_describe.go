@@ -1,0 +1,57 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/worker/store"
+	"ottla.dev/ottla/internal/worker/task"
+)
+
+// CapturedTable is a connect.CapturedTable in a Validation. The schemas have the form of JsonConverter.
+type CapturedTable struct {
+	Name        string          `json:"name"`
+	Topic       string          `json:"topic"`
+	Key         json.RawMessage `json:"key,omitempty"`
+	Row         json.RawMessage `json:"row,omitempty"`
+	Empty       bool            `json:"empty"`
+	KeepHistory string          `json:"keep_history,omitempty"`
+}
+
+// describeTables returns the tables that a validated config captures. It returns nil if the config has errors, to which
+// it may add one, or if its class is not one of change capture.
+func (w *Worker) describeTables(ctx context.Context, p *prepared) []CapturedTable {
+	if p.Connector.Describe == nil || connect.Errors(p.Problems) != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
+	defer cancel()
+	all := []CapturedTable{}
+	err := task.Protect(func() error {
+		tables, err := p.Connector.Describe(ctx, w.env(p, store.NoTask, nil))
+		for i := 0; i < len(tables) && err == nil; i++ {
+			var table CapturedTable
+			table, err = newCapturedTable(tables[i])
+			all = append(all, table)
+		}
+		return err
+	})
+	if err != nil {
+		p.Fail("connector.class", "cannot describe the tables: %s", p.redact(err.Error()))
+		return nil
+	}
+	return all
+}
+
+func newCapturedTable(t connect.CapturedTable) (out CapturedTable, err error) {
+	out = CapturedTable{Name: t.Name, Topic: t.Topic, Empty: t.Empty, KeepHistory: t.KeepHistory}
+	if t.Key != nil {
+		out.Key, err = convert.AppendJSONSchema(nil, t.Key)
+	}
+	if t.Row != nil && err == nil {
+		out.Row, err = convert.AppendJSONSchema(nil, t.Row)
+	}
+	return out, err
+}

@@ -1,0 +1,108 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/data/changetopic"
+	"ottla.dev/ottla/internal/worker/spec"
+)
+
+// startCheck is how far a connect.TableSink has got with checking a topic that it reads from the start.
+type startCheck uint8
+
+const (
+	checkDue     startCheck = iota + 1
+	checkWaiting            // for a record that shows whether the topic has change events
+)
+
+// noteStart schedules the check of a topic in which a partition has no offset. The caller holds s.mu.
+func (s *sink) noteStart(topic string, offset int64) {
+	_, keepsTables := s.sink.(connect.TableSink)
+	if offset >= 0 || !keepsTables || s.Spec.Common.Bool(spec.PartialProperty) {
+		return
+	}
+	if s.unchecked == nil {
+		s.unchecked = map[string]startCheck{}
+	}
+	s.unchecked[topic] = checkDue
+}
+
+// checkStarts fails if the sink is about to build a table from a topic that lacks rows. It must precede the first
+// commit for the topic, after which the connector counts as having read the deleted records. The caller holds s.mu.
+func (s *sink) checkStarts(ctx context.Context, fetches kgo.Fetches) error {
+	if len(s.unchecked) == 0 {
+		return nil
+	}
+	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
+		if len(f.Records) > 0 && s.unchecked[f.Topic] == checkWaiting {
+			s.unchecked[f.Topic] = checkDue
+		}
+	})
+	for _, topic := range slices.Sorted(maps.Keys(s.unchecked)) {
+		if s.unchecked[topic] != checkDue {
+			continue
+		}
+		switch err := s.checkStart(ctx, topic); {
+		case errors.Is(err, changetopic.ErrNoValues):
+			s.unchecked[topic] = checkWaiting
+		case err != nil:
+			return err
+		default:
+			delete(s.unchecked, topic)
+		}
+	}
+	return nil
+}
+
+func (s *sink) checkStart(ctx context.Context, topic string) error {
+	client, err := s.Consumer.Open(kgo.BrokerMaxReadBytes(maxResponseBytes))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	reader := changetopic.Reader{
+		Client:    client,
+		Timeout:   listTimeout,
+		Accept:    "set " + spec.PartialProperty + "=true",
+		Group:     ConsumerGroup(s.Env.Connector, s.Consumer.Config),
+		Recognize: func(r *kgo.Record) (change.Code, bool) { return s.pipeline.recognize(ctx, r) },
+	}
+	problem := reader.Check(ctx, topic)
+	tables, keepsTables := s.sink.(connect.TableSink)
+	if problem == nil || !keepsTables {
+		return nil
+	}
+	// The sink is asked last, because it may have to read its destination.
+	if needs, err := tables.NeedsAllRows(ctx, topic); !needs || err != nil {
+		return err
+	}
+	return problem
+}
+
+// recognize is changetopic.Reader.Recognize. Only the converters know the connector's schema registry.
+func (p *pipeline) recognize(ctx context.Context, r *kgo.Record) (code change.Code, isEvent bool) {
+	var headers []connect.RawHeader
+	for _, h := range r.Headers {
+		headers = append(headers, connect.RawHeader{Name: h.Key, Value: h.Value})
+	}
+	schema, value, err := p.value.Decode(ctx, connect.Target{Topic: r.Topic, Headers: headers}, r.Value)
+	row, isStruct := value.(*connect.Struct)
+	if err != nil || schema == nil || !isStruct {
+		return "", false
+	}
+	has := func(field string) bool { return schema.Index(field) >= 0 }
+	if change.IsEnvelopeSchema("", has) { // by its fields, because a router or a registry may have renamed it
+		op, _ := row.Get("op").(string)
+		return change.Code(op), true
+	}
+	key, _, err := p.key.Decode(ctx, connect.Target{Role: connect.RoleKey, Topic: r.Topic, Headers: headers}, r.Key)
+	hasRowSchemas := err == nil && key != nil && change.IsRowSchema(key.Name, schema.Name)
+	return "", hasRowSchemas || has(change.DeletedField)
+}
