@@ -48,6 +48,7 @@ func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out S
 	env.persist(&a.started, &a.latest)
 	a.uncached = a.latest // after a restart, the groups up to here may be in the store
 	env.OnFlush(a.cache.flush)
+	env.OnFlush(a.release)
 	a.late = env.lateOutlet()
 	if spec.Correction.Keep > 0 {
 		a.closed = newClosedGroups(env, a)
@@ -66,6 +67,7 @@ type aggregate[In, Acc, Out any] struct {
 	sets      Sets
 	late      lateOutlet
 	closed    *closedGroups[In, Acc, Out] // nil if results are final
+	held      heldResults[Out]
 	watermark int64
 	started   int64 // 1 once a record has arrived, or the result of Empty was emitted
 	latest    int64 // the highest closing time so far
@@ -117,6 +119,9 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 	if err := a.closed.endBatch(); err != nil {
 		return err
 	}
+	if !a.env.Durable { // no Flush will come
+		return a.release()
+	}
 	return a.out.flush()
 }
 
@@ -159,40 +164,13 @@ func (a *aggregate[In, Acc, Out]) add(g *cached[group[Acc]], c Change[In]) error
 	return err
 }
 
-// update applies a change, and emits the difference between the old and the new result.
-func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) (err error) {
-	var old, updated Out
-	// With Empty (in SQL, an aggregate without GROUP BY) there is a result even when the group has no records.
-	had := g.present || a.Empty != nil && a.started == 1
-	if had {
-		if old, err = a.result(g.key, g.value.acc); err != nil {
-			return err
-		}
-	}
-	if err := a.add(g, c); err != nil {
-		return err
-	}
-
-	has := g.present || a.Empty != nil
-	if has {
-		if updated, err = a.result(g.key, g.value.acc); err != nil {
-			return err
-		}
-	}
-
-	if had && has && a.Equal(old, updated) {
-		return nil
-	}
-	if had {
-		if err := a.out.add(old, true, 0); err != nil || !has {
-			return err
-		}
-	}
-	return a.out.add(updated, false, 0)
-}
-
 func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 	a.watermark = watermark
+	if watermark == End {
+		if err := a.release(); err != nil {
+			return err
+		}
+	}
 	// A result that can be retracted starts as that of an empty input. A final one must wait for End, because
 	// only then is the input known to be empty.
 	if a.Empty != nil && a.started == 0 && (a.Closes == nil || watermark == End) {

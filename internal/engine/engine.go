@@ -19,8 +19,8 @@
 //
 //	             by watermark (Sink)                      for each event (Flow)
 //	basics       engine.go, stateless.go, watermark.go    event.go
-//	state        store.go, run.go, durable.go             event_store.go, event_layout.go
-//	aggregation  aggregate.go, merging.go, combine.go     event_table.go, event_suppress.go
+//	state        store*.go, run.go, durable.go            event_store.go, event_layout.go
+//	aggregation  aggregate*.go, merging.go, combine.go    event_table.go, event_suppress.go
 //	windows      window.go, pane.go, session_fold.go      event_window.go, event_sliding.go
 //	joins        join*.go                                 event_join.go, event_foreign.go
 //	ordering     sort.go, top.go, latest.go, unique.go
@@ -33,7 +33,8 @@
 // its keys and of its values.
 //
 // One goroutine drives all operators of a query. The output does not depend on the size of the
-// batches or of the budget, except for the order in which partial aggregates are merged.
+// batches or of the budget, except for the order in which partial aggregates are merged, and for the
+// intermediate results of large groups.
 package engine
 
 import (

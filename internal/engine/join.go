@@ -49,6 +49,10 @@ func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink
 		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
 	}
 	left.other = right
+	if env.Bounded && spec.Lower == Start && spec.Upper == End && !spec.Left.Retracts && !spec.Right.Retracts {
+		left.counts = env.Open()
+		right.counts = env.Open()
+	}
 	env.persist(&left.sequence, &right.sequence)
 	return left, right
 }
@@ -71,8 +75,10 @@ type joinInput[T, Other, Out any] struct {
 	lower, upper int64    // of the other side's time − this side's time
 	records      timeline // key, time, hash (if it Retracts), sequence → whether it matched, record
 	timers       schedule // expiry, key in records
+	counts       Store    // nil unless the join is by lookup; see addByLookup
 	watermark    int64
 	sequence     int64 // keeps records with the same key and time apart, in their order of arrival
+	partner      Other // a field, because a variable would be allocated for each pair
 	buf          []byte
 }
 
@@ -104,6 +110,9 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	j.buf = buf
 	if !ok {
 		return j.emitUnmatched(v, 0)
+	}
+	if j.counts != nil {
+		return j.addByLookup(v, string(buf))
 	}
 	// In a join without time bounds nothing expires before End, so no record is late.
 	if t < j.watermark && j.upper != End {
@@ -165,23 +174,30 @@ func (j *joinInput[T, Other, Out]) remove(prefix, record string) error {
 func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64, retract bool) (state string, err error) {
 	state = unmatched
 	err = j.other.records.between(joinKey, from, to, func(key, data string) (bool, error) {
-		partner, err := j.other.Codec.Decode(data[1:])
-		if err != nil {
-			return false, err
+		paired, err := j.pair(v, key, data, retract)
+		if paired {
+			state = matched
 		}
-		result, ok := j.combine(v, &partner)
-		if !ok {
-			return true, nil
-		}
-		state = matched
-		if j.other.Outer && data[:1] == unmatched {
-			if err := j.other.records.Put(key, matched+data[1:]); err != nil {
-				return false, err
-			}
-		}
-		return true, j.out.add(result, retract, len(data))
+		return true, err
 	})
 	return state, err
+}
+
+// pair emits the result of v and a stored record of the other side, and reports whether they match.
+func (j *joinInput[T, Other, Out]) pair(v *T, key, data string, retract bool) (paired bool, err error) {
+	if j.partner, err = j.other.Codec.Decode(data[1:]); err != nil {
+		return false, err
+	}
+	result, ok := j.combine(v, &j.partner)
+	if !ok {
+		return false, nil
+	}
+	if j.other.Outer && data[:1] == unmatched {
+		if err := j.other.records.Put(key, matched+data[1:]); err != nil {
+			return false, err
+		}
+	}
+	return true, j.out.add(result, retract, len(data))
 }
 
 func (j *joinInput[T, Other, Out]) emitUnmatched(v *T, size int) error {
@@ -208,6 +224,9 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 			err = j.records.Scan("", "", func(_, data string) (bool, error) { return true, j.emitIfUnmatched(data) })
 		}
 		j.records.Clear()
+		if j.counts != nil {
+			j.counts.Clear()
+		}
 		return err
 	}
 	return j.timers.drain(watermark, func(timer, _ string) error {

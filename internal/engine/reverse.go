@@ -38,7 +38,7 @@ func (s *scratchStore) ReverseScan(from, to string, f func(key, value string) (b
 // pageBefore returns the start of a range that ends at to, and has at most n entries from memory and one block
 // of each run.
 func (s *scratchStore) pageBefore(to string, n int) (start string, err error) {
-	s.recent.Descend(to, func(key string, _ cell) bool {
+	s.recent.ordered().Descend(to, func(key string, _ cell) bool {
 		if key < to {
 			n--
 		}
@@ -47,6 +47,7 @@ func (s *scratchStore) pageBefore(to string, n int) (start string, err error) {
 		}
 		return n > 0
 	})
+	s.measure()
 	for _, r := range s.runs {
 		key, failure := r.blockBefore(to)
 		start = max(start, key)

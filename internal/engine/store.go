@@ -3,8 +3,7 @@ package engine
 import (
 	"io"
 	"slices"
-
-	"github.com/tidwall/btree"
+	"strings"
 )
 
 // Store is a map with ordered keys. Keys and values are arbitrary bytes.
@@ -95,7 +94,7 @@ func (s *Scratch) enforceBudget() error {
 // scratchStore is one log-structured merge tree: recent is its memtable, and hides the entries of the runs.
 type scratchStore struct {
 	*Scratch
-	recent  btree.Map[string, cell]
+	recent  memtable
 	size    int64   // of recent, in bytes
 	runs    []*run  // oldest first
 	lookups bool    // Get is in use, so runs need filters
@@ -114,8 +113,7 @@ type entry struct {
 }
 
 const (
-	entryOverhead = 96 // bytes for an entry's share of a half-full tree node, and for rounding
-	mergeWidth    = 4  // runs of one level that are merged into a run of the next
+	mergeWidth = 4 // runs of one level that are merged into a run of the next
 
 	// A scan starts with a small page, because many stop after an entry or two, and then reads larger ones.
 	firstPage    = 8
@@ -124,14 +122,19 @@ const (
 	maxPageBytes = 256 << 10
 )
 
-func (s *scratchStore) grow(n int) {
-	s.size += int64(n)
-	s.buffered += int64(n)
+// measure must follow each use of recent that can change its size.
+func (s *scratchStore) measure() {
+	size := s.recent.size()
+	s.buffered += size - s.size
+	s.size = size
 }
 
 func (s *scratchStore) Get(key string) (string, bool, error) {
 	s.lookups = true
-	c, found := s.recent.Get(key)
+	if err := s.step(1); err != nil {
+		return "", false, err
+	}
+	c, found := s.recent.get(key)
 	for i := len(s.runs) - 1; i >= 0 && !found; i-- {
 		var err error
 		if c, found, err = s.runs[i].get(key); err != nil {
@@ -144,11 +147,8 @@ func (s *scratchStore) Get(key string) (string, bool, error) {
 func (s *scratchStore) Put(key, value string) error { return s.set(key, cell{value: value}) }
 
 func (s *scratchStore) set(key string, c cell) error {
-	if old, replaced := s.recent.Set(key, c); replaced {
-		s.grow(len(c.value) - len(old.value))
-	} else {
-		s.grow(entryOverhead + len(key) + len(c.value))
-	}
+	s.recent.set(key, c)
+	s.measure()
 	return s.enforceBudget()
 }
 
@@ -156,15 +156,14 @@ func (s *scratchStore) Delete(key string) error {
 	if len(s.runs) > 0 { // a run may have the key, so record the deletion
 		return s.set(key, cell{deleted: true})
 	}
-	if old, found := s.recent.Delete(key); found {
-		s.grow(-entryOverhead - len(key) - len(old.value))
-	}
+	s.recent.delete(key)
+	s.measure()
 	return nil
 }
 
 func (s *scratchStore) Clear() {
-	s.recent.Clear()
-	s.grow(int(-s.size))
+	s.recent.clear()
+	s.measure()
 	s.dropRuns(0)
 }
 
@@ -214,7 +213,7 @@ func (s *scratchStore) Scan(from, to string, f func(key, value string) (bool, er
 
 // readPage appends the first entries in [from, to) to page, at most n and including deletions.
 func (s *scratchStore) readPage(page []entry, from, to string, n int) (_ []entry, more bool, err error) {
-	s.recent.Ascend(from, func(key string, c cell) bool {
+	s.recent.ascend(from, func(key string, c cell) bool {
 		if to != "" && key >= to {
 			return false
 		}
@@ -244,22 +243,13 @@ func (s *scratchStore) readPage(page []entry, from, to string, n int) (_ []entry
 
 // spill writes the entries in memory to a run.
 func (s *scratchStore) spill() error {
-	it := s.recent.Iter()
-	ok := it.First()
-	err := s.replaceRuns(len(s.runs), 0, s.recent.Len(), func() (entry, bool, error) {
-		if !ok {
-			return entry{}, false, nil
-		}
-		e := entry{it.Key(), it.Value()}
-		ok = it.Next()
-		return e, true, nil
-	})
+	spilled := s.recent.len()
+	err := s.replaceRuns(len(s.runs), 0, spilled, s.recent.entries())
 	if err != nil {
 		return err
 	}
-	spilled := s.recent.Len()
-	s.recent.Clear()
-	s.grow(int(-s.size))
+	s.recent.clear()
+	s.measure()
 	if err := s.purge(spilled); err != nil {
 		return err
 	}
@@ -389,6 +379,7 @@ func (s *scratchStore) replaceRuns(first, level, count int, next func() (entry, 
 		_ = file.Close()
 		return nil
 	}
+	w.lastKey = strings.Clone(w.lastKey) // it may be part of a large buffer
 	s.runs = append(s.runs, w.run)
 	s.indexes += w.memory
 	s.onDisk += w.size

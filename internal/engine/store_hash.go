@@ -1,0 +1,217 @@
+package engine
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+)
+
+// hashTable is a map of strings without a pointer for each entry, so it costs the garbage collector almost nothing.
+// Entries are appended to chunks, and never changed: each is the lengths of its key and value, and then those.
+type hashTable struct {
+	slots  []hashSlot // open addressing with linear probing; the length is a power of 2
+	chunks []string
+	open   *strings.Builder // of the last chunk
+	count  int
+	bytes  int // of the entries, including the replaced ones
+	unused int // the bytes of the replaced entries
+}
+
+type hashSlot struct {
+	hash  uint32 // 0 if the slot is free
+	place uint32 // the index of a chunk, and then offsetBits for the offset in it
+}
+
+const (
+	offsetBits = 18
+	maxChunks  = 1 << (32 - offsetBits)
+	minChunk   = 256
+	maxChunk   = 1 << offsetBits // an entry that is larger has a chunk of its own
+	minSlots   = 8
+	// hashOverhead is the bytes of an entry's slot in a table that is half full, and of its sortEntry.
+	hashOverhead = 32
+)
+
+func (t *hashTable) size() int64 { return int64(t.bytes + hashOverhead*t.count) }
+
+func (t *hashTable) isFull() bool { return len(t.chunks) == maxChunks }
+
+func (t *hashTable) at(place uint32) (key, value string) {
+	keyLength, rest := uvarint(t.chunks[place>>offsetBits][place%maxChunk:])
+	length, rest := uvarint(rest)
+	return rest[:keyLength], rest[keyLength : keyLength+length]
+}
+
+func (t *hashTable) keyAt(place uint32) string {
+	key, _ := t.at(place)
+	return key
+}
+
+// find returns the slot of a key, or the free one in which it belongs, and the key's hash.
+func (t *hashTable) find(key string) (*hashSlot, uint32) {
+	hash := max(uint32(xxh3.HashString(key)&math.MaxUint32), 1)
+	mask := len(t.slots) - 1
+	for i := int(hash) & mask; ; i = (i + 1) & mask {
+		if s := &t.slots[i]; s.hash == 0 || s.hash == hash && t.keyAt(s.place) == key {
+			return s, hash
+		}
+	}
+}
+
+func (t *hashTable) get(key string) (value string, found bool) {
+	if t.count == 0 {
+		return "", false
+	}
+	s, _ := t.find(key)
+	if s.hash == 0 {
+		return "", false
+	}
+	_, value = t.at(s.place)
+	return value, true
+}
+
+func (t *hashTable) set(key, value string) {
+	if 4*t.count >= 3*len(t.slots) {
+		t.growSlots()
+	}
+	s, hash := t.find(key)
+	if s.hash == 0 {
+		t.count++
+	} else {
+		const lengths = 2
+		_, old := t.at(s.place)
+		t.unused += lengths + len(key) + len(old)
+	}
+	*s = hashSlot{hash, t.append(key, value)}
+	if 3*t.unused > t.bytes+hashOverhead*t.count {
+		t.compact()
+	}
+}
+
+func (t *hashTable) append(key, value string) (place uint32) {
+	var buf [2 * binary.MaxVarintLen64]byte
+	lengths := binary.AppendUvarint(binary.AppendUvarint(buf[:0], uint64(len(key))), uint64(len(value)))
+	size := len(lengths) + len(key) + len(value)
+	if t.open == nil || t.open.Len()+size > min(t.open.Cap(), maxChunk) {
+		t.open = new(strings.Builder)
+		t.open.Grow(max(size, min(max(t.bytes/4, minChunk), maxChunk)))
+		t.chunks = append(t.chunks, "")
+	}
+	last := len(t.chunks) - 1
+	place = uint32(last<<offsetBits | t.open.Len())
+	t.open.Write(lengths)
+	t.open.WriteString(key)
+	t.open.WriteString(value)
+	t.chunks[last] = t.open.String()
+	t.bytes += size
+	return place
+}
+
+func (t *hashTable) growSlots() {
+	old := t.slots
+	t.slots = make([]hashSlot, max(2*len(old), minSlots))
+	mask := len(t.slots) - 1
+	for _, s := range old {
+		if s.hash == 0 {
+			continue
+		}
+		i := int(s.hash) & mask
+		for t.slots[i].hash != 0 {
+			i = (i + 1) & mask
+		}
+		t.slots[i] = s
+	}
+}
+
+// compact copies the current entries to new chunks.
+func (t *hashTable) compact() {
+	old := *t
+	*t = hashTable{slots: old.slots, count: old.count}
+	for i, s := range t.slots {
+		if s.hash != 0 {
+			t.slots[i].place = t.append(old.at(s.place))
+		}
+	}
+}
+
+// sortEntry is an entry with eight bytes of its key, so that most of a sort does not read the chunks.
+type sortEntry struct {
+	digits uint64
+	place  uint32
+}
+
+// sort returns the entries in the order of their keys. The result is not nil.
+func (t *hashTable) sort() []sortEntry {
+	entries := make([]sortEntry, 0, t.count)
+	for _, s := range t.slots {
+		if s.hash != 0 {
+			entries = append(entries, sortEntry{place: s.place})
+		}
+	}
+	t.sortFrom(0, entries, make([]sortEntry, len(entries)))
+	return entries
+}
+
+// sortFrom sorts entries whose keys are equal up to an offset, if a key that ends is followed by zeros.
+func (t *hashTable) sortFrom(offset int, entries, spare []sortEntry) {
+	const (
+		digitBytes = 8
+		fewEntries = 64
+		longPrefix = 64 // bytes; beyond it a comparison is cheaper than a pass for every eight
+	)
+	if len(entries) <= fewEntries || offset >= longPrefix {
+		slices.SortFunc(entries, func(a, b sortEntry) int {
+			return strings.Compare(t.keyAt(a.place), t.keyAt(b.place))
+		})
+		return
+	}
+	for i, e := range entries {
+		var digits [digitBytes]byte
+		key := t.keyAt(e.place)
+		copy(digits[:], key[min(offset, len(key)):])
+		entries[i].digits = binary.BigEndian.Uint64(digits[:])
+	}
+	radixSort(entries, spare[:len(entries)])
+	for len(entries) > 0 {
+		n := 1
+		for n < len(entries) && entries[n].digits == entries[0].digits {
+			n++
+		}
+		t.sortFrom(offset+digitBytes, entries[:n], spare)
+		entries = entries[n:]
+	}
+}
+
+// radixSort sorts by digits, with a pass for each byte in which they differ.
+func radixSort(entries, spare []sortEntry) {
+	var differing uint64
+	for _, e := range entries {
+		differing |= e.digits ^ entries[0].digits
+	}
+	from := entries
+	to := spare
+	for shift := 0; differing>>shift != 0; shift += 8 {
+		if byte(differing>>shift) == 0 {
+			continue
+		}
+		var next [256]int
+		for _, e := range from {
+			next[byte(e.digits>>shift)]++
+		}
+		start := 0
+		for digit, count := range next {
+			next[digit] = start
+			start += count
+		}
+		for _, e := range from {
+			digit := byte(e.digits >> shift)
+			to[next[digit]] = e
+			next[digit]++
+		}
+		from, to = to, from
+	}
+	copy(entries, from)
+}

@@ -1,0 +1,131 @@
+package engine
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidwall/btree"
+)
+
+// memtable has the entries of a scratchStore that are in memory. Most stores of a query over history are filled and
+// then read, by key or once in order. A hash table that is sorted on demand does that several times faster than a
+// tree, and in half the memory. So a memtable becomes a tree only at a deletion, or when writes and scans alternate.
+type memtable struct {
+	hashed hashTable
+	sorted []sortEntry // of hashed; nil until it is scanned
+
+	tree      *btree.Map[string, cell] // nil while hashed is in use
+	treeBytes int64
+}
+
+// treeOverhead is the bytes for an entry's share of a half-full tree node, and for rounding.
+const treeOverhead = 96
+
+func (m *memtable) size() int64 { return m.hashed.size() + m.treeBytes }
+
+func (m *memtable) len() int {
+	if m.tree != nil {
+		return m.tree.Len()
+	}
+	return m.hashed.count
+}
+
+func (m *memtable) clear() {
+	m.hashed = hashTable{}
+	m.sorted = nil
+	m.treeBytes = 0
+	if m.tree != nil {
+		m.tree.Clear()
+	}
+}
+
+func (m *memtable) get(key string) (cell, bool) {
+	if m.tree != nil {
+		return m.tree.Get(key)
+	}
+	v, found := m.hashed.get(key)
+	return cell{value: v}, found
+}
+
+func (m *memtable) set(key string, c cell) {
+	if m.tree == nil && m.sorted == nil && !c.deleted && !m.hashed.isFull() {
+		m.hashed.set(key, c.value)
+		return
+	}
+	if old, replaced := m.ordered().Set(key, c); replaced {
+		m.treeBytes += int64(len(c.value) - len(old.value))
+	} else {
+		m.treeBytes += int64(treeOverhead + len(key) + len(c.value))
+	}
+}
+
+func (m *memtable) delete(key string) {
+	if old, found := m.ordered().Delete(key); found {
+		m.treeBytes -= int64(treeOverhead + len(key) + len(old.value))
+	}
+}
+
+// ordered returns the tree, to which it first moves the entries of the hash table.
+func (m *memtable) ordered() *btree.Map[string, cell] {
+	if m.tree != nil {
+		return m.tree
+	}
+	tree := new(btree.Map[string, cell])
+	var bytes int64
+	for _, e := range m.sortedEntries() {
+		key, v := m.hashed.at(e.place)
+		tree.Load(strings.Clone(key), cell{value: strings.Clone(v)}) // one entry must not keep a whole chunk
+		bytes += int64(treeOverhead + len(key) + len(v))
+	}
+	*m = memtable{tree: tree, treeBytes: bytes}
+	return tree
+}
+
+func (m *memtable) sortedEntries() []sortEntry {
+	if m.sorted == nil {
+		m.sorted = m.hashed.sort()
+	}
+	return m.sorted
+}
+
+// ascend calls f for the entries from a key on, until it returns false. f must not change the memtable.
+func (m *memtable) ascend(from string, f func(key string, c cell) bool) {
+	if m.tree != nil {
+		m.tree.Ascend(from, f)
+		return
+	}
+	sorted := m.sortedEntries()
+	first, _ := slices.BinarySearchFunc(sorted, from, func(e sortEntry, from string) int {
+		return strings.Compare(m.hashed.keyAt(e.place), from)
+	})
+	for _, e := range sorted[first:] {
+		if key, v := m.hashed.at(e.place); !f(key, cell{value: v}) {
+			return
+		}
+	}
+}
+
+// entries returns a function that returns each entry in order, and then false.
+func (m *memtable) entries() func() (entry, bool, error) {
+	if m.tree != nil {
+		it := m.tree.Iter()
+		more := it.First()
+		return func() (entry, bool, error) {
+			if !more {
+				return entry{}, false, nil
+			}
+			e := entry{it.Key(), it.Value()}
+			more = it.Next()
+			return e, true, nil
+		}
+	}
+	rest := m.sortedEntries()
+	return func() (e entry, ok bool, _ error) {
+		if len(rest) == 0 {
+			return e, false, nil
+		}
+		e.key, e.value = m.hashed.at(rest[0].place)
+		rest = rest[1:]
+		return e, true, nil
+	}
+}
