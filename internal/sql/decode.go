@@ -27,6 +27,7 @@ type decoder struct {
 	nested    bool          // KindsHeader must be applied to the whole record, because the query reads * or members
 	upserts   bool          // a tombstone deletes a row, and is no fault
 	table     *tableDecoder // nil unless the scan is that of a declared table with a key
+	flat      *flatDecoder  // a shortcut for table, or nil
 
 	records []*kgo.Record // of the batch
 	values  []value.Value
@@ -105,6 +106,9 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 	d.parses = slices.ContainsFunc(layout, (*column).isField)
 	d.decodes = d.parses || slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
 	d.showsText = s.showsText
+	if s.table != nil && !s.table.Debezium {
+		d.flat = newFlatDecoder(d)
+	}
 	return d
 }
 
@@ -166,6 +170,9 @@ func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) boo
 }
 
 func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
+	if d.flat != nil && d.flat.decodeRow(r, row) {
+		return
+	}
 	if d.table != nil {
 		d.table.decodeRow(d, r, row)
 		return

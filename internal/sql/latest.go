@@ -124,11 +124,50 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 			}
 		},
 	}
+	if !r.Follow && l.canForgetRows() {
+		spec.Event = l.forgetting(r, spec.Event)
+	}
 	if l.history {
 		spec.Ended = l.ended
 	}
 	return spec
 }
+
+// canForgetRows reports whether a version of a row that fails the query's conditions is of no further use. Otherwise a
+// later version may leave a large (TOAST) value unchanged, and take it from this one.
+func (l *latest) canForgetRows() bool {
+	mayBeLarge := func(c *column) bool {
+		kind := c.typ.Kind
+		isKey := slices.ContainsFunc(l.keys, func(key *expr) bool { return key.col == c })
+		return c.pseudo == "" && !isKey && slices.Contains(
+			[]value.Kind{value.Null, value.Text, value.Bytea, value.Array, value.Object}, kind)
+	}
+	return len(l.conds) > 0 && !l.together && !l.history && !slices.ContainsFunc(l.from, mayBeLarge)
+}
+
+// forgetting turns the events of the rows that fail the conditions into deletions, so that only their keys are stored.
+func (l *latest) forgetting(r *run, eventOf tableEventFunc) tableEventFunc {
+	found := &problems{source: r.query.source, byKey: map[problemKey]*problem{}}
+	c := r.compiler(l.from)
+	c.problems = found
+	matches := c.condition(l.conds...)
+	return func(row value.Row) (engine.TableEvent, error) {
+		e, err := eventOf(row)
+		if e.Kind != engine.Upsert || slices.ContainsFunc(row, isUnavailable) {
+			return e, err
+		}
+		// A row with a problem stays, so that the filter reports it if the row is still current at the end.
+		if matched := matches(row); len(found.all) > 0 {
+			found.all = nil
+			clear(found.byKey)
+		} else if !matched {
+			e.Kind = engine.Tombstone
+		}
+		return e, err
+	}
+}
+
+type tableEventFunc = func(value.Row) (engine.TableEvent, error)
 
 // ended turns a row into the last entry of its history.
 func (l *latest) ended(row, event value.Row) value.Row {
