@@ -17,6 +17,9 @@ type aggregate struct {
 	stars       []bool    // of DISTINCT: the keys that are whole records
 	state       *column   // if it is set, the input has the partial states of a combine
 
+	// sets has the indexes of the keys in each grouping set of a written GROUP BY. It is for binding.
+	sets [][]int
+
 	closing  closing // empty unless the query is live and groups by a window
 	updating bool    // results are emitted at once, and retracted when they change
 	retracts bool    // the input has retractions
@@ -116,7 +119,11 @@ func (a *aggregate) start(r *run, out sink) {
 	if len(a.keys) == 0 { // without GROUP BY, an empty input has one result row too
 		spec.Empty = func() value.Row { return f.result(spec.New(nil)) }
 	}
+	scans := len(r.inputs)
 	a.input.start(r, engine.Aggregate(r.stateOf(&a.base), spec, out))
+	for _, in := range r.inputs[scans:] {
+		in.aggregated++
+	}
 }
 
 func (a *aggregate) stored() (string, fields) {

@@ -347,26 +347,9 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		exprs = append(exprs, b.key(s, e, list, "DISTINCT ON"))
 	}
 
-	aggregated := slices.ContainsFunc(exprs, func(e *expr) bool { return e.find((*expr).isAggregate) != nil })
+	aggregated := slices.ContainsFunc(exprs, func(e *expr) bool { return e.find((*expr).needsGroups) != nil })
 	if aggregated || len(sel.GroupBy) > 0 || sel.Having != nil {
-		var keys []*expr
-		for _, e := range sel.GroupBy {
-			key := b.key(s, e, list, "GROUP BY")
-			key = b.without(key, (*expr).isAggregate, "GROUP BY")
-			key = b.without(key, (*expr).isRanking, "GROUP BY")
-			keys = append(keys, b.withoutSets(key, "GROUP BY"))
-		}
-		const rule = "must appear in GROUP BY or be used in an aggregate"
-		g := b.grouping(n, q.Span, keys)
-		n = g
-		exprs = b.grouped(g, rule, exprs...)
-		if sel.Having != nil {
-			having := b.without(b.expr(s, sel.Having), (*expr).isRanking, "HAVING")
-			having = b.withoutSets(having, "HAVING")
-			having = b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]
-			n = b.where(n, having)
-		}
-		b.joinSubqueriesBelow(g)
+		n, exprs = b.groupBy(n, s, q, list, exprs)
 	}
 
 	n, exprs = b.joinSubqueries(b.rankings(b.joinSubqueries(n, exprs)))
@@ -403,53 +386,4 @@ func (b *binder) projection(n node, q *syntax.Query, list items, exprs []*expr) 
 		outputs[i] = output{it.name, exprs[i].col, it.star}
 	}
 	return plan{p, outputs}, exprs[len(list):]
-}
-
-func (b *binder) grouping(input node, at syntax.Span, keys []*expr) *aggregate {
-	g := &aggregate{base: b.base(at), input: input, keys: each(keys, b.groupable)}
-	for _, key := range keys {
-		g.columns = append(g.columns, g.columnFor(key))
-	}
-	return g
-}
-
-// grouped rewrites expressions in terms of the keys and aggregates of g, and adds those aggregates.
-func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
-	return replaceAll(exprs, func(e *expr) *expr {
-		asKey := b.groupable(e)
-		i := slices.IndexFunc(g.keys, asKey.equal)
-		if i < 0 {
-			i = slices.IndexFunc(g.keys, asKey.similar)
-		}
-		switch {
-		case e.op == opConst, e.col != nil && e.col.owner == noOwner, b.err != nil:
-			return e
-		case i >= 0:
-			return ref(g.columns[i], e.span)
-		case e.isAggregate():
-			if i = slices.IndexFunc(g.calls, e.equal); i < 0 {
-				i = len(g.calls)
-				g.calls = append(g.calls, e)
-				g.columns = append(g.columns, g.columnFor(e))
-				b.limitColumns(e.span, len(g.columns))
-			}
-			return ref(g.columns[len(g.keys)+i], e.span)
-		case e.col == nil: // replaceAll goes on with the arguments
-			return nil
-		}
-		// The column is no key, but it may be a member of one: a.b is allowed with GROUP BY a.
-		for i, key := range g.keys {
-			if e.col.isTypedKeyOf(key.col) { // the text of _key lacks the kinds and the envelope
-				return b.grouped(g, rule, b.aggregateOf("min", e, e.span))[0]
-			}
-			if key.col != nil && key.col.contains(e.col) {
-				result := ref(g.columns[i], e.span)
-				for _, name := range e.col.path[len(key.col.path):] {
-					result = b.member(result, name, e.span)
-				}
-				return result
-			}
-		}
-		return b.failAs(sqlstate.GroupingError, e.span, "%s %s", excerpt(b.source, e.span), rule)
-	})
 }

@@ -23,7 +23,7 @@ func (b *binder) scalar(s scope, e *syntax.Expr, clause string) *expr {
 func (b *binder) checkScalar(bound *expr, clause string) *expr {
 	bound = b.withoutSets(bound, clause)
 	if !b.inWindow { // sum(count(*)) OVER () is valid
-		bound = b.without(bound, (*expr).isAggregate, clause)
+		bound = b.without(bound, (*expr).needsGroups, clause)
 	}
 	if found := bound.find((*expr).isSubquery); found != nil && !allowsSubqueries(clause) {
 		return b.fail(found.span, "a subquery is not supported in %s; move it to WHERE or the select list", clause)

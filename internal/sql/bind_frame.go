@@ -24,6 +24,7 @@ type framedCall struct {
 type frameBounds struct {
 	frame
 	offsets [2]value.Value
+	groups  bool // it is GROUPS, which is RANGE over the dense rank
 }
 
 // WindowFunctions returns the names of the functions that exist only with OVER, apart from the rankings.
@@ -73,7 +74,11 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 func (b *binder) frame(over *syntax.Over) frameBounds {
 	bounds := frameBounds{frame: frame{Range: true, Kinds: [2]syntax.BoundKind{1: syntax.CurrentRow}}}
 	if f := over.Frame; f != nil {
-		bounds.Range = f.Range
+		bounds.Range = f.Range || f.Groups
+		bounds.groups = f.Groups
+		if f.Groups && len(over.OrderBy) == 0 {
+			b.failAs(sqlstate.WindowingError, f.Span, "a frame with GROUPS needs ORDER BY")
+		}
 		for i, bound := range [2]syntax.Bound{f.Start, f.End} {
 			bounds.Kinds[i] = bound.Kind
 			if bound.Offset != nil {
@@ -96,7 +101,9 @@ func (b *binder) frameOffset(over *syntax.Over, e *syntax.Expr) value.Value {
 	if !over.Frame.Range {
 		if v.Kind != value.Bigint || v.N < 0 {
 			b.failAs(
-				sqlstate.WindowingError, e.Span, "invalid offset of ROWS: expected a constant integer of at least 0",
+				sqlstate.WindowingError,
+				e.Span,
+				"invalid offset of ROWS or GROUPS: expected a constant integer of at least 0",
 			)
 		}
 		return v
@@ -114,8 +121,6 @@ func (b *binder) frameOffset(over *syntax.Over, e *syntax.Expr) value.Value {
 			e.Span,
 			"invalid offset of RANGE: expected a constant number or interval of at least 0",
 		)
-	case hasMonths(v):
-		b.fail(e.Span, "an offset of RANGE in months or years is not supported; use days")
 	}
 	return v
 }
@@ -223,7 +228,7 @@ func (w windowBinder) shifted(name string, args []*expr) *expr {
 		kind = syntax.Preceding
 	}
 	offset := value.Int(max(distance, -distance))
-	bounds := frameBounds{frame{Kinds: [2]syntax.BoundKind{kind, kind}}, [2]value.Value{offset, offset}}
+	bounds := frameBounds{frame: frame{Kinds: [2]syntax.BoundKind{kind, kind}}, offsets: [2]value.Value{offset, offset}}
 	result := w.nth(args[0], 1, bounds)
 	if len(args) < 3 {
 		return result
@@ -240,20 +245,26 @@ func (w windowBinder) tile(tiles *expr) *expr {
 	larger := op("%", w.count(wholePartition()), tiles)
 	inLarger := op("<", index, op("*", larger, op("+", size, one)))
 	tile := w.apply("case", w.at, inLarger, op("/", index, op("+", size, one)), op("/", op("-", index, larger), size))
-	return op("+", tile, one)
+	return w.castTo(op("+", tile, one), value.TypeInteger())
 }
 
 // addFramed returns the node that computes an expression with opOver, and the result. The node is one of those so far
-// if that has the same window, and otherwise a new one above n.
-func (b *binder) addFramed(n node, sofar []*over, e *expr) (*over, *expr) {
+// if that has the same window, and otherwise a new one above n. rank adds a ranking above n, and returns it.
+func (b *binder) addFramed(n *node, sofar []*over, e *expr, rank func(*expr) *expr) (*over, *expr) {
 	framed := b.framed[e.val.N]
 	window := framed.partitions + len(e.directions)
 	o := &over{
-		input:      n,
 		partition:  e.args[:framed.partitions],
 		order:      e.args[framed.partitions:window],
 		directions: e.directions,
 	}
+	if framed.groups {
+		dense := apply("dense_rank", e.span, e.args[:window]...)
+		dense.directions = e.directions
+		o.order = []*expr{rank(dense)}
+		o.directions = []direction{{}}
+	}
+	o.input = *n
 	if i := slices.IndexFunc(sofar, o.hasSameWindow); i >= 0 {
 		o = sofar[i]
 	} else {
@@ -275,6 +286,9 @@ func (b *binder) frameEdge(o *over, f frame, kind syntax.BoundKind, offset *expr
 	switch {
 	case !f.Range || offset.val.IsNull():
 		return offset
+	case hasMonths(offset.val) && o.order[0].typ.Kind != value.Date:
+		// Edges must rise with the order, but a month before March 30 at noon is later than one before March 31.
+		return b.fail(offset.span, "an offset of RANGE in months or years is not supported unless the order is a date")
 	case (kind == syntax.Preceding) == o.directions[0].descending:
 		return b.apply("+", offset.span, o.order[0], offset)
 	}

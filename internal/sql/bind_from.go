@@ -19,12 +19,18 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	}
 	var n node
 	var r relation
+	var s scope
 	switch t.Kind {
 	case syntax.Join:
 		if t.Right.Lateral && t.Right.Kind == syntax.Subquery {
-			return b.lateral(t, visible)
+			n, s = b.lateral(t, visible)
+		} else {
+			n, s = b.join(t, visible)
 		}
-		return b.join(t, visible)
+		if t.Alias.Text == "" {
+			return n, s
+		}
+		r.outputs = s.outputs() // the alias hides the tables in the join
 	case syntax.Unnest:
 		if !isFunctionRelation(t) {
 			return b.unnest(&single{}, nil, t)

@@ -38,7 +38,7 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 	sides := [2]scope{s, more}
 	s = b.extend(s, more, t.Right.Span)
 	if t.On != nil {
-		j.conds = conjuncts(b.scalar(s, t.On, "ON"))
+		b.joinCondition(j, t, s, visible)
 	}
 
 	merged := &project{base: j.base} // its columns count as those of the join
@@ -53,10 +53,54 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 	if t.Right.AsOf != nil && b.err == nil {
 		merged.input = b.temporal(j, t, sides[0], more[0])
 	}
+	if t.On != nil && t.Right.AsOf == nil {
+		return b.afterJoin(j), s
+	}
 	if len(merged.exprs) == 0 {
 		return merged.input, s
 	}
 	return merged, s
+}
+
+// onClause names the ON of a join between tables, which may have subqueries.
+const onClause = "the ON of a join"
+
+// joinCondition binds ON. A subquery that refers to at most one side is joined to that side first. Any other stays
+// among the conditions, for afterJoin.
+func (b *binder) joinCondition(j *join, t *syntax.Table, s scope, visible *with) {
+	defer func(enclosing block) { b.block = enclosing }(b.block)
+	// A subquery that needs all values of its parameters finds them among the pairs of rows; see domain.
+	pairs := &syntax.Table{Span: t.Span, Kind: syntax.Join, Left: t.Left, Right: t.Right}
+	b.block = block{from: pairs, visible: visible}
+	b.block.required = slices.DeleteFunc(requiredBy(t.On), hasSubquery) // a subquery must not drop unmatched rows
+	j.conds = conjuncts(b.scalar(s, t.On, onClause))
+	if j.isInner() && t.Right.AsOf == nil {
+		return
+	}
+	j.conds = replaceAll(j.conds, func(e *expr) *expr {
+		if !e.isSubquery() {
+			return nil
+		}
+		for _, side := range []int{right, left} {
+			owners := ownersIn(j.inputs[side])
+			if t.Right.AsOf == nil && e.only(func(c *column) bool { return owners[c.owner] }) {
+				var joined []*expr
+				j.inputs[side], joined = b.joinSubqueries(j.inputs[side], []*expr{e})
+				return joined[0]
+			}
+		}
+		return b.fail(e.span, "a subquery is not supported in this ON; in an outer join it can refer to only one side")
+	})
+}
+
+// afterJoin moves the conditions of an inner join that have subqueries above it.
+func (b *binder) afterJoin(j *join) node {
+	var later []*expr
+	later, j.conds = split(j.conds, func(e *expr) bool { return e.find((*expr).isSubquery) != nil })
+	if len(later) == 0 {
+		return j
+	}
+	return b.where(j, apply("and", j.span, later...))
 }
 
 func (b *binder) extend(s, more scope, at syntax.Span) scope {

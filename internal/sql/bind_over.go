@@ -32,7 +32,9 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 	var overs []*over
 	above := exprs
 	among := func() choice { return choiceAmong(slices.Concat(above, results)...) }
-	exprs = replaceAll(exprs, func(e *expr) *expr {
+	sorted := n
+	var add func(e *expr) *expr
+	add = func(e *expr) *expr {
 		if !e.isRanking() {
 			return nil
 		}
@@ -40,9 +42,10 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 			return results[i]
 		}
 		if e.op == opOver {
-			o, result := b.addFramed(n, overs, e)
+			o, result := b.addFramed(&n, overs, e, add)
 			if !slices.Contains(overs, o) {
 				o.choice = among()
+				o.inputOrder, o.tieDirections = orderOfSubquery(sorted)
 				overs = append(overs, o)
 				n = o
 			}
@@ -65,13 +68,17 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 			"rank":       engine.Rank,
 			"dense_rank": engine.DenseRank,
 		}[e.op]
+		if s.ranking == engine.RowNumber {
+			s.breakTies(orderOfSubquery(sorted))
+		}
 		s.rank = s.newColumn()
 		s.rank.typ = value.TypeBigint()
 		n = s
 		calls = append(calls, e)
 		results = append(results, ref(s.rank, e.span))
 		return results[len(results)-1]
-	})
+	}
+	exprs = replaceAll(exprs, add)
 	return n, exprs
 }
 
@@ -90,5 +97,6 @@ func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr, among 
 		s.order = append(s.order, b.sortable(e))
 		s.directions = append(s.directions, direction{q.OrderBy[i].Descending, q.OrderBy[i].NullsFirst})
 	}
+	s.breakTies(orderOfSubquery(n))
 	return s
 }

@@ -34,7 +34,7 @@ type repetition struct {
 func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	reads := b.sources()
 	if e.Kind == syntax.ArrayQuery && (reads.topics || b.persistent) {
-		return b.fail(e.Name.Span, "ARRAY with a query is not supported over topics; select array_agg in the query")
+		return nil
 	}
 	comparesRows := e.Kind == syntax.Quantified && e.Args[0].Kind == syntax.Row
 	if e.Kind != syntax.ArrayQuery && (reads.topics || !reads.catalog || comparesRows) {

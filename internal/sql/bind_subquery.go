@@ -47,7 +47,7 @@ func hasSubquery(e *syntax.Expr) bool {
 	return e.Query != nil || slices.ContainsFunc(e.Args, hasSubquery)
 }
 
-// subquery binds EXISTS, a scalar subquery, or a comparison with ANY or ALL.
+// subquery binds EXISTS, ARRAY, a scalar subquery, or a comparison with ANY or ALL.
 func (b *binder) subquery(s scope, e *syntax.Expr) *expr {
 	sub := &subquery{correlation: &correlation{scope: s, block: b.block, parent: b.outer}}
 	required := slices.Contains(b.block.required, e)
@@ -56,6 +56,10 @@ func (b *binder) subquery(s scope, e *syntax.Expr) *expr {
 		sub.result = b.exists(sub, b.correlated(sub.correlation, e.Query, true), required, e.Span)
 	case e.Kind == syntax.ScalarQuery:
 		sub.result = b.onlyValue(sub, b.valuesOf(sub, e, 1), e.Span)
+	case e.Kind == syntax.ArrayQuery:
+		b.valuesOf(&subquery{correlation: &correlation{scope: s, block: b.block, parent: b.outer}}, e, 1) // for its errors
+		list := b.onlyValue(sub, b.valuesOf(sub, listOf(e), 1), e.Span)
+		sub.result = b.applyTyped("coalesce", list.typ, e.Span, list, constant(value.ArrayFrom(nil), e.Span))
 	default:
 		sub.result = b.quantifiedQuery(sub, e, required)
 	}
@@ -66,6 +70,21 @@ func (b *binder) subquery(s scope, e *syntax.Expr) *expr {
 	result.val = value.Int(int64(len(b.subqueries)))
 	b.subqueries = append(b.subqueries, sub)
 	return result
+}
+
+// listOf returns the scalar subquery SELECT array_agg(element) FROM (…) (element), for ARRAY(…).
+func listOf(array *syntax.Expr) *syntax.Expr {
+	at := array.Span
+	element := syntax.Name{Span: at, Text: "array element", Quoted: true}
+	call := &syntax.Expr{
+		Span: at,
+		Kind: syntax.Call,
+		Name: syntax.Name{Span: at, Text: "array_agg"},
+		Args: []*syntax.Expr{{Span: at, Kind: syntax.Column, Name: element}},
+	}
+	from := &syntax.Table{Span: at, Kind: syntax.Subquery, Query: array.Query, Columns: []syntax.Name{element}}
+	query := &syntax.Query{Span: at, Select: &syntax.Select{Items: []syntax.Item{{Expr: call}}, From: from}}
+	return &syntax.Expr{Span: at, Kind: syntax.ScalarQuery, Query: query}
 }
 
 func null(at syntax.Span) *expr { return constant(value.Value{}, at) }
@@ -136,6 +155,9 @@ func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax
 		b.lookUp(sub, rows, len(rows.keys) == 0, at)
 		return rows.present
 	}
+	if rows.comparison != nil {
+		return b.existsByExtremes(sub, rows, at)
+	}
 	keys := rows.keys
 	if len(keys) == 0 { // a grouping without keys would have a row even for an empty input
 		keys = []*expr{boolean(true, at)}
@@ -149,13 +171,27 @@ func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax
 	return b.isNotNull(distinct[0])
 }
 
+// existsByExtremes returns whether the comparison of the rows is true for any of them. It then is for the lowest or
+// the highest.
+func (b *binder) existsByExtremes(sub *subquery, rows *keyedRows, at syntax.Span) *expr {
+	inner := sub.innerOperand(rows.comparison)
+	v := rows.comparison.args[inner]
+	var tests []*expr
+	for _, extreme := range b.summarize(sub, rows, at, b.aggregateOf("min", v, at), b.aggregateOf("max", v, at)) {
+		args := slices.Clone(rows.comparison.args)
+		args[inner] = extreme
+		tests = append(tests, rows.comparison.with(args))
+	}
+	return b.apply("is true", at, b.apply("or", at, tests...))
+}
+
 // onlyValue returns the value of a scalar subquery.
 func (b *binder) onlyValue(sub *subquery, rows *keyedRows, at syntax.Span) *expr {
 	v := rows.values[0]
 	switch {
 	case rows.present != nil:
 		b.lookUp(sub, rows, len(rows.keys) == 0, at)
-		return b.apply("case", at, rows.present, v, null(at))
+		return b.applyTyped("case", v.typ, at, rows.present, v, null(at))
 	case rows.limitedToOne:
 		b.lookUp(sub, rows, false, at)
 		return v
@@ -221,7 +257,7 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 		matches = b.apply("or", at, b.apply(op, at, x, results[1]), b.apply(op, at, x, results[2]))
 	}
 	unknown := b.apply("or", at, b.apply("is null", at, x), b.apply("=", at, hasNull, integer(1, at)))
-	return b.apply("case", at,
+	return b.applyTyped("case", value.TypeBoolean(), at,
 		b.apply("is null", at, hasNull), boolean(false, at),
 		matches, boolean(true, at),
 		unknown, null(at),
@@ -274,54 +310,9 @@ func (b *binder) joinSubqueriesBelow(g *aggregate) {
 	g.input, g.calls = b.joinSubqueries(g.input, g.calls)
 }
 
-// lateral binds a join whose right side refers to its left side.
-func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
-	if t.KeepRight || t.Natural || len(t.Using) > 0 || t.Right.AsOf != nil {
-		b.fail(
-			t.Span,
-			"this join with LATERAL is not supported; only a comma, CROSS JOIN, and JOIN or LEFT JOIN with ON are",
-		)
-	}
-	n, s := b.from(t.Left, visible)
-	c := &correlation{scope: s, block: block{from: t.Left, visible: visible}, parent: b.outer}
-	rows := b.correlated(c, t.Right.Query, false)
-	if b.err != nil {
-		return n, s
-	}
-	j := b.joinKeyed(n, rows, t.KeepLeft || rows.present != nil, t.Span)
-	j.conds = substituteAll(j.conds, c.parameters, c.values)
-	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
-	on := func() []*expr {
-		if t.On == nil {
-			return nil
-		}
-		return conjuncts(b.predicate(b.scalar(slices.Concat(s, scope{r}), t.On, "ON")))
-	}
-	if rows.present == nil {
-		j.conds = append(j.conds, on()...)
-		return j, b.extend(s, scope{r}, t.Right.Span)
-	}
-
-	// The one row of an aggregate is computed after the join, because it exists even without a match.
-	computed := &project{base: b.base(t.Span), input: j}
-	for i, v := range rows.values {
-		r.outputs[i].col = computed.compute(v.substitute(c.parameters, c.values))
-	}
-	conds := append(on(), rows.present.substitute(c.parameters, c.values))
-	if !t.KeepLeft {
-		return filtered(computed, conds), b.extend(s, scope{r}, t.Right.Span)
-	}
-	padded := &project{base: b.base(t.Span), input: computed}
-	matches := b.apply("and", t.Span, conds...)
-	for i, o := range r.outputs {
-		r.outputs[i].col = padded.compute(b.apply("case", t.Span, matches, ref(o.col, t.Span), null(t.Span)))
-	}
-	return padded, b.extend(s, scope{r}, t.Right.Span)
-}
-
 // allowsSubqueries reports whether the subqueries in a clause of binder.scalar get joined.
 func allowsSubqueries(clause string) bool {
-	return clause == "WHERE" || clause == "FILTER" || clause == "an aggregate"
+	return clause == "WHERE" || clause == "FILTER" || clause == "an aggregate" || clause == onClause
 }
 
 // analytic binds the expressions that involve other rows, an outer query or the clock, and comparisons of rows. It returns nil
@@ -331,7 +322,7 @@ func (b *binder) analytic(s scope, e *syntax.Expr) *expr {
 	case e.Query != nil:
 		return b.subquery(s, e)
 	case e.Kind == syntax.Call:
-		return cmp.Or(b.movingTime(e), b.windowFunction(s, e))
+		return cmp.Or(b.movingTime(e), b.groupingCall(s, e), b.windowFunction(s, e))
 	case e.Kind == syntax.Operator && len(e.Args) > 0 && e.Args[0].Kind == syntax.Row:
 		return b.rowOperator(s, e)
 	case e.Kind == syntax.Row:

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -23,6 +24,11 @@ func (b *binder) usingNames(t *syntax.Table, sides [2]scope) (names []syntax.Nam
 		}
 	}
 	return names
+}
+
+// isNarrower reports whether t is a smaller integer than the other type, to which its values need no conversion.
+func isNarrower(t, other value.Type) bool {
+	return t.Kind == value.Bigint && other.Kind == value.Bigint && t.Name != other.Name
 }
 
 func (o output) isStar() bool   { return o.star }
@@ -45,8 +51,11 @@ func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *pro
 		e := operands[left]
 		if j.outer[right] && j.outer[left] {
 			e = b.applyTyped("coalesce", common, name.Span, operands...)
-		} else if j.outer[right] {
+		} else if j.outer[right] || j.isInner() && isNarrower(e.typ, common) {
 			e = operands[right]
+		}
+		if isNarrower(e.typ, common) {
+			e = b.applyTyped("coalesce", common, name.Span, e)
 		}
 		o := output{name: name.Text, col: e.col}
 		if declared := named(sides[left].outputs(), name, output.nameOf); len(declared) > 0 {

@@ -175,7 +175,7 @@ func TestCatalogErrors(t *testing.T) {
 		{`SELECT format_type(1)`, "takes (oid, int)", sqlstate.UndefinedFunction},
 		{`SELECT * FROM slide(1)`, "unknown function", sqlstate.UndefinedFunction},
 		{`SELECT generate_series(1, 2, 0)`, "cannot be 0", sqlstate.InvalidParameterValue},
-		{`SELECT ARRAY(SELECT name FROM t)`, "array_agg", sqlstate.FeatureNotSupported},
+		{`SELECT ARRAY(SELECT name, 1 FROM t)`, "wrong number of columns", sqlstate.SyntaxError},
 		{
 			`WITH RECURSIVE r(s) AS (SELECT name FROM t UNION SELECT s FROM r) SELECT * FROM r`,
 			"reads topics", sqlstate.FeatureNotSupported,

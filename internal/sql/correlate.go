@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
@@ -139,6 +140,8 @@ type keyedRows struct {
 	// present is set for an aggregate without GROUP BY, which has a row even for a key without input. It tells
 	// whether HAVING keeps that row. It and the values are valid only after a left join with the node.
 	present *expr
+	// comparison is a condition of EXISTS that the node does not test; see takeComparison.
+	comparison *expr
 }
 
 // addKey adds an equality, of which the argument at an index belongs to the subquery.
@@ -171,24 +174,56 @@ func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *ke
 	}
 	rows.simplify(existence)
 	total := b.liftOverTotal(rows, q.Span)
+	if existence && total == nil {
+		rows.comparison = c.takeComparison(&rows.node)
+	}
 	b.decorrelate(c, rows, total, q.Span)
 	if total == nil || len(rows.keys) == 0 || b.err != nil {
 		return rows
 	}
 
 	// A key without rows has no match, which makes all results NULL. That is wrong only for counts.
-	var counts []*column
-	var zeros []*expr
-	for i, call := range total.calls {
+	counts, zeros := b.countsOrZero(total)
+	rows.values = substituteAll(rows.values, counts, zeros)
+	rows.present = rows.present.substitute(counts, zeros)
+	return rows
+}
+
+// countsOrZero returns the columns of an aggregate's counts, and for each an expression that has 0 instead of NULL.
+func (b *binder) countsOrZero(a *aggregate) (counts []*column, zeros []*expr) {
+	for i, call := range a.calls {
 		if call.op == "count" || call.op == "regr_count" {
-			count := total.columns[len(total.keys)+i]
+			count := a.columns[len(a.keys)+i]
 			counts = append(counts, count)
 			zeros = append(zeros, b.apply("coalesce", call.span, ref(count, call.span), integer(0, call.span)))
 		}
 	}
-	rows.values = substituteAll(rows.values, counts, zeros)
-	rows.present = rows.present.substitute(counts, zeros)
-	return rows
+	return counts, zeros
+}
+
+// takeComparison removes the condition of a subquery's WHERE that compares a value with the outer query, and returns
+// it, if all other references are equalities there. That spares the second copy of the outer FROM; see domain.
+func (c *correlation) takeComparison(top *node) *expr {
+	f, isFilter := (*top).(*filter)
+	if spine, _ := c.spine(top); !isFilter || len(spine) != 1 {
+		return nil
+	}
+	others, rest := split(f.conds, func(e *expr) bool { return c.usedIn(e) && c.innerSide(e) < 0 })
+	if len(others) != 1 {
+		return nil
+	}
+	e := others[0]
+	if e.op != "<>" && !isOrdering(e.op) || c.innerOperand(e) < 0 {
+		return nil
+	}
+	// Values without a declared type may have several kinds, of which the extremes show only two.
+	v := e.args[c.innerOperand(e)]
+	isEnforced := func(c *column) bool { return !c.isField() || c.scan.table != nil }
+	if v.typ.Kind == value.Null || v.typ.Kind == value.Array || !v.only(isEnforced) {
+		return nil
+	}
+	f.conds = rest
+	return e
 }
 
 // simplify removes an order, a limit and a select list that cannot matter.
@@ -277,7 +312,15 @@ func (c *correlation) spine(top *node) (places []*node, ok bool) {
 
 // innerSide returns the index of the subquery's argument in an equality with the outer query, or -1.
 func (c *correlation) innerSide(e *expr) int {
-	for i := 0; e.op == "=" && i < len(e.args); i++ {
+	if e.op != "=" {
+		return -1
+	}
+	return c.innerOperand(e)
+}
+
+// innerOperand is innerSide for any comparison.
+func (c *correlation) innerOperand(e *expr) int {
+	for i := range e.args {
 		if !c.usedIn(e.args[i]) && e.args[1-i].only(c.has) {
 			return i
 		}
@@ -297,98 +340,53 @@ func (c *correlation) onlyInEqualities(n node) bool {
 // other sides become the keys. Otherwise the subquery is joined with all values that the parameters can have.
 func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, at syntax.Span) {
 	spine, ok := c.spine(&rows.node)
-	if !ok {
-		b.fail(at, "a reference to the outer query is not supported inside a set operation, a window, "+
-			"or the right side of a join; move the condition to the subquery's own WHERE")
+	if !ok || slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) }) {
+		d := newDomain(b, c, total, at)
+		rows.keys = d.attach(&rows.node)[:1]
+		outer := each(d.parameters, func(p *column) *expr { return ref(p, at) })
+		rows.outerKeys = []*expr{apply(opExactKey, at, outer...)}
 		return
 	}
-	var parameters []*column // they follow the first key, in this order
-	if slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) }) {
-		parameters = b.joinDomain(c, rows, inputsOf(*spine[0])[0], at)
-	}
 	for _, place := range spine {
-		if len(parameters) > 0 {
-			b.bindParameters(*place, parameters, rows.keys[1:])
-		} else if f, ok := (*place).(*filter); ok {
+		if f, ok := (*place).(*filter); ok {
 			var equalities []*expr
 			equalities, f.conds = split(f.conds, c.usedIn)
 			for _, e := range equalities {
 				rows.addKey(e, c.innerSide(e))
 			}
 		}
-		b.carryKeys(place, rows, total)
-	}
-	rows.keys = rows.keys[:len(rows.outerKeys)]
-}
-
-func (b *binder) bindParameters(n node, parameters []*column, values []*expr) {
-	if a, ok := n.(*aggregate); ok {
-		for _, call := range a.calls {
-			onlyOuter := call.only(func(c *column) bool { return slices.Contains(parameters, c) })
-			if onlyOuter && len(withColumns(nil, call)) > 0 {
-				b.fail(call.span, "an aggregate of the outer query is not supported inside a subquery")
-			}
-		}
-	}
-	for _, e := range exprsOf(n) {
-		*e = (*e).substitute(parameters, values)
+		b.carryKeys(place, rows.keys, total)
 	}
 }
 
-// joinDomain joins an input with the distinct values of the parameters, from a second copy of the outer FROM. The
-// keys of the rows become one that identifies these values, followed by the values of the returned parameters.
-func (b *binder) joinDomain(c *correlation, rows *keyedRows, input *node, at syntax.Span) (parameters []*column) {
-	n, s := b.from(c.block.from, c.block.visible)
-	// The conditions of the outer query save work, and may be all that keeps its joins from pairing all rows.
-	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
-		if cond := b.predicate(b.expr(s, conjunct)); c.parent == nil || !c.parent.usedIn(cond) {
-			n = filtered(n, conjuncts(cond))
-		}
-	}
-	var values, outer []*expr
-	for i, reference := range c.references {
-		if reference != nil {
-			parameters = append(parameters, c.parameters[i])
-			values = append(values, b.expr(s, reference))
-			outer = append(outer, ref(c.parameters[i], at))
-		}
-	}
-	domain := b.grouping(n, at, append([]*expr{apply(opExactKey, at, values...)}, values...))
-	*input = &join{base: b.base(at), inputs: [2]node{*input, domain}}
-	rows.keys = domain.keyColumns()
-	rows.outerKeys = []*expr{apply(opExactKey, at, outer...)}
-	return parameters
-}
-
-// carryKeys makes a node treat the rows of each key separately.
-func (b *binder) carryKeys(place *node, rows *keyedRows, total *aggregate) {
+// carryKeys makes a node treat the rows of each key separately. It replaces the keys with their values above the node.
+func (b *binder) carryKeys(place *node, keys []*expr, total *aggregate) {
 	switch n := (*place).(type) {
 	case *aggregate:
 		if len(n.keys) == 0 && n != total {
 			b.fail(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
 		}
-		for i, key := range rows.keys {
+		for i, key := range keys {
 			col := n.columnFor(key)
-			n.columns = slices.Insert(n.columns, len(n.keys), col)
-			n.keys = append(n.keys, key)
-			rows.keys[i] = ref(col, key.span)
+			n.addKey(key, col)
+			keys[i] = ref(col, key.span)
 		}
 	case *limit:
 		*place = &sort{
 			base:      n.base,
 			choice:    n.choice,
 			input:     n.input,
-			partition: slices.Clone(rows.keys),
+			partition: slices.Clone(keys),
 			rank:      n.newColumn(),
 			offset:    n.offset,
 			limit:     engine.Add(n.count, n.offset),
 		}
 	case *sort:
-		n.partition = slices.Concat(n.partition, rows.keys)
+		n.partition = slices.Concat(n.partition, keys)
 		if n.rank == nil {
 			n.rank = n.newColumn()
 		}
 	case *over:
-		n.partition = slices.Concat(n.partition, rows.keys)
+		n.partition = slices.Concat(n.partition, keys)
 	}
 }

@@ -1,7 +1,7 @@
 // Package sql plans and runs queries over topics. docs/users/sql.md describes the language.
 //
 // Prepare turns a statement into a tree of nodes in four passes. Binding resolves names to columns.
-// Push-down moves conditions towards the scans, into joins and into rankings. For a live query, each
+// Push-down moves conditions towards the scans, into joins and into rankings, and orders the joins. For a live query, each
 // node then decides when its results are final, and asks its input for a watermark on that time.
 // Pruning finally fixes the layout of each node's rows.
 //
@@ -22,15 +22,15 @@
 //	entry        query.go, persistent.go
 //	binding      bind*.go, scope.go, expr.go
 //	tables       table*.go, latest.go
-//	nodes        node.go, scan.go, window.go, aggregate.go, combine.go, join*.go, sort.go, exchange.go
+//	nodes        node.go, scan.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go
 //	indexes      lookup*.go
 //	keys         key*.go, round.go
 //	late rows    correct.go, late.go
-//	analytic     correlate.go, intersect.go, over*.go, aging.go
+//	analytic     correlate*.go, intersect.go, over*.go, aging.go
 //	expressions  eval.go, function*.go, problem.go
 //	in a client  run.go, input.go, watermark.go, source.go
 //	in a runner  plan.go, topology.go, task.go, task_output.go
-//	records      decode.go, encode.go
+//	records      decode*.go, encode.go
 //
 // A value that an expression cannot use never ends a query, unless it is strict. The expression is
 // NULL, and the problem is counted and reported.

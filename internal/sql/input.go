@@ -29,6 +29,8 @@ type input struct {
 	remaining int64 // offsets of the history
 	cancel    context.CancelFunc
 	finished  bool // the history has ended, or the operators need no more
+	// aggregated is the number of aggregates that its rows pass through.
+	aggregated int
 
 	// The following are for live queries.
 	caughtUp   bool          // the history is read; until then the watermark waits, so nothing is late

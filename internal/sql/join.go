@@ -24,6 +24,8 @@ type join struct {
 	inputs [2]node
 	outer  [2]bool // the side keeps its unmatched rows
 	conds  []*expr // after push, without the equalities
+	// ordered means that the join keeps its inputs; see reordered.
+	ordered bool
 
 	equalities   []*expr
 	keys         [2][]*expr // for each side, its operand of each equality
@@ -79,10 +81,17 @@ func (j *join) sideOf(e *expr) (int, bool) {
 
 func (j *join) push(above []*expr) node {
 	// In an inner join, WHERE and ON mean the same.
-	if !j.outer[left] && !j.outer[right] {
+	if j.isInner() {
 		j.conds = slices.Concat(j.conds, above)
 		above = nil
 	}
+	if j.isInner() && !j.ordered {
+		if better := j.reordered(); better != nil {
+			return better.push(nil)
+		}
+	}
+	j.conds = factored(j.conds)
+	above = factored(above)
 	for side := range j.inputs {
 		var fromAbove, fromOn []*expr
 		if !j.outer[1-side] { // the side is never padded with NULL
@@ -152,7 +161,7 @@ func (d *difference) add(j *join, e *expr, sign int64) bool {
 func (j *join) findInterval() {
 	var lowers, uppers []difference
 	for _, e := range j.conds {
-		if !slices.Contains([]string{"<", "<=", ">", ">="}, e.op) {
+		if !isOrdering(e.op) {
 			continue
 		}
 		// Rewrite the comparison as d ≤ 0. It is a bound if d is right − left + constant, or left − right +

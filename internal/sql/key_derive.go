@@ -154,6 +154,9 @@ func projectFacts(p *project) facts {
 	f := factsOf(p.input)
 	for i, e := range p.exprs {
 		f.depends(withColumns(nil, e), p.columns[i])
+		if e.op == "coalesce" && len(e.args) == 1 && e.args[0].col != nil { // it only has another type; see using
+			f.depends(p.columns[i:i+1], e.args[0].col)
+		}
 	}
 
 	var merged []*column
@@ -188,7 +191,7 @@ func aggregateFacts(a *aggregate) (f facts) {
 			f.neverNull = append(f.neverNull, a.columns[i])
 		}
 	}
-	if len(a.keys) > 0 && a.keys[0].op == opExactKey { // it is made of the other keys; see joinDomain
+	if len(a.keys) > 0 && a.keys[0].op == opExactKey { // it is made of the other keys; see domain
 		f.depends(a.columns[:1], a.columns[:len(a.keys)]...)
 	}
 	f.identify(a, a.columns[:len(a.keys)])

@@ -17,6 +17,9 @@ type over struct {
 	directions       []direction
 	ties             []*expr // order the rows that tie, so that a view and its SELECT agree
 	settled          []*expr // the ties that settleTies has chosen, if any
+	inputOrder       []*expr // precedes the other ties; see orderOfSubquery
+	// tieDirections are those of the first ties. The others ascend.
+	tieDirections []direction
 
 	calls   []*expr
 	frames  []frame   // of the calls
@@ -58,6 +61,10 @@ func (o *over) prune(needed []*column) []*column {
 	if len(o.ties) == 0 {
 		o.ties = each(withColumns(nil, o.calls...), func(c *column) *expr { return ref(c, o.span) })
 	}
+	o.ties = slices.Concat(o.inputOrder, o.ties)
+	if !slices.ContainsFunc(o.tieDirections, func(d direction) bool { return d != direction{} }) {
+		o.tieDirections = nil // so that releases without the field run the plan
+	}
 	o.input = exact(o.input)
 	o.from = o.input.prune(withColumns(o.inherited(needed), slices.Concat(o.partition, o.order, o.ties, o.calls)...))
 	return slices.Concat(o.from, o.columns)
@@ -91,7 +98,7 @@ func (o *over) start(r *run, out sink) {
 	spec := engine.Framing[value.Row]{
 		Partition: c.key(o.partition),
 		Order:     order,
-		Tie:       c.orderKey(o.ties, make([]direction, len(o.ties))),
+		Tie:       c.orderKey(o.ties, slices.Concat(o.tieDirections, make([]direction, len(o.ties)))),
 		Codec:     value.RowCodec{Width: len(o.from)},
 		Combine:   func(record, results string) (value.Row, error) { return codec.Decode(record + results) },
 	}
@@ -163,25 +170,30 @@ func (o *over) compileBound(c compiler, f frame, kind syntax.BoundKind, edge *ex
 
 func (o *over) stored() (string, fields) {
 	return "over", fields{
-		"input":      &o.input,
-		"store":      &o.store,
-		"partition":  &o.partition,
-		"order":      &o.order,
-		"directions": &o.directions,
-		"ties":       &o.ties,
-		"calls":      &o.calls,
-		"frames":     &o.frames,
-		"edges":      &o.edges,
-		"from":       &o.from,
+		"input":          &o.input,
+		"store":          &o.store,
+		"partition":      &o.partition,
+		"order":          &o.order,
+		"directions":     &o.directions,
+		"ties":           &o.ties,
+		"tie_directions": &o.tieDirections,
+		"calls":          &o.calls,
+		"frames":         &o.frames,
+		"edges":          &o.edges,
+		"from":           &o.from,
 	}
 }
 
 // frameUnlimitedRankings replaces the rankings of a live query that have neither a limit nor a window to wait for.
+// It removes such an ORDER BY.
 func frameUnlimitedRankings(place *node) {
 	for _, input := range inputsOf(*place) {
 		frameUnlimitedRankings(input)
 	}
 	s, ok := (*place).(*sort)
+	if ok && s.isEndless() {
+		*place = s.input
+	}
 	if !ok || s.rank == nil || !s.updating || s.limit != engine.End {
 		return
 	}

@@ -179,7 +179,8 @@ func (r *run) status() Status {
 }
 
 // readAll reads the inputs of a live query together. Otherwise it reads one after the other, the
-// shortest first, so that a join stores only its smaller side.
+// shortest first, so that a join stores only its smaller side. Of equal ones, such as two scans of a topic, the one
+// that is aggregated more often is likely to leave fewer rows.
 func (r *run) readAll() error {
 	for _, out := range r.singles {
 		err := out.Push([]Change{{Value: value.Row{}}})
@@ -193,7 +194,9 @@ func (r *run) readAll() error {
 	if r.Follow {
 		return r.read(r.inputs)
 	}
-	shorterFirst := func(a, b *input) int { return cmp.Compare(a.remaining, b.remaining) }
+	shorterFirst := func(a, b *input) int {
+		return cmp.Or(cmp.Compare(a.remaining, b.remaining), cmp.Compare(b.aggregated, a.aggregated))
+	}
 	for _, in := range slices.SortedStableFunc(slices.Values(r.inputs), shorterFirst) {
 		if err := r.read([]*input{in}); err != nil {
 			return err

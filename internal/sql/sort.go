@@ -60,11 +60,18 @@ func (s *sort) follow(b *binder) bool {
 		}
 	}
 	s.updating = len(s.closing) == 0
-	if s.updating && s.limit == engine.End && s.rank == nil { // for a ranking, see frameUnlimitedRankings
+	if !s.isEndless() {
+		return s.updating
+	}
+	// The rows of a view have no order, as in PostgreSQL, so frameUnlimitedRankings removes the step.
+	if !b.persistent || s.offset > 0 {
 		b.failLive(s.span, "ORDER BY needs a LIMIT, or window_end as its first key, because the rows never end")
 	}
-	return s.updating
+	return s.retracts
 }
+
+// isEndless reports whether s is an ORDER BY of all rows of a live query.
+func (s *sort) isEndless() bool { return s.updating && s.limit == engine.End && s.rank == nil }
 
 func (s *sort) bound(e *expr, _ bool) (int64, bool) { return s.closing.bound(e) }
 

@@ -92,9 +92,23 @@ func (b *binder) settle(place *node) {
 
 func (s *sort) settle() {
 	more := s.tieBreakers(s.input, s.span)
-	s.order = slices.Concat(s.order, more)
-	s.directions = slices.Concat(s.directions, make([]direction, len(more)))
-	s.settled = len(more)
+	s.breakTies(more, make([]direction, len(more)))
+}
+
+// breakTies adds keys to the order that the query has not written there.
+func (s *sort) breakTies(keys []*expr, directions []direction) {
+	s.order = slices.Concat(s.order, keys)
+	s.directions = slices.Concat(s.directions, directions)
+	s.settled += len(keys)
+}
+
+// orderOfSubquery returns the ORDER BY in which the rows of n arrive, if any. A step above takes rows that tie in that
+// order, as PostgreSQL does. It must compare the keys itself, because in a view the rows do not arrive sorted.
+func orderOfSubquery(n node) ([]*expr, []direction) {
+	if !isSorted(n) {
+		return nil, nil
+	}
+	return orderOfRows(n)
 }
 
 // isSorted reports whether the rows of n arrive in the order of an ORDER BY.

@@ -300,7 +300,7 @@ func TestQueriesThatCannotBePersistent(t *testing.T) {
 	for text, want := range map[string]string{
 		`CREATE MATERIALIZED VIEW v AS SELECT 1 AS a`:            "needs a topic",
 		`CREATE MATERIALIZED VIEW v AS SELECT id FROM t LIMIT 1`: "need ORDER BY",
-		`CREATE MATERIALIZED VIEW v AS SELECT id FROM t ORDER BY id`: "in a " +
+		`CREATE MATERIALIZED VIEW v AS SELECT id FROM t ORDER BY id OFFSET 1`: "in a " +
 			"persistent query, ORDER BY needs a LIMIT",
 		`CREATE MATERIALIZED VIEW v AS SELECT id + 1 FROM t`:                                                 "column 1 has no name",
 		`CREATE MATERIALIZED VIEW v AS SELECT id, id FROM t`:                                                 "duplicate column",

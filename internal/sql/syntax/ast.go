@@ -125,10 +125,15 @@ type Select struct {
 	Items         []Item
 	From          *Table // nil without FROM
 	Where, Having *Expr
-	GroupBy       []*Expr
+	// GroupBy may have calls of rollup, cube and GroupingSets, and a Row of any length.
+	GroupBy      []*Expr
+	DistinctSets bool // GROUP BY DISTINCT
 
 	windows []namedWindow
 }
+
+// GroupingSets is the name of the Call that stands for GROUPING SETS.
+const GroupingSets = "grouping sets"
 
 // Item is an entry of a select list.
 type Item struct {
@@ -241,10 +246,11 @@ type Over struct {
 	base Name // the window that it refers to
 }
 
-// Frame is the ROWS or RANGE clause of a window. The kind of Start is at most that of End.
+// Frame is the ROWS, RANGE or GROUPS clause of a window. The kind of Start is at most that of End.
 type Frame struct {
 	Span
 	Range      bool
+	Groups     bool // the offsets count groups of rows that tie
 	Start, End Bound
 }
 

@@ -25,6 +25,11 @@ func (p *parser) joins(left *Table) *Table {
 	if left != nil {
 		t = &Table{Span: t.Span, Kind: Join, Left: left, Right: t}
 	}
+	return p.joinedTo(t)
+}
+
+// joinedTo reads the joins that follow a table.
+func (p *parser) joinedTo(t *Table) *Table {
 	for {
 		j := &Table{Span: p.peek().Span, Kind: Join, Left: t}
 		j.Natural = p.accept("natural")
@@ -50,6 +55,7 @@ func (p *parser) joins(left *Table) *Table {
 		p.descend()
 		j.Right = p.table()
 		if kind != "cross" && !j.Natural {
+			j.Right = p.joinedTo(j.Right) // as in a JOIN b JOIN c ON … ON …
 			p.joinCondition(j)
 		}
 		t = j
@@ -83,6 +89,9 @@ func (p *parser) table() *Table {
 	case p.accept("("):
 		t = p.joins(nil)
 		p.expect(")")
+		if t.Kind == Join && t.Alias.Text == "" {
+			p.tableAlias(t)
+		}
 		return t
 	case p.atWindow():
 		p.windowTable(t)
@@ -95,13 +104,18 @@ func (p *parser) table() *Table {
 
 	// The standard puts the time before the alias, but it is clear in either place.
 	t.AsOf = p.systemTime()
-	if t.Alias = p.alias(); t.Alias.Text != "" {
-		t.Columns = p.columnNames()
-	}
+	p.tableAlias(t)
 	if t.AsOf == nil {
 		t.AsOf = p.systemTime()
 	}
 	return t
+}
+
+func (p *parser) tableAlias(t *Table) {
+	t.Alias = p.alias()
+	if t.Alias.Text != "" {
+		t.Columns = p.columnNames()
+	}
 }
 
 // systemTime reads the optional FOR SYSTEM_TIME AS OF.

@@ -43,11 +43,8 @@ func (p *parser) windowDefinition() *Over {
 func (p *parser) atFrame() bool { return p.is("rows") || p.is("range") || p.is("groups") }
 
 func (p *parser) frame() *Frame {
-	if p.is("groups") {
-		p.unsupported("a frame with GROUPS")
-	}
 	unit := p.next()
-	f := &Frame{Range: unit.key == "range", End: Bound{Kind: CurrentRow}}
+	f := &Frame{Range: unit.key == "range", Groups: unit.key == "groups", End: Bound{Kind: CurrentRow}}
 	if p.accept("between") {
 		f.Start = p.bound()
 		p.expect("and")

@@ -64,6 +64,7 @@ func (p *parser) fetchCount() *Expr {
 func (p *parser) named() Named {
 	n := Named{Name: p.name("a name"), Columns: p.columnNames()}
 	p.expect("as")
+	_ = p.accept("materialized") || p.accept("not", "materialized") // each use reads the same rows either way
 	p.expect("(")
 	n.Query = p.query()
 	p.expect(")")
@@ -165,7 +166,8 @@ func (p *parser) selection() *Select {
 	}
 	if p.accept("group") {
 		p.expect("by")
-		s.GroupBy = list(p, p.expr)
+		s.DistinctSets = !p.accept("all") && p.accept("distinct")
+		s.GroupBy = list(p, p.groupingElement)
 	}
 	if p.accept("having") {
 		s.Having = p.expr()
@@ -175,6 +177,25 @@ func (p *parser) selection() *Select {
 	}
 	p.resolveWindows(overs, s.windows)
 	return s
+}
+
+// groupingElement reads an entry of GROUP BY or of GROUPING SETS. ROLLUP and CUBE look like calls, and are read as such.
+func (p *parser) groupingElement() *Expr {
+	defer p.restore(p.depth)
+	start := p.peek().Start
+	switch {
+	case p.accept("(", ")"):
+		return &Expr{Span: p.since(start), Kind: Row}
+	case p.accept("grouping", "sets"):
+		p.descend()
+		e := &Expr{Kind: Call, Name: Name{Span: p.since(start), Text: GroupingSets}}
+		p.expect("(")
+		e.Args = list(p, p.groupingElement)
+		p.expect(")")
+		e.Span = p.since(start)
+		return e
+	}
+	return p.expr()
 }
 
 func (p *parser) item() Item {

@@ -41,9 +41,13 @@ var regressionFiles = []regressionFile{
 
 	{name: "timestamptz", zone: regressionZone},
 
-	{name: "aggregates", after: []string{"create_index", "create_aggregate"}, open: true},
+	{name: "aggregates", after: []string{"create_index", "create_aggregate"}, undetermined: []string{
+		"fc640d1d", // PostgreSQL rounds a variance of doubles at each row, so its last digit depends on their order
+	}},
 
-	{name: "window", open: true},
+	{name: "window", open: true, undetermined: []string{
+		"fc67d8b8", // the first and last of rows that tie in the order of a window
+	}},
 
 	{name: "join", after: []string{"create_misc", "create_index"}, open: true},
 

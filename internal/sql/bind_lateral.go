@@ -1,0 +1,92 @@
+package sql
+
+import (
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// lateral binds a join whose right side refers to its left side.
+func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
+	if t.KeepRight || t.Natural || len(t.Using) > 0 || t.Right.AsOf != nil {
+		b.fail(
+			t.Span,
+			"this join with LATERAL is not supported; only a comma, CROSS JOIN, and JOIN or LEFT JOIN with ON are",
+		)
+	}
+	n, s := b.from(t.Left, visible)
+	if isPlainValues(t) {
+		return b.lateralValues(n, s, t.Right)
+	}
+	c := &correlation{scope: s, block: block{from: t.Left, visible: visible}, parent: b.outer}
+	rows := b.correlated(c, t.Right.Query, false)
+	if b.err != nil {
+		return n, s
+	}
+	j := b.joinKeyed(n, rows, t.KeepLeft || rows.present != nil, t.Span)
+	j.conds = substituteAll(j.conds, c.parameters, c.values)
+	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
+	on := func() []*expr {
+		if t.On == nil {
+			return nil
+		}
+		return conjuncts(b.predicate(b.scalar(slices.Concat(s, scope{r}), t.On, "ON")))
+	}
+	if rows.present == nil {
+		j.conds = append(j.conds, on()...)
+		return j, b.extend(s, scope{r}, t.Right.Span)
+	}
+
+	// The one row of an aggregate is computed after the join, because it exists even without a match.
+	computed := &project{base: b.base(t.Span), input: j}
+	for i, v := range rows.values {
+		r.outputs[i].col = computed.compute(v.substitute(c.parameters, c.values))
+	}
+	conds := append(on(), rows.present.substitute(c.parameters, c.values))
+	if !t.KeepLeft {
+		return filtered(computed, conds), b.extend(s, scope{r}, t.Right.Span)
+	}
+	padded := &project{base: b.base(t.Span), input: computed}
+	matches := b.apply("and", t.Span, conds...)
+	for i, o := range r.outputs {
+		v := b.applyTyped("case", o.col.typ, t.Span, matches, ref(o.col, t.Span), null(t.Span))
+		r.outputs[i].col = padded.compute(v)
+	}
+	return padded, b.extend(s, scope{r}, t.Right.Span)
+}
+
+// isPlainValues reports whether the right side of a lateral join is nothing but VALUES, all of whose rows match.
+func isPlainValues(t *syntax.Table) bool {
+	q := t.Right.Query
+	hasClauses := q.With != nil || q.OrderBy != nil || q.Limit != nil || q.Offset != nil
+	matchesAll := t.On == nil || t.On.Kind == syntax.Constant && t.On.Text == "true"
+	return q.Values != nil && !hasClauses && matchesAll && !slices.ContainsFunc(slices.Concat(q.Values...), hasSubquery)
+}
+
+// lateralValues binds the usual way to turn columns into rows. It repeats each row of n, and so needs neither a join
+// nor state.
+func (b *binder) lateralValues(n node, s scope, t *syntax.Table) (node, scope) {
+	rows := t.Query.Values
+	b.limitColumns(t.Span, len(rows[0]))
+	numbers := make([]value.Value, len(rows))
+	for i := range numbers {
+		numbers[i] = value.Int(int64(i))
+	}
+	copies := b.forEachNumber(n, numbers, t.Span)
+	p := &project{base: b.base(t.Span), input: copies}
+	var outputs []output
+	for i := range rows[0] {
+		cells := each(rows, func(row []*syntax.Expr) *expr { return b.scalar(s, row[i], "VALUES") })
+		cells, common := b.unify("VALUES", t.Span, cells)
+		var choices []*expr
+		for row, cell := range cells {
+			isRow := b.apply("=", t.Span, ref(copies.element, t.Span), constant(numbers[row], t.Span))
+			choices = append(choices, isRow, cell)
+		}
+		chosen := b.applyTyped("case", common, t.Span, append(choices, null(t.Span))...)
+		outputs = append(outputs, output{name: fmt.Sprint("column", i+1), col: p.compute(chosen)})
+	}
+	return p, b.extend(s, scope{{name: t.Alias.Text, outputs: b.rename(outputs, t.Columns)}}, t.Span)
+}

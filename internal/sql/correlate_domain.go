@@ -1,0 +1,115 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// domain removes the parameters of a subquery that uses them in more than equalities. It joins the inputs of the
+// subquery with all distinct values that the parameters can have, and makes the steps above treat the rows of each
+// combination separately.
+//
+// Each row then has keys: one that identifies the combination, and the values of the parameters.
+type domain struct {
+	*binder
+	correlation *correlation
+	parameters  []*column
+	references  []*syntax.Expr // of the parameters
+	total       *aggregate     // see liftOverTotal
+	at          syntax.Span
+}
+
+func newDomain(b *binder, c *correlation, total *aggregate, at syntax.Span) domain {
+	d := domain{binder: b, correlation: c, total: total, at: at}
+	for i, reference := range c.references {
+		if reference != nil {
+			d.parameters = append(d.parameters, c.parameters[i])
+			d.references = append(d.references, reference)
+		}
+	}
+	return d
+}
+
+func (d domain) isUsedIn(n node) (used bool) {
+	walk(n, func(n node) { used = used || d.correlation.usedBy(n) })
+	return used
+}
+
+// attach gives a node rows for each combination, and returns their keys.
+func (d domain) attach(place *node) (keys []*expr) {
+	if d.err != nil {
+		return []*expr{null(d.at)}
+	}
+	if !d.isUsedIn(*place) {
+		values := d.values()
+		*place = &join{base: d.base(d.at), inputs: [2]node{*place, values}}
+		return values.keyColumns()
+	}
+	n := *place
+	switch n := n.(type) {
+	case *filter, *project, *aggregate, *sort, *limit, *over, *unnest, *repeat:
+		keys = d.attach(inputsOf(n)[0])
+	case *join:
+		keys = d.attachToJoin(n)
+	case *union:
+		keys = d.attachToUnion(n)
+	default:
+		d.fail(d.at, "a reference to the outer query is not supported inside a window or a temporal join; "+
+			"move the condition to the subquery's own WHERE")
+	}
+	if d.err != nil {
+		return []*expr{null(d.at)}
+	}
+	for _, e := range exprsOf(n) {
+		*e = (*e).substitute(d.parameters, keys[1:])
+	}
+	d.carryKeys(place, keys, d.total)
+	return keys
+}
+
+// values returns the combinations, from another copy of the outer FROM.
+func (d domain) values() *aggregate {
+	c := d.correlation
+	n, s := d.from(c.block.from, c.block.visible)
+	// The conditions of the outer query save work, and may be all that keeps its joins from pairing all rows.
+	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
+		if cond := d.predicate(d.expr(s, conjunct)); c.parent == nil || !c.parent.usedIn(cond) {
+			n = filtered(n, conjuncts(cond))
+		}
+	}
+	values := d.exprs(s, d.references)
+	return d.grouping(n, d.at, append([]*expr{apply(opExactKey, d.at, values...)}, values...))
+}
+
+// attachToJoin takes the keys from a side that is never padded with NULL. The other side needs its own only if it has
+// parameters.
+func (d domain) attachToJoin(j *join) []*expr {
+	if j.outer[left] && j.outer[right] {
+		d.fail(j.span, "a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
+		return nil
+	}
+	kept := left
+	if j.outer[right] || j.isInner() && !d.isUsedIn(j.inputs[left]) && d.isUsedIn(j.inputs[right]) {
+		kept = right
+	}
+	keys := d.attach(&j.inputs[kept])
+	if other := &j.inputs[1-kept]; d.isUsedIn(*other) {
+		j.conds = append(j.conds, apply("=", d.at, keys[0], d.attach(other)[0]))
+	}
+	return keys
+}
+
+func (d domain) attachToUnion(u *union) (keys []*expr) {
+	var ofInput []*expr
+	for i := range u.inputs {
+		ofInput = d.attach(&u.inputs[i])
+		u.exprs[i] = slices.Concat(u.exprs[i], ofInput)
+	}
+	for _, key := range ofInput {
+		c := u.columnFor(key)
+		u.columns = append(u.columns, c)
+		keys = append(keys, ref(c, d.at))
+	}
+	return keys
+}
