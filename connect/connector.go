@@ -55,6 +55,9 @@ type Connector struct {
 	// Leftovers, if set, names what remains in the other system when the connector is deleted,
 	// such as a replication slot, and how to remove it.
 	Leftovers func(cfg Config) string
+	// Verify, if set, compares the tables that the connector copies with their topics while its tasks
+	// go on, for `ottla connect verify`. It reports its progress to env.Host.
+	Verify func(ctx context.Context, env Env, v *Verification) ([]Comparison, error)
 }
 
 // KeepNulls returns the [Connector.PluginDefaults] with which a null in an optional field stays null

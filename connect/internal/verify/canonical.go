@@ -1,0 +1,146 @@
+package verify
+
+import (
+	"bytes"
+	"fmt"
+	"math/big"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+)
+
+const (
+	milliDigits = 3
+	microDigits = 6
+	nanoDigits  = 9
+	// maxLabel is the most characters of a key in a result.
+	maxLabel = 200
+)
+
+// appendCanonical appends bytes that are equal for equal values, also if one is from before its column was widened.
+func appendCanonical(dst []byte, schema *connect.Schema, value any) []byte {
+	if n, isInteger := integerOf(value); isInteger {
+		return appendCount(dst, schema, n)
+	}
+	switch v := value.(type) {
+	case string:
+		return append(dst, v...)
+	case []byte:
+		return append(dst, v...)
+	case float32:
+		return strconv.AppendFloat(dst, float64(v), 'f', -1, 64)
+	case float64:
+		return strconv.AppendFloat(dst, v, 'f', -1, 64)
+	case connect.Decimal:
+		return append(dst, TrimFraction(v.String())...)
+	case time.Time:
+		return appendScaled(dst, v.UnixMilli(), milliDigits)
+	case []any:
+		return appendArray(dst, schema, v)
+	case *connect.Struct:
+		if number, isNumber := variableScaleDecimal(v); isNumber {
+			return appendCanonical(dst, nil, number)
+		}
+		return appendFields(append(dst, '{'), RowOf(schema, v))
+	case connect.Map:
+		return appendEntries(append(dst, '{'), RowOf(schema, v))
+	}
+	return convert.AppendString(dst, value)
+}
+
+// TrimFraction removes the zeros at the end of the fraction of a number in decimal notation.
+func TrimFraction(number string) string {
+	if !strings.Contains(number, ".") {
+		return number
+	}
+	return strings.TrimSuffix(strings.TrimRight(number, "0"), ".")
+}
+
+func appendScaled(dst []byte, n int64, scale int) []byte {
+	return append(dst, TrimFraction(connect.Decimal{Unscaled: big.NewInt(n), Scale: scale}.String())...)
+}
+
+// appendCount appends an integer. One of Debezium's times becomes seconds, because its unit follows the column's
+// precision.
+func appendCount(dst []byte, schema *connect.Schema, n int64) []byte {
+	var name string
+	if schema != nil {
+		_, name, _ = strings.Cut(schema.Name, ".time.")
+	}
+	switch name {
+	case "Date":
+		return strconv.AppendInt(dst, n*int64(24*time.Hour/time.Second), 10)
+	case "Time", "Timestamp":
+		return appendScaled(dst, n, milliDigits)
+	case "MicroTime", "MicroTimestamp":
+		return appendScaled(dst, n, microDigits)
+	case "NanoTime", "NanoTimestamp":
+		return appendScaled(dst, n, nanoDigits)
+	}
+	return strconv.AppendInt(dst, n, 10)
+}
+
+func variableScaleDecimal(v *connect.Struct) (_ connect.Decimal, ok bool) {
+	scale, hasScale := v.Get("scale").(int32)
+	unscaled, hasValue := v.Get("value").([]byte)
+	inRange := -connect.MaxDecimalExponent <= scale && scale <= connect.MaxDecimalExponent
+	if !strings.HasSuffix(v.Schema.Name, ".VariableScaleDecimal") || !hasScale || !hasValue || !inRange {
+		return connect.Decimal{}, false
+	}
+	return connect.DecimalFromBytes(unscaled, int(scale)), true
+}
+
+// appendItem appends a value that other values follow, and that may be null.
+func appendItem(dst []byte, schema *connect.Schema, value any) []byte {
+	if value == nil {
+		return appendInt(dst, -1)
+	}
+	return appendSized(dst, appendCanonical(nil, schema, value))
+}
+
+func appendArray(dst []byte, schema *connect.Schema, items []any) []byte {
+	if schema != nil {
+		schema = schema.Value
+	}
+	dst = append(dst, '[')
+	for _, item := range items {
+		dst = appendItem(dst, schema, item)
+	}
+	return dst
+}
+
+// appendFields leaves out null fields, because the struct of an older record may not have had them.
+func appendFields(dst []byte, fields Row) []byte {
+	return appendEntries(dst, slices.DeleteFunc(fields, func(f Field) bool { return f.Value == nil }))
+}
+
+// appendEntries sorts the fields, and appends them.
+func appendEntries(dst []byte, fields Row) []byte {
+	slices.SortStableFunc(fields, func(a, b Field) int { return strings.Compare(a.Name, b.Name) })
+	for _, f := range fields {
+		dst = appendItem(appendSized(dst, f.Name), f.Schema, f.Value)
+	}
+	return dst
+}
+
+// label returns a key for people, such as "id=7, region=eu".
+func label(id Row) string {
+	parts := make([][]byte, len(id))
+	for i, f := range id {
+		value := f.Value
+		if v, isStruct := value.(*connect.Struct); isStruct {
+			if number, isNumber := variableScaleDecimal(v); isNumber {
+				value = number
+			}
+		}
+		if raw, isBytes := value.([]byte); isBytes {
+			value = fmt.Sprintf("0x%x", raw)
+		}
+		parts[i] = convert.AppendString([]byte(f.Name+"="), value)
+	}
+	return fmt.Sprintf("%.*s", maxLabel, bytes.Join(parts, []byte(", ")))
+}

@@ -1,0 +1,301 @@
+package verify
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/sys/tempstore"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+const (
+	// keyRanges is the number of ranges into which the hashes of the keys are divided.
+	keyRanges = 1024
+	// maxListed is the most keys of a table that a result lists, and maxColumns the most columns of each.
+	maxListed  = 100
+	maxColumns = 10
+	// maxNames bounds the names of columns in memory, because documents can have any number of them.
+	maxNames = 10_000
+)
+
+// The kinds of differences.
+const (
+	Missing   = "missing"
+	Extra     = "extra"
+	Duplicate = "duplicate"
+	Different = "different"
+)
+
+// The sides of a comparison. Those of a key are stored in this order.
+const (
+	tableSide byte = iota
+	topicSide
+)
+
+// suffixBytes is the size of the side and the sequence number at the end of a stored key.
+const suffixBytes = 1 + 8
+
+// A Comparer compares the rows of a table with the versions of a History.
+type Comparer struct {
+	// TableIsSource is set if the topic is the copy. A row of the table then replaces an earlier one with its key.
+	TableIsSource bool
+	// Partial, unless it is empty, is the reason why the table may have keys of which the topic knows nothing. It must
+	// be set before AddVersion is called.
+	Partial string
+
+	run     *Run
+	entries *tempstore.Map // by range, key, side and sequence number
+	added   uint64
+	ranges  [keyRanges]keyRange
+	names   map[uint32]string // of the columns
+
+	differing *tempstore.Map // the ID in the table of each key that differs; an empty one if it has none
+	result    connect.Comparison
+	// unknown counts the rows with values that the topic lacks, and beyond those that Partial explains.
+	unknown, beyond int64
+
+	key, value []byte
+}
+
+type keyRange struct {
+	// balance is the sum of the checksums of the table's rows, minus that of the topic's.
+	balance uint64
+	rows    int64 // of the table
+	// unsettled is set if the range has a version for which checksums cannot decide.
+	unsettled bool
+	differs   bool
+}
+
+// An entry is a stored row of either side.
+type entry struct {
+	op     change.Op
+	recent bool
+	id     []byte
+	digest []byte
+}
+
+// NewComparer returns a comparer without rows.
+func (r *Run) NewComparer() *Comparer {
+	return &Comparer{run: r, entries: r.store.NewMap(), differing: r.store.NewMap(), names: map[uint32]string{}}
+}
+
+func rangeOf(key []byte) uint16 { return uint16(xxh3.Hash(key) % keyRanges) }
+
+// AddRow adds a row of the table.
+func (c *Comparer) AddRow(key []byte, id Row, d *Digest) error {
+	checksum, err := c.put(tableSide, &Version{Key: key, ID: id, Op: change.Upsert}, d)
+	r := &c.ranges[rangeOf(key)]
+	r.balance += checksum
+	r.rows++
+	return err
+}
+
+// AddVersion adds a version of the topic, with the digest of its row.
+func (c *Comparer) AddVersion(v *Version, d *Digest) error {
+	// A deleted key only matters if the table's row would otherwise not be reported.
+	if v.Op == change.Delete && !v.Recent && c.Partial == "" {
+		return nil
+	}
+	checksum, err := c.put(topicSide, v, d)
+	r := &c.ranges[rangeOf(v.Key)]
+	r.balance -= checksum
+	r.unsettled = r.unsettled || v.Recent || v.Op != change.Upsert
+	return err
+}
+
+func (c *Comparer) put(side byte, v *Version, d *Digest) (checksum uint64, _ error) {
+	for _, cell := range d.cells {
+		if _, named := c.names[cell.id]; !named && len(c.names) < maxNames {
+			c.names[cell.id] = cell.name
+		}
+	}
+	c.added++
+	c.key = appendSized(binary.BigEndian.AppendUint16(c.key[:0], rangeOf(v.Key)), v.Key)
+	c.key = binary.BigEndian.AppendUint64(append(c.key, side), c.added)
+	c.value = appendBool(append(c.value[:0], byte(v.Op)), v.Recent)
+	c.value = appendSized(c.value, c.run.codec.appendRow(nil, v.ID))
+	start := len(c.value)
+	c.value = d.append(c.value)
+	// The seed is independent of the hash that chooses the range.
+	return xxh3.HashSeed(c.value[start:], xxh3.HashSeed(v.Key, 1)), c.entries.Set(c.key, c.value)
+}
+
+func decodeEntry(data []byte) entry {
+	d := decoder{data: slices.Clone(data)}
+	e := entry{op: change.Op(d.tag()), recent: d.tag() == tagTrue, id: d.sized()}
+	e.digest = d.data
+	return e
+}
+
+// Compare returns the result, once both sides are complete.
+func (c *Comparer) Compare(ctx context.Context, table string, topics []string) (connect.Comparison, error) {
+	c.result = connect.Comparison{Table: table, Topics: slices.Sorted(slices.Values(topics))}
+	c.run.Begin("comparing the keys of "+table, 0)
+	for number, r := range &c.ranges {
+		if r.balance == 0 && !r.unsettled {
+			c.result.Equal += r.rows
+		} else if err := c.compareRange(ctx, uint16(number)); err != nil {
+			return c.result, err
+		}
+	}
+	for _, topic := range c.result.Topics {
+		c.result.Limits = append(c.result.Limits, c.run.Unread(topic)...)
+	}
+	if c.Partial != "" {
+		c.result.Limits = append(c.result.Limits, fmt.Sprintf("%s; %s of the table had no record",
+			c.Partial, human.Count(c.beyond, "row", "rows")))
+	}
+	if c.unknown > 0 {
+		c.result.Limits = append(c.result.Limits, fmt.Sprintf("the topic does not show all values of %s: their "+
+			"last records are partial updates, or precede a column", human.Count(c.unknown, "row", "rows")))
+	}
+	return c.result, nil
+}
+
+func (c *Comparer) compareRange(ctx context.Context, number uint16) error {
+	var k keyComparison
+	prefix := binary.BigEndian.AppendUint16(nil, number)
+	err := c.entries.Scan(prefix, func(stored, value []byte) error {
+		d := decoder{data: stored[len(prefix) : len(stored)-suffixBytes]}
+		if key := d.sized(); k.key == nil || !bytes.Equal(key, k.key) {
+			if err := c.count(&k); err != nil {
+				return err
+			}
+			k = keyComparison{key: append([]byte{}, key...)}
+		}
+		if side := stored[len(stored)-suffixBytes]; side == tableSide {
+			k.rows++
+			k.row = decodeEntry(value)
+		} else {
+			k.addVersion(decodeEntry(value))
+		}
+		return c.run.Step(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	return c.count(&k)
+}
+
+// A keyComparison is what both sides have for one key.
+type keyComparison struct {
+	key  []byte
+	rows int   // in the table
+	row  entry // the last of them
+
+	version entry // the last that was added; its op is None if the topic has none
+	existed bool  // some version has a row
+	// equal is set if a version equals the table's row, and possible if it might, but has unknown values.
+	equal, possible bool
+	columns         []uint32 // in which the last version differs
+}
+
+func (k *keyComparison) addVersion(v entry) {
+	k.version = v
+	k.existed = k.existed || v.op != change.Delete
+	if k.rows == 0 || v.op == change.Delete {
+		return
+	}
+	columns, hasUnknown := compareDigests(k.row.digest, v.digest)
+	k.columns = columns
+	k.equal = k.equal || (len(columns) == 0 && !hasUnknown && v.op == change.Upsert)
+	k.possible = k.possible || len(columns) == 0 || v.op == change.Patch
+}
+
+// count decides what a key is.
+func (c *Comparer) count(k *keyComparison) error {
+	onlyInTable := Extra
+	onlyInTopic := Missing
+	if c.TableIsSource {
+		onlyInTable, onlyInTopic = onlyInTopic, onlyInTable
+	}
+	switch {
+	case k.rows == 0 && !k.existed:
+	case k.rows > 1 && !c.TableIsSource:
+		return c.report(k, Duplicate)
+	case k.equal:
+		c.result.Equal++
+	case k.version.recent:
+		c.result.Changing++
+	case k.possible:
+		c.unknown++
+	case k.rows == 0:
+		return c.report(k, onlyInTopic)
+	case k.version.op == change.None && c.Partial != "":
+		c.beyond++
+	case !k.existed:
+		return c.report(k, onlyInTable)
+	default:
+		return c.report(k, Different)
+	}
+	return nil
+}
+
+func (c *Comparer) report(k *keyComparison, kind string) error {
+	switch kind {
+	case Missing:
+		c.result.Missing++
+	case Different:
+		c.result.Different++
+	default:
+		c.result.Extra++
+	}
+	if len(c.result.Keys) < maxListed {
+		id := k.version.id
+		if k.rows > 0 {
+			id = k.row.id
+		}
+		d := decoder{&c.run.codec, id}
+		listed := connect.KeyDifference{Key: label(d.row()), Kind: kind}
+		for _, column := range k.columns[:min(len(k.columns), maxColumns)] {
+			listed.Columns = append(listed.Columns, fmt.Sprintf("%.*s", maxLabel, c.names[column]))
+		}
+		slices.Sort(listed.Columns)
+		c.result.Keys = append(c.result.Keys, listed)
+	}
+	c.ranges[rangeOf(k.key)].differs = true
+	return c.differing.Set(k.key, k.row.id)
+}
+
+// HasDifferences reports whether Compare has found any.
+func (c *Comparer) HasDifferences() bool { return !c.differing.IsEmpty() }
+
+// Differs reports whether Compare has found a key to differ.
+func (c *Comparer) Differs(key []byte) (bool, error) {
+	if !c.ranges[rangeOf(key)].differs {
+		return false, nil
+	}
+	_, found, err := c.differing.Get(key)
+	return found, err
+}
+
+// Differences calls each for the keys that differ. id is that of the table's row, or nil if there is none.
+func (c *Comparer) Differences(each func(key []byte, id Row) error) error {
+	return c.differing.Scan(nil, func(key, value []byte) error {
+		var id Row
+		if len(value) > 0 {
+			d := decoder{&c.run.codec, value}
+			id = d.row()
+		}
+		return each(slices.Clone(key), id)
+	})
+}
+
+// ExpiredTopics returns a value for Comparer.Partial if any of some topics has lost records, or else "".
+func (r *Run) ExpiredTopics(topics []string) string {
+	i := slices.IndexFunc(topics, r.IsExpired)
+	if i < 0 {
+		return ""
+	}
+	return fmt.Sprintf(
+		"the first records of topic %s have been deleted, so only the keys that it still has were compared",
+		topics[i],
+	)
+}

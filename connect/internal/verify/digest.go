@@ -1,0 +1,88 @@
+package verify
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+)
+
+// A Digest has a hash for each column of a row that is not null. The zero value is an empty row.
+type Digest struct{ cells []cell }
+
+type cell struct {
+	name  string // empty in a decoded digest
+	id    uint32 // a hash of the name
+	state cellState
+	sum   uint64
+}
+
+type cellState byte
+
+const (
+	known   cellState = iota
+	wrong             // differs from every value, and from null
+	ignored           // is not compared
+	unknown           // cannot be compared
+)
+
+const cellBytes = 4 + 1 + 8
+
+func (d *Digest) add(name string, state cellState, sum uint64) {
+	d.cells = append(d.cells, cell{name, uint32(xxh3.HashString(name)), state, sum})
+}
+
+// Reset empties the digest.
+func (d *Digest) Reset() { d.cells = d.cells[:0] }
+
+// Add adds a column whose value is not null, in a form that both sides have in common.
+func (d *Digest) Add(column string, value []byte) { d.add(column, known, xxh3.Hash(value)) }
+
+// AddText is Add for text.
+func (d *Digest) AddText(column, value string) { d.add(column, known, xxh3.HashString(value)) }
+
+// AddWrong adds a column of the topic whose value the table cannot have.
+func (d *Digest) AddWrong(column string) { d.add(column, wrong, 0) }
+
+// AddIgnored adds a column of which the topic's row says nothing.
+func (d *Digest) AddIgnored(column string) { d.add(column, ignored, 0) }
+
+// AddUnknown adds a column whose value the topic should have, but lacks.
+func (d *Digest) AddUnknown(column string) { d.add(column, unknown, 0) }
+
+func (d *Digest) append(dst []byte) []byte {
+	slices.SortFunc(d.cells, func(a, b cell) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.sum, b.sum)) })
+	for _, c := range d.cells {
+		dst = append(binary.BigEndian.AppendUint32(dst, c.id), byte(c.state))
+		dst = binary.BigEndian.AppendUint64(dst, c.sum)
+	}
+	return dst
+}
+
+func decodeCell(data []byte) cell {
+	return cell{id: binary.BigEndian.Uint32(data), state: cellState(data[4]), sum: binary.BigEndian.Uint64(data[5:])}
+}
+
+// compareDigests returns the columns that differ between two encoded digests, and whether any could not be compared.
+func compareDigests(table, topic []byte) (differing []uint32, hasUnknown bool) {
+	for len(table) > 0 || len(topic) > 0 {
+		if len(topic) == 0 || (len(table) > 0 && decodeCell(table).id < decodeCell(topic).id) {
+			differing = append(differing, decodeCell(table).id)
+			table = table[cellBytes:]
+			continue
+		}
+		expected := decodeCell(topic)
+		topic = topic[cellBytes:]
+		equal := false
+		if len(table) > 0 && decodeCell(table).id == expected.id {
+			equal = decodeCell(table) == expected
+			table = table[cellBytes:]
+		}
+		hasUnknown = hasUnknown || expected.state == unknown
+		if !equal && (expected.state == known || expected.state == wrong) {
+			differing = append(differing, expected.id)
+		}
+	}
+	return differing, hasUnknown
+}

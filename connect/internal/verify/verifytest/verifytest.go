@@ -1,0 +1,100 @@
+// Package verifytest is a worker in memory for the tests of connect.Connector.Verify.
+//
+// A test appends to a [Log] the records that a topic should have, which need not be those that it has given to its sink,
+// and compares the result of [Describe] with the text that it expects.
+package verifytest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+)
+
+// Log is the records of some topics.
+type Log struct {
+	// Start is the log start offset of every partition.
+	Start int64
+	// Uncommitted is how many of the last records of each partition a sink has not committed.
+	Uncommitted int64
+
+	partitions []connect.TopicPartition
+	records    map[connect.TopicPartition][]connect.Record
+}
+
+// Append adds records to their partitions.
+func (l *Log) Append(records ...connect.Record) {
+	if l.records == nil {
+		l.records = map[connect.TopicPartition][]connect.Record{}
+	}
+	for _, r := range records {
+		tp := connect.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+		if l.records[tp] == nil {
+			l.partitions = append(l.partitions, tp)
+		}
+		l.records[tp] = append(l.records[tp], r)
+	}
+}
+
+// Verification returns the worker's side for a sink of all topics. The test of a source adds its tables.
+func (l *Log) Verification() *connect.Verification {
+	v := &connect.Verification{Partitions: l.list, Read: l.read}
+	committed := map[connect.TopicPartition]int64{}
+	for _, tp := range l.partitions {
+		committed[tp] = int64(len(l.records[tp])) - l.Uncommitted
+		if !slices.Contains(v.Topics, tp.Topic) {
+			v.Topics = append(v.Topics, tp.Topic)
+		}
+	}
+	v.AwaitCommit = func(context.Context) (map[connect.TopicPartition]int64, int64, error) { return committed, 0, nil }
+	return v
+}
+
+func (l *Log) list(_ context.Context, topics ...string) (ranges []connect.PartitionRange, _ error) {
+	for _, tp := range l.partitions {
+		if slices.Contains(topics, tp.Topic) {
+			ranges = append(ranges, connect.PartitionRange{
+				TopicPartition: tp,
+				Start:          l.Start,
+				End:            int64(len(l.records[tp])),
+			})
+		}
+	}
+	return ranges, nil
+}
+
+func (l *Log) read(_ context.Context, r connect.PartitionRange, each func(*connect.SinkRecord) error) (int64, error) {
+	for offset := r.Start; offset < r.End; offset++ {
+		origin := connect.Origin{TopicPartition: r.TopicPartition, Offset: offset}
+		if err := each(&connect.SinkRecord{Record: l.records[r.TopicPartition][offset], Origin: origin}); err != nil {
+			return 0, err
+		}
+	}
+	return 0, nil
+}
+
+// Describe returns comparisons as text, such as "2 equal, different id=1 [name], limit: …".
+func Describe(comparisons []connect.Comparison) string {
+	var tables []string
+	for _, c := range comparisons {
+		var parts []string
+		for _, k := range c.Keys {
+			parts = append(parts, strings.TrimSuffix(fmt.Sprint(k.Kind, " ", k.Key, " ", k.Columns), " []"))
+		}
+		slices.Sort(parts)
+		parts = slices.Insert(parts, 0, fmt.Sprint(c.Equal, " equal"))
+		if c.Changing > 0 {
+			parts = append(parts, fmt.Sprint(c.Changing, " changing"))
+		}
+		if c.Pending > 0 {
+			parts = append(parts, fmt.Sprint(c.Pending, " pending"))
+		}
+		for _, limit := range c.Limits {
+			parts = append(parts, "limit: "+limit)
+		}
+		tables = append(tables, strings.Join(parts, ", "))
+	}
+	return strings.Join(tables, "; ")
+}
