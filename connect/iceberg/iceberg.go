@@ -37,6 +37,7 @@ func Plugins() connect.Plugins {
 		Doc:            doc + upsertDoc,
 		Config:         configDef(),
 		Validate:       validate,
+		Verify:         verifyTables,
 		Tasks:          tasks,
 		PluginDefaults: connect.KeepNulls(),
 		// Records of aborted transactions must not become rows.

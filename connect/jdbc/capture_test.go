@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect/postgres"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
@@ -75,5 +76,23 @@ func replicate(t *testing.T, pg *testbed.Postgres) {
 				return nil
 			})
 		}
+	}
+	verifyReplicas(t, worker, existing, created)
+}
+
+// verifyReplicas compares the table of replicate with its topic and its copies.
+func verifyReplicas(t *testing.T, worker *workertest.Worker, copies ...*db) {
+	want := func(connector string, repair bool, summary string) {
+		t.Helper()
+		if got := worker.Verify(connector, repair); got.Summary() != summary ||
+			got.State == connectstatus.VerifyLimited {
+			t.Errorf("%s: got %+v, want %s", connector, got, summary)
+		}
+	}
+	for _, to := range copies {
+		want(to.name, false, "4 rows are equal")
+		to.exec(`UPDATE t SET j = '[]', h = 'a=>b' WHERE id = 5; UPDATE t SET nums = '{1.51}' WHERE id = 1`)
+		want(to.name, false, "2 rows are equal; 2 keys differ")
+		want(to.name, true, "4 rows are equal; 2 keys were repaired")
 	}
 }

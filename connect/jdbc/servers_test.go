@@ -18,6 +18,7 @@ import (
 
 func TestSQLite(t *testing.T) {
 	sqliteServer().run(t, sinkTests())
+	sqliteServer().run(t, verifyTests())
 	sqliteServer().run(t, sourceTests())
 	sqliteServer().run(t, map[string]func(*db){"collisions": caseInsensitiveKeys})
 }
@@ -26,6 +27,7 @@ func TestPostgres(t *testing.T) {
 	pg := testbed.StartPostgres(t)
 	s := postgresServer(pg)
 	s.run(t, sinkTests())
+	s.run(t, verifyTests())
 	s.run(t, sourceTests())
 	s.run(t, map[string]func(*db){
 		"silent": silentServer, "deferred": deferredConstraint, "speed": speed, "limits": postgresLimits,
@@ -47,6 +49,7 @@ func TestPostgres(t *testing.T) {
 func TestMySQL(t *testing.T) {
 	s := mysqlServer(testbed.StartMySQL(t))
 	s.run(t, sinkTests())
+	s.run(t, verifyTests())
 	s.run(t, sourceTests())
 	s.run(t, map[string]func(*db){
 		"silent": silentServer, "speed": speed, "tls": verifiesCertificate, "zones": mysqlTimestamps,
@@ -60,7 +63,9 @@ func TestMySQL(t *testing.T) {
 
 // MariaDB has other collations than MySQL.
 func TestMariaDB(t *testing.T) {
-	mysqlServer(testbed.StartMariaDB(t)).run(t, map[string]func(*db){
+	s := mysqlServer(testbed.StartMariaDB(t))
+	s.run(t, verifyTests())
+	s.run(t, map[string]func(*db){
 		"rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask, "foreign": foreignColumns,
 		"attributes": mysqlAttributes, "required": requiredColumns, "nullable": nullableColumns,
 		"similar": similarKeys, "collisions": keyCollisions, "parameters": mysqlParameters,

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/verify"
 	"ottla.dev/ottla/connect/mongodb/internal/capture"
 	"ottla.dev/ottla/connect/mongodb/internal/sink"
 	"ottla.dev/ottla/connect/mongodb/internal/source"
@@ -35,6 +36,7 @@ func Plugins() connect.Plugins {
 			Source:         capture.Run,
 			Validate:       capture.Validate,
 			Describe:       capture.Describe,
+			Verify:         verify.Capture,
 			CheckOffset:    capture.CheckOffset,
 			PluginDefaults: cdc.PluginDefaults(),
 		},

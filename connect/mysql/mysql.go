@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/verify"
 )
 
 //go:embed doc.md
@@ -43,6 +44,7 @@ func newConnector(class, title, manual string, def connect.ConfigDef) connect.Co
 		Source:   run,
 		Validate: validate,
 		Describe: describeCaptured,
+		Verify:   verify.Capture,
 		// With these, a restart reads rows again, or the stream repeats changes that the snapshot saw.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == "" &&

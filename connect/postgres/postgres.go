@@ -21,6 +21,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/verify"
 )
 
 //go:embed doc.md
@@ -36,6 +37,7 @@ func Plugins() connect.Plugins {
 		Source:   run,
 		Validate: validate,
 		Describe: describeCaptured,
+		Verify:   verify.Capture,
 		// With these, a restart reads rows again.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == ""

@@ -239,6 +239,7 @@ func (w *Worker) attempt(c store.Connector, u store.Unit, g goal) func(context.C
 			now, _ := w.configs.Get(c.Name)
 			return waitingRequests(now)
 		}
+		r.onRequest = w.onTaskRequest
 		return r.runTask(ctx, owner, c.Tasks[u.Task], confirm, fenced)
 	}
 }

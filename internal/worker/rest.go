@@ -127,6 +127,7 @@ func (w *Worker) endpoints() map[string]map[string]endpoint {
 			"PATCH":  w.orForward(w.alterOffsets, "/offsets"),
 			"DELETE": w.orForward(w.alterOffsets, "/offsets"),
 		},
+		connector + "/verify":                        w.verifyEndpoints(),
 		"/connector-plugins":                         {"GET": w.listPlugins},
 		"/connector-plugins/{class}/config":          {"GET": w.getPluginConfig},
 		"/connector-plugins/{class}/config/validate": {"PUT": w.validateConfig},

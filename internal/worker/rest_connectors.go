@@ -378,6 +378,9 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 	if err := w.statuses.ResetTopics(r.Context(), deleted.Name); err != nil {
 		w.log.Warn("cannot reset the topics of a deleted connector", "connector", deleted.Name, "error", err)
 	}
+	if err := w.statuses.DeleteVerifications(r.Context(), deleted.Name); err != nil {
+		w.log.Warn("cannot delete the verifications of a deleted connector", "connector", deleted.Name, "error", err)
+	}
 	if p, err := w.prepare(deleted.Config); err == nil && p.Connector.Leftovers != nil {
 		var notice string
 		_ = task.Protect(func() error {

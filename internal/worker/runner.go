@@ -41,6 +41,8 @@ type runner struct {
 	stopErr error
 	// requests returns those that wait for the task. Only its attempts use it.
 	requests func() []store.TaskRequest
+	// onRequest handles those that the source does not. It is nil outside a group.
+	onRequest func(context.Context, *prepared, *task.Capture, store.TaskRequest)
 
 	mu           sync.Mutex
 	state        string
@@ -262,6 +264,11 @@ func (r *runner) runPrepared(
 		Healthy:        r.healthy,
 		Requests:       r.requests,
 		Responded:      r.notify,
+	}
+	if onRequest := r.onRequest; onRequest != nil {
+		cfg.OnRequest = func(ctx context.Context, c *task.Capture, sent store.TaskRequest) {
+			onRequest(ctx, p, c, sent)
+		}
 	}
 	for kind, c := range map[string]*task.Client{
 		"producer": &cfg.Producer, "consumer": &cfg.Consumer, "admin": &cfg.Admin,

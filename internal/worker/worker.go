@@ -85,8 +85,9 @@ type Worker struct {
 	cancel     context.CancelFunc // ends the goroutines in background
 	closeOnce  sync.Once
 	failed     chan error
-	wake       chan struct{} // of the reconcile loop
-	publish    chan struct{} // of the status loop
+	wake       chan struct{}              // of the reconcile loop
+	publish    chan struct{}              // of the status loop
+	verifyJobs chan func(context.Context) // see verifyLoop
 	publishing statetopic.Outage
 	rehearsal  atomic.Bool // see rehearsal.go
 	// restoredRevision is the last revision from before the cluster was restored, or 0.
@@ -115,6 +116,8 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 		failed:  make(chan error, 1),
 		wake:    make(chan struct{}, 1),
 		publish: make(chan struct{}, 1),
+
+		verifyJobs: make(chan func(context.Context)),
 	}
 	if err := w.open(ctx); err != nil {
 		w.release()
@@ -129,6 +132,7 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 	w.background.Go(func() { w.reconcileLoop(lifetime) })
 	w.background.Go(func() { w.awaitRehearsalEnd(lifetime) })
 	w.background.Go(func() { w.statusLoop(lifetime) })
+	w.background.Go(func() { w.verifyLoop(lifetime) })
 	w.background.Go(func() { w.participate(lifetime) })
 	if w.java.cluster != nil {
 		w.background.Go(func() { w.watchJava(lifetime) })

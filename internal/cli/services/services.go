@@ -29,13 +29,13 @@ configs, worker properties and the REST interface are those of Kafka Connect.
   ottla connect status
 
 The commands other than run and worker are clients of a worker's REST interface. Except for
-capture, move and snapshot, they also work with Kafka Connect.`
+capture, move, snapshot and verify, they also work with Kafka Connect.`
 
 func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors := cli.Group(&cobra.Command{Use: "connect", Short: "Run and manage connectors", Long: connectLong})
 	connectors.AddCommand(
 		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
-		newOffsets(h), newMove(h), newSnapshot(h),
+		newOffsets(h), newMove(h), newSnapshot(h), newVerify(h),
 	)
 	connectors.AddCommand(newCapture(h))
 	connectors.AddCommand(newActions(h)...)

@@ -144,6 +144,11 @@ func (r *keyReader) readAll(ctx context.Context, files []*File) error {
 	for _, f := range files {
 		r.total += f.File.RecordCount
 	}
+	return r.withDeletes(ctx, files, func(f *File, deleted bitmap) error { return r.readKeys(ctx, f, deleted) })
+}
+
+// withDeletes calls read for each file, with its deleted rows.
+func (r *keyReader) withDeletes(ctx context.Context, files []*File, read func(*File, bitmap) error) error {
 	// A delete file can cover many data files, so it is read once for a group of them.
 	for len(files) > 0 {
 		n := 0
@@ -155,7 +160,7 @@ func (r *keyReader) readAll(ctx context.Context, files []*File) error {
 			return err
 		}
 		for _, f := range files[:n] {
-			if err := r.readKeys(ctx, f, deleted[f.File.Path]); err != nil {
+			if err := read(f, deleted[f.File.Path]); err != nil {
 				return err
 			}
 		}

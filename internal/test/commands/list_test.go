@@ -100,7 +100,7 @@ func otherCommands() map[string]string {
 		"it changes the cluster": `acl add, acl remove, bench, broker unregister, cluster add, cluster drain,
 			cluster elect, cluster feature set, cluster reassign, cluster rebalance, cluster voter add,
 			cluster voter remove, config delete, config set, connect create, connect delete, connect move,
-			connect pause, connect restart, connect resume, connect snapshot, connect stop,
+			connect pause, connect restart, connect resume, connect snapshot, connect stop, connect verify,
 			group delete, group delete-offsets, produce,
 			quota remove, quota set, schema delete, schema register, token create, token expire, token renew,
 			topic accept-loss, topic add-partitions, topic alter, topic create, topic delete, topic delete-records,

@@ -43,9 +43,33 @@ func newHost() cli.Host {
 			return ctx.Err()
 		},
 	}
+	verified := verifiedSink()
 	return cli.Host{SQL: sqlcmd.New, Streams: streamscmd.New, Services: services.New(func() connect.Plugins {
-		return builtin.Plugins().With(connect.Plugins{Connectors: []connect.Connector{probe}})
+		return builtin.Plugins().With(connect.Plugins{Connectors: []connect.Connector{probe, verified}})
 	})}
+}
+
+type discard struct{}
+
+func (discard) Put(context.Context, []*connect.SinkRecord) error { return nil }
+func (discard) Close() error                                     { return nil }
+
+// verifiedSink returns a sink whose table has a wrong row until it is repaired.
+func verifiedSink() connect.Connector {
+	repaired := false
+	return connect.Connector{
+		Class: "VerifiedSink",
+		Sink:  func(context.Context, connect.Env, connect.SinkTask) (connect.Sink, error) { return discard{}, nil },
+		Verify: func(_ context.Context, _ connect.Env, v *connect.Verification) ([]connect.Comparison, error) {
+			result := connect.Comparison{Table: "t", Topics: v.Topics, Repaired: v.Repair}
+			if !repaired {
+				result.Different = 1
+				result.Keys = []connect.KeyDifference{{Key: "id=1", Kind: "different", Columns: []string{"name"}}}
+			}
+			repaired = repaired || v.Repair
+			return []connect.Comparison{result}, nil
+		},
+	}
 }
 
 // services runs a worker, a registry and the commands that use them. It replaces p.node with a new one.
@@ -169,6 +193,12 @@ func (p *product) connectors(dir string) {
 	for _, action := range []string{"restart", "pause", "resume", "stop", "delete"} {
 		p.exit("success", "connect "+action+" failing")
 	}
+	p.must("connect create", config("verified", "VerifiedSink", `"topics":"lines"`))
+	p.json("connect verify verified")
+	p.exit("keys differ", "connect verify verified")
+	p.exit("the keys were repaired", "connect verify verified --repair")
+	p.exit("the connector cannot be verified", "connect verify sink")
+	p.must("connect delete verified")
 	p.exit("the source has finished", "connect run", config("finite", "Probe", `"then":"finish"`))
 	p.exit("an invalid config", "connect run", invalid)
 }

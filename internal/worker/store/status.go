@@ -82,10 +82,17 @@ type Statuses struct {
 	units  map[Unit]Status
 	topics map[string]map[string]bool // by connector
 	java   map[string]JavaStatus
+
+	verifications map[string]Verifications // by connector
 }
 
 func newStatuses() *Statuses {
-	return &Statuses{units: map[Unit]Status{}, topics: map[string]map[string]bool{}, java: map[string]JavaStatus{}}
+	return &Statuses{
+		units:         map[Unit]Status{},
+		topics:        map[string]map[string]bool{},
+		java:          map[string]JavaStatus{},
+		verifications: map[string]Verifications{},
+	}
 }
 
 // OpenStatuses reads the status topic.
@@ -105,6 +112,9 @@ func OpenStatuses(ctx context.Context, opts []kgo.Opt, t Topic) (*Statuses, erro
 func (s *Statuses) apply(r *kgo.Record) {
 	if name, ok := strings.CutPrefix(string(r.Key), keyJavaStatus); ok {
 		s.applyJava(name, r)
+		return
+	}
+	if s.applyVerify(r) {
 		return
 	}
 	key := strings.TrimPrefix(string(r.Key), "status-")

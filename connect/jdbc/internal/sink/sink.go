@@ -55,6 +55,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 			}
 			return s, nil
 		},
+		Verify: verifier(parse),
 		Validate: func(ctx context.Context, env connect.Env) []connect.Problem {
 			cfg, problems := parse(env.Config)
 			if connect.Errors(problems) != nil {

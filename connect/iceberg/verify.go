@@ -1,0 +1,236 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/verify"
+	rowchange "ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/keyindex"
+)
+
+// This file compares upsert tables with their topics. A snapshot has the offsets of its records, so the two are
+// compared at exactly those.
+
+// repairAdvice is needed because only the task may commit: its key index and its offsets must see every change.
+const repairAdvice = "--repair does not write to Iceberg tables. To write the rows again, run `ottla connect snapshot` " +
+	"for the connector that captures them, or produce their records again; delete extra rows with a query engine"
+
+// A verification has a sink of its own, which routes and encodes records but never gets any to write.
+type verification struct {
+	*sink
+	run    *verify.Run
+	copies map[*table]*tableCopy
+}
+
+// A tableCopy is a table with what its topics say about it.
+type tableCopy struct {
+	*upserter
+	history  *verify.History
+	comparer *verify.Comparer
+	pending  int64 // records after the table's offsets
+	limit    string
+}
+
+func verifyTables(ctx context.Context, env connect.Env, worker *connect.Verification) ([]connect.Comparison, error) {
+	catalog, err := openCatalog(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	defer closeCatalog(catalog)
+	return verifyIn(ctx, env, worker, catalog)
+}
+
+func verifyIn(
+	ctx context.Context, env connect.Env, worker *connect.Verification, catalog iceberg.Catalog,
+) ([]connect.Comparison, error) {
+	if !isUpsert(env.Config) {
+		return nil, fmt.Errorf("the sink appends a row for each record, so its tables cannot be compared by key; "+
+			"that needs %s=true", upsertProperty)
+	}
+	opened, err := newSink(ctx, env, nil, catalog)
+	if err != nil {
+		return nil, err
+	}
+	defer opened.Close()
+	run, err := verify.Start(env, worker)
+	if err != nil {
+		return nil, err
+	}
+	defer run.Close()
+	v := &verification{sink: opened.(*sink), run: run, copies: map[*table]*tableCopy{}}
+	return v.compareAll(ctx, worker)
+}
+
+func (v *verification) compareAll(
+	ctx context.Context, worker *connect.Verification,
+) (results []connect.Comparison, _ error) {
+	// This opens the tables that records have named, so that all snapshots are older than the topics' ends.
+	if _, err := v.tablesOf(ctx, ""); err != nil {
+		return nil, err
+	}
+	err := v.run.Finish(ctx, worker.Topics, func(r *connect.SinkRecord) error {
+		err := v.add(ctx, r)
+		if err != nil && isMisfit(err) {
+			v.run.Reject(r)
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(v.tables)) {
+		result, err := v.compare(ctx, v.copyOf(v.tables[name]), worker.Topics)
+		if err != nil {
+			return nil, fmt.Errorf("table %s: %w", name, err)
+		}
+		if result.Missing+result.Extra+result.Different > 0 {
+			result.Advice = append(result.Advice, repairAdvice)
+		}
+		results = append(results, result)
+	}
+	return results, nil
+}
+
+func (v *verification) copyOf(t *table) *tableCopy {
+	if c := v.copies[t]; c != nil {
+		return c
+	}
+	c := &tableCopy{
+		upserter: t.mode.(*upserter),
+		history:  v.run.NewHistory(v.env.Config.String(placeholderProperty)),
+		comparer: v.run.NewComparer(),
+	}
+	if t.meta == nil || len(t.offsets.Partitions) == 0 || len(c.idColumns()) == 0 {
+		c.limit = "the sink has not committed to it yet"
+	}
+	v.copies[t] = c
+	return c
+}
+
+func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
+	if err := restoreKinds(r); err != nil {
+		return err
+	}
+	destinations, err := v.route(ctx, r)
+	if err != nil {
+		return err
+	}
+	for _, t := range destinations {
+		if err := v.copyOf(t).add(ctx, r, v.upserts.change.op); err != nil {
+			return err
+		}
+	}
+	if !v.upserts.mayMove() {
+		return nil
+	}
+	// A row that is routed to other tables than before leaves the former ones.
+	tables, err := v.upserts.tablesWith(ctx, r.Origin.Topic, nil)
+	for i := 0; i < len(tables) && err == nil; i++ {
+		if c := v.copyOf(tables[i]); !slices.Contains(destinations, tables[i]) && !c.isOfOtherSource() {
+			pending := c.pending
+			err = c.add(ctx, r, opDelete)
+			c.pending = pending // the table's offsets only follow the records that change it
+		}
+	}
+	return err
+}
+
+// add adds the task's current change to the history, as an operation.
+func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange.Op) (err error) {
+	current := &c.task.change
+	parsed, _ := verify.Parse(r) // for its time and its source; the sink has read the rest
+	parsed.Op = op
+	parsed.Recent = !c.hasPassed()
+	parsed.Row = nil
+	if parsed.Recent {
+		c.pending++
+	}
+	if c.limit != "" {
+		return nil
+	}
+	if op == opTruncate {
+		return c.history.Add(&parsed)
+	}
+	if op == opPartial {
+		parsed.Key, err = c.keyOf(current.key)
+	} else {
+		parsed.Key, err = c.changedKey(ctx, current)
+	}
+	switch {
+	case err != nil:
+		return err
+	case parsed.Key == nil && op == opUpsert && !parsed.Recent:
+		return misfit(errKeyLacksIDs)
+	case parsed.Key == nil: // no row of the table can have it
+		return nil
+	}
+	parsed.ID = verify.RowOf(current.key.schema, current.key.value)
+	if op == opUpsert {
+		row, _ := c.rowWithIDs(current) // as it did for changedKey
+		parsed.Row = verify.RowOf(row.schema, row.value)
+		parsed.ID = nil
+		for _, name := range c.keys.names {
+			id, _ := c.idField(row.value, name)
+			parsed.ID = append(parsed.ID, verify.Field{Name: name, Value: id.value})
+		}
+	}
+	return c.history.Add(&parsed)
+}
+
+// partial returns the reason why the table may have rows of which the topics know nothing, or "".
+func (v *verification) partial(t *table, subscribed []string) (topics []string, reason string) {
+	for key := range t.offsets.Partitions {
+		topic := partitionOfKey(key).Topic
+		if !slices.Contains(subscribed, topic) {
+			reason = fmt.Sprintf("it also has rows of topic %s, which the sink no longer reads", topic)
+		} else if !slices.Contains(topics, topic) {
+			topics = append(topics, topic)
+		}
+	}
+	for property := range t.meta.Metadata.Properties {
+		other, isWriter := strings.CutPrefix(property, offsetsPrefix)
+		_, branch, _ := strings.Cut(other, "/")
+		_, ownBranch, _ := strings.Cut(t.offsetsProperty, "/")
+		if isWriter && property != t.offsetsProperty && branch == ownBranch {
+			reason = fmt.Sprintf("connector %s also writes to it", other)
+		}
+	}
+	if expired := v.run.ExpiredTopics(topics); expired != "" {
+		reason = expired
+	}
+	return topics, reason
+}
+
+func (v *verification) compare(ctx context.Context, c *tableCopy, subscribed []string) (connect.Comparison, error) {
+	name := c.table.settings.name.String()
+	limited := connect.Comparison{Table: name, Topics: c.history.Topics, Pending: c.pending, Limits: []string{c.limit}}
+	if c.limit != "" {
+		return limited, nil
+	}
+	if err := c.bindKeys(); err != nil {
+		return limited, err
+	}
+	d := newDigester(c)
+	if err := d.addTable(ctx, v.run); errors.Is(err, keyindex.ErrEqualityDeletes) {
+		limited.Limits[0] = err.Error()
+		return limited, nil
+	} else if err != nil {
+		return limited, err
+	}
+	var topics []string
+	topics, c.comparer.Partial = v.partial(c.table, subscribed)
+	if err := c.history.Versions(ctx, "summing up the records of "+name, d.addVersion); err != nil {
+		return limited, err
+	}
+	result, err := c.comparer.Compare(ctx, name, topics)
+	result.Pending = c.pending
+	return result, err
+}

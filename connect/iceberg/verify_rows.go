@@ -1,0 +1,148 @@
+package iceberg
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/connect/internal/verify"
+	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/iceberg/keyindex"
+)
+
+// A digester passes the rows of a table and of its topics to a comparer, as values of the table's current schema.
+type digester struct {
+	copy    *tableCopy
+	layout  *layout
+	columns []*iceberg.Schema // each has one of the table's columns
+
+	digest verify.Digest
+	seen   []bool // by column
+	row    datafile.Row
+	buffer []byte
+}
+
+func newDigester(c *tableCopy) *digester {
+	d := &digester{copy: c, layout: c.table.layout}
+	for _, f := range d.layout.schema.Fields {
+		d.columns = append(d.columns, &iceberg.Schema{Fields: []iceberg.Field{f}})
+	}
+	d.seen = make([]bool, len(d.columns))
+	return d
+}
+
+func (d *digester) addTable(ctx context.Context, run *verify.Run) error {
+	t := d.copy.table
+	head := t.meta.Metadata.Base(t.settings.branch)
+	if head == nil {
+		return nil
+	}
+	run.Begin("reading "+t.settings.name.String(), 0)
+	keys := &d.copy.keys
+	id := make(verify.Row, len(keys.names))
+	var key []byte
+	return keyindex.LiveRows(ctx, t.meta, head, d.layout.schema, func(row datafile.Row) error {
+		d.digest.Reset()
+		for i, value := range datafile.Decode(d.layout.schema, row) {
+			d.addValue(i, value)
+		}
+		for i, accessor := range keys.ofRow {
+			id[i] = verify.Field{Name: keys.names[i]}
+			if accessor != nil {
+				id[i].Value = shownValue(accessor.Value(row))
+			}
+		}
+		key = keys.ofRow.Append(key[:0], row)
+		if err := d.copy.comparer.AddRow(key, id, &d.digest); err != nil {
+			return err
+		}
+		return run.Step(ctx)
+	})
+}
+
+// shownValue returns a primitive of a table as a value of a record.
+func shownValue(value any) any {
+	switch v := value.(type) {
+	case nil, int32, int64, string, []byte:
+		return v
+	case [16]byte:
+		return fmt.Sprintf("%x-%x-%x-%x-%x", v[:4], v[4:6], v[6:8], v[8:10], v[10:])
+	}
+	return fmt.Sprint(value)
+}
+
+func (d *digester) addValue(column int, value any) {
+	if value != nil {
+		f := &d.layout.schema.Fields[column]
+		d.buffer = appendTableValue(d.buffer[:0], &f.Type, value)
+		d.digest.Add(f.Name, d.buffer)
+	}
+}
+
+// appendTableValue appends bytes that differ for different values of a type.
+func appendTableValue(dst []byte, t *iceberg.Type, value any) []byte {
+	switch v := value.(type) {
+	case nil:
+		return append(dst, datafile.Null)
+	case []any:
+		dst = binary.AppendUvarint(append(dst, datafile.Present), uint64(len(v)))
+		for i, item := range v {
+			if t.Kind == iceberg.Struct {
+				dst = appendTableValue(dst, &t.Fields[i].Type, item)
+			} else {
+				dst = appendTableValue(dst, &t.Element.Type, item)
+			}
+		}
+		return dst
+	case []datafile.Entry:
+		dst = binary.AppendUvarint(append(dst, datafile.Present), uint64(len(v)))
+		for _, e := range v {
+			dst = appendTableValue(appendTableValue(dst, &t.Key.Type, e.Key), &t.Value.Type, e.Value)
+		}
+		return dst
+	}
+	encoded := iceberg.EncodeValue(*t, value)
+	return append(binary.AppendUvarint(append(dst, datafile.Present), uint64(len(encoded))), encoded...)
+}
+
+func (d *digester) addVersion(v *verify.Version) error {
+	d.digest.Reset()
+	clear(d.seen)
+	for _, f := range v.Row {
+		d.addField(f)
+	}
+	// The rows keep their values in a column that the source has dropped, and get the default of a field that they lack.
+	for i, f := range d.layout.schema.Fields {
+		if v.Op == opUpsert && !d.seen[i] && (v.Relational || d.copy.state.Defaults[f.ID] != nil) {
+			d.digest.AddIgnored(f.Name)
+		}
+	}
+	return d.copy.comparer.AddVersion(v, &d.digest)
+}
+
+func (d *digester) addField(f verify.Field) {
+	root := d.layout.root
+	i := root.childFor(f.Name)
+	if i == absent {
+		isDropped := slices.Contains(d.copy.state.Dropped, f.Name)
+		if !isDropped && root.checkUnknown(f.Name, f.Schema, f.Value) != nil {
+			d.digest.AddWrong(f.Name)
+		}
+		return
+	}
+	d.seen[i] = true
+	name := d.layout.schema.Fields[i].Name
+	if f.Unknown {
+		d.digest.AddUnknown(name)
+		return
+	}
+	row, err := root.children[i].append(d.row[:0], f.Schema, f.Value)
+	if err != nil {
+		d.digest.AddWrong(name)
+		return
+	}
+	d.row = row
+	d.addValue(i, datafile.Decode(d.columns[i], row)[0])
+}

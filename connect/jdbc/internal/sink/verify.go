@@ -1,0 +1,381 @@
+package sink
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/connect/internal/verify"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+	rowchange "ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file compares the tables of a sink with its topics, on a connection of its own.
+
+// verifier returns the connect.Connector.Verify for one of the two sinks.
+func verifier(
+	parse func(connect.Config) (*settings, []connect.Problem),
+) func(context.Context, connect.Env, *connect.Verification) ([]connect.Comparison, error) {
+	return func(ctx context.Context, env connect.Env, worker *connect.Verification) ([]connect.Comparison, error) {
+		cfg, problems := parse(env.Config)
+		if err := connect.Errors(problems); err != nil {
+			return nil, err
+		}
+		if cfg.op != database.Upsert || cfg.keyMode == keyNone || cfg.keyMode == keyKafka {
+			return nil, fmt.Errorf("the sink does not keep one row for each key, so its tables cannot be compared "+
+				"by key; that needs insert.mode=upsert, and %s=record_key or record_value", cfg.names.keyMode)
+		}
+		run, err := verify.Start(env, worker)
+		if err != nil {
+			return nil, err
+		}
+		defer run.Close()
+		v := &verification{
+			sink:   &sink{settings: cfg, env: env, documentRow: documentSchema()},
+			run:    run,
+			worker: worker,
+		}
+		if v.conn, err = cfg.target.Open(ctx, env, database.ReadOnly); err != nil {
+			return nil, err
+		}
+		defer v.Close()
+		return v.compareAll(ctx)
+	}
+}
+
+// A verification uses the sink's rules for records, but never lets it write or change a table.
+type verification struct {
+	*sink
+	run       *verify.Run
+	worker    *connect.Verification
+	committed map[connect.TopicPartition]int64
+	copies    []*tableCopy
+	layouts   cache.Cache[shapeID, *recordLayout]
+	casts     cache.Cache[string, string] // of the keys whose canonical form only the database knows
+}
+
+// A tableCopy is a table with what its topics say about it.
+type tableCopy struct {
+	id       database.TableID
+	table    *database.Table // nil if it does not exist
+	format   string          // the table name format, and a topic, that name it
+	topic    string
+	history  *verify.History
+	comparer *verify.Comparer
+
+	keys     []string // the names of the key's columns, sorted
+	mixed    bool     // other records have other keys
+	columns  []*database.Column
+	scanned  int // how many of columns were read from the table
+	bindings map[bindingID]*binding
+}
+
+// A recordLayout is where the records of one shape have their key and their other fields.
+type recordLayout struct {
+	copy   *tableCopy
+	key    []field // in the order of tableCopy.keys
+	fields []field
+	err    error // a badRecord
+}
+
+func (v *verification) compareAll(ctx context.Context) (results []connect.Comparison, err error) {
+	var behind int64
+	if v.committed, behind, err = v.worker.AwaitCommit(ctx); err != nil {
+		return nil, err
+	}
+	// Only the records show which tables and columns there are.
+	if err := v.run.CatchUp(ctx, v.worker.Topics, v.adder(ctx)); err != nil {
+		return nil, err
+	}
+	scanned := slices.Clone(v.copies)
+	for _, c := range scanned {
+		if err := v.scan(ctx, c); err != nil {
+			return nil, fmt.Errorf("cannot read table %v: %w", c.id, err)
+		}
+	}
+	if err := v.run.Finish(ctx, v.worker.Topics, v.adder(ctx)); err != nil {
+		return nil, err
+	}
+	for _, c := range scanned {
+		result, err := v.compare(ctx, c)
+		if err != nil {
+			return nil, fmt.Errorf("table %v: %w", c.id, err)
+		}
+		if behind > 0 {
+			result.Limits = append(result.Limits, fmt.Sprintf("the sink makes no progress, and has yet to write %s",
+				human.Count(behind, "record", "records")))
+		}
+		results = append(results, result)
+	}
+	for _, topic := range v.worker.Topics {
+		isCompared := func(r connect.Comparison) bool { return slices.Contains(r.Topics, topic) }
+		if !slices.ContainsFunc(results, isCompared) {
+			limits := append(v.run.Unread(topic), "topic "+topic+" has no record that shows its table and its key")
+			results = append(results, connect.Comparison{Topics: []string{topic}, Limits: limits})
+		}
+	}
+	return results, nil
+}
+
+// adder returns a function that adds a record to the history of its table.
+func (v *verification) adder(ctx context.Context) func(*connect.SinkRecord) error {
+	return func(r *connect.SinkRecord) error {
+		err := v.add(ctx, r)
+		if _, bad := errors.AsType[badRecord](err); bad {
+			v.run.Reject(r)
+			return nil
+		}
+		return err
+	}
+}
+
+// meaning is sink.event, except that it keeps the deletes and truncations that the sink skips by default. Those leave
+// the table with rows that its source lacks, which is only right if the config says so.
+func (v *verification) meaning(r *connect.SinkRecord) (_ event, ok bool, _ error) {
+	if r.Value == nil {
+		return event{op: database.Delete}, v.keyMode == keyKey && r.Key != nil && !v.keepsDeleted(), nil
+	}
+	e, ok, err := v.event(r)
+	switch {
+	case e.partial: // like a tombstone, it only has a key
+		e.op = database.Delete
+		ok = true
+	case e.op == database.Delete:
+		ok = !v.keepsDeleted()
+	case e.op == database.Truncate:
+		ok = v.truncates || !v.env.Config.IsSet("truncate.enabled")
+	}
+	return e, ok, err
+}
+
+func (v *verification) keepsDeleted() bool { return !v.deletes && v.env.Config.IsSet("delete.enabled") }
+
+func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err error) {
+	e, ok, err := v.meaning(r)
+	if !ok || err != nil {
+		return err
+	}
+	id := shapeID{topic: r.Topic, op: e.op}
+	if strings.Contains(v.tableFormat, "${source.") {
+		if r.Value == nil { // the delete event before the tombstone has named the table
+			return nil
+		}
+		if id.format, err = expandSource(v.tableFormat, e.source); err != nil {
+			return err
+		}
+	}
+	var key []any
+	if id.key, key, err = v.key(r, e); err != nil {
+		return err
+	}
+	if e.op == database.Upsert {
+		id.value = e.row.Schema
+	}
+	l, err := v.layout(ctx, id)
+	if err != nil {
+		return err
+	}
+
+	c, _ := verify.Parse(r) // for its time and its source; the sink has its own rules for the rest
+	c.Op = operationOf(e)
+	c.Recent = r.Origin.Offset >= v.committed[r.Origin.TopicPartition]
+	c.ID = valuesOf(l.key, key)
+	c.Row = nil
+	if e.op == database.Upsert {
+		c.Row = valuesOf(l.fields, e.row.Values)
+	}
+	if c.Key, err = v.keyOf(ctx, l.copy, c.ID); err != nil {
+		return err
+	}
+	return l.copy.history.Add(&c)
+}
+
+func operationOf(e event) rowchange.Op {
+	switch {
+	case e.partial:
+		return rowchange.Patch
+	case e.op == database.Delete:
+		return rowchange.Delete
+	case e.op == database.Truncate:
+		return rowchange.Truncate
+	}
+	return rowchange.Upsert
+}
+
+func valuesOf(fields []field, values []any) verify.Row {
+	row := make(verify.Row, len(fields))
+	for i, f := range fields {
+		row[i] = verify.Field{Name: f.name, Schema: f.schema, Value: values[f.index]}
+	}
+	return row
+}
+
+func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, error) {
+	if l := v.layouts.Entries[id]; l != nil {
+		return l, l.err
+	}
+	sh := &shape{topic: id.topic}
+	l := &recordLayout{err: v.selectFields(id, sh)}
+	const fieldBytes = 256
+	v.layouts.Put(id, l, fieldBytes*len(sh.fields))
+	if l.err != nil {
+		return nil, l.err
+	}
+	var err error
+	if l.copy, err = v.copyOf(ctx, cmp.Or(id.format, v.tableFormat), id.topic); err != nil {
+		return nil, err
+	}
+	l.key = sh.fields[:sh.keys]
+	l.fields = sh.fields[sh.keys:]
+	slices.SortFunc(l.key, func(a, b field) int { return cmp.Compare(v.columnName(a), v.columnName(b)) })
+	var keys []string
+	for _, f := range l.key {
+		keys = append(keys, v.columnName(f))
+	}
+	if l.copy.keys == nil {
+		l.copy.keys = keys
+	}
+	l.copy.mixed = l.copy.mixed || (keys != nil && !slices.Equal(keys, l.copy.keys))
+	for _, f := range l.fields {
+		if b := v.binding(l.copy, f.name, f.schema); b.isCompared() && !slices.Contains(l.copy.columns, b.column) {
+			l.copy.columns = append(l.copy.columns, b.column)
+		}
+	}
+	return l, nil
+}
+
+func (v *verification) copyOf(ctx context.Context, format, topic string) (*tableCopy, error) {
+	id, err := v.tableID(format, topic)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(v.copies, func(c *tableCopy) bool { return c.id == id }); i >= 0 {
+		return v.copies[i], nil
+	}
+	c := &tableCopy{
+		id:       id,
+		format:   format,
+		topic:    topic,
+		history:  v.run.NewHistory(v.placeholder),
+		comparer: v.run.NewComparer(),
+		bindings: map[bindingID]*binding{},
+	}
+	if c.table, err = v.conn.Describe(ctx, id); err != nil {
+		return nil, fmt.Errorf("cannot describe table %v: %w", id, err)
+	}
+	v.copies = append(v.copies, c)
+	return c, nil
+}
+
+// keyColumns returns the columns of the key, or nil if the table lacks any.
+func (v *verification) keyColumns(c *tableCopy) (columns []*database.Column) {
+	for _, name := range c.keys {
+		if c.table == nil || c.table.Column(v.target.Dialect, name) == nil {
+			return nil
+		}
+		columns = append(columns, c.table.Column(v.target.Dialect, name))
+	}
+	return columns
+}
+
+// scan adds the rows of a table to its comparer.
+func (v *verification) scan(ctx context.Context, c *tableCopy) error {
+	keys := v.keyColumns(c)
+	if keys == nil || c.mixed {
+		return nil
+	}
+	c.scanned = len(c.columns)
+	columns := slices.Concat(keys, c.columns)
+	selected := make([]string, len(columns))
+	forms := make([]form, len(columns))
+	for i, column := range columns {
+		selected[i] = v.selection(column)
+		forms[i] = v.formOf(column)
+	}
+	v.run.Begin("reading "+c.id.String(), 0)
+	if err := v.conn.BeginRead(ctx, ""); err != nil {
+		return err
+	}
+	var key []byte
+	var digest verify.Digest
+	id := make(verify.Row, len(keys))
+	query := "SELECT " + strings.Join(selected, ", ") + " FROM " + v.conn.QuoteTable(c.id)
+	err := v.conn.Query(ctx, query, nil, func(values []any) error {
+		key = key[:0]
+		digest.Reset()
+		for i, value := range values {
+			if i < len(keys) {
+				key = appendKeyPart(key, forms[i].ofStored(value), value == nil)
+				id[i] = verify.Field{Name: columns[i].Name, Value: v.storedKey(columns[i], value)}
+			} else if value != nil {
+				digest.AddText(columns[i].Name, forms[i].ofStored(value))
+			}
+		}
+		if err := c.comparer.AddRow(key, id, &digest); err != nil {
+			return err
+		}
+		return v.run.Step(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	return v.conn.Exec(ctx, "ROLLBACK")
+}
+
+func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Comparison, error) {
+	result := connect.Comparison{Table: c.id.String(), Topics: c.history.Topics}
+	switch {
+	case c.mixed:
+		result.Limits = []string{"its records do not all have the same key fields"}
+	case c.keys == nil:
+		result.Limits = []string{"no record shows its key"}
+	case c.table != nil && v.keyColumns(c) == nil:
+		result.Limits = []string{fmt.Sprintf("it does not have the key columns %q", c.keys)}
+	}
+	if result.Limits != nil {
+		return result, nil
+	}
+
+	c.comparer.Partial = v.run.ExpiredTopics(c.history.Topics)
+	batch := &versionBatch{verification: v, copy: c}
+	err := c.history.Versions(ctx, "summing up the records of "+result.Table, func(version *verify.Version) error {
+		return batch.add(ctx, version)
+	})
+	if err == nil {
+		err = batch.flush(ctx)
+	}
+	if err != nil {
+		return result, err
+	}
+	if result, err = c.comparer.Compare(ctx, result.Table, result.Topics); err != nil {
+		return result, err
+	}
+	result.Advice = v.advice(c, batch, &result)
+	if v.worker.Repair && c.comparer.HasDifferences() {
+		err = v.repair(ctx, c, &result)
+	}
+	return result, err
+}
+
+// advice explains differences that the table's definition or the config causes.
+func (v *verification) advice(c *tableCopy, batch *versionBatch, result *connect.Comparison) (advice []string) {
+	if c.table == nil && result.Missing > 0 {
+		return []string{"the table does not exist"}
+	}
+	if result.Different+result.Missing > 0 {
+		for _, name := range batch.unfit {
+			advice = append(advice, fmt.Sprintf("the table has no column that holds all values of field %q; "+
+				"add or widen it before a repair", name))
+		}
+	}
+	if result.Extra > 0 && !v.deletes && !v.keepsDeleted() {
+		advice = append(advice, "the sink does not delete rows; set delete.enabled=true")
+	}
+	return advice
+}

@@ -1,0 +1,209 @@
+package sink
+
+import (
+	"math"
+	"math/big"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/verify"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// A database prints a value differently from how the sink has bound it: 1.50 for 1.5, or JSON in another order. This
+// file gives both one text. It never rounds, so that a value that its column has rounded or cut differs.
+
+// A form is the common text of the values of one column.
+type form struct {
+	dialect database.Dialect
+	// normalize returns the common form of a text.
+	normalize func(string) string
+	// needsCast is set if only the database knows how it prints a bound value.
+	needsCast bool
+	isBit     bool // MySQL's, which is bound as a number or as bytes
+}
+
+// ofStored returns the form of a value from a result.
+func (f form) ofStored(value any) string {
+	switch v := value.(type) {
+	case []byte:
+		if f.isBit {
+			return new(big.Int).SetBytes(v).String()
+		}
+	case float32:
+		value = float64(v)
+	}
+	return f.normalize(database.Text(value))
+}
+
+// ofBound returns the form of a value that an encoder has returned, unless that needsCast.
+func (f form) ofBound(value any) string {
+	if f.dialect == database.Postgres {
+		value = database.AppendPostgres(nil, value)
+	}
+	return f.ofStored(value)
+}
+
+// selection returns the SQL that reads a column without a conversion by the driver.
+func (s *sink) selection(column *database.Column) string {
+	name := s.conn.Quote(column.Name)
+	switch {
+	case s.target.Dialect == database.SQLite: // its driver parses the text of a column whose declared type is a date
+		return "+" + name
+	case s.target.Dialect == database.MySQL && column.Type == "tinyint": // its driver may return a boolean
+		return name + " + 0"
+	}
+	return name
+}
+
+func isNumber(columnType string) bool {
+	return isInteger(columnType) ||
+		slices.Contains([]string{"tinyint", "year", "numeric", "decimal", "float8", "double"}, columnType)
+}
+
+func isBinary(columnType string) bool {
+	return strings.HasSuffix(columnType, "binary") || strings.HasSuffix(columnType, "blob") || columnType == "bit"
+}
+
+func (s *sink) formOf(column *database.Column) form {
+	d := s.target.Dialect
+	f := form{dialect: d, normalize: func(text string) string { return text }}
+	switch name := column.Type; {
+	case d == database.SQLite:
+		if sqliteRounds(name) != nil { // the column stores text that looks like a number as one
+			f.normalize = plainNumber
+		}
+	case isNumber(name):
+		f.normalize = plainNumber
+	case name == "float4", name == "float":
+		f.normalize = plainFloat32
+	case name == "bpchar", name == "char" && d == database.MySQL:
+		f.normalize = func(text string) string { return strings.TrimRight(text, " ") }
+	case name == "uuid":
+		f.normalize = func(text string) string {
+			return strings.ToLower(strings.Trim(strings.ReplaceAll(text, "-", ""), "{}"))
+		}
+	case isText(name) && !strings.HasSuffix(column.FullType, "[]"):
+	case name == "date", name == "datetime", name == "timestamp":
+		f.normalize = plainLocalTime
+	case name == "timestamptz":
+		f.normalize = plainInstant
+	case name == "time":
+		f.normalize = plainClock
+	case name == "_numeric":
+		f.normalize = plainNumbers
+		f.needsCast = true
+	case d == database.Postgres, name == "json":
+		f.needsCast = true
+	case name == "binary":
+		f.normalize = func(text string) string { return strings.TrimRight(text, "\x00") }
+	case name == "set":
+		f.normalize = func(text string) string { return strings.Join(slices.Sorted(strings.SplitSeq(text, ",")), ",") }
+	case name == "bit":
+		f.isBit = true
+	}
+	return f
+}
+
+// plainNumber returns a number without an exponent and without needless zeros.
+func plainNumber(text string) string {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return strconv.FormatInt(n, 10)
+	}
+	if number, err := connect.ParseDecimal(text); err == nil {
+		return verify.TrimFraction(number.String())
+	}
+	if f, err := strconv.ParseFloat(text, 64); err == nil && (math.IsInf(f, 0) || math.IsNaN(f)) {
+		return database.Text(f)
+	}
+	return text
+}
+
+// plainFloat32 returns the shortest text of a number that a float holds exactly, which is how the database prints it.
+func plainFloat32(text string) string {
+	if f, err := strconv.ParseFloat(text, 64); err == nil && float64(float32(f)) == f {
+		text = strconv.FormatFloat(f, 'g', -1, 32)
+	}
+	return plainNumber(text)
+}
+
+// plainNumbers returns an array literal whose elements are plain numbers.
+func plainNumbers(literal string) string {
+	elements := strings.Split(literal, ",")
+	for i, element := range elements {
+		number := strings.Trim(element, "{}")
+		elements[i] = strings.Replace(element, number, plainNumber(number), 1)
+	}
+	return strings.Join(elements, ",")
+}
+
+func plainInstant(text string) string {
+	t, err := database.ParseTime(text, time.UTC)
+	if text == "" || err != nil { // such as infinity
+		return text
+	}
+	return t.Format(time.RFC3339Nano)
+}
+
+// plainLocalTime ignores an offset, as a column without a time zone does.
+func plainLocalTime(text string) string {
+	rest, isBC := strings.CutSuffix(text, " BC")
+	clock := strings.IndexByte(rest, ':')
+	if offset := strings.LastIndexAny(rest, "+-Z"); clock >= 0 && offset > clock {
+		rest = rest[:offset]
+	}
+	if isBC {
+		rest += " BC"
+	}
+	return plainInstant(rest)
+}
+
+func plainClock(text string) string {
+	if clock, _, _, ok := database.ParseClock(text); ok {
+		return clock.String()
+	}
+	return text
+}
+
+// storedKey returns the value of a key column from a result, as a value of a record that the sink would bind to it.
+func (s *sink) storedKey(column *database.Column, value any) any {
+	text := database.Text(value)
+	switch _, isBytes := value.([]byte); {
+	case value == nil:
+		return nil
+	case isBytes && (s.target.Dialect == database.SQLite || isBinary(column.Type)):
+		return []byte(text)
+	case s.target.Dialect == database.SQLite:
+		return value
+	case s.target.Dialect == database.MySQL && isNumber(column.Type): // it would compare text as a double
+		if number, err := connect.ParseDecimal(text); err == nil {
+			return number
+		}
+	}
+	return text
+}
+
+// appendKeyPart appends the form of one of the columns of a key.
+func appendKeyPart(key []byte, text string, isNull bool) []byte {
+	if isNull {
+		return append(key, '-')
+	}
+	return append(append(strconv.AppendInt(key, int64(len(text)), 10), ':'), text...)
+}
+
+// castSQL returns the SQL that makes the database print a bound value as it would a stored one, or "" if the form of
+// the bound value suffices. The cast has no size, so it does not round as the column does.
+func (s *sink) castSQL(f form, column *database.Column, expr string) string {
+	switch {
+	case s.target.Dialect == database.MySQL && column.Type == "json":
+		return "CAST(? AS JSON)"
+	case s.target.Dialect == database.MySQL && expr != "?" && !isNumber(column.Type):
+		return expr
+	case f.needsCast:
+		return expr
+	}
+	return ""
+}

@@ -1,0 +1,171 @@
+package sink
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/verify"
+	rowchange "ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file writes the rows of a topic to the keys of a table that differ, with a second sink.
+//
+// The running task may write a later version of a row just before the repair overwrites it. So after each batch the
+// repair reads the topics to their ends, and writes the rows again that have changed, until none has.
+
+const (
+	repairBatchKeys = 500
+	// maxRepairRounds bounds that for a row that keeps changing, which the task then keeps writing.
+	maxRepairRounds = 10
+)
+
+// A repairedKey is a key that differs.
+type repairedKey struct {
+	key     []byte
+	id      verify.Row // nil if the table has no row
+	written *verify.Version
+}
+
+// A repairer implements connect.SinkTask for its sink.
+type repairer struct {
+	*verification
+	copy     *tableCopy
+	writer   *sink
+	schemas  []*connect.Schema
+	rejected int64
+	cause    error // of the first rejected row
+}
+
+// Reject leaves a row as it is.
+func (r *repairer) Reject(_ context.Context, _ *connect.SinkRecord, cause error) error {
+	if r.rejected == 0 {
+		r.cause = cause
+	}
+	r.rejected++
+	return nil
+}
+
+func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect.Comparison) error {
+	r := &repairer{verification: v, copy: c}
+	// The sink gets rows whose fields have been selected and whose key is complete.
+	cfg := *v.settings
+	cfg.keyMode = keyKey
+	cfg.keyFields = nil
+	cfg.includes = func(string, string) bool { return true }
+	cfg.timestampFields = nil
+	cfg.tableFormat = c.format
+	cfg.deletes = true
+	cfg.evolve = false // the keys of the table's own rows are text, whatever their columns are
+	cfg.checkTables = false
+	r.writer = &sink{
+		settings:  &cfg,
+		env:       v.env,
+		task:      r,
+		failed:    map[alterationID]bool{},
+		histories: map[string]*history{},
+		unfilled:  map[unfilledColumn]time.Time{},
+	}
+	defer r.writer.Close()
+
+	var batch []*repairedKey
+	err := c.comparer.Differences(func(key []byte, id verify.Row) error {
+		batch = append(batch, &repairedKey{key: key, id: id})
+		if len(batch) < repairBatchKeys {
+			return nil
+		}
+		defer func() { batch = nil }()
+		return r.settle(ctx, batch)
+	})
+	if err == nil {
+		err = r.settle(ctx, batch)
+	}
+	result.Repaired = true
+	if r.rejected > 0 {
+		result.Advice = append(result.Advice, fmt.Sprintf("the repair could not write %s: %v",
+			human.Count(r.rejected, "row", "rows"), r.cause))
+	}
+	if result.Extra > 0 && v.keepsDeleted() {
+		result.Advice = append(result.Advice, "the repair deletes no rows, because delete.enabled is false")
+	}
+	return err
+}
+
+func (r *repairer) settle(ctx context.Context, keys []*repairedKey) error {
+	for range maxRepairRounds {
+		if err := r.run.CatchUp(ctx, r.worker.Topics, r.adder(ctx)); err != nil {
+			return err
+		}
+		if r.copy.history.IsTruncating() {
+			return fmt.Errorf("topic %s was truncated during the repair; run it again", r.copy.topic)
+		}
+		r.run.Begin("repairing "+r.copy.id.String(), 0)
+		var records []*connect.SinkRecord
+		for _, k := range keys {
+			latest, err := r.copy.history.Latest(k.key)
+			if err != nil {
+				return err
+			}
+			if k.written == nil || k.written.Revision != latest.Revision {
+				k.written = latest
+				records = append(records, r.recordsFor(k)...)
+			}
+		}
+		if len(records) == 0 {
+			return nil
+		}
+		if err := r.writer.Put(ctx, records); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordsFor returns the record that gives a key the version k.written, or none.
+func (r *repairer) recordsFor(k *repairedKey) []*connect.SinkRecord {
+	record := connect.Record{Topic: r.copy.topic}
+	id := k.written.ID
+	if k.written.Op == rowchange.Patch { // the topic does not have the row
+		return nil
+	}
+	if k.written.Op == rowchange.Upsert {
+		known := slices.DeleteFunc(slices.Clone(k.written.Row), func(f verify.Field) bool { return f.Unknown })
+		row := r.structOf(slices.Concat(id, known))
+		record.Value = row
+		record.ValueSchema = row.Schema
+	} else if len(id) == 0 {
+		id = k.id
+	}
+	if len(id) == 0 || (record.Value == nil && r.keepsDeleted()) {
+		return nil
+	}
+	key := r.structOf(id)
+	record.Key = key
+	record.KeySchema = key.Schema
+	return []*connect.SinkRecord{{Record: record}}
+}
+
+// structOf returns a row as a struct. Rows with the same fields share its schema, by which the sink finds their shape.
+func (r *repairer) structOf(row verify.Row) *connect.Struct {
+	// With a name, a row whose columns are op and after is not taken for an envelope.
+	s := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct, Name: "row"}}
+	for _, f := range row {
+		if _, isDecimal := f.Value.(connect.Decimal); isDecimal && f.Schema == nil {
+			f.Schema = connect.DecimalSchema(0)
+		} else if f.Schema == nil {
+			f.Schema = &connect.Schema{Type: max(convert.TypeOf(f.Value), connect.TypeInt8), Optional: true}
+		}
+		s.Schema.Fields = append(s.Schema.Fields, connect.Field{Name: f.Name, Schema: f.Schema})
+		s.Values = append(s.Values, f.Value)
+	}
+	if i := slices.IndexFunc(r.schemas, s.Schema.Equal); i >= 0 {
+		s.Schema = r.schemas[i]
+	} else if len(r.schemas) < maxShapes {
+		r.schemas = append(r.schemas, s.Schema)
+	}
+	return s
+}

@@ -1,0 +1,206 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/worker"
+)
+
+const verifyLong = `Compares a copy of a table with its original while both are being written: the tables of a change
+capture connector with their topics, or the topics of a JDBC or Iceberg sink with its tables.
+It prints the counts for each table, and up to 100 of the keys that are missing from the copy,
+extra, or different. Keys that change meanwhile and cannot be settled are counted as changing.
+
+--repair writes the rows of those keys again, deletes the extra ones, and compares again. For a
+JDBC sink, every row whose key is not in the topic is extra, whoever has inserted it. Iceberg
+tables are not repaired.
+
+The exit code is 0 if the copy is equal, 1 if keys differ, and 3 if it could not be compared
+completely.`
+
+const (
+	exitDiffers    = 1
+	exitUnverified = 3
+
+	verifyPoll = 250 * time.Millisecond
+	// verifyLogInterval is the time between two lines of progress, unless they go to a terminal.
+	verifyLogInterval = 5 * time.Second
+	cancelTimeout     = 5 * time.Second
+)
+
+type verifyRow struct {
+	Table     string         `json:"table"`
+	Topics    []string       `json:"topics" show:"wide"`
+	State     string         `json:"state"`
+	Equal     int64          `json:"equal"`
+	Missing   int64          `json:"missing"`
+	Extra     int64          `json:"extra"`
+	Different int64          `json:"different"`
+	Changing  int64          `json:"changing"`
+	Repaired  int64          `json:"repaired" show:"wide"`
+	Pending   int64          `json:"pending" show:"wide"`
+	Limits    []string       `json:"limits" show:"-"`
+	Advice    []string       `json:"advice" show:"-"`
+	Keys      []verifyKeyRow `json:"keys" show:"rows=key,uncounted"`
+}
+
+type verifyKeyRow struct {
+	Key      string   `json:"key"`
+	Kind     string   `json:"kind"`
+	Columns  []string `json:"columns"`
+	Repaired bool     `json:"repaired"`
+}
+
+func verifyRows(v *connectstatus.Verification) (rows []verifyRow) {
+	for _, t := range v.Tables {
+		row := verifyRow{
+			Table:     t.Name(),
+			Topics:    append([]string{}, t.Topics...),
+			State:     t.State,
+			Equal:     t.Equal,
+			Missing:   t.Missing,
+			Extra:     t.Extra,
+			Different: t.Different,
+			Changing:  t.Changing,
+			Repaired:  t.Repaired,
+			Pending:   t.Pending,
+			Limits:    append([]string{}, t.Limits...),
+			Advice:    append([]string{}, t.Advice...),
+			Keys:      []verifyKeyRow{},
+		}
+		for _, k := range t.Keys {
+			row.Keys = append(row.Keys, verifyKeyRow{k.Key, k.Kind, append([]string{}, k.Columns...), k.Repaired})
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func newVerify(h cli.Host) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "verify NAME",
+		Short:   "Compare the tables of a connector with their topics",
+		Long:    verifyLong,
+		Args:    cli.Arguments(1, 1),
+		Example: "  ottla connect verify shop\n  ottla connect verify warehouse --repair",
+	}
+	c := restFlags(cmd)
+	format := cli.OutputFlag(cmd)
+	repair := cmd.Flags().Bool("repair", false, "correct the keys that differ")
+	cancel := cmd.Flags().Bool("cancel", false, "stop a verification that another command has started")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *cancel && *repair {
+			return cli.UsageErrorf("--cancel and --repair cannot be combined")
+		}
+		if err := format.Check(reflect.TypeFor[verifyRow]()); err != nil {
+			return err
+		}
+		path := connectorPath(args[0], "/verify")
+		if *cancel {
+			_, err := c.do(cmd.Context(), http.MethodDelete, path, nil, nil)
+			return err
+		}
+		result, err := c.verify(cmd.Context(), h, path, *repair)
+		if err == nil {
+			err = format.Print(h.Out, verifyRows(result))
+		}
+		if err != nil { // a usage error keeps its own code
+			return cli.ExitError(exitUnverified, err)
+		}
+		return verdict(h, args[0], result)
+	}
+	return cmd
+}
+
+// verify starts a verification and returns its result. An interrupt cancels it.
+func (c *rest) verify(ctx context.Context, h cli.Host, path string, repair bool) (*connectstatus.Verification, error) {
+	var started connectstatus.Verification
+	r, err := c.do(ctx, http.MethodPost, path, worker.VerifyRequest{Repair: repair}, &started)
+	var result *connectstatus.Verification
+	if err == nil {
+		result, err = c.awaitVerification(ctx, h, path, started.ID)
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
+		defer cancel()
+		if _, err := c.do(ctx, http.MethodDelete, path, nil, nil); err != nil {
+			return nil, fmt.Errorf("interrupted; the verification may still be running: %w", err)
+		}
+		return nil, errors.New("interrupted; the verification was canceled")
+	case r.status == http.StatusNotFound && strings.Contains(err.Error(), "HTTP 404"): // not a missing connector
+		return nil, fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.base)
+	}
+	return result, err
+}
+
+func (c *rest) awaitVerification(
+	ctx context.Context, h cli.Host, path, id string,
+) (*connectstatus.Verification, error) {
+	onTerminal := output.IsTerminal(h.Err)
+	if onTerminal {
+		defer fmt.Fprint(h.Err, output.ClearLine)
+	}
+	loggedAt := time.Now()
+	for {
+		var all connectstatus.Verifications
+		if _, err := c.do(ctx, http.MethodGet, path, nil, &all); err != nil {
+			return nil, err
+		}
+		switch latest := all.Latest; {
+		case all.Result != nil && all.Result.ID == id:
+			return all.Result, nil
+		case latest == nil || latest.ID != id:
+			return nil, errors.New("another verification has replaced this one")
+		case latest.State == connectstatus.VerifyCanceled:
+			return nil, errors.New("the verification was canceled")
+		case latest.State == connectstatus.VerifyFailed:
+			return nil, fmt.Errorf("cannot verify the connector: %s", escapeLines(latest.Error))
+		case onTerminal:
+			fmt.Fprint(h.Err, output.ClearLine, output.Escape(latest.Progress()))
+		case time.Since(loggedAt) >= verifyLogInterval:
+			loggedAt = time.Now()
+			fmt.Fprintln(h.Err, output.Escape(latest.Progress()))
+		}
+		if err := retry.Sleep(ctx, verifyPoll); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// verdict prints what the rows do not show, and returns the error for the exit code.
+func verdict(h cli.Host, name string, v *connectstatus.Verification) error {
+	for _, t := range v.Tables {
+		for _, limit := range t.Limits {
+			h.Warn("%s", escapeLines(t.Name()+" was not compared completely: "+limit))
+		}
+		for _, advice := range t.Advice {
+			h.Warn("%s", escapeLines(t.Name()+": "+advice))
+		}
+	}
+	if v.MoreTables > 0 {
+		h.Warn("%d more tables are counted, but not listed", v.MoreTables)
+	}
+	name = output.Escape(name)
+	switch v.State {
+	case connectstatus.VerifyEqual:
+		fmt.Fprintf(h.Err, "The copy of connector %s is equal: %s.\n", name, v.Summary())
+		return nil
+	case connectstatus.VerifyDiffers:
+		return cli.ExitError(exitDiffers, fmt.Errorf("the copy of connector %s differs: %s", name, v.Summary()))
+	}
+	return cli.ExitError(exitUnverified,
+		fmt.Errorf("the copy of connector %s could not be compared completely: %s", name, v.Summary()))
+}

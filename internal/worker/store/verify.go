@@ -1,0 +1,117 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/connectstatus"
+)
+
+// The prefixes of the keys in the status topic that describe the verifications of a connector. Each has one writer at
+// a time, so that progress cannot overwrite a request to cancel.
+const (
+	keyVerifyRun    = "status-verify-run-"
+	keyVerifyResult = "status-verify-result-"
+	keyVerifyCancel = "status-verify-cancel-"
+)
+
+// VerifyRun is the verification of a connector that was started last.
+type VerifyRun struct {
+	connectstatus.Verification
+	// Member is the member ID of its worker. It is running only while the group has that member.
+	Member string `json:"member"`
+	// Taken is set once it runs, and does not only wait for a source's task.
+	Taken bool `json:"taken,omitempty"`
+}
+
+// Verifications is what the status topic has about the verifications of a connector. Callers must not change it.
+type Verifications struct {
+	Run      *VerifyRun
+	Result   *connectstatus.Verification
+	Canceled string // the ID of a run that should stop
+}
+
+type verifyCancel struct {
+	ID string `json:"id"`
+}
+
+// decodeOrNil returns nil for a tombstone, and for a value that it does not understand.
+func decodeOrNil[T any](value []byte) *T {
+	decoded := new(T)
+	if json.Unmarshal(value, decoded) != nil {
+		return nil
+	}
+	return decoded
+}
+
+// applyVerify runs with s.mu held. It reports whether the record is about a verification.
+func (s *Statuses) applyVerify(r *kgo.Record) bool {
+	for _, prefix := range []string{keyVerifyRun, keyVerifyResult, keyVerifyCancel} {
+		name, found := strings.CutPrefix(string(r.Key), prefix)
+		if !found {
+			continue
+		}
+		v := s.verifications[name]
+		switch prefix {
+		case keyVerifyRun:
+			v.Run = decodeOrNil[VerifyRun](r.Value)
+		case keyVerifyResult:
+			v.Result = decodeOrNil[connectstatus.Verification](r.Value)
+		default:
+			v.Canceled = ""
+			if cancel := decodeOrNil[verifyCancel](r.Value); cancel != nil {
+				v.Canceled = cancel.ID
+			}
+		}
+		s.verifications[name] = v
+		if v == (Verifications{}) {
+			delete(s.verifications, name)
+		}
+		return true
+	}
+	return false
+}
+
+// Verifications returns those of a connector.
+func (s *Statuses) Verifications(connector string) Verifications {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.verifications[connector]
+}
+
+// PutVerifyRun stores the state of a verification.
+func (s *Statuses) PutVerifyRun(ctx context.Context, connector string, run VerifyRun) error {
+	var batch Batch
+	run.Tables = nil
+	batch.add(keyVerifyRun+connector, run)
+	return s.write(ctx, batch.records...)
+}
+
+// PutVerifyResult stores the result of a verification.
+func (s *Statuses) PutVerifyResult(ctx context.Context, connector string, result connectstatus.Verification) error {
+	var batch Batch
+	batch.add(keyVerifyResult+connector, result)
+	return s.write(ctx, batch.records...)
+}
+
+// CancelVerifyRun asks the worker of a verification to stop it.
+func (s *Statuses) CancelVerifyRun(ctx context.Context, connector, id string) error {
+	var batch Batch
+	batch.add(keyVerifyCancel+connector, verifyCancel{id})
+	return s.write(ctx, batch.records...)
+}
+
+// DeleteVerifications forgets those of a connector, as far as this worker has read them.
+func (s *Statuses) DeleteVerifications(ctx context.Context, connector string) error {
+	if s.Verifications(connector) == (Verifications{}) {
+		return nil
+	}
+	var batch Batch
+	for _, prefix := range []string{keyVerifyRun, keyVerifyResult, keyVerifyCancel} {
+		batch.add(prefix+connector, nil)
+	}
+	return s.write(ctx, batch.records...)
+}

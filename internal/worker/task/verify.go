@@ -1,0 +1,202 @@
+package task
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// This file is the worker's side of connect.Connector.Verify.
+
+const (
+	commitPoll = 200 * time.Millisecond
+	// A sink makes no progress if its offsets have not moved for some of its commit intervals, and the time that it may
+	// take to join its group.
+	stalledIntervals = 3
+	stalledMargin    = 10 * time.Second
+	// verifyReadTimeout is longer than a transaction at the end of a topic usually stays open.
+	verifyReadTimeout = 2 * time.Minute
+)
+
+// VerifyOptions describes a call of Verify.
+type VerifyOptions struct {
+	Repair bool
+	// Capture is the task of a source, and nil for a sink.
+	Capture *Capture
+	// IsRunning reports whether the tasks of a sink may still commit.
+	IsRunning func() bool
+}
+
+// A verifier has the converters and the client of a verification, apart from those of the connector's tasks.
+type verifier struct {
+	Config
+	options  VerifyOptions
+	pipeline *pipeline
+	client   *kgo.Client
+	admin    *kadm.Client
+}
+
+// Verify calls the Verify function of a connector. cfg needs Spec, Env, Consumer, Meter and CommitInterval.
+func Verify(ctx context.Context, cfg Config, options VerifyOptions) (results []connect.Comparison, err error) {
+	v := &verifier{Config: cfg, options: options}
+	if v.pipeline, err = newPipeline(cfg); err != nil {
+		return nil, err
+	}
+	if v.client, err = cfg.Consumer.Open(kgo.BrokerMaxReadBytes(maxResponseBytes)); err != nil {
+		return nil, err
+	}
+	defer v.client.Close()
+	v.admin = kadm.NewClient(v.client)
+
+	hooks := &connect.Verification{Repair: options.Repair, Partitions: v.partitions, Read: v.read}
+	if cfg.Spec.IsSink() {
+		err = v.describeSink(ctx, hooks)
+	} else {
+		err = v.describeSource(ctx, hooks)
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = Protect(func() (err error) {
+		results, err = cfg.Spec.Connector.Verify(ctx, cfg.Env, hooks)
+		return err
+	})
+	return results, err
+}
+
+// partitions ends each range at the high watermark, because a sink may have written the records of an open transaction.
+func (v *verifier) partitions(ctx context.Context, topics ...string) (ranges []connect.PartitionRange, _ error) {
+	if len(topics) == 0 { // which kadm takes for all
+		return nil, nil
+	}
+	starts, err := offsetsOf(v.admin.ListStartOffsets(ctx, topics...))
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the offsets of %q: %w", topics, err)
+	}
+	ends, err := offsetsOf(v.admin.ListEndOffsets(ctx, topics...))
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the offsets of %q: %w", topics, err)
+	}
+	details, err := v.admin.ListTopics(ctx, topics...)
+	if err != nil {
+		return nil, err
+	}
+	for _, topic := range slices.Sorted(maps.Keys(details)) {
+		for _, partition := range details[topic].Partitions.Numbers() {
+			tp := connect.TopicPartition{Topic: topic, Partition: partition}
+			ranges = append(ranges, connect.PartitionRange{
+				TopicPartition: tp,
+				TopicID:        details[topic].ID,
+				Start:          starts[tp],
+				End:            ends[tp],
+			})
+		}
+	}
+	return ranges, nil
+}
+
+func (v *verifier) read(
+	ctx context.Context, offsets connect.PartitionRange, each func(*connect.SinkRecord) error,
+) (rejected int64, _ error) {
+	topic := fetch.NewTopic(fetch.Via(v.client), offsets.Topic)
+	bounds := fetch.Range{From: fetch.At(offsets.Start), To: offsets.End}
+	cfg := fetch.Config{Timeout: verifyReadTimeout}
+	err := fetch.ReadRange(ctx, topic, offsets.Partition, bounds, cfg, func(in *kgo.Record) error {
+		out := &connect.SinkRecord{Origin: origin(in), LeaderEpoch: in.LeaderEpoch}
+		out.Assignment.TopicID = offsets.TopicID
+		switch keep, failure := v.pipeline.decode(ctx, in, out); {
+		case failure != nil && isRetriable(failure.Err):
+			return failure.Err
+		case failure != nil:
+			rejected++
+		case keep:
+			return each(out)
+		}
+		return ctx.Err()
+	})
+	return rejected, err
+}
+
+func (v *verifier) describeSink(ctx context.Context, hooks *connect.Verification) error {
+	hooks.Topics = v.Spec.Common.List("topics")
+	if pattern := v.Spec.TopicsRegex; pattern != nil {
+		all, err := v.admin.ListTopics(ctx)
+		if err != nil {
+			return fmt.Errorf("cannot list the topics: %w", err)
+		}
+		hooks.Topics = slices.DeleteFunc(all.Names(), func(name string) bool { return !pattern.MatchString(name) })
+	}
+	hooks.AwaitCommit = func(ctx context.Context) (map[connect.TopicPartition]int64, int64, error) {
+		return v.awaitCommit(ctx, hooks.Topics)
+	}
+	return nil
+}
+
+func (v *verifier) awaitCommit(
+	ctx context.Context, topics []string,
+) (committed map[connect.TopicPartition]int64, behind int64, _ error) {
+	ranges, err := v.partitions(ctx, topics...)
+	if err != nil {
+		return nil, 0, err
+	}
+	var first, last int64
+	var movedAt time.Time
+	for {
+		if committed, behind, err = v.committed(ctx, ranges); err != nil || behind == 0 {
+			return committed, 0, err
+		}
+		if behind != last {
+			first = max(first, behind)
+			last = behind
+			movedAt = time.Now()
+		}
+		if !v.options.IsRunning() || time.Since(movedAt) > stalledIntervals*v.CommitInterval+stalledMargin {
+			return committed, behind, nil
+		}
+		v.Meter.Report(connect.Progress{
+			Activity: "waiting for the sink to commit",
+			Done:     first - behind,
+			Total:    first,
+			Unit:     "records",
+		})
+		if err := retry.Sleep(ctx, commitPoll); err != nil {
+			return nil, 0, err
+		}
+	}
+}
+
+// committed returns the offsets of the sink's group, and how many offsets of the ranges follow them.
+func (v *verifier) committed(
+	ctx context.Context, ranges []connect.PartitionRange,
+) (committed map[connect.TopicPartition]int64, behind int64, _ error) {
+	group := ConsumerGroup(v.Env.Connector, v.Consumer.Config)
+	offsets, err := v.admin.FetchOffsets(ctx, group)
+	if err == nil {
+		err = offsets.Error()
+	}
+	if err != nil {
+		return nil, 0, fmt.Errorf("cannot read the offsets of group %s: %w", group, err)
+	}
+	committed = map[connect.TopicPartition]int64{}
+	for _, r := range ranges {
+		stored, _ := offsets.Lookup(r.Topic, r.Partition)
+		committed[r.TopicPartition] = max(stored.At, 0)
+		gaps, err := fetch.PartitionGaps(ctx, v.client, r.Topic, r.Partition, r.End)
+		if err != nil {
+			return nil, 0, err
+		}
+		if from := max(stored.At, r.Start); from < r.End {
+			behind += gaps.Count(from, r.End)
+		}
+	}
+	return committed, behind, nil
+}

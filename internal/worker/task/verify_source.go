@@ -1,0 +1,52 @@
+package task
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/repair"
+)
+
+// describeSource lets a verification read tables through the source's task.
+func (v *verifier) describeSource(ctx context.Context, hooks *connect.Verification) error {
+	v.pipeline.steps = nil // the records of a source have had its transforms
+	tables, err := v.options.Capture.Tables(ctx, nil)
+	if err != nil {
+		return err
+	}
+	byName := map[string]repair.Table{}
+	for _, table := range tables {
+		hooks.Tables = append(hooks.Tables, table.String())
+		byName[table.String()] = table
+	}
+	hooks.ReadTable = func(ctx context.Context, read connect.TableRead) error {
+		return v.readTable(ctx, byName[read.Table], read)
+	}
+	return nil
+}
+
+func (v *verifier) readTable(ctx context.Context, table repair.Table, read connect.TableRead) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	return v.options.Capture.Read(ctx, ReadOptions{
+		Table:      table,
+		RemoveGone: read.RemoveGone,
+		// Both run on the source's goroutine, whose task must outlast a panic of the verification.
+		Start: func(topic string, rows int64) {
+			if err := Protect(func() error { return read.Start(topic, rows) }); err != nil {
+				cancel(err)
+			}
+		},
+		Each: func(in *kgo.Record) (write bool, err error) {
+			defer recoverTo(&err)
+			out := &connect.SinkRecord{Origin: origin(in)}
+			if _, failure := v.pipeline.decode(ctx, in, out); failure != nil {
+				return false, fmt.Errorf("%s cannot read what it has written: %w", failure.Class, failure.Err)
+			}
+			return read.Each(out)
+		},
+	})
+}

@@ -1,0 +1,227 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/worker/store"
+	"ottla.dev/ottla/internal/worker/task"
+)
+
+const (
+	// verifyInterval is how often a verification publishes its progress, and checks whether it should stop.
+	verifyInterval = 500 * time.Millisecond
+	// verifyStoreTimeout limits the write of its outcome, for which a worker that shuts down waits.
+	verifyStoreTimeout = 10 * time.Second
+)
+
+var errVerifyCanceled = errors.New("the verification was canceled")
+
+// A verifyJob is one run of `ottla connect verify`.
+type verifyJob struct {
+	w         *Worker
+	connector string
+	run       store.VerifyRun
+	meter     task.Meter
+	redact    func(string) string // nil until the config is resolved
+}
+
+// onTaskRequest runs a verification with the task of a source. ctx ends with the task's attempt.
+func (w *Worker) onTaskRequest(ctx context.Context, p *prepared, capture *task.Capture, request store.TaskRequest) {
+	var options verifyOptions
+	if request.Kind != verifyKind || json.Unmarshal(request.Options, &options) != nil || p.Connector.Verify == nil {
+		capture.Acknowledge(request.ID, nil, fmt.Errorf("the task does not support the request %.50q", request.Kind))
+		return
+	}
+	err := w.statuses.Sync(ctx)
+	stored := w.statuses.Verifications(p.name).Run
+	if err == nil && (stored == nil || stored.ID != options.ID) {
+		err = errors.New("another verification has replaced this one")
+	}
+	capture.Acknowledge(request.ID, nil, err)
+	// A task that has restarted gets the request again.
+	if err != nil || stored.Taken || stored.State != connectstatus.VerifyRunning {
+		return
+	}
+	job := &verifyJob{w: w, connector: p.name, run: *stored}
+	job.run.Repair = options.Repair // more principals may write to the status topic than to the config topic
+	job.execute(ctx, p, task.VerifyOptions{Capture: capture}, func() error { return nil })
+}
+
+func (j *verifyJob) runSink(ctx context.Context, c store.Connector) {
+	w := j.w
+	p, err := w.prepare(c.Config)
+	if err == nil {
+		j.redact = p.redact
+		p.owner, err = w.configOwner(c)
+	}
+	if err == nil {
+		err = connect.Errors(p.Problems)
+	}
+	if err != nil {
+		j.finish(ctx, nil, err)
+		return
+	}
+	j.execute(ctx, p, task.VerifyOptions{IsRunning: j.isSinkRunning}, func() error {
+		if now, _ := w.configs.Get(c.Name); !maps.Equal(now.Config, c.Config) {
+			return errors.New("the connector's config has changed")
+		}
+		return nil
+	})
+}
+
+func (j *verifyJob) isSinkRunning() bool {
+	c, exists := j.w.configs.Get(j.connector)
+	if !exists || c.Target != store.Started {
+		return false
+	}
+	state := j.w.status(c).Total().State
+	return state != store.Failed && state != store.Paused
+}
+
+// execute runs the job to its end. check returns an error if it should stop.
+func (j *verifyJob) execute(lifetime context.Context, p *prepared, options task.VerifyOptions, check func() error) {
+	j.redact = p.redact
+	j.run.Taken = true
+	ctx, stop := context.WithCancelCause(lifetime)
+	watched := make(chan struct{})
+	go func() {
+		defer close(watched)
+		stop(j.watch(ctx, check))
+	}()
+
+	var tables []connectstatus.VerifiedTable
+	options.Repair = j.run.Repair
+	// The source's own attempt has the original, and ends if a client of either is anonymous.
+	own := *p
+	err := own.failIfAnonymous(ctx, func(ctx context.Context) (err error) {
+		tables, err = j.compare(ctx, &own, options)
+		return err
+	})
+	switch {
+	case err != nil && lifetime.Err() != nil:
+		err = errors.New("the connector's task or its worker has stopped")
+	case err != nil && ctx.Err() != nil:
+		err = context.Cause(ctx)
+	}
+	stop(nil)
+	<-watched
+	j.finish(lifetime, tables, err)
+}
+
+// compare returns the tables as they are after any repair.
+func (j *verifyJob) compare(
+	ctx context.Context, p *prepared, options task.VerifyOptions,
+) (_ []connectstatus.VerifiedTable, err error) {
+	cfg := task.Config{
+		Spec:           p.Spec,
+		Env:            j.w.env(p, store.NoTask, &j.meter),
+		Meter:          &j.meter,
+		CommitInterval: j.w.settings.Millis("offset.flush.interval.ms"),
+	}
+	if cfg.Consumer, err = j.w.client(p, "consumer", store.NoTask); err != nil {
+		return nil, err
+	}
+	if !p.IsSink() { // only its producer is known to reach its topics
+		cfg.Consumer = options.Capture.Producer
+	}
+	first, err := task.Verify(ctx, cfg, options)
+	if err != nil {
+		return nil, err
+	}
+	last := first
+	if hasRepaired(first) {
+		options.Repair = false
+		if last, err = task.Verify(ctx, cfg, options); err != nil {
+			return nil, fmt.Errorf("cannot compare again after the repair: %w", err)
+		}
+	}
+	return verifiedTables(first, last, p.IsSink() && !j.isSinkRunning()), nil
+}
+
+// watch publishes the progress until ctx ends, or returns why the job must stop.
+func (j *verifyJob) watch(ctx context.Context, check func() error) error {
+	tick := time.NewTicker(verifyInterval)
+	defer tick.Stop()
+	var published, member string
+	for {
+		if j.isReplaced() || j.w.statuses.Verifications(j.connector).Canceled == j.run.ID {
+			return errVerifyCanceled
+		}
+		if err := check(); err != nil {
+			return err
+		}
+		d := j.meter.Details()
+		j.run.Activity = j.redact(d.Activity)
+		j.run.Done = d.Done
+		j.run.Total = d.Total
+		j.run.Unit = d.Unit
+		// After a failed write, the next tick tries again.
+		if (j.run.Progress() != published || j.w.memberID() != member) && j.publish(ctx) == nil {
+			published = j.run.Progress()
+			member = j.run.Member
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// isReplaced reports whether the connector has been deleted, or has a later verification.
+func (j *verifyJob) isReplaced() bool {
+	_, exists := j.w.configs.Get(j.connector)
+	stored := j.w.statuses.Verifications(j.connector).Run
+	return !exists || stored == nil || stored.ID != j.run.ID
+}
+
+func (w *Worker) memberID() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.plan.Member
+}
+
+func (j *verifyJob) publish(ctx context.Context) error {
+	j.run.Member = j.w.memberID()
+	return j.w.statuses.PutVerifyRun(ctx, j.connector, j.run)
+}
+
+// finish stores the outcome, also after ctx has ended.
+func (j *verifyJob) finish(ctx context.Context, tables []connectstatus.VerifiedTable, failure error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), verifyStoreTimeout)
+	defer cancel()
+	if j.isReplaced() {
+		return
+	}
+	if j.redact == nil {
+		j.redact = func(text string) string { return text }
+	}
+	v := &j.run.Verification
+	*v = connectstatus.Verification{ID: v.ID, Repair: v.Repair, Started: v.Started, Finished: time.Now().UnixMilli()}
+	if failure == nil && len(tables) == 0 {
+		failure = errors.New("the connector has no table to compare")
+	}
+	if failure == nil {
+		summarize(v, tables, j.redact)
+		failure = j.w.statuses.PutVerifyResult(ctx, j.connector, *v)
+	}
+	switch {
+	case errors.Is(failure, errVerifyCanceled):
+		v.State = connectstatus.VerifyCanceled
+	case failure != nil:
+		v.State = connectstatus.VerifyFailed
+		v.Error = fmt.Sprintf("%.*s", maxTrace, j.redact(failure.Error()))
+	}
+	j.w.log.Info("verification ended", "connector", j.connector, "state", v.State, "equal", v.Equal,
+		"differences", v.Differences(), "repaired", v.Repaired, "error", v.Error)
+	if err := j.publish(ctx); err != nil {
+		j.w.log.Warn("cannot store the end of a verification", "connector", j.connector, "error", err)
+	}
+}
