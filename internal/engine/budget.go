@@ -6,6 +6,7 @@ type Budget struct {
 	limit  int64
 	shares int64 // the number of caches
 	cached int64 // bytes in all caches
+	raise  func() bool
 }
 
 // NewBudget returns a budget of limit bytes.
@@ -13,6 +14,12 @@ func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
 
 // SetLimit changes the limit. A cache adapts when it next grows.
 func (b *Budget) SetLimit(limit int64) { b.limit = limit }
+
+// OnShortage sets a function that is called before a cache is emptied or a store goes to disk. It reports whether it has
+// raised the limit.
+func (b *Budget) OnShortage(raise func() bool) { b.raise = raise }
+
+func (b *Budget) raised() bool { return b.raise != nil && b.raise() }
 
 // ForStores returns the number of bytes that the caches currently leave to the stores.
 func (b *Budget) ForStores() int64 { return b.limit - min(b.cached, b.limit/2) }
@@ -37,6 +44,13 @@ func (s *share) grow(n int) {
 func (s *share) full() bool { return s.exceeds(1) }
 
 // exceeds reports whether the cache uses more than its share divided by divisor.
-func (s *share) exceeds(divisor int64) bool { return s.used*divisor*s.budget.shares > s.budget.limit/2 }
+func (s *share) exceeds(divisor int64) bool {
+	for s.used*divisor*s.budget.shares > s.budget.limit/2 {
+		if !s.budget.raised() {
+			return true
+		}
+	}
+	return false
+}
 
 func (s *share) release() { s.grow(int(-s.used)) }

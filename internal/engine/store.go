@@ -57,6 +57,9 @@ func (s *Scratch) Open() Store {
 // OnDisk returns the total size of the files.
 func (s *Scratch) OnDisk() int64 { return s.onDisk }
 
+// InMemory returns the bytes of the stores and of the caches that share their budget.
+func (s *Scratch) InMemory() int64 { return s.buffered + s.indexes + s.budget.cached }
+
 // Close deletes all stores and their files.
 func (s *Scratch) Close() {
 	for _, store := range s.stores {
@@ -81,8 +84,14 @@ func (s *Scratch) step(entries int) error {
 // count for at most half of the allowance, since otherwise they could leave no room and every write would
 // become a run.
 func (s *Scratch) enforceBudget() error {
-	allowed := s.budget.ForStores()
-	for s.buffered > allowed-min(s.indexes, allowed/2) {
+	exceeded := func() bool {
+		allowed := s.budget.ForStores()
+		return s.buffered > allowed-min(s.indexes, allowed/2)
+	}
+	for exceeded() {
+		if s.budget.raised() {
+			continue
+		}
 		largest := slices.MaxFunc(s.stores, func(a, b *scratchStore) int { return int(a.size - b.size) })
 		if err := largest.spill(); err != nil {
 			return err

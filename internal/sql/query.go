@@ -47,6 +47,7 @@ type Options struct {
 	Corrections time.Duration
 
 	Memory   int64 // the budget for state, in bytes
+	Pool     *Pool // may be nil; the query may then use all of Memory
 	TempFile func() (engine.File, error)
 	Batch    int // the number of rows that are processed together; 0 means 1,024
 

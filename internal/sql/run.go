@@ -53,6 +53,7 @@ type run struct {
 	out       Output
 	env       *engine.Env
 	scratch   *engine.Scratch
+	memory    runMemory
 	problems  *problems
 	inputs    []*input
 	singles   []sink            // the outputs of the SELECTs without FROM, which get one empty row each
@@ -85,6 +86,10 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 	r.env.Now = func() int64 { return r.fetched.UnixMilli() }
 
 	q.root.start(r, r)
+	if err := r.acquireMemory(); err != nil {
+		return err
+	}
+	defer r.memory.release()
 	err := r.readAll()
 	if errors.Is(err, errComplete) {
 		err = nil
@@ -259,6 +264,7 @@ func (r *run) process(f polled) error {
 	r.problems.built = 0
 	r.fetched = f.Time
 	err := f.from.process(f.Fetch)
+	r.accountFor(f.Fetch)
 	if errors.Is(err, engine.ErrSatisfied) {
 		f.from.finished = true
 		err = nil

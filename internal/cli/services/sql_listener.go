@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -42,7 +43,7 @@ const (
 // sqlListenerProperties returns the names under ottla.sql. that configure the listener for PostgreSQL clients.
 func sqlListenerProperties() []string {
 	return []string{
-		"listener", "listener.authentication", "listener.max.connections",
+		"listener", "listener.authentication", "listener.max.connections", "listener.memory.bytes",
 		"listener.index.disk.bytes", "listener.index.memory.bytes",
 		"listener.query.memory.bytes", "listener.query.timeout.ms",
 		"listener.ssl.key.password", "listener.ssl.keystore.location", "listener.ssl.keystore.password",
@@ -119,11 +120,19 @@ func sqlIndexes(props properties, stateDir string) (_ *index.Store, err error) {
 	return index.NewStore(cfg), err
 }
 
+// defaultSQLMemory leaves most of a small process to the broker and the garbage collector.
+func defaultSQLMemory() int64 {
+	const least = 64 << 20
+	limit := debug.SetMemoryLimit(-1) // only reads it
+	return min(max(limit/4, least), pgwire.DefaultMemory)
+}
+
 func sqlListenerConfig(props properties, l launch, certificates *cert.Store) (cfg pgwire.Config, err error) {
 	number := props.numbers(&err)
 	timeout := number(sqlListenerKey+".query.timeout.ms", pgwire.DefaultQueryTimeout.Milliseconds(), 1, math.MaxInt32)
 	cfg = pgwire.Config{
 		MaxConnections: int(number(sqlListenerKey+".max.connections", pgwire.DefaultMaxConnections, 1, 100_000)),
+		Memory:         number(sqlListenerKey+".memory.bytes", defaultSQLMemory(), 8<<20, 1<<50),
 		QueryMemory:    number(sqlListenerKey+".query.memory.bytes", pgwire.DefaultQueryMemory, 1<<20, 1<<50),
 		QueryTimeout:   time.Duration(timeout) * time.Millisecond,
 		Log:            l.log,

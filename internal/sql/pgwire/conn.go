@@ -53,7 +53,7 @@ type conn struct {
 
 	statements map[string]*statement
 	portals    map[string]*portal
-	held       int // bytes; see hold
+	memory     connMemory
 	streams    int // that are running
 	tx         transaction
 	// skipping means that an extended query has failed, and messages are ignored until Sync.
@@ -104,8 +104,9 @@ func (c *conn) shutDown() {
 }
 
 func (c *conn) close() {
-	c.ticket.Release()
+	c.endMessage()
 	c.closePortals(func(*portal) bool { return true })
+	c.server.memory.Drop(c.memory.pooled)
 	c.server.remove(c)
 	c.socket.Close()
 	if c.session != nil {
@@ -145,7 +146,7 @@ func (c *conn) handleMessages() error {
 		if err := c.handle(kind, body); err != nil {
 			return err
 		}
-		c.ticket.Release()
+		c.endMessage()
 	}
 	return io.EOF
 }
@@ -253,6 +254,9 @@ func (c *conn) simpleQuery(kind byte, body []byte) error {
 	}
 	c.closeStatement("")
 	c.closePortal("")
+	if err := c.reserveToPlan(syntax.Weight(query.String)); err != nil {
+		return err
+	}
 	commands, err := syntax.ParseCommands(query.String)
 	if err != nil {
 		return err

@@ -30,6 +30,9 @@ func (c *conn) execute(p *portal, limit int64) error {
 			return err
 		}
 	}
+	if err := c.reserveToPlan(p.statement.weight); err != nil {
+		return err
+	}
 	var tag string
 	err := c.interruptible(c.isEndless(p), func(ctx context.Context) (err error) {
 		tag, err = c.run(ctx, p, limit)
@@ -156,6 +159,7 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 		Idle:        c.settings.duration(ottlaIdle),
 		Corrections: c.settings.duration(ottlaCorrections),
 		Memory:      cfg.QueryMemory,
+		Pool:        c.server.memory,
 		MaxBuilt:    cfg.QueryMemory,
 		TempFile:    c.server.spill.create,
 		Warn:        c.warnOfQuery,

@@ -44,6 +44,10 @@ func (c *conn) handleParse(body []byte) error {
 	if msg.Name == "" {
 		c.closeStatement("")
 	}
+	weight := syntax.Weight(msg.Query)
+	if err := c.reserveToPlan(weight); err != nil {
+		return err
+	}
 	commands, err := syntax.ParseCommands(msg.Query)
 	if err != nil {
 		return err
@@ -51,7 +55,7 @@ func (c *conn) handleParse(body []byte) error {
 	if len(commands) > 1 {
 		return sqlstate.Errorf(sqlstate.SyntaxError, "cannot insert multiple commands into a prepared statement")
 	}
-	s := &statement{size: len(body)}
+	s := &statement{size: len(body), weight: weight}
 	if len(commands) == 1 {
 		s.command = commands[0]
 	}

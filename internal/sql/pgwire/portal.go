@@ -20,6 +20,7 @@ type portal struct {
 	columns   []column // as the client knows them
 	formats   formats
 	size      int
+	held      int64 // its weight when it got a name
 
 	simple bool // of a Query message, whose columns are sent with the rows
 	hold   bool // it outlives its transaction
@@ -33,7 +34,8 @@ func (c *conn) addPortal(name string, p *portal) error {
 	if c.portals[name] != nil {
 		return sqlstate.Errorf(sqlstate.DuplicateCursor, "cursor %.64q already exists", name)
 	}
-	if err := c.hold(p.size); err != nil {
+	p.held = p.weight()
+	if err := c.hold(p.size, p.held); err != nil {
 		return err
 	}
 	c.portals[name] = p
@@ -52,7 +54,7 @@ func (c *conn) closePortal(name string) {
 	if p := c.portals[name]; p != nil {
 		c.stopStream(p)
 		delete(c.portals, name)
-		c.drop(p.size)
+		c.drop(p.size, p.held)
 	}
 }
 
@@ -70,8 +72,9 @@ func (c *conn) declare(ctx context.Context, p *portal) error {
 	if !command.Hold && c.tx.status == idle && !c.tx.implicitBlock {
 		return sqlstate.Errorf(sqlstate.NoActiveTransaction, "DECLARE CURSOR can only be used in transaction blocks")
 	}
+	weight := syntax.Weight(command.Inner.Statement.Source)
 	cursor := &portal{
-		statement: &statement{command: *command.Inner, prepared: p.statement.prepared},
+		statement: &statement{command: *command.Inner, prepared: p.statement.prepared, weight: weight},
 		params:    p.params,
 		hold:      command.Hold,
 		size:      max(p.size, len(command.Inner.Statement.Source)),

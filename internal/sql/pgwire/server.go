@@ -12,8 +12,11 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/sys/listener"
@@ -22,6 +25,7 @@ import (
 // The defaults of Config.
 const (
 	DefaultMaxConnections = 100
+	DefaultMemory         = 768 << 20
 	DefaultQueryMemory    = 64 << 20
 	DefaultQueryTimeout   = 5 * time.Minute
 	DefaultSpillBytes     = 4 << 30
@@ -50,7 +54,8 @@ type Config struct {
 	RequireTLS bool
 
 	MaxConnections int
-	QueryMemory    int64
+	// Memory is for all statements and queries together, and QueryMemory is the most for the state of one.
+	Memory, QueryMemory int64
 	// QueryTimeout limits a statement, or one fetch from a cursor. It does not apply to subscriptions.
 	QueryTimeout time.Duration
 
@@ -68,6 +73,10 @@ type Server struct {
 	listener net.Listener
 	sessions sessions
 	spill    spillSpace
+	memory   *sql.Pool
+	// planning limits the plans of large statements to a third of memory. If they could take it all, each would wait for
+	// the others before it can run.
+	planning *semaphore.Weighted
 	ctx      context.Context // ends when the server closes
 	stop     context.CancelCauseFunc
 	serving  sync.WaitGroup
@@ -85,6 +94,7 @@ var errShutdown = sqlstate.Errorf(sqlstate.AdminShutdown, "terminating connectio
 func Serve(socket net.Listener, cfg Config) *Server {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, DefaultMaxConnections)
 	cfg.QueryMemory = cmp.Or(cfg.QueryMemory, DefaultQueryMemory)
+	cfg.Memory = cmp.Or(cfg.Memory, DefaultMemory)
 	cfg.QueryTimeout = cmp.Or(cfg.QueryTimeout, DefaultQueryTimeout)
 	cfg.SpillDir = cmp.Or(cfg.SpillDir, os.TempDir())
 	cfg.SpillBytes = cmp.Or(cfg.SpillBytes, DefaultSpillBytes)
@@ -93,6 +103,8 @@ func Serve(socket net.Listener, cfg Config) *Server {
 		listener: listener.Persistent(socket, cfg.Log),
 		sessions: sessions{cluster: cfg.Cluster, indexes: cfg.Indexes, shared: map[identity]*sharedSession{}},
 		spill:    spillSpace{dir: cfg.SpillDir, limit: cfg.SpillBytes},
+		memory:   sql.NewPool(cfg.Memory, "ottla.sql.listener.memory.bytes"),
+		planning: semaphore.NewWeighted(cfg.Memory / 3),
 		sockets:  listener.NewConns(cfg.MaxConnections + spareSockets),
 		messages: intake.NewGate(intake.Limits{Size: maxMessage, Memory: messageMemory}),
 		conns:    map[uint32]*conn{},
@@ -111,6 +123,9 @@ func (s *Server) Usage() (open, limit int) {
 	defer s.mu.Unlock()
 	return len(s.conns), s.cfg.MaxConnections
 }
+
+// MemoryInUse returns the bytes that statements and queries have of Config.Memory.
+func (s *Server) MemoryInUse() int64 { return s.memory.Used() }
 
 // Close cancels all queries, closes all connections, and waits until they have ended.
 func (s *Server) Close() error {

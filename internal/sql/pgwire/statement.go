@@ -12,13 +12,6 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-const (
-	// maxHeld limits the statements, portals and savepoints of a connection. Each counts as the message that made it,
-	// plus objectOverhead, which thereby limits their number.
-	maxHeld        = 32 << 20
-	objectOverhead = 4 << 10
-)
-
 // statement is a parsed command. It does not change once it has a name.
 type statement struct {
 	command syntax.Command
@@ -26,7 +19,8 @@ type statement struct {
 	// prepared is the SQL statement that the command holds. It is nil if there is none, and in a simple query.
 	prepared *session.Prepared
 	columns  []column // of prepared
-	size     int
+	size     int      // of its message
+	weight   int64    // of its parsed form
 }
 
 // query returns the part of a command that the engine runs, which is nil if there is none.
@@ -44,19 +38,6 @@ func (s *statement) isSubscription() bool {
 	query := s.query()
 	return query != nil && query.Kind == syntax.SubscribeCommand
 }
-
-// hold accounts for an object that the connection keeps.
-func (c *conn) hold(size int) error {
-	if c.held+size+objectOverhead > maxHeld {
-		return sqlstate.Errorf(sqlstate.ProgramLimitExceeded,
-			"too many prepared statements, portals and savepoints: a connection may hold %d MiB, and each counts "+
-				"as %d KiB plus its text; close some", maxHeld>>20, objectOverhead>>10)
-	}
-	c.held += size + objectOverhead
-	return nil
-}
-
-func (c *conn) drop(size int) { c.held -= size + objectOverhead }
 
 // addStatement finds the types of a statement's parameters and columns, and gives it a name.
 func (c *conn) addStatement(ctx context.Context, name string, s *statement, declared []value.Type) error {
@@ -79,7 +60,7 @@ func (c *conn) addStatement(ctx context.Context, name string, s *statement, decl
 		inferred = prepared.Params
 	}
 	s.params = paramTypes(declared, inferred)
-	if err := c.hold(s.size); err != nil {
+	if err := c.hold(s.size, s.weight); err != nil {
 		return err
 	}
 	c.statements[name] = s
@@ -112,7 +93,7 @@ func (c *conn) findStatement(name string) (*statement, error) {
 func (c *conn) closeStatement(name string) {
 	if s := c.statements[name]; s != nil {
 		delete(c.statements, name)
-		c.drop(s.size)
+		c.drop(s.size, s.weight)
 	}
 }
 
@@ -158,7 +139,8 @@ func (c *conn) prepare(ctx context.Context, command syntax.Command) error {
 		}
 		declared[i] = parsed
 	}
-	s := &statement{command: *command.Inner, size: len(command.Inner.Statement.Source)}
+	source := command.Inner.Statement.Source
+	s := &statement{command: *command.Inner, size: len(source), weight: syntax.Weight(source)}
 	return c.addStatement(ctx, command.Name, s, declared)
 }
 

@@ -73,7 +73,7 @@ func (c *conn) endTransaction(commit bool) {
 
 func (c *conn) releaseSavepoints(from int) {
 	for _, s := range c.tx.savepoints[from:] {
-		c.drop(len(s.name))
+		c.drop(len(s.name), 0)
 	}
 	c.tx.savepoints = c.tx.savepoints[:from]
 }
@@ -138,7 +138,7 @@ func (c *conn) finish(command syntax.Command) (tag string, err error) {
 }
 
 func (c *conn) addSavepoint(name string) error {
-	if err := c.hold(len(name)); err != nil {
+	if err := c.hold(len(name), 0); err != nil {
 		return err
 	}
 	c.tx.savepoints = append(c.tx.savepoints, savepoint{

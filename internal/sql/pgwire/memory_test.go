@@ -1,0 +1,77 @@
+package pgwire_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ottla.dev/ottla/internal/sql/pgwire"
+	"ottla.dev/ottla/internal/test/wait"
+)
+
+func TestPreparedStatementsShareOneBudget(t *testing.T) {
+	f := newFixture(t, pgwire.Config{Memory: 12 << 20})
+	f.topic("t", `{"id":1}`)
+	long := "SELECT id FROM t WHERE id IN (" + strings.Repeat("1,", 3000) + "1)"
+	var conns []*pgconn.PgConn
+	var err error
+	for err == nil && len(conns) < 10 { // each statement takes about a megabyte
+		conns = append(conns, connect(t, urlOf(f.server)).PgConn())
+		_, err = conns[len(conns)-1].Prepare(t.Context(), "s", long, nil)
+	}
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); !ok || refusal.Code != "53200" || len(conns) < 3 {
+		t.Fatalf("statement %d got the error %v", len(conns), err)
+	}
+	if result := conns[0].ExecParams(t.Context(), "SELECT id FROM t", nil, nil, nil, nil).Read(); result.Err != nil {
+		t.Errorf("an ordinary query fails: %v", result.Err)
+	}
+	for _, conn := range conns {
+		conn.Close(t.Context())
+	}
+	wait.Until(t, "the memory of the closed connections", func() bool { return f.server.MemoryInUse() == 0 })
+}
+
+func TestScansWaitForMemory(t *testing.T) {
+	const memory = 3 << 20
+	f := newFixture(t, pgwire.Config{Memory: memory, SpillDir: t.TempDir()})
+	var records []string
+	for i := range 2000 {
+		records = append(records, fmt.Sprintf(`{"id":%d}`, i))
+	}
+	f.topic("t", records...)
+
+	// Three paused cursors take all memory.
+	holder := connect(t, urlOf(f.server))
+	must(holder.Exec(t.Context(), "BEGIN"))
+	for i := range 3 {
+		must(holder.Exec(t.Context(), fmt.Sprintf("DECLARE c%d CURSOR FOR SELECT id FROM t ORDER BY id DESC", i)))
+	}
+	wait.Until(t, "the cursors to start", func() bool { return f.server.MemoryInUse() >= memory })
+	impatient := connect(t, urlOf(f.server))
+	must(impatient.Exec(t.Context(), "SET statement_timeout = 200"))
+	if _, err := impatient.Exec(t.Context(), "SELECT count(*) FROM t"); !strings.Contains(fmt.Sprint(err), "57014") {
+		t.Errorf("a scan beyond the budget got the error %v", err)
+	}
+
+	counts := make([]int, 8)
+	var clients sync.WaitGroup
+	for i := range counts {
+		conn := connect(t, urlOf(f.server))
+		clients.Go(func() {
+			if err := conn.QueryRow(t.Context(), "SELECT count(DISTINCT id) FROM t").Scan(&counts[i]); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	must(holder.Exec(t.Context(), "COMMIT"))
+	clients.Wait()
+	if slices.Min(counts) != len(records) {
+		t.Errorf("got the counts %v", counts)
+	}
+	wait.Until(t, "the memory of the queries", func() bool { return f.server.MemoryInUse() == 0 })
+}

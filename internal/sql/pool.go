@@ -1,0 +1,144 @@
+package sql
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+)
+
+const (
+	// poolWait is how long a statement waits for memory. Open cursors can hold it for good, even those of its own client.
+	poolWait = time.Minute
+	// smallShare is what a statement gets without waiting, so that scans cannot hold up lookups. The limits on
+	// connections and cursors bound the sum.
+	smallShare = 256 << 10
+)
+
+// Pool is the memory that all statements and queries of a server share. It is safe for concurrent use.
+type Pool struct {
+	limit int64
+	hint  string
+
+	mu      sync.Mutex
+	used    int64
+	idle    int64 // the part of used that statements hold between their runs
+	waiting []*poolWaiter
+}
+
+type poolWaiter struct {
+	bytes   int64
+	granted chan struct{}
+}
+
+// NewPool returns a pool of limit bytes. Its errors name the property that sets the limit.
+func NewPool(limit int64, property string) *Pool { return &Pool{limit: limit, hint: property} }
+
+// Used returns the bytes that are taken now.
+func (p *Pool) Used() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.used
+}
+
+// Acquire takes memory, and waits for it behind those that came earlier. It returns what it has taken, which is at most
+// a third of the pool: a statement needs one share for its text and another to run, beside those that are only held.
+func (p *Pool) Acquire(ctx context.Context, bytes int64) (taken int64, _ error) {
+	w := &poolWaiter{bytes: min(bytes, p.limit/3)}
+	p.mu.Lock()
+	if w.bytes <= smallShare || p.hasRoom(w.bytes) {
+		p.used += w.bytes
+		p.mu.Unlock()
+		return w.bytes, nil
+	}
+	w.granted = make(chan struct{})
+	p.waiting = append(p.waiting, w)
+	p.mu.Unlock()
+
+	timeout := time.NewTimer(poolWait)
+	defer timeout.Stop()
+	var err error
+	select {
+	case <-w.granted:
+		return w.bytes, nil
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-timeout.C:
+		err = sqlstate.Errorf(sqlstate.OutOfMemory,
+			"out of memory: for %v, other queries and open cursors have held the %d MiB that all share (%s)",
+			poolWait, p.limit>>20, p.hint)
+	}
+	p.abandon(w)
+	return 0, err
+}
+
+// hasRoom requires the lock.
+func (p *Pool) hasRoom(bytes int64) bool { return len(p.waiting) == 0 && p.used+bytes <= p.limit }
+
+func (p *Pool) abandon(w *poolWaiter) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.Index(p.waiting, w); i >= 0 {
+		p.waiting = slices.Delete(p.waiting, i, i+1)
+	} else { // it was granted at the same time
+		p.used -= w.bytes
+	}
+	p.grant()
+}
+
+// grant requires the lock.
+func (p *Pool) grant() {
+	for len(p.waiting) > 0 && p.used+p.waiting[0].bytes <= p.limit {
+		p.used += p.waiting[0].bytes
+		close(p.waiting[0].granted)
+		p.waiting = p.waiting[1:]
+	}
+}
+
+// Release returns memory.
+func (p *Pool) Release(bytes int64) { p.adjust(-bytes) }
+
+// adjust records that more or less memory is in use. It may exceed the limit, and then delays others.
+func (p *Pool) adjust(bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.used += bytes
+	p.grant()
+}
+
+// tryAcquire takes memory that is free. It passes those that wait, because they wait for the running queries to end.
+func (p *Pool) tryAcquire(bytes int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.used+bytes > p.limit {
+		return false
+	}
+	p.used += bytes
+	return true
+}
+
+// Hold takes memory for a prepared statement or a portal. Those last until their clients close them, so waiting would
+// not help, and together they get only a third of the pool.
+func (p *Pool) Hold(bytes int64) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.idle+bytes > p.limit/3 {
+		return sqlstate.Errorf(sqlstate.OutOfMemory,
+			"out of memory: the prepared statements of all connections may take %d MiB, a third of %s; close some",
+			p.limit/3>>20, p.hint)
+	}
+	p.idle += bytes
+	p.used += bytes
+	return nil
+}
+
+// Drop returns what Hold has taken.
+func (p *Pool) Drop(bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle -= bytes
+	p.used -= bytes
+	p.grant()
+}

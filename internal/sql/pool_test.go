@@ -1,0 +1,45 @@
+package sql_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/sql"
+)
+
+func TestPoolMakesLargeQueriesWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const third = 1 << 20
+		pool := sql.NewPool(3*third, "memory.bytes")
+		acquire := func(ctx context.Context, bytes int64) error {
+			_, err := pool.Acquire(ctx, bytes)
+			return err
+		}
+		for range 3 {
+			must(t, acquire(t.Context(), 1<<40))
+		}
+		must(t, acquire(t.Context(), 100)) // a lookup
+		if err := acquire(t.Context(), third); sqlstate.Of(err) != sqlstate.OutOfMemory {
+			t.Errorf("with a full pool, got the error %v", err)
+		}
+
+		canceled, cancel := context.WithCancel(t.Context())
+		results := make(chan error, 2)
+		go func() { results <- acquire(canceled, third) }()
+		synctest.Wait()
+		go func() { results <- acquire(t.Context(), third/2) }()
+		synctest.Wait()
+		pool.Release(third) // enough only for the second, which must not pass the first
+		synctest.Wait()
+		if len(results) > 0 {
+			t.Fatalf("a query has not waited: %v", <-results)
+		}
+		cancel()
+		if err := errors.Join(<-results, <-results); !errors.Is(err, context.Canceled) || pool.Used() != 100+third*5/2 {
+			t.Errorf("got the error %v, with %d bytes in use", err, pool.Used())
+		}
+	})
+}

@@ -1,0 +1,104 @@
+package sql
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine"
+)
+
+// This file takes the memory of a running query from Options.Pool. A query starts once the pool has what its input
+// suggests. State beyond that gets more if the pool has some, up to Options.Memory, and otherwise goes to disk.
+
+const (
+	// guessedRecord is the memory that a record is expected to take, as a row of state or in a fetch.
+	guessedRecord = 1 << 10
+	// recordOverhead is about the size of a kgo.Record.
+	recordOverhead = 256
+	// fetchesInUse are the one that is processed, the one that is polled meanwhile, and the rows that are made of the first.
+	fetchesInUse = 3
+	// largestFetch is about the most that the records of one poll take.
+	largestFetch = 8 << 20
+	// leastState keeps a query from writing a file for every few rows.
+	leastState = 64 << 10
+)
+
+// runMemory is what a run has from the pool.
+type runMemory struct {
+	pool    *Pool // nil if there is none
+	budget  *engine.Budget
+	most    int64 // for state
+	state   int64
+	fetches int64
+}
+
+// acquireMemory waits until the run may start. Its operators must exist.
+func (r *run) acquireMemory() error {
+	if r.Pool == nil {
+		return nil
+	}
+	var all, longest int64
+	for _, in := range r.inputs {
+		all += in.remaining * guessedRecord
+		longest = max(longest, in.remaining*guessedRecord)
+	}
+	m := &r.memory
+	*m = runMemory{pool: r.Pool, budget: r.env.Budget, most: r.Memory}
+	fetches := min(longest, fetchesInUse*largestFetch) // a query over history reads one input at a time
+	if r.Follow {
+		fetches = min(all, fetchesInUse*largestFetch*int64(len(r.inputs)))
+	}
+	// A quarter is enough for most queries, and lets more of them run at once.
+	state := min(max(all, leastState), r.Memory/4)
+	taken, err := r.Pool.Acquire(r.ctx, fetches+state)
+	if err != nil {
+		return err
+	}
+	m.state = min(state, max(taken-fetches, taken/2))
+	m.fetches = taken - m.state
+	m.budget.SetLimit(m.state)
+	m.budget.OnShortage(m.raise)
+	return nil
+}
+
+// raise doubles the memory for state if it can.
+func (m *runMemory) raise() bool {
+	more := min(m.state, m.most-m.state)
+	if more <= 0 || !m.pool.tryAcquire(more) {
+		return false
+	}
+	m.state += more
+	m.budget.SetLimit(m.state)
+	return true
+}
+
+// accountFor corrects the guess by a fetch that has been processed.
+func (r *run) accountFor(f Fetch) {
+	m := &r.memory
+	if m.pool == nil {
+		return
+	}
+	var size int64
+	for _, record := range f.Records {
+		size += int64(len(record.Key) + len(record.Value) + recordOverhead)
+	}
+	fetches := fetchesInUse*size + r.problems.built
+	state := m.state
+	// A subscription that has caught up may last for days, and keeps only what it uses.
+	if r.Follow && !slices.ContainsFunc(r.inputs, func(in *input) bool { return !in.caughtUp }) {
+		state = min(state, max(leastState, 4*r.scratch.InMemory()))
+	} else {
+		fetches = max(fetches, m.fetches)
+	}
+	if change := fetches + state - m.fetches - m.state; change != 0 {
+		m.pool.adjust(change)
+		m.fetches = fetches
+		m.state = state
+		m.budget.SetLimit(state)
+	}
+}
+
+func (m *runMemory) release() {
+	if m.pool != nil {
+		m.pool.Release(m.state + m.fetches)
+	}
+}
