@@ -35,15 +35,26 @@ func (s *stream) mapTable(ctx context.Context, e event) error {
 	_ = b.bytes(1)
 	id.Name = string(b.sized(1))
 	_ = b.bytes(1)
+	if err := s.loadCascades(ctx); err != nil {
+		return err
+	}
+	if p := s.mapParent(id, b.data); p != nil && !s.foreign {
+		s.parents[number] = p
+	}
 	m, known := s.mappings[id]
-	if s.foreign {
+	if s.foreign || s.emitter.Repairs.Suspended(id) {
+		s.catalog.MarkWritten(id)
 		m = nil
 	} else if !known || m != nil && !bytes.Equal(m.raw, b.data) {
 		var err error
 		if m, err = s.newMapping(ctx, id, &b); err != nil {
-			return err
+			if err := s.suspend(id, err); err != nil {
+				return err
+			}
 		}
-		s.mappings[id] = m
+		if m != nil || !s.captures(id) {
+			s.mappings[id] = m
+		}
 	}
 	s.numbers[number] = m
 	if m != nil && !m.signals {
@@ -60,21 +71,14 @@ func (s *stream) newMapping(ctx context.Context, id cdc.TableID, b *buffer) (m *
 	}
 	definition := s.catalog.Table(id)
 	if definition == nil {
-		if sequence, err := s.isSequence(ctx, id, *b); sequence || err != nil {
-			return nil, err
-		}
-		if s.cfg.String("inconsistent.schema.handling.mode") == "fail" {
-			return nil, s.unknownTable(id)
-		}
-		s.warn(fmt.Sprintf("changes are being skipped: %v", s.unknownTable(id)))
-		return nil, nil
+		return nil, s.mapUnknown(ctx, id, *b)
 	}
 	m = &mapping{raw: bytes.Clone(b.data), signals: s.isSignalTable(id)}
 	if m.table, err = s.newTable(definition, s.sourceSchema); err != nil {
 		return nil, err
 	}
 	if m.columns, err = parseStorage(b); err != nil {
-		return nil, fmt.Errorf("table %s: %w", id, err)
+		return nil, tableError{fmt.Errorf("table %s: %w", id, err)}
 	}
 	if s.mariaDB {
 		if err := s.adaptMariaDB(ctx, m); err != nil {
@@ -82,12 +86,11 @@ func (s *stream) newMapping(ctx context.Context, id cdc.TableID, b *buffer) (m *
 		}
 	}
 	if err := m.table.matches(m.columns[:len(m.columns)-m.hidden]); err != nil {
-		return nil, fmt.Errorf(
-			"schema mismatch in table %s: %w; the table was changed with sql_log_bin=0 or by a skipped statement. %s",
-			id,
-			err,
-			newHistoryRemedy,
-		)
+		cause := fmt.Sprintf("%v; the table was changed with sql_log_bin=0 or by a skipped statement", err)
+		if s.failsAtUnknownRows() {
+			return nil, fmt.Errorf("schema mismatch in table %s: %s. %s", id, cause, redefineRemedy)
+		}
+		return nil, s.skipUntilDefined(ctx, id, cause)
 	}
 	for range m.hidden {
 		m.table.fields = append(m.table.fields, &field{typeMapper: &s.types})
@@ -95,12 +98,32 @@ func (s *stream) newMapping(ctx context.Context, id cdc.TableID, b *buffer) (m *
 	return m, nil
 }
 
+// mapUnknown handles the rows of a captured table that has no definition.
+func (s *stream) mapUnknown(ctx context.Context, id cdc.TableID, b buffer) error {
+	if sequence, err := s.isSequence(ctx, id, b); sequence || err != nil {
+		s.mappings[id] = nil
+		return err
+	}
+	if s.failsAtUnknownRows() {
+		return fmt.Errorf("unknown table %s: it is captured, but the schema history %s has no definition of it. %s",
+			id, s.history.topic, redefineRemedy)
+	}
+	return s.skipUntilDefined(ctx, id, notInHistory)
+}
+
 func (s *stream) rows(ctx context.Context, e event) error {
-	const statementEnd = 1
+	const (
+		statementEnd       = 1 << 0
+		noForeignKeyChecks = 1 << 1 // which turns their actions off too
+	)
 	b := buffer{data: e.body}
-	m, mapped := s.numbers[b.uint(6)]
-	if b.uint(2)&statementEnd != 0 {
+	number := b.uint(6)
+	m, mapped := s.numbers[number]
+	p := s.parents[number]
+	flags := b.uint(2)
+	if flags&statementEnd != 0 {
 		clear(s.numbers)
+		clear(s.parents)
 	}
 	if e.kind >= eventWrite {
 		b.bytes(int(b.uint(2)) - 2)
@@ -112,6 +135,9 @@ func (s *stream) rows(ctx context.Context, e event) error {
 	case eventDelete, eventDeleteV1:
 		op = cdc.Delete
 	}
+	if p != nil && flags&noForeignKeyChecks == 0 {
+		s.noteCascades(p, e, op, b)
+	}
 	switch {
 	case !mapped && b.err == nil && len(b.data) <= 2: // it only marks the end of a statement
 		return nil
@@ -121,9 +147,8 @@ func (s *stream) rows(ctx context.Context, e event) error {
 		return nil
 	case e.kind == eventPartialUpdate:
 		s.chunks.invalidate()
-		return s.reject(fmt.Sprintf("update of %s at %s:%d", m.table.ID, s.read.file, e.start), errors.New(
-			"partial JSON updates are not supported; run: SET PERSIST binlog_row_value_options = ''; "+
-				"then take a new snapshot, or skip them with event.processing.failure.handling.mode=warn"))
+		return s.reject(m.table.ID, fmt.Sprintf("update of %s at %s:%d", m.table.ID, s.read.file, e.start), errors.New(
+			"partial JSON updates are not supported; run: SET PERSIST binlog_row_value_options = '';"))
 	}
 	s.locate(e, s.micros)
 	return s.changes(ctx, &b, m, op)
@@ -202,7 +227,7 @@ func (s *stream) rejectChange(c *cdc.Change, at progress, cause error) error {
 		return nil
 	}
 	where := fmt.Sprintf("row %d of %s at %s:%d", at.row, c.Table.ID, s.read.file, s.source.values[sourcePos])
-	return s.reject(where, cause)
+	return s.reject(c.Table.ID, where, cause)
 }
 
 // stepOf returns the last step of a row that p includes.

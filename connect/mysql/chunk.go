@@ -30,9 +30,13 @@ func (s *stream) readChunk(c *chunk) (err error) {
 	switch {
 	case !s.captures(r.ID()): // the request may be older than the configuration
 		return errors.New("the table is no longer captured")
+	case s.emitter.Repairs.Suspended(c.id):
+		return errors.New("the table is suspended")
 	case definition == nil:
-		return errors.New("the schema history has no such table; it was dropped or renamed, or it needs " +
-			"snapshot.mode=recovery")
+		if _, err := conn.showCreate(c.id); err != nil {
+			return err
+		}
+		return errOutdated
 	}
 	if c.table, err = s.newTable(definition, s.sourceSchema); err != nil {
 		return err
@@ -88,6 +92,10 @@ func (c *chunk) order(conn *conn) (string, error) {
 	columns, err := conn.query("SHOW FULL COLUMNS FROM " + c.from())
 	if err != nil {
 		return "", err
+	}
+	sameName := func(row []string, column ddl.Column) bool { return strings.EqualFold(row[0], column.Name) }
+	if !slices.EqualFunc(columns, c.table.definition.Columns, sameName) {
+		return "", errOutdated
 	}
 	h := sha256.New()
 	for _, name := range c.Key {

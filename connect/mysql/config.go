@@ -201,8 +201,8 @@ func captureProperties() connect.ConfigDef {
 			Name:    "inconsistent.schema.handling.mode",
 			Default: "fail",
 			Values:  []string{"fail", "warn", "skip", "ignore"},
-			Doc: "Whether a change to a captured table whose definition is not known fails the task, " +
-				"or is skipped with a warning in the status.",
+			Doc: "An explicit `fail` makes a change to a captured table whose definition is not known, or is wrong, fail " +
+				"the task. Otherwise the task reads the definition from the server, and repairs the topic.",
 		},
 	}
 }
@@ -228,15 +228,15 @@ func historyProperties() connect.ConfigDef {
 			Type:    connect.PropertyBoolean,
 			Default: "false",
 			Doc: "Whether to skip a statement about a captured table that cannot be applied, with a warning, " +
-				"and keep the old definition.",
+				"and keep the old definition. An explicit `false` fails the task there. If the property is not set, the " +
+				"task reads the definition from the server, and repairs the topic.",
 		},
 		{
 			Name:    "store.only.captured.tables.ddl",
 			Aliases: []string{oldHistoryPrefix + "store.only.monitored.tables.ddl"},
 			Type:    connect.PropertyBoolean,
 			Default: "false",
-			Doc: "Whether to leave tables that are not captured out of the history and the schema change topic. " +
-				"Capturing one later then needs `snapshot.mode=recovery`.",
+			Doc:     "Whether to leave tables that are not captured out of the history and the schema change topic.",
 		},
 		{
 			Name:    "store.only.captured.databases.ddl",
@@ -440,19 +440,12 @@ func (s *settings) captures(id cdc.TableID) bool {
 	return !s.isBuiltin(id.Namespace) && s.databases.Match(id.Namespace) && s.Tables.Match(id.String())
 }
 
-// isCopy reports whether a table is named like the one that gh-ost or pt-online-schema-change fills to
-// replace a captured table. Its definition must survive a restart, because it will be that table's.
+// isCopy reports whether a table is named like the one that an online migration fills to replace a captured
+// table. Its definition must survive a restart, because it will be that table's.
 func (s *settings) isCopy(id cdc.TableID) bool {
-	if !strings.HasSuffix(id.Name, "_gho") && !strings.HasSuffix(id.Name, "_new") {
-		return false
-	}
-	for id.Name = id.Name[:len(id.Name)-len("_new")]; strings.HasPrefix(id.Name, "_"); {
-		id.Name = id.Name[1:]
-		if s.captures(id) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(originalsOf(id.Name), func(name string) bool {
+		return s.captures(cdc.TableID{Namespace: id.Namespace, Name: name})
+	})
 }
 
 // tracks reports whether a snapshot stores the definition of a table.

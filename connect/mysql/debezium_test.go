@@ -98,7 +98,8 @@ func compareRecords(t *testing.T, s *server, java, ours side, modes map[string]m
 		}
 		for topic, want := range got[0] {
 			if topic != "only-history" { // Ottla also stores renamings that a restart needs
-				compareTopic(t, topic, want, got[1][topic])
+				hasFilters := func(r *kgo.Record) bool { return strings.HasPrefix(string(r.Key), filtersKey) }
+				compareTopic(t, topic, want, slices.DeleteFunc(got[1][topic], hasFilters))
 			}
 		}
 	}

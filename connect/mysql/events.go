@@ -105,8 +105,11 @@ type query struct {
 	clientCollation, serverCollation uint64
 }
 
-// noBackslashEscapes is a bit of sql_mode.
-const noBackslashEscapes = 1 << 20
+// Bits of sql_mode.
+const (
+	noBackslashEscapes = 1 << 20
+	strictModes        = 1<<21 | 1<<22 // STRICT_TRANS_TABLES and STRICT_ALL_TABLES
+)
 
 func parseQuery(e event) (q query, err error) {
 	b := buffer{data: e.body}
@@ -114,7 +117,12 @@ func parseQuery(e event) (q query, err error) {
 	b.bytes(4)
 	nameLength := int(b.uint(1))
 	b.bytes(2)
-	status := buffer{data: b.sized(2)}
+	statusLength := int(b.uint(2))
+	if e.kind == eventLoadQuery {
+		const fileFields = 13 // the file's ID, the place of its name in the text, and the handling of duplicates
+		b.bytes(fileFields)
+	}
+	status := buffer{data: b.bytes(statusLength)}
 	q.database = string(b.bytes(nameLength))
 	b.bytes(1)
 	q.text = bytes.TrimSpace(b.data)

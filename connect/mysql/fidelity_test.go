@@ -115,9 +115,10 @@ func keepsKeysWhileBehind(d *database) {
 	d.expectKeys("b=4,a=3", "c=2,a=1", "c=2,a=1", "c=6,a=5", "s=xy,g=2")
 }
 
-// Without truncate events, the task cannot correct a topic.
+// Without truncate events and repairs, the task cannot correct a topic.
 func reportsDivergences(d *database) {
 	d.config["skipped.operations"] = "t"
+	d.config["ottla.repair.mode"] = "manual"
 	const create = "(id int PRIMARY KEY, g int AS (id + 1)) PARTITION BY RANGE (id) " +
 		"(PARTITION p VALUES LESS THAN (5), PARTITION q VALUES LESS THAN MAXVALUE)"
 	for i, c := range []struct {
@@ -178,13 +179,15 @@ func correctsDivergences(d *database) {
 	d.exec("TRUNCATE t")
 	d.expect("t t")
 	d.exec("ALTER TABLE t DROP PRIMARY KEY")
-	const obstacle = "the task cannot correct that, because the table has no known key"
+	const obstacle = "the task cannot correct that, because it has no primary key"
 	d.config[divergenceProperty] = "adaptive"
 	d.expectFailure(obstacle)
 	delete(d.config, divergenceProperty)
 	d.exec("INSERT INTO t VALUES (8), (9)")
-	d.oneByOne("t c [8]", "t c [9]")
-	d.awaitWarning(obstacle)
+	source := d.start()
+	d.expectFrom(source, "t c [8]", "t c [9]")
+	d.awaitWarning("cannot repair the topic of corrected.t: it has no primary key")
+	d.offsets = source.Stop()
 	d.exec("TRUNCATE t; INSERT INTO t VALUES (10)")
 	d.oneByOne("t t", "t c [10]")
 	d.expectNoWarnings()
@@ -269,13 +272,17 @@ func reportsInexactValues(d *database) {
 	d.awaitWarning("column inexact.t.day: a date with a zero month or day")
 }
 
+// Without automatic repairs, the warning names the command.
 func warnsOfCascades(d *database) {
-	d.exec("CREATE TABLE t (id int PRIMARY KEY)",
-		"CREATE TABLE child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE)")
-	problems := fmt.Sprint(validate(d.Context(), d.env()))
-	if !strings.Contains(problems, "makes to advice.child are not") {
-		d.Errorf("got the problems %s", problems)
-	}
+	d.config[divergenceProperty] = "fail" // which does not apply to them
+	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY)",
+		"INSERT INTO t VALUES (1); INSERT INTO child VALUES (1)")
+	source := d.start()
+	d.expectFrom(source, "child r [1]", "t r [1] last")
+	d.exec("ALTER TABLE child ADD FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE; DELETE FROM t")
+	d.expectFrom(source, "t d [1]", "t tombstone")
+	d.awaitWarning("after a change to advice.t may have changed rows of advice.child")
+	d.awaitWarning("ottla connect snapshot")
 }
 
 // Debezium and earlier releases store no indexes, and kept a key after its index was dropped.

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -236,6 +237,10 @@ func (h *history) read(ctx context.Context, r *restorer) (hole string, err error
 			}
 			if string(record.Key) == dismissalKey {
 				r.warnings = nil
+			}
+			if text, found := bytes.CutPrefix(record.Key, []byte(filtersKey)); found {
+				r.filters = storedFilters{}
+				_ = json.Unmarshal(text, &r.filters) // invalid ones select every table
 			}
 			invalid = h.decode(record, r.apply)
 			return invalid

@@ -46,6 +46,8 @@ type storedTable struct {
 	Columns    []storedColumn `json:"columns"`
 	Attributes [0]struct{}    `json:"attributes"`
 	Indexes    []storedIndex  `json:"ottla_indexes"` // nil if Debezium or an earlier release wrote the record
+
+	FormerColumns []string `json:"ottla_former_columns,omitempty"`
 }
 
 type storedIndex struct {
@@ -147,6 +149,7 @@ func newStoredTable(t *ddl.Table) *storedTable {
 		return new(int32(n))
 	}
 	stored := &storedTable{Charset: t.Charset, Key: append([]string{}, t.Key...), Indexes: []storedIndex{}}
+	stored.FormerColumns = t.FormerColumns
 	for _, index := range t.Indexes {
 		stored.Indexes = append(stored.Indexes, storedIndex(index))
 	}
@@ -177,7 +180,7 @@ func newStoredTable(t *ddl.Table) *storedTable {
 }
 
 func (s *storedTable) table(id cdc.TableID) *ddl.Table {
-	t := &ddl.Table{ID: id, Charset: s.Charset, Key: s.Key}
+	t := &ddl.Table{ID: id, Charset: s.Charset, Key: s.Key, FormerColumns: s.FormerColumns}
 	for _, index := range s.Indexes {
 		t.Indexes = append(t.Indexes, ddl.Index(index))
 	}
@@ -218,6 +221,7 @@ type restorer struct {
 	byGTID  bool
 
 	applied     int
+	filters     storedFilters              // the last ones
 	hasSnapshot bool                       // the start of a snapshot was among the records
 	seen        map[[sha256.Size]byte]bool // the statements since then
 	warnings    []string                   // of the divergences since then
@@ -262,6 +266,7 @@ func (r *restorer) apply(record historyRecord) {
 		r.hasSnapshot = true
 		r.seen = nil
 		r.warnings = nil
+		r.filters = storedFilters{}
 	}
 	for _, warning := range record.Warnings {
 		if !slices.Contains(r.warnings, warning) {
@@ -273,9 +278,9 @@ func (r *restorer) apply(record historyRecord) {
 	}
 	statement := ddl.Statement{SQL: record.DDL, Database: record.Database}
 	if len(record.Changes) == 0 && statement.Class() == ddl.Definition {
-		// A table whose statement fails is forgotten, so that its next row fails the task.
+		// A table whose statement fails is forgotten, so that its definition is read from the server.
 		if _, err := r.catalog.Apply(statement); err != nil {
-			r.catalog.Remove(err.Table)
+			r.catalog.Remove(err.Tables...)
 		}
 	}
 	for _, stored := range record.Changes {

@@ -11,7 +11,6 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
-	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
 // chunkRetry is how long the stream continues after a chunk could not be read.
@@ -34,6 +33,7 @@ type chunkReader struct {
 
 type chunk struct {
 	incremental.Chunk[any]
+	id    cdc.TableID
 	table *table
 	key   []int  // the positions of the sort key's columns in a row
 	until offset // the end of the log after the query
@@ -56,9 +56,8 @@ func (n *chunkReader) invalidate() {
 	}
 }
 
-// noteStatement invalidates the held chunk, unless the statement cannot have changed a table.
-func (n *chunkReader) noteStatement(text []byte) {
-	if n.held != nil && (ddl.Statement{SQL: string(text)}).Class() != ddl.Irrelevant {
+func (n *chunkReader) invalidateTable(id cdc.TableID) {
+	if n.held != nil && n.held.id == id {
 		n.invalidate()
 	}
 }
@@ -85,28 +84,37 @@ func (c *chunk) apply(before, after []any, present []byte) {
 }
 
 // continueSnapshot emits the chunks that are due. It is called between transactions.
-func (s *stream) continueSnapshot(ctx context.Context) (err error) {
+func (s *stream) continueSnapshot(ctx context.Context) error {
 	n := &s.chunks
-	if !s.requests.Active() {
-		n.held = nil
-	}
-	for err == nil && s.requests.Active() {
-		c := n.held
-		switch {
+	for {
+		err := s.adoptDefinitions(ctx)
+		if err == nil {
+			err = s.followRepairs(ctx)
+		}
+		switch c := n.held; {
+		case err != nil:
+		case !s.requests.Active():
+			n.held = nil
+			n.endSession()
+			return nil
 		case c == nil && time.Now().Before(n.retryAt), c != nil && !s.reached(c.until):
 			return nil
 		case c == nil, c.stale:
 			err = s.nextChunk(ctx)
+		case errors.Is(c.failure, errOutdated) && !s.failsAtUnknownRows():
+			n.held = nil
+			err = s.skipUntilDefined(ctx, c.id, "its columns were changed without a statement in the binary log")
 		case c.failure != nil:
-			err = s.abandon(c.failure)
+			s.abandon(c.failure)
 		default:
 			if err = s.emitChunk(ctx, c); err == nil {
 				err = s.tick(ctx, event{kind: eventHeartbeat})
 			}
 		}
+		if err != nil {
+			return err
+		}
 	}
-	n.endSession()
-	return err
 }
 
 // reached reports whether the stream has had all events before a position.
@@ -131,7 +139,7 @@ func (s *stream) nextChunk(ctx context.Context) error {
 	if err := s.openChunkSession(ctx); err != nil {
 		return fmt.Errorf("incremental snapshot of %s: %w", id, err)
 	}
-	c := &chunk{}
+	c := &chunk{id: id}
 	waiting, err := s.awaitVisible(ctx, id)
 	if err == nil && waiting == "" {
 		s.requests.BeginRead(s.emitter.Warnings)
@@ -193,6 +201,8 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 		Op:       cdc.Read,
 		Position: func(cdc.Step) connect.Position { return s.moveTo(s.position) },
 	}
+	repairs := s.emitter.Repairs
+	repairs.BeginChunk(s.requests.Tables[0].Repair, c.Final())
 	for i, row := range c.Rows {
 		s.requests = c.After(i)
 		if row.Values == nil {
@@ -202,9 +212,9 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 		change.Source = source.of(c.table.database, c.table.name)
 		var err error
 		if rejected := s.settle(c.table, row.Values); rejected != nil {
-			err = s.reject(
-				fmt.Sprintf("row %d of the incremental snapshot of %s", s.requests.Rows, c.table.ID), rejected,
-			)
+			repairs.SkipRow()
+			where := fmt.Sprintf("row %d of the incremental snapshot of %s", s.requests.Rows, c.id)
+			err = s.reject(c.id, where, rejected)
 		} else {
 			err = s.emitter.Change(ctx, &change)
 		}
@@ -212,11 +222,12 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 			return err
 		}
 	}
+	repairs.EndChunk()
 	if !c.Final() {
 		s.advance(s.position)
 		return nil
 	}
-	s.env.Log.Info("incremental snapshot completed", "table", c.table.ID.String(), "rows", s.requests.Rows)
+	s.env.Log.Info("incremental snapshot completed", "table", c.id.String(), "rows", s.requests.Rows)
 	s.requests.EndRead(s.emitter.Warnings)
 	s.finishTable()
 	return nil

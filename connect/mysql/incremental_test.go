@@ -251,17 +251,7 @@ func waitsForReplica(d *database) {
 	committing.Go(func() { must(other.Exec("BEGIN; UPDATE t SET v = 1; " + d.execute("t") + "; COMMIT")) })
 	source := d.start()
 	d.expectFrom(source, "t u [1 1]")
-	if d.server.mariaDB || d.server.value("SELECT @@gtid_mode") == "ON" {
-		d.awaitActivity("waiting for a transaction")
-	} else {
-		wait.For(d, "the watermark waits", func() error {
-			const query = "SELECT COUNT(*) FROM information_schema.processlist WHERE info = 'COMMIT'"
-			if n := d.server.value(query); n != "2" {
-				return fmt.Errorf("%s sessions commit", n)
-			}
-			return nil
-		})
-	}
+	d.awaitActivity("waiting for a transaction")
 	d.exec(prefix + "enabled = OFF")
 	d.expectFrom(source, "t r [1 1]")
 }

@@ -88,11 +88,7 @@ func goesOnWithoutRows(d *database) {
 	d.config["database.password"] = "secret"
 	d.expect("staged r [1]", "t r [1] last")
 	d.exec("RENAME TABLE staged TO denied")
-	const problem = "cannot read the rows that the topic of unread_table.denied lacks"
-	d.config[divergenceProperty] = "adaptive"
-	d.expectFailure(problem)
-
-	delete(d.config, divergenceProperty)
+	const problem = "the topic of that name lacks its rows; cannot repair the topic of unread_table.denied"
 	source := d.start()
 	d.awaitWarning(problem)
 	d.offsets = source.Stop()

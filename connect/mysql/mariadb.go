@@ -40,8 +40,6 @@ func mariaDBProperties() connect.ConfigDef {
 			p.Doc = strings.Replace(p.Doc, "the UUIDs of the servers", "the `DOMAIN` or `DOMAIN-SERVER` of GTIDs", 1)
 		case "include.query":
 			p.Doc = strings.Replace(p.Doc, "binlog_rows_query_log_events", "binlog_annotate_row_events", 1)
-		case "read.only", watermarkProperty:
-			p.Doc = "Accepted for Debezium's configurations. The connector never writes to MariaDB for a snapshot."
 		}
 	}
 	return def
@@ -213,7 +211,7 @@ func (in *inspection) checkMariaDB(v variables) {
 	for _, row := range rows {
 		id := cdc.TableID{Namespace: row[0], Name: row[1]}
 		if isSystemVersioned(row[2]) && in.captures(id) && len(in.problems) < limit {
-			in.fail("table.include.list", "%s is system-versioned, which is not supported, because the binary log "+
+			in.warn("table.include.list", "%s is system-versioned, which is not supported, because the binary log "+
 				"has its deletes as updates; exclude it, or to delete its history, run: "+
 				"ALTER TABLE %s DROP SYSTEM VERSIONING;", id, ddl.QuoteTable(id))
 		}

@@ -118,15 +118,29 @@ func handlesMariaDBObjects(d *database) {
 	beforeVersioning := d.offsets
 	d.exec("CREATE TABLE v (id int PRIMARY KEY, since timestamp(6) AS ROW START, until timestamp(6) AS ROW END, " +
 		"PERIOD FOR SYSTEM_TIME (since, until)) WITH SYSTEM VERSIONING; INSERT INTO v (id) VALUES (1)")
-	d.expectFailure("objects.v is system-versioned")
-	d.exec("DROP TABLE v")
-	d.expectFailure("system-versioned")
-
+	problems := fmt.Sprint(validate(d.Context(), d.env()))
+	if !strings.Contains(problems, "objects.v is system-versioned") {
+		d.Errorf("got the problems %s", problems)
+	}
+	d.expectSuspension("objects.v", "system-versioned")
 	d.offsets = beforeVersioning
+	d.config[divergenceProperty] = "fail"
+	d.expectFailure("system-versioned")
+	delete(d.config, divergenceProperty)
+
 	d.config["table.exclude.list"] = "objects.v"
 	d.exec("SET GLOBAL mysql56_temporal_format = OFF; CREATE TABLE old (at datetime(3))",
 		"SET GLOBAL mysql56_temporal_format = ON; INSERT INTO old VALUES (NOW(3))")
-	d.expectFailure("format of MariaDB 5.3")
+	d.expectSuspension("objects.old", "format of MariaDB 5.3")
+}
+
+// expectSuspension runs the connector until it has suspended a table for a cause.
+func (d *database) expectSuspension(table, cause string) {
+	d.Helper()
+	source := d.start()
+	d.awaitWarning(table + " is suspended")
+	d.awaitWarning(cause)
+	d.offsets = source.Stop()
 }
 
 // The sequence numbers of a domain go back, as on a replica with a write of its own.

@@ -39,6 +39,7 @@ type offset struct {
 	// its position, which the history stores too.
 	requests *incremental.Requests
 	warnings string // likewise; see cdc.Warnings
+	repairs  string // likewise; see cdc.Repairs
 }
 
 // progress counts what has been emitted of a transaction or statement.
@@ -77,6 +78,7 @@ type storedOffset struct {
 	ServerUUID string `json:"ottla_server_uuid,omitempty"`
 	Requests   string `json:"ottla_incremental,omitempty"`
 	Warnings   string `json:"ottla_warnings,omitempty"`
+	Repairs    string `json:"ottla_repairs,omitempty"`
 	Cursor     string `json:"ottla_snapshot,omitempty"` // a storedCursor, because an offset is flat
 }
 
@@ -104,6 +106,7 @@ func (o offset) MarshalJSON() ([]byte, error) {
 		Open:       o.open,
 		ServerUUID: o.serverUUID,
 		Warnings:   o.warnings,
+		Repairs:    o.repairs,
 	}
 	s.Requests, s.Collection = o.requests.Encode()
 	if o.snapshot {
@@ -150,6 +153,7 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 		seconds:      s.Seconds,
 		serverUUID:   s.ServerUUID,
 		warnings:     s.Warnings,
+		repairs:      s.Repairs,
 		snapshot:     (kind == "initial" || kind == "true") && fmt.Sprint(s.Completed) != "true",
 	}
 	_, err := o.gtidSet()

@@ -172,7 +172,8 @@ func checksHistory(d *database) {
 	))
 	d.exec("INSERT INTO u VALUES (2)")
 	d.config["table.include.list"] = "history.t,history.u"
-	d.expectFailure("unknown table history.u", "snapshot.mode=recovery")
+	d.config[inconsistencyProperty] = "fail"
+	d.expectFailure("unknown table history.u", "remove "+inconsistencyProperty)
 	d.awaitWarning("ottla config set topic history-history")
 	recoverFor := func(record string) {
 		d.config["snapshot.mode"] = "recovery"
@@ -200,8 +201,9 @@ func checksDefinitions(d *database) {
 		"SET sql_log_bin = 0; ALTER TABLE other ADD x int; ALTER TABLE t ADD x int; SET sql_log_bin = 1; " +
 			"ALTER TABLE other DROP x; ALTER TABLE t DROP x; INSERT INTO t VALUES (2)",
 	)
-	d.expectFailure("cannot apply the DDL statement", "definitions.t has no column x", "skip.unparseable.ddl=true")
-	d.config[historyPrefix+"skip.unparseable.ddl"] = "true"
+	d.config[unparseableProperty] = "false"
+	d.expectFailure("cannot apply the DDL statement", "definitions.t has no column x", "remove "+unparseableProperty)
+	d.config[unparseableProperty] = "true"
 	d.expect("t c [2]")
 	d.exec(
 		"SET NAMES latin1, sql_mode = 'ANSI_QUOTES,NO_BACKSLASH_ESCAPES'",
@@ -210,6 +212,7 @@ func checksDefinitions(d *database) {
 	)
 	d.oneByOne("l c [é а]", `l c [a\ <nil>]`)
 	d.exec("SET sql_log_bin = 0; ALTER TABLE t MODIFY id bigint; SET sql_log_bin = 1; INSERT INTO t VALUES (3)")
+	d.config[inconsistencyProperty] = "fail"
 	d.expectFailure("schema mismatch in table definitions.t", "column id is known as INT")
 }
 
@@ -224,13 +227,15 @@ func reportsSessionSettings(d *database) {
 		d.Errorf("got %s", got)
 	}
 	d.awaitWarning("logged as statements")
+	d.awaitWarning("STATEMENT or MIXED may have changed rows of sessions.t")
 	d.offsets = source.Stop()
 	d.exec("SET binlog_row_image = MINIMAL; UPDATE t SET n = 4")
+	d.config[processingProperty] = "fail"
 	d.expectFailure("lacks column n", "SET PERSIST binlog_row_image = 'FULL';")
-	d.config["event.processing.failure.handling.mode"] = "warn"
+	d.config[processingProperty] = "warn"
 	d.exec(`UPDATE t SET j = JSON_OBJECT('a', 1, 'pad', REPEAT('x', 70000))`)
 	d.expect(`t u [1 4 b {"a":1,"pad":"` + strings.Repeat("x", 39))
-	d.config["event.processing.failure.handling.mode"] = "fail"
+	d.config[processingProperty] = "fail"
 	d.exec("SET binlog_row_value_options = PARTIAL_JSON; UPDATE t SET j = JSON_SET(j, '$.a', 2)")
 	d.expectFailure("partial JSON updates are not supported")
 }

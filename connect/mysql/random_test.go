@@ -1,7 +1,6 @@
 package mysql
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -21,14 +20,11 @@ import (
 	"ottla.dev/ottla/ottlatest"
 )
 
-const (
-	equalOutcome  = "equal"
-	warnedOutcome = "different with a warning that names the table"
-)
+const equalOutcome = "equal"
 
 // TestSmokeRandomChanges mixes writes with DDL, a task that is behind, restarts and a failover. At the end,
 // replaying each topic by key must give its table, unless the task has stopped for a cause that the
-// seed has brought about, or warns of that table. Every fourth seed runs without GTIDs.
+// seed has brought about. Every fourth seed runs without GTIDs.
 func TestSmokeRandomChanges(t *testing.T) {
 	eachServer(t, func(t *testing.T, start func(...string) *server) {
 		c := newCluster(t, start)
@@ -157,7 +153,7 @@ type scenario struct {
 	*cluster
 	database *database
 
-	topics  map[string]map[string]map[string]string // rows by table and key, with columns by identity
+	topics  map[string]map[string]map[string]string // rows by table and key
 	offset  []byte                                  // of the last record
 	durable []byte                                  // the offset that survives a crash
 	marker  int32                                   // the last row that was written to the table zmarker
@@ -167,16 +163,13 @@ type scenario struct {
 	stop    context.CancelFunc
 }
 
-// needsGTIDs is the only obstacle to the correction of a topic that a seed can bring about.
-const needsGTIDs = "an incremental snapshot needs gtid_mode=ON"
-
 // play runs a seed and returns how it ended.
 func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 	c.reset()
 	r := rand.New(rand.NewPCG(n, 0))
 	strict := r.IntN(16) == 0
 	s := &scenario{
-		workload: &workload{Rand: r, db: c.primary.db, mariaDB: c.mariaDB, gtids: gtids || c.mariaDB, counts: c.counts},
+		workload: &workload{Rand: r, db: c.primary.db, mariaDB: c.mariaDB, counts: c.counts},
 		cluster:  c,
 		topics:   map[string]map[string]map[string]string{},
 	}
@@ -185,15 +178,13 @@ func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 		"table.include.list":                                `shop.t\d+,shop.zmarker`,
 		"database.ssl.mode":                                 c.spelling("disabled", "disable"),
 		"include.schema.changes":                            "false",
+		"ottla.repair.mode":                                 "auto",
 		"gtid.ignore.on.recovery":                           fmt.Sprint(!gtids && c.mariaDB), // MariaDB always has them
 		historyPrefix + "store.only.captured.databases.ddl": "true",
 	})
 	if strict {
 		s.database.config[divergenceProperty] = "fail"
 		s.causes = append(s.causes, divergenceProperty+" is fail")
-	}
-	if strict && !s.gtids {
-		s.causes = append(s.causes, needsGTIDs)
 	}
 	defer func() {
 		if t.Failed() {
@@ -202,7 +193,8 @@ func (c *cluster) play(t *testing.T, n uint64, gtids bool) string {
 	}()
 	err := s.act(gtids)
 	if err == nil {
-		return s.compare()
+		s.compare()
+		return equalOutcome
 	}
 	for _, cause := range s.causes {
 		if strings.Contains(err.Error(), cause) {
@@ -248,10 +240,6 @@ func (s *scenario) act(gtids bool) error {
 		default:
 			s.write()
 		}
-	}
-	for _, table := range s.tables() { // compare expects all columns in this row
-		a, b := s.keyColumns(table)
-		s.try("write", "INSERT %s (%s, %s, v) VALUES (99, 'last', -99)", table, a, b)
 	}
 	return s.run(math.MaxInt, false)
 }
@@ -326,7 +314,7 @@ func (s *scenario) Advance(p connect.Position) {
 	if s.IntN(4) == 0 {
 		s.durable = s.offset
 	}
-	if o := p.Offset.(*offset); s.marked && !o.snapshot && !o.requests.Active() {
+	if o := p.Offset.(*offset); s.marked && !o.snapshot && !o.requests.Active() && o.repairs == "" {
 		s.budget = 0
 		s.stop()
 	}
@@ -367,15 +355,14 @@ func (s *scenario) replay(r *connect.SourceRecord) {
 	after := value.Get("after").(*connect.Struct)
 	row := map[string]string{}
 	for i, f := range after.Schema.Fields {
-		row[identity(f.Name)] = strings.TrimPrefix(fmt.Sprint(after.Values[i]), "<nil>")
+		row[f.Name] = strings.TrimPrefix(fmt.Sprint(after.Values[i]), "<nil>")
 	}
 	s.topics[table][keyText] = row
 	s.marked = s.marked || table == "zmarker" && after.Get("id") == s.marker
 }
 
-// compare checks that each topic has its table's rows. A record lacks the columns that were added after it.
-func (s *scenario) compare() (outcome string) {
-	outcome = equalOutcome
+// compare checks that each topic has its table's rows. A column that a record lacks counts as NULL.
+func (s *scenario) compare() {
 	for _, table := range s.tables() {
 		var differences []string
 		columns := s.columns(table)
@@ -392,36 +379,12 @@ func (s *scenario) compare() (outcome string) {
 		if len(rest) > 0 {
 			differences = append(differences, fmt.Sprint("has other rows: ", rest))
 		}
-		switch {
-		case differences == nil:
-		case !s.gtids && s.warnsOf(table):
-			outcome = warnedOutcome
-		default:
+		if differences != nil {
 			s.database.Errorf("the topic of %s %s; the offset is %s", table, strings.Join(differences, ", "), s.offset)
 		}
 	}
-	return outcome
-}
-
-// warnsOf reports whether the last offset has a lasting warning that a table could not be read again.
-func (s *scenario) warnsOf(table string) bool {
-	var o offset
-	must(0, json.Unmarshal(s.offset, &o))
-	var warnings []struct{ Table, Message string }
-	must(0, json.Unmarshal([]byte(cmp.Or(o.warnings, "[]")), &warnings))
-	return slices.ContainsFunc(warnings, func(w struct{ Table, Message string }) bool {
-		return w.Table == table && strings.Contains(w.Message, needsGTIDs)
-	})
 }
 
 func describes(record map[string]string, columns, row []string) bool {
-	complete := slices.Contains(row, "last")
-	for i, name := range columns {
-		value, ok := record[identity(name)]
-		added := strings.ContainsAny(name[:1], "ghx")
-		if ok && value != row[i] || !ok && (complete || !added) {
-			return false
-		}
-	}
-	return true
+	return slices.EqualFunc(columns, row, func(name, value string) bool { return record[name] == value })
 }

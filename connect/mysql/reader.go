@@ -102,12 +102,18 @@ func (r *reader) finish(ctx context.Context) error {
 		r.total += l.rows
 	}
 	for i, l := range tables {
+		if r.catalog.Table(l.id) == nil && r.mode != "initial_only" { // the stream gets its definition and its rows
+			continue
+		}
 		err := r.hold(ctx, l)
 		if err == nil {
 			err = r.readTable(ctx, l.id, from, i == 0 && from == nil)
 		}
-		if err != nil {
-			return fmt.Errorf("snapshot of %s: %w", l.id, err)
+		if err == nil {
+			continue
+		}
+		if err := r.suspend(l.id, fmt.Errorf("snapshot of %s: %w", l.id, err)); err != nil {
+			return err
 		}
 	}
 	r.view.close()
@@ -218,7 +224,7 @@ func (r *reader) addRow(ctx context.Context, s *scan, values []mysql.FieldValue,
 		row.values[i] = nil
 		err = r.unconvertible(f, err)
 		if err != nil {
-			return r.reject(fmt.Sprintf("row %d of the snapshot, in %s", r.done+1, s.table.ID), err)
+			return r.reject(s.table.ID, fmt.Sprintf("row %d of the snapshot, in %s", r.done+1, s.table.ID), err)
 		}
 	}
 	for _, n := range s.key {
@@ -272,7 +278,7 @@ func (s *scan) bind(fields []*mysql.Field) error {
 func (r *reader) plan(id cdc.TableID, from *cursor) (s *scan, err error) {
 	definition := r.catalog.Table(id)
 	if definition == nil {
-		return nil, r.unknownTable(id)
+		return nil, errors.New("the schema history has no definition of the table")
 	}
 	s = &scan{query: r.SelectOverride(id)}
 	if s.table, err = r.newTable(definition, r.sourceSchema); err != nil || s.query != "" {

@@ -144,19 +144,33 @@ func (t *table) matches(columns []storage) error {
 
 func isSet(bitmap []byte, i int) bool { return i/8 < len(bitmap) && bitmap[i/8]>>(i%8)&1 != 0 }
 
-// readRow reads a row image that has the columns in the bitmap present. failed decides about a value
-// that cannot be converted. If that rejects the row, readRow still consumes all of it.
-func (t *table) readRow(
-	b *buffer, columns []storage, present []byte, failed func(*field, error) error,
-) (row []any, rejected error) {
+// readNulls reads the start of a row image: a bit for each present column, which is set for NULL.
+func readNulls(b *buffer, columns int, present []byte) []byte {
 	count := 0
 	for i := range columns {
 		if isSet(present, i) {
 			count++
 		}
 	}
+	return b.bytes((count + 7) / 8)
+}
+
+// read returns the bytes of the next value.
+func (s *storage) read(b *buffer) []byte {
+	size := s.size
+	if s.prefixed {
+		size = int(b.uint(size))
+	}
+	return b.bytes(size)
+}
+
+// readRow reads a row image that has the columns in the bitmap present. failed decides about a value
+// that cannot be converted. If that rejects the row, readRow still consumes all of it.
+func (t *table) readRow(
+	b *buffer, columns []storage, present []byte, failed func(*field, error) error,
+) (row []any, rejected error) {
 	row = make([]any, len(columns))
-	nulls := b.bytes((count + 7) / 8)
+	nulls := readNulls(b, len(columns), present)
 	n := 0
 	for i, s := range columns {
 		f := t.fields[i]
@@ -164,8 +178,7 @@ func (t *table) readRow(
 			if row[i] = f.unavailable(s); row[i] == nil && f.used && rejected == nil {
 				rejected = fmt.Errorf(
 					"the binary log lacks column %s, because binlog_row_image was not FULL in the session that wrote "+
-						"it; run: SET PERSIST binlog_row_image = 'FULL'; then take a new snapshot, "+
-						"or skip such rows with event.processing.failure.handling.mode=warn",
+						"it; run: SET PERSIST binlog_row_image = 'FULL';",
 					f.column.Name,
 				)
 			}
@@ -174,11 +187,7 @@ func (t *table) readRow(
 		if n++; isSet(nulls, n-1) {
 			continue
 		}
-		size := s.size
-		if s.prefixed {
-			size = int(b.uint(size))
-		}
-		data := b.bytes(size)
+		data := s.read(b)
 		if f.used && b.err == nil {
 			var err error
 			if row[i], err = f.stored(s, data); err != nil && rejected == nil {

@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,10 +12,6 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 	"ottla.dev/ottla/internal/text/java"
 )
-
-const newHistoryRemedy = "If no captured table has changed since the offset, " +
-	"name a new schema history topic and start once with snapshot.mode=recovery. " +
-	"Otherwise delete the connector's offsets to take a new snapshot"
 
 // statement handles a query event that neither begins nor ends a transaction.
 func (s *stream) statement(ctx context.Context, e event, q query) error {
@@ -26,23 +23,23 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 		return err
 	}
 	var changes []ddl.Change
+	var truncated []cdc.TableID
 	switch class := statement.Class(); {
 	case s.ddlFilter.Match(strings.ReplaceAll(statement.SQL, "\n", " ")) &&
 		!strings.HasPrefix(strings.ToUpper(statement.SQL), "TRUNCATE"):
 	case class == ddl.Data && !isRDSUpkeep(statement):
-		s.warn(statementWarning)
-	case class == ddl.Definition:
-		clear(s.mappings)
+		err = s.dataStatement(ctx, statement)
+	case class == ddl.Definition && s.resumesIn(e.end):
 		// After snapshot.mode=recovery, the catalog has the statement that precedes Debezium's offset.
-		if changes, err = s.apply(ctx, statement); err != nil && !s.resumesIn(e.end) {
-			return err
+		changes, _ = s.apply(ctx, statement)
+		s.noteChanges(changes)
+	case class == ddl.Definition:
+		if changes, err = s.definitionStatement(ctx, statement); err == nil {
+			truncated, err = s.judge(changes)
 		}
 	}
-	var truncated []cdc.TableID
-	if !s.resumesIn(e.end) {
-		if truncated, err = s.judge(changes); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	var note annotation
 	if s.gtid.number != 0 {
@@ -65,6 +62,65 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 		changes = append(changes, ddl.Change{Kind: ddl.Truncate, ID: id})
 	}
 	return s.publish(ctx, e, changes)
+}
+
+// dataStatement handles a change to rows that was logged as a statement.
+func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) error {
+	if s.foreign {
+		return nil
+	}
+	if err := s.loadCascades(ctx); err != nil {
+		return err
+	}
+	s.warn(statementWarning)
+	for _, id := range s.catalog.Targets(statement) {
+		s.catalog.MarkWritten(id)
+		s.suspectWithDescendants(id, "a session with binlog_format=STATEMENT or MIXED")
+	}
+	return nil
+}
+
+// definitionStatement applies a DDL statement to all that the stream knows about tables.
+func (s *stream) definitionStatement(ctx context.Context, statement ddl.Statement) ([]ddl.Change, error) {
+	changes, err := s.apply(ctx, statement)
+	if failure, ok := errors.AsType[*ddl.Error](err); ok && !s.failsAtStatement() {
+		changes = s.forget(statement, failure)
+		err = s.skipAfterFailure(ctx, failure)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.noteChanges(changes)
+	return changes, s.reviewDefinitions(ctx, changes)
+}
+
+// noteChanges discards what the stream has derived from the earlier definitions.
+func (s *stream) noteChanges(changes []ddl.Change) {
+	clear(s.mappings)
+	for _, c := range changes {
+		if held := s.chunks.held; held != nil && c.Concerns(held.id) {
+			s.chunks.invalidate()
+		}
+		s.noteForeignKeys(c)
+	}
+}
+
+func (s *stream) skipAfterFailure(ctx context.Context, failure *ddl.Error) error {
+	for _, id := range failure.Tables {
+		if !s.captures(id) {
+			continue
+		}
+		cause := fmt.Sprintf("a DDL statement could not be applied (%v)", failure)
+		if err := s.skipUntilDefined(ctx, id, cause); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// failsAtStatement reports whether the configuration asks the task to fail at a statement that it cannot apply.
+func (s *settings) failsAtStatement() bool {
+	return s.setsFail(unparseableProperty) || s.FailsAt(cdc.StaleRows)
 }
 
 // isRDSUpkeep reports whether a statement changes one of the tables mysql.rds_*. Amazon RDS logs its
@@ -101,23 +157,28 @@ func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change
 			t.resolveLabels(c.Table)
 		}
 		return changes, nil
-	case failure.Table.Name != "" && !t.captures(failure.Table):
-		t.env.Log.Warn("cannot track the definition of a table that is not captured",
-			"table", failure.Table, "error", failure.Cause)
-		t.catalog.Remove(failure.Table)
-		// The history gets the statement, so that a restart forgets the table too.
-		return []ddl.Change{{ID: cdc.TableID{Namespace: statement.Database}, SQL: statement.SQL}}, nil
-	case !t.cfg.Bool(historyPrefix + "skip.unparseable.ddl"):
-		return nil, fmt.Errorf(
-			"cannot apply the DDL statement %.300q: %w. If it changes no captured columns, set %sskip.unparseable.ddl=true. "+
-				"Otherwise delete the connector's offsets to take a new snapshot",
-			statement.SQL,
-			failure.Cause,
-			historyPrefix,
-		)
+	case !slices.ContainsFunc(failure.Tables, t.captures):
+		return t.forget(statement, failure), nil
+	case !t.cfg.Bool(unparseableProperty):
+		return nil, fmt.Errorf("cannot apply the DDL statement %.300q: %w. To read the definition from the server "+
+			"instead, remove %s, and set %s=correct", statement.SQL, failure, unparseableProperty, divergenceProperty)
 	}
 	t.warn(fmt.Sprintf("skipped the DDL statement %.100q: %v", statement.SQL, failure.Cause))
 	return nil, nil
+}
+
+// forget removes the tables of a statement that cannot be applied. The change that it returns takes the statement
+// to the history, so that a restart forgets them too.
+func (t *task) forget(statement ddl.Statement, failure *ddl.Error) []ddl.Change {
+	t.env.Log.Warn("cannot apply a DDL statement", "tables", failure.Tables, "error", failure.Cause)
+	t.catalog.Remove(failure.Tables...)
+	change := ddl.Change{ID: cdc.TableID{Namespace: statement.Database}, SQL: statement.SQL}
+	for _, id := range failure.Tables {
+		if change.Altered.Name == "" || t.captures(id) {
+			change.Altered = id
+		}
+	}
+	return []ddl.Change{change}
 }
 
 // resolveLike creates a table from the current definition of its model.
@@ -127,15 +188,21 @@ func (t *task) resolveLike(ctx context.Context, change ddl.Change) ([]ddl.Change
 		return nil, err
 	}
 	model, err := c.showCreate(change.Like)
-	if err != nil {
+	if isMissing(err) || isTableError(err) { // the table's own definition is read instead
+		return []ddl.Change{change}, nil
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot resolve CREATE TABLE %s LIKE %s: %w", change.ID, change.Like, err)
 	}
 	columns := strings.TrimPrefix(model.SQL, "CREATE TABLE "+ddl.Quote(change.Like.Name))
-	return t.apply(ctx, ddl.Statement{
+	changes, err := t.apply(ctx, ddl.Statement{
 		SQL:      "CREATE TABLE " + ddl.Quote(change.ID.Name) + columns,
 		Database: change.ID.Namespace,
 		Printed:  true,
 	})
+	if len(changes) > 0 {
+		changes[0].Old = change.Old
+	}
+	return changes, err
 }
 
 // publishes reports whether the schema change topic gets a change.
@@ -160,7 +227,8 @@ func (t *task) record(ctx context.Context, at offset, changes []ddl.Change, note
 		altersDatabase := c.Kind == ddl.Unknown &&
 			(strings.Contains(upper, "ALTER DATABASE") || strings.Contains(upper, "ALTER SCHEMA"))
 		indexes := c.Indexed != nil && (t.captures(c.Indexed.ID) || t.isCopy(c.Indexed.ID))
-		if t.publishes(c) || t.isCopy(c.ID) || c.Previous.Name != "" && t.captures(c.Previous) ||
+		forgets := c.Kind == ddl.Unknown && c.Altered.Name != "" && t.tracks(c.Altered)
+		if t.publishes(c) || t.isCopy(c.ID) || forgets || c.Previous.Name != "" && t.captures(c.Previous) ||
 			indexes || altersDatabase && t.databases.Match(c.ID.Namespace) {
 			if c.Table == nil && c.Previous.Name != "" { // the statement's names may be relative to another database
 				c.SQL = "RENAME TABLE " + ddl.QuoteTable(c.Previous) + " TO " + ddl.QuoteTable(c.ID)
@@ -244,9 +312,14 @@ func (t *task) emitChange(ctx context.Context, c ddl.Change, source *connect.Str
 		r.Headers = t.emitter.Headers()
 		return t.emitter.Emit(ctx, r, p)
 	}
-	table, err := t.newTable(t.catalog.Table(c.ID), t.sourceSchema)
+	return t.emitTruncate(ctx, c.ID, source) // p is the task's position
+}
+
+// emitTruncate emits a truncate event at the task's position.
+func (t *task) emitTruncate(ctx context.Context, id cdc.TableID, source *connect.Struct) error {
+	table, err := t.newTable(t.catalog.Table(id), t.sourceSchema)
 	if err != nil {
-		return err
+		return t.suspend(id, err)
 	}
 	defer func(was bool) { t.emitter.Transactions = was }(t.emitter.Transactions)
 	t.emitter.Transactions = false // a truncation is not part of a transaction
@@ -254,7 +327,7 @@ func (t *task) emitChange(ctx context.Context, c ddl.Change, source *connect.Str
 		Table:  table.Table,
 		Op:     cdc.Truncate,
 		Source: source,
-		// p is the task's position, but the event can change the warnings that go with it.
+		// The event can change the warnings that go with the position.
 		Position: func(cdc.Step) connect.Position { return t.moveTo(t.position) },
 	})
 }

@@ -19,19 +19,19 @@ const (
 )
 
 func signalProperties() connect.ConfigDef {
+	const neverWrites = "Accepted for Debezium's configurations. A snapshot never writes to the server."
 	return append(incremental.Properties("DATABASE"),
 		connect.Property{
 			Name:    "read.only",
 			Type:    connect.PropertyBoolean,
 			Default: "false",
-			Doc: "Whether an incremental snapshot must not write to the signaling table. It does so only on MySQL " +
-				"without `gtid_mode=ON`.",
+			Doc:     neverWrites,
 		},
 		connect.Property{
 			Name:    watermarkProperty,
 			Default: "insert_insert",
 			Values:  []string{"insert_insert", "insert_delete"},
-			Doc:     "Whether the rows that it writes there stay, or are deleted at once.",
+			Doc:     neverWrites,
 		})
 }
 
@@ -57,14 +57,10 @@ func (s *settings) parseSignalTables() (problems []connect.Problem) {
 
 func (s *settings) isSignalTable(id cdc.TableID) bool { return slices.Contains(s.signalTables, id) }
 
-// checkSignals reports what keeps signals from arriving, or their snapshots from being read.
-func (in *inspection) checkSignals(v variables) {
+// checkSignals reports what keeps signals from arriving.
+func (in *inspection) checkSignals() {
 	if len(in.signalTables) == 0 {
 		return
-	}
-	if in.cfg.Bool("read.only") && v["gtid_mode"] != "ON" {
-		in.fail("read.only", "without GTIDs, an incremental snapshot must write to the signaling table; "+
-			"set gtid_mode=ON on the server, or read.only=false")
 	}
 	existing, err := in.conn.listTables(in.isSignalTable)
 	if err != nil { // checkTables reports it

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-mysql-org/go-mysql/mysql"
-
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
@@ -135,6 +133,9 @@ func (t *task) snapshot(ctx context.Context, from *cursor) error {
 	}
 	t.resetCatalog()
 	changes, err := t.define(ctx, v.at, statements)
+	if err == nil && t.filters() != (storedFilters{}) {
+		err = t.storeFilters(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -151,6 +152,23 @@ func (t *task) snapshot(ctx context.Context, from *cursor) error {
 		}
 	}
 	return r.finish(ctx)
+}
+
+// snapshotAfterLoss takes a new snapshot because the stream cannot resume. It has no events for the rows that have
+// been deleted since the offset, so a repair must follow.
+func (t *task) snapshotAfterLoss(ctx context.Context, lost string) error {
+	t.warn("took a new snapshot, which does not report rows that were deleted since the offset, because " + lost)
+	ids, err := t.capturedTables(ctx)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if t.snapshots(id) && t.emitter.Repairs.Automatic() {
+			message := fmt.Sprintf("the topic of %s keeps the rows that were deleted before its new snapshot", id)
+			t.emitter.Warnings.Add(cdc.Warning{Fault: cdc.StaleRows, Table: id, Message: message})
+		}
+	}
+	return t.snapshot(ctx, nil)
 }
 
 // anchor commits the position of a snapshot before its first row. Without an offset, a restart would
@@ -209,10 +227,13 @@ func (t *task) readDefinitions(c *conn, tables []listedTable) ([]ddl.Statement, 
 	creations := map[string][]ddl.Statement{}
 	for _, l := range tables {
 		create, err := c.showCreate(l.id)
-		if (isDenied(err) || hasCode(err, mysql.ER_NO_SUCH_TABLE, mysql.ER_BAD_DB_ERROR)) && !t.captures(l.id) { // only the global lock covers it
+		if (isTableError(err) || isMissing(err)) && !t.captures(l.id) { // only the global lock covers it
 			continue
 		} else if err != nil {
-			return nil, err
+			if err := t.suspend(l.id, err); err != nil {
+				return nil, err
+			}
+			continue
 		}
 		create.Printed = true
 		db := l.id.Namespace
@@ -251,6 +272,10 @@ func (t *task) readDefinitions(c *conn, tables []listedTable) ([]ddl.Statement, 
 func (t *task) define(ctx context.Context, at offset, statements []ddl.Statement) (all []ddl.Change, err error) {
 	for _, statement := range statements {
 		changes, err := t.apply(ctx, statement)
+		if failure, ok := errors.AsType[*ddl.Error](err); ok && !t.failsAtStatement() {
+			changes = t.forget(statement, failure)
+			err = t.suspend(changes[0].Altered, tableError{fmt.Errorf("cannot read its definition: %w", failure)})
+		}
 		if err != nil {
 			return nil, err
 		}

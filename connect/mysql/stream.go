@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
 // reportInterval is how often the status is brought up to date.
@@ -30,6 +31,9 @@ type stream struct {
 	started    bool     // the server has named the first file
 	reported   time.Time
 	chunks     chunkReader
+	cascades   cascades
+	awaited    map[cdc.TableID]*awaitedDefinition
+	adopted    map[cdc.TableID]*ddl.Table // the last definition that was read from the server
 
 	// A group is a transaction or a single statement, from its GTID event on.
 	inGroup, inTransaction bool
@@ -42,6 +46,7 @@ type stream struct {
 	transactionID          string
 	xid                    string              // of the last XA END
 	numbers                map[uint64]*mapping // the tables of the current statement; nil for one that is not captured
+	parents                map[uint64]*parent  // those of them that foreign keys refer to
 	mappings               map[cdc.TableID]*mapping
 }
 
@@ -61,7 +66,11 @@ func (t *task) follow(ctx context.Context, until *offset) error {
 		read:     offset{file: t.position.file, pos: t.position.pos},
 		source:   t.newSourceBlock(t.position, cdc.SnapshotFalse),
 		numbers:  map[uint64]*mapping{},
+		parents:  map[uint64]*parent{},
 		mappings: map[cdc.TableID]*mapping{},
+		cascades: cascades{tables: map[cdc.TableID]*outline{}, parents: map[cdc.TableID]*parent{}},
+		awaited:  map[cdc.TableID]*awaitedDefinition{},
+		adopted:  map[cdc.TableID]*ddl.Table{},
 	}
 	if s.collations, err = c.queryMap("SELECT id, character_set_name FROM information_schema.collations"); err != nil {
 		return err
@@ -93,6 +102,13 @@ func (t *task) follow(ctx context.Context, until *offset) error {
 
 func (s *stream) run(ctx context.Context, c *conn, until *offset) error {
 	reached, err := s.goal(until)
+	if err == nil {
+		s.refreshForeignKeys(s.knownTables()...)
+		err = s.loadCascades(ctx)
+	}
+	if err == nil && until == nil {
+		err = s.requestMissingDefinitions(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -145,6 +161,9 @@ func (s *stream) tick(ctx context.Context, e event) error {
 			lag = max(0, now.Sub(time.UnixMicro(s.micros)).Seconds())
 		}
 		s.reported = now
+		if s.cfg.String("heartbeat.action.query") == "" { // a session that is rarely used could be cut off meanwhile
+			s.endSession()
+		}
 		s.report(connect.Progress{
 			Activity: "streaming from " + s.read.String() + s.requests.Describe(s.chunks.waiting),
 			Gauges:   map[string]float64{"lag_seconds": lag},
@@ -179,10 +198,8 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 	case eventAnnotateRows:
 		s.annotate(e)
 		return nil
-	case eventQuery:
+	case eventQuery, eventLoadQuery:
 		err = s.query(ctx, e)
-	case eventLoadQuery:
-		s.warn(statementWarning)
 	case eventRowsQuery:
 		if s.cfg.Bool("include.query") && len(e.body) > 0 {
 			s.source.values[sourceQuery] = decodeUTF8(e.body[1:])
@@ -198,9 +215,7 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 		}
 		err = s.commit(ctx, e)
 	case eventIncident:
-		err = errors.New(
-			"incident in the binary log: the server could not log some changes; to take a new snapshot, delete the connector's offsets",
-		)
+		err = s.incident(e)
 	}
 	s.start.event++
 	// Without a commit time, a change has the time of the event before it, as in Debezium.
@@ -209,6 +224,18 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 		s.micros = e.seconds * 1e6
 	}
 	return err
+}
+
+// incident handles the event with which the server reports that it could not log some changes.
+func (s *stream) incident(e event) error {
+	if s.FailsAt(cdc.StaleRows) {
+		return cdc.StaleRows.Stop(errors.New("incident in the binary log: the server could not log some changes"))
+	}
+	s.suspectAll("an incident in the binary log")
+	if !s.inTransaction {
+		s.advance(s.close(e))
+	}
+	return nil
 }
 
 // rotate moves to another file. The stream starts with such an event too.
@@ -315,11 +342,12 @@ func (s *stream) close(e event) offset {
 	s.source.values[sourceThread] = nil
 	s.source.values[sourceQuery] = nil
 	clear(s.numbers)
+	clear(s.parents)
 	return s.boundary(e)
 }
 
-const statementWarning = "changes were logged as statements and are not captured, " +
-	"because a session set binlog_format to STATEMENT or MIXED; set it to ROW there"
+const statementWarning = "changes were logged as statements, because a session set binlog_format to STATEMENT or " +
+	"MIXED; they have no events, and go unnoticed if they are made through a view or by a trigger; set it to ROW there"
 
 func (s *stream) query(ctx context.Context, e event) error {
 	q, err := parseQuery(e)
@@ -331,8 +359,8 @@ func (s *stream) query(ctx context.Context, e event) error {
 	}
 	if starts("XA ") {
 		command := string(q.text[len("XA "):])
-		s.noteXA(command)
 		s.trackXA(command)
+		s.noteXA(command)
 	}
 	if s.repeated {
 		s.resume.pos = e.end
@@ -347,16 +375,14 @@ func (s *stream) query(ctx context.Context, e event) error {
 		return s.commit(ctx, e)
 	case starts("ROLLBACK"), starts("XA ROLLBACK"):
 		s.chunks.invalidate()
-		s.warn(fmt.Sprintf(
-			"a transaction was rolled back at %s after its changes had been logged, so the topics can have changes that the tables do not",
-			s.read,
-		))
+		if s.inTransaction {
+			s.suspectRolledBack(s.chunks.changed)
+		}
 		if starts("ROLLBACK TO") {
 			return nil
 		}
 		return s.commit(ctx, e)
 	case !starts("XA "):
-		s.chunks.noteStatement(q.text)
 		return s.statement(ctx, e, q)
 	case !s.inTransaction:
 		s.advance(s.close(e))
@@ -364,26 +390,33 @@ func (s *stream) query(ctx context.Context, e event) error {
 	return nil
 }
 
-// trackXA warns of a transaction that was prepared before the snapshot and committed after it. The
-// snapshot does not see its rows, and they precede the stream.
+// suspectRolledBack reports tables whose changes were emitted before their transaction was rolled back.
+func (s *stream) suspectRolledBack(ids []cdc.TableID) {
+	for _, id := range ids {
+		s.suspect(id, rollbackCause)
+	}
+}
+
+const rollbackCause = "the rollback of a transaction that had been logged"
+
+// trackXA handles the end of an XA transaction whose rows the topics have wrongly, or lack. One that was prepared
+// before the snapshot is neither in that nor in the stream.
 func (s *stream) trackXA(command string) {
-	if s.prepared == nil {
-		return
-	}
-	switch verb, xid, _ := strings.Cut(command, " "); verb {
-	case "END": // MariaDB does not log XA START
+	verb, xid, _ := strings.Cut(command, " ")
+	changed, streamed := s.chunks.xa[xid]
+	precedesSnapshot := s.prepared != nil && !s.prepared[xid]
+	switch {
+	case verb == "END" && s.prepared != nil: // MariaDB does not log XA START
 		s.prepared[xid] = true
-	case "COMMIT", "ROLLBACK":
-		if verb == "COMMIT" && !s.prepared[xid] {
-			s.warn(fmt.Sprintf(
-				"the changes of the XA transaction %s are not captured, "+
-					"because it was prepared before the snapshot and committed after it; "+
-					"if it changed captured tables, start once with snapshot.mode=always",
-				xid,
-			))
-		}
-		delete(s.prepared, xid)
+		return
+	case verb == "COMMIT" && precedesSnapshot:
+		s.suspectAll("an XA transaction that was prepared before the snapshot")
+	case verb == "ROLLBACK" && streamed:
+		s.suspectRolledBack(changed)
+	case verb == "ROLLBACK" && !precedesSnapshot:
+		s.suspectAll(rollbackCause)
 	}
+	delete(s.prepared, xid)
 }
 
 // begin starts a transaction. thread is the value of source.thread.

@@ -68,7 +68,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	}
 	t.requests = t.position.requests
 	t.position.requests = nil
-	if err := t.restoreWarnings(); err != nil {
+	if err := t.restoreWarnings(found); err != nil {
 		return err
 	}
 	for _, p := range problems { // the errors have ended the task
@@ -94,11 +94,15 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	})
 }
 
-// restoreWarnings moves the lasting warnings out of the position that was read.
-func (t *task) restoreWarnings() error {
+// restoreWarnings moves the lasting warnings and the repairs out of the position that was read.
+func (t *task) restoreWarnings(hasOffset bool) error {
 	dismissed, err := t.emitter.Warnings.Restore(t.position.warnings)
+	if err == nil {
+		err = t.emitter.Repairs.Restore(t.position.repairs, hasOffset)
+	}
 	t.position.warnings = ""
-	if dismissed {
+	t.position.repairs = ""
+	if dismissed && err == nil {
 		t.advance(t.position)
 	}
 	return err
@@ -172,8 +176,7 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 	case err != nil:
 		return err
 	case lost != "" && t.mode == "when_needed":
-		t.warn("took a new snapshot, which does not report rows that were deleted since the offset, because " + lost)
-		return t.snapshot(ctx, nil)
+		return t.snapshotAfterLoss(ctx, lost)
 	case lost != "":
 		return fmt.Errorf("cannot resume at %s: %s. %s", t.position, lost, remedy)
 	case t.position.snapshot:
@@ -201,6 +204,9 @@ func (t *task) restore(ctx context.Context) (lost, remedy string, err error) {
 	if t.mode == "recovery" {
 		return "", "", t.recoverDefinitions(ctx, lost != "")
 	}
+	if lost == "" {
+		return "", "", t.noteAddedTables(ctx, r.filters)
+	}
 	return lost, "If no captured table has changed since the offset, start once with snapshot.mode=recovery. " +
 		"Otherwise set snapshot.mode=when_needed to take a new snapshot", nil
 }
@@ -221,12 +227,6 @@ func (t *task) usesGTIDs() bool {
 
 // byGTID reports whether the stream starts after the position's GTID set, not at its file and position.
 func (t *task) byGTID() bool { return t.usesGTIDs() && t.position.gtids != "" && !t.position.stale }
-
-func (t *task) unknownTable(id cdc.TableID) error {
-	return fmt.Errorf("unknown table %s: it is captured, but the schema history %s has no definition of it. "+
-		"If it has not changed since the offset, make sure that the user may SELECT from it and start once with snapshot.mode=recovery. "+
-		"Otherwise delete the connector's offsets to take a new snapshot, or exclude the table", id, t.history.topic)
-}
 
 // session returns the connection for queries, which it opens if needed.
 func (t *task) session(ctx context.Context) (c *conn, err error) {
@@ -266,6 +266,7 @@ func (t *task) moveTo(o offset) connect.Position {
 	t.position = o
 	o.requests = t.requests
 	o.warnings = t.emitter.Warnings.Stored()
+	o.repairs = t.emitter.Repairs.Stored()
 	return connect.Position{Partition: t.partition, Offset: &o}
 }
 
@@ -283,26 +284,4 @@ func (t *task) warn(message string) {
 	}
 	t.env.Log.Warn("change capture needs attention", "reason", message)
 	t.warnings = append(t.warnings[max(0, len(t.warnings)+1-maxWarnings):], message)
-}
-
-// unconvertible handles a value that cannot be converted. It returns nil if the value becomes null.
-func (t *task) unconvertible(f *field, cause error) error {
-	// A value that failed because it is inexact has had the policy's decision, and a lookup is tried again.
-	if !f.schema.Optional || errors.Is(cause, errInexact) || errors.Is(cause, errLookup) {
-		return fmt.Errorf("column %s: %w", f.column.Name, cause)
-	}
-	warning := f.warning(fmt.Sprintf("a value became null: %v; correct the row, or exclude the column", cause))
-	if !t.emitter.Warnings.Tolerate(warning) {
-		return fmt.Errorf("column %s: %w", f.column.Name, cdc.ChangedValues.Stop(cause))
-	}
-	return nil
-}
-
-// reject handles a row that cannot be converted.
-func (t *task) reject(where string, cause error) error {
-	if t.cfg.String("event.processing.failure.handling.mode") == "fail" {
-		return t.worker.Reject(where, cause)
-	}
-	t.env.Log.Warn("skipped a row that cannot be converted", "row", where, "error", cause)
-	return nil
 }

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
+	"ottla.dev/ottla/internal/client/repair"
 )
 
 const (
@@ -26,41 +28,100 @@ func divergenceProperties() connect.ConfigDef {
 		Name:    divergenceProperty,
 		Default: "correct",
 		Values:  []string{"correct", "adaptive", "fail", "warn", "ignore"},
-		Doc: "What the task does if a DDL statement changes rows or their keys without row events, or a truncate event " +
-			"is rejected. `correct` and `adaptive` correct the topic with a truncate event and an incremental snapshot; " +
-			"where they cannot, the first warns and the second fails the task. `ignore` does nothing, as Debezium does, " +
-			"and a start with it dismisses earlier warnings.",
+		Doc: "What the task does if a DDL statement changes rows or their keys without row events, or a table " +
+			"cannot be captured. With `correct` and `warn` it continues, and the topic has a warning until it is " +
+			"repaired. `fail` fails the task, and `adaptive` does so if it cannot repair the topic. `ignore` does " +
+			"nothing, as Debezium does, and a start with it dismisses earlier warnings.",
 	}}
 }
 
+// severity decides in which modes a divergence fails the task.
+type severity int
+
+const (
+	// possible is for a statement that usually keeps the rows. It never fails the task.
+	possible severity = iota
+	// tolerable is enough of a warning for a connector that skips truncate events or reads no rows.
+	tolerable
+	grave
+)
+
 // divergence is a way in which a statement makes a table differ from what its topic says.
 type divergence struct {
-	table   cdc.TableID
-	message string
-	stale   bool // the topic has records that only a truncate event removes
-	missing bool // it lacks rows, or would after that event
-	// tolerable is set if a warning is enough for a connector that skips truncate events or reads no rows.
-	tolerable bool
+	cdc.Warning
+	severity severity
+	emptied  bool // the table has no rows, so a truncate event corrects the topic
 }
 
-// warning returns the lasting warning for a divergence that an obstacle keeps the task from correcting.
-func (d divergence) warning(obstacle string) cdc.Warning {
-	fault := cdc.MissingRows
-	if d.stale {
-		fault = cdc.StaleRows
+func newDivergence(fault cdc.Fault, id cdc.TableID, level severity, format string, args ...any) divergence {
+	warning := cdc.Warning{Fault: fault, Table: id, Message: fmt.Sprintf(format, args...)}
+	return divergence{Warning: warning, severity: level}
+}
+
+// judge reports the divergences of a statement, or returns an error if the task must stop before it. The tables
+// that it returns need a truncate event.
+func (s *stream) judge(changes []ddl.Change) (truncated []cdc.TableID, err error) {
+	mode := s.cfg.String(divergenceProperty)
+	if mode == "ignore" {
+		return nil, nil
 	}
-	message := fmt.Sprintf("%s, and the task cannot correct that, because %s", d.message, obstacle)
-	return cdc.Warning{Fault: fault, Table: d.table, Message: message}
+	for _, change := range changes {
+		for _, d := range s.divergences(change) {
+			// A truncate event would end the warning of a table that the statement goes on to change.
+			truncated = slices.DeleteFunc(truncated, func(id cdc.TableID) bool { return id == d.Table })
+			if d.emptied && !s.Skips(cdc.Truncate) {
+				truncated = append(truncated, d.Table)
+				continue
+			}
+			if reason := s.stopsAt(d); reason != "" {
+				problem := fmt.Errorf("%s, and the task cannot correct that, because %s", d.Message, reason)
+				return nil, d.Fault.Stop(problem)
+			}
+			d.Customary = s.isCustomary(d)
+			s.chunks.noteChange(d.Table)
+			s.emitter.Warnings.Add(d.Warning)
+		}
+	}
+	return truncated, nil
+}
+
+// isCustomary reports whether the releases before ottla.repair.mode read a table again at a divergence. Unless it only
+// lacked rows, they did that after a truncate event.
+func (s *settings) isCustomary(d divergence) bool {
+	truncates := s.cfg.String(divergenceProperty) != "warn" && !s.Skips(cdc.Truncate)
+	return d.severity != possible && s.mirrors(d.Table) && (truncates || d.Fault == cdc.MissingRows)
+}
+
+// stopsAt returns why the configuration asks the task to fail at a divergence, or "".
+func (s *stream) stopsAt(d divergence) (reason string) {
+	mode := s.cfg.String(divergenceProperty)
+	asksForCopy := !s.Skips(cdc.Truncate) && s.mirrors(d.Table)
+	definition := s.catalog.Table(d.Table)
+	switch {
+	case d.severity == possible, !s.FailsAt(d.Fault), mode == "adaptive" && d.severity == tolerable && !asksForCopy:
+		return ""
+	case mode == "fail" && d.Fault != cdc.MissingRows:
+		return divergenceProperty + " is fail"
+	case !s.mirrors(d.Table) || s.SelectOverride(d.Table) != "":
+		return "snapshots do not read all rows of the table"
+	case !s.emitter.Repairs.Automatic() && (!s.isCustomary(d) || s.cfg.String(repair.ModeProperty) == "manual"):
+		return repair.ModeProperty + " is not auto"
+	case definition == nil: // it is read from the server
+		return ""
+	}
+	return s.obstacle(definition)
 }
 
 // divergences returns how a change, which the catalog already has, affects the captured tables.
 func (s *stream) divergences(c ddl.Change) (found []divergence) {
 	for _, u := range c.Unlogged {
-		if t := s.catalog.Table(u.Table); s.captures(u.Table) && (t == nil || !t.Unwritten) {
+		t := s.catalog.Table(u.Table)
+		isExcluded := u.Column != "" && !s.IncludesColumn(u.Table, u.Column) && !s.isKeyColumn(t, u.Column)
+		if s.captures(u.Table) && (t == nil || !t.Unwritten) && !isExcluded {
 			found = append(found, unloggedDivergence(u))
 		}
 	}
-	if c.Kind != ddl.Create && c.Kind != ddl.Alter || !s.captures(c.ID) {
+	if c.Kind != ddl.Create && c.Kind != ddl.Alter && c.Like.Name == "" || !s.captures(c.ID) || isRetired(c) {
 		return found
 	}
 	if c.Table != nil && s.catalog.Table(c.ID) == nil { // the statement uses the name only for an exchange
@@ -69,60 +130,86 @@ func (s *stream) divergences(c ddl.Change) (found []divergence) {
 	hasRecords := c.Old != nil && !c.Old.Unwritten
 	renamed := c.Previous.Name != ""
 	bringsRows := renamed && (c.Table == nil || !c.Table.Unwritten)
-	isEmpty := c.Kind == ddl.Create || renamed && !bringsRows
+	isEmpty := c.Kind != ddl.Alter || renamed && !bringsRows
 	if hasRecords && c.Table != nil && (!isEmpty || s.Skips(cdc.Truncate)) {
 		found = append(found, s.keyDivergence(c)...)
 	}
-	d := divergence{table: c.ID, stale: hasRecords, missing: bringsRows, tolerable: true}
+	var d divergence
 	switch {
-	case !renamed && c.Kind == ddl.Alter, isOnlineChange(c) && !isEmpty:
+	case !renamed && c.Kind == ddl.Alter:
 		return found
 	case hasRecords && bringsRows:
-		d.message = fmt.Sprintf("%s was replaced by %s without events, "+
+		d = newDivergence(cdc.StaleRows, c.ID, tolerable, "%s was replaced by %s without events, "+
 			"so its topic is right only if both had the same rows", c.ID, c.Previous)
 	case hasRecords:
-		d.message = fmt.Sprintf("%s was replaced by a new table without events, so its topic keeps the old rows", c.ID)
+		d = newDivergence(cdc.StaleRows, c.ID, tolerable,
+			"%s was replaced by a new table without events, so its topic keeps the old rows", c.ID)
+		d.emptied = c.Table != nil
 	case !bringsRows, s.position.cursor != nil: // an interrupted snapshot starts again, and reads them
 		return found
 	default:
-		d.message = fmt.Sprintf("%s was renamed to %s without events, so the topic of that name lacks its rows",
-			c.Previous, c.ID)
-		d.tolerable = s.captures(c.Previous) || !s.readsRows()
+		d = newDivergence(cdc.MissingRows, c.ID, grave,
+			"%s was renamed to %s without events, so the topic of that name lacks its rows", c.Previous, c.ID)
+		if s.captures(c.Previous) || !s.readsRows() {
+			d.severity = tolerable
+		}
+	}
+	if bringsRows && slices.Contains(originalsOf(c.Previous.Name), c.ID.Name) {
+		d.severity = possible
 	}
 	return append(found, d)
 }
 
 func unloggedDivergence(u ddl.Unlogged) divergence {
-	d := divergence{table: u.Table, stale: true, missing: true}
-	switch u.Effect {
-	case ddl.RemovesRows:
-		d.message = fmt.Sprintf("%s removes rows from %s without events, so its topic keeps them", u.Cause, u.Table)
-		d.tolerable = true
-	case ddl.AddsRows:
-		d.message = fmt.Sprintf("%s changes the rows of %s without events, so its topic has other rows",
-			u.Cause, u.Table)
-	case ddl.ChangesValues:
-		d.message = fmt.Sprintf("%s changes values in %s without events, so its topic has the old ones",
-			u.Cause, u.Table)
+	level := possible
+	if u.Certain {
+		level = grave
 	}
-	return d
+	switch {
+	case u.Column != "":
+		return newDivergence(cdc.OutdatedRows, u.Table, level,
+			"%s changes values in %s without events, so its topic has the old ones", u.Cause, u.Table)
+	case u.AddsRows:
+		return newDivergence(cdc.StaleRows, u.Table, level,
+			"%s changes the rows of %s without events, so its topic has other rows", u.Cause, u.Table)
+	case u.Certain:
+		return newDivergence(cdc.StaleRows, u.Table, tolerable,
+			"%s removes rows from %s without events, so its topic keeps them", u.Cause, u.Table)
+	}
+	return newDivergence(cdc.StaleRows, u.Table, possible,
+		"%s may have changed rows of %s without events", u.Cause, u.Table)
 }
 
-// isOnlineChange reports whether a renaming is one with which gh-ost or pt-online-schema-change swaps a
-// table and its complete copy.
-func isOnlineChange(c ddl.Change) bool {
-	derives := func(name, from string, suffixes ...string) bool {
-		return strings.HasPrefix(name, "_") && slices.ContainsFunc(suffixes, func(suffix string) bool {
-			return strings.HasPrefix(strings.TrimLeft(name, "_"), strings.TrimLeft(from, "_")) &&
-				strings.HasSuffix(name, suffix)
-		})
+// originalsOf returns the names of the tables that gh-ost, pt-online-schema-change or LHM would replace with a
+// copy of this name.
+func originalsOf(name string) []string {
+	if original, found := strings.CutPrefix(name, "lhmn_"); found {
+		return []string{original}
 	}
+	return stems(name, "_gho", "_new")
+}
+
+// isRetired reports whether one of those tools sets a table aside. Nothing needs a topic of its rows.
+func isRetired(c ddl.Change) bool {
+	derives := func(stem string) bool { return strings.HasPrefix(stem, c.Previous.Name) } // gh-ost can add a time
 	return c.Previous.Name != "" &&
-		(derives(c.Previous.Name, c.ID.Name, "_gho", "_new") || derives(c.ID.Name, c.Previous.Name, "_del", "_old"))
+		(strings.HasPrefix(c.ID.Name, "lhma_") || slices.ContainsFunc(stems(c.ID.Name, "_del", "_old"), derives))
+}
+
+// stems returns what can stand between one or more underscores and one of the suffixes in a name.
+func stems(name string, suffixes ...string) (found []string) {
+	for _, suffix := range suffixes {
+		for stem, ok := strings.CutSuffix(name, suffix); ok; {
+			if stem, ok = strings.CutPrefix(stem, "_"); ok {
+				found = append(found, stem)
+			}
+		}
+	}
+	return found
 }
 
 // keyDivergence reports a change after which the records of a row have another key than its earlier
-// ones. The names of its columns are part of a key.
+// ones. The names and the schemas of its columns are part of a key.
 func (s *stream) keyDivergence(c ddl.Change) []divergence {
 	before := s.keyFields(c.Old)
 	after := s.keyFields(c.Table)
@@ -136,21 +223,27 @@ func (s *stream) keyDivergence(c ddl.Change) []divergence {
 		return strings.EqualFold(name, b.column.Name) && convertAlike(a, b)
 	})
 	sameNames := slices.EqualFunc(before, after, func(a, b *field) bool { return a.column.Name == b.column.Name })
-	if same && sameNames {
+	sameSchemas := slices.EqualFunc(before, after, func(a, b *field) bool {
+		return reflect.DeepEqual(a.schema, b.schema)
+	})
+	level := grave
+	switch {
+	case same && sameNames && sameSchemas:
 		return nil
+	case same && sameNames: // whether the bytes differ depends on the converter
+		level = possible
+	case same, len(before) == 0: // the values still identify a row, or none did before either
+		level = tolerable
 	}
-	return []divergence{{
-		table:   c.ID,
-		stale:   true,
-		missing: true,
-		message: fmt.Sprintf(
-			"the key of %s changes from %s to %s, so new records do not replace the earlier ones of their rows",
-			c.ID,
-			describeKey(before),
-			describeKey(after),
-		),
-		tolerable: same || len(before) == 0, // the values still identify a row, or none did before either
-	}}
+	return []divergence{newDivergence(cdc.StaleRows, c.ID, level,
+		"the key of %s changes from %s to %s, so new records do not replace the earlier ones of their rows",
+		c.ID, describeKey(before), describeKey(after))}
+}
+
+// isKeyColumn reports whether the key of a table's records has a column. definition may be nil.
+func (s *stream) isKeyColumn(definition *ddl.Table, name string) bool {
+	return definition != nil &&
+		slices.ContainsFunc(s.keyFields(definition), func(f *field) bool { return f.column.Name == name })
 }
 
 // convertAlike reports whether a value is the same in both fields, apart from the width of an integer.

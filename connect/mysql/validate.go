@@ -77,9 +77,8 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 			in.checkMariaDB(v)
 		}
 		in.checkPrivileges(v)
-		in.checkSignals(v)
+		in.checkSignals()
 		in.checkTables()
-		in.checkCascades()
 	}
 	return v, in.problems
 }

@@ -2,16 +2,14 @@ package mysql
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
-	"ottla.dev/ottla/connect/mysql/internal/ddl"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -24,20 +22,19 @@ const maxChunkWait = 250 * time.Millisecond
 // The server logs a transaction before it commits it, and a semisynchronous one waits in between. An XA
 // transaction is logged when it is prepared.
 type visibility struct {
-	marked  bool                     // no captured table has changed since the last watermark
 	changed []cdc.TableID            // by the current transaction
 	xa      map[string][]cdc.TableID // by each prepared XA transaction
 	emitted []incremental.Request    // those of which this stream has emitted rows
 }
 
 func (v *visibility) noteChange(id cdc.TableID) {
-	v.marked = false
 	if !slices.Contains(v.changed, id) {
 		v.changed = append(v.changed, id)
 	}
 }
 
 func (v *visibility) noteEmitted(r incremental.Request) {
+	r.Repair = min(r.Repair, 1) // one entry stands for all repairs of a table
 	if !slices.Contains(v.emitted, r) {
 		v.emitted = append(v.emitted, r)
 	}
@@ -58,14 +55,21 @@ func (s *stream) noteXA(command string) {
 		return
 	case "COMMIT", "ROLLBACK":
 		delete(n.xa, xid)
-		n.marked = false
 	}
 	if verb != "COMMIT" || known {
 		return
 	}
 	// It was prepared before the stream started, so any row that has been read can be older than its changes.
 	n.invalidate()
-	if next, err := s.requests.Add(n.emitted...); err != nil {
+	var signalled []incremental.Request
+	for _, r := range n.emitted {
+		if r.Repair == 0 {
+			signalled = append(signalled, r)
+		} else {
+			s.suspect(r.ID(), "an XA transaction that was prepared before the task started")
+		}
+	}
+	if next, err := s.requests.Add(signalled...); err != nil {
 		s.warn(fmt.Sprintf("incremental snapshots may lack the XA transaction %s, and need a new signal: %v", xid, err))
 	} else {
 		s.requests = next
@@ -76,16 +80,17 @@ func (s *stream) noteXA(command string) {
 // awaitVisible returns "" once queries of a table see all that the stream has had. Otherwise it returns what
 // they wait for, as the end of the task's activity.
 func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting string, err error) {
+	if s.awaited[id] != nil {
+		return ", waiting for the stream to reach the table's current definition", nil
+	}
 	for _, changed := range s.chunks.xa {
 		if slices.Contains(changed, id) {
 			return ", waiting for a prepared XA transaction", nil
 		}
 	}
-	if !s.mariaDB && (s.done == nil || s.variables["gtid_mode"] != "ON") {
-		return "", s.writeWatermark()
-	}
+	watch := commitWatch{ordered: s.variables["binlog_order_commits"] == "ON"}
 	for start := time.Now(); time.Since(start) < maxChunkWait; {
-		if visible, err := s.isVisible(); visible || err != nil {
+		if visible, err := s.isVisible(&watch); visible || err != nil {
 			return "", err
 		}
 		if err := retry.Sleep(ctx, 2*time.Millisecond); err != nil {
@@ -96,13 +101,17 @@ func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting stri
 }
 
 // isVisible reports whether the server has committed the transactions that the stream has had.
-func (s *stream) isVisible() (bool, error) {
+func (s *stream) isVisible(watch *commitWatch) (bool, error) {
 	c := s.chunks.conn
 	if s.mariaDB {
 		committed, err := c.mariaDBCommitted()
 		order, _ := committed.compare(s.position)
 		// With another server's position, the stream has had no transaction of this one.
 		return order >= 0 || s.position.serverUUID != s.variables["server_uuid"], err
+	}
+	if s.done == nil || s.variables["gtid_mode"] != "ON" {
+		committing, err := c.committing()
+		return err == nil && watch.observe(committing), err
 	}
 	text, err := c.value("SELECT @@global.gtid_executed")
 	if err != nil {
@@ -120,35 +129,41 @@ func (s *stream) isVisible() (bool, error) {
 	return executed.Contain(s.done), nil
 }
 
-// writeWatermark commits a transaction. Without GTIDs, MySQL does not show which ones it has committed, but
-// it commits them in the order of the log.
-func (s *stream) writeWatermark() error {
-	const remedy = "or set gtid_mode=ON, with which the connector does not write"
-	n := &s.chunks
+// commitWatch finds out, without GTIDs, when MySQL has committed all transactions that it had logged at one
+// moment. The server shows only how many are between the log and their commit, and a busy one always has some.
+// But they leave in the order of the log, so each decrease of that number is due to the oldest.
+type commitWatch struct {
+	ordered bool // binlog_order_commits
+	started bool
+	last    int // the previous number
+	left    int // at most this many of the first ones have not been committed
+}
+
+// observe takes the current number, and reports whether the first transactions have been committed.
+func (w *commitWatch) observe(committing int) bool {
 	switch {
-	case n.marked:
-		return nil
-	case len(s.signalTables) == 0, s.cfg.Bool("read.only"):
-		return errors.New("without GTIDs it must write to a signaling table; set " + signalProperty +
-			" and read.only=false, " + remedy)
-	case s.variables["binlog_order_commits"] != "ON":
-		return errors.New("without GTIDs it needs binlog_order_commits=ON; set that, " + remedy)
+	case !w.started, !w.ordered:
+		w.left = committing
+	case committing < w.last:
+		w.left -= w.last - committing
 	}
-	name := ddl.QuoteTable(s.signalTables[0])
-	id := "ottla-" + rand.Text()
-	statements := []string{
-		"BEGIN", fmt.Sprintf("INSERT INTO %s VALUES ('%s', '%sopen', '{}')", name, id, incremental.WatermarkPrefix),
+	w.started = true
+	w.last = committing
+	return w.left <= 0
+}
+
+// committing returns the number of transactions that have been logged and not committed. Each of them owns a
+// GTID or counts as anonymous.
+func (c *conn) committing() (int, error) {
+	const name = "Ongoing_anonymous_transaction_count"
+	status, err := c.queryMap("SHOW GLOBAL STATUS LIKE '" + name + "'")
+	if err != nil {
+		return 0, err
 	}
-	// An ID that is a number would be compared as one.
-	definition := s.catalog.Table(s.signalTables[0])
-	if s.cfg.String(watermarkProperty) == "insert_delete" && definition != nil &&
-		definition.Columns[0].HasCharacters() {
-		statements = append(statements,
-			fmt.Sprintf("DELETE FROM %s WHERE %s = '%s'", name, ddl.Quote(definition.Columns[0].Name), id))
+	anonymous, err := strconv.Atoi(status[name])
+	if err != nil {
+		return 0, fmt.Errorf("the server has no valid status variable %s; set gtid_mode=ON", name)
 	}
-	if err := n.conn.exec(append(statements, "COMMIT")...); err != nil {
-		return fmt.Errorf("cannot write a watermark: %w; let the user write to %s, %s", err, name, remedy)
-	}
-	n.marked = true
-	return nil
+	owned, err := c.value("SELECT @@global.gtid_owned")
+	return anonymous + strings.Count(owned, "#"), err // each is followed by # and its thread
 }

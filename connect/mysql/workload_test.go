@@ -12,12 +12,11 @@ import (
 // can undo changes: it asks the server for names, and a statement that the server rejects is not counted.
 //
 // Each table has the key columns a and b and the value v. A column's name is its identity, an underscore
-// and a version, so that a record can be compared with a table whose column has been renamed.
+// and a version, so that it can be found after it has been renamed.
 type workload struct {
 	*rand.Rand
 	db      *sql.DB
 	mariaDB bool
-	gtids   bool // the server has them
 	serial  int
 	trace   []string
 	counts  map[string]int // of the kinds of statements that succeeded, in all seeds
@@ -230,6 +229,13 @@ func (w *workload) diverge() {
 		func() {
 			w.try("redefine generated column", "ALTER TABLE %s ADD h int AS (v + 1) STORED; "+
 				"UPDATE IGNORE %[1]s SET v = 1000 + %s; ALTER TABLE %[1]s MODIFY h int AS (v + 2) STORED", t, a)
+		},
+		func() {
+			w.try("add filled column", "ALTER TABLE %s ADD x%d int NOT NULL DEFAULT 5", t, w.next())
+		},
+		func() {
+			w.try("statement", "SET binlog_format = STATEMENT; DELETE FROM %s WHERE %s < 9", t, a)
+			must(w.db.Exec("SET binlog_format = ROW"))
 		},
 		func() { w.swap("swap with other rows", t, a+" > 9") },
 		func() {

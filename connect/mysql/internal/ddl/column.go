@@ -17,6 +17,7 @@ type definition struct {
 	primary, unique bool
 	first, moved    bool
 	generated       bool
+	declaredNull    bool
 	nullDefault     bool // it has DEFAULT NULL
 	bitsDefault     bool // Default has binary digits
 	after           string
@@ -26,6 +27,8 @@ type definition struct {
 func (d *definition) oldValue() *OldValue {
 	switch {
 	case d.generated, d.AutoIncrement && !d.HasDefault, d.bitsDefault != (d.JDBCType == Bit) && d.Default != nil:
+		return &OldValue{}
+	case d.JDBCType == Timestamp && !d.declaredNull && !d.HasDefault: // see explicit_defaults_for_timestamp
 		return &OldValue{}
 	case d.nullDefault, !d.HasDefault:
 		return &OldValue{Null: d.Optional}
@@ -72,6 +75,7 @@ func (p *parser) attribute(d *definition) {
 		d.Optional = false
 	case p.accept("NULL"):
 		d.Optional = true
+		d.declaredNull = true
 	case p.accept("DEFAULT"):
 		d.HasDefault = true
 		d.nullDefault = p.sees("NULL")

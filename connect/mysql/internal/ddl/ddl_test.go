@@ -110,7 +110,7 @@ func TestErrorLeavesCatalog(t *testing.T) {
 		_, _ = c.Apply(Statement{SQL: base, Database: "D"})
 		before := describe(c.Table(id))
 		_, err := c.Apply(Statement{SQL: sql, Database: "d"})
-		if err == nil || err.Table != id || !strings.Contains(err.Error(), want) {
+		if err == nil || err.Tables[0] != id || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got the error %+v, want %q", sql, err, want)
 		}
 		if after := describe(c.Table(id)); after != before || before == "none" {

@@ -18,7 +18,7 @@ type edit struct {
 
 	added      []newIndex
 	indexNames map[string]string // the new names of indexes, by their old names in lower case
-	recomputed []string          // the columns that can have other values afterwards
+	recomputed []string          // the generated columns that have a new definition
 }
 
 func newEdit(p *parser, old *Table) *edit {
@@ -30,17 +30,14 @@ func (p *parser) alterTable(ignore bool) []Change {
 	p.accept("IF", "EXISTS")
 	id := p.tableID()
 	p.skipWait()
-	var unlogged []Unlogged
+	unlogged, dropsConstraint := p.ahead().surveyClauses(id)
 	old := p.catalog.Table(id)
 	if old != nil {
 		p.rejectVersioning()
 	}
 	e := newEdit(p, cmp.Or(old, &Table{ID: id}))
-	for !p.done() && !p.sees("PARTITION", "ORDER") { // lists of names follow these
+	for !p.done() && !p.sees("PARTITION", "ORDER") && p.rowClause(id) == nil { // lists of names follow these
 		start := p.at
-		if unlogged = p.rowClause(id); unlogged != nil {
-			break
-		}
 		if p.accept("RENAME") && !p.sees("COLUMN", "INDEX", "KEY") {
 			_ = p.accept("TO") || p.accept("AS") || p.accept("=")
 			e.table.ID = p.tableID()
@@ -55,16 +52,19 @@ func (p *parser) alterTable(ignore bool) []Change {
 	if old != nil {
 		change = e.change()
 	}
-	if p.catalog.key(change.ID) != p.catalog.key(id) {
+	if p.catalog.Key(change.ID) != p.catalog.Key(id) {
 		change.Previous = id
 		change.Names = nil
 	} else if old == nil {
 		change = Change{}
 	}
-	if ignore && slices.ContainsFunc(e.added, func(index newIndex) bool { return index.Unique }) {
-		unlogged = append(unlogged, Unlogged{id, RemovesRows, "ALTER IGNORE TABLE"})
+	if ignore {
+		addsUnique := slices.ContainsFunc(e.added, func(index newIndex) bool { return index.Unique })
+		unlogged = append(unlogged, Unlogged{Table: id, Cause: "ALTER IGNORE TABLE", Certain: addsUnique})
 	}
 	change.Unlogged = append(change.Unlogged, unlogged...)
+	change.Altered = id
+	change.DropsConstraint = dropsConstraint
 	return []Change{change}
 }
 
@@ -248,15 +248,8 @@ func (e *edit) change() Change {
 	}
 	e.resolveIndexes(names)
 	e.chooseKey(names)
-	for i, c := range e.old.Columns {
-		if names[i] == "" && t.Index(c.Name) >= 0 && !slices.Contains(names, c.Name) { // dropped and added again
-			e.recomputed = append(e.recomputed, c.Name)
-		}
-	}
-	change := Change{Kind: Alter, ID: t.ID, Table: t, Names: names}
-	for _, name := range e.recomputed {
-		change.Unlogged = append(change.Unlogged, Unlogged{t.ID, ChangesValues, "a new definition of column " + name})
-	}
+	change := Change{Kind: Alter, ID: t.ID, Table: t, Names: names, Unlogged: e.changedValues(names)}
+	e.noteFormerColumns(names)
 	return change
 }
 

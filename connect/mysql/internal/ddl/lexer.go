@@ -100,6 +100,9 @@ type parser struct {
 
 func (p *parser) done() bool { return p.err != nil || p.at >= len(p.tokens) }
 
+// ahead returns a copy, which can read on without moving the parser.
+func (p *parser) ahead() *parser { return new(*p) }
+
 func (p *parser) fail(format string, args ...any) {
 	if p.err == nil {
 		p.err = fmt.Errorf(format, args...)

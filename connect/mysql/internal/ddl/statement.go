@@ -3,6 +3,7 @@ package ddl
 import (
 	"cmp"
 	"math"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/connect/internal/cdc"
@@ -14,6 +15,8 @@ type Statement struct {
 	Database           string
 	ServerCharset      string // character_set_server, if it is known
 	NoBackslashEscapes bool
+	// Strict is set if sql_mode makes the server reject a value that does not fit its column.
+	Strict bool
 	// Printed is set if the server wrote the text, as for SHOW CREATE TABLE and CREATE TABLE … SELECT.
 	Printed bool
 }
@@ -88,12 +91,30 @@ type Change struct {
 	Names []string
 	// Unlogged are the effects on rows.
 	Unlogged []Unlogged
+	// Altered is the table that ALTER TABLE names, even if it is not known.
+	Altered cdc.TableID
+	// DropsConstraint is set if Altered may have lost a foreign key.
+	DropsConstraint bool
+
+	dropsDatabase bool
+}
+
+// Drops reports whether the change drops a table, alone or with its database.
+func (c Change) Drops(id cdc.TableID) bool {
+	return c.Kind == Drop && c.ID == id || c.dropsDatabase && c.ID.Namespace == id.Namespace
+}
+
+// Concerns reports whether the change can affect the definition or the rows of a table.
+func (c Change) Concerns(id cdc.TableID) bool {
+	return c.ID == id || c.Previous == id || c.Altered == id || c.Drops(id) ||
+		slices.ContainsFunc(c.Unlogged, func(u Unlogged) bool { return u.Table == id })
 }
 
 // Error is a statement that cannot be parsed, or that contradicts the catalog.
 type Error struct {
-	Table cdc.TableID // zero if the statement was not read that far
-	Cause error
+	// Tables are those whose definitions it may change.
+	Tables []cdc.TableID
+	Cause  error
 }
 
 func (e *Error) Error() string { return e.Cause.Error() }
@@ -115,7 +136,7 @@ func (c *Catalog) Apply(s Statement) ([]Change, *Error) {
 			c.MarkWritten(change.ID)
 		}
 		for _, u := range change.Unlogged {
-			if u.Effect == AddsRows {
+			if u.AddsRows {
 				c.MarkWritten(u.Table)
 			}
 		}
@@ -134,8 +155,15 @@ func (c *Catalog) parse(s Statement) ([]Change, *Error) {
 	changes := p.statement()
 	if p.err != nil {
 		e := &Error{Cause: p.err}
-		if len(changes) > 0 {
-			e.Table = changes[0].ID
+		for _, change := range changes {
+			for _, id := range []cdc.TableID{change.Altered, change.Previous, change.ID} {
+				if id.Name != "" && !slices.Contains(e.Tables, id) {
+					e.Tables = append(e.Tables, id)
+				}
+			}
+		}
+		if e.Tables == nil {
+			e.Tables = c.Targets(s)
 		}
 		return nil, e
 	}
@@ -165,7 +193,7 @@ func (c *Catalog) Replay(change Change) (old *Table) {
 	case change.Kind == Drop:
 		old = c.Table(change.ID)
 		c.vacate(change.ID)
-	case change.Kind == Alter:
+	case change.Kind == Alter, change.Like.Name != "":
 		old = c.takeName(change.ID)
 		c.Remove(change.ID)
 	}
@@ -184,7 +212,7 @@ func (p *parser) skipVariables() {
 // rejectVersioning fails a statement that makes a table of MariaDB system-versioned. Its deletions
 // are logged as updates, and the versions of a row share a key.
 func (p *parser) rejectVersioning() {
-	for ahead := *p; !ahead.done(); ahead.at++ {
+	for ahead := p.ahead(); !ahead.done(); ahead.at++ {
 		if ahead.accept("WITH", "SYSTEM", "VERSIONING") || ahead.accept("ADD", "SYSTEM", "VERSIONING") {
 			p.fail("system-versioned tables are not supported")
 		}
@@ -237,7 +265,7 @@ func (p *parser) statement() []Change {
 		p.accept("IF", "EXISTS")
 		name := p.name()
 		p.catalog.dropDatabase(name)
-		return []Change{{Kind: Database, ID: cdc.TableID{Namespace: name}}}
+		return []Change{{Kind: Database, ID: cdc.TableID{Namespace: name}, dropsDatabase: true}}
 	case p.accept("USE"):
 		return []Change{{Kind: Database, ID: cdc.TableID{Namespace: p.name()}}}
 	case p.accept("SET", "CHARACTER_SET_SERVER", "="):
@@ -277,7 +305,7 @@ func (p *parser) tableID() cdc.TableID {
 		id = cdc.TableID{Namespace: id.Name, Name: p.name()}
 	}
 	if p.catalog.nameCase == 1 { // the server stores names in lower case
-		return p.catalog.key(id)
+		return p.catalog.Key(id)
 	}
 	return id
 }
@@ -293,7 +321,7 @@ func (p *parser) createDatabase(replaces bool) []Change {
 	if key := p.catalog.fold(name); p.err == nil && (!conditional || p.catalog.databases[key] == "") {
 		p.catalog.databases[key] = charset
 	}
-	return []Change{{Kind: Database, ID: cdc.TableID{Namespace: name}}}
+	return []Change{{Kind: Database, ID: cdc.TableID{Namespace: name}, dropsDatabase: replaces}}
 }
 
 // options reads the options of a database or table, and returns the character set that they name.
@@ -339,9 +367,10 @@ func (p *parser) createTable() []Change {
 		if model := p.catalog.Table(like); model != nil {
 			t := model.copyAs(id)
 			t.Unwritten = true
+			t.FormerColumns = nil
 			return []Change{{Kind: Create, ID: id, Table: t}}
 		}
-		p.catalog.Remove(id)
+		p.catalog.vacate(id)
 		return []Change{{ID: id, Like: like}}
 	}
 	p.rejectVersioning()

@@ -28,6 +28,10 @@ type Table struct {
 	Indexes []Index
 	// Unwritten is set if no row has been written under this name since a statement created the table.
 	Unwritten bool
+	// FormerColumns are the names of dropped and renamed columns, under which older records have values.
+	FormerColumns []string
+	// ForeignKeys are set only by Outline.
+	ForeignKeys []ForeignKey
 }
 
 // Column is a column of a table.
@@ -106,6 +110,8 @@ func (t *Table) copyAs(id cdc.TableID) *Table {
 		Columns:   slices.Clone(t.Columns),
 		Indexes:   slices.Clone(t.Indexes),
 		Unwritten: t.Unwritten,
+
+		FormerColumns: slices.Clone(t.FormerColumns),
 	}
 }
 
@@ -140,21 +146,26 @@ func (c *Catalog) fold(name string) string {
 	return name
 }
 
-func (c *Catalog) key(id cdc.TableID) cdc.TableID {
+// Key returns the same value for all spellings of a table's name.
+func (c *Catalog) Key(id cdc.TableID) cdc.TableID {
 	return cdc.TableID{Namespace: c.fold(id.Namespace), Name: c.fold(id.Name)}
 }
 
 // Table returns the definition of a table, or nil.
-func (c *Catalog) Table(id cdc.TableID) *Table { return c.tables[c.key(id)] }
+func (c *Catalog) Table(id cdc.TableID) *Table { return c.tables[c.Key(id)] }
 
 // Tables returns all definitions, in no particular order.
 func (c *Catalog) Tables() iter.Seq[*Table] { return maps.Values(c.tables) }
 
 // Put adds or replaces a table.
-func (c *Catalog) Put(t *Table) { c.tables[c.key(t.ID)] = t }
+func (c *Catalog) Put(t *Table) { c.tables[c.Key(t.ID)] = t }
 
-// Remove forgets a table.
-func (c *Catalog) Remove(id cdc.TableID) { delete(c.tables, c.key(id)) }
+// Remove forgets tables.
+func (c *Catalog) Remove(ids ...cdc.TableID) {
+	for _, id := range ids {
+		delete(c.tables, c.Key(id))
+	}
+}
 
 func (c *Catalog) charsetOf(database string) string {
 	return cmp.Or(c.databases[c.fold(database)], c.serverCharset)
