@@ -59,6 +59,9 @@ func TestCapture(t *testing.T) {
 		"large":          largeDocuments,
 		"former_offsets": formerOffsets,
 		"time_series":    timeSeriesWarning,
+		"chunks":         chunksFollowTheOrderOfIDs,
+		"corrected":      streamCorrectsChunks,
+		"oversized":      oversizedEventIsRepaired,
 	})
 }
 
@@ -394,4 +397,8 @@ func TestLostPosition(t *testing.T) {
 	env := connecttest.Env(t, c.Config, merged(config, properties{"snapshot.mode": "when_needed"}))
 	d.expect(connecttest.StartSource(t, c, env, offsets), `c 1 r {"_id": 1}`, `c 2 r {"_id": 2} last`)
 	d.awaitWarning(env, "deleted meanwhile")
+
+	// A repair also removes the documents that are gone. Without a worker, it needs a truncate event for that.
+	repairing := merged(config, properties{"snapshot.mode": "when_needed", "ottla.repair.mode": "auto"})
+	d.expect(d.start(captureClass, repairing, offsets), "c <nil> t", `c 1 r {"_id": 1}`, `c 2 r {"_id": 2}`)
 }

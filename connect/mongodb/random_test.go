@@ -33,7 +33,7 @@ import (
 func TestSmokeRandomHistories(t *testing.T) {
 	server := mongobed.Start(t, 2)
 	outcomes := map[string]int{}
-	for _, n := range seed.Each(6) {
+	for _, n := range seed.Each(8) {
 		t.Run(fmt.Sprint("seed=", n), func(t *testing.T) {
 			h := newHistory(&database{T: t, server: server, name: fmt.Sprint("seed", n)}, n)
 			outcomes[h.variant+": "+h.play()]++
@@ -73,12 +73,12 @@ func newHistory(d *database, n uint64) *history {
 	h := &history{
 		database: d,
 		random:   rand.New(rand.NewPCG(n, 0)),
-		variant:  []string{"truncate", "fail", "tombstones"}[n%3],
+		variant:  []string{"truncate", "fail", "tombstones", "repair"}[n%4],
 		captured: []string{"a", "b"},
 		records:  make(chan connect.Record),
 		topics:   map[string]map[string]string{"a": {}, "b": {}, "other": {}, "elections": {}},
 	}
-	h.removals = h.variant == "truncate" || h.random.IntN(2) == 0
+	h.removals = h.neverStops() || h.random.IntN(2) == 0
 	scope := []string{"deployment", "database", "collection"}[h.random.IntN(3)]
 	if scope == "collection" {
 		h.captured = []string{"a"}
@@ -91,11 +91,35 @@ func newHistory(d *database, n uint64) *history {
 		"capture.target":          d.name + map[string]string{"collection": ".a"}[scope],
 		dropProperty:              h.variant,
 	})
+	if h.variant == "repair" { // without a real worker, a repair truncates the topic and reads the collection
+		h.config[dropProperty] = "warn"
+		h.config["ottla.repair.mode"] = "auto"
+		h.config["incremental.snapshot.chunk.size"] = "2"
+	}
 	if h.variant == "tombstones" {
 		h.class = sourceClass
 		h.config = d.sourceConfig(mirrorConfig(), properties{"collection": map[string]string{"collection": "a"}[scope]})
 	}
 	return h
+}
+
+func (h *history) neverStops() bool { return h.variant == "truncate" || h.variant == "repair" }
+
+func (h *history) Commit(context.Context) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.offsets = h.offsets[max(0, len(h.offsets)-1):]
+	return nil
+}
+
+// repairing reports whether the last offset has a collection under repair.
+func (h *history) repairing() bool {
+	var offset struct {
+		Repairs string `json:"ottla_repairs"`
+	}
+	_, err := h.Offset(h.Context(), "", &offset)
+	h.check(err)
+	return strings.Contains(offset.Repairs, `"tables"`)
 }
 
 func (h *history) Offset(_ context.Context, _ connect.SourcePartition, v any) (bool, error) {
@@ -280,6 +304,10 @@ func (h *history) play() (outcome string) {
 			h.stepDown()
 		case step < 15 && h.removals:
 			h.remove()
+		case step < 25 && h.variant == "repair":
+			for h.repairing() && h.random.IntN(12) > 0 { // the next steps meet any stage of the repair
+				h.consume(100 * time.Millisecond)
+			}
 		case step < 40:
 			h.restart(step%2 == 0)
 		case step < 120:
@@ -299,8 +327,13 @@ func (h *history) finish() (outcome string) {
 	h.delete("a", "end")
 	for !h.sawEnd && h.consume(testbed.Timeout) {
 	}
+	for deadline := time.Now().Add(testbed.Timeout); h.cause == nil && h.repairing(); {
+		if !h.consume(10*time.Millisecond) && time.Now().After(deadline) {
+			h.Fatal("a repair does not end")
+		}
+	}
 	switch {
-	case h.cause != nil && (!h.removed || h.variant == "truncate"):
+	case h.cause != nil && (!h.removed || h.neverStops()):
 		h.Fatalf("the task has stopped without a reason: %v", h.cause)
 	case h.cause != nil:
 		return "stopped and named the cause"

@@ -19,8 +19,11 @@ import (
 )
 
 const (
-	uriProperty     = "mongodb.connection.string"
-	filterOverrides = "snapshot.collection.filter.overrides"
+	uriProperty       = "mongodb.connection.string"
+	filterOverrides   = "snapshot.collection.filter.overrides"
+	signalProperty    = "signal.data.collection"
+	chunkSizeProperty = "incremental.snapshot.chunk.size"
+	toleranceProperty = "errors.tolerance"
 )
 
 // settings are the parsed properties.
@@ -42,7 +45,12 @@ func parseSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	s := &settings{cfg: cfg, selection: selectionOf(cfg), snapshotFilters: map[string]bson.D{}}
 	shared := map[string]string{}
 	for _, p := range sharedProperties() {
-		shared[p.Name] = cfg.String(p.Name)
+		if value := cfg.String(p.Name); value != "" || p.Default != "" {
+			shared[p.Name] = value
+		}
+	}
+	if tolerance, ok := cfg.Original()[toleranceProperty]; ok { // it keeps a bad record from suspending its collection
+		shared[toleranceProperty] = tolerance
 	}
 	common, problems := cdc.Properties().Parse(shared)
 	check := func(property string, err error) { problems = append(problems, client.Problem(property, err)...) }
@@ -66,6 +74,11 @@ func parseSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		property := filterOverrides + "." + name
 		s.snapshotFilters[name], err = bsondoc.Parse(cfg.Original()[property])
 		check(property, err)
+	}
+	for _, name := range cfg.List(signalProperty) {
+		if signals := reader.ParseNamespace(name); signals.Collection == "" || !s.scope.Contains(signals) {
+			check(signalProperty, errors.New("must be DATABASE.COLLECTION, within capture.scope"))
+		}
 	}
 	if s.skipsOversized() && cfg.Int("cursor.oversize.skip.threshold") == 0 {
 		check("cursor.oversize.skip.threshold", errors.New("must be set with cursor.oversize.handling.mode=skip"))
@@ -124,6 +137,10 @@ func (s *settings) skipsOversized() bool {
 
 func (s *settings) captures(name reader.Namespace) bool {
 	return s.databases.Match(name.Database) && s.collections.Match(name.String())
+}
+
+func (s *settings) isSignal(name reader.Namespace) bool {
+	return slices.Contains(s.cfg.List(signalProperty), name.String())
 }
 
 // uri returns the connection string. Early versions of Debezium have [SET/]HOST,HOST in its place.
@@ -194,7 +211,6 @@ func (s *settings) readerOptions(c *client.Client) reader.Options {
 		Stream:       stream,
 		OnDrop:       cfg.String(reader.DropProperty),
 		CopyRenamed:  !s.Skips(cdc.Create),
-		Query:        s.query,
 		AllowDiskUse: true,
 		SnapshotOnly: cfg.String("snapshot.mode") == "initial_only",
 	}
@@ -257,7 +273,12 @@ func (s *settings) ownStages() []bson.D {
 		changes = bsondoc.Set(changes, "$expr", bsondoc.Of("$and", conditions))
 	}
 	structure := bsondoc.Of("operationType", bsondoc.Of("$in", bson.A{"drop", "rename", "invalidate"}))
-	return []bson.D{bsondoc.Of("$match", bsondoc.Of("$or", bson.A{structure, changes}))}
+	wanted := bson.A{structure, changes}
+	for _, text := range s.cfg.List(signalProperty) {
+		name := reader.ParseNamespace(text)
+		wanted = append(wanted, bson.D{{Key: "ns.db", Value: name.Database}, {Key: "ns.coll", Value: name.Collection}})
+	}
+	return []bson.D{bsondoc.Of("$match", bsondoc.Of("$or", wanted))}
 }
 
 // serverPattern joins patterns, or returns "" unless they are short and use only the syntax that

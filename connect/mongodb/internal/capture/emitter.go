@@ -23,6 +23,13 @@ type emitter struct {
 	task      connect.SourceTask
 	out       *cdc.Emitter
 	partition connect.SourcePartition
+	reader    *reader.Reader
+
+	snapshots snapshots
+	// lostPosition is set once the task has started again from the present.
+	lostPosition bool
+	// leftToRepair are the collections that the snapshot of this run leaves out.
+	leftToRepair map[reader.Namespace]bool
 
 	documents, updatedFields          bsondoc.Format
 	source, description, truncatedOne *connect.Schema
@@ -33,6 +40,7 @@ type emitter struct {
 type collection struct {
 	reader.Namespace
 	captured      bool
+	signals       bool
 	topic         string
 	key, envelope *connect.Schema
 	rules         fieldRules
@@ -58,10 +66,11 @@ func arrayField(name string, element *connect.Schema) connect.Field {
 func newEmitter(s *settings, env connect.Env, task connect.SourceTask) *emitter {
 	const prefix = "io.debezium.connector.mongodb.changestream."
 	e := &emitter{
-		settings:  s,
-		task:      task,
-		out:       cdc.NewEmitter(s.Settings, connectorName, env, task),
-		partition: s.partition(),
+		settings:     s,
+		task:         task,
+		out:          cdc.NewEmitter(s.Settings, connectorName, env, task),
+		partition:    s.partition(),
+		leftToRepair: map[reader.Namespace]bool{},
 	}
 	e.out.WithoutTruncate = reader.DropProperty + "=" + reader.DropWarn
 	e.documents, e.updatedFields = s.formats()
@@ -90,6 +99,7 @@ func (e *emitter) collection(name reader.Namespace) *collection {
 	c := &collection{
 		Namespace: name,
 		captured:  s.scope.Contains(name) && s.captures(name),
+		signals:   s.isSignal(name),
 		topic:     s.Topic(name.Database, name.Collection),
 	}
 	c.key = &connect.Schema{
@@ -120,7 +130,13 @@ func (e *emitter) collection(name reader.Namespace) *collection {
 }
 
 func (e *emitter) position(at reader.Position) connect.Position {
-	p := position{Position: at, selection: e.settings.selection, warnings: e.out.Warnings.Stored()}
+	p := position{
+		Position:  at,
+		selection: e.settings.selection,
+		warnings:  e.out.Warnings.Stored(),
+		repairs:   e.out.Repairs.Stored(),
+		requests:  e.snapshots.requests,
+	}
 	if complete := e.settings.complete; complete != nil && at.Copy != nil && !at.Copy.Only {
 		p.complete = complete.selection
 	}
@@ -148,13 +164,20 @@ func (e *emitter) Change(ctx context.Context, event *reader.Event, before, after
 	case "":
 		return errors.New("a change event has no operationType; cursor.pipeline must keep it")
 	default:
+		e.snapshots.correct(event, bson.RawValue{})
 		return nil
 	}
 	id := event.Lookup("documentKey", "_id")
 	if id.IsZero() || event.Namespace.Collection == "" {
 		return errors.New("a change event lacks ns or documentKey; cursor.pipeline must keep them")
 	}
+	e.snapshots.correct(event, id)
 	c := e.collection(event.Namespace)
+	if c.signals && op == cdc.Create {
+		if err := e.signal(ctx, event); err != nil {
+			return err
+		}
+	}
 	if !c.captured || e.settings.Skips(op) {
 		return nil
 	}
@@ -202,7 +225,7 @@ func (e *emitter) emit(ctx context.Context, c *collection, content change, at re
 	after, afterErr := e.image(c, content.after)
 	description, descriptionErr := e.updateDescription(c, content.description)
 	if err := errors.Join(beforeErr, afterErr, descriptionErr); err != nil {
-		return e.task.Reject(fmt.Sprintf("document %.200s of %s", bsondoc.Format{}.Value(content.id), c.Namespace), err)
+		return e.reject(c, content.id, err)
 	}
 	r.ValueSchema = c.envelope
 	r.Value = &connect.Struct{
@@ -215,6 +238,16 @@ func (e *emitter) emit(ctx context.Context, c *collection, content change, at re
 		return e.out.EmitTruncate(ctx, c.Table(), r, func() connect.Position { return e.position(at) })
 	}
 	return e.out.EmitRow(ctx, c.Table(), r, func() connect.Position { return e.position(at) })
+}
+
+// reject handles a document that the field rules cannot be applied to. Unless errors.tolerance decides that, only
+// its collection stops.
+func (e *emitter) reject(c *collection, id bson.RawValue, cause error) error {
+	e.out.Repairs.SkipRow()
+	if _, decided := e.settings.cfg.Original()[toleranceProperty]; !decided && e.out.Repairs.Automatic() {
+		return e.out.Repairs.Suspend(c.Table(), cause)
+	}
+	return e.task.Reject(fmt.Sprintf("document %.200s of %s", bsondoc.Format{}.Value(id), c.Namespace), cause)
 }
 
 // image returns the JSON of a document, or nil.

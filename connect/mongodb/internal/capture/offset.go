@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
+	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
@@ -24,15 +25,18 @@ type offset struct {
 	Token    string `json:"resume_token,omitempty"`
 	Snapshot bool   `json:"initsync,omitempty"`
 	reader.CopyOffset
-	Selection string `json:"ottla_selection,omitempty"` // see selectionOf
-	Complete  string `json:"ottla_complete,omitempty"`  // the selection that the snapshot leaves out
-	Warnings  string `json:"ottla_warnings,omitempty"`  // see cdc.Warnings
+	Selection string `json:"ottla_selection,omitempty"`   // see selectionOf
+	Complete  string `json:"ottla_complete,omitempty"`    // the selection that the snapshot leaves out
+	Warnings  string `json:"ottla_warnings,omitempty"`    // see cdc.Warnings
+	Repairs   string `json:"ottla_repairs,omitempty"`     // see cdc.Repairs
+	Requests  string `json:"ottla_incremental,omitempty"` // see incremental.Requests
 }
 
 // position encodes a position as an offset, which happens only when it is committed.
 type position struct {
 	reader.Position
-	selection, complete, warnings string
+	selection, complete, warnings, repairs string
+	requests                               *incremental.Requests
 }
 
 func (p position) MarshalJSON() ([]byte, error) {
@@ -45,6 +49,11 @@ func (p position) MarshalJSON() ([]byte, error) {
 		Selection:  p.selection,
 		Complete:   p.complete,
 		Warnings:   p.warnings,
+		Repairs:    p.repairs,
+	}
+	if p.requests != nil {
+		text, _ := json.Marshal(p.requests) // strings and numbers always encode
+		o.Requests = string(text)
 	}
 	if p.Token == nil {
 		o.Seconds = int64(p.Time.T)
@@ -96,5 +105,6 @@ func CheckOffset(cfg connect.Config, partition, text []byte) error {
 		return fmt.Errorf("invalid offset: %w", err)
 	}
 	_, err := o.position()
-	return err
+	_, invalid := incremental.ParseRequests(o.Requests)
+	return errors.Join(err, invalid)
 }

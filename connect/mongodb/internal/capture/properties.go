@@ -5,6 +5,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
@@ -16,6 +17,7 @@ func Properties() connect.ConfigDef {
 		cdc.Group("Topics and records", sharedProperties()),
 		cdc.Group("Collections and fields", filterProperties()),
 		cdc.Group("Snapshot and stream", streamProperties()),
+		cdc.Group("Incremental snapshots", signalProperties()),
 		unsupportedProperties(),
 		cdc.IgnoredIntegers(
 			"mongodb.poll.interval.ms", "mongodb.socket.timeout.ms",
@@ -35,7 +37,7 @@ func sharedProperties() (def connect.ConfigDef) {
 	for _, name := range []string{
 		"topic.prefix", "topic.delimiter", "topic.heartbeat.prefix", "topic.heartbeat.name", "heartbeat.interval.ms",
 		"tombstones.on.delete", "skipped.operations", "extended.headers.enabled", "schema.name.adjustment.mode",
-		"snapshot.include.collection.list", cdc.DivergenceProperty,
+		"snapshot.include.collection.list", cdc.DivergenceProperty, "ottla.repair.mode", "ottla.repair.max.rows",
 	} {
 		p, _ := all.Lookup(name)
 		switch name {
@@ -180,18 +182,27 @@ func streamProperties() connect.ConfigDef {
 			Name:    "cursor.oversize.handling.mode",
 			Default: "fail",
 			Values:  []string{"fail", "skip", "split"},
-			Doc:     "`skip` drops the events of documents above the threshold. Large events are split in every mode.",
+			Doc: "`skip` drops the events of documents above the threshold. Large events are split in every mode. " +
+				"If `fail` is set, an event that is still too large fails the task.",
 		},
 		client.Count("cursor.oversize.skip.threshold", "0", "That threshold, in bytes."),
 	}
 }
 
+func signalProperties() connect.ConfigDef {
+	def := incremental.Properties("DATABASE")
+	for i, p := range def {
+		if p.Name == signalProperty {
+			def[i].Doc = "The collection, as `DATABASE.COLLECTION`, whose new documents are " +
+				"[signals](#incremental-snapshots). Snapshots leave it out."
+		}
+	}
+	return def
+}
+
 func unsupportedProperties() connect.ConfigDef {
-	const noSignals = "signals are not read, so they start no incremental snapshots; remove the property"
 	return connect.ConfigDef{
 		{Name: "provide.transaction.metadata", Default: "false", Unsupported: "use source.lsid and source.txnNumber"},
-		{Name: "signal.data.collection", Unsupported: noSignals},
-		{Name: "signal.enabled.channels", Default: "source", Unsupported: noSignals},
 		{Name: "notification.enabled.channels", Unsupported: "the task's status shows the progress of a snapshot"},
 		{Name: "post.processors", Unsupported: client.NoClasses},
 		{Name: "converters", Unsupported: client.NoClasses},

@@ -1,7 +1,8 @@
 // Package capture is the MongoDB source with Debezium's properties, records and offsets.
 //
 // Package reader reads the snapshot and the stream. This package decides where it starts, applies
-// the field rules, and builds the envelopes, in which documents are strings of Extended JSON.
+// the field rules, and builds the envelopes, in which documents are strings of Extended JSON. Between the
+// responses of the stream, it runs the incremental snapshots that repairs and signals request.
 package capture
 
 import (
@@ -13,6 +14,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
@@ -34,24 +36,33 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		return err
 	}
 	r := &reader.Reader{
-		Options: s.readerOptions(c),
-		Env:     env,
-		Client:  c,
-		Handler: e,
-		Lasting: e.out.Warnings,
-		Found:   func(name reader.Namespace) error { return e.out.ClaimTopic(name.Table()) },
+		Options:   s.readerOptions(c),
+		Env:       env,
+		Client:    c,
+		Handler:   e,
+		Lasting:   e.out.Warnings,
+		Interlude: e,
+		Found:     e.found,
 	}
+	r.Query = e.query
+	const oversizeProperty = "cursor.oversize.handling.mode"
+	if !env.Config.IsSet(oversizeProperty) || env.Config.String(oversizeProperty) != "fail" {
+		r.Skipped = e.skipped
+	}
+	e.reader = r
 	err = r.Run(ctx, from)
 	mode := env.Config.String("snapshot.mode")
 	if errors.Is(err, reader.ErrPositionLost) && (mode == "when_needed" || mode == "always") {
-		r.Warn("the oplog had lost the connector's position, so a new snapshot was started; it cannot report " +
-			"the documents that were deleted meanwhile, so remove them where the topics are consumed")
+		r.Warn("the oplog had lost the connector's position, so the collections are read again; " +
+			"the topic of one that was dropped meanwhile keeps its documents")
+		e.lostPosition = true
+		e.snapshots.window = nil
 		s.complete = nil
 		err = r.Run(ctx, reader.Position{Copy: &reader.Copy{}})
 	}
 	if errors.Is(err, reader.ErrPositionLost) {
-		return fmt.Errorf("%w; enlarge the oplog, and for a new snapshot, which cannot report deleted documents, "+
-			"set snapshot.mode=when_needed, or %s", err, reader.ResetAdvice(env))
+		return fmt.Errorf("%w; enlarge the oplog, and to read the collections again, "+
+			"set snapshot.mode=when_needed", err)
 	}
 	return err
 }
@@ -71,7 +82,7 @@ func (e *emitter) startPosition(ctx context.Context, set string) (reader.Positio
 			continue
 		}
 		// The reader stores its position at the start, and with it any dismissal.
-		if _, err := e.out.Warnings.Restore(stored.Warnings); err != nil {
+		if err := e.restore(stored); err != nil {
 			return reader.Position{}, err
 		}
 		from, err := stored.position()
@@ -86,11 +97,26 @@ func (e *emitter) startPosition(ctx context.Context, set string) (reader.Positio
 		}
 		return from, err
 	}
+	if err := e.out.Repairs.Restore("", false); err != nil {
+		return reader.Position{}, err
+	}
 	if s.readsData() {
 		return reader.Position{Copy: &reader.Copy{}}, nil
 	}
 	start := uint64(max(0, s.cfg.Int("capture.start.op.time")))
 	return reader.Position{Time: bson.Timestamp{T: uint32(start >> 32), I: uint32(start)}}, nil
+}
+
+// restore takes over the members of an offset that do not concern the stream's position.
+func (e *emitter) restore(stored offset) (err error) {
+	if _, err := e.out.Warnings.Restore(stored.Warnings); err != nil {
+		return err
+	}
+	if err := e.out.Repairs.Restore(stored.Repairs, true); err != nil {
+		return err
+	}
+	e.snapshots.requests, err = incremental.ParseRequests(stored.Requests)
+	return err
 }
 
 func (s *settings) partition() connect.SourcePartition {

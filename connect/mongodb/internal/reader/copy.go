@@ -7,18 +7,16 @@ import (
 	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
-	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
-	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/connect/mongodb/internal/client"
 )
 
-type collection struct {
+// Collection is a collection that exists.
+type Collection struct {
 	Namespace
-	timeSeries bool
+	TimeSeries bool
 }
 
 // compare is the order of a snapshot. As in Debezium, the collection's name comes first.
@@ -26,9 +24,9 @@ func compare(a, b Namespace) int {
 	return cmp.Or(cmp.Compare(a.Collection, b.Collection), cmp.Compare(a.Database, b.Database))
 }
 
-// collections returns the captured collections of a scope in the order of a snapshot. Views are
+// Collections returns the captured collections of a scope in the order of a snapshot. Views are
 // left out, because they have no changes of their own.
-func (r *Reader) collections(ctx context.Context, scope Namespace) (found []collection, err error) {
+func (r *Reader) Collections(ctx context.Context, scope Namespace) (found []Collection, err error) {
 	databases := []string{scope.Database}
 	if scope.Database == "" {
 		if databases, err = r.Client.ListDatabaseNames(ctx, bson.D{}); err != nil {
@@ -52,11 +50,11 @@ func (r *Reader) collections(ctx context.Context, scope Namespace) (found []coll
 		for _, entry := range entries {
 			name := Namespace{Database: database, Collection: entry.Name}
 			if entry.Type != "view" && scope.Contains(name) && r.captures(name) {
-				found = append(found, collection{Namespace: name, timeSeries: entry.Type == "timeseries"})
+				found = append(found, Collection{Namespace: name, TimeSeries: entry.Type == "timeseries"})
 			}
 		}
 	}
-	slices.SortFunc(found, func(a, b collection) int { return compare(a.Namespace, b.Namespace) })
+	slices.SortFunc(found, func(a, b Collection) int { return compare(a.Namespace, b.Namespace) })
 	return found, nil
 }
 
@@ -65,30 +63,25 @@ func (r *Reader) captures(name Namespace) bool { return r.Scope.Contains(name) &
 // copier holds back one document, so that the last one of a copy can complete it.
 type copier struct {
 	*Reader
-	from    Copy
-	held    bson.Raw
-	heldAt  *Copy
-	session context.Context
+	from   Copy
+	held   bson.Raw
+	heldAt *Copy
+	within context.Context // see Reader.session
 }
 
 // copy completes the copy of the position.
 func (r *Reader) copy(ctx context.Context) error {
-	session, err := r.Client.StartSession()
+	session, end, err := r.session(ctx)
 	if err != nil {
 		return err
 	}
-	defer session.EndSession(ctx)
-	c := &copier{Reader: r, from: *r.at.Copy, session: mongo.NewSessionContext(ctx, session)}
-	// This gives the session the primary's time, which is not before the token. Its later reads wait
-	// for that time, so that even a secondary returns every change that the stream will not.
-	if err := r.Client.Database("admin").RunCommand(c.session, bsondoc.Of("ping", 1)).Err(); err != nil {
-		return fmt.Errorf("cannot start a snapshot: %w", err)
-	}
+	defer end()
+	c := &copier{Reader: r, from: *r.at.Copy, within: session}
 	scope := r.Scope
 	if c.from.Only {
 		scope = c.from.Namespace
 	}
-	collections, err := r.collections(ctx, scope)
+	collections, err := r.Collections(ctx, scope)
 	if err != nil {
 		return err
 	}
@@ -117,10 +110,10 @@ func (c *copier) flush(ctx context.Context, at Position) error {
 
 // readAll reads a collection to its end. The server kills the cursor if the collection is dropped, renamed
 // or replaced. The read then continues with whatever has the name, and the stream reports the cause later.
-func (c *copier) readAll(ctx context.Context, from collection, query Query) error {
+func (c *copier) readAll(ctx context.Context, from Collection, query Query) error {
 	for {
 		err := c.read(ctx, from, query)
-		if !client.HasCode(err, codeQueryPlanKilled) {
+		if !Vanished(err) {
 			return err
 		}
 		if c.heldAt != nil && c.heldAt.Namespace == from.Namespace {
@@ -129,16 +122,13 @@ func (c *copier) readAll(ctx context.Context, from collection, query Query) erro
 	}
 }
 
-func (c *copier) read(ctx context.Context, from collection, query Query) error {
-	if from.timeSeries { // it has no index on _id
+func (c *copier) read(ctx context.Context, from Collection, query Query) error {
+	if from.TimeSeries { // it has no index on _id
 		query.IDPath = nil
 	}
-	source := c.Client.Database(from.Database).
-		Collection(from.Collection, options.Collection().SetReadConcern(readconcern.Majority()))
 	progress := connect.Progress{Activity: "snapshot of " + from.String(), Unit: "documents"}
-	progress.Total, _ = c.Client.Database(from.Database).Collection(from.Collection).EstimatedDocumentCount(ctx) // optional
-	opts := options.Aggregate().SetBatchSize(DefaultBatchSize).SetAllowDiskUse(c.AllowDiskUse)
-	cursor, err := source.Aggregate(c.session, c.stages(from.Namespace, query), opts)
+	progress.Total = c.Count(ctx, from.Namespace)
+	cursor, err := c.aggregate(c.within, from.Namespace, c.stages(from.Namespace, query))
 	if err != nil {
 		return fmt.Errorf("cannot read %s: %w", from.Namespace, err)
 	}
@@ -167,9 +157,7 @@ func (c *copier) stages(from Namespace, query Query) []bson.D {
 	stages := []bson.D{}
 	if query.IDPath != nil {
 		if from == c.from.Namespace && !c.from.After.IsZero() {
-			// Outside an expression, $gt would match only the IDs of the same type.
-			later := bsondoc.Of("$gt", bson.A{"$_id", bsondoc.Of("$literal", c.from.After)})
-			stages = append(stages, bsondoc.Of("$match", bsondoc.Of("$expr", later)))
+			stages = append(stages, MatchID("$gt", c.from.After))
 		}
 		stages = append(stages, bsondoc.Of("$sort", bsondoc.Of("_id", 1)))
 	}

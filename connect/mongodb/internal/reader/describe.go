@@ -11,9 +11,9 @@ import (
 
 // EachCollection calls f for the captured collections whose changes the server reports.
 func (r *Reader) EachCollection(ctx context.Context, f func(name Namespace, empty bool)) error {
-	all, err := r.collections(ctx, r.Scope)
+	all, err := r.Collections(ctx, r.Scope)
 	for _, c := range all {
-		if c.timeSeries {
+		if c.TimeSeries {
 			continue
 		}
 		err := r.Client.Database(c.Database).Collection(c.Collection).FindOne(ctx, bson.D{}).Err()

@@ -91,6 +91,15 @@ type Handler interface {
 	Advance(ctx context.Context, at Position) error
 }
 
+// Interlude works between the responses of the stream.
+type Interlude interface {
+	// Between is called after each response, before Handler.Advance. The Handler has received the events that
+	// precede the time reached.
+	Between(ctx context.Context, at Position, reached bson.Timestamp) error
+	// Describe returns the end of the task's activity.
+	Describe() string
+}
+
 // Reader reads for one task. It belongs to one goroutine.
 type Reader struct {
 	Options
@@ -101,14 +110,20 @@ type Reader struct {
 	Lasting *cdc.Warnings
 	// Found, if set, is called at the start for each captured collection that exists.
 	Found func(Namespace) error
+	// Interlude may be nil.
+	Interlude Interlude
+	// Skipped, if set, is called for an event that the server cannot send. The stream continues if it returns nil.
+	Skipped func(collection Namespace, cause error) error
 
-	at       Position
-	warnings []string
+	oversized oversized
+	at        Position
+	warnings  []string
 }
 
 // Run completes the copy of a position, if it has one, and follows the stream until ctx ends.
 func (r *Reader) Run(ctx context.Context, from Position) error {
 	r.at = from
+	r.oversized = oversized{}
 	if err := r.start(ctx); err != nil {
 		return err
 	}
@@ -121,7 +136,11 @@ func (r *Reader) Run(ctx context.Context, from Position) error {
 		if r.SnapshotOnly {
 			return nil
 		}
-		if err := r.follow(ctx); err != nil {
+		err := r.follow(ctx)
+		if r.Skipped != nil && isOversized(err) {
+			err = r.passOversized(ctx, err)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -145,9 +164,9 @@ func (r *Reader) start(ctx context.Context) (err error) {
 		return err
 	}
 	// This is advice, so it needs no privilege that a stream does not need.
-	collections, _ := r.collections(ctx, r.Scope)
+	collections, _ := r.Collections(ctx, r.Scope)
 	for _, c := range collections {
-		if c.timeSeries {
+		if c.TimeSeries {
 			r.Warn(fmt.Sprintf("%s is a time series collection, whose changes MongoDB does not report; "+
 				"leave it out of the connector's collections", c.Namespace))
 		}

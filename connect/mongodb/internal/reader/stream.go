@@ -27,6 +27,7 @@ const (
 	codeChangeStreamFatal  = 280
 	codeHistoryLost        = 286
 	codeObjectTooLarge     = 10334
+	codeFieldTooLarge      = 7182500 // for the split of an event
 )
 
 // SplitStage is the stage of a pipeline that splits large events.
@@ -93,6 +94,8 @@ func (r *Reader) explain(err error) error {
 				"or remove fields with a pipeline: %w",
 			err,
 		)
+	case client.HasCode(err, codeFieldTooLarge):
+		return fmt.Errorf("a field of a change event is larger than 16 MiB; remove it with a pipeline: %w", err)
 	case client.HasCode(err, codeUnauthorized) && r.Scope.Database == "":
 		return fmt.Errorf("the user may not watch the whole deployment; grant the role readAnyDatabase, "+
 			"or limit the connector to one database: %w", err)
@@ -153,7 +156,10 @@ func (r *Reader) findToken(ctx context.Context) error {
 }
 
 func (f *follower) read(ctx context.Context, start *options.ChangeStreamOptionsBuilder) error {
-	stream, err := f.watch(ctx, f.Pipeline, start)
+	if f.oversized.stepwise {
+		start.SetBatchSize(1)
+	}
+	stream, err := f.watch(ctx, f.pipeline(), start)
 	if err != nil {
 		return f.explain(err)
 	}
@@ -174,6 +180,10 @@ func (f *follower) read(ctx context.Context, start *options.ChangeStreamOptionsB
 		if err := f.endBatch(ctx, stream.ResumeToken(), received); err != nil || stream.ID() == 0 {
 			return err // the server closes a stream after an invalidate event
 		}
+		if f.oversized.stepwise && !received { // the event has become smaller, because its document has
+			f.oversized.stepwise = false
+			return nil
+		}
 	}
 	return f.Handler.Advance(ctx, f.at)
 }
@@ -188,10 +198,18 @@ func (f *follower) endBatch(ctx context.Context, token bson.Raw, received bool) 
 		f.at = Position{Token: slices.Clone(token)}
 	}
 	lag := 0.0
-	if at, ok := tokenTime(token); ok && received {
-		lag = float64(max(0, time.Now().Unix()-int64(at.T)))
+	reached, ok := tokenTime(token)
+	if ok && received {
+		lag = float64(max(0, time.Now().Unix()-int64(reached.T)))
 	}
-	f.report(connect.Progress{Activity: "streaming", Gauges: map[string]float64{"lag_seconds": lag}})
+	activity := "streaming"
+	if f.Interlude != nil && len(f.fragments) == 0 {
+		if err := f.Interlude.Between(ctx, f.at, reached); err != nil {
+			return err
+		}
+		activity += f.Interlude.Describe()
+	}
+	f.report(connect.Progress{Activity: activity, Gauges: map[string]float64{"lag_seconds": lag}})
 	return f.Handler.Advance(ctx, f.at)
 }
 
@@ -208,6 +226,7 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 			return nil
 		}
 		after = f.at
+		f.oversized.received = tokenData(token)
 		raw = merge(f.fragments)
 		f.fragments = nil
 	}
@@ -249,12 +268,15 @@ func (f *follower) vanish(ctx context.Context, name Namespace, e *Event) error {
 		return f.Handler.Truncate(ctx, name, e, f.at)
 	}
 	problem := fmt.Sprintf("collection %s was %s, and MongoDB reports no deletes for its documents, "+
-		"so its topic still has them; remove them where the topic is consumed", name, fate(name, e))
+		"so its topic still has them", name, fate(name, e))
+	const remedy = "; remove them where the topic is consumed"
 	switch {
+	case f.OnDrop != DropWarn && f.Lasting != nil:
+		return fmt.Errorf("%s; to continue, and to repair the topic, set %s=warn", problem, DropProperty)
 	case f.OnDrop != DropWarn:
-		return fmt.Errorf("%s, and set %s=warn to continue", problem, DropProperty)
+		return fmt.Errorf("%s%s, and set %s=warn to continue", problem, remedy, DropProperty)
 	case f.Lasting == nil:
-		f.Warn(problem)
+		f.Warn(problem + remedy)
 	case !f.Lasting.Tolerate(cdc.Warning{Fault: cdc.StaleRows, Table: name.Table(), Message: problem}):
 		return cdc.StaleRows.Stop(errors.New(problem))
 	}

@@ -1,0 +1,118 @@
+package capture
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/mongodb/internal/reader"
+)
+
+// This file connects the task to cdc.Repairs, which decides when a collection is read again.
+
+// database is the cdc.Database of a task whose stream is at a position.
+type database struct {
+	*emitter
+	at reader.Position
+}
+
+func namespaceOf(id cdc.TableID) reader.Namespace {
+	return reader.Namespace{Database: id.Namespace, Collection: id.Name}
+}
+
+func (d database) Tables(ctx context.Context) (ids []cdc.TableID, _ error) {
+	found, err := d.reader.Collections(ctx, d.settings.scope)
+	for _, c := range found {
+		if !d.settings.isSignal(c.Namespace) {
+			ids = append(ids, c.Table())
+		}
+	}
+	return ids, err
+}
+
+func (d database) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.TableFacts, _ error) {
+	name := namespaceOf(id)
+	if !d.collection(name).captured {
+		return cdc.TableFacts{Obstacle: "it is not captured"}, nil
+	}
+	facts.ChangesOnly = !d.settings.readsWhole(name)
+	found, err := d.reader.Collections(ctx, name)
+	switch {
+	case err != nil:
+		return facts, err
+	case len(found) == 0:
+		facts.Dropped = true
+	case found[0].TimeSeries:
+		facts.Obstacle = "it is a time series collection, whose changes MongoDB does not report"
+	default:
+		facts.Rows = d.reader.Count(ctx, name)
+	}
+	return facts, nil
+}
+
+func (d database) Truncate(ctx context.Context, id cdc.TableID) error {
+	name := namespaceOf(id)
+	content := change{op: cdc.Truncate, source: d.sourceBlock(name, time.Now(), cdc.SnapshotFalse)}
+	return d.emit(ctx, d.collection(name), content, d.at)
+}
+
+func (d database) Position() connect.Position { return d.position(d.at) }
+
+// readsWhole reports whether the topic of a collection is meant to have all of its documents.
+func (s *settings) readsWhole(name reader.Namespace) bool {
+	_, filtered := s.snapshotFilters[name.String()]
+	return s.readsData() && s.SnapshotTables.Match(name.String()) && !filtered
+}
+
+// repairs reports whether a warning about a collection makes the task read it again.
+func (e *emitter) repairs(name reader.Namespace) bool {
+	warns := e.settings.cfg.String(cdc.DivergenceProperty) == "warn"
+	return warns && e.out.Repairs.Automatic() && e.settings.readsWhole(name)
+}
+
+// found is called at the start for each captured collection. It finds those whose changes the topic has missed.
+func (e *emitter) found(name reader.Namespace) error {
+	s := e.settings
+	warning := cdc.Warning{Fault: cdc.StaleRows, Table: name.Table()}
+	if s.Skips(cdc.Delete) {
+		warning.Fault = cdc.MissingRows
+	}
+	switch {
+	case s.isSignal(name):
+	case e.lostPosition:
+		warning.Message = fmt.Sprintf("the oplog had lost the connector's position, so the topic of %s may lack "+
+			"changes, and have documents that were deleted meanwhile", name)
+	case s.complete != nil && !s.isComplete(name) && e.repairs(name):
+		// Its topic may also have documents from an earlier time of capture, so a snapshot is not enough.
+		warning.Message = fmt.Sprintf("%s was added to the captured collections, so its topic differs from it", name)
+	}
+	if warning.Message != "" {
+		e.out.Warnings.Add(warning)
+		e.leftToRepair[name] = e.repairs(name)
+	}
+	return e.out.ClaimTopic(name.Table())
+}
+
+// query leaves the collections that a repair will read out of a snapshot.
+func (e *emitter) query(name reader.Namespace, renamed bool) *reader.Query {
+	if !renamed && (e.leftToRepair[name] || e.settings.isSignal(name)) {
+		return nil
+	}
+	return e.settings.query(name, renamed)
+}
+
+// skipped handles an event that is too large for the server to send. A document always fits, so reading the
+// collection again repairs that.
+func (e *emitter) skipped(name reader.Namespace, cause error) error {
+	warning := cdc.Warning{
+		Fault:   cdc.OutdatedRows,
+		Table:   name.Table(),
+		Message: fmt.Sprintf("a change of %s was skipped, because MongoDB cannot send an event of its size", name),
+	}
+	if !e.out.Warnings.Tolerate(warning) {
+		return warning.Fault.Stop(fmt.Errorf("%s: %w", name, cause))
+	}
+	return nil
+}
