@@ -68,6 +68,7 @@ func TestSink(t *testing.T) {
 		"namespaces":   namespacesFromRecords,
 		"copy":         changeEventsReproduceACollection,
 		"unchanged":    unchangedValuesAreKept,
+		"truncate":     truncateEmptiesItsOwnCollection,
 	})
 }
 
@@ -242,6 +243,29 @@ func changeEventsReproduceACollection(d *database) {
 		_, err = d.put(merged(config, properties{dropProperty: "warn"}), records[5])
 		d.check(err)
 	}
+}
+
+func truncateEmptiesItsOwnCollection(d *database) {
+	insert := func(id string) connect.Record {
+		return connect.Record{Topic: "c", Key: "{id: " + id + "}", Value: "{op: 'c', after: {n: 1}}"}
+	}
+	truncate := connect.Record{Topic: "c", Value: "{op: 't'}"}
+	handler := properties{handlerSetting: sinkPackage + "cdc.debezium.rdbms.RdbmsHandler"}
+	for _, more := range []properties{
+		nil, {"collection": "c", "topics": "c"}, {"collection": "c", dropProperty: "truncate"},
+	} {
+		_, err := d.put(merged(handler, more), insert("1"), truncate, insert("2"))
+		d.check(err)
+		d.expectDocuments("c", `{"_id": {"id": 2}, "n": 1}`)
+	}
+	for _, more := range []properties{{dropProperty: "fail"}, {"collection": "c", "topics": "b,c"}} {
+		_, err := d.put(merged(handler, more), truncate)
+		wantError(d, err, "got a truncate event")
+	}
+	truncate.Headers = []connect.Header{{Name: connect.PartitionsHeader}}
+	_, err := d.put(handler, truncate)
+	wantError(d, err, "several partitions")
+	d.expectDocuments("c", `{"_id": {"id": 2}, "n": 1}`)
 }
 
 // These are rejected before anything is contacted.

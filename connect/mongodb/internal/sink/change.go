@@ -8,12 +8,14 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
+	"ottla.dev/ottla/connect/mongodb/internal/reader"
 	"ottla.dev/ottla/internal/data/change"
 )
 
 // errSourceRemoved is the error of an event that removes documents without naming them.
-var errSourceRemoved = errors.New("the sink does not drop, rename or empty collections")
+var errSourceRemoved = errors.New("the sink does not drop, rename or empty its collection")
 
 // newHandler returns the strategy of a class that applies change events.
 func newHandler(class string) (strategy, error) {
@@ -138,7 +140,7 @@ func debeziumHandler(apply func(r *record, code change.Code, key, event bson.D) 
 			}
 			return apply(r, code, key, event)
 		case change.Truncate:
-			return nil, fmt.Errorf("got a truncate event, and %w", errSourceRemoved)
+			return []write{{operation: deleteAll}}, nil
 		default:
 			return nil, errors.New("invalid change event: its op must be c, r, u or d; " +
 				"the converter must match the topic, and no transform may unwrap the event")
@@ -199,6 +201,31 @@ func applyRowEvent(r *record, code change.Code, key, event bson.D) ([]write, err
 	}
 	err := keepUnchanged(&w, r, code)
 	return []write{w}, err
+}
+
+// checkTruncate returns an error unless a truncate event may delete all documents of its collection.
+func (t *topic) checkTruncate(r *record) error {
+	reason := ""
+	switch mode := t.cfg.String(reader.DropProperty); {
+	case mode == reader.DropFail, mode == reader.DropWarn:
+	case slices.ContainsFunc(r.Headers, func(h connect.Header) bool { return h.Name == change.PartitionsHeader }):
+		reason = " in a topic with several partitions"
+	case mode == reader.DropTruncate, t.ownsCollection(r):
+		return nil
+	default:
+		reason = " for a collection that other topics may share (if none does, set " +
+			reader.DropProperty + "=truncate)"
+	}
+	return fmt.Errorf("got a truncate event%s, and %w", reason, errSourceRemoved)
+}
+
+// ownsCollection reports whether a record's collection gets all records of its topic, and no others.
+func (t *topic) ownsCollection(r *record) bool {
+	if part, _ := t.nameField("collection"); part != "" { // a mapper chooses the collection or the database
+		return false
+	}
+	isOnlyTopic := strings.TrimSpace(t.cfg.Original()["topics"]) == r.Origin.Topic
+	return isOnlyTopic || t.cfg.String("collection") == "" && r.Topic == r.Origin.Topic
 }
 
 // removeNulls applies change.data.capture.handler.remove.null.values.

@@ -26,6 +26,7 @@ const (
 	replaceOne
 	updateOne
 	deleteOne
+	deleteAll
 )
 
 // write is one operation on a collection.
@@ -42,6 +43,9 @@ type strategy func(r *record) ([]write, error)
 
 // model checks and encodes a write.
 func (w write) model() (mongo.WriteModel, error) {
+	if w.operation == deleteAll {
+		return mongo.NewDeleteManyModel().SetFilter(bson.D{}), nil
+	}
 	filter, filterErr := w.filter()
 	document, documentErr := encode(w.document)
 	if err := errors.Join(filterErr, documentErr); err != nil {

@@ -197,6 +197,9 @@ func (t *topic) writes(r *record) ([]write, error) {
 	r.placeholder = &t.placeholder
 	if t.handler != nil {
 		writes, err := t.handler(r)
+		if len(writes) == 1 && writes[0].operation == deleteAll {
+			return writes, t.checkTruncate(r)
+		}
 		if t.cfg.Bool("change.data.capture.handler.remove.null.values") {
 			writes = removeNulls(writes)
 		}
