@@ -110,6 +110,16 @@ func changeEvents(s server) {
 		}
 	}
 
+	row := typed("widened")
+	envelope := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{
+		{Name: "op", Schema: &connect.Schema{Type: connect.TypeString}}, {Name: "after", Schema: row.ValueSchema},
+	}}
+	row.Value = &connect.Struct{Schema: envelope, Values: []any{"c", row.Value}}
+	row.ValueSchema = envelope
+	open(s.T, confluent, s.URL).put(row)
+	equal(s.T, s.documents("widened")["k"], typedDocument)
+	contains(s.T, s.get("/widened/_mapping"), `"i8":{"type":"long"}`, `"f32":{"type":"double"}`)
+
 	// An index that has whole events keeps getting them.
 	stored := event("events-by-key", 1, "c", `{"n":1}`)
 	stored.Key = "1"

@@ -200,7 +200,7 @@ func (c *cluster) createTemplate(ctx context.Context, stream string) error {
 
 // createMapping derives the mapping of an index from a schema, unless it has one, for example from
 // an index template.
-func (c *cluster) createMapping(ctx context.Context, name string, schema *connect.Schema) error {
+func (c *cluster) createMapping(ctx context.Context, name string, schema *connect.Schema, widens bool) error {
 	path := "/" + url.PathEscape(name) + "/_mapping"
 	resp, err := c.call(ctx, http.MethodGet, path, nil)
 	if err != nil || resp.Truncated { // only existing mappings are that long
@@ -219,7 +219,7 @@ func (c *cluster) createMapping(ctx context.Context, name string, schema *connec
 			return nil
 		}
 	}
-	m := mapper{compact: c.cfg.Bool("compact.map.entries")}
+	m := mapper{compact: c.cfg.Bool("compact.map.entries"), widens: widens}
 	mapping := m.mapping(schema, 0)
 	if fields, ok := mapping["properties"].(object); ok && c.stream {
 		delete(fields, c.streamTimestamp)

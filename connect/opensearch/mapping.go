@@ -25,6 +25,7 @@ type object = map[string]any
 // schema or one value.
 type mapper struct {
 	compact      bool
+	widens       bool // numbers get the widest type of their kind
 	fields       int
 	defaultBytes int
 }
@@ -47,7 +48,7 @@ func (m *mapper) mapping(s *connect.Schema, depth int) object {
 	case s.Type == connect.TypeMap:
 		fields = []connect.Field{{Name: "key", Schema: s.Key}, {Name: "value", Schema: s.Value}}
 	case s.Type != connect.TypeStruct:
-		return scalarMapping(s)
+		return m.scalarMapping(s)
 	}
 	properties := object{}
 	for _, f := range fields {
@@ -58,7 +59,7 @@ func (m *mapper) mapping(s *connect.Schema, depth int) object {
 	return object{"properties": properties}
 }
 
-func scalarMapping(s *connect.Schema) object {
+func (m *mapper) scalarMapping(s *connect.Schema) object {
 	kind := map[connect.Type]string{
 		connect.TypeInt8: "byte", connect.TypeInt16: "short", connect.TypeInt32: "integer", connect.TypeInt64: "long",
 		connect.TypeFloat32: "float",
@@ -73,6 +74,10 @@ func scalarMapping(s *connect.Schema) object {
 		kind = "date"
 	case s.Name == connect.DecimalName:
 		kind = "double"
+	case m.widens && kind == "float":
+		kind = "double"
+	case m.widens && (kind == "byte" || kind == "short" || kind == "integer"):
+		kind = "long"
 	}
 	mapping := object{"type": kind}
 	if s.Default != nil && !s.Optional && kind != "binary" { // a search must not find a null as its default

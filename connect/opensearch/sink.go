@@ -167,7 +167,9 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		t.created = true
 	}
 	if !t.mapped && !t.ignoreSchema && a.source != nil && schema != nil && schema.Type == connect.TypeStruct {
-		if err := s.createMapping(ctx, t.index, schema); err != nil {
+		// A migration can widen a column, but a mapping never changes. Other records keep the Java connector's types.
+		isRowOfEnvelope := schema != r.ValueSchema
+		if err := s.createMapping(ctx, t.index, schema, isRowOfEnvelope); err != nil {
 			return nil, fmt.Errorf(
 				"cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true",
 				t.index,
