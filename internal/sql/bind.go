@@ -269,7 +269,7 @@ func defaultName(e *syntax.Expr) string {
 	case e.Kind == syntax.ScalarQuery && e.Query.Select != nil && len(e.Query.Select.Items) > 0:
 		first := e.Query.Select.Items[0]
 		return cmp.Or(first.Alias.Text, defaultName(first.Expr))
-	case e.Kind == syntax.Operator && e.Text == "[]":
+	case isSubscript(e):
 		return defaultName(e.Args[0])
 	case e.Kind == syntax.Operator && strings.HasPrefix(e.Text, "case"):
 		return "case"

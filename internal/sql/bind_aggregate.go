@@ -74,7 +74,7 @@ func (b *binder) typedAggregate(call *expr, args, keys []*expr, filter *expr) *e
 	args, result := b.inferCall(call.op, call.span, args)
 	typed := call.with(slices.Concat(args[:filterArgument], []*expr{filter}, args[filterArgument:], keys))
 	typed.typ = result
-	return typed
+	return b.listAggregate(typed)
 }
 
 // orderedSet binds an aggregate with WITHIN GROUP, whose key becomes its last argument.

@@ -39,23 +39,28 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 		return b.aggregate(s, e, result)
 	case result.isRanking():
 		return b.ranking(s, e, result)
+	case b.functions[name][0].Set:
+		b.checkSelectable(e, b.functions[name])
+		return b.setCall(name, e.Span, b.exprs(s, e.Args))
+	case name == "array" && len(e.Args) == 0:
+		return b.failAs(sqlstate.DatatypeMismatch, e.Span, "an empty array needs a type, as in ARRAY[]::text[]")
 	case name == "now":
 		return now
 	case name == "greatest", name == "least":
-		return b.byPosition(b.exprs(s, e.Args), func(args []*expr) *expr { return b.apply(name, e.Span, args...) })
+		return b.byPosition(each(b.exprs(s, e.Args), b.plain), func(args []*expr) *expr {
+			return b.apply(name, e.Span, args...)
+		})
 	}
-	return b.apply(name, e.Span, b.exprs(s, e.Args)...)
+	return b.applyWritten(name, e.Span, b.exprs(s, e.Args)...)
 }
 
 // alternative returns a hint for a function of PostgreSQL that can be written in another way, or "".
 func alternative(name string) string {
 	switch name {
-	case "json_array_elements", "jsonb_array_elements":
-		return "; use unnest in FROM, as in FROM t, unnest(t.tags) AS tag"
+	case "json_populate_record", "jsonb_populate_record":
+		return "; use jsonb_to_record in FROM, as in jsonb_to_record(j) AS r(id int)"
 	case "any", "all":
 		return "; ANY and ALL are supported only after a comparison"
-	case "regexp_matches":
-		return "; use regexp_match"
 	case "median":
 		return "; use percentile_cont(0.5) WITHIN GROUP (ORDER BY …)"
 	}
@@ -98,9 +103,7 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 	}
 	args = b.relateArguments(op, at, slices.Clone(args))
 	b.textArguments(op, f, at, args)
-	if f[0].Params != nil && f[0].Params[0] == function.JSON && len(args) > 0 {
-		args[0] = asJSON(args[0])
-	}
+	b.documentArguments(op, f, args)
 	known := each(args, func(e *expr) function.Argument {
 		return function.Argument{Type: e.typ, Literal: e.isLiteral(), Constant: e.val}
 	})
@@ -120,6 +123,9 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 	for i, t := range resolved.Literals {
 		args[i] = b.coerce(args[i], t)
 	}
+	if slices.Contains([]string{"&", "|", "#"}, op) && isNarrow(args[0].typ) && isNarrow(args[1].typ) {
+		return args, commonType(args)
+	}
 	return args, resolved.Result
 }
 
@@ -128,8 +134,13 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 	switch op {
 	case "greatest", "least", "array":
 		args, _ = b.unify(op, at, args)
-	case "array_append", "array_remove", "array_position":
+	case "array_append", "array_remove", "array_position", "array_positions":
 		args[1] = b.coerce(args[1], args[0].typ.Element())
+	case "array_replace":
+		args[1] = b.coerce(args[1], args[0].typ.Element())
+		args[2] = b.coerce(args[2], args[0].typ.Element())
+	case function.MatchElements:
+		args[1] = b.arrayLiteral(args[1], value.TypeText())
 	case "substr": // it is also a name of substring, which takes a literal for a pattern
 		if _, err := readLiteral(args[1].val, value.TypeInteger()); err == nil {
 			args[1] = b.coerce(args[1], value.TypeInteger())
@@ -141,84 +152,38 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 		args[0] = b.coerce(args[0], args[1].typ.Element())
 	case "@>", "<@", "&&", "array_cat":
 		args[0], args[1] = b.containerLiteral(args[0], args[1].typ), b.containerLiteral(args[1], args[0].typ)
-	case "concat", "concat_ws", "format", "||":
-		for i, a := range args {
-			// Only the type tells that the text has an offset, or is a name.
-			hasOffset := a.typ.Unsized() == value.TypeTimestamptz() || a.typ.IsZoned() && !b.zone.IsUTC()
-			if hasOffset || hasCatalogText(a.typ) {
-				args[i] = b.castTo(a, value.TypeText())
-			}
-		}
-		if op == "||" && args[0].typ.Kind == value.Bytea {
-			args[1] = b.coerce(args[1], args[0].typ)
-		}
-		if op == "||" && args[0].typ == value.TypeJSONB() && strings.HasPrefix(args[1].val.S, "{") {
-			args[1] = b.containerLiteral(args[1], args[0].typ)
-		}
+	case "concat", "concat_ws", "format", "quote_nullable":
+		return each(args, b.typedText)
+	case "||":
+		return b.joined(args[0], args[1])
 	}
 	return args
 }
 
-// concatenationOf returns the function that || means. With an array, it does not join text, and takes NULL.
-func concatenationOf(x, y *expr) string {
-	isElement := func(e *expr) bool { return !e.isLiteral() && e.typ.Kind != value.Null && e.typ.Kind != value.Array }
-	isArray := func(e *expr) bool {
-		return e.typ.Kind == value.Array || e.isLiteral() && (e.val.IsNull() || strings.HasPrefix(e.val.S, "{"))
+// typedText casts to text if only the type tells the text: that it has an offset, is a name, or is JSON or an array.
+func (b *binder) typedText(e *expr) *expr {
+	t := e.typ
+	hasOffset := t.Unsized() == value.TypeTimestamptz() || t.IsZoned() && !b.zone.IsUTC()
+	if hasOffset || hasCatalogText(t) || t.IsJSON() || t.Kind == value.Array {
+		return b.castTo(e, value.TypeText())
+	}
+	return e
+}
+
+// joined prepares the operands of a || that is neither that of jsonb nor that of arrays.
+func (b *binder) joined(x, y *expr) []*expr {
+	operand := func(e, other *expr) *expr {
+		isText := other.typ.Kind == value.Text && !other.isLiteral()
+		if e.typ.Kind == value.Array || isDocument(e) && !isText {
+			return b.plain(e)
+		}
+		return b.typedText(e)
 	}
 	switch {
-	case x.typ.Kind == value.Array && isElement(y):
-		return "array_append"
-	case y.typ.Kind == value.Array && isElement(x):
-		return "array_prepend"
-	case x.typ.Kind == value.Array && isArray(y), y.typ.Kind == value.Array && isArray(x):
-		return "array_cat"
+	case x.typ.Kind == value.Bytea:
+		y = b.coerce(y, x.typ)
+	case isJSONName(x.typ) && strings.HasPrefix(y.val.S, "{"):
+		y = b.containerLiteral(y, x.typ)
 	}
-	return "||"
-}
-
-// arrayLiteral reads a string literal such as '{1,2}'. Other expressions are unchanged.
-func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
-	b.demand(e, value.ArrayOf(element))
-	if !e.isLiteral() || e.val.IsNull() {
-		return e
-	}
-	if element.IsZoned() {
-		return b.coerce(e, value.ArrayOf(element))
-	}
-	v, ok := function.ArrayLiteral(e.val.S, element)
-	if !ok {
-		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid array %q: expected a form such as '{1,2}'",
-			e.val.S)
-	}
-	array := constant(v, e.span)
-	array.typ = value.ArrayOf(element.Unsized())
-	return array
-}
-
-// containerLiteral reads a string literal as JSON or as an array, whichever suits the other operand.
-func (b *binder) containerLiteral(e *expr, other value.Type) *expr {
-	b.demand(e, other)
-	if !e.isLiteral() || e.val.IsNull() {
-		return e
-	}
-	isBraced := strings.HasPrefix(strings.TrimSpace(e.val.S), "{")
-	parsed, isJSON := value.ParseJSON(e.val.S)
-	if isBraced && (other.Kind == value.Array || !other.Known() && !isJSON) {
-		return b.arrayLiteral(e, other.Element())
-	}
-	if !isJSON {
-		return e
-	}
-	json := constant(parsed, e.span)
-	json.typ = value.TypeJSONB()
-	return json
-}
-
-// quantified binds ANY and ALL over an array.
-func (b *binder) quantified(s scope, e *syntax.Expr) *expr {
-	if e.Query != nil || !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.Text) {
-		return b.fail(e.Span, "this form of ANY or ALL is not supported; use a comparison and an array")
-	}
-	args := append(b.exprs(s, e.Args), constant(value.String(e.Text), e.Span), constant(value.Bool(e.All), e.Span))
-	return b.apply(function.Quantified, e.Span, args...)
+	return []*expr{operand(x, y), operand(y, x)}
 }

@@ -173,6 +173,9 @@ func (b *binder) withCatalogText(p plan) plan {
 		if isCoded(o) {
 			p.outputs[i].col = converted.compute(b.catalogText(ref(o.col, b.whole), b.whole))
 		}
+		if o.col.typ == namedType("regtype") { // as the result of pg_typeof, whose type clients see
+			p.outputs[i].col.typ = o.col.typ
+		}
 	}
 	return plan{converted, p.outputs}
 }

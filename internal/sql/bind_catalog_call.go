@@ -107,7 +107,7 @@ func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
 	}
 	switch {
 	case name == "pg_typeof" && len(e.Args) == 1:
-		oid := pgcatalog.OID(b.expr(s, e.Args[0]).typ)
+		oid := pgcatalog.OID(b.withoutSets(b.expr(s, e.Args[0]), name).typ)
 		return typed(integer(int64(oid), e.Span), namedType("regtype"))
 	case name == "pg_sleep" && len(e.Args) == 1 && b.system.ctx != nil:
 		seconds := b.argument(b.expr(s, e.Args[0]), "double precision")
@@ -184,17 +184,6 @@ func (b *binder) arrayBounds(args []*expr, at syntax.Span) (lower, upper *expr) 
 		upper = b.castTo(b.apply("-", at, length, integer(1, at)), value.TypeInteger())
 	}
 	return b.apply("case", at, b.isNotNull(length), first, literal(value.Value{}, at)), upper
-}
-
-// subscript binds array[index].
-func (b *binder) subscript(at syntax.Span, array, index *expr) *expr {
-	if array.typ.Kind == value.Array {
-		index = b.coerce(index, value.TypeInteger())
-	}
-	if array.typ.IsVector() {
-		index = b.apply("+", at, index, integer(1, at))
-	}
-	return b.apply("[]", at, asJSON(array), index)
 }
 
 // hasCatalogText reports whether the text of a type's values needs catalogText.

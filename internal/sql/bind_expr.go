@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -60,6 +61,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	if b.err != nil {
 		return constant(value.Value{}, e.Span)
 	}
+	e = withRowArguments(s, e)
 	if bound := b.systemExpr(s, e); bound != nil {
 		return bound
 	}
@@ -105,6 +107,12 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	case syntax.Quantified:
 		return b.quantified(s, e)
 	case syntax.Operator:
+		if isSubscript(e) {
+			return b.subscripts(s, e)
+		}
+		if e.Text == function.JSONRow {
+			return b.rowDocument(s, e.Args[1])
+		}
 		return b.operator(e, b.exprs(s, e.Args))
 	}
 	return b.fail(e.Span, "* is allowed only in the select list and in count(*)")
@@ -156,17 +164,15 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 			args[i] = b.apply("=", e.Span, args[0], args[i])
 		}
 		return b.apply("case", e.Span, args[1:]...)
-	case "||":
-		return b.apply(concatenationOf(args[0], args[1]), e.Span, args...)
-	case "[]":
-		return b.subscript(e.Span, args[0], args[1])
-	case "->", "->>":
-		args[0] = asJSON(args[0])
 	}
 	if !isOperation(b.functions, e.Text) {
 		return b.fail(e.Span, "the operator %s is not supported", e.Text)
 	}
-	return b.apply(e.Text, e.Span, args...)
+	op := documentOperator(e.Text, args)
+	if op == "||" {
+		op = concatenationOf(args[0], args[1])
+	}
+	return b.applyWritten(op, e.Span, args...)
 }
 
 // suggest returns a hint with the candidate that is closest to a misspelled name, or "".

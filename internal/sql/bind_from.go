@@ -33,7 +33,8 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 		r.outputs = s.outputs() // the alias hides the tables in the join
 	case syntax.Unnest:
 		if !isFunctionRelation(t) {
-			return b.unnest(&single{}, nil, t)
+			f, s := b.unnest(&single{}, nil, t)
+			return f.node(), s
 		}
 		n, r = b.catalogTable(b.system.catalog().FunctionRelation(t.Name.Folded()), t.Name)
 	case syntax.Subquery:

@@ -29,7 +29,7 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 		args = b.equatable(b.compared(at, args, false))
 		return args, args[0].typ
 	case "+", "-", "*", "/", "%":
-		return b.inferArithmetic(op[0], at, args[0], args[1])
+		return b.inferArithmetic(op[0], at, b.plain(args[0]), b.plain(args[1]))
 	case "coalesce":
 		return b.unify("coalesce", at, args)
 	case "case":
@@ -40,7 +40,7 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 
 // predicate checks an expression that must be a boolean.
 func (b *binder) predicate(e *expr) *expr {
-	e = b.coerce(e, value.TypeBoolean())
+	e = b.coerce(b.plain(e), value.TypeBoolean())
 	if e.typ.Kind != value.Null && e.typ.Kind != value.Boolean {
 		return b.failAs(sqlstate.DatatypeMismatch, e.span, "expected a boolean, not %s", e.typ)
 	}
@@ -50,7 +50,7 @@ func (b *binder) predicate(e *expr) *expr {
 // compared prepares operands of which the first is compared with each of the others. If mustMatch is false, operands
 // of different classes are allowed, and are unequal.
 func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr {
-	args = slices.Clone(comparedAsJSON(args))
+	args = slices.Clone(b.comparedAsJSON(args, mustMatch))
 	if i := slices.IndexFunc(args, func(e *expr) bool { return !e.isLiteral() }); i > 0 {
 		args[0] = b.coerce(args[0], args[i].typ)
 	}
@@ -79,6 +79,9 @@ func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr 
 // and each value keeps its kind. The first two parameters name the construct.
 func (b *binder) unify(_ string, _ syntax.Span, exprs []*expr) ([]*expr, value.Type) {
 	common := commonType(exprs)
+	if !common.IsJSON() {
+		exprs = each(exprs, b.plain)
+	}
 	return each(exprs, func(e *expr) *expr { return b.widen(e, common) }), common
 }
 
@@ -98,7 +101,7 @@ func commonType(exprs []*expr) value.Type {
 		}
 		common = common.Unsized()
 		// Text beside other kinds, as in coalesce(amount, 'none'), stays text.
-		if _, err := readLiteral(e.val, common); err != nil {
+		if _, err := readLiteral(e.val, common); err != nil && !(common.IsNumber() && isNotFinite(e.val)) {
 			return value.Type{}
 		}
 		if common.IsEnum() && !slices.Contains(common.Labels(), e.val.S) {
@@ -164,7 +167,10 @@ func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, 
 		return args, value.TypeInteger()
 	case result.Kind == value.Bigint && (x.typ == value.TypeBigint() || y.typ == value.TypeBigint()):
 		return args, value.TypeBigint()
-	case result.Kind == value.Bigint: // all integers are computed with 64 bits
+	case result.Kind == value.Bigint && isNarrow(x.typ) && isNarrow(y.typ):
+		// All integers are computed with 64 bits. Only a client that gets a result beyond its type gets an error.
+		return args, commonType(args)
+	case result.Kind == value.Bigint:
 		return args, value.TypeWidenedInteger()
 	case result.Kind != value.Timestamp:
 	case x.typ.Kind == value.Timestamp:
@@ -176,6 +182,8 @@ func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, 
 	}
 	return args, value.TypeOf(result)
 }
+
+func isNarrow(t value.Type) bool { return t == value.TypeInteger() || t == value.TypeSmallint() }
 
 // operandType returns the type of a literal whose other operand has a type.
 func operandType(op byte, e *expr, other value.Type) value.Type {

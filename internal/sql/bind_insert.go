@@ -145,7 +145,7 @@ func (b *binder) assigned(e *expr, values *syntax.Query, column int) *expr {
 	case !isJSON || !e.isLiteral() || e.val.IsNull():
 		return b.coerce(e, to)
 	}
-	parsed, ok := value.ParseJSON(e.val.S)
+	parsed, ok := value.ParseDocument(e.val.S, to)
 	if !ok {
 		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid %s %.60q", to, e.val.S)
 	}

@@ -1,11 +1,9 @@
 package sql
 
 import (
-	"cmp"
 	"slices"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
-	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -17,18 +15,17 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		if t.On != nil {
 			on = conjuncts(b.scalar(s, t.On, "ON"))
 		}
-		u.outer = t.KeepLeft
 		if t.Natural || len(t.Using) > 0 {
 			b.fail(t.Span, "USING and NATURAL are not supported with unnest; write the condition with ON")
 		}
 		if t.KeepRight {
 			b.fail(t.Span, "a RIGHT or FULL JOIN with unnest is not supported; use JOIN or LEFT JOIN")
 		}
-		if u.outer {
-			u.conds = on
-			return u, s
+		if t.KeepLeft {
+			u.keepUnmatched(on)
+			return u.node(), s
 		}
-		return filtered(u, on), s
+		return filtered(u.node(), on), s
 	}
 	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
 	table := *t.Right
@@ -110,23 +107,4 @@ func (b *binder) extend(s, more scope, at syntax.Span) scope {
 		}
 	}
 	return slices.Concat(s, more)
-}
-
-// unnest names the element by the alias or, if there is a column name too, by that.
-func (b *binder) unnest(input node, s scope, t *syntax.Table) (*unnest, scope) {
-	u := &unnest{base: b.base(t.Span), input: input}
-	u.element = u.newColumn()
-	u.array, u.element.typ = b.functionRows(s, t)
-	u.ordinal = u.newColumn()
-	u.ordinal.typ = value.TypeBigint()
-	outputs := []output{{name: cmp.Or(t.Alias.Text, t.Name.Folded()), col: u.element}}
-	if t.Ordinality {
-		outputs = append(outputs, output{name: "ordinality", col: u.ordinal})
-	}
-	r := relation{outputs: b.rename(outputs, t.Columns)}
-	mayHaveMembers := u.element.typ.Kind == value.Null // then alias.name is a member of the element
-	if len(t.Columns) > 0 || t.Ordinality || !mayHaveMembers && t.Name.Folded() != "unnest" {
-		r.name = t.Alias.Text
-	}
-	return u, b.extend(s, scope{r}, t.Span)
 }

@@ -1,42 +1,95 @@
 package sql
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// comparedAsJSON prepares the constants among the operands of a comparison with a jsonb value. Against a field
-// without a type, constant text takes the kind of each value. In JSON, 1 and "1" differ.
-func comparedAsJSON(args []*expr) []*expr {
-	isJSON := func(e *expr) bool { return e.typ == value.TypeJSONB() }
-	if !slices.ContainsFunc(args, isJSON) {
+// This file binds documents, the values of json and jsonb. Where PostgreSQL has an operation on them, it applies.
+// Elsewhere, as in j->'n' + 1, a document counts as a field without a type; see plain.
+
+// plain returns a document as a field without a type, so JSON's null is NULL. Other expressions are unchanged.
+func (b *binder) plain(e *expr) *expr {
+	if !e.typ.IsJSON() {
+		return e
+	}
+	return b.applyTyped(function.PlainJSON, e.typ.Sampled(), e.span, e)
+}
+
+// documentOrder returns an expression that is equal and sorts as a document does.
+func (b *binder) documentOrder(e *expr) *expr {
+	return b.applyTyped(function.JSONOrder, value.TypeBytea(), e.span, b.coerce(e, value.TypeJSONB()))
+}
+
+// isJSONName reports whether a type is json or jsonb, if only by a sample.
+func isJSONName(t value.Type) bool { return t.Known() && t.Kind == value.Null }
+
+func isDocument(e *expr) bool { return e.typ.IsJSON() }
+
+// mayBeDocument reports whether e is a document, or a literal that can be read as one.
+func mayBeDocument(e *expr) bool {
+	if !e.isLiteral() || e.val.IsNull() || e.param != 0 {
+		return isDocument(e) || e.isLiteral()
+	}
+	_, ok := value.ParseJSON(e.val.S)
+	return ok
+}
+
+func areDocuments(args ...*expr) bool {
+	return slices.ContainsFunc(args, isDocument) &&
+		!slices.ContainsFunc(args, func(e *expr) bool { return !mayBeDocument(e) })
+}
+
+// comparedAsJSON prepares the operands of a comparison with JSON. With ordered, documents become their keys.
+func (b *binder) comparedAsJSON(args []*expr, ordered bool) []*expr {
+	switch {
+	case !slices.ContainsFunc(args, func(e *expr) bool { return isJSONName(e.typ) }):
 		return args
+	case !areDocuments(args...):
+		args = each(args, func(e *expr) *expr {
+			if isField(e) { // it stays a column, so that a lookup finds it; JSON's null then is of another kind
+				return e
+			}
+			return b.plain(e)
+		})
+	case ordered && slices.ContainsFunc(args, isField): // constants are not folded; see asScalarEquality
+		return each(args, func(e *expr) *expr {
+			return typed(apply(function.JSONOrder, e.span, b.coerce(e, value.TypeJSONB())), value.TypeBytea())
+		})
+	case ordered:
+		return each(args, b.documentOrder)
 	}
 	return each(args, func(e *expr) *expr {
-		e = jsonLiteral(e)
-		if e.op != opConst || !isJSON(e) || !isNumberOrBooleanText(e.val) {
+		if e.isLiteral() && e.param == 0 && mayBeDocument(e) {
+			e = b.coerce(e, value.TypeJSONB())
+		}
+		if e.op != opConst || !isJSONName(e.typ) || !isNumberOrBooleanText(e.val) {
 			return e
 		}
-		// Only a constant takes another kind, so a call that is not folded keeps the text.
-		text := apply("to_json", e.span, e)
-		text.typ = e.typ
-		return text
+		// In JSON, 1 and "1" differ. Only a constant takes another kind, so a call that is not folded keeps the text.
+		return typed(apply("to_jsonb", e.span, e), e.typ)
 	})
 }
 
-// jsonLiteral reads a string literal as JSON. Other expressions, and literals that are not JSON, are unchanged.
-func jsonLiteral(e *expr) *expr {
-	if !e.isLiteral() || e.val.IsNull() || e.param != 0 {
+func isField(e *expr) bool { return e.col != nil && e.col.isField() }
+
+// asScalarEquality returns an equality of documents without their keys, if its constants are strings, numbers or
+// booleans. A lookup finds the same rows for that. It returns other conditions as they are.
+func asScalarEquality(e *expr) *expr {
+	isOther := func(key *expr) bool {
+		return key.op != function.JSONOrder ||
+			slices.Contains([]value.Kind{value.Array, value.Object, value.Verbatim}, key.args[0].val.Kind)
+	}
+	if e.op != "=" && e.op != "in" || slices.ContainsFunc(e.args, isOther) {
 		return e
 	}
-	parsed, ok := value.ParseJSON(e.val.S)
-	if !ok {
-		return e
-	}
-	json := constant(parsed, e.span)
-	json.typ = value.TypeJSONB()
-	return json
+	return e.with(each(e.args, func(key *expr) *expr { return key.args[0] }))
 }
 
 func isNumberOrBooleanText(v value.Value) bool {
@@ -46,4 +99,186 @@ func isNumberOrBooleanText(v value.Value) bool {
 	_, isNumber := value.Cast(v, value.Double)
 	_, isBoolean := value.Cast(v, value.Boolean)
 	return isNumber || isBoolean
+}
+
+// documentOperator returns the function that an operator means for its operands.
+func documentOperator(op string, args []*expr) string {
+	switch {
+	case (op == "->>" || op == "#>>") && args[0].typ == value.TypeJSON():
+		return function.OfJSON + op
+	case op == "||" && areDocuments(args...):
+		return function.JSONConcat
+	case op == "-" && isDocument(args[0]):
+		return function.JSONDelete
+	}
+	return op
+}
+
+// castToDocument binds a cast to json or jsonb, which parses text.
+func (b *binder) castToDocument(e *expr, to value.Type, at syntax.Span) *expr {
+	parse := function.ParseJSONB
+	if to == value.TypeJSON() {
+		parse = function.ParseJSON
+	}
+	switch {
+	case asJSON(e) != e: // a later asJSON must recognize the key or the value of a record
+		return b.applyTyped("::json", to, at, e)
+	case e.typ == to:
+		return e
+	case e.typ == value.TypeJSON():
+		return b.applyTyped(function.NormalJSON, to, at, e)
+	case e.typ == value.TypeJSONB():
+		e = b.documentText(e)
+	}
+	return b.applyTyped(parse, to, at, e)
+}
+
+func (b *binder) documentText(e *expr) *expr {
+	if e.typ == value.TypeJSON() {
+		return b.applyTyped(function.JSONText, value.TypeText(), e.span, e)
+	}
+	return b.applyTyped(function.JSONBText, value.TypeText(), e.span, e)
+}
+
+// fromDocument prepares a document for a cast to a type that is not JSON.
+func (b *binder) fromDocument(e *expr, to value.Type) *expr {
+	switch to.Kind {
+	case value.Text:
+		return b.documentText(e)
+	case value.Bigint: // a half is rounded as that of a numeric
+		return b.applyTyped(function.JSONNumber, e.typ.Sampled(), e.span, e)
+	}
+	return b.plain(e)
+}
+
+// documentArguments reads the literals that a function takes as JSON, and converts what it puts into JSON.
+func (b *binder) documentArguments(op string, f function.Function, args []*expr) {
+	family := value.TypeJSONB()
+	if strings.HasPrefix(op, "json_") || strings.HasPrefix(op, function.OfJSON) || strings.HasSuffix(op, "_json") {
+		family = value.TypeJSON()
+	}
+	for i, e := range args {
+		switch {
+		case buildsJSON(op):
+			args[i] = b.documentItem(e, family)
+		case !f.TakesDocument(i), op == "min", op == "max":
+			args[i] = b.plain(e)
+		case !f.TakesJSON(i):
+		case e.isLiteral() && !mayBeDocument(e) && op != "@>" && op != "<@":
+			b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid %s %.60q", family, e.val.S)
+		default:
+			args[i] = b.coerce(asJSON(e), family)
+		}
+	}
+}
+
+// buildsJSON reports whether a function puts values of any type, and rows, into JSON.
+func buildsJSON(op string) bool {
+	return slices.Contains([]string{
+		"to_json", "row_to_json", "array_to_json", "json_build_object", "json_build_array", "json_agg",
+		"json_object_agg", function.JSONRow, function.JSONAggOfRows,
+	}, strings.Replace(op, "jsonb", "json", 1))
+}
+
+// documentItem gives a value the form that it has in a document.
+func (b *binder) documentItem(e *expr, family value.Type) *expr {
+	text := value.TypeText()
+	switch {
+	case e.typ == value.TypeJSONB() && family == value.TypeJSON():
+		return b.castToDocument(e, family, e.span)
+	case e.typ.Element() == value.TypeJSONB() && family == value.TypeJSON():
+		return b.applyTyped(function.JSONElements, value.ArrayOf(family), e.span, e)
+	case e.typ == value.TypeRecordTime():
+		e = b.castTo(e, value.TypeTimestamptz())
+	case e.typ.Element().Kind == value.Timestamp:
+		text = value.ArrayOf(text)
+	case e.typ.Kind != value.Timestamp:
+		return e
+	}
+	return b.applyTyped(function.JSONTime, text, e.span, b.castTo(e, text))
+}
+
+// withRowArguments marks the arguments of a call that are rows, if the function puts them into JSON.
+func withRowArguments(s scope, e *syntax.Expr) *syntax.Expr {
+	name := e.Name.Folded()
+	if e.Kind != syntax.Call || !buildsJSON(name) {
+		return e
+	}
+	marked := *e
+	marked.Args = each(e.Args, func(arg *syntax.Expr) *syntax.Expr { return markedRow(s, arg, name == "row_to_json") })
+	return &marked
+}
+
+// markedRow returns a call of function.JSONRow for a row, and other expressions as they are. A name that may be a
+// field of a topic means the table only if nothing but a row is expected.
+func markedRow(s scope, e *syntax.Expr, expected bool) *syntax.Expr {
+	isColumn := func() bool {
+		return len(named(s.outputs(), e.Name, func(o output) string { return o.name })) > 0 ||
+			s.mayHave(e.Name) && !expected && s.table(e.Name)[0].hasStar()
+	}
+	isTable := e.Kind == syntax.Column && len(s.table(e.Name)) == 1 && !s.table(e.Name)[0].scalar && !isColumn()
+	if !isTable && e.Kind != syntax.Row && !isCallOf(e, "row") {
+		return e
+	}
+	return &syntax.Expr{Span: e.Span, Kind: syntax.Operator, Text: function.JSONRow, Args: []*syntax.Expr{
+		{Span: e.Span, Kind: syntax.Constant, Text: "null"}, e, // the first keeps it from looking like a comparison of rows
+	}}
+}
+
+func (r relation) hasStar() bool {
+	return slices.ContainsFunc(r.outputs, func(o output) bool { return o.star })
+}
+
+// rowDocument binds the name of a table, or a list of values, as an object.
+func (b *binder) rowDocument(s scope, e *syntax.Expr) *expr {
+	var names []string
+	var values []*expr
+	if e.Kind != syntax.Column {
+		for i, field := range e.Args {
+			names = append(names, fmt.Sprint("f", i+1))
+			values = append(values, b.expr(s, markedRow(s, field, false)))
+		}
+	} else {
+		outputs := s.table(e.Name)[0].outputs
+		for _, o := range outputs {
+			if o.star && len(outputs) == 1 {
+				return typed(ref(o.col, e.Span), value.TypeJSON())
+			}
+			if o.star {
+				return b.fail(e.Span, "a row with * and further columns is not supported; name the columns")
+			}
+			names = append(names, o.name)
+			values = append(values, ref(o.col, e.Span))
+		}
+	}
+
+	var pairs []*expr
+	for i, name := range names {
+		pairs = append(pairs, constant(value.String(name), e.Span), b.documentItem(values[i], value.TypeJSON()))
+	}
+	row := typed(apply(function.JSONRow, e.Span, pairs...), value.TypeJSON()) // not folded, so that isRow finds it
+	if e.Kind != syntax.Column || len(s) == 1 || len(values) == 0 {
+		return row
+	}
+	// An outer join gives NULL in all columns of a row that is missing.
+	exists := b.apply("or", e.Span, each(values, b.isNotNull)...)
+	return typed(apply("case", e.Span, exists, row, null(e.Span)), row.typ)
+}
+
+// isRow reports whether e is a result of rowDocument.
+func isRow(e *expr) bool {
+	return e.op == function.JSONRow || e.op == "case" && e.args[1].op == function.JSONRow
+}
+
+// listAggregate binds what array_agg and json_agg do differently with arrays and rows.
+func (b *binder) listAggregate(call *expr) *expr {
+	first := call.args[0]
+	switch {
+	case call.op == "array_agg" && hasDimensions(first.typ):
+		return b.rectangular(call, 2)
+	case call.op == "json_agg" && (isRow(first) || first.typ.Kind == value.Array):
+		call.op = function.JSONAggOfRows
+		call.aggregate = b.functions[call.op]
+	}
+	return call
 }

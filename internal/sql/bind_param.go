@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 // A parameter becomes a constant when its statement is bound, so its value never passes through the parser. To find
@@ -34,7 +35,8 @@ type Description struct {
 
 // Describe returns the types of a statement's parameters, and the columns of its query. A parameter has the type in
 // Options.ParamTypes, or else the one that its first typed use demands, or else text.
-func Describe(ctx context.Context, s syntax.Statement, o Options) (Description, error) {
+func Describe(ctx context.Context, s syntax.Statement, o Options) (_ Description, err error) {
+	defer panics.Recover(&err)
 	types := make([]value.Type, max(s.Params, len(o.ParamTypes)))
 	copy(types, o.ParamTypes)
 	o.Warn = func(string) {} // the statement warns when it runs

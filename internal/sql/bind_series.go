@@ -27,7 +27,7 @@ func (b *binder) setElements(s scope, e *syntax.Expr) *expr {
 	name := e.Name.Folded()
 	switch n := len(e.Args); {
 	case name == "unnest" && n == 1:
-		return asJSON(b.expr(s, e.Args[0]))
+		return b.flat(asJSON(b.expr(s, e.Args[0])))
 	case name == "generate_series" && (n == 2 || n == 3):
 		return b.series(b.exprs(s, e.Args), e.Span)
 	case name == "generate_subscripts" && n == 2:
@@ -115,10 +115,15 @@ func generateSeries(a []value.Value, zone *time.Location) (value.Value, error) {
 // functionRows returns the values of a function in FROM as an array, and their type.
 func (b *binder) functionRows(s scope, t *syntax.Table) (*expr, value.Type) {
 	if t.Name.Folded() == "unnest" {
-		array := asJSON(b.scalar(s, t.Args[0], "unnest"))
+		array := b.flat(asJSON(b.scalar(s, t.Args[0], "unnest")))
 		return array, array.typ.Element()
 	}
-	call := b.expr(s, t.Args[0])
+	var call *expr
+	if written, f := t.Args[0], b.functions[t.Name.Folded()]; len(f) > 0 && f[0].Set && b.hasArity(written, f) {
+		call = b.setCall(f[0].Name, written.Span, b.exprs(s, written.Args))
+	} else {
+		call = b.expr(s, written)
+	}
 	if call.isSet() {
 		return b.checkScalar(call.args[0], "FROM"), call.typ
 	}
@@ -138,10 +143,12 @@ func (b *binder) withoutSets(e *expr, clause string) *expr {
 // them advance together, and those that end early are NULL.
 func (b *binder) expandSets(n node, exprs []*expr) (node, []*expr) {
 	var arrays []*expr
+	var lastType value.Type
 	replaceAll(exprs, func(e *expr) *expr {
 		if !e.isSet() {
 			return nil
 		}
+		lastType = e.typ
 		if !slices.ContainsFunc(arrays, e.args[0].equal) {
 			arrays = append(arrays, b.withoutSets(e.args[0], "another one"))
 		}
@@ -154,17 +161,17 @@ func (b *binder) expandSets(n node, exprs []*expr) (node, []*expr) {
 	at := arrays[0].span
 	u := &unnest{base: b.base(at), input: n, array: arrays[0]}
 	u.element = u.newColumn()
-	u.element.typ = u.array.typ.Element()
+	u.element.typ = lastType
 	element := func(*expr) *expr { return ref(u.element, at) }
 	if len(arrays) > 1 {
 		lengths := each(arrays, func(array *expr) *expr { return b.apply("cardinality", at, array) })
 		u.array = b.series([]*expr{integer(1, at), b.apply("greatest", at, lengths...)}, at)
 		u.element.typ = value.TypeInteger()
-		element = func(array *expr) *expr { return b.apply("[]", at, array, ref(u.element, at)) }
+		element = func(array *expr) *expr { return apply(subscriptOperator, at, array, ref(u.element, at)) }
 	}
 	return u, replaceAll(exprs, func(e *expr) *expr {
 		if e.isSet() {
-			return element(e.args[0])
+			return typed(element(e.args[0]), e.typ)
 		}
 		return nil
 	})

@@ -44,6 +44,9 @@ func (b *binder) sortable(e *expr) *expr {
 	if e.typ.IsEnum() {
 		return b.position(e, e.typ)
 	}
+	if isDocument(e) {
+		return b.documentOrder(e)
+	}
 	return b.unpadded(e)
 }
 
@@ -116,7 +119,7 @@ func (b *binder) orderable(args []*expr) []*expr {
 // textArguments casts each char that a function takes as text. Patterns and octet_length see the spaces.
 func (b *binder) textArguments(op string, f function.Function, at syntax.Span, args []*expr) {
 	switch op {
-	case "array_position", "array_remove":
+	case "array_position", "array_positions", "array_remove", "array_replace":
 		args[1] = b.padded(args[1], args[0].typ.Element())
 	case function.Quantified:
 		b.quantifiedText(at, args)

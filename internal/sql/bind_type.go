@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -40,25 +41,32 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
 	}
 	to := b.declaredType(e.Type)
+	if isCallOf(e.Args[0], "array") && len(e.Args[0].Args) == 0 && !to.IsVector() {
+		return b.castAt(constant(value.ArrayFrom(nil), e.Span), to, e.Span)
+	}
 	arg := b.expr(s, e.Args[0])
 	b.demand(arg, to)
 	switch {
 	case b.err != nil:
 		return arg
+	case to.IsVector() && !arg.typ.IsVector() && !arg.isLiteral(), to.IsVector() && arg.val.Kind == value.Text:
+		return b.fail(e.Span, "a cast to a vector is not supported; use an array")
 	case to.Kind == value.Null && arg.param != 0 && arg.typ.Known() && arg.typ.Kind == value.Null:
 		// The parameter has been parsed already, so its text is a JSON string.
 		parsed := constant(arg.val, e.Span)
 		parsed.typ = to
 		return parsed
 	case to.Kind == value.Null:
-		return b.applyTyped("::json", to, e.Span, arg)
+		return b.castToDocument(arg, to, e.Span)
+	case to.Element().IsJSON() && (arg.typ.Kind == value.Text || arg.typ.Element().Kind == value.Text):
+		return b.applyTyped(function.ParseElements, to, e.Span, b.castTo(arg, value.ArrayOf(value.TypeText())))
 	case e.Kind == syntax.Literal:
 		arg = b.coerce(arg, to)
 	case arg.isLiteral() && b.timeWord(arg, to) != nil:
 		arg = b.timeWord(arg, to)
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
-	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.hasTypedInputs():
+	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.only(isDeclared):
 		to = value.TypeWidenedInteger() // a field without a schema has no range that integer could state
 	}
 	return b.castAt(arg, to, e.Span)
@@ -66,10 +74,15 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 
 // canCast reports whether any value of a kind can be cast to another.
 func canCast(from, to value.Kind) bool {
-	sample := value.Value{Kind: from}
-	_, ok := value.Cast(sample, to)
-	return ok || from == to || from == value.Text || to == value.Text
+	if from == to || from == value.Text || to == value.Text {
+		return true
+	}
+	_, ok := value.Cast(value.Value{Kind: from}, to)
+	return ok
 }
+
+// isDeclared reports whether a column has a type, which may be JSON.
+func isDeclared(c *column) bool { return c.typ.Kind != value.Null || c.typ.IsJSON() }
 
 // castTo returns e cast to a type. Every value is valid JSON as it is, so a cast to json parses no text.
 func (b *binder) castTo(e *expr, to value.Type) *expr { return b.castAt(e, to, e.span) }
@@ -84,7 +97,11 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 		return b.objectReference(e, to, at)
 	case hasCatalogText(from) && (to.Kind == value.Text || to.Element().Kind == value.Text && !from.IsVector()):
 		e = b.catalogText(e, at)
-	case b.castsInZone(from, to):
+	case from.IsJSON() && !isJSONName(to):
+		return b.castAt(b.fromDocument(e, to), to, at)
+	case from.Kind == value.Array && to.Kind == value.Text:
+		e = b.arrayText(e, at)
+	case b.castsInZone(from, to), from.Element().IsZoned() && to.Element().Kind == value.Text:
 		return b.zonedCast(e, to, at)
 	case from.IsChar() && !to.IsChar():
 		e = b.unpadded(e)
@@ -123,6 +140,9 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	v, err := readLiteralIn(e.val, to, b.zone)
 	if err != nil {
 		return b.failAs(sqlstate.Of(err), e.span, "invalid %s %q%s", to.Name, e.val.S, literalHint(to, err))
+	}
+	if document, ok := value.ParseDocument(e.val.S, to); ok && to.IsJSON() { // other text is a string
+		v = document
 	}
 	typed := constant(v, e.span)
 	typed.typ = to.Unsized()

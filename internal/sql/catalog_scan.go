@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"sync"
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 // describedTogether is the number of tables whose records a scan samples at the same time.
@@ -154,7 +154,7 @@ func (s *catalogScan) candidates(r *run) ([]pgcatalog.Part, error) {
 func rowsOf(parts []pgcatalog.Part) ([]value.Row, error) {
 	rows := make([][]value.Row, len(parts))
 	errs := make([]error, len(parts))
-	var describing sync.WaitGroup
+	var describing panics.Group
 	for i, part := range parts {
 		if part.Rows == nil {
 			rows[i] = []value.Row{part.Shared}

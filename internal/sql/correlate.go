@@ -119,6 +119,9 @@ func isPathStep(e *syntax.Expr) bool {
 // mayHave reports whether an unqualified name belongs to the scope. A topic may have any field.
 func (s scope) mayHave(name syntax.Name) bool {
 	outputs := s.outputs()
+	if table := s.table(name); len(table) == 1 && table[0].scalar {
+		return true
+	}
 	if len(named(outputs, name, func(o output) string { return o.name })) > 0 {
 		return true
 	}

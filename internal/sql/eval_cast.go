@@ -7,12 +7,14 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/pgvalue"
 )
 
 // The operations that convert between types. Their names are part of stored plans.
 const (
 	opCast      = "cast"       // of a value to the type that a constant names
 	opZonedText = "zoned text" // of a timestamptz, which has an offset
+	opArrayText = "array text" // of an array of the type that a constant names
 	opLocalTime = "local time" // of text, ignoring any offset
 	opToZone    = "to zone"    // of a zone and an instant
 	opFromZone  = "from zone"  // of a zone and what its clocks show
@@ -31,6 +33,8 @@ func conversionOf(op string) conversion {
 			text, err := value.CastTo(v, value.TypeText())
 			return value.String(text.S + "+00"), err
 		}
+	case opArrayText:
+		return newArrayText()
 	case opLocalTime:
 		return func(v, _ value.Value) (value.Value, error) { return value.ParseLocalTime(v.S) }
 	case opEnumPosition:
@@ -91,6 +95,21 @@ func newCast() conversion {
 			}
 		}
 		return value.CastTo(v, to)
+	}
+}
+
+// newArrayText returns the text that a client of the PostgreSQL protocol gets.
+func newArrayText() conversion {
+	var t pgvalue.Type
+	return func(array, name value.Value) (value.Value, error) {
+		if !t.Known() {
+			t = pgvalue.TypeOf(namedType(name.S))
+		}
+		text, err := pgvalue.Append(nil, array, t, pgvalue.Text)
+		if err != nil {
+			return value.Value{}, errCast
+		}
+		return value.String(string(text)), nil
 	}
 }
 

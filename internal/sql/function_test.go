@@ -43,7 +43,7 @@ func TestInvalidCalls(t *testing.T) {
 		`lower(name ORDER BY id)`:           "not an aggregate",
 		`mode()`:                            "needs WITHIN GROUP",
 		`1 = ANY('{a}')`:                    "invalid array",
-		`name LIKE ANY(tags)`:               "only after a comparison",
+		`ANY(tags)`:                         "only after a comparison",
 		`array_agg(DISTINCT n ORDER BY id)`: "can only have its arguments",
 		`percentile_cont(2) WITHIN GROUP (ORDER BY id)`:  "a constant from 0 to 1",
 		`percentile_cont(id) WITHIN GROUP (ORDER BY id)`: "a constant from 0 to 1",

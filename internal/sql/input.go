@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -13,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/panics"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -71,7 +71,11 @@ type polled struct {
 // poll sends fetches until the history ends, if the query is not live, or until an error.
 func (in *input) poll(ctx context.Context, to chan<- polled) {
 	for {
-		f, err := in.reader.Poll(ctx)
+		var f Fetch
+		err := panics.Call(func() (err error) {
+			f, err = in.reader.Poll(ctx)
+			return err
+		})
 		select {
 		case to <- polled{f, in, err}:
 		case <-ctx.Done():
@@ -132,7 +136,7 @@ func (in *input) process(f Fetch) error {
 // decode gives a batch to each decoder, and returns those that got one, in the order of the records. The last
 // batch is decoded on this goroutine, so a small fetch starts no other.
 func (in *input) decode(records []*kgo.Record) (used []*decoder, rest []*kgo.Record) {
-	var wg sync.WaitGroup
+	var wg panics.Group
 	defer wg.Wait()
 	for i, d := range in.decoders {
 		batch := records[:min(len(records), in.run.env.Batch)]

@@ -192,7 +192,7 @@ func overlaps(a, b []KeyRange) (common []KeyRange) {
 
 func (k keyColumn) where(e *expr) (ranges []KeyRange, limited bool) {
 	isVariable := func(e *expr) bool { return e.op != opConst }
-	switch {
+	switch e = asScalarEquality(e); {
 	case e.op == "and":
 		return k.allOf(e.args)
 	case e.op == "or":

@@ -102,7 +102,9 @@ func (f *Filer) fileChangeOfView(r *kgo.Record) (Filing, error) {
 	members, _ := value.ParseJSON(view(r.Key)) // NULL has no members
 	for i, name := range f.names {
 		v, _ := members.Member(name, true)
-		if !v.IsNull() {
+		if v == value.Canonical(value.JSONNull()) {
+			v = value.JSONNull()
+		} else if !v.IsNull() {
 			if typed, err := value.CastTo(v, f.types[i].Unsized()); err == nil {
 				v = typed
 			}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -55,7 +54,7 @@ func (q *Query) replaceableParams(s syntax.Statement, bound []*expr) []*expr {
 	for _, param := range bound {
 		// A conversion, such as the padding of a char, has replaced the constant.
 		isOperand := func(e *expr) bool { return slices.Contains(e.args, param) }
-		if param.typ == value.TypeJSONB() { // comparedAsJSON decides by its value
+		if isJSONName(param.typ) { // comparedAsJSON decides by its value
 			return nil
 		}
 		if param.isLiteral() || !slices.ContainsFunc(conds, isOperand) {

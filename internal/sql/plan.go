@@ -102,7 +102,7 @@ type storedClosing struct {
 
 // Encode returns the stored plan of a persistent query.
 func (q *Query) Encode() (json.RawMessage, error) {
-	e := &planEncoder{indexes: map[*column]int{}, statement: q.statement}
+	e := &planEncoder{indexes: map[*column]int{}, statement: q.statement, functions: q.functions}
 	e.plan = storedPlan{
 		Version: PlanVersion,
 		Text:    q.source[q.statement.Start:q.statement.End],
@@ -123,6 +123,7 @@ type planEncoder struct {
 	plan      storedPlan
 	indexes   map[*column]int
 	statement syntax.Span
+	functions function.Index
 	err       error
 }
 
@@ -199,7 +200,8 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	if x == nil {
 		return nil
 	}
-	s := &storedExpr{Op: x.op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
+	op := e.functions.StoredName(x.op)
+	s := &storedExpr{Op: op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
 	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}
 	s.Order = each(x.directions, func(d direction) [2]bool { return [2]bool{d.descending, d.nullsFirst} })
@@ -367,7 +369,8 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 		d.fail("invalid expression")
 		return constant(value.Value{}, syntax.Span{})
 	}
-	e := operation(d.functions, s.Op, syntax.Span{Start: s.At[0], End: s.At[1]}).with(each(s.Args, d.expr))
+	op := d.functions.FromStored(s.Op)
+	e := operation(d.functions, op, syntax.Span{Start: s.At[0], End: s.At[1]}).with(each(s.Args, d.expr))
 	var err error
 	e.distinct = s.Distinct
 	e.directions = each(s.Order, func(b [2]bool) direction { return direction{b[0], b[1]} })
@@ -378,7 +381,7 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 		}
 	case s.Op == opColumn && s.Column != nil:
 		e.col = d.column(*s.Column)
-	case !e.isAggregate() && !isOperation(d.functions, s.Op) && !isPlannerOperation(s.Op):
+	case !e.isAggregate() && !isOperation(d.functions, op) && !isPlannerOperation(s.Op):
 		d.fail("unknown operation %q", s.Op)
 	}
 	return e

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -172,11 +173,12 @@ type memberUse struct {
 // watch returns the function f of a member or subscript with a constant name or index, changed to
 // note what suggests a mistake in the query.
 func (p *problems) watch(e *expr, f implementation) implementation {
-	if p == nil || !slices.Contains([]string{".", `."`, "->", "->>", "[]"}, e.op) {
+	watched := []string{".", `."`, "->", "->>", function.OfJSON + "->>", "[]", function.Element}
+	if p == nil || !slices.Contains(watched, function.CalledAs(e.op)) {
 		return f
 	}
 	key := e.args[1].val
-	if e.op == "[]" && key.Kind == value.Bigint && key.N < 1 {
+	if (e.op == "[]" || e.op == function.Element) && key.Kind == value.Bigint && key.N < 1 {
 		return func([]value.Value) (value.Value, error) { return value.Value{}, errIndex }
 	}
 	if key.Kind != value.Text {

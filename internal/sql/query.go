@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 // Options are the settings of a query.
@@ -133,9 +134,18 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 // caller must close the query. A fault in the statement is a *syntax.Error.
 func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error) {
 	q, b := newQuery(ctx, s, o)
+	if err := panics.Call(func() error { return q.prepare(ctx, b, s) }); err != nil {
+		q.Close()
+		return nil, err
+	}
+	return q, nil
+}
+
+func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) error {
+	o := q.options
 	outputs := q.bind(b, s)
 	if b.err != nil {
-		return nil, b.err
+		return b.err
 	}
 
 	walk(q.root, func(n node) {
@@ -144,7 +154,7 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 	})
 	if len(q.scans) > maxScans {
-		return nil, syntax.CodedErrorf(sqlstate.StatementTooComplex, s.Source, q.scans[maxScans].span,
+		return syntax.CodedErrorf(sqlstate.StatementTooComplex, s.Source, q.scans[maxScans].span,
 			"query too large: the limit is %d scans of topics",
 			maxScans)
 	}
@@ -155,23 +165,21 @@ func Prepare(ctx context.Context, s syntax.Statement, o Options) (*Query, error)
 		}
 		reader, err := o.Source.Open(ctx, s.request(q))
 		if err != nil {
-			q.Close()
-			return nil, err
+			return err
 		}
 		s.reader = reader
 	}
 
 	q.finish(b, s, outputs)
 	if b.err != nil {
-		q.Close()
-		return nil, b.err
+		return b.err
 	}
 	onlyStar := len(q.Columns) == 1 && q.Columns[0].Star
 	if o.ShowText && onlyStar && len(q.scans) == 1 && s.Kind == syntax.SelectStatement {
 		q.scans[0].showsText = true
 	}
 	q.params = q.replaceableParams(s, b.params.bound)
-	return q, nil
+	return nil
 }
 
 // bind runs the passes up to the one for live queries.

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sys/panics"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -72,7 +73,8 @@ type run struct {
 
 // Run writes the result to out, and then reports the records and values that it could not use. It
 // returns the error of ctx if that ends the query.
-func (q *Query) Run(ctx context.Context, out Output) error {
+func (q *Query) Run(ctx context.Context, out Output) (err error) {
+	defer panics.Recover(&err)
 	if q.assignment != nil {
 		q.assignment.Output = out
 		out = q.assignment
@@ -90,7 +92,7 @@ func (q *Query) Run(ctx context.Context, out Output) error {
 		return err
 	}
 	defer r.memory.release()
-	err := r.readAll()
+	err = r.readAll()
 	if errors.Is(err, errComplete) {
 		err = nil
 	}

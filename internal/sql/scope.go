@@ -22,6 +22,7 @@ type relation struct {
 	outputs []output
 	scan    *scan    // nil unless it has pseudo-columns
 	hidden  []output // the columns of a system catalog that * leaves out
+	scalar  bool     // it is a function with one column, which its name means too
 	// unlisted is the record of a topic whose outputs come from a sample. Other names are its fields.
 	unlisted *column
 
@@ -99,6 +100,9 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 		if len(found) == 0 || found[0].col != o.col {
 			found = append(found, ref(o.col, at))
 		}
+	}
+	if table := s.table(name); len(found) == 0 && len(table) == 1 && table[0].scalar {
+		found = append(found, ref(table[0].outputs[0].col, at))
 	}
 	pseudo := named(PseudoColumns(), name, func(n string) string { return n })
 	if len(found) == 0 {

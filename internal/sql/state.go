@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 // StateOf returns the SQLSTATE of any error of a statement.
@@ -24,6 +25,8 @@ func StateOf(err error) sqlstate.Code {
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return sqlstate.QueryCanceled
+	case errors.As(err, new(*panics.Error)):
+		return sqlstate.InternalError
 	case errors.Is(err, syscall.ENOSPC):
 		return sqlstate.DiskFull
 	case errors.As(err, new(*BatchTooLargeError)):

@@ -105,7 +105,7 @@ func isNotFinite(v value.Value) bool {
 	if v.Kind == value.Bigint {
 		return v.N > infiniteTime || v.N < -infiniteTime
 	}
-	words := []string{"nan", "infinity", "-infinity", "positive_infinity", "negative_infinity"}
+	words := []string{"nan", "inf", "-inf", "infinity", "-infinity", "positive_infinity", "negative_infinity"}
 	return v.Kind == value.Text && slices.Contains(words, strings.ToLower(v.S))
 }
 

@@ -152,7 +152,7 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 		if t := sampled[at].Type; t.Kind == value.Double || t.Kind == value.Numeric {
 			r.outputs[i].col = converted.compute(b.castTo(ref(o.col, r.scan.span), t.Unsized()))
 		} else {
-			o.col.typ = t
+			o.col.typ = t.Sampled()
 		}
 	}
 	if len(converted.exprs) == 0 {

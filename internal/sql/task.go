@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 // task runs the operators of a stage for one partition. All that it needs to continue after a commit
@@ -43,7 +44,7 @@ type taskScan struct {
 }
 
 func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topology.Task, err error) {
-	defer recoverAsError(&err)
+	defer panics.Recover(&err)
 	t := &task{ctx: ctx, plan: p, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
 	t.onGap = o.Gap
 	t.run = &run{
@@ -74,13 +75,6 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	}
 	t.reportGap(t.run.firstGap())
 	return t, nil
-}
-
-// recoverAsError turns a panic into an error. A runner may be inside a broker, and runs stored plans.
-func recoverAsError(err *error) {
-	if cause := recover(); cause != nil {
-		*err = fmt.Errorf("internal error in the query: %v", cause)
-	}
 }
 
 // batchRows returns how many rows of a repartition topic the operators get at once. Their buffers grow to that size and
@@ -124,7 +118,7 @@ func (t *task) readExchange(x *exchange, out sink) {
 }
 
 func (t *task) Process(input int, batch []topology.Record) (err error) {
-	defer recoverAsError(&err)
+	defer panics.Recover(&err)
 	t.heard = t.ctx.Now()
 	if len(t.scans) == 0 {
 		return t.readers[input].read(batch)
@@ -194,7 +188,7 @@ func (t *task) convert(batch []topology.Record) []*kgo.Record {
 }
 
 func (t *task) Advance(input int, watermark int64) (err error) {
-	defer recoverAsError(&err)
+	defer panics.Recover(&err)
 	// Other watermarks reach only the inputs that have a time; see timed.
 	always := watermark == engine.Start || watermark == engine.End
 	if len(t.scans) == 0 {
@@ -213,7 +207,7 @@ func (t *task) Advance(input int, watermark int64) (err error) {
 // Tick updates the rows that have changed with the wall time. It reports likely mistakes in the query once, when the
 // task first pauses.
 func (t *task) Tick(now int64) (err error) {
-	defer recoverAsError(&err)
+	defer panics.Recover(&err)
 	for _, tick := range t.tickers {
 		if err := tick(); err != nil {
 			return err
@@ -241,7 +235,7 @@ func (t *task) Tick(now int64) (err error) {
 
 // Flush flushes the operators, and reports the late rows and the problems since the last commit.
 func (t *task) Flush() (err error) {
-	defer recoverAsError(&err)
+	defer panics.Recover(&err)
 	env := t.run.env
 	err = cmp.Or(env.Flush(), t.run.problems.err) // rows that were computed since that error may be wrong
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())

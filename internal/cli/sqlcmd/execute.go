@@ -36,7 +36,7 @@ func memoryLimits(total int64) (runtime, state int64) {
 	return max(total-program, least), max(total/8, (total-program-working)/4*3)
 }
 
-func (c *command) executeAll(ctx context.Context, statements []syntax.Statement) error {
+func (c *command) executeAll(ctx context.Context, script string) error {
 	limit, _ := memoryLimits(c.memory.bytes)
 	if os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
@@ -44,8 +44,10 @@ func (c *command) executeAll(ctx context.Context, statements []syntax.Statement)
 			defer debug.SetGCPercent(debug.SetGCPercent(300))
 		}
 	}
-	for _, s := range statements {
-		err := c.execute(ctx, s)
+	for s, err := range syntax.Script(script) {
+		if err == nil {
+			err = c.execute(ctx, s)
+		}
 		switch {
 		case err == nil:
 		case ctx.Err() == nil:

@@ -91,13 +91,12 @@ func (c *command) listTopics(ctx context.Context) error {
 }
 
 func (c *command) runTyped(ctx context.Context, text string) error {
-	statements, err := syntax.Parse(text)
-	if err != nil {
+	if _, err := syntax.Parse(text); err != nil {
 		return withState(err)
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()
-	return c.executeAll(ctx, statements)
+	return c.executeAll(ctx, text)
 }
 
 // readStatement reads lines until they are complete. It returns "" after Ctrl-C, and io.EOF if the

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -136,6 +138,10 @@ func New(h cli.Host) *cobra.Command {
 }
 
 func (c *command) run(ctx context.Context, args []string) error {
+	if len(args) == 1 && namesFile(args[0]) {
+		return cli.UsageErrorf("expected a query, not the name of a file; to run the file, use: %s sql < %s",
+			c.host.Name(), human.ShellWord(args[0]))
+	}
 	if len(args) == 0 {
 		if in, ok := c.host.In.(*os.File); ok && term.IsTerminal(int(in.Fd())) {
 			return c.prompt(ctx, in)
@@ -146,14 +152,27 @@ func (c *command) run(ctx context.Context, args []string) error {
 		}
 		args = []string{text}
 	}
-	statements, err := syntax.Parse(args[0])
-	if err != nil {
-		return withState(err)
+	// The statements are parsed twice, so that none runs if one is invalid, and a long script needs little memory.
+	isEmpty := true
+	for _, err := range syntax.Script(args[0]) {
+		if err != nil {
+			return withState(err)
+		}
+		isEmpty = false
 	}
-	if len(statements) == 0 {
+	if isEmpty {
 		return cli.UsageErrorf("missing query; usage: %s sql \"SELECT * FROM topic\"", c.host.Name())
 	}
-	return c.executeAll(ctx, statements)
+	return c.executeAll(ctx, args[0])
+}
+
+// namesFile reports whether an argument is the path of a script, as psql takes one after -f.
+func namesFile(argument string) bool {
+	if info, err := os.Stat(argument); err == nil && !info.IsDir() {
+		_, err := syntax.Parse(argument)
+		return err != nil
+	}
+	return len(strings.Fields(argument)) == 1 && strings.EqualFold(filepath.Ext(argument), ".sql")
 }
 
 var errInterrupted = errors.New("interrupted: the result is incomplete")
@@ -176,10 +195,10 @@ func interruptible[T any](ctx context.Context, read func() (T, error)) (none T, 
 }
 
 func readScript(ctx context.Context, in io.Reader) (string, error) {
-	const limit = 4*syntax.MaxLength + 4 // in any encoding
+	const limit = syntax.MaxScript
 	data, err := interruptible(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, limit+1)) })
 	if len(data) > limit {
-		return "", fmt.Errorf("query too long: the limit is %d bytes", syntax.MaxLength)
+		return "", fmt.Errorf("script too long: the limit is %d bytes", limit)
 	}
 	if err == nil {
 		data, err = textfile.Decode(data)

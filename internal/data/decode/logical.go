@@ -103,7 +103,7 @@ func logicalTypeNamed(name string) logicalType {
 	case AvroFixedUUID:
 		return logicalType{value.Bytea, value.TypeUUID(), uuidFromBytes}
 	case debeziumData + "Json":
-		return logicalType{value.Text, value.TypeJSON(), embeddedJSON}
+		return logicalType{value.Text, value.TypeJSONB(), embeddedJSON}
 	case debeziumData + "Bits":
 		return logicalType{value.Bytea, value.TypeText(), bitString}
 	}

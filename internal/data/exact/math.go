@@ -15,11 +15,17 @@ const (
 	groupDigits       = 4
 )
 
-// precision is the number of bits with which logarithms and powers are computed. A numeric has at most 127.
-const precision = 384
+// Logarithms and powers are computed with precision bits, which are sure to give preciseDigits right digits.
+const (
+	precision     = 384
+	preciseDigits = 100
+)
 
-// maxExponent limits the natural logarithm of a power. e^200 has 87 digits, far more than a numeric.
-const maxExponent = 200
+// The limits of the natural logarithm of a power. e^200 has 87 digits, and e^-2400 is 0 at any scale.
+const (
+	maxExponent = 200
+	minExponent = -2400
+)
 
 // exponent returns the power of ten of the first digit of d, or 0 if d is 0.
 func (d Decimal) exponent() int {
@@ -55,13 +61,13 @@ func (d Decimal) Exp() (Decimal, bool) {
 	return exp(x, max(expScale(x), d.scale))
 }
 
-// Ln returns the natural logarithm of d, which must be positive.
-func (d Decimal) Ln() Decimal {
+// Ln returns the natural logarithm of d, which must be positive. It reports false if that needs too many digits.
+func (d Decimal) Ln() (Decimal, bool) {
 	return fromBigFloat(ln(d.bigFloat()), max(significantDigits-d.lnExponent(), d.scale))
 }
 
-// Log returns the logarithm of d to a base. Both must be positive, and the base must not be 1.
-func (d Decimal) Log(base Decimal) Decimal {
+// Log is Ln for a base, which must be positive and not 1.
+func (d Decimal) Log(base Decimal) (Decimal, bool) {
 	exponent := d.lnExponent() - base.lnExponent()
 	result := newFloat().Quo(ln(d.bigFloat()), ln(base.bigFloat()))
 	return fromBigFloat(result, max(significantDigits-exponent, d.scale, base.scale))
@@ -74,7 +80,7 @@ func (d Decimal) lnExponent() int {
 	if distance.Abs().Cmp(New(big.NewInt(1), 1)) <= 0 {
 		return distance.exponent()
 	}
-	return int(math.Log10(math.Abs(math.Log(d.Float()))))
+	return int(math.Log10(math.Abs(estimateLn(d.bigFloat()))))
 }
 
 // Pow returns d^e. It reports false if the result is too large. If d is 0, e must not be negative, and if d is
@@ -112,32 +118,34 @@ func (d Decimal) bigFloat() *big.Float {
 	return newFloat().Quo(newFloat().SetInt(d.Unscaled()), newFloat().SetInt(value.Pow10(d.scale)))
 }
 
-func fromBigFloat(f *big.Float, scale int) Decimal {
+// fromBigFloat reports false if the result has more digits than f is sure to have right.
+func fromBigFloat(f *big.Float, scale int) (Decimal, bool) {
 	fraction, _ := f.Rat(nil)
-	return New(fraction.Num(), 0).Quo(New(fraction.Denom(), 0), scale, value.HalfAwayFromZero)
+	d := New(fraction.Num(), 0).Quo(New(fraction.Denom(), 0), scale, value.HalfAwayFromZero)
+	return d, d.exponent()+scale < preciseDigits || d.Sign() == 0
 }
 
 // expScale returns the scale at which e^x has enough significant digits.
 func expScale(x *big.Float) int {
 	estimate, _ := x.Float64()
-	wholeDigits := int(max(-maxExponent, min(estimate, maxExponent)) * math.Log10E)
-	return significantDigits - wholeDigits
+	wholeDigits := int(max(minExponent, min(estimate, maxExponent)) * math.Log10E)
+	return min(significantDigits-wholeDigits, value.MaxDigits)
 }
 
 func exp(x *big.Float, scale int) (Decimal, bool) {
 	switch estimate, _ := x.Float64(); {
 	case estimate > maxExponent:
 		return Decimal{}, false
-	case estimate < -maxExponent:
+	case estimate < minExponent:
 		return Decimal{scale: scale}, true
 	}
-	return fromBigFloat(expSeries(x), scale), true
+	return fromBigFloat(expSeries(x), scale)
 }
 
 // expSeries sums the Taylor series for a small fraction of x, and squares the sum until it is e^x.
 func expSeries(x *big.Float) *big.Float {
 	const (
-		halvings = 24 // they bring x below 2^-16, so that each term adds 16 bits
+		halvings = 28 // they bring x below 2^-16, so that each term adds 16 bits
 		terms    = precision / 16
 	)
 	small := newFloat().SetMantExp(x, -halvings)
@@ -157,12 +165,24 @@ func expSeries(x *big.Float) *big.Float {
 // ln improves the logarithm of a double by Halley's method, each step of which triples the correct digits.
 func ln(x *big.Float) *big.Float {
 	const steps = 2
-	estimate, _ := x.Float64()
-	y := newFloat().SetFloat64(math.Log(estimate))
+	y := newFloat().SetFloat64(estimateLn(x))
 	for range steps {
 		power := expSeries(y)
 		correction := newFloat().Quo(newFloat().Sub(x, power), newFloat().Add(x, power))
 		y.Add(y, correction.Add(correction, correction))
 	}
 	return y
+}
+
+// estimateLn also takes a number beyond the range of a double.
+func estimateLn(x *big.Float) float64 {
+	const safeExponent = 1000
+	mantissa := new(big.Float)
+	exponent := x.MantExp(mantissa)
+	if -safeExponent < exponent && exponent < safeExponent {
+		nearest, _ := x.Float64()
+		return math.Log(nearest)
+	}
+	fraction, _ := mantissa.Float64()
+	return math.Log(fraction) + float64(exponent)*math.Ln2
 }

@@ -143,6 +143,8 @@ func castKind(v Value, to Kind) (Value, error) {
 		return v, nil
 	case to == Text:
 		return String(toText(v)), nil
+	case v.Kind == Verbatim && v.Normal().Kind != Verbatim:
+		return castKind(v.Normal(), to)
 	case v.Kind == Text && to == Bytea:
 		return parseBytea(v.S)
 	case v.Kind == Text:

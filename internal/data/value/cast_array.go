@@ -1,6 +1,9 @@
 package value
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // castArray casts the elements of an array, or of its text in JSON or in PostgreSQL's form. The arrays in an array
 // are further dimensions, unless the elements are JSON.
@@ -54,7 +57,39 @@ func parseArray(s string) Value {
 		text = AppendJSON(text, element)
 	}
 	v, _ := ParseJSON(string(text))
+	if _, ok := Dimensions(v); !ok {
+		return Value{}
+	}
 	return v
+}
+
+// MaxDimensions is PostgreSQL's limit for an array.
+const MaxDimensions = 6
+
+// Dimensions returns the lengths of the dimensions of an array, or none for an empty array or another value. It
+// reports false unless all inner arrays of a level have the same length, which is not 0.
+func Dimensions(v Value) (lengths []int64, ok bool) {
+	if v.Kind != Array {
+		return nil, true
+	}
+	var length int64
+	var inner []int64
+	for it := v.Items(); it.Next(); length++ {
+		var own []int64
+		if it.raw[0] == '[' {
+			if own, ok = Dimensions(it.Value()); !ok || own == nil {
+				return nil, false
+			}
+		}
+		if length > 0 && !slices.Equal(own, inner) {
+			return nil, false
+		}
+		inner = own
+	}
+	if length == 0 {
+		return nil, true
+	}
+	return append([]int64{length}, inner...), len(inner) < MaxDimensions
 }
 
 // cutArrayElement splits the first element from the rest of an array in PostgreSQL's form.

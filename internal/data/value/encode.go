@@ -16,7 +16,7 @@ const (
 
 // usesText reports whether the values of a kind consist of S alone.
 func (k Kind) usesText() bool {
-	return k == Text || k == Array || k == Object || k == Bytea || k == UUID
+	return k == Text || k == Array || k == Object || k == Bytea || k == UUID || k == Verbatim
 }
 
 // Append appends the stored form of v: its kind, then a varint, or a length and bytes, or all its parts.

@@ -27,13 +27,18 @@ func AppendJSON(dst []byte, v Value) []byte {
 		return append(dst, "null"...)
 	case Text:
 		return AppendQuoted(dst, v.S)
+	case Verbatim:
+		if v = v.Normal(); v.Kind == Verbatim {
+			return append(dst, v.S...)
+		}
+		return AppendJSON(dst, v)
 	case Bytea:
 		return append(AppendText(append(dst, `"\`...), v), '"') // with the backslash escaped
 	case Timestamp, Interval, Date, TimeOfDay, UUID:
 		return append(AppendText(append(dst, '"'), v), '"')
 	case Array, Object:
 		it := v.Items()
-		dst = append(dst, v.S[0])
+		dst = append(dst, it.opening())
 		for n := 0; it.Next(); n++ {
 			if n > 0 {
 				dst = append(dst, ',')
@@ -103,6 +108,10 @@ func AppendText(dst []byte, v Value) []byte {
 		return appendInterval(dst, v)
 	case Bytea:
 		return hex.AppendEncode(append(dst, `\x`...), []byte(v.S))
+	case Verbatim:
+		if v = v.Normal(); v.Kind != Verbatim {
+			return AppendText(dst, v)
+		}
 	}
 	return AppendJSON(dst, v)
 }

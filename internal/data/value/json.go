@@ -29,11 +29,13 @@ type Items struct {
 }
 
 // Items returns an iterator over an array or object.
-func (v Value) Items() Items { return newItems(v.S, 0, true) }
+func (v Value) Items() Items { return newItems(v.S, skipSpace(v.S, 0), true) }
 
 func newItems(text string, at int, typed bool) Items {
 	return Items{text: text, at: at, typed: typed, closing: text[at] + 2} // ] and } are two after [ and {
 }
+
+func (it *Items) opening() byte { return it.closing - 2 }
 
 // Fields returns an iterator over the members of unvalidated text. Valid reports the outcome.
 func Fields(text string, typed bool) Items {

@@ -79,7 +79,7 @@ func appendKey(dst []byte, v Value, use keyUse) []byte {
 	class := v.Class()
 	dst = append(dst, byte(class))
 	switch class {
-	case Text:
+	case Text, Verbatim:
 		return appendTextKey(dst, v.S)
 	case Bigint:
 		if use == forOrder {
@@ -213,11 +213,16 @@ func appendObjectKey(dst []byte, v Value, use keyUse) []byte {
 	return append(dst, 0)
 }
 
-// Canonical returns a value equal to v whose JSON is the same for all equal values.
+// jsonNullKey stands for JSON's null where its JSON must differ from that of NULL. PostgreSQL has no such member name.
+const jsonNullKey = `{"\u0000":null}`
+
+// Canonical returns a value whose JSON is the same for all values equal to v, and only for those.
 func Canonical(v Value) Value {
 	switch {
 	case v.Kind == Numeric:
 		return narrowed(v).WithPadding(false)
+	case v.IsJSONNull():
+		return Value{Kind: Object, S: jsonNullKey}
 	case v.Kind == Interval:
 		return DurationMicros(v.Micros())
 	case v.Kind == Double && v.extra == writtenDouble:

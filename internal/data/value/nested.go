@@ -72,10 +72,10 @@ func itemName(it *Items, index int) string {
 // restoreItems applies an object that AppendKinds has written to an object or array.
 func restoreItems(v Value, kinds string) Value {
 	text := make([]byte, 0, len(v.S)+len(kinds))
-	text = append(text, v.S[0])
+	it := v.Items()
+	text = append(text, it.opening())
 	kind := Fields(kinds, false)
 	pending := kind.Next()
-	it := v.Items()
 	for index := 0; it.Next(); index++ {
 		if index > 0 {
 			text = append(text, ',')

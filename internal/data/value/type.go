@@ -24,6 +24,8 @@ type Type struct {
 	recordTime bool
 	// widened marks TypeWidenedInteger.
 	widened bool
+	// sampled marks the result of Sampled.
+	sampled bool
 	// labels are those of an enum, or of the elements of an array.
 	labels string
 	// vector marks int2vector and oidvector.
@@ -138,12 +140,26 @@ func (t Type) Known() bool { return t.Name != "" }
 // IsNumber reports whether t is a type of numbers.
 func (t Type) IsNumber() bool { return t.Kind.Class() == Bigint }
 
+// IsJSON reports whether t is json or jsonb, and its values are documents.
+func (t Type) IsJSON() bool { return t.Known() && t.Kind == Null && !t.sampled }
+
+// Sampled returns t for a field of a topic, whose type only a sample suggests. Clients see its objects and arrays
+// as JSON, but it is computed with as a field without a type, as in a view.
+func (t Type) Sampled() Type {
+	t.sampled = t.IsJSON()
+	return t
+}
+
 // IsZoned reports whether t is timestamptz.
 func (t Type) IsZoned() bool { return t.Name == timestamptzName }
 
 // Unsized returns t without its modifiers.
 func (t Type) Unsized() Type {
-	return Type{Kind: t.Kind, Name: t.Name, recordTime: t.recordTime, widened: t.widened, labels: t.labels}
+	t.Sized = false
+	t.Precision = 0
+	t.Scale = 0
+	t.vector = false
+	return t
 }
 
 // String returns the text that ParseType reads, such as numeric(10,2), or "" for the unknown type.
@@ -335,7 +351,7 @@ func CommonType(a, b Type) (Type, bool) {
 	for _, family := range [][]Type{
 		{TypeSmallint(), TypeInteger(), TypeWidenedInteger(), TypeBigint(), TypeNumeric(), TypeReal(), TypeDouble()},
 		{TypeDate(), TypeTimestamp(), TypeRecordTime(), TypeTimestamptz()},
-		{TypeJSON(), TypeJSONB()},
+		{TypeJSON().Sampled(), TypeJSONB().Sampled(), TypeJSON(), TypeJSONB()},
 	} {
 		i := slices.Index(family, a)
 		j := slices.Index(family, b)

@@ -21,6 +21,7 @@ const (
 	tagInterval  = 'i'
 	tagBytea     = 'b'
 	tagUUID      = 'u'
+	tagDocument  = 'j'
 )
 
 // AppendTyped appends v as typed JSON, from which Items reads the same value. That is JSON with two more kinds
@@ -33,6 +34,9 @@ func AppendTyped(dst []byte, v Value) []byte {
 	case Double:
 		if v.IsReal() {
 			return appendTagged(dst, tagReal, v)
+		}
+		if v.isSpelled() {
+			return AppendQuoted(append(dst, '@', tagDocument), v.S)
 		}
 		start := len(dst)
 		dst = AppendRecordJSON(dst, v)
@@ -60,6 +64,8 @@ func AppendTyped(dst []byte, v Value) []byte {
 		return appendTagged(dst, tagUUID, v)
 	case Bytea:
 		return AppendJSON(append(dst, '@', tagBytea), v)
+	case Verbatim:
+		return AppendQuoted(append(dst, '@', tagDocument), v.S)
 	}
 	return AppendJSON(dst, v)
 }
@@ -81,6 +87,10 @@ func fromTagged(raw string) Value {
 		kind = Numeric
 	case tagReal:
 		return RestoreKind(text, realName)
+	case tagDocument:
+		if v, ok := ParseDocument(text.S, TypeJSON()); ok {
+			return v
+		}
 	case tagDouble:
 		kind = Double
 	case tagTimestamp:
@@ -136,7 +146,9 @@ func LosesKind(v Value) bool {
 		}
 		return false
 	case Double:
-		return v.IsReal() || v.S == "" && v.Float() == math.Trunc(v.Float())
+		return v.IsReal() || v.isSpelled() || v.S == "" && v.Float() == math.Trunc(v.Float())
+	case Verbatim:
+		return v.IsJSONNull()
 	}
 	return true
 }
@@ -149,6 +161,10 @@ func AppendKindName(dst []byte, v Value) []byte {
 		return appendElementNames(dst, v)
 	case v.IsReal():
 		return append(dst, realName...)
+	case v.IsJSONNull():
+		return append(dst, nullText...)
+	case v.isSpelled():
+		return strconv.AppendInt(append(dst, paddedPrefix...), int64(v.DocumentNumber().Scale()), 10)
 	case v.IsPadded():
 		return strconv.AppendInt(append(dst, paddedPrefix...), int64(v.Scale()), 10)
 	case v.Kind == Numeric:
@@ -163,6 +179,8 @@ func RestoreKind(v Value, name string) Value {
 	var restored Value
 	err := ErrCast
 	switch {
+	case v.IsNull() && name == nullText:
+		return JSONNull()
 	case v.IsNull():
 	case (v.Kind == Object || v.Kind == Array) && strings.HasPrefix(name, "{"):
 		return restoreItems(v, name)
@@ -204,7 +222,7 @@ func restoreNumeric(v Value, name string) (Value, error) {
 func appendElementNames(dst []byte, array Value) []byte {
 	var names []string
 	for it := array.Items(); it.Next(); {
-		switch element := it.Value(); element.Kind {
+		switch element := it.Value().Plain(); element.Kind {
 		case Null:
 		case Array:
 			names = append(names, Array.String())

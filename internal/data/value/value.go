@@ -33,12 +33,13 @@ const (
 	TimeOfDay
 	Bytea
 	UUID
+	Verbatim // a scalar of JSON that no other kind keeps, such as null; see document.go
 )
 
 func (k Kind) String() string {
 	return [...]string{
 		"NULL", "text", "bigint", "double", "boolean", "timestamp", "interval", "array", "object",
-		"numeric", "date", "time", "bytea", "uuid",
+		"numeric", "date", "time", "bytea", "uuid", "json",
 	}[k]
 }
 
@@ -57,6 +58,7 @@ func (k Kind) String() string {
 //	Bytea                                                                any bytes
 //	UUID                                                                 its text, in lower case
 //	Array, Object                                                        validated typed JSON
+//	Verbatim                                                             validated JSON
 //
 // The compiler keeps a struct in registers only if it has at most four fields and four words.
 type Value struct {
@@ -71,8 +73,8 @@ const (
 	// plainDouble has digits only if it was written as an integer beyond bigint. It is then printed and
 	// compared by them.
 	plainDouble = iota
-	// writtenDouble is a JSON number with more digits than a double is sure to keep. It is printed and
-	// compared as a double, but a cast to numeric reads the digits.
+	// writtenDouble is a JSON number with more digits than a double is sure to keep, or one of a document. It is
+	// printed and compared as a double, but a cast to numeric reads the digits.
 	writtenDouble
 	// realDouble is a float32.
 	realDouble
@@ -172,7 +174,7 @@ func Compare(a, b Value) (order int, comparable bool) {
 		return cmp.Compare(class, b.Class()), false
 	}
 	switch class {
-	case Text, Bytea:
+	case Text, Bytea, Verbatim:
 		return strings.Compare(a.S, b.S), true
 	case Bigint:
 		if a.Kind == Bigint && b.Kind == Bigint {

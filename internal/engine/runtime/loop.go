@@ -3,6 +3,8 @@ package runtime
 import (
 	"sync"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 // A loop is the goroutine that owns some state. Requests run in the background, and their results come
@@ -18,7 +20,15 @@ func newLoop(c *conn) *loop { return &loop{conn: c, results: make(chan func() er
 // background runs work in another goroutine, and then its result, if that is not nil, in the loop.
 func (l *loop) background(work func() func() error) {
 	l.pending.Go(func() {
-		if result := work(); result != nil {
+		var result func() error
+		failure := panics.Call(func() error {
+			result = work()
+			return nil
+		})
+		if failure != nil {
+			result = func() error { return failure }
+		}
+		if result != nil {
 			select {
 			case l.results <- result:
 			case <-l.conn.ctx.Done():

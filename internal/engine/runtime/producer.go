@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 const (
@@ -177,7 +178,8 @@ func (p *producer) sendAsync() {
 	result := make(chan error, 1)
 	p.result = result
 	pending := slices.Clone(p.inFlight) // deliver removes elements
-	go func() { result <- needs("Write", p.deliver(pending)) }()
+	deliver := func() error { return needs("Write", p.deliver(pending)) }
+	go func() { result <- panics.Call(deliver) }()
 }
 
 // awaitInFlight waits for the records that are being sent.
@@ -251,7 +253,7 @@ func (p *producer) round(pending []*partitionBatches) (err error) {
 		}
 	}
 	var (
-		wg sync.WaitGroup
+		wg panics.Group
 		mu sync.Mutex
 	)
 	for leader, batches := range byLeader {

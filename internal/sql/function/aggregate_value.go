@@ -53,17 +53,6 @@ func valueAggregates() []Signature {
 			Name: "array_agg", Params: params{Any}, Returns: arrayOfFirst, TakesNull: true, fold: newList(joinedArray),
 			Doc: "All values, also NULL", Example: "array_agg(n ORDER BY price)", Result: "[2,4,1]",
 		},
-		{
-			Name: "json_agg", Aliases: []string{"jsonb_agg"}, Params: params{Any}, Returns: "jsonb", TakesNull: true,
-			fold: newList(joinedArray),
-			Doc:  "All values, also NULL", Example: "json_agg(name)", Result: `["a","b","c"]`,
-		},
-		{
-			Name: "json_object_agg", Aliases: []string{"jsonb_object_agg"}, Params: params{Any, Any}, Returns: "jsonb",
-			TakesNull: true, fold: newList(joinedObject),
-			Doc:     "An object of names and values; of equal names, the last counts",
-			Example: "json_object_agg(name, n)", Result: `{"a":1,"b":2,"c":4}`,
-		},
 	}
 }
 
@@ -314,14 +303,4 @@ func joinedArray(rows rowSource) (value.Value, error) {
 		}
 	}
 	return b.array()
-}
-
-func joinedObject(rows rowSource) (value.Value, error) {
-	var b objectBuilder
-	for args := range rows {
-		if !b.add(args[0], args[1]) {
-			break
-		}
-	}
-	return b.object()
 }

@@ -52,8 +52,24 @@ func arrayFunctions() []Signature {
 			Doc: "Removes all equal elements", Example: "array_remove(ARRAY[1, NULL], NULL)", Result: "[1]",
 		},
 		{
-			Name: "array_position", Params: params{Array, Any}, Returns: "integer", TakesNull: true, Run: arrayPosition,
-			Doc: "The first position of an element, or NULL", Example: "array_position(ARRAY[5, 6], 6)", Result: "2",
+			Name: "array_replace", Params: params{Array, Any, Any}, Returns: likeFirst, TakesNull: true,
+			Run: arrayReplace,
+			Doc: "Replaces all equal elements", Example: "array_replace(ARRAY[1, NULL], NULL, 0)", Result: "[1,0]",
+		},
+		{
+			Name: "trim_array", Params: params{Array, Integer}, Returns: likeFirst, Run: trimArray,
+			Doc: "Removes the last n elements", Example: "trim_array(ARRAY[5, 6], 1)", Result: "[5]",
+		},
+		{
+			Name: "array_position", Params: params{Array, Any, Integer}, Optional: 1, Returns: "integer",
+			TakesNull: true, Run: arrayPosition,
+			Doc:     "The first position of an element from a start, or NULL",
+			Example: "array_position(ARRAY[5, 6], 6)", Result: "2",
+		},
+		{
+			Name: "array_positions", Params: params{Array, Any}, Returns: "integer[]", TakesNull: true,
+			Run: arrayPositions,
+			Doc: "All its positions", Example: "array_positions(ARRAY[5, 6, 5], 5)", Result: "[1,3]",
 		},
 		{
 			Name: "array_to_string", Params: params{Array, Text, Text}, Optional: 1, Returns: "text", TakesNull: true,
@@ -62,9 +78,14 @@ func arrayFunctions() []Signature {
 			Example: "array_to_string(ARRAY[1, 2], '-')", Result: "1-2",
 		},
 		{
-			Name: "string_to_array", Params: params{Text, Text}, Returns: "text[]",
-			Run: func(a []value.Value) (value.Value, error) { return textArray(splitText(a[0].S, a[1].S)) },
-			Doc: "Splits text", Example: "string_to_array('a,b', ',')", Result: `["a","b"]`,
+			Name: "string_to_array", Params: params{Text, Text, Text}, Optional: 1, Returns: "text[]", TakesNull: true,
+			Run:     stringToArray,
+			Doc:     "Splits text at a separator, or with NULL into characters; the third argument becomes NULL",
+			Example: "string_to_array('a,b', ',')", Result: `["a","b"]`,
+		},
+		{
+			Name: "string_to_table", Params: params{Text, Text, Text}, Optional: 1, Returns: "text", TakesNull: true,
+			Set: true, Run: stringToArray, Doc: "The same as rows", Example: "string_to_table('a', ',')", Result: "a",
 		},
 		{
 			Name: Quantified, Params: params{Any, Array, Text, Boolean}, Returns: "boolean", TakesNull: true,
@@ -140,66 +161,16 @@ func elements(v value.Value) (all []value.Value) {
 	return []value.Value{v}
 }
 
-// parseArray reads an array of one dimension in PostgreSQL's form, such as {a,"b c",NULL}. Its elements are text.
-func parseArray(s string) (value.Value, bool) {
-	s, opened := strings.CutPrefix(strings.TrimSpace(s), "{")
-	s, closed := strings.CutSuffix(s, "}")
-	valid := opened && closed
-	var all []value.Value
-	for s = strings.TrimSpace(s); valid && s != ""; s = strings.TrimSpace(s) {
-		var element value.Value
-		if s[0] == '"' {
-			element, s, valid = cutQuoted(s[1:])
-		} else {
-			var word string
-			word, s, _ = strings.Cut(s, ",")
-			word = strings.TrimSpace(word)
-			valid = word != "" && !strings.ContainsAny(word, `{}"\`)
-			if !strings.EqualFold(word, "null") {
-				element = value.String(word)
-			}
-		}
-		all = append(all, element)
-	}
-	v, err := makeArray(all)
-	return v, valid && err == nil
-}
+// parseArray reads an array in PostgreSQL's form, such as {a,"b c",NULL}. Its elements are text.
+func parseArray(s string) (value.Value, bool) { return ArrayLiteral(s, value.Type{}) }
 
-// cutQuoted reads an element up to its closing quote, and the comma after it.
-func cutQuoted(s string) (element value.Value, rest string, ok bool) {
-	var text []byte
-	for i := 0; i < len(s); i++ {
-		if s[i] == '"' {
-			between, rest, _ := strings.Cut(s[i+1:], ",")
-			return value.String(string(text)), rest, strings.TrimSpace(between) == ""
-		}
-		if s[i] == '\\' && i+1 < len(s) {
-			i++
-		}
-		text = append(text, s[i])
-	}
-	return value.Value{}, "", false
-}
-
-// ArrayLiteral converts a string literal to an array of a type.
+// ArrayLiteral converts a string literal in PostgreSQL's form to an array of a type.
 func ArrayLiteral(text string, element value.Type) (value.Value, bool) {
-	v, ok := parseArray(text)
-	if !ok || element.Kind == value.Null {
-		return v, ok
+	if element.Kind == value.Null {
+		element = value.TypeText()
 	}
-	all := elements(v)
-	for i, e := range all {
-		if e.IsNull() {
-			continue
-		}
-		cast, err := value.CastTo(e, element.Unsized())
-		if err != nil {
-			return value.Value{}, false
-		}
-		all[i] = cast
-	}
-	v, err := makeArray(all)
-	return v, err == nil
+	v, err := value.CastTo(value.String(text), value.ArrayOf(element.Unsized()))
+	return v, err == nil && strings.HasPrefix(strings.TrimSpace(text), "{")
 }
 
 func cardinality(a []value.Value) (value.Value, error) { return value.Int(a[0].Len()), nil }
@@ -229,11 +200,81 @@ func arrayRemove(a []value.Value) (value.Value, error) {
 	return makeArray(slices.DeleteFunc(elements(a[0]), func(v value.Value) bool { return equal(v, a[1]) }))
 }
 
+// positions returns the subscripts of the elements that are not distinct from a value.
+func positions(array, sought value.Value) (all []value.Value) {
+	for i, v := range elements(array) {
+		if equal(v, sought) {
+			all = append(all, value.Int(int64(i)+1))
+		}
+	}
+	return all
+}
+
 func arrayPosition(a []value.Value) (value.Value, error) {
-	if i := slices.IndexFunc(elements(a[0]), func(v value.Value) bool { return equal(v, a[1]) }); i >= 0 {
-		return value.Int(int64(i) + 1), nil
+	start := optional(a, 2, value.Int(1))
+	if start.IsNull() {
+		return invalid("the start cannot be NULL")
+	}
+	for _, position := range positions(a[0], a[1]) {
+		if position.N >= start.N {
+			return position, nil
+		}
 	}
 	return value.Value{}, nil
+}
+
+func arrayPositions(a []value.Value) (value.Value, error) {
+	if a[0].IsNull() {
+		return a[0], nil
+	}
+	return makeArray(positions(a[0], a[1]))
+}
+
+func arrayReplace(a []value.Value) (_ value.Value, err error) {
+	if a[0].IsNull() {
+		return a[0], nil
+	}
+	all := elements(a[0])
+	for i, v := range all {
+		if equal(v, a[1]) {
+			all[i] = a[2]
+		} else if v.Kind == value.Array {
+			if all[i], err = arrayReplace([]value.Value{v, a[1], a[2]}); err != nil {
+				return value.Value{}, err
+			}
+		}
+	}
+	return makeArray(all)
+}
+
+func trimArray(a []value.Value) (value.Value, error) {
+	all := elements(a[0])
+	if a[1].N < 0 || a[1].N > int64(len(all)) {
+		return invalid("invalid number of elements: expected 0 to the length of the array")
+	}
+	return makeArray(all[:int64(len(all))-a[1].N])
+}
+
+// stringToArray splits into characters if the separator is NULL.
+func stringToArray(a []value.Value) (value.Value, error) {
+	if a[0].IsNull() {
+		return a[0], nil
+	}
+	parts := splitText(a[0].S, a[1].S)
+	if a[1].IsNull() {
+		parts = strings.Split(a[0].S, "")
+	}
+	var b arrayBuilder
+	for _, part := range parts {
+		v := value.String(part)
+		if equal(v, optional(a, 2, value.Value{})) {
+			v = value.Value{}
+		}
+		if !b.add(v) {
+			break
+		}
+	}
+	return b.array()
 }
 
 func arrayToString(a []value.Value) (value.Value, error) {

@@ -3,8 +3,10 @@ package function
 import (
 	"crypto/md5" //nolint:gosec // md5 is a function of SQL, and protects nothing here
 	"crypto/sha256"
+	"crypto/sha512"
 	"encoding/base64"
 	"encoding/hex"
+	"hash"
 	"slices"
 	"strings"
 
@@ -23,9 +25,17 @@ func binaryFunctions() []Signature {
 			Name: "md5", Params: params{Binary}, Returns: "text", Run: hashMD5,
 			Doc: "The MD5 hash in hexadecimal", Example: "md5('a')", Result: "0cc175b9c0f1b6a831c399e269772661",
 		},
+		{Name: "sha224", Params: params{Binary}, Returns: "bytea", Run: hashWith(sha256.New224)},
+		{Name: "sha384", Params: params{Binary}, Returns: "bytea", Run: hashWith(sha512.New384)},
+		{Name: "sha512", Params: params{Binary}, Returns: "bytea", Run: hashWith(sha512.New)},
 		{
-			Name: "sha256", Params: params{Binary}, Returns: "bytea", Run: hashSHA256,
-			Doc: "The SHA-256 hash", Example: "left(encode(sha256('a'), 'hex'), 8)", Result: "ca978112",
+			Name: "sha256", Params: params{Binary}, Returns: "bytea", Run: hashWith(sha256.New),
+			Doc:     "The SHA-256 hash; also `sha224`, `sha384` and `sha512`",
+			Example: "left(encode(sha256('a'), 'hex'), 8)", Result: "ca978112",
+		},
+		{
+			Name: "get_byte", Params: params{Binary, Integer}, Returns: "integer", Run: byteAt,
+			Doc: "A byte, from 0", Example: "get_byte('abc', 1)", Result: "98",
 		},
 		{
 			Name: "encode", Params: params{Binary, Setting}, Returns: "text", Run: encode,
@@ -43,9 +53,19 @@ func hashMD5(a []value.Value) (value.Value, error) {
 	return value.String(hex.EncodeToString(sum[:])), nil
 }
 
-func hashSHA256(a []value.Value) (value.Value, error) {
-	sum := sha256.Sum256([]byte(a[0].S))
-	return value.Binary(string(sum[:])), nil
+func hashWith(newHash func() hash.Hash) Implementation {
+	return func(a []value.Value) (value.Value, error) {
+		h := newHash()
+		h.Write([]byte(a[0].S))
+		return value.Binary(string(h.Sum(nil))), nil
+	}
+}
+
+func byteAt(a []value.Value) (value.Value, error) {
+	if a[1].N < 0 || a[1].N >= int64(len(a[0].S)) {
+		return value.Value{}, errDomain
+	}
+	return value.Int(int64(a[0].S[a[1].N])), nil
 }
 
 const unknownEncoding = "unsupported encoding %.20q: expected hex or base64"

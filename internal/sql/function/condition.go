@@ -20,6 +20,26 @@ func conditionalFunctions() []Signature {
 			Name: "least", Params: params{Any}, Variadic: true, Returns: likeAll, TakesNull: true, Run: outermost(-1),
 			Doc: "The lowest argument that is not NULL", Example: "least('b', 'a')", Result: "a",
 		},
+		{
+			Name: "num_nulls", Params: params{Any}, Variadic: true, Returns: "integer", TakesNull: true,
+			Run: countNulls(true), Doc: "The number of NULL arguments", Example: "num_nulls(1, NULL)", Result: "1",
+		},
+		{
+			Name: "num_nonnulls", Params: params{Any}, Variadic: true, Returns: "integer", TakesNull: true,
+			Run: countNulls(false), Doc: "The number of the others", Example: "num_nonnulls(1, 2)", Result: "2",
+		},
+	}
+}
+
+func countNulls(isNull bool) Implementation {
+	return func(a []value.Value) (value.Value, error) {
+		var n int64
+		for _, v := range a {
+			if v.IsNull() == isNull {
+				n++
+			}
+		}
+		return value.Int(n), nil
 	}
 }
 

@@ -34,6 +34,15 @@ func formattingFunctions() []Signature {
 			Example: "format('%s: %L', 1, 'a')", Result: "1: 'a'",
 		},
 		{
+			Name: "quote_nullable", Params: params{Any}, Returns: "text", TakesNull: true,
+			Run: func(a []value.Value) (value.Value, error) { return limited(quoteLiteral(a[0])) },
+			Doc: "The value as a constant of SQL, also NULL", Example: "quote_nullable('a')", Result: "'a'",
+		},
+		{
+			Name: "to_hex", Params: params{Bigint}, Returns: "text", Run: toHex,
+			Doc: "An integer that is not negative, in hexadecimal", Example: "to_hex(255)", Result: "ff",
+		},
+		{
 			Name: "to_number", Params: params{Text, Setting}, Returns: "numeric", Run: toNumber,
 			Doc:     "Reads a number with a format of `9`, `0`, `,`, `G`, `.`, `D`, `S`, `L`, `$` and `FM`",
 			Example: "to_number('-1,234.5', 'S9,999.9')", Result: "-1234.5",
@@ -170,6 +179,14 @@ func quoteLiteral(v value.Value) string {
 	return quoted
 }
 
+// toHex rejects a negative number, whose digits depend on the width of its type.
+func toHex(a []value.Value) (value.Value, error) {
+	if a[0].N < 0 {
+		return value.Value{}, errDomain
+	}
+	return value.String(strconv.FormatInt(a[0].N, 16)), nil
+}
+
 // toNumber rejects text with more whole digits than the format has, of which PostgreSQL would read only some.
 func toNumber(a []value.Value) (value.Value, error) {
 	layout := strings.NewReplacer("FM", "", "D", ".", "0", "9").Replace(strings.ToUpper(a[1].S))
@@ -183,7 +200,8 @@ func toNumber(a []value.Value) (value.Value, error) {
 	}
 	whole, _, _ := strings.Cut(strings.TrimLeft(text, "+-"), ".")
 	d, ok := exact.Parse(text)
-	if !ok || strings.ContainsAny(text, "eE") || len(whole) > strings.Count(wholeLayout, "9") {
+	if !ok || strings.ContainsAny(text, "eE") || strings.LastIndexAny(text, "+-") > 0 ||
+		len(whole) > strings.Count(wholeLayout, "9") {
 		return value.Value{}, value.ErrCast
 	}
 	return numeric(d.Round(min(d.Scale(), strings.Count(fractionLayout, "9")), value.TowardZero), true)

@@ -41,6 +41,11 @@ type Signature struct {
 	New  func() Implementation // for an implementation that caches its last setting
 	fold func(Call) fold       // of an aggregate
 
+	// Set means that the function returns rows. The implementation returns them as an array, and Returns is the
+	// type of one. Columns names their columns in FROM; with several, a row is an array, and the others are text.
+	Set     bool
+	Columns []string
+
 	// WithinGroup means that the last argument is written as WITHIN GROUP (ORDER BY …).
 	WithinGroup bool
 
@@ -60,18 +65,18 @@ type Section struct {
 // Table returns all signatures. Among those of one name, an earlier one is preferred.
 func Table() []Section {
 	return []Section{
-		{"Aggregates", slices.Concat(sumAggregates(), valueAggregates(), statisticalAggregates())},
+		{"Aggregates", slices.Concat(sumAggregates(), valueAggregates(), jsonAggregates(), statisticalAggregates())},
 		{"Conditions", conditionalFunctions()},
-		{"Numbers", slices.Concat(roundingFunctions(), mathFunctions(), trigonometricFunctions())},
+		{"Numbers", slices.Concat(roundingFunctions(), mathFunctions(), divisorFunctions(), trigonometricFunctions())},
 		{"Text", slices.Concat(textFunctions(), formattingFunctions())},
-		{"Patterns", patternFunctions()},
+		{"Patterns", slices.Concat(patternFunctions(), searchFunctions())},
 		{"Binary data", binaryFunctions()},
 		{
 			"Dates and times",
 			slices.Concat(timeFunctions(), calendarFunctions(), zoneFunctions(), timeFormatFunctions()),
 		},
-		{"Arrays", arrayFunctions()},
-		{"JSON", jsonFunctions()},
+		{"Arrays", slices.Concat(arrayFunctions(), dimensionFunctions())},
+		{"JSON", slices.Concat(jsonFunctions(), jsonBuilders(), jsonEditors(), jsonSets(), jsonConversions())},
 	}
 }
 
@@ -94,6 +99,9 @@ func NewIndex() Index {
 				}
 			}
 		}
+	}
+	for _, s := range releasedFunctions() {
+		x[s.Name] = Function{s}
 	}
 	return x
 }
@@ -123,6 +131,16 @@ func (f Function) TakesText(index int) bool {
 		return exists && (s.param(index) == Text || s.param(index) == Setting)
 	})
 }
+
+// TakesDocument reports whether a signature takes any value, and so also JSON's null, at an index.
+func (f Function) TakesDocument(index int) bool {
+	return slices.ContainsFunc(f, func(s Signature) bool {
+		return len(s.Params) > 0 && (s.param(index) == JSON || s.param(index) == Any)
+	})
+}
+
+// TakesJSON reports whether the argument at an index is of the type json or jsonb.
+func (f Function) TakesJSON(index int) bool { return len(f[0].Params) > 0 && f[0].param(index) == JSON }
 
 // Unlimited is the most arguments of a variadic function.
 const Unlimited = math.MaxInt

@@ -1,100 +1,262 @@
 package function
 
 import (
-	"bytes"
+	"encoding/binary"
 	"slices"
 	"strconv"
+	"strings"
 
 	"ottla.dev/ottla/internal/data/value"
 )
 
+// flavor is the type json or jsonb. Their values are alike, so the name of a function decides how it reads them.
+type flavor string
+
+const (
+	asJSON  flavor = "json"
+	asJSONB flavor = "jsonb"
+)
+
+func (f flavor) members(v value.Value) []value.Member {
+	if f == asJSON {
+		return v.Members()
+	}
+	return v.SortedMembers()
+}
+
+func (f flavor) appendText(dst []byte, v value.Value) []byte {
+	if f == asJSON {
+		return value.AppendJSONText(dst, v)
+	}
+	return value.AppendJSONB(dst, v)
+}
+
+// text returns a document as ->> does: a string without its quotes, and NULL for JSON's null.
+func (f flavor) text(v value.Value) value.Value {
+	switch {
+	case v.IsNull(), v.IsJSONNull():
+		return value.Value{}
+	case typeName(v) == "string":
+		text, _ := value.Cast(v, value.Text)
+		return text
+	}
+	return value.String(string(f.appendText(nil, v)))
+}
+
+// both returns the signatures that are defined for jsonb, and those for json, which the page does not list again.
+func both(define func(f flavor) []Signature) []Signature {
+	ofText := define(asJSON)
+	for i := range ofText {
+		ofText[i].Doc = ""
+	}
+	return append(define(asJSONB), ofText...)
+}
+
+// OfJSON precedes the operators ->> and #>> if their operand has the type json.
+const OfJSON = "json "
+
+const sampleDocument = `'{"a": [1, 2]}'::jsonb`
+
 func jsonFunctions() []Signature {
-	const sample = `'{"a": [1, 2]}'::jsonb`
+	const sample = sampleDocument
 	pair := params{JSON, Any}
-	return []Signature{
+	all := []Signature{
 		{Name: ".", Params: params{Any, Text}, Run: member(false)}, // by an unquoted name
 		{Name: `."`, Params: params{Any, Text}, Run: member(true)},
 		{Name: "::json", Params: params{Any}, Returns: "json", Run: castToJSON},
 		{
-			Name: "->", Params: pair, Returns: "jsonb", Run: subscript("->"),
+			Name: "->", Params: pair, Returns: likeDocument, Run: child,
 			Doc: "A member, or an element from 0 or from the end", Example: sample + "->'a'", Result: "[1,2]",
 		},
+		{Name: OfJSON + "->>", Params: pair, Returns: "text", Run: asJSON.asText(child)},
 		{
-			Name: "->>", Params: pair, Returns: "text", Run: subscript("->>"),
-			Doc: "The same as text", Example: sample + "->'a'->>-1", Result: "2",
+			Name: "->>", Params: pair, Returns: "text", Run: asJSONB.asText(child),
+			Doc: "The same as text; NULL for JSON's null", Example: sample + "->'a'->>-1", Result: "2",
 		},
 		{
-			Name: "#>", Params: params{JSON, Array}, Returns: "jsonb", Run: atPath(false, elements),
+			Name: "#>", Params: params{JSON, Array}, Returns: likeDocument, Run: listed(descendant),
 			Doc: "The value at a path", Example: sample + " #> '{a,0}'", Result: "1",
 		},
+		{Name: OfJSON + "#>>", Params: params{JSON, Array}, Returns: "text", Run: asJSON.asText(listed(descendant))},
 		{
-			Name: "#>>", Params: params{JSON, Array}, Returns: "text", Run: atPath(true, elements),
+			Name: "#>>", Params: params{JSON, Array}, Returns: "text", Run: asJSONB.asText(listed(descendant)),
 			Doc: "The same as text", Example: sample + " #>> '{a,0}'", Result: "1",
 		},
 		{
-			Name: "json_extract_path", Aliases: []string{"jsonb_extract_path"}, Params: params{JSON, Text},
-			Variadic: true, Returns: "jsonb", Run: atPath(false, nil),
-			Doc: "The value at a path", Example: "jsonb_extract_path(" + sample + ", 'a', '1')", Result: "2",
+			Name: JSONSubscript, Params: pair, Returns: "jsonb", Run: descendant, Syntax: "jsonb[text or integer]",
+			Doc: "A member, or an element from 0 or from the end", Example: "(" + sample + ")['a'][0]", Result: "1",
 		},
 		{
-			Name: "json_extract_path_text", Aliases: []string{"jsonb_extract_path_text"}, Params: params{JSON, Text},
-			Variadic: true, Returns: "text", Run: atPath(true, nil),
-			Doc: "The same as text", Example: "jsonb_extract_path_text(" + sample + ", 'a', '1')", Result: "2",
-		},
-		{
-			Name: "@>", Params: params{JSON, JSON}, Returns: "boolean", Run: containment(0, 1),
+			Name: "@>", Aliases: []string{"jsonb_contains"}, Params: params{JSON, JSON}, Returns: "boolean",
+			Run:     containment(0, 1),
 			Doc:     "Whether the first has all members or elements of the second; also for arrays",
 			Example: sample + ` @> '{"a": [2]}'`, Result: "true",
 		},
 		{
-			Name: "<@", Params: params{JSON, JSON}, Returns: "boolean", Run: containment(1, 0),
-			Doc: "The reverse", Example: "ARRAY[1] <@ ARRAY[1, 2]", Result: "true",
+			Name: "<@", Aliases: []string{"jsonb_contained"}, Params: params{JSON, JSON}, Returns: "boolean",
+			Run: containment(1, 0), Doc: "The reverse", Example: "ARRAY[1] <@ ARRAY[1, 2]", Result: "true",
 		},
 		{
-			Name: "?", Params: params{JSON, Text}, Returns: "boolean", Run: hasNames(false),
+			Name: "?", Aliases: []string{"jsonb_exists"}, Params: params{JSON, Text}, Returns: "boolean",
+			Run: hasNames(false),
 			Doc: "Whether it has a member, or an element that is this text", Example: sample + " ? 'a'", Result: "true",
 		},
 		{
-			Name: "?|", Params: params{JSON, Array}, Returns: "boolean", Run: hasNames(false),
+			Name: "?|", Aliases: []string{"jsonb_exists_any"}, Params: params{JSON, Array}, Returns: "boolean",
+			Run: hasNames(false),
 			Doc: "The same for any of several", Example: sample + " ?| ARRAY['a', 'b']", Result: "true",
 		},
 		{
-			Name: "?&", Params: params{JSON, Array}, Returns: "boolean", Run: hasNames(true),
-			Doc: "The same for all", Example: sample + " ?& ARRAY['a', 'b']", Result: "false",
-		},
-		{
-			Name: "json_build_object", Aliases: []string{"jsonb_build_object"}, Params: params{Any}, Optional: 1,
-			Variadic: true, Returns: "jsonb", TakesNull: true, Run: buildObject,
-			Doc:     "An object of alternating names and values",
-			Example: "json_build_object('a', 1, 'b', NULL)", Result: `{"a":1,"b":null}`,
-		},
-		{
-			Name: "json_object", Aliases: []string{"jsonb_object"}, Params: params{Array, Array}, Optional: 1,
-			Returns: "jsonb", Run: objectOfArrays,
-			Doc:     "An object of alternating names and values, or of an array of names and an array of values",
-			Example: "json_object(ARRAY['a', 'x', 'b', 'y'])", Result: `{"a":"x","b":"y"}`,
-		},
-		{
-			Name: "json_build_array", Aliases: []string{"jsonb_build_array"}, Params: params{Any}, Optional: 1,
-			Variadic: true, Returns: "jsonb", TakesNull: true, Run: makeArray,
-			Doc: "An array of any kinds", Example: "json_build_array(1, 'a')", Result: `[1,"a"]`,
-		},
-		{
-			Name: "to_json", Aliases: []string{"to_jsonb"}, Params: params{Any}, Returns: "jsonb", Run: identity,
-			Doc: "The value as JSON", Example: "to_json(ARRAY[1])", Result: "[1]",
-		},
-		{
-			Name: "json_typeof", Aliases: []string{"jsonb_typeof"}, Params: params{JSON}, Returns: "text", Run: typeOf,
-			Doc:     "`object`, `array`, `string`, `number` or `boolean`; JSON's null is NULL",
-			Example: "jsonb_typeof(" + sample + ")", Result: "object",
-		},
-		{
-			Name: "json_array_length", Aliases: []string{"jsonb_array_length"}, Params: params{JSON},
-			Returns: "integer", Run: jsonLength,
-			Doc: "The number of elements", Example: "jsonb_array_length(" + sample + "->'a')", Result: "2",
+			Name: "?&", Aliases: []string{"jsonb_exists_all"}, Params: params{JSON, Array}, Returns: "boolean",
+			Run: hasNames(true), Doc: "The same for all", Example: sample + " ?& ARRAY['a', 'b']", Result: "false",
 		},
 	}
+	return append(all, both(func(f flavor) []Signature {
+		name := string(f)
+		return []Signature{
+			{
+				Name:     name + "_extract_path",
+				Params:   params{JSON, Text},
+				Variadic: true,
+				Returns:  name,
+				Run:      descendant,
+				Doc:      "The value at a path",
+				Example:  "jsonb_extract_path(" + sample + ", 'a', '1')",
+				Result:   "2",
+			},
+			{
+				Name: name + "_extract_path_text", Params: params{JSON, Text}, Variadic: true, Returns: "text",
+				Run: f.asText(descendant),
+				Doc: "The same as text", Example: "jsonb_extract_path_text(" + sample + ", 'a', '1')", Result: "2",
+			},
+			{
+				Name: name + "_typeof", Params: params{JSON}, Returns: "text",
+				Run:     func(a []value.Value) (value.Value, error) { return value.String(typeName(a[0])), nil },
+				Doc:     "`object`, `array`, `string`, `number`, `boolean` or `null`",
+				Example: "jsonb_typeof(" + sample + ")", Result: "object",
+			},
+			{
+				Name: name + "_array_length", Params: params{JSON}, Returns: "integer", Run: jsonLength,
+				Doc: "The number of elements", Example: "jsonb_array_length(" + sample + "->'a')", Result: "2",
+			},
+		}
+	})...)
 }
+
+// The operations on documents that the planner inserts. Their names are part of stored plans.
+const (
+	JSONSubscript = "jsonb subscript"
+	ParseJSON     = "parse json"  // of text; other values stay
+	ParseJSONB    = "parse jsonb" // the same
+	ParseElements = "parse json elements"
+	NormalJSON    = "normal json"   // the cast of json to jsonb
+	JSONElements  = "json elements" // the cast of jsonb[] to json[]
+	JSONText      = "json text"
+	JSONBText     = "jsonb text"
+	PlainJSON     = "plain json" // see value.Value.Plain
+	JSONNumber    = "json number"
+	JSONOrder     = "jsonb order" // bytes that are equal and sort as the documents do
+	JSONTime      = "json time"   // the text of a timestamp, or an array of those, in the form of ISO 8601
+)
+
+func jsonConversions() []Signature {
+	conversion := func(name, returns string, convert func(value.Value) value.Value) Signature {
+		run := func(a []value.Value) (value.Value, error) { return convert(a[0]), nil }
+		return Signature{Name: name, Params: params{Any}, Returns: returns, Run: run}
+	}
+	text := func(f flavor) func(value.Value) value.Value {
+		return func(v value.Value) value.Value { return value.String(string(f.appendText(nil, v))) }
+	}
+	return []Signature{
+		{Name: ParseJSON, Params: params{Any}, Returns: "json", Run: parseDocument(value.TypeJSON())},
+		{Name: ParseJSONB, Params: params{Any}, Returns: "jsonb", Run: parseDocument(value.TypeJSONB())},
+		{Name: ParseElements, Params: params{Array}, Returns: "json[]", Run: parseElements},
+		conversion(NormalJSON, "jsonb", value.Value.Normal),
+		conversion(JSONElements, "json[]", elementsAsJSON),
+		conversion(JSONText, "text", text(asJSON)),
+		conversion(JSONBText, "text", text(asJSONB)),
+		conversion(PlainJSON, "", value.Value.Plain),
+		conversion(JSONNumber, "", func(v value.Value) value.Value { return v.Plain().DocumentNumber() }),
+		conversion(JSONOrder, "bytea", documentOrder),
+		conversion(JSONTime, "", isoTime),
+	}
+}
+
+func parseDocument(t value.Type) Implementation {
+	return func(a []value.Value) (value.Value, error) {
+		if a[0].Kind != value.Text {
+			return a[0], nil
+		}
+		return checked(value.ParseDocument(a[0].S, t))
+	}
+}
+
+func parseElements(a []value.Value) (value.Value, error) {
+	all := elements(a[0])
+	for i, text := range all {
+		document, ok := value.ParseDocument(text.S, value.TypeJSON())
+		if !text.IsNull() && (!ok || text.Kind != value.Text) {
+			return value.Value{}, value.ErrCast
+		}
+		all[i] = document
+	}
+	return makeArray(all)
+}
+
+func elementsAsJSON(array value.Value) value.Value {
+	all := elements(array)
+	for i, v := range all {
+		if !v.IsNull() {
+			all[i], _ = value.ParseDocument(string(value.AppendJSONB(nil, v)), value.TypeJSON())
+		}
+	}
+	return value.ArrayFrom(all)
+}
+
+func isoTime(v value.Value) value.Value {
+	if v.Kind == value.Array {
+		all := elements(v)
+		for i, element := range all {
+			all[i] = isoTime(element)
+		}
+		return value.ArrayFrom(all)
+	}
+	day, clock, found := strings.Cut(v.S, " ")
+	if !found {
+		return v
+	}
+	if offset := strings.IndexAny(clock, "+-"); offset >= 0 && len(clock)-offset == len("+00") {
+		clock += ":00"
+	}
+	return value.String(day + "T" + clock)
+}
+
+// documentOrder puts an empty array first, as PostgreSQL does, but only at the top level.
+func documentOrder(v value.Value) value.Value {
+	if v.Kind == value.Array && v.Len() == 0 {
+		return value.Binary("")
+	}
+	return value.Binary(string(appendOrder(nil, v.Normal())))
+}
+
+func appendOrder(dst []byte, v value.Value) []byte {
+	name := typeName(v)
+	dst = append(dst, byte(slices.Index([]string{"null", "string", "number", "boolean", "array", "object"}, name)))
+	switch {
+	case name == "string":
+		v = asJSONB.text(v)
+	case isContainer(v):
+		members := v.SortedMembers()
+		dst = binary.BigEndian.AppendUint32(dst, uint32(len(members)))
+		for _, m := range members {
+			dst = appendOrder(value.AppendKey(dst, value.String(m.Name)), m.Value)
+		}
+		return dst
+	}
+	return value.AppendSortKey(dst, v.DocumentNumber(), false, false)
+}
+
+func isContainer(v value.Value) bool { return v.Kind == value.Array || v.Kind == value.Object }
 
 func member(exact bool) Implementation {
 	return func(a []value.Value) (value.Value, error) {
@@ -103,90 +265,88 @@ func member(exact bool) Implementation {
 	}
 }
 
-func castToJSON(a []value.Value) (value.Value, error) {
-	if a[0].Kind != value.Text {
-		return a[0], nil
-	}
-	return checked(value.ParseJSON(a[0].S))
-}
-
-// subscript implements ->, ->> and []. As in PostgreSQL, [] counts from 1, and the arrows count from 0 or, with a
-// negative index, from the end. The result is NULL, without a warning, if there is no such member or element.
-func subscript(op string) Implementation {
-	return func(a []value.Value) (v value.Value, err error) {
-		if a[1].Kind == value.Text {
-			v, _ = a[0].Member(a[1].S, true)
-			return textIf(op == "->>", v)
-		}
-		index, ok := Integer.Convert(a[1])
-		switch {
-		case !ok:
-			return v, value.ErrKind
-		case op == "[]":
-			return a[0].Element(max(index.N, 0) - 1), nil
-		}
-		return textIf(op == "->>", elementFromEitherEnd(a[0], index.N))
+func (f flavor) asText(find Implementation) Implementation {
+	return func(a []value.Value) (value.Value, error) {
+		v, err := find(a)
+		return f.text(v), err
 	}
 }
 
-func elementFromEitherEnd(v value.Value, index int64) value.Value {
-	if index < 0 && v.Kind == value.Array {
+// child implements ->. The result is NULL, without a warning, if there is no such member or element.
+func child(a []value.Value) (value.Value, error) {
+	if a[1].Kind == value.Text {
+		return a[0].DocumentMember(a[1].S), nil
+	}
+	index, ok := Integer.Convert(a[1])
+	if !ok {
+		return value.Value{}, value.ErrKind
+	}
+	return documentElement(a[0], index.N), nil
+}
+
+// documentElement counts from 0 or, with a negative index, from the end.
+func documentElement(v value.Value, index int64) value.Value {
+	if v.Kind != value.Array {
+		return value.Value{}
+	}
+	if index < 0 {
 		index += v.Len()
 	}
-	return v.Element(index)
+	for it := v.Items(); index >= 0 && it.Next(); index-- {
+		if index == 0 {
+			return it.Document()
+		}
+	}
+	return value.Value{}
 }
 
-func textIf(asText bool, v value.Value) (value.Value, error) {
-	if !asText || v.IsNull() {
-		return v, nil
+// descendant follows the path in the further arguments.
+func descendant(a []value.Value) (value.Value, error) {
+	v := a[0]
+	for _, step := range a[1:] {
+		if step.IsNull() {
+			return step, nil
+		}
+		name := output(step)
+		if index, err := strconv.ParseInt(name, 10, 64); err == nil && v.Kind == value.Array {
+			v = documentElement(v, index)
+		} else {
+			v = v.DocumentMember(name)
+		}
 	}
-	return checked(value.Cast(v, value.Text))
+	return v, nil
 }
 
-// atPath follows the path in the further arguments, or that which pathOf finds in the second.
-func atPath(asText bool, pathOf func(value.Value) []value.Value) Implementation {
-	return func(a []value.Value) (value.Value, error) {
-		v := a[0]
-		path := a[1:]
-		if pathOf != nil {
-			path = pathOf(a[1])
-		}
-		for _, step := range path {
-			name := output(step)
-			if index, err := strconv.ParseInt(name, 10, 64); err == nil && v.Kind == value.Array {
-				v = elementFromEitherEnd(v, index)
-			} else {
-				v, _ = v.Member(name, true)
-			}
-		}
-		return textIf(asText, v)
-	}
+// listed passes the elements of the second argument as further arguments.
+func listed(f Implementation) Implementation {
+	return func(a []value.Value) (value.Value, error) { return f(append(a[:1:1], elements(a[1])...)) }
 }
 
 func containment(outer, inner int) Implementation {
 	return func(a []value.Value) (value.Value, error) {
-		part := a[inner]
-		if a[outer].Kind == value.Array && part.Kind != value.Array && part.Kind != value.Object {
-			return value.Bool(hasElement(a[outer], part)), nil
+		if a[outer].Kind == value.Array && !isContainer(a[inner]) {
+			return value.Bool(hasElement(a[outer], a[inner])), nil
 		}
-		return value.Bool(contains(a[outer], part)), nil
+		return value.Bool(contains(a[outer], a[inner])), nil
 	}
 }
 
 func hasElement(array, part value.Value) bool {
-	return slices.ContainsFunc(elements(array), func(v value.Value) bool { return contains(v, part) })
+	for it := array.Items(); it.Next(); {
+		if contains(it.Document(), part) {
+			return true
+		}
+	}
+	return false
 }
 
 func contains(whole, part value.Value) bool {
-	if whole.Kind != part.Kind || part.Kind != value.Array && part.Kind != value.Object {
+	if whole.Kind != part.Kind || !isContainer(part) {
 		return equal(whole, part)
 	}
-	for it := part.Items(); it.Next(); {
-		if part.Kind == value.Array {
-			if !hasElement(whole, it.Value()) {
-				return false
-			}
-		} else if v, found := whole.Member(it.Name(), true); !found || !contains(v, it.Value()) {
+	for _, m := range part.SortedMembers() {
+		if part.Kind == value.Array && !hasElement(whole, m.Value) ||
+			part.Kind == value.Object && !contains(whole.DocumentMember(m.Name), m.Value) {
 			return false
 		}
 	}
@@ -209,93 +369,17 @@ func hasNames(all bool) Implementation {
 	}
 }
 
-// objectBuilder builds an object. A later member replaces an earlier one of the same name.
-type objectBuilder struct {
-	members [][]byte
-	places  map[string]int
-	size    int
-	err     error
-}
-
-// add reports false after an error.
-func (b *objectBuilder) add(name, v value.Value) bool {
-	if name.IsNull() || name.Kind == value.Array || name.Kind == value.Object {
-		b.err = ArgumentError("invalid name of a member: expected a scalar that is not NULL")
-		return false
+// typeName takes a document that is normal.
+func typeName(v value.Value) string {
+	switch {
+	case v.IsJSONNull():
+		return "null"
+	case v.IsNumber(), v.Kind == value.Verbatim:
+		return "number"
+	case isContainer(v), v.Kind == value.Boolean:
+		return v.Kind.String()
 	}
-	name, _ = value.Cast(name, value.Text)
-	if b.places == nil {
-		b.places = map[string]int{}
-	}
-	place, found := b.places[name.S]
-	if !found {
-		place = len(b.members)
-		b.places[name.S] = place
-		b.members = append(b.members, nil)
-	}
-	text := value.AppendTyped(append(value.AppendQuoted(nil, name.S), ':'), v)
-	b.size += len(text) - len(b.members[place])
-	b.members[place] = text
-	if b.size > MaxText {
-		b.err = value.ErrOverflow
-	}
-	return b.err == nil
-}
-
-func (b *objectBuilder) object() (value.Value, error) {
-	if b.err != nil {
-		return value.Value{}, b.err
-	}
-	return container("{" + string(bytes.Join(b.members, []byte{','})) + "}")
-}
-
-func buildObject(a []value.Value) (value.Value, error) {
-	if len(a)%2 != 0 {
-		return invalid("odd number of arguments: expected names and values")
-	}
-	var b objectBuilder
-	for pair := range slices.Chunk(a, 2) {
-		if !b.add(pair[0], pair[1]) {
-			break
-		}
-	}
-	return b.object()
-}
-
-func objectOfArrays(a []value.Value) (value.Value, error) {
-	if len(a) == 1 {
-		return buildObject(elements(a[0]))
-	}
-	names := elements(a[0])
-	values := elements(a[1])
-	if len(names) != len(values) {
-		return invalid("the arrays of names and values differ in length")
-	}
-	var pairs []value.Value
-	for i, name := range names {
-		pairs = append(pairs, name, values[i])
-	}
-	return buildObject(pairs)
-}
-
-func mergeObjects(a []value.Value) (value.Value, error) {
-	var b objectBuilder
-	for _, object := range a {
-		for it := object.Items(); it.Next(); {
-			b.add(value.String(it.Name()), it.Value())
-		}
-	}
-	return b.object()
-}
-
-func typeOf(a []value.Value) (value.Value, error) {
-	switch v := a[0]; {
-	case v.IsNumber():
-		return value.String("number"), nil
-	case v.Kind == value.Array, v.Kind == value.Object, v.Kind == value.Boolean:
-		return value.String(v.Kind.String()), nil
-	}
-	return value.String("string"), nil
+	return "string"
 }
 
 func jsonLength(a []value.Value) (value.Value, error) {

@@ -155,7 +155,11 @@ func numericExp(a []value.Value) (value.Value, error) {
 }
 
 func numericLn(a []value.Value) (value.Value, error) {
-	return numeric(decimalOf(a[0]).Ln(), a[0].IsPadded())
+	d, ok := decimalOf(a[0]).Ln()
+	if !ok {
+		return value.Value{}, value.ErrOverflow
+	}
+	return numeric(d, a[0].IsPadded())
 }
 
 func numericLog(a []value.Value) (value.Value, error) {
@@ -166,7 +170,11 @@ func numericLog(a []value.Value) (value.Value, error) {
 	if base.Cmp(exact.FromInt(1)) == 0 {
 		return value.Value{}, value.ErrDivisionByZero
 	}
-	return numeric(asDecimal(a[len(a)-1]).Log(base), slices.ContainsFunc(a, value.Value.IsPadded))
+	d, ok := asDecimal(a[len(a)-1]).Log(base)
+	if !ok {
+		return value.Value{}, value.ErrOverflow
+	}
+	return numeric(d, slices.ContainsFunc(a, value.Value.IsPadded))
 }
 
 func doublePower(a []value.Value) (value.Value, error) {

@@ -63,6 +63,9 @@ func TestReferencePageIsCurrent(t *testing.T) {
 			if s.Doc == "" {
 				continue
 			}
+			if s.Set {
+				s.Returns = "rows of " + s.Returns
+			}
 			for _, cell := range []string{s.form(), s.Returns, s.Doc, code(s.Example), code(s.Result)} {
 				want += "| " + strings.ReplaceAll(cell, "|", `\|`) + " "
 			}
@@ -81,6 +84,7 @@ func TestReferencePageIsCurrent(t *testing.T) {
 func TestTableIsConsistent(t *testing.T) {
 	rules := []string{
 		"", likeFirst, likeLast, likeAll, likeMoment, likeJoined, likeSum, otherZoning, arrayOfFirst, elementOfList,
+		likeDocument, arrayOfValue,
 	}
 	for name, f := range NewIndex() {
 		for _, s := range f {

@@ -47,14 +47,6 @@ func patternFunctions() []Signature {
 			Doc: "The groups of the first match", Example: "regexp_match('k=v', '(.)=(.)')", Result: `["k","v"]`,
 		},
 		{
-			Name: "regexp_substr", Params: match, Returns: "text", New: matching(regexpSubstr),
-			Doc: "The first match", Example: "regexp_substr('a12', '[0-9]+')", Result: "12",
-		},
-		{
-			Name: "regexp_count", Params: match, Returns: "integer", New: matching(regexpCount),
-			Doc: "The number of matches", Example: "regexp_count('a1b2', '[0-9]')", Result: "2",
-		},
-		{
 			Name: "regexp_split_to_array", Params: withFlags, Optional: 1, Returns: "text[]",
 			New: matching(regexpSplit),
 			Doc: "The parts between matches", Example: "regexp_split_to_array('a, b', ', *')", Result: `["a","b"]`,
@@ -70,16 +62,27 @@ func patternFunctions() []Signature {
 
 // newRegexpCache returns a function that compiles a pattern with flags, and keeps the last result.
 func newRegexpCache() func(pattern, flags string) (*regexp.Regexp, error) {
-	sensitive := cached(compileRegexp)
-	insensitive := cached(func(pattern string) (*regexp.Regexp, error) { return compileRegexp("(?i)" + pattern) })
+	compile := cached(compileRegexp)
 	return func(pattern, flags string) (*regexp.Regexp, error) {
-		if strings.Trim(flags, "ic") != "" {
-			return nil, argumentErrorf("unsupported flags %.20q: expected i, c or, to replace all matches, g", flags)
+		options := ""
+		for _, flag := range flags {
+			switch flag {
+			case 'i':
+				options += "(?i)"
+			case 'c':
+				options += "(?-i)"
+			case 's':
+				options += "(?s-m)"
+			case 'n', 'm':
+				options += "(?m-s)"
+				if strings.Contains(pattern, "[^") { // in PostgreSQL, it would not match a newline
+					return nil, ArgumentError("the flag n is not supported with [^…]")
+				}
+			default:
+				return nil, argumentErrorf("unsupported flags %.20q: expected i, c, n, s or, for all matches, g", flags)
+			}
 		}
-		if strings.HasSuffix(flags, "i") {
-			return insensitive(pattern)
-		}
-		return sensitive(pattern)
+		return compile(options + pattern)
 	}
 }
 
@@ -112,13 +115,6 @@ func regexpMatch(re *regexp.Regexp, s string) (value.Value, error) {
 	return value.Value{}, nil
 }
 
-func regexpSubstr(re *regexp.Regexp, s string) (value.Value, error) {
-	if at := re.FindStringIndex(s); at != nil {
-		return value.String(s[at[0]:at[1]]), nil
-	}
-	return value.Value{}, nil
-}
-
 // allMatches returns the bounds of the matches and their groups. Unlike Go, PostgreSQL also finds an empty match
 // directly after another match.
 func allMatches(re *regexp.Regexp, s string) (all [][]int) {
@@ -139,16 +135,17 @@ func allMatches(re *regexp.Regexp, s string) (all [][]int) {
 // matchesEmpty reports whether a pattern matches nothing at the start of the rest of a text. It reports false for a
 // pattern that depends on what precedes the rest.
 func matchesEmpty(re *regexp.Regexp, rest string) bool {
-	pattern := strings.ReplaceAll(re.String(), "[^", "")
-	if strings.Contains(pattern, "^") || strings.Contains(pattern, `\b`) {
+	if looksBehind(re) {
 		return false
 	}
 	at := re.FindStringIndex(rest[:byteOffset(rest, 1)])
 	return at != nil && at[1] == 0
 }
 
-func regexpCount(re *regexp.Regexp, s string) (value.Value, error) {
-	return value.Int(int64(len(allMatches(re, s)))), nil
+// looksBehind reports whether a pattern may depend on the text before a match.
+func looksBehind(re *regexp.Regexp) bool {
+	pattern := strings.ReplaceAll(re.String(), "[^", "")
+	return strings.Contains(pattern, "^") || strings.Contains(pattern, `\b`) || strings.Contains(pattern, `\A`)
 }
 
 func regexpSplit(re *regexp.Regexp, s string) (value.Value, error) {
@@ -173,17 +170,21 @@ func regexpReplace() Implementation {
 		} else {
 			matches = re.FindAllStringSubmatchIndex(s, 1)
 		}
-		var out []byte
-		done := 0
-		for _, at := range matches {
-			out = appendReplacement(append(out, s[done:at[0]]...), a[2].S, s, at)
-			done = at[1]
-			if len(out) > MaxText {
-				break
-			}
-		}
-		return limited(string(out) + s[done:])
+		return replaceMatches(s, a[2].S, matches)
 	}
+}
+
+func replaceMatches(s, template string, matches [][]int) (value.Value, error) {
+	var out []byte
+	done := 0
+	for _, at := range matches {
+		out = appendReplacement(append(out, s[done:at[0]]...), template, s, at)
+		done = at[1]
+		if len(out) > MaxText {
+			break
+		}
+	}
+	return limited(string(out) + s[done:])
 }
 
 func appendReplacement(dst []byte, template, s string, at []int) []byte {
@@ -210,6 +211,9 @@ func appendReplacement(dst []byte, template, s string, at []int) []byte {
 
 // compileRegexp lets a dot match a newline and prefers the longest match, as PostgreSQL does.
 func compileRegexp(pattern string) (*regexp.Regexp, error) {
+	if strings.Contains(pattern, `\`) { // Go has other names for these escapes
+		pattern = strings.NewReplacer(`\\`, `\\`, `\y`, `\b`, `\Y`, `\B`, `\Z`, `\z`).Replace(pattern)
+	}
 	re, err := regexp.Compile("(?s)" + pattern)
 	if err != nil {
 		return nil, argumentErrorf("invalid pattern: %.200s",
@@ -228,8 +232,11 @@ func hasLazyQuantifier(tree *syntax.Regexp) bool {
 }
 
 // submatches returns the groups of the first match, or the whole match if the pattern has none.
-func submatches(re *regexp.Regexp, s string) (groups []value.Value) {
-	at := re.FindStringSubmatchIndex(s)
+func submatches(re *regexp.Regexp, s string) []value.Value {
+	return groupsAt(s, re.FindStringSubmatchIndex(s))
+}
+
+func groupsAt(s string, at []int) (groups []value.Value) {
 	if len(at) > 2 { // skip the bounds of the whole match
 		at = at[2:]
 	}

@@ -67,6 +67,13 @@ func roundingFunctions() []Signature {
 			Doc: "The number of decimals", Example: "scale(1.50)", Result: "2",
 		},
 		{
+			Name: "min_scale", Params: params{Exact}, Returns: "integer",
+			Run: func(a []value.Value) (value.Value, error) {
+				return value.Int(int64(decimalOf(a[0]).Trim().Scale())), nil
+			},
+			Doc: "The same without zeros at the end", Example: "min_scale(1.50)", Result: "1",
+		},
+		{
 			Name: "trim_scale", Params: params{Exact}, Returns: "numeric",
 			Run: func(a []value.Value) (value.Value, error) { return numeric(decimalOf(a[0]).Trim(), false) },
 			Doc: "Removes zeros at the end", Example: "trim_scale(1.5::numeric(6,3))", Result: "1.5",

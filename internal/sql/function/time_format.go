@@ -15,7 +15,7 @@ func timeFormatFunctions() []Signature {
 	return []Signature{
 		{
 			Name: "to_char", Params: params{Number, Setting}, Returns: "text", New: numberToChar,
-			Doc:     "Formats a number with `9`, `0`, `,`, `G`, `.`, `D` and the prefix `FM`",
+			Doc:     "Formats a number with `9`, `0`, `,`, `G`, `.`, `D`, `S`, `MI`, `SG`, `PR`, `$`, `%` and `FM`",
 			Example: "to_char(-1234.5, 'FM999,990.00')", Result: "-1,234.50",
 		},
 		{

@@ -78,6 +78,8 @@ func (p Param) Convert(v value.Value) (value.Value, bool) {
 		return value.Cast(v, value.Timestamp)
 	case p == Array && v.Kind == value.Text:
 		return parseArray(v.S)
+	case p == JSON:
+		return v.Normal(), true
 	case p == Text && v.Kind == value.UUID:
 		return value.String(v.S), true
 	}
@@ -101,6 +103,8 @@ func (p Param) literalType() value.Type {
 		return value.TypeTime()
 	case Interval:
 		return value.TypeInterval()
+	case JSON:
+		return value.TypeJSONB()
 	}
 	return value.Type{}
 }
@@ -112,9 +116,11 @@ const (
 	likeAll       = "the arguments' type"
 	likeMoment    = "the timestamp's type"
 	likeJoined    = "text, or the arguments' type"
+	likeDocument  = "json or jsonb"
 	likeSum       = "bigint or numeric"
 	otherZoning   = "timestamp or timestamptz"
 	arrayOfFirst  = "array"
+	arrayOfValue  = "an array of the value's type"
 	elementOfList = "the elements' type"
 )
 
@@ -204,6 +210,11 @@ func (s *Signature) resultType(args []Argument) value.Type {
 			return value.TypeText()
 		}
 		return commonType(args)
+	case likeDocument:
+		if first == value.TypeJSON() {
+			return first
+		}
+		return value.TypeJSONB()
 	case likeSum:
 		return value.TypeBigint()
 	case otherZoning:
@@ -213,6 +224,8 @@ func (s *Signature) resultType(args []Argument) value.Type {
 		return value.TypeTimestamptz()
 	case arrayOfFirst:
 		return value.ArrayOf(commonType(args))
+	case arrayOfValue:
+		return value.ArrayOf(first.Unsized())
 	case elementOfList:
 		return first.Element()
 	}

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/sys/panics"
 )
 
 const (
@@ -41,7 +41,7 @@ func (all *calls) add(leader fetch.Leader, cursor fetch.Cursor) {
 // send makes the calls concurrently. The leaders respond at once, also without records.
 func (all calls) send(ctx context.Context, cluster fetch.Cluster) {
 	options := fetch.Options{MaxBytes: fetchBytes}
-	var others sync.WaitGroup
+	var others panics.Group
 	defer others.Wait()
 	for i, c := range all {
 		send := func() { c.results = cluster.Fetch(ctx, c.leader, c.requests, options) }

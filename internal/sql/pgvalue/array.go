@@ -10,9 +10,6 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// maxDimensions is PostgreSQL's limit.
-const maxDimensions = 6
-
 var errRagged = sqlstate.Errorf(sqlstate.DatatypeMismatch,
 	"an array whose inner arrays differ in length has no binary format")
 
@@ -130,7 +127,7 @@ func decodeBinaryArray(data []byte, element Type) (value.Value, error) {
 	dimensions := r.int32()
 	r.int32() // whether an element is NULL
 	elementOID := uint32(r.int32())
-	if dimensions < 0 || dimensions > maxDimensions || elementOID != element.OID {
+	if dimensions < 0 || dimensions > value.MaxDimensions || elementOID != element.OID {
 		return value.Value{}, errBinary
 	}
 	var lengths []int

@@ -78,7 +78,7 @@ func Parse(text string, t Type) (value.Value, error) {
 func parse(text string, t Type) (value.Value, error) {
 	switch {
 	case t.isJSON():
-		v, ok := value.ParseJSON(text)
+		v, ok := value.ParseDocument(text, t.Type)
 		if !ok {
 			return v, value.ErrCast
 		}

@@ -1,12 +1,9 @@
 package pgvalue
 
 import (
-	"cmp"
 	"encoding/binary"
 	"encoding/hex"
-	"maps"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -184,45 +181,10 @@ func appendInteger(dst []byte, n int64, t Type) []byte {
 
 func appendJSON(dst []byte, v value.Value, t Type, format Format) []byte {
 	if t.OID == pgtype.JSONOID {
-		return value.AppendRecordJSON(dst, v)
+		return value.AppendJSONText(dst, v)
 	}
 	if format == Binary {
 		dst = append(dst, jsonbVersion)
 	}
-	return appendJSONB(dst, v)
-}
-
-// appendJSONB writes JSON as PostgreSQL writes jsonb: with spaces, and with shorter keys first.
-func appendJSONB(dst []byte, v value.Value) []byte {
-	switch v.Kind {
-	case value.Array:
-		dst = append(dst, '[')
-		separator := ""
-		for it := v.Items(); it.Next(); separator = ", " {
-			dst = append(dst, separator...)
-			dst = appendJSONB(dst, it.Value())
-		}
-		return append(dst, ']')
-	case value.Object:
-		return appendJSONBObject(dst, v)
-	}
-	return value.AppendRecordJSON(dst, v)
-}
-
-func appendJSONBObject(dst []byte, object value.Value) []byte {
-	members := map[string]value.Value{}
-	for it := object.Items(); it.Next(); {
-		members[it.Name()] = it.Value()
-	}
-	byLength := func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
-	dst = append(dst, '{')
-	for i, name := range slices.SortedFunc(maps.Keys(members), byLength) {
-		if i > 0 {
-			dst = append(dst, ", "...)
-		}
-		dst = value.AppendQuoted(dst, name)
-		dst = append(dst, ": "...)
-		dst = appendJSONB(dst, members[name])
-	}
-	return append(dst, '}')
+	return value.AppendJSONB(dst, v)
 }

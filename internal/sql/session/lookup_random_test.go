@@ -77,7 +77,8 @@ func (h *history) create() {
 	switch h.kind {
 	case keyedView:
 		h.expect("Created materialized view r.", `CREATE MATERIALIZED VIEW r AS
-			SELECT x AS a, _key::text AS b, count(*) AS n FROM (SELECT x::text::json AS x, _key FROM input) GROUP BY 1, 2`)
+			SELECT x AS a, _key::text AS b, count(*) AS n FROM (SELECT coalesce(x, 'none') AS x, _key FROM input)
+			GROUP BY 1, 2`)
 	case changeTable:
 		h.createTopic("r", h.partitions)
 		h.expect("Created table r.", table+` WITH (format = 'debezium', partial = 'true')`)

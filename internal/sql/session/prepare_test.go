@@ -17,7 +17,7 @@ func TestParameters(t *testing.T) {
 	for text, want := range map[string]string{
 		`SELECT name FROM t WHERE id = $1`:                   "[integer] [varchar(9)]",
 		`SELECT $1`:                                          "[text] [text]",
-		`SELECT $2::numeric(4,1), $1 + id FROM t`:            "[integer numeric] [numeric(4,1) bigint]",
+		`SELECT $2::numeric(4,1), $1 + id FROM t`:            "[integer numeric] [numeric(4,1) integer]",
 		`SELECT $1 FROM t WHERE $1 IS NULL OR at > $1`:       "[timestamp] [timestamp]",
 		`SELECT id FROM t WHERE id = ANY($1) LIMIT $2`:       "[integer[] bigint] [integer]",
 		`SELECT id FROM t WHERE id IN ($1, $2) AND $3`:       "[integer integer boolean] [integer]",

@@ -155,7 +155,7 @@ const (
 	Topic    TableKind = iota // Name, which may also be a query in WITH
 	Subquery                  // Query
 	Window                    // the function Name of Left and Args
-	Unnest                    // Args[0]; for a function other than unnest, that is its Call
+	Unnest                    // of Args; for a function other than unnest, Args[0] is its Call
 	Join                      // Left and Right, with On, Using or Natural unless it is a cross join
 )
 
@@ -166,6 +166,7 @@ type Table struct {
 	Schema              string // of Name, or ""
 	Name, Alias         Name
 	Columns             []Name // after the alias
+	Types               []Type // of the Columns of a function, if it declares them
 	Query               *Query
 	Args                []*Expr
 	Left, Right         *Table

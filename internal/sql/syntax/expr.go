@@ -1,6 +1,10 @@
 package syntax
 
-import "strings"
+import (
+	"math"
+	"strconv"
+	"strings"
+)
 
 // The precedence of operators, as in PostgreSQL.
 const (
@@ -31,7 +35,7 @@ func (p *parser) precedence() int {
 		return precCompare
 	case "between", "in", "like", "ilike", "not":
 		return precLike
-	case "||", "->", "->>", "~", "!~", "~*", "!~*", "#>", "#>>", "@>", "<@", "?", "?|", "?&", "&&",
+	case "||", "->", "->>", "~", "!~", "~*", "!~*", "#>", "#>>", "#-", "@>", "<@", "?", "?|", "?&", "&&",
 		"&", "|", "#", "<<", ">>":
 		return precOther
 	case "+", "-":
@@ -43,6 +47,9 @@ func (p *parser) precedence() int {
 	}
 	if p.is("at", "time", "zone") {
 		return precTimeZone
+	}
+	if p.is("similar", "to") {
+		return precLike
 	}
 	if p.is("operator", "(") {
 		return precOther
@@ -121,7 +128,7 @@ func (p *parser) isTest(start int, e *Expr) *Expr {
 	return p.negateIf(negated, e)
 }
 
-// predicate reads [NOT] BETWEEN, IN, LIKE or ILIKE after the operand e.
+// predicate reads [NOT] BETWEEN, IN, LIKE, ILIKE or SIMILAR TO after the operand e.
 func (p *parser) predicate(start int, e *Expr) *Expr {
 	negated := p.accept("not")
 	op := p.peek().key
@@ -146,14 +153,48 @@ func (p *parser) predicate(start int, e *Expr) *Expr {
 		args = append(args, list(p, p.expr)...)
 		p.expect(")")
 	case p.accept("like"), p.accept("ilike"):
-		args = append(args, p.binary(precLike+1))
-		if p.accept("escape") {
-			args = append(args, p.binary(precLike+1))
+		if p.atQuantifier() {
+			e = p.quantified(start, op, e)
+			e.All = e.All != negated // NOT LIKE ALL is true unless any pattern matches
+			return p.negateIf(negated, e)
 		}
+		args = append(args, p.pattern()...)
+	case p.accept("similar", "to"):
+		op = "~"
+		name := Name{Span: p.peek().Span, Text: "similar_to_escape"}
+		pattern := p.pattern()
+		args = append(args, &Expr{Span: p.since(name.Start), Kind: Call, Name: name, Args: pattern})
 	default:
-		p.unexpected("BETWEEN, IN, LIKE or ILIKE")
+		p.unexpected("BETWEEN, IN, LIKE, ILIKE or SIMILAR TO")
 	}
 	return p.negateIf(negated, p.operator(start, op, args...))
+}
+
+// pattern reads a pattern and its optional ESCAPE.
+func (p *parser) pattern() []*Expr {
+	args := []*Expr{p.binary(precLike + 1)}
+	if p.accept("escape") {
+		args = append(args, p.binary(precLike+1))
+	}
+	return args
+}
+
+// subscript reads what follows an opening bracket. A slice, whose operator is [:], always has both bounds.
+func (p *parser) subscript(start int, array *Expr) *Expr {
+	bound := func(end, otherwise string) *Expr {
+		if p.is(end) {
+			return &Expr{Span: p.peek().Span, Kind: Number, Text: otherwise}
+		}
+		return p.expr()
+	}
+	op := "[]"
+	args := []*Expr{array, bound(":", "1")}
+	if p.accept(":") {
+		op = "[:]"
+		args = append(args, bound("]", strconv.Itoa(math.MaxInt32)))
+	}
+	p.expect("]")
+	return p.operator(start, op, args...)
 }
 
 func (p *parser) atQuantifier() bool {
@@ -196,9 +237,7 @@ func (p *parser) unary() *Expr {
 			name := p.label()
 			e = &Expr{Span: p.since(start), Kind: Member, Name: name, Args: []*Expr{e}}
 		case p.accept("["):
-			index := p.expr()
-			p.expect("]")
-			e = p.operator(start, "[]", e, index)
+			e = p.subscript(start, e)
 		case p.accept("::"):
 			e = p.cast(start, e, p.typeName())
 		case p.atCollation():

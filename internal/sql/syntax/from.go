@@ -104,7 +104,11 @@ func (p *parser) table() *Table {
 
 	// The standard puts the time before the alias, but it is clear in either place.
 	t.AsOf = p.systemTime()
-	p.tableAlias(t)
+	if t.Kind == Unnest {
+		p.functionAlias(t)
+	} else {
+		p.tableAlias(t)
+	}
 	if t.AsOf == nil {
 		t.AsOf = p.systemTime()
 	}
@@ -172,7 +176,7 @@ func (p *parser) tableFunction(t *Table) {
 	if p.is("unnest") {
 		t.Name = p.label()
 		p.expect("(")
-		t.Args = []*Expr{p.expr()}
+		t.Args = list(p, p.expr)
 		p.expect(")")
 	} else {
 		call := p.call()
@@ -180,4 +184,24 @@ func (p *parser) tableFunction(t *Table) {
 		t.Args = []*Expr{call}
 	}
 	t.Ordinality = p.accept("with", "ordinality")
+}
+
+// functionAlias reads an alias with the names of columns, all or none of which have a type. With types, AS alone
+// may stand for the alias.
+func (p *parser) functionAlias(t *Table) {
+	if p.is("as", "(") {
+		p.next()
+	} else if t.Alias = p.alias(); t.Alias.Text == "" {
+		return
+	}
+	if t.Alias.Text != "" && (!p.is("(") || p.ahead(2).key == "," || p.ahead(2).key == ")") {
+		t.Columns = p.columnNames()
+		return
+	}
+	p.expect("(")
+	t.Types = list(p, func() Type {
+		t.Columns = append(t.Columns, p.label())
+		return p.typeName()
+	})
+	p.expect(")")
 }

@@ -28,8 +28,8 @@ type token struct {
 }
 
 // symbols has the longer ones first.
-var symbols = strings.Fields(`->> #>> !~* -> #> :: <= >= <> != || !~ ~* @> <@ ?| ?& && << >>
-	~ = < > + - * / % ^ & | # ? ( ) [ ] , . ;`)
+var symbols = strings.Fields(`->> #>> !~* -> #> #- :: <= >= <> != || !~ ~* @> <@ ?| ?& && << >>
+	~ = < > + - * / % ^ & | # ? ( ) [ ] , . ; :`)
 
 // reserved lists the words that need quotes to be a name, except after a dot or AS.
 var reserved = strings.Fields(`all and as asc between case cast cross desc distinct else end except false fetch
@@ -63,13 +63,18 @@ func wordLength(s string) int {
 // lex returns the tokens of a text, the last of which is an endToken. After an error, open reports
 // whether the text only lacks the end of a string, name or comment.
 func lex(source string) (tokens []token, open bool, err error) {
-	for at := 0; ; {
+	return lexUntil(source, 0, func([]token) bool { return false })
+}
+
+// lexUntil is lex from a place on. It ends early once done is true for the tokens so far.
+func lexUntil(source string, at int, done func([]token) bool) (tokens []token, open bool, err error) {
+	for {
 		rest := strings.TrimLeftFunc(source[at:], unicode.IsSpace)
 		at = len(source) - len(rest)
 		t := token{}
 		n := 0
 		switch {
-		case rest == "":
+		case rest == "", len(tokens) > 0 && done(tokens):
 			// The end token lies directly after the last token, so that an error points there and not at
 			// trailing space.
 			end := 0
@@ -94,7 +99,7 @@ func lex(source string) (tokens []token, open bool, err error) {
 			if err != nil {
 				return nil, errors.Is(err, errUnterminated), Errorf(source, Span{at, at + n}, "syntax error: %v", err)
 			}
-		case rest[0] == '\'' || rest[0] == '"':
+		case rest[0] == '\'' || rest[0] == '"' || dollarQuote(rest) != "":
 			if t, n = quoted(rest); n < 0 {
 				return nil, true, Errorf(source, Span{at, len(source)}, "syntax error: unterminated quotes in %.30s",
 					rest)
@@ -148,11 +153,19 @@ func commentLength(s string) int {
 	return -1
 }
 
-// quoted reads a string or a quoted name, in which a doubled quote stands for one. The length is -1 if the
-// closing quote is missing.
+// quoted reads a string or a quoted name, in which a doubled quote stands for one, or text between dollar quotes.
+// The length is -1 if the closing quote is missing.
 func quoted(s string) (t token, length int) {
-	quote := s[:1]
 	t.kind = stringToken
+	if quote := dollarQuote(s); quote != "" {
+		text, _, closed := strings.Cut(s[len(quote):], quote)
+		if !closed {
+			return t, -1
+		}
+		t.text = text
+		return t, len(text) + 2*len(quote)
+	}
+	quote := s[:1]
 	if quote == `"` {
 		t.kind = quotedToken
 	}
@@ -166,6 +179,19 @@ func quoted(s string) (t token, length int) {
 		}
 	}
 	return t, -1
+}
+
+// dollarQuote returns the $$ or $tag$ at the start of s, or "".
+func dollarQuote(s string) string {
+	rest, found := strings.CutPrefix(s, "$")
+	if !found {
+		return ""
+	}
+	tag, _, closed := strings.Cut(rest, "$")
+	if !closed || wordLength(tag) != len(tag) {
+		return ""
+	}
+	return s[:len(tag)+len("$$")]
 }
 
 // unquoted reads a word, a number, a parameter or a symbol. The length is 0 if s starts with none of them.

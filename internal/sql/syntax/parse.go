@@ -1,11 +1,9 @@
 package syntax
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
 // Parse parses statements that are separated by semicolons.
@@ -13,26 +11,12 @@ func Parse(source string) ([]Statement, error) {
 	if len(source) > MaxLength {
 		return nil, fmt.Errorf("query too long: %d bytes; the limit is %d", len(source), MaxLength)
 	}
-	if !utf8.ValidString(source) {
-		return nil, errors.New("the query is not valid UTF-8")
-	}
-	tokens, _, err := lex(source)
-	if err != nil {
-		return nil, err
-	}
-	p := &parser{source: source, tokens: tokens, closers: matchParentheses(tokens)}
 	var all []Statement
-	for p.peek().kind != endToken {
-		if p.accept(";") {
-			continue
+	for s, err := range Script(source) {
+		if err != nil {
+			return nil, err
 		}
-		all = append(all, p.statement())
-		if p.peek().kind != endToken && !p.is(";") {
-			p.unexpected("the end of the query")
-		}
-	}
-	if p.err != nil {
-		return nil, p.err
+		all = append(all, s)
 	}
 	return all, nil
 }

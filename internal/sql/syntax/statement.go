@@ -100,7 +100,8 @@ func (p *parser) statement() Statement {
 // the error would only say that SELECT was expected.
 func (p *parser) rejectOtherStatements() {
 	t := p.peek()
-	const verbs = "create insert drop show update delete alter set analyze copy truncate refresh"
+	const verbs = "create insert drop show update delete alter set analyze copy truncate refresh " +
+		"begin start commit end rollback abort savepoint grant revoke merge vacuum"
 	if !slices.Contains(strings.Fields(verbs), t.key) {
 		return
 	}

@@ -32,12 +32,17 @@ func (t Table) Mirror() (sql.Table, []*kgo.Record, error) {
 	records := make([]*kgo.Record, len(t.Rows))
 	for offset, row := range t.Rows {
 		var members []string
+		var kinds []byte
 		for i, cell := range row {
 			name := string(value.AppendQuoted(nil, t.Columns[i]))
 			switch {
 			case cell == Null:
-			case types[i].Kind == value.Bigint, types[i].Kind == value.Null: // the text is JSON
+			case types[i].Kind == value.Bigint:
 				members = append(members, name+":"+cell)
+			case types[i].IsJSON():
+				members = append(members, name+":"+cell)
+				document, _ := value.ParseJSONB(cell) // a table with other text does not read back
+				kinds = value.AppendMemberKinds(kinds, 0, t.Columns[i], document)
 			default:
 				members = append(members, name+":"+string(value.AppendQuoted(nil, cell)))
 			}
@@ -47,6 +52,9 @@ func (t Table) Mirror() (sql.Table, []*kgo.Record, error) {
 			Offset:    int64(offset),
 			Timestamp: time.UnixMilli(0),
 			Value:     []byte("{" + strings.Join(members, ",") + "}"),
+		}
+		if len(kinds) > 0 {
+			records[offset].Headers = []kgo.RecordHeader{{Key: sql.KindsHeader, Value: append(kinds, '}')}}
 		}
 	}
 	return declared, records, nil

@@ -23,15 +23,15 @@ type regressionFile struct {
 }
 
 var regressionFiles = []regressionFile{
-	{name: "json", open: true},
+	{name: "json"},
 
-	{name: "jsonb", open: true},
+	{name: "jsonb"},
 
-	{name: "strings", open: true},
+	{name: "strings"},
 
 	{name: "arrays", open: true},
 
-	{name: "numeric", open: true},
+	{name: "numeric"},
 
 	{
 		name:  "horology",

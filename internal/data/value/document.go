@@ -1,0 +1,210 @@
+package value
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// This file has the values of the types json and jsonb, called documents. A document has the kind that a field of a
+// record with the same JSON has, except that JSON's null is not NULL, and that a number keeps its spelling.
+
+const nullText = "null"
+
+// JSONNull returns JSON's null.
+func JSONNull() Value { return Value{Kind: Verbatim, S: nullText} }
+
+// IsJSONNull reports whether v is JSON's null.
+func (v Value) IsJSONNull() bool { return v.Kind == Verbatim && trimSpace(v.S) == nullText }
+
+// Normal returns a document without the spaces and escapes that were written in a scalar.
+func (v Value) Normal() Value {
+	if v.Kind != Verbatim {
+		return v
+	}
+	return documentOf(trimSpace(v.S))
+}
+
+// Plain returns a document as a field of a record would have it, so JSON's null is NULL.
+func (v Value) Plain() Value {
+	if v.IsJSONNull() {
+		return Value{}
+	}
+	return v.Normal()
+}
+
+// ParseJSONB reads a value of the type jsonb.
+func ParseJSONB(text string) (Value, bool) {
+	if _, ok := ParseJSON(text); !ok {
+		return Value{}, false
+	}
+	return documentOf(trimSpace(text)), true
+}
+
+// ParseDocument reads a value of the type json or jsonb. The former keeps its text.
+func ParseDocument(text string, t Type) (Value, bool) {
+	v, ok := ParseJSONB(text)
+	switch {
+	case !ok || t != TypeJSON():
+	case v.Kind == Array || v.Kind == Object:
+		v.S = text
+	case string(AppendJSONText(nil, v)) != text:
+		v = Value{Kind: Verbatim, S: text}
+	}
+	return v, ok
+}
+
+// documentOf is fromJSON for a document.
+func documentOf(raw string) Value {
+	v := fromJSON(raw)
+	switch isNumber := raw[0] == '-' || isDigit(raw[0]); {
+	case v.IsNull():
+		return JSONNull()
+	case isNumber && v.Kind == Text: // it is beyond the range of a double
+		return Value{Kind: Verbatim, S: raw}
+	case isNumber && v.Kind == Double && v.S == "" && (strings.HasSuffix(raw, "0") || strings.ContainsAny(raw, "eE")):
+		v.extra = writtenDouble
+		v.S = raw
+	}
+	return v
+}
+
+// isSpelled reports whether v is a number whose spelling, as that of 1.50, only documentOf keeps.
+func (v Value) isSpelled() bool {
+	return v.Kind == Double && v.extra == writtenDouble && !mayLoseDigits(strings.TrimPrefix(v.S, "-"), v.Float())
+}
+
+// Document returns the current item as a document.
+func (it *Items) Document() Value { return documentOf(it.raw) }
+
+// DocumentMember returns the last member of an object with a name, or NULL if there is none.
+func (v Value) DocumentMember(name string) (member Value) {
+	if v.Kind != Object {
+		return member
+	}
+	for it := v.Items(); it.Next(); {
+		if it.Name() == name {
+			member = it.Document()
+		}
+	}
+	return member
+}
+
+// Member is a member of a document.
+type Member struct {
+	Name  string
+	Value Value
+}
+
+// Members returns the members of an object as they are written, or the elements of an array without names.
+func (v Value) Members() (all []Member) {
+	for it := v.Items(); it.Next(); {
+		all = append(all, Member{it.Name(), it.Document()})
+	}
+	return all
+}
+
+// SortedMembers is Members for jsonb, in which shorter names come first, and of equal names the last counts.
+func (v Value) SortedMembers() []Member {
+	all := v.Members()
+	if v.Kind != Object {
+		return all
+	}
+	slices.Reverse(all)
+	slices.SortStableFunc(all, func(a, b Member) int {
+		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), strings.Compare(a.Name, b.Name))
+	})
+	return slices.CompactFunc(all, func(a, b Member) bool { return a.Name == b.Name })
+}
+
+// AppendItem appends v as an item of a document. Unlike AppendTyped, it writes NULL and JSON's null alike.
+func AppendItem(dst []byte, v Value) []byte {
+	switch v.Kind {
+	case Verbatim:
+		return append(dst, v.S...)
+	case Double:
+		return AppendRecordJSON(dst, v)
+	}
+	return AppendTyped(dst, v)
+}
+
+// AppendJSONText appends the text of a value of the type json, which is as it was written.
+func AppendJSONText(dst []byte, v Value) []byte {
+	switch v.Kind {
+	case Verbatim:
+		return append(dst, v.S...)
+	case Text:
+		return AppendDocumentString(dst, v.S)
+	case Array, Object:
+		return appendUntagged(dst, strings.ToValidUTF8(v.S, string(utf8.RuneError)))
+	}
+	return AppendRecordJSON(dst, v.WithPadding(true))
+}
+
+// appendUntagged copies typed JSON, and replaces the literals that JSON lacks.
+func appendUntagged(dst []byte, s string) []byte {
+	for {
+		start := strings.IndexAny(s, `"@`)
+		if start < 0 {
+			return append(dst, s...)
+		}
+		end := skipValue(s, start, 0, true)
+		if s[start] == '"' {
+			dst = append(dst, s[:end]...)
+		} else {
+			dst = AppendJSONText(append(dst, s[:start]...), fromJSON(s[start:end]))
+		}
+		s = s[end:]
+	}
+}
+
+// AppendJSONB appends the text of a value of the type jsonb: with spaces, sorted members and plain decimals.
+func AppendJSONB(dst []byte, v Value) []byte {
+	switch v = v.Normal(); v.Kind {
+	case Array, Object:
+		it := v.Items()
+		dst = append(dst, it.opening())
+		for i, m := range v.SortedMembers() {
+			if i > 0 {
+				dst = append(dst, ", "...)
+			}
+			if v.Kind == Object {
+				dst = append(AppendDocumentString(dst, m.Name), ": "...)
+			}
+			dst = AppendJSONB(dst, m.Value)
+		}
+		return append(dst, it.closing)
+	case Double, Verbatim:
+		v = v.DocumentNumber()
+	}
+	return AppendJSONText(dst, v)
+}
+
+// DocumentNumber returns a number of a document as the numeric with its digits, if there is one, and otherwise v.
+func (v Value) DocumentNumber() Value {
+	if v.Kind != Double && v.Kind != Verbatim {
+		return v
+	}
+	if n, err := ParseNumeric(string(AppendJSONText(nil, v))); err == nil {
+		return n
+	}
+	return v
+}
+
+// AppendDocumentString is AppendQuoted with the escapes that PostgreSQL writes.
+func AppendDocumentString(dst []byte, s string) []byte {
+	dst = append(dst, '"')
+	for _, c := range []byte(s) {
+		switch short := strings.IndexByte("\"\\\b\f\n\r\t", c); {
+		case short >= 0:
+			dst = append(dst, '\\', `"\bfnrt`[short])
+		case c < ' ':
+			dst = fmt.Appendf(dst, `\u%04x`, c)
+		default:
+			dst = append(dst, c)
+		}
+	}
+	return append(dst, '"')
+}

@@ -1,0 +1,213 @@
+package sql
+
+import (
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// hasDimensions reports whether the inner arrays of a type's values are dimensions, and not elements.
+func hasDimensions(t value.Type) bool {
+	return t.Kind == value.Array && t.Element().Kind != value.Null && !t.IsVector()
+}
+
+// flat returns an array with the elements of all dimensions. Other expressions are unchanged.
+func (b *binder) flat(e *expr) *expr { return b.reshaped(function.Flatten, e) }
+
+func (b *binder) reshaped(op string, e *expr) *expr {
+	if !hasDimensions(e.typ) {
+		return e
+	}
+	return b.applyTyped(op, e.typ, e.span, e)
+}
+
+func (b *binder) rectangular(e *expr, leastDimensions int64) *expr {
+	if !hasDimensions(e.typ) {
+		return e
+	}
+	return b.applyTyped(function.Rectangular, e.typ, e.span, e, integer(leastDimensions, e.span))
+}
+
+// applyWritten is apply for a function or operator that a query has written. It takes arrays as PostgreSQL does.
+func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
+	isArray := func(e *expr) bool { return hasDimensions(e.typ) }
+	if op == "array" && slices.ContainsFunc(args, func(e *expr) bool { return e.typ.IsVector() }) {
+		return b.fail(at, "an array of vectors is not supported")
+	}
+	if !slices.ContainsFunc(args, isArray) {
+		return b.apply(op, at, args...)
+	}
+	switch op {
+	case "cardinality", "array_to_string", "&&":
+		args = each(args, b.flat)
+	case "array_append", "array_prepend", "array_remove", "array_position", "array_positions":
+		args = each(args, func(e *expr) *expr { return b.reshaped(function.OneDimension, e) })
+	case "array_cat":
+		return b.rectangular(b.apply(op, at, args...), 0)
+	case "array":
+		return b.rectangular(b.apply(op, at, args...), 2)
+	case "@>", "<@":
+		arrays := b.relateArguments(op, at, slices.Clone(args))
+		if op == "<@" {
+			slices.Reverse(arrays)
+		}
+		if isArray(arrays[0]) && isArray(arrays[1]) {
+			return b.apply(function.HasElements, at, each(arrays, b.flat)...)
+		}
+	}
+	return b.apply(op, at, args...)
+}
+
+// concatenationOf returns the function that || means. With an array, it does not join text, and takes NULL.
+func concatenationOf(x, y *expr) string {
+	isElement := func(e *expr, array value.Type) bool {
+		return !e.isLiteral() && e.typ.Kind != value.Array && (e.typ.Kind != value.Null || e.typ == array.Element())
+	}
+	isArray := func(e *expr) bool {
+		return e.typ.Kind == value.Array || e.isLiteral() && (e.val.IsNull() || strings.HasPrefix(e.val.S, "{"))
+	}
+	switch {
+	case x.typ.Kind == value.Array && isElement(y, x.typ):
+		return "array_append"
+	case y.typ.Kind == value.Array && isElement(x, y.typ):
+		return "array_prepend"
+	case x.typ.Kind == value.Array && isArray(y), y.typ.Kind == value.Array && isArray(x):
+		return "array_cat"
+	}
+	return "||"
+}
+
+// arrayLiteral reads a string literal such as '{1,2}'. Other expressions are unchanged.
+func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
+	b.demand(e, value.ArrayOf(element))
+	if !e.isLiteral() || e.val.IsNull() {
+		return e
+	}
+	if element.IsZoned() {
+		return b.coerce(e, value.ArrayOf(element))
+	}
+	v, ok := function.ArrayLiteral(e.val.S, element)
+	if !ok {
+		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid array %q: expected a form such as '{1,2}'",
+			e.val.S)
+	}
+	return typed(constant(v, e.span), value.ArrayOf(element.Unsized()))
+}
+
+// containerLiteral reads a string literal as JSON or as an array, whichever suits the other operand.
+func (b *binder) containerLiteral(e *expr, other value.Type) *expr {
+	b.demand(e, other)
+	if !e.isLiteral() || e.val.IsNull() {
+		return e
+	}
+	isBraced := strings.HasPrefix(strings.TrimSpace(e.val.S), "{")
+	parsed, isJSON := value.ParseJSONB(e.val.S)
+	if isBraced && (other.Kind == value.Array || !other.Known() && !isJSON) {
+		return b.arrayLiteral(e, other.Element())
+	}
+	if !isJSON {
+		return e
+	}
+	return typed(constant(parsed, e.span), value.TypeJSONB())
+}
+
+// quantified binds ANY and ALL over an array.
+func (b *binder) quantified(s scope, e *syntax.Expr) *expr {
+	op := function.Quantified
+	switch {
+	case slices.Contains([]string{"like", "ilike", "~", "~*", "!~", "!~*"}, e.Text):
+		op = function.MatchElements
+	case !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.Text):
+		op = ""
+	}
+	if e.Query != nil || op == "" {
+		return b.fail(e.Span, "this form of ANY or ALL is not supported; use a comparison and an array")
+	}
+	args := b.exprs(s, e.Args)
+	if !args[1].typ.Element().IsJSON() {
+		args[0] = b.plain(args[0])
+	}
+	if args[0].typ.Kind != value.Array {
+		args[1] = b.flat(args[1])
+	}
+	return b.apply(op, e.Span, args[0], args[1], constant(value.String(e.Text), e.Span), boolean(e.All, e.Span))
+}
+
+const (
+	subscriptOperator = "[]"
+	sliceOperator     = "[:]"
+)
+
+func isSubscript(e *syntax.Expr) bool {
+	return e.Kind == syntax.Operator && (e.Text == subscriptOperator || e.Text == sliceOperator)
+}
+
+// subscripts binds a chain of subscripts. Those of an array select one element or one slice together.
+func (b *binder) subscripts(s scope, e *syntax.Expr) *expr {
+	var chain []*syntax.Expr
+	first := e
+	for ; isSubscript(first); first = first.Args[0] {
+		chain = slices.Insert(chain, 0, first)
+	}
+	result := b.expr(s, first)
+	isSlice := slices.ContainsFunc(chain, func(step *syntax.Expr) bool { return step.Text == sliceOperator })
+	if !isSlice && !hasDimensions(result.typ) {
+		for _, step := range chain {
+			result = b.subscript(step.Span, result, b.expr(s, step.Args[1]))
+		}
+		return result
+	}
+
+	switch {
+	case len(chain) > value.MaxDimensions:
+		return b.failAs(sqlstate.ProgramLimitExceeded, e.Span, "an array has at most %d dimensions",
+			value.MaxDimensions)
+	case result.typ.IsJSON(), result.typ.IsVector(), result.typ.Kind != value.Array && result.typ.Kind != value.Null:
+		return b.fail(e.Span, "a slice of %s is not supported", result.typ)
+	}
+	args := []*expr{result}
+	for _, step := range chain {
+		if isSlice && step.Text == subscriptOperator { // as in PostgreSQL, it is the upper bound
+			args = append(args, integer(1, step.Span))
+		}
+		for _, index := range b.exprs(s, step.Args[1:]) {
+			args = append(args, b.coerce(index, value.TypeInteger()))
+		}
+	}
+	if isSlice {
+		return b.apply(function.Slice, e.Span, args...)
+	}
+	return b.apply(function.Element, e.Span, args...)
+}
+
+// subscript binds one subscript of anything but an array with dimensions.
+func (b *binder) subscript(at syntax.Span, array, index *expr) *expr {
+	switch t := array.typ; {
+	case t == value.TypeJSONB() && index.typ.IsNumber() && index.typ.Kind != value.Bigint:
+		return b.failAs(sqlstate.DatatypeMismatch, index.span, "a subscript of jsonb must be an integer or text")
+	case t == value.TypeJSONB():
+		return b.apply(function.JSONSubscript, at, array, index)
+	case t.IsVector():
+		index = b.apply("+", at, b.coerce(index, value.TypeInteger()), integer(1, at))
+	case t.Kind == value.Array:
+		index = b.coerce(index, value.TypeInteger())
+	case t == value.TypeName(): // its characters, which clients read in the catalog
+		position := b.apply("+", at, index, integer(1, at))
+		return b.castTo(b.apply("substr", at, array, position, integer(1, at)), value.TypeInternalChar())
+	case t.Kind != value.Null && t.Kind != value.Text:
+		return b.failAs(sqlstate.DatatypeMismatch, at, "%s has no subscripts", t)
+	}
+	return b.apply(subscriptOperator, at, asJSON(array), index)
+}
+
+// arrayText returns the text of an array with a type, such as {1,2}.
+func (b *binder) arrayText(e *expr, at syntax.Span) *expr {
+	if e.typ.Element().IsZoned() {
+		e = b.castTo(e, value.ArrayOf(value.TypeText()))
+	}
+	return b.applyTyped(opArrayText, value.TypeText(), at, e, constant(value.String(e.typ.String()), at))
+}

@@ -1,0 +1,136 @@
+package sql
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// functionTable is a function in FROM: an unnest step, and a projection if its elements have several columns.
+type functionTable struct {
+	*unnest
+	fields *project
+}
+
+// node returns the last step.
+func (f functionTable) node() node {
+	if len(f.fields.exprs) == 0 {
+		return f.unnest
+	}
+	return f.fields
+}
+
+// keepUnmatched makes it the right side of a left join.
+func (f functionTable) keepUnmatched(on []*expr) {
+	f.outer = true
+	f.conds = each(on, func(e *expr) *expr { return e.substitute(f.fields.columns, f.fields.exprs) })
+}
+
+// unnest binds a function in FROM. It names a single column by the alias or, if there is a column name too, by that.
+func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, scope) {
+	u := &unnest{base: b.base(t.Span), input: input}
+	f := functionTable{u, &project{base: u.base, input: u}}
+	u.element = u.newColumn()
+	u.ordinal = u.newColumn()
+	u.ordinal.typ = value.TypeBigint()
+
+	name := t.Name.Folded()
+	var columns []string
+	if signatures := b.functions[name]; len(signatures) > 0 {
+		columns = signatures[0].Columns
+	}
+	if isRecord := slices.Contains(columns, function.RecordColumn); isRecord != (len(t.Types) > 0) {
+		b.fail(t.Span, "only json_to_record and the like take types of columns, and they need them, as in AS r(id int)")
+	}
+	r := relation{name: cmp.Or(t.Alias.Text, name)}
+	if len(t.Args) > 1 {
+		r.outputs = b.zipped(f, s, t)
+	} else {
+		u.array, u.element.typ = b.functionRows(s, t)
+		r.outputs = b.functionColumns(f, columns, t)
+	}
+	r.scalar = len(f.fields.exprs) == 0 && !t.Ordinality
+	if t.Ordinality {
+		r.outputs = append(r.outputs, output{name: "ordinality", col: u.ordinal})
+	}
+	r.outputs = b.rename(r.outputs, t.Columns)
+
+	if len(columns) == 0 && len(t.Args) == 1 {
+		r.name = t.Alias.Text
+		mayHaveMembers := u.element.typ.Kind == value.Null // then alias.name is a member of the element
+		if len(t.Columns) == 0 && !t.Ordinality && (mayHaveMembers || name == "unnest") {
+			r.name = ""
+		}
+	}
+	return f, b.extend(s, scope{r}, t.Span)
+}
+
+// field returns a column for an item of the rows that are arrays.
+func (f functionTable) field(index int, t value.Type) *column {
+	at := f.span
+	return f.fields.compute(typed(apply(subscriptOperator, at, ref(f.element, at), integer(int64(index)+1, at)), t))
+}
+
+// zipped binds unnest of several arrays, which advance together.
+func (b *binder) zipped(f functionTable, s scope, t *syntax.Table) (outputs []output) {
+	arrays := each(t.Args, func(arg *syntax.Expr) *expr { return b.flat(asJSON(b.scalar(s, arg, "unnest"))) })
+	f.array = b.apply(function.Zip, t.Span, arrays...)
+	for i, array := range arrays {
+		outputs = append(outputs, output{name: "unnest", col: f.field(i, array.typ.Element())})
+	}
+	return outputs
+}
+
+func (b *binder) functionColumns(f functionTable, names []string, t *syntax.Table) (outputs []output) {
+	switch {
+	case len(t.Types) > 0:
+		for i, name := range t.Columns {
+			member := b.recordMember(ref(f.element, name.Span), name, b.declaredType(t.Types[i]))
+			outputs = append(outputs, output{name: name.Text, col: f.fields.compute(member)})
+		}
+		return outputs
+	case len(names) == 0:
+		return []output{{name: cmp.Or(t.Alias.Text, t.Name.Folded()), col: f.element}}
+	case len(names) == 1:
+		return []output{{name: names[0], col: f.element}}
+	}
+	last := f.element.typ
+	f.element.typ = value.Type{}
+	return []output{{name: names[0], col: f.field(0, value.TypeText())}, {name: names[1], col: f.field(1, last)}}
+}
+
+// recordMember converts a member of an object to a declared column.
+func (b *binder) recordMember(object *expr, name syntax.Name, to value.Type) *expr {
+	at := name.Span
+	args := []*expr{object, constant(value.String(name.Folded()), at)}
+	member := b.plain(b.apply("->", at, args...))
+	switch {
+	case to.IsJSON():
+		return b.castToDocument(typed(member, object.typ), to, at)
+	case to.Kind == value.Array:
+		return b.rectangular(b.castTo(member, to), 0)
+	}
+	text := b.apply(documentOperator("->>", args), at, args...)
+	if to.Kind == value.Timestamp && !to.IsZoned() {
+		text = b.applyTyped(opLocalTime, to.Unsized(), at, text)
+	}
+	return b.castTo(text, to)
+}
+
+// setCall binds a function of the table that returns rows.
+func (b *binder) setCall(name string, at syntax.Span, args []*expr) *expr {
+	args, row := b.inferCall(name, at, args)
+	return typed(apply(opSet, at, b.applyTyped(name, value.Type{}, at, args...)), row)
+}
+
+// checkSelectable rejects a function with several columns outside FROM.
+func (b *binder) checkSelectable(e *syntax.Expr, f function.Function) {
+	hasFields := len(f[0].Columns) > 1 || slices.Contains(f[0].Columns, function.RecordColumn)
+	if hasFields {
+		b.failAs(sqlstate.FeatureNotSupported, e.Span, "%s is supported only in FROM", e.Name.Text)
+	}
+}

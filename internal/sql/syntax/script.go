@@ -1,0 +1,55 @@
+package syntax
+
+import (
+	"errors"
+	"iter"
+	"unicode/utf8"
+)
+
+// MaxScript limits the bytes of a script.
+const MaxScript = 256 << 20
+
+// Script returns the statements of a text in which MaxLength applies to each, and not to the whole. It holds one
+// statement at a time, and ends after an error.
+func Script(source string) iter.Seq2[Statement, error] {
+	return func(yield func(Statement, error) bool) {
+		if !utf8.ValidString(source) {
+			yield(Statement{}, errors.New("the query is not valid UTF-8"))
+			return
+		}
+		for at := 0; at < len(source); {
+			tokens, err := lexStatement(source, at)
+			if err != nil {
+				yield(Statement{}, err)
+				return
+			}
+			if len(tokens) == 1 { // only space is left
+				return
+			}
+			at = tokens[len(tokens)-1].End
+			p := &parser{source: source, tokens: tokens, closers: matchParentheses(tokens)}
+			if p.is(";") {
+				continue
+			}
+			s := p.statement()
+			if !p.atCommandEnd() {
+				p.unexpected("the end of the query")
+			}
+			if !yield(s, p.err) || p.err != nil {
+				return
+			}
+		}
+	}
+}
+
+// lexStatement returns the tokens from a place up to the next semicolon, and an endToken.
+func lexStatement(source string, from int) ([]token, error) {
+	isTooLong := func(tokens []token) bool { return tokens[len(tokens)-1].End-tokens[0].Start > MaxLength }
+	tokens, _, err := lexUntil(source, from, func(tokens []token) bool {
+		return tokens[len(tokens)-1].key == ";" || isTooLong(tokens)
+	})
+	if err == nil && isTooLong(tokens) {
+		return nil, Errorf(source, tokens[0].Span, "query too long: the limit is %d bytes", MaxLength)
+	}
+	return tokens, err
+}
