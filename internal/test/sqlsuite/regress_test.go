@@ -18,21 +18,14 @@ type regressionFile struct {
 	zone  string
 	// undetermined has the IDs of the queries with several right answers that the recording does not recognize.
 	undetermined []string
-	// open means that the file still has different queries, which are reported without failing the test.
-	open bool
 }
 
 var regressionFiles = []regressionFile{
 	{name: "json"},
-
 	{name: "jsonb"},
-
 	{name: "strings"},
-
-	{name: "arrays", open: true},
-
+	{name: "arrays"},
 	{name: "numeric"},
-
 	{
 		name:  "horology",
 		after: []string{"date", "time", "timetz", "timestamp", "timestamptz", "interval"},
@@ -40,20 +33,17 @@ var regressionFiles = []regressionFile{
 	},
 
 	{name: "timestamptz", zone: regressionZone},
-
 	{name: "aggregates", after: []string{"create_index", "create_aggregate"}, undetermined: []string{
 		"fc640d1d", // PostgreSQL rounds a variance of doubles at each row, so its last digit depends on their order
 	}},
 
-	{name: "window", open: true, undetermined: []string{
+	{name: "window", undetermined: []string{
 		"fc67d8b8", // the first and last of rows that tie in the order of a window
 	}},
 
-	{name: "join", after: []string{"create_misc", "create_index"}, open: true},
-
-	{name: "subselect", after: []string{"create_index"}, open: true},
-
-	{name: "groupingsets", open: true},
+	{name: "join", after: []string{"create_misc", "create_index"}},
+	{name: "subselect", after: []string{"create_index"}},
+	{name: "groupingsets"},
 }
 
 func TestRegressionFilesOfPostgres(t *testing.T) {
@@ -71,12 +61,7 @@ func TestRegressionFilesOfPostgres(t *testing.T) {
 			for _, name := range file.after {
 				s.Setup = append(s.Setup, path(name))
 			}
-			report := sqlsuite.Compare(t, sqlsuite.Record(t, s), file.undetermined...)
-			if file.open {
-				report.Log(t)
-			} else {
-				report.Check(t)
-			}
+			sqlsuite.Compare(t, sqlsuite.Record(t, s), file.undetermined...).Check(t)
 		})
 	}
 }
