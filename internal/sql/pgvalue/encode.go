@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/pgcatalog"
 )
 
 // Append appends a value that is not NULL. It fails with DatatypeMismatch if the type cannot hold the value.
@@ -21,6 +22,11 @@ func Append(dst []byte, v value.Value, t Type, format Format) ([]byte, error) {
 	}
 	if t.IsObjectReference() && v.Kind == value.Text && format == Text {
 		return append(dst, v.S...), nil
+	}
+	if t.OID == regtypeOID && v.Kind == value.Text { // a query gives the name, but the binary format is the OID
+		if named, err := value.ParseType(v.S); err == nil {
+			v = value.Int(int64(pgcatalog.OID(named)))
+		}
 	}
 	v, err := fit(v, t)
 	switch {

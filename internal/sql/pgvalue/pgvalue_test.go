@@ -76,3 +76,13 @@ func FuzzParameter(f *testing.F) {
 		}
 	})
 }
+
+func TestRegtypeIsANameInTextAndAnOIDInBinary(t *testing.T) {
+	regtype, _ := pgcatalog.TypeOfOID(2206)
+	for format, want := range map[pgvalue.Format]string{pgvalue.Text: "integer", pgvalue.Binary: "\x00\x00\x00\x17"} {
+		got, err := pgvalue.Append(nil, value.String("integer"), pgvalue.TypeOf(regtype), format)
+		if err != nil || string(got) != want {
+			t.Errorf("got %q, %v; want %q", got, err, want)
+		}
+	}
+}

@@ -26,6 +26,7 @@ const (
 	epochDays   = 10957
 	epochMicros = epochDays * 24 * 60 * 60 * 1_000_000
 
+	regtypeOID   = 2206
 	jsonbVersion = 1 // the first byte of binary jsonb
 	variableSize = -1
 	nullLength   = -1

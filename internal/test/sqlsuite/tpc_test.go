@@ -15,7 +15,7 @@ func compareTPC(t *testing.T, name string, tpc testbed.TPC) {
 		Setup: []string{"schema.sql", "load.sql"},
 		Files: []string{"q*.sql"},
 	}))
-	report.Log(t)
+	report.Check(t)
 	for _, refused := range report.With(sqlsuite.Refused) {
 		t.Error(refused)
 	}
