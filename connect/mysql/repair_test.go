@@ -54,6 +54,11 @@ func migrations() []migration {
 		{name: "partition", setup: ranges, statements: "ALTER TABLE @ TRUNCATE PARTITION p"},
 		{name: "ignored", statements: "ALTER IGNORE TABLE @ ADD UNIQUE (s)", onlyMariaDB: true},
 		{name: "statement", statements: "SET binlog_format = STATEMENT; DELETE FROM @ WHERE id = 2"},
+		{
+			name:        "loaded",
+			statements:  "SELECT 7 INTO OUTFILE '@.txt'; SET binlog_format = STATEMENT; LOAD DATA INFILE '@.txt' INTO TABLE @ (id)",
+			onlyMariaDB: true, // MySQL restricts the files
+		},
 		{name: "minimal", statements: "SET binlog_row_image = MINIMAL; UPDATE @ SET n = 9; DELETE FROM @ WHERE id = 1"},
 		{name: "rolled_back", statements: "XA START '@'; INSERT INTO @ (id) VALUES (9); XA END '@'; XA PREPARE '@'; " +
 			"XA ROLLBACK '@'; INSERT INTO @ (id) VALUES (8)"},
@@ -107,6 +112,7 @@ func TestSmokeRepairs(t *testing.T) {
 				"harmless":  readsNothingAgain,
 				"added":     readsAddedTables,
 				"suspended": suspendsOneTable,
+				"gaps":      repairsGapsInTheLog,
 			} {
 				t.Run(name, func(t *testing.T) {
 					test(newPipeline(newDatabase(t, s, bootstrap, name, nil), bootstrap))
@@ -332,6 +338,31 @@ func suspendsOneTable(p *pipeline) {
 	p.awaitTables("suspended.bad suspended")
 	p.exec("ALTER TABLE bad DROP `a-b`")
 	p.awaitEqual("bad")
+	p.awaitTables()
+}
+
+func repairsGapsInTheLog(p *pipeline) {
+	p.config["snapshot.mode"] = "when_needed"
+	p.create("t")
+	p.exec("CREATE TABLE plain (id int PRIMARY KEY, s text) ENGINE MyISAM")
+	p.worker.Put(p.name, p.config)
+	p.awaitEqual("t")
+
+	// The server keeps the row, and logs an incident in place of it.
+	p.exec("SET GLOBAL binlog_stmt_cache_size = 4096, GLOBAL max_binlog_stmt_cache_size = 4096")
+	_, err := p.connect().Exec("INSERT INTO plain VALUES (1, REPEAT('x', 20000))")
+	p.exec("SET GLOBAL max_binlog_stmt_cache_size = DEFAULT, GLOBAL binlog_stmt_cache_size = DEFAULT")
+	if err == nil || p.compare("plain") == nil {
+		p.Fatalf("the large row has the error %v, and must be in the table", err)
+	}
+	p.awaitEqual("plain")
+	p.awaitTables()
+
+	p.whileStopped(func() {
+		p.exec("DELETE FROM t WHERE id = 1")
+		p.purge()
+	})
+	p.awaitEqual("t")
 	p.awaitTables()
 }
 
