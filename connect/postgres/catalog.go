@@ -155,9 +155,22 @@ const tablesQuery = `SELECT c.oid, nspname, relname, relkind = 'p', relkind = 'r
 	WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema') AND relname <> 'spatial_ref_sys'`
 
 // listTables returns the user tables in the order of table.include.list, and then by name.
-func listTables(ctx context.Context, conn *pgx.Conn, s *settings) (tables []tableInfo, err error) {
+func listTables(ctx context.Context, conn *pgx.Conn, s *settings) ([]tableInfo, error) {
+	tables, err := queryTables(ctx, conn, "")
+	rank := map[uint32]int{}
+	for _, t := range tables {
+		rank[t.oid] = s.Tables.Include.Index(t.id.String())
+	}
+	slices.SortFunc(tables, func(a, b tableInfo) int {
+		return cmp.Or(cmp.Compare(rank[a.oid], rank[b.oid]), cmp.Compare(a.id.String(), b.id.String()))
+	})
+	return tables, err
+}
+
+// queryTables returns the user tables that meet further conditions.
+func queryTables(ctx context.Context, conn *pgx.Conn, conditions string, args ...any) (tables []tableInfo, err error) {
 	var t tableInfo
-	rows, _ := conn.Query(ctx, tablesQuery) // ForEachRow returns the error
+	rows, _ := conn.Query(ctx, tablesQuery+conditions, args...) // ForEachRow returns the error
 	_, err = pgx.ForEachRow(rows, []any{
 		&t.oid, &t.id.Namespace, &t.id.Name, &t.partitioned, &t.inherited, &t.unlogged, &t.identity, &t.identified,
 		&t.readable, &t.rowSecurity, &t.rows, &t.partition, &t.parents, &t.index,
@@ -167,13 +180,6 @@ func listTables(ctx context.Context, conn *pgx.Conn, s *settings) (tables []tabl
 		tables = append(tables, t)
 		t = tableInfo{}
 		return nil
-	})
-	rank := map[uint32]int{}
-	for _, t := range tables {
-		rank[t.oid] = s.Tables.Include.Index(t.id.String())
-	}
-	slices.SortFunc(tables, func(a, b tableInfo) int {
-		return cmp.Or(cmp.Compare(rank[a.oid], rank[b.oid]), cmp.Compare(a.id.String(), b.id.String()))
 	})
 	return tables, err
 }

@@ -156,7 +156,7 @@ func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (nee
 			r.truncate = false
 		case s.SelectOverride(r.id) == "":
 			actual, err := s.sumTable(ctx, r)
-			if err != nil {
+			if err := s.suspendAt(r.id, err); err != nil {
 				return nil, fmt.Errorf("cannot compare %s with its topic: %w", r.id, err)
 			}
 			if actual == sum {
@@ -164,12 +164,27 @@ func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (nee
 				equal[r.oid] = true
 			}
 		}
-		if !equal[r.oid] {
-			s.dropChecksum(name)
+		if equal[r.oid] {
+			continue
+		}
+		s.dropChecksum(name)
+		if summed && s.isLeftToRepair(r) {
+			equal[r.oid] = true // its partitions need no reading either
+		} else {
 			needed = append(needed, r)
 		}
 	}
 	return needed, nil
+}
+
+// isLeftToRepair hands the flaw of a topic over, now that its checksum has not ruled it out. It reports whether that
+// replaces the reading.
+func (s *snapshot) isLeftToRepair(r reading) (left bool) {
+	s.position.ledger = s.position.ledger.withTopic(r.id.String(), func(topic *topicState) {
+		*topic = s.handOver(*topic, r.tableInfo, s.definitions[r.oid])
+		left = topic.Flaw == "" && topic.Unread == ""
+	})
+	return left
 }
 
 // sumTable returns the checksum of a table's rows.

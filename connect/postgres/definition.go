@@ -22,7 +22,8 @@ type relation struct {
 	id       cdc.TableID
 	identity byte // as in pg_class.relreplident
 	columns  []attribute
-	streamed bool // the server described it in the stream
+	file     uint32 // relfilenode; 0 for a partitioned table, and in the stream
+	streamed bool   // the server described it in the stream
 
 	// key is the primary key, or else the index of the replica identity, or else the first unique
 	// index that covers all rows.
@@ -87,7 +88,10 @@ const columnsQuery = `SELECT attrelid, attname, attnum, atttypid, atttypmod, att
 				UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id)
 			SELECT min(missing) FROM (SELECT array_to_string(p.attmissingval, '') AS missing FROM part
 				JOIN pg_attribute p ON p.attrelid = id AND p.attname = a.attname AND p.atthasmissing) m
-			HAVING min(missing) = max(missing)) END
+			HAVING min(missing) = max(missing)) END,
+		a.xmin::text::int8, atthasmissing, atthasdef OR attidentity <> '', (SELECT relfilenode FROM pg_class WHERE oid = attrelid),
+		CASE WHEN t.oid >= 16384 THEN array(SELECT oid FROM pg_enum WHERE enumtypid IN (t.oid, typelem, typbasetype) ORDER BY oid) END,
+		CASE WHEN t.oid >= 16384 THEN array(SELECT enumlabel::text FROM pg_enum WHERE enumtypid IN (t.oid, typelem, typbasetype) ORDER BY oid) END
 	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
 	WHERE attrelid = ANY ($1) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum`
 
@@ -106,15 +110,15 @@ const keysQuery = `SELECT DISTINCT ON (indrelid) indrelid, k.names, indisprimary
 // describeAll reads the columns and keys of the tables that still exist.
 func describeAll(ctx context.Context, conn *pgx.Conn, oids []uint32, defaults bool) (map[uint32]relation, error) {
 	all := map[uint32]relation{}
-	var oid uint32
+	var oid, file uint32
 	var a attribute
 	rows, _ := conn.Query(ctx, columnsQuery, oids, defaults) // ForEachRow returns the error
 	fields := []any{
 		&oid, &a.name, &a.number, &a.typ, &a.typmod, &a.notNull, &a.generated, &a.expression,
-		&a.altered, &a.missing,
+		&a.altered, &a.missing, &a.xid, &a.hasMissing, &a.hasDefault, &file, &a.labelOIDs, &a.labelNames,
 	}
 	_, err := pgx.ForEachRow(rows, fields, func() error {
-		all[oid] = relation{oid: oid, columns: append(all[oid].columns, a)}
+		all[oid] = relation{oid: oid, file: file, columns: append(all[oid].columns, a)}
 		return nil
 	})
 	if err != nil {
@@ -125,6 +129,7 @@ func describeAll(ctx context.Context, conn *pgx.Conn, oids []uint32, defaults bo
 	fields = []any{&r.oid, &r.key, &r.primary, &r.deferrable, &r.keyXID, &r.sparse}
 	_, err = pgx.ForEachRow(rows, fields, func() error {
 		r.columns = all[r.oid].columns
+		r.file = all[r.oid].file
 		// Outside a transaction, the table may have been altered since the first query.
 		if !slices.ContainsFunc(r.key, func(name string) bool { return r.column(name) < 0 }) {
 			all[r.oid] = r

@@ -106,8 +106,14 @@ func (n *chunkReader) apply(rel relation, op cdc.Op, before, after *tuple) {
 // continueSnapshot emits the chunks that are due, now that the stream has had all transactions
 // that commit before reached. It is called between transactions.
 func (s *stream) continueSnapshot(ctx context.Context, reached lsn) (err error) {
-	for n := &s.incremental; err == nil && s.position.requests.Active() && !s.resuming && s.until == 0; {
+	s.reached = reached
+	for n := &s.incremental; err == nil && !s.resuming && s.until == 0; {
+		if err := s.pollRepairs(ctx); err != nil {
+			return err
+		}
 		switch {
+		case !s.position.requests.Active():
+			return nil
 		case n.chunk == nil && time.Now().Before(n.retryAt), n.chunk != nil && reached < n.chunk.until:
 			return nil
 		case n.chunk == nil:
@@ -151,7 +157,11 @@ func (s *stream) nextChunk(ctx context.Context) error {
 		n.waiting = ", waiting for a lock on the table"
 		n.retryAt = time.Now().Add(chunkRetry)
 	case failure != nil:
-		s.warn(q.Tables[0].Abandoned(failure))
+		if r := q.Tables[0]; r.Repair == 0 {
+			s.warn(r.Abandoned(failure))
+		} else {
+			s.emitter.Repairs.Abandon(r.Repair, failure)
+		}
 		n.chunk = nil
 		s.position.requests = q.Next()
 		s.advance(s.position)
@@ -215,7 +225,9 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	if err != nil {
 		return nil, err
 	}
-	if rowSecurity {
+	if rowSecurity && r.Repair != 0 { // the hidden rows would count as gone
+		return nil, errors.New("row-level security may hide its rows")
+	} else if rowSecurity {
 		s.warn(
 			fmt.Sprintf(
 				"row-level security may hide rows of %s from its incremental snapshot; run: ALTER ROLE %s BYPASSRLS;",
@@ -229,14 +241,8 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 		return nil, err
 	}
 	rel.id = r.ID()
-	c.Key = rel.key
-	if !rel.primary {
-		if i := rel.column(r.Key); i < 0 || !rel.columns[i].notNull {
-			return nil, errors.New(
-				"it has no primary key; name a unique column that is NOT NULL as the signal's surrogate-key",
-			)
-		}
-		c.Key = []string{r.Key}
+	if c.Key, err = chunkKey(rel, r); err != nil {
+		return nil, err
 	}
 	if n := &s.incremental; n.table == nil || !reflect.DeepEqual(n.table.relation, rel) {
 		if n.table, err = s.snapshotTable(ctx, rel); err != nil {
@@ -265,6 +271,21 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	c.Progress = q
 	query, args := selectRows(s.incremental.table, key, rowRange{q.After, q.Last, r.Filter})
 	return c, s.incremental.fill(ctx, conn, c, query, args, int(s.cfg.Int("incremental.snapshot.chunk.size")))
+}
+
+// chunkKey returns the columns by which a request reads its table.
+func chunkKey(rel relation, r request) ([]string, error) {
+	switch i := rel.column(r.Key); {
+	case rel.primary, r.Repair != 0 && repairKey(rel) != nil:
+		return rel.key, nil
+	case r.Repair != 0:
+		return nil, errors.New("it has no primary key")
+	case i < 0 || !rel.columns[i].notNull:
+		return nil, errors.New(
+			"it has no primary key; name a unique column that is NOT NULL as the signal's surrogate-key",
+		)
+	}
+	return []string{r.Key}, nil
 }
 
 func texts(values [][]byte) []string {
@@ -310,6 +331,7 @@ func (s *stream) emitChunk(ctx context.Context) error {
 		return err
 	}
 	s.position.requests.BeginRead(s.emitter.Warnings)
+	s.emitter.Repairs.BeginChunk(s.position.requests.Tables[0].Repair, c.Final())
 	source.values[sourceSnapshot] = "incremental"
 	source.setTransaction(0, time.Now().UnixMicro())
 	change := cdc.Change{Op: cdc.Read, Position: func(cdc.Step) connect.Position { return s.at(s.position) }}
@@ -321,7 +343,7 @@ func (s *stream) emitChunk(ctx context.Context) error {
 		}
 		var err error
 		if change.After, err = t.decode(&tuple{values: row.Values}); err != nil {
-			err = s.reject(fmt.Sprintf("row %d of the incremental snapshot of %s", q.Rows, t.ID), err)
+			err = s.reject(t.ID, fmt.Sprintf("row %d of the incremental snapshot of %s", q.Rows, t.ID), err)
 		} else {
 			change.Table = t.Table
 			change.Source = source.at(t.namespace, t.name, s.lastCommit, s.position.lsn)
@@ -332,6 +354,7 @@ func (s *stream) emitChunk(ctx context.Context) error {
 			return err
 		}
 	}
+	s.emitter.Repairs.EndChunk()
 	if c.Final() {
 		s.env.Log.Info("incremental snapshot completed",
 			"table", t.ID.String(), "rows", c.Progress.Rows+int64(len(c.Rows)))

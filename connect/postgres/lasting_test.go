@@ -123,7 +123,7 @@ func repairedValue(d *database) {
 	if !strings.Contains(fmt.Sprint(offsets), warning) {
 		d.Errorf("an incomplete snapshot has ended the warning: %v", offsets)
 	}
-	d.expectWarnings(d.oneByOne(offsets, "t r [2, 2] last"))
+	d.expectWarnings(d.oneByOne(offsets, "t r [2, 2] last"), "public.t, because changes were lost")
 }
 
 func lostOverride(d *database) {
@@ -134,7 +134,7 @@ func lostOverride(d *database) {
 	d.exec("ALTER TABLE t RENAME b TO c", "INSERT INTO t VALUES (1, 2)")
 	s := d.start(offsets)
 	d.expectKeys(s, "a=1")
-	offsets = d.expectWarnings(d.stop(s), "a key column of public.t was renamed or dropped")
+	offsets = d.expectWarnings(d.stop(s), "a key column of public.t was renamed or dropped", "other values")
 
 	// The remedy gives the table another key, and so a truncate event and a snapshot.
 	d.config["message.key.columns"] = "public.t:a,b,c"
@@ -229,12 +229,15 @@ func compactedTopic(d *database) {
 	worker.Put(d.name, d.config)
 	testbed.Consume(d, bootstrap, "p.public.cache", 1)
 	d.exec("TRUNCATE cache; INSERT INTO partial VALUES (1); DELETE FROM partial; INSERT INTO cache VALUES (2)")
-	testbed.Consume(d, bootstrap, "p.public.cache", 2)
+	// The topic rejects the truncate event, so a repair reads the new row again, and deletes the old one.
+	if last := testbed.Consume(d, bootstrap, "p.public.cache", 5)[4]; last.Value != nil {
+		d.Errorf("got %s in place of a tombstone", last.Value)
+	}
 	for _, resource := range []string{"status", "offsets"} {
 		wait.For(d, "the warning in the "+resource, func() error {
 			var body any
 			err := worker.Try("GET", "/connectors/"+d.name+"/"+resource, nil, &body)
-			for _, want := range []string{"cache keeps rows", "sparse lacks rows", "partial lacks rows"} {
+			for _, want := range []string{"sparse lacks rows", "partial lacks rows"} {
 				if err == nil && !strings.Contains(fmt.Sprint(body), "the topic of public."+want) {
 					err = fmt.Errorf("got %v", body)
 				}

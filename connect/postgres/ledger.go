@@ -33,6 +33,8 @@ type ledger struct {
 	Retired []string              `json:"retired,omitempty"` // names whose table is gone, the oldest first
 	Others  oidSet                `json:"others,omitempty"`  // tables that feed no topic under their own name
 	Roots   oidSet                `json:"roots,omitempty"`   // the publication's entries for partitioned tables
+	// Horizon is a transaction ID. The shapes of the topics include what all earlier ones did to columns.
+	Horizon uint32 `json:"horizon,omitempty"`
 
 	names map[uint32]string // the keys of Topics by the table's OID
 
@@ -42,12 +44,13 @@ type ledger struct {
 
 // topicState describes the topic of one table.
 type topicState struct {
-	OID    uint32   `json:"oid"`
-	Key    tableKey `json:"key,omitzero"`
-	Member uint32   `json:"member,omitempty"` // the OID of the publication's entry that covers the table
-	Parts  oidSet   `json:"parts,omitempty"`  // the partitions whose changes are sent under its name
-	Absent bool     `json:"absent,omitempty"` // the catalog lacked it when the ledger was last settled
-	Summed bool     `json:"summed,omitempty"` // the offset has a checksum of the topic's rows
+	OID    uint32     `json:"oid"`
+	Key    tableKey   `json:"key,omitzero"`
+	Member uint32     `json:"member,omitempty"` // the OID of the publication's entry that covers the table
+	Parts  oidSet     `json:"parts,omitempty"`  // the partitions whose changes are sent under its name
+	Absent bool       `json:"absent,omitempty"` // the catalog lacked it when the ledger was last settled
+	Summed bool       `json:"summed,omitempty"` // the offset has a checksum of the topic's rows
+	Shape  tableShape `json:"shape,omitzero"`
 
 	Stamps       map[uint32]partStamp `json:"stamps,omitempty"`       // of the partitions
 	TruncatedXID uint32               `json:"truncatedXid,omitempty"` // the last truncation of all of them
@@ -89,7 +92,19 @@ const (
 	flawRepublished flaw = "republished"
 	flawGap         flaw = "gap"
 	flawPartition   flaw = "partition"
+	flawRequested   flaw = "requested"
 )
+
+func (f flaw) cause() string {
+	return map[flaw]string{
+		flawReplaced:    "the table was replaced, or was not captured for a time",
+		flawRekeyed:     "the key's columns or their names changed",
+		flawRepublished: "the table's entry in the publication was missing or changed",
+		flawGap:         "changes were lost before the last snapshot",
+		flawPartition:   "a partition was dropped, detached, truncated or rewritten",
+		flawRequested:   "its snapshot was requested",
+	}[f]
+}
 
 // sighting is a table as the stream or the catalog shows it.
 type sighting struct {
@@ -109,13 +124,14 @@ func (l *ledger) clone() *ledger {
 		Retired: slices.Clone(l.Retired),
 		Others:  slices.Clone(l.Others),
 		Roots:   l.Roots,
+		Horizon: l.Horizon,
 		names:   maps.Clone(l.names),
 	}
 }
 
 func (l *ledger) equal(other *ledger) bool {
 	return reflect.DeepEqual(l.Topics, other.Topics) && slices.Equal(l.Retired, other.Retired) &&
-		slices.Equal(l.Others, other.Others) && slices.Equal(l.Roots, other.Roots)
+		slices.Equal(l.Others, other.Others) && slices.Equal(l.Roots, other.Roots) && l.Horizon == other.Horizon
 }
 
 // key returns the last known key of a table, or nil.
@@ -160,9 +176,8 @@ func (l *ledger) note(s sighting) {
 		from = originRenamed
 		renamed = l.Topics[name]
 		l.retire(name)
-	} else if feeds && !s.captured { // the configuration has changed, not the table
-		delete(l.Topics, name)
-		delete(l.names, s.oid)
+	} else if feeds && !s.captured { // its topic misses deletes until the configuration has it again
+		l.retire(name)
 	}
 	if !s.captured {
 		l.Others = l.Others.with(s.oid)

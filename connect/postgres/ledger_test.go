@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"fmt"
+	"hash/crc32"
 	"testing"
 )
 
@@ -16,9 +17,13 @@ func TestLedgerOfManyTablesIsSmall(t *testing.T) {
 			captured: true,
 			key:      key,
 		})
+		name := l.names[firstUserOID+7*i]
+		topic := l.Topics[name]
+		topic.Shape = tableShape{Sum: crc32.ChecksumIEEE([]byte(name)), Count: int(i % 20), Last: int(i % 20)}
+		l.Topics[name] = topic
 		l.Others = append(l.Others, 1<<20+7*i)
 	}
-	if size := len(l.String()); size > 100<<10 {
+	if size := len(l.String()); size > 150<<10 {
 		t.Errorf("it takes %d bytes", size)
 	}
 	if got := must(parseLedger(l.String())); !got.equal(l) || got.key(firstUserOID) == nil {

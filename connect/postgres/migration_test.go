@@ -240,15 +240,13 @@ func recreatedTable(d *database) {
 	offsets = d.oneByOne(offsets, "t r [2] last")
 	s := d.start(offsets) // the warning outlasts a restart
 	d.awaitWarning("the topic may differ from the table for public.t, because the table was replaced")
+	d.awaitWarning("ottla connect snapshot")
 	offsets = d.stop(s)
 	delete(d.config, "skipped.operations")
-	offsets = d.oneByOne(offsets, "t t", "t r [2] last")
-	d.config["skipped.operations"] = "t"
-	d.exec("INSERT INTO t VALUES (3)")
-	d.oneByOne(offsets, "t c [3]")
-	if w := d.host.Progress().Warnings; len(w) > 0 {
-		d.Errorf("the warnings are %q", w)
-	}
+	d.config["ottla.repair.mode"] = "auto" // without a worker, a truncate event stands in for the sweep
+	s = d.start(offsets)
+	d.expect(s, "t t", "t r [2] incremental")
+	wait.Until(d, "the end of the warning", func() bool { return len(d.host.Progress().Warnings) == 0 })
 }
 
 // Only the partition that came with rows is read.

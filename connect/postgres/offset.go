@@ -42,6 +42,7 @@ type offset struct {
 	incremental       bool              // Debezium was taking an incremental snapshot
 	requests          *requests
 	warnings          string // see cdc.Warnings; task.at sets it
+	repairs           string // likewise; see cdc.Repairs
 
 	// These are nil in an offset of Debezium or of an earlier release.
 	timeline  *timeline
@@ -172,8 +173,10 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 		}
 		m["ottla_checksums"] = string(text)
 	}
-	if o.warnings != "" {
-		m["ottla_warnings"] = o.warnings
+	for name, text := range map[string]string{"ottla_warnings": o.warnings, "ottla_repairs": o.repairs} {
+		if text != "" {
+			m[name] = text
+		}
 	}
 	if o.requests != nil {
 		text, err := json.Marshal(o.requests)
@@ -214,6 +217,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		Tables      string `json:"ottla_tables"`
 		Checksums   string `json:"ottla_checksums"`
 		Warnings    string `json:"ottla_warnings"`
+		Repairs     string `json:"ottla_repairs"`
 	}
 	if err := json.Unmarshal(data, &m); err != nil {
 		return err
@@ -225,6 +229,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		micros:      m.Micros,
 		incremental: m.Incremental != "",
 		warnings:    m.Warnings,
+		repairs:     m.Repairs,
 	}
 	o.commit = cmp.Or(lsn(m.Commit), o.lsn)
 	if o.lsn == 0 {

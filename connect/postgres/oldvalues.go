@@ -8,6 +8,12 @@ type columnHistory struct {
 	altered bool
 	// missing is the value of the older rows, if ADD COLUMN has stored one instead of rewriting them.
 	missing *string
+
+	xid        uint32 // the transaction that added it, or last altered it
+	hasMissing bool   // also if missing was not read
+	hasDefault bool
+	labelOIDs  []uint32 // of an enum, or an array or domain of one
+	labelNames []string
 }
 
 // announceOldValues tells sinks what older rows have in the columns that may have been added.

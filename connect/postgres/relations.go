@@ -21,6 +21,7 @@ func (s *stream) relation(r *reader) error {
 	rel := r.relation()
 	s.described[rel.oid] = rel
 	delete(s.tables, rel.oid)
+	delete(s.unusable, rel.oid)
 	s.lastDescribed = [2]uint32{s.lastDescribed[1], rel.oid}
 	return r.check()
 }
@@ -41,8 +42,12 @@ func (s *stream) table(ctx context.Context, r *reader) (t *table, err error) {
 	oid := r.uint32()
 	t, ok := s.tables[oid]
 	if !ok {
+		if s.unusable[oid] && s.emitter.Repairs.Suspended(s.described[oid].id) {
+			return nil, nil
+		}
 		if t, err = s.firstChange(ctx, oid); err != nil {
-			return nil, err
+			s.unusable[oid] = true
+			return nil, s.suspendAt(s.described[oid].id, err)
 		}
 		s.tables[oid] = t
 	}
@@ -84,6 +89,7 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 		s.reviewSoon()
 		s.reported = time.Time{}
 	}
+	s.noteColumns(ctx, sent, evidence.current)
 	return s.newTable(ctx, rel)
 }
 
@@ -180,16 +186,19 @@ func (s *stream) refresh(ctx context.Context, t *table, row *tuple) (*table, err
 // settle compares the ledger with the catalog of the last review, once the stream has had all
 // transactions that commit before reached and so has caught up with it. It is called between
 // transactions, and finishes the stream if a snapshot is due.
-func (s *stream) settle(reached lsn) {
+func (s *stream) settle(ctx context.Context, reached lsn) {
 	if s.unsettled == nil || reached < s.unsettled.at || s.resuming || s.until != 0 {
 		return
 	}
 	settlement := s.settlement(s.unsettled)
 	s.unsettled = nil
 	old := s.position.ledger
-	next := settlement.settle(old)
-	if !next.equal(old) {
-		s.position.ledger = next
+	s.position.ledger = settlement.settle(old)
+	s.reconcile(ctx, settlement.server)
+	next := s.position.ledger
+	if next.equal(old) {
+		s.position.ledger = old // it is encoded already
+	} else {
 		s.position.checksums = s.position.checksums.within(next)
 		s.advance(s.position)
 		// A table's next change gets the key that the ledger has now.

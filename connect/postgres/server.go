@@ -2,13 +2,15 @@ package postgres
 
 import (
 	"context"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
 
 // server is the part of a server's set-up that the connector depends on.
 type server struct {
-	at                  lsn // the end of the flushed WAL just before the catalog was read
+	at                  lsn       // the end of the flushed WAL just before the catalog was read
+	readAt              time.Time // just before that too
 	version             int
 	standby             bool
 	walLevel            string
@@ -51,10 +53,12 @@ func (srv *server) published() *publication {
 	return newPublication(srv.tables, srv.hasMember, srv.viaRoot)
 }
 
+const flushedLSN = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text"
+
 // readNow reads the set-up in a transaction of its own, so that its parts agree.
 func (srv *server) readNow(ctx context.Context, conn *pgx.Conn, s *settings) error {
-	const flushed = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text"
-	if err := conn.QueryRow(ctx, flushed).Scan(&srv.at); err != nil {
+	srv.readAt = time.Now()
+	if err := conn.QueryRow(ctx, flushedLSN).Scan(&srv.at); err != nil {
 		return err
 	}
 	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}

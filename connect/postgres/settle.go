@@ -35,7 +35,11 @@ func (s settlement) feedsTopic(t tableInfo) (feeds, sent bool) {
 // tables, it includes those that are not published.
 func (s settlement) baseline(snapshot bool) *ledger {
 	l := s.compare(newLedger(), snapshot)
+	l.Horizon = uint32(s.server.oldestXID)
 	for name, topic := range l.Topics {
+		current := s.server.definitions[topic.OID]
+		current.id = s.published.tables[topic.OID].id
+		topic.Shape = s.shapeOf(current)
 		topic.Unread = ""
 		topic.UnreadParts = nil
 		topic.Flaw = ""
@@ -313,26 +317,6 @@ func (s settlement) warnings(l *ledger) (messages []string) {
 			"earlier rows of added tables are missing until the role may use their schemas and read them; "+
 				"run: GRANT SELECT ON %s TO %s;",
 			enumerate(unreadable), quote(s.cfg.String("database.user")),
-		))
-	}
-	flawed := map[flaw][]string{}
-	for _, t := range s.server.tables {
-		if topic := l.Topics[t.id.String()]; topic.Flaw != "" && s.mirrors(t.id) && s.Skips(cdc.Truncate) {
-			flawed[topic.Flaw] = append(flawed[topic.Flaw], t.id.String())
-		}
-	}
-	causes := map[flaw]string{
-		flawReplaced:    "the table was replaced",
-		flawRekeyed:     "the key's columns or their names changed",
-		flawRepublished: "the table's entry in the publication was missing or changed",
-		flawGap:         "changes were lost before the last snapshot",
-		flawPartition:   "a partition was dropped, detached, truncated or rewritten",
-	}
-	for _, f := range slices.Sorted(maps.Keys(flawed)) {
-		messages = append(messages, fmt.Sprintf(
-			"the topic may differ from the table for %s, because %s; "+
-				"to replace its rows with a truncate event and a snapshot, remove t from skipped.operations",
-			enumerate(flawed[f]), causes[f],
 		))
 	}
 	return messages

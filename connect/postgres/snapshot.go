@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -29,6 +30,8 @@ type snapshot struct {
 	conn   *pgx.Conn
 	source sourceBlock
 	total  int64 // an estimate of the rows
+
+	definitions map[uint32]relation // of the captured tables
 
 	// held is the last row that was read. Its marker depends on the next one.
 	held   heldRow
@@ -101,7 +104,7 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 // catchUp brings the stream and the ledger to the position of the snapshot's transaction, and
 // returns what remains to be read.
 func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, error) {
-	var srv server
+	srv := server{readAt: time.Now()}
 	if err := srv.read(ctx, s.conn, s.settings); err != nil {
 		return nil, fmt.Errorf("cannot list the tables of the snapshot: %w", err)
 	}
@@ -121,6 +124,8 @@ func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, erro
 	default:
 		s.position.ledger = settlement.baseline(true)
 	}
+	s.reconcile(ctx, &srv)
+	s.definitions = srv.definitions
 	s.position.checksums = s.position.checksums.within(s.position.ledger)
 	s.unsettled = nil // it may be older than the ledger
 	s.setConditions(wholeLedger, settlement.warnings(s.position.ledger))
@@ -129,14 +134,14 @@ func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, erro
 
 func (s *snapshot) readAll(ctx context.Context, readings []reading) error {
 	for _, r := range readings {
-		if err := s.truncate(ctx, r); err != nil {
+		if err := s.suspendAt(r.id, s.truncate(ctx, r)); err != nil {
 			return fmt.Errorf("snapshot of %s: %w", r.id, err)
 		}
 	}
 	start := s.position
 	done := start.snapshot.done
 	for _, r := range readings {
-		if err := s.read(ctx, r, done, &start); err != nil {
+		if err := s.suspendAt(r.id, s.read(ctx, r, done, &start)); err != nil {
 			return fmt.Errorf("snapshot of %s: %w", r.id, err)
 		}
 		done = withTable(done, r.source())
@@ -156,23 +161,18 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 		return nil
 	}
 	t, _, err := s.open(ctx, r)
+	o := &s.position
+	if errors.As(err, new(tableError)) { // the repair of the suspended table takes over
+		o.ledger = o.ledger.truncated(r)
+	}
 	if err != nil {
 		return err
 	}
-	o := &s.position
 	o.ledger = o.ledger.truncated(r)
 	if o.snapshot.table == r.oid {
 		o.after = nil
 	}
-	// The event belongs to no transaction of the database.
-	defer func(enabled bool) { s.emitter.Transactions = enabled }(s.emitter.Transactions)
-	s.emitter.Transactions = false
-	return s.emitter.Change(ctx, &cdc.Change{
-		Table:    t.Table,
-		Op:       cdc.Truncate,
-		Source:   s.source.at(t.namespace, t.name, 0, o.lsn),
-		Position: s.change.Position,
-	})
+	return s.emitTruncate(ctx, t, &s.source)
 }
 
 func withTable(done string, oid uint32) string {
@@ -482,7 +482,7 @@ func (s *snapshot) emitRows(
 			row.key[i] = string(text.values[len(t.columns)+i])
 		}
 		if row.values, err = t.decode(&text); err != nil {
-			err = s.reject(fmt.Sprintf("row %d of the snapshot of %s", n, r.id), err)
+			err = s.reject(r.id, fmt.Sprintf("row %d of the snapshot of %s", n, r.id), err)
 		} else {
 			err = s.release(ctx, s.held.table != t, false)
 			s.held = row

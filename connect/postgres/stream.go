@@ -22,6 +22,8 @@ type stream struct {
 	tables    map[uint32]*table   // nil for a table that is not captured
 	described map[uint32]relation // as the server sent them
 	checked   map[uint32]bool     // the tables that checkDropped has seen
+	unusable  map[uint32]bool     // those whose description has suspended them
+	reached   lsn                 // the stream has had all transactions that commit before it
 	reported  time.Time
 	lag       time.Duration // of the last transaction; 0 when idle
 	replayed  lsn           // the standby had not been promoted before this position
@@ -55,6 +57,7 @@ func newStream(t *task, until lsn) *stream {
 		tables:      map[uint32]*table{},
 		described:   map[uint32]relation{},
 		checked:     map[uint32]bool{},
+		unusable:    map[uint32]bool{},
 		changedSums: checksums{},
 		resume:      t.position.resume(),
 		source:      t.newSourceBlock(),
@@ -112,7 +115,7 @@ func (s *stream) keepalive(ctx context.Context, at lsn) error {
 		if !s.resuming && at > s.position.commit {
 			s.advance(s.position.boundary(at))
 		}
-		s.settle(at)
+		s.settle(ctx, at)
 		if s.finished {
 			return nil
 		}
@@ -178,7 +181,7 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 	if err := s.noticePromotion(ctx, commit+1); err != nil {
 		return err
 	}
-	s.settle(commit)
+	s.settle(ctx, commit)
 	if s.finished {
 		return nil
 	}
@@ -340,6 +343,9 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 
 // emitRow converts and emits the current change. part is the kind of its first tuple.
 func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after *tuple, done cdc.Step) (err error) {
+	if s.emitter.Repairs.Suspended(t.ID) {
+		return nil
+	}
 	c := &s.change
 	c.Before = nil
 	c.After = nil
@@ -359,7 +365,7 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 		c.Before, err = t.decode(&s.before)
 	}
 	if err != nil {
-		return s.reject(fmt.Sprintf("the change of %s at LSN %v", t.ID, s.current.lsn), err)
+		return s.reject(t.ID, fmt.Sprintf("the change of %s at LSN %v", t.ID, s.current.lsn), err)
 	}
 	return s.emit(ctx, t, done)
 }

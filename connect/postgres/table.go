@@ -87,7 +87,7 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	}
 	var err error
 	if result.Table, err = t.NewTable(rel.id, described, rel.key, t.sourceSchema); err != nil {
-		return nil, err
+		return nil, tableError{err}
 	}
 	result.HasUniqueIndex = rel.hasUniqueIndex
 	if rel.keyProblem != nil {

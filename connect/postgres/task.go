@@ -33,6 +33,9 @@ type task struct {
 	withInserts bool    // the stream also subscribes to the insert publication
 	findsTables bool    // the task must publish new tables, so it reviews the catalog more often
 
+	holds  map[cdc.TableID]lsn  // see holdsBack
+	shaped map[uint32]time.Time // when a change, and not a review, gave a table its shape
+
 	postponed postponement
 	warnings  warnings
 	gauges    map[string]float64
@@ -50,6 +53,8 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		emitter:      cdc.NewEmitter(s.Settings, "postgresql", env, worker),
 		partition:    partitionOf(env.Config),
 		sourceSchema: sourceSchema(),
+		holds:        map[cdc.TableID]lsn{},
+		shaped:       map[uint32]time.Time{},
 	}
 	t.messageTopic = newMessageTopic(s, t.sourceSchema)
 	defer t.close(ctx)
@@ -70,6 +75,9 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	}
 	dismissed, err := t.emitter.Warnings.Restore(t.position.warnings)
 	if err != nil {
+		return err
+	}
+	if err := t.emitter.Repairs.Restore(t.position.repairs, found); err != nil {
 		return err
 	}
 	if dismissed {
@@ -225,6 +233,7 @@ func (t *task) dropSlotOnStop(ctx context.Context) {
 
 func (t *task) at(o offset) connect.Position {
 	o.warnings = t.emitter.Warnings.Stored()
+	o.repairs = t.emitter.Repairs.Stored()
 	return connect.Position{Partition: t.partition, Offset: &o}
 }
 
@@ -240,9 +249,25 @@ func (t *task) report(activity string) {
 }
 
 // reject handles a row that cannot be converted.
-func (t *task) reject(where string, cause error) error {
-	if t.cfg.String("event.processing.failure.handling.mode") == "fail" {
+func (t *task) reject(id cdc.TableID, where string, cause error) error {
+	const property = "event.processing.failure.handling.mode"
+	isReadAgain := t.emitter.Repairs.SkipRow()
+	mode := t.cfg.String(property)
+	// Without a stream, nothing would resume a suspended table.
+	isDecided := t.cfg.IsSet(property) || t.cfg.IsSet("errors.tolerance") || cdc.IsStop(cause) || !t.streams()
+	switch {
+	case !isDecided && isReadAgain: // the repair fails, and the table's changes go on
+	case !isDecided:
+		return t.emitter.Repairs.Suspend(id, fmt.Errorf("cannot convert %s: %w", where, cause))
+	case mode == "fail":
 		return t.worker.Reject(where, cause)
+	case mode == "warn":
+		t.emitter.Warnings.Add(cdc.Warning{
+			Fault:     cdc.MissingRows,
+			Table:     id,
+			Message:   fmt.Sprintf("the topic of %s lacks rows that cannot be converted; the worker's log has the cause", id),
+			Incurable: true,
+		})
 	}
 	t.env.Log.Warn("skipped a row that cannot be converted", "row", where, "error", cause)
 	return nil

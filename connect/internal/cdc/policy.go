@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"errors"
 	"fmt"
 
 	"ottla.dev/ottla/connect"
@@ -66,8 +67,15 @@ func (s *Settings) FailsAt(f Fault) bool { return reactionTo(f, s.cfg) == reactF
 // Stop adds the way to continue to the error with which a task fails at a fault.
 func (f Fault) Stop(cause error) error {
 	property, _ := f.property()
-	return fmt.Errorf("%w; to continue with a warning, set %s=warn", cause, property)
+	return stopError{fmt.Errorf("%w; to continue with a warning, set %s=warn", cause, property)}
 }
+
+type stopError struct{ error }
+
+func (e stopError) Unwrap() error { return e.error }
+
+// IsStop reports whether an error is from Stop, and so one that the configuration has asked for.
+func IsStop(err error) bool { return errors.As(err, new(stopError)) }
 
 func policyProperties() connect.ConfigDef {
 	return connect.ConfigDef{

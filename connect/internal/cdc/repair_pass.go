@@ -73,7 +73,7 @@ func (r *Repairs) commit(ctx context.Context, db Database) error {
 // obstacle returns why a table cannot be read for a need, or "".
 func (r *Repairs) obstacle(id TableID, facts TableFacts, n need) string {
 	s := r.emitter.settings
-	limit := s.cfg.Int(maxRowsProperty)
+	limit := s.cfg.Int(MaxRowsProperty)
 	switch {
 	case facts.Obstacle != "":
 		return facts.Obstacle
@@ -88,7 +88,7 @@ func (r *Repairs) obstacle(id TableID, facts TableFacts, n need) string {
 	case facts.ChangesOnly || !s.SnapshotTables.Match(id.String()):
 		return "the connector's snapshots leave out its rows"
 	case limit > 0 && facts.Rows > limit:
-		return fmt.Sprintf("it has more rows than %s, which is %d", maxRowsProperty, limit)
+		return fmt.Sprintf("it has more rows than %s, which is %d", MaxRowsProperty, limit)
 	}
 	return ""
 }
@@ -315,7 +315,8 @@ func (r *Repairs) continueSweeps(ctx context.Context, db Database) error {
 
 // withoutDeletes ends the pass of a connector whose topics are meant to keep deleted rows.
 func (r *Repairs) withoutDeletes(j *job) {
-	if j.Pass.Need.Stale && !j.Pass.Truncated {
+	hadRecords := len(j.Pass.Mark.Ends) > 0
+	if j.Pass.Need.Stale && hadRecords && !j.Pass.Truncated {
 		r.stop(j, connectstatus.TableFailed, readOnly+"skipped.operations or a transform drops deletes")
 		return
 	}

@@ -62,13 +62,15 @@ func (r *Repairs) BeginChunk(reading int64, final bool) {
 	}
 }
 
-// SkipRow notes that a row of the current chunk gets no record. A sweep would take it for one that is gone.
-func (r *Repairs) SkipRow() {
+// SkipRow notes that a row of the current chunk gets no record. A sweep would take it for one that is gone. It
+// reports whether there is such a chunk.
+func (r *Repairs) SkipRow() bool {
 	if p := r.chunk.pass; p != nil && !p.Skipped {
 		p.Skipped = true
 		r.chunk.row.Complete = nil
 		r.changed()
 	}
+	return r.chunk.pass != nil
 }
 
 // EndChunk follows the last row of a chunk, and precedes the position after that chunk.

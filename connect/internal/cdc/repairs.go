@@ -16,7 +16,8 @@ import (
 // This file has the state of repairs and what starts one. Package repair has the method.
 
 const (
-	maxRowsProperty = "ottla.repair.max.rows"
+	// MaxRowsProperty limits the size of a table that is repaired without a request.
+	MaxRowsProperty = "ottla.repair.max.rows"
 	// maxJobs bounds the tables under repair, because they are part of each offset.
 	maxJobs = 2000
 )
@@ -31,7 +32,7 @@ func repairProperties() connect.ConfigDef {
 				"is from Debezium or an earlier release.",
 		},
 		{
-			Name:    maxRowsProperty,
+			Name:    MaxRowsProperty,
 			Type:    connect.PropertyLong,
 			Default: "0",
 			Check:   connect.AtLeast(0),

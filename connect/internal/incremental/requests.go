@@ -148,6 +148,9 @@ func (q *Requests) Describe(waiting string) string {
 	if q == nil {
 		return ""
 	}
+	if q.Tables[0].Repair != 0 && !q.Paused {
+		return waiting // the status lists the table
+	}
 	state := "an"
 	if q.Paused {
 		state = "a paused"

@@ -95,6 +95,15 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 		want   []string
 	}{
 		"running": {func(*sinkScene) {}, []string{connectorWorks, taskWorks}},
+		"a table is suspended": {
+			func(s *sinkScene) {
+				s.task.Details.Tables = []connectstatus.Table{
+					{Table: "s.a", State: connectstatus.TableReading},
+					{Table: "s.b", State: connectstatus.TableSuspended, Detail: "too large"},
+				}
+			},
+			[]string{connectorWorks, "task out-0 failed table s.b is suspended: too large .*ottla connect snapshot out .*"},
+		},
 		"a dead worker has left RUNNING": {
 			func(s *sinkScene) { s.workers = workers{} },
 			[]string{"connector out failed no Connect worker .* ottla.connect.enable=true .*"},

@@ -1,0 +1,306 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
+)
+
+// This file connects the stream with cdc.Repairs: it reports what the ledger shows, and implements cdc.Database.
+
+// countTimeout is how long the stream stands still to count rows.
+const countTimeout = 2 * time.Second
+
+// suspect adds a warning that comes from the catalog, which is ahead of the stream.
+func (t *task) suspect(warning cdc.Warning) {
+	t.emitter.Warnings.Add(warning)
+	delete(t.holds, warning.Table)
+}
+
+// reconcile follows the settlement of the ledger with a catalog. It records the shapes of the tables, and turns what
+// differs from them into warnings.
+func (t *task) reconcile(ctx context.Context, srv *server) {
+	old := t.position.ledger
+	next := old.clone()
+	moveHorizon := old.Horizon == 0 || uint32(srv.oldestXID)-old.Horizon > maxHorizonLag
+	for _, info := range srv.tables {
+		name := info.id.String()
+		topic := next.Topics[name]
+		if topic.OID != info.oid {
+			continue
+		}
+		current := srv.definitions[info.oid]
+		current.id = info.id
+		if !t.shaped[info.oid].After(srv.readAt) {
+			delete(t.shaped, info.oid)
+			var changed []attribute
+			topic.Shape, changed = t.noteShape(topic, current)
+			t.warnOfColumns(ctx, topic, current, changed)
+		}
+		moveHorizon = moveHorizon ||
+			slices.ContainsFunc(current.columns, func(a attribute) bool { return a.changedSince(old.Horizon) })
+		next.Topics[name] = t.handOver(topic, info, current)
+	}
+	if moveHorizon {
+		next.Horizon = uint32(srv.oldestXID)
+	}
+	t.position.ledger = next
+}
+
+// noteShape is reshape for a topic. Other columns may end the cause of a suspension.
+func (t *task) noteShape(topic topicState, current relation) (tableShape, []attribute) {
+	next, changed := t.reshape(topic.Shape, current, t.position.ledger.Horizon)
+	if topic.Shape.Last != 0 && next.Sum != topic.Shape.Sum {
+		t.emitter.Repairs.Resume(current.id)
+	}
+	return next, changed
+}
+
+// warnOfColumns adds the warning about changed columns, unless the topic need not have their values or gets all anyway.
+func (t *task) warnOfColumns(ctx context.Context, topic topicState, current relation, changed []attribute) {
+	replaced := topic.Flaw != "" && !topic.Summed
+	if len(changed) == 0 || replaced || !t.mirrors(current.id) {
+		return
+	}
+	// Migrations often alter tables that are still empty, and only a repair would end the warning.
+	if !t.emitter.Repairs.Automatic() && t.countRows(ctx, current.id, 1) == 0 {
+		return
+	}
+	t.suspect(t.alteration(current, changed))
+}
+
+// noteColumns compares a table's columns at its first change after a description, so that the warning precedes the
+// rows that have other columns.
+func (s *stream) noteColumns(ctx context.Context, sent, current relation) {
+	name := sent.id.String()
+	topic := s.position.ledger.Topics[name]
+	if current.columns == nil || topic.OID != sent.oid {
+		return
+	}
+	current.id = sent.id
+	next, changed := s.noteShape(topic, current)
+	if len(changed) == 0 {
+		changed = s.outdatedColumns(sent, current, uint32(s.current.xid), topic.Shape.Last != 0)
+	}
+	s.warnOfColumns(ctx, topic, current, changed)
+	if next != topic.Shape {
+		s.position.ledger = s.position.ledger.withTopic(name, func(topic *topicState) { topic.Shape = next })
+		s.shaped[sent.oid] = time.Now()
+	}
+}
+
+// handOver turns the flaw of a topic into a warning, if a repair is better than a truncate event or there can be none.
+// Some consumers ignore such an event, and the others are empty until the snapshot has ended.
+func (t *task) handOver(topic topicState, info tableInfo, current relation) topicState {
+	if topic.Flaw == "" || !t.mirrors(info.id) {
+		return topic
+	}
+	truncates := !t.Skips(cdc.Truncate)
+	// A consumer cannot delete by a key whose columns it no longer has.
+	repairs := t.emitter.Repairs.Automatic() && topic.Flaw != flawRekeyed && topic.Flaw != flawRequested &&
+		repairKey(current) != nil && !info.rowSecurity && t.SelectOverride(info.id) == ""
+	// A snapshot first compares the table with the checksum, and calls this function again if they differ.
+	mayBeEqual := topic.Summed && (truncates || topic.Unread != "")
+	if topic.Member == 0 || mayBeEqual || truncates && !repairs {
+		return topic
+	}
+	t.suspect(cdc.Warning{
+		Fault:   cdc.StaleRows,
+		Table:   info.id,
+		Message: fmt.Sprintf("the topic may differ from the table for %s, because %s", info.id, topic.Flaw.cause()),
+	})
+	topic.Flaw = ""
+	topic.Summed = false
+	if repairs {
+		topic.Unread = ""
+		topic.UnreadParts = nil
+	}
+	return topic
+}
+
+// repairKey returns the columns by which a table can be read in chunks, or nil.
+func repairKey(r relation) []string {
+	if !r.primary && slices.ContainsFunc(r.key, func(name string) bool { return !r.columns[r.column(name)].notNull }) {
+		return nil
+	}
+	return r.key
+}
+
+// countRows counts the rows of a table up to a limit, which it also returns if it cannot.
+func (t *task) countRows(ctx context.Context, id cdc.TableID, limit int64) int64 {
+	count := limit
+	_ = t.with(ctx, func(conn *pgx.Conn) error {
+		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+			timeouts := fmt.Sprintf("SET LOCAL lock_timeout = %d; SET LOCAL statement_timeout = %d",
+				maxChunkWait.Milliseconds(), countTimeout.Milliseconds())
+			if _, err := tx.Exec(ctx, timeouts); err != nil {
+				return err
+			}
+			query := fmt.Sprintf("SELECT count(*) FROM (SELECT FROM %s LIMIT %d) t", quoteTable(id), limit)
+			return tx.QueryRow(ctx, query).Scan(&count)
+		})
+	})
+	return count
+}
+
+// pollRepairs lets the repairs move on, and makes the requests follow them. It is called between transactions.
+func (s *stream) pollRepairs(ctx context.Context) error {
+	if err := s.emitter.Repairs.Poll(ctx, repairSource{s}); err != nil {
+		return err
+	}
+	if next, changed := s.position.requests.Follow(s.emitter.Repairs); changed {
+		s.position.requests = next
+		s.incremental.chunk = nil
+		s.advance(s.position)
+	}
+	return nil
+}
+
+// repairSource is the cdc.Database of a stream.
+type repairSource struct{ *stream }
+
+func (s repairSource) Position() connect.Position { return s.at(s.position) }
+
+func (s repairSource) Tables(ctx context.Context) ([]cdc.TableID, error) {
+	captured, err := s.capturedTables(ctx)
+	return slices.DeleteFunc(captured, func(id cdc.TableID) bool {
+		_, feeds := s.position.ledger.Topics[id.String()]
+		return !feeds || s.isSignalTable(id)
+	}), err
+}
+
+// holdsBack reports whether the stream is still before the end that the WAL had when a table's repair became due.
+// Until then it may bring rows from before the fault, which must not follow the mark.
+func (s repairSource) holdsBack(ctx context.Context, id cdc.TableID) (bool, error) {
+	until, known := s.holds[id]
+	if !known {
+		err := s.with(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, flushedLSN).Scan(&until) })
+		if err != nil {
+			return false, err
+		}
+	}
+	if s.reached < until {
+		s.holds[id] = until
+		return true, nil
+	}
+	delete(s.holds, id)
+	return false, nil
+}
+
+// find returns a table as the catalog has it now. Its OID is 0 if there is none.
+func (s repairSource) find(ctx context.Context, id cdc.TableID) (info tableInfo, r relation, err error) {
+	err = s.with(ctx, func(conn *pgx.Conn) error {
+		found, err := queryTables(ctx, conn, " AND nspname = $1 AND relname = $2", id.Namespace, id.Name)
+		if err != nil || len(found) == 0 {
+			return err
+		}
+		info = found[0]
+		all, err := describeAll(ctx, conn, []uint32{info.oid}, false)
+		r = all[info.oid]
+		return err
+	})
+	return info, r, err
+}
+
+func (s repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.TableFacts, err error) {
+	if !s.captures(id) {
+		return cdc.TableFacts{Obstacle: "it is no longer captured"}, nil
+	}
+	if facts.Later, err = s.holdsBack(ctx, id); err != nil || facts.Later {
+		return facts, err
+	}
+	info, current, err := s.find(ctx, id)
+	topic, feeds := s.position.ledger.Topics[id.String()]
+	facts.Rows = info.rows
+	facts.ChangesOnly = !s.mirrors(id)
+	role := quote(s.cfg.String("database.user"))
+	switch {
+	case err != nil:
+		return facts, fmt.Errorf("cannot read the definition of %s: %w", id, err)
+	case info.oid == 0:
+		facts.Dropped = true
+	case !feeds:
+		facts.Obstacle = "the publication does not send its changes under its name"
+	case !info.readable:
+		facts.Obstacle = fmt.Sprintf("the role may not read it; run: GRANT SELECT ON %s TO %s;", quoteTable(id), role)
+	case info.rowSecurity:
+		facts.Obstacle = fmt.Sprintf("row-level security may hide its rows; run: ALTER ROLE %s BYPASSRLS;", role)
+	case repairKey(current) != nil:
+		// The estimate is missing before the first ANALYZE, and for a partitioned table.
+		if limit := s.cfg.Int(cdc.MaxRowsProperty); limit > 0 && facts.Rows == 0 {
+			facts.Rows = s.countRows(ctx, id, limit+1)
+		}
+	case s.Skips(cdc.Truncate) || facts.ChangesOnly || topic.Member == 0:
+		facts.Obstacle = "it has no primary key; add one, or let snapshots and truncate events replace its rows"
+	default:
+		facts.Later = topic.Flaw != "" || topic.Unread != ""
+		facts.Reload = func() { s.reload(id) }
+	}
+	return facts, nil
+}
+
+// reload makes the ledger owe a truncate event and a snapshot.
+func (s repairSource) reload(id cdc.TableID) {
+	s.position.ledger = s.position.ledger.withTopic(id.String(), func(topic *topicState) {
+		topic.Flaw = flawRequested
+		topic.Summed = false
+	})
+	s.reviewSoon()
+	s.reported = time.Time{}
+}
+
+func (s repairSource) Truncate(ctx context.Context, id cdc.TableID) error {
+	info, current, err := s.find(ctx, id)
+	if err == nil && info.oid != 0 { // the schema should be that of the table's other records
+		err = s.with(ctx, func(conn *pgx.Conn) (err error) {
+			current, err = s.describe(ctx, conn, info.oid)
+			return err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	current.id = id
+	t, err := s.newTable(ctx, current)
+	if errors.As(err, new(tableError)) {
+		return nil // the reading reports it
+	} else if err != nil {
+		return err
+	}
+	s.dropChecksum(id.String())
+	source := s.newSourceBlock()
+	source.setTransaction(0, time.Now().UnixMicro())
+	return s.emitTruncate(ctx, t, &source)
+}
+
+// emitTruncate emits a truncate event that belongs to no transaction of the database.
+func (t *task) emitTruncate(ctx context.Context, of *table, source *sourceBlock) error {
+	defer func(enabled bool) { t.emitter.Transactions = enabled }(t.emitter.Transactions)
+	t.emitter.Transactions = false
+	return t.emitter.Change(ctx, &cdc.Change{
+		Table:    of.Table,
+		Op:       cdc.Truncate,
+		Source:   source.at(of.namespace, of.name, 0, t.position.lsn),
+		Position: func(cdc.Step) connect.Position { return t.at(t.position) },
+	})
+}
+
+// tableError is why the records of one table cannot be made, whatever its rows are.
+type tableError struct{ error }
+
+func (e tableError) Unwrap() error { return e.error }
+
+// suspendAt suspends a table if that is what an error concerns, and returns any other error.
+func (t *task) suspendAt(id cdc.TableID, err error) error {
+	if !errors.As(err, new(tableError)) || !t.streams() {
+		return err
+	}
+	return t.emitter.Repairs.Suspend(id, err)
+}

@@ -1,0 +1,211 @@
+package postgres
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/test/workertest"
+	"ottla.dev/ottla/ottlatest"
+)
+
+// repairRig is a new connector with the default configuration, on a worker.
+type repairRig struct {
+	*database
+	bootstrap string
+	admin     *kadm.Client
+	worker    *workertest.Worker
+	conn      *pgx.Conn
+}
+
+func newRepairRig(t *testing.T, setUp string, properties map[string]string) *repairRig {
+	t.Parallel()
+	pg := testbed.StartPostgres(t)
+	config := configFor(pg, "postgres", "p", "repair", map[string]string{
+		"status.update.interval.ms": "20", "incremental.snapshot.chunk.size": "2",
+		"value.converter": "JsonConverter", "value.converter.schemas.enable": "false",
+	})
+	maps.Copy(config, properties)
+	r := &repairRig{
+		database:  &database{T: t, pg: pg, name: "postgres", config: config},
+		bootstrap: ottlatest.NewCluster(t).Bootstrap()[0],
+		conn:      must(pgx.Connect(t.Context(), pg.URL("postgres"))),
+	}
+	t.Cleanup(func() { closeConn(t.Context(), r.conn) })
+	r.admin = kadm.NewClient(must(kgo.NewClient(kgo.SeedBrokers(r.bootstrap))))
+	t.Cleanup(r.admin.Close)
+	r.exec(setUp)
+	r.worker = workertest.Start(t, testbed.WorkerProperties(r.bootstrap, "connect"), Plugins())
+	r.worker.Put("c", config)
+	awaitStreaming(t, pg, "repair")
+	return r
+}
+
+// behind runs statements while the connector is paused.
+func (r *repairRig) behind(statements ...string) {
+	r.worker.Do("PUT", "/connectors/c/pause", nil, nil)
+	awaitSQL(r.T, r.pg, "NOT EXISTS (SELECT FROM pg_replication_slots WHERE active)")
+	r.exec(statements...)
+	r.worker.Do("PUT", "/connectors/c/resume", nil, nil)
+}
+
+// replay returns the rows of a copy of a table, and the operations of the topic. Like Kafka Connect's Iceberg sink,
+// the copy ignores tombstones and truncate events, and identifies a row by the text of its column id.
+func (r *repairRig) replay(table string) (rows []string, operations string) {
+	topic := "p.public." + table
+	ends, _ := r.admin.ListEndOffsets(r.Context(), topic) // a missing topic has no records
+	copied := map[string]string{}
+	for _, record := range testbed.Consume(r, r.bootstrap, topic, int(ends[topic][0].Offset)) {
+		var event struct {
+			Op            string
+			Before, After map[string]any
+		}
+		_ = json.Unmarshal(record.Value, &event) // fails for a tombstone
+		operations += event.Op
+		if event.After != nil {
+			copied[fmt.Sprint(event.After["id"])] = fmt.Sprint(event.After)
+		} else if event.Op == "d" {
+			delete(copied, fmt.Sprint(event.Before["id"]))
+		}
+	}
+	return slices.Sorted(maps.Values(copied)), operations
+}
+
+// expectEqual waits until the copies equal their tables, and the status is clean.
+func (r *repairRig) expectEqual(tables ...string) {
+	r.Helper()
+	for _, table := range tables {
+		wait.For(r, "the copy of "+table, func() error {
+			var want []string
+			rows, _ := r.conn.Query(r.Context(), "SELECT to_json(t) FROM "+table+" t") // CollectRows returns the error
+			for _, row := range must(pgx.CollectRows(rows, pgx.RowTo[map[string]any])) {
+				want = append(want, fmt.Sprint(row))
+			}
+			if got, operations := r.replay(table); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+				return fmt.Errorf("got %q from the events %s, want %q", got, operations, want)
+			}
+			return nil
+		})
+	}
+	r.expectStatus("[] []")
+}
+
+func (r *repairRig) expectStatus(want string) {
+	r.Helper()
+	wait.For(r, "the status "+want, func() error {
+		tasks := r.worker.Status("c").Tasks
+		if len(tasks) == 0 || tasks[0].State.State != "RUNNING" {
+			return fmt.Errorf("the tasks are %+v", tasks)
+		}
+		if got := fmt.Sprint(tasks[0].Details.Tables, tasks[0].Details.Warnings); !strings.Contains(got, want) {
+			return errors.New(got)
+		}
+		return nil
+	})
+}
+
+func (r *repairRig) snapshot(tables ...string) {
+	r.worker.Do("POST", "/connectors/c/snapshot", map[string]any{"tables": tables}, nil)
+}
+
+// migrations change rows without events, each in the table of its name. $ stands for that table.
+func migrations() map[string]string {
+	return map[string]string{
+		"converted":     "ALTER TABLE $ ALTER n TYPE bigint USING n * 100; INSERT INTO $ VALUES (9, 700)",
+		"same_type":     "ALTER TABLE $ ALTER n TYPE int USING n + 1",
+		"with_default":  "ALTER TABLE $ ADD m int DEFAULT 7; ALTER TABLE $ ALTER m DROP DEFAULT",
+		"with_identity": "ALTER TABLE $ ADD m int GENERATED ALWAYS AS IDENTITY",
+		"renamed":       "ALTER TABLE $ RENAME n TO m",
+		"renamed_back":  "ALTER TABLE $ RENAME n TO m; UPDATE $ SET m = 0; ALTER TABLE $ RENAME m TO n",
+		"added_again":   "ALTER TABLE $ DROP n; ALTER TABLE $ ADD n int",
+		"shifted_key":   "INSERT INTO $ VALUES (9, 9); ALTER TABLE $ ALTER id TYPE int USING id + 100",
+		"text_key":      "ALTER TABLE $ ALTER id TYPE text",
+		"swapped": `CREATE TABLE other.$ (LIKE $ INCLUDING ALL); INSERT INTO other.$ VALUES (2, 0), (8, 8);
+			DROP TABLE $; ALTER TABLE other.$ SET SCHEMA public`,
+		"swapped_full": "DROP TABLE $; CREATE TABLE $ (id int PRIMARY KEY); ALTER TABLE $ REPLICA IDENTITY FULL",
+		"label":        "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'",
+		"parted":       "ALTER TABLE $ DETACH PARTITION other.low",
+	}
+}
+
+// After statements that give no events, a copy that only follows events equals its table.
+func TestSmokeRepairs(t *testing.T) {
+	const create = "CREATE TABLE $ (id int PRIMARY KEY, n int); INSERT INTO $ VALUES (1, 1), (2, 2), (3, 3);"
+	setUp := `CREATE SCHEMA other; CREATE TYPE mood AS ENUM ('sad');
+		CREATE TABLE label (id int PRIMARY KEY, n mood); INSERT INTO label VALUES (1, 'sad');
+		CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
+		CREATE TABLE other.low PARTITION OF parted FOR VALUES FROM (0) TO (2);
+		CREATE TABLE other.high PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1), (2);
+		CREATE TYPE size AS ENUM ('s'); CREATE TABLE harmless (id int PRIMARY KEY, s size, v varchar(5), w int);
+		INSERT INTO harmless VALUES (1, 's', 'v');`
+	var statements []string
+	for table, migration := range migrations() {
+		if table != "label" && table != "parted" {
+			setUp += strings.ReplaceAll(create, "$", table)
+		}
+		statements = append(statements, strings.ReplaceAll(migration, "$", table))
+	}
+	setUp += "ALTER TABLE swapped_full REPLICA IDENTITY FULL"
+	statements = append(statements, "VACUUM FULL harmless", "ALTER TYPE size ADD VALUE 'm'")
+	tables := slices.Collect(maps.Keys(migrations()))
+
+	for _, name := range []string{"streaming", "behind"} {
+		t.Run(name, func(t *testing.T) {
+			r := newRepairRig(t, setUp, map[string]string{
+				"schema.include.list": "public", "publish.via.partition.root": "true",
+			})
+			r.expectEqual(tables...)
+			run := map[string]func(...string){"streaming": r.exec, "behind": r.behind}[name]
+			run(statements...)
+			r.expectEqual(tables...)
+
+			r.behind(`ALTER TABLE harmless ALTER v TYPE text, ADD m int, ALTER s SET NOT NULL;
+				ALTER TABLE harmless ALTER m SET DEFAULT 1`, "ALTER TABLE renamed RENAME m TO n")
+			r.expectEqual("renamed")
+			r.behind("ALTER TABLE harmless DROP w", "ALTER TABLE renamed RENAME n TO m")
+			r.expectEqual("renamed")
+			if _, operations := r.replay("harmless"); operations != "r" {
+				t.Errorf("a table whose values are unchanged has the events %s", operations)
+			}
+		})
+	}
+}
+
+func TestSmokeRequestedRepairs(t *testing.T) {
+	r := newRepairRig(t, `CREATE TABLE t (id int PRIMARY KEY, amount int); INSERT INTO t VALUES (1, 5), (2, 6);
+		CREATE TABLE empty (id int PRIMARY KEY);
+		CREATE TABLE keyless (id int); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1);
+		CREATE TABLE bad (id int PRIMARY KEY, n numeric(3) NOT NULL)`,
+		map[string]string{"ottla.repair.mode": "manual"})
+	r.expectEqual("t")
+	r.exec("ALTER TABLE empty ADD n int DEFAULT 1", "ALTER TABLE t ALTER amount TYPE bigint USING amount * 100",
+		"INSERT INTO t VALUES (3, 700)")
+	r.expectStatus("[] [the topic of public.t may have other values than the table in (amount)")
+	r.expectStatus("`ottla connect snapshot c public.t`")
+	r.snapshot()
+	r.expectEqual("t")
+	if _, operations := r.replay("keyless"); operations != "rtr" {
+		t.Errorf("the table without a key has the events %s", operations)
+	}
+
+	// Neither a value nor a key that the records cannot have stops the other tables.
+	r.exec("INSERT INTO bad VALUES (1, 'NaN')", "ALTER TABLE empty ALTER id TYPE pg_lsn USING '0/0'",
+		"INSERT INTO empty VALUES ('0/1')", "INSERT INTO t VALUES (4, 4)")
+	r.expectStatus("public.bad is suspended: cannot convert the change of public.bad")
+	r.behind("DELETE FROM t WHERE id = 1")
+	r.expectStatus("public.empty is suspended: unsupported type pg_lsn of key column")
+	r.exec("DELETE FROM bad", "ALTER TABLE bad ALTER n TYPE int USING 0", "INSERT INTO bad VALUES (2, 2)",
+		"ALTER TABLE empty ALTER id TYPE text", "INSERT INTO empty VALUES ('x')")
+	r.snapshot("bad", "empty")
+	r.expectEqual("t", "bad", "empty")
+}

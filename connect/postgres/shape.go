@@ -1,0 +1,179 @@
+package postgres
+
+import (
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"ottla.dev/ottla/connect/internal/cdc"
+)
+
+// This file finds the statements that change a table's values without events, from what they leave in the catalog.
+// It needs no list of them. It is pure.
+
+// The OIDs of the types whose modifiers do not all affect the records.
+const (
+	textOID    = 25
+	varcharOID = 1043
+	numericOID = 1700
+)
+
+const (
+	// horizonWindow is how many transactions after a horizon count as later. IDs wrap around, so an old one can
+	// seem to be anywhere.
+	horizonWindow = 1 << 28
+	// maxHorizonLag is how far a ledger's horizon may fall behind the server's.
+	maxHorizonLag = 1 << 24
+)
+
+// tableShape is what the ledger remembers of a table's columns and storage. It has a hash in place of the columns,
+// because it is part of each offset. The zero value is unknown.
+type tableShape struct {
+	Sum   uint32 `json:"sum"`             // of the columns' names, types and labels
+	Count int    `json:"count"`           // of the columns
+	Last  int    `json:"last"`            // the highest attnum
+	Label uint32 `json:"label,omitempty"` // the highest OID of an enum's label
+	File  uint32 `json:"file,omitempty"`  // relfilenode, unless it is the table's OID
+	// Dropped is set if the records may have a column that the table has lost, and a new one could take for its own.
+	Dropped bool `json:"dropped,omitempty"`
+}
+
+// recordColumns returns the columns of a table that its records have.
+func (s *settings) recordColumns(r relation) []attribute {
+	key := s.recordKey(r.id, r).Names
+	return slices.DeleteFunc(slices.Clone(r.columns), func(a attribute) bool {
+		return a.generated == generatedVirtual || !s.IncludesColumn(r.id, a.name) && !slices.Contains(key, a.name)
+	})
+}
+
+// recordType identifies the form of a column's values. A longer string or a higher precision keeps it.
+func (a attribute) recordType() [2]int {
+	const scaleBits = 0xffff
+	switch {
+	case a.typ == textOID, a.typ == varcharOID:
+		return [2]int{textOID}
+	case a.typ == numericOID && a.typmod >= 0:
+		return [2]int{numericOID, a.typmod & scaleBits}
+	}
+	return [2]int{int(a.typ), a.typmod}
+}
+
+// sumOf returns the hash of columns, with the labels up to an OID. Offsets store it, so it cannot change.
+func sumOf(columns []attribute, lastLabel uint32) uint32 {
+	var text []byte
+	for _, a := range columns {
+		text = fmt.Appendf(text, "%d %q %d", a.number, a.name, a.recordType())
+		for i, oid := range a.labelOIDs {
+			if oid <= lastLabel {
+				text = fmt.Appendf(text, "%q", a.labelNames[i])
+			}
+		}
+	}
+	return crc32.ChecksumIEEE(text)
+}
+
+func (s *settings) shapeOf(r relation) tableShape {
+	columns := s.recordColumns(r)
+	next := tableShape{Count: len(columns)}
+	for _, a := range r.columns {
+		next.Last = max(next.Last, a.number)
+	}
+	for _, a := range columns {
+		next.Label = max(next.Label, slices.Max(append([]uint32{0}, a.labelOIDs...)))
+	}
+	next.Sum = sumOf(columns, next.Label)
+	if r.file != r.oid {
+		next.File = r.file
+	}
+	return next
+}
+
+// changedSince reports whether a transaction from the horizon on has added or altered the column.
+func (a attribute) changedSince(horizon uint32) bool { return a.xid-horizon < horizonWindow }
+
+// filled reports whether the rows that are older than a column may have values in it, without a rewrite. The catalog
+// has that for a partitioned table only in its partitions.
+func (r relation) filled(a attribute) bool {
+	return a.hasMissing || r.file == 0 && (a.hasDefault || a.notNull)
+}
+
+// reshape compares a table with its earlier shape, which all transactions before the horizon precede. It returns the
+// new shape, and the columns whose values may have changed without events.
+//
+// VACUUM FULL, CLUSTER and TRUNCATE give a table a new file too, but only a conversion also alters a column.
+func (s *settings) reshape(
+	earlier tableShape, r relation, horizon uint32,
+) (next tableShape, changed []attribute) {
+	next = s.shapeOf(r)
+	if earlier.Last == 0 {
+		return next, nil
+	}
+	rewritten := next.File != earlier.File
+	var kept, altered, added []attribute
+	for _, a := range s.recordColumns(r) {
+		switch {
+		case a.number > earlier.Last:
+			added = append(added, a)
+			continue
+		case a.changedSince(horizon):
+			altered = append(altered, a)
+		}
+		kept = append(kept, a)
+	}
+	sameColumns := sumOf(kept, earlier.Label) == earlier.Sum
+	next.Dropped = earlier.Dropped || len(kept) < earlier.Count
+	switch {
+	case len(altered) > 0 && (rewritten || !sameColumns):
+		changed = altered
+	case sameColumns, len(kept) < earlier.Count:
+	default: // a label was renamed, or the column filters have changed
+		changed = slices.DeleteFunc(slices.Clone(kept), func(a attribute) bool { return len(a.labelOIDs) == 0 })
+		if len(changed) == 0 || len(kept) > earlier.Count {
+			changed = kept
+		}
+	}
+	for _, a := range added {
+		if rewritten || next.Dropped || r.filled(a) {
+			changed = append(changed, a)
+		}
+	}
+	next.Dropped = next.Dropped && len(changed) == 0
+	return next, changed
+}
+
+// outdatedColumns returns the columns that have changed since the stream's description of a table, in the transaction
+// xid. That also shows a change that was undone since, and one of a table that has no shape yet.
+func (s *settings) outdatedColumns(sent, current relation, xid uint32, hasShape bool) (changed []attribute) {
+	lostName := slices.ContainsFunc(sent.columns, func(a attribute) bool {
+		return current.column(a.name) < 0 && s.IncludesColumn(sent.id, a.name)
+	})
+	for _, a := range s.recordColumns(current) {
+		i := sent.column(a.name)
+		// The same transaction is left out, because it usually alters the table before it writes rows.
+		converted := current.file != current.oid && current.file != 0 && a.changedSince(xid+1)
+		switch {
+		case a.unsent:
+		case i < 0 && (lostName || current.filled(a)),
+			i >= 0 && sent.columns[i].recordType() != a.recordType(),
+			converted && !hasShape:
+			changed = append(changed, a)
+		}
+	}
+	return changed
+}
+
+// alteration returns the warning about the changed columns of a table.
+func (s *settings) alteration(r relation, changed []attribute) cdc.Warning {
+	key := s.recordKey(r.id, r).Names
+	warning := cdc.Warning{Fault: cdc.OutdatedRows, Table: r.id}
+	var names []string
+	for _, a := range changed {
+		names = append(names, a.name)
+		if slices.Contains(key, a.name) {
+			warning.Fault = cdc.StaleRows
+		}
+	}
+	warning.Message = fmt.Sprintf("the topic of %s may have other values than the table in (%s), because adding, "+
+		"converting or renaming a column gives no events", r.id, enumerate(names))
+	return warning
+}
