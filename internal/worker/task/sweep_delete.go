@@ -122,7 +122,7 @@ func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row judged) (de
 		deletes = append(deletes, o)
 	}
 	if w.Route.Event && w.Delete(row.value) {
-		value, err := w.pipeline.value.Encode(ctx, connect.Target{Topic: last.Topic}, row.schema, row.value)
+		value, err := w.rewrite(ctx, last, row)
 		if err != nil {
 			return nil, fmt.Errorf("cannot make a delete event of the record at offset %d of %s-%d: %w",
 				last.Offset, last.Topic, last.Partition, err)
@@ -133,6 +133,19 @@ func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row judged) (de
 		add(nil)
 	}
 	return deletes, nil
+}
+
+// A rewriter is a converter that can write a changed value with the schema ID of the original.
+type rewriter interface {
+	Rewrite(ctx context.Context, t connect.Target, original []byte, schema *connect.Schema, value any) ([]byte, error)
+}
+
+func (w *sweep) rewrite(ctx context.Context, last *kgo.Record, row judged) ([]byte, error) {
+	target := connect.Target{Topic: last.Topic}
+	if c, ok := w.pipeline.value.(rewriter); ok {
+		return c.Rewrite(ctx, target, last.Value, row.schema, row.value)
+	}
+	return w.pipeline.value.Encode(ctx, target, row.schema, row.value)
 }
 
 func headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
