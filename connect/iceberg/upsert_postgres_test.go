@@ -177,8 +177,9 @@ func TestSmokeUpsertsEqualPostgres(t *testing.T) {
 		"UPDATE t SET created = NULL WHERE id = 3",
 	)
 	c.apply("TRUNCATE t", "INSERT INTO t (id, state) SELECT generate_series(1, 20), 'again'")
-	c.pg.Exec("postgres", "ALTER TABLE t ADD number int DEFAULT random() * 10", "UPDATE t SET n = 1 WHERE id = 1")
-	c.awaitFailure("lake", "its default differs for each row")
+	// Only the source's repair gives the older rows their values.
+	c.columns = append(c.columns, "number")
+	c.apply("ALTER TABLE t ADD number int DEFAULT random() * 10", "UPDATE t SET n = 1 WHERE id = 1")
 }
 
 func TestUpsertsEqualPostgresWithoutSchemas(t *testing.T) {

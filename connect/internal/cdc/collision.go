@@ -39,10 +39,19 @@ func (e *Emitter) trackTopics() {
 	}
 	if !e.settings.FailsAt(StaleRows) && !e.settings.cfg.IsSet("errors.tolerance") {
 		e.topics.unwritable = func(cause error) {
-			e.topics.failure = cause
+			e.topics.failure = withoutPosition(cause)
 			e.record.Position = connect.Position{} // it must not be stored without the suspension
 		}
 	}
+}
+
+// withoutPosition returns the cause of the worker's error about a record. That error quotes the record's offset, so
+// it must not become part of one.
+func withoutPosition(rejection error) error {
+	if cause := errors.Unwrap(rejection); cause != nil {
+		return cause
+	}
+	return rejection
 }
 
 // ClaimTopic notes that a table writes to its topic, and applies the policy if another one does too.

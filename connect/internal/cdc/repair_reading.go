@@ -122,7 +122,8 @@ func (r *Repairs) emit(ctx context.Context, id TableID, record *connect.SourceRe
 	// A row that the stream never had to write must not stop the other tables.
 	record.Rejected = func(cause error) {
 		if !p.Skipped {
-			r.log.Warn("skipped a row of a table that is read again", "table", id.String(), "error", cause)
+			r.log.Warn("skipped a row of a table that is read again",
+				"table", id.String(), "error", withoutPosition(cause))
 		}
 		r.SkipRow()
 		record.Position = connect.Position{} // it must not be stored without that

@@ -20,6 +20,8 @@ const (
 	MaxRowsProperty = "ottla.repair.max.rows"
 	// maxJobs bounds the tables under repair, because they are part of each offset.
 	maxJobs = 2000
+	// maxDetail bounds the characters of the reason why one is stuck.
+	maxDetail = 500
 )
 
 func repairProperties() connect.ConfigDef {
@@ -313,7 +315,7 @@ func (r *Repairs) remove(j *job) {
 func (r *Repairs) moveTo(j *job, state, detail string) {
 	r.release(j)
 	j.State = state
-	j.Detail = detail
+	j.Detail = fmt.Sprintf("%.*s", maxDetail, detail)
 	r.changed()
 }
 

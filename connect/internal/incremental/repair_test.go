@@ -235,7 +235,7 @@ func TestUnwritableRowSuspendsOnlyItsTable(t *testing.T) {
 	r.insert("a", "x", 4)
 	r.insert("b", "x", 9)
 	r.expect("p.s.b", "c 9 x")
-	r.expectStatus("s.a is suspended", "record too large")
+	r.expectStatus("s.a is suspended: record too large")
 	r.expect(topicA, threeRows)
 
 	// The row that cannot be written must not count as gone.
