@@ -29,8 +29,9 @@ type binder struct {
 	topics    func() ([]string, error)
 	tables    func() ([]Table, error)
 	// current returns a table with the columns that its records have now.
-	current func(Table) (Table, error)
-	whole   syntax.Span // of the query
+	current    func(Table) (Table, error)
+	hiddenView func(topic string) (Table, bool, error) // may be nil
+	whole      syntax.Span                             // of the query
 	// sample returns the columns of a topic. It is nil unless the client needs types.
 	sample func(topic string) ([]pgcatalog.Column, error)
 	system system

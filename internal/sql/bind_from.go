@@ -94,6 +94,13 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		b.noteKey(n, tables[i], r.scan)
 		return n, r
 	}
+	if b.hiddenView != nil && b.err == nil {
+		t, isView, err := b.hiddenView(found)
+		b.err = err
+		if isView {
+			return b.table(t, name)
+		}
+	}
 	s := newScan(b.base(name.Span), found)
 	return s, relation{name: name.Text, scan: s, outputs: []output{{col: s.field(nil), star: true}}}
 }

@@ -70,6 +70,7 @@ func (t *task) writeLate(step string, watermark int64, row []byte) error {
 	if value.ValidTime(watermark) {
 		at = value.Time(watermark)
 	}
+	const maxRowBytes = 300_000
 	if len(row) > maxRowBytes {
 		row = []byte("null")
 	}

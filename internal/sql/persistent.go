@@ -96,16 +96,19 @@ func (q *Query) Inputs() (topics []string) {
 }
 
 // WholeInputs returns the topics that must have all rows of their tables, in order.
-func (q *Query) WholeInputs() []string {
-	return slices.DeleteFunc(q.Inputs(), func(topic string) bool {
-		return !slices.ContainsFunc(q.scans, func(s *scan) bool { return s.topic == topic && s.whole })
-	})
-}
+func (q *Query) WholeInputs() []string { return q.inputsWhere(func(s *scan) bool { return s.whole }) }
+
+// Views returns the materialized views that the query reads, in order.
+func (q *Query) Views() []string { return q.inputsWhere(func(s *scan) bool { return s.view }) }
 
 // TimedInputs returns the topics whose rows can be late, in order.
 func (q *Query) TimedInputs() []string {
+	return q.inputsWhere(func(s *scan) bool { return s.time != nil })
+}
+
+func (q *Query) inputsWhere(matches func(*scan) bool) []string {
 	return slices.DeleteFunc(q.Inputs(), func(topic string) bool {
-		return !slices.ContainsFunc(q.scans, func(s *scan) bool { return s.topic == topic && s.time != nil })
+		return !slices.ContainsFunc(q.scans, func(s *scan) bool { return s.topic == topic && matches(s) })
 	})
 }
 

@@ -22,6 +22,11 @@ type Options struct {
 	Source Source
 	// Tables returns the materialized views and declared tables, given the topics. It may be nil.
 	Tables func(ctx context.Context, topics []string) ([]Table, error)
+	// HidesTables reports whether Tables has returned nothing for lack of permission. A view is then recognized by its
+	// records. It may be nil.
+	HidesTables func(context.Context) (bool, error)
+	// AllowStale lets a query read a view that has failed. Package session obeys it.
+	AllowStale bool
 	// Registry has the schemas of the keys and values that have a schema ID. It may be nil.
 	Registry decode.Registry
 	Now      time.Time // the value of now()
@@ -121,6 +126,7 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 		return o.Tables(ctx, topics)
 	})
 	b.current = currentTables(ctx, o)
+	b.hiddenView = hiddenViews(ctx, o)
 	b.system = system{ctx: ctx, options: o, query: s.Query}
 	if o.Session.Typed && o.Catalog != nil && s.Kind == syntax.SelectStatement {
 		b.sample = func(topic string) ([]pgcatalog.Column, error) { return o.Catalog.Sample(ctx, topic) }

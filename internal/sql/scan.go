@@ -30,6 +30,7 @@ type scan struct {
 	nestedKinds bool
 	table       *rowFormat // of a declared table with a key; otherwise nil
 	whole       bool       // see Request.Whole
+	view        bool       // the topic is that of a materialized view
 	showsText   bool       // see Options.ShowText
 	keyed       *keyed     // nil unless an index can find the rows
 	reader      Reader

@@ -14,6 +14,8 @@ type Table struct {
 	Name    string        `json:"-"`
 	Topic   string        `json:"topic"`
 	Columns []TableColumn `json:"columns"`
+	// View is set for a materialized view.
+	View bool `json:"-"`
 	// Keyed means that the topic belongs to a view whose rows change: a row is the last record of a key.
 	Keyed bool `json:"keyed,omitempty"`
 	// PrimaryKey names the columns that identify a row of a declared table.

@@ -26,6 +26,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 		return &single{}, relation{}
 	}
 	s := newScan(b.base(name.Span), t.Topic)
+	s.view = t.View
 	p := &project{base: b.base(name.Span), input: s}
 	r := relation{name: name.Text, scan: s}
 	if !t.Keyed && len(t.PrimaryKey) > 0 {

@@ -32,6 +32,7 @@ type task struct {
 	tickers  []func() error               // of the operators that follow the wall clock
 	onGap    func(task any, cause string) // see TaskOptions.Gap
 	gap      string                       // the cause that it got last
+	omitted  int64                        // see omit
 	late     bool                         // a row has been late since the task was opened
 }
 
@@ -47,6 +48,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	defer panics.Recover(&err)
 	t := &task{ctx: ctx, plan: p, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
 	t.onGap = o.Gap
+	t.loadOmitted()
 	t.run = &run{
 		Options:  Options{Follow: true, Registry: o.Registry, Warn: o.Warn},
 		ctx:      context.Background(),
@@ -73,7 +75,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	if err := t.run.env.Err(); err != nil {
 		return nil, err
 	}
-	t.reportGap(t.run.firstGap())
+	t.reportGap(t.firstGap())
 	return t, nil
 }
 
@@ -238,9 +240,10 @@ func (t *task) Flush() (err error) {
 	defer panics.Recover(&err)
 	env := t.run.env
 	err = cmp.Or(env.Flush(), t.run.problems.err) // rows that were computed since that error may be wrong
+	err = cmp.Or(err, t.saveOmitted())
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
-	t.reportGap(t.run.firstGap())
+	t.reportGap(t.firstGap())
 	t.ctx.Corrected(env.Corrected)
 	env.Corrected = 0
 	if env.Late > 0 {

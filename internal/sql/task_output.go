@@ -2,7 +2,6 @@ package sql
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -11,13 +10,8 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// A larger row is skipped and counted. Otherwise a broker would reject its record at every attempt.
-const (
-	// MaxRecordBytes limits the key, value and headers of a record that a query writes.
-	MaxRecordBytes = 990_000
-	// maxRowBytes limits a row in a repartition topic.
-	maxRowBytes = 300_000
-)
+// MaxRecordBytes limits the key, value and headers of a record that a query writes. See omit for a larger row.
+const MaxRecordBytes = 990_000
 
 // A record of a repartition topic is a sequence of rows, each after one of these bytes.
 const (
@@ -115,12 +109,21 @@ func (w *exchangeWriter) Push(batch []Change) error {
 			kind = rowRetracted
 		}
 		w.pending[p] = value.RowCodec{}.Append(append(w.pending[p], kind), c.Value)
-		if size := len(w.pending[p]) - before; size > maxRowBytes {
+		if size := len(w.pending[p]) - before; size > MaxRecordBytes {
 			// Take the row back. The copy frees the buffer that it has enlarged.
 			w.pending[p] = slices.Clone(w.pending[p][:before])
-			w.task.ctx.Bad(fmt.Errorf("row too large to repartition: %d bytes; the limit is %d, so it was skipped",
-				size, maxRowBytes))
-		} else if len(w.pending[p]) >= limit && !w.isReplaced(batch, i) { // a reader may commit after any record
+			w.task.omit(c, size)
+			continue
+		}
+		if len(w.pending[p]) > MaxRecordBytes { // a large row needs a record of its own
+			row := slices.Clone(w.pending[p][before:])
+			w.pending[p] = w.pending[p][:before]
+			if err := w.send(p); err != nil {
+				return err
+			}
+			w.pending[p] = row
+		}
+		if len(w.pending[p]) >= limit && !w.isReplaced(batch, i) { // a reader may commit after any record
 			if err := w.send(p); err != nil {
 				return err
 			}
@@ -248,7 +251,7 @@ func (w *resultWriter) Push(batch []Change) (err error) {
 	const maxPending = 1 << 20
 	for _, c := range batch {
 		if w.keys == nil {
-			if r := w.values.Encode(c.Value); w.fits(len(r.Key) + len(r.Value) + len(r.Kinds)) {
+			if r := w.values.Encode(c.Value); w.fits(c, len(r.Key)+len(r.Value)+len(r.Kinds)) {
 				err = w.emit(r)
 			}
 		} else {
@@ -264,10 +267,9 @@ func (w *resultWriter) Push(batch []Change) (err error) {
 	return nil
 }
 
-func (w *resultWriter) fits(size int) bool {
+func (w *resultWriter) fits(c Change, size int) bool {
 	if size > MaxRecordBytes {
-		w.task.ctx.Bad(fmt.Errorf("row too large to write: %d bytes; the limit is %d, so it was skipped",
-			size, MaxRecordBytes))
+		w.task.omit(c, size)
 	}
 	return size <= MaxRecordBytes
 }
@@ -276,7 +278,7 @@ func (w *resultWriter) fits(size int) bool {
 // is too large leaves a deletion, so that the view does not keep an outdated version.
 func (w *resultWriter) update(c Change) {
 	key := w.keys.Encode(canonical(c.Value[len(w.values.columns):])).Value
-	if !w.fits(len(key)) {
+	if !w.fits(c, len(key)) {
 		return
 	}
 	i, known := w.index[string(key)]
@@ -290,10 +292,10 @@ func (w *resultWriter) update(c Change) {
 	w.bytes -= len(u.value)
 	u.value = ""
 	u.kinds = ""
-	if c.Retract {
+	if c.Retract && w.task.omitted == 0 { // otherwise it may be that of a row that was too large
 		return
 	}
-	if r := w.values.Encode(c.Value); w.fits(len(key) + len(r.Value) + len(r.Kinds)) {
+	if r := w.values.Encode(c.Value); w.fits(c, len(key)+len(r.Value)+len(r.Kinds)) && !c.Retract {
 		w.bytes += len(r.Value)
 		u.value = string(r.Value)
 		u.kinds = string(r.Kinds)

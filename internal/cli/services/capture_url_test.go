@@ -11,7 +11,8 @@ import (
 func TestDatabaseURLs(t *testing.T) {
 	env := map[string]string{"USER": "me", "PGPASSWORD": "pg", "PGPORT": "6000", "MYSQL_PWD": "my"}
 	for address, want := range map[string]string{
-		"postgres://":                                          "dbname=me hostname=localhost password=pg port=6000 user=me",
+		"postgres://": "dbname=me hostname=localhost password=pg " +
+			"port=6000 user=me",
 		"postgresql+psycopg://u:a@b/c#@h/d":                    "dbname=d hostname=h password=a@b/c# port=6000 user=u",
 		"jdbc:postgresql://[::1]:1/d?user=u@x&password=a%26b+": "dbname=d hostname=::1 password=a&b+ port=1 user=u@x",
 		"postgresql://u:p%3F@h:1/d?sslmode=require&channel_binding=require&pgbouncer=true": "channelBinding=require " +
@@ -39,16 +40,16 @@ func TestDatabaseURLs(t *testing.T) {
 
 func TestThePasswordOfAURLIsNeverShown(t *testing.T) {
 	for address, valid := range map[string]bool{
-		"postgres://u:xyz@h/d":                                    true,
-		"mysql://h/d?password=xyz":                                true,
+		"postgres://u:xyz@h/d":                                 true,
+		"mysql://h/d?password=xyz":                             true,
 		"mongodb://u:xyz@h/?tlsCertificateKeyFilePassword=xyz": true,
-		"postgres://u:xyz%@h/d":                                   false,
-		"postgres://u:xyz?x@h/d":                                  false,
-		"postgres://u:1?xyz@h/d?a=b":                              false,
-		"postgres://u:xyz@a,b/d":                                  false,
-		"mysql://u:xyz@h/d?sslcert=x":                             false,
-		"mysql://u:xyz@h/d?ssl=perhaps":                           false,
-		"u:xyz@h/d":                                               false,
+		"postgres://u:xyz%@h/d":                                false,
+		"postgres://u:xyz?x@h/d":                               false,
+		"postgres://u:1?xyz@h/d?a=b":                           false,
+		"postgres://u:xyz@a,b/d":                               false,
+		"mysql://u:xyz@h/d?sslcert=x":                          false,
+		"mysql://u:xyz@h/d?ssl=perhaps":                        false,
+		"u:xyz@h/d":                                            false,
 	} {
 		u, err := parseDatabaseURL(address, func(string) string { return "" })
 		shown := fmt.Sprint(err)

@@ -30,6 +30,7 @@ import (
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/pgwire"
 	"ottla.dev/ottla/internal/sql/runner"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -38,6 +39,8 @@ const (
 
 	scramLogin    = "scram-sha-256"
 	passwordLogin = "password"
+
+	observerTimeout = 15 * time.Second
 )
 
 // sqlListenerProperties returns the names under ottla.sql. that configure the listener for PostgreSQL clients.
@@ -53,9 +56,10 @@ func sqlListenerProperties() []string {
 
 // sqlListener accepts PostgreSQL clients. Its methods are safe to call on nil.
 type sqlListener struct {
-	server  *pgwire.Server
-	indexes *index.Store
-	warning string
+	server   *pgwire.Server
+	indexes  *index.Store
+	observer *session.Session
+	warning  string
 }
 
 // listenSQL starts the listener, or returns nil if props have none.
@@ -85,7 +89,11 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 	if err != nil {
 		return nil, err
 	}
+	// With the runner's rights, it tells every user that a view has failed.
+	cfg.Observer = session.New(run.Client, observerTimeout)
+	cfg.Observer.KeepClient = true
 	s := &sqlListener{server: serveWatched(listener, cfg, l, certificates), indexes: cfg.Indexes}
+	s.observer = cfg.Observer
 	at, _ := netip.ParseAddrPort(listener.Addr().String()) // a bound address is valid
 	if cfg.Cluster.Scram == nil && cfg.Cluster.Passwords == nil && !at.Addr().IsLoopback() {
 		s.warning = fmt.Sprintf("anyone who can reach %s may read and write all topics with SQL: "+
@@ -263,5 +271,6 @@ func (s *sqlListener) close() error {
 	if s == nil {
 		return nil
 	}
+	defer s.observer.Close()
 	return errors.Join(s.server.Close(), s.indexes.Close())
 }

@@ -56,6 +56,7 @@ type command struct {
 	format      format
 	follow      bool
 	strict      bool
+	allowStale  bool
 	grace, idle time.Duration
 	corrections time.Duration
 	memory      size
@@ -104,6 +105,7 @@ func New(h cli.Host) *cobra.Command {
 		false,
 		"fail on a failed cast, overflow, division by zero or an argument of the wrong kind",
 	)
+	flags.BoolVar(&c.allowStale, "allow-stale", false, "read a view that has failed, although its rows may be wrong")
 	flags.Var(
 		&c.memory,
 		"memory",

@@ -44,6 +44,7 @@ type claim struct {
 	slot   *slot
 	status TaskStatus
 	stores []uint32
+	worker *worker // that has published them
 }
 
 // run runs the workers and the global stores until ctx ends, or one of them or the monitor returns.
@@ -282,6 +283,7 @@ func (w *worker) publish() {
 	for _, s := range w.slots {
 		if c := w.claims[s.id]; c != nil && c.slot == s {
 			c.status = w.statusOf(s)
+			c.worker = w
 			c.stores = c.stores[:0]
 			for _, store := range s.stores {
 				c.stores = append(c.stores, store.number)

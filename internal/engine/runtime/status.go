@@ -3,6 +3,7 @@ package runtime
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -26,7 +27,7 @@ const (
 type Status struct {
 	State State
 	Tasks []TaskStatus
-	// Lag is the number of input offsets that have not been processed.
+	// Lag is the number of input offsets that have not been processed. It is not 0 during a long batch or commit.
 	Lag int64
 	// Watermark is the lowest of the tasks' watermarks, and Holder is the input that determines it. It is
 	// topology.Start if there is none.
@@ -101,12 +102,17 @@ func (a *App) Status() Status {
 	}
 	status.State = a.current.state()
 	var active []TaskStatus
+	busy := false
 	for _, c := range a.current.claims {
+		busy = busy || (c.worker != nil && !c.slot.standby && c.worker.isHeldUp())
 		status.Tasks = append(status.Tasks, c.status)
 		if !c.slot.standby {
 			active = append(active, c.status)
 			status.Lag = status.Lag + c.status.Lag
 		}
+	}
+	if busy {
+		status.Lag = max(status.Lag, 1)
 	}
 	order := func(x, y TaskStatus) int {
 		return cmp.Or(cmp.Compare(x.Subtopology, y.Subtopology), cmp.Compare(x.Partition, y.Partition))
@@ -120,6 +126,14 @@ func (a *App) Status() Status {
 		status.Holder = lowest.Holder
 	}
 	return status
+}
+
+// isHeldUp reports whether one batch or commit has taken so long that the published lags are outdated. They may even be
+// those from before its records were fetched.
+func (w *worker) isHeldUp() bool {
+	const after = 500 * time.Millisecond
+	since := w.busySince.Load()
+	return since != 0 && time.Since(time.Unix(0, since)) > after
 }
 
 // state returns the state of the instance. The caller holds App.mu.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -47,6 +48,8 @@ type worker struct {
 	// promptCommits is the number of commits that do not wait for the interval once the tasks have run out of records.
 	// After a rest there is one for each sub-topology, which makes up for the time that it takes to connect again.
 	promptCommits int
+	// busySince is when the worker last stopped waiting, in Unix nanoseconds, or 0 while it waits. Status reads it.
+	busySince atomic.Int64
 }
 
 // runWorker runs a worker until ctx ends. Requests may continue until grace ends.
@@ -149,6 +152,8 @@ func (w *worker) iterate(ctx context.Context) error {
 		defer w.noteWork()
 		return w.rebalance(ctx)
 	}
+	w.busySince.Store(time.Now().UnixNano())
+	defer w.busySince.Store(0)
 	w.fetcher.poll()
 	progress := false
 	due := false
@@ -188,6 +193,7 @@ func (w *worker) iterate(ctx context.Context) error {
 	case w.fetcher.resting:
 		wait = w.cfg.Shared.UntilNext(w.cfg.RestInterval)
 	}
+	w.busySince.Store(0)
 	return w.loop.collect(wait, ctx.Done())
 }
 

@@ -53,6 +53,8 @@ type Entry struct {
 	Inputs   []string        `json:"inputs,omitempty"`
 	Settings sql.Settings    `json:"settings,omitzero"`
 	Plan     json.RawMessage `json:"plan,omitempty"`
+	// InputIDs has the IDs of the inputs of a view when it was created, if the cluster has IDs.
+	InputIDs map[string][]byte `json:"input_ids,omitempty"`
 	// WholeInputs are the inputs that must have all rows of their tables when the query starts to read them.
 	WholeInputs []string `json:"whole_inputs,omitempty"`
 
@@ -120,6 +122,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 			r.Offset, Topic, cmp.Or(err, fmt.Errorf("its key is not %q", e.Key())))
 	}
 	e.Table.Name = e.Name
+	e.Table.View = e.Kind == View
 	if e.Kind == Table {
 		e.Table.RecallIntegers(e.Text)
 	}

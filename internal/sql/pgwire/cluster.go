@@ -86,8 +86,9 @@ type identity struct {
 // sessions has one session for each identity that is logged in. Its connections share their broker connections, and
 // their concurrent lookups share requests.
 type sessions struct {
-	cluster Cluster
-	indexes *index.Store
+	cluster  Cluster
+	indexes  *index.Store
+	observer *session.Session
 
 	mu     sync.Mutex
 	shared map[identity]*sharedSession
@@ -122,6 +123,7 @@ func (s *sessions) open(who identity, mechanism kafkasasl.Mechanism) *session.Se
 	opened.Owner = who.user
 	opened.KeepClient = true
 	opened.Indexes = s.indexes
+	opened.Observer = s.observer
 	return opened
 }
 

@@ -155,6 +155,7 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 		Follow:      query.Kind == syntax.SubscribeCommand || isPersistent,
 		Zone:        c.settings.zone(),
 		Strict:      c.settings.isOn(ottlaStrict),
+		AllowStale:  c.settings.isOn(ottlaAllowStale),
 		Grace:       c.settings.duration(ottlaGrace),
 		Idle:        c.settings.duration(ottlaIdle),
 		Corrections: c.settings.duration(ottlaCorrections),

@@ -23,6 +23,7 @@ const (
 	transactionReadOnly      = "transaction_read_only"
 
 	// These stand for the flags of `ottla sql`.
+	ottlaAllowStale  = "ottla.allow_stale"
 	ottlaCorrections = "ottla.corrections"
 	ottlaFollow      = "ottla.follow"
 	ottlaGrace       = "ottla.grace"
@@ -75,6 +76,7 @@ func parameters() []parameter {
 		{name: "lock_timeout", initial: "0", check: checkDuration}, // nothing waits for a lock
 		{name: "max_identifier_length", initial: "255"},            // topics have longer names than PostgreSQL allows
 		{name: "max_index_keys", initial: "32"},
+		{name: ottlaAllowStale, initial: off, check: checkBool},
 		{name: ottlaCorrections, initial: "0", check: checkDuration},
 		{name: ottlaFollow, initial: off, check: checkBool},
 		{name: ottlaGrace, initial: "1s", check: checkDuration},

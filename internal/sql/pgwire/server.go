@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/sys/listener"
 )
@@ -48,6 +49,8 @@ type Config struct {
 	Registry decode.Registry
 	// Indexes serve the lookups of all users. It may be nil. The caller closes it after the server.
 	Indexes *index.Store
+	// Observer is session.Session.Observer for all users. It may be nil. The caller closes it after the server.
+	Observer *session.Session
 
 	// TLS returns the configuration for a handshake. Without it, the server offers no TLS.
 	TLS        func(*tls.ClientHelloInfo) (*tls.Config, error)
@@ -101,7 +104,12 @@ func Serve(socket net.Listener, cfg Config) *Server {
 	s := &Server{
 		cfg:      cfg,
 		listener: listener.Persistent(socket, cfg.Log),
-		sessions: sessions{cluster: cfg.Cluster, indexes: cfg.Indexes, shared: map[identity]*sharedSession{}},
+		sessions: sessions{
+			cluster:  cfg.Cluster,
+			indexes:  cfg.Indexes,
+			observer: cfg.Observer,
+			shared:   map[identity]*sharedSession{},
+		},
 		spill:    spillSpace{dir: cfg.SpillDir, limit: cfg.SpillBytes},
 		memory:   sql.NewPool(cfg.Memory, "ottla.sql.listener.memory.bytes"),
 		planning: semaphore.NewWeighted(cfg.Memory / 3),

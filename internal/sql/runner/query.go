@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -57,6 +58,7 @@ type query struct {
 	stopping  bool  // the current attempt has lost a topic
 	totals    totals
 	gaps      gaps
+	inputIDs  map[string][]byte // see isReplaced
 }
 
 // totals are the counts of all attempts.
@@ -80,6 +82,8 @@ func (t totals) plus(s runtime.Status) totals {
 
 func newQuery(ctx context.Context, r *Runner, e catalog.Entry) *query {
 	q := &query{Entry: e, runner: r, log: r.cfg.Log.With("query", e.Name)}
+	q.inputIDs = map[string][]byte{}
+	maps.Copy(q.inputIDs, e.InputIDs)
 	q.ctx, q.cancel = context.WithCancelCause(ctx)
 	return q
 }
@@ -262,15 +266,33 @@ func (q *query) checkTopics(ctx context.Context, broker kmsg.Requestor) error {
 					fmt.Errorf("the topic of the view does not exist; drop the view %s, and create it again", q.Name),
 				},
 			}
+		case !own && q.isReplaced(*t.Topic, t.TopicID):
+			return topicError{fmt.Errorf("topic %s was deleted and created again, and the view still has the rows of "+
+				"the old one; drop the view %s, and create it again", *t.Topic, q.Name)}
 		case missing && err == nil:
-			err = topicError{
-				missingError{
-					fmt.Errorf("topic %s does not exist; drop %s, or create the topic again", *t.Topic, q.Name),
-				},
+			remedy := "create the topic again"
+			if q.Kind == catalog.View {
+				remedy = "undelete the topic"
 			}
+			cause := fmt.Errorf("topic %s does not exist; drop %s, or %s", *t.Topic, q.Name, remedy)
+			err = topicError{missingError{cause}}
 		}
 	}
 	return err
+}
+
+// isReplaced reports whether an input of a view is another topic than it was. The entries of earlier releases have no
+// IDs, so for those the first one that this runner sees counts.
+func (q *query) isReplaced(topic string, id [16]byte) bool {
+	if q.Kind != catalog.View || id == [16]byte{} {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.inputIDs[topic] == nil {
+		q.inputIDs[topic] = id[:]
+	}
+	return string(q.inputIDs[topic]) != string(id[:])
 }
 
 func (q *query) open(shared *runtime.Shared) (_ *runtime.App, timed bool, err error) {

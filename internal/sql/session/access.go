@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -73,24 +74,32 @@ func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
 	return found.Entries(), nil
 }
 
+// hidesTables is sql.Options.HidesTables.
+func (c *call) hidesTables(ctx context.Context) (bool, error) {
+	if c.foundNoTables && !c.accessIsKnown {
+		allowed, err := c.access(ctx, catalog.Topic)
+		if err != nil {
+			return false, err
+		}
+		c.accessIsKnown = true
+		c.tablesAreHidden = !allowed.read
+	}
+	return c.tablesAreHidden, nil
+}
+
 // warnOfHiddenTables warns a user who may not read the catalog that a query reads topics as they are. Only the
 // catalog tells whether a topic is a declared table, and a broker does not tell a user without Describe whether the
 // catalog exists. So the warning is also due for a plain topic, and an error would reject valid queries.
-func (c *call) warnOfHiddenTables(ctx context.Context, q *sql.Query) error {
-	if !c.foundNoTables || q.Persistent {
-		return nil
+func (c *call) warnOfHiddenTables(q *sql.Query) {
+	if !c.tablesAreHidden || q.Persistent {
+		return
 	}
-	inputs := q.Inputs()
-	if len(inputs) == 0 {
-		return nil
+	inputs := slices.DeleteFunc(q.Inputs(), func(topic string) bool { return slices.Contains(q.Views(), topic) })
+	if len(inputs) > 0 {
+		c.options.Warn(fmt.Sprintf("each record of %s is read as a row, which for a declared table includes old "+
+			"versions and deletions; finding declared tables needs Read on the topic %s",
+			strings.Join(inputs, ", "), catalog.Topic))
 	}
-	allowed, err := c.access(ctx, catalog.Topic)
-	if err != nil || allowed.read {
-		return err
-	}
-	c.options.Warn(fmt.Sprintf("each record of %s is read as a row, which for a declared table includes old versions "+
-		"and deletions; finding declared tables needs Read on the topic %s", strings.Join(inputs, ", "), catalog.Topic))
-	return nil
 }
 
 // checkTopics checks that the user could read the inputs and write the output without a runner.
@@ -108,4 +117,19 @@ func (c *call) checkTopics(ctx context.Context, inputs []string, output string) 
 		}
 	}
 	return nil
+}
+
+// topicIDs returns the IDs of the topics that have one.
+func (c *call) topicIDs(ctx context.Context, topics []string) (map[string][]byte, error) {
+	ids := map[string][]byte{}
+	for _, topic := range topics {
+		a, err := c.access(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		if a.id != [16]byte{} {
+			ids[topic] = a.id[:]
+		}
+	}
+	return ids, nil
 }

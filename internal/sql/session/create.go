@@ -265,7 +265,10 @@ func checkTarget(s syntax.Statement, e catalog.Entry, entries []catalog.Entry) e
 }
 
 // createView creates the topic before the entry, so that no runner writes to another user's topic.
-func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Entry) error {
+func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Entry) (err error) {
+	if e.InputIDs, err = c.topicIDs(ctx, e.Inputs); err != nil {
+		return err
+	}
 	configs := map[string]string{
 		"cleanup.policy": "delete", "retention.ms": strconv.FormatInt(cmp.Or(e.Settings.Retention, -1), 10),
 	}

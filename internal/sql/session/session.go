@@ -44,6 +44,8 @@ type Session struct {
 	KeepClient bool
 	// Indexes answers conditions on the keys of views and tables. It may be nil, and needs KeepClient.
 	Indexes *index.Store
+	// Observer reads the states of the views in place of a user who may not. It may be nil.
+	Observer *Session
 
 	mu        sync.Mutex
 	kept      *kgo.Client   // see KeepClient
@@ -51,6 +53,7 @@ type Session struct {
 	functions function.Index
 	known     atomic.Pointer[definitions]
 	samples   sampleCache
+	states    stateCache
 	origins   changetopic.Memo
 }
 
@@ -72,7 +75,9 @@ type call struct {
 	reusable *keptPlan
 	// foundNoTables means that planning has looked for views and declared tables, and found none.
 	foundNoTables bool
-	lossWarning   sync.Once
+	// tablesAreHidden means that the user may not read them. It is valid once accessIsKnown.
+	tablesAreHidden, accessIsKnown bool
+	lossWarning                    sync.Once
 }
 
 const defaultMemory = 64 << 20
@@ -129,6 +134,7 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 	}
 	c.options.Source = c.source()
 	c.options.Tables = c.tables
+	c.options.HidesTables = c.hidesTables
 	c.options.Catalog = clusterCatalog{c}
 	c.options.Session.User = cmp.Or(o.Session.User, s.Owner)
 	if o.Now.IsZero() {
@@ -209,8 +215,12 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 		return result, err
 	}
 	defer q.Close()
-	if err := c.warnOfHiddenTables(ctx, q); err != nil {
-		return result, err
+	c.warnOfHiddenTables(q)
+	views := c.viewsOf(q)
+	if len(views) > 0 && !statement.Explain && !q.Persistent {
+		if err := c.checkViews(ctx, views, c.options.Warn); err != nil {
+			return result, err
+		}
 	}
 	switch {
 	case statement.Explain:
@@ -229,7 +239,7 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 	if err != nil {
 		return result, err
 	}
-	return result, q.Run(ctx, out)
+	return result, c.runWatched(ctx, q, views, out)
 }
 
 func writeRows(open Opener, names []string, rows []value.Row) error {

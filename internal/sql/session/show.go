@@ -40,7 +40,7 @@ func (s *Session) Queries(ctx context.Context) ([]Query, error) {
 	return c.queries(ctx)
 }
 
-func (c *call) queries(ctx context.Context) (all []Query, _ error) {
+func (c *call) queries(ctx context.Context) ([]Query, error) {
 	switch a, err := c.access(ctx, catalog.Topic); {
 	case err != nil:
 		return nil, err
@@ -62,12 +62,7 @@ func (c *call) queries(ctx context.Context) (all []Query, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range found.Entries() {
-		if e.Kind != catalog.Table {
-			all = append(all, Summarize(e, reports))
-		}
-	}
-	return all, nil
+	return SummarizeAll(found.Entries(), reports), nil
 }
 
 func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error) {
@@ -82,6 +77,37 @@ func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error
 		return nil, fmt.Errorf("cannot read the reports of the SQL runners: %w", err)
 	}
 	return reports, nil
+}
+
+// SummarizeAll is Summarize for the persistent queries among the entries. A query that reads a failed view, also through
+// other views, has failed too, although its own tasks run.
+func SummarizeAll(entries []catalog.Entry, reports []catalog.Report) (all []Query) {
+	var failed []Query // views whose readers have yet to be marked
+	for _, e := range entries {
+		if e.Kind == catalog.Table {
+			continue
+		}
+		q := Summarize(e, reports)
+		all = append(all, q)
+		if q.Kind == catalog.View && q.State == catalog.Failed {
+			failed = append(failed, q)
+		}
+	}
+	for ; len(failed) > 0; failed = failed[1:] {
+		input := failed[0]
+		for i := range all {
+			q := &all[i]
+			if q.State == catalog.Failed || q.State == StateDropping || !slices.Contains(q.Inputs, input.Name) {
+				continue
+			}
+			q.State = catalog.Failed
+			q.LastError = fmt.Sprintf("its input, the view %s, has failed: %s", input.Name, input.LastError)
+			if q.Kind == catalog.View {
+				failed = append(failed, *q)
+			}
+		}
+	}
+	return all
 }
 
 // Summarize returns a query with the sum of the reports, which are those of the running runners, the oldest first.

@@ -55,8 +55,8 @@ func (r *sqlReader) observe(ctx context.Context, at cluster) (found []finding, _
 		r.reports.restart()
 		return nil, err
 	}
-	for _, e := range queries {
-		found = append(found, judgeQuery(session.Summarize(e, reports)))
+	for _, q := range session.SummarizeAll(queries, reports) {
+		found = append(found, judgeQuery(q))
 	}
 	return found, nil
 }
