@@ -51,6 +51,19 @@ func captureTables(t *testing.T, address, namespace string, exec func(...string)
 	r.expect("ottla sql 'SELECT name FROM customers'", "0", "Ann")
 	exec("DELETE FROM orders WHERE id = 1", "INSERT INTO unused VALUES (1, 'x', 2.5)")
 	r.await("ottla sql 'SELECT sum(o.price + u.price) FROM orders o, unused u'", "2.60\n")
+
+	// A compacted topic takes no truncate event, so the connector has to delete the keys.
+	exec("TRUNCATE TABLE unused")
+	r.await(`ottla sql "SELECT 'rows:', count(*) FROM unused"`, "rows:\t0\n")
+
+	// The command in the error completes a topic that has lost its snapshot.
+	topic := "shop." + namespace + ".customers"
+	r.run("ottla config set topic " + topic + " cleanup.policy=delete")
+	r.await("ottla topic delete-records "+topic+" --before 1", "")
+	cure := "ottla connect snapshot shop " + namespace + ".customers"
+	r.expect("ottla sql 'SELECT name FROM customers'", "1", "is incomplete", "`ottla connect snapshot ")
+	r.run(cure)
+	r.expect("ottla sql 'SELECT name FROM customers'", "0", "Ann")
 	return r
 }
 
@@ -108,4 +121,23 @@ func TestCaptureMongoDB(t *testing.T) {
 	r.expect(`ottla sql "SELECT id, document->>'total' FROM refunds"`, "0", "1\t33\n")
 	insert("orders", 2, 22)
 	r.await(`ottla sql "SELECT sum((document->>'total')::int) FROM orders"`, "42\n")
+}
+
+func TestAFailedViewIsReadOnlyOnRequest(t *testing.T) {
+	testbed.Require(t)
+	testbed.Program(t, "psql")
+	r := newReader(t, testbed.Ottla(t))
+	r.run("ottla serve\n")
+	r.run(`ottla sql "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (41);
+		CREATE MATERIALIZED VIEW v AS SELECT sum(id) + 1 AS n FROM t; CREATE MATERIALIZED VIEW w AS SELECT n FROM v"`)
+	const psql = "psql postgres://127.0.0.1:5433/ottla "
+	r.await(psql+"-c 'SELECT n FROM w'", "42")
+	r.run("ottla topic delete t")
+	r.await("! "+psql+"-c 'SELECT n FROM w'", "materialized view w has failed")
+	r.expect("ottla sql 'SELECT n FROM w'", "1", "SQLSTATE 55000")
+	r.expect("ottla sql --allow-stale 'SELECT n FROM w'", "0", "42\n", "warning: materialized view w has failed")
+	r.expect(psql+"-c 'SET ottla.allow_stale = on' -c 'SELECT n FROM w'", "0", "42\n")
+	r.await("ottla cluster health || true", "view w: it has failed: its input, the view v")
+	r.run("ottla topic undelete t")
+	r.await(psql+"-c 'SELECT n FROM w'", "42")
 }
