@@ -30,6 +30,9 @@ func conversionOf(op string) conversion {
 		return newCast()
 	case opZonedText:
 		return func(v, _ value.Value) (value.Value, error) {
+			if v.Kind == value.Timestamp {
+				return value.String(string(value.AppendTimestamp(nil, v, time.UTC))), nil
+			}
 			text, err := value.CastTo(v, value.TypeText())
 			return value.String(text.S + "+00"), err
 		}

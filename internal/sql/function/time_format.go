@@ -203,6 +203,9 @@ func (p formatPart) formatDuration(v value.Value) (string, bool) {
 	case "MM":
 		return p.digits(int(months % monthsPerYear)), true
 	case "DD":
+		if days < 0 { // only here does PostgreSQL count the sign as a digit
+			p.compact = true
+		}
 		return p.digits(int(days)), true
 	}
 	return "", false
@@ -286,7 +289,8 @@ func posixAbbreviation(name string) string {
 	if quoted, _, found := strings.Cut(name, ">"); found {
 		return strings.TrimPrefix(quoted, "<")
 	}
-	if i := strings.IndexAny(name, "+-0123456789"); i > 0 {
+	// The zone database has abbreviations that are offsets too, such as -03, but none with a colon.
+	if i := strings.IndexAny(name, "+-0123456789"); i > 0 || i == 0 && strings.Contains(name, ":") {
 		return name[:i]
 	}
 	return name

@@ -159,6 +159,7 @@ func limitsInTheCode(c constants, defaults *config.Config) map[string]string {
 		"PostgreSQL | A message before the login":             size("pgwire.maxLoginMessage"),
 		"PostgreSQL | A message":                              size("pgwire.maxMessage"),
 		"PostgreSQL | The parameters of a statement, decoded": parameters,
+		"PostgreSQL | Memory of all statements and queries":   "Up to " + size("pgwire.DefaultMemory"),
 
 		"PostgreSQL | " + largeMessage: seconds("listener.RequestTimeout"),
 
