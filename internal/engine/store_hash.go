@@ -16,8 +16,9 @@ type hashTable struct {
 	chunks []string
 	open   *strings.Builder // of the last chunk
 	count  int
-	bytes  int // of the entries, including the replaced ones
-	unused int // the bytes of the replaced entries
+	bytes  int    // of the entries, including the replaced ones
+	unused int    // the bytes of the replaced entries
+	loaded uint32 // keeps the compiler from dropping the loads of prefetch
 }
 
 type hashSlot struct {
@@ -39,10 +40,20 @@ func (t *hashTable) size() int64 { return int64(t.bytes + hashOverhead*t.count) 
 
 func (t *hashTable) isFull() bool { return len(t.chunks) == maxChunks }
 
+func cutEntry(data string) (key, value, rest string) {
+	keyLength, data := uvarint(data)
+	length, data := uvarint(data)
+	return data[:keyLength], data[keyLength : keyLength+length], data[keyLength+length:]
+}
+
 func (t *hashTable) at(place uint32) (key, value string) {
-	keyLength, rest := uvarint(t.chunks[place>>offsetBits][place%maxChunk:])
-	length, rest := uvarint(rest)
-	return rest[:keyLength], rest[keyLength : keyLength+length]
+	key, value, _ = cutEntry(t.chunks[place>>offsetBits][place%maxChunk:])
+	return key, value
+}
+
+func (t *hashTable) placeOf(key string) uint32 {
+	s, _ := t.find(key)
+	return s.place
 }
 
 func (t *hashTable) keyAt(place uint32) string {
@@ -50,9 +61,27 @@ func (t *hashTable) keyAt(place uint32) string {
 	return key
 }
 
+func hashOf(key string) uint32 { return max(uint32(xxh3.HashString(key)&math.MaxUint32), 1) }
+
+// prefetch loads the slots of keys. It hashes them first, so that the loads follow each other closely.
+func (t *hashTable) prefetch(keys []string) {
+	const cachedSlots = 1 << 14
+	if len(t.slots) <= cachedSlots {
+		return
+	}
+	var buf [32]uint32
+	hashes := buf[:0]
+	for _, key := range keys {
+		hashes = append(hashes, hashOf(key))
+	}
+	for _, hash := range hashes {
+		t.loaded += t.slots[int(hash)&(len(t.slots)-1)].hash
+	}
+}
+
 // find returns the slot of a key, or the free one in which it belongs, and the key's hash.
 func (t *hashTable) find(key string) (*hashSlot, uint32) {
-	hash := max(uint32(xxh3.HashString(key)&math.MaxUint32), 1)
+	hash := hashOf(key)
 	mask := len(t.slots) - 1
 	for i := int(hash) & mask; ; i = (i + 1) & mask {
 		if s := &t.slots[i]; s.hash == 0 || s.hash == hash && t.keyAt(s.place) == key {
@@ -73,10 +102,20 @@ func (t *hashTable) get(key string) (value string, found bool) {
 	return value, true
 }
 
-func (t *hashTable) set(key, value string) {
-	if 4*t.count >= 3*len(t.slots) {
-		t.growSlots()
+// add is set, unless the table has the key.
+func (t *hashTable) add(key, value string) bool {
+	t.makeRoom()
+	s, hash := t.find(key)
+	if s.hash != 0 {
+		return false
 	}
+	t.count++
+	*s = hashSlot{hash, t.append(key, value)}
+	return true
+}
+
+func (t *hashTable) set(key, value string) {
+	t.makeRoom()
 	s, hash := t.find(key)
 	if s.hash == 0 {
 		t.count++
@@ -110,7 +149,11 @@ func (t *hashTable) append(key, value string) (place uint32) {
 	return place
 }
 
-func (t *hashTable) growSlots() {
+// makeRoom doubles the slots when three quarters are taken.
+func (t *hashTable) makeRoom() {
+	if 4*t.count < 3*len(t.slots) {
+		return
+	}
 	old := t.slots
 	t.slots = make([]hashSlot, max(2*len(old), minSlots))
 	mask := len(t.slots) - 1
@@ -143,12 +186,18 @@ type sortEntry struct {
 	place  uint32
 }
 
-// sort returns the entries in the order of their keys. The result is not nil.
-func (t *hashTable) sort() []sortEntry {
-	entries := make([]sortEntry, 0, t.count)
-	for _, s := range t.slots {
-		if s.hash != 0 {
-			entries = append(entries, sortEntry{place: s.place})
+// sort returns the entries whose values pass a test, in the order of their keys. The result is not nil.
+func (t *hashTable) sort(test func(value string) bool) []sortEntry {
+	entries := []sortEntry{}
+	// Unlike the slots, the chunks are read in the order of memory.
+	for i, chunk := range t.chunks {
+		for rest := chunk; rest != ""; {
+			place := uint32(i<<offsetBits | (len(chunk) - len(rest)))
+			var key, value string
+			key, value, rest = cutEntry(rest)
+			if test(value) && (t.unused == 0 || t.placeOf(key) == place) {
+				entries = append(entries, sortEntry{place: place})
+			}
 		}
 	}
 	t.sortFrom(0, entries, make([]sortEntry, len(entries)))

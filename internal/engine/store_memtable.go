@@ -47,8 +47,11 @@ func (m *memtable) get(key string) (cell, bool) {
 	return cell{value: v}, found
 }
 
+// isHashed reports whether new entries go to the hash table.
+func (m *memtable) isHashed() bool { return m.tree == nil && m.sorted == nil && !m.hashed.isFull() }
+
 func (m *memtable) set(key string, c cell) {
-	if m.tree == nil && m.sorted == nil && !c.deleted && !m.hashed.isFull() {
+	if m.isHashed() && !c.deleted {
 		m.hashed.set(key, c.value)
 		return
 	}
@@ -83,7 +86,7 @@ func (m *memtable) ordered() *btree.Map[string, cell] {
 
 func (m *memtable) sortedEntries() []sortEntry {
 	if m.sorted == nil {
-		m.sorted = m.hashed.sort()
+		m.sorted = m.hashed.sort(func(string) bool { return true })
 	}
 	return m.sorted
 }

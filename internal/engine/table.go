@@ -19,6 +19,10 @@ type TableSpec[V any] struct {
 	// Ended, if set, makes the result the history of the table, which has no retractions. It has each version
 	// of a row, and what Ended returns for a row and the event that removes it.
 	Ended func(row, event []V) []V
+	// Wanted may be set for a bounded input. The result may then lack the rows for which it is false. With Forgets,
+	// their values are not even kept for later versions to inherit.
+	Wanted  func(row []V) bool
+	Forgets bool
 }
 
 // CurrentRows returns an operator whose result is the newest row of each key. Unlike Latest, it needs only each
@@ -43,6 +47,12 @@ type currentRows[V any] struct {
 	truncations Store // Position.Table → the version of its newest Truncate
 	doubts      *doubts
 	buf         []byte
+
+	// See pushDeferred.
+	truncated bool
+	prepared  []firstEvent[V]
+	states    []byte
+	keys      []string
 
 	// The entry of truncations that was read last.
 	truncationKey string
@@ -98,8 +108,18 @@ func (t *currentRows[V]) decode(data string) (s keyState[V], err error) {
 }
 
 func (t *currentRows[V]) save(key string, s keyState[V]) error {
-	buf := s.version.append(t.buf[:0])
-	buf = appendTruth(buf, s.live)
+	var live int64
+	if s.live {
+		live = 1
+	}
+	t.buf = t.encode(t.buf[:0], &s, live)
+	return t.rows.Put(key, string(t.buf))
+}
+
+// encode appends a state, with a number in the place of s.live; see unwantedRow.
+func (t *currentRows[V]) encode(buf []byte, s *keyState[V], live int64) []byte {
+	buf = s.version.append(buf)
+	buf = binary.AppendVarint(buf, live)
 	buf = binary.AppendVarint(buf, s.tombstoneIn)
 	buf = appendTableText(buf, s.awaits)
 	buf = binary.AppendVarint(buf, int64(len(s.inherited)))
@@ -107,27 +127,29 @@ func (t *currentRows[V]) save(key string, s keyState[V]) error {
 		buf = binary.AppendVarint(buf, int64(in.column))
 		buf = in.from.append(buf)
 	}
-	if s.live {
+	if live != 0 {
 		buf = t.Codec.Append(buf, s.row)
 	}
-	t.buf = buf
-	return t.rows.Put(key, string(buf))
+	return buf
 }
 
 func (t *currentRows[V]) Push(batch []Change[[]V]) error {
+	if t.deferred {
+		return t.pushDeferred(batch)
+	}
 	for _, c := range batch {
-		if err := t.add(c.Value); err != nil {
+		e, err := t.Event(c.Value)
+		if err == nil {
+			err = t.add(e, c.Value)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return t.out.flush()
 }
 
-func (t *currentRows[V]) add(row []V) error {
-	e, err := t.Event(row)
-	if err != nil {
-		return err
-	}
+func (t *currentRows[V]) add(e TableEvent, row []V) error {
 	if e.Kind == Truncate || e.Kind == TruncatePartition {
 		return t.truncate(e, row)
 	}
@@ -138,7 +160,10 @@ func (t *currentRows[V]) add(row []V) error {
 	if t.buf, ok = t.Key(t.buf[:0], row); !ok {
 		return nil
 	}
-	key := string(t.buf)
+	return t.apply(string(t.buf), e, row)
+}
+
+func (t *currentRows[V]) apply(key string, e TableEvent, row []V) error {
 	if e.FormerKey != "" && e.FormerKey != key {
 		if err := t.remove(e.FormerKey, TableEvent{Kind: Delete, Version: e.Version}, row); err != nil {
 			return err
@@ -320,14 +345,7 @@ func (t *currentRows[V]) truncate(e TableEvent, event []V) error {
 
 func (t *currentRows[V]) Advance(watermark int64) error {
 	if t.deferred && watermark == End {
-		err := t.rows.Scan("", "", func(_, data string) (bool, error) {
-			s, err := t.decode(data)
-			if err != nil || !s.live {
-				return true, err
-			}
-			return true, t.emit(s.row, false, len(data))
-		})
-		if err != nil {
+		if err := t.emitAll(); err != nil {
 			return err
 		}
 		t.rows.Clear()

@@ -116,9 +116,15 @@ func DecodeTableEvent(data string) (e TableEvent, err error) {
 	return e, r.err
 }
 
+// noPosition is the stored form of the zero Position, which all rows but change events have.
+const noPosition = "\x00\x00\x00\x00\x00\x00\x00"
+
 func (v Version) append(dst []byte) []byte {
 	for _, n := range [...]int64{v.Partition, v.Offset, v.Timestamp, v.Emitted} {
 		dst = binary.AppendVarint(dst, n)
+	}
+	if v.Source == (Position{}) {
+		return append(dst, noPosition...)
 	}
 	return v.Source.append(dst)
 }
@@ -157,13 +163,16 @@ func (r *tableReader) fail() {
 }
 
 func (r *tableReader) number() int64 {
-	n, size := binary.Varint([]byte(r.data[:min(len(r.data), binary.MaxVarintLen64)]))
-	if size <= 0 {
-		r.fail()
-		return 0
+	var n uint64
+	for i := range min(len(r.data), binary.MaxVarintLen64) {
+		n |= uint64(r.data[i]&0x7f) << (7 * i)
+		if r.data[i] < 0x80 {
+			r.data = r.data[i+1:]
+			return int64(n>>1) ^ -int64(n&1)
+		}
 	}
-	r.data = r.data[size:]
-	return n
+	r.fail()
+	return 0
 }
 
 func (r *tableReader) truth() bool { return r.number() != 0 }
@@ -180,19 +189,19 @@ func (r *tableReader) text() string {
 }
 
 func (r *tableReader) version() Version {
-	return Version{
-		Partition: r.number(),
-		Offset:    r.number(),
-		Timestamp: r.number(),
-		Emitted:   r.number(),
-		Source: Position{
-			File:        r.text(),
-			Offset:      r.number(),
-			Row:         r.number(),
-			Time:        r.number(),
-			Transaction: r.number(),
-			Table:       r.number(),
-			Streamed:    r.truth(),
-		},
+	v := Version{Partition: r.number(), Offset: r.number(), Timestamp: r.number(), Emitted: r.number()}
+	if len(r.data) >= len(noPosition) && r.data[:len(noPosition)] == noPosition {
+		r.data = r.data[len(noPosition):]
+		return v
 	}
+	v.Source = Position{
+		File:        r.text(),
+		Offset:      r.number(),
+		Row:         r.number(),
+		Time:        r.number(),
+		Transaction: r.number(),
+		Table:       r.number(),
+		Streamed:    r.truth(),
+	}
+	return v
 }

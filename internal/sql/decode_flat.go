@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"encoding/binary"
 	"math"
 	"slices"
 	"strings"
@@ -9,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/value"
 )
@@ -175,7 +175,7 @@ func (f *flatDecoder) readValue(c *flatColumn, text string) (v value.Value, size
 	switch {
 	case size == 0, v.IsNull():
 		return v, size
-	case change.IsUnchanged(&f.table.values, &f.table.unchanged, v):
+	case v.Kind == value.Text && f.table.unchanged.IsText(v.S):
 		return v, 0
 	case c.form == textForm && v.Kind == value.Text:
 		return v, size
@@ -266,16 +266,29 @@ func readScalar(text string) (v value.Value, size int) {
 		}
 		return v, size
 	}
-	var bits byte
-	for i := 1; i < len(text); i++ {
-		c := text[i]
-		bits |= c
-		switch {
-		case c == '"' && (bits < utf8.RuneSelf || utf8.ValidString(text[1:i])):
-			return value.String(text[1:i]), i + 1
-		case c == '"', c == '\\', c < ' ':
-			return v, 0
-		}
+	end := 1 + strings.IndexByte(text[1:], '"')
+	if end == 0 || !isPlainASCII(text[1:end]) && !isUnescaped(text[1:end]) {
+		return v, 0
 	}
-	return v, 0
+	return value.String(text[1:end]), end + 1
+}
+
+// isUnescaped reports whether text can stand between the quotes of a JSON string as it is.
+func isUnescaped(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(c rune) bool { return c == '\\' || c < ' ' })
+}
+
+// isPlainASCII is isUnescaped for ASCII, of which it tests eight bytes at once.
+func isPlainASCII(text string) bool {
+	const ones = 0x0101010101010101
+	var found uint64 // a byte has its highest bit set if one was below a space, a backslash, or not ASCII
+	for ; len(text) >= 8; text = text[8:] {
+		word := binary.LittleEndian.Uint64([]byte(text[:8]))
+		found |= word | (word - ' '*ones) | ((word ^ '\\'*ones) - ones)
+	}
+	for i := range len(text) {
+		c := text[i]
+		found |= uint64(c | (c - ' ') | ((c ^ '\\') - 1))
+	}
+	return found&(utf8.RuneSelf*ones) == 0
 }

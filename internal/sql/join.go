@@ -317,6 +317,8 @@ func (j *join) start(r *run, out sink) {
 		Upper:   j.upper,
 		Combine: j.combiner(r),
 	}, out)
+	leftSink = j.filterByKeys(r, left, leftSink)
+	rightSink = j.filterByKeys(r, right, rightSink)
 	j.inputs[left].start(r, engine.Shift(j.lags[left], leftSink))
 	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
 }

@@ -30,6 +30,8 @@ type latest struct {
 
 	viewKey []*column // of a view that has its whole key among its columns
 	conds   []*expr   // those that push got, which hold for all rows that the query uses
+	// joinable has a test from each join above that can tell rows without a partner; see keyFilter.
+	joinable []func(value.Row) bool
 }
 
 // push passes on only the conditions on the key. Any other could remove the latest row of a key, and so bring
@@ -124,8 +126,9 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 			}
 		},
 	}
-	if !r.Follow && l.canForgetRows() {
-		spec.Event = l.forgetting(r, spec.Event)
+	if !r.Follow && !l.together { // a change table must look for gaps in all rows
+		spec.Wanted = l.wanted(r)
+		spec.Forgets = l.canForgetRows()
 	}
 	if l.history {
 		spec.Ended = l.ended
@@ -142,32 +145,30 @@ func (l *latest) canForgetRows() bool {
 		return c.pseudo == "" && !isKey && slices.Contains(
 			[]value.Kind{value.Null, value.Text, value.Bytea, value.Array, value.Object}, kind)
 	}
-	return len(l.conds) > 0 && !l.together && !l.history && !slices.ContainsFunc(l.from, mayBeLarge)
+	return !slices.ContainsFunc(l.from, mayBeLarge)
 }
 
-// forgetting turns the events of the rows that fail the conditions into deletions, so that only their keys are stored.
-func (l *latest) forgetting(r *run, eventOf tableEventFunc) tableEventFunc {
+// wanted returns whether the query may use a row.
+func (l *latest) wanted(r *run) func(value.Row) bool {
 	found := &problems{source: r.query.source, byKey: map[problemKey]*problem{}}
 	c := r.compiler(l.from)
 	c.problems = found
 	matches := c.condition(l.conds...)
-	return func(row value.Row) (engine.TableEvent, error) {
-		e, err := eventOf(row)
-		if e.Kind != engine.Upsert || slices.ContainsFunc(row, isUnavailable) {
-			return e, err
-		}
-		// A row with a problem stays, so that the filter reports it if the row is still current at the end.
-		if matched := matches(row); len(found.all) > 0 {
+	joinable := l.joinable
+	l.joinable = nil // a prepared query may run again
+	return func(row value.Row) bool {
+		matched := matches(row)
+		if len(found.all) > 0 { // the filter must report the problem, if the row is still current at the end
 			found.all = nil
 			clear(found.byKey)
-		} else if !matched {
-			e.Kind = engine.Tombstone
+			return true
 		}
-		return e, err
+		for i := 0; matched && i < len(joinable); i++ {
+			matched = joinable[i](row)
+		}
+		return matched
 	}
 }
-
-type tableEventFunc = func(value.Row) (engine.TableEvent, error)
 
 // ended turns a row into the last entry of its history.
 func (l *latest) ended(row, event value.Row) value.Row {

@@ -153,7 +153,7 @@ func TestShortcutForFlatRecordsChangesNothing(t *testing.T) {
 	dates := []string{
 		`"2024-02-29"`, `"2023-02-29"`, `"0000-01-01"`, `"1969-12-31"`, `"2024-13-01"`, `"2024-1-011"`, "7",
 	}
-	texts := []string{`""`, `"ab"`, `"abcdé"`, `"a\"b"`, "\"\xff\"", "\"\t\"", `"__debezium_unavailable_value"`, `"a`}
+	texts := []string{`""`, `"ab"`, `"abcdé"`, `"ééééé"`, `"abc\ndefgh"`, "\"abc\ndefgh\"", `"a\"b"`, "\"\xff\"", "\"\t\"", `"__debezium_unavailable_value"`, `"a`}
 	others := []string{"null", "true", "nul", "[1,2]", `{"a":1}`, "", "1}"}
 	suitable := [][]string{
 		{"1", "2"}, numbers, numbers, numbers, numbers, dates, texts, texts, numbers, {"true"}, dates, texts,
@@ -210,5 +210,30 @@ func TestRowsThatFailAConditionStillReplaceOlderOnes(t *testing.T) {
 	data["a"] = data["a"][:2]
 	if _, err := strict.run(t, data, text); err == nil {
 		t.Error("a division by zero in a current row is no error")
+	}
+}
+
+func TestKeysOfAJoinThinOutALargeTable(t *testing.T) {
+	const rows = 12_000
+	data := topics{"b": {keyedRow(3, `"k":0`, 0), keyedRow(4, `"k":0`, 0)}}
+	for i := range rows + 1 { // the last record moves a row that had no partner
+		record := keyedRow(i%rows, fmt.Sprintf(`"k":%d,"v":%d`, i%(rows-3), i), i)
+		record.Offset = int64(i)
+		data["a"] = append(data["a"], record)
+	}
+	for from, want := range map[string]string{
+		`a JOIN b ON a.k = b.id`:                             "3",
+		`b LEFT JOIN a ON a.k = b.id`:                        "3",
+		`a LEFT JOIN b ON a.k = b.id`:                        "12000",
+		`b c FULL JOIN a ON a.v = c.id JOIN b ON a.k = b.id`: "3",
+		`(SELECT * FROM a LIMIT 2) a JOIN b ON a.k = b.id`:   "1",
+		`(SELECT * FROM a OFFSET 4) a JOIN b ON a.k = b.id`:  "1",
+	} {
+		for _, memory := range []int64{0, 100_000} {
+			s := setup{tables: keyedTables(t, "a", "b"), memory: memory}
+			if got := s.must(t, data, "SELECT count(*) FROM "+from).String(); got != want {
+				t.Errorf("%s: got %s, want %s", from, got, want)
+			}
+		}
 	}
 }

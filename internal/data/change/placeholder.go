@@ -48,6 +48,9 @@ func ParsePlaceholder(text string) (_ Placeholder, err error) {
 	return p, err
 }
 
+// IsText reports whether a string stands for the placeholder.
+func (p *Placeholder) IsText(s string) bool { return slices.Contains(p.forms, s) }
+
 // nameUUID returns the UUID of version 3 that Java's UUID.nameUUIDFromBytes derives.
 func nameUUID(name string) string {
 	id := md5.Sum([]byte(name)) //nolint:gosec // see the import
@@ -63,7 +66,7 @@ func IsUnchanged[V, C any](values Values[V, C], p *Placeholder, v V) bool {
 	case p.Text == "":
 		return false
 	case s.Kind == Text:
-		return slices.Contains(p.forms, s.Text)
+		return p.IsText(s.Text)
 	case s.Kind == Bytes:
 		return string(s.Bytes) == p.Text
 	case s.Kind != Object && s.Kind != Array:

@@ -1,0 +1,99 @@
+package sql
+
+import (
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/engine"
+)
+
+// A query over history must store the rows of a table until it has read all their versions. If the other side of a
+// join has ended by then, its keys show which rows will find no partner, and those need not be kept.
+
+// minFilteredOffsets is the size of a table from which a keyFilter is worth its memory.
+const minFilteredOffsets = 10_000
+
+// keyFilter is a Bloom filter of the keys of one side of a join, and the sink of that side.
+type keyFilter struct {
+	sink
+	keyOf func([]byte, value.Row) []byte
+	words [1 << 14]uint64 // about one false positive in 15 at 150,000 keys
+	ended bool
+	buf   []byte
+}
+
+// filterByKeys returns the sink for one side of a join, through which a table on the other side learns its keys.
+func (j *join) filterByKeys(r *run, side int, out sink) sink {
+	other := 1 - side
+	columns, plain := plainColumns(j.keys[other])
+	// A row without a partner must be of no use. The warning of keys of different kinds needs the untyped ones.
+	isUntyped := func(key *expr) bool { return key.typ.Kind == value.Null }
+	if r.Follow || j.outer[other] || !plain || len(columns) == 0 ||
+		slices.ContainsFunc(slices.Concat(j.keys[:]...), isUntyped) {
+		return out
+	}
+	l := tableWith(j.inputs[other], columns)
+	if l == nil || l.together || !l.isLarge() {
+		return out
+	}
+	f := &keyFilter{sink: out, keyOf: r.quietCompiler(j.from[side]).key(j.keys[side])}
+	keyOf := r.quietCompiler(l.from).key(j.keys[other])
+	l.joinable = append(l.joinable, func(row value.Row) bool {
+		if !f.ended {
+			return true
+		}
+		word, bits := f.locate(keyOf, row)
+		return *word&bits == bits
+	})
+	return f
+}
+
+// tableWith returns the table that has all the columns, if the steps above it treat each of its rows on its own. An
+// outer join among them may pad the columns instead, but NULL finds no partner either.
+func tableWith(n node, columns []*column) *latest {
+	switch n := n.(type) {
+	case *latest:
+		if len(intersection(columns, n.from)) == len(columns) {
+			return n
+		}
+	case *filter, *project, *join:
+		for _, input := range inputsOf(n) {
+			if l := tableWith(*input, columns); l != nil {
+				return l
+			}
+		}
+	}
+	return nil
+}
+
+func (l *latest) isLarge() (large bool) {
+	walk(l, func(n node) {
+		if s, ok := n.(*scan); ok {
+			_, _, offsets := s.reader.Extent()
+			large = offsets >= minFilteredOffsets
+		}
+	})
+	return large
+}
+
+// locate returns the word of a row's key, and its three bits there.
+func (f *keyFilter) locate(keyOf func([]byte, value.Row) []byte, row value.Row) (word *uint64, bits uint64) {
+	f.buf = keyOf(f.buf[:0], row)
+	h := xxh3.Hash(f.buf)
+	return &f.words[h>>32%uint64(len(f.words))], 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63)
+}
+
+func (f *keyFilter) Push(batch []Change) error {
+	for _, c := range batch {
+		word, bits := f.locate(f.keyOf, c.Value)
+		*word |= bits
+	}
+	return f.sink.Push(batch)
+}
+
+func (f *keyFilter) Advance(watermark int64) error {
+	f.ended = watermark == engine.End
+	return f.sink.Advance(watermark)
+}
