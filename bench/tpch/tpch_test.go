@@ -33,7 +33,11 @@ var (
 	program = flag.String("ottla", "", "the path of the Ottla binary (default: build it)")
 )
 
-const partitions = 4
+const (
+	partitions = 4
+	// tooLongToRepeat is the time of PostgreSQL's first run from which that run counts for all turns.
+	tooLongToRepeat = 10 * time.Second
+)
 
 type rig struct {
 	b    *testing.B
@@ -55,12 +59,12 @@ func BenchmarkQueries(b *testing.B) {
 	ottla, broker := g.startOttla()
 	fmt.Println("| Query | PostgreSQL | Ottla | Ratio | Ottla's CPU |")
 	fmt.Println("|--:|--:|--:|--:|--:|")
-	var ratios []float64
+	var ratios, ofQuick []float64
 	for i, text := range g.tpch.Queries {
 		if *queries != "" && !slices.Contains(strings.Split(*queries, ","), strconv.Itoa(i+1)) {
 			continue
 		}
-		want, _ := g.run(postgres, text)
+		want, took := g.run(postgres, text)
 		if got, _ := g.run(ottla, text); !slices.Equal(got, want) {
 			b.Errorf("query %d has other rows than in PostgreSQL", i+1)
 		}
@@ -68,25 +72,36 @@ func BenchmarkQueries(b *testing.B) {
 		g.check(err)
 		var theirs, ours []float64
 		for range *turns {
-			_, took := g.run(postgres, text)
+			if took < tooLongToRepeat {
+				_, took = g.run(postgres, text)
+			}
 			theirs = append(theirs, took.Seconds()*1000)
-			_, took = g.run(ottla, text)
-			ours = append(ours, took.Seconds()*1000)
+			_, own := g.run(ottla, text)
+			ours = append(ours, own.Seconds()*1000)
 		}
 		after, err := load.Processes(broker.PID())
 		g.check(err)
 		ratio := median(ours) / median(theirs)
 		ratios = append(ratios, ratio)
+		if took < tooLongToRepeat {
+			ofQuick = append(ofQuick, ratio)
+		}
 		fmt.Printf("| %d | %.0f ms | %.0f ms | %.1f | %d ms |\n",
 			i+1, median(theirs), median(ours), ratio, (after.CPU-before.CPU).Milliseconds()/int64(*turns))
 	}
 
-	logs := 0.0
-	for _, ratio := range ratios {
-		logs += math.Log(ratio)
-	}
 	fmt.Printf("\nOttla/PostgreSQL: the geometric mean is %.2f, and the highest ratio %.1f.\n",
-		math.Exp(logs/float64(len(ratios))), slices.Max(ratios))
+		geometricMean(ratios), slices.Max(ratios))
+	fmt.Printf("Of the %d queries that PostgreSQL answers within %v, the mean is %.2f.\n",
+		len(ofQuick), tooLongToRepeat, geometricMean(ofQuick))
+}
+
+func geometricMean(all []float64) float64 {
+	logs := 0.0
+	for _, x := range all {
+		logs += math.Log(x)
+	}
+	return math.Exp(logs / float64(len(all)))
 }
 
 func median(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }

@@ -22,7 +22,7 @@
 //	entry        query.go, persistent.go
 //	binding      bind*.go, scope.go, expr.go
 //	tables       table*.go, latest.go
-//	nodes        node.go, scan.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go
+//	nodes        node.go, scan*.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go
 //	indexes      lookup*.go
 //	keys         key*.go, round.go
 //	late rows    correct.go, late.go

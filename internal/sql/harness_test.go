@@ -79,6 +79,9 @@ func (s *memorySource) Open(_ context.Context, req sql.Request) (sql.Reader, err
 			r.records = append(r.records, record)
 		}
 	}
+	if req.Tail > 0 && req.Latest {
+		r.records = r.records[max(len(r.records)-int(req.Tail), 0):]
+	}
 	r.total = len(r.records)
 	if req.Follow {
 		r.total = min(r.total, s.history)

@@ -148,14 +148,17 @@ func (l *latest) canForgetRows() bool {
 	return !slices.ContainsFunc(l.from, mayBeLarge)
 }
 
-// wanted returns whether the query may use a row.
+// wanted returns a test for the rows that the query may use, or nil.
 func (l *latest) wanted(r *run) func(value.Row) bool {
 	found := &problems{source: r.query.source, byKey: map[problemKey]*problem{}}
 	c := r.compiler(l.from)
 	c.problems = found
 	matches := c.condition(l.conds...)
 	joinable := l.joinable
-	l.joinable = nil // a prepared query may run again
+	l.joinable = nil            // a prepared query may run again
+	if len(found.members) > 0 { // the filter must see all rows, or it may warn that none had a member
+		return nil
+	}
 	return func(row value.Row) bool {
 		matched := matches(row)
 		if len(found.all) > 0 { // the filter must report the problem, if the row is still current at the end

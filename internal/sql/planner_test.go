@@ -102,6 +102,38 @@ func TestLimitStopsAScan(t *testing.T) {
 	}
 }
 
+func TestLimitReadsTheTailOfATable(t *testing.T) {
+	const rows = 10_000
+	var records []*kgo.Record
+	for i := range rows {
+		records = append(records, keyedRow(i, `"k":1,"v":1`, i))
+	}
+	records = append(records, keyedRow(8002, "", rows), keyedRow(8003, `"k":2,"v":1`, rows))
+	for i, r := range records {
+		r.Partition = 0
+		r.Offset = int64(i)
+	}
+	expect := func(text, want string) {
+		t.Helper()
+		if got := (setup{tables: keyedTables(t, "a")}).must(t, topics{"a": records}, text).String(); got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+	expect("SELECT id, k FROM a LIMIT 2", "8003 2; 8004 1")
+	expect("SELECT id FROM a WHERE id % 5000 = 4000 LIMIT 2", "4000; 9000")
+	expect("SELECT id FROM a LIMIT 2 OFFSET 0", "0; 1")
+	expect("SELECT count(*) FROM (SELECT id FROM a LIMIT 2) a WHERE id < 2", "2")
+
+	records[8003].Value = []byte(`{"id":8003,"k":1,"v":7}`)
+	records[rows+1].Value = []byte(`{"id":8003,"k":2,"v":"__debezium_unavailable_value"}`)
+	records[0], records[8003] = records[8003], records[0]
+	records[0].Offset, records[8003].Offset = records[8003].Offset, records[0].Offset
+	expect("SELECT v FROM a WHERE v <> 1 OR id = 8003 OR v IS NULL LIMIT 1", "7")
+
+	records[1].Partition = 1
+	expect("SELECT id FROM a LIMIT 2", "0; 1")
+}
+
 // The result of a list is built once for each batch or commit, and not for each row.
 func TestListOfALargeGroup(t *testing.T) {
 	const (
@@ -153,7 +185,10 @@ func TestShortcutForFlatRecordsChangesNothing(t *testing.T) {
 	dates := []string{
 		`"2024-02-29"`, `"2023-02-29"`, `"0000-01-01"`, `"1969-12-31"`, `"2024-13-01"`, `"2024-1-011"`, "7",
 	}
-	texts := []string{`""`, `"ab"`, `"abcdé"`, `"ééééé"`, `"abc\ndefgh"`, "\"abc\ndefgh\"", `"a\"b"`, "\"\xff\"", "\"\t\"", `"__debezium_unavailable_value"`, `"a`}
+	texts := []string{
+		`""`, `"ab"`, `"abcdé"`, `"ééééé"`, `"abc\ndefgh"`, "\"abc\ndefgh\"", `"a\"b"`,
+		"\"\xff\"", "\"\t\"", `"__debezium_unavailable_value"`, `"a`,
+	}
 	others := []string{"null", "true", "nul", "[1,2]", `{"a":1}`, "", "1}"}
 	suitable := [][]string{
 		{"1", "2"}, numbers, numbers, numbers, numbers, dates, texts, texts, numbers, {"true"}, dates, texts,

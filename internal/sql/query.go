@@ -97,6 +97,7 @@ type Query struct {
 	root       node
 	scans      []*scan
 	params     []*expr     // see replaceableParams
+	tailRows   int64       // see rowsFromTail
 	assignment *assignment // of an INSERT into a declared table
 }
 
@@ -184,6 +185,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	if o.ShowText && onlyStar && len(q.scans) == 1 && s.Kind == syntax.SelectStatement {
 		q.scans[0].showsText = true
 	}
+	q.tailRows = q.rowsFromTail(s)
 	q.params = q.replaceableParams(s, b.params.bound)
 	return nil
 }

@@ -75,6 +75,11 @@ type run struct {
 // returns the error of ctx if that ends the query.
 func (q *Query) Run(ctx context.Context, out Output) (err error) {
 	defer panics.Recover(&err)
+	if q.tailRows > 0 {
+		if rows := q.resultOfTail(ctx); rows != nil {
+			return cmp.Or(out.Write(rows), out.Flush())
+		}
+	}
 	if q.assignment != nil {
 		q.assignment.Output = out
 		out = q.assignment

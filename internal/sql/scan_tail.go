@@ -1,0 +1,82 @@
+package sql
+
+import (
+	"context"
+	"math"
+
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// The first records of a table say nothing about its rows, because later ones may replace or delete them. But the rows
+// that the last records of a partition leave are current. So a query for a few arbitrary rows tries those first.
+//
+// That holds only for a table with one partition. With more, a key may have a newer version anywhere in another one,
+// since nothing makes producers send a key to the same partition each time.
+
+const (
+	tailOffsets = 2000
+	// maxTailRows leaves room in the tail for deletions, and for several versions of a row.
+	maxTailRows = tailOffsets / 2
+	// minTailedOffsets keeps the cost of a vain attempt at a fifth of the scan that follows it.
+	minTailedOffsets = 5 * tailOffsets
+)
+
+// rowsFromTail returns the LIMIT of a finished plan that the tail of its table may satisfy, or 0. A statement with
+// OFFSET never uses the tail, even with OFFSET 0, so that its pages fit together.
+func (q *Query) rowsFromTail(s syntax.Statement) int64 {
+	if q.options.Follow || s.Kind != syntax.SelectStatement || s.Query.Offset != nil || len(q.scans) != 1 {
+		return 0
+	}
+	l, isLimit := belowRowSteps(q.root).(*limit)
+	if !isLimit || !l.last || l.offset > 0 || l.count > maxTailRows {
+		return 0
+	}
+	// An event of a change table may concern rows that it does not name, or lack their values.
+	if table, ok := belowRowSteps(l.input).(*latest); !ok || table.together || table.history {
+		return 0
+	}
+	scan := q.scans[0]
+	_, partitions, offsets := scan.reader.Extent()
+	if scan.isLookup() || scan.lastOffset != math.MaxInt64 || partitions != 1 || offsets < minTailedOffsets {
+		return 0
+	}
+	return l.count
+}
+
+// belowRowSteps returns the first node from n down that is no filter or projection.
+func belowRowSteps(n node) node {
+	switch n.(type) {
+	case *filter, *project:
+		return belowRowSteps(*inputsOf(n)[0])
+	}
+	return n
+}
+
+// resultOfTail returns the result, or nil unless the tail has all of it. It drops errors and warnings, which may come
+// from the lack of earlier records, and leaves them to the whole scan.
+func (q *Query) resultOfTail(ctx context.Context) []Change {
+	s := q.scans[0]
+	request := s.request(q)
+	request.Tail = tailOffsets
+	request.Lookup = nil
+	tail, err := q.options.Source.Open(ctx, request)
+	if err != nil {
+		return nil
+	}
+	defer tail.Close()
+	defer func(whole Reader) { s.reader = whole }(s.reader)
+	s.reader = tail
+
+	_, partitions, _ := tail.Extent()
+	doubtful := partitions != 1
+	attempt := *q
+	attempt.tailRows = 0
+	attempt.options.Progress = nil
+	attempt.options.Warn = func(string) { doubtful = true }
+	result := &collector{room: q.options.Memory}
+	if err := attempt.Run(ctx, result); err != nil || doubtful || int64(len(result.rows)) < q.tailRows {
+		return nil
+	}
+	return each(result.rows, func(row value.Row) Change { return Change{Value: row} })
+}
