@@ -314,10 +314,16 @@ func (s *scenario) Advance(p connect.Position) {
 	if s.IntN(4) == 0 {
 		s.durable = s.offset
 	}
-	if o := p.Offset.(*offset); s.marked && !o.snapshot && !o.requests.Active() && o.repairs == "" {
+	if o := p.Offset.(*offset); s.marked && !o.snapshot && !o.requests.Active() && !isRepairing(o) {
 		s.budget = 0
 		s.stop()
 	}
+}
+
+// isRepairing reports whether a repair is under way. Without a worker, that of a table that has lost its name fails,
+// because its topic can get neither deletes nor a truncate event.
+func isRepairing(o *offset) bool {
+	return strings.Contains(o.repairs, `"state":"waiting"`) || strings.Contains(o.repairs, `"state":"reading"`)
 }
 
 func (s *scenario) Commit(ctx context.Context) error {
