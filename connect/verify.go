@@ -21,9 +21,9 @@ type Verification struct {
 
 	// Tables are those that a source captures.
 	Tables []string
-	// ReadTable has the source's running task read a table. It returns when the topic has all changes that the read
-	// has seen.
-	ReadTable func(ctx context.Context, read TableRead) error
+	// ReadTables has the source's running task read tables, one after another in any order, and returns the error of
+	// each read. The topics then have all changes that the reads have seen.
+	ReadTables func(ctx context.Context, reads []TableRead) []error
 }
 
 // A PartitionRange is the offsets of a partition from Start to before End.

@@ -20,6 +20,8 @@ type upsertModel struct {
 	random *rand.Rand
 	source *capturedTable
 	rows   map[int32][]any // id, region, large text, and added columns
+	// removed has the rows that another engine has deleted, and the topic has not.
+	removed map[int32]bool
 
 	log        []*connect.SinkRecord // in the merged order
 	partitions int32
@@ -45,17 +47,21 @@ func TestUpsertsFollowARandomSource(t *testing.T) {
 					optionalField("region", connect.TypeInt32, nil),
 					optionalField("text", connect.TypeString, nil)),
 				rows:       map[int32][]any{},
+				removed:    map[int32]bool{},
 				partitions: 1,
 			}
 			m.restart()
 			m.insert(0)
 			m.catchUp()
-			for range 30 {
+			for round := range 30 {
 				for range m.random.IntN(25) {
 					m.change()
 				}
 				m.disturb()
 				m.catchUp()
+				if round%10 == 9 {
+					m.verify()
+				}
 			}
 		})
 	}
@@ -65,6 +71,7 @@ func (m *upsertModel) emit(records ...connect.Record) {
 	for _, r := range records {
 		r.Partition = member(r.Key, "id").(int32) % m.partitions
 		m.log = append(m.log, m.source.next(r))
+		delete(m.removed, member(r.Key, "id").(int32))
 	}
 }
 
@@ -119,6 +126,7 @@ func (m *upsertModel) change() {
 
 func (m *upsertModel) truncate() {
 	clear(m.rows)
+	clear(m.removed)
 	r := m.source.record("t")
 	r.Headers = []connect.Header{{Name: connect.PartitionsHeader}}
 	for r.Partition = range m.partitions {
@@ -195,5 +203,6 @@ func (m *upsertModel) catchUp() {
 		first := slices.MinFunc(rows, func(a, b liveRow) int { return int(a.values[0].(int32) - b.values[0].(int32)) })
 		m.deleteElsewhere(first)
 		delete(m.rows, first.values[0].(int32))
+		m.removed[first.values[0].(int32)] = true
 	}
 }

@@ -274,6 +274,7 @@ func (c *capturedTable) move(oldKey any, row ...any) []connect.Record {
 	}
 	deleted := c.record("d", oldKey)
 	deleted.Headers = asHeader(newKeyHeader, row[0])
+	c.lsn-- // both are one change in the log
 	created := c.record("c", row...)
 	created.Headers = asHeader(oldKeyHeader, oldKey)
 	return []connect.Record{deleted, tombstoneOf(deleted), created}

@@ -110,3 +110,22 @@ func TestVerifyNeverCallsAnAppendedOrSharedTableEqual(t *testing.T) {
 	r.openAs("other", upsertProperty+"=true").write(newFeed(t).json(`{"id":2} => {"id":2}`)...)
 	s.wantVerified("1 equal, limit: connector other also writes to it; 1 row of the table had no record")
 }
+
+// verify checks that a verification finds the rows that another engine has deleted, and no other difference.
+func (m *upsertModel) verify() {
+	var log verifytest.Log
+	for _, r := range m.log {
+		log.Append(r.Record)
+	}
+	env := m.sink.env
+	env.Host = &connecttest.Host{}
+	results, err := verifyIn(m.tb.Context(), env, log.Verification(), m.catalog)
+	must(m.tb, err)
+	// A row that has changed its key may have a large value that the comparison no longer knows.
+	got := results[0]
+	complete := got.Equal == int64(len(m.rows)) || (len(got.Limits) > 0 && m.partitions > 1)
+	if !complete || got.Different+got.Extra > 0 || got.Missing+got.Changing != int64(len(m.removed)) {
+		m.tb.Fatalf("got %s, want %d equal and the missing keys %v",
+			verifytest.Describe(results), len(m.rows), m.removed)
+	}
+}

@@ -89,6 +89,7 @@ func verifyReplicas(t *testing.T, worker *workertest.Worker, copies ...*db) {
 			t.Errorf("%s: got %+v, want %s", connector, got, summary)
 		}
 	}
+	want("capture", false, "4 rows are equal")
 	for _, to := range copies {
 		want(to.name, false, "4 rows are equal")
 		to.exec(`UPDATE t SET j = '[]', h = 'a=>b' WHERE id = 5; UPDATE t SET nums = '{1.51}' WHERE id = 1`)

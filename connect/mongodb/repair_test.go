@@ -132,6 +132,7 @@ func TestRepairs(t *testing.T) {
 		"included":  includedCollectionIsRepaired,
 		"manual":    manualRepair,
 		"suspended": onlyOneCollectionStops,
+		"verified":  wrongRecordsAreFoundAndRepaired,
 	})
 }
 

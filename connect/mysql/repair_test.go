@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
@@ -283,6 +284,16 @@ func repairsMigrations(p *pipeline, behind bool) {
 	p.awaitEqual(tables...)
 	p.awaitTables()
 	p.awaitEqual(tables...)
+	if !behind {
+		return
+	}
+	// The topics do not have the rows of the tables that online migrations have retired.
+	verified := slices.DeleteFunc(p.worker.Verify(p.name, false).Tables, func(t connectstatus.VerifiedTable) bool {
+		return !strings.HasPrefix(t.Table, p.name+".t_") || t.State != connectstatus.VerifyEqual
+	})
+	if len(verified) != len(tables) {
+		p.Errorf("of %d tables, a verification finds only these equal: %+v", len(tables), verified)
+	}
 }
 
 func readsNothingAgain(p *pipeline) {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
@@ -176,6 +177,9 @@ func TestSmokeRepairs(t *testing.T) {
 			r.expectEqual("renamed")
 			if _, operations := r.replay("harmless"); operations != "r" {
 				t.Errorf("a table whose values are unchanged has the events %s", operations)
+			}
+			if v := r.worker.Verify("c", false); v.State != connectstatus.VerifyEqual {
+				t.Errorf("the verification has the result %+v", v)
 			}
 		})
 	}

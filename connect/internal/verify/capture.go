@@ -22,13 +22,9 @@ func Capture(ctx context.Context, env connect.Env, worker *connect.Verification)
 	c.added = addedFields(c.properties)
 
 	// Tables can share a topic, so all are read before any is compared.
-	var results []connect.Comparison
-	for _, table := range worker.Tables {
-		if err := c.readTable(ctx, table); ctx.Err() != nil {
-			return nil, ctx.Err()
-		} else if err != nil {
-			results = append(results, connect.Comparison{Table: table, Limits: []string{err.Error()}})
-		}
+	results := c.readTables(ctx, worker.Tables)
+	if err := ctx.Err(); err != nil {
+		return nil, err
 	}
 	for _, t := range c.topics {
 		if t.unread {
@@ -163,17 +159,39 @@ func (c *capture) digestOf(row Row) *Digest {
 	return &c.digest
 }
 
-func (c *capture) readTable(ctx context.Context, table string) error {
-	var topics []*capturedTopic
+// readTables adds the rows of tables to the comparers of their topics. It returns the results for those that it cannot.
+func (c *capture) readTables(ctx context.Context, tables []string) (unread []connect.Comparison) {
+	reads := make([]connect.TableRead, len(tables))
+	topics := make([][]*capturedTopic, len(tables))
+	for i, table := range tables {
+		reads[i] = c.read(ctx, table, &topics[i])
+	}
+	c.run.Begin("waiting for the task", 0)
+	for i, err := range c.run.worker.ReadTables(ctx, reads) {
+		if err != nil {
+			unread = append(unread, connect.Comparison{Table: tables[i], Limits: []string{err.Error()}})
+		}
+		for _, t := range topics[i] {
+			if err != nil {
+				t.unread = true
+			} else {
+				t.tables = append(t.tables, tables[i])
+			}
+		}
+	}
+	return unread
+}
+
+// read returns a read that writes nothing, and collects the topics of the table's rows.
+func (c *capture) read(ctx context.Context, table string, topics *[]*capturedTopic) connect.TableRead {
 	use := func(name string) (*capturedTopic, error) {
 		t, err := c.topic(ctx, name)
-		if err == nil && !slices.Contains(topics, t) {
-			topics = append(topics, t)
+		if err == nil && !slices.Contains(*topics, t) {
+			*topics = append(*topics, t)
 		}
 		return t, err
 	}
-	c.run.Begin("waiting to read "+table, 0)
-	err := c.run.worker.ReadTable(ctx, connect.TableRead{
+	return connect.TableRead{
 		Table: table,
 		Start: func(topic string, rows int64) error {
 			c.run.Begin("reading "+table, rows)
@@ -187,15 +205,7 @@ func (c *capture) readTable(ctx context.Context, table string) error {
 			}
 			return false, c.addRow(ctx, t, r)
 		},
-	})
-	for _, t := range topics {
-		if err != nil {
-			t.unread = true
-		} else {
-			t.tables = append(t.tables, table)
-		}
 	}
-	return err
 }
 
 func (c *capture) addRow(ctx context.Context, t *capturedTopic, r *connect.SinkRecord) error {
@@ -255,7 +265,7 @@ func (c *capture) compare(ctx context.Context, t *capturedTopic) (result connect
 // change of the row.
 func (c *capture) repair(ctx context.Context, t *capturedTopic, result *connect.Comparison) {
 	for _, table := range t.tables {
-		err := c.run.worker.ReadTable(ctx, connect.TableRead{
+		read := connect.TableRead{
 			Table:      table,
 			RemoveGone: result.Extra > 0,
 			Start: func(_ string, rows int64) error {
@@ -268,7 +278,8 @@ func (c *capture) repair(ctx context.Context, t *capturedTopic, result *connect.
 				}
 				return t.comparer.Differs(appendCanonical(nil, r.KeySchema, r.Key))
 			},
-		})
+		}
+		err := c.run.worker.ReadTables(ctx, []connect.TableRead{read})[0]
 		if err != nil {
 			result.Advice = append(result.Advice, fmt.Sprintf("the repair of %s has failed: %v", table, err))
 		}

@@ -88,7 +88,8 @@ func (s *source) verify(repair bool, rows, during []string) []connect.Comparison
 	v := s.log.Verification()
 	v.Repair = repair
 	v.Tables = []string{"public.t"}
-	v.ReadTable = func(_ context.Context, read connect.TableRead) error {
+	v.ReadTables = func(_ context.Context, reads []connect.TableRead) []error {
+		read := reads[0]
 		err := read.Start("t", 0)
 		for _, row := range rows {
 			r := &connect.SinkRecord{Record: s.record(row)}
@@ -103,7 +104,7 @@ func (s *source) verify(repair bool, rows, during []string) []connect.Comparison
 			s.write("tombstone 9 -")
 		}
 		s.write(during...)
-		return err
+		return []error{err}
 	}
 	env := connecttest.Env(s, connect.ConfigDef{{Name: "*"}}, map[string]string{
 		"topic.prefix": "shop", "transforms.u.add.fields": "lsn", "transforms.u.add.fields.prefix": "x_",
@@ -160,6 +161,11 @@ func TestCapture(t *testing.T) {
 			topic: `r 2 {"v":0}; r 1 {"v":1,"big":"a"} @1; u 1 {"v":2,"big":"TOAST"}`,
 			table: `r 1 {"v":2,"big":"a"}; r 2 {"v":0,"big":null}`,
 			want:  "2 equal",
+		},
+		"a key that returns to its partition": {
+			topic: `r 1 {"v":1,"big":"a"}; u 1 {"v":2,"big":"b"} @1; u 1 {"v":3,"big":"TOAST"}`,
+			table: `r 1 {"v":3,"big":"b"}`,
+			want:  "1 equal",
 		},
 		"unchanged large values": {
 			topic: `r 1 {"v":1,"big":"a"}; u 1 {"v":2,"big":"TOAST"}; u 1 {"v":3,"big":"b"}; u 1 {"v":4,"big":"TOAST"};

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -145,6 +146,10 @@ func (c *Comparer) Compare(ctx context.Context, table string, topics []string) (
 			return c.result, err
 		}
 	}
+	// Shorter keys come first, which orders numbers.
+	slices.SortFunc(c.result.Keys, func(a, b connect.KeyDifference) int {
+		return cmp.Or(cmp.Compare(len(a.Key), len(b.Key)), cmp.Compare(a.Key, b.Key))
+	})
 	for _, topic := range c.result.Topics {
 		c.result.Limits = append(c.result.Limits, c.run.Unread(topic)...)
 	}

@@ -20,13 +20,14 @@ type History struct {
 
 	run         *Run
 	placeholder change.Placeholder
-	// steps has the changes by key, partition and slot. The slot of a change that replaces all earlier ones is 0, and
-	// that of any other follows its offset. So adding a change needs no lookup.
+	// steps has the changes by key and slot. A partition's last complete change that is not recent has a slot of its
+	// own, so adding a change needs no lookup. The slots of all others follow those, in the order of time.
 	steps *tempstore.Map
-	// departed has the rows whose keys have changed, by the position of that change in the database's log. The event
-	// with the new key lacks their large values.
+	// departed has the delete events of changed keys, by their positions in the database's log. The event with the new
+	// key lacks the large values of the row that they delete.
 	departed   *tempstore.Map
-	keys       int64 // an upper bound
+	clocks     []int64 // by partition: the highest time so far
+	keys       int64   // an upper bound
 	partitions map[connect.TopicPartition]uint32
 	origins    []*origin
 	originsBy  map[originID]int
@@ -34,8 +35,11 @@ type History struct {
 	key, value []byte
 }
 
-// slotBytes is the size of the partition and the slot at the end of a stored key.
-const slotBytes = 4 + 8
+// The first byte of a slot.
+const (
+	baseSlot byte = iota
+	timedSlot
+)
 
 // An origin is a captured table. Several can share a topic.
 type origin struct {
@@ -80,6 +84,8 @@ func (h *History) Add(c *Change) error {
 		relational: c.Relational,
 		id:         c.ID,
 	}
+	s.clock = max(h.clocks[s.partition], s.time)
+	h.clocks[s.partition] = s.clock
 	o := h.origins[s.origin]
 	if header := c.header(change.OldValuesHeader); header != nil {
 		o.announce(header.Value, c.time)
@@ -95,7 +101,7 @@ func (h *History) Add(c *Change) error {
 		}
 		return nil
 	case change.Delete:
-		if err := h.depart(c); err != nil {
+		if err := h.depart(c, &s); err != nil {
 			return err
 		}
 	case change.Upsert:
@@ -126,15 +132,23 @@ func (h *History) SetColumns(c *Change) (changed bool) {
 }
 
 func (h *History) put(key []byte, s *step) error {
-	slot := uint64(0)
-	if s.recent || s.row.hasUnknown() {
-		slot = uint64(s.offset) + 1
-	}
 	h.keys++
-	h.key = binary.BigEndian.AppendUint32(appendSized(h.key[:0], key), s.partition)
-	h.key = binary.BigEndian.AppendUint64(h.key, slot)
+	h.key = appendBaseKey(h.key[:0], key, s.partition)
+	if s.recent || s.row.hasUnknown() {
+		h.key = appendTimedKey(h.key[:0], key, s)
+	}
 	h.value = s.append(h.value[:0], &h.run.codec)
 	return h.steps.Set(h.key, h.value)
+}
+
+func appendBaseKey(dst, key []byte, partition uint32) []byte {
+	return binary.BigEndian.AppendUint32(append(appendSized(dst, key), baseSlot), partition)
+}
+
+func appendTimedKey(dst, key []byte, s *step) []byte {
+	dst = binary.BigEndian.AppendUint64(append(appendSized(dst, key), timedSlot), uint64(s.clock))
+	dst = binary.BigEndian.AppendUint32(dst, s.partition)
+	return binary.BigEndian.AppendUint64(dst, uint64(s.offset))
 }
 
 func (h *History) partitionOf(tp connect.TopicPartition) uint32 {
@@ -142,6 +156,7 @@ func (h *History) partitionOf(tp connect.TopicPartition) uint32 {
 	if !known {
 		number = uint32(len(h.partitions))
 		h.partitions[tp] = number
+		h.clocks = append(h.clocks, 0)
 		if !slices.Contains(h.Topics, tp.Topic) {
 			h.Topics = append(h.Topics, tp.Topic)
 		}
@@ -182,8 +197,9 @@ func (c *Change) position() string {
 	)
 }
 
-// depart keeps the row of a delete event, if it is the first half of a change of its key.
-func (h *History) depart(c *Change) error {
+// depart keeps the row of a delete event, if it is the first half of a change of its key. That row is only known once
+// all partitions have been read.
+func (h *History) depart(c *Change, deletion *step) error {
 	if !c.envelope || c.header(change.NewKeyHeader) == nil {
 		return nil
 	}
@@ -192,9 +208,14 @@ func (h *History) depart(c *Change) error {
 	if _, repeated, err := h.departed.Get(position); repeated || err != nil {
 		return err
 	}
-	last, err := h.lastStep(c.Key)
-	if err != nil || last.op != change.Upsert {
+	if err := h.departed.Set(position, deletion.append(appendSized(nil, c.Key), &h.run.codec)); err != nil {
 		return err
 	}
-	return h.departed.Set(position, last.append(nil, &h.run.codec))
+	// The delete is about to replace the partition's last complete change.
+	data, found, err := h.steps.Get(appendBaseKey(nil, c.Key, deletion.partition))
+	if !found || err != nil {
+		return err
+	}
+	base := h.decodeStep(data)
+	return h.steps.Set(appendTimedKey(nil, c.Key, &base), data)
 }

@@ -2,7 +2,6 @@ package verify
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"slices"
 
@@ -16,6 +15,7 @@ type step struct {
 	op           change.Op // None before the first change
 	partition    uint32
 	offset, time int64
+	clock        int64 // like time, but it never decreases within a partition
 	origin       int
 	recent       bool
 	relational   bool
@@ -32,7 +32,7 @@ func appendBool(dst []byte, b bool) []byte {
 
 func (s *step) append(dst []byte, c *codec) []byte {
 	dst = append(dst, byte(s.op))
-	for _, n := range [...]int64{int64(s.partition), s.offset, s.time, int64(s.origin)} {
+	for _, n := range [...]int64{int64(s.partition), s.offset, s.time, s.clock, int64(s.origin)} {
 		dst = appendInt(dst, n)
 	}
 	dst = appendSized(appendBool(appendBool(dst, s.recent), s.relational), s.movedAt)
@@ -46,6 +46,7 @@ func (h *History) decodeStep(data []byte) step {
 		partition:  uint32(d.int()),
 		offset:     d.int(),
 		time:       d.int(),
+		clock:      d.int(),
 		origin:     int(d.int()),
 		recent:     d.tag() == tagTrue,
 		relational: d.tag() == tagTrue,
@@ -70,47 +71,61 @@ func (s step) after(previous step) step {
 	return s
 }
 
-// A replay has the states of one key in each of its partitions.
+// follows reports whether a step is later than another one.
+func (s *step) follows(other *step) bool {
+	switch {
+	case other.op == change.None:
+		return true
+	case s.partition == other.partition:
+		return s.offset > other.offset
+	}
+	return s.time >= other.time
+}
+
+// A replay has the state of one key.
 type replay struct {
-	latest  []step
-	settled []step // before the recent changes
+	latest  step
+	settled step // without the recent changes
+	recent  bool // there are some
 }
 
-// add applies the next stored step of the key, and returns the state after it.
-func (r *replay) add(s step) step {
-	last := len(r.latest) - 1
-	if last < 0 || r.latest[last].partition != s.partition {
-		r.latest = append(r.latest, step{offset: -1})
-		r.settled = append(r.settled, step{})
-		last++
+// add applies the next stored step of the key, unless a later change has replaced it.
+func (r *replay) add(s *step) {
+	r.recent = r.recent || s.recent
+	if !s.recent && s.follows(&r.settled) {
+		r.settled = s.after(r.settled)
 	}
-	if s.offset > r.latest[last].offset { // or else a complete change has replaced it
-		r.latest[last] = s.after(r.latest[last])
+	if !r.recent {
+		r.latest = r.settled
+	} else if s.follows(&r.latest) {
+		r.latest = s.after(r.latest)
 	}
-	if !s.recent {
-		r.settled[last] = r.latest[last]
-	}
-	return r.latest[last]
 }
 
-// merge returns the state of a key that has been in several partitions.
-func merge(states []step) (merged step) {
-	slices.SortStableFunc(states, func(a, b step) int { return cmp.Compare(a.time, b.time) })
-	for _, s := range states {
-		if s.op != change.None {
-			merged = s.after(merged)
-		}
+// departedRow returns the state of a key before the delete event at a position of the database's log. Its op is None
+// if that is unknown.
+func (h *History) departedRow(position string) (step, error) {
+	data, found, err := h.departed.Get([]byte(position))
+	if !found || err != nil {
+		return step{}, err
 	}
-	return merged
-}
-
-func (h *History) lastStep(key []byte) (step, error) {
+	d := decoder{data: data}
+	key := d.sized()
+	deletion := h.decodeStep(d.data)
 	var r replay
-	err := h.steps.Scan(appendSized(nil, key), func(_, value []byte) error {
-		r.add(h.decodeStep(value))
+	overwritten := false
+	err = h.steps.Scan(appendSized(nil, key), func(_, value []byte) error {
+		if s := h.decodeStep(value); deletion.follows(&s) {
+			r.add(&s)
+		} else if s.partition != deletion.partition && !s.recent && !s.row.hasUnknown() {
+			overwritten = true
+		}
 		return nil
 	})
-	return merge(r.latest), err
+	if overwritten { // a later row of the key may have replaced the one that is needed
+		return step{}, err
+	}
+	return r.latest, err
 }
 
 // A Version is what a copy holds for a key at some time.
@@ -129,11 +144,15 @@ type Version struct {
 
 // Latest returns the last version of a key.
 func (h *History) Latest(key []byte) (*Version, error) {
-	s, err := h.lastStep(key)
+	var r replay
+	err := h.steps.Scan(appendSized(nil, key), func(_, value []byte) error {
+		r.add(new(h.decodeStep(value)))
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	return h.version(key, s)
+	return h.version(key, r.latest)
 }
 
 // IsTruncating reports whether a truncation is recent. Latest ignores such a one.
@@ -156,24 +175,24 @@ func (h *History) Versions(ctx context.Context, activity string, each func(*Vers
 		return each(v)
 	}
 	finish := func() error {
-		if len(r.latest) == 0 {
+		if key == nil {
 			return nil
 		}
-		recent := slices.ContainsFunc(r.latest, func(s step) bool { return s.recent })
-		settled := merge(r.settled)
-		r = replay{r.latest[:0], r.settled[:0]}
-		return yield(settled, recent)
+		return yield(r.settled, r.recent)
 	}
 	err := h.steps.Scan(nil, func(stored, value []byte) error {
-		d := decoder{data: stored[:len(stored)-slotBytes]}
-		if next := d.sized(); !bytes.Equal(next, key) {
+		d := decoder{data: stored}
+		if next := d.sized(); key == nil || !bytes.Equal(next, key) {
 			if err := finish(); err != nil {
 				return err
 			}
-			key = slices.Clone(next)
+			key = append([]byte{}, next...)
+			r = replay{}
 		}
-		if state := r.add(h.decodeStep(value)); state.recent {
-			if err := yield(state, true); err != nil {
+		s := h.decodeStep(value)
+		r.add(&s)
+		if s.recent {
+			if err := yield(r.latest, true); err != nil {
 				return err
 			}
 		}
@@ -194,14 +213,12 @@ func (h *History) version(key []byte, s step) (*Version, error) {
 	// A key may change many times, but each of those has its own position, so the bound only guards against a cycle.
 	const maxMoves = 1000
 	for moves := 0; s.movedAt != "" && s.row.hasUnknown() && moves < maxMoves; moves++ {
-		data, found, err := h.departed.Get([]byte(s.movedAt))
+		departed, err := h.departedRow(s.movedAt)
 		if err != nil {
 			return nil, err
 		}
 		s.movedAt = ""
-		if found {
-			s = s.after(h.decodeStep(data))
-		}
+		s = s.after(departed)
 	}
 	v.Op = s.op
 	v.Row = s.row

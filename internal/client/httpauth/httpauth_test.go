@@ -104,6 +104,7 @@ func TestPermissions(t *testing.T) {
 		"GET /connectors/a%2Fstatus": AlterCluster,
 		"GET /connectors/status":     AlterCluster,
 		"GET /connectors/a/config":   AlterCluster,
+		"GET /connectors/a/verify":   AlterCluster, // it has keys of rows
 		"GET /connectors/a/tasks":    AlterCluster,
 		"GET /connectors/../status":  AlterCluster,
 		"POST /connectors":           AlterCluster, "PUT /connector-plugins/a/config/validate": AlterCluster,

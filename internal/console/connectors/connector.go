@@ -173,7 +173,6 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 					"Topics", used, "Worker", ui.Mono(c.Connector.WorkerID), "Plugin version", c.Connector.Version,
 				),
 			)),
-		verification(r, c),
 		ui.Table[row]{Label: "tasks", URL: r.URL, Rows: c.Tasks, Columns: []ui.Column[row]{
 			{Title: "Task", Cell: func(t row) ui.Node { return t.ID }},
 			{
@@ -209,6 +208,7 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 				})
 			}},
 		}},
+		verification(r, c),
 	}
 }
 

@@ -374,7 +374,7 @@ func (v *verification) advice(c *tableCopy, batch *versionBatch, result *connect
 				"add or widen it before a repair", name))
 		}
 	}
-	if result.Extra > 0 && !v.deletes && !v.keepsDeleted() {
+	if result.Extra > 0 && !v.deletes && !v.keepsDeleted() && v.keyMode == keyKey {
 		advice = append(advice, "the sink does not delete rows; set delete.enabled=true")
 	}
 	return advice
