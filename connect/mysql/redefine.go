@@ -177,8 +177,11 @@ func (s *stream) adopt(ctx context.Context, id cdc.TableID, a *awaitedDefinition
 	}
 	a.create.Printed = true
 	changes, failure := s.catalog.Apply(a.create)
-	if failure != nil || changes[0].Table == nil {
-		return tableError{fmt.Errorf("cannot read the definition of %s: %v", id, failure)}
+	if failure != nil {
+		return tableError{fmt.Errorf("cannot read the definition of %s: %w", id, failure)}
+	}
+	if changes[0].Table == nil {
+		return tableError{fmt.Errorf("the server's definition of %s describes no table", id)}
 	}
 	definition := changes[0].Table
 	s.resolveLabels(definition)
