@@ -54,9 +54,11 @@ func readTail(ctx context.Context, source Source, topic string, offsets int64, f
 // shape is what a record, or a registry, shows of a table.
 type shape struct {
 	isEvent bool
-	row     *decode.Schema // nil if the record has no schema
-	key     []string       // the fields of the record's key
-	hasKey  bool           // the record has a key, with or without fields
+	// isDelete means that the schema may be old: a repair deletes a row with that of its last record.
+	isDelete bool
+	row      *decode.Schema // nil if the record has no schema
+	key      []string       // the fields of the record's key
+	hasKey   bool           // the record has a key, with or without fields
 	// losesNulls means that the converter writes a zero value for NULL.
 	losesNulls bool
 	// losesTypes means that it leaves out Debezium's logical types.
@@ -73,6 +75,8 @@ func (s shape) outranks(other shape) bool {
 		return s.isEvent
 	case (s.row == nil) != (other.row == nil):
 		return s.row != nil
+	case s.isDelete != other.isDelete:
+		return other.isDelete
 	}
 	return cmp.Or(cmp.Compare(s.emitted, other.emitted), cmp.Compare(s.timestamp, other.timestamp)) >= 0
 }
@@ -94,6 +98,7 @@ func shapeOf(d *decode.Decoder, values *decode.Values, r *kgo.Record) (s shape, 
 	if isEvent {
 		s.row = p.Schema.Field("after")
 		s.emitted = fields.Time
+		s.isDelete = fields.Code == change.Deleted
 	}
 
 	key, err := d.Key(r, value.Null)
@@ -158,7 +163,7 @@ func newestShape(ctx context.Context, topic string, o Options) (newest shape, fo
 		if err := readTail(ctx, o.Source, topic, offsets, add); err != nil {
 			return newest, false, fmt.Errorf("cannot read the last records of topic %s: %w", topic, err)
 		}
-		if len(last) > 0 {
+		if slices.ContainsFunc(slices.Collect(maps.Values(last)), func(s shape) bool { return !s.isDelete }) {
 			break
 		}
 	}

@@ -369,6 +369,23 @@ func TestViewKeepsItsColumnsAndLaterDigits(t *testing.T) {
 	}
 }
 
+// A repair deletes a row with the schema of its last record.
+func TestDeletesDoNotBringBackOldColumns(t *testing.T) {
+	const old = `{"field":"a","type":"int32","optional":true}`
+	lines := []string{
+		eventWithSchema(1, old+`,{"field":"b","type":"int32","optional":true}`, "c", `{"id":1,"a":2,"b":3}`),
+	}
+	for id := 2; id < 20; id++ {
+		lines = append(lines, eventWithSchema(id, old, "d", "null"))
+	}
+	data := topics{"t": keyedTopic(lines...)}
+	table, _, err := createTable(t, data, `CREATE TABLE t WITH (format = 'debezium')`)
+	must(t, err)
+	if got := (setup{tables: []sql.Table{table}}).must(t, data, `SELECT * FROM t`); got.String() != `1 2 3` {
+		t.Errorf("the table has %s", got)
+	}
+}
+
 func TestTableAfterAddingPartitions(t *testing.T) {
 	records := keyedTopic(`1|{"n":1}`, `2|{"n":1}`, `3|{"n":1}`, `3|NULL`, `1|{"n":2}`, `2|NULL`, `3|{"n":2}`)
 	for _, r := range records[4:] {
