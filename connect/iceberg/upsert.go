@@ -87,6 +87,7 @@ type upserter struct {
 	versions versions
 	batch    batch
 	columns  columnPlan
+	followed *connect.Schema // of the last row, if followTypes has compared it with the table
 	prepared preparedCommit
 
 	sourceName sourceName // of the last change event
@@ -153,7 +154,8 @@ func (u *upserter) noteEvent(c *change) {
 	s := &u.state
 	s.Events = true
 	s.WholeUpdates = s.WholeUpdates || c.document && c.code == rowchange.Updated && c.op == opUpsert
-	if position := c.sourcePosition(); position.isAfter(s.Position) {
+	// A snapshot's rows have the time of their reading, which can be after that of the next events in the log.
+	if position := c.sourcePosition(); !c.source.InSnapshot && position.isAfter(s.Position) {
 		s.Position = position
 	}
 	if name := c.sourceTable(); name != u.sourceName {
@@ -175,7 +177,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err := u.createFilledColumns(ctx, row, added); err != nil {
 		return err
 	}
-	if row, err = u.followTypes(ctx, r, c, row, added != nil); err != nil {
+	if row, err = u.followTypes(ctx, r, c, row); err != nil {
 		return err
 	}
 	encoded, key, err := u.encodeRow(ctx, c, row)

@@ -54,8 +54,9 @@ func (u *upserter) isCaptured(c *change) bool {
 	return rowchange.IsRowSchema(schemaName(c.key.schema), schemaName(c.row.schema))
 }
 
+// isRepeated is false for the row of a snapshot, which is read anew and has no position in the log.
 func (u *upserter) isRepeated(c *change) bool {
-	return c.envelope && u.state.Position.isAfter(c.sourcePosition())
+	return c.envelope && !c.source.InSnapshot && u.state.Position.isAfter(c.sourcePosition())
 }
 
 // fieldsOf returns the schema of a row. For a change event without one, it returns one with only the names.
@@ -132,6 +133,7 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 	}
 	renamedInTable := slices.ContainsFunc(diff.dropped, func(name string) bool { return !u.hasColumns([]string{name}) })
 	_, repairing := header(r, rowchange.RepairHeader) // all old rows follow
+	_, repairsRenames := header(r, rowchange.AutoRepairHeader)
 	var known []connect.Field
 	for _, f := range diff.added {
 		if renamedInTable && u.hasColumns([]string{f.Name}) {
@@ -139,7 +141,7 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 		}
 		f, reason := u.withOldValue(c, f, announced)
 		mayBeFilled := reason != unannounced && u.mayBeRequired(c, f)
-		if len(diff.dropped) > 0 && !renamedInTable {
+		if len(diff.dropped) > 0 && !renamedInTable && (repairing || !repairsRenames) {
 			reason = fmt.Sprintf("it may be the renamed column %q, which you can rename in the Iceberg table too",
 				diff.dropped[0])
 			mayBeFilled = false

@@ -19,6 +19,7 @@ func TestOldRowsOfMySQLGetTheValuesOfAddedColumns(t *testing.T) {
 		"database.password":  testbed.Password,
 		"database.server.id": "77",
 		"topic.prefix":       "shop",
+		"ottla.repair.mode":  "manual",
 
 		"schema.history.internal.kafka.topic":             "history",
 		"schema.history.internal.kafka.bootstrap.servers": w.bootstrap,

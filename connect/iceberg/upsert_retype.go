@@ -20,10 +20,7 @@ import (
 const retypedPrefix = "ottla.retyped."
 
 // followTypes returns the row to write, after it has replaced the columns whose types the source has changed.
-// isNew reports whether the row's schema differs from that of the last one.
-func (u *upserter) followTypes(
-	ctx context.Context, r *connect.SinkRecord, c *change, row datum, isNew bool,
-) (datum, error) {
+func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *change, row datum) (datum, error) {
 	t := u.table
 	value, isStruct := row.value.(*connect.Struct)
 	if !isStruct || t.meta == nil || !t.rules.evolve || !c.envelope || !u.isCaptured(c) {
@@ -31,10 +28,19 @@ func (u *upserter) followTypes(
 	}
 	property := retypedPrefix + t.writer()
 	retypedAt, _ := strconv.ParseInt(t.meta.Metadata.Properties[property], 10, 64) // 0 if there is none
-	if retypedAt > 0 && (c.time < retypedAt || u.isRepeated(c)) {
+	// Unlike isRepeated, this includes the last event. A change of type always comes at a later position.
+	mayBeRepeated := !c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position)
+	if retypedAt > 0 && (c.time < retypedAt || mayBeRepeated) {
 		return withoutFields(value, u.retypedFields(value.Schema)), nil
 	}
-	if _, repairing := header(r, rowchange.RepairHeader); !repairing || !isNew || u.isRepeated(c) {
+	_, repairing := header(r, rowchange.RepairHeader)
+	wasFollowed := value.Schema == u.followed
+	u.followed = nil
+	if !repairing || u.isRepeated(c) {
+		return row, nil
+	}
+	u.followed = value.Schema
+	if wasFollowed {
 		return row, nil
 	}
 	return row, t.retry(ctx, func() error {

@@ -47,3 +47,28 @@ func TestRepairReplacesAColumnOfAnotherType(t *testing.T) {
 	table.alter(id, requiredField("v", connect.TypeString))
 	wantError(t, r.openUpserts().send(table.event("c", int32(4), "four")), "does not fit")
 }
+
+// The row of a snapshot has the time of its reading, which is after that of the next event.
+func TestAnEventAfterARepairIsNoRepetition(t *testing.T) {
+	id := requiredField("id", connect.TypeInt32)
+	r := newRig(t)
+	table := newCapturedTable(t, id, requiredField("v", connect.TypeInt32))
+	table.lsn = 100
+	read := table.event("r", int32(1), int32(10))
+	table.lsn = 0
+	table.alter(id, requiredField("v", connect.TypeString))
+	r.openUpserts().write(read, repairing(table.event("u", int32(1), "ten")))
+	r.wantLive("db.t", "[1 ten]")
+}
+
+func TestADropAndAnAdditionAreNoRenameIfTheSourceRepairsThose(t *testing.T) {
+	id := requiredField("id", connect.TypeInt32)
+	r := newRig(t)
+	table := newCapturedTable(t, id, requiredField("a", connect.TypeInt32))
+	s := r.openUpserts()
+	s.write(table.event("r", int32(1), int32(10)))
+	table.alter(id, optionalField("b", connect.TypeInt32, nil))
+	table.headers = []connect.Header{{Name: rowchange.AutoRepairHeader}}
+	s.write(table.event("c", int32(2), int32(20)))
+	r.wantLive("db.t", "[1 10 <nil>]", "[2 <nil> 20]")
+}

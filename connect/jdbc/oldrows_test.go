@@ -57,11 +57,14 @@ func oldRows(d *db) {
 	t = newTopic("shared", id, level)
 	w.put(t.event("c", 2, 2))
 	w = d.sink(debeziumSink, replica())
+	w.put(announcing(t.event("c", 3, 2), "level", "null")) // as after each restart of the source
+	w.wantWarning("")
+	w = d.sink(debeziumSink, replica(), props{"tasks.max": "2"})
 	w.put(announcing(t.event("c", 3, 2), "level", "1"))
 	w.wantWarning(`"level": they got the column's default`)
 	repeated := announcing(newTopic("repeated", id, level).event("c", 2, 3), "level", "1")
 	start("repeated").put(repeated)
-	w = d.sink(debeziumSink, replica())
+	w = d.sink(debeziumSink, replica(), props{"tasks.max": "2"})
 	w.put(repeated)
 	w.wantWarning("")
 
@@ -75,6 +78,12 @@ func oldRows(d *db) {
 	w = d.sink(debeziumSink, replica())
 	w.put(people("renamed").event("r", 1, "a"), renamed("renamed").event("c", 2, "b"))
 	w.wantWarning(`"title": it may be the renamed column "name"`)
+
+	w = d.sink(debeziumSink, replica())
+	added := renamed("dropped").event("c", 2, "b")
+	added.Headers = []connect.Header{{Name: change.AutoRepairHeader}}
+	w.put(people("dropped").event("r", 1, "a"), added)
+	w.wantWarning("")
 
 	d.sink(debeziumSink, replica()).put(people("restarted").event("r", 1, "a"))
 	w = d.sink(debeziumSink, replica())

@@ -181,6 +181,9 @@ func (e *Emitter) event(
 	}
 	if announcement := c.Table.oldValues; announcement != nil && after != nil && !e.Repairs.chunk.row.Visited {
 		headers = append(slices.Clip(headers), *announcement)
+		if e.Repairs.Automatic() {
+			headers = append(headers, connect.Header{Name: change.AutoRepairHeader, Schema: e.text, Value: "true"})
+		}
 		c.Table.oldValues = nil
 	}
 	now := time.Now().UnixNano()

@@ -36,6 +36,9 @@ const (
 	// RepairHeader marks a row of a table that its source is reading again, or is about to. A copy need not know
 	// what the older rows have in an added column, because they all follow.
 	RepairHeader = "__ottla.repair"
+	// AutoRepairHeader accompanies the OldValuesHeader of a source that repairs by itself. Unless the row has the
+	// RepairHeader too, a column that it lacks was dropped, and not renamed to one that it has gained.
+	AutoRepairHeader = "__ottla.repair.auto"
 )
 
 // Kind is the type of a value, as far as the model needs to know it.

@@ -152,7 +152,8 @@ func headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
 	for _, h := range ofRow {
 		value := slices.Clone(h.Value)
 		switch h.Key {
-		case change.OldKeyHeader, change.OldValuesHeader, change.CompleteHeader, change.RepairHeader:
+		case change.OldKeyHeader, change.OldValuesHeader, change.CompleteHeader, change.RepairHeader,
+			change.AutoRepairHeader:
 			continue
 		case "__op", "__debezium-operation": // of ExtractNewRecordState; the code ends the text, or precedes a quote
 			if i := bytes.LastIndexAny(value, "cru"); i >= 0 {

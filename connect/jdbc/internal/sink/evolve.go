@@ -165,14 +165,17 @@ func (s *sink) resumeUnfilled(table *database.Table) {
 }
 
 // checkUnfilled keeps a warning for each added column that is still null in a row.
-// The check can scan the table, so it runs once for each lifetime of the catalog.
+// The check can scan the table, so it takes only a small share of the time.
 func (s *sink) checkUnfilled(ctx context.Context) {
+	const restFactor = 20
 	for _, c := range slices.Collect(maps.Keys(s.unfilled)) {
-		if time.Since(s.unfilled[c]) < catalogLifetime {
+		start := time.Now()
+		if start.Before(s.unfilled[c]) {
 			continue
 		}
-		s.unfilled[c] = time.Now()
-		if found, err := s.anyRow(ctx, c.table, s.conn.Quote(c.name)+" IS NULL"); found || err != nil {
+		found, err := s.anyRow(ctx, c.table, s.conn.Quote(c.name)+" IS NULL")
+		s.unfilled[c] = time.Now().Add(restFactor * time.Since(start))
+		if found || err != nil {
 			s.warnOfLoss(c.warning())
 		} else if s.forgetWarning(ctx, c.warning()) == nil {
 			delete(s.unfilled, c)

@@ -23,6 +23,7 @@ type history struct {
 	previous, current *connect.Schema // of the rows; previous is nil until the columns change
 	announced         *connect.Struct // the last cdc.OldValuesHeader, or nil
 	repairing         bool            // the last row had the change.RepairHeader, so all old rows follow
+	repairsRenames    bool            // it had the change.AutoRepairHeader
 	// doubted has the added fields of the last announcement whose old rows do not have the field's default.
 	doubted map[string]bool
 	partial map[string]bool // the keys of the documents whose last update was skipped
@@ -36,7 +37,9 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 		s.histories[r.Topic] = h
 	}
 	s.followPartial(r, h, e.partial)
-	if e.row != nil && e.row.Schema != h.current {
+	// A repair deletes a row with the schema of its last record, which may be old.
+	hasColumns := e.row != nil && e.op != database.Delete
+	if hasColumns && e.row.Schema != h.current {
 		if h.current != nil && !h.current.Equal(e.row.Schema) {
 			h.previous = h.current
 		}
@@ -44,10 +47,11 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 		isRow := r.KeySchema != nil && rowchange.IsRowSchema(r.KeySchema.Name, h.current.Name)
 		h.captured = e.source != nil || isRow
 	}
-	if e.row == nil {
+	if !hasColumns {
 		return
 	}
 	h.repairing = headerIndex(r, rowchange.RepairHeader) >= 0
+	h.repairsRenames = headerIndex(r, rowchange.AutoRepairHeader) >= 0
 	i := headerIndex(r, cdc.OldValuesHeader)
 	if i < 0 {
 		return
@@ -56,9 +60,15 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 	if h.announced, err = cdc.ParseOldValues(r.Headers[i].Value); err != nil {
 		s.warn(fmt.Sprintf("topic %s: invalid header %s: %v", r.Topic, cdc.OldValuesHeader, err))
 	}
+	hasSiblings := cmp.Or(s.env.Config.Original()["tasks.max"], "1") != "1"
 	for _, f := range h.current.Fields {
 		old := cdc.OldValueOf(h.announced, f.Name)
-		isAdded := old.Announced && (h.previous == nil || h.previous.Index(f.Name) < 0)
+		// A source also announces columns that it has had for long. A task that has not seen the change suspects one
+		// only if another task may have added it, and its value is known.
+		isAdded := old.Announced && h.previous != nil && h.previous.Index(f.Name) < 0
+		if h.previous == nil {
+			isAdded = old.Known && hasSiblings
+		}
 		if isAdded && !h.repairing && (!old.Known || !reflect.DeepEqual(old.Value, f.Schema.Default)) {
 			h.doubted[f.Name] = true
 		}
@@ -124,7 +134,7 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 		}
 		delete(h.doubted, f.name)
 	}
-	if former := s.vanishedColumn(table, h); former != "" {
+	if former := s.vanishedColumn(table, h); former != "" && !h.repairsRenames {
 		warn(fmt.Sprintf("it may be the renamed column %q, from which you can copy them", former))
 	}
 	old := cdc.OldValueOf(h.announced, f.name)

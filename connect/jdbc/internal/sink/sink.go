@@ -79,7 +79,7 @@ type sink struct {
 	warnings  warnings
 	histories map[string]*history          // by topic
 	failed    map[alterationID]bool        // they are not tried again, because each attempt locks the table
-	unfilled  map[unfilledColumn]time.Time // when each was last checked
+	unfilled  map[unfilledColumn]time.Time // when each may be checked again
 }
 
 // badRecord is the error of a record that can never be written.
