@@ -49,7 +49,11 @@ step_clusters() {
 step_disasters() { histories ./internal/test/disaster '^TestDisasters$' 5000; }
 
 step_migrations() {
-  OTTLA_SEEDS=${OTTLA_SEEDS:-200} with_systems soak testname ./connect/{postgres,mysql,mongodb} -run '^TestSmokeRandom'
+  local -x OTTLA_SEEDS=${OTTLA_SEEDS:-200}
+  local rc=0
+  with_systems soak standard-verbose ./compat/migrations -parallel "$cores" || rc=1
+  with_systems soak testname ./connect/{postgres,mysql,mongodb} -run '^TestSmokeRandom' || rc=1
+  return $rc
 }
 
 step_views() {
