@@ -24,7 +24,8 @@ import (
 
 const (
 	seedsPerWave = 20
-	// wantEqualPercent of the seeds must end with all copies equal, if there are seedsForShare or more.
+	// wantEqualPercent of the seeds must end with all copies equal, if there are seedsForShare or more. A view that has
+	// lost a column of its SELECT is exempt, and counted apart: no result would be right for it.
 	wantEqualPercent = 95
 	seedsForShare    = 100
 )
@@ -93,10 +94,10 @@ func (c *tally) report(t *testing.T) {
 	for _, event := range slices.Sorted(maps.Keys(c.counts)) {
 		fmt.Fprintf(&table, "\n%8d %s", c.counts[event], event)
 	}
-	t.Logf("%s: of %d seeds, %d ended with all copies equal, %d with a status that names the table, and %d failed.\n"+
-		"In %d of the equal ones, the view has failed because a column that it selects is gone.%s",
-		t.Name(), c.seeds, c.equal, c.seeds-c.equal-c.failed, c.failed, c.outdatedViews, &table)
+	t.Logf("%s: of %d seeds, %d ended with all copies equal, %d with all but a view that has failed because a column "+
+		"of its SELECT is gone, %d with another status that names the table, and %d failed.%s",
+		t.Name(), c.seeds, c.equal-c.outdatedViews, c.outdatedViews, c.seeds-c.equal-c.failed, c.failed, &table)
 	if c.seeds >= seedsForShare && c.equal*100 < c.seeds*wantEqualPercent {
-		t.Errorf("fewer than %d %% of the seeds ended with all copies equal", wantEqualPercent)
+		t.Errorf("fewer than %d %% of the seeds ended equal, apart from such views", wantEqualPercent)
 	}
 }
