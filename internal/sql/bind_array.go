@@ -16,7 +16,11 @@ func hasDimensions(t value.Type) bool {
 }
 
 // flat returns an array with the elements of all dimensions. Other expressions are unchanged.
-func (b *binder) flat(e *expr) *expr { return b.reshaped(function.Flatten, e) }
+func (b *binder) flat(e *expr) *expr {
+	flat := b.reshaped(function.Flatten, e)
+	flat.schemas = e.schemas
+	return flat
+}
 
 func (b *binder) reshaped(op string, e *expr) *expr {
 	if !hasDimensions(e.typ) {
@@ -157,7 +161,7 @@ func (b *binder) subscripts(s scope, e *syntax.Expr) *expr {
 	isSlice := slices.ContainsFunc(chain, func(step *syntax.Expr) bool { return step.Text == sliceOperator })
 	if !isSlice && !hasDimensions(result.typ) {
 		for _, step := range chain {
-			result = b.subscript(step.Span, result, b.expr(s, step.Args[1]))
+			result = b.withSchemas(b.subscript(step.Span, result, b.expr(s, step.Args[1])), result.schemas.elements())
 		}
 		return result
 	}
@@ -181,7 +185,11 @@ func (b *binder) subscripts(s scope, e *syntax.Expr) *expr {
 	if isSlice {
 		return b.apply(function.Slice, e.Span, args...)
 	}
-	return b.apply(function.Element, e.Span, args...)
+	schemas := result.schemas
+	for range chain {
+		schemas = schemas.elements()
+	}
+	return b.withSchemas(b.apply(function.Element, e.Span, args...), schemas)
 }
 
 // subscript binds one subscript of anything but an array with dimensions.

@@ -188,7 +188,7 @@ func (b *binder) arrayBounds(args []*expr, at syntax.Span) (lower, upper *expr) 
 
 // hasCatalogText reports whether the text of a type's values needs catalogText.
 func hasCatalogText(t value.Type) bool {
-	return t.IsObjectReference() || t.Element().IsObjectReference() || t.IsVector()
+	return refersToObjects(t) || t.IsVector()
 }
 
 // catalogText returns the name of the object that a regclass or the like refers to, the names for an array of them,
@@ -210,36 +210,57 @@ func (b *binder) catalogText(e *expr, at syntax.Span) *expr {
 
 // objectNames replaces an OID with its name, also inside arrays.
 func objectNames(catalog *pgcatalog.Catalog, reference value.Type, v value.Value) (value.Value, error) {
+	return mapElements(v, func(v value.Value) (value.Value, error) {
+		name, err := catalog.NameOf(reference, v.N)
+		return value.String(name), err
+	})
+}
+
+// mapElements applies f to a value or, if that is an array, to the elements of all its dimensions. NULL stays.
+func mapElements(v value.Value, f func(value.Value) (value.Value, error)) (value.Value, error) {
 	if v.IsNull() {
 		return v, nil
 	}
 	if v.Kind != value.Array {
-		name, err := catalog.NameOf(reference, v.N)
-		return value.String(name), err
+		return f(v)
 	}
-	var names []value.Value
+	var results []value.Value
 	for it := v.Items(); it.Next(); {
-		name, err := objectNames(catalog, reference, it.Value())
+		result, err := mapElements(it.Value(), f)
 		if err != nil {
 			return value.Value{}, err
 		}
-		names = append(names, name)
+		results = append(results, result)
 	}
-	return value.ArrayFrom(names), nil
+	return value.ArrayFrom(results), nil
 }
 
-// objectReference returns a name or an OID as a regclass or the like.
+// refersToObjects reports whether a type is a regclass or the like, or an array of them.
+func refersToObjects(t value.Type) bool {
+	return t.IsObjectReference() || t.Element().IsObjectReference()
+}
+
+// objectReference returns a name or an OID as a regclass or the like, or an array of them as an array of those.
 func (b *binder) objectReference(e *expr, to value.Type, at syntax.Span) *expr {
 	catalog := b.system.catalog()
-	resolve := func(a []value.Value) (value.Value, error) {
-		if a[0].IsNull() {
-			return a[0], nil
+	reference := to
+	if to.Kind == value.Array {
+		reference = to.Element()
+		if e.typ.Kind != value.Array {
+			e = b.castTo(e, value.ArrayOf(value.TypeText()))
 		}
-		if a[0].Kind != value.Text {
-			return value.CastTo(a[0], value.TypeOID())
-		}
-		oid, err := catalog.Resolve(to, a[0].S)
-		return value.Int(oid), err
 	}
+	resolve := func(a []value.Value) (value.Value, error) { return objectIDs(catalog, reference, a[0]) }
 	return b.stable(to.Name, to, at, resolve, e)
+}
+
+// objectIDs replaces a name with its OID, also inside arrays.
+func objectIDs(catalog *pgcatalog.Catalog, reference value.Type, v value.Value) (value.Value, error) {
+	return mapElements(v, func(v value.Value) (value.Value, error) {
+		if v.Kind != value.Text {
+			return value.CastTo(v, value.TypeOID())
+		}
+		oid, err := catalog.Resolve(reference, v.S)
+		return value.Int(oid), err
+	})
 }

@@ -51,6 +51,7 @@ func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, sc
 		r.outputs = b.zipped(f, s, t)
 	} else {
 		u.array, u.element.typ = b.functionRows(s, t)
+		u.element.schemas = u.array.schemas.elements()
 		r.outputs = b.functionColumns(f, columns, t)
 	}
 	r.scalar = len(f.fields.exprs) == 0 && !t.Ordinality

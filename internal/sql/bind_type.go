@@ -93,7 +93,7 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	}
 	isLocal := to.Kind == value.Timestamp && !to.IsZoned()
 	switch from := e.typ; {
-	case to.IsObjectReference():
+	case refersToObjects(to):
 		return b.objectReference(e, to, at)
 	case hasCatalogText(from) && (to.Kind == value.Text || to.Element().Kind == value.Text && !from.IsVector()):
 		e = b.catalogText(e, at)
@@ -131,7 +131,7 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 		return e
 	}
 	b.demand(e, to)
-	if to.IsObjectReference() {
+	if refersToObjects(to) {
 		return b.objectReference(e, to, e.span)
 	}
 	if word := b.timeWord(e, to); word != nil {

@@ -14,8 +14,9 @@ type column struct {
 	owner int    // the ID of that node
 	label string // its name in a late row, unless it is the column of a scan
 
-	// These three are for planning, and not part of stored plans.
+	// These four are for planning, and not part of stored plans.
 	typ     value.Type
+	schemas versions
 	literal *expr // the literal that the column selects, whose type a UNION may still decide
 	// envelope is set for a * that is not the column of a scan, if it can read the members of envelopes.
 	envelope envelopeReader
@@ -38,8 +39,9 @@ type expr struct {
 	span syntax.Span
 	size int // the number of nodes, counting a shared one each time
 
-	// These three are for planning, and not part of stored plans.
+	// These four are for planning, and not part of stored plans.
 	typ     value.Type
+	schemas versions
 	literal bool // see isLiteral
 	param   int  // the number of the parameter that has become this constant, or 0
 
@@ -71,6 +73,7 @@ func ref(c *column, at syntax.Span) *expr {
 	e := &expr{op: opColumn, col: c, span: at, size: 1}
 	if c != nil {
 		e.typ = c.typ
+		e.schemas = c.schemas
 	}
 	return e
 }

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
+	"ottla.dev/ottla/internal/sql/snapshot"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sys/panics"
 )
@@ -29,11 +30,16 @@ type Options struct {
 	AllowStale bool
 	// Registry has the schemas of the keys and values that have a schema ID. It may be nil.
 	Registry decode.Registry
-	Now      time.Time // the value of now()
+	Now      time.Time // the start of the statement
 	Zone     value.SessionZone
 	Strict   bool
 	// Functions may be nil. A caller that plans many statements builds the index once.
 	Functions function.Index
+
+	// TransactionStart is the value of now(). The default is Now.
+	TransactionStart time.Time
+	// Snapshot may be nil. With one, the statement reads each topic as its transaction first did.
+	Snapshot *snapshot.Snapshot
 
 	// Params are the values of $1, $2 and so on. ParamTypes are their types, as far as they are known.
 	Params     []value.Value
@@ -115,6 +121,9 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 	}
 	q.options.Follow = o.Follow || q.Persistent
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
+	if !o.TransactionStart.IsZero() {
+		b.now = o.TransactionStart.UnixMilli()
+	}
 	b.functions = q.functions
 	b.zone = o.Zone
 	b.live = q.options.Follow

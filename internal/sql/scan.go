@@ -165,6 +165,7 @@ func (s *scan) request(q *Query) Request {
 		Since:       s.since,
 		Follow:      q.options.Follow,
 		Lookup:      s.lookup(q),
+		Snapshot:    q.options.Snapshot,
 		Whole:       s.whole,
 		Latest:      s.upserts && s.lastOffset == math.MaxInt64,
 	}

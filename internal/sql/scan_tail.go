@@ -28,6 +28,9 @@ func (q *Query) rowsFromTail(s syntax.Statement) int64 {
 	if q.options.Follow || s.Kind != syntax.SelectStatement || s.Query.Offset != nil || len(q.scans) != 1 {
 		return 0
 	}
+	if q.options.Snapshot != nil { // later statements compare their records with those of a whole scan
+		return 0
+	}
 	l, isLimit := belowRowSteps(q.root).(*limit)
 	if !isLimit || !l.last || l.offset > 0 || l.count > maxTailRows {
 		return 0

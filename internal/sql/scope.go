@@ -153,7 +153,8 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 	if c := object.col; c != nil && c.isField() {
 		b.limitColumns(c.scan.span, len(c.scan.columns))
-		return ref(c.scan.field(append(slices.Clone(c.path), name)), at)
+		field := c.scan.field(append(slices.Clone(c.path), name))
+		return b.withSchemas(ref(field, at), object.schemas.member(name))
 	}
 	if c := object.col; c != nil && c.envelope != nil && isEnvelopeMember(name) && b.err == nil {
 		return c.envelope(name, at)
@@ -162,7 +163,8 @@ func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 	if name.Quoted {
 		op = `."`
 	}
-	return apply(op, at, asJSON(object), constant(value.String(name.Text), name.Span))
+	member := apply(op, at, asJSON(object), constant(value.String(name.Text), name.Span))
+	return b.withSchemas(member, object.schemas.member(name))
 }
 
 // asJSON parses _key and _value, which are text, so that a query can look into them.

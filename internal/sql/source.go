@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sql/snapshot"
 )
 
 // Source is the cluster, as one query sees it.
@@ -29,6 +31,8 @@ type Request struct {
 	Latest bool
 	// Lookup is set if the result needs only the records of some keys.
 	Lookup *Lookup
+	// Snapshot, which may be nil, fixes the history for all statements of a transaction. It is ignored with Follow.
+	Snapshot *snapshot.Snapshot
 }
 
 // Reader reads the partitions of a topic. It is not safe for concurrent use.

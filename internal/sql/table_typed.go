@@ -54,6 +54,7 @@ func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcata
 				columns = append(columns, pgcatalog.Column{Name: name})
 			}
 			columns[i].Type = widerType(columns[i].Type, sampledType(it.Value(), p.Schema.Field(it.Name())))
+			columns[i].Schemas = versions(columns[i].Schemas).with(p.Schema.Field(it.Name()))
 		}
 		return nil
 	})
@@ -113,6 +114,11 @@ func widerType(a, b value.Type) value.Type {
 	return value.TypeJSONB()
 }
 
+// isSampledByCast reports whether a field needs a cast to the type that a sample gives it. JSON writes a whole double
+// as an integer, which would be divided as one. Other values are not cast, because that could silently change one
+// that differs from the sample.
+func isSampledByCast(t value.Type) bool { return t.Kind == value.Double || t.Kind == value.Numeric }
+
 // withSampledColumns gives the relation of a topic or view the columns and types that the catalog shows, if the
 // client needs types. A query can still name the fields that the sample lacks.
 func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
@@ -147,9 +153,8 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 		if at < 0 || !isUntyped(o) {
 			continue
 		}
-		// JSON writes a whole double as an integer, which would be divided as one. Other values are not cast,
-		// because that could silently change one that differs from the sample.
-		if t := sampled[at].Type; t.Kind == value.Double || t.Kind == value.Numeric {
+		o.col.schemas = sampled[at].Schemas
+		if t := sampled[at].Type; isSampledByCast(t) {
 			r.outputs[i].col = converted.compute(b.castTo(ref(o.col, r.scan.span), t.Unsized()))
 		} else {
 			o.col.typ = t.Sampled()

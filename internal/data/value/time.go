@@ -169,6 +169,16 @@ func (s *timeScanner) date() time.Time {
 	return midnight
 }
 
+// skipToClock skips what follows a date, and reports whether a time of day must follow. An offset may follow instead.
+func (s *timeScanner) skipToClock() bool {
+	hasLetter := s.skip("T") || s.skip("t")
+	if !hasLetter && !s.skip(" ") {
+		return false
+	}
+	s.rest = strings.TrimLeft(s.rest, " ")
+	return hasLetter || !strings.HasPrefix(s.rest, "+") && !strings.HasPrefix(s.rest, "-")
+}
+
 // clock reads hours and minutes, and optionally seconds and their fraction. As in PostgreSQL, 24:00 and a leap
 // second are valid.
 func (s *timeScanner) clock() time.Duration {
@@ -237,8 +247,7 @@ func (s *timeScanner) zone() *time.Location {
 func parseWallTime(text string) (midnight time.Time, clock time.Duration, zone *time.Location, err error) {
 	s := timeScanner{rest: text}
 	midnight = s.date()
-	if s.skip("T") || s.skip("t") || s.skip(" ") {
-		s.rest = strings.TrimLeft(s.rest, " ")
+	if s.skipToClock() {
 		clock = s.clock()
 	}
 	zone = s.zone()
@@ -283,10 +292,11 @@ func ParseLocalTime(text string) (Value, error) {
 
 // parseTimeOfDay reads a time, alone or after a date. As in PostgreSQL, a zone is ignored.
 func parseTimeOfDay(text string) (Value, error) {
-	if _, clock, _, err := parseWallTime(text); err == nil && strings.Contains(text, ":") {
-		return Clock(roundMicros(clock)), nil
-	}
 	s := timeScanner{rest: text}
+	s.date()
+	if s.err != nil || !s.skipToClock() {
+		s = timeScanner{rest: text}
+	}
 	clock := s.clock()
 	s.zone()
 	return Clock(roundMicros(clock)), s.err

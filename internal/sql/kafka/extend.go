@@ -25,20 +25,25 @@ type extension struct {
 	count  int
 	// ends returns the ends of the history after count extensions.
 	ends func(ctx context.Context, count int) (map[int32]int64, error)
+	// lastStable lists the offsets of the reader's partitions.
+	lastStable func(ctx context.Context) (map[int32]int64, error)
 }
 
 func (s *Source) newExtension(r *reader) extension {
-	ends := func(ctx context.Context, count int) (map[int32]int64, error) {
+	lastStable := func(ctx context.Context) (map[int32]int64, error) {
 		ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 		defer cancel()
 		list := kadm.NewClient(s.Client).ListCommittedOffsets
-		lastStable, err := admin.ListOffsets(ctx, list, r.Topic, slices.Sorted(maps.Keys(r.partitions)))
+		return admin.ListOffsets(ctx, list, r.Topic, slices.Sorted(maps.Keys(r.partitions)))
+	}
+	ends := func(ctx context.Context, count int) (map[int32]int64, error) {
+		listed, err := lastStable(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return s.ends.pin(r.Topic, count, lastStable), nil
+		return s.ends.pin(r.Topic, count, listed), nil
 	}
-	return extension{ends: ends}
+	return extension{ends: ends, lastStable: lastStable}
 }
 
 // extend is called when the history has been read. It returns the number of offsets that it has added.
@@ -52,6 +57,9 @@ func (r *reader) extend(ctx context.Context) (added int64, err error) {
 	ends, err := e.ends(ctx, e.count)
 	if err != nil {
 		return 0, err
+	}
+	if r.fixed != nil && !r.fixed.Extend(ends) {
+		return 0, snapshotLost("compaction may have removed records of topic %s during its first read", r.Topic)
 	}
 	for id, p := range r.partitions {
 		p.start = max(p.start, p.end)

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/snapshot"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -34,6 +35,7 @@ type reader struct {
 	fetcher     *fetch.Reader
 	closeClient func()
 	extension   extension
+	fixed       *fixedTopic // nil without a snapshot
 	gaps        gap.Topic
 	lostRecords bool // a selected partition does not start at offset 0
 
@@ -52,6 +54,11 @@ type partition struct {
 	position     fetch.Position
 	failingSince time.Time
 	warned       bool // about the current failure
+
+	// These are for a snapshot.
+	first     int64 // start, before any extension
+	compacted bool
+	digest    snapshot.Digest
 }
 
 func (r *reader) newPartition(id int32) *partition {
@@ -122,6 +129,9 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 		}
 		p.position = u.Position
 		r.extension.needed = r.extension.needed || u.Compacted
+		if r.fixed != nil {
+			p.note(u)
+		}
 		f.Records = append(f.Records, u.Records...)
 		f.Remaining += r.gaps[u.Partition].Count(u.Position.Offset, p.end)
 		f.Partitions = append(f.Partitions, sql.PartitionState{
@@ -130,8 +140,8 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 			AtEnd:  u.AtEnd,
 		})
 	}
-	if f.Remaining == 0 && r.Latest && !r.Follow {
-		f.Remaining, err = r.extend(ctx)
+	if f.Remaining == 0 && !r.Follow {
+		f.Remaining, err = r.finish(ctx)
 		if err != nil {
 			return f, err
 		}
@@ -145,6 +155,17 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 	return f, nil
 }
 
+// finish is called when the history has been read. It returns the number of offsets that remain after all.
+func (r *reader) finish(ctx context.Context) (remaining int64, err error) {
+	if r.Latest && (r.fixed == nil || r.fixed.first) {
+		remaining, err = r.extend(ctx)
+	}
+	if err == nil && remaining == 0 && r.fixed != nil {
+		err = r.confirm(ctx)
+	}
+	return remaining, err
+}
+
 // A noProgressError means that a leader returns nothing although the history has not been read. It is
 // retried, because a new leader may catch up.
 type noProgressError struct{ error }
@@ -153,6 +174,8 @@ type noProgressError struct{ error }
 func (r *reader) failure(p *partition, u *fetch.Update, stalled bool) error {
 	deleted, isDeleted := errors.AsType[*fetch.DeletedError](u.Err)
 	switch {
+	case isDeleted && r.fixed != nil:
+		return deletedFromSnapshot(p, deleted.LogStart)
 	case isDeleted && !p.started && !r.Whole:
 		// The partition lost its oldest records while it waited for its turn. Once records have been read,
 		// a gap is an error.
@@ -187,6 +210,9 @@ func (r *reader) check(p *partition, offset int64, failure error) error {
 		p.failingSince = time.Time{}
 		p.warned = false
 		return nil
+	}
+	if sqlstate.Of(failure) == sqlstate.SerializationFailure {
+		return failure
 	}
 	if !fetch.Retriable(failure) && !errors.As(failure, new(noProgressError)) {
 		return explainFailure(p.name, offset, failure)

@@ -35,7 +35,8 @@ type Source struct {
 	// nil, every topic can.
 	CheckWhole func(ctx context.Context, topic string) error
 
-	ends historyEnds
+	ends  historyEnds
+	fixed map[string]*fixedTopic
 }
 
 // Topics returns the names of the topics that the user may describe.
@@ -105,11 +106,25 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 	if r.selected == 0 {
 		return nil
 	}
+	if r.Snapshot != nil && !r.Follow {
+		fixed, _, err := s.fix(ctx, r.Request, topic.Metadata())
+		if err != nil {
+			return err
+		}
+		r.fixed = fixed
+	}
+	return s.setRanges(ctx, r)
+}
+
+func (s *Source) setRanges(ctx context.Context, r *reader) error {
 	offsets, err := s.listOffsets(ctx, r)
 	if err != nil {
 		return err
 	}
 	ends := s.ends.pin(r.Topic, 0, offsets.lastStable)
+	if r.fixed != nil {
+		ends = r.fixed.Log().End
+	}
 	if r.gaps, err = fetch.TopicGaps(ctx, s.Client, r.Topic, offsets.highWatermark); err != nil {
 		return err
 	}
@@ -121,6 +136,7 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 			first = max(first, r.gaps[id].Move(p.end, -r.Tail))
 		}
 		p.start = max(offsets.logStart[id], min(first, p.end))
+		p.first = p.start
 		if r.LastOffset < p.end && !r.Follow {
 			p.end = r.LastOffset + 1
 		} else {
@@ -132,6 +148,9 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 	if blocked > 0 && !r.Follow {
 		r.warn("topic %s: %s at the end not read, blocked by an open transaction; "+
 			"`ottla txn list --state ongoing` shows it", r.Topic, human.Count(blocked, "record", "records"))
+	}
+	if r.fixed != nil {
+		return r.checkRetained(offsets.logStart)
 	}
 	return nil
 }

@@ -86,6 +86,8 @@ func sessionFunctions(name string) []Function {
 		return []Function{{Params: "text bool", Optional: 1, Returns: "text", run: (*Catalog).currentSetting}}
 	case "set_config":
 		return []Function{{Params: "text text bool", Returns: "text", HasEffect: true, run: (*Catalog).setConfig}}
+	case "pg_export_snapshot":
+		return []Function{{Returns: "text", HasEffect: true, run: (*Catalog).exportSnapshot}}
 	case "pg_client_encoding", "getdatabaseencoding":
 		return []Function{{Returns: "name", run: always("UTF8")}}
 	case "pg_encoding_to_char":

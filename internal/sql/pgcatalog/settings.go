@@ -89,3 +89,10 @@ func (c *Catalog) version([]value.Value) (any, error) {
 	number, _, _ := strings.Cut(version, " ")
 	return "PostgreSQL " + number + " (Ottla)", nil
 }
+
+func (c *Catalog) exportSnapshot([]value.Value) (any, error) {
+	if c.session.ExportSnapshot == nil {
+		return nil, sqlstate.Errorf(sqlstate.FeatureNotSupported, "pg_export_snapshot needs a PostgreSQL connection")
+	}
+	return c.session.ExportSnapshot(), nil
+}

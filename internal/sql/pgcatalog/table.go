@@ -7,7 +7,10 @@
 // asks about. docs/users/sql-catalog.md describes what a user sees.
 package pgcatalog
 
-import "ottla.dev/ottla/internal/data/value"
+import (
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/value"
+)
 
 // Table is a topic, a declared table or a materialized view that the user may describe.
 type Table struct {
@@ -31,6 +34,8 @@ type Column struct {
 	Name    string
 	Type    value.Type
 	NotNull bool
+	// Schemas are those that a sample has for a column with members or elements.
+	Schemas []*decode.Schema
 }
 
 // Session is the connection that a query belongs to. The zero value suits a caller without connections.
@@ -40,6 +45,8 @@ type Session struct {
 	// Setting returns a parameter of the connection, and SetSetting changes one. Either may be nil.
 	Setting    func(name string) (string, bool)
 	SetSetting func(name, value string) error
+	// ExportSnapshot returns the name by which other connections can share the transaction's snapshot. It may be nil.
+	ExportSnapshot func() string
 	// Typed means that the client needs columns and types before it gets rows. A SELECT then reads a topic as the
 	// table that the catalog shows.
 	Typed bool

@@ -37,7 +37,8 @@ const (
 	terminateMessage    = 'X'
 )
 
-// conn is a client's connection. Only its own goroutine uses it, except for cancellation and settings.
+// conn is a client's connection. Only its own goroutine uses it, except for cancellation, settings and
+// the exported snapshot.
 type conn struct {
 	transport
 	server *Server
@@ -59,7 +60,8 @@ type conn struct {
 	// skipping means that an extended query has failed, and messages are ignored until Sync.
 	skipping bool
 
-	running atomic.Pointer[context.CancelCauseFunc] // nil between statements
+	running  atomic.Pointer[context.CancelCauseFunc] // nil between statements
+	exported atomic.Pointer[export]                  // by the current transaction, or nil
 }
 
 func newConn(s *Server, socket net.Conn) *conn {

@@ -24,7 +24,9 @@ func (c *conn) execute(p *portal, limit int64) error {
 	if err := c.checkNotFailed(p.statement.command); err != nil {
 		return err
 	}
+	c.enterTransaction(p.statement)
 	if p.statement.command.Kind == syntax.ExecuteCommand {
+		c.fixIsolation()
 		err := c.interruptible(false, func(ctx context.Context) error { return c.resolveExecute(ctx, p) })
 		if err != nil {
 			return err
@@ -92,6 +94,8 @@ func (c *conn) run(ctx context.Context, p *portal, limit int64) (tag string, err
 		return c.deallocate(command.Name)
 	case syntax.SetCommand:
 		return "SET", c.set(command)
+	case syntax.SnapshotCommand:
+		return "SET", c.importSnapshot(command.Name)
 	case syntax.ResetCommand:
 		return "RESET", c.settings.reset(command.Name, false)
 	case syntax.DiscardCommand:
@@ -106,9 +110,10 @@ func (c *conn) run(ctx context.Context, p *portal, limit int64) (tag string, err
 func (c *conn) runToEnd(ctx context.Context, p *portal) (tag string, err error) {
 	query := p.statement.query()
 	writes := isWrite(query.Statement)
-	if writes && c.settings.isOn(transactionReadOnly) {
-		return "", sqlstate.Errorf(sqlstate.ReadOnlyTransaction,
-			"cannot execute %s in a read-only transaction", writeName(query.Statement.Kind))
+	if writes {
+		if err := c.checkWritable(query.Statement.Kind); err != nil {
+			return "", err
+		}
 	}
 	var w *rowWriter
 	result, err := c.runQuery(ctx, p, c.options(query), func(found []sql.Column, _ bool) (sql.Output, error) {
@@ -126,7 +131,7 @@ func (c *conn) runToEnd(ctx context.Context, p *portal) (tag string, err error) 
 		c.recordWrite()
 		return c.finishWrite(query.Statement.Kind, result), nil
 	case p.statement.command.Kind == syntax.CopyCommand:
-		c.send(&pgproto3.CopyDone{})
+		w.endCopy()
 	}
 	return rowsTag(p.statement.command, w.count), nil
 }
@@ -145,25 +150,28 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 	return sql.Options{
 		Registry: cfg.Registry,
 		Session: sql.Session{
-			User:       c.who.user,
-			Database:   Database,
-			PID:        int(c.pid),
-			Setting:    c.settings.get,
-			SetSetting: func(name, value string) error { return c.settings.set(name, value, false) },
-			Typed:      true,
+			User:           c.who.user,
+			Database:       Database,
+			PID:            int(c.pid),
+			Setting:        c.settings.get,
+			SetSetting:     func(name, value string) error { return c.settings.set(name, value, false) },
+			ExportSnapshot: c.exporter(),
+			Typed:          true,
 		},
-		Follow:      query.Kind == syntax.SubscribeCommand || isPersistent,
-		Zone:        c.settings.zone(),
-		Strict:      c.settings.isOn(ottlaStrict),
-		AllowStale:  c.settings.isOn(ottlaAllowStale),
-		Grace:       c.settings.duration(ottlaGrace),
-		Idle:        c.settings.duration(ottlaIdle),
-		Corrections: c.settings.duration(ottlaCorrections),
-		Memory:      cfg.QueryMemory,
-		Pool:        c.server.memory,
-		MaxBuilt:    cfg.QueryMemory,
-		TempFile:    c.server.spill.create,
-		Warn:        c.warnOfQuery,
+		Follow:           query.Kind == syntax.SubscribeCommand || isPersistent,
+		Zone:             c.settings.zone(),
+		Strict:           c.settings.isOn(ottlaStrict),
+		AllowStale:       c.settings.isOn(ottlaAllowStale),
+		Grace:            c.settings.duration(ottlaGrace),
+		Idle:             c.settings.duration(ottlaIdle),
+		Corrections:      c.settings.duration(ottlaCorrections),
+		Memory:           cfg.QueryMemory,
+		Pool:             c.server.memory,
+		MaxBuilt:         cfg.QueryMemory,
+		TempFile:         c.server.spill.create,
+		Warn:             c.warnOfQuery,
+		TransactionStart: c.tx.start,
+		Snapshot:         c.tx.snapshot,
 	}
 }
 

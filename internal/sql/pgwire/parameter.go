@@ -20,6 +20,7 @@ const (
 	sessionAuthorization     = "session_authorization"
 	statementTimeout         = "statement_timeout"
 	timeZone                 = "timezone"
+	transactionIsolation     = "transaction_isolation"
 	transactionReadOnly      = "transaction_read_only"
 
 	// These stand for the flags of `ottla sql`.
@@ -54,7 +55,7 @@ type parameter struct {
 
 // parameters returns all parameters in the order of their names.
 func parameters() []parameter {
-	isolation := oneOf("each statement reads the latest committed records", "read committed", "read uncommitted")
+	isolation := oneOf("", readCommitted, readUncommitted, repeatableRead, serializable)
 	return []parameter{
 		{name: "application_name", check: anyValue, reported: true},
 		{name: "bytea_output", initial: "hex", check: oneOf("", "hex")},
@@ -62,7 +63,7 @@ func parameters() []parameter {
 		{name: clientMinMessages, initial: "notice", check: checkMessageLevel},
 		{name: "DateStyle", initial: "ISO, MDY", check: checkDateStyle, reported: true},
 		{name: "default_transaction_deferrable", initial: off, check: checkBool},
-		{name: "default_transaction_isolation", initial: "read committed", check: isolation},
+		{name: "default_transaction_isolation", initial: readCommitted, check: isolation},
 		{name: "default_transaction_read_only", initial: off, check: checkBool, reported: true},
 		{name: "extra_float_digits", initial: "1", check: oneOf("doubles are sent with all digits", "1", "2", "3")},
 		{name: idleInTransactionTimeout, initial: "0", check: checkDuration},
@@ -93,7 +94,7 @@ func parameters() []parameter {
 		{name: "synchronous_commit", initial: on, check: anyValue}, // a write is always as durable as its topic
 		{name: "TimeZone", initial: "UTC", check: checkTimeZone, reported: true},
 		{name: "transaction_deferrable", check: checkBool, inherits: "default_transaction_deferrable"},
-		{name: "transaction_isolation", check: isolation, inherits: "default_transaction_isolation"},
+		{name: transactionIsolation, check: isolation, inherits: "default_transaction_isolation"},
 		{name: transactionReadOnly, check: checkBool, inherits: "default_transaction_read_only"},
 	}
 }
@@ -145,7 +146,8 @@ func checkEncoding(text string) (string, error) {
 	case "sqlascii":
 		return "SQL_ASCII", nil
 	}
-	return "", sqlstate.Errorf(sqlstate.FeatureNotSupported, "expected UTF8")
+	return "", sqlstate.Errorf(sqlstate.FeatureNotSupported,
+		"expected UTF8; for psql and other clients of libpq, set PGCLIENTENCODING=UTF8")
 }
 
 func checkMessageLevel(text string) (string, error) {

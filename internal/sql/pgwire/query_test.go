@@ -28,7 +28,6 @@ func TestWritesAreNeverSaidToBeUndone(t *testing.T) {
 	}
 	c.expect("ready:I")
 	c.query("SELECT n FROM t ORDER BY n", "<n:20> (1) (2) SELECT_2 ready:I")
-	c.query("BEGIN ISOLATION LEVEL SERIALIZABLE", "ERROR:0A000 ready:I")
 	c.query("SET TIME ZONE 'PST'", "ERROR:22023 ready:I")
 	c.query("SET TIME ZONE INTERVAL '+00:00' HOUR TO MINUTE; SET ottla.grase = 1", "SET ERROR:42704 ready:I")
 }

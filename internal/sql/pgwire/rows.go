@@ -1,7 +1,6 @@
 package pgwire
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -103,7 +102,7 @@ func (c *conn) beginRows(p *portal, columns []column) (*rowWriter, error) {
 	w := &rowWriter{conn: c, portal: p, current: columns}
 	switch {
 	case p.statement.command.Kind == syntax.CopyCommand:
-		c.send(&pgproto3.CopyOutResponse{ColumnFormatCodes: make([]uint16, len(columns))})
+		w.beginCopy(len(columns))
 	case p.simple:
 		c.describeRows(columns, nil)
 	case sameNames(p.columns, columns):
@@ -177,7 +176,7 @@ func (w *rowWriter) writeRow(row value.Row) (err error) {
 	switch command.Kind {
 	case syntax.MoveCommand:
 	case syntax.CopyCommand:
-		err = w.writeCopyLine(row, w.columns)
+		err = w.writeCopyRow(row)
 	default:
 		err = w.writeDataRow(row)
 	}
@@ -223,68 +222,4 @@ func columnError(c column, err error) error {
 	const advice = "A topic's types come from a sample of its records. " +
 		"Cast the column to text or jsonb, or declare a table."
 	return fmt.Errorf("column %.64q: %w\n%s", c.name, err, advice)
-}
-
-func (w *rowWriter) writeHeader() error {
-	var names value.Row
-	var columns []column
-	for _, c := range w.columns {
-		names = append(names, value.String(c.name))
-		columns = append(columns, textColumn(c.name))
-	}
-	return w.writeCopyLine(names, columns)
-}
-
-func (w *rowWriter) writeCopyLine(row value.Row, columns []column) error {
-	separator := byte('\t')
-	null := `\N`
-	appendField := appendCopyText
-	if w.portal.statement.command.CSV {
-		separator = ','
-		null = ""
-		appendField = appendCopyCSV
-	}
-	var line, field []byte
-	for i, v := range row {
-		if i > 0 {
-			line = append(line, separator)
-		}
-		if v.IsNull() {
-			line = append(line, null...)
-			continue
-		}
-		var err error
-		field, err = pgvalue.Append(field[:0], v, columns[i].typ, pgvalue.Text)
-		if err != nil {
-			return columnError(columns[i], err)
-		}
-		line = appendField(line, field)
-	}
-	w.conn.send(&pgproto3.CopyData{Data: append(line, '\n')})
-	return nil
-}
-
-func appendCopyText(dst, field []byte) []byte {
-	const (
-		special = "\\\b\f\n\r\t\v"
-		letters = `\bfnrtv`
-	)
-	for _, b := range field {
-		if i := bytes.IndexByte([]byte(special), b); i >= 0 {
-			dst = append(dst, '\\', letters[i])
-		} else {
-			dst = append(dst, b)
-		}
-	}
-	return dst
-}
-
-// appendCopyCSV also quotes empty text, which would be NULL, and \., which would end the data.
-func appendCopyCSV(dst, field []byte) []byte {
-	if len(field) > 0 && !bytes.ContainsAny(field, ",\"\r\n") && string(field) != `\.` {
-		return append(dst, field...)
-	}
-	dst = append(dst, '"')
-	dst = append(dst, bytes.ReplaceAll(field, []byte(`"`), []byte(`""`))...)
-	return append(dst, '"')
 }

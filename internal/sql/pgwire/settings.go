@@ -35,6 +35,7 @@ type settings struct {
 	mu        sync.Mutex
 	current   settingValues
 	committed map[string]string // the session's values when the transaction began
+	isolation string            // of this transaction, from its first query on; otherwise ""
 	modified  bool              // in this transaction
 	reported  map[string]string
 	unsent    bool              // reported may be out of date
@@ -79,6 +80,7 @@ func (s *settings) replace(values settingValues) {
 func (s *settings) endTransaction(commit bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.isolation = ""
 	if !s.modified {
 		return
 	}
@@ -89,8 +91,26 @@ func (s *settings) endTransaction(commit bool) {
 	s.modified = false
 }
 
+// fixIsolation returns the isolation level, which then cannot change until the transaction ends.
+func (s *settings) fixIsolation() string {
+	level, _ := s.get(transactionIsolation)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isolation = level
+	return level
+}
+
+func (s *settings) fixedIsolation() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.isolation
+}
+
 func (s *settings) get(name string) (string, bool) {
 	name = strings.ToLower(name)
+	if name == transactionIsolation && s.fixedIsolation() != "" {
+		return s.fixedIsolation(), true
+	}
 	values := s.snapshot()
 	if text, ok := values.local[name]; ok {
 		return text, true
@@ -162,6 +182,10 @@ func (s *settings) set(name, text string, local bool) error {
 func (s *settings) store(name, text string, local bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if name == transactionIsolation && s.isolation != "" && text != s.isolation {
+		return sqlstate.Errorf(sqlstate.ActiveTransaction,
+			"SET TRANSACTION ISOLATION LEVEL must be called before any query")
+	}
 	values := settingValues{session: s.current.session, local: map[string]string{}}
 	maps.Copy(values.local, s.current.local)
 	target := values.local

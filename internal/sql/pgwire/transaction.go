@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/sql/snapshot"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -27,6 +29,10 @@ type transaction struct {
 	implicitBlock bool
 	writes        int
 	savepoints    []savepoint
+
+	start    time.Time          // of its first command
+	hasRead  bool               // a query has run, or a snapshot was imported
+	snapshot *snapshot.Snapshot // nil at READ COMMITTED
 }
 
 type savepoint struct {
@@ -68,6 +74,7 @@ func (c *conn) endTransaction(commit bool) {
 	c.closePortals(func(p *portal) bool { return !p.hold })
 	c.releaseSavepoints(0)
 	c.settings.endTransaction(commit)
+	c.exported.Store(nil)
 	c.tx = transaction{status: idle}
 }
 
@@ -106,6 +113,9 @@ func (c *conn) begin(modes []syntax.Setting) error {
 	if c.tx.status == inBlock {
 		c.warn(sqlstate.ActiveTransaction, "there is already a transaction in progress")
 	}
+	// A later change of the default applies to the next transaction.
+	level, _ := c.settings.get(transactionIsolation)
+	modes = append([]syntax.Setting{{Name: transactionIsolation, Value: level}}, modes...)
 	if err := c.set(syntax.Command{Settings: modes, Local: true}); err != nil {
 		return err
 	}
@@ -124,12 +134,17 @@ func (c *conn) finish(command syntax.Command) (tag string, err error) {
 	commit := command.Kind == syntax.CommitCommand && c.tx.status != failed
 	writes := c.tx.writes
 	readOnly, _ := c.settings.get(transactionReadOnly)
+	level, _ := c.settings.get(transactionIsolation)
 	c.endTransaction(commit)
 	if !commit && writes > 0 {
 		return "", cannotUndo(writes)
 	}
 	if command.Chain {
-		err = c.begin([]syntax.Setting{{Name: transactionReadOnly, Value: readOnly}})
+		c.tx.start = time.Now()
+		err = c.begin([]syntax.Setting{
+			{Name: transactionReadOnly, Value: readOnly},
+			{Name: transactionIsolation, Value: level},
+		})
 	}
 	if commit {
 		return "COMMIT", err

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/sql/kafka"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -92,6 +93,10 @@ func (c *call) plan(ctx context.Context, statement syntax.Statement) (*sql.Query
 		return sql.Prepare(ctx, statement, c.options)
 	}
 	o := c.options
+	if o.Snapshot != nil {
+		o.Source = snapshotSource{Source: c.source(), call: c}
+		return sql.Prepare(ctx, statement, o)
+	}
 	if known := c.known.Load(); known != nil && statement.Kind == syntax.SelectStatement && !o.Follow {
 		source := &knownSource{call: c, definitions: known}
 		q, err := c.planKnown(ctx, statement, source)
@@ -147,4 +152,25 @@ func (s indexedSource) Open(ctx context.Context, req sql.Request) (sql.Reader, e
 		return s.Source.Open(ctx, req)
 	}
 	return reader, err
+}
+
+// snapshotSource makes a lookup only if the topic is still as the transaction first read it, because an index has
+// only the latest records. That first read is a scan, by which later scans notice compaction.
+type snapshotSource struct {
+	*kafka.Source
+	call *call
+}
+
+func (s snapshotSource) Open(ctx context.Context, req sql.Request) (sql.Reader, error) {
+	if req.Lookup == nil || !req.Snapshot.Has(req.Topic) {
+		return s.Source.Open(ctx, req)
+	}
+	// After any error, the scan either succeeds or explains it.
+	if reader, err := s.call.lookup(ctx, req, index.Watch{}); err == nil {
+		if unchanged, _ := s.IsUnchanged(ctx, req); unchanged {
+			return reader, nil
+		}
+		reader.Close()
+	}
+	return s.Source.Open(ctx, req)
 }

@@ -17,7 +17,7 @@ const (
 	EmptyCommand      CommandKind = iota
 	StatementCommand              // Statement
 	SubscribeCommand              // Statement, which is a query
-	CopyCommand                   // Inner, CSV and Header
+	CopyCommand                   // Inner, Format and Header
 	DeclareCommand                // Name, Inner and Hold
 	FetchCommand                  // Name, Count and Timeout
 	MoveCommand                   // Name and Count
@@ -36,6 +36,17 @@ const (
 	DeallocateCommand             // Name, which is empty for ALL
 	DiscardCommand                // Name: all, plans, sequences or temp
 	UnlistenCommand
+	SnapshotCommand // Name, which is that of an exported snapshot
+)
+
+// CopyFormat is the format of the rows of COPY.
+type CopyFormat int
+
+// The formats.
+const (
+	CopyText CopyFormat = iota
+	CopyCSV
+	CopyBinary
 )
 
 // AllRows is the Count of FETCH ALL.
@@ -53,7 +64,9 @@ type Command struct {
 	Count    int64
 	Timeout  string // an interval, or ""
 
-	Hold, Chain, Local, CSV, Header bool
+	Format CopyFormat
+
+	Hold, Chain, Local, Header bool
 }
 
 // ParseCommands parses commands that are separated by semicolons.

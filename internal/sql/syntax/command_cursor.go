@@ -78,29 +78,33 @@ func (p *parser) copyCommand() Command {
 	p.expect("to")
 	p.expect("stdout")
 	p.accept("with")
+	start := p.peek().Span
 	if p.accept("(") {
 		for more := true; more; more = p.accept(",") {
 			p.copyOption(&c)
 		}
 		p.expect(")")
-		return c
 	}
 	for !p.atCommandEnd() { // the older form, such as CSV HEADER
 		p.copyOption(&c)
+	}
+	if c.Header && c.Format == CopyBinary {
+		p.fail(start, "HEADER is not supported in the binary format")
 	}
 	return c
 }
 
 func (p *parser) copyOption(c *Command) {
 	switch {
-	case p.accept("csv"):
-		c.CSV = true
-	case p.accept("format"):
+	case p.is("csv"), p.is("binary"), p.accept("format"):
 		t := p.next()
-		c.CSV = strings.EqualFold(t.text, "csv")
-		if !c.CSV && !strings.EqualFold(t.text, "text") {
-			p.fail(t.Span, "this format of COPY is not supported: the formats are text and csv")
+		format, known := map[string]CopyFormat{
+			"text": CopyText, "csv": CopyCSV, "binary": CopyBinary,
+		}[strings.ToLower(t.text)]
+		if !known {
+			p.fail(t.Span, "this format of COPY is not supported: the formats are text, csv and binary")
 		}
+		c.Format = format
 	case p.accept("header", "false"), p.accept("header", "off"):
 		c.Header = false
 	case p.accept("header", "true"), p.accept("header", "on"), p.accept("header"):

@@ -100,6 +100,12 @@ func (p *parser) setCommand() Command {
 	if p.accept("session", "characteristics", "as", "transaction") {
 		return Command{Kind: SetCommand, Settings: p.transactionModes("default_")}
 	}
+	if p.accept("transaction", "snapshot") {
+		if p.peek().kind != stringToken {
+			p.unexpected("the identifier of a snapshot in single quotes")
+		}
+		return Command{Kind: SnapshotCommand, Name: p.next().text}
+	}
 	c := Command{Kind: SetCommand, Local: p.accept("local")}
 	if !p.is("session", "authorization") {
 		p.accept("session")

@@ -12,7 +12,7 @@ import (
 var rejectedCommands = map[string]sqlstate.Code{
 	"COPY t FROM STDIN":                       sqlstate.FeatureNotSupported,
 	"COPY t TO 'file'":                        sqlstate.FeatureNotSupported,
-	"COPY t TO STDOUT (FORMAT binary)":        sqlstate.FeatureNotSupported,
+	"COPY t TO STDOUT BINARY HEADER":          sqlstate.FeatureNotSupported,
 	"COPY (DROP TABLE t) TO STDOUT":           sqlstate.SyntaxError,
 	"DECLARE c SCROLL CURSOR FOR SELECT 1":    sqlstate.FeatureNotSupported,
 	"DECLARE c CURSOR FOR DROP TABLE t":       sqlstate.SyntaxError,

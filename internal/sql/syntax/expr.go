@@ -36,7 +36,7 @@ func (p *parser) precedence() int {
 	case "between", "in", "like", "ilike", "not":
 		return precLike
 	case "||", "->", "->>", "~", "!~", "~*", "!~*", "#>", "#>>", "#-", "@>", "<@", "?", "?|", "?&", "&&",
-		"&", "|", "#", "<<", ">>":
+		"&", "|", "#", "<<", ">>", "~~", "~~*", "!~~", "!~~*":
 		return precOther
 	case "+", "-":
 		return precAdd
@@ -91,17 +91,31 @@ func (p *parser) binary(least int) *Expr {
 			e = &Expr{Span: p.since(start), Kind: Call, Name: name, Args: []*Expr{zone, e}}
 		default:
 			op = strings.Replace(p.infixOperator(), "!=", "<>", 1)
+			op, negated := asLike(op)
 			if p.atQuantifier() {
 				e = p.quantified(start, op, e)
+				e.All = e.All != negated
 			} else {
 				e = p.operator(start, op, e, p.binary(prec+1))
 			}
+			e = p.negateIf(negated, e)
 			if prec == precCompare && p.precedence() == precCompare { // as in PostgreSQL, a < b < c is an error
 				p.unexpected("AND or OR between comparisons")
 			}
 		}
 	}
 	return e
+}
+
+// asLike translates the symbols that PostgreSQL has for LIKE and ILIKE. It returns other operators as they are.
+func asLike(symbol string) (op string, negated bool) {
+	switch plain, negated := strings.CutPrefix(symbol, "!"); plain {
+	case "~~":
+		return "like", negated
+	case "~~*":
+		return "ilike", negated
+	}
+	return symbol, false
 }
 
 func (p *parser) negateIf(negated bool, e *Expr) *Expr {

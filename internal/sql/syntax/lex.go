@@ -28,8 +28,8 @@ type token struct {
 }
 
 // symbols has the longer ones first.
-var symbols = strings.Fields(`->> #>> !~* -> #> #- :: <= >= <> != || !~ ~* @> <@ ?| ?& && << >>
-	~ = < > + - * / % ^ & | # ? ( ) [ ] , . ; :`)
+var symbols = strings.Fields(`!~~* ->> #>> !~* !~~ ~~* ~~ -> #> #- :: <= >= <> != || !~ ~* @> <@ ?| ?& &&
+	<< >> ~ = < > + - * / % ^ & | # ? ( ) [ ] , . ; :`)
 
 // reserved lists the words that need quotes to be a name, except after a dot or AS.
 var reserved = strings.Fields(`all and as asc between case cast cross desc distinct else end except false fetch

@@ -148,6 +148,7 @@ func (p *parser) values() [][]*Expr {
 
 func (p *parser) selection() *Select {
 	overs := len(p.overs)
+	inExists := p.at >= 2 && p.tokens[p.at-2].key == "exists" && p.tokens[p.at-1].key == "("
 	p.expect("select")
 	s := new(Select)
 	if p.accept("distinct", "on") {
@@ -157,7 +158,11 @@ func (p *parser) selection() *Select {
 	} else if !p.accept("all") {
 		s.Distinct = p.accept("distinct")
 	}
-	s.Items = list(p, p.item)
+	if inExists && p.is("from") { // EXISTS needs no columns
+		s.Items = []Item{{Expr: &Expr{Span: p.peek().Span, Kind: Constant, Text: "true"}}}
+	} else {
+		s.Items = list(p, p.item)
+	}
 	if p.accept("from") {
 		s.From = p.from()
 	}
