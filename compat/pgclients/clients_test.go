@@ -91,9 +91,14 @@ func rowsOf(t *testing.T, conn *pgx.Conn, query string, args ...any) string {
 // TestOtherClients installs its clients on first use.
 func TestOtherClients(t *testing.T) {
 	s := startServers(t)
+	t.Run("tools", s.testQueriesOfTools) // these compare privileges, and a view is not writable
+	s.addView(t)
+	t.Run("data frames", s.testDataFrames)
+	t.Run("DuckDB", s.testDuckDB)
+	t.Run("postgres_fdw", s.testForeignTables)
+	t.Run("Drizzle", s.testDrizzle)
 	t.Run("Python", s.testPython)
 	t.Run("JDBC", s.testJDBC)
-	t.Run("tools", s.testQueriesOfTools)
 }
 
 func (s servers) testPython(t *testing.T) {
@@ -102,21 +107,16 @@ func (s servers) testPython(t *testing.T) {
 		"psycopg[binary]==3.3.11", "sqlalchemy==2.1.10", "asyncpg==0.32.0",
 	)
 	for _, script := range []string{"psycopg_client.py", "sqlalchemy_client.py", "asyncpg_client.py"} {
-		t.Run(script, func(t *testing.T) {
-			s.compare(t, "Zoë", func(url string) string {
-				python := exec.Command(interpreter, "-Xutf8", "testdata/"+script, url)
-				return testbed.Run(t, python)
-			})
-		})
+		t.Run(script, func(t *testing.T) { s.comparePython(t, interpreter, script, "Zoë") })
 	}
 }
 
 func (s servers) testJDBC(t *testing.T) {
 	java := testbed.Program(t, "java")
-	classPath := filepath.Join(testbed.Jars(t, "org.postgresql:postgresql:42.7.13"), "*")
+	classPath := filepath.Join(testbed.Jars(t, "org.postgresql:postgresql:42.7.15"), "*")
 	s.compare(t, "OrderLines_pkey", func(url string) string {
 		_, address, _ := strings.Cut(url, "@")
-		client := exec.Command(java, "-Duser.timezone=UTC", "-cp", classPath, "testdata/JdbcClient.java",
+		client := exec.Command(java, "-Duser.timezone=Asia/Kolkata", "-cp", classPath, "testdata/JdbcClient.java",
 			"jdbc:postgresql://"+address, testbed.PostgresUser)
 		client.Env = append(os.Environ(), "PGPASSWORD="+testbed.Password)
 		return testbed.Run(t, client)

@@ -1,13 +1,17 @@
 import java.math.BigDecimal;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
+import java.sql.Date;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.ResultSetMetaData;
 import java.sql.SQLException;
+import java.sql.Time;
 import java.sql.Timestamp;
 import java.sql.Types;
+import java.time.LocalDate;
+import java.time.OffsetDateTime;
 import java.util.Arrays;
 import java.util.List;
 
@@ -24,6 +28,16 @@ public final class JdbcClient {
             query(conn, "SELECT * FROM \"web.clicks\" WHERE url = ? AND n < ?", "/b", 3);
             query(conn, "SELECT name FROM customers WHERE balance < ? AND joined > ?",
                     new BigDecimal("0.01"), Timestamp.valueOf("2026-03-01 00:00:00"));
+            conn.setAutoCommit(false);
+            conn.setReadOnly(true);
+            conn.setTransactionIsolation(Connection.TRANSACTION_REPEATABLE_READ);
+            query(conn, "SELECT * FROM spent WHERE item = ?", "tea");
+            query(conn, "SELECT name FROM customers WHERE born = ? AND wakes = ? AND joined = ? AND updated = ?",
+                    Date.valueOf("1996-02-29"), Time.valueOf("06:30:00"), Timestamp.valueOf("2026-01-02 08:34:05"),
+                    Timestamp.valueOf("2026-01-02 03:04:05.678"));
+            query(conn, "SELECT name FROM customers WHERE born = ? AND joined = ?",
+                    LocalDate.of(1996, 2, 29), OffsetDateTime.parse("2026-01-01T22:04:05-05:00"));
+            conn.commit();
         }
     }
 
