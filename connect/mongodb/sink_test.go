@@ -68,7 +68,7 @@ func TestSink(t *testing.T) {
 		"namespaces":   namespacesFromRecords,
 		"copy":         changeEventsReproduceACollection,
 		"unchanged":    unchangedValuesAreKept,
-		"truncate":     truncateEmptiesItsOwnCollection,
+		"truncate":     truncateEmptiesOnlyIfAsked,
 	})
 }
 
@@ -245,25 +245,22 @@ func changeEventsReproduceACollection(d *database) {
 	}
 }
 
-func truncateEmptiesItsOwnCollection(d *database) {
+func truncateEmptiesOnlyIfAsked(d *database) {
 	insert := func(id string) connect.Record {
 		return connect.Record{Topic: "c", Key: "{id: " + id + "}", Value: "{op: 'c', after: {n: 1}}"}
 	}
 	truncate := connect.Record{Topic: "c", Value: "{op: 't'}"}
 	handler := properties{handlerSetting: sinkPackage + "cdc.debezium.rdbms.RdbmsHandler"}
-	for _, more := range []properties{
-		nil, {"collection": "c", "topics": "c"}, {"collection": "c", dropProperty: "truncate"},
-	} {
-		_, err := d.put(merged(handler, more), insert("1"), truncate, insert("2"))
-		d.check(err)
-		d.expectDocuments("c", `{"_id": {"id": 2}, "n": 1}`)
-	}
-	for _, more := range []properties{{dropProperty: "fail"}, {"collection": "c", "topics": "b,c"}} {
+	truncating := merged(handler, properties{dropProperty: "truncate"})
+	_, err := d.put(truncating, insert("1"), truncate, insert("2"))
+	d.check(err)
+	d.expectDocuments("c", `{"_id": {"id": 2}, "n": 1}`)
+	for _, more := range []properties{nil, {"collection": "c", "topics": "c"}} {
 		_, err := d.put(merged(handler, more), truncate)
 		wantError(d, err, "got a truncate event")
 	}
 	truncate.Headers = []connect.Header{{Name: connect.PartitionsHeader}}
-	_, err := d.put(handler, truncate)
+	_, err = d.put(truncating, truncate)
 	wantError(d, err, "several partitions")
 	d.expectDocuments("c", `{"_id": {"id": 2}, "n": 1}`)
 }

@@ -203,29 +203,18 @@ func applyRowEvent(r *record, code change.Code, key, event bson.D) ([]write, err
 	return []write{w}, err
 }
 
-// checkTruncate returns an error unless a truncate event may delete all documents of its collection.
+// checkTruncate returns an error unless a truncate event may delete all documents of its collection. Only the user
+// knows whether applications or other connectors write to it too.
 func (t *topic) checkTruncate(r *record) error {
-	reason := ""
-	switch mode := t.cfg.String(reader.DropProperty); {
-	case mode == reader.DropFail, mode == reader.DropWarn:
-	case slices.ContainsFunc(r.Headers, func(h connect.Header) bool { return h.Name == change.PartitionsHeader }):
-		reason = " in a topic with several partitions"
-	case mode == reader.DropTruncate, t.ownsCollection(r):
-		return nil
-	default:
-		reason = " for a collection that other topics may share (if none does, set " +
-			reader.DropProperty + "=truncate)"
+	isCopy := func(h connect.Header) bool { return h.Name == change.PartitionsHeader }
+	switch {
+	case slices.ContainsFunc(r.Headers, isCopy):
+		return fmt.Errorf("got a truncate event in a topic with several partitions, and %w", errSourceRemoved)
+	case t.cfg.String(reader.DropProperty) != reader.DropTruncate:
+		return fmt.Errorf("got a truncate event, and without %s=%s %w",
+			reader.DropProperty, reader.DropTruncate, errSourceRemoved)
 	}
-	return fmt.Errorf("got a truncate event%s, and %w", reason, errSourceRemoved)
-}
-
-// ownsCollection reports whether a record's collection gets all records of its topic, and no others.
-func (t *topic) ownsCollection(r *record) bool {
-	if part, _ := t.nameField("collection"); part != "" { // a mapper chooses the collection or the database
-		return false
-	}
-	isOnlyTopic := strings.TrimSpace(t.cfg.Original()["topics"]) == r.Origin.Topic
-	return isOnlyTopic || t.cfg.String("collection") == "" && r.Topic == r.Origin.Topic
+	return nil
 }
 
 // removeNulls applies change.data.capture.handler.remove.null.values.

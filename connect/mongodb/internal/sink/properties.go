@@ -145,8 +145,8 @@ func writeProperties() connect.ConfigDef {
 		},
 		{
 			Name:    reader.DropProperty,
-			Default: "auto",
-			Values:  []string{"auto", reader.DropFail, reader.DropWarn, reader.DropTruncate},
+			Default: reader.DropFail,
+			Values:  []string{reader.DropFail, reader.DropWarn, reader.DropTruncate},
 			Doc:     "What an event for a [dropped, renamed or truncated](#drops-and-truncations) source does.",
 		},
 		client.Count("max.batch.size", "0", "The most records in one bulk write; 0 means no limit."),
