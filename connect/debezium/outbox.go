@@ -213,6 +213,9 @@ func (t *outbox) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 	return true, nil
 }
 
+// MakesMessages implements repair.Outbox.
+func (*outbox) MakesMessages() {}
+
 func (t *outbox) unexpectedUpdate(topic string) error {
 	const message = "skipped an update of the outbox table, which should only get inserts and deletes"
 	switch t.cfg.String("table.op.invalid.behavior") {

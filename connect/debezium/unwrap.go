@@ -311,6 +311,9 @@ func (t *unwrapper) newRow(
 	return out
 }
 
+// RoutesByContent implements repair.ContentRouter.
+func (t *unwrapper) RoutesByContent() bool { return t.routeBy != "" }
+
 func (t *unwrapper) route(r *connect.Record, row *connect.Struct) error {
 	if t.routeBy == "" {
 		return nil

@@ -193,6 +193,7 @@ func manualRepair(d *database) {
 
 func onlyOneCollectionStops(d *database) {
 	d.insert("good", "{_id: 1}")
+	d.insert("early", "{_id: 1, s: '"+strings.Repeat("x", 2<<20)+"'}", "{_id: 2}") // for the initial snapshot
 	m := newMirror(d)
 	m.configure(properties{"field.renames": "suspended.renamed.a:b"})
 	m.expectEqual("good")
@@ -201,7 +202,7 @@ func onlyOneCollectionStops(d *database) {
 	d.insert("renamed", "{_id: 1, a: 1, b: 1}", "{_id: 2}")
 	d.insert("good", "{_id: 2}")
 	m.expectEqual("good")
-	for _, name := range []string{"large", "renamed"} {
+	for _, name := range []string{"early", "large", "renamed"} {
 		m.awaitStatus(`"table":"suspended.`+name+`","state":"suspended"`, true)
 		d.delete(name, 1)
 		d.insert("good", "{_id: '"+name+"'}")

@@ -173,8 +173,10 @@ func unloggedDivergence(u ddl.Unlogged) divergence {
 		return newDivergence(cdc.StaleRows, u.Table, level,
 			"%s changes the rows of %s without events, so its topic has other rows", u.Cause, u.Table)
 	case u.Certain:
-		return newDivergence(cdc.StaleRows, u.Table, tolerable,
+		d := newDivergence(cdc.StaleRows, u.Table, tolerable,
 			"%s removes rows from %s without events, so its topic keeps them", u.Cause, u.Table)
+		d.HasAllInserts = true
+		return d
 	}
 	return newDivergence(cdc.StaleRows, u.Table, possible,
 		"%s may have changed rows of %s without events", u.Cause, u.Table)

@@ -144,10 +144,15 @@ func extractTopic() []plugin {
 	return forSides("ExtractTopic", doc, def, newExtractTopic, keySide, valueSide, headerSide)
 }
 
+// contentRouter is a change that implements repair.ContentRouter.
+type contentRouter struct{ change }
+
+func (contentRouter) RoutesByContent() bool { return true }
+
 func newExtractTopic(cfg connect.Config, s side) (connect.Transform, error) {
 	find, err := topicFinder(cfg, s)
 	skip := cfg.Bool("skip.missing.or.null")
-	return change(func(r *connect.Record, _ *connect.Origin) error {
+	return contentRouter{func(r *connect.Record, _ *connect.Origin) error {
 		found, err := find(r)
 		topic, isString := found.(string)
 		switch {
@@ -166,7 +171,7 @@ func newExtractTopic(cfg connect.Config, s side) (connect.Transform, error) {
 		}
 		r.Topic = topic
 		return nil
-	}), err
+	}}, err
 }
 
 // topicFinder returns a function that returns what ExtractTopic is to read, or nil if that is missing.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/repair"
 )
 
 // This file handles tables whose topics collide. Two names can give the same topic, which only the task
@@ -37,9 +39,11 @@ func (e *Emitter) trackTopics() {
 			e.record.Position = connect.Position{} // it must not be stored without the warning
 		}
 	}
-	if !e.settings.FailsAt(StaleRows) && !e.settings.cfg.IsSet("errors.tolerance") {
+	// Without a stream, nothing would resume a suspended table.
+	streams := !strings.EqualFold(strings.TrimSpace(e.settings.cfg.Original()["snapshot.mode"]), "initial_only")
+	if streams && !e.settings.FailsAt(StaleRows) && !e.settings.cfg.IsSet("errors.tolerance") {
 		e.topics.unwritable = func(cause error) {
-			e.topics.failure = withoutPosition(cause)
+			e.topics.failure = cause
 			e.record.Position = connect.Position{} // it must not be stored without the suspension
 		}
 	}
@@ -108,8 +112,8 @@ func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() co
 	}
 	e.record.Position = position()
 	e.record.NeedsTopic = e.topics.needsTopic
-	// Only a table with a key can be read again, and a record that fails before the stream starts shows a wrong set-up.
-	if e.Repairs.automatic && e.Repairs.streaming && e.record.Key != nil {
+	// Only a table with a key can be read again.
+	if e.Repairs.automatic && e.record.Key != nil && !e.Repairs.IsOutbox(id) {
 		e.record.Rejected = e.topics.unwritable
 	}
 	e.topics.rejection = nil
@@ -119,7 +123,11 @@ func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() co
 	case err != nil:
 		return err
 	case e.topics.failure != nil:
-		if err := e.Repairs.Suspend(id, e.topics.failure); err != nil {
+		// Before the stream starts, any other failure than that of a row's size shows a wrong set-up.
+		if !e.Repairs.streaming && !errors.Is(e.topics.failure, repair.ErrTooLarge) {
+			return e.topics.failure
+		}
+		if err := e.Repairs.Suspend(id, withoutPosition(e.topics.failure)); err != nil {
 			return err
 		}
 	case e.topics.rejection != nil:

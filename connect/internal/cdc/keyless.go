@@ -48,6 +48,7 @@ func (e *Emitter) EmitTruncate(
 	if err := e.ClaimTopic(id); err != nil {
 		return err
 	}
+	e.Repairs.IsOutbox(id) // a warning needs the result, and Rejected cannot call the worker for it
 	rejected := false
 	var lost atomic.Bool // Done also runs on a goroutine of the worker
 	record := &connect.SourceRecord{

@@ -145,9 +145,14 @@ func (r *Repairs) endReload(j *job) {
 func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts TableFacts) error {
 	id := j.id()
 	mark, err := r.mark(ctx, id)
-	keysUnknown := mark.Expired || r.worker == nil
-	needsTruncate := j.Pass.Truncate || keysUnknown && j.need().Stale
-	if err == nil && needsTruncate && !j.Pass.Truncated {
+	// A topic without deletes is meant to keep the rows that are gone.
+	keysUnknown := r.worker == nil || mark.Expired && r.writesDeletes(id)
+	if err == nil && keysUnknown && j.need().Stale && !j.Pass.Truncated {
+		if err := r.noteUnknownKeys(ctx, db, j); err != nil {
+			return err
+		}
+	}
+	if err == nil && j.Pass.Truncate && !j.Pass.Truncated {
 		if err := r.truncate(ctx, db, j); err != nil {
 			return err
 		}
@@ -163,7 +168,7 @@ func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts T
 	j.Pass.Mark = mark
 	j.Pass.Rows = 0
 	j.Pass.Skipped = false
-	j.Pass.Scattered = false
+	j.Pass.Scattered = r.worker != nil && r.route(id).Scattered
 	j.total = facts.Rows
 	r.moveTo(j, connectstatus.TableReading, "")
 	r.reading = j
@@ -171,6 +176,19 @@ func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts T
 		r.endReading(j)
 	}
 	return nil
+}
+
+// noteUnknownKeys asks for a truncate event before the reading. If other tables may write to the topic, a consumer
+// would lose their rows too, so the sweep decides: it sees their records.
+func (r *Repairs) noteUnknownKeys(ctx context.Context, db Database, j *job) error {
+	j.Pass.Flaw = cmp.Or(j.Pass.Flaw, "its topic has expired records, whose keys are unknown")
+	if r.worker == nil {
+		j.Pass.Truncate = true
+		return nil
+	}
+	o, err := r.ownerOf(ctx, db, j.id())
+	j.Pass.Truncate = j.Pass.Truncate || !o.routed && !o.shared && !r.route(j.id()).Scattered
+	return err
 }
 
 // block notes an obstacle. It is checked again if the repair could then start by itself.
@@ -227,13 +245,10 @@ func (r *Repairs) truncate(ctx context.Context, db Database, j *job) error {
 		}
 	}
 	j.Pass.Truncated = true
-	switch {
-	case r.truncated:
+	if r.truncated {
 		j.Pass.Flaw = ""
 		message := fmt.Sprintf("the topic of %s lacks its rows since the truncate event of a repair", id)
 		r.emitter.Warnings.record(Warning{Fault: MissingRows, Table: id, Message: message}, true)
-	case j.Pass.Flaw == "" && j.need().Stale:
-		j.Pass.Flaw = "its topic has expired records, whose keys are unknown"
 	}
 	return nil
 }
@@ -244,7 +259,7 @@ func (r *Repairs) endReading(j *job) {
 	j.failures = 0
 	r.polled = time.Time{}
 	// A topic may keep rows on purpose, as with skipped truncate events, so only a reason removes any.
-	sweeps := (p.Need.Stale || p.Need.Requested) && !p.Swept && r.worker != nil
+	sweeps := (p.Need.Stale || p.Need.Requested) && !p.Swept && r.worker != nil && !r.IsOutbox(j.id())
 	switch {
 	case p.Skipped:
 		r.stop(j, connectstatus.TableFailed, skippedRows)
@@ -360,25 +375,31 @@ func (r *Repairs) endSweep(j *job, swept repair.Swept) {
 		r.moveTo(j, connectstatus.TableWaiting, "")
 	case swept.Unknown > 0:
 		r.stop(j, connectstatus.TableFailed, readOnly+anonymousRows)
-	case swept.Unremovable > 0:
+	default:
+		r.followSweep(j, swept)
+	}
+}
+
+// followSweep deals with the keys that a complete sweep has left.
+func (r *Repairs) followSweep(j *job, swept repair.Swept) {
+	p := &j.Pass
+	if swept.Unremovable > 0 {
 		p.Flaw = "its topic has records without a key or with an earlier form of the key"
-		r.truncateOrEnd(j, true)
-	case swept.Reshaped > 0:
+	}
+	if p.Flaw != "" && swept.Shared {
+		p.Flaw += ", and other tables share that topic"
+	}
+	// Without a row, only a truncate event shows readers that the rest of an expired topic is complete.
+	wantsTruncate := p.Flaw != "" || p.Mark.Expired && p.Rows == 0
+	switch {
+	case wantsTruncate && !swept.Shared && !p.Truncated && !r.emitter.settings.Skips(Truncate):
+		p.Truncate = true
+		r.moveTo(j, connectstatus.TableWaiting, "")
+	case swept.Reshaped > 0 && swept.Unremovable == 0:
 		p.Reshaped = true
 		p.Need.Faulty = true // the deletes may take rows from consumers
 		r.moveTo(j, connectstatus.TableRemoving, "")
 	default:
-		// Without a row, only a truncate event shows readers that the rest of an expired topic is complete.
-		r.truncateOrEnd(j, p.Mark.Expired && p.Rows == 0)
-	}
-}
-
-// truncateOrEnd repeats a reading after a truncate event, if that is wanted and may work.
-func (r *Repairs) truncateOrEnd(j *job, wanted bool) {
-	if !wanted || j.Pass.Truncated || r.emitter.settings.Skips(Truncate) {
 		r.endPass(j)
-		return
 	}
-	j.Pass.Truncate = true
-	r.moveTo(j, connectstatus.TableWaiting, "")
 }

@@ -70,6 +70,11 @@ func (r *Repairs) withTroubled(known []TableID) []TableID {
 func (r *Repairs) accept(request repair.Request, known []TableID) connectstatus.Request {
 	answer := connectstatus.Request{ID: request.ID}
 	tables, err := resolve(request.Tables, known)
+	if err == nil && len(request.Tables) == 0 {
+		if tables = slices.DeleteFunc(tables, r.IsOutbox); len(tables) == 0 {
+			err = errors.New("the connector captures only outbox tables; to repeat the messages in one, name it")
+		}
+	}
 	added := slices.DeleteFunc(slices.Clone(tables), func(id TableID) bool { return r.jobs[id] != nil })
 	if err == nil && len(r.jobs)+len(added) > maxJobs {
 		err = fmt.Errorf("more than %d tables would wait; name fewer at a time", maxJobs)
@@ -263,7 +268,11 @@ func (r *Repairs) remedy(w storedWarning) (obstacle, end string) {
 	case j != nil && !j.underWay():
 		obstacle = "; " + j.status().String()
 	}
-	return obstacle, "a new snapshot of the table (" + r.command(id) + ")"
+	end = "a new snapshot of the table (" + r.command(id) + ")"
+	if r.IsOutbox(id) {
+		end += ", which repeats the messages that this outbox still has"
+	}
+	return obstacle, end
 }
 
 // unlisted returns the warnings about the faulty tables that have none, because there are too many.

@@ -25,11 +25,16 @@ func (r *Repairs) route(id TableID) repair.Route {
 	s := r.emitter.settings
 	route = r.worker.Route(&connect.SourceRecord{Record: s.sampleDelete(id)}, r.emitter.tombstones)
 	if s.Skips(Delete) {
-		route = repair.Route{Topic: route.Topic}
+		route.Event = false
+		route.Tombstone = false
 	}
 	r.routes[id] = route
 	return route
 }
+
+// IsOutbox reports whether a transform turns the rows of a table into messages. Such a table is read again only for
+// rows that have had none, or if a request names it, and it is never suspended. See repair.Outbox.
+func (r *Repairs) IsOutbox(id TableID) bool { return r.hasOutbox && r.route(id).Outbox }
 
 // writesDeletes reports whether a sweep can remove the keys of a table.
 func (r *Repairs) writesDeletes(id TableID) bool {
@@ -53,17 +58,19 @@ func (s *Settings) sampleDelete(id TableID) connect.Record {
 
 // planSweep returns the sweep of a table, without a mark.
 func (r *Repairs) planSweep(ctx context.Context, db Database, id TableID) (repair.Sweep, error) {
+	o, err := r.ownerOf(ctx, db, id)
+	return repair.Sweep{Route: r.route(id), Judge: o.judge, Delete: makeDelete, Shared: o.shared}, err
+}
+
+func (r *Repairs) ownerOf(ctx context.Context, db Database, id TableID) (owner, error) {
 	tables, err := db.Tables(ctx)
-	if err != nil {
-		return repair.Sweep{}, err
-	}
 	s := r.emitter.settings
-	route := r.route(id)
-	o := owner{prefix: s.Prefix, table: id, routed: route.Topic != s.Topic(id.Namespace, id.Name)}
+	topic := r.route(id).Topic
+	o := owner{prefix: s.Prefix, table: id, routed: topic != s.Topic(id.Namespace, id.Name)}
 	for _, other := range tables {
-		o.shared = o.shared || other != id && r.route(other).Topic == route.Topic
+		o.shared = o.shared || other != id && r.route(other).Topic == topic
 	}
-	return repair.Sweep{Route: route, Judge: o.judge, Delete: makeDelete}, nil
+	return o, err
 }
 
 // owner recognizes the records of a table.
@@ -93,7 +100,7 @@ func (o owner) judge(value any, header func(name string) []byte) repair.Verdict 
 	case !known:
 		return repair.Unknown
 	case !own:
-		return repair.Irrelevant
+		return repair.Foreign
 	case err == nil && op == change.Truncate:
 		return repair.Truncation
 	}

@@ -155,6 +155,7 @@ type repairState struct {
 type Repairs struct {
 	emitter   *Emitter
 	worker    repair.Worker[*connect.SourceRecord] // nil in a test without a worker
+	hasOutbox bool
 	connector string
 	log       *slog.Logger
 	now       func() time.Time
@@ -192,6 +193,7 @@ func newRepairs(e *Emitter, env connect.Env) *Repairs {
 		routes:    map[TableID]repair.Route{},
 	}
 	r.worker, _ = e.task.(repair.Worker[*connect.SourceRecord])
+	r.hasOutbox = r.worker != nil && r.worker.HasOutbox()
 	return r
 }
 
@@ -257,7 +259,8 @@ func (r *Repairs) repairsUnasked(customary bool) bool {
 
 // noteFault schedules the repair of a fault, and reports whether it has. A fault may recur with each row.
 func (r *Repairs) noteFault(w Warning) bool {
-	if !r.repairsUnasked(w.Customary) {
+	repeatsMessages := w.Fault != MissingRows && r.IsOutbox(w.Table)
+	if !r.repairsUnasked(w.Customary) || repeatsMessages {
 		return false
 	}
 	j := r.want(w.Table, need{Faulty: true, Stale: w.Fault == StaleRows, Customary: w.Customary})
@@ -349,8 +352,12 @@ func (r *Repairs) changed() {
 }
 
 // Suspend stops capturing a table until it is resumed, so that the other tables and the position in the log go on.
-// It returns an error if the configuration asks the task to fail instead. The cause names the remedy.
+// It returns an error if the task must fail instead. The cause names the remedy.
 func (r *Repairs) Suspend(id TableID, cause error) error {
+	if r.IsOutbox(id) {
+		return fmt.Errorf("%w; the task does not go on without %s, because it is an outbox and would lose messages",
+			cause, id)
+	}
 	if r.emitter.settings.FailsAt(StaleRows) {
 		return StaleRows.Stop(cause)
 	}

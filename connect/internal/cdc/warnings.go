@@ -24,6 +24,9 @@ type Warning struct {
 	Incurable bool
 	// Customary is set if earlier releases repaired the fault too, so that an existing connector goes on doing so.
 	Customary bool
+	// HasAllInserts is set if the topic has had every inserted row, as it has with OutdatedRows. That is all that
+	// matters for an outbox.
+	HasAllInserts bool
 }
 
 // storedWarning is a Warning as an offset has it. One without a table stands for those beyond maxWarnings.
@@ -36,6 +39,9 @@ type storedWarning struct {
 	Incurable bool   `json:"incurable,omitempty"`
 	// Rereading is set if a reading of the whole table has started since the fault last occurred.
 	Rereading bool `json:"rereading,omitempty"`
+	// Repairing is that for a repair. An earlier release continues its reading but removes no keys, and would end a
+	// warning that has Rereading.
+	Repairing bool `json:"repairing,omitempty"`
 }
 
 func (s storedWarning) id() TableID { return TableID{Namespace: s.Namespace, Name: s.Table} }
@@ -114,6 +120,10 @@ func (w *Warnings) Tolerate(warning Warning) bool {
 // Add records a fault at which the task goes on, unless the configuration ignores it. If the fault is curable and
 // repairs are automatic, it also schedules one.
 func (w *Warnings) Add(warning Warning) {
+	hasAllInserts := warning.HasAllInserts || warning.Fault == OutdatedRows
+	if hasAllInserts && w.repairs.IsOutbox(warning.Table) {
+		return
+	}
 	w.record(warning, warning.stored().curable() && w.repairs.noteFault(warning))
 }
 
@@ -136,7 +146,7 @@ func (w *Warnings) record(warning Warning, hasJob bool) {
 	added := warning.stored()
 	if i := slices.IndexFunc(w.list, added.sameAs); i >= 0 {
 		// A reading may have passed the row already.
-		if w.list[i].Rereading || w.list[i].Incurable != added.Incurable {
+		if w.list[i].Rereading || w.list[i].Repairing || w.list[i].Incurable != added.Incurable {
 			w.list[i] = added
 			w.encode()
 		}
@@ -177,7 +187,7 @@ func (w *Warnings) BeginRead(id TableID) {
 // may have called. The source must call it before it takes the next position, and after that of every
 // row but the table's last.
 func (w *Warnings) EndRead(id TableID) {
-	if w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Rereading && s.Fault != StaleRows }) {
+	if w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Rereading }) {
 		w.repairs.noteRead(id)
 	}
 }
@@ -186,7 +196,7 @@ func (w *Warnings) EndRead(id TableID) {
 func (w *Warnings) beginRepair(id TableID) {
 	for i, s := range w.list {
 		if s.concerns(id) {
-			w.list[i].Rereading = true
+			w.list[i].Repairing = true
 		}
 	}
 	w.encode()
@@ -194,7 +204,7 @@ func (w *Warnings) beginRepair(id TableID) {
 
 // endRepair ends the warnings whose faults have not occurred again since beginRepair.
 func (w *Warnings) endRepair(id TableID) {
-	w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Rereading })
+	w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Repairing })
 }
 
 func (w *Warnings) hasStaleRows(id TableID) bool {

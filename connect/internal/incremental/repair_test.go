@@ -40,6 +40,7 @@ func TestRepairSurvivesARestart(t *testing.T) {
 			r.startWithRows()
 			r.replace("a", cdc.StaleRows, map[int]string{1: "y", 3: "y", 4: "y"})
 			r.expectStatus("reading s.a again: 2 of about 3 rows", "a has changed. This warning ends with the repair")
+			r.expectWarningOutlastsADowngrade()
 			r.worker.Stop()
 			r.locked(func() { r.chunks = -1 })
 			r.start()
@@ -59,6 +60,21 @@ func TestRepairSurvivesARestart(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// An earlier release completes a reading, removes no keys, and ends the warnings that have the member rereading.
+func (r *rig) expectWarningOutlastsADowngrade() {
+	r.Helper()
+	var stored struct {
+		Offsets []struct{ Offset memoryOffset }
+	}
+	wait.Until(r, "the offset has the reading", func() bool {
+		r.worker.Do("GET", "/connectors/c/offsets", nil, &stored)
+		return len(stored.Offsets) > 0 && stored.Offsets[0].Offset.Requests != ""
+	})
+	if warnings := stored.Offsets[0].Offset.Warnings; strings.Contains(warnings, "rereading") {
+		r.Errorf("the offset has the warnings %s", warnings)
 	}
 }
 
@@ -196,10 +212,7 @@ func TestRowsFollowTheDeletesOfTheirFormerKeys(t *testing.T) {
 func TestExpiredKeysAreTruncated(t *testing.T) {
 	r := newRig(t)
 	r.startWithRows()
-	offsets := kadm.Offsets{}
-	offsets.AddOffset(topicA, 0, 2, -1)
-	_, err := kadm.NewClient(r.client).DeleteRecords(t.Context(), offsets)
-	r.check(err)
+	r.expire(topicA)
 	r.replace("a", cdc.StaleRows, map[int]string{2: "y"})
 	r.expect(topicA, "c 3 x, t, r 2 y, d 3 x, - 3")
 	r.expectStatus()
@@ -248,4 +261,88 @@ func TestUnwritableRowSuspendsOnlyItsTable(t *testing.T) {
 	r.check(r.snapshot("s.a"))
 	r.expect(topicA, read+", r 1 x, r 3 x, r 4 x, d 2 x, - 2")
 	r.expectStatus()
+}
+
+// expire deletes the first two records of a topic.
+func (r *rig) expire(topic string) {
+	offsets := kadm.Offsets{}
+	offsets.AddOffset(topic, 0, 2, -1)
+	_, err := kadm.NewClient(r.client).DeleteRecords(r.Context(), offsets)
+	r.check(err)
+}
+
+// A consumer applies a truncate event to all that it has from the topic.
+func TestRepairTruncatesOnlyACopyOfItsTable(t *testing.T) {
+	route := func(regex string) []string {
+		return []string{
+			"transforms", "r", "transforms.r.type", "RegexRouter",
+			"transforms.r.regex", regex, "transforms.r.replacement", "all",
+		}
+	}
+	const foreign = `{"schema":null,"payload":{"op":"c","before":null,"after":{"v":"z"},` +
+		`"source":{"name":"q","db":"s","table":"a"}}}`
+	for name, c := range map[string]struct {
+		properties                  []string
+		topic, other, status, after string
+	}{
+		"archive":         {[]string{"skipped.operations", "d"}, topicA, "", "drops deletes", "r 2 y"},
+		"other table":     {route(".*"), "all", "", "other tables share", "r 2 y, d 3 x, - 3"},
+		"other connector": {route(".*a"), "all", foreign, "other tables share", "c z, r 2 y, d 3 x, - 3"},
+		"renamed topic":   {route(".*a"), "all", "", "[] []", "r 2 y, d 3 x, - 3, t, r 2 y"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.startWithRows(c.properties...)
+			if c.other != "" {
+				record := &kgo.Record{Topic: c.topic, Key: []byte("other"), Value: []byte(c.other)}
+				r.check(r.client.ProduceSync(t.Context(), record).FirstErr())
+			}
+			r.expire(c.topic)
+			r.replace("a", cdc.StaleRows, map[int]string{2: "y"})
+			r.expect(c.topic, "c 3 x, "+c.after)
+			r.expectStatus(c.status)
+			r.expect(c.topic, "c 3 x, "+c.after)
+		})
+	}
+}
+
+func TestEmptiedTableWithScatteredRowsIsReported(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows("transforms", "u", "transforms.u.type", "io.debezium.transforms.ExtractNewRecordState",
+		"transforms.u.route.by.field", "v")
+	r.replace("a", cdc.StaleRows, map[int]string{})
+	r.expectStatus("choose a topic by the content")
+}
+
+func TestOutboxNeitherRepeatsNorLosesMessages(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows("transforms", "o", "transforms.o.type", "io.debezium.transforms.outbox.EventRouter",
+		"transforms.o.table.field.event.key", "id", "transforms.o.table.field.event.payload", "v",
+		"transforms.o.route.by.field", "v", "transforms.o.route.topic.replacement", "messages",
+		"transforms.o.predicate", "a", "predicates", "a",
+		"predicates.a.type", "TopicNameMatches", "predicates.a.pattern", topicA)
+	expectMessages := func(want int) {
+		t.Helper()
+		if list, _ := r.records("messages"); len(list) != want {
+			t.Fatalf("got %d messages, want %d", len(list), want)
+		}
+	}
+	// The repairs of b follow any of a.
+	r.replace("a", cdc.OutdatedRows, map[int]string{1: "y", 2: "y"})
+	r.replace("b", cdc.OutdatedRows, map[int]string{9: "y"})
+	r.expect("p.s.b", "r 9 y")
+	r.expectStatus()
+	r.replace("a", cdc.StaleRows, map[int]string{1: "y"})
+	r.check(r.snapshot())
+	r.expect("p.s.b", "r 9 y, r 9 y")
+	r.expectStatus("[] [a has changed", "repeats the messages")
+	expectMessages(3)
+
+	r.check(r.snapshot("a"))
+	r.expectStatus()
+	r.insert("a", strings.Repeat("x", 2<<20), 4)
+	wait.Until(t, "the task fails at a message that it cannot write", func() bool {
+		return strings.Contains(fmt.Sprint(r.worker.Status("c").Tasks), "failed in stage KAFKA_PRODUCE")
+	})
+	expectMessages(4)
 }

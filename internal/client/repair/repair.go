@@ -11,12 +11,16 @@ package repair
 
 import (
 	"context"
+	"errors"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 )
 
 // ModeProperty turns automatic repairs on or off. A connector that defines it can read its tables again.
 const ModeProperty = "ottla.repair.mode"
+
+// ErrTooLarge is why the worker rejects a record above the size limit of its topic or its producer.
+var ErrTooLarge = errors.New("record too large")
 
 // Table is the name of a table.
 type Table struct {
@@ -31,6 +35,8 @@ func (t Table) String() string { return t.Namespace + "." + t.Name }
 type Worker[R any] interface {
 	// Route passes a delete event, and its tombstone if it has one, through the transforms. It writes nothing.
 	Route(deleteEvent R, tombstone bool) Route
+	// HasOutbox reports whether any table can have a Route with Outbox. It applies no transform.
+	HasOutbox() bool
 	// Mark waits for the acknowledgements of all earlier records, and returns the ends of a topic.
 	Mark(ctx context.Context, topic string) (Mark, error)
 	// EmitRow is Emit for a row of a reading. It returns the row's topic, or "" if it has no record.
@@ -57,6 +63,22 @@ type Route struct {
 	Topic string
 	// Event and Tombstone report which records a deleted row gives: one with a value, and one without.
 	Event, Tombstone bool
+	// Scattered is set if a ContentRouter chooses the topic, so that Topic need not be that of any row.
+	Scattered bool
+	// Outbox is set if an Outbox takes the records.
+	Outbox bool
+}
+
+// A ContentRouter is a transform that can choose the topic of a record by its content. No sample shows that, and
+// neither does the reading of an empty table.
+type ContentRouter interface {
+	RoutesByContent() bool
+}
+
+// An Outbox is a transform that turns each inserted row into a message. Its topics are no copy of the table: a reading
+// repeats the messages of the rows that remain, and cannot bring back the others.
+type Outbox interface {
+	MakesMessages()
 }
 
 // Mark is the end of a topic before a reading. It is stored in offsets.
@@ -88,6 +110,8 @@ type Sweep struct {
 	Delete func(value any) bool
 	// Reshaped allows the deletes of reshaped keys; see Swept.
 	Reshaped bool
+	// Shared is set if another table of the connector has the topic.
+	Shared bool
 }
 
 // Verdict is what a record means for the table of a sweep.
@@ -95,8 +119,10 @@ type Verdict int
 
 // The verdicts.
 const (
-	// Irrelevant is a delete, or a record of another table or connector.
+	// Irrelevant is a delete.
 	Irrelevant Verdict = iota
+	// Foreign is a record of another table or connector.
+	Foreign
 	// Upsert is a row of the table.
 	Upsert
 	// Truncation is a truncate event of the table.
@@ -117,6 +143,8 @@ type Swept struct {
 	Unremovable int64
 	// Unknown counts the keys that were left because they may be those of another table.
 	Unknown int64
+	// Shared is set if the plan or a record shows that other tables write to the topic.
+	Shared bool
 	// Outdated is set if the topic is no longer that of the mark.
 	Outdated bool
 	Err      error

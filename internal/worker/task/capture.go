@@ -252,32 +252,38 @@ func (s *source) Report(tables []connectstatus.Table, requests []connectstatus.R
 	}
 }
 
+func (s *source) HasOutbox() bool { return slices.ContainsFunc(s.pipeline.steps, step.isOutbox) }
+
+func (s step) isOutbox() bool {
+	_, is := s.transform.(repair.Outbox)
+	return is
+}
+
 // Route applies each transform that accepts the sample. One that needs a column of the table does not, and is
-// assumed to keep the record and its topic.
-func (s *source) Route(deleteEvent *connect.SourceRecord, tombstone bool) (route repair.Route) {
+// assumed to keep the record.
+func (s *source) Route(deleteEvent *connect.SourceRecord, tombstone bool) repair.Route {
 	s.mu.Lock() // for the transforms
 	defer s.mu.Unlock()
-	event, kept := s.pipeline.sample(deleteEvent.Record)
-	route.Topic = event.Topic
-	route.Event = kept && event.Value != nil
-	route.Tombstone = kept && event.Value == nil
+	r := deleteEvent.Record
+	route := s.pipeline.sample(r)
 	if tombstone {
-		r := deleteEvent.Record
-		_, kept = s.pipeline.sample(connect.Record{Topic: r.Topic, KeySchema: r.KeySchema, Key: r.Key})
-		route.Tombstone = route.Tombstone || kept
+		ofTombstone := s.pipeline.sample(connect.Record{Topic: r.Topic, KeySchema: r.KeySchema, Key: r.Key})
+		route.Tombstone = route.Tombstone || ofTombstone.Tombstone
 	}
 	return route
 }
 
 // sample applies the steps that do not fail for a record, also after one that drops it.
-func (p *pipeline) sample(r connect.Record) (_ connect.Record, kept bool) {
-	kept = true
-	for i := range p.steps {
-		s := &p.steps[i]
+func (p *pipeline) sample(r connect.Record) (route repair.Route) {
+	kept := true
+	for _, s := range p.steps {
 		_ = Protect(func() error { // an error leaves the record as it is
 			if s.predicate != nil && s.predicate.Test(&r) == s.Negate {
 				return nil
 			}
+			router, isRouter := s.transform.(repair.ContentRouter)
+			route.Scattered = route.Scattered || isRouter && router.RoutesByContent()
+			route.Outbox = route.Outbox || s.isOutbox()
 			next := r
 			keep, err := s.transform.Apply(&next, nil)
 			if err == nil && keep {
@@ -287,5 +293,8 @@ func (p *pipeline) sample(r connect.Record) (_ connect.Record, kept bool) {
 			return err
 		})
 	}
-	return r, kept
+	route.Topic = r.Topic
+	route.Event = kept && r.Value != nil
+	route.Tombstone = kept && r.Value == nil
+	return route
 }

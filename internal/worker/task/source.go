@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/repair"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -330,7 +331,8 @@ func (s *source) admit(ctx context.Context, r *kgo.Record) (*RecordError, error)
 	}
 
 	if n := batchSize(r); n > s.last.record {
-		return reject(fmt.Errorf("record too large: %d bytes, and the limit is %d; %s", n, s.last.record, raiseLimits))
+		return reject(fmt.Errorf("%w: %d bytes, and the limit is %d; %s",
+			repair.ErrTooLarge, n, s.last.record, raiseLimits))
 	}
 	if err := s.last.flushIfFull(ctx, s.producer, s.Meter, r); err != nil {
 		return nil, err

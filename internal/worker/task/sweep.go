@@ -115,6 +115,7 @@ func (s *source) Sweep(ctx context.Context, plan repair.Sweep) <-chan repair.Swe
 // startSweep runs on the source's goroutine. The sweep starts to scan once read is closed.
 func (s *source) startSweep(ctx context.Context, plan repair.Sweep, read <-chan struct{}) <-chan repair.Swept {
 	w := &sweep{Sweep: plan, source: s, touched: map[string]struct{}{}}
+	w.result.Shared = plan.Shared
 	s.mu.Lock()
 	s.sweeps = append(s.sweeps, w)
 	s.mu.Unlock()

@@ -38,6 +38,7 @@ func (w *sweep) judge(ctx context.Context, r *kgo.Record) (row judged, err error
 		}
 		return nil
 	})
+	w.result.Shared = w.result.Shared || row.verdict == repair.Foreign
 	return row, nil
 }
 
