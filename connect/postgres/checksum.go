@@ -170,9 +170,10 @@ func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (nee
 		s.dropChecksum(name)
 		if summed && s.isLeftToRepair(r) {
 			equal[r.oid] = true // its partitions need no reading either
-		} else {
-			needed = append(needed, r)
+			continue
 		}
+		r.truncate = r.truncate && s.position.ledger.Topics[name].Flaw != "" // unless a warning has replaced it
+		needed = append(needed, r)
 	}
 	return needed, nil
 }

@@ -52,7 +52,9 @@ type topicState struct {
 	Summed bool       `json:"summed,omitempty"` // the offset has a checksum of the topic's rows
 	Shape  tableShape `json:"shape,omitzero"`
 
-	Stamps       map[uint32]partStamp `json:"stamps,omitempty"`       // of the partitions
+	KeyDefaults []string `json:"defaults,omitempty"` // see keepKeyDefaults
+
+	Stamps       map[uint32]partStamp `json:"stamps,omitempty"`       // of the partitions, or see settleFile
 	TruncatedXID uint32               `json:"truncatedXid,omitempty"` // the last truncation of all of them
 
 	Origin      origin `json:"origin,omitempty"` // set until the ledger is settled
@@ -193,6 +195,7 @@ func (l *ledger) note(s sighting) {
 		topic.Origin = originExisting
 	default:
 		topic.Flaw = flawRekeyed
+		topic.KeyDefaults = nil
 	}
 	topic.Key = s.key
 	l.Topics[s.name] = topic
@@ -211,6 +214,9 @@ func (l *ledger) assign(s sighting, from origin) topicState {
 		l.Retired = slices.Delete(l.Retired, i, i+1)
 		topic.Flaw = flawReplaced
 		topic.Summed = former.Summed
+	}
+	if former.Key.equal(s.key) {
+		topic.KeyDefaults = former.KeyDefaults
 	}
 	return topic
 }

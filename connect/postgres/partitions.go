@@ -1,6 +1,9 @@
 package postgres
 
-import "maps"
+import (
+	"maps"
+	"strings"
+)
 
 // This file finds the partitions that have taken rows out of a table that is published through its
 // root. The stream shows nothing when one is dropped, detached or truncated.
@@ -72,6 +75,31 @@ func (s settlement) settleStamps(topic *topicState, root tableInfo) (lost bool) 
 		topic.Stamps = stamps
 	}
 	return lost
+}
+
+// hasNewFile reports whether a partition was rewritten or truncated between two settlements.
+func hasNewFile(earlier, current map[uint32]partStamp) bool {
+	for part, stamp := range current {
+		if file := earlier[part].File; file != 0 && file != stamp.File {
+			return true
+		}
+	}
+	return false
+}
+
+// settleFile records the file of a table without partitions as its only stamp, if it can be made unlogged: the server
+// rejects that for one that a publication lists. It reports whether the table has a new file for another reason than
+// a truncation in the stream.
+func settleFile(topic topicState, t tableInfo, srv *server) (_ topicState, rewritten bool) {
+	earlier, known := topic.Stamps[t.oid]
+	sameFile := earlier.File == t.file || earlier.File == 0 && t.alteredXID == topic.TruncatedXID
+	topic.Stamps = nil
+	topic.TruncatedXID = 0
+	if topic.Member == 0 || srv.listed[t.oid].oid != 0 || !strings.Contains(srv.operations, "t") {
+		return topic, false
+	}
+	topic.Stamps = map[uint32]partStamp{t.oid: {File: t.file}}
+	return topic, known && !sameFile
 }
 
 // follows reports whether a transaction ID is later than another. IDs wrap around.

@@ -194,7 +194,7 @@ func (s *stream) settle(ctx context.Context, reached lsn) {
 	s.unsettled = nil
 	old := s.position.ledger
 	s.position.ledger = settlement.settle(old)
-	s.reconcile(ctx, settlement.server)
+	s.reconcile(ctx, settlement.server, old)
 	next := s.position.ledger
 	if next.equal(old) {
 		s.position.ledger = old // it is encoded already

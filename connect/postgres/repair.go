@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,8 +26,8 @@ func (t *task) suspect(warning cdc.Warning) {
 }
 
 // reconcile follows the settlement of the ledger with a catalog. It records the shapes of the tables, and turns what
-// differs from them into warnings.
-func (t *task) reconcile(ctx context.Context, srv *server) {
+// differs from them into warnings. earlier is the ledger before that settlement.
+func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 	old := t.position.ledger
 	next := old.clone()
 	moveHorizon := old.Horizon == 0 || uint32(srv.oldestXID)-old.Horizon > maxHorizonLag
@@ -44,6 +45,16 @@ func (t *task) reconcile(ctx context.Context, srv *server) {
 			topic.Shape, changed = t.noteShape(topic, current)
 			t.warnOfColumns(ctx, topic, current, changed)
 		}
+		altered := t.alteredColumns(current, old.Horizon)
+		if info.partitioned && hasNewFile(earlier.Topics[name].Stamps, topic.Stamps) {
+			t.warnOfColumns(ctx, topic, current, altered) // its shape has no file that would show a conversion
+		}
+		if !info.partitioned {
+			var rewritten bool
+			if topic, rewritten = settleFile(topic, info, srv); rewritten && len(altered) == 0 {
+				t.warnOfRewrite(ctx, old.Topics[name], info.id, cmp.Or(t.reconciledXID, old.Horizon))
+			}
+		}
 		moveHorizon = moveHorizon ||
 			slices.ContainsFunc(current.columns, func(a attribute) bool { return a.changedSince(old.Horizon) })
 		next.Topics[name] = t.handOver(topic, info, current)
@@ -52,6 +63,28 @@ func (t *task) reconcile(ctx context.Context, srv *server) {
 		next.Horizon = uint32(srv.oldestXID)
 	}
 	t.position.ledger = next
+	t.reconciledXID = uint32(srv.oldestXID)
+}
+
+// warnOfRewrite adds the warning about a table that has got a new file after the transaction since, and so may have been
+// unlogged. SET LOGGED gives all rows its own transaction ID, whereas VACUUM FULL and CLUSTER keep theirs.
+func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.TableID, since uint32) {
+	if topic.Flaw != "" || topic.Origin != "" || !t.mirrors(id) {
+		return
+	}
+	const sample = 100
+	query := fmt.Sprintf("SELECT count(*) FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) t WHERE age(x) > age('%d'::xid)",
+		quoteTable(id), sample, since)
+	if olderRows, err := t.count(ctx, query); err == nil && olderRows > 0 {
+		return
+	}
+	warning := cdc.Warning{Fault: cdc.StaleRows, Table: id}
+	warning.Message = fmt.Sprintf("the topic of %s may lack changes, because the table was rewritten, "+
+		"as it is if it is made UNLOGGED for a time", id)
+	if topic.TruncatedXID != 0 && t.Skips(cdc.Truncate) { // the topic is meant to keep the truncated rows
+		warning.Fault = cdc.MissingRows
+	}
+	t.suspect(warning)
 }
 
 // noteShape is reshape for a topic. Other columns may end the cause of a suspension.
@@ -102,10 +135,16 @@ func (t *task) handOver(topic topicState, info tableInfo, current relation) topi
 	if topic.Flaw == "" || !t.mirrors(info.id) {
 		return topic
 	}
-	truncates := !t.Skips(cdc.Truncate)
+	isOutbox := t.emitter.Repairs.IsOutbox(info.id)
+	if isOutbox && (topic.Flaw == flawPartition || topic.Flaw == flawRekeyed) { // each row has had its message
+		topic.Flaw = ""
+		return topic
+	}
+	// The stream has also had the rows that row-level security hides, and no snapshot would bring them back.
+	truncates := !t.Skips(cdc.Truncate) && !info.rowSecurity
 	// A consumer cannot delete by a key whose columns it no longer has.
 	repairs := t.emitter.Repairs.Automatic() && topic.Flaw != flawRekeyed && topic.Flaw != flawRequested &&
-		repairKey(current) != nil && !info.rowSecurity && t.SelectOverride(info.id) == ""
+		repairKey(current) != nil && !info.rowSecurity && t.SelectOverride(info.id) == "" && !isOutbox
 	// A snapshot first compares the table with the checksum, and calls this function again if they differ.
 	mayBeEqual := topic.Summed && (truncates || topic.Unread != "")
 	if topic.Member == 0 || mayBeEqual || truncates && !repairs {
@@ -135,19 +174,26 @@ func repairKey(r relation) []string {
 
 // countRows counts the rows of a table up to a limit, which it also returns if it cannot.
 func (t *task) countRows(ctx context.Context, id cdc.TableID, limit int64) int64 {
-	count := limit
-	_ = t.with(ctx, func(conn *pgx.Conn) error {
+	count, err := t.count(ctx, fmt.Sprintf("SELECT count(*) FROM (SELECT FROM %s LIMIT %d) t", quoteTable(id), limit))
+	if err != nil {
+		return limit
+	}
+	return count
+}
+
+// count runs a query for one number, for which the stream waits only briefly.
+func (t *task) count(ctx context.Context, query string) (count int64, _ error) {
+	err := t.with(ctx, func(conn *pgx.Conn) error {
 		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 			timeouts := fmt.Sprintf("SET LOCAL lock_timeout = %d; SET LOCAL statement_timeout = %d",
 				maxChunkWait.Milliseconds(), countTimeout.Milliseconds())
 			if _, err := tx.Exec(ctx, timeouts); err != nil {
 				return err
 			}
-			query := fmt.Sprintf("SELECT count(*) FROM (SELECT FROM %s LIMIT %d) t", quoteTable(id), limit)
 			return tx.QueryRow(ctx, query).Scan(&count)
 		})
 	})
-	return count
+	return count, err
 }
 
 // pollRepairs lets the repairs move on, and makes the requests follow them. It is called between transactions.

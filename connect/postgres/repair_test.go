@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/connect/debezium"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -46,7 +47,8 @@ func newRepairRig(t *testing.T, setUp string, properties map[string]string) *rep
 	r.admin = kadm.NewClient(must(kgo.NewClient(kgo.SeedBrokers(r.bootstrap))))
 	t.Cleanup(r.admin.Close)
 	r.exec(setUp)
-	r.worker = workertest.Start(t, testbed.WorkerProperties(r.bootstrap, "connect"), Plugins())
+	plugins := Plugins().With(debezium.Plugins())
+	r.worker = workertest.Start(t, testbed.WorkerProperties(r.bootstrap, "connect"), plugins)
 	r.worker.Put("c", config)
 	awaitStreaming(t, pg, "repair")
 	return r
@@ -212,4 +214,78 @@ func TestSmokeRequestedRepairs(t *testing.T) {
 		"ALTER TABLE empty ALTER id TYPE text", "INSERT INTO empty VALUES ('x')")
 	r.snapshot("bad", "empty")
 	r.expectEqual("t", "bad", "empty")
+}
+
+// These statements leave little in the catalog, and none of them happens while the connector looks.
+func TestSmokeRepairsOfRewrites(t *testing.T) {
+	r := newRepairRig(t, `CREATE SCHEMA other;
+		CREATE TABLE loaded (id int PRIMARY KEY); INSERT INTO loaded VALUES (1), (2);
+		CREATE TABLE reloaded (id int PRIMARY KEY); INSERT INTO reloaded VALUES (1);
+		CREATE TABLE vacuumed (id int PRIMARY KEY); INSERT INTO vacuumed VALUES (1);
+		CREATE TABLE truncated (id int PRIMARY KEY); INSERT INTO truncated VALUES (1);
+		CREATE TABLE parted (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
+		CREATE TABLE other.part PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1, 1)`,
+		map[string]string{
+			"schema.include.list": "public", "publish.via.partition.root": "true",
+			"publication.autocreate.mode": "all_tables", "skipped.operations": "t",
+		})
+	r.expectEqual("loaded", "parted")
+	r.behind("VACUUM FULL vacuumed", "TRUNCATE truncated; INSERT INTO truncated VALUES (2)",
+		"ALTER TABLE loaded SET UNLOGGED", "UPDATE loaded SET id = id * 3", "ALTER TABLE loaded SET LOGGED",
+		"TRUNCATE reloaded", "ALTER TABLE reloaded SET UNLOGGED", "INSERT INTO reloaded VALUES (1), (2)",
+		"ALTER TABLE reloaded SET LOGGED",
+		"ALTER TABLE parted ALTER n TYPE int USING n + 1", "INSERT INTO parted VALUES (2, 0)")
+	r.expectEqual("loaded", "reloaded", "parted")
+	for table, want := range map[string]string{"vacuumed": "r", "truncated": "rc"} {
+		if _, operations := r.replay(table); operations != want {
+			t.Errorf("%s has the events %s, want %s", table, operations, want)
+		}
+	}
+}
+
+func TestSmokeKeyOutlastsItsDefault(t *testing.T) {
+	r := newRepairRig(t, "CREATE TABLE t (id serial PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1)",
+		map[string]string{"key.converter": "JsonConverter", "key.converter.schemas.enable": "true"})
+	r.expectEqual("t")
+	r.behind("ALTER TABLE t ALTER id DROP DEFAULT", "UPDATE t SET n = 2")
+	r.expectEqual("t")
+	if records := testbed.Consume(r, r.bootstrap, "p.public.t", 2); string(records[0].Key) != string(records[1].Key) {
+		t.Errorf("a row has the keys %s and %s", records[0].Key, records[1].Key)
+	}
+}
+
+func TestSmokeOutboxIsNotReadAgain(t *testing.T) {
+	r := newRepairRig(t, `CREATE SCHEMA other; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1);
+		CREATE TABLE outbox (id int PRIMARY KEY, aggregatetype text DEFAULT 'x', aggregateid text, payload text)
+			PARTITION BY RANGE (id);
+		CREATE TABLE other.low PARTITION OF outbox FOR VALUES FROM (0) TO (2);
+		CREATE TABLE other.high PARTITION OF outbox DEFAULT; INSERT INTO outbox VALUES (1), (2)`,
+		map[string]string{
+			"schema.include.list": "public", "publish.via.partition.root": "true",
+			"transforms": "o", "transforms.o.type": "io.debezium.transforms.outbox.EventRouter",
+			"transforms.o.predicate": "o", "predicates": "o",
+			"predicates.o.type": "TopicNameMatches", "predicates.o.pattern": ".*outbox",
+		})
+	r.expectEqual("t")
+	r.behind("DROP TABLE other.low", "ALTER TABLE outbox ADD n int DEFAULT 1", "ALTER TABLE t ADD n int DEFAULT 1")
+	r.expectEqual("t")
+	if end := must(r.admin.ListEndOffsets(t.Context(), "outbox.event.x"))["outbox.event.x"][0].Offset; end != 2 {
+		t.Errorf("two rows gave %d messages", end)
+	}
+}
+
+// The stream has the rows that a policy hides from queries, so nothing may remove them from the topic.
+func TestSmokeHiddenRowsAreKept(t *testing.T) {
+	r := newRepairRig(t, `CREATE ROLE capture LOGIN REPLICATION PASSWORD '`+testbed.Password+`';
+		CREATE TABLE t (id int PRIMARY KEY); GRANT SELECT ON t TO capture; CREATE PUBLICATION repair FOR TABLE t;
+		ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON t USING (id < 2)`,
+		map[string]string{"database.user": "capture", "publication.autocreate.mode": "disabled"})
+	r.exec("INSERT INTO t VALUES (1), (2)")
+	testbed.Consume(r, r.bootstrap, "p.public.t", 2)
+	r.behind("ALTER PUBLICATION repair DROP TABLE t; ALTER PUBLICATION repair ADD TABLE t")
+	testbed.Consume(r, r.bootstrap, "p.public.t", 3)
+	if _, operations := r.replay("t"); operations != "ccr" {
+		t.Fatalf("got the events %s", operations)
+	}
+	r.expectStatus("row-level security may hide its rows")
 }

@@ -91,6 +91,11 @@ func (s *settings) shapeOf(r relation) tableShape {
 // changedSince reports whether a transaction from the horizon on has added or altered the column.
 func (a attribute) changedSince(horizon uint32) bool { return a.xid-horizon < horizonWindow }
 
+// alteredColumns returns the columns of the records that were added or altered from a horizon on.
+func (s *settings) alteredColumns(r relation, horizon uint32) []attribute {
+	return slices.DeleteFunc(s.recordColumns(r), func(a attribute) bool { return !a.changedSince(horizon) })
+}
+
 // filled reports whether the rows that are older than a column may have values in it, without a rewrite. The catalog
 // has that for a partitioned table only in its partitions.
 func (r relation) filled(a attribute) bool {
@@ -165,7 +170,7 @@ func (s *settings) outdatedColumns(sent, current relation, xid uint32, hasShape 
 // alteration returns the warning about the changed columns of a table.
 func (s *settings) alteration(r relation, changed []attribute) cdc.Warning {
 	key := s.recordKey(r.id, r).Names
-	warning := cdc.Warning{Fault: cdc.OutdatedRows, Table: r.id}
+	warning := cdc.Warning{Fault: cdc.OutdatedRows, Table: r.id, HasAllInserts: true}
 	var names []string
 	for _, a := range changed {
 		names = append(names, a.name)

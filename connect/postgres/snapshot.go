@@ -113,18 +113,20 @@ func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, erro
 		return s.arrange(unfinished, nil), err
 	}
 	settlement := s.settlement(&srv)
+	earlier := newLedger()
 	switch {
 	case p.resume:
 		if err := s.replicate(ctx, at); err != nil {
 			return nil, err
 		}
-		s.position.ledger = settlement.settle(s.position.ledger)
+		earlier = s.position.ledger
+		s.position.ledger = settlement.settle(earlier)
 	case s.position.ledger != nil:
 		s.position.ledger = settlement.afterGap(s.position.ledger)
 	default:
 		s.position.ledger = settlement.baseline(true)
 	}
-	s.reconcile(ctx, &srv)
+	s.reconcile(ctx, &srv, earlier)
 	s.definitions = srv.definitions
 	s.position.checksums = s.position.checksums.within(s.position.ledger)
 	s.unsettled = nil // it may be older than the ledger

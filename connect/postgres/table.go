@@ -89,6 +89,9 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	if result.Table, err = t.NewTable(rel.id, described, rel.key, t.sourceSchema); err != nil {
 		return nil, tableError{err}
 	}
+	if err := t.keepKeyDefaults(ctx, result); err != nil {
+		return nil, err
+	}
 	result.HasUniqueIndex = rel.hasUniqueIndex
 	if rel.keyProblem != nil {
 		result.WrongKey = rel.keyProblem.Error()
@@ -125,6 +128,42 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		return result, t.announceOldValues(result)
 	}
 	return result, nil
+}
+
+// keepKeyDefaults gives the schema of a key the defaults that it had in the topic's first record. They are part of
+// its bytes, so a new default would give each row a second key, which compaction keeps and another partition may get.
+func (t *task) keepKeyDefaults(ctx context.Context, of *table) error {
+	if t.position.ledger == nil || of.Key == nil {
+		return nil
+	}
+	var names, defaults []string
+	for _, i := range of.KeyColumns {
+		a := of.relation.columns[i]
+		names = append(names, a.name)
+		if t.types.function.MatchString(a.expression) {
+			a.expression = "f()" // all functions give the same default
+		}
+		defaults = append(defaults, a.expression)
+	}
+	topic := t.position.ledger.Topics[of.qualified]
+	switch {
+	case topic.OID != of.relation.oid, !slices.Equal(topic.Key.Names, names), slices.Equal(topic.KeyDefaults, defaults):
+		return nil
+	case len(topic.KeyDefaults) != len(names):
+		t.position.ledger = t.position.ledger.withTopic(of.qualified, func(s *topicState) { s.KeyDefaults = defaults })
+		return nil
+	}
+	for field, i := range of.KeyColumns {
+		a := of.relation.columns[i]
+		a.expression = topic.KeyDefaults[field]
+		typ, err := t.dataType(ctx, a.typ)
+		if err != nil {
+			return err
+		}
+		described, _ := t.types.column(a, typ, of.relation.streamed)
+		of.Key.Fields[field].Schema = described.Schema
+	}
+	return nil
 }
 
 // losesNull reports whether the connector's converter writes null in a field like an empty value.

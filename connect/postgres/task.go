@@ -35,6 +35,8 @@ type task struct {
 
 	holds  map[cdc.TableID]lsn  // see holdsBack
 	shaped map[uint32]time.Time // when a change, and not a review, gave a table its shape
+	// reconciledXID is the oldest running transaction in the catalog of this run's last reconciliation, or 0.
+	reconciledXID uint32
 
 	postponed postponement
 	warnings  warnings
