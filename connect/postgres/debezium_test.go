@@ -74,6 +74,7 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 			settings := map[string]string{}
 			if s.name == ours.name { // these are Debezium's defaults
 				settings["skipped.operations"] = "t"
+				settings["ottla.repair.mode"] = "manual"
 				settings[autocreateProperty] = "all_tables"
 				settings["interval.handling.mode"] = "numeric"
 				settings["value.converter"] = "org.apache.kafka.connect.json.JsonConverter"
