@@ -66,7 +66,7 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 	t.reconciledXID = uint32(srv.oldestXID)
 }
 
-// warnOfRewrite adds the warning about a table that has got a new file after the transaction since, and so may have been
+// warnOfRewrite adds the warning about a table that has got a new file since a transaction, and so may have been
 // unlogged. SET LOGGED gives all rows its own transaction ID, whereas VACUUM FULL and CLUSTER keep theirs.
 func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.TableID, since uint32) {
 	if topic.Flaw != "" || topic.Origin != "" || !t.mirrors(id) {
