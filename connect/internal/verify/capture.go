@@ -20,6 +20,7 @@ func Capture(ctx context.Context, env connect.Env, worker *connect.Verification)
 	defer run.Close()
 	c := &capture{run: run, properties: env.Config.Original(), byName: map[string]*capturedTopic{}}
 	c.added = addedFields(c.properties)
+	c.isMySQL = strings.Contains(strings.ToLower(c.properties["connector.class"]), "mysql")
 
 	// Tables can share a topic, so all are read before any is compared.
 	results := c.readTables(ctx, worker.Tables)
@@ -44,6 +45,7 @@ type capture struct {
 	run        *Run
 	properties map[string]string
 	added      []string // the fields that transforms add to a row, and that describe its event
+	isMySQL    bool
 	topics     []*capturedTopic
 	byName     map[string]*capturedTopic
 	digest     Digest
@@ -69,25 +71,28 @@ func (t *capturedTopic) skipped() (results []connect.Comparison) {
 	return results
 }
 
-// addedFields returns the names that the transforms of a connector give to fields that are not columns. Those that
-// start with two underscores need not be among them.
-func addedFields(properties map[string]string) (names []string) {
+// addedFields returns the names that the transforms of a connector give to fields that are not columns. Two
+// underscores do not show that: Mongoose has the field __v.
+func addedFields(properties map[string]string) []string {
+	const defaultPrefix = "__"
+	names := []string{change.DeletedField, "_cdc"}
 	for property, value := range properties {
-		alias, setting, _ := strings.Cut(strings.TrimPrefix(property, "transforms."), ".")
+		_, setting, _ := strings.Cut(strings.TrimPrefix(property, "transforms."), ".")
 		switch {
 		case !strings.HasPrefix(property, "transforms."):
 		case setting == "timestamp.field", setting == "partition.field", setting == "offset.field": // of InsertField
 			names = append(names, strings.TrimRight(strings.TrimSpace(value), "!?"))
-		case setting == "add.fields":
-			prefix, hasPrefix := properties["transforms."+alias+".add.fields.prefix"]
+		case setting == "add.fields", setting == "add.source.fields":
+			prefix, hasPrefix := properties[property+".prefix"]
+			if !hasPrefix {
+				prefix = defaultPrefix
+			}
 			for item := range strings.SplitSeq(value, ",") {
 				field, name, renamed := strings.Cut(strings.TrimSpace(item), ":")
 				if !renamed {
 					name = strings.ReplaceAll(field, ".", "_")
 				}
-				if hasPrefix {
-					names = append(names, prefix+name)
-				}
+				names = append(names, prefix+name)
 			}
 		}
 	}
@@ -140,15 +145,16 @@ func (c *capture) parse(r *connect.SinkRecord) (Change, error) {
 	}
 	// Only the connector shows whether a row without a schema is a document.
 	parsed.Relational = c.properties["mongodb.connection.string"] == ""
-	parsed.Row = slices.DeleteFunc(parsed.Row, func(f Field) bool {
-		return strings.HasPrefix(f.Name, "__") || f.Name == "_cdc" || slices.Contains(c.added, f.Name)
-	})
+	parsed.Row = slices.DeleteFunc(parsed.Row, func(f Field) bool { return slices.Contains(c.added, f.Name) })
 	return parsed, nil
 }
 
 func (c *capture) digestOf(row Row) *Digest {
 	c.digest.Reset()
 	for _, f := range row {
+		if c.isMySQL {
+			f.Value = mySQLJSON(f)
+		}
 		if f.Unknown { // a copy that is made from the topic lacks the value
 			c.digest.AddWrong(f.Name)
 		} else if f.Value != nil {

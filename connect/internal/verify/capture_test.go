@@ -108,6 +108,7 @@ func (s *source) verify(repair bool, rows, during []string) []connect.Comparison
 	}
 	env := connecttest.Env(s, connect.ConfigDef{{Name: "*"}}, map[string]string{
 		"topic.prefix": "shop", "transforms.u.add.fields": "lsn", "transforms.u.add.fields.prefix": "x_",
+		"transforms.v.add.fields": "op",
 	})
 	results, err := Capture(s.Context(), env, v)
 	if err != nil {
@@ -210,6 +211,11 @@ func TestCapture(t *testing.T) {
 				row 3 {"v":1,"__op":"c","x_lsn":3}`,
 			table: `row 1 {"v":1,"__op":"r","x_lsn":9}; row 3 {"v":2,"__op":"r","x_lsn":9}`,
 			want:  "1 equal, different id=3 [v]",
+		},
+		"a column with two underscores": {
+			topic: `row 1 {"__v":1,"__op":"c"}`,
+			table: `row 1 {"__v":2,"__op":"r"}`,
+			want:  "0 equal, different id=1 [__v]",
 		},
 		"documents": {
 			topic: `r! 1 "{a}"; r! 2 "{a}"; r! 3 "{a}"; u! 3 null`,
