@@ -46,6 +46,10 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 	if err != nil && severityOf(err) == ambiguousValue {
 		return value.Value{}, err
 	}
+	if enc.debezium && c.typ.Kind == value.TimeOfDay && v.Kind == value.Interval { // a cast would drop the days
+		return value.Value{}, faultf(lostValue, "column %s is %s, and cannot have the %s; MySQL's TIME can be "+
+			"negative or exceed 24 hours, so declare the column as interval", c.Name, c.Type, v.Describe())
+	}
 	outOfRange := enc.exact && written.Kind == value.Bigint && v.Kind == value.Text // see package decode
 	if outOfRange {
 		written = v

@@ -35,6 +35,7 @@ const (
 type gaps struct {
 	sink
 	layout   []*column
+	names    []string // of the layout's columns
 	keys     []*expr
 	keyOf    []eval
 	history  bool         // replaced versions stay in use
@@ -49,6 +50,7 @@ type gaps struct {
 // startComplete is start for a table whose gaps are errors.
 func (l *latest) startComplete(r *run, out sink) {
 	g := &gaps{sink: out, layout: l.from, keys: l.keys, history: l.history, final: !r.Follow && !l.history}
+	g.names = each(l.from, l.nameOf)
 	g.keyOf = r.compiler(l.from).all(l.keys)
 	spec := l.tableSpec(r)
 	spec.Present = g.present
@@ -61,6 +63,20 @@ func (l *latest) startComplete(r *run, out sink) {
 	l.input.start(r, rows)
 }
 
+// nameOf returns the name of a column of the table. Only the scan's columns have one, and a projection follows it.
+func (l *latest) nameOf(c *column) string {
+	walk(l.input, func(n node) {
+		p, isProjection := n.(*project)
+		if !isProjection {
+			return
+		}
+		if i := slices.Index(p.columns, c); i >= 0 && p.exprs[i].col != nil {
+			c = p.exprs[i].col
+		}
+	})
+	return c.name()
+}
+
 // present replaces the gaps of a row with NULL, and notes them.
 func (g *gaps) present(row value.Row, retract bool) {
 	for i, v := range row {
@@ -70,7 +86,7 @@ func (g *gaps) present(row value.Row, retract bool) {
 		cause, isLost := strings.CutPrefix(v.S, lostPrefix)
 		if isUnavailable(v) {
 			cause = fmt.Sprintf("an update left the large (TOAST) value of column %s unchanged, and the topic "+
-				"has no version with that value; %s", g.layout[i].name(), toastAdvice)
+				"has no version with that value; %s", g.names[i], toastAdvice)
 		} else if !isLost {
 			continue
 		}

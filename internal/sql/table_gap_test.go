@@ -15,6 +15,7 @@ func TestGapsOfAChangeTable(t *testing.T) {
 	const (
 		double   = `{"field":"x","type":"double","optional":true}`
 		day      = `{"field":"x","type":"int32","optional":true,"name":"io.debezium.time.Date"}`
+		clock    = `{"field":"x","type":"int64","optional":true,"name":"io.debezium.time.MicroTime"}`
 		text     = `{"field":"x","type":"string","optional":true}`
 		other    = `{"field":"y","type":"double","optional":true}`
 		filled   = other + `,{"field":"x","type":"int32","optional":true,"default":5}`
@@ -34,12 +35,14 @@ func TestGapsOfAChangeTable(t *testing.T) {
 		{name: "infinity", gap: row(1, day, `"x":2146033979`), fields: day, advice: "declare it as text"},
 		{name: "BC", gap: row(1, day, `"x":-735160`), fields: day, advice: "years 1 to 9999"},
 		{name: "BC without a schema", columns: "(id int, x date)", gap: schemaless(1, -735160), advice: "1 to 9999"},
+		{name: "25 hours", gap: row(1, clock, `"x":90000000000`), fields: clock, advice: "as interval"},
+		{name: "negative time", columns: "(id int, x time)", gap: schemaless(1, -1), advice: "as interval"},
 		{name: "another type", gap: row(1, text, `"x":"a"`), fields: double, advice: "if its type has changed"},
 		{name: "added with a default", gap: row(1, other, `"y":1`), fields: filled, advice: "incremental snapshot"},
 		{name: "added as NOT NULL", gap: row(1, other, `"y":1`), fields: required, advice: "incremental snapshot"},
 		{name: "declared", columns: "(id int, x int)", gap: row(1, other, `"y":1`), fields: filled, advice: "default"},
 		{name: "renamed", gap: row(1, other, `"y":1`), fields: double, advice: "renamed"},
-		{name: "TOAST", gap: row(1, text, `"x":"__debezium_unavailable_value"`), fields: text, advice: "IDENTITY FULL"},
+		{name: "TOAST", gap: row(1, text, `"x":"__debezium_unavailable_value"`), fields: text, advice: "column x unch"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			lines := []string{c.gap, row(2, c.fields, `"x":7`), row(1, c.fields, `"x":7`)}
