@@ -15,6 +15,7 @@ type gaps struct {
 	mu     sync.Mutex
 	causes map[any]string // by task
 	since  time.Time      // when failure first saw a cause
+	last   string         // what failure has returned, or at first what an earlier runner has reported
 }
 
 // set is sql.TaskOptions.Gap.
@@ -31,18 +32,23 @@ func (g *gaps) set(task any, cause string) {
 }
 
 // failure returns a cause, or "" if there is none, or if the records that the query is behind may soon remove it.
-func (g *gaps) failure(lag int64, now time.Time) string {
+// Only running tasks show their gaps, so until then the last result stands.
+func (g *gaps) failure(running bool, lag int64, now time.Time) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if !running {
+		return g.last
+	}
 	if len(g.causes) == 0 {
 		g.since = time.Time{}
+		g.last = ""
 		return ""
 	}
 	if g.since.IsZero() {
 		g.since = now
 	}
-	if lag > 0 && now.Sub(g.since) < sql.GapTimeout {
-		return ""
+	if lag == 0 || g.last != "" || now.Sub(g.since) >= sql.GapTimeout {
+		g.last = slices.Min(slices.Collect(maps.Values(g.causes)))
 	}
-	return slices.Min(slices.Collect(maps.Values(g.causes)))
+	return g.last
 }

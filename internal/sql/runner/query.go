@@ -376,7 +376,8 @@ func (q *query) progress() (catalog.Progress, totals) {
 	p.StateBytes = s.StateBytes
 	p.LastBad = shortened(s.LastBad)
 	p.LastError = shortened(cmp.Or(s.LastError, p.LastError))
-	if cause := q.gaps.failure(s.Lag, time.Now()); cause != "" && p.State == catalog.Running {
+	cause := q.gaps.failure(s.State == runtime.Running, s.Lag, time.Now())
+	if cause != "" && p.State != catalog.Failed {
 		p.State = catalog.Failed
 		p.LastError = shortened(cause)
 	}

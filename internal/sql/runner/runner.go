@@ -158,7 +158,7 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 			applications[e.Application()] = true
 		}
 	}
-	current, _, _ := r.snapshot()
+	current, applied, _ := r.snapshot()
 	for _, q := range current {
 		// A query whose entry has been lost goes on until an operator accepts the loss, or reuses its name.
 		hasName := func(e catalog.Entry) bool { return e.Name == q.Name }
@@ -172,9 +172,14 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 	if err := r.state.removeExcept(applications); err != nil {
 		r.cfg.Log.Warn("cannot delete the local state of dropped queries", "error", err)
 	}
+	var failures map[string]string
+	if applied < 0 && len(wanted) > 0 {
+		failures = r.lastFailures(ctx)
+	}
 	r.mu.Lock()
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
 		q := newQuery(ctx, r, wanted[key])
+		q.gaps.last = failures[key]
 		r.queries[key] = q
 		running.Go(func() {
 			q.run()

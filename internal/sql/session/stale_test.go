@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/test/wait"
@@ -80,12 +81,16 @@ func TestAViewFailsWhileARowIsTooLarge(t *testing.T) {
 	}
 
 	stop()
+	stopped := u.query("SELECT max(_offset) FROM " + catalog.ReportTopic)
 	startRunner(t, cluster)
 	put("1", 2)
 	wait.Until(t, "the next row", func() bool {
 		return u.queryWith(t.Context(), sql.Options{AllowStale: true}, "SELECT * FROM total") == "4"
 	})
 	awaitResult(t, u.Session, "SHOW QUERIES", "doubled view failed", "total view failed")
+	// In none of the new runner's reports have fewer than the two views failed.
+	u.await("2", `SELECT min(length(queries::text) - length(replace(queries::text, '"failed"', '"faile"'))) FROM `+
+		catalog.ReportTopic+" WHERE _offset > "+stopped)
 
 	put("2", 3)
 	u.await("10", "SELECT size FROM total")
