@@ -54,6 +54,9 @@ type SourceRecord struct {
 	// NeedsTopic, if set, is Rejected for only one error: the record's topic cannot be created, because
 	// its name collides with that of another topic.
 	NeedsTopic func(err error)
+	// NeedsHistory means that the record lacks values that only earlier records have. Before it is written, its topic
+	// is changed to keep all records instead of being compacted. If that is denied, it is an error of the record.
+	NeedsHistory bool
 }
 
 // PartitionsHeader is the header that each copy of a record for all partitions has, if there are several.

@@ -81,6 +81,22 @@ func TestCapturePostgres(t *testing.T) {
 	capture := "ottla connect capture '" + pg.URL("shop") + "' "
 	r.expect(capture+"Notes parts", "0", "keeps all records instead of being compacted")
 	r.expect("ottla sql 'SELECT length(body) + p.id FROM notes, parts p'", "0", "32010")
+
+	// Large values appear later.
+	exec("CREATE TABLE later (id int PRIMARY KEY, n int, body text)")
+	r.expect(capture+"later", "0")
+	exec(`INSERT INTO later SELECT 1, 0, body FROM "Notes"`, "UPDATE later SET n = 77")
+	r.await("ottla sql 'SELECT n FROM later'", "77")
+	r.expect("ottla topic describe shop.public.later | grep compact", "1")
+
+	// The connector's filters ignore case.
+	exec("CREATE TABLE users (id int PRIMARY KEY)", `CREATE TABLE "Users" AS SELECT 1 AS id`,
+		`ALTER TABLE "Users" ADD PRIMARY KEY (id)`)
+	r.expect(capture+"users", "0")
+	r.expect(capture+"users", "0", "already exists")
+	r.expect("ottla connect verify shop 2>&1 | grep Users", "1")
+	r.expect(capture+"Users", "0", "created topic shop.public.Users")
+
 	r.expect("ottla connect capture '"+pg.URL("postgres")+"' t --name shop", "1", "another class or database")
 	r.run("ottla connect delete shop")
 	r.expect(capture+"orders", "1", "already has records")

@@ -251,6 +251,13 @@ func recordProperties() connect.ConfigDef {
 			Doc: "What stands for a large value that an update did not change and the server did not send. " +
 				"After `hex:` it is hexadecimal.",
 		},
+		{
+			Name:    "ottla.toast.stops.compaction",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc: "Whether a compacted topic is changed to keep all records before it gets one with that placeholder. " +
+				"This needs AlterConfigs on the topic. Specific to Ottla.",
+		},
 	}
 }
 
@@ -320,6 +327,7 @@ type settings struct {
 	signalTables      []cdc.TableID
 	identities        []identityRule
 	types             typeMapper
+	stopsCompaction   bool
 }
 
 // identityRule is an entry of replica.identity.autoset.values.
@@ -342,6 +350,7 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	var schemas, messages []connect.Problem
 	s.schemas, schemas = cdc.NewFilter(cfg, "schema")
 	s.messages, messages = cdc.NewFilter(cfg, "message.prefix")
+	s.stopsCompaction = cfg.Bool("ottla.toast.stops.compaction")
 	problems = slices.Concat(problems, schemas, messages, checkDriverProperties(cfg))
 	for _, name := range []string{"slot.name", "publication.name"} {
 		if cfg.String(name) == "" {

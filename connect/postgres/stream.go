@@ -350,6 +350,7 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 	c.Before = nil
 	c.After = nil
 	c.PartialBefore = part == 'K' && !t.keyInIdentity
+	c.NeedsHistory = s.stopsCompaction && after != nil && t.omitsValues(after)
 	if part == 'O' {
 		if t, err = s.refresh(ctx, t, &s.before); err != nil {
 			return err

@@ -202,6 +202,11 @@ func (t *table) decode(text *tuple) ([]any, error) {
 	return row, nil
 }
 
+// omitsValues reports whether the record of a new row lacks a large value, because an update has not changed it.
+func (t *table) omitsValues(row *tuple) bool {
+	return slices.ContainsFunc(row.unchanged, func(i int) bool { return t.columns[i].decode != nil })
+}
+
 // replacement returns what stands for a value that was decoded with an error, if anything may.
 func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	required := t.columns[column].required

@@ -44,6 +44,7 @@ type Change struct {
 	Before, After []any // rows, or nil; they must not change afterwards
 	// PartialBefore is set if Before lacks a key column, so that it cannot show a key change.
 	PartialBefore bool
+	NeedsHistory  bool // see connect.SourceRecord
 	Source        *connect.Struct
 	TransactionID string // needed only if Emitter.Transactions is set
 

@@ -15,10 +15,10 @@ func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step
 	position := func() connect.Position { return c.Position(step) }
 	// A table that has lost its key has a warning about its earlier records.
 	lacksKey := r.Key == nil && (c.Table.HasUniqueIndex || e.Warnings.hasStaleRows(id))
+	e.record = connect.SourceRecord{Record: r, NeedsHistory: c.NeedsHistory}
 	if !lacksKey || e.settings.FailsAt(MissingRows) {
-		return e.EmitRow(ctx, id, r, position)
+		return e.emitRecord(ctx, id, position)
 	}
-	e.record = connect.SourceRecord{Record: r}
 	e.record.NeedsKey = func(error) {
 		e.Warnings.Add(Warning{
 			Fault: MissingRows,

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
+	"ottla.dev/ottla/internal/worker/spec"
 )
 
 const captureLong = `Copies tables of PostgreSQL, MySQL or MariaDB, or collections of MongoDB, into topics, and then
@@ -49,6 +50,7 @@ type captureCommand struct {
 
 	url    databaseURL
 	names  []string          // of the tables, qualified
+	exact  []string          // those of them from which another table's name differs only in case
 	chosen map[string]string // by --set
 
 	worker    *rest
@@ -138,7 +140,7 @@ func (c *captureCommand) newConfig(hide bool) map[string]string {
 	maps.Copy(config, c.url.connection(hide))
 	// An existing connector without a list already captures all tables.
 	if c.existing == nil || config[includeProperty(c.url.class)] != "" {
-		includeTables(config, c.names)
+		includeTables(config, c.names, c.exact)
 	}
 	return overridden(config, c.chosen)
 }
@@ -146,7 +148,7 @@ func (c *captureCommand) newConfig(hide bool) map[string]string {
 func (c *captureCommand) printConfig() error {
 	config := c.newConfig(true)
 	for name, value := range c.chosen {
-		isSecret := strings.Contains(name, "password") || name == mongoURLProperty
+		isSecret := spec.Secrets(nil, map[string]string{name: value}) != nil || name == mongoURLProperty
 		if isSecret && value != "" && !strings.HasPrefix(value, "${") {
 			config[name] = "${env:" + strings.ToUpper(replaceOthers(name, "")) + "}"
 		}
@@ -255,6 +257,10 @@ func (c *captureCommand) validate(ctx context.Context) error {
 		c.url.class = mariaDBClass
 		return c.validate(ctx)
 	}
+	if ambiguous := ambiguousNames(c.names, found); c.exact == nil && ambiguous != nil {
+		c.exact = ambiguous
+		return c.validate(ctx)
+	}
 	var faults []string
 	for _, p := range problems {
 		if p.Level == "error" {
@@ -276,6 +282,19 @@ func (c *captureCommand) validate(ctx context.Context) error {
 		c.h.Warn("%s", escapeLines(p.Message))
 	}
 	return nil
+}
+
+// ambiguousNames returns the names that match several tables unless case matters.
+func ambiguousNames(names []string, found []worker.CapturedTable) (ambiguous []string) {
+	for _, name := range names {
+		matches := slices.DeleteFunc(slices.Clone(found), func(t worker.CapturedTable) bool {
+			return !strings.EqualFold(t.Name, name)
+		})
+		if len(matches) > 1 {
+			ambiguous = append(ambiguous, name)
+		}
+	}
+	return ambiguous
 }
 
 // chooseTables returns the tables with these names, or why some cannot be captured.

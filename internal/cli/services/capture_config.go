@@ -19,6 +19,7 @@ const (
 
 // qualify returns the name of a table as the connector's filters match it.
 func (u *databaseURL) qualify(table string) (string, error) {
+	isQualified := strings.Contains(regexp.MustCompile("\"[^\"]*\"|`[^`]*`").ReplaceAllString(table, ""), ".")
 	table = strings.NewReplacer(`"`, "", "`", "").Replace(table)
 	namespace := u.database
 	if u.class == postgresClass {
@@ -27,7 +28,7 @@ func (u *databaseURL) qualify(table string) (string, error) {
 	switch {
 	case table == "" || strings.Contains(table, "://"): // a second URL must not be printed
 		return "", errors.New("expected one URL, followed by the names of tables")
-	case strings.Contains(table, "."):
+	case isQualified:
 		return table, nil
 	case namespace == "":
 		return "", fmt.Errorf("the URL names no database; add one, or write DATABASE.%s", table)
@@ -84,6 +85,7 @@ func captureDefaults(class, name, clusterID string) map[string]string {
 		config["publication.name"] = slot
 		config["publication.autocreate.mode"] = "filtered"
 		config["publish.via.partition.root"] = "true"
+		config["ottla.toast.stops.compaction"] = "true"
 		config["decimal.handling.mode"] = "precise"
 		config["interval.handling.mode"] = "string"
 		config["datatype.propagate.source.type"] = ".+[.]BPCHAR"
@@ -106,14 +108,18 @@ func includeProperty(class string) string {
 	return "table.include.list"
 }
 
-// includeTables adds tables to the filter of a config.
-func includeTables(config map[string]string, tables []string) {
+// includeTables adds tables to the filter of a config. A filter ignores case, except for the names in exact.
+func includeTables(config map[string]string, tables, exact []string) {
 	property := includeProperty(config["connector.class"])
 	for _, table := range tables {
 		pattern := strings.ReplaceAll(regexp.QuoteMeta(table), ",", `\x2c`)
+		exactPattern := "(?-i:" + pattern + ")"
 		listed := slices.ContainsFunc(strings.Split(config[property], ","), func(other string) bool {
-			return strings.EqualFold(other, pattern) || strings.EqualFold(other, table)
+			return strings.EqualFold(other, pattern) || strings.EqualFold(other, table) || other == exactPattern
 		})
+		if slices.Contains(exact, table) {
+			pattern = exactPattern
+		}
 		if !listed {
 			config[property] = strings.TrimPrefix(config[property]+","+pattern, ",")
 		}

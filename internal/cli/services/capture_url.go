@@ -26,7 +26,7 @@ const databasePasswordEnv = "OTTLA_DATABASE_PASSWORD" //nolint:gosec // the name
 
 // errMalformedURL quotes nothing, because any part of a malformed URL may be a part of its password.
 var errMalformedURL = errors.New("invalid URL: expected SCHEME://USER:PASSWORD@HOST:PORT/DATABASE?OPTION=VALUE, " +
-	"with one host; the characters ? and % in a password must be percent-encoded, as %3F and %25")
+	"with one host; ? and % in a password, and @ in an option, must be percent-encoded, as %3F, %25 and %40")
 
 // A databaseURL is a parsed URL of a database, completed from the environment.
 type databaseURL struct {
@@ -87,10 +87,14 @@ func parseOptions(query string) (map[string]string, error) {
 	for option := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
 		name, escaped, hasValue := strings.Cut(option, "=")
 		value, err := url.PathUnescape(escaped)
-		if err != nil || !hasValue || strings.ContainsAny(name, "@/") {
+		name = strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(name))
+		// An @ ends a password that has a ?, unless the option is one in which providers write it.
+		mayHaveAt := name == "user" || strings.HasSuffix(name, "name") || strings.HasSuffix(name, "password")
+		endsPassword := strings.Contains(escaped, "@") && !mayHaveAt
+		if err != nil || !hasValue || strings.ContainsAny(name, "@/") || endsPassword {
 			return nil, errMalformedURL
 		}
-		options[strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(name))] = value
+		options[name] = value
 	}
 	return options, nil
 }
@@ -124,7 +128,7 @@ func (u *databaseURL) applyPostgres(options map[string]string, getenv func(strin
 	u.host = cmp.Or(take(options, "host"), u.host, getenv("PGHOST"), "localhost")
 	u.port = cmp.Or(take(options, "port"), u.port, getenv("PGPORT"), "5432")
 	u.database = cmp.Or(take(options, "dbname"), u.database, getenv("PGDATABASE"), u.user)
-	u.schema = cmp.Or(take(options, "schema", "currentschema"), "public")
+	u.schema, _, _ = strings.Cut(cmp.Or(take(options, "schema", "currentschema"), "public"), ",") // a search path
 	if strings.HasPrefix(u.host, "/") {
 		return errors.New("the connector cannot use a Unix socket; name a host in the URL")
 	}
@@ -269,9 +273,13 @@ func (u *databaseURL) mongoURL(password string, hide bool) string {
 	}
 	options := strings.Split(u.query, "&")
 	for i, option := range options {
-		name, _, _ := strings.Cut(option, "=")
-		if hide && strings.Contains(strings.ToLower(name), "password") {
+		name, value, _ := strings.Cut(option, "=")
+		switch {
+		case !hide:
+		case strings.Contains(strings.ToLower(name), "password"):
 			options[i] = name + "=${env:OTTLA_KEY_PASSWORD}"
+		case strings.Contains(strings.ToUpper(value), "AWS_SESSION_TOKEN"):
+			options[i] = name + "=AWS_SESSION_TOKEN:${env:AWS_SESSION_TOKEN}"
 		}
 	}
 	address := u.scheme + "://" + login + u.host + "/" + url.PathEscape(u.database)

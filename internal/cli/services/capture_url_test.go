@@ -40,16 +40,20 @@ func TestDatabaseURLs(t *testing.T) {
 
 func TestThePasswordOfAURLIsNeverShown(t *testing.T) {
 	for address, valid := range map[string]bool{
-		"postgres://u:xyz@h/d":                                 true,
-		"mysql://h/d?password=xyz":                             true,
-		"mongodb://u:xyz@h/?tlsCertificateKeyFilePassword=xyz": true,
-		"postgres://u:xyz%@h/d":                                false,
-		"postgres://u:xyz?x@h/d":                               false,
-		"postgres://u:1?xyz@h/d?a=b":                           false,
-		"postgres://u:xyz@a,b/d":                               false,
-		"mysql://u:xyz@h/d?sslcert=x":                          false,
-		"mysql://u:xyz@h/d?ssl=perhaps":                        false,
-		"u:xyz@h/d":                                            false,
+		"postgres://u:xyz@h/d":                                       true,
+		"mysql://h/d?password=xyz":                                   true,
+		"mongodb://u:xyz@h/?tlsCertificateKeyFilePassword=xyz":       true,
+		"postgres://u:xyz%@h/d":                                      false,
+		"postgres://u:xyz?x@h/d":                                     false,
+		"postgres://u:1?xyz@h/d?a=b":                                 false,
+		"postgres://u:1?a=b@h/d":                                     false,
+		"mongodb://u:x?a=b@h/d":                                      false,
+		"mongodb://u:xyz@h/d?appName=@account@":                      true,
+		"mongodb://h/?authMechanismProperties=AWS_SESSION_TOKEN:xyz": true,
+		"postgres://u:xyz@a,b/d":                                     false,
+		"mysql://u:xyz@h/d?sslcert=x":                                false,
+		"mysql://u:xyz@h/d?ssl=perhaps":                              false,
+		"u:xyz@h/d":                                                  false,
 	} {
 		u, err := parseDatabaseURL(address, func(string) string { return "" })
 		shown := fmt.Sprint(err)
@@ -59,5 +63,26 @@ func TestThePasswordOfAURLIsNeverShown(t *testing.T) {
 		if (err == nil) != valid || strings.Contains(shown, "xyz") {
 			t.Errorf("%s: got %s", address, shown)
 		}
+	}
+}
+
+func TestTableNamesAreQualified(t *testing.T) {
+	u, _ := parseDatabaseURL("jdbc:postgresql://h/d?currentSchema=app,public", func(string) string { return "" })
+	for table, want := range map[string]string{"t": "app.t", "s.t": "s.t", `"a.b"`: "app.a.b", `"s"."a.b"`: "s.a.b"} {
+		if got, err := u.qualify(table); got != want || err != nil {
+			t.Errorf("%s: got %s, %v, want %s", table, got, err, want)
+		}
+	}
+}
+
+func TestPrintHidesTheSecretsOfSet(t *testing.T) {
+	var out strings.Builder
+	c := &captureCommand{set: []string{"admin.override.sasl.jaas.config=xyz", "database.sslpassword=xyz"}}
+	c.h.Out = &out
+	if err := c.parse("postgres://u@h/d", []string{"t"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.printConfig(); err != nil || strings.Contains(out.String(), "xyz") {
+		t.Errorf("got %s, %v", &out, err)
 	}
 }

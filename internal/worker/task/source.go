@@ -77,8 +77,9 @@ type source struct {
 type topic struct {
 	name string
 	limits
-	use     topicUse
-	keyless keylessOutcome
+	use        topicUse
+	keyless    keylessOutcome
+	hasHistory bool // see keepHistory
 }
 
 func runSource(ctx context.Context, cfg Config, p *pipeline) error {
@@ -248,6 +249,11 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 	keep = keep && s.inspect(&out.Record, row)
 	if keep {
 		if failure, err = s.admit(ctx, &out.Record); err != nil {
+			return err
+		}
+	}
+	if keep && failure == nil && r.NeedsHistory {
+		if failure, err = s.keepHistory(ctx, s.last); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,43 @@
+package task
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/worker/store"
+)
+
+// keepHistory implements SourceRecord.NeedsHistory. Until the record is written, compaction keeps the one with its
+// values, because that is the last of its key. The caller holds s.mu.
+func (s *source) keepHistory(ctx context.Context, t *topic) (*RecordError, error) {
+	if t.hasHistory || store.TopicConfig(ctx, s.admin, t.name, "cleanup.policy") == "delete" {
+		t.hasHistory = true
+		return nil, nil
+	}
+	responses, err := s.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{
+		{Name: "cleanup.policy", Value: new("delete")},
+		{Name: "retention.ms", Value: new("-1")},
+		{Name: "retention.bytes", Value: new("-1")},
+	}, t.name)
+	if err == nil {
+		response, missing := responses.On(t.name, nil)
+		err = cmp.Or(missing, response.Err)
+	}
+	if err == nil {
+		s.Env.Log.Warn("the topic now keeps all records instead of being compacted, because a record lacks "+
+			"values of earlier ones", "topic", t.name)
+		t.hasHistory = true
+		return nil, nil
+	}
+	err = fmt.Errorf("the record lacks values of earlier ones, which compaction would remove; run `ottla config set "+
+		"topic %s cleanup.policy=delete retention.ms=-1 retention.bytes=-1`, because the task cannot: %w", t.name, err)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.PolicyViolation) {
+		return &RecordError{Stage: "KAFKA_PRODUCE", Class: s.Spec.Connector.Class, Err: err}, nil
+	}
+	return nil, err
+}
