@@ -42,8 +42,10 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case b.functions[name][0].Set:
 		b.checkSelectable(e, b.functions[name])
 		return b.setCall(name, e.Span, b.exprs(s, e.Args))
-	case name == "array" && len(e.Args) == 0:
+	case name == "array" && len(e.Args) == 0 && len(s) == 0: // beside a table, it is like a field without a type
 		return b.failAs(sqlstate.DatatypeMismatch, e.Span, "an empty array needs a type, as in ARRAY[]::text[]")
+	case name == "extract":
+		return b.extract(e.Span, b.exprs(s, e.Args))
 	case name == "now":
 		return now
 	case name == "greatest", name == "least":
@@ -52,6 +54,15 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 		})
 	}
 	return b.applyWritten(name, e.Span, b.exprs(s, e.Args)...)
+}
+
+// extract leaves out the fraction that only the epoch of a timestamp has.
+func (b *binder) extract(at syntax.Span, args []*expr) *expr {
+	field := b.apply("extract", at, args...)
+	if args[1].typ.Kind == value.Date && strings.EqualFold(args[0].val.S, "epoch") {
+		return b.apply("trim_scale", at, field)
+	}
+	return field
 }
 
 // alternative returns a hint for a function of PostgreSQL that can be written in another way, or "".
@@ -104,9 +115,7 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 	args = b.relateArguments(op, at, slices.Clone(args))
 	b.textArguments(op, f, at, args)
 	b.documentArguments(op, f, args)
-	known := each(args, func(e *expr) function.Argument {
-		return function.Argument{Type: e.typ, Literal: e.isLiteral(), Constant: e.val}
-	})
+	known := each(args, (*expr).asArgument)
 	resolved, ok := f.Resolve(known)
 	if !ok {
 		types := each(args, func(e *expr) string { return cmp.Or(e.typ.String(), "unknown") })
@@ -127,6 +136,10 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 		return args, commonType(args)
 	}
 	return args, resolved.Result
+}
+
+func (e *expr) asArgument() function.Argument {
+	return function.Argument{Type: e.typ, Literal: e.isLiteral(), Constant: e.val}
 }
 
 // relateArguments handles the functions in which the type of one argument follows from another.
@@ -152,6 +165,10 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 		args[0] = b.coerce(args[0], args[1].typ.Element())
 	case "@>", "<@", "&&", "array_cat":
 		args[0], args[1] = b.containerLiteral(args[0], args[1].typ), b.containerLiteral(args[1], args[0].typ)
+	case "array_to_string":
+		if b.showsOffset(args[0].typ.Element()) {
+			args[0] = b.castTo(args[0], value.ArrayOf(value.TypeText()))
+		}
 	case "concat", "concat_ws", "format", "quote_nullable":
 		return each(args, b.typedText)
 	case "||":
@@ -163,11 +180,14 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 // typedText casts to text if only the type tells the text: that it has an offset, is a name, or is JSON or an array.
 func (b *binder) typedText(e *expr) *expr {
 	t := e.typ
-	hasOffset := t.Unsized() == value.TypeTimestamptz() || t.IsZoned() && !b.zone.IsUTC()
-	if hasOffset || hasCatalogText(t) || t.IsJSON() || t.Kind == value.Array {
+	if b.showsOffset(t) || hasCatalogText(t) || t.IsJSON() || t.Kind == value.Array {
 		return b.castTo(e, value.TypeText())
 	}
 	return e
+}
+
+func (b *binder) showsOffset(t value.Type) bool {
+	return t.Unsized() == value.TypeTimestamptz() || t.IsZoned() && !b.zone.IsUTC()
 }
 
 // joined prepares the operands of a || that is neither that of jsonb nor that of arrays.

@@ -143,7 +143,7 @@ func (b *binder) isMonotonic(e *expr, found *unevenness) bool {
 		return true
 	case "*":
 		return true
-	case "/", "floor", "ceil", "round":
+	case "/", "floor", "ceil", "round", "trim_scale":
 		return e.args[0] == arg
 	case "date_trunc", "date_bin":
 		return e.args[1] == arg

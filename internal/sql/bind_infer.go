@@ -104,6 +104,9 @@ func commonType(exprs []*expr) value.Type {
 		if _, err := readLiteral(e.val, common); err != nil && !(common.IsNumber() && isNotFinite(e.val)) {
 			return value.Type{}
 		}
+		if !mayBeDocument(e) {
+			common = common.Sampled()
+		}
 		if common.IsEnum() && !slices.Contains(common.Labels(), e.val.S) {
 			common = value.TypeText()
 		}

@@ -2,6 +2,7 @@ package sql
 
 import (
 	"slices"
+	"sync"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -23,6 +24,7 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		}
 		if t.KeepLeft {
 			u.keepUnmatched(on)
+			s[len(s)-1:].markOptional(func() *expr { return ref(u.ordinal, t.Span) })
 			return u.node(), s
 		}
 		return filtered(u.node(), on), s
@@ -33,6 +35,7 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 	right, more := b.from(&table, visible)
 	j.inputs = [2]node{left, right}
 	sides := [2]scope{s, more}
+	b.markOptionalSides(j, t, sides)
 	s = b.extend(s, more, t.Right.Span)
 	if t.On != nil {
 		b.joinCondition(j, t, s, visible)
@@ -57,6 +60,31 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		return merged.input, s
 	}
 	return merged, s
+}
+
+// markOptionalSides gives markers to the relations that a join can leave out.
+func (b *binder) markOptionalSides(j *join, t *syntax.Table, sides [2]scope) {
+	switch {
+	case t.KeepLeft && t.Right.AsOf != nil:
+		sides[right].markOptional(func() *expr {
+			return b.fail(t.Right.Span, "the whole row of this table is not supported; use json_build_object")
+		})
+	case t.KeepLeft:
+		sides[right].markOptional(b.sideMarker(j, right))
+	}
+	if t.KeepRight {
+		sides[left].markOptional(b.sideMarker(j, left))
+	}
+}
+
+// sideMarker returns a function that adds a constant column to an input of a join. Few queries need one.
+func (b *binder) sideMarker(j *join, side int) func() *expr {
+	return sync.OnceValue(func() *expr {
+		marked := &project{base: b.base(j.span), input: j.inputs[side]}
+		j.inputs[side] = marked
+		j.leftOwners = nil
+		return ref(marked.compute(boolean(true, j.span)), j.span)
+	})
 }
 
 // onClause names the ON of a join between tables, which may have subqueries.

@@ -257,11 +257,10 @@ func (b *binder) rowDocument(s scope, e *syntax.Expr) *expr {
 		pairs = append(pairs, constant(value.String(name), e.Span), b.documentItem(values[i], value.TypeJSON()))
 	}
 	row := typed(apply(function.JSONRow, e.Span, pairs...), value.TypeJSON()) // not folded, so that isRow finds it
-	if e.Kind != syntax.Column || len(s) == 1 || len(values) == 0 {
+	if e.Kind != syntax.Column || s.table(e.Name)[0].marker == nil {
 		return row
 	}
-	// An outer join gives NULL in all columns of a row that is missing.
-	exists := b.apply("or", e.Span, each(values, b.isNotNull)...)
+	exists := b.isNotNull(s.table(e.Name)[0].marker())
 	return typed(apply("case", e.Span, exists, row, null(e.Span)), row.typ)
 }
 

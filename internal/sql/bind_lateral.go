@@ -36,6 +36,9 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	}
 	if rows.present == nil {
 		j.conds = append(j.conds, on()...)
+		if t.KeepLeft {
+			r.marker = b.sideMarker(j, right)
+		}
 		return j, b.extend(s, scope{r}, t.Right.Span)
 	}
 
@@ -53,6 +56,9 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	for i, o := range r.outputs {
 		v := b.applyTyped("case", o.col.typ, t.Span, matches, ref(o.col, t.Span), null(t.Span))
 		r.outputs[i].col = padded.compute(v)
+	}
+	r.marker = func() *expr {
+		return ref(padded.compute(b.apply("nullif", t.Span, matches, boolean(false, t.Span))), t.Span)
 	}
 	return padded, b.extend(s, scope{r}, t.Right.Span)
 }

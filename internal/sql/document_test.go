@@ -3,11 +3,9 @@ package sql_test
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/engine/driver"
 	"ottla.dev/ottla/internal/sql"
 )
 
@@ -32,6 +30,8 @@ func TestDocuments(t *testing.T) {
 		`SELECT tags[0]::int AS a, tags[1]::int AS b FROM users WHERE id = 1`:           `10 20`,
 		`SELECT (tags || '[30]')::text AS a FROM users WHERE id = 1`:                    `"[10, 20, 30]"`,
 		`SELECT jsonb_typeof('[7]') AS a, prefs->>'price' AS b FROM users WHERE id = 1`: `"array" "1.50"`,
+		`SELECT coalesce(prefs->'theme', 'none') AS a FROM users WHERE id = 1`:          `"none"`,
+		`SELECT cardinality(coalesce(tags, ARRAY[])) AS a FROM users WHERE id = 3`:      `0`,
 		`SELECT ARRAY[id, 2]::text AS a FROM users WHERE id = 1`:                        `"{1,2}"`,
 		`SELECT key, value::text AS v FROM users, jsonb_each(prefs) WHERE id = 1`:       `"price" "1.50"; "theme" "null"`,
 		`SELECT sum(e::int) AS a FROM users, jsonb_array_elements(tags) e`:              `30`,
@@ -57,22 +57,56 @@ func TestViewKeepsJSONNullAndDigits(t *testing.T) {
 	}
 }
 
-// A release stored these operations under the names that now lack the suffix.
-func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
-	data := topics{"t": jsonTopic(`{"o":{"a":null,"b":[1, 2]}}`)}
-	v, err := planView(t, data, nil, "CREATE MATERIALIZED VIEW v AS SELECT o->'a' IS NULL AS a, o->>'b' AS b FROM t")
-	must(t, err)
-	released := v
-	released.Plan = []byte(strings.ReplaceAll(string(v.Plan), ` 2"`, `"`))
-	var got []string
-	for _, v := range []view{v, released} {
-		d := v.start(t, driver.Config{})
-		write(t, d, "t", data["t"][0])
-		must(t, d.End())
-		got = append(got, string(read(d, "v")[0].Value))
+func TestJSONNullOfAChangeEventIsNotNULL(t *testing.T) {
+	const field = `{"field":"doc","type":"string","optional":true,"name":"io.debezium.data.Json"}`
+	rows := []string{`{"id":0,"doc":"null"}`, `{"id":1,"doc":null}`, `{"id":2,"doc":"{\"a\": null}"}`}
+	for name, line := range map[string]func(id int) string{
+		"schema":    func(id int) string { return eventWithSchema(id, field, "c", rows[id]) },
+		"no schema": func(id int) string { return event(id, "c", "null", rows[id]) },
+		"unwrapped": func(id int) string { return idKey(id) + "|" + withSchema(idField+","+field, rows[id]) },
+	} {
+		data := topics{"t": keyedTopic(line(0), line(1), line(2))}
+		table, _, err := createTable(t, data,
+			"CREATE TABLE t (id int PRIMARY KEY, doc jsonb) WITH (format = 'debezium')")
+		must(t, err)
+		got, _ := tableRows(t, data, table, "SELECT id, jsonb_typeof(doc) AS kind FROM t", rand.New(rand.NewPCG(1, 1)))
+		if want := `0 "null"; 1 null; 2 "object"`; got != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
 	}
-	if want := []string{`{"a":false,"b":"[1, 2]"}`, `{"a":true,"b":"[1,2]"}`}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+}
+
+// Each query also runs live and as a view.
+func TestRowOfNULLsIsNotMissing(t *testing.T) {
+	data, table := documentTable(t)
+	const blank = `(SELECT prefs->>'none' AS x FROM users WHERE id = 3) r`
+	const total = `(SELECT max(id) AS x FROM users WHERE id = u.id + 5) r`
+	for from, want := range map[string]string{
+		`users u JOIN ` + blank + ` ON u.id = 1`:                      `1 "{\"x\":null}"`,
+		`users u LEFT JOIN ` + blank + ` ON u.id = 1`:                 `1 "{\"x\":null}"; 2 null`,
+		blank + ` RIGHT JOIN users u ON u.id = 1`:                     `1 "{\"x\":null}"; 2 null`,
+		`users u LEFT JOIN LATERAL ` + total + ` ON u.id = 1`:         `1 "{\"x\":null}"; 2 null`,
+		`users u LEFT JOIN jsonb_to_record(prefs) r(x int) ON id = 1`: `1 "{\"x\":null}"; 2 null`,
+	} {
+		text := "SELECT u.id, to_json(r)::text AS j FROM " + from + " WHERE u.id < 3"
+		if got, _ := tableRows(t, data, table, text, rand.New(rand.NewPCG(1, 1))); got != want {
+			t.Errorf("%s\n got %s\nwant %s", from, got, want)
+		}
+	}
+}
+
+// A comparison of all pairs would take many minutes, and could not be canceled.
+func TestSearchesInLongLists(t *testing.T) {
+	const lists = ` FROM (SELECT array_agg(i) AS a, array_agg(-i) AS b, array_agg(i::text) AS names,
+		jsonb_object_agg(i, 1) AS o, jsonb_agg(jsonb_build_array(i)) AS nested FROM generate_series(1, 60000) i) t`
+	got := setup{strict: true}.must(t, nil,
+		"SELECT a @> a, a && b, to_jsonb(a) @> to_jsonb(a), o @> o, o ?& names, (o - names)::text"+lists)
+	if want := `true false true true true "{}"`; got.String() != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	_, err := setup{strict: true}.run(t, nil, "SELECT nested @> nested"+lists)
+	if err == nil || !strings.Contains(err.Error(), "too many objects or arrays") {
+		t.Errorf("got the error %v", err)
 	}
 }
 

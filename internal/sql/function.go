@@ -34,7 +34,7 @@ func (c compiler) implementationOf(e *expr) (run implementation, takesNull bool)
 	}
 	scalar := c.functions[e.op].Compile(len(e.args))
 	if c.version1 {
-		return asVersion1(e.op, scalar.Call), scalar.TakesNull
+		return asVersion1(function.CalledAs(e.op), scalar.Call), scalar.TakesNull
 	}
 	return scalar.Call, scalar.TakesNull
 }

@@ -200,7 +200,7 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	if x == nil {
 		return nil
 	}
-	op := e.functions.StoredName(x.op)
+	op := e.functions.StoredName(x.op, each(x.args, (*expr).asArgument))
 	s := &storedExpr{Op: op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
 	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}

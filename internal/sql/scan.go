@@ -134,6 +134,9 @@ func (s *scan) prune(needed []*column) []*column {
 		s.layout = withColumns(needed, s.time)
 	}
 	if s.table != nil {
+		// Earlier releases reject a plan with Documents, so only a query that reads such a column sets it.
+		isDocument := func(c *column) bool { return c.pseudo == "" && c.typ.IsJSON() }
+		s.table.Documents = s.table.Debezium && slices.ContainsFunc(s.layout, isDocument)
 		s.layout = withColumns(s.layout, ref(s.pseudoColumn(faultColumn), s.span))
 	}
 	return s.layout

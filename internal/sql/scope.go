@@ -25,6 +25,8 @@ type relation struct {
 	scalar  bool     // it is a function with one column, which its name means too
 	// unlisted is the record of a topic whose outputs come from a sample. Other names are its fields.
 	unlisted *column
+	// marker is set if an outer join can leave the relation out. It returns a column that is NULL exactly then.
+	marker func() *expr
 
 	// A join with USING is a relation without a name, which has the columns that a query sees without qualification.
 	// The relations in it are covered: their columns need their names.
@@ -77,6 +79,15 @@ func (s scope) qualified(name syntax.Name) string {
 		}
 	}
 	return strings.Join(all, " or ")
+}
+
+// markOptional notes that an outer join can leave out the relations. The marker of an earlier join becomes NULL too.
+func (s scope) markOptional(marker func() *expr) {
+	for i := range s {
+		if s[i].marker == nil {
+			s[i].marker = marker
+		}
+	}
 }
 
 func (s scope) outputs() (all []output) {

@@ -93,6 +93,9 @@ func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
 	if c.widened {
 		typ = value.TypeWidenedInteger()
 	}
+	// A table has the same rows for every session, with a key or without.
+	defer func(zone value.SessionZone) { b.zone = zone }(b.zone)
+	b.zone = value.SessionZone{}
 	if t.isPseudo(c) {
 		return b.castTo(ref(s.pseudoColumn(c.Name), s.span), typ)
 	}

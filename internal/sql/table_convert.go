@@ -23,6 +23,7 @@ type encoding struct {
 	hasSchema bool   // the decoder has already applied the logical types
 	protobuf  bool   // its converter may write Debezium's logical types as plain numbers and text
 	exact     bool   // see rowFormat.Exact
+	documents bool   // see rowFormat.Documents
 	logical   string // the name of the value's schema, if it has one
 	connector string // such as "mysql"; "" if unknown
 }
@@ -126,7 +127,11 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 		data, err := base64.StdEncoding.DecodeString(v.S)
 		return value.Binary(view(data)), err
 	case kind == value.Null && v.Kind == value.Text && (!enc.hasSchema || enc.protobuf && enc.logical == ""):
-		if parsed, ok := value.ParseJSON(v.S); ok {
+		parse := value.ParseJSON
+		if enc.documents {
+			parse = value.ParseJSONB
+		}
+		if parsed, ok := parse(v.S); ok {
 			return parsed, nil
 		}
 	case v.Kind != value.Bigint:

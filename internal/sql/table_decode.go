@@ -31,6 +31,8 @@ type rowFormat struct {
 	Exact bool `json:"exact,omitempty"`
 	// Filled names the columns that are gaps in a record whose schema lacks them.
 	Filled []string `json:"filled,omitempty"`
+	// Documents means that a column of JSON can be JSON's null, which is otherwise read as NULL.
+	Documents bool `json:"documents,omitempty"`
 }
 
 // UnmarshalJSON rejects what this release does not know.
@@ -131,7 +133,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	if err != nil {
 		return e, err
 	}
-	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, hasSchema: p.Schema != nil}
+	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, documents: t.Documents, hasSchema: p.Schema != nil}
 	t.enc.protobuf = p.Format == decode.Protobuf
 	if p.IsNull() {
 		e.Kind = engine.Tombstone
@@ -157,6 +159,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	}
 	t.useSchema(p.Schema)
 	t.restoreKinds(r)
+	t.restoreJSONNulls(r, "")
 	if err := t.readKey(r); err != nil {
 		return e, err
 	}
@@ -213,6 +216,7 @@ func (t *tableDecoder) readEvent(r *kgo.Record, fields *decode.ChangeFields) (en
 		t.reset()
 	}
 	t.extract(after.Items())
+	t.restoreJSONNulls(r, "after")
 	if err := t.readKey(r); err != nil {
 		return e, err
 	}

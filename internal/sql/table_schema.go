@@ -4,7 +4,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/value"
 )
 
 // written is what the schema of a record shows of a column.
@@ -41,6 +44,34 @@ func (t *tableDecoder) useSchema(row *decode.Schema) {
 			t.written[i].lack = faultf(lostValue, "the row's last record lacks the column %s, which has a default "+
 				"or is NOT NULL, and the database writes no events for that; if the column was added, %s",
 				c.Name, snapshotAdvice)
+		}
+	}
+}
+
+// restoreJSONNulls finds the cells that are NULL only because their schema has parsed the document null. The row is a
+// member of the record's value or, without a name, the value itself.
+func (t *tableDecoder) restoreJSONNulls(r *kgo.Record, member string) {
+	inDoubt := func(column int) bool {
+		return t.written[column].name == decode.DebeziumJSON && t.columns[column].typ.IsJSON() &&
+			t.cells[column].IsNull()
+	}
+	needed := false
+	for i := 0; t.Documents && i < len(t.cells); i++ {
+		needed = needed || inDoubt(i)
+	}
+	if !needed || !t.payload.MayEmbedNull(r) {
+		return
+	}
+	row := t.payloads.Unconverted(r, &t.payload)
+	if member != "" {
+		row, _ = row.Member(member, true)
+	}
+	if row.Kind != value.Object {
+		return
+	}
+	for it := row.Items(); it.Next(); {
+		if i, _ := t.columnNamed(it.Name()); i >= 0 && inDoubt(i) && strings.TrimSpace(it.Value().S) == "null" {
+			t.cells[i] = value.JSONNull()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/test/suite"
 )
 
@@ -119,6 +120,27 @@ func TestFieldsWithoutATypeFollowTheZone(t *testing.T) {
 	got := setup{zone: zoneNamed(t, "America/New_York"), strict: true}.must(t, data, query).String()
 	const want = `22 "2026-01-01 00:00:00-05" "2026-01-01 22:00:00" "2026-01-01" "2026-01-02" "2026-07-01 22:00:00-04"`
 	if got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestDeclaredTableHasTheSameRowsInEveryZone(t *testing.T) {
+	data := topics{"t": keyedTopic(`1|{"id":1,"wall":1767322800000,"at":"2026-01-02 03:00"}`)}
+	for _, key := range []string{"", " PRIMARY KEY"} {
+		table, _, err := createTable(t, data, "CREATE TABLE t (id int"+key+", wall timestamp, at timestamptz)")
+		must(t, err)
+		s := setup{zone: zoneNamed(t, "America/New_York"), tables: []sql.Table{table}}
+		got := s.must(t, data, "SELECT wall::text, at::text, array_to_string(ARRAY[at], ',') FROM t").String()
+		if want := `"2026-01-02 03:00:00" "2026-01-01 22:00:00-05" "2026-01-01 22:00:00-05"`; got != want {
+			t.Errorf("id int%s: got %s, want %s", key, got, want)
+		}
+	}
+}
+
+func TestFieldKeepsATimeThatTheClocksSkip(t *testing.T) {
+	data := topics{"t": jsonTopic(`{"at":"2026-03-08 02:30"}`)}
+	got := setup{zone: zoneNamed(t, "America/New_York")}.must(t, data, "SELECT at::timestamp::text FROM t").String()
+	if want := `"2026-03-08 02:30:00"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -131,6 +131,22 @@ func (d *Decoder) LegacyValue(r *kgo.Record) (Payload, error) {
 	return Payload{Format: codec.Format, Text: view(text), ID: frame.ID}, nil
 }
 
+// Unconverted returns the value of a record, whose payload has a schema, without Debezium's logical types. In it, the
+// document null is a string, whereas the payload has NULL.
+func (d *Decoder) Unconverted(r *kgo.Record, p *Payload) value.Value {
+	text := p.Wrapped.Payload
+	if frame, framed := FrameOf(r, ValuePart); framed {
+		codec, err := d.codec(ValuePart, frame, false)
+		if err != nil {
+			return value.Value{}
+		}
+		data, _ := codec.Legacy(frame.Data) // Decode has accepted the same data
+		text = view(data)
+	}
+	v, _ := value.ParseTyped(text)
+	return v
+}
+
 // Part decodes the key or the value of a record, without a declared kind.
 func (d *Decoder) Part(r *kgo.Record, part Part) (Payload, error) {
 	if part == KeyPart {

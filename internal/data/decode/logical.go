@@ -102,13 +102,16 @@ func logicalTypeNamed(name string) logicalType {
 		return logicalType{value.Text, value.TypeUUID(), uuidFromText}
 	case AvroFixedUUID:
 		return logicalType{value.Bytea, value.TypeUUID(), uuidFromBytes}
-	case debeziumData + "Json":
+	case DebeziumJSON:
 		return logicalType{value.Text, value.TypeJSONB(), embeddedJSON}
 	case debeziumData + "Bits":
 		return logicalType{value.Bytea, value.TypeText(), bitString}
 	}
 	return logicalType{}
 }
+
+// DebeziumJSON is the logical type of a document in a string.
+const DebeziumJSON = debeziumData + "Json"
 
 // Logical returns the schema of a logical type, for data that has no schema of its own.
 func Logical(name string) *Schema {

@@ -3,6 +3,8 @@ package decode
 import (
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/data/value"
 )
 
@@ -44,6 +46,16 @@ func (p *Payload) Typed() bool { return p.Format >= Envelope }
 // IsNull reports whether there are no bytes, or bytes that stand for null.
 func (p *Payload) IsNull() bool {
 	return p.Format == Null || p.Format != Text && trimSpace(p.Text) == "null"
+}
+
+// MayEmbedNull is a quick test of whether the record of a payload has a string with the document null.
+func (p *Payload) MayEmbedNull(r *kgo.Record) bool {
+	text := view(r.Value)
+	if p.Format == Avro || p.Format == Protobuf {
+		return strings.Contains(text, "null")
+	}
+	// In JSON, a string ends or has a space after the word.
+	return strings.Contains(text, `null"`) || strings.Contains(text, "null ") || strings.Contains(text, `null\`)
 }
 
 // Value returns the payload as one value. Plain bytes that are not JSON are text.

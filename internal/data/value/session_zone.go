@@ -183,12 +183,19 @@ func shiftForCast(v Value, from, to Type, zone *time.Location) (Value, error) {
 		return v, nil
 	case v.Kind == Text && to.Kind != Timestamp, v.Kind == Date: // these have their day and their time already
 		return v, nil
+	case v.Kind == Text && !namesZone(v.S): // it stays as written, even if the clocks skip that time
+		return v, nil
 	}
 	v, err := Instant(v, from, zone)
 	if err != nil || v.Kind != Timestamp {
 		return v, err
 	}
 	return validTime(ToZone(v, zone))
+}
+
+func namesZone(text string) bool {
+	_, _, zone, _ := parseWallTime(trimSpace(text))
+	return zone != nil
 }
 
 func shiftElements(array Value, from, to Type, zone *time.Location) (Value, error) {

@@ -146,7 +146,7 @@ func (t Type) IsJSON() bool { return t.Known() && t.Kind == Null && !t.sampled }
 // Sampled returns t for a field of a topic, whose type only a sample suggests. Clients see its objects and arrays
 // as JSON, but it is computed with as a field without a type, as in a view.
 func (t Type) Sampled() Type {
-	t.sampled = t.IsJSON()
+	t.sampled = t.sampled || t.IsJSON()
 	return t
 }
 

@@ -290,13 +290,6 @@ func arrayToString(a []value.Value) (value.Value, error) {
 	return join(all, a[1].S)
 }
 
-func overlap(a []value.Value) (value.Value, error) {
-	others := elements(a[1])
-	return value.Bool(slices.ContainsFunc(elements(a[0]), func(v value.Value) bool {
-		return !v.IsNull() && slices.ContainsFunc(others, func(o value.Value) bool { return equal(v, o) })
-	})), nil
-}
-
 // quantified follows three-valued logic: one decisive element is the result, even if others are NULL.
 func quantified(a []value.Value) (value.Value, error) {
 	operand := a[0]

@@ -125,13 +125,6 @@ func sliceOf(v value.Value, bounds []value.Value) value.Value {
 	return value.ArrayFrom(all)
 }
 
-func hasElements(a []value.Value) (value.Value, error) {
-	whole := elements(a[0])
-	return value.Bool(!slices.ContainsFunc(elements(a[1]), func(part value.Value) bool {
-		return part.IsNull() || !slices.ContainsFunc(whole, func(v value.Value) bool { return equal(v, part) })
-	})), nil
-}
-
 func zip(arrays []value.Value) (value.Value, error) {
 	var rows [][]value.Value
 	for column, array := range arrays {

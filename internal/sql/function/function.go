@@ -101,7 +101,7 @@ func NewIndex() Index {
 		}
 	}
 	for _, s := range releasedFunctions() {
-		x[s.Name] = Function{s}
+		x[s.Name] = append(x[s.Name], s)
 	}
 	return x
 }

@@ -322,53 +322,6 @@ func listed(f Implementation) Implementation {
 	return func(a []value.Value) (value.Value, error) { return f(append(a[:1:1], elements(a[1])...)) }
 }
 
-func containment(outer, inner int) Implementation {
-	return func(a []value.Value) (value.Value, error) {
-		if a[outer].Kind == value.Array && !isContainer(a[inner]) {
-			return value.Bool(hasElement(a[outer], a[inner])), nil
-		}
-		return value.Bool(contains(a[outer], a[inner])), nil
-	}
-}
-
-func hasElement(array, part value.Value) bool {
-	for it := array.Items(); it.Next(); {
-		if contains(it.Document(), part) {
-			return true
-		}
-	}
-	return false
-}
-
-func contains(whole, part value.Value) bool {
-	if whole.Kind != part.Kind || !isContainer(part) {
-		return equal(whole, part)
-	}
-	for _, m := range part.SortedMembers() {
-		if part.Kind == value.Array && !hasElement(whole, m.Value) ||
-			part.Kind == value.Object && !contains(whole.DocumentMember(m.Name), m.Value) {
-			return false
-		}
-	}
-	return true
-}
-
-func hasNames(all bool) Implementation {
-	return func(a []value.Value) (value.Value, error) {
-		for _, name := range elements(a[1]) {
-			if name.IsNull() {
-				continue
-			}
-			_, found := a[0].Member(name.S, true)
-			found = found || slices.ContainsFunc(elements(a[0]), func(v value.Value) bool { return equal(v, name) })
-			if found != all {
-				return value.Bool(found), nil
-			}
-		}
-		return value.Bool(all), nil
-	}
-}
-
 // typeName takes a document that is normal.
 func typeName(v value.Value) string {
 	switch {

@@ -95,13 +95,13 @@ func deleteMembers(a []value.Value) (value.Value, error) {
 	case a[1].Kind != value.Text && a[1].Kind != value.Array:
 		return value.Value{}, value.ErrKind
 	}
-	names := elements(a[1])
+	names := newValueSet(elements(a[1]))
 	return compactLayout().rebuilt(v.Kind, slices.DeleteFunc(v.SortedMembers(), func(m value.Member) bool {
 		key := m.Value
 		if v.Kind == value.Object {
 			key = value.String(m.Name)
 		}
-		return key.Kind == value.Text && slices.Contains(names, key)
+		return key.Kind == value.Text && names.has(key)
 	}))
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 	"strconv"
-	"strings"
 
 	"ottla.dev/ottla/internal/data/value"
 )
@@ -12,43 +11,18 @@ import (
 // This file has the functions whose results have changed since a release. A stored plan keeps the old ones, because
 // a view must compute the same row again to retract it. In them, JSON's null is NULL, and json is jsonb.
 
-const (
-	// releasedSuffix ends the name of an old function in an Index.
-	releasedSuffix = " as released"
-	// revisedSuffix ends the name of its successor in a stored plan.
-	revisedSuffix = " 2"
-)
-
-// StoredName returns the name that an operation has in a stored plan.
-func (x Index) StoredName(op string) string {
-	if x[op+releasedSuffix] != nil {
-		return op + revisedSuffix
-	}
-	return op
-}
-
-// FromStored returns the operation that a name in a stored plan means.
-func (x Index) FromStored(name string) string {
-	if x[name+releasedSuffix] != nil {
-		return name + releasedSuffix
-	}
-	if op, ok := strings.CutSuffix(name, revisedSuffix); ok && x[op+releasedSuffix] != nil {
-		return op
-	}
-	return name
-}
-
-// CalledAs returns the name by which a query has called an operation.
-func CalledAs(op string) string { return strings.TrimSuffix(op, releasedSuffix) }
-
 func releasedFunctions() []Signature {
 	all := []Signature{
 		{Name: "->", Params: params{JSON, Any}, Run: subscript("->")},
 		{Name: "->>", Params: params{JSON, Any}, Run: subscript("->>")},
 		{Name: "#>", Params: params{JSON, Array}, Run: atPath(false, elements)},
 		{Name: "#>>", Params: params{JSON, Array}, Run: atPath(true, elements)},
-		{Name: "json_agg", Params: params{Any}, TakesNull: true, fold: newList(joinedArray)},
-		{Name: "json_object_agg", Params: params{Any, Any}, TakesNull: true, fold: newList(joinedObject)},
+		{Name: "to_char", Params: params{Number, Setting}, New: numberToCharWithAllDigits},
+		{Name: "to_char", Params: params{Moment, Setting}, New: toChar},
+		{Name: "to_char", Params: params{Clock, Setting}, New: toChar},
+		{Name: "to_timestamp", Params: params{Number}, Run: fromEpochSeconds},
+		{Name: "to_timestamp", Params: params{Text, Setting}, New: parsing(value.Timestamp)},
+		{Name: "to_date", Params: params{Text, Setting}, New: parsing(value.Date)},
 		{
 			Name: "string_to_array", Params: params{Text, Text},
 			Run: func(a []value.Value) (value.Value, error) { return textArray(splitText(a[0].S, a[1].S)) },
@@ -58,6 +32,10 @@ func releasedFunctions() []Signature {
 		list := Signature{Params: params{Any}, Optional: 1, Variadic: true, TakesNull: true}
 		path := Signature{Params: params{JSON, Text}, Variadic: true}
 		all = append(all,
+			Signature{Name: prefix + "_agg", Params: params{Any}, TakesNull: true, fold: newList(joinedArray)},
+			Signature{
+				Name: prefix + "_object_agg", Params: params{Any, Any}, TakesNull: true, fold: newList(joinedObject),
+			},
 			path.as(prefix+"_extract_path", atPath(false, nil)),
 			path.as(prefix+"_extract_path_text", atPath(true, nil)),
 			list.as(prefix+"_build_object", buildObject),

@@ -41,6 +41,7 @@ SELECT json_build_object('id', id, 'doc', doc->'o', 'raw', raw, 'at', at, 'f', 2
 SELECT jsonb_build_object('total', total, 'k', doc->'k', 'c', 1.50, 'day', at::date, 'local', at::timestamp) FROM orders;
 SELECT jsonb_agg(doc->'k' ORDER BY id), json_object_agg(id, total ORDER BY id), array_agg(doc->'k' ORDER BY id) FROM orders;
 SELECT ARRAY['{"a":1}', 'null', NULL]::jsonb[], (ARRAY['[1]']::jsonb[])[1], unnest(ARRAY['1.50', 'null']::jsonb[]);
+SELECT extract(epoch FROM at::date), extract(epoch FROM at) FROM orders;
 SELECT jsonb_typeof('nope');
 SELECT jsonb_array_elements('{}');
 SET TimeZone = 'Asia/Kolkata';

@@ -1,0 +1,70 @@
+package sql_test
+
+import (
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/engine/driver"
+)
+
+// A release stored these operations under the names that now lack the suffix.
+func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
+	data := topics{"t": jsonTopic(`{"o":{"a":null,"b":[1, 2]},"n":2000000000,"day":"2026-03-01"}`)}
+	for _, c := range []struct{ item, now, released string }{
+		{`o->'a' IS NULL`, `false`, `true`},
+		{`o->>'b'`, `"[1, 2]"`, `"[1,2]"`},
+		{`to_char(n::float8 / 3, 'FM999999999.00000000')`, `"666666666.666667"`, `"666666666.66666700"`},
+		{`to_date(day, 'YYYY - MM - DD')`, `"2026-03-01"`, `null`},
+	} {
+		v, err := planView(t, data, nil, "CREATE MATERIALIZED VIEW v AS SELECT "+c.item+" AS a FROM t")
+		must(t, err)
+		released := v
+		released.Plan = []byte(strings.ReplaceAll(string(v.Plan), ` 2"`, `"`))
+		for want, v := range map[string]view{c.now: v, c.released: released} {
+			d := v.start(t, driver.Config{})
+			write(t, d, "t", data["t"][0])
+			must(t, d.End())
+			if got := string(read(d, "v")[0].Value); got != `{"a":`+want+`}` {
+				t.Errorf("%s: got %s, want %s", c.item, got, want)
+			}
+		}
+	}
+}
+
+// An earlier runner rejects only names, and would compute NULL or another result for the revised calls.
+func TestStoredPlanMarksCallsThatEarlierReleasesLack(t *testing.T) {
+	for item, revised := range map[string]bool{
+		`regexp_replace(s, 'a', 'b', 'gi')`:      false,
+		`regexp_replace(s, 'a', 'b', 2)`:         true,
+		`regexp_replace(s, 'a', 'b', 1, 2, 'i')`: true,
+		`regexp_count(s, 'a')`:                   false,
+		`regexp_count(s, 'a', 2)`:                true,
+		`regexp_like(s, 'a', 'n')`:               true,
+		`s ~ '^a'`:                               false,
+		`s ~ '\ya'`:                              true,
+		`substring(s, 2)`:                        false,
+		`array_position(a, 1)`:                   false,
+		`array_position(a, 1, 2)`:                true,
+		`to_char(at::timestamp, 'YYYY-MM "w"')`:  false,
+		`to_char(at::timestamp, 'DDth')`:         true,
+		`to_char(at::timestamp, 'WW')`:           true,
+		`to_char(n::numeric, 'FM990.00')`:        false,
+		`to_char(n::numeric, 'S990')`:            true,
+		`to_timestamp(n)`:                        false,
+		`jsonb_agg(n)`:                           true,
+		`jsonb_object_agg(s, n)`:                 true,
+	} {
+		v, err := planView(t, topics{"t": nil}, nil, "CREATE MATERIALIZED VIEW v AS SELECT "+item+" AS x FROM t")
+		must(t, err)
+		if got := strings.Contains(string(v.Plan), ` 2"`); got != revised {
+			t.Errorf("%s: the suffix is %v, want %v", item, got, revised)
+		}
+		v.start(t, driver.Config{})
+	}
+}
+
+func TestViewComparesWithTheEpochOfToday(t *testing.T) {
+	_, err := planView(t, topics{"t": nil}, nil,
+		"CREATE MATERIALIZED VIEW v AS SELECT id FROM t WHERE seconds > extract(epoch FROM current_date)")
+	must(t, err)
+}
