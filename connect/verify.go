@@ -21,8 +21,9 @@ type Verification struct {
 
 	// Tables are those that a source captures.
 	Tables []string
-	// ReadTables has the source's running task read tables, one after another in any order, and returns the error of
-	// each read. The topics then have all changes that the reads have seen.
+	// ReadTable has the source's running task read a table. The topic then has all changes that the read has seen.
+	ReadTable func(ctx context.Context, read TableRead) error
+	// ReadTables is quicker for several tables. It reads one after another in any order, and returns the error of each.
 	ReadTables func(ctx context.Context, reads []TableRead) []error
 }
 

@@ -285,7 +285,7 @@ func (c *capture) repair(ctx context.Context, t *capturedTopic, result *connect.
 				return t.comparer.Differs(appendCanonical(nil, r.KeySchema, r.Key))
 			},
 		}
-		err := c.run.worker.ReadTables(ctx, []connect.TableRead{read})[0]
+		err := c.run.worker.ReadTable(ctx, read)
 		if err != nil {
 			result.Advice = append(result.Advice, fmt.Sprintf("the repair of %s has failed: %v", table, err))
 		}

@@ -88,8 +88,10 @@ func (s *source) verify(repair bool, rows, during []string) []connect.Comparison
 	v := s.log.Verification()
 	v.Repair = repair
 	v.Tables = []string{"public.t"}
-	v.ReadTables = func(_ context.Context, reads []connect.TableRead) []error {
-		read := reads[0]
+	v.ReadTables = func(ctx context.Context, reads []connect.TableRead) []error {
+		return []error{v.ReadTable(ctx, reads[0])}
+	}
+	v.ReadTable = func(_ context.Context, read connect.TableRead) error {
 		err := read.Start("t", 0)
 		for _, row := range rows {
 			r := &connect.SinkRecord{Record: s.record(row)}
@@ -104,7 +106,7 @@ func (s *source) verify(repair bool, rows, during []string) []connect.Comparison
 			s.write("tombstone 9 -")
 		}
 		s.write(during...)
-		return []error{err}
+		return err
 	}
 	env := connecttest.Env(s, connect.ConfigDef{{Name: "*"}}, map[string]string{
 		"topic.prefix": "shop", "transforms.u.add.fields": "lsn", "transforms.u.add.fields.prefix": "x_",

@@ -23,12 +23,15 @@ func (v *verifier) describeSource(ctx context.Context, hooks *connect.Verificati
 		hooks.Tables = append(hooks.Tables, table.String())
 		byName[table.String()] = table
 	}
+	hooks.ReadTable = func(ctx context.Context, read connect.TableRead) error {
+		return v.readTable(ctx, byName[read.Table], read)
+	}
 	// All reads wait together, because an idle source takes up to a second to notice each new one.
 	hooks.ReadTables = func(ctx context.Context, reads []connect.TableRead) []error {
 		errs := make([]error, len(reads))
 		var waiting sync.WaitGroup
 		for i, read := range reads {
-			waiting.Go(func() { errs[i] = v.readTable(ctx, byName[read.Table], read) })
+			waiting.Go(func() { errs[i] = hooks.ReadTable(ctx, read) })
 		}
 		waiting.Wait()
 		return errs
