@@ -47,6 +47,14 @@ func oldRows(d *db) {
 	w.put(announcing(newTopic("volatile", id, level).event("c", 2, 2), "level", "null"))
 	w.wantWarning(`"level": the source does not know`)
 
+	// The column got its default after it was added, and so the source has seen no need for a repair.
+	w = start("defaulted")
+	late := announcing(newTopic("defaulted", id, level).event("c", 2, 2), "level", "null")
+	late.Headers = append(late.Headers, connect.Header{Name: change.AutoRepairHeader})
+	w.put(late)
+	d.want("SELECT id FROM defaulted WHERE level IS NULL", "1")
+	w.wantWarning("")
+
 	w = start("overtaken")
 	t := newTopic("overtaken", id, level)
 	w.put(t.event("c", 2, 2), announcing(t.event("c", 3, 2), "level", "1"))

@@ -23,7 +23,7 @@ type history struct {
 	previous, current *connect.Schema // of the rows; previous is nil until the columns change
 	announced         *connect.Struct // the last cdc.OldValuesHeader, or nil
 	repairing         bool            // the last row had the change.RepairHeader, so all old rows follow
-	repairsRenames    bool            // it had the change.AutoRepairHeader
+	autoRepairs       bool            // it had the change.AutoRepairHeader
 	// doubted has the added fields of the last announcement whose old rows do not have the field's default.
 	doubted map[string]bool
 	partial map[string]bool // the keys of the documents whose last update was skipped
@@ -51,7 +51,7 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 		return
 	}
 	h.repairing = headerIndex(r, rowchange.RepairHeader) >= 0
-	h.repairsRenames = headerIndex(r, rowchange.AutoRepairHeader) >= 0
+	h.autoRepairs = headerIndex(r, rowchange.AutoRepairHeader) >= 0
 	i := headerIndex(r, cdc.OldValuesHeader)
 	if i < 0 {
 		return
@@ -134,12 +134,17 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 		}
 		delete(h.doubted, f.name)
 	}
-	if former := s.vanishedColumn(table, h); former != "" && !h.repairsRenames {
+	if former := s.vanishedColumn(table, h); former != "" && !h.autoRepairs {
 		warn(fmt.Sprintf("it may be the renamed column %q, from which you can copy them", former))
 	}
 	old := cdc.OldValueOf(h.announced, f.name)
 	switch {
 	case !old.Announced:
+	case !old.Known && h.autoRepairs:
+		// Such a source writes the old rows again if they have got any value, so the others have null.
+		f.schema = f.schema.Clone()
+		f.schema.Default = nil
+		delete(h.doubted, f.name)
 	case !old.Known:
 		warn("the source does not know them either")
 	case old.Value != nil && (old.Schema.Type != f.schema.Type || old.Schema.Name != f.schema.Name):
