@@ -348,6 +348,7 @@ func (r *relational) replaceLabel() bool {
 		return r.transaction(fmt.Sprintf("ALTER TYPE state RENAME VALUE '%s' TO '%s'", old, added))
 	}
 	return r.transaction( // as Prisma does it
+		"LOCK TABLE orders", // or a write after the next statement could use the old label
 		fmt.Sprintf("UPDATE orders SET %[1]s = '%s' WHERE %[1]s = '%s'", c.name, labels[0], old),
 		"CREATE TYPE state_new AS ENUM "+quoted(labels...),
 		alter("%s", r.modify(c, "state_new", c.name+"::text::state_new")),

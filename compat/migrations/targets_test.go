@@ -229,6 +229,8 @@ func (h *history) mongoSink() target {
 			"connection.uri":              h.wave.mongo.URI,
 			"database":                    database.Name(),
 			"change.data.capture.handler": "com.mongodb.kafka.connect.sink.cdc.debezium." + handler,
+
+			"ottla.collection.drop.handling.mode": "truncate", // as truncate.enabled for the JDBC sink
 		}, migrated, bystander),
 	}
 }
