@@ -59,6 +59,18 @@ func TestTransactionMarkersAreNoHoleInTheHistory(t *testing.T) {
 	expectHistory(t, h, 2, "have been deleted")
 }
 
+func TestStoredFiltersOfVersion1(t *testing.T) {
+	t.Parallel()
+	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
+	const key = `ottla-filters {"databases":"a","excluded_databases":"b","tables":"c","excluded_tables":"d"}`
+	testbed.Produce(t, bootstrap, &kgo.Record{Topic: testHistory, Key: []byte(key)})
+	r := restorer{catalog: ddl.NewCatalog(0, "utf8mb4"), server: "p"}
+	must(historyAt(t, bootstrap).read(t.Context(), &r))
+	if want := (storedFilters{"a", "b", "c", "d"}); r.filters != want {
+		t.Errorf("got the filters %+v, want %+v", r.filters, want)
+	}
+}
+
 func TestAGapInTheHistoryIsAHoleUntilTheNextSnapshot(t *testing.T) {
 	t.Parallel()
 	bootstrap := ottlatest.NewCluster(t, ottlatest.Property("log.cleaner.backoff.ms", "20")).Bootstrap()[0]
