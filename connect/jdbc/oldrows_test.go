@@ -49,7 +49,9 @@ func oldRows(d *db) {
 
 	// The column got its default after it was added, and so the source has seen no need for a repair.
 	w = start("defaulted")
-	late := announcing(newTopic("defaulted", id, level).event("c", 2, 2), "level", "null")
+	nullable := connect.Field{Name: "level", Schema: level.Schema.Clone()}
+	nullable.Schema.Optional = true
+	late := announcing(newTopic("defaulted", id, nullable).event("c", 2, 2), "level", "null")
 	late.Headers = append(late.Headers, connect.Header{Name: change.AutoRepairHeader})
 	w.put(late)
 	d.want("SELECT id FROM defaulted WHERE level IS NULL", "1")
