@@ -342,14 +342,14 @@ func (r *relational) replaceLabel() bool {
 	switch {
 	case r.isMySQL: // without writes in between, which could use the old label
 		r.exec("%s", alter("%s", r.modify(c, "enum"+quoted(append(labels, old)...), "")))
-		r.exec("UPDATE orders SET %[1]s = '%s' WHERE %[1]s = '%s'", c.name, added, old)
+		r.exec("UPDATE orders SET %[1]s = '%[2]s' WHERE %[1]s = '%[3]s'", c.name, added, old)
 		return r.transaction(alter("%s", r.modify(c, "enum"+quoted(labels...), "")))
 	case r.chance(50):
 		return r.transaction(fmt.Sprintf("ALTER TYPE state RENAME VALUE '%s' TO '%s'", old, added))
 	}
 	return r.transaction( // as Prisma does it
 		"LOCK TABLE orders", // or a write after the next statement could use the old label
-		fmt.Sprintf("UPDATE orders SET %[1]s = '%s' WHERE %[1]s = '%s'", c.name, labels[0], old),
+		fmt.Sprintf("UPDATE orders SET %[1]s = '%[2]s' WHERE %[1]s = '%[3]s'", c.name, labels[0], old),
 		"CREATE TYPE state_new AS ENUM "+quoted(labels...),
 		alter("%s", r.modify(c, "state_new", c.name+"::text::state_new")),
 		"ALTER TYPE state RENAME TO state_old", "ALTER TYPE state_new RENAME TO state", "DROP TYPE state_old")
