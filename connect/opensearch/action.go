@@ -209,7 +209,7 @@ func (b *builder) encode(r *connect.SinkRecord, e edit, t topicSettings) (_ []by
 	schema := e.schema
 	value := e.value
 	if !t.ignoreSchema {
-		m := mapper{compact: b.cfg.Bool("compact.map.entries")}
+		m := mapper{compact: b.cfg.Bool("compact.map.entries"), widens: e.schema != r.ValueSchema}
 		if value, err = m.value(schema, value, 0, false); err != nil {
 			return nil, err
 		}

@@ -73,6 +73,27 @@ func TestActionsOfChangeEvents(t *testing.T) {
 	equal(t, rowID(connect.Map{{Key: "a", Value: int64(1)}, {Key: "b", Value: "x"}}), `{"a":1,"b":"x"}`)
 }
 
+func TestTimesOfRowsKeepOneForm(t *testing.T) {
+	m := mapper{widens: true}
+	for _, c := range []struct {
+		name  string
+		value any
+		want  any
+	}{
+		{"Date", int32(2), "1970-01-03"},
+		{"Timestamp", int64(1500), "1970-01-01T00:00:01.5Z"},
+		{"MicroTimestamp", int64(1500), "1970-01-01T00:00:00.0015Z"},
+		{"MicroTimestamp", int64(-9223372036832400000), int64(-9223372036832400000)},
+		{"ZonedTimestamp", "2026-11-01T10:00:00Z", "2026-11-01T10:00:00Z"},
+	} {
+		schema := &connect.Schema{Type: connect.TypeInt64, Name: "io.debezium.time." + c.name}
+		got, err := m.value(schema, c.value, 0, false)
+		if kind := m.mapping(schema, 0)["type"]; got != c.want || kind != "date" || err != nil {
+			t.Errorf("%+v: got the %v %v and the error %v", c, kind, got, err)
+		}
+	}
+}
+
 func TestSkippedChangesAreReported(t *testing.T) {
 	s := open(t, confluent, newScript(t).url)
 	s.put(record("t", "1", `{"op":"u","after":null,"source":{"connector":"mongodb"}}`))

@@ -25,7 +25,7 @@ type object = map[string]any
 // schema or one value.
 type mapper struct {
 	compact      bool
-	widens       bool // numbers get the widest type of their kind
+	widens       bool // numbers get the widest type of their kind, and dates and timestamps one form
 	fields       int
 	defaultBytes int
 }
@@ -68,6 +68,9 @@ func (m *mapper) scalarMapping(s *connect.Schema) object {
 		connect.TypeBytes:   "binary",
 	}[s.Type]
 	switch {
+	case m.widens && isCapturedTime(s):
+		// A database also has infinite times and years that the index cannot order.
+		return object{"type": "date", "format": "strict_date_optional_time", "ignore_malformed": true}
 	case s.Type == connect.TypeString:
 		return object{"type": "text", "fields": object{"keyword": object{"type": "keyword", "ignore_above": 256}}}
 	case s.Name == connect.DateName, s.Name == connect.TimeName, s.Name == connect.TimestampName:
@@ -109,6 +112,9 @@ func (m *mapper) value(s *connect.Schema, v any, depth int, isDefault bool) (any
 		return m.value(s, s.Default, depth+1, true)
 	case v == nil && !s.Optional:
 		return nil, errors.New("null value for a required field that has no default")
+	}
+	if m.widens && isCapturedTime(s) {
+		return timeText(s, v), nil
 	}
 	child := func(s *connect.Schema, v any) (any, error) { return m.value(s, v, depth+1, isDefault) }
 	switch v := v.(type) {
