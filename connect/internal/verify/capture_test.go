@@ -309,7 +309,7 @@ func TestWidenedValuesAreEqual(t *testing.T) {
 			seen[string(appendCanonical(nil, f.Schema, f.Value))] = i
 		}
 		if len(seen) != i+1 {
-			t.Fatalf("after group %d, the forms are %q", i, seen)
+			t.Fatalf("after group %d, the forms are %v", i, seen)
 		}
 	}
 }

@@ -44,6 +44,11 @@ type Worker[R any] interface {
 	// Sweep commits, and starts a sweep that ends with ctx at the latest. Later records may be emitted meanwhile.
 	Sweep(ctx context.Context, s Sweep) <-chan Swept
 
+	Users
+}
+
+// Users is how a source hears from its users, and reports to them.
+type Users interface {
 	// Requests returns the requests for snapshots whose senders are waiting. It may return one repeatedly.
 	Requests() []Request
 	// Calls returns the functions that the source must call now, each once.

@@ -146,8 +146,9 @@ func writeProperties() connect.ConfigDef {
 		{
 			Name:    reader.DropProperty,
 			Default: reader.DropFail,
-			Values:  []string{reader.DropFail, reader.DropWarn, reader.DropTruncate},
-			Doc:     "What an event for a [dropped, renamed or truncated](#drops-and-truncations) source does.",
+			Values:  []string{reader.DropFail, reader.DropWarn, reader.DropTruncate, "auto"},
+			Doc: "What an event for a [dropped, renamed or truncated](#drops-and-truncations) source does. " +
+				"`auto` is the same as `fail`.",
 		},
 		client.Count("max.batch.size", "0", "The most records in one bulk write; 0 means no limit."),
 		client.Flag(
