@@ -137,8 +137,11 @@ func (s *settings) reshape(
 			changed = kept
 		}
 	}
+	// A column that came and went since the earlier shape leaves only a gap in the numbers, and values in the records.
+	newColumns := slices.DeleteFunc(slices.Clone(r.columns), func(a attribute) bool { return a.number <= earlier.Last })
+	hasGap := next.Last-earlier.Last > len(newColumns)
 	for _, a := range added {
-		if rewritten || next.Dropped || r.filled(a) {
+		if rewritten || next.Dropped || hasGap || r.filled(a) {
 			changed = append(changed, a)
 		}
 	}

@@ -24,3 +24,20 @@ func TestShapeIsStable(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+// While the connector was behind, a column was added, written to, dropped and added again.
+func TestGapInTheColumnNumbersMakesAnAddedColumnSuspect(t *testing.T) {
+	config := map[string]string{
+		"topic.prefix": "p", "database.hostname": "h", "database.user": "u", "database.dbname": "d",
+	}
+	s, _ := newSettings(connecttest.Env(t, properties(), config).Config)
+	id := attribute{name: "id", number: 1, typ: textOID}
+	earlier := s.shapeOf(relation{oid: 20003, file: 20003, columns: []attribute{id}})
+	for number, want := range map[int]int{2: 0, 3: 1} {
+		note := attribute{name: "note", number: number, typ: textOID}
+		table := relation{oid: 20003, file: 20003, columns: []attribute{id, note}}
+		if _, changed := s.reshape(earlier, table, 100); len(changed) != want {
+			t.Errorf("with the number %d, %d columns are suspect, want %d", number, len(changed), want)
+		}
+	}
+}
