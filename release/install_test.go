@@ -47,7 +47,7 @@ func checkArchive(t *testing.T, dir string, p platform) {
 	checkBinary(t, filepath.Join(dir, "ottla"), p)
 	checkNotices(t, readFile(t, dir, noticesFile), filepath.Join(dir, "ottla"))
 	for name, want := range map[string]string{
-		"LICENSE": "Apache License", "CHANGELOG.md": "# Changelog", "docs/users/getting-started.md": "ottla serve",
+		"LICENSE": "Apache License", "CHANGELOG.md": "# Changelog", "docs/users/tutorial.md": "ottla serve",
 		"man/man1/ottla-topic-create.1": ".TH OTTLA",
 		"completions/ottla.bash":        "complete ",
 		"completions/_ottla":            "#compdef ottla",

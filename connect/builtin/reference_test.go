@@ -84,7 +84,7 @@ func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 	}
 	pages["README.md"] = index +
 		"\nSee also the [properties of all connectors](common.md), [converters](converters.md), " +
-		"[transforms](transforms.md),\n[predicates](predicates.md) and [worker properties](../connect.md#worker-properties).\n"
+		"[transforms](transforms.md),\n[predicates](predicates.md) and [worker properties](../connect-reference.md#worker-properties).\n"
 	return pages
 }
 

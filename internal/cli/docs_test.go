@@ -23,7 +23,7 @@ import (
 // The ./ottla examples of the page are run in order, as a reader would run them, in an empty
 // directory that contains the binary. Only the addresses are replaced.
 func TestGettingStartedIsTrue(t *testing.T) {
-	pageIsTrue(t, typed(t, "getting-started.md"), map[string]string{
+	pageIsTrue(t, typed(t, "tutorial.md"), map[string]string{
 		"./ottla consume greetings --end":               "Hello, Kafka\n",
 		"./ottla topic describe greetings":              "partition\tgreetings\t2\t",
 		"./ottla dump ottla-data/greetings-*":           "/00000000000000000000.log: segment from offset 0",
@@ -208,7 +208,7 @@ func TestPropertiesInDocsAreGood(t *testing.T) {
 		return v, ok
 	}
 	for page, want := range map[string]int{
-		"cluster.md": 2, "deploying.md": 1, "getting-started.md": 1, "containers.md": 1,
+		"cluster.md": 2, "deploying.md": 1, "installing.md": 1, "containers.md": 1,
 	} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "docs", "users", page))
 		if err != nil {

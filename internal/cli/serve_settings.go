@@ -160,7 +160,7 @@ func (src *settingsSource) readFile() (map[string]string, error) {
 	}
 	text, err := os.ReadFile(src.file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("configuration file %s not found; docs/users/getting-started.md has a minimal example",
+		return nil, fmt.Errorf("configuration file %s not found; docs/users/installing.md has a minimal example",
 			src.file)
 	}
 	if err != nil {

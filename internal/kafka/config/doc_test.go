@@ -89,7 +89,7 @@ broker.rack=${env:ZONE}
 
 Without a properties file, ` + "`ottla serve`" +
 	` starts a single node on the loopback interface. It
-[offers every service](getting-started.md#services), and has this configuration:
+[offers every service](installing.md#services), and has this configuration:
 
 ` + "```properties\n"
 

@@ -1,5 +1,5 @@
 // Package filter selects records for the web console's search and for `ottla consume --where`.
-// docs/users/filters.md describes the notation.
+// docs/users/record-formats.md describes the notation.
 //
 // A filter combines two kinds of terms with AND, OR and NOT: text to find anywhere in a record, and conditions on
 // fields. Package sql evaluates every condition. A short form such as value.city=Oslo is only another spelling, which
