@@ -13,6 +13,8 @@ var (
 	markdownLink  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	headingLine   = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInAnAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
+	quotedTest    = regexp.MustCompile("`(Test[A-Z]\\w*)`")
+	testFunction  = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 )
 
 // relativeLinks returns the targets of a page's links, except URLs and whatever is in code.
@@ -74,6 +76,32 @@ func TestTheManualsIndexListsEveryPage(t *testing.T) {
 	for _, page := range pages {
 		if page != index && !strings.Contains(text, "]("+filepath.Base(page)+")") {
 			t.Errorf("%s has no link to %s", index, page)
+		}
+	}
+}
+
+// The manual cites tests as evidence, above all on its page of guarantees, so a test that is renamed
+// or deleted must not stay there. Other pages also name prefixes of tests, and are not checked.
+func TestTheManualNamesTestsThatExist(t *testing.T) {
+	t.Chdir(root)
+	files := textFiles(t)
+	declared := map[string]bool{}
+	for name, text := range files {
+		if !strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		for _, m := range testFunction.FindAllStringSubmatch(text, -1) {
+			declared[m[1]] = true
+		}
+	}
+	for page, text := range files {
+		if !strings.HasPrefix(filepath.ToSlash(page), "docs/users/") {
+			continue
+		}
+		for _, m := range quotedTest.FindAllStringSubmatch(text, -1) {
+			if !declared[m[1]] {
+				t.Errorf("%s names the test %s, which does not exist", page, m[1])
+			}
 		}
 	}
 }
