@@ -3,8 +3,6 @@ package released_test
 import (
 	"flag"
 	"regexp"
-	"slices"
-	"strings"
 	"testing"
 
 	"ottla.dev/ottla/internal/test/suite"
@@ -24,12 +22,11 @@ func onlyToRegenerate(t *testing.T) {
 	}
 }
 
-func TestTheDocsListTheReleasedCommits(t *testing.T) {
-	page := string(readFile(t, root+"/docs/users/compatibility.md"))
-	_, sentence, _ := strings.Cut(page, "The released commits are ")
-	sentence, _, _ = strings.Cut(sentence, ".")
-	listed := regexp.MustCompile(`[0-9a-f]{7,}`).FindAllString(sentence, -1)
-	if !slices.Equal(listed, testbed.Releases()) {
-		t.Errorf("the page lists %v, and the upgrade tests start from %v", listed, testbed.Releases())
+func TestTheChangelogHasTheReleasesThatUpgradesStartFrom(t *testing.T) {
+	changelog := readFile(t, root+"/CHANGELOG.md")
+	for _, commit := range testbed.Releases() {
+		if !regexp.MustCompile(`(?m)^## .*\b` + commit).Match(changelog) {
+			t.Errorf("the changelog has no section for the release %s", commit)
+		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 const mainPackage = "./cmd/ottla"
 
-// The released commits that tests refer to by name. docs/users/compatibility.md lists all Releases.
+// The released commits that tests refer to by name. CHANGELOG.md lists all releases.
 const (
 	FirstRelease = "879409a"
 	// JournalRelease is the first with the journal, change capture, streams and SQL.
