@@ -19,10 +19,9 @@ type TableSpec[V any] struct {
 	// Ended, if set, makes the result the history of the table, which has no retractions. It has each version
 	// of a row, and what Ended returns for a row and the event that removes it.
 	Ended func(row, event []V) []V
-	// Wanted may be set for a bounded input. The result may then lack the rows for which it is false. With Forgets,
-	// their values are not even kept for later versions to inherit.
-	Wanted  func(row []V) bool
-	Forgets bool
+	// Wanted may be set for a bounded input. The result may then lack the rows for which it is false. They are
+	// stored all the same, because a later version may inherit any of their values.
+	Wanted func(row []V) bool
 }
 
 // CurrentRows returns an operator whose result is the newest row of each key. Unlike Latest, it needs only each

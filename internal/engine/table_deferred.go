@@ -59,8 +59,6 @@ func (t *currentRows[V]) prepare(e TableEvent, row []V) {
 	case e.Kind == Tombstone:
 	case t.Wanted == nil || t.Wanted(row):
 		live = 1
-	case t.Forgets:
-		e.Kind = Tombstone
 	default:
 		live = unwantedRow
 	}

@@ -128,24 +128,11 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 	}
 	if !r.Follow && !l.together { // a change table must look for gaps in all rows
 		spec.Wanted = l.wanted(r)
-		spec.Forgets = l.canForgetRows()
 	}
 	if l.history {
 		spec.Ended = l.ended
 	}
 	return spec
-}
-
-// canForgetRows reports whether a version of a row that fails the query's conditions is of no further use. Otherwise a
-// later version may leave a large (TOAST) value unchanged, and take it from this one.
-func (l *latest) canForgetRows() bool {
-	mayBeLarge := func(c *column) bool {
-		kind := c.typ.Kind
-		isKey := slices.ContainsFunc(l.keys, func(key *expr) bool { return key.col == c })
-		return c.pseudo == "" && !isKey && slices.Contains(
-			[]value.Kind{value.Null, value.Text, value.Bytea, value.Array, value.Object}, kind)
-	}
-	return !slices.ContainsFunc(l.from, mayBeLarge)
 }
 
 // wanted returns a test for the rows that the query may use, or nil.

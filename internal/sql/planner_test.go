@@ -272,3 +272,40 @@ func TestKeysOfAJoinThinOutALargeTable(t *testing.T) {
 		}
 	}
 }
+
+// A version that fails the query's conditions still counts for the versions around it.
+func TestConditionsDoNotChangeTheVersionsOfARow(t *testing.T) {
+	const other = 0 // keyedRow puts the key 1 into partition 1
+	for name, c := range map[string]struct {
+		records []*kgo.Record
+		moved   int // the index of a record in the other partition, if not 0
+		want    string
+	}{
+		"a later version inherits its value": {
+			records: []*kgo.Record{
+				keyedRow(1, `"k":1,"v":7`, 0),
+				keyedRow(1, `"k":2,"v":"__debezium_unavailable_value"`, 1),
+			},
+			want: "7",
+		},
+		"it is no tombstone of the deletion before it": {
+			records: []*kgo.Record{
+				keyedRow(1, `"__deleted":true`, 0),
+				keyedRow(1, `"k":2,"v":7`, 1),
+				keyedRow(1, `"k":1,"v":8`, 2),
+			},
+			moved: 1,
+		},
+	} {
+		for i, r := range c.records {
+			r.Offset = int64(i)
+		}
+		if c.moved > 0 {
+			c.records[c.moved].Partition = other
+		}
+		got := setup{tables: keyedTables(t, "a")}.must(t, topics{"a": c.records}, "SELECT v FROM a WHERE k = 2")
+		if got.String() != c.want || got.warnings != nil {
+			t.Errorf("%s: got %s %q, want %s", name, got, got.warnings, c.want)
+		}
+	}
+}
