@@ -54,7 +54,8 @@ func (u *upserter) isCaptured(c *change) bool {
 	return rowchange.IsRowSchema(schemaName(c.key.schema), schemaName(c.row.schema))
 }
 
-// isRepeated is false for the row of a snapshot, which is read anew and has no position in the log.
+// isRepeated reports whether the source has sent a change before. The row of a snapshot never counts: it is the
+// table's current row, and has no position in the log.
 func (u *upserter) isRepeated(c *change) bool {
 	return c.envelope && !c.source.InSnapshot && u.state.Position.isAfter(c.sourcePosition())
 }

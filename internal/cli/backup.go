@@ -14,12 +14,20 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newClusterBackup(h Host, c *cluster) *cobra.Command {
+func newBackup(h Host) *cobra.Command {
+	c := new(cluster)
+	cmd := backupCommand(h, c)
+	c.flags(cmd)
+	return cmd
+}
+
+// backupCommand returns the command without the flags that fill c, which `cluster backup` inherits.
+func backupCommand(h Host, c *cluster) *cobra.Command {
 	var f form
 	var list bool
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Write a restore point to the object store, or list the restore points",
+		Short: "Back up a cluster to its object store, or list the restore points",
 		Long: `Writes a restore point with everything that is committed so far to the brokers' object store
 (ottla.tier.url), and returns when it is stored. Only records that the previous point lacks are
 copied. Producers wait for one round trip between the brokers; open transactions delay nothing.
@@ -29,8 +37,8 @@ command fails. An interrupted command does not stop the backup. --timeout applie
 request, not to the backup.
 
 Set the store with: ottla config set cluster ottla.tier.url=file:///path, or s3://bucket/prefix.
-With ottla.backup.interval.ms the cluster writes points by itself. ottla storage restore reads them.`,
-		Example: "  ottla cluster backup\n  ottla cluster backup --list -o json",
+With ottla.backup.interval.ms the cluster writes points by itself. ottla restore reads them.`,
+		Example: "  ottla backup\n  ottla backup --list -o json",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.client()
@@ -111,7 +119,7 @@ func listPoints(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
 		}
 		for _, by := range p.PinnedBy {
 			fmt.Fprintf(h.Err, "point %s does not expire, because the restored cluster %s reads its tiered records; "+
-				"see --release of `%s storage restore`\n", p.ID, by, h.ottla())
+				"see --release of `%s restore`\n", p.ID, by, h.ottla())
 		}
 	}
 	if len(all.Points) == 0 && f.IsText() {

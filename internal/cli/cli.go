@@ -111,59 +111,6 @@ func execute(ctx context.Context, h Host) error {
 	return root.ExecuteContext(context.WithValue(ctx, dialKey{}, h.Dial))
 }
 
-const rootLong = `Ottla is an event streaming platform that is compatible with Kafka clients and tools.
-
-  ottla serve                              run a node
-  ottla topic create hello                 in another terminal
-  echo 'Hello, Kafka' | ottla produce hello
-  ottla consume hello
-
-Kafka's common scripts are built in too: try "ottla kafka-topics --help".`
-
-// IDs of the command groups in the help output.
-const (
-	runGroup     = "run"
-	useGroup     = "use"
-	serviceGroup = "service"
-	diskGroup    = "disk"
-)
-
-func newRoot(h Host) *cobra.Command {
-	root := group(&cobra.Command{
-		Use:           "ottla",
-		Short:         "An Apache Kafka-compatible broker and its tools in one binary",
-		Long:          rootLong,
-		Version:       describeVersion(),
-		SilenceUsage:  true,
-		SilenceErrors: true,
-	})
-	root.AddGroup(
-		&cobra.Group{ID: runGroup, Title: "Run a node:"},
-		&cobra.Group{ID: useGroup, Title: "Use an Ottla or Apache Kafka cluster:"},
-		&cobra.Group{ID: serviceGroup, Title: "Run connectors and the schema registry:"},
-		&cobra.Group{ID: diskGroup, Title: "Manage data on disk:"},
-	)
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return usageError{fmt.Errorf("%w\nSee '%s --help'", err, c.CommandPath())}
-	})
-	in := func(group string, commands ...*cobra.Command) {
-		for _, c := range commands {
-			c.GroupID = group
-			root.AddCommand(c)
-		}
-	}
-	in(runGroup, newServe(h), newDev(h), newTLS(h))
-	in(
-		useGroup, newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h), newBroker(h), newTop(h),
-		newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h), newConsume(h), sqlCommand(h),
-		streamsCommand(h), newBench(h), newProfile(h), newMigrate(h), newApply(h), newExport(h),
-	)
-	in(serviceGroup, serviceCommands(h)...)
-	in(diskGroup, newStorage(h), newDump(h), newLog(h))
-	root.AddCommand(newVersion(h), newMan(h))
-	return root
-}
-
 // group configures cmd as a parent that only holds subcommands. It prints its help when run without
 // arguments, and returns a usage error for an unknown subcommand.
 func group(cmd *cobra.Command) *cobra.Command {

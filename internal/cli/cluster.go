@@ -22,8 +22,9 @@ func newCluster(h Host) *cobra.Command {
 		newClusterStatus(h, c), newClusterHealth(h, c), newClusterAdd(h, c), newClusterDrain(h, c),
 		newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c),
 	)
-	cmd.AddCommand(newClusterElect(h, c), newClusterFeature(h, c), newClusterVoter(h, c), newClusterBackup(h, c))
-	cmd.AddCommand(newClusterEndRehearsal(h, c))
+	cmd.AddCommand(newClusterElect(h, c), newClusterFeature(h, c), newClusterVoter(h, c))
+	cmd.AddCommand(secondName(backupCommand(h, c), "backup"))
+	cmd.AddCommand(secondName(newEndRehearsal(h, c), "restore end-rehearsal"))
 	return cmd
 }
 

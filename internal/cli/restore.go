@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
-const restoreLong = `Restores a cluster from a restore point that ` + "`ottla cluster backup`" + ` wrote. URL is the old
+const restoreLong = `Restores a cluster from a restore point that ` + "`ottla backup`" + ` wrote. URL is the old
 cluster's ottla.tier.url. Without --execute, only the plan and the loss are printed.
 
 Run the command once on each node of the new cluster, with that node's properties and empty log
@@ -38,17 +38,17 @@ meant, the command lists them; choose one with --history. To try a restore, add 
 
 With --topic and --as, one topic is copied into a running cluster under a new name instead.`
 
-const restoreExample = `  ottla storage restore s3://backups/prod --config server.properties
-  ottla storage restore s3://backups/prod --config server.properties --execute
-  ottla storage restore file:///var/backups/ottla --verify
-  ottla storage restore file:///var/backups/ottla --at 2h --topic orders --as orders-restored --execute`
+const restoreExample = `  ottla restore s3://backups/prod --config server.properties
+  ottla restore s3://backups/prod --config server.properties --execute
+  ottla restore file:///var/backups/ottla --verify
+  ottla restore file:///var/backups/ottla --at 2h --topic orders --as orders-restored --execute`
 
-// restoreCommand holds the flags of `storage restore`.
+// restoreCommand holds the flags of `ottla restore`.
 type restoreCommand struct {
 	Host
 	form
 	src     settingsSource
-	running cluster // for --as
+	running cluster // for --as and end-rehearsal
 
 	location    objstore.Location
 	cluster     string
@@ -67,8 +67,14 @@ type restoreCommand struct {
 	display      sync.Mutex // orders the progress bar and the notices of an outage
 }
 
-func newStorageRestore(h Host) *cobra.Command {
+func newRestore(h Host) *cobra.Command {
 	c := &restoreCommand{Host: h}
+	cmd := c.command()
+	cmd.AddCommand(newEndRehearsal(h, &c.running))
+	return cmd
+}
+
+func (c *restoreCommand) command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "restore URL",
 		Short:   "Restore a cluster or a topic from a backup",

@@ -15,7 +15,7 @@ func (c *restoreCommand) historyFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&c.history, "history", "", "`id` of the history to restore, if the store has several")
 	flags.BoolVar(&c.request.Rehearsal, "rehearsal", false,
-		"start no connector and write no restore point in the new cluster, until 'cluster end-rehearsal'")
+		"start no connector and write no restore point in the new cluster, until 'restore end-rehearsal'")
 	flags.StringVar(&c.retire, "retire", "",
 		"stop offering and reporting the history with this `id`; its restore points stay")
 	for _, other := range []string{"as", "list", "verify", "abandon", "release", "topic", "history", "rehearsal"} {
@@ -29,7 +29,7 @@ func (c *restoreCommand) printHistory(p *restore.Plan) {
 	if p.Rehearsal {
 		printFact(c.Out, "Rehearsal",
 			"the new cluster runs no connector or Iceberg catalog, and writes no restore point",
-			fmt.Sprintf("`%s cluster end-rehearsal` ends that", c.ottla()))
+			fmt.Sprintf("`%s restore end-rehearsal` ends that", c.ottla()))
 	}
 }
 

@@ -18,7 +18,7 @@ func TestMemoryLimitFollowsSmallestLimit(t *testing.T) {
 		"a small container":          {memlimit.Limit(400), memlimit.Limit(8000), 300},
 		"larger than its machine":    {memlimit.Limit(math.MaxUint64), memlimit.Limit(8000), 6000},
 		"no container":               {fails(memlimit.ErrNoLimit), memlimit.Limit(8000), 6000},
-		"nobody tells what there is": {fails(fs.ErrPermission), fails(memlimit.ErrNoLimit), math.MaxInt64},
+		"the memory size is unknown": {fails(fs.ErrPermission), fails(memlimit.ErrNoLimit), math.MaxInt64},
 	} {
 		if got := memoryLimit(slog.New(slog.DiscardHandler), c.container, c.machine); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)

@@ -25,9 +25,9 @@ func newStorage(h Host) *cobra.Command {
 		Long: "Formats and inspects the log directories of a node, like kafka-storage. A single node does not\n" +
 			"need this: `ottla serve` formats empty directories automatically.",
 	})
-	cmd.AddCommand(
-		newStorageFormat(h), newStorageInfo(h), newStorageRandom(h), newStorageRecover(h), newStorageRestore(h),
-	)
+	cmd.AddCommand(newStorageFormat(h), newStorageInfo(h), newStorageRandom(h), newStorageRecover(h))
+	restore := &restoreCommand{Host: h}
+	cmd.AddCommand(secondName(restore.command(), "restore"))
 	return cmd
 }
 

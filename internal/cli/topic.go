@@ -22,7 +22,7 @@ func newTopic(h Host) *cobra.Command {
 	c := new(cluster)
 	cmd := group(&cobra.Command{
 		Use:   "topic",
-		Short: "Create, list, describe, alter and delete topics",
+		Short: "Manage topics, and keep them as Iceberg tables",
 	})
 	c.flags(cmd)
 	cmd.AddCommand(

@@ -22,7 +22,7 @@ import (
 // importTimeout is how long imported batches wait for replication.
 const importTimeout = 10 * time.Second
 
-// checkRestore fails the startup if `ottla storage restore` has not finished with the directories.
+// checkRestore fails the startup if `ottla restore` has not finished with the directories.
 func (n *Node) checkRestore(context.Context) error {
 	return restore.CheckComplete(n.cfg.FS, n.cfg.Settings)
 }

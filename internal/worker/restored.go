@@ -45,7 +45,7 @@ func (w *Worker) detectRestore(ctx context.Context, configTopic string) error {
 	return nil
 }
 
-// warnOfRestore adds a warning to a sink that nobody has changed or restarted since a restore. Most targets do not
+// warnOfRestore adds a warning to a sink that has not been changed or restarted since a restore. Most targets do not
 // show which records they have, so only a user can tell whether one is right.
 func (w *Worker) warnOfRestore(c store.Connector, s *Status) {
 	isUntouched := max(c.Revision, c.Restart.Revision) <= w.restoredRevision

@@ -55,8 +55,8 @@ func (c *captureCommand) checkTopics(ctx context.Context) (missing []worker.Capt
 	return missing, nil
 }
 
-// warnOfRetention warns if a topic that somebody else has created will lose rows. A user who may not read its configs
-// gets no warning.
+// warnOfRetention warns if a topic that the connector did not create will lose rows. A user who may not read its
+// configs gets no warning.
 func (c *captureCommand) warnOfRetention(ctx context.Context, topic string) {
 	ctx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
 	defer cancel()

@@ -32,7 +32,11 @@ The commands other than run and worker are clients of a worker's REST interface.
 capture, move, snapshot and verify, they also work with Kafka Connect.`
 
 func (s services) Commands(h cli.Host) []*cobra.Command {
-	connectors := cli.Group(&cobra.Command{Use: "connect", Short: "Run and manage connectors", Long: connectLong})
+	connectors := cli.Group(&cobra.Command{
+		Use:   "connect",
+		Short: "Capture databases, and run connectors to other systems",
+		Long:  connectLong,
+	})
 	connectors.AddCommand(
 		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
 		newOffsets(h), newMove(h), newSnapshot(h), newVerify(h),

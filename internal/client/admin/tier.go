@@ -62,7 +62,7 @@ func (c *Client) TieredPartitions(ctx context.Context, brokers []int32, topics .
 }
 
 // BackupStatus returns the state of the cluster's backups, and false if the cluster has no object store, or does
-// not tell this user in time. It is for showing beside other things; `ottla cluster backup` reports the cause.
+// not tell this user in time. It is for showing beside other things; `ottla backup` reports the cause.
 func (c *Client) BackupStatus(ctx context.Context) (backupop.Status, bool) {
 	const timeout = 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -122,7 +122,7 @@ type failures struct {
 
 // limit calls login unless the address or the user has failed too often.
 //
-// Only rejected credentials count, so an outage of the brokers locks nobody out.
+// Only rejected credentials count, so an outage of the brokers does not lock users out.
 func (a *attempts) limit(from netip.Addr, user string, login func() error) error {
 	if from.Is6() { // one client usually has a whole /64
 		from = netip.PrefixFrom(from, 64).Masked().Addr()

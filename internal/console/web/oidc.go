@@ -142,7 +142,7 @@ func (s *Server) startOIDC(w http.ResponseWriter, r *http.Request) {
 }
 
 // finishOIDC handles the redirect from the provider. The state must match the cookie of this
-// browser, so that nobody can make a user complete a login that somebody else has started.
+// browser, so that an attacker cannot make a user complete the attacker's login.
 func (s *Server) finishOIDC(w http.ResponseWriter, r *http.Request) {
 	started, _ := url.ParseQuery(cookie(r, oidcCookie)) // an invalid cookie has no state
 	setCookie(w, oidcCookie, "", -1)

@@ -86,7 +86,7 @@ func (t Topic) Set(key, value string) error {
 	partition, err := strconv.ParseUint(strings.TrimPrefix(key, KeyPrefix), 10, 31)
 	list, valid := parse(value)
 	if err != nil || !valid {
-		return fmt.Errorf("invalid config %.100s, which only `ottla storage restore` should set", key)
+		return fmt.Errorf("invalid config %.100s, which only `ottla restore` should set", key)
 	}
 	t[int32(partition)] = list
 	return nil

@@ -36,6 +36,7 @@ func clusterReads() []read {
 		{command: "acl explain", args: "--principal User:anna --operation read --topic orders", shows: "anna"},
 		{command: "acl list", shows: "User:anna"},
 		{command: "apply", args: "$DIR/topic.yaml", shows: "+ topic planned", code: reportsProblems},
+		{command: "backup", args: "--list"},
 		{command: "broker describe", args: "2", shows: "n2:"},
 		{command: "broker list", shows: "n3:"},
 		{command: "cluster backup", args: "--list"},
@@ -105,13 +106,13 @@ func otherCommands() map[string]string {
 			quota remove, quota set, schema delete, schema register, token create, token expire, token renew,
 			topic accept-loss, topic add-partitions, topic alter, topic create, topic delete, topic delete-records,
 			topic table, topic undelete, txn abort, user create, user delete, cluster end-rehearsal,
-			connect capture, kafka-console-producer`,
+			connect capture, restore end-rehearsal, kafka-console-producer`,
 		"it joins a group":      `kafka-console-consumer`,
 		"it needs Apache Kafka": `migrate`,
 		"it runs until it is stopped": `connect mirror, connect run, connect worker, console, dev, registry serve,
 			serve, sql serve, kafka-server-start`,
-		"it uses no cluster": `completion, config validate, dump, help, log, man, profile, storage, tls, version,
-			kafka-storage`,
+		"it uses no cluster": `completion, config validate, dump, help, log, man, profile, restore, storage, tls,
+			version, kafka-storage`,
 	}
 }
 

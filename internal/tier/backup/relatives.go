@@ -27,7 +27,7 @@ func RehearsalPart() condition.Part {
 		Name:  partName,
 		State: condition.Degraded,
 		Cause: "the cluster is the rehearsal of a restore, so it writes no restore point and runs no connector",
-		Fix:   "if it is to replace the cluster that was backed up, run `ottla cluster end-rehearsal`",
+		Fix:   "if it is to replace the cluster that was backed up, run `ottla restore end-rehearsal`",
 	}
 }
 
@@ -83,7 +83,7 @@ func (c *coordinator) emptyStart(last summary) condition.Condition {
 		"this cluster started empty, but the store has restore points of another one with its cluster ID: "+
 			"history %s had %s at %s",
 		last.history.ID, human.Count(last.Topics, "topic", "topics"), last.Time.UTC().Format(time.RFC3339)))
-	command := "ottla storage restore " + human.ShellWord(c.cfg.Broker.Settings().Store().URL) + " --config FILE"
+	command := "ottla restore " + human.ShellWord(c.cfg.Broker.Settings().Store().URL) + " --config FILE"
 	problem.Fix = fmt.Sprintf("to get that data back, stop the nodes, empty their log directories, and run "+
 		"`%[1]s --history %[2]s` on each; to go on without it, run `%[1]s --retire %[2]s`", command, last.history.ID)
 	return problem

@@ -24,7 +24,7 @@ func CheckComplete(fsys vfs.FS, s *config.Config) error {
 	for _, dir := range directoriesOf(s) {
 		if _, err := fsys.Stat(filepath.Join(dir, MarkerName)); err == nil {
 			return fmt.Errorf("%s holds an incomplete restore; "+
-				"if `ottla storage restore --execute` is no longer running, run it again", dir)
+				"if `ottla restore --execute` is no longer running, run it again", dir)
 		}
 	}
 	return nil

@@ -68,7 +68,7 @@ func TestEmptyStartDoesNotReplaceTheBackups(t *testing.T) {
 		if len(after) > len(before)+20 || len(ownPoints(c)) > 3 {
 			t.Errorf("the empty cluster's own objects do not expire: %q", after)
 		}
-		command := "ottla storage restore s3://tier --config FILE --history " + string(lost)
+		command := "ottla restore s3://tier --config FILE --history " + string(lost)
 		if logged := c.Running().Logged(command); len(logged) != 1 || !warns(c, condition.BackupFailing) {
 			t.Errorf("the empty start is not reported once; the log has %q", logged)
 		}

@@ -116,8 +116,8 @@ func (p *Plan) preferInterrupted(chosen *point.Point) *point.Point {
 	return chosen
 }
 
-// resumeInterrupted adopts the Agreement of the interrupted restore, if it differs from the new one only in what each
-// run chooses anew.
+// resumeInterrupted adopts the Agreement of the interrupted restore, if it differs from the new one only in the
+// values that each run generates.
 func (p *Plan) resumeInterrupted() {
 	state := p.resumable()
 	if state == nil || (state.Agreement.Leap == nil) != p.req.ReuseOffsets {

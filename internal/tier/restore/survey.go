@@ -43,7 +43,7 @@ func NewSurvey(ctx context.Context, store objstore.Store, known ...model.Cluster
 	}
 	if len(points) == 0 {
 		return nil, errors.New("the store has no restore point; " +
-			"the URL must be the ottla.tier.url of a cluster on which `ottla cluster backup` has run. " +
+			"the URL must be the ottla.tier.url of a cluster on which `ottla backup` has run. " +
 			"If the store has lost _clusters/, name the cluster with --cluster")
 	}
 	s := &Survey{Points: points, Unreadable: err}

@@ -61,7 +61,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'scheduled backups are failing'
-          description: 'Run `ottla cluster backup` to see the cause; a restore loses what was written since the last point.'
+          description: 'Run `ottla backup` to see the cause; a restore loses what was written since the last point.'
       - alert: OttlaCatalogUnavailable
         expr: 'ottla_node_conditions{condition="catalog_unavailable"} > 0'
         labels: {severity: critical}

@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 )
 
-func newClusterEndRehearsal(h Host, c *cluster) *cobra.Command {
+func newEndRehearsal(h Host, c *cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
 		Use:   "end-rehearsal",
@@ -20,7 +20,7 @@ func newClusterEndRehearsal(h Host, c *cluster) *cobra.Command {
 		Long: `Turns the rehearsal of a restore into an ordinary cluster, without a restart. Its connectors and its
 Iceberg catalog then use the same systems as the cluster that was backed up, so stop that one first.
 This cannot be undone.`,
-		Example: "  ottla cluster end-rehearsal --execute",
+		Example: "  ottla restore end-rehearsal --execute",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {

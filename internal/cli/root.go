@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+)
+
+const rootLong = `Ottla is an event streaming platform that is compatible with Kafka clients and tools.
+
+  ottla dev demo                           try it, with sample data and the web console
+  ottla serve                              run a node
+  ottla topic create hello                 in another terminal
+  echo 'Hello, Kafka' | ottla produce hello
+  ottla consume hello
+  ottla topic table hello                  keep the topic as an Apache Iceberg table
+
+Most commands also work with Apache Kafka, and its common scripts are built in: try
+"ottla kafka-topics --help".`
+
+// A helpSection is a heading of `ottla --help`, and the names of the commands under it.
+type helpSection struct {
+	title    string
+	commands []string
+}
+
+func helpSections() []helpSection {
+	return []helpSection{
+		{"Run Ottla:", []string{"serve", "dev"}},
+		{"Write and read records:", []string{"topic", "produce", "consume", "group", "txn", "schema", "registry"}},
+		{"Capture, query and export data:", []string{"connect", "sql", "streams"}},
+		{"Monitor and troubleshoot:", []string{"console", "top", "doctor", "bench"}},
+		{"Operate a cluster:", []string{"cluster", "broker", "config", "apply", "export", "migrate", "profile"}},
+		{"Secure a cluster:", []string{"tls", "user", "acl", "quota", "token"}},
+		{"Back up and recover:", []string{"backup", "restore", "storage", "log", "dump"}},
+	}
+}
+
+func newRoot(h Host) *cobra.Command {
+	root := group(&cobra.Command{
+		Use:           "ottla",
+		Short:         "An Apache Kafka-compatible broker and its tools in one binary",
+		Long:          rootLong,
+		Version:       describeVersion(),
+		SilenceUsage:  true,
+		SilenceErrors: true,
+	})
+	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		return usageError{fmt.Errorf("%w\nSee '%s --help'", err, c.CommandPath())}
+	})
+	root.AddCommand(
+		newServe(h), newDev(h), newTLS(h), newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h),
+		newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h),
+		newConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h), newMigrate(h), newApply(h),
+		newExport(h), newBackup(h), newRestore(h), newStorage(h), newDump(h), newLog(h), newVersion(h), newMan(h),
+	)
+	root.AddCommand(serviceCommands(h)...)
+
+	for _, section := range helpSections() {
+		root.AddGroup(&cobra.Group{ID: section.title, Title: section.title})
+		for _, cmd := range root.Commands() {
+			if slices.Contains(section.commands, cmd.Name()) {
+				cmd.GroupID = section.title
+			}
+		}
+	}
+	return root
+}
+
+// secondName turns cmd into the older name of a command, which scripts still use. It works as before, and its
+// line in the help of its parent points to the name that the manual uses.
+func secondName(cmd *cobra.Command, usual string) *cobra.Command {
+	cmd.Short = fmt.Sprintf("The same as 'ottla %s'", usual)
+	return cmd
+}
