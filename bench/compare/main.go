@@ -12,8 +12,9 @@
 //	baseline ─┘           └───────┴───────┴ …
 //
 // The workloads come from internal/client/load, as in `ottla bench`, and from Apache Kafka's own tools
-// (tools.go). Run the command from the repository root:
+// (tools.go) and Java client (sustained.go). Run the command from the repository root:
 //
+//	go run ./bench/compare -what sustained -warm 90s -results sustained.jsonl -out bench/results
 //	go run ./bench/compare -what durable -warm 240s -again 500ms -time 3s
 //	go run ./bench/compare -what targets -out bench/results
 //	go run ./bench/compare -what survey,tools -out bench/results/survey
@@ -57,6 +58,8 @@ type bench struct {
 
 	rows, sides string          // selection for the durable measurements
 	durable     strings.Builder // their table rows so far
+
+	sustained sustainedFlags
 
 	table table
 	plots []string // Markdown links to the plots of each scenario
@@ -111,6 +114,7 @@ func main() {
 		strings.Join(durableSides[:len(durableSides)-1], ","),
 		"systems that durable-1 and durable-3 compare; before is the binary of -before",
 	)
+	b.sustained.register()
 	var all []rig.Measurement
 	add := func(set string, scenarios []scenario) {
 		for _, s := range scenarios {
@@ -124,7 +128,7 @@ func main() {
 	add("targets", targets)
 	add("survey", survey)
 	all = append(all, rig.Measurement{Name: "tools", Run: b.measureTools})
-	all = append(all, rig.Measurement{Name: "headline", Run: b.measureHeadline})
+	all = append(all, rig.Measurement{Name: "sustained", Run: b.measureSustained})
 	for _, nodes := range []int{1, 3} {
 		all = append(all, rig.Measurement{
 			Name: fmt.Sprint("durable-", nodes),

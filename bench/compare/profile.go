@@ -77,12 +77,8 @@ func (b *bench) profile(ctx context.Context, s scenario) (err error) {
 	if b.rig.Ottla, err = os.Executable(); err != nil {
 		return err
 	}
-	cache, err := os.UserCacheDir()
+	dir, err := profileDir(s.name)
 	if err != nil {
-		return err
-	}
-	dir := filepath.Join(cache, "ottla-profiles", s.name)
-	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	// Avoid a round request rate, which would stay in phase with the kernel's timer tick and make
@@ -129,26 +125,39 @@ func (d *side) calls() uint64 {
 func (d *side) runProfiled(
 	ctx context.Context, s scenario, span time.Duration, dir string, kinds ...string,
 ) (*load.Result, error) {
-	client := http.Client{
-		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(filepath.Dir(d.server.Data), profileSocket))
-		}},
-	}
-	defer client.CloseIdleConnections()
 	var all errgroup.Group
 	for _, kind := range kinds {
-		all.Go(func() error {
-			resp, err := client.Get(fmt.Sprintf("http://ottla/%s?seconds=%.0f", kind, span.Seconds()))
-			if err != nil {
-				return err
-			}
-			defer resp.Body.Close()
-			data, err := io.ReadAll(resp.Body)
-			return errors.Join(err, os.WriteFile(filepath.Join(dir, kind), data, 0o644))
-		})
+		all.Go(func() error { return saveProfile(d.server, kind, span, dir) })
 	}
 	r, err := d.run(ctx, s, topic, 0, span)
 	return r, errors.Join(err, all.Wait())
+}
+
+// saveProfile profiles a node of profiledOttla for the given time, and writes the file dir/kind.
+func saveProfile(node *rig.Broker, kind string, span time.Duration, dir string) error {
+	client := http.Client{
+		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(node.Dir, profileSocket))
+		}},
+	}
+	defer client.CloseIdleConnections()
+	resp, err := client.Get(fmt.Sprintf("http://ottla/%s?seconds=%.0f", kind, span.Seconds()))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(resp.Body)
+	return errors.Join(err, os.WriteFile(filepath.Join(dir, kind), data, 0o644))
+}
+
+// profileDir returns the directory for the raw profiles of a workload.
+func profileDir(name string) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(cache, "ottla-profiles", name)
+	return dir, os.MkdirAll(dir, 0o755)
 }
 
 func (p *profiles) addCPU(ctx context.Context, title, dir string, r *load.Result, calls uint64) error {

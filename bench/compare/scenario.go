@@ -19,7 +19,6 @@ type scenario struct {
 	codec      string           // the topic's compression.type; if empty, the producer's codec is kept
 	tls        bool
 	cold       bool // the data is evicted from the page cache while it is read
-	lagging    bool // another consumer reads a cold topic during the run
 	want       []want
 }
 

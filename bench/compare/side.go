@@ -28,17 +28,11 @@ type side struct {
 	results []*load.Result
 }
 
-// The topic of the measured workload, and the topic that the lagging consumer reads.
-const (
-	topic = "loaded"
-	old   = "old"
-)
+// topic is the topic of the measured workload.
+const topic = "loaded"
 
-// laggingConsumer is the workload of the consumer that reads a cold topic in the background.
-var laggingConsumer = scenario{kind: load.Consume, partitions: 1, cold: true}
-
-// run applies a scenario's workload to the named topic, together with any cache eviction and
-// lagging consumer that the scenario specifies.
+// run applies a scenario's workload to the named topic, together with any cache eviction that the
+// scenario specifies.
 func (d *side) run(
 	ctx context.Context, s scenario, name string, warm, counted time.Duration,
 ) (r *load.Result, err error) {
@@ -46,12 +40,6 @@ func (d *side) run(
 	running, over := context.WithCancel(ctx)
 	if s.cold {
 		all.Go(func() error { return keepCold(running, d.server.Data, name) })
-	}
-	if s.lagging {
-		all.Go(func() error {
-			_, err := d.run(ctx, laggingConsumer, old, warm, counted)
-			return err
-		})
 	}
 	l := s.workload(name)
 	l.Warm = warm
@@ -188,11 +176,7 @@ func (b *bench) setUpTLS(ctx context.Context, dir string) (settings []string, tr
 
 // ready creates a scenario's topics. If that fails, it stops the system under test.
 func ready(ctx context.Context, s scenario, side *side) (*side, error) {
-	err := side.prepare(ctx, s, topic)
-	if err == nil && s.lagging {
-		err = side.prepare(ctx, laggingConsumer, old)
-	}
-	if err != nil {
+	if err := side.prepare(ctx, s, topic); err != nil {
 		return nil, errors.Join(err, side.server.Stop(true))
 	}
 	return side, nil

@@ -146,19 +146,6 @@ var survey = []scenario{
 		},
 		want: versusKafka(median, tail, perRequest),
 	},
-	{
-		name:       "lagging",
-		title:      "end to end, 1,000 records/s, with a cold reader",
-		kind:       load.Latency,
-		partitions: 1,
-		lagging:    true,
-		set: func(l *load.Load) {
-			l.Batch = 1
-			l.Record = 100
-			l.Rate = 1000
-		},
-		want: versusKafka(median, tail),
-	},
 }
 
 // recompressed returns a scenario that produces uncompressed batches to a topic whose

@@ -1,0 +1,288 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/bench/rig"
+)
+
+// This file schedules the sustained benchmark: a producer and a consumer group for minutes, on brokers
+// with their defaults. For each set-up, the sides alternate, and each run has the phases of
+// sustained_run.go. Every result is appended to a file, from which the page is made.
+
+// setup is an arrangement of brokers and their disk.
+type setup struct {
+	name, title string
+	replicas    int // also the number of nodes
+	limits      limits
+}
+
+func (s setup) limited() bool { return s.limits != limits{} }
+
+var setups = []setup{
+	{name: "one", title: "One replica", replicas: 1},
+	{name: "three", title: "Three replicas", replicas: 3},
+	{name: "bandwidth", title: "One replica, 125 MB/s", replicas: 1, limits: limits{bytes: 125e6}},
+	{name: "operations", title: "One replica, 3,000 operations/s", replicas: 1, limits: limits{operations: 3000}},
+	{
+		name:     "both",
+		title:    "One replica, 125 MB/s and 3,000 operations/s",
+		replicas: 1,
+		limits:   limits{bytes: 125e6, operations: 3000},
+	},
+}
+
+// phaseTimes holds the durations of a run's phases. All but the ramp may be 0, which skips the phase.
+type phaseTimes struct{ ramp, peak, steady, catchUp time.Duration }
+
+// sustainedFlags holds the flags that only the sustained benchmark uses.
+type sustainedFlags struct {
+	setups, brokers string
+	producer        string
+	results         string
+	rate            int
+	times           phaseTimes
+}
+
+func (f *sustainedFlags) register() {
+	flag.StringVar(&f.setups, "setups", "one,three,bandwidth",
+		"set-ups of sustained: one or three replicas, or one on a disk that limits bandwidth, operations or both")
+	flag.StringVar(&f.brokers, "brokers", "kafka,ottla",
+		"sides of sustained: kafka, ottla or before, each with any broker properties as in ottla+name=value")
+	flag.StringVar(&f.producer, "producer", "", "producer properties for sustained, separated by spaces")
+	flag.StringVar(&f.results, "results", "",
+		"file to which sustained appends each run; the runs that it already has are skipped")
+	flag.IntVar(&f.rate, "rate", 0, "records per second in -steady and -catchup (default: a third of Kafka's peak)")
+	flag.DurationVar(&f.times.ramp, "ramp", 20*time.Second, "unmeasured time at the highest rate in a sustained run")
+	flag.DurationVar(&f.times.peak, "peak", 2*time.Minute, "measured time at the highest rate; 0 skips it")
+	flag.DurationVar(&f.times.steady, "steady", 20*time.Second, "measured time at -rate; 0 skips it")
+	flag.DurationVar(&f.times.catchUp, "catchup", 20*time.Second,
+		"longest time at -rate while a new group reads the backlog; 0 skips it")
+}
+
+// sustained holds the state of an invocation.
+type sustained struct {
+	*bench
+	sustainedFlags
+	started time.Time
+	clients *javaClients
+	done    []runResult // those of earlier invocations too
+	topics  int         // the number of topics created, for unique names
+}
+
+// measureSustained makes the runs that the results file lacks, and then the page.
+func (b *bench) measureSustained(ctx context.Context) (err error) {
+	s := &sustained{bench: b, sustainedFlags: b.sustained, started: time.Now()}
+	selected, sides, err := s.selection()
+	if err != nil {
+		return err
+	}
+	if s.done, err = readResults(s.results); err != nil {
+		return err
+	}
+	if b.profiling { // see profiledOttla
+		if b.rig.Ottla, err = os.Executable(); err != nil {
+			return err
+		}
+	}
+	for _, setup := range selected {
+		if runs := missingRuns(s.done, setup.name, sides, b.runs); len(runs) > 0 {
+			if err := s.measureSetup(ctx, setup, runs); err != nil {
+				return fmt.Errorf("%s: %w", setup.name, err)
+			}
+		}
+	}
+	return s.report()
+}
+
+// selection returns the set-ups and sides that the flags select.
+func (s *sustained) selection() (selected []setup, sides []string, err error) {
+	for name := range strings.SplitSeq(s.setups, ",") {
+		i := slices.IndexFunc(setups, func(known setup) bool { return known.name == name })
+		if i < 0 {
+			return nil, nil, fmt.Errorf("unknown set-up %q in -setups; -help lists the set-ups", name)
+		}
+		selected = append(selected, setups[i])
+	}
+	for side := range strings.SplitSeq(s.brokers, ",") {
+		kind, _ := parseSide(side)
+		hasBinary := kind == rig.Ottla || (kind == rig.Before && s.rig.Before != "")
+		if kind != rig.Kafka && !hasBinary {
+			return nil, nil, fmt.Errorf("invalid side %q in -brokers; use kafka, ottla or, with -before, before", side)
+		}
+		sides = append(sides, side)
+	}
+	// Apache Kafka runs first, because its peak sets the rate of the other phases.
+	if i := slices.Index(sides, rig.Kafka); i > 0 {
+		sides = slices.Insert(slices.Delete(sides, i, i+1), 0, rig.Kafka)
+	}
+	if s.times.ramp <= 0 {
+		return nil, nil, errors.New("-ramp must be positive")
+	}
+	return selected, sides, nil
+}
+
+// parseSide splits a side into its kind of broker and its broker properties.
+func parseSide(side string) (kind string, properties []string) {
+	parts := strings.Split(side, "+")
+	return parts[0], parts[1:]
+}
+
+// missingRuns returns the sides that must run, in order, until each has the wanted number of results.
+func missingRuns(done []runResult, setup string, sides []string, wanted int) (runs []string) {
+	for turn := range wanted {
+		for _, side := range sides {
+			if len(resultsOf(done, setup, side)) <= turn {
+				runs = append(runs, side)
+			}
+		}
+	}
+	return runs
+}
+
+// measureSetup prepares the clients and the disk of a set-up, and makes one run of each listed side.
+func (s *sustained) measureSetup(ctx context.Context, setup setup, runs []string) (err error) {
+	needsRate := s.times.steady > 0 || s.times.catchUp > 0
+	measuresKafka := runs[0] == rig.Kafka && s.times.peak > 0
+	if needsRate && s.steadyRate(setup, nil) == 0 && !measuresKafka {
+		return errors.New("no peak of Apache Kafka to take a third of; set -rate")
+	}
+	dir, err := os.MkdirTemp(s.disk, "ottla-bench-sustained-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	if s.clients, err = startJavaClients(ctx, s.tools, dir); err != nil {
+		return err
+	}
+	defer s.clients.stop()
+
+	d, err := diskOf(dir)
+	if err != nil {
+		return err
+	}
+	if !setup.limited() {
+		return s.alternate(ctx, setup, d, runs)
+	}
+	free, err := d.freeBytes()
+	if err != nil {
+		return err
+	}
+	size := min(s.times.diskBytes(setup.limits, slices.Contains(runs, rig.Kafka)), free-2*reserveBytes)
+	s.progress("%s: writing a disk image of %d GB", setup.name, size/1e9)
+	return withLimitedDisk(ctx, dir, size, setup.limits, func(limited disk) error {
+		return s.alternate(ctx, setup, limited, runs)
+	})
+}
+
+// diskBytes returns the size of a limited disk on which no run should end early.
+func (t phaseTimes) diskBytes(l limits, withKafka bool) int64 {
+	const (
+		likelyRate     = 200e6   // bytes per second, if the disk does not limit them
+		mostDirtyBytes = 5 << 30 // which Apache Kafka accepts beyond the disk's rate
+	)
+	atFullRate := t.ramp + t.peak + t.atSteadyRate()/steadyDivisor
+	size := int64(atFullRate.Seconds()*float64(cmp.Or(l.bytes, likelyRate))) + reserveBytes
+	if withKafka {
+		size += mostDirtyBytes
+	}
+	return size
+}
+
+// alternate makes the runs. Apache Kafka's brokers serve all of their side's runs, because the JIT
+// compiler needs minutes. Ottla's start for each, so that every run includes the same background work.
+func (s *sustained) alternate(ctx context.Context, setup setup, d disk, runs []string) error {
+	running := map[string]*sustainedCluster{}
+	defer func() {
+		for _, cluster := range running {
+			rig.KillAll(cluster.nodes)
+		}
+	}()
+	for i, side := range runs {
+		cluster := running[side]
+		if cluster == nil {
+			var err error
+			if cluster, err = s.startCluster(ctx, setup, side, d); err != nil {
+				return fmt.Errorf("%s: %w", side, err)
+			}
+			running[side] = cluster
+			if err := s.warmUp(ctx, cluster); err != nil {
+				return fmt.Errorf("%s: warm-up: %w", side, err)
+			}
+		}
+		s.progress("%s: run %d of %d: %s", setup.name, i+1, len(runs), side)
+		result, err := s.runPhases(ctx, cluster, s.times)
+		if err != nil {
+			return fmt.Errorf("%s: %w", side, err)
+		}
+		s.done = append(s.done, result)
+		if err := appendResult(s.results, result); err != nil {
+			return err
+		}
+		if cluster.kind == rig.Kafka && slices.Contains(runs[i+1:], side) {
+			err = cluster.deleteTopic(ctx)
+		} else {
+			delete(running, side)
+			err = cluster.remove()
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", side, err)
+		}
+	}
+	return nil
+}
+
+// warmUp gives new brokers of Apache Kafka short runs for -warm, and discards the results.
+func (s *sustained) warmUp(ctx context.Context, cluster *sustainedCluster) error {
+	if cluster.kind != rig.Kafka {
+		return nil
+	}
+	const (
+		longest = 45 * time.Second // limits the size of the topic
+		brief   = 2 * time.Second
+	)
+	for left := s.warm; left > 0; left -= longest {
+		s.progress("%s: warming up %s", cluster.setup.name, cluster.side)
+		half := min(left, longest) / 2
+		times := phaseTimes{ramp: half, peak: half, steady: brief, catchUp: brief}
+		if _, err := s.runPhases(ctx, cluster, times); err != nil {
+			return err
+		}
+		if err := cluster.deleteTopic(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// steadyDivisor is the ratio of Apache Kafka's peak to the rate at which latency is measured.
+const steadyDivisor = 3
+
+// steadyRate returns the records per second at which latency is measured, or 0 if that is unknown.
+// It counts the run in progress, if there is one, so that the next sides get the same rate.
+func (s *sustained) steadyRate(setup setup, current *runResult) int {
+	if s.rate > 0 {
+		return s.rate
+	}
+	results := resultsOf(s.done, setup.name, rig.Kafka)
+	if current != nil && current.Side == rig.Kafka {
+		results = append(results, *current)
+	}
+	peaks := sustainedRate.values(results)
+	if len(peaks) == 0 {
+		return 0
+	}
+	return int(medianAndRange(peaks).Mid * 1e6 / recordBytes / steadyDivisor)
+}
+
+func (s *sustained) progress(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "%5.0f s  %s\n", time.Since(s.started).Seconds(), fmt.Sprintf(format, args...))
+}

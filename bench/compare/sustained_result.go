@@ -1,0 +1,161 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+)
+
+// This file defines the results of the sustained benchmark, and their file: one line of JSON for each run.
+
+// runResult is the result of one run of one side. A phase that was skipped is nil.
+type runResult struct {
+	Setup, Side string
+	Origin      string // the date, machine and command
+
+	Ramp, Peak *phase
+	Records    int64        // produced in the ramp and the peak
+	Disk       diskCounters // for those records, once all pages are written back
+
+	Rate            int // records per second that the next two phases request
+	Steady, CatchUp *phase
+}
+
+// phase holds what happened between two observations.
+type phase struct {
+	Seconds  float64
+	DiskFull bool // the phase ended early, for lack of space
+
+	Acknowledged, Consumed, BacklogRead int64 // records
+	LargestLag                          int64 // acknowledged records that the tailing group had not received
+	HeldSeconds                         float64
+
+	Produce, EndToEnd percentiles
+	Series            []point
+
+	BrokerCPUSeconds, ClientCPUSeconds float64
+	DirtyGrowth                        int64 // bytes
+	Disk                               diskCounters
+}
+
+// point summarizes one seriesInterval.
+type point struct{ MegabytesPerSecond, ProduceP99 float64 }
+
+func (p *phase) megabytesPerSecond(records int64) float64 {
+	return float64(records) * recordBytes / 1e6 / p.Seconds
+}
+
+func (p *phase) String() string {
+	return fmt.Sprintf("%.0f MB/s, backlog %.0f MB/s; p50/p99 in ms: produce %s/%s, end to end %s/%s; "+
+		"disk MB/s: %.0f written, %.0f read; cores: brokers %.2f, clients %.2f",
+		p.megabytesPerSecond(p.Consumed), p.megabytesPerSecond(p.BacklogRead),
+		short(p.Produce.P50), short(p.Produce.P99), short(p.EndToEnd.P50), short(p.EndToEnd.P99),
+		float64(p.Disk.WrittenBytes)/1e6/p.Seconds, float64(p.Disk.ReadBytes)/1e6/p.Seconds,
+		p.BrokerCPUSeconds/p.Seconds, p.ClientCPUSeconds/p.Seconds)
+}
+
+// observation holds all counters at one time.
+type observation struct {
+	clientSample
+	at                   time.Time
+	brokerCPU, clientCPU time.Duration
+	dirtyBytes           int64
+	disk                 diskCounters
+}
+
+// phaseRecorder computes a phase from consecutive observations.
+type phaseRecorder struct {
+	phase             phase
+	start, pointStart observation
+
+	produce, endToEnd, pointProduce histogram
+}
+
+func newPhaseRecorder(start observation) *phaseRecorder {
+	return &phaseRecorder{
+		start:        start,
+		pointStart:   start,
+		produce:      histogram{},
+		endToEnd:     histogram{},
+		pointProduce: histogram{},
+	}
+}
+
+// add extends the phase to an observation. It returns the point of the series that this completes, if any.
+func (r *phaseRecorder) add(now observation) (_ point, completed bool) {
+	p := &r.phase
+	p.Seconds = now.at.Sub(r.start.at).Seconds()
+	p.Acknowledged = now.Acknowledged - r.start.Acknowledged
+	p.Consumed = now.Consumed - r.start.Consumed
+	p.BacklogRead = now.BacklogRead - r.start.BacklogRead
+	p.LargestLag = max(p.LargestLag, now.Acknowledged-now.Consumed)
+	p.HeldSeconds = (now.Held - r.start.Held).Seconds()
+	p.BrokerCPUSeconds = (now.brokerCPU - r.start.brokerCPU).Seconds()
+	p.ClientCPUSeconds = (now.clientCPU - r.start.clientCPU).Seconds()
+	p.DirtyGrowth = now.dirtyBytes - r.start.dirtyBytes
+	p.Disk = now.disk.since(r.start.disk)
+	r.produce.add(now.Produce)
+	r.endToEnd.add(now.EndToEnd)
+	r.pointProduce.add(now.Produce)
+
+	if now.at.Sub(r.start.at) < time.Duration(len(p.Series)+1)*seriesInterval {
+		return point{}, false
+	}
+	interval := phase{Seconds: now.at.Sub(r.pointStart.at).Seconds()}
+	next := point{
+		MegabytesPerSecond: interval.megabytesPerSecond(now.Consumed - r.pointStart.Consumed),
+		ProduceP99:         r.pointProduce.percentile(99),
+	}
+	p.Series = append(p.Series, next)
+	r.pointStart = now
+	clear(r.pointProduce)
+	return next, true
+}
+
+func (r *phaseRecorder) finish() *phase {
+	r.phase.Produce = r.produce.percentiles()
+	r.phase.EndToEnd = r.endToEnd.percentiles()
+	return &r.phase
+}
+
+// resultsOf returns the runs of one side in one set-up.
+func resultsOf(all []runResult, setup, side string) (results []runResult) {
+	for _, r := range all {
+		if r.Setup == setup && r.Side == side {
+			results = append(results, r)
+		}
+	}
+	return results
+}
+
+// readResults returns the runs in a file, which need not exist.
+func readResults(path string) (results []runResult, err error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for line := range bytes.Lines(text) {
+		var r runResult
+		if err := json.Unmarshal(line, &r); err != nil {
+			return nil, fmt.Errorf("%s, line %d: %w", path, len(results)+1, err)
+		}
+		results = append(results, r)
+	}
+	return results, err
+}
+
+// appendResult adds a run to a file, unless the path is empty.
+func appendResult(path string, r runResult) error {
+	if path == "" {
+		return nil
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	return errors.Join(json.NewEncoder(file).Encode(r), file.Close())
+}
