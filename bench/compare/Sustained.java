@@ -22,13 +22,58 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * A producer, a tailing consumer group and a group that reads a backlog, on Apache Kafka's Java client.
- * Each input line is a command, and each response is one line of JSON. See sustained_client.go.
+ * Drives Apache Kafka's Java clients. Each input line is a command, and each response is one line of
+ * JSON. See sustained_client.go.
  */
 public class Sustained {
+    static final Duration POLL_TIMEOUT = Duration.ofMillis(100);
+
+    interface Clients {
+        /** Returns the counters since the start, and any latencies since the previous sample. */
+        String sample();
+
+        void close() throws InterruptedException;
+    }
+
+    public static void main(String[] args) throws Exception {
+        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
+        Scanner input = new Scanner(System.in);
+        Clients clients = null;
+        while (input.hasNextLine()) {
+            String[] command = input.nextLine().trim().split(" +");
+            switch (command[0]) {
+                case "open" -> clients = new Load(command);
+                case "rate" -> ((Load) clients).rate = Integer.parseInt(command[1]);
+                case "mark" -> clients = new Backlog(command[1], command[2]);
+                case "catchup" -> ((Backlog) clients).reading.start();
+                case "close" -> clients.close();
+                case "sample" -> { }
+                default -> throw new IllegalArgumentException("unknown command " + command[0]);
+            }
+            System.out.println(clients.sample());
+        }
+        System.exit(0);
+    }
+
+    /** Ends the process, because a run with a failed record has no valid result. */
+    static void fail(Throwable error) {
+        error.printStackTrace();
+        Runtime.getRuntime().halt(1);
+    }
+
+    static KafkaConsumer<byte[], byte[]> newConsumer(String address, String group) {
+        Properties properties = new Properties();
+        properties.put("bootstrap.servers", address);
+        properties.put("group.id", group);
+        properties.put("auto.offset.reset", "earliest");
+        return new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+    }
+}
+
+/** A producer and a group that tails its topic. */
+class Load implements Sustained.Clients {
     static final int UNLIMITED = -1;
     static final long MILLISECOND = 1_000_000;
-    static final Duration POLL_TIMEOUT = Duration.ofMillis(100);
     static final int SIGNIFICANT_DIGITS = 2;
 
     final String address;
@@ -39,7 +84,6 @@ public class Sustained {
     final KafkaProducer<byte[], byte[]> producer;
     final Thread producing = new Thread(this::produce);
     final Thread tailing = new Thread(this::tail);
-    final Thread catchingUp = new Thread(this::catchUp);
 
     final AtomicLong acknowledged = new AtomicLong();
     final Recorder produceMicros = new Recorder(SIGNIFICANT_DIGITS);
@@ -51,40 +95,9 @@ public class Sustained {
     volatile long sent;
     volatile long consumed;
     volatile long heldNanos;
-    volatile long backlogRead;
-    volatile boolean caughtUp;
-
-    KafkaConsumer<byte[], byte[]> backlogConsumer;
-    Map<TopicPartition, Long> backlogEnds;
-
-    public static void main(String[] args) throws Exception {
-        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
-        Scanner input = new Scanner(System.in);
-        Sustained load = null;
-        while (input.hasNextLine()) {
-            String[] command = input.nextLine().trim().split(" +");
-            switch (command[0]) {
-                case "open" -> load = new Sustained(command);
-                case "rate" -> load.rate = Integer.parseInt(command[1]);
-                case "mark" -> load.markBacklog();
-                case "catchup" -> load.catchingUp.start();
-                case "close" -> load.close();
-                case "sample" -> { }
-                default -> throw new IllegalArgumentException("unknown command " + command[0]);
-            }
-            System.out.println(load.sample());
-        }
-        System.exit(0);
-    }
-
-    /** Ends the process, because a run with a failed record has no valid result. */
-    static void fail(Throwable error) {
-        error.printStackTrace();
-        Runtime.getRuntime().halt(1);
-    }
 
     /** The command is: open ADDRESS TOPIC RECORD-BYTES LAG-LIMIT [PRODUCER-PROPERTY=VALUE]... */
-    Sustained(String[] command) {
+    Load(String[] command) {
         address = command[1];
         topic = command[2];
         recordBytes = Integer.parseInt(command[3]);
@@ -99,14 +112,6 @@ public class Sustained {
         producer = new KafkaProducer<>(properties, new ByteArraySerializer(), new ByteArraySerializer());
         producing.start();
         tailing.start();
-    }
-
-    KafkaConsumer<byte[], byte[]> newConsumer(String role) {
-        Properties properties = new Properties();
-        properties.put("bootstrap.servers", address);
-        properties.put("group.id", topic + "-" + role);
-        properties.put("auto.offset.reset", "earliest");
-        return new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
     void produce() {
@@ -155,7 +160,7 @@ public class Sustained {
         sent++;
         producer.send(new ProducerRecord<>(topic, value), (metadata, error) -> {
             if (error != null) {
-                fail(error);
+                Sustained.fail(error);
             }
             produceMicros.recordValue((System.nanoTime() - due) / 1000);
             acknowledged.incrementAndGet();
@@ -163,10 +168,10 @@ public class Sustained {
     }
 
     void tail() {
-        try (KafkaConsumer<byte[], byte[]> consumer = newConsumer("tail")) {
+        try (KafkaConsumer<byte[], byte[]> consumer = Sustained.newConsumer(address, topic + "-tail")) {
             consumer.subscribe(List.of(topic));
             while (!closed) {
-                ConsumerRecords<byte[], byte[]> records = consumer.poll(POLL_TIMEOUT);
+                ConsumerRecords<byte[], byte[]> records = consumer.poll(Sustained.POLL_TIMEOUT);
                 long now = System.nanoTime();
                 for (ConsumerRecord<byte[], byte[]> record : records) {
                     endToEndMicros.recordValue((now - ByteBuffer.wrap(record.value()).getLong()) / 1000);
@@ -176,54 +181,20 @@ public class Sustained {
         }
     }
 
-    /** Makes the records that the topic has now the backlog. */
-    void markBacklog() {
-        backlogConsumer = newConsumer("backlog");
-        List<TopicPartition> partitions = backlogConsumer.partitionsFor(topic).stream()
-            .map(info -> new TopicPartition(topic, info.partition()))
-            .toList();
-        backlogEnds = new HashMap<>(backlogConsumer.endOffsets(partitions));
-        backlogEnds.values().removeIf(end -> end == 0);
-    }
-
-    /** Reads the backlog. It pauses each partition at the mark, because later records are in the page cache. */
-    void catchUp() {
-        backlogConsumer.subscribe(List.of(topic));
-        while (!closed && !backlogEnds.isEmpty()) {
-            ConsumerRecords<byte[], byte[]> records = backlogConsumer.poll(POLL_TIMEOUT);
-            for (TopicPartition partition : records.partitions()) {
-                long end = backlogEnds.getOrDefault(partition, 0L);
-                List<ConsumerRecord<byte[], byte[]>> some = records.records(partition);
-                long next = some.get(some.size() - 1).offset() + 1;
-                backlogRead += Math.min(next, end) - Math.min(some.get(0).offset(), end);
-                if (next >= end) {
-                    backlogEnds.remove(partition);
-                    backlogConsumer.pause(List.of(partition));
-                }
-            }
-        }
-        caughtUp = backlogEnds.isEmpty();
-    }
-
-    void close() throws InterruptedException {
+    @Override
+    public void close() throws InterruptedException {
         closed = true;
         producing.join();
         tailing.join();
-        catchingUp.join();
         producer.close();
-        if (backlogConsumer != null) {
-            backlogConsumer.close();
-        }
     }
 
-    /** Returns the counters since the start, and the latencies since the previous sample. */
-    String sample() {
+    @Override
+    public String sample() {
         return "{\"Sent\":" + sent
             + ",\"Acknowledged\":" + acknowledged.get()
             + ",\"Consumed\":" + consumed
             + ",\"Held\":" + heldNanos
-            + ",\"BacklogRead\":" + backlogRead
-            + ",\"CaughtUp\":" + caughtUp
             + ",\"Produce\":" + counts(produceMicros)
             + ",\"EndToEnd\":" + counts(endToEndMicros)
             + "}";
@@ -235,5 +206,59 @@ public class Sustained {
             object.add("\"" + bucket.getValueIteratedTo() + "\":" + bucket.getCountAtValueIteratedTo());
         }
         return object.toString();
+    }
+}
+
+/** A new group that reads the records that a topic had when this object was created. */
+class Backlog implements Sustained.Clients {
+    final String topic;
+    final KafkaConsumer<byte[], byte[]> consumer;
+    final Map<TopicPartition, Long> ends; // of the partitions that have unread records
+    final Thread reading = new Thread(this::read);
+
+    volatile boolean closed;
+    volatile long recordsRead;
+    volatile boolean caughtUp;
+
+    Backlog(String address, String topic) {
+        this.topic = topic;
+        consumer = Sustained.newConsumer(address, topic + "-backlog");
+        List<TopicPartition> partitions = consumer.partitionsFor(topic).stream()
+            .map(info -> new TopicPartition(topic, info.partition()))
+            .toList();
+        ends = new HashMap<>(consumer.endOffsets(partitions));
+        ends.values().removeIf(end -> end == 0);
+    }
+
+    /** Pauses each partition at the end of its backlog, because later records are in the page cache. */
+    void read() {
+        consumer.subscribe(List.of(topic));
+        while (!closed && !ends.isEmpty()) {
+            ConsumerRecords<byte[], byte[]> polled = consumer.poll(Sustained.POLL_TIMEOUT);
+            for (TopicPartition partition : polled.partitions()) {
+                List<ConsumerRecord<byte[], byte[]>> records = polled.records(partition);
+                long first = records.get(0).offset();
+                long next = records.get(records.size() - 1).offset() + 1;
+                long end = ends.getOrDefault(partition, 0L);
+                recordsRead += Math.min(next, end) - Math.min(first, end);
+                if (next >= end) {
+                    ends.remove(partition);
+                    consumer.pause(List.of(partition));
+                }
+            }
+        }
+        caughtUp = ends.isEmpty();
+    }
+
+    @Override
+    public void close() throws InterruptedException {
+        closed = true;
+        reading.join();
+        consumer.close();
+    }
+
+    @Override
+    public String sample() {
+        return "{\"BacklogRead\":" + recordsRead + ",\"CaughtUp\":" + caughtUp + "}";
     }
 }

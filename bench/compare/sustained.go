@@ -73,9 +73,10 @@ type sustained struct {
 	*bench
 	sustainedFlags
 	started time.Time
-	clients *javaClients
-	done    []runResult // those of earlier invocations too
-	topics  int         // the number of topics created, for unique names
+	clients *javaClients // the producer and the tailing group
+	backlog *javaClients // the group that catches up
+	done    []runResult  // those of earlier invocations too
+	topics  int          // the number of topics created, for unique names
 }
 
 // measureSustained makes the runs that the results file lacks, and then the page.
@@ -164,6 +165,14 @@ func (s *sustained) measureSetup(ctx context.Context, setup setup, runs []string
 		return err
 	}
 	defer s.clients.stop()
+	if s.times.catchUp > 0 {
+		// This group stands for one on another machine: neither its garbage collection nor its use of
+		// the CPU may delay the producer.
+		if s.backlog, err = startJavaClients(ctx, s.tools, dir, "chrt", "--idle", "0"); err != nil {
+			return err
+		}
+		defer s.backlog.stop()
+	}
 
 	d, err := diskOf(dir)
 	if err != nil {
@@ -247,12 +256,17 @@ func (s *sustained) warmUp(ctx context.Context, cluster *sustainedCluster) error
 	}
 	const (
 		longest = 45 * time.Second // limits the size of the topic
-		brief   = 2 * time.Second
+		brief   = 4 * time.Second
 	)
 	for left := s.warm; left > 0; left -= longest {
 		s.progress("%s: warming up %s", cluster.setup.name, cluster.side)
 		half := min(left, longest) / 2
-		times := phaseTimes{ramp: half, peak: half, steady: brief, catchUp: brief}
+		times := phaseTimes{
+			ramp:    half,
+			peak:    half,
+			steady:  min(s.times.steady, brief),
+			catchUp: min(s.times.catchUp, brief),
+		}
 		if _, err := s.runPhases(ctx, cluster, times); err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/client/load"
 	"ottla.dev/ottla/internal/test/process"
 )
 
@@ -69,30 +70,37 @@ func (h histogram) percentiles() percentiles {
 type clientSample struct {
 	Sent, Acknowledged, Consumed int64 // records since the topic was opened
 
-	Held        time.Duration // for which the producer has waited at lagLimit
-	BacklogRead int64         // records
-	CaughtUp    bool          // the whole backlog is read
+	Held time.Duration // for which the producer has waited at lagLimit
 
 	Produce, EndToEnd histogram // since the previous response
+
+	// Only the JVM of the backlog reports these.
+	BacklogRead int64 // records
+	CaughtUp    bool
 }
 
-// javaClients is the JVM of the producer and the consumers. All runs share it, so that it compiles once.
+// javaClients is a JVM that runs Sustained.java. All runs share it, so that it compiles once.
 type javaClients struct {
 	cmd    *exec.Cmd
 	input  io.Writer
 	output *json.Decoder
 }
 
-// startJavaClients starts the JVM, with its source file in dir.
-func startJavaClients(ctx context.Context, classPath, dir string) (*javaClients, error) {
+// startJavaClients starts a JVM, with its source file in dir. A launcher is a command that runs it.
+func startJavaClients(ctx context.Context, classPath, dir string, launcher ...string) (*javaClients, error) {
+	dir, err := os.MkdirTemp(dir, "java")
+	if err != nil {
+		return nil, err
+	}
 	source := filepath.Join(dir, "Sustained.java")
 	if err := os.WriteFile(source, clientSource, 0o644); err != nil {
 		return nil, err
 	}
 	// A consumer holds fetch responses of up to 50 MB. The young generation has room for several, and
 	// a fixed heap is faulted in only once.
-	cmd := exec.CommandContext(ctx, "java", "-Xms1g", "-Xmx1g", "-Xmn600m", "-XX:+UseParallelGC",
-		"-XX:+AlwaysPreTouch", "-Dlog4j2.level=OFF", "-cp", classPath, source)
+	argv := append(launcher, "java", "-Xms1g", "-Xmx1g", "-Xmn600m", "-XX:+UseParallelGC", "-XX:+AlwaysPreTouch",
+		"-Dlog4j2.level=OFF", "-cp", classPath, source)
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	process.DieWithParent(cmd)
 	cmd.Stderr = os.Stderr
 	input, err := cmd.StdinPipe()
@@ -113,6 +121,12 @@ func (c *javaClients) do(command ...any) (sample clientSample, err error) {
 		return sample, fmt.Errorf("the Java clients did not respond to %q: %w", command[0], err)
 	}
 	return sample, nil
+}
+
+// cpu returns the JVM's CPU time, or 0 if the platform does not report it.
+func (c *javaClients) cpu() time.Duration {
+	usage, _ := load.Processes(c.cmd.Process.Pid)
+	return usage.CPU
 }
 
 func (c *javaClients) stop() {

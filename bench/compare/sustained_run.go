@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/client/load"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -40,6 +39,8 @@ type sustainedRun struct {
 	cluster *sustainedCluster
 	times   phaseTimes
 	result  runResult
+
+	catchingUp bool // the backlog is being read
 }
 
 // runPhases makes one run on a new topic.
@@ -125,8 +126,10 @@ func (r *sustainedRun) atSteadyRate(ctx context.Context) (err error) {
 	if r.times.steady == 0 && r.times.catchUp == 0 {
 		return nil
 	}
-	if _, err := r.clients.do("mark"); err != nil {
-		return err
+	if r.times.catchUp > 0 {
+		if _, err := r.backlog.do("mark", r.cluster.nodes[0].Addr, r.cluster.topic); err != nil {
+			return err
+		}
 	}
 	if err := r.cluster.evictTopic(); err != nil {
 		return err
@@ -142,16 +145,26 @@ func (r *sustainedRun) atSteadyRate(ctx context.Context) (err error) {
 	if r.result.Steady, err = r.measure(ctx, "steady", r.times.steady, never); err != nil {
 		return err
 	}
-	if r.times.catchUp > 0 {
-		if _, err := r.clients.do("catchup"); err != nil {
-			return err
-		}
-		caughtUp := func(_ *phase, s clientSample) bool { return s.CaughtUp }
-		if r.result.CatchUp, err = r.measure(ctx, "catchup", r.times.catchUp, caughtUp); err != nil {
-			return err
-		}
+	if err := r.catchUp(ctx); err != nil {
+		return err
 	}
 	_, err = r.drain(ctx)
+	return err
+}
+
+func (r *sustainedRun) catchUp(ctx context.Context) (err error) {
+	if r.times.catchUp == 0 {
+		return nil
+	}
+	if _, err := r.backlog.do("catchup"); err != nil {
+		return err
+	}
+	r.catchingUp = true
+	caughtUp := func(_ *phase, s clientSample) bool { return s.CaughtUp }
+	if r.result.CatchUp, err = r.measure(ctx, "catchup", r.times.catchUp, caughtUp); err != nil {
+		return err
+	}
+	_, err = r.backlog.do("close")
 	return err
 }
 
@@ -223,8 +236,16 @@ func (r *sustainedRun) observe() (o observation, err error) {
 	}
 	o.at = time.Now()
 	o.brokerCPU = r.cluster.cpu()
-	usage, _ := load.Processes(r.clients.cmd.Process.Pid) // 0 if the platform does not report it
-	o.clientCPU = usage.CPU
+	o.clientCPU = r.clients.cpu()
+	if r.catchingUp {
+		backlog, err := r.backlog.do("sample")
+		if err != nil {
+			return o, err
+		}
+		o.BacklogRead = backlog.BacklogRead
+		o.CaughtUp = backlog.CaughtUp
+		o.clientCPU += r.backlog.cpu()
+	}
 	if o.dirtyBytes, err = dirtyBytes(); err != nil {
 		return o, err
 	}
