@@ -1,5 +1,5 @@
 # Ottla in a container: one static binary on Alpine, with the commands, paths and environment
-# variables of Kafka's images (docs/users/containers.md).
+# variables of Kafka's images (docs/users/deploying.md).
 #
 #   docker build -t ottla . && docker run -p 9092:9092 -v ottla:/data ottla
 #

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -136,6 +137,7 @@ func commandsOnPage(t *testing.T, page string) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	text = regexp.MustCompile(`(?m)(^|\| )ottla `).ReplaceAll(text, []byte("$1./ottla ")) // the installed program
 	for i, block := range strings.Split(string(text), "```") {
 		if i%2 == 0 || !strings.HasPrefix(block, "\n") { // prose, or a code block with a language tag
 			continue

@@ -33,8 +33,7 @@ func TestGettingStartedIsTrue(t *testing.T) {
 
 // The README runs the installed program. The tests in release/ run its install commands.
 func TestReadmeIsTrue(t *testing.T) {
-	page := regexp.MustCompile(`(?m)(^|\| )ottla `).ReplaceAllString(typed(t, "../../README.md"), "$1./ottla ")
-	pageIsTrue(t, page, map[string]string{
+	pageIsTrue(t, inDirectory(typed(t, "../../README.md")), map[string]string{
 		"./ottla consume hello --end":            "Hello, Kafka\n",
 		"./ottla consume hello --from 10m --end": "Hello, Kafka\n",
 	})
@@ -83,7 +82,7 @@ func TestGroupsPageIsTrue(t *testing.T) {
 }
 
 func TestRetentionPageIsTrue(t *testing.T) {
-	pageIsTrue(t, typed(t, "retention.md"), map[string]string{
+	pageIsTrue(t, inDirectory(typed(t, "retention.md")), map[string]string{
 		"./ottla config describe topic clicks":                     "retention.ms\t86400000\ttopic\t604800000\n",
 		"./ottla consume prices --end -o '{offset} {key} {value}'": "\n2 apple 4\n",
 		"./ottla topic delete-records clicks --before latest":      "clicks\t0\t0\n",
@@ -92,6 +91,36 @@ func TestRetentionPageIsTrue(t *testing.T) {
 		"./ottla topic delete clicks --erase":                      "deleted clicks\nerased clicks\n",
 		"./ottla topic delete clicks":                              "deleted clicks\n",
 	})
+}
+
+// The walk through backup.md loses a node's data and restores it. The page starts and stops the
+// node in its prose.
+func TestBackupPageIsTrue(t *testing.T) {
+	page := inDirectory(typed(t, "backup.md"))
+	backup, rest, stopped := strings.Cut(page, "Stop the node with Ctrl-C")
+	restore, restored, started := strings.Cut(rest, "Start `ottla serve` again")
+	if !stopped || !started {
+		t.Fatal("the page does not stop the node and start it again")
+	}
+	r := newReader(t)
+	r.run(t, "./ottla serve")
+	r.follow(t, backup)
+	r.stop(t)
+	listeners := fmt.Sprintf(" --set listeners=PLAINTEXT://%s,CONTROLLER://%s", r.addrs[0], r.addrs[1])
+	out := r.follow(t, strings.ReplaceAll(restore, " --execute", listeners+" --execute"))
+	r.run(t, "./ottla serve")
+	out += r.follow(t, restored)
+	for _, want := range []string{"all nodes are prepared", "1000\nRestore point", "as orders-restored: "} {
+		if !strings.Contains(out, want) {
+			t.Errorf("%q is not in what the commands print:\n%s", want, out)
+		}
+	}
+}
+
+// inDirectory makes the commands of a page run the program in the reader's directory instead of an
+// installed one.
+func inDirectory(page string) string {
+	return regexp.MustCompile(`(?m)(^|\| |\$\()ottla `).ReplaceAllString(page, "$1./ottla ")
 }
 
 // pageIsTrue runs the examples of a page. want maps some of the commands to text that their output
@@ -150,7 +179,7 @@ func TestCommandLinePageIsTrue(t *testing.T) {
 // loopback addresses. Those after "With passwords" run against the node of that section, with its
 // ports replaced.
 func TestSecurityPageIsTrue(t *testing.T) {
-	text := typed(t, "security.md")
+	text := inDirectory(typed(t, "security.md"))
 	certificates, passwords, ok := strings.Cut(text, "## With passwords")
 	if !ok {
 		t.Fatal("the page has no section With passwords")
@@ -208,7 +237,7 @@ func TestPropertiesInDocsAreGood(t *testing.T) {
 		return v, ok
 	}
 	for page, want := range map[string]int{
-		"cluster.md": 2, "deploying.md": 1, "installing.md": 1, "containers.md": 1,
+		"cluster.md": 2, "deploying.md": 1, "installing.md": 1,
 	} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "docs", "users", page))
 		if err != nil {

@@ -119,7 +119,7 @@ func TestDoctorFindsBrokersWithOtherStores(t *testing.T) {
 }
 
 func TestTieredStoragePageIsTrue(t *testing.T) {
-	pageIsTrue(t, typed(t, "tiered-storage.md"), map[string]string{
+	pageIsTrue(t, inDirectory(typed(t, "tiered-storage.md")), map[string]string{
 		"./ottla topic describe events": "tier\tevents\t0\t",
 	})
 }

@@ -194,7 +194,7 @@ func TestGroupLagIsReportedByTheCoordinator(t *testing.T) {
 
 // monitoring lists the documentation files whose metric names must all exist.
 var monitoring = []string{
-	"metrics.md", "monitoring/prometheus.yml", "monitoring/alerts.yml", "monitoring/dashboard.json",
+	"metrics.md", "monitoring.md", "monitoring/prometheus.yml", "monitoring/alerts.yml", "monitoring/dashboard.json",
 }
 
 var metricName = regexp.MustCompile(`\b(?:ottla|go|process)_[a-z0-9_]*[a-z0-9]`)

@@ -58,9 +58,9 @@ like a misspelt security property, such as ` + "`ssl.client.atuh`" + `. All erro
 	"`ottla config validate FILE`" + ` reports them without starting a node.
 
 ` + "`--set key=value`" + ` (or ` + "`--override`" +
-	`) overrides the file. [Containers](containers.md#environment-variables) describes the ` + "`KAFKA_*`" +
+	`) overrides the file. [Containers](deploying.md#environment-variables) describes the ` + "`KAFKA_*`" +
 	` environment variables,
-and [Security](security.md#jaas-files) the JAAS file. A listener without a host advertises the machine's canonical host name.
+and [Security](security-reference.md#jaas-files) the JAAS file. A listener without a host advertises the machine's canonical host name.
 
 To override an ` + "`ssl.*`" + ` or ` + "`sasl.*`" + ` property or ` + "`connections.max.reauth.ms`" +
 	` for one listener, set ` + "`listener.name.<listener>.<property>`" + `.
@@ -83,7 +83,7 @@ config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigPr
 broker.rack=${env:ZONE}
 ` + "```" + `
 
-[Secrets](security.md#references-in-secrets) need no declaration, and never keep the text of a reference.
+[Secrets](security-reference.md#references-in-secrets) need no declaration, and never keep the text of a reference.
 
 ## Without a file
 

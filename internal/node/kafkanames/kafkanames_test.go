@@ -118,7 +118,7 @@ func TestDashboardsGetKafkasFigures(t *testing.T) {
 
 // checkManual checks that the manual lists exactly the names that are served.
 func checkManual(t *testing.T, all []sample) {
-	page, err := os.ReadFile("../../../docs/users/kafka-metrics.md")
+	page, err := os.ReadFile("../../../docs/users/metrics.md")
 	check(t, err)
 	listed := map[string]bool{}
 	for _, match := range regexp.MustCompile("(?m)(?:^\\| |, )`(kafka_[a-z_]+)").FindAllSubmatch(page, -1) {

@@ -326,7 +326,8 @@ func TestExampleInTheManualHasEveryKind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(page), "```yaml\n")
+	_, section, _ := strings.Cut(string(page), "\n## Files\n")
+	_, rest, _ := strings.Cut(section, "```yaml\n")
 	example, _, _ := strings.Cut(rest, "```")
 	if declared := mustLoad(t, example).Declared; len(declared) != len(manifest.Kinds()) {
 		t.Errorf("the example has only %v", declared)
