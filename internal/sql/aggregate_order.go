@@ -32,6 +32,37 @@ func orderLists(g *aggregate, input node) {
 	}
 }
 
+// orderOfDistinct returns the keys by which PostgreSQL sorts the arguments of a list to remove duplicates, or nil if
+// their values alone give that order.
+func orderOfDistinct(args []*expr) (keys []*expr) {
+	for _, arg := range args {
+		if isRow(arg) {
+			keys = append(keys, orderOfRow(arg)...)
+		} else if !arg.typ.Element().IsEnum() { // it cannot be ordered
+			keys = append(keys, arg)
+		}
+	}
+	// A list of JSON has times as text.
+	hasOwnOrder := func(e *expr) bool { return isDocument(e) || e.typ.IsEnum() || e.typ.Kind == value.Timestamp }
+	if !slices.ContainsFunc(args, hasOwnOrder) {
+		return nil
+	}
+	return keys
+}
+
+// orderOfRow returns the fields of an expression for which isRow is true.
+func orderOfRow(row *expr) (fields []*expr) {
+	if row.op == "case" { // the row of an outer join
+		row = row.args[1]
+	}
+	for pair := range slices.Chunk(row.args, 2) {
+		if !pair[1].typ.Element().IsEnum() {
+			fields = append(fields, pair[1])
+		}
+	}
+	return fields
+}
+
 // hasSameOrder reports whether two calls of aggregates have the same ORDER BY, or none.
 func (e *expr) hasSameOrder(other *expr) bool {
 	keys := func(call *expr) []*expr { return call.args[len(call.args)-len(call.directions):] }

@@ -37,8 +37,10 @@ type binder struct {
 	system system
 	// persistent means that runners will run the query.
 	persistent bool
-	nodes      int // the number of nodes so far, which is also the last ID
-	terms      int // the size of all expressions so far
+	nodes      int   // the number of nodes so far, which is also the last ID
+	terms      int   // the size of all expressions so far
+	folded     int64 // the bytes of the large constants that it has computed
+	paramBytes int64
 	err        error
 
 	params      parameters
@@ -149,6 +151,10 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		selected = substituteAll(selected, projection.columns, projection.exprs)
 	}
 	among := choiceAmong(selected...)
+	if q.WithTies && count > 0 && count != engine.End {
+		p.node = b.firstRanks(p.node, q, order, engine.Add(count, offset), among)
+		count = engine.End
+	}
 	switch {
 	case len(order) > 0:
 		n := &sort{

@@ -19,7 +19,11 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	result.op = f[0].Name
 	bind := func(arg *syntax.Expr) *expr { return b.scalar(s, arg, "an aggregate") }
 	args := []*expr{constant(value.Bool(true), e.Span)}
-	if result.op != "count" || e.Args[0].Kind != syntax.Star {
+	switch {
+	case result.op == "count" && e.Args[0].Kind == syntax.Star:
+	case result.op == "count" && (e.Args[0].Kind == syntax.Row || isCallOf(e.Args[0], "row")):
+		args[0] = b.distinctRow(each(e.Args[0].Args, bind), e.Args[0].Span)
+	default:
 		args = each(e.Args, bind)
 	}
 	filter := constant(value.Bool(true), e.Span)
@@ -45,6 +49,10 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	case !f[0].TakesNull: // only the lists, which take NULL, have an order
 		keys = nil
 		result.directions = nil
+	case e.Distinct:
+		further := orderOfDistinct(args)
+		keys = append(keys, further...)
+		result.directions = append(result.directions, make([]direction, len(further))...)
 	}
 	// DISTINCT cannot change an extreme.
 	result.distinct = e.Distinct && !slices.Contains([]string{"min", "max", "any_value"}, result.op)

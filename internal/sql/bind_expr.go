@@ -113,6 +113,9 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 		if e.Text == function.JSONRow {
 			return b.rowDocument(s, e.Args[1])
 		}
+		if isWholeRow(e) {
+			return b.fail(e.Span, "table.* is not supported here; only the select list and the JSON builders take it")
+		}
 		return b.operator(e, b.exprs(s, e.Args))
 	}
 	return b.fail(e.Span, "* is allowed only in the select list and in count(*)")
@@ -141,10 +144,12 @@ func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args .
 
 	// Fold the constants.
 	p := &problems{source: b.source, byKey: map[problemKey]*problem{}}
+	p.callLimits = b.foldingLimits()
 	v := compiler{functions: b.functions, problems: p}.compile(e)(nil)
-	if len(p.all) > 0 { // it is reported if a row needs it
+	if p.hasAny() { // it is reported if a row needs it
 		return e
 	}
+	b.folded += p.built
 	folded := constant(v, at)
 	if result.Known() {
 		folded.typ = result

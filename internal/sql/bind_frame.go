@@ -289,8 +289,14 @@ func (b *binder) frameEdge(o *over, f frame, kind syntax.BoundKind, offset *expr
 	case hasMonths(offset.val) && o.order[0].typ.Kind != value.Date:
 		// Edges must rise with the order, but a month before March 30 at noon is later than one before March 31.
 		return b.fail(offset.span, "an offset of RANGE in months or years is not supported unless the order is a date")
-	case (kind == syntax.Preceding) == o.directions[0].descending:
-		return b.apply("+", offset.span, o.order[0], offset)
 	}
-	return b.apply("-", offset.span, o.order[0], offset)
+	op := "-"
+	if (kind == syntax.Preceding) == o.directions[0].descending {
+		op = "+"
+	}
+	edge := b.apply(op, offset.span, o.order[0], offset)
+	if isNarrow(edge.typ) { // a frame may reach beyond the range of its order
+		edge.typ = value.TypeBigint()
+	}
+	return edge
 }

@@ -171,7 +171,6 @@ func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, 
 	case result.Kind == value.Bigint && (x.typ == value.TypeBigint() || y.typ == value.TypeBigint()):
 		return args, value.TypeBigint()
 	case result.Kind == value.Bigint && isNarrow(x.typ) && isNarrow(y.typ):
-		// All integers are computed with 64 bits. Only a client that gets a result beyond its type gets an error.
 		return args, commonType(args)
 	case result.Kind == value.Bigint:
 		return args, value.TypeWidenedInteger()

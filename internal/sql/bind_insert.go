@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
@@ -18,6 +19,8 @@ type destination struct {
 	// table is nil unless the rows become those of a declared table. The types then come from a sample, and only
 	// decide those of the parameters.
 	table *Table
+	// mayBeTopic means that a topic has the table's name too; see settleDestination.
+	mayBeTopic bool
 }
 
 // destinationOf returns nil if the rows are written to a topic under the names that the statement gives them.
@@ -39,9 +42,14 @@ func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Option
 	asTable := named(tables, s.Name, func(t Table) string { return t.Name })
 	isDeclared := len(asTable) == 1 && asTable[0].isDeclared() && slices.Contains(topics, asTable[0].Topic)
 	switch {
-	// INSERT … SELECT into the name of a topic matches columns by their names, also if a table has that name.
 	case isDeclared && (hasValues || len(asTopic) == 0):
 		return b.tableDestination(s, asTable[0], o.Warn)
+	case isDeclared && s.Columns == nil && asTable[0].Format == "" && !asTable[0].InferredColumns:
+		d := b.tableDestination(s, asTable[0], o.Warn)
+		if d != nil {
+			d.mayBeTopic = true
+		}
+		return d
 	case hasValues && len(asTopic) == 1 && o.Session.Typed && o.Catalog != nil:
 		return b.sampledDestination(ctx, s, asTopic[0], o.Catalog)
 	}
@@ -113,6 +121,40 @@ func (b *binder) sampledDestination(
 	}
 	d.types = each(d.names, func(name syntax.Name) value.Type { return typeOf[name.Text] })
 	return d
+}
+
+// settleDestination decides whether INSERT … SELECT without a list of columns means a table, which takes them by
+// position, or the topic of that name, which takes them as fields under their own names.
+func (b *binder) settleDestination(s syntax.Statement, outputs []output) {
+	d := b.destination
+	if d == nil || !d.mayBeTopic {
+		return
+	}
+	// Only a record has a place for these.
+	isField := func(o output) bool { return o.star || isRecordColumn(o.name) }
+	if len(outputs) > len(d.names) || slices.ContainsFunc(outputs, isField) {
+		b.destination = nil
+		return
+	}
+
+	inPlace := true  // names and positions agree
+	allNamed := true // the names alone say where each value belongs
+	allFit := true   // PostgreSQL would accept the types by position
+	for i, o := range outputs {
+		names := func(n syntax.Name) bool { return strings.EqualFold(n.Text, o.name) }
+		inPlace = inPlace && names(d.names[i])
+		allNamed = allNamed && slices.ContainsFunc(d.names, names) &&
+			!slices.ContainsFunc(outputs[:i], func(other output) bool { return other.name == o.name })
+		allFit = allFit && o.col.typ.Known() && o.col.typ.Kind.Class() == d.types[i].Kind.Class()
+	}
+	switch {
+	case inPlace || !allNamed:
+	case allFit:
+		b.failAs(sqlstate.AmbiguousColumn, s.Name.Span, "ambiguous INSERT: the query has the names of the table's "+
+			"columns at other positions; list the columns, as in INSERT INTO name (a, b) SELECT …")
+	default:
+		b.destination = nil
+	}
 }
 
 // columnNames returns the names of the first columns of an INSERT's query. As in PostgreSQL, a statement without a

@@ -205,7 +205,12 @@ func withRowArguments(s scope, e *syntax.Expr) *syntax.Expr {
 		return e
 	}
 	marked := *e
-	marked.Args = each(e.Args, func(arg *syntax.Expr) *syntax.Expr { return markedRow(s, arg, name == "row_to_json") })
+	marked.Args = each(e.Args, func(arg *syntax.Expr) *syntax.Expr {
+		if isWholeRow(arg) && s.isTable(arg.Args[0]) {
+			return asRow(arg.Args[0])
+		}
+		return markedRow(s, arg, name == "row_to_json")
+	})
 	return &marked
 }
 
@@ -216,10 +221,20 @@ func markedRow(s scope, e *syntax.Expr, expected bool) *syntax.Expr {
 		return len(named(s.outputs(), e.Name, func(o output) string { return o.name })) > 0 ||
 			s.mayHave(e.Name) && !expected && s.table(e.Name)[0].hasStar()
 	}
-	isTable := e.Kind == syntax.Column && len(s.table(e.Name)) == 1 && !s.table(e.Name)[0].scalar && !isColumn()
-	if !isTable && e.Kind != syntax.Row && !isCallOf(e, "row") {
-		return e
+	if (s.isTable(e) && !isColumn()) || e.Kind == syntax.Row || isCallOf(e, "row") {
+		return asRow(e)
 	}
+	return e
+}
+
+func isWholeRow(e *syntax.Expr) bool { return e.Kind == syntax.Operator && e.Text == syntax.WholeRow }
+
+// isTable reports whether e is the name of a table that has a row.
+func (s scope) isTable(e *syntax.Expr) bool {
+	return e.Kind == syntax.Column && len(s.table(e.Name)) == 1 && !s.table(e.Name)[0].scalar
+}
+
+func asRow(e *syntax.Expr) *syntax.Expr {
 	return &syntax.Expr{Span: e.Span, Kind: syntax.Operator, Text: function.JSONRow, Args: []*syntax.Expr{
 		{Span: e.Span, Kind: syntax.Constant, Text: "null"}, e, // the first keeps it from looking like a comparison of rows
 	}}

@@ -82,6 +82,19 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 	return n, exprs
 }
 
+// firstRanks keeps the first rows in the order of a query, and those that tie with the last of them.
+func (b *binder) firstRanks(n node, q *syntax.Query, order []*expr, count int64, among choice) node {
+	at := q.Limit.Span
+	s := &sort{base: b.base(at), choice: among, input: n, order: each(order, b.sortable), limit: engine.End}
+	for _, o := range q.OrderBy {
+		s.directions = append(s.directions, direction{o.Descending, o.NullsFirst})
+	}
+	s.ranking = engine.Rank
+	s.rank = s.newColumn()
+	s.rank.typ = value.TypeBigint()
+	return b.where(s, b.apply("<=", at, ref(s.rank, at), integer(count, at)))
+}
+
 // distinctOn keeps the first row of each key of DISTINCT ON. The keys must come first in the order, if there is one.
 func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr, among choice) node {
 	s := &sort{base: b.base(q.Select.DistinctOn[0].Span), choice: among, input: n, limit: 1}

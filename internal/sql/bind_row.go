@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -18,6 +20,9 @@ func fieldsOf(e *syntax.Expr) []*syntax.Expr {
 // rowOperator binds a comparison of rows, or IN with a list of rows.
 func (b *binder) rowOperator(s scope, e *syntax.Expr) *expr {
 	op := e.Text
+	if op == "overlaps" {
+		return b.overlapOfPeriods(s, e)
+	}
 	if op == "in" {
 		op = "="
 	}
@@ -52,6 +57,54 @@ func (b *binder) compareRows(op string, at syntax.Span, x, y []*expr) *expr {
 		}
 	}
 	return result
+}
+
+// overlapOfPeriods binds (start, end) OVERLAPS (start, end). It is NULL only if the missing bounds could decide it.
+func (b *binder) overlapOfPeriods(s scope, e *syntax.Expr) *expr {
+	op := func(name string, args ...*expr) *expr { return b.apply(name, e.Span, args...) }
+	x := b.period(s, e.Args[0])
+	y := b.period(s, e.Args[1])
+	beginsIn := func(later, earlier period) *expr {
+		return op("or", op("<", later.start, earlier.end), op("<", later.end, earlier.end))
+	}
+	haveEnds := op("or", op("=", x.end, y.end), op("<>", x.end, y.end)) // true or NULL
+	result := op("case",
+		op(">", x.start, y.start), beginsIn(x, y),
+		op("<", x.start, y.start), beginsIn(y, x),
+		haveEnds)
+	b.countTerms(e.Span, result.size)
+	return result
+}
+
+// period has its bounds in order. If only one is known, that is the start.
+type period struct{ start, end *expr }
+
+// period binds two times, or a time and an interval.
+func (b *binder) period(s scope, row *syntax.Expr) period {
+	op := func(name string, args ...*expr) *expr { return b.apply(name, row.Span, args...) }
+	bounds := b.exprs(s, row.Args)
+	if len(bounds) == 2 && bounds[1].typ.Kind == value.Interval {
+		bounds[1] = op("+", bounds[0], bounds[1])
+	}
+	bounds, t := b.unify("OVERLAPS", row.Span, bounds)
+	if len(bounds) != 2 || (t.Kind.Class() != value.Timestamp && t.Kind != value.TimeOfDay) {
+		invalid := b.failAs(sqlstate.UndefinedFunction, row.Span,
+			"each side of OVERLAPS must be two times, or a time and an interval; cast a field without a type")
+		return period{invalid, invalid}
+	}
+	x := bounds[0]
+	y := bounds[1]
+	return period{start: op("least", x, y), end: op("case", op("<", x, y), y, op(">=", x, y), x, null(row.Span))}
+}
+
+// distinctRow returns a value that is equal for rows that are not distinct. It is never NULL.
+func (b *binder) distinctRow(fields []*expr, at syntax.Span) *expr {
+	return apply("array", at, each(fields, func(e *expr) *expr {
+		if isDocument(e) {
+			return b.documentOrder(e)
+		}
+		return b.groupable(e)
+	})...)
 }
 
 // values binds VALUES as a union of SELECTs without FROM. They share the union's ID, so a list counts as one step.

@@ -39,7 +39,8 @@ func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.T
 		return nil, b.err
 	}
 
-	p := &problems{source: source, byKey: map[problemKey]*problem{}, maxBuilt: maxConditionBytes}
+	p := &problems{source: source, byKey: map[problemKey]*problem{}}
+	p.callLimits = callLimits{maxBuilt: maxConditionBytes, maxSteps: maxCallSteps}
 	c := compiler{functions: b.functions, layout: layout, problems: p}
 	return &Condition{eval: c.boolean(bound), problems: p}, nil
 }
@@ -60,10 +61,7 @@ func firstSubquery(e *syntax.Expr) *syntax.Expr {
 // not use one of the values, the error describes that.
 func (c *Condition) Holds(inputs value.Row) (bool, error) {
 	p := c.problems
-	p.all = p.all[:0]
-	p.err = nil
-	p.built = 0
-	clear(p.byKey)
+	p.reset()
 
 	holds := c.eval(inputs).IsTrue()
 	switch {

@@ -27,11 +27,11 @@
 //	keys         key*.go, round.go
 //	late rows    correct.go, late.go
 //	analytic     correlate*.go, intersect.go, over*.go, aging.go
-//	expressions  eval.go, function*.go, problem.go
+//	expressions  eval*.go, function*.go, problem.go
 //	in a client  run.go, input.go, watermark.go, source.go
 //	in a runner  plan.go, topology.go, task.go, task_output.go
 //	records      decode*.go, encode.go
 //
-// A value that an expression cannot use never ends a query, unless it is strict. The expression is
-// NULL, and the problem is counted and reported.
+// A value that an expression cannot use ends a query only if that is strict, or if the value is beyond a limit.
+// Otherwise the expression is NULL, and the problem is counted and reported.
 package sql

@@ -314,6 +314,7 @@ func (c compiler) arithmetic(e *expr) eval {
 	left := c.compile(e.args[0])
 	right := c.compile(e.args[1])
 	op := e.op[0]
+	integers := rangeOf(e.typ)
 	return func(row value.Row) (v value.Value) {
 		a := left(row)
 		b := right(row)
@@ -323,6 +324,9 @@ func (c compiler) arithmetic(e *expr) eval {
 			return v
 		case a.Kind == value.Bigint && b.Kind == value.Bigint:
 			v, err = value.IntegerArithmetic(op, a.N, b.N)
+			if integers.overflows(v, a, b) {
+				err = errIntegerRange
+			}
 		default:
 			v, err = value.Arithmetic(op, a, b)
 		}

@@ -27,36 +27,43 @@ func isFunction(functions function.Index, op string) bool {
 	return op == opKeyPart || functions[op].IsScalar()
 }
 
-// implementationOf returns a new instance of a function, which may cache its last setting.
-func (c compiler) implementationOf(e *expr) (run implementation, takesNull bool) {
-	if e.op == opKeyPart {
-		return keyPart, false
-	}
-	scalar := c.functions[e.op].Compile(len(e.args))
-	if c.version1 {
-		return asVersion1(function.CalledAs(e.op), scalar.Call), scalar.TakesNull
-	}
-	return scalar.Call, scalar.TakesNull
-}
-
 // call compiles a call of a function. All arguments are checked for NULL before any is converted, so a NULL
 // result hides a wrong kind in another argument.
 func (c compiler) call(e *expr) eval {
-	run, takesNull := c.implementationOf(e)
+	var scalar function.Scalar
+	var run implementation = keyPart
+	if e.op != opKeyPart {
+		scalar = c.functions[e.op].Compile(len(e.args)) // a new instance, which may cache its last setting
+		run = scalar.Call
+	}
+	if c.version1 {
+		run = asVersion1(function.CalledAs(e.op), run)
+	}
 	run = c.problems.watch(e, run)
+
 	args := c.all(e.args)
 	values := make([]value.Value, len(e.args))
-	return func(row value.Row) value.Value {
-		for i, arg := range args {
-			if values[i] = arg(row); values[i].IsNull() && !takesNull {
-				return value.Value{}
-			}
-		}
+	integers := rangeOf(e.typ)
+	compute := func() value.Value {
 		v, err := run(values)
+		if err == nil && integers.overflows(v, values...) {
+			err = errIntegerRange
+		}
 		if err != nil {
 			return c.problems.report(e, err, becomesNull, values...)
 		}
 		return c.problems.limitBuilt(e, v)
+	}
+	return func(row value.Row) value.Value {
+		for i, arg := range args {
+			if values[i] = arg(row); values[i].IsNull() && !scalar.TakesNull {
+				return value.Value{}
+			}
+		}
+		if cost := scalar.Cost(values); max(cost.Bytes, cost.Steps) > smallCost {
+			return c.problems.callCostly(e, cost, compute)
+		}
+		return compute()
 	}
 }
 

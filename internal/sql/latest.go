@@ -3,6 +3,7 @@ package sql
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 )
@@ -105,6 +106,7 @@ func (l *latest) keyFunc(r *run) func([]byte, value.Row) ([]byte, bool) {
 
 func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 	event := slices.Index(l.from, l.event.col)
+	isFinal := !r.Follow && !l.history // no later record can bring a missing value
 	spec := engine.TableSpec[value.Value]{
 		Key:         l.keyFunc(r),
 		Codec:       value.RowCodec{Width: len(l.from)},
@@ -120,7 +122,9 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 					continue
 				}
 				row[i] = value.Value{}
-				if !retract {
+				if isFinal {
+					r.problems.fail(sqlstate.Errorf(sqlstate.DataException, "%s", unavailableCause))
+				} else if !retract {
 					r.problems.noteOfTable(l.span, valueMissing, unavailableCause)
 				}
 			}
@@ -137,7 +141,7 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 
 // wanted returns a test for the rows that the query may use, or nil.
 func (l *latest) wanted(r *run) func(value.Row) bool {
-	found := &problems{source: r.query.source, byKey: map[problemKey]*problem{}}
+	found := &problems{source: r.query.source, callLimits: r.problems.callLimits, byKey: map[problemKey]*problem{}}
 	c := r.compiler(l.from)
 	c.problems = found
 	matches := c.condition(l.conds...)
@@ -147,10 +151,10 @@ func (l *latest) wanted(r *run) func(value.Row) bool {
 		return nil
 	}
 	return func(row value.Row) bool {
+		found.built = 0
 		matched := matches(row)
-		if len(found.all) > 0 { // the filter must report the problem, if the row is still current at the end
-			found.all = nil
-			clear(found.byKey)
+		if found.hasAny() { // the filter must report the problem, if the row is still current at the end
+			found.reset()
 			return true
 		}
 		for i := 0; matched && i < len(joinable); i++ {

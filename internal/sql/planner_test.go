@@ -215,8 +215,8 @@ func TestShortcutForFlatRecordsChangesNothing(t *testing.T) {
 			outcome := func(headers []kgo.RecordHeader) string {
 				data := topics{"t": jsonTopic(record)}
 				data["t"][0].Headers = headers
-				result := setup{tables: tables}.must(t, data, text)
-				return fmt.Sprintf("%#v %q", result.changes, result.warnings)
+				result, err := setup{tables: tables}.run(t, data, text)
+				return fmt.Sprintf("%#v %q %v", result.changes, result.warnings, err)
 			}
 			if got, want := outcome(nil), outcome([]kgo.RecordHeader{{Key: "h"}}); got != want {
 				t.Fatalf("seed %d: %s of %s\n got %s\nwant %s", s, text, record, got, want)

@@ -48,7 +48,10 @@ type problems struct {
 	byKey   map[problemKey]*problem
 	members []*memberUse
 
-	built, maxBuilt int64 // see Options.MaxBuilt
+	// persistent means that the query goes on after a value beyond a limit, because it would meet that again.
+	persistent bool
+	callLimits
+	built int64 // see Options.MaxBuilt
 }
 
 // fail ends the query, even if it is not strict.
@@ -58,21 +61,15 @@ func (p *problems) fail(err error) {
 	}
 }
 
-// limitBuilt returns the result of a function, or NULL if it exceeds Options.MaxBuilt, which ends the query.
-func (p *problems) limitBuilt(e *expr, v value.Value) value.Value {
-	const large = 1 << 10
-	if len(v.S) < large || p == nil || p.maxBuilt == 0 {
-		return v
-	}
-	p.built += int64(len(v.S))
-	if p.built <= p.maxBuilt {
-		return v
-	}
-	if p.err == nil {
-		p.err = syntax.CodedErrorf(sqlstate.OutOfMemory, p.source, e.span,
-			"memory limit exceeded: expressions built more than %d MB of text at once", p.maxBuilt/1e6)
-	}
-	return value.Value{}
+// hasAny reports whether an expression has had no value.
+func (p *problems) hasAny() bool { return len(p.all) > 0 || p.err != nil }
+
+// reset forgets the problems so far, for a caller that judges each row on its own.
+func (p *problems) reset() {
+	p.all = p.all[:0]
+	p.err = nil
+	p.built = 0
+	clear(p.byKey)
 }
 
 // problemKey identifies the occurrences that are counted as one problem.
@@ -116,9 +113,10 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 		p.byKey[key] = found
 		p.all = append(p.all, found)
 		warningsOnly := []error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}
-		if p.strict && p.err == nil && !slices.Contains(warningsOnly, reason) {
+		isError := (p.strict && !slices.Contains(warningsOnly, reason)) || (isBeyondLimit(reason) && !p.persistent)
+		if isError && p.err == nil {
 			code := cmp.Or(sqlstate.Of(reason), sqlstate.InvalidParameterValue)
-			p.err = syntax.CodedErrorf(code, p.source, e.span, "%s", found.first)
+			p.err = syntax.CodedErrorf(code, p.source, e.span, "%s%s", found.first, remedy(reason))
 		}
 	}
 	found.count++

@@ -142,6 +142,9 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 		b.sample = func(topic string) ([]pgcatalog.Column, error) { return o.Catalog.Sample(ctx, topic) }
 	}
 	b.params = parameters{values: o.Params, types: o.ParamTypes}
+	for _, v := range o.Params {
+		b.paramBytes += int64(len(v.S))
+	}
 	b.destination = b.destinationOf(ctx, s, o)
 	return q, b
 }
@@ -190,6 +193,11 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	if b.err != nil {
 		return b.err
 	}
+	if q.Persistent {
+		if err := q.settleFilledColumns(ctx); err != nil {
+			return err
+		}
+	}
 	onlyStar := len(q.Columns) == 1 && q.Columns[0].Star
 	if o.ShowText && onlyStar && len(q.scans) == 1 && s.Kind == syntax.SelectStatement {
 		q.scans[0].showsText = true
@@ -205,6 +213,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if s.Kind != syntax.SelectStatement && b.err == nil {
 		q.Target = s.Name.Text
 		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
+		b.settleDestination(s, p.outputs)
 		b.checkWritable(s, b.rename(p.outputs, b.columnNames(s, p.outputs)))
 	}
 	if b.destination != nil && b.destination.table != nil {

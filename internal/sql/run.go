@@ -85,7 +85,8 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 		out = q.assignment
 	}
 	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
-	r.problems = &problems{source: q.source, strict: r.Strict, maxBuilt: r.MaxBuilt, byKey: map[problemKey]*problem{}}
+	r.problems = &problems{source: q.source, strict: r.Strict, byKey: map[problemKey]*problem{}}
+	r.problems.callLimits = callLimits{ctx: ctx, pool: r.Pool, maxBuilt: r.MaxBuilt, maxSteps: maxCallSteps}
 	budget := engine.NewBudget(r.Memory)
 	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
 	defer r.scratch.Close()

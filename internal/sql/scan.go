@@ -153,12 +153,12 @@ func (s *scan) readAll() {
 func (s *scan) request(q *Query) Request {
 	// A partition for which a condition has a problem is read, so that the filter reports it.
 	found := &problems{source: q.source, byKey: map[problemKey]*problem{}}
+	found.callLimits = callLimits{maxBuilt: maxFoldedCost, maxSteps: maxFoldedCost}
 	matches := compiler{functions: q.functions, layout: []*column{s.columns["_partition"]}, problems: found}.
 		condition(s.partitionConds...)
 	selected := func(p int32) bool {
-		clear(found.byKey)
-		found.all = nil
-		return matches(value.Row{value.Int(int64(p))}) || len(found.all) > 0
+		found.reset()
+		return matches(value.Row{value.Int(int64(p))}) || found.hasAny()
 	}
 	return Request{
 		Topic:       s.topic,

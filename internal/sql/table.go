@@ -40,7 +40,7 @@ type Table struct {
 	// ViewKey names the members of the record keys of a Keyed view, if they all are columns.
 	ViewKey []string `json:"view_key,omitempty"`
 
-	filled []string // see rowFormat.Filled; Current sets it
+	filled, offsetless []string // see rowFormat; Current sets them
 }
 
 // FormatDebezium is the format of a table whose topic a change data capture connector writes.
@@ -123,5 +123,6 @@ func (t Table) rowFormat() *rowFormat {
 		Placeholder: t.Placeholder,
 		Exact:       t.Format == FormatDebezium,
 		Filled:      t.filled,
+		Offsetless:  t.offsetless,
 	}
 }

@@ -31,6 +31,8 @@ type rowFormat struct {
 	Exact bool `json:"exact,omitempty"`
 	// Filled names the columns that are gaps in a record whose schema lacks them.
 	Filled []string `json:"filled,omitempty"`
+	// Offsetless names the columns that are times with a time zone in their database. Their values are gaps.
+	Offsetless []string `json:"offsetless,omitempty"`
 	// Documents means that a column of JSON can be JSON's null, which is otherwise read as NULL.
 	Documents bool `json:"documents,omitempty"`
 }
@@ -293,6 +295,11 @@ func (t *tableDecoder) convertValues() (fault error) {
 		}
 		if change.IsUnchanged(&t.values, &t.unchanged, v) {
 			t.cells[i] = unavailableValue()
+			continue
+		}
+		if name := t.columns[i].Name; slices.Contains(t.Offsetless, name) {
+			t.cells[i] = lost(faultf(lostValue, "column %s is a time with time zone, whose offset change events "+
+				"lack; leave it out of the query, or declare it as time to read it in UTC", name))
 			continue
 		}
 		var err error

@@ -45,6 +45,8 @@ type gaps struct {
 	doubtful bool         // see engine.TableSpec.Doubt
 	err      error        // of the store
 	since    time.Time    // when a live query first saw that there are gaps
+
+	isNull func(cause string) (bool, error) // see falseGaps; nil in a persistent query
 }
 
 // startComplete is start for a table whose gaps are errors.
@@ -52,6 +54,9 @@ func (l *latest) startComplete(r *run, out sink) {
 	g := &gaps{sink: out, layout: l.from, keys: l.keys, history: l.history, final: !r.Follow && !l.history}
 	g.names = each(l.from, l.nameOf)
 	g.keyOf = r.compiler(l.from).all(l.keys)
+	if r.task == nil {
+		g.isNull = g.scan().falseGaps(r)
+	}
 	spec := l.tableSpec(r)
 	spec.Present = g.present
 	spec.Doubt = func(doubtful bool) { g.doubtful = doubtful }
@@ -91,7 +96,7 @@ func (g *gaps) present(row value.Row, retract bool) {
 			continue
 		}
 		row[i] = value.Value{}
-		if retract && isLost && g.history {
+		if isLost && ((retract && g.history) || g.isFalse(cause)) {
 			continue
 		}
 		description := fmt.Sprintf("topic %s, row (%s): %s", g.topic(), g.describeKey(row), cause)
@@ -104,9 +109,21 @@ func (g *gaps) present(row value.Row, retract bool) {
 	}
 }
 
-func (g *gaps) topic() string {
-	return g.layout[slices.IndexFunc(g.layout, func(c *column) bool { return c.scan != nil })].scan.topic
+// isFalse reports whether a lost value is NULL after all.
+func (g *gaps) isFalse(cause string) bool {
+	if g.isNull == nil {
+		return false
+	}
+	isNull, err := g.isNull(cause)
+	g.err = cmp.Or(g.err, err)
+	return isNull
 }
+
+func (g *gaps) scan() *scan {
+	return g.layout[slices.IndexFunc(g.layout, func(c *column) bool { return c.scan != nil })].scan
+}
+
+func (g *gaps) topic() string { return g.scan().topic }
 
 func (g *gaps) describeKey(row value.Row) string {
 	parts := each(g.keyOf, func(key eval) string { return string(value.AppendJSON(nil, key(row))) })

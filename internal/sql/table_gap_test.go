@@ -107,3 +107,66 @@ func TestTextColumnShowsWhatSQLCannotHold(t *testing.T) {
 		t.Errorf("got %s", rows)
 	}
 }
+
+func TestDefaultThatAColumnGetsLaterIsNoGap(t *testing.T) {
+	const (
+		without     = `{"field":"y","type":"int32","optional":true}`
+		nullable    = without + `,{"field":"x","type":"int32","optional":true}`
+		withDefault = without + `,{"field":"x","type":"int32","optional":true,"default":5}`
+	)
+	for name, c := range map[string]struct {
+		schemas []string // of one new row each
+		isGap   bool
+	}{
+		"set later":               {schemas: []string{without, nullable, withDefault}},
+		"dropped and set again":   {schemas: []string{without, withDefault, nullable, withDefault}, isGap: true},
+		"of a column added again": {schemas: []string{without, nullable, without, withDefault}, isGap: true},
+	} {
+		var lines []string
+		for id, fields := range c.schemas {
+			lines = append(lines, eventWithSchema(id, fields, "c", fmt.Sprintf(`{"id":%d,"y":1,"x":7}`, id)))
+		}
+		lines[0] = eventWithSchema(0, without, "c", `{"id":0,"y":1}`)
+		data := topics{"t": keyedTopic(lines...)}
+		table, _, err := createTable(t, data, "CREATE TABLE t WITH (format = 'debezium')")
+		must(t, err)
+		tables := []sql.Table{table}
+		const text = "SELECT count(x) AS n FROM t"
+		for _, s := range []setup{{tables: tables}, {tables: tables, follow: true, history: len(lines)}} {
+			if got, err := s.run(t, data, text); (err != nil) != c.isGap {
+				t.Errorf("%s, with --follow %t: got %v and %v", name, s.follow, got, err)
+			}
+		}
+		v, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW v AS "+text)
+		must(t, err)
+		if expectsGap := strings.Contains(string(v.Plan), `"filled":["id","x"]`); expectsGap != c.isGap {
+			t.Errorf("%s: the plan is %s", name, v.Plan)
+		}
+	}
+}
+
+func TestTimeWithTimeZoneIsAGapUnlessItIsDeclared(t *testing.T) {
+	const field = `{"field":"x","type":"string","optional":true,"name":"io.debezium.time.ZonedTime"}`
+	data := topics{"t": keyedTopic(eventWithSchema(1, field, "c", `{"id":1,"x":"23:30:00Z"}`))}
+	for _, c := range []struct{ columns, selected, want string }{
+		{selected: "x", want: "declare it as time"},
+		{selected: "id", want: "1 <nil>"},
+		{columns: "(id int, x time)", selected: "x", want: `"23:30:00" <nil>`},
+	} {
+		table, _, err := createTable(t, data, "CREATE TABLE t "+c.columns+" WITH (format = 'debezium')")
+		must(t, err)
+		rows, err := setup{tables: []sql.Table{table}}.run(t, data, "SELECT "+c.selected+" FROM t")
+		if got := fmt.Sprintf("%v %v", rows, err); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestValueThatAPlainTableLacksIsAnError(t *testing.T) {
+	data := topics{"a": {keyedRow(1, `"k":1,"v":"__debezium_unavailable_value"`, 0)}}
+	s := setup{tables: keyedTables(t, "a")}
+	s.must(t, data, "SELECT k FROM a")
+	if got, err := s.run(t, data, "SELECT v FROM a"); err == nil || !strings.Contains(err.Error(), "TOAST") {
+		t.Errorf("got %s and %v", got, err)
+	}
+}

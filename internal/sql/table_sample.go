@@ -228,6 +228,9 @@ func (t Table) Current(ctx context.Context, o Options) (Table, error) {
 	if t.Format == FormatDebezium {
 		t.filled = s.filled(t.Columns)
 	}
+	if t.Format == FormatDebezium && t.InferredColumns {
+		t.offsetless = s.zonedTimes()
+	}
 	if t.InferredKey && len(s.key) > 0 {
 		t.PrimaryKey = s.key
 	}

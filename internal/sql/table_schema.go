@@ -41,11 +41,14 @@ func (t *tableDecoder) useSchema(row *decode.Schema) {
 			t.written[i].lack = faultf(lostValue, "the row's last record has the column %s in place of %s, which "+
 				"may have been renamed; %s, and create older views again", other, c.Name, snapshotAdvice)
 		} else if slices.Contains(t.Filled, c.Name) {
-			t.written[i].lack = faultf(lostValue, "the row's last record lacks the column %s, which has a default "+
-				"or is NOT NULL, and the database writes no events for that; if the column was added, %s",
-				c.Name, snapshotAdvice)
+			t.written[i].lack = lackOfFilled(c.Name)
 		}
 	}
+}
+
+func lackOfFilled(column string) error {
+	return faultf(lostValue, "the row's last record lacks the column %s, which has a default or is NOT NULL, and the "+
+		"database writes no events for that; if the column was added, %s", column, snapshotAdvice)
 }
 
 // restoreJSONNulls finds the cells that are NULL only because their schema has parsed the document null. The row is a
@@ -99,12 +102,18 @@ func (s shape) filled(columns []TableColumn) (names []string) {
 		return nil
 	}
 	for _, c := range columns {
-		isFilled := func(f decode.Field) bool {
-			named := f.Name == c.Name || !c.Quoted && strings.EqualFold(f.Name, c.Name)
-			return named && (f.Schema.HasDefault || !f.Schema.Optional)
-		}
-		if slices.ContainsFunc(s.row.Fields, isFilled) {
+		if field := s.fieldOf(c); field != nil && fills(field) {
 			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// zonedTimes returns the columns of the type timetz, which connectors convert to UTC.
+func (s shape) zonedTimes() (names []string) {
+	for _, f := range s.row.Fields {
+		if f.Schema.Name == "io.debezium.time.ZonedTime" {
+			names = append(names, f.Name)
 		}
 	}
 	return names

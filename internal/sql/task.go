@@ -34,6 +34,9 @@ type task struct {
 	gap      string                       // the cause that it got last
 	omitted  int64                        // see omit
 	late     bool                         // a row has been late since the task was opened
+
+	// hiddenRows describes a key of the view that several rows have. It may be nil.
+	hiddenRows func() error
 }
 
 // taskScan is a scan in a task.
@@ -55,7 +58,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		task:     t,
 		version1: p.version == 1,
 		query:    &Query{source: p.source, functions: p.functions},
-		problems: &problems{source: p.source, byKey: map[problemKey]*problem{}},
+		problems: &problems{source: p.source, persistent: true, byKey: map[problemKey]*problem{}},
 		// Caches get half of a budget, and durable stores use none of it.
 		env: &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
 	}

@@ -286,7 +286,7 @@ func joinedText(rows rowSource) (value.Value, error) {
 		}
 		found = true
 		if text = append(text, args[0].S...); len(text) > MaxText {
-			return value.Value{}, value.ErrOverflow
+			return value.Value{}, ErrTooLarge
 		}
 	}
 	if !found {

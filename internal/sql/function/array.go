@@ -1,6 +1,7 @@
 package function
 
 import (
+	"iter"
 	"slices"
 	"strings"
 
@@ -120,8 +121,11 @@ func (b *arrayBuilder) array() (value.Value, error) { return container("[" + str
 
 // container returns an array or object, unless it is too long or too deep.
 func container(text string) (value.Value, error) {
+	if len(text) > MaxText {
+		return value.Value{}, ErrTooLarge
+	}
 	v, ok := value.ParseTyped(text)
-	if !ok || len(text) > MaxText {
+	if !ok {
 		return value.Value{}, value.ErrOverflow
 	}
 	return v, nil
@@ -137,9 +141,9 @@ func makeArray(values []value.Value) (value.Value, error) {
 	return b.array()
 }
 
-func textArray(parts []string) (value.Value, error) {
+func textArray(parts iter.Seq[string]) (value.Value, error) {
 	var b arrayBuilder
-	for _, part := range parts {
+	for part := range parts {
 		if !b.add(value.String(part)) {
 			break
 		}
@@ -153,6 +157,9 @@ func elements(v value.Value) (all []value.Value) {
 	case value.Null:
 		return nil
 	case value.Array:
+		if len(v.S) > smallContainer { // growing the slice would allocate five times as much
+			all = make([]value.Value, 0, v.Len()+1)
+		}
 		for it := v.Items(); it.Next(); {
 			all = append(all, it.Value())
 		}
@@ -230,21 +237,31 @@ func arrayPositions(a []value.Value) (value.Value, error) {
 	return makeArray(positions(a[0], a[1]))
 }
 
-func arrayReplace(a []value.Value) (_ value.Value, err error) {
+func arrayReplace(a []value.Value) (value.Value, error) {
 	if a[0].IsNull() {
 		return a[0], nil
 	}
-	all := elements(a[0])
-	for i, v := range all {
-		if equal(v, a[1]) {
-			all[i] = a[2]
-		} else if v.Kind == value.Array {
-			if all[i], err = arrayReplace([]value.Value{v, a[1], a[2]}); err != nil {
-				return value.Value{}, err
-			}
+	return container(string(appendReplaced(nil, a[0], a[1], a[2])))
+}
+
+// appendReplaced writes all dimensions to one buffer, so that MaxText limits their sum.
+func appendReplaced(dst []byte, array, old, with value.Value) []byte {
+	dst = append(dst, '[')
+	start := len(dst)
+	for it := array.Items(); len(dst) <= MaxText && it.Next(); {
+		if len(dst) > start {
+			dst = append(dst, ',')
+		}
+		switch v := it.Value(); {
+		case equal(v, old):
+			dst = value.AppendTyped(dst, with)
+		case v.Kind == value.Array:
+			dst = appendReplaced(dst, v, old, with)
+		default:
+			dst = value.AppendTyped(dst, v)
 		}
 	}
-	return makeArray(all)
+	return append(dst, ']')
 }
 
 func trimArray(a []value.Value) (value.Value, error) {
@@ -262,10 +279,10 @@ func stringToArray(a []value.Value) (value.Value, error) {
 	}
 	parts := splitText(a[0].S, a[1].S)
 	if a[1].IsNull() {
-		parts = strings.Split(a[0].S, "")
+		parts = strings.SplitSeq(a[0].S, "")
 	}
 	var b arrayBuilder
-	for _, part := range parts {
+	for part := range parts {
 		v := value.String(part)
 		if equal(v, optional(a, 2, value.Value{})) {
 			v = value.Value{}

@@ -180,7 +180,7 @@ func fillArray(a []value.Value) (value.Value, error) {
 		case length.N == 0:
 			isEmpty = true
 		case length.N > int64(MaxText/(len(text)+1)):
-			return value.Value{}, value.ErrOverflow
+			return value.Value{}, ErrTooLarge
 		default:
 			text = "[" + strings.Repeat(text+",", int(length.N)-1) + text + "]"
 		}

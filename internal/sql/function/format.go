@@ -89,7 +89,7 @@ func join(values []value.Value, separator string) (value.Value, error) {
 		}
 		part := output(v)
 		if size += len(part) + len(separator); size > MaxText {
-			return value.Value{}, value.ErrOverflow
+			return value.Value{}, ErrTooLarge
 		}
 		parts = append(parts, part)
 	}

@@ -182,11 +182,19 @@ type Scalar struct {
 	signatures Function
 	// TakesNull is false if the result is NULL for any NULL argument. Call must then not be called with one.
 	TakesNull bool
+
+	// See Cost.
+	comparesPairs bool
+	growth        func(args []value.Value) int64
 }
 
 // Compile returns a call of f, for which IsScalar is true, with a number of arguments.
 func (f Function) Compile(args int) Scalar {
 	c := Scalar{signatures: f.taking(args), TakesNull: f[0].TakesNull}
+	if args > 1 && len(c.signatures) > 0 {
+		c.comparesPairs = slices.ContainsFunc(c.signatures, comparesPairs)
+		c.growth = growthOf(f[0].Name)
+	}
 	for i, s := range c.signatures {
 		if s.New != nil {
 			c.signatures[i].Run = s.New()

@@ -109,7 +109,7 @@ func (l layout) arrayOfRows(rows rowSource) (value.Value, error) {
 			text = append(text, l.comma...)
 		}
 		if text = value.AppendItem(text, row[0]); len(text) > MaxText {
-			return value.Value{}, value.ErrOverflow
+			return value.Value{}, ErrTooLarge
 		}
 	}
 	return container(string(append(text, ']')))
@@ -134,7 +134,7 @@ func (l layout) objectOfRows(pairs rowSource) (value.Value, error) {
 		size += len(text) - len(members[place])
 		members[place] = text
 		if size > MaxText {
-			return value.Value{}, value.ErrOverflow
+			return value.Value{}, ErrTooLarge
 		}
 	}
 	text := []byte("{" + l.margin)

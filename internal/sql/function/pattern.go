@@ -115,10 +115,16 @@ func regexpMatch(re *regexp.Regexp, s string) (value.Value, error) {
 	return value.Value{}, nil
 }
 
+// maxMatches limits the matches of a pattern in one text, each of which takes some 64 bytes.
+const maxMatches = 1 << 20
+
 // allMatches returns the bounds of the matches and their groups. Unlike Go, PostgreSQL also finds an empty match
 // directly after another match.
-func allMatches(re *regexp.Regexp, s string) (all [][]int) {
-	found := re.FindAllStringSubmatchIndex(s, -1)
+func allMatches(re *regexp.Regexp, s string) (all [][]int, _ error) {
+	found := re.FindAllStringSubmatchIndex(s, maxMatches+1)
+	if len(found) > maxMatches {
+		return nil, ErrTooLarge
+	}
 	for i, at := range found {
 		all = append(all, at)
 		end := at[1]
@@ -129,7 +135,7 @@ func allMatches(re *regexp.Regexp, s string) (all [][]int) {
 			all = append(all, []int{end, end})
 		}
 	}
-	return all
+	return all, nil
 }
 
 // matchesEmpty reports whether a pattern matches nothing at the start of the rest of a text. It reports false for a
@@ -150,9 +156,13 @@ func looksBehind(re *regexp.Regexp) bool {
 
 func regexpSplit(re *regexp.Regexp, s string) (value.Value, error) {
 	if s == "" {
-		return textArray([]string{""})
+		return textArray(slices.Values([]string{""}))
 	}
-	return textArray(re.Split(s, -1))
+	parts := re.Split(s, maxMatches+1)
+	if len(parts) >= maxMatches { // an empty match at the start gives no part, and then the last one is not split
+		return value.Value{}, ErrTooLarge
+	}
+	return textArray(slices.Values(parts))
 }
 
 func regexpReplace() Implementation {
@@ -166,9 +176,12 @@ func regexpReplace() Implementation {
 		}
 		var matches [][]int
 		if strings.Contains(flags, "g") {
-			matches = allMatches(re, s)
+			matches, err = allMatches(re, s)
 		} else {
 			matches = re.FindAllStringSubmatchIndex(s, 1)
+		}
+		if err != nil {
+			return value.Value{}, err
 		}
 		return replaceMatches(s, a[2].S, matches)
 	}

@@ -82,7 +82,7 @@ func (s search) matches(a []value.Value, start int64, flags string) (*regexp.Reg
 		return nil, nil, ArgumentError("a start after 1 is not supported with ^ or a word boundary")
 	}
 	skipped := byteOffset(a[0].S, start-1)
-	all := allMatches(re, a[0].S[skipped:])
+	all, err := allMatches(re, a[0].S[skipped:])
 	for _, at := range all {
 		for i := range at {
 			if at[i] >= 0 {
@@ -90,7 +90,7 @@ func (s search) matches(a []value.Value, start int64, flags string) (*regexp.Reg
 			}
 		}
 	}
-	return re, all, nil
+	return re, all, err
 }
 
 // group returns the bounds of a group in one match, or nil. The start and the number of the match are the third and

@@ -182,7 +182,7 @@ func (b *objectBuilder) add(name, v value.Value) bool {
 	b.size += len(text) - len(b.members[place])
 	b.members[place] = text
 	if b.size > MaxText {
-		b.err = value.ErrOverflow
+		b.err = ErrTooLarge
 	}
 	return b.err == nil
 }

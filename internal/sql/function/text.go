@@ -1,6 +1,7 @@
 package function
 
 import (
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -9,9 +10,6 @@ import (
 
 	"ottla.dev/ottla/internal/data/value"
 )
-
-// MaxText limits the text that an expression builds, because nested calls can multiply its length.
-const MaxText = 64 << 20
 
 func textFunctions() []Signature {
 	return []Signature{
@@ -187,7 +185,7 @@ func pad(onLeft bool) Implementation {
 			return value.String(s), nil
 		}
 		if n > MaxText/utf8.UTFMax {
-			return value.Value{}, value.ErrOverflow
+			return value.Value{}, ErrTooLarge
 		}
 		missing := n - length(s)
 		padding := strings.Repeat(fill, int(missing/length(fill))) + fill[:byteOffset(fill, missing%length(fill))]
@@ -201,7 +199,7 @@ func pad(onLeft bool) Implementation {
 func repeat(a []value.Value) (value.Value, error) {
 	n := min(max(a[1].N, 0), MaxText+1)
 	if n*int64(len(a[0].S)) > MaxText {
-		return value.Value{}, value.ErrOverflow
+		return value.Value{}, ErrTooLarge
 	}
 	return value.String(strings.Repeat(a[0].S, int(n))), nil
 }
@@ -240,7 +238,7 @@ func overlay(a []value.Value) (value.Value, error) {
 
 func limited(s string) (value.Value, error) {
 	if len(s) > MaxText {
-		return value.Value{}, value.ErrOverflow
+		return value.Value{}, ErrTooLarge
 	}
 	return value.String(s), nil
 }
@@ -276,7 +274,7 @@ func replace(a []value.Value) (value.Value, error) {
 		return a[0], nil
 	}
 	if len(with) > len(old) && len(s)+strings.Count(s, old)*(len(with)-len(old)) > MaxText {
-		return value.Value{}, value.ErrOverflow
+		return value.Value{}, ErrTooLarge
 	}
 	return value.String(strings.ReplaceAll(s, old, with)), nil
 }
@@ -291,27 +289,32 @@ func byteOffset(s string, n int64) int {
 	return len(s)
 }
 
-func splitText(s, separator string) []string {
+func splitText(s, separator string) iter.Seq[string] {
 	switch {
 	case s == "":
-		return nil
+		return slices.Values([]string{})
 	case separator == "":
-		return []string{s}
+		return slices.Values([]string{s})
 	}
-	return strings.Split(s, separator)
+	return strings.SplitSeq(s, separator)
 }
 
 func splitPart(a []value.Value) (value.Value, error) {
-	parts := splitText(a[0].S, a[1].S)
 	n := a[2].N
 	if n == 0 {
 		return value.Value{}, ArgumentError("invalid field position 0")
 	}
-	if n < 0 {
-		n += int64(len(parts)) + 1
+	if n < 0 { // -1 is the last part
+		for range splitText(a[0].S, a[1].S) {
+			n++
+		}
+		n++
 	}
-	if n < 1 || n > int64(len(parts)) {
-		return value.String(""), nil
+	for part := range splitText(a[0].S, a[1].S) {
+		if n == 1 {
+			return value.String(part), nil
+		}
+		n = max(n-1, 0)
 	}
-	return value.String(parts[n-1]), nil
+	return value.String(""), nil
 }

@@ -59,7 +59,7 @@ func (w *rowWriter) writeCopyRow(row value.Row) (err error) {
 	for i, v := range row {
 		data, err = pgvalue.AppendSized(data, v, w.columns[i].typ, pgvalue.Binary)
 		if err != nil {
-			return columnError(w.columns[i], err)
+			return columnError(w.columns[i], v, err)
 		}
 	}
 	w.conn.send(&pgproto3.CopyData{Data: data})
@@ -97,7 +97,7 @@ func (w *rowWriter) writeCopyLine(row value.Row, columns []column) error {
 		var err error
 		field, err = pgvalue.Append(field[:0], v, columns[i].typ, pgvalue.Text)
 		if err != nil {
-			return columnError(columns[i], err)
+			return columnError(columns[i], v, err)
 		}
 		line = appendField(line, field)
 	}

@@ -1,12 +1,14 @@
 package pgwire_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"ottla.dev/ottla/internal/sql/pgwire"
@@ -66,6 +68,26 @@ func TestValueThatTheSampleLacks(t *testing.T) {
 	f.produce("t", `{"n":1.5}`)
 	c.query("SELECT * FROM t", "<n:20> (1) ERROR:42804 ready:I")
 	c.query("SELECT n::text AS n FROM t", "<n:25> (1) (1.5) SELECT_2 ready:I")
+}
+
+func TestIntegerThatHasOutgrownAView(t *testing.T) {
+	f := newFixture(t, pgwire.Config{})
+	f.topic("t")
+	conn := connect(t, urlOf(f.server))
+	must(conn.Exec(t.Context(), "CREATE TABLE t (n int)"))
+	must(conn.Exec(t.Context(), "CREATE MATERIALIZED VIEW v AS SELECT n * n AS n FROM t"))
+	f.produce("v", `{"n":4294967296}`) // in place of a runner
+	var n int64
+	err := conn.QueryRow(t.Context(), "SELECT n FROM v").Scan(&n)
+	if err == nil || !strings.Contains(err.Error(), "the type integer cannot hold") {
+		t.Errorf("got %d and %v", n, err)
+	}
+	if refused, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(fmt.Sprint(*refused), "to bigint") {
+		t.Errorf("%#v has no remedy", err)
+	}
+	if err := conn.QueryRow(t.Context(), "SELECT n::bigint FROM v").Scan(&n); err != nil || n != 1<<32 {
+		t.Errorf("with a cast, got %d and %v", n, err)
+	}
 }
 
 func TestInsertedValuesKeepTheirTypes(t *testing.T) {

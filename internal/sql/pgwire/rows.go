@@ -210,7 +210,7 @@ func (w *rowWriter) writeDataRow(row value.Row) (err error) {
 			return errResultChanged // preparing the statement again helps
 		}
 		if err != nil {
-			return columnError(w.columns[i], err)
+			return columnError(w.columns[i], v, err)
 		}
 	}
 	binary.BigEndian.PutUint32(out[lengthAt:], uint32(len(out)-lengthAt))
@@ -218,8 +218,11 @@ func (w *rowWriter) writeDataRow(row value.Row) (err error) {
 	return nil
 }
 
-func columnError(c column, err error) error {
-	const advice = "A topic's types come from a sample of its records. " +
-		"Cast the column to text or jsonb, or declare a table."
+func columnError(c column, v value.Value, err error) error {
+	advice := "A topic's types come from a sample of its records. Cast the column to text or jsonb, or declare a table."
+	if v.Kind == value.Bigint && c.typ.Kind == value.Bigint { // it has outgrown integer or smallint
+		advice = "A view keeps the types with which it was created. Cast the column to bigint, in this query or in " +
+			"a new view."
+	}
 	return fmt.Errorf("column %.64q: %w\n%s", c.name, err, advice)
 }

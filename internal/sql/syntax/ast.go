@@ -96,6 +96,7 @@ type Query struct {
 	Distinct      bool         // the operation has no ALL
 	OrderBy       []Order
 	Limit, Offset *Expr
+	WithTies      bool // the rows that tie with the last one of Limit belong to the result too
 }
 
 // SetOperation combines the rows of queries.
@@ -131,6 +132,9 @@ type Select struct {
 
 	windows []namedWindow
 }
+
+// WholeRow is the Operator of table.* inside an expression. Its argument is a Column with the table's name.
+const WholeRow = ".*"
 
 // GroupingSets is the name of the Call that stands for GROUPING SETS.
 const GroupingSets = "grouping sets"

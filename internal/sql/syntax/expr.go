@@ -247,6 +247,8 @@ func (p *parser) unary() *Expr {
 	}
 	for e := p.primary(); ; p.descend() {
 		switch {
+		case e.Kind == Column && p.accept(".", "*"):
+			e = p.operator(start, WholeRow, e)
 		case p.accept("."):
 			name := p.label()
 			e = &Expr{Span: p.since(start), Kind: Member, Name: name, Args: []*Expr{e}}
@@ -324,6 +326,11 @@ func (p *parser) parenthesized(start int) *Expr {
 		e = &Expr{Kind: Row, Args: items}
 	}
 	e.Span = p.since(start)
+	if e.Kind == Row && p.accept("overlaps", "(") {
+		other := &Expr{Span: p.peek().Span, Kind: Row, Args: list(p, p.expr)}
+		p.expect(")")
+		return p.operator(start, "overlaps", e, other)
+	}
 	return e
 }
 

@@ -32,7 +32,7 @@ var faults = []struct{ text, word, message string }{
 	{"SELECT sum(a) OVER (w ORDER BY b) FROM t WINDOW w AS (ORDER BY a)", "w", "cannot override the ORDER BY"},
 	{"SELECT sum(a) OVER (ROWS 1 FOLLOWING) FROM t", "ROWS 1 FOLLOWING", "ends before it starts"},
 	{"SELECT sum(a) OVER (ROWS 1 PRECEDING EXCLUDE TIES) FROM t", "EXCLUDE", "not supported"},
-	{"SELECT a FROM t FETCH FIRST 2 ROWS WITH TIES", "WITH", "rank()"},
+	{"SELECT a FROM t FETCH FIRST 2 ROWS WITH TIES", "WITH", "needs ORDER BY"},
 	{"SELECT a::numeric(1.5)", "1.5", "expected an integer"},
 	{"SELECT * FROM a NATURAL b", "b", "expected JOIN"},
 	{"VALUES (1), (2, 3)", "(2, 3)", "same number of values"},

@@ -36,7 +36,7 @@ func (p *parser) limits(q *Query) {
 			q.Limit = p.expr()
 		}
 		if q.Limit == nil && (p.accept("fetch", "first") || p.accept("fetch", "next")) {
-			q.Limit = p.fetchCount()
+			p.fetch(q)
 		}
 		if q.Offset == nil && p.accept("offset") {
 			q.Offset = p.expr()
@@ -45,20 +45,22 @@ func (p *parser) limits(q *Query) {
 	}
 }
 
-// fetchCount reads [count] ROWS ONLY.
-func (p *parser) fetchCount() *Expr {
-	count := &Expr{Span: p.peek().Span, Kind: Number, Text: "1"}
+// fetch reads [count] ROWS, and ONLY or WITH TIES.
+func (p *parser) fetch(q *Query) {
+	q.Limit = &Expr{Span: p.peek().Span, Kind: Number, Text: "1"}
 	if !p.is("row") && !p.is("rows") {
-		count = p.expr()
+		q.Limit = p.expr()
 	}
 	if !p.accept("row") {
 		p.expect("rows")
 	}
-	if p.is("with", "ties") {
-		p.fail(p.peek().Span, "WITH TIES is not supported; filter on rank() in a subquery")
+	if p.is("with", "ties") && q.OrderBy == nil {
+		p.fail(p.peek().Span, "WITH TIES needs ORDER BY")
 	}
-	p.expect("only")
-	return count
+	q.WithTies = p.accept("with", "ties")
+	if !q.WithTies {
+		p.expect("only")
+	}
 }
 
 func (p *parser) named() Named {

@@ -1,0 +1,151 @@
+package sql
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// This file limits the memory and the time that expressions take, and the range of their integers.
+
+const (
+	// smallCost is the bytes, and the steps, up to which a call is not checked.
+	smallCost = 64 << 10
+	// maxCallSteps keeps a call, which cannot be interrupted, to seconds.
+	maxCallSteps = 1 << 30
+	// maxFoldedCost is what the planner spends on the constants of a short statement. It leaves larger ones to the run, which has a
+	// share of the pool and can be canceled.
+	maxFoldedCost = 1 << 20
+	// unpooledBytes is the most that a call may need without taking it from the pool.
+	unpooledBytes = 1 << 20
+	// copiesOfResult are a buffer, the one that it has outgrown, and the string that is made of it.
+	copiesOfResult = 3
+)
+
+var (
+	errIntegerRange = sqlstate.Errorf(sqlstate.NumericValueOutOfRange, "integer out of range")
+	errLongCall     = sqlstate.Errorf(sqlstate.ProgramLimitExceeded, "text and pattern too long")
+)
+
+// isBeyondLimit reports whether a problem ends a query even if it is not strict.
+func isBeyondLimit(reason error) bool {
+	return errors.Is(reason, errIntegerRange) || errors.Is(reason, errLongCall) ||
+		errors.Is(reason, function.ErrTooLarge)
+}
+
+// remedy returns a clause for the error of a value beyond a limit, or "".
+func remedy(reason error) string {
+	switch {
+	case errors.Is(reason, errIntegerRange):
+		return "; cast an operand to bigint"
+	case errors.Is(reason, errLongCall):
+		return "; the product of their lengths can be about a billion"
+	case errors.Is(reason, function.ErrTooLarge):
+		return "; the limits are 64 MiB, and about a million matches of a pattern"
+	}
+	return ""
+}
+
+// callLimits are the limits of calls. The zero value has none, which is what a persistent query needs: it must compute
+// each row again to retract it.
+type callLimits struct {
+	ctx      context.Context // may be nil
+	pool     *Pool           // may be nil
+	maxBuilt int64           // see Options.MaxBuilt
+	maxSteps int64
+}
+
+// foldingLimits returns what is left for the next constant. It is enough to read the statement's literals and
+// parameters as arrays or documents, which must not be repeated for each row.
+func (b *binder) foldingLimits() callLimits {
+	const perGivenByte = 32
+	left := max(maxFoldedCost+perGivenByte*(int64(len(b.source))+b.paramBytes)-b.folded, smallCost)
+	return callLimits{maxBuilt: left, maxSteps: left}
+}
+
+// callCostly makes a call that needs more than smallCost, if the limits allow it.
+func (p *problems) callCostly(e *expr, cost function.Cost, call func() value.Value) value.Value {
+	if p == nil {
+		return call()
+	}
+	if p.ctx != nil {
+		p.fail(p.ctx.Err())
+	}
+	switch {
+	case p.err != nil: // the rest of the batch is of no use
+		return value.Value{}
+	case p.maxSteps > 0 && cost.Steps > p.maxSteps:
+		return p.report(e, errLongCall, becomesNull)
+	case p.maxBuilt > 0 && p.built+cost.Bytes > p.maxBuilt:
+		return p.failBuilt(e)
+	case p.pool == nil || cost.Bytes <= unpooledBytes:
+		return call()
+	}
+
+	bytes := copiesOfResult * min(cost.Bytes, function.MaxText)
+	if !p.pool.tryAcquire(bytes) { // waiting could deadlock, because the query holds memory
+		p.fail(syntax.CodedErrorf(sqlstate.OutOfMemory, p.source, e.span,
+			"out of memory: the call needs %d MB of the memory that all queries share (%s)", bytes/1e6, p.pool.hint))
+		return value.Value{}
+	}
+	defer p.pool.Release(bytes)
+	return call()
+}
+
+// limitBuilt returns the result of a function, or NULL if it exceeds Options.MaxBuilt, which ends the query.
+func (p *problems) limitBuilt(e *expr, v value.Value) value.Value {
+	const large = 1 << 10
+	if len(v.S) < large || p == nil || p.maxBuilt == 0 {
+		return v
+	}
+	p.built += int64(len(v.S))
+	if p.built > p.maxBuilt {
+		return p.failBuilt(e)
+	}
+	return v
+}
+
+func (p *problems) failBuilt(e *expr) value.Value {
+	if p.err == nil {
+		p.err = syntax.CodedErrorf(sqlstate.OutOfMemory, p.source, e.span,
+			"memory limit exceeded: expressions need more than %d MB at once", p.maxBuilt/1e6)
+	}
+	return value.Value{}
+}
+
+// integerRange is the highest value of integer or smallint, or 0 for any other type. A stored plan has no types, so a
+// persistent query computes with 64 bits.
+type integerRange int64
+
+func rangeOf(t value.Type) integerRange {
+	switch t {
+	case value.TypeSmallint():
+		return math.MaxInt16
+	case value.TypeInteger():
+		return math.MaxInt32
+	}
+	return 0
+}
+
+func (r integerRange) has(v value.Value) bool {
+	return v.Kind == value.Bigint && -int64(r)-1 <= v.N && v.N <= int64(r)
+}
+
+// overflows reports whether a result has left the range that its operands are in. An operand that is beyond it comes
+// from a column that has been widened since its type was noted.
+func (r integerRange) overflows(result value.Value, operands ...value.Value) bool {
+	if r == 0 || result.Kind != value.Bigint || r.has(result) {
+		return false
+	}
+	for _, v := range operands {
+		if !r.has(v) {
+			return false
+		}
+	}
+	return true
+}

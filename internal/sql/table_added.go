@@ -1,0 +1,150 @@
+package sql
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/data/decode"
+)
+
+// The rows that are older than a column have the default with which it was added. The newest schema shows only today's
+// default, so before such a row counts as a gap, the topic is searched for the first schema with the column.
+
+// columnArrival is what the records of one partition show of a column.
+type columnArrival struct {
+	lacked  *shape // the last record without the column
+	arrived *shape // the first one with it after that
+}
+
+// fieldOf returns the field of a row's schema that a column reads, or nil.
+func (s shape) fieldOf(c TableColumn) *decode.Schema {
+	i := slices.IndexFunc(s.row.Fields, func(f decode.Field) bool {
+		return f.Name == c.Name || !c.Quoted && strings.EqualFold(f.Name, c.Name)
+	})
+	if i < 0 {
+		return nil
+	}
+	return s.row.Fields[i].Schema
+}
+
+// fills reports whether a column of this schema would give older rows a value.
+func fills(field *decode.Schema) bool { return field.HasDefault || !field.Optional }
+
+func (s shape) compareTime(other shape) int {
+	return cmp.Or(cmp.Compare(s.emitted, other.emitted), cmp.Compare(s.timestamp, other.timestamp))
+}
+
+// wasAddedAsNull reports whether a topic shows that a column was nullable and had no default when it was added.
+func wasAddedAsNull(ctx context.Context, topic string, c TableColumn, o Options) (bool, error) {
+	arrivals, err := readArrivals(ctx, topic, c, o)
+	if err != nil {
+		return false, fmt.Errorf("cannot read the schemas of topic %s: %w", topic, err)
+	}
+	var first *shape
+	for _, a := range arrivals {
+		if a.arrived != nil && (first == nil || a.arrived.compareTime(*first) < 0) {
+			first = a.arrived
+		}
+	}
+	if first == nil {
+		return false, nil
+	}
+	// A later record without the column means that the first one has another, which was dropped.
+	lacksItLater := func(a columnArrival) bool { return a.lacked != nil && a.lacked.compareTime(*first) > 0 }
+	return !fills(first.fieldOf(c)) && !slices.ContainsFunc(arrivals, lacksItLater), nil
+}
+
+// readArrivals returns nothing if each partition starts with the column, and then reads no further.
+func readArrivals(ctx context.Context, topic string, c TableColumn, o Options) ([]columnArrival, error) {
+	all := func(int32) bool { return true }
+	r, err := o.Source.Open(ctx, Request{
+		Topic: topic, Partition: all, LastOffset: math.MaxInt64, Since: -1, Tail: wholeTail,
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+
+	d := decode.New(o.Registry, topic)
+	values := new(decode.Values)
+	arrivals := map[int32]columnArrival{}
+	isLacking := false
+	for _, partitions, remaining := r.Extent(); remaining > 0; {
+		fetch, err := r.Poll(ctx)
+		if err != nil {
+			return nil, err
+		}
+		remaining = fetch.Remaining
+		for _, record := range fetch.Records {
+			s, ok, err := shapeOf(d, values, record)
+			if err != nil {
+				return nil, err
+			}
+			a := arrivals[record.Partition]
+			switch {
+			case !ok || s.row == nil || s.isDelete:
+			case s.fieldOf(c) == nil:
+				arrivals[record.Partition] = columnArrival{lacked: &s}
+				isLacking = true
+			case a.arrived == nil:
+				arrivals[record.Partition] = columnArrival{lacked: a.lacked, arrived: &s}
+			}
+		}
+		if !isLacking && len(arrivals) == partitions {
+			return nil, nil
+		}
+	}
+	return slices.Collect(maps.Values(arrivals)), nil
+}
+
+// filledColumns returns the columns of rowFormat.Filled that the scan reads.
+func (s *scan) filledColumns() []TableColumn {
+	if s.table == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(s.table.Columns), func(c TableColumn) bool {
+		isRead := slices.ContainsFunc(s.layout, func(read *column) bool {
+			return len(read.path) > 0 && read.path[0].Text == c.Name
+		})
+		return !isRead || !slices.Contains(s.table.Filled, c.Name) || slices.Contains(s.table.PrimaryKey, c.Name)
+	})
+}
+
+// settleFilledColumns corrects rowFormat.Filled for a persistent query, whose tasks see only parts of a topic.
+func (q *Query) settleFilledColumns(ctx context.Context) error {
+	for _, s := range q.scans {
+		for _, c := range s.filledColumns() {
+			isNull, err := wasAddedAsNull(ctx, s.topic, c, q.options)
+			if err != nil {
+				return err
+			}
+			if isNull {
+				isIt := func(name string) bool { return name == c.Name }
+				s.table.Filled = slices.DeleteFunc(slices.Clone(s.table.Filled), isIt)
+			}
+		}
+	}
+	return nil
+}
+
+// falseGaps returns a test for the causes of the gaps that are NULL after all. It searches the topic once for each
+// column, and only when the query would otherwise have a gap.
+func (s *scan) falseGaps(r *run) func(cause string) (bool, error) {
+	pending := map[string]TableColumn{}
+	for _, c := range s.filledColumns() {
+		pending[lackOfFilled(c.Name).Error()] = c
+	}
+	isNull := map[string]bool{}
+	return func(cause string) (_ bool, err error) {
+		if c, found := pending[cause]; found {
+			delete(pending, cause)
+			isNull[cause], err = wasAddedAsNull(r.ctx, s.topic, c, r.Options)
+		}
+		return isNull[cause], err
+	}
+}
