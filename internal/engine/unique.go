@@ -29,6 +29,9 @@ type Unique[T any] struct {
 	open    map[string]openRound
 	last    int64 // the number of the latest round
 	buf     []byte
+
+	duplicates    Store // key → "1", for those that Duplicate has reported and that still have several records
+	hasDuplicates bool  // false if there is known to be no such key
 }
 
 // shownRecord is the state of a key.
@@ -85,6 +88,8 @@ func NewUnique[T any](env *Env, spec Uniqueness[T], out Sink[T]) *Unique[T] {
 	u.waiting = newSchedule(env)
 	u.rounds = env.Open()
 	env.persist(&u.last)
+	u.duplicates = env.Open()
+	u.hasDuplicates = true
 	err := u.rounds.Scan("", "", func(id, data string) (bool, error) {
 		number, data := uvarint(data)
 		ends, _ := uvarint(data)
@@ -146,6 +151,7 @@ func (u *Unique[T]) change(key string, changes []Change[T]) error {
 	if found {
 		s = decodeShown(data)
 	}
+	hadSeveral := s.records() > 1
 	for _, c := range changes {
 		u.buf = u.spec.Codec.Append(u.buf[:0], c.Value)
 		record := string(u.buf)
@@ -163,6 +169,11 @@ func (u *Unique[T]) change(key string, changes []Change[T]) error {
 		}
 	}
 
+	if u.hasDuplicates && hadSeveral && s.records() <= 1 {
+		if err := u.duplicates.Delete(key); err != nil {
+			return err
+		}
+	}
 	switch {
 	case s.records() != 1:
 		s.round = u.last
@@ -274,7 +285,34 @@ func (u *Unique[T]) settle(key string, round int64) error {
 		return err
 	}
 	u.spec.Duplicate(v, s.records())
+	u.hasDuplicates = true
+	if err := u.duplicates.Put(key, "1"); err != nil {
+		return err
+	}
 	return u.save(key, s)
+}
+
+// FirstDuplicate returns a record of a key that Duplicate has reported and that still has several, and their number.
+// That is 0 if there is no such key.
+func (u *Unique[T]) FirstDuplicate() (v T, records uint64, err error) {
+	if !u.hasDuplicates {
+		return v, 0, nil
+	}
+	err = u.duplicates.Scan("", "", func(key, _ string) (bool, error) {
+		data, found, err := u.shown.Get(key)
+		if err != nil || !found {
+			return true, err
+		}
+		s := decodeShown(data)
+		if s.records() <= 1 { // an earlier release, which ignores the store, has run the task since
+			return true, nil
+		}
+		records = s.records()
+		v, err = u.spec.Codec.Decode(s.record)
+		return false, err
+	})
+	u.hasDuplicates = records > 0 || err != nil
+	return v, records, err
 }
 
 func (u *Unique[T]) Advance(watermark int64) error { return u.out.advance(watermark) }

@@ -128,16 +128,24 @@ func (o *keyOwner) describe(q *Query) (string, []node) {
 func (o *keyOwner) start(r *run, out sink) {
 	c := r.quietCompiler(o.from)
 	keys := c.all(o.keys)
+	duplicate := func(row value.Row, rows uint64) error {
+		values := each(keys, func(key eval) string { return key(row).Describe() })
+		return fmt.Errorf("duplicate key: %d rows have the key (%s), and the view shows only one of them; "+
+			"correct the input, or create the view with another key",
+			rows, syntax.Printable(strings.Join(values, ", ")))
+	}
 	unique := engine.NewUnique(r.stateOf(&o.base), engine.Uniqueness[value.Row]{
-		Key:   c.key(o.keys),
-		Codec: value.RowCodec{Width: len(o.from)},
-		Duplicate: func(row value.Row, rows uint64) {
-			values := each(keys, func(key eval) string { return key(row).Describe() })
-			r.task.ctx.Bad(fmt.Errorf("duplicate key: %d rows have the key (%s), and the view shows only one of them; "+
-				"correct the input, or create the view with another key",
-				rows, syntax.Printable(strings.Join(values, ", "))))
-		},
+		Key:       c.key(o.keys),
+		Codec:     value.RowCodec{Width: len(o.from)},
+		Duplicate: func(row value.Row, rows uint64) { r.task.ctx.Bad(duplicate(row, rows)) },
 	}, out)
+	r.task.hiddenRows = func() error {
+		row, rows, err := unique.FirstDuplicate()
+		if err != nil || rows == 0 {
+			return err
+		}
+		return duplicate(row, rows)
+	}
 	r.task.noticed = unique.Notice
 	o.input.start(r, unique)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/test/seed"
 )
 
@@ -133,21 +134,31 @@ func TestDeclaredKeyThatIsNotUnique(t *testing.T) {
 		v, err := planView(t, topics{"a": nil}, keyedTables(t, "a"),
 			"CREATE MATERIALIZED VIEW w "+declaration+" AS SELECT k, v FROM a")
 		must(t, err)
-		d := v.start(t, driver.Config{})
+		plan, err := sql.DecodePlan(v.Plan)
+		must(t, err)
+		gaps := map[any]string{}
+		options := sql.TaskOptions{Warn: func(string) {}, Gap: func(task any, cause string) { gaps[task] = cause }}
+		d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 3})
+		must(t, err)
+		t.Cleanup(d.Close)
 		for _, step := range []struct {
 			record *kgo.Record
 			want   string
 			bad    int64
+			failed bool
 		}{
-			{keyedRow(1, `"k":5,"v":1`, 0), `{"k":5}={"k":5,"v":1}`, 0},
-			{keyedRow(2, `"k":5,"v":2`, 0), ``, 1},
-			{keyedRow(1, `"k":6,"v":1`, 0), `{"k":5}={"k":5,"v":2} {"k":6}={"k":6,"v":1}`, 1},
-			{keyedRow(2, ``, 0), `{"k":5}=`, 1},
+			{keyedRow(1, `"k":5,"v":1`, 0), `{"k":5}={"k":5,"v":1}`, 0, false},
+			{keyedRow(2, `"k":5,"v":2`, 0), ``, 1, true},
+			{keyedRow(1, `"k":6,"v":1`, 0), `{"k":5}={"k":5,"v":2} {"k":6}={"k":6,"v":1}`, 1, false},
+			{keyedRow(2, ``, 0), `{"k":5}=`, 1, false},
 		} {
 			write(t, d, "a", step.record)
 			must(t, cmp.Or(d.Commit(), d.Restart()))
 			if got := show(read(d, "w")); got != step.want || d.Counts().Bad != step.bad {
 				t.Errorf("%s after %s: got %s, %+v; want %+v", declaration, step.record.Value, got, d.Counts(), step)
+			}
+			if failed := strings.Contains(fmt.Sprint(gaps), "2 rows have the key"); failed != step.failed {
+				t.Errorf("%s after %s: the gaps are %v", declaration, step.record.Value, gaps)
 			}
 		}
 	}

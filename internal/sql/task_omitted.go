@@ -34,5 +34,8 @@ func (t *task) firstGap() error {
 		return fmt.Errorf("the result lacks a row or a group that has more than the %d bytes of a record; make it "+
 			"smaller, or create the query again without its large values", MaxRecordBytes)
 	}
-	return t.run.firstGap()
+	if gap := t.run.firstGap(); gap != nil || t.hiddenRows == nil {
+		return gap
+	}
+	return t.hiddenRows()
 }

@@ -72,28 +72,35 @@ const (
 
 // ReadReports returns the latest report of each runner that is running, the oldest first.
 func ReadReports(ctx context.Context, source sql.Source, now time.Time) ([]Report, error) {
-	reader, err := source.Open(ctx, sql.Request{
-		Topic:      ReportTopic,
-		Partition:  func(p int32) bool { return p == 0 },
-		LastOffset: math.MaxInt64,
-		Since:      now.Add(-ReportLife).UnixMilli(),
-	})
-	if err != nil {
+	var reports Reports
+	recent := sql.Request{Since: now.Add(-ReportLife).UnixMilli()}
+	if err := readReports(ctx, source, recent, reports.Apply); err != nil {
 		return nil, err
 	}
+	return reports.Latest(), nil
+}
+
+// readReports passes the records of ReportTopic to apply, from where a request starts.
+func readReports(ctx context.Context, source sql.Source, req sql.Request, apply func(*kgo.Record)) error {
+	req.Topic = ReportTopic
+	req.Partition = func(p int32) bool { return p == 0 }
+	req.LastOffset = math.MaxInt64
+	reader, err := source.Open(ctx, req)
+	if err != nil {
+		return err
+	}
 	defer reader.Close()
-	var reports Reports
 	for _, _, remaining := reader.Extent(); remaining > 0; {
 		fetch, err := reader.Poll(ctx)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, record := range fetch.Records {
-			reports.Apply(record)
+			apply(record)
 		}
 		remaining = fetch.Remaining
 	}
-	return reports.Latest(), nil
+	return nil
 }
 
 // Reports collects the records of ReportTopic.

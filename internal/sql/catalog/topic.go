@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -36,6 +38,36 @@ func Deleted(ctx context.Context, client *kgo.Client) *statetopic.LostError {
 	return &statetopic.LostError{Topic: Topic, Err: errors.New("it went missing after SQL runners had read it")}
 }
 
+const (
+	// reportBytes is the retention of the reports. A limit of their age would remove the last ones, which show Failures.
+	reportBytes = "1048576"
+	// formerReportAge is the retention.ms with which earlier releases have created the topic.
+	formerReportAge = "600000"
+)
+
+// KeepLastReports gives the topic of an earlier release the retention of CreateReports.
+func KeepLastReports(ctx context.Context, client *kgo.Client) error {
+	admin := kadm.NewClient(client)
+	described, err := admin.DescribeTopicConfigs(ctx, ReportTopic)
+	if err != nil {
+		return err
+	}
+	topic, err := described.On(ReportTopic, nil)
+	isFormer := func(c kadm.Config) bool { return c.Key == "retention.ms" && c.MaybeValue() == formerReportAge }
+	if err != nil || !slices.ContainsFunc(topic.Configs, isFormer) {
+		return err
+	}
+	altered, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{
+		{Op: kadm.SetConfig, Name: "retention.ms", Value: new("-1")},
+		{Op: kadm.SetConfig, Name: "retention.bytes", Value: new(reportBytes)},
+	}, ReportTopic)
+	if err != nil {
+		return err
+	}
+	result, err := altered.On(ReportTopic, nil)
+	return cmp.Or(err, result.Err)
+}
+
 // CreateReports creates the topic of the reports unless it exists. It passes the reason to waiting while it waits for
 // brokers. Call it before Prepare, because runners report as soon as they find a catalog.
 func CreateReports(ctx context.Context, client *kgo.Client, waiting func(error)) error {
@@ -43,7 +75,8 @@ func CreateReports(ctx context.Context, client *kgo.Client, waiting func(error))
 		Name: ReportTopic,
 		Configs: map[string]string{
 			"cleanup.policy":         "delete",
-			"retention.ms":           "600000",
+			"retention.ms":           "-1",
+			"retention.bytes":        reportBytes,
 			"segment.ms":             "600000",
 			"message.timestamp.type": "LogAppendTime",
 		},

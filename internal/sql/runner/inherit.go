@@ -2,7 +2,6 @@ package runner
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -11,12 +10,8 @@ import (
 	"ottla.dev/ottla/internal/sql/catalog"
 )
 
-// inheritedReports is how many of the last reports a runner reads when it starts.
-const inheritedReports = 16
-
-// lastFailures returns the errors of the queries that had failed before this runner started, by their keys. A view
-// would otherwise count as right until its state is restored. Without reports, that is all that can be done.
-func (r *Runner) lastFailures(ctx context.Context) map[string]string {
+// lastFailures returns the queries that had failed before this runner started. Without reports, there are none.
+func (r *Runner) lastFailures(ctx context.Context) *catalog.Failures {
 	ctx, cancel := context.WithTimeout(ctx, catalog.ReportInterval)
 	defer cancel()
 	admin := kadm.NewClient(r.client)
@@ -24,22 +19,23 @@ func (r *Runner) lastFailures(ctx context.Context) map[string]string {
 	ends, _ := admin.ListEndOffsets(ctx, catalog.ReportTopic)
 	start, _ := starts.Lookup(catalog.ReportTopic, 0)
 	end, _ := ends.Lookup(catalog.ReportTopic, 0)
-	tail := fetch.Range{From: fetch.At(max(0, start.Offset, end.Offset-inheritedReports)), To: end.Offset}
+	tail := fetch.Range{From: fetch.At(max(0, start.Offset, end.Offset-catalog.LastReports)), To: end.Offset}
 
-	failures := map[string]string{}
+	failures := new(catalog.Failures)
 	topic := fetch.NewTopic(fetch.Via(r.client), catalog.ReportTopic)
 	_ = fetch.ReadRange(ctx, topic, 0, tail, fetch.Config{Timeout: requestTimeout}, func(record *kgo.Record) error {
-		var report catalog.Report
-		_ = json.Unmarshal(record.Value, &report) // a runner that has stopped has no value
-		for key, p := range report.Queries {
-			switch p.State {
-			case catalog.Failed:
-				failures[key] = p.LastError
-			case catalog.Running:
-				delete(failures, key)
-			}
-		}
+		failures.Apply(record)
 		return nil
 	})
 	return failures
+}
+
+// keepLastReports makes sure that this runner's failures outlast it.
+func (r *Runner) keepLastReports(ctx context.Context) {
+	limited, cancel := context.WithTimeout(ctx, catalog.ReportInterval)
+	defer cancel()
+	if err := catalog.KeepLastReports(limited, r.client); err != nil && ctx.Err() == nil {
+		r.cfg.Log.Warn("cannot set retention.ms=-1 and retention.bytes on the runners' reports, so the failure of a "+
+			"view may be forgotten while no runner runs", "topic", catalog.ReportTopic, "error", err)
+	}
 }

@@ -172,14 +172,17 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 	if err := r.state.removeExcept(applications); err != nil {
 		r.cfg.Log.Warn("cannot delete the local state of dropped queries", "error", err)
 	}
-	var failures map[string]string
+	failures := new(catalog.Failures)
 	if applied < 0 && len(wanted) > 0 {
 		failures = r.lastFailures(ctx)
+	}
+	if applied < 0 {
+		running.Go(func() { r.keepLastReports(ctx) })
 	}
 	r.mu.Lock()
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
 		q := newQuery(ctx, r, wanted[key])
-		q.gaps.last = failures[key]
+		q.gaps.last, _ = failures.Of(key)
 		r.queries[key] = q
 		running.Go(func() {
 			q.run()
@@ -260,7 +263,7 @@ func (r *Runner) sendReport(ctx context.Context, id, report []byte) error {
 	return statetopic.ExplainWrite(catalog.ReportTopic, err)
 }
 
-// restoreReportTopic creates the topic of the reports if it has been deleted. It held nothing that lasts.
+// restoreReportTopic creates the topic of the reports if it has been deleted. The next reports replace what it held.
 func (r *Runner) restoreReportTopic(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catalog.ReportInterval)
 	defer cancel()

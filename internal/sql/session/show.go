@@ -25,6 +25,8 @@ type Query struct {
 	// Progress.State may also be StateDropping or StateNoRunner. Its counts mean nothing without runners.
 	catalog.Progress
 	Runners int
+	// unattended means that no runner is running. The state is then StateNoRunner, unless the query had failed.
+	unattended bool
 }
 
 // LateTopic returns the topic that has the query's late rows. It exists if the query has a watermark.
@@ -62,11 +64,43 @@ func (c *call) queries(ctx context.Context) ([]Query, error) {
 	if err != nil {
 		return nil, err
 	}
-	return SummarizeAll(found.Entries(), reports), nil
+	all := SummarizeAll(found.Entries(), reports)
+	if len(reports) == 0 && len(all) > 0 {
+		err = c.recallFailures(ctx, all)
+	}
+	return all, err
+}
+
+// recallFailures marks the queries that had failed when the last runner stopped.
+func (c *call) recallFailures(ctx context.Context, all []Query) (err error) {
+	if !c.mayHaveReports(ctx) {
+		return nil
+	}
+	var failures *catalog.Failures
+	err = c.retry(ctx, func() error {
+		failures, err = catalog.ReadFailures(ctx, c.source())
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("cannot read the last reports of the SQL runners: %w", err)
+	}
+	for i, q := range all {
+		if cause, failed := failures.Of(q.Key()); failed && q.State == StateNoRunner {
+			all[i].State = catalog.Failed
+			all[i].LastError = cause
+		}
+	}
+	failReaders(all)
+	return nil
+}
+
+func (c *call) mayHaveReports(ctx context.Context) bool {
+	a, err := c.access(ctx, catalog.ReportTopic)
+	return err != nil || !a.read || a.exists
 }
 
 func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error) {
-	if a, err := c.access(ctx, catalog.ReportTopic); err == nil && a.read && !a.exists {
+	if !c.mayHaveReports(ctx) {
 		return nil, nil
 	}
 	err = c.retry(ctx, func() error {
@@ -82,13 +116,19 @@ func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error
 // SummarizeAll is Summarize for the persistent queries among the entries. A query that reads a failed view, also through
 // other views, has failed too, although its own tasks run.
 func SummarizeAll(entries []catalog.Entry, reports []catalog.Report) (all []Query) {
-	var failed []Query // views whose readers have yet to be marked
 	for _, e := range entries {
-		if e.Kind == catalog.Table {
-			continue
+		if e.Kind != catalog.Table {
+			all = append(all, Summarize(e, reports))
 		}
-		q := Summarize(e, reports)
-		all = append(all, q)
+	}
+	failReaders(all)
+	return all
+}
+
+// failReaders marks the queries that read a failed view.
+func failReaders(all []Query) {
+	var failed []Query // views whose readers have yet to be marked
+	for _, q := range all {
 		if q.Kind == catalog.View && q.State == catalog.Failed {
 			failed = append(failed, q)
 		}
@@ -107,13 +147,12 @@ func SummarizeAll(entries []catalog.Entry, reports []catalog.Report) (all []Quer
 			}
 		}
 	}
-	return all
 }
 
 // Summarize returns a query with the sum of the reports, which are those of the running runners, the oldest first.
 func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
-	q := Query{Entry: e}
+	q := Query{Entry: e, unattended: len(reports) == 0 && !e.Dropping}
 	timed := true
 	counted := map[string]catalog.Counts{}
 	for i, r := range reports {
@@ -209,7 +248,7 @@ func (c *call) show(ctx context.Context, open Opener) error {
 			corrected, lateTopic,
 		})
 	}
-	if slices.ContainsFunc(queries, func(q Query) bool { return q.State == StateNoRunner }) {
+	if slices.ContainsFunc(queries, func(q Query) bool { return q.unattended }) {
 		c.options.Warn(NoRunner)
 	}
 	// Scripts select columns by their position, so a new one goes at the end.

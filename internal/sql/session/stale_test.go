@@ -159,3 +159,38 @@ func TestAUserWithReadOnAViewAlone(t *testing.T) {
 	admin.deleteTopic("t")
 	listener.await("error: view v has failed, so its rows may be wrong or missing; SHOW QUERIES shows", query)
 }
+
+func TestAViewStaysFailedWithoutARunner(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	cluster := ottlatest.NewCluster(t)
+	u := newUser(t, cluster.Bootstrap())
+	// As an earlier release has created it.
+	former := map[string]*string{"retention.ms": new("600000"), "message.timestamp.type": new("LogAppendTime")}
+	u.must(u.admin.CreateTopic(t.Context(), 1, -1, former, catalog.ReportTopic))
+	stop := startRunner(t, cluster)
+	u.createTopic("t", 1)
+	u.create("CREATE TABLE t (id int PRIMARY KEY, body text)",
+		"CREATE MATERIALIZED VIEW doubled AS SELECT id, body || body AS body FROM t",
+		"CREATE MATERIALIZED VIEW sizes AS SELECT id, length(body) AS size FROM doubled",
+		"CREATE MATERIALIZED VIEW ids AS SELECT count(*) AS n FROM t",
+		"INSERT INTO t VALUES (1, repeat('x', 600000))")
+	u.await("error: lacks a row", "SELECT id FROM doubled")
+	u.await("1", "SELECT n FROM ids")
+	stop()
+
+	later := newUser(t, cluster.Bootstrap())
+	later.expect("error 55000", "SELECT id FROM doubled")
+	later.expect("error 55000", "SELECT id FROM sizes")
+	later.expect("1", "SELECT n FROM ids")
+	if got := later.queryWith(t.Context(), sql.Options{AllowStale: true}, "SELECT count(*) FROM sizes"); got != "0" {
+		t.Errorf("the stale rows are %q", got)
+	}
+	described, err := u.admin.DescribeTopicConfigs(t.Context(), catalog.ReportTopic)
+	u.must(nil, err)
+	for _, c := range described[0].Configs {
+		if c.Key == "retention.ms" && c.MaybeValue() != "-1" {
+			t.Errorf("the last reports expire after %s ms", c.MaybeValue())
+		}
+	}
+}

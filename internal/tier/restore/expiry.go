@@ -22,7 +22,7 @@ const (
 	peekBytes = 4 << 10
 )
 
-// sqlReportsTopic has the periodic reports of the SQL runners, which are meant to expire within minutes.
+// sqlReportsTopic has the periodic reports of the SQL runners, of which only the last matter.
 const sqlReportsTopic = "_ottla_sql_status"
 
 // keepsForEver reports whether the restore gives a topic retention.ms=-1.

@@ -255,6 +255,10 @@ func TestQueriesAreJudged(t *testing.T) {
 			"failed it has failed: topic pay has a row with an unknown value; [^17]*",
 		},
 		{
+			catalog.Progress{State: catalog.Failed, LastError: "duplicate key: 2 rows have the key (bigint 7), and"},
+			"failed it has failed: duplicate key: 2 rows have the same key; [^7]*",
+		},
+		{
 			catalog.Progress{State: catalog.Running, Late: 2},
 			`degraded 2 rows came too late.*SELECT \* FROM "_ottla_sql-hourly-b-ottla-late".*`,
 		},

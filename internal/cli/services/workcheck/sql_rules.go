@@ -37,9 +37,12 @@ func judgeQuery(q session.Query) finding {
 	return f.failedAfter(handoverGrace, cause, "if that lasts, check the runners' logs")
 }
 
-// withoutRows removes the key and the value that the error of a gap quotes. Health needs only Describe on the cluster,
-// which allows reading no record.
+// withoutRows removes the key and the value that the error of a gap or a duplicate quotes. Health needs only
+// Describe on the cluster, which allows reading no record.
 func withoutRows(text string) string {
+	if rows, _, quotesKey := strings.Cut(text, " rows have the key ("); quotesKey {
+		return rows + " rows have the same key; SHOW QUERIES names it, and the remedy"
+	}
 	topic, _, quotesRow := strings.Cut(text, ", row (")
 	if !quotesRow {
 		return text
