@@ -112,6 +112,7 @@ type writer struct {
 
 	unsynced      int64 // records written since the last sync request
 	unsyncedBytes int64 // bytes written since the last sync request
+	typical       int64 // moving average of the sizes of the writes, each counted as at most usualLimit
 	allocated     int64 // end of the file's preallocated blocks; 0 = none
 	step          int64 // size of the last preallocation
 	warm          bool  // the log has had more than one write since it was last idle
@@ -403,7 +404,7 @@ func (l *Log) commit() {
 		}
 	}
 	if sync {
-		l.wantSync(l.disk.files.scarce()) // unsynced index files also stay open, on a busy log until the segment rolls
+		l.syncWrite()
 	}
 }
 

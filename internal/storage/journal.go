@@ -12,9 +12,9 @@ import (
 )
 
 // A log directory's write-ahead journal makes the cost of durability independent of the number of
-// partitions. A small write goes to its segment as usual, and a copy goes to the journal, where one
-// sync covers the writes of all logs. The segments are synced in the background (a checkpoint), after
-// which the journal's space is reused. A node reads it only at startup (journal_replay.go).
+// partitions. A small write (journal_limit.go) goes to its segment as usual, and a copy goes to the
+// journal, where one sync covers the writes of all logs. The segments are synced in the background (a
+// checkpoint), after which the journal's space is reused. A node reads it only at startup (journal_replay.go).
 //
 //	J1  A journal file is reused or removed only after the segment writes that it copies
 //	    have been synced. Once the disk has failed, it is neither reused nor removed.
@@ -41,10 +41,6 @@ type JournalConfig struct {
 }
 
 const (
-	// maxJournaled is the size of the largest write that is journaled. Above it, writing the data
-	// twice costs more than the sync that it saves.
-	maxJournaled = 40 << 10
-
 	// demandWindow is the number of small writes, per required partition, over which distinct logs
 	// are counted.
 	demandWindow = 64
@@ -173,6 +169,9 @@ func newJournal(c LogDirConfig, disk *Syncer) *journal {
 		"Number of times that a journal file became reusable because its segments were synced.")
 	j.size = c.Metrics.Gauge("ottla_log_journal_size_bytes",
 		"Size of the journal's files in bytes; 0 while the journal is not in use.", "log_dir").WithLabelValues(c.Path)
+	disk.meter = newMeter(&disk.scheduler, c.Metrics.Gauge("ottla_log_journal_write_limit_bytes",
+		"Size in bytes of the largest write that is journaled; larger ones sync their segment.", "log_dir",
+	).WithLabelValues(c.Path))
 	return j
 }
 

@@ -105,13 +105,13 @@ func TestAJournaledWritePreallocatesNothing(t *testing.T) {
 		awaitFlushed(t, r.logs[0])
 	}
 	for range 10 {
-		write(maxJournaled / 2)
+		write(usualLimit / 2)
 	}
 	if got := r.f.disk.reserved.Load(); got != before {
 		t.Errorf("%d bytes are preallocated after small writes, want %d as before", got, before)
 	}
-	write(maxJournaled)
-	write(maxJournaled)
+	write(usualLimit)
+	write(usualLimit)
 	if got := r.f.disk.reserved.Load(); got <= before {
 		t.Errorf("%d bytes are preallocated after large writes, want more than %d", got, before)
 	}
@@ -136,7 +136,7 @@ func TestASegmentThatOutgrewItsPreallocationIsTruncatedWhenItsLogCloses(t *testi
 	r := usingJournal(t, 1, 1<<20)
 	l := r.logs[0]
 	for range 10 {
-		lead(t, l, plain(1, 1000, strings.Repeat("x", maxJournaled/2)))
+		lead(t, l, plain(1, 1000, strings.Repeat("x", usualLimit/2)))
 		awaitFlushed(t, l)
 	}
 	var truncated atomic.Bool

@@ -24,8 +24,9 @@ import (
 )
 
 // journalCrash appends to three logs in two log directories with very small journals, and truncates,
-// compacts, recovers, deletes and moves them, without waiting for syncs. Before disk operations it
-// simulates a power failure, and more of them during the replay that follows. On each resulting disk:
+// compacts, recovers, deletes and moves them, without waiting for syncs. It also switches between the
+// journal and rounds of direct syncs. Before disk operations it simulates a power failure, and more of them
+// during the replay that follows. On each resulting disk:
 //
 // CHECK 1: every flushed batch is present.
 // CHECK 2: nothing is present that a completed operation removed, or that was never written.
@@ -118,6 +119,9 @@ func TestPowerFailureWithTheJournal(t *testing.T) {
 func (c *journalCrash) run() error {
 	c.fs = vfs.Inject(c.mem)
 	c.bytes = int64(6+2*c.rng.IntN(12)) * format.JournalBlock
+	if c.rng.IntN(4) == 0 {
+		c.bytes += 4 * usualLimit // room for the writes that only highLimit journals
+	}
 	c.open()
 	c.mem.OnOp(c.hook)
 	for range 70 {
@@ -227,6 +231,8 @@ func (c *journalCrash) step() {
 	i := c.rng.IntN(len(c.parts))
 	p := c.parts[i]
 	switch r := c.rng.IntN(100); {
+	case r < 8:
+		c.switchWay(p.l.disk.meter)
 	case r < 70:
 		for range 1 + c.rng.IntN(3) {
 			c.append(i)
@@ -270,6 +276,13 @@ func (c *journalCrash) step() {
 	}
 }
 
+// switchWay changes the journal's limit as a trial would. Most writes here are below lowLimit, so a smaller limit
+// stands for it.
+func (c *journalCrash) switchWay(m *meter) {
+	limits := []int64{50, 400, usualLimit, usualLimit, highLimit}
+	m.setLimit(limits[c.rng.IntN(len(limits))])
+}
+
 // awaitFlushed waits for the flushed offset without requesting a sync of the segment.
 func awaitFlushed(t testing.TB, l *Log) {
 	t.Helper()
@@ -282,7 +295,7 @@ func (c *journalCrash) append(i int) {
 	p := c.parts[i]
 	size := c.rng.IntN(900)
 	if i == 0 && c.rng.IntN(8) == 0 {
-		size = maxJournaled // bypasses the journal
+		size = usualLimit // bypasses the journal, except with highLimit
 	}
 	c.seq++
 	var builder batch.Builder

@@ -154,7 +154,9 @@ func (j *journal) write(f *frame) bool {
 	}
 	file.end += n
 	j.written.Add(float64(n))
-	j.syncSeconds.Observe(time.Since(began).Seconds())
+	took := time.Since(began)
+	j.syncSeconds.Observe(took.Seconds())
+	j.disk.meter.noteFrame(n, took)
 	return true
 }
 

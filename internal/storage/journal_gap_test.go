@@ -15,7 +15,7 @@ func TestReplayDoesNotHideThatASegmentLostItsEnd(t *testing.T) {
 	r := usingJournal(t, 1, 1<<20)
 	l := r.logs[0]
 	appendDirectly := func() {
-		lead(t, l, plain(1, 1000, strings.Repeat("x", maxJournaled)))
+		lead(t, l, plain(1, 1000, strings.Repeat("x", usualLimit)))
 		awaitFlushed(t, l)
 	}
 	lost := l.EndOffset()
@@ -26,7 +26,7 @@ func TestReplayDoesNotHideThatASegmentLostItsEnd(t *testing.T) {
 	appendDirectly() // neither the journal nor .ottla_durable knows of this record
 	segment := format.SegmentPath(l.dir, 0, format.LogSuffix)
 	content := readFile(t, r.mem, segment)
-	middle := lostAt + maxJournaled/2
+	middle := lostAt + usualLimit/2
 	zeroed := func(from, to int64) []byte {
 		out := slices.Clone(content)
 		clear(out[from:to])

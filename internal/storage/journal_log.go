@@ -41,14 +41,30 @@ type journalUse struct {
 // durableLocked returns the offset below which all records survive a power failure.
 func (l *Log) durableLocked() model.Offset { return max(l.sync.synced, l.journal.end) }
 
+// typicalWrites is about the number of writes that writer.typical is the average of.
+const typicalWrites = 8
+
+// journalSize returns the size by which the journal judges the pending write, and adds it to the log's average. A
+// small write among medium ones counts as medium, because each change of the way costs a mark (invariant J6), and
+// an entry would have to wait for the sync of the write before it anyway (invariant J3).
+func (w *writer) journalSize() int64 {
+	w.typical += (min(w.bytes, usualLimit) - w.typical) / typicalWrites
+	return max(w.bytes, w.typical)
+}
+
 // journalWrite offers the write that has just been published to the journal. from is the log end
 // offset before it. If journalWrite returns false, the caller must sync the segment.
 func (l *Log) journalWrite(from model.Offset) bool {
 	j := l.disk.journal
 	w := l.writer
 	s := l.active()
-	if j == nil || l.logDir == nil || w.bytes > maxJournaled || s.size > math.MaxInt32 || l.cfg.FlushMessages != 1 ||
-		l.disk.files.scarce() {
+	if j == nil || l.logDir == nil {
+		return false
+	}
+	size := w.journalSize()
+	l.disk.meter.noteAppend(w.bytes, size)
+	tooLarge := size > l.disk.meter.limit.Load() || s.size > math.MaxInt32
+	if tooLarge || l.cfg.FlushMessages != 1 || l.disk.files.scarce() {
 		return false
 	}
 	l.mu.Lock()

@@ -24,7 +24,7 @@ func (r *journalRig) write(letters string) {
 			r.stoppedClock.Add(markInterval.Milliseconds())
 		}
 		if letter != 'j' {
-			value = strings.Repeat("x", maxJournaled)
+			value = strings.Repeat("x", usualLimit)
 		}
 		lead(r.t, r.logs[0], plain(1, 1000, value))
 		awaitFlushed(r.t, r.logs[0])

@@ -183,14 +183,14 @@ func TestTheJournalIsUsedOnlyForSmallAppendsToManyLogs(t *testing.T) {
 	for range 100 {
 		r.round()
 	}
-	lead(t, all[3], plain(1, 1000, strings.Repeat("x", maxJournaled)))
+	lead(t, all[3], plain(1, 1000, strings.Repeat("x", usualLimit)))
 	if r.state() != journalOff || hasJournal(r.mem) {
 		t.Fatal("three logs with small appends started the journal")
 	}
 	r.logs = all
 	r.warm()
 	r.round()
-	lead(t, all[0], plain(1, 1000, strings.Repeat("x", maxJournaled)))
+	lead(t, all[0], plain(1, 1000, strings.Repeat("x", usualLimit)))
 	awaitFlushed(t, all[0])
 	if j, s := r.journalSyncs.Load(), r.segmentSyncs.Load(); j != 4 || s != 1 {
 		t.Fatalf("%d journal syncs and %d segment syncs, want 4 and 1", j, s)
@@ -238,7 +238,7 @@ func TestAJournalEntryDoesNotOvertakeADirectWrite(t *testing.T) {
 	l := r.logs[0]
 	before := l.EndOffset()
 	r.gate.Lock()
-	lead(t, l, plain(1, 1000, strings.Repeat("x", maxJournaled)))
+	lead(t, l, plain(1, 1000, strings.Repeat("x", usualLimit)))
 	lead(t, l, plain(1, 1000, "small"))
 	lead(t, r.logs[1], plain(1, 1000, "small"))
 	awaitFlushed(t, r.logs[1]) // frames are committed in order

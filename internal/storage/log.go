@@ -186,6 +186,9 @@ type Log struct {
 	// demandWindow is the latest window in which the journal counted the log; guarded by journal.mu.
 	demandWindow uint32
 
+	// inRound means that the log waits for the next round of syncs; guarded by rounds.mu.
+	inRound bool
+
 	// jobs prevents sync jobs (which hold the shared lock) and truncations (which hold the
 	// exclusive lock) from doing I/O at the same time. A sync job must not persist a partial
 	// truncation, such as truncated epochs for an untruncated log. It is acquired before mu.

@@ -199,8 +199,9 @@ func (l *Log) reserveAhead(s *segment) {
 		return
 	}
 	from := max(w.allocated, s.size)
-	step := min(max(2*w.step, minStep), maxStep, int64(l.cfg.SegmentBytes)-from)
-	if step <= 0 || !l.disk.mayReserve(step) {
+	step := min(2*w.step, maxStep, l.disk.reservedShare())
+	step = min(max(step, minStep), int64(l.cfg.SegmentBytes)-from)
+	if step <= 0 || !l.disk.mayReserve(step-w.step) {
 		return
 	}
 	h := s.file.Load()

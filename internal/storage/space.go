@@ -81,6 +81,14 @@ func (s *Syncer) mayReserve(n int64) bool {
 	return err == nil && usable-s.reserve >= maxReserved
 }
 
+// reservedShare returns the part of maxReserved that one log may preallocate, so that the first logs to be written
+// leave some to the others.
+func (s *Syncer) reservedShare() int64 {
+	s.logsMu.Lock()
+	defer s.logsMu.Unlock()
+	return maxReserved / int64(max(len(s.active), 1))
+}
+
 // markFull records that a write of n bytes did not fit. n is 0 if the file system rejected it.
 func (s *Syncer) markFull(n int64) {
 	s.space.Store(0)

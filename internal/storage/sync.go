@@ -217,7 +217,9 @@ func (l *Log) runSync() {
 		} else {
 			l.openSpares(job)
 		}
-		l.disk.syncSeconds.Observe(time.Since(start).Seconds())
+		took := time.Since(start)
+		l.disk.syncSeconds.Observe(took.Seconds())
+		l.disk.meter.noteSync(took)
 	}
 	raised := l.settle(job, err)
 	l.jobs.RUnlock()
@@ -433,7 +435,9 @@ func (l *Log) settle(j *syncJob, err error) (raised bool) {
 	}
 	if err == nil && l.disk.failure.Load() == nil {
 		for _, f := range j.files {
-			f.s.synced = max(f.s.synced, min(f.size, f.s.size))
+			synced := max(f.s.synced, min(f.size, f.s.size))
+			l.disk.meter.noteSynced(synced - f.s.synced)
+			f.s.synced = synced
 			if f.s.dirty != nil && f.s.synced == f.s.size && !f.s.writing {
 				f.s.dirty.unpin()
 				f.s.dirty = nil

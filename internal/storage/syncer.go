@@ -83,6 +83,9 @@ type Syncer struct {
 	scans  chan struct{} // semaphore that limits concurrent recovery scans; nil = unlimited
 
 	journal *journal // nil if it is disabled, or if the Syncer does not belong to a LogDir
+	meter   *meter   // nil without a journal
+
+	rounds rounds
 
 	pool
 	members

@@ -77,3 +77,5 @@ func space(name string) (total, usable int64, err error) {
 	}
 	return int64(st.Blocks) * int64(st.Bsize), int64(st.Bavail) * int64(st.Bsize), nil
 }
+
+func startWriteback(*os.File) {}

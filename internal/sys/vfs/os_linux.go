@@ -108,6 +108,11 @@ func writeThrough(f *os.File, p []byte, off int64) (done bool, err error) {
 	return false, pathError("pwritev2", f.Name(), err)
 }
 
+// startWriteback must not use the flags that wait: they would consume an error that the next Sync has to report.
+func startWriteback(f *os.File) {
+	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+}
+
 // readSmall reads a file that fits in a smallBuf and has at most max bytes. ok is false if the file
 // may be larger. It avoids *os.File, which would double the number of system calls, because a node
 // reads several such files per partition at startup.
