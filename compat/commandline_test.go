@@ -57,16 +57,14 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 			"topic=orders partition=0: offset=0",
 		"./ottla topic list --profile test": "copy\t1\t1\nload\t1\t1\n" +
 			"orders\t3\t1\npeople\t1\t1\n",
-		"./ottla top --every 1s":         "\ntopic\tload\t1\t",
-		"./ottla doctor ottla-data":      "checked: 1 broker, ",
-		"./ottla group list":             "readers\tclassic\t-\tEmpty\t1\n",
-		"./ottla group describe billing": "group\tbilling\tclassic\tEmpty\t-\t1\t102\t0\t4\n",
-		"./ottla group reset-offsets billing --all-topics --shift-by 10 --execute": "\t0\t10\n", // the offset moves only in the partition that has the 100 records
-		"./ottla group explain billing": "The group has no members, " +
-			"so it is not consuming; it is 9",
-		"./ottla dump -r ottla-data/__consumer_offsets-*": " OffsetCommit group=billing " +
-			"topic=orders partition=0: offset=",
-		"./ottla group delete billing":         "deleted billing\n",
+		"./ottla top --every 1s":        "\ntopic\tload\t1\t",
+		"./ottla doctor ottla-data":     "checked: 1 broker, ",
+		"./ottla group describe ledger": "group\tledger\tclassic\tEmpty\t-\t1\t97\t0\t1\n",
+		"./ottla group reset-offsets ledger --all-topics --shift-by 10 --execute": "\t3\t13\n",
+		"./ottla group explain ledger":                                            "it is 97 records behind",
+		"./ottla dump -r ottla-data/__consumer_offsets-*": " OffsetCommit group=ledger " +
+			"topic=payments partition=0: offset=",
+		"./ottla group delete ledger":          "deleted ledger\n",
 		"./ottla config describe topic clicks": "retention.ms\t86400000\ttopic\t604800000\n",
 		"./ottla topic delete clicks":          "deleted clicks\n",
 		"./ottla topic list --deleted":         notOnKafka,
@@ -94,6 +92,7 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range [][2]string{
+		{"./ottla group list", "readers\tclassic\t-\tEmpty\t1\n"},
 		{"./ottla txn list", "payer\t"},
 		{"./ottla txn explain people-0", "payer"},
 		{"./ottla txn abort payer", "payer"},

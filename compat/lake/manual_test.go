@@ -75,8 +75,10 @@ func TestManual(t *testing.T) {
 	at := testbed.FreeAddresses(t)
 	text := strings.ReplaceAll(string(page), "127.0.0.1:8181", at.Iceberg)
 	var blocks []string
-	for _, match := range regexp.MustCompile("(?s)```[a-z]+\n(.*?)```").FindAllStringSubmatch(text, -1) {
-		blocks = append(blocks, match[1])
+	for _, match := range regexp.MustCompile("(?s)```([a-z]+)\n(.*?)```").FindAllStringSubmatch(text, -1) {
+		if match[1] != "text" { // compat/pipeline compares the outputs
+			blocks = append(blocks, match[2])
+		}
 	}
 	const (
 		serve = iota

@@ -1,47 +1,14 @@
 package pgclients_test
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"ottla.dev/ottla/internal/test/testbed"
 )
-
-// startOnTerminal runs a command on a new pseudo-terminal, and returns the other end of that.
-func startOnTerminal(t *testing.T, cmd *exec.Cmd) *os.File {
-	t.Helper()
-	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
-	if err != nil {
-		t.Skipf("no pseudo-terminals here: %v", err)
-	}
-	t.Cleanup(func() { _ = master.Close() })
-	raw, err := master.SyscallConn() // Fd would turn off deadlines
-	check(t, err)
-	var number int
-	check(t, raw.Control(func(fd uintptr) {
-		check(t, unix.IoctlSetPointerInt(int(fd), unix.TIOCSPTLCK, 0))
-		number, err = unix.IoctlGetInt(int(fd), unix.TIOCGPTN)
-	}))
-	check(t, err)
-	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|syscall.O_NOCTTY, 0)
-	check(t, err)
-	defer terminal.Close()
-
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	cmd.Stdin = terminal
-	cmd.Stdout = terminal
-	cmd.Stderr = terminal
-	check(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has killed it
-	return master
-}
 
 func TestPsqlCompletion(t *testing.T) {
 	const clearLine = "\x15"
@@ -50,7 +17,8 @@ func TestPsqlCompletion(t *testing.T) {
 	s := startServers(t)
 	cmd := exec.CommandContext(t.Context(), psql, "--no-psqlrc", s.ottla)
 	cmd.Env = append(os.Environ(), "TERM=dumb", "PSQL_HISTORY="+os.DevNull)
-	terminal := startOnTerminal(t, cmd)
+	terminal := testbed.StartOnTerminal(t, cmd)
+	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has killed it
 
 	for _, step := range []struct{ keys, want string }{
 		{"", "ottla="},

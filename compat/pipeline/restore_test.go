@@ -27,7 +27,7 @@ import (
 func TestSmokeBackupAndRestore(t *testing.T) {
 	testbed.Require(t)
 	exe := testbed.Ottla(t)
-	t.Run("README", func(t *testing.T) { runReadmeBackup(t, exe) })
+	t.Run("one node", func(t *testing.T) { tryRestoreCommands(t, exe) })
 	t.Run("three nodes under load", func(t *testing.T) { destroyAndRestore(t, exe) })
 }
 
@@ -41,9 +41,8 @@ func awaitReady(t *testing.T, node *process.Process) {
 	})
 }
 
-// runReadmeBackup tries the other forms of the README's restore command on its backup.
-func runReadmeBackup(t *testing.T, exe string) {
-	blocks := readmeBlocks(t, "Back up and restore")
+// tryRestoreCommands tries the forms of the restore command that the tutorial does not show.
+func tryRestoreCommands(t *testing.T, exe string) {
 	r := newReader(t, exe)
 	expect := func(script, want string) {
 		t.Helper()
@@ -54,7 +53,7 @@ func runReadmeBackup(t *testing.T, exe string) {
 	r.run("ottla serve\n")
 	r.run("ottla topic create hello; printf 'deleted\nHello, Kafka\n' | ottla produce hello")
 	r.run("ottla topic delete-records hello --before 1")
-	r.run(blocks[0])
+	r.run(`ottla config set cluster ottla.tier.url="file://$PWD/backups"; ottla backup`)
 	r.stop()
 
 	const restore = `ottla storage restore "file://$PWD/backups" `
@@ -63,7 +62,7 @@ func runReadmeBackup(t *testing.T, exe string) {
 	expect(restore+"--verify", "is intact")
 	expect(restore+"--verify -o json", `"topics":1,`)
 	expect(restore+"-o json", `{"topic":"hello","partition":0,"start":1,"end":2,`)
-	r.run(blocks[1])
+	r.run("mv ottla-data lost-data\n" + restore + "--execute\nottla serve\n")
 	expect("ottla consume hello --end -o '{offset} {value}'", "1 Hello, Kafka\n")
 
 	copyTopic := restore + "--topic hello --as again --execute"

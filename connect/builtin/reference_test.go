@@ -59,7 +59,9 @@ func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 		"common.md": "# Properties of all connectors\n\n## Sources\n\n" + propertyTables(spec.Common(false), "###") +
 			"## Sinks\n\n" + propertyTables(spec.Common(true), "###"),
 	}
-	index := "# Connector reference\n\n| Connector | Type | `connector.class` |\n|---|---|---|\n"
+	index := "# Connector reference\n\n" +
+		"[Connect](../connect.md) shows how to run a connector. Each page here starts with an example config.\n\n" +
+		"| Connector | Type | `connector.class` |\n|---|---|---|\n"
 	slices.SortStableFunc(all.Connectors, func(a, b connect.Connector) int {
 		return cmp.Compare(strings.ToLower(a.Title), strings.ToLower(b.Title))
 	})

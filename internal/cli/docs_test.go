@@ -20,22 +20,22 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// The ./ottla examples of the page are run in order, as a reader would run them, in an empty
-// directory that contains the binary. Only the addresses are replaced.
-func TestGettingStartedIsTrue(t *testing.T) {
-	pageIsTrue(t, typed(t, "tutorial.md"), map[string]string{
-		"./ottla consume greetings --end":               "Hello, Kafka\n",
-		"./ottla topic describe greetings":              "partition\tgreetings\t2\t",
-		"./ottla dump ottla-data/greetings-*":           "/00000000000000000000.log: segment from offset 0",
-		"./ottla dump ottla-data/greetings-* --records": "Hello, Kafka",
-	})
+// The node of the page starts with the page's properties file.
+func TestInstallingPageIsTrue(t *testing.T) {
+	r := newReader(t)
+	for _, line := range examples(typed(t, "installing.md")) {
+		r.run(t, line)
+	}
+	if got := r.run(t, "ottla topic create orders"); !strings.Contains(got, "3 partitions") {
+		t.Errorf("--set has no effect: %s", got)
+	}
 }
 
-// The README runs the installed program. The tests in release/ run its install commands.
+// The tests in release/ run the README's install commands. Those in compat/pipeline compare the outputs
+// that the README, the tutorial and the guides show.
 func TestReadmeIsTrue(t *testing.T) {
 	pageIsTrue(t, inDirectory(typed(t, "../../README.md")), map[string]string{
-		"./ottla consume hello --end":            "Hello, Kafka\n",
-		"./ottla consume hello --from 10m --end": "Hello, Kafka\n",
+		"./ottla consume hello --end": "Hello, Kafka\n",
 	})
 }
 
@@ -70,14 +70,10 @@ func TestFromKafkaPageIsTrue(t *testing.T) {
 }
 
 func TestGroupsPageIsTrue(t *testing.T) {
-	pageIsTrue(t, typed(t, "groups.md"), map[string]string{
-		"./ottla group reset-offsets billing --topic orders --to-earliest": "billing\torders\t1\t-\t0\n",
-		"./ottla group describe billing":                                   "group\tbilling\tclassic\tEmpty\t-\t1\t100\t0\t2\n",
-		"./ottla group explain billing": "The group has no members, " +
-			"so it is not consuming; it is 90 records behind.",
-		"./ottla txn explain orders-0":                    "orders-0 has no open transaction",
-		"./ottla dump -r ottla-data/__consumer_offsets-*": " OffsetCommit group=billing topic=orders partition=0: offset=",
-		"./ottla group delete billing":                    "deleted billing\n",
+	pageIsTrue(t, inDirectory(typed(t, "groups.md")), map[string]string{
+		"./ottla group describe ledger":                   "group\tledger\tclassic\tEmpty\t-\t1\t97\t0\t1\n",
+		"./ottla dump -r ottla-data/__consumer_offsets-*": " OffsetCommit group=ledger topic=payments partition=0: offset=",
+		"./ottla group delete ledger":                     "deleted ledger\n",
 	})
 }
 
@@ -158,7 +154,7 @@ func typed(t *testing.T, page string) string {
 
 // TestCommandLinePageIsTrue runs the examples of command-line.md, one whole code block at a time.
 func TestCommandLinePageIsTrue(t *testing.T) {
-	page := typed(t, "command-line.md")
+	page := inDirectory(typed(t, "command-line.md"))
 	r := newReader(t)
 	r.run(t, "./ottla serve")
 	out := r.follow(t, strings.ReplaceAll(page, "localhost:9092", r.addrs[0]))
