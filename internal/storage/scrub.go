@@ -93,7 +93,8 @@ func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
 		return err
 	}
 	defer f.Close()
-	return l.verifyFile(ctx, v, f, pace, func(batch.Batch) {})
+	// A pass over all logs would otherwise displace the records that consumers are about to read.
+	return l.verifyFile(ctx, v, vfs.ReadOnce(f), pace, func(batch.Batch) {})
 }
 
 // verifyFile verifies a segment's open file and its indexes, and calls visit with each valid batch,

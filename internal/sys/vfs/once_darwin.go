@@ -1,0 +1,3 @@
+package vfs
+
+func readOnce(f File) File { return f }
