@@ -58,6 +58,9 @@ type Connector struct {
 	// Verify, if set, compares the tables that the connector copies with their topics while its tasks
 	// go on, for `ottla connect verify`. It reports its progress to env.Host.
 	Verify func(ctx context.Context, env Env, v *Verification) ([]Comparison, error)
+	// Writes, if set, returns those of the tables that the sink writes. The worker calls it for
+	// [Verification.OtherWriters] of another connector, with this connector's env and topics.
+	Writes func(ctx context.Context, env Env, v *Verification, tables []TableRef) ([]TableRef, error)
 }
 
 // KeepNulls returns the [Connector.PluginDefaults] with which a null in an optional field stays null

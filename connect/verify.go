@@ -18,6 +18,11 @@ type Verification struct {
 	// AwaitCommit waits until a sink has committed the records that its topics have now, unless it stops making
 	// progress. It returns the committed offsets, and how many of those records the sink has not reached.
 	AwaitCommit func(ctx context.Context) (committed map[TopicPartition]int64, behind int64, err error)
+	// RoutedTopics returns the topics that a sink's records have after its transforms. It may have to read them all.
+	RoutedTopics func(ctx context.Context) ([]string, error)
+	// OtherWriters returns the other connectors of the worker's group that write each table, even if they are stopped.
+	// A repair would delete or overwrite their rows. It is nil in a call of [Connector.Writes].
+	OtherWriters func(ctx context.Context, tables []TableRef) (map[TableRef][]string, error)
 
 	// Tables are those that a source captures.
 	Tables []string
@@ -25,6 +30,13 @@ type Verification struct {
 	ReadTable func(ctx context.Context, read TableRead) error
 	// ReadTables is quicker for several tables. It reads one after another in any order, and returns the error of each.
 	ReadTables func(ctx context.Context, reads []TableRead) []error
+}
+
+// A TableRef identifies a table, however a config spells the address of its database.
+type TableRef struct {
+	// Database is a text that two connections have in common only if they reach the same database.
+	Database     string
+	Schema, Name string
 }
 
 // A PartitionRange is the offsets of a partition from Start to before End.

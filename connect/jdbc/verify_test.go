@@ -19,6 +19,7 @@ func verifyTests() map[string]func(*db) {
 		"verify_history":   verifyFollowsTheHistory,
 		"verify_limits":    verifyStatesItsLimits,
 		"verify_overtaken": repairIsNotOvertaken,
+		"verify_shared":    repairSparesASharedTable,
 	}
 }
 
@@ -73,6 +74,37 @@ func verifyFindsAndRepairs(d *db) {
 	w.log.Append(p.row(1, "x"), p.tombstone(2), p.row(6, "f"))
 	w.log.Uncommitted = 4
 	w.wantVerified("5 equal, 1 changing")
+}
+
+func repairSparesASharedTable(d *db) {
+	w := &loggedWriter{writer: d.sink(confluentSink, upserts())}
+	w.put(people("people").row(1, "a"), people("pets").row(1, "b"))
+	// The other sink is of the other class, and spells the name differently.
+	other := &loggedWriter{
+		writer: d.sink(debeziumSink, replica(), props{
+			"table.name.format": d.pick("public.people", "people", "PEOPLE"),
+		}),
+	}
+	other.put(people("guests").row(2, "c"))
+	d.exec("INSERT INTO pets VALUES (3, 'd')")
+
+	v := w.log.Verification()
+	v.Repair = true
+	v.OtherWriters = func(ctx context.Context, tables []connect.TableRef) (map[connect.TableRef][]string, error) {
+		elsewhere := tables[0]
+		elsewhere.Database += "2"
+		written, err := other.connector.Writes(ctx, other.taskEnv, other.log.Verification(), append(tables, elsewhere))
+		if len(written) != 1 || err != nil {
+			d.Fatalf("the other sink writes %v: %v", written, err)
+		}
+		return map[connect.TableRef][]string{written[0]: {"guests"}}, nil
+	}
+	results := must(w.verify(v))
+	if advice := strings.Join(results[0].Advice, "; "); !strings.Contains(advice, "connector guests also writes it") {
+		d.Errorf("got the advice %q", advice)
+	}
+	d.want("SELECT id FROM people ORDER BY id", "1 2")
+	d.want("SELECT id FROM pets", "1")
 }
 
 func verifyIgnoresTypesButNotRounding(d *db) {

@@ -68,7 +68,8 @@ func (j *verifyJob) runSink(ctx context.Context, c store.Connector) {
 		j.finish(ctx, nil, err)
 		return
 	}
-	j.execute(ctx, p, task.VerifyOptions{IsRunning: j.isSinkRunning}, func() error {
+	options := task.VerifyOptions{IsRunning: j.isSinkRunning, OtherWriters: j.otherWriters}
+	j.execute(ctx, p, options, func() error {
 		if now, _ := w.configs.Get(c.Name); !maps.Equal(now.Config, c.Config) {
 			return errors.New("the connector's config has changed")
 		}

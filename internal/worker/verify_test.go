@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 
 	"ottla.dev/ottla/connect"
@@ -125,4 +126,49 @@ func TestAnyWorkerShowsAndCancelsAVerification(t *testing.T) {
 	code, body = call(t, second.URL, "POST", "/connectors/in/verify", "")
 	equal(t, code, http.StatusBadRequest)
 	contains(t, body, "cannot be verified")
+}
+
+func TestVerificationFindsTheOtherWritersOfItsTables(t *testing.T) {
+	r := newRig(t)
+	r.produce("people-eu", "a")
+	plugins := r.plugins()
+	for i := range plugins.Connectors {
+		c := &plugins.Connectors[i]
+		if c.Sink == nil {
+			continue
+		}
+		c.Config = connect.ConfigDef{{Name: "pass", Type: connect.PropertyPassword}}
+		c.Verify = func(ctx context.Context, _ connect.Env, v *connect.Verification) ([]connect.Comparison, error) {
+			people := connect.TableRef{Name: "people"}
+			writers, err := v.OtherWriters(ctx, []connect.TableRef{people})
+			return []connect.Comparison{{Table: people.Name, Advice: writers[people]}}, err
+		}
+		c.Writes = func(
+			ctx context.Context, env connect.Env, v *connect.Verification, tables []connect.TableRef,
+		) ([]connect.TableRef, error) {
+			if password := env.Config.Original()["pass"]; password != "" {
+				return nil, errors.New("the database rejects " + password)
+			}
+			topics, err := v.RoutedTopics(ctx)
+			isOther := func(table connect.TableRef) bool { return !slices.Contains(topics, table.Name) }
+			return slices.DeleteFunc(slices.Clone(tables), isOther), err
+		}
+	}
+	w := workertest.Start(r.T, r.props, plugins)
+	w.Put("out", sink("topics", "people"))
+	w.Put("unrelated", sink("topics", "people-eu"))
+	w.Put("routed", sink("topics", "people-eu", "transforms", "route", "transforms.route.type", "RegexRouter",
+		"transforms.route.regex", "(.*)-eu", "transforms.route.replacement", "$1"))
+	w.Do("PUT", "/connectors/routed/stop", nil, nil)
+	w.Do("POST", "/connectors/out/verify", nil, nil)
+	equal(t, fmt.Sprint(awaitVerification(w, connectstatus.VerifyEqual, "").Result.Tables[0].Advice), "[routed]")
+
+	w.Put("broken", sink("pass", "s3cret-word"))
+	w.Do("POST", "/connectors/out/verify", nil, nil)
+	failure := awaitVerification(w, connectstatus.VerifyFailed, "").Latest.Error
+	contains(
+		t,
+		failure,
+		"whether connector broken writes the same tables; correct or delete it: the database rejects [hidden]",
+	)
 }

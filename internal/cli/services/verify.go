@@ -24,8 +24,8 @@ It prints the counts for each table, and up to 100 of the keys that are missing 
 extra, or different. Keys that change meanwhile and cannot be settled are counted as changing.
 
 --repair writes the rows of those keys again, deletes the extra ones, and compares again. For a
-JDBC sink, every row whose key is not in the topic is extra, whoever has inserted it. Iceberg
-tables are not repaired.
+JDBC sink, every row whose key is not in the topic is extra, also one that an application has
+inserted. A table that another connector also writes is not repaired, nor is an Iceberg table.
 
 The exit code is 0 if the copy is equal, 1 if keys differ, and 3 if it could not be compared
 completely.`

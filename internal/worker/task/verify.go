@@ -34,6 +34,8 @@ type VerifyOptions struct {
 	Capture *Capture
 	// IsRunning reports whether the tasks of a sink may still commit.
 	IsRunning func() bool
+	// OtherWriters is that of connect.Verification, for a sink.
+	OtherWriters func(context.Context, []connect.TableRef) (map[connect.TableRef][]string, error)
 }
 
 // A verifier has the converters and the client of a verification, apart from those of the connector's tasks.
@@ -47,12 +49,32 @@ type verifier struct {
 
 // Verify calls the Verify function of a connector. cfg needs Spec, Env, Consumer, Meter and CommitInterval.
 func Verify(ctx context.Context, cfg Config, options VerifyOptions) (results []connect.Comparison, err error) {
+	err = withVerification(ctx, cfg, options, func(hooks *connect.Verification) (err error) {
+		results, err = cfg.Spec.Connector.Verify(ctx, cfg.Env, hooks)
+		return err
+	})
+	return results, err
+}
+
+// Writes calls the Writes function of a sink. cfg is as for Verify.
+func Writes(ctx context.Context, cfg Config, tables []connect.TableRef) (written []connect.TableRef, err error) {
+	options := VerifyOptions{IsRunning: func() bool { return false }}
+	err = withVerification(ctx, cfg, options, func(hooks *connect.Verification) (err error) {
+		written, err = cfg.Spec.Connector.Writes(ctx, cfg.Env, hooks, tables)
+		return err
+	})
+	return written, err
+}
+
+func withVerification(
+	ctx context.Context, cfg Config, options VerifyOptions, call func(*connect.Verification) error,
+) (err error) {
 	v := &verifier{Config: cfg, options: options}
 	if v.pipeline, err = newPipeline(cfg); err != nil {
-		return nil, err
+		return err
 	}
 	if v.client, err = cfg.Consumer.Open(kgo.BrokerMaxReadBytes(maxResponseBytes)); err != nil {
-		return nil, err
+		return err
 	}
 	defer v.client.Close()
 	v.admin = kadm.NewClient(v.client)
@@ -64,13 +86,9 @@ func Verify(ctx context.Context, cfg Config, options VerifyOptions) (results []c
 		err = v.describeSource(ctx, hooks)
 	}
 	if err != nil {
-		return nil, err
-	}
-	err = Protect(func() (err error) {
-		results, err = cfg.Spec.Connector.Verify(ctx, cfg.Env, hooks)
 		return err
-	})
-	return results, err
+	}
+	return Protect(func() error { return call(hooks) })
 }
 
 // partitions ends each range at the high watermark, because a sink may have written the records of an open transaction.
@@ -138,7 +156,35 @@ func (v *verifier) describeSink(ctx context.Context, hooks *connect.Verification
 	hooks.AwaitCommit = func(ctx context.Context) (map[connect.TopicPartition]int64, int64, error) {
 		return v.awaitCommit(ctx, hooks.Topics)
 	}
+	hooks.RoutedTopics = func(ctx context.Context) ([]string, error) { return v.routedTopics(ctx, hooks.Topics) }
+	hooks.OtherWriters = v.options.OtherWriters
 	return nil
+}
+
+func (v *verifier) routedTopics(ctx context.Context, topics []string) ([]string, error) {
+	if len(v.pipeline.steps) == 0 {
+		return topics, nil
+	}
+	routed := map[string]bool{}
+	// A topic may have lost all records that the sink has written, so an empty record stands for those.
+	for _, topic := range topics {
+		routed[v.pipeline.sample(connect.Record{Topic: topic}).Topic] = true
+	}
+	// A transform may also route by the content of a record.
+	ranges, err := v.partitions(ctx, topics...)
+	if err != nil {
+		return nil, err
+	}
+	for _, offsets := range ranges {
+		_, err := v.read(ctx, offsets, func(r *connect.SinkRecord) error {
+			routed[r.Topic] = true
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return slices.Sorted(maps.Keys(routed)), nil
 }
 
 func (v *verifier) awaitCommit(

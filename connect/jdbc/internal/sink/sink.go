@@ -56,6 +56,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 			return s, nil
 		},
 		Verify: verifier(parse),
+		Writes: writeChecker(parse),
 		Validate: func(ctx context.Context, env connect.Env) []connect.Problem {
 			cfg, problems := parse(env.Config)
 			if connect.Errors(problems) != nil {

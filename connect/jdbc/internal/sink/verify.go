@@ -58,6 +58,8 @@ type verification struct {
 	copies    []*tableCopy
 	layouts   cache.Cache[shapeID, *recordLayout]
 	casts     cache.Cache[string, string] // of the keys whose canonical form only the database knows
+
+	otherWriters map[*tableCopy][]string // nil until a table needs a repair
 }
 
 // A tableCopy is a table with what its topics say about it.
@@ -358,7 +360,7 @@ func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Compa
 	}
 	result.Advice = v.advice(c, batch, &result)
 	if v.worker.Repair && c.comparer.HasDifferences() {
-		err = v.repair(ctx, c, &result)
+		err = v.repairUnlessShared(ctx, c, &result)
 	}
 	return result, err
 }

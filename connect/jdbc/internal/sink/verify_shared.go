@@ -1,0 +1,166 @@
+package sink
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// This file keeps a repair from a table that several connectors write. A row does not show who has written it, so the
+// rows of the others would count as extra, and be deleted.
+
+func (v *verification) repairUnlessShared(ctx context.Context, c *tableCopy, result *connect.Comparison) error {
+	if v.otherWriters == nil {
+		if err := v.findOtherWriters(ctx); err != nil {
+			return err
+		}
+	}
+	others := v.otherWriters[c]
+	if len(others) == 0 {
+		return v.repair(ctx, c, result)
+	}
+	result.Advice = append(result.Advice, fmt.Sprintf(
+		"the table was not repaired, because connector %s also writes it, "+
+			"and a repair would delete or overwrite its rows; let one connector read all topics of the table",
+		strings.Join(others, " and connector "),
+	))
+	return nil
+}
+
+// findOtherWriters checks all tables in one call, because that may read all topics of the other connectors.
+func (v *verification) findOtherWriters(ctx context.Context) error {
+	identity, err := v.target.Identity(ctx, v.env.Host, v.conn)
+	if err != nil {
+		return err
+	}
+	refs := make([]connect.TableRef, len(v.copies))
+	for i, c := range v.copies {
+		id, err := v.conn.Qualify(ctx, c.id)
+		if err != nil {
+			return err
+		}
+		refs[i] = connect.TableRef{Database: identity, Schema: id.Schema, Name: id.Name}
+	}
+	writers, err := v.worker.OtherWriters(ctx, refs)
+	if err != nil {
+		return err
+	}
+	v.otherWriters = map[*tableCopy][]string{}
+	for i, c := range v.copies {
+		v.otherWriters[c] = writers[refs[i]]
+	}
+	return nil
+}
+
+// writeChecker returns the connect.Connector.Writes for one of the two sinks.
+func writeChecker(
+	parse func(connect.Config) (*settings, []connect.Problem),
+) func(context.Context, connect.Env, *connect.Verification, []connect.TableRef) ([]connect.TableRef, error) {
+	return func(
+		ctx context.Context, env connect.Env, worker *connect.Verification, tables []connect.TableRef,
+	) ([]connect.TableRef, error) {
+		cfg, problems := parse(env.Config)
+		if err := connect.Errors(problems); err != nil {
+			return nil, err
+		}
+		s := &sink{settings: cfg, env: env, documentRow: documentSchema()}
+		defer s.Close()
+		return s.writtenOf(ctx, worker, tables)
+	}
+}
+
+// writtenOf returns those of the tables that the sink writes. It needs its database only if a name matches, so that a
+// connector whose database is down does not prevent the repair of unrelated tables.
+func (s *sink) writtenOf(
+	ctx context.Context, worker *connect.Verification, tables []connect.TableRef,
+) (written []connect.TableRef, _ error) {
+	identity, unreachable := s.identify(ctx)
+	candidates := slices.DeleteFunc(slices.Clone(tables), func(t connect.TableRef) bool {
+		if unreachable != nil {
+			return !strings.HasPrefix(t.Database, s.target.Dialect.IdentityPrefix())
+		}
+		return t.Database != identity
+	})
+	if len(candidates) == 0 {
+		return nil, nil
+	}
+	own, err := s.ownTables(ctx, worker)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range own {
+		// SQLite ignores the case of a name, and MySQL does so with lower_case_table_names.
+		same := func(a, b string) bool {
+			return a == b || (s.target.Dialect != database.Postgres && strings.EqualFold(a, b))
+		}
+		for _, t := range candidates {
+			if !same(t.Name, id.Name) {
+				continue
+			}
+			if unreachable != nil {
+				return nil, unreachable
+			}
+			if id, err = s.conn.Qualify(ctx, id); err != nil {
+				return nil, err
+			}
+			if same(t.Schema, id.Schema) && !slices.Contains(written, t) {
+				written = append(written, t)
+			}
+		}
+	}
+	return written, nil
+}
+
+func (s *sink) identify(ctx context.Context) (_ string, err error) {
+	if s.conn, err = s.target.Open(ctx, s.env, database.ReadOnly); err != nil {
+		return "", err
+	}
+	return s.target.Identity(ctx, s.env.Host, s.conn)
+}
+
+// ownTables returns the tables that the sink's topics name. It skips a record without a valid name, which the sink
+// cannot have written.
+func (s *sink) ownTables(ctx context.Context, worker *connect.Verification) ([]database.TableID, error) {
+	own := map[database.TableID]bool{}
+	add := func(format, topic string) {
+		if id, err := s.tableID(format, topic); err == nil {
+			own[id] = true
+		}
+	}
+	if !strings.Contains(s.tableFormat, "${source.") {
+		topics, err := worker.RoutedTopics(ctx)
+		for _, topic := range topics {
+			add(s.tableFormat, topic)
+		}
+		return slices.Collect(maps.Keys(own)), err
+	}
+
+	ranges, err := worker.Partitions(ctx, worker.Topics...)
+	if err != nil {
+		return nil, err
+	}
+	addRecord := func(r *connect.SinkRecord) {
+		e, ok, err := s.event(r)
+		if !ok || err != nil || r.Value == nil {
+			return
+		}
+		if format, err := expandSource(s.tableFormat, e.source); err == nil {
+			add(format, r.Topic)
+		}
+	}
+	for _, offsets := range ranges {
+		_, err := worker.Read(ctx, offsets, func(r *connect.SinkRecord) error {
+			addRecord(r)
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return slices.Collect(maps.Keys(own)), nil
+}
