@@ -439,6 +439,7 @@ func (t *Table) assignTypes() error {
 			t.infer(c)
 		}
 	}
+	t.checkPoints()
 	return nil
 }
 
@@ -491,6 +492,9 @@ func (r Row) Value(i int) (any, error) {
 		}
 		return cell, nil
 	case Number:
+		if c.pointsAmbiguous && isPointGrouped(cell) {
+			return nil, ambiguousPoint(r.Line, c.Name, cell, "other columns have decimal commas")
+		}
 		if n, ok := number(cell, o.DecimalMark, c.declared); ok {
 			return json.Number(n), nil
 		}

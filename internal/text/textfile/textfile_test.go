@@ -244,6 +244,12 @@ func TestTables(t *testing.T) {
 			"",
 		},
 		{opts{}, "x;y\n1,5;a\n2,5;b\n", `{"x":"1,5","y":"a"}|{"x":"2,5","y":"b"}`, `line 2 has "1,5"`},
+		{opts{}, "x;y\n12,5;3\n1,5;1.200\n", `{"x":"12,5","y":"3"}|{"x":"1,5","y":"1.200"}`, `"1.200" in column "y"`},
+		{opts{}, "x,y\n\"2,50 €\",-1.200\n", `{"x":"2,50 €","y":"-1.200"}`, `"-1.200" in column "y"`},
+		{opts{}, "x;y\na;1.200\n", `{"x":"a","y":1.200}`, "reading it as a decimal point"},
+		{opts{}, "x;y\na;1.200\nb;0.125\n", `{"x":"a","y":1.200}|{"x":"b","y":0.125}`, ""},
+		{opts{}, "x,y\n\"1,234\",1.200\n", `{"x":"1,234","y":1.200}`, `line 2 has "1,234"`},
+		{opts{DecimalMark: ','}, "x;y\n12,5;1.200\n", `{"x":12.5,"y":1200}`, ""},
 		{opts{DecimalMark: ','}, "x;y\n-1.234,5;1.5\n", `{"x":-1234.5,"y":"1.5"}`, `line 2 has "1.5"`},
 		{
 			opts{Types: types{"*": textfile.Text, "N": textfile.Number}},
