@@ -225,7 +225,7 @@ func TestBadInput(t *testing.T) {
 	for _, c := range []struct{ name, text, err, halted, tolerated string }{
 		{"a.jsonl", "1\n\n{oops\n2\n", "a.jsonl, line 3: invalid JSON", "1", "1 2"},
 		{"a.jsonl", "1\n" + strings.Repeat("9", 99) + "\n2\n", "max.line.bytes", "1", "1 2"},
-		{"a.json", "1\n{oops\n2\n", "a.json: value 2: invalid character", "1", "1"},
+		{"a.json", "1\n{oops\n2\n", "a.json: value 2: invalid JSON in line 2: invalid character", "1", "1"},
 		{"a.jsonl.gz", packed[:len(packed)-4], "a.jsonl.gz: the file is truncated", "1 2", "1 2"},
 		{"a.csv", "a,b\n1,\"2\n", "a.csv: line 2 has a quote that is never closed", "", ""},
 		{"a.csv", "PK\x03\x04....", "Excel workbook", "", ""},

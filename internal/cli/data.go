@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -147,7 +146,7 @@ func (c coding) write(text []byte) ([]byte, error) {
 	case c.kind == "hex":
 		return hex.AppendDecode([]byte{}, text)
 	case c.kind == "json" && !json.Valid(text):
-		return nil, errors.New("not valid JSON")
+		return nil, textfile.JSONError(text)
 	case c.kind == "schema":
 		return c.fromJSON(text)
 	}

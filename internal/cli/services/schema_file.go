@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 const schemaFileLong = `FILE is a schema in Avro (.avsc), Protobuf (.proto) or JSON Schema, or - for standard input. It may
@@ -166,11 +167,7 @@ func typeByContent(text []byte) (string, error) {
 	}
 	var root any
 	if err := json.Unmarshal(text, &root); err != nil {
-		if fault, ok := errors.AsType[*json.SyntaxError](err); ok {
-			line := 1 + bytes.Count(text[:fault.Offset], []byte("\n"))
-			return "", fmt.Errorf("invalid JSON in line %d: %w", line, err)
-		}
-		return "", err
+		return "", cmp.Or(textfile.JSONError(text), err)
 	}
 	object, isObject := root.(map[string]any)
 	if !isObject { // a type name or a union

@@ -3,7 +3,6 @@ package topics
 import (
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -18,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 const (
@@ -180,8 +180,8 @@ func (t *topic) encode(text, format, subject string) ([]byte, error) {
 		}
 		return data, nil
 	case "json":
-		if err := json.Unmarshal([]byte(text), new(json.RawMessage)); err != nil {
-			return nil, fmt.Errorf("invalid JSON: %w", err)
+		if err := textfile.JSONError([]byte(text)); err != nil {
+			return nil, err
 		}
 	case "registry":
 		encode, _, err := t.r.Registry().Schemas().Encoder(t.r.Ctx, subject)

@@ -351,12 +351,9 @@ func (s *avroSchema) fromJSON(b []byte) ([]byte, error) {
 func parse(b []byte) (v any, err error) {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.UseNumber()
-	if err := dec.Decode(&v); err != nil {
-		return nil, fmt.Errorf("invalid JSON: %w", err)
-	}
-	end := dec.InputOffset()
-	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("invalid JSON: unexpected data after the value that ends at byte %d", end)
+	err = dec.Decode(&v)
+	if _, end := dec.Token(); err != nil || !errors.Is(end, io.EOF) {
+		return nil, cmp.Or(textfile.JSONError(b), err, errors.New("invalid JSON"))
 	}
 	return v, nil
 }

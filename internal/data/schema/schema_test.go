@@ -171,7 +171,7 @@ func TestErrorMessages(t *testing.T) {
 		{
 			schema.Avro,
 			"shop/comma.avsc",
-			"line 3: invalid character '}' looking for beginning of object key string: JSON allows no trailing comma",
+			"line 3, column 1: invalid character '}' looking for beginning of object key string: JSON allows no trailing comma",
 		},
 		{schema.Protobuf, "shop/none.proto", "none.proto"},
 		{schema.Protobuf, "none/order.proto", "none/order.proto"},
@@ -205,7 +205,7 @@ func TestErrorMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := write([]byte(`{"id":1,"at":0}}{"id":2,"at":0}`)); err == nil ||
-		!strings.Contains(err.Error(), "unexpected data after the value that ends at byte 15") {
+		!strings.Contains(err.Error(), "column 16") {
 		t.Errorf("two values: %v", err)
 	}
 	protobuf, _, _, err := schema.Protobuf("shop/money.proto", read)

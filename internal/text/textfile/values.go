@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
-	"strings"
 )
 
 // Arrays is a policy for JSON arrays at the top level of the input.
@@ -51,6 +49,8 @@ type limited struct {
 	src   io.Reader
 	limit int
 	read  int
+
+	newlines int // in all that has been read
 }
 
 func (l *limited) Read(p []byte) (int, error) {
@@ -59,6 +59,7 @@ func (l *limited) Read(p []byte) (int, error) {
 	}
 	n, err := l.src.Read(p[:min(len(p), l.limit+1-l.read)])
 	l.read += n
+	l.newlines += bytes.Count(p[:n], []byte("\n"))
 	return n, err
 }
 
@@ -184,6 +185,7 @@ func (v *Values) read() (item, error) {
 		it.element = true
 	} else {
 		_, err = v.dec.Token()
+		err = v.explain(err)
 		v.inArray = false
 		it.end = true
 	}
@@ -197,7 +199,7 @@ func (v *Values) readWhole() (item, error) {
 	v.src.read = 0
 	var raw json.RawMessage
 	if err := v.dec.Decode(&raw); err != nil {
-		return item{}, explainSyntax(err)
+		return item{}, v.explain(err)
 	}
 	var text bytes.Buffer
 	err := json.Compact(&text, raw)
@@ -212,37 +214,4 @@ func (v *Values) peek() byte {
 			return b[0]
 		}
 	}
-}
-
-// CheckJSON returns an error with the line and the likely cause if a decoded file is not JSON.
-func CheckJSON(text []byte) error {
-	if len(bytes.TrimSpace(text)) == 0 {
-		return errors.New("the file is empty")
-	}
-	var syntax *json.SyntaxError
-	if err := json.Unmarshal(text, new(json.RawMessage)); !errors.As(err, &syntax) {
-		return err
-	}
-	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), explainSyntax(syntax))
-}
-
-// explainSyntax describes the likely cause of a JSON syntax error.
-func explainSyntax(err error) error {
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("the input ends inside a JSON value: %w", err)
-	}
-	for start, cause := range map[string]string{
-		"'/'":                       "JSON does not support comments",
-		"'#'":                       "JSON does not support comments",
-		"'`'":                       "remove the Markdown code fence",
-		`'\''`:                      "JSON strings need double quotes",
-		"'}' looking for beginning": "JSON allows no trailing comma",
-		"']' looking for beginning": "JSON allows no trailing comma",
-		"',' looking for beginning": "values outside an array must not be separated by commas",
-	} {
-		if strings.HasPrefix(err.Error(), "invalid character "+start) {
-			return fmt.Errorf("%w: %s", err, cause)
-		}
-	}
-	return err
 }

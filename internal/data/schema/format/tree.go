@@ -1,6 +1,7 @@
 package format
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // Object is a JSON object that keeps the order of its members. A value is nil, a bool, a
@@ -56,30 +59,36 @@ func (o Object) without(names ...string) Object {
 	return slices.DeleteFunc(slices.Clone(o), func(m Member) bool { return slices.Contains(names, m.Name) })
 }
 
+// The errors of valid JSON that exceeds a limit.
+var (
+	errTooDeep    = fmt.Errorf("nested more than %d levels deep", MaxDepth)
+	errHugeNumber = errors.New("number out of range")
+)
+
 // ParseTree parses one JSON value of at most MaxDepth levels.
 func ParseTree(text string) (any, error) {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
 	v, err := readTree(d, 0)
-	if err != nil {
-		return nil, fmt.Errorf("invalid JSON at byte %d: %w", d.InputOffset(), err)
+	if errors.Is(err, errTooDeep) || errors.Is(err, errHugeNumber) {
+		return nil, fmt.Errorf("invalid JSON in %s: %w", textfile.Position([]byte(text), int(d.InputOffset())), err)
 	}
-	if _, err := d.Token(); err != io.EOF {
-		return nil, fmt.Errorf("invalid JSON at byte %d: text after the value", d.InputOffset())
+	if _, end := d.Token(); err != nil || end != io.EOF {
+		return nil, cmp.Or(textfile.JSONError([]byte(text)), err, errors.New("invalid JSON"))
 	}
 	return v, nil
 }
 
 func readTree(d *json.Decoder, depth int) (any, error) {
 	if depth > MaxDepth {
-		return nil, fmt.Errorf("nested more than %d levels deep", MaxDepth)
+		return nil, errTooDeep
 	}
 	token, err := d.Token()
 	if n, ok := token.(json.Number); ok {
 		// Exact arithmetic on a number such as 1e999999 is slow.
 		_, exponent, _ := strings.Cut(strings.ToLower(string(n)), "e")
 		if len(n) > 400 || len(strings.TrimLeft(exponent, "+-0")) > 3 {
-			return nil, errors.New("number out of range")
+			return nil, errHugeNumber
 		}
 	}
 	if _, nested := token.(json.Delim); err != nil || !nested {

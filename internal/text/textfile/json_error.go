@@ -1,0 +1,135 @@
+package textfile
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// CheckJSON is JSONError for a decoded file.
+func CheckJSON(text []byte) error {
+	if len(bytes.TrimSpace(text)) == 0 {
+		return errors.New("the file is empty")
+	}
+	return JSONError(text)
+}
+
+// JSONError returns an error with the line, the column and the likely cause if text is not one JSON value, and
+// otherwise nil. A caller with a parser of its own calls it after that has failed. It quotes one character of the text.
+func JSONError(text []byte) error {
+	syntax, at := findSyntaxError(text)
+	if syntax == nil {
+		return nil
+	}
+	return fmt.Errorf("invalid JSON in %s: %s", Position(text, at), explainSyntax(syntax, text, at))
+}
+
+// Position returns the place of a byte as an editor shows it, such as "line 3, column 12".
+func Position(text []byte, offset int) string {
+	before := text[:offset]
+	lineStart := bytes.LastIndexByte(before, '\n') + 1
+	line := 1 + bytes.Count(before, []byte("\n"))
+	return fmt.Sprintf("line %d, column %d", line, 1+utf8.RuneCount(before[lineStart:]))
+}
+
+// findSyntaxError returns the first error in text, or nil. at is the offset of the wrong byte, or the length of a text
+// that ends too early.
+func findSyntaxError(text []byte) (_ *json.SyntaxError, at int) {
+	syntax, found := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage)))
+	if !found {
+		return nil, 0
+	}
+	// Offset counts the wrong byte. At the end of the text, the parser reports a space that it has added itself.
+	at = int(syntax.Offset) - 1
+	isAddedSpace := at >= 0 && text[at] != ' ' && strings.HasPrefix(syntax.Error(), "invalid character ' '")
+	if isAddedSpace || !strings.HasPrefix(syntax.Error(), "invalid character") {
+		at++
+	}
+	return syntax, at
+}
+
+// explain is JSONError for an error of the stream's decoder. It has no column, because the start of the line is gone.
+func (v *Values) explain(err error) error {
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("the input ends inside a JSON value: %w", err)
+	}
+	syntax, isSyntax := errors.AsType[*json.SyntaxError](err)
+	if !isSyntax {
+		return err
+	}
+	// The decoder's Offset leaves out some of the stream, but its buffer still starts with the value that has failed.
+	rest, _ := io.ReadAll(v.dec.Buffered())
+	again, at := findSyntaxError(rest)
+	if again == nil || again.Error() != syntax.Error() { // the fault precedes the value, as a missing comma does
+		at = 0
+	}
+	line := 1 + v.src.newlines - bytes.Count(rest[at:], []byte("\n"))
+	return fmt.Errorf("invalid JSON in line %d: %s", line, explainSyntax(syntax, rest, at))
+}
+
+// explainSyntax returns the parser's message, followed by the likely cause if there is one.
+func explainSyntax(syntax *json.SyntaxError, text []byte, at int) string {
+	if at == len(text) {
+		return "the text ends inside a value"
+	}
+	message := syntax.Error()
+	wrong, _ := utf8.DecodeRune(text[at:])
+	if wrong >= utf8.RuneSelf && wrong != utf8.RuneError { // the parser quotes only its first byte, as if it were Latin-1
+		message = strings.Replace(message, strconv.QuoteRune(rune(text[at])), strconv.QuoteRune(wrong), 1)
+	}
+	if cause := likelyCause(message, wrong, wordAround(text, at)); cause != "" {
+		return message + ": " + cause
+	}
+	return message
+}
+
+// likelyCause recognizes what word processors, chats and other languages do to JSON.
+func likelyCause(message string, wrong rune, word string) string {
+	wantsName := strings.HasSuffix(message, "beginning of object key string")
+	wantsValue := strings.HasSuffix(message, "beginning of value")
+	switch {
+	case strings.HasSuffix(message, "in string literal"):
+		return `a string lacks its closing quote, or has a line break or a tab that must be written as \n or \t`
+	case strings.Contains(message, "escape"):
+		return `write a backslash in a string as \\`
+	case strings.ContainsRune("“”„‘’«»", wrong):
+		return "replace the typographic quotes with straight double quotes"
+	case wrong >= utf8.RuneSelf && !unicode.IsPrint(wrong):
+		return "delete this invisible character"
+	case wrong == '/' || wrong == '#':
+		return "JSON does not support comments"
+	case wrong == '`':
+		return "remove the Markdown code fence"
+	case wrong == '\'':
+		return "JSON strings need double quotes"
+	case (wrong == '}' && wantsName) || (wrong == ']' && wantsValue):
+		return "JSON allows no trailing comma"
+	case wrong == ',' && wantsValue:
+		return "a value is missing, or a comma separates values outside an array"
+	case wantsName && word != "":
+		return "the names of JSON members need double quotes"
+	case wrong == '"' && strings.HasSuffix(message, "key:value pair"):
+		return "a comma is missing"
+	}
+	switch strings.ToLower(word) {
+	case "nan", "inf", "infinity":
+		return "JSON has no NaN or Infinity; write null or a string"
+	case "true", "false", "null", "none", "nil", "undefined":
+		return "JSON has only the words true, false and null, in lower case"
+	}
+	return ""
+}
+
+// wordAround returns the ASCII letters next to a position. The parser stops in the middle of nan, which starts as null.
+func wordAround(text []byte, at int) string {
+	isLetter := func(r rune) bool { return r < utf8.RuneSelf && unicode.IsLetter(r) }
+	start := len(bytes.TrimRightFunc(text[:at], isLetter))
+	end := len(text) - len(bytes.TrimLeftFunc(text[at:], isLetter))
+	return string(text[start:end])
+}

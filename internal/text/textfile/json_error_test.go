@@ -1,0 +1,51 @@
+package textfile_test
+
+import (
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/text/textfile"
+)
+
+func TestJSONErrorsHaveTheirPositionAndCause(t *testing.T) {
+	for _, c := range []struct{ text, position, cause string }{
+		{"{\n\"é\": “b”}", "line 2, column 6", "'“' looking for beginning of value: replace the typographic quotes"},
+		{"{\"a\":\u00a01}", "line 1, column 6", `'\u00a0' looking for beginning of value: delete this invisible`},
+		{"[1,\n\n NaN]", "line 3, column 2", "JSON has no NaN"},
+		{"[nan]", "line 1, column 3", "JSON has no NaN"},
+		{"[-Infinity]", "line 1, column 3", "JSON has no NaN or Infinity"},
+		{"[None]", "line 1, column 2", "true, false and null"},
+		{"{a: 1}", "line 1, column 2", "need double quotes"},
+		{"{\"a\": 1\n\"b\": 2}", "line 2, column 1", "a comma is missing"},
+		{"{\"a\": \"b\n}", "line 1, column 9", "lacks its closing quote"},
+		{`["C:\data"]`, "line 1, column 6", "write a backslash"},
+		{"{\"a\": [1,\n]}", "line 2, column 1", "no trailing comma"},
+		{"{\n\"a\": 1", "line 2, column 7", "ends inside a value"},
+		{"[tru", "line 1, column 5", "ends inside a value"},
+		{"", "line 1, column 1", "ends inside a value"},
+	} {
+		err := textfile.JSONError([]byte(c.text))
+		if err == nil || !strings.HasPrefix(err.Error(), "invalid JSON in "+c.position+": ") ||
+			!strings.Contains(err.Error(), c.cause) {
+			t.Errorf("%q: got %v, want %s and %q", c.text, err, c.position, c.cause)
+		}
+	}
+}
+
+func TestAStreamsJSONErrorHasItsLineInTheInput(t *testing.T) {
+	manyLines := strings.Repeat("{\"a\": 1}\n", 10_000) // more than the decoder buffers
+	for input, want := range map[string]string{
+		manyLines + "{\"a\":\nNaN}\n" +
+			manyLines: "line 10002: invalid character 'N' looking for beginning of value: JSON has no",
+		"[\n{},\n{}\n{}\n]\n": "line 4: expected comma after array element",
+		"[\n{},\n{}\n}\n\n":   "line 4: invalid character '}'",
+	} {
+		values, err := textfile.NewValues(strings.NewReader(input), textfile.Options{}, textfile.SplitArrays)
+		for err == nil {
+			_, err = values.Next()
+		}
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%.30q: got %v, want %s", input, err, want)
+		}
+	}
+}
