@@ -111,60 +111,6 @@ func pairs(kvs []string) (map[string]*string, error) {
 	return out, nil
 }
 
-// topicListed is a row of `topic list`.
-type topicListed struct {
-	Topic      string     `json:"topic"`
-	Partitions int        `json:"partitions"`
-	Replicas   int        `json:"replicas"` // the replication factor
-	ID         string     `json:"topic_id" show:"wide"`
-	Internal   human.Bool `json:"internal" show:"wide"`
-}
-
-func newTopicList(h Host, c *cluster) *cobra.Command {
-	var internal, deleted bool
-	var f form
-	cmd := &cobra.Command{
-		Use:     "list",
-		Aliases: []string{"ls"},
-		Short:   "List topics",
-		Args:    arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if deleted && internal {
-				return usageError{errors.New("--deleted and --internal cannot be combined")}
-			}
-			if deleted {
-				return listDeleted(cmd.Context(), h, c, &f)
-			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				topics, err := adm.ListTopicsWithInternal(ctx)
-				if err != nil {
-					return err
-				}
-				items := []topicListed{}
-				for _, t := range topics.Sorted() {
-					if t.Err != nil {
-						warning(h.Err, "topic %s: %v", t.Topic, t.Err)
-					}
-					// The topics of the services are listed, as in Kafka. The registry's ID topic has no
-					// counterpart there, and scripts do not expect it.
-					hidden := t.IsInternal || strings.HasPrefix(t.Topic, model.RegistryIDsPrefix)
-					if !hidden || internal {
-						items = append(items, topicListed{
-							t.Topic, len(t.Partitions), t.Partitions.NumReplicas(), model.UUID(t.ID).String(),
-							human.Bool(hidden),
-						})
-					}
-				}
-				return f.Print(h.Out, items)
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that can be undeleted instead")
-	f.flag(cmd)
-	return cmd
-}
-
 // codecs are the values of --compression.
 var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 

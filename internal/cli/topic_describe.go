@@ -63,7 +63,18 @@ acknowledgement. ` + "`ottla config describe topic TOPIC --all`" + ` shows all c
 		ValidArgsFunction: c.completeTopics(0),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
-				items, err := describeTopics(ctx, client, names)
+				details, err := kadm.NewClient(client).ListTopicsWithInternal(ctx, names...)
+				if err != nil {
+					return err
+				}
+				if len(names) == 0 {
+					lister := topicLister{h, c, f}
+					lister.markInternal(ctx, client, details)
+					all := len(details)
+					details.FilterInternal()
+					defer lister.printHidden(all-len(details), "`"+h.ottla()+" topic list --internal`")
+				}
+				items, err := describeTopics(ctx, client, details)
 				return f.PrintPartial(h.Out, items, err)
 			})
 		},
@@ -72,17 +83,9 @@ acknowledgement. ` + "`ottla config describe topic TOPIC --all`" + ` shows all c
 	return cmd
 }
 
-// describeTopics describes the named topics, or all non-internal topics if names is empty. If some
-// topics fail, it returns the others together with the error.
-func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]topicState, error) {
+// describeTopics adds offsets and configs to metadata. If some topics fail, it returns the others with the error.
+func describeTopics(ctx context.Context, client *kgo.Client, details kadm.TopicDetails) ([]topicState, error) {
 	adm := kadm.NewClient(client)
-	details, err := adm.ListTopicsWithInternal(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	if len(names) == 0 {
-		details.FilterInternal()
-	}
 	var errs []error
 	var which []entity
 	for _, t := range details.Sorted() {

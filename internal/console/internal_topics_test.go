@@ -42,6 +42,9 @@ func TestTopicsOfServicesAreInternal(t *testing.T) {
 	s.Await("/topics", "orders", " 1 topic, 1 partition").Lacks("etl-", "shapes", "old-configs")
 	s.Await("/topics?internal=true", "etl-a Internal", "etl-b Internal", "etl-c Internal", "shapes Internal",
 		"old-configs Internal")
+	s.Await("/sql/tables", "orders topic", "also finds 5 internal topics")
+	s.Get("/sql/tables/matches").Has("orders topic").Lacks("etl-", "shapes", "old-configs")
+	s.Get("/sql/tables/matches?name=etl").Has("etl-a topic")
 
 	s.Get("/topics/orders/delete").Lacks("internal topic")
 	s.Get("/topics/etl-b/delete").Has("holds the source offsets of Connect", "source connectors lose their positions")

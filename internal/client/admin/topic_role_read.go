@@ -70,13 +70,18 @@ func (c *Client) ServiceTopics(ctx context.Context) (map[string]TopicRole, error
 	}
 	roles := c.announcedRoles(ctx)
 	candidates := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(topic string) bool {
-		known := roles[topic] != UserTopic ||
-			RoleByName(topic, func(name string) bool { return all[name] }) != UserTopic
+		known := IsInternalTopic(topic, roles, func(name string) bool { return all[name] })
 		return known || !SuggestsService(topic)
 	})
 	compacted, _ := c.compactedTopics(ctx, candidates)
 	maps.Copy(roles, c.rolesByRecords(ctx, compacted[:min(len(compacted), maxSampledTopics)]))
 	return roles, nil
+}
+
+// IsInternalTopic reports whether a topic holds the state of Kafka, Connect, SQL, the schema registry or the Iceberg
+// catalog, so that lists for people hide it. found is the result of ServiceTopics, and exists is as for RoleByName.
+func IsInternalTopic(name string, found map[string]TopicRole, exists func(topic string) bool) bool {
+	return found[name] != UserTopic || RoleByName(name, exists) != UserTopic
 }
 
 // SuggestsService reports whether a topic is named like one of a schema registry or of Connect.

@@ -83,8 +83,7 @@ func Topics(r *web.Request) (*Cluster, error) {
 		slices.SortFunc(c.Topics, func(a, b *Topic) int { return cmp.Compare(a.Name, b.Name) })
 		exists := func(name string) bool { return c.Topic(name) != nil }
 		for _, t := range c.Topics {
-			role := cmp.Or(roles[t.Name], admin.RoleByName(t.Name, exists))
-			t.Internal = t.Internal || role != admin.UserTopic
+			t.Internal = t.Internal || admin.IsInternalTopic(t.Name, roles, exists)
 		}
 		return c, nil
 	})

@@ -93,9 +93,7 @@ func page(r *web.Request) (*ui.Page, error) {
 
 	var topics []string
 	for _, t := range c.Topics {
-		// Kafka's, the registry's and Connect's own topics make poor examples.
-		system := t.Internal || strings.HasPrefix(t.Name, "_") || strings.HasPrefix(t.Name, "connect-")
-		if !system && len(topics) < maxExampleTopics {
+		if !t.Internal && len(topics) < maxExampleTopics {
 			topics = append(topics, t.Name)
 		}
 	}

@@ -29,6 +29,8 @@ type relation struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"`
 	SQL  string `json:"sql"` // the name as a query has it
+
+	internal bool
 }
 
 // listing collects the rows of a SHOW statement. It implements sql.Output.
@@ -67,6 +69,7 @@ func relations(r *web.Request) ([]relation, error) {
 			name := row[0].S
 			found := relation{Name: name, Kind: row[1].S, SQL: asWritten(name)}
 			if topic := cluster.Topic(name); topic != nil && topic.Internal {
+				found.internal = true
 				internal = append(internal, found)
 			} else {
 				own = append(own, found)
@@ -104,11 +107,15 @@ func matchingTables(r *web.Request) (ui.Node, error) {
 }
 
 // listRelations shows the relations whose names contain a text. Each loads its columns when it is opened.
+// Internal topics are shown only if they match a text.
 func listRelations(all []relation, part string) ui.Node {
 	part = strings.ToLower(part)
 	var matches []relation
+	hidden := 0
 	for _, t := range all {
-		if strings.Contains(strings.ToLower(t.Name), part) {
+		if t.internal && part == "" {
+			hidden++
+		} else if strings.Contains(strings.ToLower(t.Name), part) {
 			matches = append(matches, t)
 		}
 	}
@@ -124,6 +131,10 @@ func listRelations(all []relation, part string) ui.Node {
 		}),
 		ui.If(len(matches) == 0, ui.E("p.none", "No tables.")),
 		ui.If(len(matches) > len(shown), ui.E("p.none", ui.Int(len(matches)-len(shown)), " more; use the filter.")),
+		ui.If(
+			hidden > 0,
+			ui.E("p.none", "The filter also finds ", ui.Count(hidden, "internal topic", "internal topics"), "."),
+		),
 	}
 }
 
