@@ -155,6 +155,15 @@ func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
 		).CombinedOutput()
 		return unless(err == nil && bytes.Contains(out, []byte("Osaka\n")), string(out))
 	})
+	p.Await(t, "the orders are in an Iceberg table", func() error {
+		var report struct{ Tables []struct{ Rows int } }
+		err := testbed.REST{TB: t, URL: address("connect")}.Try("GET", "/iceberg/topics/orders", nil, &report)
+		return unless(err == nil && len(report.Tables) == 1 && report.Tables[0].Rows > 0, []any{report, err})
+	})
+	points, err := exec.Command(cmd.Path, "backup", "--list", "-b", address("clients")).Output()
+	if err != nil || !bytes.Contains(points, []byte("000001-")) {
+		t.Errorf("the restore points are %q: %v", points, err)
+	}
 	p.End(syscall.SIGTERM)
 	left, _ := os.ReadDir(tmp)
 	if !cmd.ProcessState.Success() || len(left) > 0 || strings.Contains(p.Output(), "level=") {

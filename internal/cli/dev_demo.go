@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"time"
@@ -18,8 +19,9 @@ import (
 
 const devDemoLong = `Runs a node with a Connect worker, a schema registry and generated data, and prints the address of
 its web console. Connectors write orders (Avro), page views (JSON) and users (Protobuf), another
-exports the orders to a file, a materialized view sums them up by city, and two consumer groups
-read, one of them too slowly.
+exports the orders to a file, and one keeps them as an Iceberg table. A materialized view sums them
+up by city, and two consumer groups read, one of them too slowly. The node backs itself up to a
+directory every five minutes.
 
 The node uses the default ports of "ottla serve" or, if one of them is in use, free ports. Its data
 is in a temporary directory, which is deleted on SIGTERM or Ctrl-C.`
@@ -94,6 +96,8 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 		"ottla.sql.enable=true", "ottla.sql.state.dir=" + filepath.Join(dir, "sql"),
 		"ottla.sql.listener=" + d.postgres,
 		"ottla.iceberg.listener=" + d.iceberg,
+		"ottla.tier.url=" + (&url.URL{Scheme: "file", Path: filepath.Join(dir, "backups")}).String(),
+		"ottla.backup.interval.ms=300000", "ottla.backup.retention.ms=3600000",
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 	}}
 	s, err := src.load(log)
@@ -138,6 +142,7 @@ func (d Demo) printReady(h Host, took time.Duration) {
 	fmt.Fprintf(
 		h.Out,
 		"  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n"+
+			"  %[1]s backup --list%[2]s\n"+
 			"  psql postgres://%[3]s/ottla -c 'SELECT * FROM sales_by_city'\n\n"+
 			"Stop with Ctrl-C, which deletes the data.\n",
 		h.ottla(),

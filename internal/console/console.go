@@ -6,6 +6,7 @@
 package console
 
 import (
+	"ottla.dev/ottla/internal/console/backups"
 	"ottla.dev/ottla/internal/console/brokers"
 	"ottla.dev/ottla/internal/console/connectors"
 	"ottla.dev/ottla/internal/console/flow"
@@ -14,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/console/query"
 	"ottla.dev/ottla/internal/console/schemas"
 	"ottla.dev/ottla/internal/console/security"
+	"ottla.dev/ottla/internal/console/tables"
 	"ottla.dev/ottla/internal/console/topics"
 	"ottla.dev/ottla/internal/console/transactions"
 	"ottla.dev/ottla/internal/console/web"
@@ -32,8 +34,10 @@ func sections() []web.Section {
 		query.Section(),
 		connectors.Section(),
 		schemas.Section(),
+		tables.Section(),
 		flow.Section(),
 		brokers.Section(),
+		backups.Section(),
 		security.Section(),
 	}
 }

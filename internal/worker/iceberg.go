@@ -15,6 +15,7 @@ import (
 type Catalog interface {
 	Local(ctx context.Context) (iceberg.Catalog, error)
 	Report(ctx context.Context, topic string) (catalog.Report, error)
+	Topics(ctx context.Context) ([]string, error)
 }
 
 // IcebergCatalog gives the Iceberg sink the cluster's own catalog. It is not part of connect.Host, because its types
@@ -39,14 +40,28 @@ func (h host) IcebergCatalog(ctx context.Context) (iceberg.Catalog, error) {
 // getTables describes the cluster's Iceberg catalog, and its tables that hold a topic.
 func (w *Worker) getTables(r request) (int, any, error) {
 	if w.cfg.Iceberg == nil {
-		return 0, nil, reject(http.StatusNotFound, "%v", catalog.ErrNoCatalog)
+		return 0, nil, rejectCatalog(catalog.ErrNoCatalog)
 	}
 	report, err := w.cfg.Iceberg.Report(r.Context(), r.PathValue("topic"))
-	if errors.Is(err, catalog.ErrNoCatalog) {
-		return 0, nil, reject(http.StatusNotFound, "%v", err)
+	return http.StatusOK, report, rejectCatalog(err)
+}
+
+// listTableTopics lists the topics for which getTables has a table.
+func (w *Worker) listTableTopics(r request) (int, any, error) {
+	if w.cfg.Iceberg == nil {
+		return 0, nil, rejectCatalog(catalog.ErrNoCatalog)
 	}
-	if err != nil {
-		return 0, nil, reject(http.StatusServiceUnavailable, "Iceberg: %v", err)
+	topics, err := w.cfg.Iceberg.Topics(r.Context())
+	return http.StatusOK, topics, rejectCatalog(err)
+}
+
+// rejectCatalog gives an error of the catalog, which may be nil, its status code.
+func rejectCatalog(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, catalog.ErrNoCatalog):
+		return reject(http.StatusNotFound, "%v", err)
 	}
-	return http.StatusOK, report, nil
+	return reject(http.StatusServiceUnavailable, "Iceberg: %v", err)
 }

@@ -131,6 +131,7 @@ func (w *Worker) endpoints() map[string]map[string]endpoint {
 		"/connector-plugins":                         {"GET": w.listPlugins},
 		"/connector-plugins/{class}/config":          {"GET": w.getPluginConfig},
 		"/connector-plugins/{class}/config/validate": {"PUT": w.validateConfig},
+		"/iceberg/topics":                            {"GET": w.listTableTopics},
 		"/iceberg/topics/{topic}":                    {"GET": w.getTables},
 		"/admin/loggers":                             {"GET": w.listLoggers},
 		"/admin/loggers/{logger}":                    {"GET": w.getLogger, "PUT": w.putLogger},

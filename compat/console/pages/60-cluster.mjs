@@ -1,4 +1,22 @@
 export default {
+  async tables(t) {
+    await t.until("/tables", "default.visits");
+    await t.check("tables");
+    await t.click("default.visits");
+    await t.see("Offsets since then");
+  },
+
+  async backups(t) {
+    await t.go("/backups", "No restore points yet");
+    await t.check("backups-none");
+    await t.click("Back up now");
+    await t.see("ottla backup");
+    await t.check("backup-start");
+    await t.click("Start backup");
+    await t.see(/^000001-/, "--verify");
+    await t.check("backups");
+  },
+
   async security(t, { markup }) {
     await t.go("/security", "No SCRAM users");
     for (const Name of ["alice", markup]) {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -117,13 +119,35 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 			"topics":          "orders",
 			"file":            filepath.Join(d.Export, "orders.txt"),
 		}),
+		put("iceberg-default.orders", avro, map[string]string{
+			"connector.class":                      icebergSinkClass,
+			"topics":                               "orders",
+			"iceberg.tables":                       "default.orders",
+			"iceberg.tables.auto-create-enabled":   "true",
+			"iceberg.tables.evolve-schema-enabled": "true",
+			intervalProperty:                       strconv.FormatInt(defaultCommitInterval.Milliseconds(), 10),
+		}),
 	); err != nil {
 		return err
 	}
 	if err := awaitPath(ctx, registry, "/subjects/orders-value/versions/1"); err != nil {
 		return err
 	}
-	return errors.Join(orders(demoCoupon), createDemoView(ctx, d.Broker))
+	if err := errors.Join(orders(demoCoupon), createDemoView(ctx, d.Broker)); err != nil {
+		return err
+	}
+	return backUpDemo(ctx, d.Broker)
+}
+
+// backUpDemo writes a restore point that has the demo's topics, so that the user need not wait for the schedule.
+func backUpDemo(ctx context.Context, broker string) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(broker))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	_, err = backupop.Run(ctx, client, nil)
+	return err
 }
 
 func createDemoView(ctx context.Context, broker string) error {

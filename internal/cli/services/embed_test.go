@@ -128,8 +128,10 @@ func TestWhichServicesANodeRuns(t *testing.T) {
 	for text, want := range map[string][4]mode{ // the registry, the catalog, Connect and SQL
 		"":  {},
 		all: {modeOffered, modeOffered, modeOffered, modeOffered},
-		all + "ottla.connect.enable=false ottla.sql.enable=true":            {modeOffered, modeOffered, modeOff, modeRequired},
-		all + "ottla.registry.enable=false ottla.iceberg.warehouse=":        {modeOff, modeOff, modeOffered, modeOffered},
+		all +
+			"ottla.connect.enable=false ottla.sql.enable=true": {modeOffered, modeOffered, modeOff, modeRequired},
+		all +
+			"ottla.registry.enable=false ottla.iceberg.warehouse=": {modeOff, modeOff, modeOffered, modeOffered},
 		all + "process.roles=controller listeners=CONTROLLER://localhost:1": {},
 		"ottla.services.enable=false ottla.connect.enable=true":             {modeOff, modeOff, modeRequired, modeOff},
 		"ottla.iceberg.warehouse=s3://bucket":                               {modeOff, modeRequired, modeOff, modeOff},
@@ -178,6 +180,7 @@ func TestLookingAtANodeStartsNoService(t *testing.T) {
 	// The use of one service does not start the others.
 	n.rest(e, "connect").Do(http.MethodGet, "/connector-plugins", nil, nil)
 	look()
+	n.rest(e, "connect").Do(http.MethodGet, "/iceberg/topics", nil, nil)
 	n.rest(e, "connect").Do(http.MethodGet, "/iceberg/topics/t", nil, nil)
 	expectState(t, e, condition.Working, "connect")
 	expectState(t, e, condition.Idle, "registry", catalogName, "sql")

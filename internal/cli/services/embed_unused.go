@@ -40,6 +40,8 @@ func unusedWorker(n cli.Node, r *http.Request) (reply, bool) {
 		return succeed(struct{}{})
 	case path == "/connectors":
 		return succeed([]string{})
+	case path == "/iceberg/topics" && !catalogHasWork(n.Running.Image(), nil):
+		return succeed([]string{})
 	case strings.HasPrefix(path, "/iceberg/topics/") && !catalogHasWork(n.Running.Image(), nil):
 		return succeed(catalog.Report{Tables: []catalog.TableReport{}})
 	}

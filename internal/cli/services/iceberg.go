@@ -163,6 +163,18 @@ func (c supervisedCatalog) Report(ctx context.Context, topic string) (catalog.Re
 	return running.Report(ctx, topic)
 }
 
+// Topics does not start the catalog either.
+func (c supervisedCatalog) Topics(ctx context.Context) ([]string, error) {
+	if c.supervisor.isUnused() {
+		return []string{}, nil
+	}
+	running, err := c.use(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return running.Topics(ctx)
+}
+
 func catalogConfig(props properties, access worker.Access, l launch) (cfg catalog.Config, err error) {
 	var names []string
 	for _, key := range icebergKeys() {

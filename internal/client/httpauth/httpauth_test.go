@@ -95,6 +95,7 @@ func TestHostAndOrigin(t *testing.T) {
 func TestPermissions(t *testing.T) {
 	for request, want := range map[string]Level{
 		"GET /health":                   Public,
+		"GET /iceberg/topics":           DescribeCluster,
 		"GET /iceberg/topics/a":         TopicOperation,
 		"POST /health":                  AlterCluster,
 		"GET /":                         DescribeCluster,

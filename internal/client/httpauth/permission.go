@@ -115,7 +115,7 @@ func ConnectPermission(r *http.Request) Permission {
 		!slices.ContainsFunc(r.URL.Query()["expand"], func(v string) bool { return v != "status" }),
 		path.is(""), path.is("metrics"), path.is("connector-plugins"), path.is("connector-plugins", "*", "config"),
 		path.is("connectors", "*", "status"), path.is("connectors", "*", "topics"),
-		path.is("connectors", "*", "tasks", "*", "status"):
+		path.is("connectors", "*", "tasks", "*", "status"), path.is("iceberg", "topics"):
 		return Permission{Level: DescribeCluster}
 	}
 	return Permission{}

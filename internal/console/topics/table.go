@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/iceberg/catalog"
@@ -87,23 +87,11 @@ func (t *topic) tableFigures() []ui.Figure {
 		{Label: "Table size", Value: known(size, ui.Bytes)},
 		{Label: "Table commit", Value: stalest.lastCommit()},
 	}
-	if slices.ContainsFunc(report.Tables, func(table catalog.TableReport) bool { return len(gapsOf(table)) > 0 }) {
+	isIncomplete := func(table catalog.TableReport) bool { return len(inventory.TableGaps(table)) > 0 }
+	if slices.ContainsFunc(report.Tables, isIncomplete) {
 		figures = append(figures, ui.Figure{Label: "Table state", Value: ui.Badge(ui.Warn, "Incomplete")})
 	}
 	return figures
-}
-
-// gapsOf returns why a table may lack changes from before its last commit.
-func gapsOf(table catalog.TableReport) (gaps []string) {
-	for _, writer := range slices.Sorted(maps.Keys(table.Incomplete)) {
-		for _, warning := range table.Incomplete[writer] {
-			gaps = append(gaps, "Connector "+writer+" reports that "+warning)
-		}
-	}
-	if slices.ContainsFunc(table.Sources, func(s catalog.Source) bool { return s.RolledBack }) {
-		gaps = append(gaps, "It was rolled back; to write the lost records again, reset the connector's offsets")
-	}
-	return gaps
 }
 
 // icebergTables is the tab of a topic that has Iceberg tables.
@@ -114,8 +102,8 @@ func (t *topic) icebergTables() (*ui.Page, error) {
 		return t.page(refresh, ui.E("p.loading", "Loading…")), nil
 	}
 	if len(report.Tables) == 0 {
-		create := ui.Command(ui.Shell("ottla", "topic", "table", t.Name))
-		return t.page(refresh, ui.Error(err), ui.Empty("topics", "No Iceberg tables", create)), nil
+		create := ui.Command(t.r.Command("topic", "table", t.Name))
+		return t.page(refresh, ui.Error(err), ui.Empty("tables", "No Iceberg tables", create)), nil
 	}
 	body := []ui.Node{ui.Error(err)}
 	for _, table := range report.Tables {
@@ -146,7 +134,7 @@ func (t *topic) tableCard(report catalog.Report, table catalog.TableReport) ui.N
 			facts = append(facts, example.Engine, ui.Code(example.Text))
 		}
 	}
-	notices := ui.Map(gapsOf(table), func(gap string) ui.Node {
+	notices := ui.Map(inventory.TableGaps(table), func(gap string) ui.Node {
 		return ui.Notice(ui.Warn, "The table is incomplete", gap)
 	})
 	return ui.Card(table.Name, nil, notices, ui.Facts(facts...))

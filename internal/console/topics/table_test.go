@@ -50,6 +50,6 @@ func TestIcebergTables(t *testing.T) {
 
 	b.Await("/topics/orders", "Table size 2.5 MB", "Table commit 3", "Table state Incomplete", "Iceberg")
 	b.Await("/topics/orders/iceberg", "Rows 3", "Offsets since then 2", "Connector sink", "ATTACH", "were deleted")
-	b.Await("/topics/notes/iceberg", "No Iceberg tables", "topic table notes")
+	b.Await("/topics/notes/iceberg", "No Iceberg tables", "topic table notes").Lacks("ottla ottla")
 	b.Get("/topics/notes").Lacks("Table size")
 }

@@ -139,6 +139,25 @@ func (c *Catalog) Report(ctx context.Context, topic string) (Report, error) {
 	return report, nil
 }
 
+// Topics returns the topics that any table holds, in order.
+func (c *Catalog) Topics(ctx context.Context) ([]string, error) {
+	ctx, cancel := c.limit(ctx)
+	defer cancel()
+	s, err := c.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	topics := []string{}
+	err = s.store.view(func(current *state) error {
+		for _, entry := range current.tables {
+			topics = append(topics, entry.Topics...)
+		}
+		return nil
+	})
+	slices.Sort(topics)
+	return slices.Compact(topics), err
+}
+
 func (s *store) tablesOf(topic string) (tables []iceberg.Identifier) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
