@@ -299,12 +299,16 @@ func (p *product) telemetry() {
 func (p *product) longTermStorage() {
 	p.must("topic create archive --config remote.storage.enable=true")
 	p.await("topic describe archive -o json", `"uploads":"ok"`)
-	p.json("cluster backup")
-	p.json("cluster backup --list")
+	for _, backup := range []string{"backup", "cluster backup"} {
+		p.json(backup)
+		p.json(backup + " --list")
+	}
 	p.json("topic describe archive")
-	p.json("storage restore --list", p.store)
-	p.json("storage restore --verify", p.store)
-	p.json("storage restore --set log.dirs="+p.t.TempDir(), p.store)
+	for _, restore := range []string{"restore", "storage restore"} {
+		p.json(restore+" --list", p.store)
+		p.json(restore+" --verify", p.store)
+		p.json(restore+" --set log.dirs="+p.t.TempDir(), p.store)
+	}
 
 	p.must("topic create mistake")
 	p.must("topic delete mistake")
