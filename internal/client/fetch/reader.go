@@ -223,8 +223,20 @@ func (r *Reader) applyMetadata() {
 	}
 	for _, p := range r.partitions {
 		if leader := metadata.Leader(p.cursor.Partition); leader != p.leader {
+			if leader.ID != p.leader.ID {
+				r.interrupt(leader.ID)
+			}
 			p.leader = leader
 			p.retryAt = time.Time{}
+		}
+	}
+}
+
+// interrupt ends a long wait at a broker, which would delay a partition that the broker now leads.
+func (r *Reader) interrupt(broker int32) {
+	for _, c := range r.calls {
+		if c.leader == broker && r.cfg.MaxWait > defaultMaxWait {
+			c.cancel()
 		}
 	}
 }

@@ -42,6 +42,10 @@ func (r *Reader) startCalls() {
 	}
 	byLeader := map[int32][]*partition{}
 	now := time.Now()
+	maxWait := r.cfg.MaxWait
+	if r.failing() {
+		maxWait = min(maxWait, defaultMaxWait) // a partition cannot be retried while a call waits at its leader
+	}
 	anyBehind := false
 	for i := range r.partitions {
 		p := r.partitions[(i+r.round)%len(r.partitions)] // a response may have space for only the first few
@@ -55,7 +59,7 @@ func (r *Reader) startCalls() {
 	for leader, partitions := range byLeader {
 		opts := Options{Isolation: r.cfg.Isolation, MaxBytes: int32(max(r.fetchBytes/leaders, minFetchBytes))}
 		if !anyBehind { // otherwise a broker without records would delay the others
-			opts.MaxWait = r.cfg.MaxWait
+			opts.MaxWait = maxWait
 		}
 		r.startCall(leader, partitions, opts, 2*roundMemory/leaders)
 	}
@@ -110,12 +114,29 @@ func (r *Reader) awaitAll(ctx context.Context) {
 // awaitAny waits until a call has ended, but returns in time to retry partitions and refresh leaders.
 func (r *Reader) awaitAny(ctx context.Context) {
 	deadline := time.Now().Add(retryBackoff)
+	if quiet := r.quietUntil(); quiet.After(deadline) {
+		deadline = quiet
+	}
 	for ctx.Err() == nil && time.Now().Before(deadline) {
 		if slices.ContainsFunc(r.calls, func(c *call) bool { return isClosed(c.done) }) {
 			return
 		}
 		await(ctx, r.completed, time.Until(deadline))
 	}
+}
+
+// quietUntil returns the time before which the reader has nothing to do unless a call ends.
+func (r *Reader) quietUntil() time.Time {
+	if r.lookup != nil || r.failing() {
+		return time.Time{}
+	}
+	until := r.refreshed.Add(r.cfg.MetadataAge)
+	for _, c := range r.calls {
+		if c.due.Before(until) {
+			until = c.due
+		}
+	}
+	return until
 }
 
 // finishCalls applies the results of the calls that have ended.

@@ -21,6 +21,9 @@ import (
 // closeTimeout limits each step of Close that needs the cluster.
 const closeTimeout = 5 * time.Second
 
+// idleFetchWait is how long a fetch waits for records. Shorter waits would cost most of an idle worker's CPU time.
+const idleFetchWait = 2 * time.Second
+
 // log follows the committed records of a compacted topic.
 type log struct {
 	topic    string
@@ -52,6 +55,7 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, ap
 			Log:     spec.Log,
 			Options: opts,
 			Writes:  true,
+			MaxWait: idleFetchWait,
 			Apply:   func(records []*kgo.Record) { l.applyAll(records, apply) },
 		})
 	}
