@@ -10,7 +10,7 @@ import (
 )
 
 func (r *run) measureSinks(ctx context.Context) error {
-	return r.measureConnectors(ctx, `{"connector.class": "FileStreamSink", "file": %q, "topics": %q}`)
+	return r.measureConnectors(ctx, r.sink)
 }
 
 func (r *run) measureSources(ctx context.Context) error {

@@ -34,7 +34,7 @@ const (
 type bench struct {
 	*rig.Rig
 	views, connectors, records, keys int
-	query                            string
+	query, sink                      string
 	settle, idle, outage             time.Duration
 }
 
@@ -47,6 +47,8 @@ func main() {
 	flag.IntVar(&b.keys, "keys", 2000, "distinct customers in each input topic")
 	flag.StringVar(&b.query, "query", "SELECT customer, count(*) AS n, sum(total) AS total FROM %s GROUP BY customer",
 		"the query of each view; its column n must add up to the number of records")
+	flag.StringVar(&b.sink, "sink", `{"connector.class": "FileStreamSink", "file": %q, "topics": %q}`,
+		"the config of each sink, with placeholders for the path of a file and for a topic")
 	flag.DurationVar(
 		&b.settle,
 		"settle",

@@ -277,15 +277,18 @@ func (r *runner) runPrepared(
 			return err
 		}
 	}
-	if !p.IsSink() {
-		var release func()
-		if cfg.Offsets, release, err = rt.sourceOffsets(ctx, p); err != nil {
-			return err
-		}
-		defer release()
-		if s.exactlyOnce() {
-			cfg.TransactionalID = rt.transactionalID(p.name, r.unit.Task)
-		}
+	var release func()
+	if p.IsSink() {
+		cfg.Shared, release, err = rt.shared(p, cfg.Consumer)
+	} else {
+		cfg.Offsets, release, err = rt.sourceOffsets(ctx, p)
+	}
+	if err != nil {
+		return err
+	}
+	defer release()
+	if !p.IsSink() && s.exactlyOnce() {
+		cfg.TransactionalID = rt.transactionalID(p.name, r.unit.Task)
 	}
 
 	cfg.Env.Log.Info("task starting")

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
@@ -28,6 +29,7 @@ type runtime struct {
 	levels   *levels
 	options  []kgo.Opt // of the worker's own clients
 	offsets  *store.Offsets
+	resting  sharedPool
 }
 
 // openRuntime checks the worker's properties and opens its offsets topic. inGroup is false for Run.
@@ -38,6 +40,7 @@ func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err
 	cfg.Version = cmp.Or(cfg.Version, "unknown")
 	cfg.WorkerID = cmp.Or(cfg.WorkerID, "localhost")
 	rt := &runtime{cfg: cfg, levels: &levels{}}
+	rt.resting = sharedPool{schedule: retry.NewSchedule(), entries: map[sharedKey]*sharedEntry{}}
 	if rt.settings, err = parseSettings(cfg, cfg.Log); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,9 @@ import (
 // forgetAfter is how long RecentMetadata keeps requesting a topic that no caller has named.
 const forgetAfter = 10 * time.Second
 
+// allTopics stands for a request without names. No topic has this name.
+const allTopics = ""
+
 // RecentMetadata lets the periodic checks of many callers share one Metadata request. It is safe for concurrent use.
 type RecentMetadata struct {
 	broker kmsg.Requestor
@@ -20,6 +23,7 @@ type RecentMetadata struct {
 	turn   chan struct{}        // guards the rest; unlike a mutex, a caller can stop waiting for it
 	wanted map[string]time.Time // when each topic was last named
 	topics map[string]kmsg.MetadataResponseTopic
+	all    []kmsg.MetadataResponseTopic // nil unless the last request was for all topics
 	err    error
 	loaded time.Time
 }
@@ -34,8 +38,8 @@ func NewRecentMetadata(broker kmsg.Requestor, maxAge time.Duration) *RecentMetad
 	}
 }
 
-// Request implements kmsg.Requestor for Metadata requests that name their topics. The response has only those topics,
-// each with its own error code, and must not be modified.
+// Request implements kmsg.Requestor for Metadata requests that name their topics, or that are for all topics. The
+// response has only the topics, each with its own error code, and must not be modified.
 func (m *RecentMetadata) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	select {
 	case m.turn <- struct{}{}:
@@ -48,6 +52,9 @@ func (m *RecentMetadata) Request(ctx context.Context, req kmsg.Request) (kmsg.Re
 	for _, t := range requested {
 		m.wanted[*t.Topic] = now
 	}
+	if requested == nil {
+		m.wanted[allTopics] = now
+	}
 	isNew := func(t kmsg.MetadataRequestTopic) bool { return m.topics[*t.Topic].Topic == nil }
 	switch {
 	case now.Sub(m.loaded) >= m.maxAge:
@@ -57,10 +64,14 @@ func (m *RecentMetadata) Request(ctx context.Context, req kmsg.Request) (kmsg.Re
 		}
 	case m.err != nil:
 		return nil, m.err
-	case slices.ContainsFunc(requested, isNew):
-		return m.broker.Request(ctx, req) // the next load includes them
+	}
+	if slices.ContainsFunc(requested, isNew) || (requested == nil && m.all == nil) {
+		return m.broker.Request(ctx, req) // the next load includes them, if they exist
 	}
 	resp := kmsg.NewPtrMetadataResponse()
+	if requested == nil {
+		resp.Topics = m.all
+	}
 	for _, t := range requested {
 		resp.Topics = append(resp.Topics, m.topics[*t.Topic])
 	}
@@ -70,8 +81,11 @@ func (m *RecentMetadata) Request(ctx context.Context, req kmsg.Request) (kmsg.Re
 func (m *RecentMetadata) load(ctx context.Context) error {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = false
-	for name := range m.wanted {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	_, all := m.wanted[allTopics]
+	if !all {
+		for name := range m.wanted {
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
 	}
 	resp, err := req.RequestWith(ctx, m.broker)
 	if ctx.Err() != nil {
@@ -81,6 +95,10 @@ func (m *RecentMetadata) load(ctx context.Context) error {
 	m.err = err
 	if err != nil {
 		return err
+	}
+	m.all = nil
+	if all {
+		m.all = resp.Topics
 	}
 	m.topics = make(map[string]kmsg.MetadataResponseTopic, len(resp.Topics))
 	for _, t := range resp.Topics {

@@ -18,14 +18,14 @@ import (
 // errNotWatched means that a caller of Watcher.Fetch has to use its own connection.
 var errNotWatched = errors.New("the shared fetch does not cover the partitions")
 
-// A Watcher waits for the next committed records on behalf of many idle readers, with one Fetch request to each
-// leader. It never waits for a reader. All readers must have the same principal as its client. It is safe for
-// concurrent use.
+// A Watcher waits for the next records on behalf of many idle readers, with one Fetch request to each leader. It
+// never waits for a reader. All readers must have the same principal as its client. It is safe for concurrent use.
 type Watcher struct {
-	ctx     context.Context
-	cluster Cluster
-	maxWait time.Duration
-	polls   sync.WaitGroup
+	ctx       context.Context
+	cluster   Cluster
+	isolation Isolation
+	maxWait   time.Duration
+	polls     sync.WaitGroup
 
 	mu      sync.Mutex
 	watches map[int32][]*watch // a leader has an entry while a goroutine polls it
@@ -46,15 +46,15 @@ type watchedPosition struct {
 }
 
 // NewWatcher returns a watcher whose requests wait for maxWait. It works until ctx ends.
-func NewWatcher(ctx context.Context, cluster Cluster, maxWait time.Duration) *Watcher {
-	return &Watcher{ctx: ctx, cluster: cluster, maxWait: maxWait, watches: map[int32][]*watch{}}
+func NewWatcher(ctx context.Context, cluster Cluster, isolation Isolation, maxWait time.Duration) *Watcher {
+	return &Watcher{ctx: ctx, cluster: cluster, isolation: isolation, maxWait: maxWait, watches: map[int32][]*watch{}}
 }
 
 // Wait waits for the watcher's goroutines, after its context has ended.
 func (w *Watcher) Wait() { w.polls.Wait() }
 
-// Fetch is like own.Fetch with ReadCommitted, but waits until a partition has news or until idle ends. It may also
-// return earlier, without records. The batches may be shared with other readers, and must not be modified.
+// Fetch is like own.Fetch at the watcher's isolation level, but waits until a partition has news or until idle ends.
+// It may also return earlier, without records. The batches may be shared with other readers, and must not be modified.
 //
 // A request that is waiting at a broker cannot be extended. The reader therefore first fetches on its own
 // connection, for as long as the shared request can take to start again. No record is delayed that way.
@@ -63,14 +63,14 @@ func (w *Watcher) Fetch(
 ) []Result {
 	idle, cancel := context.WithCancel(idle)
 	defer cancel()
-	opts.Isolation = ReadCommitted
+	opts.Isolation = w.isolation
 	opts.MaxWait = w.maxWait
 	if leader < 0 {
 		return own.Fetch(ctx, leader, requests, opts)
 	}
 	shared := w.add(idle, leader, requests)
 	results := own.Fetch(ctx, leader, requests, opts)
-	hasNews := func(r Result) bool { return r.Err != nil || r.Advanced() || r.LastStable != r.From }
+	hasNews := func(r Result) bool { return r.Err != nil || r.Advanced() || r.End(w.isolation) != r.From }
 	if slices.ContainsFunc(results, hasNews) {
 		return results
 	}
@@ -85,6 +85,15 @@ func (w *Watcher) Fetch(
 		return results // if the error is the reader's too, its next fetch gets it
 	}
 	return later
+}
+
+// Await is for a reader that fetches its records itself. It returns when a partition has news or an error, or when idle
+// ends. For the first maxWait, the reader must go on fetching, as Fetch does.
+func (w *Watcher) Await(idle context.Context, leader int32, requests []Request) {
+	select {
+	case <-w.add(idle, leader, requests).response:
+	case <-idle.Done():
+	}
 }
 
 // Request implements kmsg.Requestor for the request with the watch's positions.
@@ -152,7 +161,7 @@ func (w *Watcher) poll(leader int32, watches []*watch) {
 	}
 	received := w.request(leader, positions)
 	for _, wa := range watches {
-		if !wa.ended && wa.hasNews(received) {
+		if !wa.ended && wa.hasNews(received, w.isolation) {
 			wa.end(wa.partOf(received))
 		}
 	}
@@ -171,7 +180,7 @@ type receivedPartitions map[model.TopicPartition]*kmsg.FetchResponseTopicPartiti
 
 // request returns the partitions of the response that have no error.
 func (w *Watcher) request(leader int32, positions map[model.TopicPartition]watchedPosition) receivedPartitions {
-	req := newFetchRequest(nil, &Options{MaxWait: w.maxWait})
+	req := newFetchRequest(nil, &Options{Isolation: w.isolation, MaxWait: w.maxWait})
 	names := map[[16]byte]string{}
 	indexes := map[string]int{}
 	for id, position := range positions {
@@ -211,9 +220,14 @@ func (w *Watcher) request(leader int32, positions map[model.TopicPartition]watch
 }
 
 // hasNews also holds if there are records that did not fit into the response.
-func (wa *watch) hasNews(received receivedPartitions) bool {
+func (wa *watch) hasNews(received receivedPartitions, isolation Isolation) bool {
 	for id, position := range wa.positions {
-		if p := received[id]; p == nil || len(p.RecordBatches) > 0 || p.LastStableOffset != position.offset {
+		p := received[id]
+		if p == nil || len(p.RecordBatches) > 0 {
+			return true
+		}
+		ends := Result{HighWatermark: p.HighWatermark, LastStable: p.LastStableOffset}
+		if ends.End(isolation) != position.offset {
 			return true
 		}
 	}

@@ -49,7 +49,7 @@ func (b *quietBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Respo
 func watchOn(t *testing.T, b *quietBroker) func(topicID byte, partition int32) chan fetch.Result {
 	ctx := t.Context()
 	cluster := fetch.Cluster{Broker: func(int32) kmsg.Requestor { return b }}
-	w := fetch.NewWatcher(ctx, cluster, watchWait)
+	w := fetch.NewWatcher(ctx, cluster, fetch.ReadCommitted, watchWait)
 	return func(topicID byte, partition int32) chan fetch.Result {
 		requests := []fetch.Request{{Cursor: fetch.NewCursor(fakeTopic, [16]byte{topicID}, partition, fetch.At(0))}}
 		result := make(chan fetch.Result, 1)

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // sharedMetadataAge is long enough for the checks that are due together, and shorter than their interval.
@@ -30,9 +31,9 @@ type Shared struct {
 
 // common is what the applications of all principals in a process share.
 type common struct {
-	codecs  *batch.Codecs
-	created time.Time
-	lender  lender
+	codecs   *batch.Codecs
+	schedule retry.Schedule
+	lender   lender
 
 	awake atomic.Int64 // the number of workers that do not rest
 }
@@ -40,7 +41,11 @@ type common struct {
 // NewShared takes the options of Config.Client, and the memory budget of the applications' Storage. It connects when
 // it is first used.
 func NewShared(options []kgo.Opt, memory int64) (*Shared, error) {
-	p := &common{codecs: batch.NewCodecs(), created: time.Now(), lender: newLender(cmp.Or(memory, defaultMemory))}
+	p := &common{
+		codecs:   batch.NewCodecs(),
+		schedule: retry.NewSchedule(),
+		lender:   newLender(cmp.Or(memory, defaultMemory)),
+	}
 	return p.connect(options)
 }
 
@@ -58,7 +63,7 @@ func (p *common) connect(options []kgo.Opt) (*Shared, error) {
 	return &Shared{
 		options:  options,
 		conn:     c,
-		watcher:  fetch.NewWatcher(c.ctx, c.cluster, restingFetchWait),
+		watcher:  fetch.NewWatcher(c.ctx, c.cluster, fetch.ReadCommitted, restingFetchWait),
 		metadata: fetch.NewRecentMetadata(c.cluster.Any, sharedMetadataAge),
 		common:   p,
 	}, nil
@@ -87,13 +92,12 @@ func (s *Shared) noteResting(resting bool) {
 	}
 }
 
-// UntilNext returns the time until periodic work is next due, which is at most its interval. The work of all
-// applications is due at the same instants, because waking the process costs more than that work. s may be nil.
+// UntilNext returns the time until periodic work is next due in all applications. s may be nil.
 func (s *Shared) UntilNext(interval time.Duration) time.Duration {
-	if s == nil || interval <= 0 {
+	if s == nil {
 		return interval
 	}
-	return interval - time.Since(s.created)%interval
+	return s.schedule.UntilNext(interval)
 }
 
 // heartbeat reports whether a coordinator has accepted a heartbeat within a timeout. If not, the caller repeats it

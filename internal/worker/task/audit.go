@@ -45,7 +45,7 @@ func newAudit(s *sink) *audit {
 func (a *audit) assign(ctx context.Context, offsets map[string]map[int32]kgo.Offset) error {
 	s := a.task
 	group := ConsumerGroup(s.Env.Connector, s.Consumer.Config)
-	committed, err := kadm.NewClient(s.fetch.client).FetchOffsets(ctx, group)
+	committed, err := kadm.NewClient(s.client()).FetchOffsets(ctx, group)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (a *audit) resumeIdle(ctx context.Context) error {
 	}
 	listCtx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	admin := kadm.NewClient(a.task.fetch.client)
+	admin := kadm.NewClient(a.task.client())
 	names := slices.Collect(maps.Keys(idle))
 	topics, _ := admin.ListTopics(listCtx, names...)
 	starts, _ := admin.ListStartOffsets(listCtx, names...)

@@ -151,25 +151,34 @@ func ConsumerGroup(connector string, consumer connect.Config) string {
 	return "connect-" + connector
 }
 
+// heartbeatsPerSession is the least number of heartbeats within a session timeout, as Kafka recommends.
+const heartbeatsPerSession = 3
+
+func sessionTimeout(c Config) time.Duration {
+	if c.Consumer.Config.String("session.timeout.ms") != "" {
+		return c.Consumer.Config.Millis("session.timeout.ms")
+	}
+	return c.Session
+}
+
+func heartbeatInterval(c Config) time.Duration {
+	return min(c.Consumer.Config.Millis("heartbeat.interval.ms"), sessionTimeout(c)/heartbeatsPerSession)
+}
+
 func consumerOptions(c Config) []kgo.Opt {
 	cfg := c.Consumer.Config
-	session := c.Session
-	if cfg.String("session.timeout.ms") != "" {
-		session = cfg.Millis("session.timeout.ms")
-	}
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(ConsumerGroup(c.Env.Connector, cfg)),
 		kgo.DisableAutoCommit(),    // only what the sink has written may be committed
 		kgo.BlockRebalanceOnPoll(), // no partition is revoked between a poll and its Put
 		kgo.KeepControlRecords(),   // so that offsets and lag advance over transaction markers
-		kgo.SessionTimeout(session),
-		kgo.HeartbeatInterval(min(cfg.Millis("heartbeat.interval.ms"), session/3)),
+		kgo.SessionTimeout(sessionTimeout(c)),
+		kgo.HeartbeatInterval(heartbeatInterval(c)),
 		kgo.RebalanceTimeout(cfg.Millis("max.poll.interval.ms")),
 		kgo.Rack(cfg.String("client.rack")),
 		kgo.FetchMinBytes(int32(cfg.Int("fetch.min.bytes"))),
 		kgo.FetchMaxWait(cfg.Millis("fetch.max.wait.ms")),
 		kgo.BrokerMaxReadBytes(maxResponseBytes),
-		kgo.MetadataMaxAge(5 * time.Second), // finds new topics and partitions; Client.Open may override it
 		kgo.ConsumeResetOffset(map[string]kgo.Offset{
 			"earliest": kgo.NewOffset().AtStart(),
 			"latest":   kgo.NewOffset().AtEnd(),

@@ -18,7 +18,7 @@ const unknownEnd = -1
 func (s *sink) EndOfEpoch(ctx context.Context, tp connect.TopicPartition, leaderEpoch int32) (int64, error) {
 	var req kadm.OffsetForLeaderEpochRequest
 	req.Add(tp.Topic, tp.Partition, leaderEpoch)
-	ends, err := kadm.NewClient(s.fetch.client).OffsetForLeaderEpoch(ctx, req)
+	ends, err := kadm.NewClient(s.client()).OffsetForLeaderEpoch(ctx, req)
 	if err != nil && s.lacksEpochs(ctx) {
 		return unknownEnd, nil
 	}
@@ -36,7 +36,7 @@ func (s *sink) EndOfEpoch(ctx context.Context, tp connect.TopicPartition, leader
 // lacksEpochs reports whether the broker says that it has no OffsetForLeaderEpoch, as some Kafka-compatible
 // services do.
 func (s *sink) lacksEpochs(ctx context.Context) bool {
-	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.fetch.client)
+	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.client())
 	if err != nil || resp.ErrorCode != 0 {
 		return false
 	}

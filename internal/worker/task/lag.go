@@ -61,8 +61,11 @@ func (l *lag) report() {
 	l.meter.lag.Store(&sum)
 }
 
-func (l *lag) watch(ctx context.Context, admin *kadm.Client) {
+func (l *lag) watch(ctx context.Context, admin *kadm.Client, rester *rester) {
 	for retry.Sleep(ctx, lagInterval) == nil {
+		if rester.awaitEnd() { // no record arrives before that
+			continue
+		}
 		topics := map[string]bool{}
 		l.mu.Lock()
 		for tp := range l.spans {

@@ -65,7 +65,7 @@ func newMerge(s *sink) *merge {
 	return &merge{task: s, merger: merging.Merger(), queues: map[connect.TopicPartition]*queue{}}
 }
 
-func (m *merge) client() *kgo.Client { return m.task.fetch.client }
+func (m *merge) client() *kgo.Client { return m.task.client() }
 
 func (m *merge) queue(tp connect.TopicPartition) *queue {
 	q := m.queues[tp]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -20,6 +21,9 @@ import (
 
 // maxPutBytes limits the records of one Put, whose decoded form is larger than their bytes.
 const maxPutBytes = 4 << 20
+
+// idleAfter is how long a task must be without records and rebalances to count as idle.
+const idleAfter = settleTime / 2
 
 // waitingForSink is Details.WaitingFor during Put and Flush.
 const waitingForSink = "the connector, to write records"
@@ -41,6 +45,7 @@ type sink struct {
 	deadProducer *kgo.Client     // nil without a dead-letter topic
 	lag          lag
 	fetch        *fetchSizer
+	rester       *rester
 	merge        *merge // nil unless the sink has a Merger; guarded by mu
 	audit        *audit // nil unless it is an AuditingSink
 
@@ -116,8 +121,9 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	s.merge = newMerge(s)
 	s.audit = newAudit(s)
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
+	s.rester = newRester(&s.Config)
 	consumer, err := cfg.Consumer.Open(append(
-		slices.Concat(consumerOptions(cfg), s.fetch.options()),
+		slices.Concat(consumerOptions(cfg), s.fetch.options(), s.rester.options()),
 		kgo.WithContext(graceCtx),
 		kgo.AdjustFetchOffsetsFn(s.startAt),
 		kgo.OnPartitionsAssigned(s.assigned),
@@ -128,9 +134,12 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		return errors.Join(err, s.sink.Close())
 	}
 	defer consumer.CloseAllowingRebalance()
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	watcher.Go(func() { s.lag.watch(running, kadm.NewClient(consumer)) })
+	s.rester.consumer = consumer
+	defer s.rester.running.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { s.lag.watch(running, kadm.NewClient(consumer), s.rester) })
+	background.Go(func() { s.rester.refreshMetadata(running) })
 
 	err = Protect(func() error { return s.consume(running, work, consumer) })
 	if ctx.Err() != nil {
@@ -142,7 +151,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.commitBuffered()
-	if failed := s.commit(consumer); failed != nil && ctx.Err() != nil {
+	if failed := s.commit(); failed != nil && ctx.Err() != nil {
 		err = &StopError{failed}
 	}
 	if closeErr := Protect(s.sink.Close); closeErr != nil {
@@ -156,10 +165,9 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 	most := int(s.Consumer.Config.Int("max.poll.records"))
 	budget := s.Consumer.Config.Millis("max.poll.interval.ms") / 4
 	limit := most
-	lastCommit := time.Now()
+	commitAt := time.Now().Add(s.CommitInterval)
 	for ctx.Err() == nil {
-		// A poll ends even without records, so that flushes and commits continue on idle topics.
-		poll, cancel := context.WithTimeout(ctx, s.pollTimeout())
+		poll, cancel := s.pollContext(ctx)
 		fetches := consumer.PollRecords(poll, limit)
 		cancel()
 
@@ -168,25 +176,76 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 			return err
 		}
 		limit = nextPollLimit(limit, most, fetches.NumRecords(), time.Since(started), budget)
-		if time.Since(lastCommit) >= s.CommitInterval {
+		if !time.Now().Before(commitAt) {
 			s.mu.Lock()
-			_ = s.commit(consumer) // after a failure, the next commit sends the same offsets
+			_ = s.commit() // after a failure, the next commit sends the same offsets
 			s.mu.Unlock()
-			lastCommit = time.Now()
+			commitAt = time.Now().Add(s.rester.untilNext(s.CommitInterval))
 		}
+		s.restIfIdle(ctx, fetches)
 		consumer.AllowRebalance()
 	}
 	return nil
 }
 
-func (s *sink) pollTimeout() time.Duration {
+// pollContext ends a poll even without records, so that flushes and commits continue on idle topics.
+func (s *sink) pollContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	const shortest = 50 * time.Millisecond
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.merge != nil && s.merge.records > 0 {
-		return shortest // the records may become due without a fetch
+		return context.WithTimeout(ctx, shortest) // the records may become due without a fetch
 	}
-	return min(time.Second, max(s.CommitInterval, shortest))
+	if rest := s.rester.current(); rest != nil && !s.hasTimedWork() {
+		return context.WithCancel(rest)
+	}
+	return context.WithTimeout(ctx, s.rester.untilNext(min(time.Second, max(s.CommitInterval, shortest))))
+}
+
+// hasTimedWork reports whether the task has anything to do while no records arrive. The caller holds s.mu.
+func (s *sink) hasTimedWork() bool {
+	for _, p := range s.partitions {
+		if p.committed != p.next {
+			return true
+		}
+	}
+	_, buffered := s.sink.(connect.BufferedSink)
+	return buffered || s.merge != nil || s.audit != nil
+}
+
+// restIfIdle starts or ends a rest after a poll.
+func (s *sink) restIfIdle(ctx context.Context, fetches kgo.Fetches) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	failed := slices.ContainsFunc(fetches.Errors(), func(f kgo.FetchError) bool { return !isEndOfPoll(f.Err) })
+	merging := s.merge != nil && s.merge.records > 0
+	if failed || merging || !s.isIdle(time.Now()) {
+		s.rester.wake()
+		return
+	}
+	s.rester.start(ctx, func() positions {
+		at := positions(maps.Clone(s.starts))
+		for tp, p := range s.partitions {
+			at[tp] = p.next
+		}
+		return at
+	})
+}
+
+// isIdle reports whether the task has joined its group and has had no records for a while. The caller holds s.mu.
+func (s *sink) isIdle(now time.Time) bool {
+	return !s.active.IsZero() && now.Sub(s.active) > idleAfter
+}
+
+// client returns the consumer, for a request of the task's own.
+func (s *sink) client() *kgo.Client {
+	// When a SASL session expires, kgo sends nothing until it has all responses, so no request would pass the gate.
+	s.rester.gate.pass()
+	return s.fetch.client
+}
+
+func isEndOfPoll(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // nextPollLimit keeps the time for a poll's records within budget, given that n records took elapsed.
@@ -231,9 +290,8 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	})
 
 	s.describeAssignments(fetches)
-	// A task that has joined its group and has had no records for a while counts as healthy, because
-	// no Put will prove it.
-	idle := !s.active.IsZero() && now.Sub(s.active) > settleTime/2
+	// An idle task counts as healthy, because no Put will prove it.
+	idle := s.isIdle(now)
 	if len(s.partitions) > 0 || idle { // otherwise the lag is not known yet
 		s.updateLag(ctx)
 	}
@@ -277,7 +335,7 @@ func (s *sink) fetchError(fetches kgo.Fetches) error {
 		// The consumer joins its group again after a network error or a retriable error code.
 		transient := errors.As(f.Err, &session) && errclass.Rejoinable(f.Err)
 		switch err := s.reading(f.Topic).Explain(f.Err); {
-		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // the end of a poll
+		case isEndOfPoll(err):
 		case transient, errors.As(err, &loss), errors.Is(err, kerr.UnknownMemberID),
 			errors.Is(err, kerr.IllegalGeneration):
 			s.Meter.SetError(err.Error())

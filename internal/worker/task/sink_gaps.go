@@ -16,7 +16,7 @@ func (s *sink) gapsOf(ctx context.Context, tp connect.TopicPartition, end int64)
 	}
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	found, err := fetch.Gaps(ctx, s.fetch.client, tp.Topic)
+	found, err := fetch.Gaps(ctx, s.client(), tp.Topic)
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func (s *sink) flush(ctx context.Context) error {
 
 // commit stores the safe offsets. A failure only causes duplicates later, so it does not fail the
 // task. The coordinator rejects the commit of a zombie. The caller holds s.mu.
-func (s *sink) commit(consumer *kgo.Client) error {
+func (s *sink) commit() error {
 	changed := map[connect.TopicPartition]kgo.EpochOffset{}
 	for tp, p := range s.partitions {
 		if p.safe != p.committed {
@@ -63,7 +63,7 @@ func (s *sink) commit(consumer *kgo.Client) error {
 	}
 
 	var failed error
-	consumer.CommitOffsetsSync(
+	s.client().CommitOffsetsSync(
 		ctx,
 		offsets,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
@@ -102,7 +102,7 @@ func (s *sink) pinLatest(
 	if s.Consumer.Config.String("auto.offset.reset") != "latest" {
 		return offsets, nil
 	}
-	admin := kadm.NewClient(s.fetch.client)
+	admin := kadm.NewClient(s.client())
 	list := admin.ListEndOffsets
 	if s.Consumer.Config.String("isolation.level") == "read_committed" {
 		list = admin.ListCommittedOffsets
@@ -137,13 +137,14 @@ func (s *sink) assigned(context.Context, *kgo.Client, map[string][]int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.active = time.Now()
+	s.rester.wake()
 }
 
 func (s *sink) revoked(ctx context.Context, consumer *kgo.Client, topics map[string][]int32) {
 	s.mu.Lock()
 	if s.sink != nil && len(topics) > 0 {
 		s.commitBuffered()
-		_ = s.commit(consumer) // the next owner repeats the records
+		_ = s.commit() // the next owner repeats the records
 	}
 	s.mu.Unlock()
 	s.lost(ctx, consumer, topics)
@@ -153,6 +154,7 @@ func (s *sink) revoked(ctx context.Context, consumer *kgo.Client, topics map[str
 func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.rester.wake()
 	var all []connect.TopicPartition
 	for topic, partitions := range topics {
 		for _, p := range partitions {

@@ -44,6 +44,7 @@ type Config struct {
 	// Grace is how long the task may take to finish its work and commit after its context ends.
 	Grace time.Duration
 
+	Shared          *Shared        // nil for a source
 	Offsets         *store.Offsets // nil for a sink
 	TransactionalID string         // set for an exactly-once source
 	CreateTopics    bool

@@ -1,0 +1,310 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/fetch"
+)
+
+const (
+	// maxRest is below connectionIdleTime, so that the first record after a rest does not wait for a new connection.
+	maxRest = 8 * time.Minute
+	// connectionIdleTime is Kafka's default for a client's connections.max.idle.ms.
+	connectionIdleTime = 9 * time.Minute
+	// metadataInterval is how soon a sink finds new topics and partitions.
+	metadataInterval = 5 * time.Second
+)
+
+// errMetadataChanged ends a rest if the consumer's leaders or partitions are out of date.
+var errMetadataChanged = errors.New("the metadata of the sink's topics has changed")
+
+// A rester lets an idle sink's consumer send no requests. Its fetches, heartbeats and metadata checks then use the
+// Shared connections, together with those of all other resting sinks.
+//
+// The shared requests only show whether anything has happened. A record, a rebalance, a change of the metadata or any
+// error ends the rest, and the consumer handles it as if it had never rested.
+type rester struct {
+	cfg      *Config
+	group    string
+	topics   []kmsg.MetadataRequestTopic // nil with topics.regex, which requests all
+	consumer *kgo.Client
+	gate     heartbeatGate
+	running  sync.WaitGroup
+
+	mu        sync.Mutex
+	rest      context.Context // ends with the rest; nil once the consumer has resumed
+	end       context.CancelFunc
+	notBefore time.Time // the earliest start of the next rest
+}
+
+// positions are the next offsets to fetch in a sink's partitions. A negative one is the start of the log.
+type positions map[connect.TopicPartition]int64
+
+func (p positions) topics() []string {
+	topics := map[string]bool{}
+	for tp := range p {
+		topics[tp.Topic] = true
+	}
+	return slices.Collect(maps.Keys(topics))
+}
+
+func newRester(cfg *Config) *rester {
+	r := &rester{cfg: cfg, group: ConsumerGroup(cfg.Env.Connector, cfg.Consumer.Config)}
+	if cfg.Spec.TopicsRegex == nil {
+		for _, name := range cfg.Spec.Common.List("topics") {
+			r.topics = append(r.topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
+	}
+	return r
+}
+
+func (r *rester) options() []kgo.Opt {
+	opts := []kgo.Opt{kgo.WithHooks(&r.gate), kgo.ConnIdleTimeout(connectionIdleTime)}
+	if r.mayShareGroup() {
+		// The group's leader also follows the topics of the other members, which a rest does not check.
+		opts = append(opts, kgo.MetadataMaxAge(metadataInterval))
+	}
+	return opts
+}
+
+// mayShareGroup reports whether the consumer group can have members other than the connector's tasks.
+func (r *rester) mayShareGroup() bool { return r.cfg.Consumer.Config.String("group.id") != "" }
+
+// refreshMetadata takes the place of the consumer's own timer, which could not be stopped during a rest.
+func (r *rester) refreshMetadata(ctx context.Context) {
+	if r.mayShareGroup() || r.cfg.Consumer.Config.String("metadata.max.age.ms") != "" {
+		return
+	}
+	for r.cfg.Shared.sleep(ctx, metadataInterval) == nil {
+		if !r.awaitEnd() {
+			r.consumer.ForceMetadataRefresh()
+		}
+	}
+}
+
+// awaitEnd waits for the end of the rest, and reports whether there was one.
+func (r *rester) awaitEnd() bool {
+	rest := r.current()
+	if rest != nil {
+		<-rest.Done()
+	}
+	return rest != nil
+}
+
+// current returns a context that ends with the rest, or nil if the sink does not rest.
+func (r *rester) current() context.Context {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.rest == nil || r.rest.Err() != nil {
+		return nil
+	}
+	return r.rest
+}
+
+// untilNext returns the pause before periodic work. That of resting sinks is due together.
+func (r *rester) untilNext(interval time.Duration) time.Duration {
+	if r.current() == nil {
+		return interval
+	}
+	return r.cfg.Shared.schedule.UntilNext(interval)
+}
+
+// wake ends the rest, if there is one.
+func (r *rester) wake() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.rest != nil {
+		r.end()
+	}
+}
+
+// start starts a rest, unless the previous one has not ended long enough ago. ctx ends with the task.
+func (r *rester) start(ctx context.Context, load func() positions) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.rest != nil || time.Now().Before(r.notBefore) {
+		return
+	}
+	rest, end := context.WithTimeout(ctx, maxRest)
+	r.rest = rest
+	r.end = end
+	at := load()
+	r.running.Go(func() {
+		if err := r.run(ctx, rest, end, at); err != nil && ctx.Err() == nil {
+			r.cfg.Env.Log.Debug("the idle task uses its own connections again", "reason", err)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.rest = nil
+		if !errors.Is(rest.Err(), context.DeadlineExceeded) {
+			r.notBefore = time.Now().Add(idleAfter) // the cause may last
+		}
+	})
+}
+
+// run returns when the rest has ended and the consumer has resumed. Shared requests use ctx instead of rest, because
+// kgo closes the connection of a request that is canceled.
+func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at positions) error {
+	var watches sync.WaitGroup
+	defer watches.Wait()
+	defer end()
+	requests, err := r.fetchRequests(ctx, at)
+	if err != nil {
+		return err
+	}
+	for leader, partitions := range requests {
+		watches.Go(func() {
+			r.cfg.Shared.watcher.Await(rest, leader, partitions)
+			end()
+		})
+	}
+	// The shared request that is waiting now lacks these partitions, so the consumer fetches until it has returned.
+	watchedFrom := time.Now().Add(sharedFetchWait)
+
+	topics := at.topics()
+	watches.Go(func() { // on another goroutine, so that a record does not wait for check
+		<-rest.Done()
+		r.resume(topics)
+	})
+	suspended := false
+	interval := r.checkInterval()
+	// The session must outlast the pause before a heartbeat, this timeout, and the pause before the consumer's own.
+	timeout := sessionTimeout(*r.cfg) / heartbeatsPerSession / 2
+	for r.cfg.Shared.sleep(rest, interval) == nil {
+		if err := r.check(ctx, timeout); err != nil {
+			return err
+		}
+		if !suspended && time.Now().After(watchedFrom) {
+			r.suspend(topics)
+			suspended = true
+		}
+	}
+	return nil
+}
+
+// suspend stops the consumer's requests, unless the rest has ended.
+func (r *rester) suspend(topics []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.rest.Err() == nil {
+		r.consumer.PauseFetchTopics(topics...)
+		r.gate.close()
+	}
+}
+
+func (r *rester) resume(topics []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.consumer.ResumeFetchTopics(topics...)
+	r.gate.open()
+}
+
+// checkInterval is longer for the only member of a group, which has no rebalances to notice.
+func (r *rester) checkInterval() time.Duration {
+	interval := heartbeatInterval(*r.cfg)
+	if r.cfg.Spec.Common.Int("tasks.max") == 1 && !r.mayShareGroup() {
+		interval = sessionTimeout(*r.cfg) / heartbeatsPerSession
+	}
+	return min(interval, sharedMetadataAge)
+}
+
+// check sends a heartbeat and compares the metadata.
+func (r *rester) check(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if err := r.heartbeat(ctx); err != nil {
+		return err
+	}
+	_, err := r.topicIDs(ctx)
+	if errors.Is(err, errMetadataChanged) {
+		r.consumer.ForceMetadataRefresh()
+	}
+	return err
+}
+
+func (r *rester) heartbeat(ctx context.Context) error {
+	req := kmsg.NewPtrHeartbeatRequest()
+	req.Group = r.group
+	req.MemberID, req.Generation = r.consumer.GroupMetadata()
+	resp, err := req.RequestWith(ctx, r.gate.coordinator(r.cfg.Shared.client))
+	if err != nil {
+		return err
+	}
+	if resp.ErrorCode == kerr.RebalanceInProgress.Code && r.gate.holds() {
+		r.consumer.ForceRebalance() // it would learn of it only from its next heartbeat
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// topicIDs returns the IDs of the subscribed topics, or errMetadataChanged.
+func (r *rester) topicIDs(ctx context.Context) (map[string][16]byte, error) {
+	pattern := r.cfg.Spec.TopicsRegex
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = r.topics
+	resp, err := req.RequestWith(ctx, r.cfg.Shared.metadata)
+	if err != nil {
+		return nil, err
+	}
+	ids := map[string][16]byte{}
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		if t.Topic == nil {
+			return nil, errMetadataChanged
+		}
+		subscribed := pattern == nil || (!t.IsInternal && pattern.MatchString(*t.Topic))
+		if !subscribed {
+			continue
+		}
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+			return nil, err
+		}
+		for _, p := range t.Partitions {
+			leader, epoch, err := r.consumer.PartitionLeader(*t.Topic, p.Partition)
+			if err != nil || leader != p.Leader || epoch != p.LeaderEpoch {
+				return nil, errMetadataChanged
+			}
+		}
+		ids[*t.Topic] = t.TopicID
+	}
+	return ids, nil
+}
+
+// fetchRequests returns what the consumer would fetch next, by leader.
+func (r *rester) fetchRequests(ctx context.Context, at positions) (map[int32][]fetch.Request, error) {
+	if len(at) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	ids, err := r.topicIDs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// The consumer moves to the start of a log without telling the task, which learns of it from the first record.
+	starts, err := kadm.NewClient(r.cfg.Shared.client).ListStartOffsets(ctx, at.topics()...)
+	if err != nil {
+		return nil, err
+	}
+	requests := map[int32][]fetch.Request{}
+	for tp, offset := range at {
+		leader, epoch, _ := r.consumer.PartitionLeader(tp.Topic, tp.Partition)
+		start, listed := starts.Lookup(tp.Topic, tp.Partition)
+		if leader < 0 || !listed || start.Err != nil {
+			return nil, errMetadataChanged
+		}
+		cursor := fetch.NewCursor(tp.Topic, ids[tp.Topic], tp.Partition, fetch.At(max(offset, start.Offset)))
+		requests[leader] = append(requests[leader], fetch.Request{Cursor: cursor, LeaderEpoch: epoch})
+	}
+	return requests, nil
+}
