@@ -57,15 +57,16 @@ func BenchmarkQueries(b *testing.B) {
 	g := rig{b, testbed.TPCH(b, *scale)}
 	postgres := g.startPostgres()
 	ottla, broker := g.startOttla()
-	fmt.Println("| Query | PostgreSQL | Ottla | Ratio | Ottla's CPU |")
-	fmt.Println("|--:|--:|--:|--:|--:|")
+	fmt.Println("| Query | PostgreSQL | Ottla | Ratio | Ottla's CPU | Ottla's first run |")
+	fmt.Println("|--:|--:|--:|--:|--:|--:|")
 	var ratios, ofQuick []float64
 	for i, text := range g.tpch.Queries {
 		if *queries != "" && !slices.Contains(strings.Split(*queries, ","), strconv.Itoa(i+1)) {
 			continue
 		}
 		want, took := g.run(postgres, text)
-		if got, _ := g.run(ottla, text); !slices.Equal(got, want) {
+		got, first := g.run(ottla, text)
+		if !slices.Equal(got, want) {
 			b.Errorf("query %d has other rows than in PostgreSQL", i+1)
 		}
 		before, err := load.Processes(broker.PID())
@@ -76,7 +77,10 @@ func BenchmarkQueries(b *testing.B) {
 				_, took = g.run(postgres, text)
 			}
 			theirs = append(theirs, took.Seconds()*1000)
-			_, own := g.run(ottla, text)
+			got, own := g.run(ottla, text)
+			if !slices.Equal(got, want) { // the first run may have been a scan, and this one from the cache
+				b.Errorf("query %d has other rows than in PostgreSQL when it is repeated", i+1)
+			}
 			ours = append(ours, own.Seconds()*1000)
 		}
 		after, err := load.Processes(broker.PID())
@@ -86,8 +90,8 @@ func BenchmarkQueries(b *testing.B) {
 		if took < tooLongToRepeat {
 			ofQuick = append(ofQuick, ratio)
 		}
-		fmt.Printf("| %d | %.0f ms | %.0f ms | %.1f | %d ms |\n",
-			i+1, median(theirs), median(ours), ratio, (after.CPU-before.CPU).Milliseconds()/int64(*turns))
+		fmt.Printf("| %d | %.0f ms | %.0f ms | %.1f | %d ms | %d ms |\n", i+1, median(theirs), median(ours), ratio,
+			(after.CPU-before.CPU).Milliseconds()/int64(*turns), first.Milliseconds())
 	}
 
 	fmt.Printf("\nOttla/PostgreSQL: the geometric mean is %.2f, and the highest ratio %.1f.\n",

@@ -24,6 +24,7 @@
 //	tables       table*.go, latest.go
 //	nodes        node.go, scan*.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go
 //	indexes      lookup*.go
+//	cache        cache*.go
 //	keys         key*.go, round.go
 //	late rows    correct.go, late.go
 //	analytic     correlate*.go, intersect.go, over*.go, aging.go

@@ -103,13 +103,13 @@ func (c compiler) boolean(e *expr) eval {
 
 // condition returns whether all conditions are true.
 func (c compiler) condition(conds ...*expr) func(value.Row) bool {
-	all := make([]eval, len(conds))
-	for i, e := range conds {
-		all[i] = c.boolean(e)
+	all := each(conds, c.test)
+	if len(all) == 1 {
+		return all[0]
 	}
 	return func(row value.Row) bool {
-		for _, f := range all {
-			if !f(row).IsTrue() {
+		for _, holds := range all {
+			if !holds(row) {
 				return false
 			}
 		}
@@ -202,8 +202,7 @@ func (c compiler) compare(e *expr, second int, a, b value.Value) (order int, ok 
 func (c compiler) comparison(e *expr) eval {
 	left := c.compile(e.args[0])
 	right := c.compile(e.args[1])
-	// The results for less, equal and greater, indexed by the order plus 1.
-	results := [3]bool{e.op[0] == '<', e.op[len(e.op)-1] == '=', e.op[0] == '>' || e.op == "<>"}
+	results := resultsOf(e.op)
 	literal, literalTime := timeLiteral(e.args)
 	return func(row value.Row) value.Value {
 		pair := [2]value.Value{left(row), right(row)}
@@ -222,6 +221,11 @@ func (c compiler) comparison(e *expr) eval {
 		}
 		return value.Bool(results[order+1])
 	}
+}
+
+// resultsOf returns the results of a comparison for less, equal and greater, indexed by the order plus 1.
+func resultsOf(op string) [3]bool {
+	return [3]bool{op[0] == '<', op[len(op)-1] == '=', op[0] == '>' || op == "<>"}
 }
 
 // timeLiteral returns the index and the value of the first string literal that is a valid time, or -1.

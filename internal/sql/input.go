@@ -48,7 +48,7 @@ func newInput(r *run, s *scan, out sink) *input {
 	in := &input{scan: s, run: r, out: out, watermark: engine.Start}
 	_, _, in.remaining = s.reader.Extent()
 	decoders := min(runtime.GOMAXPROCS(0), maxDecoders)
-	if s.isLookup() {
+	if s.isLookup() || s.isCached() {
 		decoders = 1
 	}
 	for range decoders {

@@ -27,19 +27,18 @@ type keyFilter struct {
 // filterByKeys returns the sink for one side of a join, through which a table on the other side learns its keys.
 func (j *join) filterByKeys(r *run, side int, out sink) sink {
 	other := 1 - side
-	columns, plain := plainColumns(j.keys[other])
 	// A row without a partner must be of no use. The warning of keys of different kinds needs the untyped ones.
 	isUntyped := func(key *expr) bool { return key.typ.Kind == value.Null }
-	if r.Follow || j.outer[other] || !plain || len(columns) == 0 ||
+	if r.Follow || j.outer[other] || len(j.equalities) == 0 ||
 		slices.ContainsFunc(slices.Concat(j.keys[:]...), isUntyped) {
 		return out
 	}
-	l := tableWith(j.inputs[other], columns)
+	l, keys := tableWith(j.inputs[other], j.keys[other])
 	if l == nil || l.together || !l.isLarge() {
 		return out
 	}
 	f := &keyFilter{sink: out, keyOf: r.quietCompiler(j.from[side]).key(j.keys[side])}
-	keyOf := r.quietCompiler(l.from).key(j.keys[other])
+	keyOf := r.quietCompiler(l.from).key(keys)
 	l.joinable = append(l.joinable, func(row value.Row) bool {
 		if !f.ended {
 			return true
@@ -50,22 +49,42 @@ func (j *join) filterByKeys(r *run, side int, out sink) sink {
 	return f
 }
 
-// tableWith returns the table that has all the columns, if the steps above it treat each of its rows on its own. An
-// outer join among them may pad the columns instead, but NULL finds no partner either.
-func tableWith(n node, columns []*column) *latest {
+// tableWith returns the table whose columns the keys are, and those columns, if a row of it affects only results that
+// have its own keys. An outer join on the way may pad the keys instead, but NULL finds no partner either.
+func tableWith(n node, keys []*expr) (*latest, []*expr) {
+	columns, plain := plainColumns(keys)
+	if !plain {
+		return nil, nil
+	}
 	switch n := n.(type) {
 	case *latest:
 		if len(intersection(columns, n.from)) == len(columns) {
-			return n
+			return n, keys
 		}
-	case *filter, *project, *join:
+	case *project:
+		return tableWith(n.input, each(keys, func(e *expr) *expr { return e.substitute(n.columns, n.exprs) }))
+	case *aggregate: // the result of a call stays a column that no table has
+		if hasOuterJoin(n) { // its padded rows would change the group of NULL
+			return nil, nil
+		}
+		groups := n.columns[:len(n.keys)]
+		return tableWith(n.input, each(keys, func(e *expr) *expr { return e.substitute(groups, n.keys) }))
+	case *filter, *join:
 		for _, input := range inputsOf(n) {
-			if l := tableWith(*input, columns); l != nil {
-				return l
+			if l, found := tableWith(*input, keys); l != nil {
+				return l, found
 			}
 		}
 	}
-	return nil
+	return nil, nil
+}
+
+func hasOuterJoin(n node) (found bool) {
+	walk(n, func(n node) {
+		j, ok := n.(*join)
+		found = found || (ok && !j.isInner())
+	})
+	return found
 }
 
 func (l *latest) isLarge() (large bool) {

@@ -29,6 +29,7 @@ type latest struct {
 	// complete means that a value which the topic does not show is an error, and not NULL; see gaps.
 	complete bool
 
+	cached  bool      // the scan gets the current rows from a TableCache
 	viewKey []*column // of a view that has its whole key among its columns
 	conds   []*expr   // those that push got, which hold for all rows that the query uses
 	// joinable has a test from each join above that can tell rows without a partner; see keyFilter.
@@ -60,6 +61,10 @@ func (l *latest) bound(e *expr, claim bool) (int64, bool) {
 }
 
 func (l *latest) prune(needed []*column) []*column {
+	if l.cached {
+		l.from = l.input.prune(needed)
+		return l.from
+	}
 	l.input = exact(l.input)
 	needed = withColumns(withColumns(needed, l.keys...), l.deleted)
 	if l.ordered {
@@ -74,6 +79,17 @@ func (l *latest) describe(q *Query) (string, []node) {
 }
 
 func (l *latest) start(r *run, out sink) {
+	defer func() { l.joinable = nil }() // a prepared query may run again
+	if len(l.joinable) > 0 {
+		// TableSpec.Wanted is only a hint, and an aggregate above must not get a part of a group.
+		if wanted := l.wanted(r); wanted != nil {
+			out = keepRows(wanted, out)
+		}
+	}
+	if l.cached {
+		l.input.start(r, out)
+		return
+	}
 	if l.complete {
 		l.startComplete(r, out)
 		return
@@ -146,7 +162,6 @@ func (l *latest) wanted(r *run) func(value.Row) bool {
 	c.problems = found
 	matches := c.condition(l.conds...)
 	joinable := l.joinable
-	l.joinable = nil            // a prepared query may run again
 	if len(found.members) > 0 { // the filter must see all rows, or it may warn that none had a member
 		return nil
 	}

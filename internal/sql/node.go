@@ -108,8 +108,12 @@ func (f *filter) describe(q *Query) (string, []node) {
 }
 
 func (f *filter) start(r *run, out sink) {
-	keep := r.compiler(f.layout).condition(f.conds...)
-	f.input.start(r, engine.Transform(func(batch []Change) []Change {
+	f.input.start(r, keepRows(r.compiler(f.layout).condition(f.conds...), out))
+}
+
+// keepRows returns an operator that passes on the rows for which keep is true.
+func keepRows(keep func(value.Row) bool, out sink) sink {
+	return engine.Transform(func(batch []Change) []Change {
 		kept := batch[:0]
 		for _, c := range batch {
 			if keep(c.Value) {
@@ -117,7 +121,7 @@ func (f *filter) start(r *run, out sink) {
 			}
 		}
 		return kept
-	}, out))
+	}, out)
 }
 
 // project computes columns. Its layout is exactly the needed columns, in their order.
@@ -184,11 +188,12 @@ func (p *project) prune(needed []*column) []*column {
 func (p *project) describe(*Query) (string, []node) { return "", []node{p.input} }
 
 func (p *project) start(r *run, out sink) {
-	if slices.Equal(p.from, p.layout) { // the rows already have the layout
-		p.input.start(r, out)
+	results := p.results()
+	if slices.EqualFunc(results, p.from, func(e *expr, c *column) bool { return e.op == opColumn && e.col == c }) {
+		p.input.start(r, out) // the rows already have the values, in their order
 		return
 	}
-	p.input.start(r, mapRows(r.compiler(p.from).all(p.results()), out))
+	p.input.start(r, mapRows(r.compiler(p.from).all(results), out))
 }
 
 // mapRows returns an operator whose rows have the values of the expressions.

@@ -273,6 +273,28 @@ func TestKeysOfAJoinThinOutALargeTable(t *testing.T) {
 	}
 }
 
+func TestKeysOfAJoinRemoveOnlyWholeGroups(t *testing.T) {
+	const rows = 12_000
+	data := topics{"b": {keyedRow(3, `"k":0`, 0)}}
+	for i := range rows + 1 { // the last record repeats a row of a group without a partner
+		record := keyedRow(i%rows, fmt.Sprintf(`"k":%d,"v":1`, i%rows/2), i)
+		record.Offset = int64(i)
+		data["a"] = append(data["a"], record)
+	}
+	// Each group has two rows, so only a part of one can divide by zero.
+	const groups = `(SELECT k, count(*) AS n, 6 / (count(*) - 1) AS q FROM a GROUP BY k) g`
+	for text, want := range map[string]string{
+		`SELECT sum(q) FROM b JOIN ` + groups + ` ON g.k = b.id`:       "6",
+		`SELECT sum(q) FROM b JOIN ` + groups + ` ON g.n = b.id - 1`:   "36000",
+		`SELECT sum(q) FROM b RIGHT JOIN ` + groups + ` ON g.k = b.id`: "36000",
+	} {
+		s := setup{tables: keyedTables(t, "a", "b"), strict: true}
+		if got := s.must(t, data, text).String(); got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
+
 // A version that fails the query's conditions still counts for the versions around it.
 func TestConditionsDoNotChangeTheVersionsOfARow(t *testing.T) {
 	const other = 0 // keyedRow puts the key 1 into partition 1

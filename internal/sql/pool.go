@@ -21,6 +21,8 @@ const (
 type Pool struct {
 	limit int64
 	hint  string
+	// reclaim, which may be nil, releases some memory that is only a cache, and reports whether there was any.
+	reclaim func() bool
 
 	mu      sync.Mutex
 	used    int64
@@ -47,6 +49,7 @@ func (p *Pool) Used() int64 {
 // a third of the pool: a statement needs one share for its text and another to run, beside those that are only held.
 func (p *Pool) Acquire(ctx context.Context, bytes int64) (taken int64, _ error) {
 	w := &poolWaiter{bytes: min(bytes, p.limit/3)}
+	p.makeRoom(w.bytes)
 	p.mu.Lock()
 	if w.bytes <= smallShare || p.hasRoom(w.bytes) {
 		p.used += w.bytes
@@ -72,6 +75,12 @@ func (p *Pool) Acquire(ctx context.Context, bytes int64) (taken int64, _ error) 
 	}
 	p.abandon(w)
 	return 0, err
+}
+
+// makeRoom takes memory back from the cache while there is too little for a request.
+func (p *Pool) makeRoom(bytes int64) {
+	for p.reclaim != nil && p.Used()+bytes > p.limit && p.reclaim() {
+	}
 }
 
 // hasRoom requires the lock.

@@ -58,6 +58,9 @@ type Options struct {
 	// Corrections is for how long late rows correct the closed windows of a live query. With 0 they are dropped.
 	Corrections time.Duration
 
+	// Cache may be nil. Its pool must be Pool.
+	Cache *TableCache
+
 	Memory   int64 // the budget for state, in bytes
 	Pool     *Pool // may be nil; the query may then use all of Memory
 	TempFile func() (engine.File, error)
@@ -178,15 +181,12 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 			maxScans)
 	}
 	// The readers are opened before finish, which needs the partition counts of the topics.
-	for _, s := range q.scans {
-		if q.Persistent {
-			s.readAll()
-		}
-		reader, err := o.Source.Open(ctx, s.request(q))
-		if err != nil {
-			return err
-		}
-		s.reader = reader
+	var cacheable [][]*scan
+	if !s.Explain {
+		cacheable = q.cacheableScans()
+	}
+	if err := q.openReaders(ctx, cacheable); err != nil {
+		return err
 	}
 
 	q.finish(b, s, outputs)
@@ -204,6 +204,32 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	}
 	q.tailRows = q.rowsFromTail(s)
 	q.params = q.replaceableParams(s, b.params.bound)
+	if q.tailRows == 0 {
+		for _, scans := range cacheable {
+			o.Cache.noteScan(scans[0].cacheable.id())
+		}
+	}
+	return nil
+}
+
+// openReaders gives each scan a reader. cacheable is a result of cacheableScans.
+func (q *Query) openReaders(ctx context.Context, cacheable [][]*scan) error {
+	for _, scans := range cacheable {
+		q.openCached(ctx, scans)
+	}
+	for _, s := range q.scans {
+		if s.isCached() {
+			continue
+		}
+		if q.Persistent {
+			s.readAll()
+		}
+		reader, err := q.options.Source.Open(ctx, s.request(q))
+		if err != nil {
+			return err
+		}
+		s.reader = reader
+	}
 	return nil
 }
 

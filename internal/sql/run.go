@@ -84,14 +84,8 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 		q.assignment.Output = out
 		out = q.assignment
 	}
-	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
-	r.problems = &problems{source: q.source, strict: r.Strict, byKey: map[problemKey]*problem{}}
-	r.problems.callLimits = callLimits{ctx: ctx, pool: r.Pool, maxBuilt: r.MaxBuilt, maxSteps: maxCallSteps}
-	budget := engine.NewBudget(r.Memory)
-	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
+	r := q.newRun(ctx, out)
 	defer r.scratch.Close()
-	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
-	r.env.Now = func() int64 { return r.fetched.UnixMilli() }
 
 	q.root.start(r, r)
 	if err := r.acquireMemory(); err != nil {
@@ -111,6 +105,17 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 		}
 	}
 	return err
+}
+
+func (q *Query) newRun(ctx context.Context, out Output) *run {
+	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
+	r.problems = &problems{source: q.source, strict: r.Strict, byKey: map[problemKey]*problem{}}
+	r.problems.callLimits = callLimits{ctx: ctx, pool: r.Pool, maxBuilt: r.MaxBuilt, maxSteps: maxCallSteps}
+	budget := engine.NewBudget(r.Memory)
+	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
+	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
+	r.env.Now = func() int64 { return r.fetched.UnixMilli() }
+	return r
 }
 
 func (r *run) compiler(layout []*column) compiler {
@@ -222,6 +227,9 @@ func (r *run) readAll() error {
 func (r *run) read(inputs []*input) error {
 	if len(inputs) == 1 && inputs[0].isLookup() {
 		return r.readLookup(inputs[0])
+	}
+	if len(inputs) == 1 && inputs[0].isCached() {
+		return r.readCached(inputs[0])
 	}
 	var pollers sync.WaitGroup
 	defer pollers.Wait() // runs after the deferred cancellations below

@@ -39,7 +39,9 @@ func (r *run) acquireMemory() error {
 	var all, longest int64
 	for _, in := range r.inputs {
 		all += in.remaining * guessedRecord
-		longest = max(longest, in.remaining*guessedRecord)
+		if !in.isCached() {
+			longest = max(longest, in.remaining*guessedRecord)
+		}
 	}
 	m := &r.memory
 	*m = runMemory{pool: r.Pool, budget: r.env.Budget, most: r.Memory}

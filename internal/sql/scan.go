@@ -28,11 +28,12 @@ type scan struct {
 	decodes bool
 	// nestedKinds means that the query reads and writes the kinds of the values in objects and in *.
 	nestedKinds bool
-	table       *rowFormat // of a declared table with a key; otherwise nil
-	whole       bool       // see Request.Whole
-	view        bool       // the topic is that of a materialized view
-	showsText   bool       // see Options.ShowText
-	keyed       *keyed     // nil unless an index can find the rows
+	table       *rowFormat   // of a declared table with a key; otherwise nil
+	whole       bool         // see Request.Whole
+	view        bool         // the topic is that of a materialized view
+	showsText   bool         // see Options.ShowText
+	keyed       *keyed       // nil unless an index can find the rows
+	cacheable   *cachedTable // nil unless a TableCache can hold the rows
 	reader      Reader
 }
 
@@ -133,7 +134,7 @@ func (s *scan) prune(needed []*column) []*column {
 	if s.time != nil {
 		s.layout = withColumns(needed, s.time)
 	}
-	if s.table != nil {
+	if s.table != nil && !s.isCached() {
 		// Earlier releases reject a plan with Documents, so only a query that reads such a column sets it.
 		isDocument := func(c *column) bool { return c.pseudo == "" && c.typ.IsJSON() }
 		s.table.Documents = s.table.Debezium && slices.ContainsFunc(s.layout, isDocument)
@@ -217,7 +218,7 @@ func (s *scan) describe(q *Query) (string, []node) {
 }
 
 func (s *scan) start(r *run, out sink) {
-	if s.table != nil {
+	if s.table != nil && !s.isCached() {
 		out = s.reportFaults(r, out)
 	}
 	if r.task != nil {

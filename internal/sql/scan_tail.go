@@ -41,7 +41,8 @@ func (q *Query) rowsFromTail(s syntax.Statement) int64 {
 	}
 	scan := q.scans[0]
 	_, partitions, offsets := scan.reader.Extent()
-	if scan.isLookup() || scan.lastOffset != math.MaxInt64 || partitions != 1 || offsets < minTailedOffsets {
+	readsRecords := !scan.isLookup() && !scan.isCached()
+	if !readsRecords || scan.lastOffset != math.MaxInt64 || partitions != 1 || offsets < minTailedOffsets {
 		return 0
 	}
 	return l.count

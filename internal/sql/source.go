@@ -2,6 +2,7 @@ package sql
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -33,6 +34,31 @@ type Request struct {
 	Lookup *Lookup
 	// Snapshot, which may be nil, fixes the history for all statements of a transaction. It is ignored with Follow.
 	Snapshot *snapshot.Snapshot
+	// After, which may be nil, selects only the records that follow those of an earlier MarkReader. Open checks that the
+	// user may read the topic even if there are none.
+	After *Mark
+}
+
+// A Mark is the extent of the history that a reader has returned.
+type Mark struct {
+	TopicID    [16]byte
+	Partitions map[int32]PartitionMark
+}
+
+// PartitionMark is one partition of a Mark.
+type PartitionMark struct {
+	LogStart, End int64
+	Epoch         int32 // of the leader that had the records before End; negative if unknown
+}
+
+// ErrMarkLost is returned by Open or Poll if a topic has lost records before Request.After, or after it.
+var ErrMarkLost = errors.New("the topic no longer continues from the mark")
+
+// A MarkReader is a Reader that a later one can continue.
+type MarkReader interface {
+	Reader
+	// Mark may be called once the history has been read.
+	Mark() Mark
 }
 
 // Reader reads the partitions of a topic. It is not safe for concurrent use.

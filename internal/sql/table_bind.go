@@ -71,6 +71,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	if l.ordered {
 		l.event = ref(s.pseudoColumn(eventColumn), name.Span)
 	}
+	b.noteCacheable(t, l, p, s)
 	return l, r
 }
 

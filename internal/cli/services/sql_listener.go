@@ -80,6 +80,7 @@ func listenSQL(props properties, l launch, run runner.Config) (*sqlListener, err
 		return nil, err
 	}
 	cfg.Registry = run.Registry
+	cfg.Metrics = run.Metrics
 	cfg.SpillDir = filepath.Join(run.StateDir, "spill")
 	cfg.Indexes, err = sqlIndexes(props, run.StateDir)
 	if err != nil {

@@ -55,6 +55,10 @@ type partition struct {
 	failingSince time.Time
 	warned       bool // about the current failure
 
+	// These are for a mark.
+	logStart int64
+	epoch    int32 // the highest leader epoch that has been read
+
 	// These are for a snapshot.
 	first     int64 // start, before any extension
 	compacted bool
@@ -62,7 +66,7 @@ type partition struct {
 }
 
 func (r *reader) newPartition(id int32) *partition {
-	p := &partition{name: fmt.Sprintf("%s-%d", r.Topic, id)}
+	p := &partition{name: fmt.Sprintf("%s-%d", r.Topic, id), epoch: fetch.NoEpoch}
 	r.partitions[id] = p
 	return p
 }
@@ -127,7 +131,11 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 				return f, err
 			}
 		}
+		if u.Compacted && r.After != nil { // a tombstone may have expired unseen
+			return f, sql.ErrMarkLost
+		}
 		p.position = u.Position
+		p.epoch = max(p.epoch, u.Position.Epoch)
 		r.extension.needed = r.extension.needed || u.Compacted
 		if r.fixed != nil {
 			p.note(u)

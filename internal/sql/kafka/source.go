@@ -67,6 +67,9 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	r := &reader{Request: req, timeout: s.Timeout, closeClient: client.Close, partitions: map[int32]*partition{}}
 	r.extension = s.newExtension(r)
 	err = s.findHistory(ctx, r, topic)
+	if err == nil && r.After != nil {
+		err = r.skipToMark(ctx, cluster, topic.Metadata())
+	}
 	if err == nil && r.Whole && r.lostRecords && s.CheckWhole != nil {
 		err = s.CheckWhole(ctx, r.Topic)
 	}
@@ -130,6 +133,7 @@ func (s *Source) setRanges(ctx context.Context, r *reader) error {
 	}
 	var blocked int64
 	for id, p := range r.partitions {
+		p.logStart = offsets.logStart[id]
 		p.end = ends[id]
 		first := max(r.FirstOffset, offsets.since[id])
 		if r.Tail > 0 {

@@ -167,6 +167,7 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 		Corrections:      c.settings.duration(ottlaCorrections),
 		Memory:           cfg.QueryMemory,
 		Pool:             c.server.memory,
+		Cache:            c.server.cache,
 		MaxBuilt:         cfg.QueryMemory,
 		TempFile:         c.server.spill.create,
 		Warn:             c.warnOfQuery,

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ottla.dev/ottla/internal/sql/pgwire"
+	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -74,4 +75,22 @@ func TestScansWaitForMemory(t *testing.T) {
 		t.Errorf("got the counts %v", counts)
 	}
 	wait.Until(t, "the memory of the queries", func() bool { return f.server.MemoryInUse() == 0 })
+}
+
+func TestMetricsShowTheMemoryOfCachedTables(t *testing.T) {
+	const memory = 12 << 20
+	metrics := metric.New()
+	f := newFixture(t, pgwire.Config{Memory: memory, Metrics: metrics})
+	f.topic("t", `{"id":1}`)
+	conn := connect(t, urlOf(f.server))
+	for _, text := range []string{"CREATE TABLE t (id int PRIMARY KEY)", "SELECT * FROM t", "SELECT * FROM t"} {
+		must(conn.Exec(t.Context(), text))
+	}
+	got := map[string]float64{}
+	for _, family := range must(metrics.Gather()) {
+		got[strings.TrimPrefix(family.GetName(), "ottla_sql_listener_memory_")] = family.Metric[0].GetGauge().GetValue()
+	}
+	if got["cached_bytes"] == 0 || got["used_bytes"] != got["cached_bytes"] || got["limit_bytes"] != memory {
+		t.Errorf("got %v", got)
+	}
 }

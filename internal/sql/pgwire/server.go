@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/sys/listener"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // The defaults of Config.
@@ -68,6 +69,8 @@ type Config struct {
 	SpillBytes int64
 
 	Log *slog.Logger
+	// Metrics may be nil.
+	Metrics *metric.Registry
 }
 
 // Server accepts PostgreSQL clients.
@@ -77,6 +80,7 @@ type Server struct {
 	sessions sessions
 	spill    spillSpace
 	memory   *sql.Pool
+	cache    *sql.TableCache
 	// planning limits the plans of large statements to a third of memory. If they could take it all, each would wait for
 	// the others before it can run.
 	planning *semaphore.Weighted
@@ -117,6 +121,10 @@ func Serve(socket net.Listener, cfg Config) *Server {
 		messages: intake.NewGate(intake.Limits{Size: maxMessage, Memory: messageMemory}),
 		conns:    map[uint32]*conn{},
 	}
+	s.cache = sql.NewTableCache(s.memory)
+	if cfg.Metrics != nil {
+		s.registerMetrics()
+	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	s.serving.Go(s.accept)
 	return s
@@ -132,14 +140,30 @@ func (s *Server) Usage() (open, limit int) {
 	return len(s.conns), s.cfg.MaxConnections
 }
 
-// MemoryInUse returns the bytes that statements and queries have of Config.Memory.
+// MemoryInUse returns the bytes that statements, queries and cached tables have of Config.Memory.
 func (s *Server) MemoryInUse() int64 { return s.memory.Used() }
+
+func (s *Server) registerMetrics() {
+	c := s.cfg.Metrics.NewCollector()
+	used := c.Gauge("ottla_sql_listener_memory_used_bytes",
+		"Memory that the statements, queries and cached tables of the PostgreSQL listener have reserved.")
+	cached := c.Gauge("ottla_sql_listener_memory_cached_bytes",
+		"The part of the PostgreSQL listener's reserved memory that holds cached tables.")
+	limit := c.Gauge("ottla_sql_listener_memory_limit_bytes",
+		"The value of ottla.sql.listener.memory.bytes, beyond which queries wait.")
+	c.Register(func(scrape metric.Scrape) {
+		used(scrape, float64(s.MemoryInUse()))
+		cached(scrape, float64(s.cache.Used()))
+		limit(scrape, float64(s.cfg.Memory))
+	})
+}
 
 // Close cancels all queries, closes all connections, and waits until they have ended.
 func (s *Server) Close() error {
 	s.stop(errShutdown)
 	err := s.listener.Close()
 	s.serving.Wait()
+	s.cache.Close()
 	return err
 }
 

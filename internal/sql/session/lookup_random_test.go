@@ -34,6 +34,7 @@ type history struct {
 	transactions *kgo.Client
 	partitions   int32
 	written      int
+	intact       bool // no record is broken
 }
 
 func TestLookupsEqualScans(t *testing.T) {
@@ -174,7 +175,7 @@ func (h *history) record() *kgo.Record {
 	}
 	switch choice := h.random.IntN(40); {
 	case choice < 8: // a tombstone
-	case choice < 10 && h.kind != keyedView:
+	case choice < 10 && h.kind != keyedView && !h.intact:
 		r.Value = []byte(h.pick("[]", "{"+members+`,"n":"broken"}`))
 	case h.kind != changeTable:
 		r.Value = []byte(row)

@@ -149,7 +149,7 @@ func TestAPreparedLookupUsesEachValueAndTheCurrentTable(t *testing.T) {
 	simple("10.0", value.Int(1), value.Int(0))
 }
 
-func TestLookupsNeedRead(t *testing.T) {
+func TestLookupsAndCachedTablesNeedRead(t *testing.T) {
 	cluster := ottlatest.NewCluster(t,
 		ottlatest.Property("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
 		ottlatest.Property("inter.broker.listener.name", "PLAINTEXT"),
@@ -177,7 +177,12 @@ func TestLookupsNeedRead(t *testing.T) {
 		wait.Until(guest.t, "the ACL", func() bool { return (guest.query(`SELECT count(*) FROM t`) == "1") == allowed })
 	}
 	const lookup = `SELECT n FROM t WHERE id = 1`
+	cached := newCache(t, roomyPool)
 	expectDenied := func(when string) {
+		admin.expectCached(cached, "7", `SELECT n FROM t`)
+		if got := guest.queryWith(t.Context(), cached, `SELECT n FROM t`); !strings.HasPrefix(got, "error") {
+			t.Errorf("%s: the cached table: got %q", when, got)
+		}
 		for _, text := range []string{lookup, "EXPLAIN " + lookup, `SELECT n FROM t WHERE id = 2`} {
 			if got := guest.query(text); !strings.HasPrefix(got, "error") && !strings.Contains(got, "Scan t") {
 				t.Errorf("%s: %s: got %q", when, text, got)
@@ -272,7 +277,7 @@ func TestLookupsInViews(t *testing.T) {
 	}
 }
 
-func TestLookupsAfterALogTruncation(t *testing.T) {
+func TestLookupsAndCachedTablesAfterALogTruncation(t *testing.T) {
 	skipIfShort(t)
 	cluster := ottlatest.NewCluster(t, ottlatest.Nodes(testbed.UncleanNodes),
 		ottlatest.Property("min.insync.replicas", "1"))
@@ -283,12 +288,16 @@ func TestLookupsAfterALogTruncation(t *testing.T) {
 	topic.StopFollower()
 	u.write("t", "1", `{"n": 2}`, "2", `{"n": 2}`)
 	u.expectLookup("1|2\n2|2", `SELECT * FROM t WHERE id > 0`)
+	cached := newCache(t, roomyPool)
+	u.expectCached(cached, "1|2\n2|2", `SELECT * FROM t`)
 	topic.ElectFollower()
-	u.write("t", "3", `{"n": 3}`, "3", `{"n": 3}`, "4", `{"n": 3}`)
+	u.write("t", "3", `{"n": 3}`, "3", `{"n": 3}`)
+	u.expectCached(cached, "1|1\n3|3", `SELECT * FROM t`) // the log ends where it did before
+	u.write("t", "4", `{"n": 3}`)
 	u.expectLookup("1|1\n3|3\n4|3", `SELECT * FROM t WHERE id > 0`)
 }
 
-func TestLookupsAfterATombstoneHasExpired(t *testing.T) {
+func TestLookupsAndCachedTablesAfterATombstoneHasExpired(t *testing.T) {
 	skipIfShort(t)
 	cluster := ottlatest.NewCluster(t, ottlatest.Property("log.cleaner.backoff.ms", "20"))
 	u, scanning := newUsers(t, cluster, index.Config{})
@@ -302,12 +311,15 @@ func TestLookupsAfterATombstoneHasExpired(t *testing.T) {
 	u.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n int) WITH (topic = 'raw')`)
 	u.write("raw", "0", `{"n": 0}`)
 	u.expectLookup("1", `SELECT n FROM t WHERE id = 1`)
+	cached := newCache(t, roomyPool)
+	u.expectCached(cached, "0\n1", `SELECT n FROM t`)
 	u.write("raw", "1", "")
 	wait.Until(u.t, "compaction", func() bool {
 		u.write("raw", "2", `{"n": 2}`)
 		return scanning.query(`SELECT count(*) FROM raw WHERE _key = '1'`) == "0"
 	})
 	u.expectLookup("", `SELECT n FROM t WHERE id = 1`)
+	u.expectCached(cached, "0\n2", `SELECT n FROM t`)
 }
 
 func TestATopicIsScannedIfItsIndexIsUnavailable(t *testing.T) {

@@ -104,7 +104,7 @@ func (p *product) services(m *module) {
 		"sql",
 		"CREATE MATERIALIZED VIEW counts AS SELECT window_end, count(*) AS n FROM TUMBLE(ticks, _timestamp, INTERVAL '1 second') GROUP BY 1",
 	)
-	url, stop = p.serve("sql serve --state-dir", p.t.TempDir())
+	url, stop = p.serve("sql serve --state-dir", p.t.TempDir(), "--listen", testbed.FreeAddr(p.t))
 	runner := m.only("internal/sql").without("internal/sql/catalog") // its record header is named like a metric
 	p.metrics(url, append(runner.literals(metricName), "ottla_sql_query_watermark_seconds"))
 	stop()

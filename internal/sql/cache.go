@@ -1,0 +1,226 @@
+package sql
+
+import (
+	"sync"
+	"time"
+)
+
+// A scan of a table with a key decodes every record and finds the latest one of each key, which takes far longer than
+// the rest of most queries. So a server keeps the current rows of the tables that are scanned repeatedly.
+//
+// Each query brings the rows up to date itself, with a reader that continues where they end. So the brokers check its
+// user's ACLs, and it sees the history that a scan would see. After any doubt, it scans instead.
+//
+//	cache.go        which tables are kept, and their memory
+//	cache_update.go how a query gets the current rows
+//	cache_scan.go   how its plan reads them
+//	cache_rows.go   their form, and how changes are applied
+
+const (
+	// cacheLifetime is how long a table is kept after its last use.
+	cacheLifetime = 10 * time.Minute
+	// cachePause is how long a table is scanned after an attempt to cache it has failed.
+	cachePause = time.Minute
+)
+
+// TableCache has the rows of tables for all users of a server. It is safe for concurrent use.
+type TableCache struct {
+	pool *Pool
+	// limit is for the newest rows of all tables. As much again is for updates, and for older rows that queries still read.
+	limit int64
+
+	mu      sync.Mutex // is taken before that of the pool
+	entries map[string]*cacheEntry
+	bytes   int64 // of all chunks that have a reference
+}
+
+// cacheEntry is a table that has been scanned recently.
+type cacheEntry struct {
+	updating chan struct{} // a lock that a query can stop waiting for
+	expiry   *time.Timer
+
+	// These are guarded by TableCache.mu.
+	rows        *tableRows // nil until the table is scanned again
+	used        time.Time
+	pausedUntil time.Time
+	removed     bool
+}
+
+// NewTableCache returns a cache that takes its memory from a pool, and gives it back when queries need it.
+func NewTableCache(pool *Pool) *TableCache {
+	c := &TableCache{pool: pool, limit: pool.limit / 3, entries: map[string]*cacheEntry{}}
+	pool.reclaim = func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.evictOldest(isUnused)
+	}
+	return c
+}
+
+// Used returns the bytes that the cache has from its pool.
+func (c *TableCache) Used() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.bytes
+}
+
+// Close drops all tables. No query may be running.
+func (c *TableCache) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id := range c.entries {
+		c.remove(id)
+	}
+}
+
+// noteScan makes the next query of a table cache it. Caching takes longer than a scan, so the first one does not.
+func (c *TableCache) noteScan(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.entries[id] != nil {
+		return
+	}
+	e := &cacheEntry{updating: make(chan struct{}, 1)}
+	e.expiry = time.AfterFunc(cacheLifetime, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if !e.removed {
+			c.remove(id)
+		}
+	})
+	c.entries[id] = e
+}
+
+// remove requires the lock.
+func (c *TableCache) remove(id string) {
+	e := c.entries[id]
+	e.expiry.Stop()
+	e.removed = true
+	c.drop(e)
+	delete(c.entries, id)
+}
+
+// drop requires the lock.
+func (c *TableCache) drop(e *cacheEntry) {
+	c.leave(e.rows)
+	e.rows = nil
+}
+
+// evictOldest drops the rows of the least recently used table that passes a test, if there is one. It requires the lock.
+func (c *TableCache) evictOldest(may func(*cacheEntry) bool) bool {
+	var oldest *cacheEntry
+	for _, e := range c.entries {
+		if e.rows != nil && may(e) && (oldest == nil || e.used.Before(oldest.used)) {
+			oldest = e
+		}
+	}
+	if oldest != nil {
+		c.drop(oldest)
+	}
+	return oldest != nil
+}
+
+// isUnused reports whether only the cache has the rows of a table.
+func isUnused(e *cacheEntry) bool { return e.rows.users == 1 }
+
+// entry returns nil unless a table has been scanned recently.
+func (c *TableCache) entry(id string) *cacheEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[id]
+	if e != nil {
+		e.used = time.Now()
+		e.expiry.Reset(cacheLifetime)
+	}
+	return e
+}
+
+// checkOut returns the rows of a table, which may be nil and must be released, or false if it must be scanned.
+func (c *TableCache) checkOut(e *cacheEntry) (*tableRows, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Now().Before(e.pausedUntil) {
+		return nil, false
+	}
+	if e.rows != nil {
+		e.rows.users++
+	}
+	return e.rows, true
+}
+
+// discard drops the rows of a table, and has it scanned for a time.
+func (c *TableCache) discard(e *cacheEntry, pause time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.drop(e)
+	e.pausedUntil = time.Now().Add(pause)
+}
+
+// keep makes rows the newest ones of a table. They must not exceed the limit.
+func (c *TableCache) keep(e *cacheEntry, rows *tableRows) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e.removed {
+		return
+	}
+	rows.users++
+	c.drop(e)
+	for c.keptBytes()+rows.bytes > c.limit && c.evictOldest(func(*cacheEntry) bool { return true }) {
+	}
+	e.rows = rows
+}
+
+// keptBytes requires the lock.
+func (c *TableCache) keptBytes() (bytes int64) {
+	for _, e := range c.entries {
+		if e.rows != nil {
+			bytes += e.rows.bytes
+		}
+	}
+	return bytes
+}
+
+// add appends a chunk to rows that only the caller uses, and reports whether there was memory for it.
+func (c *TableCache) add(rows *tableRows, k *chunk) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if k.owners == 0 {
+		for c.bytes+k.bytes > 2*c.limit || !c.pool.tryAcquire(k.bytes) {
+			if !c.evictOldest(isUnused) {
+				return false
+			}
+		}
+		c.bytes += k.bytes
+	}
+	k.owners++
+	rows.chunks = append(rows.chunks, k)
+	rows.bytes += k.bytes
+	return true
+}
+
+// release ends a use of rows, which may be nil.
+func (c *TableCache) release(rows *tableRows) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leave(rows)
+}
+
+// leave is release for a caller that has the lock.
+func (c *TableCache) leave(rows *tableRows) {
+	if rows == nil {
+		return
+	}
+	rows.users--
+	if rows.users > 0 {
+		return
+	}
+	var freed int64
+	for _, k := range rows.chunks {
+		k.owners--
+		if k.owners == 0 {
+			freed += k.bytes
+		}
+	}
+	c.bytes -= freed
+	c.pool.Release(freed)
+}

@@ -1,0 +1,282 @@
+package sql
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/engine"
+)
+
+const (
+	chunkRows = 1024
+	// maxCachedText limits a value or a key, so that the offsets in the text of a vector fit into 32 bits.
+	maxCachedText = 1 << 20
+	// vectorOverhead is about the size of the struct vector.
+	vectorOverhead = 128
+)
+
+// tableRows is the last record of each key of a table, up to a mark in its topic. That includes tombstones, because a
+// later record in another partition may be older. Once the cache has them, they are never modified: an update makes
+// new ones, which share the chunks that it does not change.
+type tableRows struct {
+	chunks []*chunk // in the order of the keys, which is also that of engine.CurrentRows
+	bytes  int64
+	users  int // guarded by TableCache.mu
+
+	mark             Mark
+	offsets, records int64
+	seen             []bool // for each column; see fieldSlot.seen
+}
+
+func newTableRows() *tableRows { return &tableRows{users: 1} }
+
+// A chunk has some rows, stored by column.
+type chunk struct {
+	rows    int
+	columns []vector
+	keys    vector
+	bytes   int64
+	owners  int // the number of tableRows that have it; guarded by TableCache.mu
+}
+
+// newChunk copies rows whose last value is their key. fill sets the values of one column.
+func newChunk(scratch []value.Value, width int, fill func(column int)) *chunk {
+	k := &chunk{rows: len(scratch), columns: make([]vector, width+1)}
+	for i := range k.columns {
+		fill(i)
+		k.columns[i] = newVector(scratch)
+		k.bytes += k.columns[i].size()
+	}
+	k.keys = k.columns[width]
+	return k
+}
+
+func (k *chunk) key(row int) string { return k.keys.at(row).S }
+
+// A vector is a column of a chunk. Unlike a slice of values, it has no pointers for the garbage collector to follow.
+type vector struct {
+	form    vectorForm
+	shared  value.Value // the parts that all values have in common
+	numbers []int64
+	text    string
+	starts  []uint32 // of each value in text, and then the end of text
+}
+
+// vectorForm is how the values of a vector differ.
+type vectorForm uint8
+
+const (
+	allEqual  vectorForm = iota
+	inNumbers            // only in N
+	inText               // only in S
+	inAnyPart            // text has the stored form of each value
+)
+
+func formOf(values []value.Value) vectorForm {
+	first := values[0]
+	var numbers, texts bool
+	for _, v := range values[1:] {
+		numbers = numbers || v.N != first.N
+		texts = texts || v.S != first.S
+		v.N = first.N
+		v.S = first.S
+		if v != first || (numbers && texts) {
+			return inAnyPart
+		}
+	}
+	switch {
+	case numbers:
+		return inNumbers
+	case texts:
+		return inText
+	}
+	return allEqual
+}
+
+func newVector(values []value.Value) vector {
+	v := vector{form: formOf(values), shared: values[0].Clone()}
+	switch v.form {
+	case inNumbers:
+		v.numbers = make([]int64, len(values))
+		for i := range values {
+			v.numbers[i] = values[i].N
+		}
+	case inText:
+		v.starts = make([]uint32, len(values)+1)
+		for i := range values {
+			v.starts[i+1] = v.starts[i] + uint32(len(values[i].S))
+		}
+		text := make([]byte, 0, v.starts[len(values)])
+		for i := range values {
+			text = append(text, values[i].S...)
+		}
+		v.text = view(text)
+	case inAnyPart:
+		v.starts = make([]uint32, len(values)+1)
+		var text []byte
+		for i := range values {
+			text = value.Append(text, values[i])
+			v.starts[i+1] = uint32(len(text))
+		}
+		v.text = string(text) // without the spare capacity
+	}
+	return v
+}
+
+func (v *vector) size() int64 {
+	return int64(vectorOverhead + len(v.shared.S) + 8*len(v.numbers) + len(v.text) + 4*len(v.starts))
+}
+
+func (v *vector) at(i int) value.Value {
+	result := v.shared
+	switch v.form {
+	case inNumbers:
+		result.N = v.numbers[i]
+	case inText:
+		result.S = v.text[v.starts[i]:v.starts[i+1]]
+	case inAnyPart:
+		result, _, _ = value.Decode(v.text[v.starts[i]:]) // newVector has encoded it
+	}
+	return result
+}
+
+// rowAt is a row of a chunk, with the event that counts for it.
+type rowAt struct {
+	chunk *chunk
+	row   int
+	event string // see eventColumn; "" for that of the chunk
+}
+
+// A pendingChange is a record that has yet to be applied.
+type pendingChange struct {
+	key        string
+	chunk, row int32 // its place among the changes
+}
+
+// merger applies changes to the rows of a table.
+type merger struct {
+	event   int      // the index of eventColumn
+	changes []*chunk // in the order of each partition
+	// emit takes the next chunk of the result.
+	emit func(*chunk) error
+
+	current []rowAt // the rows that have not been emitted
+	scratch []value.Value
+}
+
+// merge emits the chunks of the result.
+func (m *merger) merge(old []*chunk) error {
+	changes := m.sortedChanges()
+	if len(old) == 0 {
+		return m.rewrite(&chunk{}, changes)
+	}
+	for i, k := range old {
+		n := len(changes)
+		if i+1 < len(old) {
+			byKey := func(c pendingChange, key string) int { return strings.Compare(c.key, key) }
+			n, _ = slices.BinarySearchFunc(changes, old[i+1].key(0), byKey)
+		}
+		var err error
+		if n == 0 {
+			err = m.emit(k)
+		} else {
+			err = m.rewrite(k, changes[:n])
+		}
+		if err != nil {
+			return err
+		}
+		changes = changes[n:]
+	}
+	return nil
+}
+
+// sortedChanges keeps the order of the changes of one key.
+func (m *merger) sortedChanges() []pendingChange {
+	count := 0
+	for _, k := range m.changes {
+		count += k.rows
+	}
+	all := make([]pendingChange, 0, count)
+	for i, k := range m.changes {
+		for row := range k.rows {
+			all = append(all, pendingChange{k.key(row), int32(i), int32(row)})
+		}
+	}
+	slices.SortFunc(all, func(a, b pendingChange) int {
+		if order := strings.Compare(a.key, b.key); order != 0 {
+			return order
+		}
+		return cmp.Or(cmp.Compare(a.chunk, b.chunk), cmp.Compare(a.row, b.row))
+	})
+	return all
+}
+
+// rewrite emits what becomes of one chunk.
+func (m *merger) rewrite(old *chunk, changes []pendingChange) error {
+	next := 0 // the first row of old that is not in m.current
+	for _, c := range changes {
+		for ; next < old.rows && old.key(next) <= c.key; next++ {
+			m.current = append(m.current, rowAt{chunk: old, row: next})
+		}
+		row := rowAt{chunk: m.changes[c.chunk], row: int(c.row)}
+		if last := len(m.current) - 1; last >= 0 && m.current[last].chunk.key(m.current[last].row) == c.key {
+			m.current[last] = m.later(m.current[last], row)
+			continue
+		}
+		m.current = append(m.current, row)
+		// Half of the rows stay, so that the last chunk is not tiny.
+		if len(m.current) >= 2*chunkRows {
+			if err := m.flush(chunkRows); err != nil {
+				return err
+			}
+		}
+	}
+	for ; next < old.rows; next++ {
+		m.current = append(m.current, rowAt{chunk: old, row: next})
+	}
+	for len(m.current) > 0 {
+		pieces := (len(m.current) + chunkRows - 1) / chunkRows
+		if err := m.flush(len(m.current) / pieces); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// later returns the row that a key has after a change.
+func (m *merger) later(old, changed rowAt) rowAt {
+	// The update has decoded both events before.
+	previous, _ := engine.DecodeTableEvent(m.valueOf(old, m.event).S)
+	e, _ := engine.DecodeTableEvent(m.valueOf(changed, m.event).S)
+	version, replaces := e.Version.Replacing(previous.Version)
+	if !replaces {
+		return old
+	}
+	if version != e.Version {
+		e.Version = version
+		changed.event = eventValue(e).S
+	}
+	return changed
+}
+
+func (m *merger) valueOf(r rowAt, column int) value.Value {
+	if column == m.event && r.event != "" {
+		return value.Binary(r.event)
+	}
+	return r.chunk.columns[column].at(r.row)
+}
+
+// flush emits the first n rows as a chunk.
+func (m *merger) flush(n int) error {
+	rows := m.current[:n]
+	m.scratch = slices.Grow(m.scratch[:0], n)[:n]
+	k := newChunk(m.scratch, len(rows[0].chunk.columns)-1, func(column int) {
+		for i, r := range rows {
+			m.scratch[i] = m.valueOf(r, column)
+		}
+	})
+	m.current = slices.Delete(m.current, 0, n)
+	return m.emit(k)
+}

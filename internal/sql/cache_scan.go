@@ -1,0 +1,188 @@
+package sql
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/engine"
+)
+
+// cachedTable is a use of a table that a TableCache can hold.
+type cachedTable struct {
+	definition Table
+	latest     *latest
+	scan       *scan
+	columns    []*column // of the scan, in the same order for all uses of the table
+	keys       []*expr   // in terms of the scan
+	// The indexes of eventColumn and deletedColumn.
+	event, deleted int
+}
+
+// noteCacheable lets the scan of a table use the cache. outputs is the projection above the scan.
+func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
+	// The rows of a change table depend on more than the last record of each key. Those with * have any fields.
+	if b.live || l.together || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
+		return
+	}
+	if s.table != nil {
+		s.pseudoColumn(faultColumn)
+	}
+	c := &cachedTable{definition: t, latest: l, scan: s}
+	for _, name := range slices.Sorted(maps.Keys(s.columns)) {
+		c.columns = append(c.columns, s.columns[name])
+	}
+	c.keys = each(l.keys, func(key *expr) *expr { return key.substitute(outputs.columns, outputs.exprs) })
+	c.event = slices.Index(c.columns, l.event.col)
+	c.deleted = slices.Index(c.columns, l.deleted.col)
+	s.cacheable = c
+}
+
+// id is equal for the uses that have the same rows.
+func (t *cachedTable) id() string {
+	definition, _ := json.Marshal([]any{t.definition, t.scan.table}) // they have only text and booleans
+	return string(definition)
+}
+
+// suitsCache reports whether a scan needs all current rows of a table, and no other columns than the table's.
+func (s *scan) suitsCache() bool {
+	t := s.cacheable
+	isNarrowed := s.partitionConds != nil || s.firstOffset > 0 || s.lastOffset != math.MaxInt64 || s.since >= 0
+	return t != nil && !t.latest.history && !isNarrowed && len(s.columns) == len(t.columns)
+}
+
+// cacheableScans returns the scans that may use the cache, by topic. All scans of a topic must see the same records, so
+// either they share the rows of one table, or none uses the cache.
+func (q *Query) cacheableScans() (groups [][]*scan) {
+	// A snapshot must see the records themselves, to notice compaction later.
+	if q.options.Cache == nil || q.options.Follow || q.options.Snapshot != nil {
+		return nil
+	}
+	var withLatest []*scan
+	walk(q.root, func(n node) {
+		if l, ok := n.(*latest); ok {
+			withLatest = append(withLatest, q.scansOf(l)...)
+		}
+	})
+	for _, topic := range q.Inputs() {
+		isOther := func(s *scan) bool { return s.topic != topic || s.lookup(q) != nil }
+		scans := slices.DeleteFunc(slices.Clone(q.scans), isOther)
+		differs := func(s *scan) bool {
+			return !s.suitsCache() || !slices.Contains(withLatest, s) || s.cacheable.id() != scans[0].cacheable.id()
+		}
+		if len(scans) > 0 && !slices.ContainsFunc(scans, differs) {
+			groups = append(groups, scans)
+		}
+	}
+	return groups
+}
+
+func (q *Query) scansOf(l *latest) []*scan {
+	isOther := func(s *scan) bool { return s.cacheable == nil || s.cacheable.latest != l }
+	return slices.DeleteFunc(slices.Clone(q.scans), isOther)
+}
+
+// openCached gives the scans of one table readers, if the cache has its rows or can get them.
+func (q *Query) openCached(ctx context.Context, scans []*scan) {
+	rows := q.currentRows(ctx, scans[0].cacheable)
+	if rows == nil {
+		return
+	}
+	reader := &cacheReader{cache: q.options.Cache, rows: rows}
+	for _, s := range scans {
+		s.reader = reader
+		s.cacheable.latest.cached = true
+	}
+}
+
+// cacheReader stands for the reader of scans that use the cache. It has rows instead of records.
+type cacheReader struct {
+	cache  *TableCache
+	rows   *tableRows
+	closed bool
+}
+
+// Extent returns that of a scan, so that the inputs are read in the same order, and give the same order of rows.
+func (r *cacheReader) Extent() (selected, partitions int, offsets int64) {
+	partitions = len(r.rows.mark.Partitions)
+	return partitions, partitions, r.rows.offsets
+}
+
+func (*cacheReader) Poll(context.Context) (Fetch, error) { return Fetch{}, errors.ErrUnsupported }
+
+func (r *cacheReader) Close() {
+	if !r.closed {
+		r.closed = true
+		r.cache.release(r.rows)
+	}
+}
+
+func (s *scan) isCached() bool {
+	_, ok := s.reader.(*cacheReader)
+	return ok
+}
+
+// readCached passes the rows of a cached table to the operators.
+func (r *run) readCached(in *input) error {
+	rows := in.reader.(*cacheReader).rows
+	t := in.cacheable
+	columns := each(in.layout, func(c *column) int { return slices.Index(t.columns, c) })
+	in.records = rows.records
+	for i, f := range in.decoders[0].fields {
+		in.decoders[0].fields[i].seen = f.seen || rows.seen[columns[f.index]]
+	}
+
+	var err error
+	var buf chunkBuffer
+	for i := 0; i < len(rows.chunks) && err == nil; i++ {
+		r.problems.built = 0
+		in.remaining = rows.offsets / int64(len(rows.chunks)) * int64(len(rows.chunks)-i-1)
+		err = r.pushAll(in.out, buf.liveRows(rows.chunks[i], columns, t.deleted))
+	}
+	if err == nil {
+		err = in.out.Advance(engine.End)
+	}
+	in.finished = true
+	if errors.Is(err, engine.ErrSatisfied) {
+		return nil
+	}
+	return err
+}
+
+func (r *run) pushAll(out sink, rows []Change) error {
+	for batch := range slices.Chunk(rows, r.env.Batch) {
+		if err := out.Push(batch); err != nil {
+			return err
+		}
+	}
+	return r.check()
+}
+
+// chunkBuffer has the rows of one chunk at a time.
+type chunkBuffer struct {
+	values []value.Value
+	batch  []Change
+}
+
+// liveRows returns some columns of the rows of a chunk that are not deleted.
+func (b *chunkBuffer) liveRows(k *chunk, columns []int, deleted int) []Change {
+	width := len(columns)
+	b.values = slices.Grow(b.values[:0], width*k.rows)[:width*k.rows]
+	for at, column := range columns {
+		v := &k.columns[column]
+		for row := range k.rows {
+			b.values[row*width+at] = v.at(row)
+		}
+	}
+	b.batch = b.batch[:0]
+	for row := range k.rows {
+		if !k.columns[deleted].at(row).IsTrue() {
+			b.batch = append(b.batch, Change{Value: b.values[row*width : (row+1)*width : (row+1)*width]})
+		}
+	}
+	return b.batch
+}

@@ -1,0 +1,230 @@
+package sql
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/engine"
+)
+
+var (
+	// errNeedsScan means that a table has a record that only a scan can apply or report.
+	errNeedsScan = errors.New("a record of the table cannot be cached")
+	errCacheFull = errors.New("the table does not fit into the cache")
+	errCacheBusy = errors.New("running queries leave no memory to update the cache")
+)
+
+// currentRows returns the rows of a table at the end of the query's history, or nil if it must be scanned. It drops
+// errors, and leaves them to that scan. The caller releases the rows.
+func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
+	cache := q.options.Cache
+	e := cache.entry(t.id())
+	if e == nil {
+		return nil
+	}
+	// The history is fixed under the lock, so that no other query can have moved the rows beyond it.
+	select {
+	case e.updating <- struct{}{}:
+		defer func() { <-e.updating }()
+	case <-ctx.Done():
+		return nil
+	}
+	old, ok := cache.checkOut(e)
+	if !ok {
+		return nil
+	}
+	rows, err := q.updatedRows(ctx, t, old)
+	if errors.Is(err, ErrMarkLost) {
+		cache.discard(e, 0)
+		rows, err = q.updatedRows(ctx, t, nil)
+	}
+	// Other errors, such as a missing ACL, need not concern other queries.
+	if errors.Is(err, errNeedsScan) || errors.Is(err, errCacheFull) {
+		cache.discard(e, cachePause)
+	}
+	if err != nil {
+		return nil
+	}
+	cache.keep(e, rows)
+	return rows
+}
+
+// updatedRows applies the records that follow the old rows, which may be nil. It releases those.
+func (q *Query) updatedRows(ctx context.Context, t *cachedTable, old *tableRows) (*tableRows, error) {
+	u := &cacheUpdate{cachedTable: t, cache: q.options.Cache, rows: old, changes: newTableRows()}
+	defer func() {
+		u.cache.release(u.rows)
+		u.cache.release(u.changes)
+	}()
+	request := t.scan.request(q)
+	if old != nil {
+		request.After = &old.mark
+	} else {
+		u.rows = newTableRows()
+		u.rows.seen = make([]bool, len(t.columns))
+	}
+	reader, err := q.options.Source.Open(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
+	marker, ok := reader.(MarkReader)
+	if !ok {
+		return nil, errNeedsScan
+	}
+	if err := u.read(ctx, q, marker); err != nil {
+		return nil, err
+	}
+	for _, warning := range u.warnings {
+		q.options.Warn(warning)
+	}
+	rows := u.rows
+	u.rows = nil
+	return rows, nil
+}
+
+// cacheUpdate is the Output of a scan of all columns of a table.
+type cacheUpdate struct {
+	*cachedTable
+	cache    *TableCache
+	rows     *tableRows
+	changes  *tableRows // those that rows lacks, in the order in which they were read
+	warnings []string   // of the reader
+
+	run     *run
+	keyOf   []eval
+	scratch []value.Value
+	keyText []byte
+	keyEnds []int
+}
+
+// read leaves new rows in u.rows.
+func (u *cacheUpdate) read(ctx context.Context, q *Query, reader MarkReader) error {
+	_, _, offsets := reader.Extent()
+	// It does not wait for memory, because others wait for the lock.
+	fetches := min(offsets*guessedRecord, fetchesInUse*largestFetch)
+	if !u.cache.pool.tryAcquire(fetches) {
+		return errCacheBusy
+	}
+	defer u.cache.pool.Release(fetches)
+
+	all := *u.scan
+	all.layout = u.columns
+	all.reader = reader
+	u.run = q.newRun(ctx, u)
+	u.run.Pool = nil
+	u.run.Progress = nil
+	u.run.Warn = func(text string) { u.warnings = append(u.warnings, text) }
+	u.keyOf = u.run.compiler(u.columns).all(u.keys)
+	all.start(u.run, u.run)
+	if err := u.run.readAll(); !errors.Is(err, errComplete) {
+		return err
+	}
+	if u.hasFaults() {
+		return errNeedsScan
+	}
+	if err := u.applyChanges(); err != nil {
+		return err
+	}
+
+	in := u.run.inputs[0]
+	_, _, offsets = reader.Extent() // compaction may have extended it
+	u.rows.mark = reader.Mark()
+	u.rows.offsets += offsets
+	u.rows.records += in.records
+	for _, d := range in.decoders {
+		for _, f := range d.fields {
+			u.rows.seen[f.index] = u.rows.seen[f.index] || f.seen
+		}
+	}
+	return nil
+}
+
+// hasFaults reports whether a record so far has had something that each query must report.
+func (u *cacheUpdate) hasFaults() bool {
+	for kind := range badKinds {
+		if u.run.inputs[0].bad(kind).count > 0 {
+			return true
+		}
+	}
+	return u.run.problems.hasAny()
+}
+
+// Write implements Output.
+func (u *cacheUpdate) Write(batch []Change) error {
+	if u.hasFaults() || !u.encodeKeys(batch) {
+		return errNeedsScan
+	}
+	width := len(u.columns)
+	u.scratch = slices.Grow(u.scratch[:0], len(batch))[:len(batch)]
+	k := newChunk(u.scratch, width, func(column int) {
+		for i, c := range batch {
+			if column < width {
+				u.scratch[i] = c.Value[column]
+			} else {
+				u.scratch[i] = value.Binary(view(u.keyText[u.keyEnds[i]:u.keyEnds[i+1]]))
+			}
+		}
+	})
+	if !u.cache.add(u.changes, k) {
+		return errCacheFull
+	}
+	if 2*u.changes.bytes > u.cache.limit { // many may replace each other
+		return u.applyChanges()
+	}
+	return nil
+}
+
+// Flush implements Output.
+func (*cacheUpdate) Flush() error { return nil }
+
+// encodeKeys reports whether all rows have a key, and simply replace or delete the row of that key.
+func (u *cacheUpdate) encodeKeys(batch []Change) bool {
+	u.keyText = u.keyText[:0]
+	u.keyEnds = append(u.keyEnds[:0], 0)
+	for _, c := range batch {
+		e, err := engine.DecodeTableEvent(c.Value[u.event].S)
+		if err != nil || (e.Kind != engine.Upsert && e.Kind != engine.Tombstone) {
+			return false
+		}
+		for _, v := range c.Value {
+			if len(v.S) > maxCachedText || isUnavailable(v) {
+				return false
+			}
+		}
+		start := len(u.keyText)
+		for _, part := range u.keyOf {
+			v := part(c.Value)
+			u.keyText = value.AppendKey(u.keyText, v)
+			if v.IsNull() || len(u.keyText)-start > maxCachedText {
+				return false
+			}
+		}
+		u.keyEnds = append(u.keyEnds, len(u.keyText))
+	}
+	return true
+}
+
+// applyChanges replaces u.rows with rows that no other query has yet.
+func (u *cacheUpdate) applyChanges() error {
+	old := u.rows
+	u.rows = newTableRows()
+	u.rows.offsets = old.offsets
+	u.rows.records = old.records
+	u.rows.seen = slices.Clone(old.seen)
+	defer u.cache.release(old)
+
+	changes := u.changes
+	u.changes = newTableRows()
+	defer u.cache.release(changes)
+
+	m := merger{event: u.event, changes: changes.chunks, emit: func(k *chunk) error {
+		if !u.cache.add(u.rows, k) || u.rows.bytes > u.cache.limit {
+			return errCacheFull
+		}
+		return u.run.ctx.Err()
+	}}
+	return m.merge(old.chunks)
+}

@@ -1,0 +1,58 @@
+package sql
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/data/value"
+)
+
+// Most conditions compare a column with constants, and most rows of a scan meet nothing else. This file has shortcuts
+// for values of the constants' kind, and leaves the others to the general code.
+
+// maxListedTexts is the length of an IN list up to which a search is faster than a set.
+const maxListedTexts = 8
+
+// test compiles one condition.
+func (c compiler) test(e *expr) func(value.Row) bool {
+	f := c.boolean(e)
+	general := func(row value.Row) bool { return f(row).IsTrue() }
+	if len(e.args) < 2 || e.args[0].op != opColumn {
+		return general
+	}
+	at := slices.Index(c.layout, e.args[0].col)
+	constants := e.args[1:]
+	allAre := func(kind value.Kind) bool {
+		return !slices.ContainsFunc(constants, func(a *expr) bool { return a.op != opConst || a.val.Kind != kind })
+	}
+	isComparison := e.op == "=" || e.op == "<>" || isOrdering(e.op)
+	if isComparison && (allAre(value.Bigint) || allAre(value.Date)) {
+		return numberTest(at, resultsOf(e.op), constants[0].val, general)
+	}
+	isShortList := e.op == "in" && len(constants) <= maxListedTexts
+	if (e.op == "=" || isShortList) && allAre(value.Text) {
+		if literal, _ := timeLiteral(constants); literal < 0 { // otherwise a warning may be due
+			return textTest(at, each(constants, func(a *expr) string { return a.val.S }), general)
+		}
+	}
+	return general
+}
+
+// numberTest compares a column with a constant of a kind that has only Value.N.
+func numberTest(at int, results [3]bool, with value.Value, general func(value.Row) bool) func(value.Row) bool {
+	return func(row value.Row) bool {
+		if v := &row[at]; v.Kind == with.Kind {
+			return results[cmp.Compare(v.N, with.N)+1]
+		}
+		return general(row)
+	}
+}
+
+func textTest(at int, texts []string, general func(value.Row) bool) func(value.Row) bool {
+	return func(row value.Row) bool {
+		if v := &row[at]; v.Kind == value.Text {
+			return slices.Contains(texts, v.S)
+		}
+		return general(row)
+	}
+}
