@@ -47,9 +47,9 @@ type input struct {
 func newInput(r *run, s *scan, out sink) *input {
 	in := &input{scan: s, run: r, out: out, watermark: engine.Start}
 	_, _, in.remaining = s.reader.Extent()
-	decoders := min(runtime.GOMAXPROCS(0), maxDecoders)
-	if s.isLookup() || s.isCached() {
-		decoders = 1
+	decoders := 1
+	if !s.isLookup() && !s.isCached() {
+		decoders = min(runtime.GOMAXPROCS(0), maxDecoders)
 	}
 	for range decoders {
 		in.decoders = append(in.decoders, newDecoder(s, r.Registry))

@@ -94,8 +94,12 @@ func (l *latest) start(r *run, out sink) {
 		l.startComplete(r, out)
 		return
 	}
+	if l.hasOneRecord(r) {
+		l.input.start(r, &soleRecord{sink: out, latest: l, run: r})
+		return
+	}
 	if l.ordered {
-		l.input.start(r, engine.CurrentRows(r.stateOf(&l.base), l.tableSpec(r), out))
+		l.input.start(r, l.currentRows(r, out))
 		return
 	}
 	l.input.start(r, engine.Latest(r.stateOf(&l.base), engine.Upserts[value.Row]{
@@ -103,6 +107,10 @@ func (l *latest) start(r *run, out sink) {
 		Codec:   value.RowCodec{Width: len(l.from)},
 		Key:     l.keyFunc(r),
 	}, out))
+}
+
+func (l *latest) currentRows(r *run, out sink) sink {
+	return engine.CurrentRows(r.stateOf(&l.base), l.tableSpec(r), out)
 }
 
 func (l *latest) keyFunc(r *run) func([]byte, value.Row) ([]byte, bool) {

@@ -132,6 +132,7 @@ type project struct {
 	exprs   []*expr // of the columns
 
 	from, layout []*column
+	pruned       []*expr // the results as of prune, for a plan that runs many times; nil in a decoded plan
 }
 
 // exact returns a node with the rows of n whose layout is exactly the needed columns. Most nodes pass on extra
@@ -181,14 +182,18 @@ func (p *project) results() (exprs []*expr) {
 
 func (p *project) prune(needed []*column) []*column {
 	p.layout = needed
-	p.from = p.input.prune(withColumns(nil, p.results()...))
+	p.pruned = p.results()
+	p.from = p.input.prune(withColumns(nil, p.pruned...))
 	return needed
 }
 
 func (p *project) describe(*Query) (string, []node) { return "", []node{p.input} }
 
 func (p *project) start(r *run, out sink) {
-	results := p.results()
+	results := p.pruned
+	if results == nil {
+		results = p.results()
+	}
 	if slices.EqualFunc(results, p.from, func(e *expr, c *column) bool { return e.op == opColumn && e.col == c }) {
 		p.input.start(r, out) // the rows already have the values, in their order
 		return

@@ -151,19 +151,25 @@ func (s *scan) readAll() {
 	s.since = -1
 }
 
-func (s *scan) request(q *Query) Request {
+func (s *scan) partitionTest(q *Query) func(int32) bool {
+	if len(s.partitionConds) == 0 {
+		return func(int32) bool { return true }
+	}
 	// A partition for which a condition has a problem is read, so that the filter reports it.
 	found := &problems{source: q.source, byKey: map[problemKey]*problem{}}
 	found.callLimits = callLimits{maxBuilt: maxFoldedCost, maxSteps: maxFoldedCost}
 	matches := compiler{functions: q.functions, layout: []*column{s.columns["_partition"]}, problems: found}.
 		condition(s.partitionConds...)
-	selected := func(p int32) bool {
+	return func(p int32) bool {
 		found.reset()
 		return matches(value.Row{value.Int(int64(p))}) || found.hasAny()
 	}
+}
+
+func (s *scan) request(q *Query) Request {
 	return Request{
 		Topic:       s.topic,
-		Partition:   selected,
+		Partition:   s.partitionTest(q),
 		FirstOffset: s.firstOffset,
 		LastOffset:  s.lastOffset,
 		Since:       s.since,

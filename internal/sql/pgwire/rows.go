@@ -52,6 +52,7 @@ func resultColumns(query *syntax.Command, found []sql.Column) (columns []column,
 	if len(found) > maxColumns {
 		return nil, sqlstate.Errorf(sqlstate.TooManyColumns, "a result can have at most %d columns", maxColumns)
 	}
+	columns = slices.Grow(columns, len(found))
 	if query.Kind == syntax.SubscribeCommand {
 		columns = append(columns, textColumn(opColumn))
 	}
