@@ -88,6 +88,7 @@ func (p *problems) callCostly(e *expr, cost function.Cost, call func() value.Val
 	}
 
 	bytes := copiesOfResult * min(cost.Bytes, function.MaxText)
+	p.pool.makeRoom(bytes)
 	if !p.pool.tryAcquire(bytes) { // waiting could deadlock, because the query holds memory
 		p.fail(syntax.CodedErrorf(sqlstate.OutOfMemory, p.source, e.span,
 			"out of memory: the call needs %d MB of the memory that all queries share (%s)", bytes/1e6, p.pool.hint))
