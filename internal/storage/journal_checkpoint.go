@@ -12,9 +12,9 @@ const (
 	checkpointPerLog = 256 << 10
 	minCheckpoint    = 64 << 20
 
-	// checkpointSyncs is the maximum number of segments that a checkpoint syncs concurrently. It leaves
-	// sync workers for the logs whose producers are waiting.
-	checkpointSyncs = defaultSyncs / 2
+	// checkpointSyncs is the maximum number of segments that a checkpoint syncs concurrently. More would
+	// delay the syncs for which producers are waiting.
+	checkpointSyncs = 4
 
 	// maxCheckpointStep is the longest pause of a checkpoint between two segments, and maxCheckpointSpan
 	// the limit of their sum, because the checkpoint that a sweep requests waits for the running one.

@@ -32,13 +32,19 @@ const (
 	// The disk lacks syncs if at least busySyncs are running on average.
 	busySyncs = 4
 
-	// winningRatio is how much faster than usualLimit another limit must be, so that noise does not decide.
+	// A trial's rate is compared with the rate before it. Another limit must reach winningRatio to replace usualLimit,
+	// so that noise does not decide, and usualLimit returns at tieRatio. A trial below losingRatio ends early.
 	winningRatio = 1.1
+	tieRatio     = 0.95
+	losingRatio  = 0.9
 
-	// The pause after a trial starts at firstPause, and grows by pauseGrowth with each trial that changes nothing.
-	firstPause   = 20 * time.Second
-	longestPause = 20 * time.Minute
+	// The pause after a trial that changes nothing starts at firstPause, because a hiccup may have decided it, and
+	// grows by pauseGrowth each time. A limit that has won is challenged after winnerPause. Each pause is a multiple
+	// of the shorter ones; see tuner.due.
+	firstPause   = 5 * time.Second
 	pauseGrowth  = 4
+	winnerPause  = 16 * firstPause
+	longestPause = 16 * winnerPause
 )
 
 // diskPeriod is what a log directory's disk did in about one tuningPeriod.
@@ -55,10 +61,16 @@ type diskPeriod struct {
 	frameTime, syncTime time.Duration // total durations of the journal's writes, and of sync jobs
 }
 
-// rate returns the disk's progress in bytes per second. A byte counts half when it is appended, and half when its
-// segment is synced. Otherwise the journal would look fast while it defers a checkpoint, and the direct syncs that
-// then do this work would look slow.
-func (p diskPeriod) rate() float64 { return float64(p.appended+p.synced) / 2 / p.length.Seconds() }
+// rate returns the disk's progress in bytes per second. The journal defers half of its work to a checkpoint. If it
+// lacks bandwidth, that would make it look fast, and the direct syncs that later do the work slow. A byte then
+// counts half when it is appended, and half when its segment is synced.
+func (p diskPeriod) rate() float64 {
+	bytes := p.appended
+	if p.lacksBandwidth() || p.synced > p.appended {
+		bytes = (p.appended + p.synced) / 2
+	}
+	return float64(bytes) / p.length.Seconds()
+}
 
 func (p diskPeriod) lacksBandwidth() bool {
 	busy := p.frameTime.Seconds() >= busyShare*p.length.Seconds()
@@ -67,14 +79,14 @@ func (p diskPeriod) lacksBandwidth() bool {
 
 func (p diskPeriod) lacksSyncs() bool { return p.syncTime >= busySyncs*p.length }
 
-// alternative returns the limit that might have been faster in this period, or the given one if there is none.
+// alternative returns the limit that might have been better in this period, or the given one if there is none.
 func (p diskPeriod) alternative(limit int64) int64 {
 	switch {
-	case limit == lowLimit && p.lacksSyncs(), limit == highLimit && p.lacksBandwidth():
+	case limit != usualLimit: // even if the disk keeps up, because a passing backlog may have let that limit win
 		return usualLimit
-	case limit == usualLimit && p.lacksBandwidth() && 2*p.medium > p.appended:
+	case p.lacksBandwidth() && 2*p.medium > p.appended:
 		return lowLimit
-	case limit == usualLimit && p.lacksSyncs() && 2*p.large > p.appended:
+	case p.lacksSyncs() && 2*p.large > p.appended:
 		return highLimit
 	}
 	return limit
@@ -118,10 +130,24 @@ func (t *tuner) next(p diskPeriod) int64 {
 	case len(t.recent) < ratePeriods:
 	case t.limit != usualLimit && t.rate() < t.usualRate:
 		t.reset(p.end) // the load has fallen to what usualLimit can take
-	case !p.end.Before(t.nextTrial):
+	case t.due(p.end):
 		t.try()
 	}
 	return t.limit
+}
+
+// due reports whether a trial may start now. With replication, the slowest node sets the rate, so a trial gains
+// nothing unless the other nodes run theirs too. Trials therefore start at multiples of their pause on the wall
+// clock, which brings nodes into step without a message.
+func (t *tuner) due(now time.Time) bool {
+	now = now.Round(tuningPeriod)
+	return !now.Before(t.nextTrial) && now.Truncate(firstPause).Equal(now)
+}
+
+// rest delays the next trial until the next multiple of a pause.
+func (t *tuner) rest(now time.Time, pause time.Duration) {
+	t.pause = pause
+	t.nextTrial = now.Add(pause).Truncate(pause)
 }
 
 // rate returns the mean rate of the recent periods.
@@ -150,29 +176,27 @@ func (t *tuner) judge(now time.Time) {
 	rate := t.rate()
 	goal := t.trial.rate * winningRatio
 	if t.limit == usualLimit {
-		goal = t.trial.rate
+		goal = t.trial.rate * tieRatio
 	}
-	undecided := len(t.recent) < ratePeriods && rate >= t.trial.rate
+	undecided := len(t.recent) < ratePeriods && rate >= losingRatio*t.trial.rate
 	switch {
 	case undecided:
 		return
 	case rate >= goal:
 		t.usualRate = t.trial.rate
-		t.pause = firstPause
+		t.rest(now, winnerPause)
 	default:
 		t.use(t.trial.from)
-		t.pause = min(max(pauseGrowth*t.pause, firstPause), longestPause)
+		t.rest(now, min(max(pauseGrowth*t.pause, firstPause), longestPause))
 	}
 	t.trial = nil
-	t.nextTrial = now.Add(t.pause)
 }
 
 // reset returns to usualLimit after the load has fallen.
 func (t *tuner) reset(now time.Time) {
 	if t.limit != usualLimit {
 		// A long pause spared producers the trials of usualLimit. It must not delay the way back.
-		t.pause = 0
-		t.nextTrial = now.Add(firstPause)
+		t.rest(now, firstPause)
 	}
 	t.trial = nil
 	t.use(usualLimit)

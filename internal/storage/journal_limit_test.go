@@ -45,7 +45,7 @@ func (r *tunerRig) period(load int64) diskPeriod {
 		p.medium = rate
 	}
 	if r.write > r.limit {
-		p.syncTime = defaultSyncs * busy * busy / tuningPeriod
+		p.syncTime = 2 * busySyncs * busy * busy / tuningPeriod
 		return p
 	}
 	p.frames = 50
@@ -71,7 +71,7 @@ func TestTheTunerSpendsLittleTimeOnTheSlowerWay(t *testing.T) {
 		{"the disk lacks syncs", 64 << 10, overload, 60, 60, 200, highLimit, 3575},
 		{"the journal is faster for medium writes", 16 << 10, overload, 140, 250, 250, usualLimit, 3580},
 		{"direct syncs are faster for large writes", 64 << 10, overload, 230, 230, 170, usualLimit, 3580},
-		{"the gain could be noise", 16 << 10, overload, 105, 100, 100, usualLimit, 3570},
+		{"the gain could be noise", 16 << 10, overload, 105, 100, 100, usualLimit, 3560},
 		{"the disk keeps up", 16 << 10, 30 * mbPerSecond, 95, 62, 62, usualLimit, 3600},
 		{"small writes have no choice", 1 << 10, overload, 95, 62, 62, usualLimit, 3600},
 	} {
@@ -98,13 +98,53 @@ func TestTheTunerFollowsTheLoadAndTheDisk(t *testing.T) {
 	r.run(20*mbPerSecond, 5*time.Second)
 	expect("after the load has fallen", usualLimit)
 
-	r.run(overload, firstPause+5*time.Second)
+	r.run(overload, 3*firstPause)
 	expect("after it has risen again", lowLimit)
 
 	r.run(overload, time.Hour)
 	r.top = map[int64]int64{lowLimit: 140 * mbPerSecond, usualLimit: 250 * mbPerSecond}
 	if seconds := r.run(overload, time.Hour); seconds[lowLimit] > int(longestPause/time.Second)+30 {
 		t.Errorf("after the volume got more bandwidth, seconds by limit = %v", seconds)
+	}
+}
+
+func TestReplicasThatStartApartFindTheFasterWayTogether(t *testing.T) {
+	top := map[int64]int64{lowLimit: 95 * mbPerSecond, usualLimit: 62 * mbPerSecond}
+	early := newTunerRig(16<<10, top)
+	late := newTunerRig(16<<10, top)
+	early.run(62*mbPerSecond, 7*time.Minute+3*time.Second) // the other node limits the rate, so its trials fail
+	late.now = early.now
+	for range longestPause / tuningPeriod {
+		slowest := min(top[early.limit], top[late.limit])
+		early.run(slowest, tuningPeriod)
+		late.run(slowest, tuningPeriod)
+	}
+	if early.limit != lowLimit || late.limit != lowLimit {
+		t.Errorf("limits = %d and %d, want %d", early.limit, late.limit, lowLimit)
+	}
+}
+
+func TestALimitThatWonDuringAHiccupIsGivenUp(t *testing.T) {
+	r := newTunerRig(16<<10, map[int64]int64{lowLimit: 140 * mbPerSecond, usualLimit: 40 * mbPerSecond})
+	r.run(60*mbPerSecond, 20*time.Second)
+	if r.limit != lowLimit {
+		t.Fatalf("during the hiccup, limit = %d", r.limit)
+	}
+	r.top[usualLimit] = 250 * mbPerSecond
+	if r.run(60*mbPerSecond, 2*winnerPause); r.limit != usualLimit {
+		t.Errorf("after the hiccup, limit = %d", r.limit)
+	}
+}
+
+func TestADeferredCheckpointCountsOnlyIfTheDiskLacksBandwidth(t *testing.T) {
+	p := diskPeriod{length: time.Second, appended: 20 * mbPerSecond, frames: 200, frameBytes: 20 * mbPerSecond}
+	p.frameTime = time.Second
+	if p.rate() != 20*mbPerSecond {
+		t.Errorf("with small frames, rate = %.0f", p.rate())
+	}
+	p.frames = 20
+	if p.rate() != 10*mbPerSecond {
+		t.Errorf("with large frames, rate = %.0f", p.rate())
 	}
 }
 
@@ -190,7 +230,7 @@ func TestALogDirectoryFindsTheFasterWayOfItsDisk(t *testing.T) {
 				r, _ := newSlowRig(t, c.bandwidth, c.perSync)
 				limit := &r.f.disk.meter.limit
 				before := r.saturate(c.size, 2500*time.Millisecond)
-				r.saturate(c.size, 6*time.Second)
+				r.saturate(c.size, 12*time.Second)
 				after := r.saturate(c.size, 2*time.Second)
 				if limit.Load() != c.want || after < 1.2*before {
 					t.Errorf("limit = %d, want %d; batches per second went from %.0f to %.0f",

@@ -61,10 +61,14 @@ func (l *Log) journalWrite(from model.Offset) bool {
 	if j == nil || l.logDir == nil {
 		return false
 	}
+	if l.cfg.FlushMessages != 1 {
+		l.disk.meter.noteAppend(w.bytes, 0)
+		return false
+	}
 	size := w.journalSize()
 	l.disk.meter.noteAppend(w.bytes, size)
 	tooLarge := size > l.disk.meter.limit.Load() || s.size > math.MaxInt32
-	if tooLarge || l.cfg.FlushMessages != 1 || l.disk.files.scarce() {
+	if tooLarge || l.disk.files.scarce() {
 		return false
 	}
 	l.mu.Lock()

@@ -42,7 +42,7 @@ func (m *meter) savesBandwidth(size int64) bool {
 	return m != nil && size <= usualLimit && size > m.limit.Load()
 }
 
-// noteAppend counts a write to a segment. size is what is compared with the limit.
+// noteAppend counts a write to a segment. size is what is compared with the limit, or 0 if no limit would journal it.
 func (m *meter) noteAppend(bytes, size int64) {
 	m.appended.Add(bytes)
 	switch {
@@ -55,8 +55,14 @@ func (m *meter) noteAppend(bytes, size int64) {
 	}
 	if m.running.CompareAndSwap(false, true) {
 		m.takePeriod() // the sums cover an unknown time
-		m.scheduler.after(tuningPeriod, m.endPeriod)
+		m.scheduleEnd()
 	}
+}
+
+// scheduleEnd schedules the end of the period. Periods end at whole seconds, on all nodes at once; see tuner.due.
+func (m *meter) scheduleEnd() {
+	end := time.Now().Add(tuningPeriod).Round(tuningPeriod)
+	m.scheduler.after(time.Until(end), m.endPeriod)
 }
 
 // noteFrame counts a write and sync of the journal.
@@ -109,5 +115,5 @@ func (m *meter) endPeriod() {
 		return
 	}
 	m.setLimit(m.tuner.next(p))
-	m.scheduler.after(tuningPeriod, m.endPeriod)
+	m.scheduleEnd()
 }

@@ -49,7 +49,7 @@ type LogDirConfig struct {
 	// must not block. May be nil.
 	Probing func()
 
-	Syncs   int              // fdatasyncs in flight; 0 = 8
+	Syncs   int              // fdatasyncs in flight; 0 = 32
 	Scans   int              // logs that recovery scans concurrently; 0 = no limit
 	Open    int              // files kept open; 0 = 4096
 	Files   int              // hard limit on open files; 0 = no limit

@@ -16,8 +16,8 @@ import (
 
 const (
 	// A round begins when nothing has been written for roundGap, or else after longestGather.
-	roundGap      = 2 * time.Millisecond
-	longestGather = 12 * time.Millisecond
+	roundGap      = 3 * time.Millisecond
+	longestGather = 18 * time.Millisecond
 
 	// longestRound limits the wait for a round, because one log's sync may be waiting for its truncation.
 	longestRound = 100 * time.Millisecond
@@ -53,7 +53,7 @@ func (s *Syncer) syncInRound(l *Log) {
 	}
 	if !r.running {
 		r.running = true
-		s.scheduler.afterAsync(0, r.run)
+		s.scheduler.start(r.run)
 	}
 }
 
@@ -105,13 +105,22 @@ func syncTogether(logs []*Log) {
 	for _, l := range logs {
 		l.startWriteback()
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), longestRound)
+	defer cancel()
+
+	// The last file's data reaches the disk after the others', so the commit that its sync causes has the sizes and
+	// extents of all. An earlier sync would commit them half done, and again later.
+	last := len(logs) - 1
+	syncAll(ctx, logs[last:])
+	syncAll(ctx, logs[:last])
+}
+
+// syncAll requests a sync of each log, and waits for them until ctx ends.
+func syncAll(ctx context.Context, logs []*Log) {
 	tickets := make([]uint64, len(logs))
 	for i, l := range logs {
 		tickets[i] = l.wantSync(false)
 	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), longestRound)
-	defer cancel()
 	for i, l := range logs {
 		_ = l.await(ctx, tickets[i]) // the job itself reports a failure to the log's owner
 	}

@@ -78,14 +78,19 @@ func (k *scheduler) unlinkAfter(d time.Duration, do func()) {
 	k.add(task{at: time.Now().Add(d), do: k.async(limited), unlinks: true})
 }
 
-// unlinkBeforeStop is like unlinkAfter without a delay, but stop waits for the task instead of discarding it.
-func (k *scheduler) unlinkBeforeStop(do func()) {
+// start calls do on a new goroutine, for which stop waits, unless the scheduler has been stopped. Unlike a task that
+// is due, it is not delayed by other tasks.
+func (k *scheduler) start(do func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.stopped {
-		return
+	if !k.stopped {
+		k.done.Go(do)
 	}
-	k.done.Go(func() {
+}
+
+// unlinkBeforeStop is like unlinkAfter without a delay, but stop waits for the task instead of discarding it.
+func (k *scheduler) unlinkBeforeStop(do func()) {
+	k.start(func() {
 		k.unlinking <- struct{}{}
 		defer func() { <-k.unlinking }()
 		do()

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	defaultSyncs = 8    // concurrent fdatasync calls, which the file system journal merges
+	defaultSyncs = 32   // concurrent fdatasync calls, which the file system journal merges
 	defaultOpen  = 4096 // open files
 
 	// sweepEvery is the interval at which idle files are closed and idle write buffers are freed.
@@ -37,7 +37,7 @@ const (
 type SyncerConfig struct {
 	FS      vfs.FS
 	Path    string           // a directory on the logs' file system, used to check free space
-	Syncs   int              // maximum concurrent fdatasync calls; 0 = 8
+	Syncs   int              // maximum concurrent fdatasync calls; 0 = 32
 	Open    int              // size of the open file cache; 0 = 4096
 	Files   int              // hard limit on open files; 0 = unlimited
 	Reserve int64            // bytes of free space that appends may not use
