@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -73,6 +74,7 @@ type sustained struct {
 	*bench
 	sustainedFlags
 	started time.Time
+	mtu     int          // of the loopback interface
 	clients *javaClients // the producer and the tailing group
 	backlog *javaClients // the group that catches up
 	done    []runResult  // those of earlier invocations too
@@ -88,6 +90,14 @@ func (b *bench) measureSustained(ctx context.Context) (err error) {
 	}
 	if s.done, err = readResults(s.results); err != nil {
 		return err
+	}
+	loopback, err := net.InterfaceByName("lo")
+	if err != nil {
+		return err
+	}
+	s.mtu = loopback.MTU
+	if s.mtu > largestFairMTU && slices.Contains(sides, rig.Kafka) {
+		s.progress("warning: %s; see bench/README.md", unfairMTU)
 	}
 	if b.profiling { // see profiledOttla
 		if b.rig.Ottla, err = os.Executable(); err != nil {

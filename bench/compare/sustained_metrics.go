@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"ottla.dev/ottla/bench/rig"
 )
 
 // This file derives the figures of the sustained benchmark from its results, and finds those that mislead.
@@ -138,6 +140,13 @@ func (p *phase) trend() float64 {
 	return last / first
 }
 
+// The Java clients and Apache Kafka's followers have receive buffers of 64 KB. With loopback's packets of
+// the same size they overflow, and a retransmission takes 200 ms.
+const (
+	largestFairMTU = 9000
+	unfairMTU      = "the loopback MTU is above 9000, so lost packets add to Apache Kafka's latency"
+)
+
 // warnings returns the reasons for which a run's figures do not mean what their names say.
 func (r runResult) warnings() (warnings []string) {
 	const (
@@ -145,6 +154,9 @@ func (r runResult) warnings() (warnings []string) {
 		keptUp      = 0.95 // of the requested rate
 		mostlyClean = 0.1  // growth of the dirty pages, as a fraction of the data
 	)
+	if kind, _ := parseSide(r.Side); kind == rig.Kafka && r.MTU > largestFairMTU {
+		warnings = append(warnings, unfairMTU)
+	}
 	if p := r.Peak; p != nil {
 		if p.DiskFull {
 			warnings = append(warnings, fmt.Sprintf("a full disk ended the peak after %.0f s", p.Seconds))

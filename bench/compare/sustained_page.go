@@ -20,7 +20,8 @@ const sustainedIntroduction = `# Sustained load
 One producer writes 1 KB records to 100 partitions while a consumer group reads them. Each broker has its default durability: Ottla syncs
 every record on every replica before it acknowledges it, and Apache Kafka does not sync. The clients are Apache Kafka's Java producer and
 consumer. [A small class](../compare/Sustained.java) drives them, because none of Kafka's tools measures end-to-end latency under load.
-All brokers and clients share one machine and one disk. The steady rate is a third of Kafka's highest, unless the command has ` + "`-rate`" + `.
+All brokers and clients share one machine and one disk; the group that catches up gets only idle CPU time.
+The steady rate is a third of Kafka's highest, unless the command has ` + "`-rate`" + `.
 Figures are the median and range of alternating runs, and ratios are computed within each pair of runs. See the
 [method](../README.md#benchcompare--what-sustained-producers-and-consumers-for-minutes).
 

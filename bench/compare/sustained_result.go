@@ -16,6 +16,7 @@ import (
 type runResult struct {
 	Setup, Side string
 	Origin      string // the date, machine and command
+	MTU         int    // of the loopback interface
 
 	Ramp, Peak *phase
 	Records    int64        // produced in the ramp and the peak

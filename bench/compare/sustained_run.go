@@ -46,7 +46,7 @@ type sustainedRun struct {
 // runPhases makes one run on a new topic.
 func (s *sustained) runPhases(ctx context.Context, cluster *sustainedCluster, times phaseTimes) (runResult, error) {
 	r := &sustainedRun{sustained: s, cluster: cluster, times: times}
-	r.result = runResult{Setup: cluster.setup.name, Side: cluster.side, Origin: s.origin()}
+	r.result = runResult{Setup: cluster.setup.name, Side: cluster.side, Origin: s.origin(), MTU: s.mtu}
 	for _, step := range []func(context.Context) error{r.open, r.atHighestRate, r.atSteadyRate} {
 		if err := step(ctx); err != nil {
 			return r.result, err

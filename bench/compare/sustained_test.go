@@ -78,6 +78,7 @@ func TestSustainedPage(t *testing.T) {
 		peakRun("one", rig.Kafka, 200), peakRun("one", rig.Ottla, 100),
 		peakRun("one", rig.Kafka, 400), peakRun("one", rig.Ottla, 400),
 	}
+	all[0].MTU = 65536
 	all[3].Rate = 1000
 	all[3].Steady = &phase{Seconds: 10, Consumed: 9000, EndToEnd: percentiles{P50: 4}}
 	page := sustainedPage(all)
@@ -85,6 +86,7 @@ func TestSustainedPage(t *testing.T) {
 		"| Result | Ottla (runs: 3) | Apache Kafka (runs: 3) | Ottla / Apache Kafka |\n",
 		"keeps up, MB/s | 300 (100 to 400) | 200 (100 to 400) | 1 (0.5 to 3) |\n",
 		"| End-to-end p50 at the steady rate, ms | 4 | – | – |\n",
+		"**Run 1 of Apache Kafka:** the loopback MTU",
 		"**Run 2 of Ottla:** the steady rate was not reached.\n",
 	} {
 		if !strings.Contains(page, want) {
