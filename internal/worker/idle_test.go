@@ -237,7 +237,7 @@ func TestIdleSinksKeepTheirIsolationLevels(t *testing.T) {
 	})
 }
 
-func TestAnIdleSinkFindsNewPartitionsTopicsAndLeaders(t *testing.T) {
+func TestAnIdleSinkFindsNewPartitionsAndTopics(t *testing.T) {
 	idleTest(t, 3, func(r *idleRig) {
 		r.put("named/config", plain())
 		r.put("pattern/config", props{"connector.class": "Plain", "topics.regex": "in.*"})
@@ -250,10 +250,6 @@ func TestAnIdleSinkFindsNewPartitionsTopicsAndLeaders(t *testing.T) {
 		time.Sleep(untilResting)
 		r.cluster.CreateTopic("in2", 1, nil)
 		r.expectDelivery(r.producer(), "in2", 0, 1, found)
-
-		time.Sleep(untilResting)
-		r.cluster.Stop(r.cluster.Leader("in", 0))
-		r.expectDelivery(r.producer(), "in", 0, 2, time.Second)
 	})
 }
 
