@@ -97,12 +97,14 @@ func ReplayJournal(fsys vfs.FS, path string, preview bool) (*Replay, error) {
 // replayJournal implements ReplayJournal, and updates last, which may be nil.
 func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview bool) (*Replay, error) {
 	announced := last != nil && last.Journal
+	// Ottla removes the journal before it marks a shutdown as clean, so a marker beside one is another program's.
 	r := &Replay{Corrupt: make(map[string]*format.CorruptionError), foreign: clean || !announced, discard: clean}
 	files, found, err := r.open(fsys, path, announced && !clean)
 	defer func() { closeAll(files) }()
-	if err != nil || !found && !announced {
+	if err != nil || (!found && !announced) {
 		return nil, err
 	}
+
 	if err := r.run(fsys, path, files, replayWindow, preview); isNoSpace(err) {
 		return nil, fmt.Errorf(
 			"replaying the journal: %w; free some space, but keep the journal's files, which hold acknowledged records",
@@ -111,6 +113,7 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 	} else if err != nil {
 		return nil, fmt.Errorf("replaying the journal: %w", err)
 	}
+
 	closeAll(files) // so that removing them frees their space
 	files = nil
 	remove := removeFile
@@ -208,6 +211,7 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 		indexed = 0
 		return cmp.Or(errs...)
 	}
+
 	for _, f := range files {
 		err := format.ScanJournal(f, func(e format.JournalEntry, _ []byte, at int64) error {
 			s := index[key{e.Guard, e.Segment}]
@@ -229,6 +233,7 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 		}
 	}
 	err := apply()
+
 	for _, s := range segments {
 		r.Unreplayed += s.unreplayed
 		r.Entries += s.applied
@@ -246,10 +251,14 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 func (r *Replay) replay(fsys vfs.FS, s *segmentReplay, preview bool) error {
 	name := format.SegmentPath(s.dir, s.base, format.LogSuffix)
 	_, err := fsys.Stat(filepath.Join(s.dir, format.GuardName(s.guard)))
-	if r.discard || r.foreign && errors.Is(err, fs.ErrNotExist) {
+	// Ottla syncs the segments before it removes a guard (invariant J2). Another program does not, so the entries
+	// whose guard it has removed may be the only copy of their records.
+	revokedByOther := r.foreign && errors.Is(err, fs.ErrNotExist)
+	if r.discard || revokedByOther {
 		s.countUnreplayed(fsys, name)
 		return nil
 	}
+
 	var f vfs.File
 	if err == nil {
 		f, err = fsys.OpenFile(name, os.O_RDWR, 0)
@@ -279,18 +288,20 @@ func (s *segmentReplay) countUnreplayed(fsys vfs.FS, name string) {
 func (s *segmentReplay) apply(fsys vfs.FS, f vfs.File, preview bool) error {
 	var want, have []byte
 	for _, e := range s.entries {
-		// The bytes before the entry may belong to a write that bypassed the journal. If they are
-		// torn, their sync did not complete, so the entry was not acknowledged either (invariant J3).
-		// Writing it would make a torn tail look like corruption.
 		pos := int64(e.pos)
+		// Bytes that the entry records as synced are not read, so a disk may have lost them (journal_gap.go).
 		followsUnverified := s.valid < pos && e.synced == e.pos
 		err := error(nil)
 		if s.valid, err = validUpTo(f, max(s.valid, int64(e.synced)), pos); err != nil {
 			return err
 		}
+		// The bytes before the entry may belong to a write that bypassed the journal. If they are
+		// torn, their sync did not complete, so the entry was not acknowledged either (invariant J3).
+		// Writing it would make a torn tail look like corruption.
 		if s.valid < pos {
 			continue
 		}
+
 		want = slices.Grow(want[:0], int(e.size))[:e.size]
 		have = slices.Grow(have[:0], int(e.size))[:e.size]
 		if _, err := e.file.ReadAt(want, e.at); err != nil {
@@ -304,6 +315,7 @@ func (s *segmentReplay) apply(fsys vfs.FS, f vfs.File, preview bool) error {
 		if !same {
 			s.restored += int64(e.size)
 		}
+
 		if !same && followsUnverified {
 			if err := s.markGap(fsys, f, pos); err != nil {
 				return err
@@ -334,7 +346,7 @@ func validUpTo(f vfs.File, pos, end int64) (int64, error) {
 			b = slices.Grow(b[:0], size)[:size]
 			_, err = f.ReadAt(b, pos)
 		}
-		if errors.Is(err, io.EOF) || err == nil && batch.Batch(b).Check() != nil {
+		if errors.Is(err, io.EOF) || (err == nil && batch.Batch(b).Check() != nil) {
 			break
 		}
 		if err != nil {

@@ -29,6 +29,7 @@ func (l *Log) cleanUp(names map[string]bool, q *recoveryCheck) (map[string]bool,
 		changed = true
 		return removeFile(l.disk.fs, filepath.Join(l.dir, name))
 	}
+
 	minCleaned := model.Offset(math.MaxInt64)
 	var swaps, cleaned []string
 	for name := range names {
@@ -48,6 +49,7 @@ func (l *Log) cleanUp(names map[string]bool, q *recoveryCheck) (map[string]bool,
 			swaps = append(swaps, name)
 		}
 	}
+
 	// Remove the .cleaned files last. Without them, a leftover .swap file would count as committed,
 	// and a swapped index could replace the old segment's index even without its log.
 	var finished []string
@@ -68,14 +70,17 @@ func (l *Log) cleanUp(names map[string]bool, q *recoveryCheck) (map[string]bool,
 			return nil, err
 		}
 	}
+
 	if len(finished) > 0 {
 		if err := l.swap(q, names, finished, remove); err != nil {
 			return nil, err
 		}
 	}
+
 	for name := range names {
 		base, suffix, ok := format.ParseName(name)
-		if !ok || suffix != format.IndexSuffix && suffix != format.TimeSuffix && suffix != format.TxnSuffix {
+		isIndex := suffix == format.IndexSuffix || suffix == format.TimeSuffix || suffix == format.TxnSuffix
+		if !ok || !isIndex {
 			continue
 		}
 		if !names[format.SegmentName(base, format.LogSuffix)] {
@@ -108,6 +113,7 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 		from = min(from, base)
 		to = max(to, next, base+1)
 	}
+
 	for name := range names {
 		base, suffix, ok := format.ParseName(name)
 		if !ok || base < from || base >= to || strings.HasSuffix(suffix, format.SwapSuffix) ||
@@ -121,6 +127,7 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 	if err := l.disk.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
+
 	// Durably rename the log first. After another crash, renamed indexes next to a .log.swap would
 	// be mistaken for old ones and removed.
 	isLog := func(name string) bool { return strings.HasSuffix(name, format.LogSuffix+format.SwapSuffix) }
@@ -191,13 +198,15 @@ func (l *Log) matchSource(names map[string]bool, base model.Offset, b batch.Batc
 		matches := false
 		for name := range names {
 			at, suffix, ok := format.ParseName(name)
-			matches = matches || ok && suffix == format.LogSuffix && at > source
+			matches = matches || (ok && suffix == format.LogSuffix && at > source)
 		}
 		err := l.scan(&handle{f: f}, 0, size, func(old batch.Batch, _ int64) bool {
 			if old.LastOffset() < b.BaseOffset() {
 				return true
 			}
-			rebuilt := b.Count() < old.Count() || b.HasHorizon() && !old.HasHorizon()
+			// Compaction keeps a batch's offsets. It changes the CRC only by removing records or by setting the
+			// delete horizon.
+			rebuilt := b.Count() < old.Count() || (b.HasHorizon() && !old.HasHorizon())
 			matches = matches && old.BaseOffset() == b.BaseOffset() && old.LastOffset() == b.LastOffset() &&
 				(rebuilt || old.CRC() == b.CRC())
 			return false

@@ -161,7 +161,8 @@ func (l *Log) changeLoss(change func(Loss) (Loss, error)) error {
 		}
 		old := cmp.Or(l.loss.Load(), &Loss{})
 		x, err := change(*old)
-		if err != nil || x.Refill == old.Refill && slices.Equal(x.Holes, old.Holes) {
+		unchanged := x.Refill == old.Refill && slices.Equal(x.Holes, old.Holes)
+		if err != nil || unchanged {
 			return err
 		}
 		if err := l.saveLoss(x); err != nil {
@@ -192,6 +193,8 @@ func (l *Log) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
 			return x, ErrFenced
 		}
 		x.Refill = max(x.Refill, l.EndOffset(), leaderEnd) // after a crash, the log may have been longer than recorded
+		// The target is saved before the truncation, or a crash in between would leave a short log that
+		// counts as complete.
 		if err := l.saveLoss(x); err != nil {
 			return x, l.writeError(err)
 		}
@@ -232,7 +235,7 @@ func (l *Log) Quarantine() string {
 		return ""
 	}
 	dir := filepath.Join(l.dir, format.QuarantineDir)
-	if names, err := vfs.Names(l.disk.fs, dir); errors.Is(err, fs.ErrNotExist) || err == nil && len(names) == 0 {
+	if names, err := vfs.Names(l.disk.fs, dir); errors.Is(err, fs.ErrNotExist) || (err == nil && len(names) == 0) {
 		return ""
 	}
 	return dir

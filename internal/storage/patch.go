@@ -70,13 +70,18 @@ func (p *Patch) Add(h Hole, b batch.Batch) error {
 	size := l.segments[i].size
 	limit := l.limit(i)
 	l.mu.Unlock()
+
 	n := len(p.ranges)
-	if b.BaseOffset() < max(h.From, s.base) || b.NextOffset() > min(h.To, limit) || b.LeaderEpoch() > h.Epoch ||
-		n > 0 && b.BaseOffset() < p.ranges[n-1].to || IsLeap(s.base, b.LastOffset()) ||
-		size+p.size+int64(len(b)) > math.MaxInt32 {
+	inHole := b.BaseOffset() >= h.From && b.NextOffset() <= h.To && b.LeaderEpoch() <= h.Epoch
+	inSegment := b.BaseOffset() >= s.base && b.NextOffset() <= limit
+	ascends := n == 0 || b.BaseOffset() >= p.ranges[n-1].to
+	// An index entry has 32 bits each for the relative offset and the position.
+	indexable := !IsLeap(s.base, b.LastOffset()) && size+p.size+int64(len(b)) <= math.MaxInt32
+	if !inHole || !inSegment || !ascends || !indexable {
 		return fmt.Errorf("%w: offsets %d to %d of epoch %d",
 			ErrMisfit, b.BaseOffset(), b.LastOffset(), b.LeaderEpoch())
 	}
+
 	if err := l.disk.admit(int64(len(b)), true); err != nil {
 		return err
 	}
@@ -90,6 +95,7 @@ func (p *Patch) Add(h Hole, b batch.Batch) error {
 	if _, err := p.file.WriteAt(b, p.size); err != nil {
 		return err
 	}
+
 	if n == 0 || p.ranges[n-1].to != b.BaseOffset() || p.ranges[n-1].s != s {
 		p.ranges = append(p.ranges, patchRange{from: b.BaseOffset(), epoch: b.LeaderEpoch(), pos: p.size, s: s})
 	}
@@ -159,6 +165,7 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 	if err := l.retract(); err != nil {
 		return err
 	}
+
 	for _, s := range l.segments[slices.Index(l.segments, first.s):] {
 		if err := removeFile(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
 			return err
@@ -168,6 +175,7 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 	if err != nil {
 		return err
 	}
+
 	kept := slices.Clone(l.epochs)
 	kept.cutEnd(first.from)
 	q.epochsTo = first.from
@@ -247,7 +255,7 @@ func (m *merger) take(b batch.Batch) error {
 		}
 		if len(m.ranges) > 0 {
 			to = min(to, m.ranges[0].from)
-			epoch = min(epoch, m.ranges[0].epoch)
+			epoch = min(epoch, m.ranges[0].epoch) // epochs must not descend from a placeholder to the staged batch
 		}
 		part := b
 		if from != b.BaseOffset() || to != b.NextOffset() || IsPlaceholder(b) {

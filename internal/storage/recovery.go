@@ -57,14 +57,17 @@ func openAfter(
 		l.publishOpenTxns()
 		l.sync.rolled = model.NoOffset
 		l.sync.fresh = attempt > 1 // an earlier attempt may have created directory entries
+
 		err := l.open(o, q)
 		if err == nil {
 			l.notify = o.Notify
+			// Records from before the opening are cold, so fetches verify them (Log.Cold).
 			l.cold.Store(l.end.Load())
 			l.warm.Store(l.end.Load())
 			s.register(l)
 			return l, nil
 		}
+
 		if o.partition && attempt < maxAttempts {
 			err = q.learn(l, err)
 		}
@@ -94,9 +97,11 @@ func (l *Log) abandon() {
 }
 
 func (l *Log) open(o LogOptions, q *recoveryCheck) error {
+	// The summary of a clean shutdown makes it unnecessary to read the log's files (summary.go).
 	if l.restore(o) {
 		return nil
 	}
+
 	names, err := l.names()
 	if err != nil {
 		return err
@@ -107,8 +112,10 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	if names, err = l.cleanUp(names, q); err != nil {
 		return err
 	}
+
 	q.gaps = markedGaps(names)
-	if q.marked = markedEnd(names); q.marked <= o.Start {
+	q.marked = markedEnd(names)
+	if q.marked <= o.Start { // the marked records have been deleted, so their absence is no loss
 		q.marked = 0
 	}
 	fresh := l.listSegments(names)
@@ -117,6 +124,7 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 			return err
 		}
 	}
+
 	q.unsure = noLimit
 	q.whole = max(o.RecoveryPoint, o.Start, o.Cleaned)
 	if o.Clean {
@@ -124,6 +132,7 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	} else if !fresh {
 		q.unsure = l.segments[l.findLocked(o.RecoveryPoint)].base
 	}
+
 	if err := l.loadEpochs(names, q); err != nil {
 		return err
 	}
@@ -140,6 +149,7 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	if err := q.compare(l); err != nil {
 		return err
 	}
+
 	end, scanned, err := l.recover(q)
 	if err != nil {
 		return err
@@ -147,13 +157,16 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	if err := l.settleOpen(o, q, end, scanned, fresh, format.SnapshotsIn(maps.Keys(names))); err != nil {
 		return err
 	}
+
+	// The markers stay until here, so that a crash during recovery does not lose what they show.
 	if err := l.removeMarkers(names); err != nil {
 		return err
 	}
 	if unknown { // the list of lost offsets is corrupt, so any offset may be lost
 		return l.saveLoss(Loss{Holes: without([]Hole{{0, end, model.NoEpoch}}, 0, l.first())})
 	}
-	if x := l.loss.Load(); x != nil && len(x.Holes) > 0 && x.Holes[len(x.Holes)-1].To > l.EndOffset() { // a crash interrupted a truncation
+	// Holes beyond the end of the log are left by a crash that interrupted a truncation.
+	if x := l.loss.Load(); x != nil && len(x.Holes) > 0 && x.Holes[len(x.Holes)-1].To > l.EndOffset() {
 		return l.trimLoss()
 	}
 	return nil
@@ -349,6 +362,9 @@ func (l *Log) findEnd(q *recoveryCheck) (model.Offset, error) {
 	if err != nil {
 		l.disk.log.Warn("active segment is corrupt despite a clean shutdown", "log", l.dir, "error", err)
 	}
+
+	// A clean shutdown recorded the exact end, so an end on either side of it is suspect. No CRC covers the
+	// base offset from which this one was computed.
 	_, short := q.judge(l, len(l.segments)-1, intactEnd(end))
 	long := q.guarded && q.Durable > 0 && end > q.Durable
 	if err != nil || short != nil || long {
@@ -367,6 +383,7 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 	if from < 0 {
 		return end, 0, nil
 	}
+
 	began := time.Now()
 	if l.disk.scans != nil {
 		l.disk.scans <- struct{}{}
@@ -375,6 +392,7 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 	left := int64(len(l.segments) - from)
 	l.disk.toScan.Add(left)
 	defer func() { l.disk.toScan.Add(-left) }()
+
 	for i, next := from, model.NoOffset; i < len(l.segments); i++ {
 		left--
 		l.disk.toScan.Add(-1)
@@ -391,6 +409,7 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 			end = next
 		}
 	}
+
 	l.disk.log.Info(
 		"log recovered", "log", l.dir, "from", int64(l.segments[from].base), "end", int64(end),
 		"took", time.Since(began),
@@ -481,6 +500,7 @@ func (l *Log) settleOpen(
 		}
 		return l.await(context.Background(), l.wantSync(true))
 	}
+
 	if l.epochs.cutEnd(end) {
 		l.sync.epochs = true
 	}
@@ -493,6 +513,7 @@ func (l *Log) settleOpen(
 	if l.epochs.cutEnd(end) || cut { // also drop the last epoch if all its records were deleted, as the next startup would
 		l.sync.epochs = true
 	}
+
 	snapshots, err := l.dropStraySnapshots(snapshots, end)
 	if err == nil && scanned > 0 {
 		snapshots, err = l.dropTornSnapshots(snapshots, l.segments[len(l.segments)-scanned].base)
@@ -507,6 +528,7 @@ func (l *Log) settleOpen(
 	if err := l.loadProducersFrom(snapshots, end, back); err != nil {
 		return err
 	}
+
 	l.sync.synced = end
 	l.flushed.Store(int64(end))
 	if !o.Clean || l.Size() == 0 { // directory entries may be only in the page cache
@@ -528,6 +550,9 @@ func (l *Log) settleOpen(
 		l.closeSegmentFiles()
 		return nil
 	}
+
+	// The scanned segments may be only in the page cache, so they count as unsynced until a sync job has
+	// covered them (invariant D3).
 	l.sync.synced = l.segments[len(l.segments)-scanned].base
 	l.flushed.Store(int64(l.sync.synced))
 	if err := l.await(context.Background(), l.wantSync(true)); err != nil {

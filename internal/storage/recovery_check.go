@@ -71,7 +71,7 @@ func newRecoveryCheck(o *LogOptions) *recoveryCheck {
 	case o.partition && o.Clean:
 		q.Durable = o.RecoveryPoint
 	}
-	if q.Durable <= o.Start {
+	if q.Durable <= o.Start { // all the recorded offsets have been deleted, so none can be missing
 		q.Durable = 0
 		q.Epoch = model.NoEpoch
 	}
@@ -90,6 +90,8 @@ func (q *recoveryCheck) compare(l *Log) error {
 			q.salvagedEnd = x.Holes[len(x.Holes)-1].To
 		}
 	}
+
+	// Only the total size is recorded, so a difference can be in any segment.
 	if e := q.recorded; e.written > 0 && e.bytes >= 0 {
 		if n := l.bytesWithin(e.start, e.sealed); n != e.bytes {
 			q.shrunk = n < e.bytes

@@ -119,6 +119,7 @@ func (l *Log) Recover(o LogOptions, taken func(*Log)) error { return l.reopen(o,
 func (l *Log) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 	done := make(chan struct{})
 	err := l.doHere(func() error {
+		// A stalled log was closed by an earlier attempt, of which this is the retry.
 		if err := l.usable(); err != nil && !(l.stalled && errors.Is(err, ErrClosed)) {
 			return err
 		}
@@ -130,6 +131,7 @@ func (l *Log) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 				return err
 			}
 		}
+
 		n, err := l.successor(o, p)
 		if err != nil {
 			if !errors.Is(err, ErrFull) {
@@ -137,12 +139,14 @@ func (l *Log) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 			}
 			l.stalled = !errors.Is(err, ErrFailed)
 			l.mu.Lock()
+			// A failed patch may have rewritten any segment, and only a suspect log is recovered again.
 			if p != nil || l.suspicion == nil {
 				l.suspicion = &suspicion{all: true}
 			}
 			l.mu.Unlock()
 			return err
 		}
+
 		l.stalled = false
 		l.next.Store(n)
 		l.passed = func() {
@@ -191,7 +195,8 @@ func (l *Log) checkRewriteSpace(p *Patch) error {
 	l.mu.Lock()
 	need := int64(16 << 10)
 	for _, s := range l.segments {
-		if x := l.suspicion; x != nil && slices.Contains(x.segments, s.base) || p != nil && p.touches(s) {
+		suspect := l.suspicion != nil && slices.Contains(l.suspicion.segments, s.base)
+		if suspect || (p != nil && p.touches(s)) {
 			need += s.size
 		}
 	}
@@ -219,6 +224,7 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 	if err := l.leaveJournal(true); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	o.Cleaned = f.points.cleaned[l.tp]
 	f.mu.Unlock()
@@ -228,6 +234,7 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 	o.Start = l.StartOffset()
 	o.partition = true
 	o.recorded = l.extent()
+
 	l.quit()
 	l.retire()
 	l.mu.Lock()
@@ -237,8 +244,9 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 		o.recorded.bytes = l.bytesWithin(o.recorded.start, o.recorded.sealed)
 	}
 	l.mu.Unlock()
+
 	q := newRecoveryCheck(&o)
-	q.Exact = true
+	q.Exact = true // unlike after a crash, the end offset is known
 	q.skips = l.Skips()
 	if x != nil {
 		q.all = x.all
@@ -252,14 +260,18 @@ func (l *Log) successor(o LogOptions, p *Patch) (*Log, error) {
 			return nil, err
 		}
 	}
+
 	n, err := openAfter(q, f.disk, f, l.dir, l.tp, o)
 	if err != nil {
 		return nil, err
 	}
 	_ = n.do(func(n *Log) error { // the new log is not yet visible to other goroutines
-		n.inherit(l, p == nil && (x == nil || !x.all))
+		// The old producer state may lack the batches that a patch has restored, and x.all distrusts it.
+		keepProducers := p == nil && (x == nil || !x.all)
+		n.inherit(l, keepProducers)
 		return nil
 	})
+
 	f.mu.Lock()
 	f.logs[l.tp] = n
 	f.mu.Unlock()
@@ -275,7 +287,7 @@ func (l *Log) inherit(old *Log, producers bool) {
 	l.term = old.term
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.gen = old.gen + 2
+	l.gen = old.gen + 2 // invalidates anything cached about the old log
 	if l.leader != model.NoEpoch {
 		l.epochs.assign(l.leader, l.EndOffset())
 	}

@@ -38,15 +38,19 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 	if l.noProducers {
 		return nil
 	}
+
 	first := l.segments[0].base
 	from := first
 	for _, at := range slices.Backward(all) {
 		if at > end {
 			continue
 		}
+		// Once a snapshot is loaded, an older one is better only if the log still has the batches after it, and
+		// they are few enough to replay.
 		if l.snapshot != model.NoOffset && (at < first || l.bytesFrom(at) > back) {
 			break
 		}
+
 		name := l.name(at, format.SnapshotSuffix)
 		data, err := vfs.ReadFile(l.disk.fs, name, format.MaxSnapshot)
 		var entries []format.ProducerEntry
@@ -67,10 +71,12 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 		if err != nil {
 			return err
 		}
+
 		l.producers.Restore(entries)
 		l.snapshot = max(l.snapshot, at)
 		from = max(first, at)
 	}
+
 	if back > 0 && first == 0 && l.bytesFrom(0) <= back { // the log's entire history is small enough to replay
 		l.producers.Clear()
 		from = 0
@@ -184,7 +190,7 @@ func (l *Log) replaySegment(s *segment, from, end model.Offset) error {
 		if b.BaseOffset() < from || b.Producer().ID < 0 {
 			return true
 		}
-		l.producers.Begin()
+		l.producers.Begin() // replay never rolls back, so this only keeps the undo list from growing
 		if b.Control() {
 			if b, failed = l.readBatch(h, p, s.size); failed != nil {
 				return false
@@ -233,7 +239,8 @@ func (l *Log) dropStraySnapshots(all []model.Offset, end model.Offset) (left []m
 		}
 	}
 	for _, at := range all {
-		if at == newest || at <= end && l.segments[l.findLocked(at)].base == at {
+		atSegmentStart := at <= end && l.segments[l.findLocked(at)].base == at
+		if at == newest || atSegmentStart {
 			left = append(left, at)
 			continue
 		}

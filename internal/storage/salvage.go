@@ -50,6 +50,7 @@ func (l *Log) salvage(q *recoveryCheck) error {
 			cause:    errMissing,
 		})
 	}
+
 	at := surveyed{epoch: model.NoEpoch}
 	for i, s := range l.segments {
 		if !q.walks(s) {
@@ -67,6 +68,8 @@ func (l *Log) salvage(q *recoveryCheck) error {
 		}
 		flaws = append(flaws, found...)
 	}
+
+	// The holes are recorded first. Once placeholders cover them, the segments are valid and show no loss.
 	if err := l.recordFlaws(q, flaws); err != nil {
 		return err
 	}
@@ -80,6 +83,8 @@ func (l *Log) salvage(q *recoveryCheck) error {
 		}
 		flaws = flaws[n:]
 	}
+
+	// The segments no longer have the recorded size, which the next attempt must not take for another loss.
 	q.recorded.bytes = -1
 	q.recorded.syncedEpoch = model.NoEpoch
 	q.shrunk = false
@@ -105,6 +110,7 @@ func (q *recoveryCheck) epochBefore(to model.Offset) model.Epoch {
 	if to == q.Durable && q.Epoch != model.NoEpoch {
 		return q.Epoch
 	}
+	// The checkpoint need not have the epochs of records beyond the recorded end.
 	if to > q.Durable && q.Durable > 0 {
 		return model.NoEpoch
 	}
@@ -140,6 +146,7 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 		if err := oldMessage(h.f, r.Pos, size); err != nil {
 			return nil, err
 		}
+
 		e, err := q.atRange(l, i, r)
 		if err != nil {
 			return nil, err
@@ -148,6 +155,7 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 		// Replay does not notice garbage before its entries, and a log with a mark has writes that it cannot restore.
 		garbageAroundEntries := q.marked > 0 && len(flaws) > 0 && e.invalid
 		e.bridged = bridged || garbageAroundEntries
+
 		atEnd = e.at != midSegment
 		if found := decide(e); found.action == salvageHole { // recovery truncates a torn tail
 			f := flaw{s: s, pos: r.Pos, size: r.Size, before: last.epoch, trailing: atEnd, cause: causeOf(r, e)}
@@ -196,11 +204,13 @@ func (l *Log) recordFlaws(q *recoveryCheck, flaws []flaw) error {
 	for _, f := range flaws {
 		// A log that was being refetched from the leader has already reported the offsets missing
 		// at its end.
-		if known := f.size == 0 && f.hole.To == q.refill && f.hole.From >= q.Durable; !known {
+		reported := f.size == 0 && f.hole.To == q.refill && f.hole.From >= q.Durable
+		if !reported {
 			if err := l.quarantine(f); err != nil {
 				return err
 			}
 		}
+
 		h := f.hole
 		if h.From < q.cleaned {
 			// Another replica may still have records that compaction removed here, together with
@@ -245,6 +255,7 @@ func (l *Log) quarantine(f flaw) error {
 			return err
 		}
 	}
+
 	lost := "none"
 	if f.hole.To > f.hole.From {
 		lost = fmt.Sprintf("%d to %d", int64(f.hole.From), int64(f.hole.To-1))
@@ -259,6 +270,7 @@ func (l *Log) quarantine(f flaw) error {
 	if err := vfs.WriteFileSync(l.disk.fs, name+".txt", []byte(report), 0o644); err != nil {
 		return err
 	}
+
 	l.disk.corruptions.Inc()
 	l.disk.log.Error(
 		"corrupt log segment: intact batches are kept and invalid bytes are quarantined",
@@ -283,6 +295,7 @@ func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
 		text, _ := vfs.ReadFile(l.disk.fs, l.name(s.base, format.TxnSuffix), math.MaxInt32)
 		aborted, _ = format.ParseTxns(text) // if the transaction index is missing or corrupt, lost abort markers cannot be restored
 	}
+
 	if s != nil && slices.ContainsFunc(flaws, func(f flaw) bool { return f.size > 0 }) {
 		err := l.rewrite(s.base, func(w io.Writer, src vfs.File) error {
 			pos := int64(0)
@@ -302,6 +315,7 @@ func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
 			return err
 		}
 	}
+
 	if s != nil {
 		// A new segment may put this one below the recovery point, although its indexes may be torn.
 		// Without an offset index it is scanned even after another crash.
@@ -310,6 +324,8 @@ func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
 		}
 		q.walk[s.base] = true
 	}
+
+	// Offsets in a segment are 32-bit distances from its base, so a wide hole needs several segments.
 	for end := last.hole.To; last.trailing && last.hole.From < end; last.hole.From = last.hole.To {
 		last.hole.To = min(end, last.hole.From+math.MaxInt32)
 		err := l.rewrite(last.hole.From, func(w io.Writer, _ vfs.File) error { return q.fill(w, last, aborted) })
@@ -330,13 +346,14 @@ func (q *recoveryCheck) fill(w io.Writer, f flaw, aborted []format.AbortedTxn) e
 	for from := f.hole.From; from < f.hole.To; {
 		to := f.hole.To
 		epoch, known := scan.EpochAt(q.Epochs, from)
-		if !known || f.hole.Epoch != model.NoEpoch && epoch > f.hole.Epoch {
+		if !known || (f.hole.Epoch != model.NoEpoch && epoch > f.hole.Epoch) {
 			epoch = f.hole.Epoch
 		}
-		epoch = max(epoch, f.before)
+		epoch = max(epoch, f.before) // recovery rejects a log whose epochs descend
 		if i := slices.IndexFunc(q.Epochs, func(e format.EpochStart) bool { return e.Start > from }); i >= 0 && known {
 			to = min(to, q.Epochs[i].Start)
 		}
+
 		i := slices.IndexFunc(aborted, func(t format.AbortedTxn) bool { return t.Last >= from })
 		if i >= 0 && aborted[i].Last > from {
 			to = min(to, aborted[i].Last)
@@ -346,6 +363,7 @@ func (q *recoveryCheck) fill(w io.Writer, f flaw, aborted []format.AbortedTxn) e
 			b = abortMarker(aborted[i].Producer, from, epoch)
 			to = from + 1
 		}
+
 		if _, err := w.Write(b); err != nil {
 			return err
 		}

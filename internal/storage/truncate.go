@@ -94,6 +94,7 @@ func (l *Log) truncate(off model.Offset) error {
 // truncateFiles durably removes the records from off on and returns the new log end offset. The
 // caller must hold l.jobs.
 func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
+	// Otherwise a replay of the journal would write the removed batches again (invariant J2).
 	if err := l.revoke(true); err != nil {
 		return 0, err
 	}
@@ -101,6 +102,7 @@ func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
 	spares := l.dropSparesLocked()
 	l.mu.Unlock()
 	closeAll(spares)
+
 	// Find the truncation point: the start of the batch that contains off.
 	l.mu.Lock()
 	i := l.findLocked(off)
@@ -120,10 +122,14 @@ func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
 			return 0, err
 		}
 	}
+
+	// .ottla_durable is lowered before any file shrinks, or a crash would make the truncation look like a loss
+	// (invariant D10).
 	l.announce(new(end))
 	if err := errors.Join(l.retract(), l.release(l.active())); err != nil {
 		return 0, err
 	}
+
 	gone := l.shorten(i, pos, end)
 	if err := l.unlink(gone, end); err != nil {
 		return 0, err
@@ -325,6 +331,7 @@ func (l *Log) cutTable(s *segment, t *table, suffix string, size int, key func([
 	if err != nil {
 		return err
 	}
+
 	keep := n
 	e := make([]byte, size)
 	for ; keep > 0; keep-- {
@@ -368,6 +375,7 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 		return 0, err
 	}
 	defer h.unpin()
+
 	first := int64(noTime)
 	maxTime := int64(noTime)
 	lastTime := int64(noTime)
@@ -382,6 +390,8 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 		maxOffset = s.base + model.Offset(format.TimeOffset(e[:]))
 		maxTime = lastTime
 	}
+
+	// The time index may lag behind the segment, so the batches from its last entry on are read too.
 	pos, err := l.indexed(v, maxOffset)
 	if err != nil {
 		return 0, err
@@ -521,6 +531,7 @@ func (l *Log) rebase(start model.Offset) error {
 	if err := l.disk.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	fresh := l.sync.fresh
 	l.sync.fresh = false
