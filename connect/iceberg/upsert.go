@@ -153,7 +153,7 @@ func (u *upserter) start() error {
 func (u *upserter) noteEvent(c *change) {
 	s := &u.state
 	s.Events = true
-	s.WholeUpdates = s.WholeUpdates || c.document && c.code == rowchange.Updated && c.op == opUpsert
+	s.WholeUpdates = s.WholeUpdates || (c.document && c.code == rowchange.Updated && c.op == opUpsert)
 	// A snapshot's rows have the time of their reading, which can be after that of the next events in the log.
 	if position := c.sourcePosition(); !c.source.InSnapshot && position.isAfter(s.Position) {
 		s.Position = position
@@ -169,6 +169,9 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err != nil {
 		return err
 	}
+
+	// encodeRow evolves the table, so the new fields are determined before it. They are adopted only after it,
+	// because a row that the table rejects must not change the state.
 	fields := u.fieldsOf(c, row)
 	added, err := u.addedColumns(ctx, r, c, fields)
 	if err != nil {
@@ -187,6 +190,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err := u.adoptColumns(c, fields, added); err != nil {
 		return err
 	}
+
 	if superseded, err := u.isSuperseded(ctx, key, v); superseded || err != nil {
 		return err
 	}
@@ -194,10 +198,12 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 		return err
 	}
 	next := entry{version: v, shape: u.batch.shapeOf(u.table.layout.schema), row: encoded}
+
 	from, err := u.lineageOf(r, c, key)
 	if err != nil {
 		return err
 	}
+	// A row without an envelope may be an update, so its placeholders always count.
 	if !c.envelope || c.code.MayOmitValues(from.moved) {
 		err := u.inherit(ctx, &next, row.value, from)
 		if errors.Is(err, errNoPredecessor) && u.isRepeated(c) {
@@ -206,6 +212,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 			return err
 		}
 	}
+
 	if from.moved {
 		u.batch.arrive(from.oldKey)
 	}
@@ -224,6 +231,7 @@ func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change,
 		return err
 	}
 	delete(u.batch.partial, string(key))
+	// The source writes a change of the key as a delete and a create. The create may need the row's large values.
 	if _, moves := header(r, newKeyHeader); moves {
 		previous, found, err := u.current(ctx, key)
 		if err != nil {
@@ -286,9 +294,11 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 	if _, isCopy := header(r, connect.PartitionsHeader); isCopy && c.time == u.state.TruncatedAt {
 		return u.truncatePartition(ctx, v)
 	}
+
 	if err := u.sync(ctx); err != nil {
 		return err
 	}
+	// Each key is deleted on its own, so that remove can keep those with a later change.
 	err := u.batch.entries.Scan(nil, func(key, _ []byte) error { return u.remove(ctx, key, v) })
 	if err != nil {
 		return err

@@ -150,11 +150,13 @@ func (b *batch) depart(key []byte, row entry, found bool) {
 		b.departed = map[string]entry{}
 	}
 	b.lastDeparted = nil
+	// The create came first, from another partition, and no longer needs the row.
 	if b.arrived[string(key)] {
 		delete(b.arrived, string(key))
 		return
 	}
 	b.lastDeparted = slices.Clone(key)
+	// A repeated delete finds no row, and must not replace the one that the first delete has kept.
 	if found {
 		b.departed[string(key)] = row
 	} else if _, repeats := b.departed[string(key)]; !repeats {
@@ -188,7 +190,8 @@ func (b *batch) awaitDelete(key []byte) {
 func (u *upserter) holds() bool {
 	b := &u.batch
 	moving := b.openMoves > 0 || len(b.departed) > 0
-	if !moving && (len(b.partial) == 0 || u.state.WholeUpdates) {
+	awaitsDelete := len(b.partial) > 0 && !u.state.WholeUpdates
+	if !moving && !awaitsDelete {
 		b.heldSince = time.Time{}
 		return false
 	}

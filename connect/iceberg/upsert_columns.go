@@ -86,10 +86,13 @@ func (u *upserter) fieldsOf(c *change, row datum) *connect.Schema {
 func (u *upserter) addedColumns(
 	ctx context.Context, r *connect.SinkRecord, c *change, schema *connect.Schema,
 ) (*columnChange, error) {
-	if schema == nil || schema == u.columns.schema && !u.columns.repeated {
+	alreadyCompared := schema == u.columns.schema && !u.columns.repeated
+	if schema == nil || alreadyCompared {
 		return nil, nil
 	}
+
 	diff := &columnChange{known: u.state.Fields}
+	// No schema has been remembered yet, so the table's columns stand for the earlier fields.
 	if diff.known == nil {
 		for _, f := range schema.Fields {
 			if u.table.meta == nil || u.hasColumns([]string{f.Name}) {
@@ -97,6 +100,7 @@ func (u *upserter) addedColumns(
 			}
 		}
 	}
+
 	// Without a position, a field that returns may belong to a repetition and still have its values.
 	isCurrent := c.envelope && u.isCaptured(c) && !u.isRepeated(c)
 	for _, f := range schema.Fields {
@@ -104,6 +108,7 @@ func (u *upserter) addedColumns(
 			diff.added = append(diff.added, f)
 		}
 	}
+	// Only the current schema of a captured table has all its columns. Any other may just lack a field.
 	if u.isCaptured(c) && !u.isRepeated(c) {
 		diff.dropped = slices.DeleteFunc(slices.Clone(diff.known), func(name string) bool {
 			return schema.Index(name) >= 0
@@ -124,17 +129,21 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 			return err
 		}
 	}
-	if u.index.Rows() == 0 && u.batch.bytes == 0 {
+	if u.index.Rows() == 0 && u.batch.bytes == 0 { // there are no old rows
 		diff.added = nil
 		return nil
 	}
+
 	announced, err := u.task.announcedOldValues(ctx, r.Origin.Topic)
 	if err != nil {
 		return err
 	}
+	// The sink keeps the columns that the source drops. If one is missing, the user may have renamed it, and the
+	// added field's column then has its values already.
 	renamedInTable := slices.ContainsFunc(diff.dropped, func(name string) bool { return !u.hasColumns([]string{name}) })
 	_, repairing := header(r, rowchange.RepairHeader) // all old rows follow
 	_, repairsRenames := header(r, rowchange.AutoRepairHeader)
+
 	var known []connect.Field
 	for _, f := range diff.added {
 		if renamedInTable && u.hasColumns([]string{f.Name}) {
@@ -142,11 +151,15 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 		}
 		f, reason := u.withOldValue(c, f, announced)
 		mayBeFilled := reason != unannounced && u.mayBeRequired(c, f)
-		if len(diff.dropped) > 0 && !renamedInTable && (repairing || !repairsRenames) {
+		// Events show a rename as a dropped and an added column. Only a source that repairs by itself can rule
+		// that out (rowchange.AutoRepairHeader).
+		renameRuledOut := repairsRenames && !repairing
+		if len(diff.dropped) > 0 && !renamedInTable && !renameRuledOut {
 			reason = fmt.Sprintf("it may be the renamed column %q, which you can rename in the Iceberg table too",
 				diff.dropped[0])
 			mayBeFilled = false
 		}
+
 		awaits := reason != "" && mayBeFilled && t.env.Config.String(addedColumnsProperty) != failSetting
 		if awaits {
 			diff.unfilled = append(diff.unfilled, f.Name)
@@ -160,6 +173,7 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 			known = append(known, f)
 			continue
 		}
+
 		message := fmt.Sprintf("the old rows' values of the added column %.200q are unknown: %s", f.Name, reason)
 		if t.env.Config.String(addedColumnsProperty) != "null" {
 			return fmt.Errorf("%s; to continue with nulls, set %s=null, and then read the source table again "+
@@ -225,10 +239,10 @@ func (u *upserter) createFilledColumns(ctx context.Context, row datum, diff *col
 		if value, _ := entries.Get(f.Name); value != nil || f.Schema.Default == nil {
 			continue
 		}
+		// A null has no type, so the table evolves for a copy of the row that has the old rows' value.
 		example := slices.Clone(entries)
-		example[slices.IndexFunc(example, func(e connect.Entry) bool {
-			return e.Key == f.Name
-		})].Value = f.Schema.Default
+		i := slices.IndexFunc(example, func(e connect.Entry) bool { return e.Key == f.Name })
+		example[i].Value = f.Schema.Default
 		if _, err := u.table.encode(ctx, row.schema, example); err != nil {
 			return err
 		}
@@ -265,13 +279,16 @@ func (u *upserter) rememberFields(c *change, schema *connect.Schema, diff *colum
 	})
 	state.Dropped = append(state.Dropped, diff.dropped...)
 	for _, f := range schema.Fields {
-		wasDropped := slices.Index(state.Dropped, f.Name)
-		if slices.Contains(fields, f.Name) || wasDropped >= 0 && u.isRepeated(c) {
+		droppedAt := slices.Index(state.Dropped, f.Name)
+		// After a restart, the source replays events from before DROP COLUMN. Their schema must not bring the
+		// column back.
+		replayed := droppedAt >= 0 && u.isRepeated(c)
+		if replayed || slices.Contains(fields, f.Name) {
 			continue
 		}
 		fields = append(fields, f.Name)
-		if wasDropped >= 0 {
-			state.Dropped = slices.Delete(state.Dropped, wasDropped, wasDropped+1)
+		if droppedAt >= 0 {
+			state.Dropped = slices.Delete(state.Dropped, droppedAt, droppedAt+1)
 		}
 	}
 	state.Fields = fields
@@ -289,9 +306,10 @@ func (u *upserter) fillColumn(f connect.Field) error {
 	i := t.layout.rules.find(t.layout.schema.Fields, f.Name)
 	// A column that the source has dropped and added again still has its former values.
 	returns := slices.Contains(u.state.Dropped, f.Name)
-	if i < 0 || f.Schema.Default == nil && !returns {
+	if i < 0 || (f.Schema.Default == nil && !returns) {
 		return nil
 	}
+
 	column := t.layout.schema.Fields[i]
 	projection := keyindex.Project(t.layout.schema, []int{column.ID})
 	schema := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{f}}
@@ -300,8 +318,10 @@ func (u *upserter) fillColumn(f connect.Field) error {
 		return fmt.Errorf("cannot give the old rows the default of an added column: %v", err) //nolint:errorlint // no misfit
 	}
 	value := datafile.Decode(projection, row)[0]
+
 	u.batch.fills = append(u.batch.fills, fill{column: column, value: value, replaces: returns})
 	u.batch.mustCommit = true
+	// Records from before the column can still arrive, and their rows need the value too (withDefaults).
 	if value != nil && column.Type.IsPrimitive() {
 		if u.state.Defaults == nil {
 			u.state.Defaults = map[int][]byte{}

@@ -47,6 +47,7 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 	if u.batch.bytes == 0 && !u.batch.mustCommit {
 		return iceberg.Change{}, nil
 	}
+
 	if err := u.sync(ctx); err != nil {
 		return iceberg.Change{}, err
 	}
@@ -64,6 +65,7 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 	if err := u.writeDeletes(ctx); err != nil {
 		return iceberg.Change{}, err
 	}
+
 	var err error
 	if p.state, err = u.encodeState(); err != nil {
 		return iceberg.Change{}, err
@@ -74,6 +76,7 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 		Properties: map[string]string{u.stateProperty(): p.state},
 		Summary:    map[string]string{iceberg.SummaryRows: strconv.FormatInt(u.rowsAfterCommit(), 10)},
 	}
+	// A change without files is committed only if it has an operation.
 	if len(change.Add) == 0 && len(change.Remove) == 0 && u.batch.mustCommit {
 		change.Operation = iceberg.OpDelete
 	}
@@ -226,6 +229,7 @@ func (u *upserter) writeData(ctx context.Context) error {
 			return err
 		}
 	}
+
 	u.index.Abandon()
 	var numbers []keyindex.FileNumber
 	var failure error
@@ -240,6 +244,7 @@ func (u *upserter) writeData(ctx context.Context) error {
 	if err := cmp.Or(err, failure); err != nil {
 		return err
 	}
+
 	for i, file := range files {
 		u.index.WroteData(numbers[i], file)
 	}
@@ -256,6 +261,7 @@ func (p *preparedCommit) empties(f *keyindex.File) bool {
 // emptiedFiles returns the data files without rows, and the position deletes that apply only to those.
 func (u *upserter) emptiedFiles() (removed []iceberg.Entry) {
 	files := u.index.Files()
+	// One delete file can apply to several data files, and must stay while any of those does.
 	skip := map[string]bool{}
 	for _, f := range files {
 		if !u.prepared.empties(f) {
@@ -289,6 +295,7 @@ func (u *upserter) writeDeletes(ctx context.Context) error {
 			byPartition[f.File.PartitionID()] = append(byPartition[f.File.PartitionID()], f)
 		}
 	}
+
 	table := u.table.meta
 	uploads, ctx := errgroup.WithContext(ctx)
 	uploads.SetLimit(parallelUploads)
@@ -350,6 +357,7 @@ func (u *upserter) finish(ctx context.Context, committed bool) error {
 			return err
 		}
 	}
+
 	u.index.Abandon()
 	u.table.rows.reset()
 	*p = preparedCommit{deletes: p.deletes, reads: p.reads}

@@ -225,6 +225,7 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 				"by %q; set %s, or load a new table", keyColumns(c), stored, defaultPrefix+idColumnsSetting))
 		}
 	}
+
 	row := c.row
 	for _, name := range slices.Backward(names) {
 		if _, found := u.idField(row.value, name); found {
@@ -232,7 +233,9 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 		}
 		key, _ := u.keyObject(c.key, []string{name})
 		id, found := u.idField(key.value, name)
-		if !found || len(names) > 1 && !isObject(c.key.value) || u.state.KeyIsNotID {
+		// A key without fields is one value, so it can stand for one ID column only.
+		ambiguous := len(names) > 1 && !isObject(c.key.value)
+		if !found || ambiguous || u.state.KeyIsNotID {
 			return datum{}, misfit(fmt.Errorf("neither the value nor the key has the ID column %.200q", name))
 		}
 		row = u.withField(row, name, id)
@@ -252,6 +255,7 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 	if err != nil {
 		return nil, nil, err
 	}
+
 	fromKey := len(u.idColumns()) == 0
 	configured := t.settings.idColumns
 	if fromKey && t.meta == nil && u.areIdentifiers(row, names) {
@@ -269,12 +273,16 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 	if err := u.bindKeys(); err != nil {
 		return nil, nil, err
 	}
+
 	k := &u.keys
 	k.row = append(k.row[:0], encoded...)
 	k.key = k.ofRow.Append(k.key[:0], k.row)
 	if name := u.lostID(k.ofRow, k.row, row.value); name != "" {
 		return nil, nil, misfit(fmt.Errorf("the table has no ID column %.200q", name))
 	}
+
+	// A tombstone has only the record key. Once a plain key has differed from its row's ID, none can be trusted
+	// to name a row.
 	if c.key.value != nil && !isObject(c.key.value) && !u.state.KeyIsNotID {
 		ofKey, err := u.keyOf(c.key)
 		u.state.KeyIsNotID = err != nil || !bytes.Equal(ofKey, k.key)
@@ -364,9 +372,11 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 		}
 		u.state.KeyColumns = names
 	}
-	plainKey := !isObject(c.key.value)
+
 	hasOldRow := u.hasIDs(c.before.value, names) && !c.hasOnlyKey()
-	if _, fits := u.keyObject(c.key, names); fits && !(plainKey && (hasOldRow || u.state.KeyIsNotID)) {
+	// A key without fields fits any single ID column, whether or not it is the ID, so the old row is preferred.
+	doubtfulKey := !isObject(c.key.value) && (hasOldRow || u.state.KeyIsNotID)
+	if _, fits := u.keyObject(c.key, names); fits && !doubtfulKey {
 		return u.keyOf(c.key)
 	}
 	switch {

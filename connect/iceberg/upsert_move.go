@@ -30,7 +30,8 @@ type move struct {
 func (k *upsertTask) mayMove() bool {
 	c := &k.change
 	path := k.sink.router.field
-	if !k.routed || k.routeChange == routeChangeKeep || c.op != opUpsert && c.op != opDelete {
+	changesRow := c.op == opUpsert || c.op == opDelete
+	if !k.routed || k.routeChange == routeChangeKeep || !changesRow {
 		return false
 	}
 	return routeCanChange(c, path)
@@ -156,6 +157,8 @@ func (u *upserter) checkSameRow(ctx context.Context, r *connect.SinkRecord) erro
 		return nil
 	}
 	_, keyIsID := u.keyObject(c.key, u.keys.names)
+	// If the record key is the ID, it names one row within a single captured table, and in a compacted topic,
+	// which keeps one record for each key.
 	if keyIsID && !u.state.KeyIsNotID && countMembers(c.key.value) <= len(u.keys.names) {
 		if c.envelope && u.state.Source != severalSources {
 			return nil

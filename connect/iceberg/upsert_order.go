@@ -79,7 +79,7 @@ func (v *versions) rotate(state *upsertState) error {
 // addRecalled keeps the latest version of a key, because partitions are not recalled in order.
 func (v *versions) addRecalled(key []byte, recalled version) error {
 	data, found, err := v.recalled.Get(key)
-	if err != nil || found && decodeVersion(data).time > recalled.time {
+	if err != nil || (found && decodeVersion(data).time > recalled.time) {
 		return err
 	}
 	return v.recalled.Set(key, recalled.append(nil))
@@ -90,6 +90,7 @@ func (v *versions) scan(f func(key, version []byte) error) error {
 }
 
 func (u *upserter) lastVersion(key []byte) (_ version, found bool, err error) {
+	// The maps are ordered from the newest changes to the oldest.
 	for _, m := range []*keyindex.Map{u.batch.entries, u.versions.young, u.versions.old, u.versions.recalled} {
 		data, found, err := m.Get(key)
 		if err != nil {
@@ -108,9 +109,10 @@ func (u *upserter) isSuperseded(ctx context.Context, key []byte, v version) (boo
 	if u.precedesTruncation(v) {
 		return true, nil
 	}
-	if v.time >= u.versions.highest || len(u.task.partitions) == 1 && !u.hasOtherPartitions() {
+	if v.time >= u.versions.highest || (len(u.task.partitions) == 1 && !u.hasOtherPartitions()) {
 		return false, nil
 	}
+
 	if v.time < u.versions.youngTime {
 		u.versions.youngSince = time.Now() // a rotation would drop versions that are still needed
 	}
@@ -137,6 +139,8 @@ func (u *upserter) precedesTruncation(v version) bool {
 	if v.time >= truncatedAt {
 		return false
 	}
+
+	// If the record's own partition has reached the truncation, the record follows it by offset, whatever its time.
 	p := u.task.partition
 	if src := u.table.assigned[p.id]; src != nil && src.latest >= truncatedAt {
 		return false

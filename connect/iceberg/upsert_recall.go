@@ -75,13 +75,15 @@ func (u *upserter) recall(ctx context.Context, at int64) error {
 	if at >= v.forgottenTime {
 		return nil
 	}
+
 	needed := false
 	for key, forgotten := range v.forgotten {
-		needed = needed || forgotten.Time > at && key != u.task.partition.key
+		needed = needed || (forgotten.Time > at && key != u.task.partition.key)
 	}
 	if !needed {
 		return nil
 	}
+
 	// The record's own partition counts too, because it may have had the last change of a key.
 	for key, forgotten := range v.forgotten {
 		if forgotten.Time <= at {
@@ -111,6 +113,7 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 	if !ok {
 		return errors.New("the worker does not support that")
 	}
+
 	number := u.task.partitionOf(tp).number
 	var records int64
 	var deleted any // the key of the previous record, if that was a delete with a value
@@ -123,12 +126,13 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 		}
 		invalidKinds := restoreKinds(r)
 		c, invalid := parseChange(r, u.task.cdcField)
-		afterDelete := reflect.DeepEqual(deleted, r.Key) || u.state.Events && r.Origin.Offset == from.Offset
+		// As in follow, the tombstone after a delete is no change. For the first record, that delete is out of range.
+		afterDelete := reflect.DeepEqual(deleted, r.Key) || (u.state.Events && r.Origin.Offset == from.Offset)
 		deleted = nil
 		if c.op == opDelete && !c.tombstone {
 			deleted = r.Key
 		}
-		if invalidKinds != nil || invalid != nil || c.tombstone && afterDelete {
+		if invalidKinds != nil || invalid != nil || (c.tombstone && afterDelete) {
 			return nil
 		}
 		if !u.task.concerns(u.table, r, &c) && !u.leftAllTables(ctx, r, &c) {
@@ -139,10 +143,14 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 	if err != nil {
 		return err
 	}
+
 	offsets, err := s.countOffsets(ctx, tp, from.Offset, to.Offset)
-	if err != nil || records >= offsets || logStart <= from.Offset && !u.state.Events {
+	// With the start of the range in place, only compaction has removed records, which harms only change events.
+	harmless := logStart <= from.Offset && !u.state.Events
+	if err != nil || records >= offsets || harmless {
 		return err
 	}
+
 	// Without its configuration, as after its deletion, a topic counts as one that is not compacted.
 	topic, _ := u.task.compactionOf(ctx, tp.Topic)
 	lost := u.versions.lost

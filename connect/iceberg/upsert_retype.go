@@ -26,6 +26,7 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 	if !isStruct || t.meta == nil || !t.rules.evolve || !c.envelope || !u.isCaptured(c) {
 		return row, nil
 	}
+
 	property := retypedPrefix + t.writer()
 	retypedAt, _ := strconv.ParseInt(t.meta.Metadata.Properties[property], 10, 64) // 0 if there is none
 	// Unlike isRepeated, this includes the last event. A change of type always comes at a later position.
@@ -33,6 +34,7 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 	if retypedAt > 0 && (c.time < retypedAt || mayBeRepeated) {
 		return withoutFields(value, u.retypedFields(value.Schema)), nil
 	}
+
 	_, repairing := header(r, rowchange.RepairHeader)
 	wasFollowed := value.Schema == u.followed
 	u.followed = nil
@@ -43,6 +45,9 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 	if wasFollowed {
 		return row, nil
 	}
+
+	// The time is stored before the columns are replaced, so that a task that restarts in between still knows
+	// which records have the old types.
 	return row, t.retry(ctx, func() error {
 		if len(u.retypedFields(value.Schema)) == 0 {
 			return nil
@@ -71,6 +76,7 @@ func (u *upserter) retypedFields(row *connect.Schema) (retyped []iceberg.Field) 
 			continue
 		}
 		column := t.layout.schema.Fields[i]
+		// Emptying an ID column would lose the rows' identity, and partition specs and sort orders refer to field IDs.
 		isFixed := slices.Contains(u.idColumns(), f.Name) || arrangesRows(m, column.ID)
 		if !isFixed && needsReplacement(column.Type, declared) {
 			retyped = append(retyped, iceberg.Field{Name: f.Name, Type: declared})

@@ -124,6 +124,7 @@ func (k *upsertTask) Time(r *connect.SinkRecord) int64 {
 	p := k.partitionOf(r.Origin.TopicPartition)
 	fields := scanChange(r.Value)
 	at := timeOf(r, &fields)
+	// A tombstone has no envelope with a precise time, so it takes that of the delete event before it.
 	if r.Value == nil && p.deletedAt != 0 {
 		at = p.deletedAt
 	}
@@ -216,7 +217,7 @@ func (k *upsertTask) version() version {
 func (k *upsertTask) routeTombstone(tables []*table) ([]*table, error) {
 	path := k.sink.router.field
 	events := slices.ContainsFunc(tables, func(t *table) bool { return t.mode.(*upserter).state.Events })
-	afterDelete := events && path[0] == "source" || path[0] == "_cdc"
+	afterDelete := (events && path[0] == "source") || path[0] == "_cdc"
 	bySource := afterDelete || slices.Contains([]string{"__table", "__schema", "__db"}, path[0]) ||
 		strings.HasPrefix(path[0], "__source_")
 	sharesIDs := func(t *table) bool { return !slices.Contains(t.mode.(*upserter).idColumns(), sourceKeyField) }
@@ -259,9 +260,10 @@ func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool)
 	if h, found := header(r, cdc.OldValuesHeader); found {
 		k.oldValues[r.Origin.Topic] = announcement{Header: fmt.Sprintf("%s", h.value), Time: c.time} // text or bytes
 	}
+
 	accompanies = c.tombstone && p.deleted != nil && reflect.DeepEqual(p.deleted, r.Key)
 	// Debezium also writes a tombstone after the delete of a row without a key.
-	accompanies = accompanies || c.tombstone && r.Key == nil
+	accompanies = accompanies || (c.tombstone && r.Key == nil)
 	p.deleted = nil
 	if c.op == opDelete && !c.tombstone {
 		p.deleted = r.Key
@@ -270,6 +272,7 @@ func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool)
 		p.late = p.late || c.time < k.highest
 		k.highest = max(k.highest, c.time)
 	}
+
 	k.change = *c
 	k.partition = p
 	k.at = position{offset: r.Origin.Offset, epoch: max(r.LeaderEpoch, 0)}
