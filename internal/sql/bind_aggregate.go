@@ -54,6 +54,7 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 		keys = append(keys, further...)
 		result.directions = append(result.directions, make([]direction, len(further))...)
 	}
+
 	// DISTINCT cannot change an extreme.
 	result.distinct = e.Distinct && !slices.Contains([]string{"min", "max", "any_value"}, result.op)
 	if result.op == "sum" && isDeclaredBigint(args[0]) {
@@ -98,7 +99,8 @@ func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
 	}
 	at := func(fraction *expr) *expr {
 		v := fraction.val
-		if fraction.op != opConst || !v.IsNull() && (!v.IsNumber() || v.Float() < 0 || v.Float() > 1) {
+		outOfRange := !v.IsNull() && (!v.IsNumber() || v.Float() < 0 || v.Float() > 1)
+		if fraction.op != opConst || outOfRange {
 			return b.failAs(sqlstate.InvalidParameterValue, fraction.span,
 				"invalid fraction of %s: expected a constant from 0 to 1", call.op)
 		}
@@ -113,6 +115,7 @@ func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
 	for it := fractions.val.Items(); it.Next(); {
 		all = append(all, at(constant(it.Value(), fractions.span)))
 	}
+	// Without values the result is NULL, and not an array of NULLs.
 	count := b.typedAggregate(operation(b.functions, "count", call.span), keys, nil, filter)
 	hasValues := b.apply(">", call.span, count, constant(value.Int(0), call.span))
 	return b.apply("case", call.span, hasValues, b.apply("array", call.span, all...), literal(value.Value{}, call.span))

@@ -72,7 +72,7 @@ func concatenationOf(x, y *expr) string {
 		return !e.isLiteral() && e.typ.Kind != value.Array && (e.typ.Kind != value.Null || e.typ == array.Element())
 	}
 	isArray := func(e *expr) bool {
-		return e.typ.Kind == value.Array || e.isLiteral() && (e.val.IsNull() || strings.HasPrefix(e.val.S, "{"))
+		return e.typ.Kind == value.Array || (e.isLiteral() && (e.val.IsNull() || strings.HasPrefix(e.val.S, "{")))
 	}
 	switch {
 	case x.typ.Kind == value.Array && isElement(y, x.typ):
@@ -110,7 +110,8 @@ func (b *binder) containerLiteral(e *expr, other value.Type) *expr {
 	}
 	isBraced := strings.HasPrefix(strings.TrimSpace(e.val.S), "{")
 	parsed, isJSON := value.ParseJSONB(e.val.S)
-	if isBraced && (other.Kind == value.Array || !other.Known() && !isJSON) {
+	// Braces may enclose an array or an object. Beside an operand without a type, valid JSON is an object.
+	if isBraced && (other.Kind == value.Array || (!other.Known() && !isJSON)) {
 		return b.arrayLiteral(e, other.Element())
 	}
 	if !isJSON {
@@ -199,7 +200,7 @@ func (b *binder) subscript(at syntax.Span, array, index *expr) *expr {
 		return b.failAs(sqlstate.DatatypeMismatch, index.span, "a subscript of jsonb must be an integer or text")
 	case t == value.TypeJSONB():
 		return b.apply(function.JSONSubscript, at, array, index)
-	case t.IsVector():
+	case t.IsVector(): // its subscripts start at 0
 		index = b.apply("+", at, b.coerce(index, value.TypeInteger()), integer(1, at))
 	case t.Kind == value.Array:
 		index = b.coerce(index, value.TypeInteger())

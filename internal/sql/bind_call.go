@@ -115,6 +115,7 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 	args = b.relateArguments(op, at, slices.Clone(args))
 	b.textArguments(op, f, at, args)
 	b.documentArguments(op, f, args)
+
 	known := each(args, (*expr).asArgument)
 	resolved, ok := f.Resolve(known)
 	if !ok {
@@ -129,6 +130,7 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 			b.failAs(sqlstate.InvalidParameterValue, at, "%v", err)
 		}
 	}
+
 	for i, t := range resolved.Literals {
 		args[i] = b.coerce(args[i], t)
 	}
@@ -187,14 +189,14 @@ func (b *binder) typedText(e *expr) *expr {
 }
 
 func (b *binder) showsOffset(t value.Type) bool {
-	return t.Unsized() == value.TypeTimestamptz() || t.IsZoned() && !b.zone.IsUTC()
+	return t.Unsized() == value.TypeTimestamptz() || (t.IsZoned() && !b.zone.IsUTC())
 }
 
 // joined prepares the operands of a || that is neither that of jsonb nor that of arrays.
 func (b *binder) joined(x, y *expr) []*expr {
 	operand := func(e, other *expr) *expr {
 		isText := other.typ.Kind == value.Text && !other.isLiteral()
-		if e.typ.Kind == value.Array || isDocument(e) && !isText {
+		if e.typ.Kind == value.Array || (isDocument(e) && !isText) {
 			return b.plain(e)
 		}
 		return b.typedText(e)

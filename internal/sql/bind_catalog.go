@@ -83,7 +83,8 @@ func (b *binder) namedTable(t *syntax.Table, visible *with) (node, relation) {
 // of the same name comes first.
 func (b *binder) systemRelation(t *syntax.Table, visible *with) *pgcatalog.Relation {
 	name := t.Name.Folded()
-	if t.Schema == syntax.PublicSchema || t.Schema == "" && !strings.HasPrefix(name, "pg_") {
+	// Only pg_catalog is searched for a name without a schema, and all its names have this prefix.
+	if t.Schema == syntax.PublicSchema || (t.Schema == "" && !strings.HasPrefix(name, "pg_")) {
 		return nil
 	}
 	if t.Schema == "" && b.isUserName(t.Name, visible) {

@@ -184,6 +184,8 @@ func (w windowBinder) positional(name string, args []*expr) *expr {
 	if len(args) < arity[0] || len(args) > arity[1] {
 		return w.failAs(sqlstate.UndefinedFunction, w.at, "wrong number of arguments of %s: %d", name, len(args))
 	}
+
+	// The counts are integers, whose division would truncate.
 	double := func(e *expr) *expr { return w.apply("*", w.at, e, constant(value.Float(1), w.at)) }
 	switch name {
 	case "lag", "lead":
@@ -200,6 +202,8 @@ func (w windowBinder) positional(name string, args []*expr) *expr {
 		peers := frameBounds{frame: frame{Range: true, Kinds: [2]syntax.BoundKind{1: syntax.CurrentRow}}}
 		return w.apply("/", w.at, double(w.count(peers)), w.count(wholePartition()))
 	}
+
+	// percent_rank is (rank - 1) / (rows - 1), and 0 in a partition of one row.
 	rank := w.over(typed(apply("rank", w.at), value.TypeBigint()), precedingRows())
 	before := w.apply("-", w.at, rank, integer(1, w.at))
 	others := w.apply("-", w.at, w.count(wholePartition()), integer(1, w.at))
@@ -233,6 +237,7 @@ func (w windowBinder) shifted(name string, args []*expr) *expr {
 	if len(args) < 3 {
 		return result
 	}
+	// The default stands for a missing row, and not for a NULL in an existing one, so coalesce would be wrong.
 	return w.apply("case", w.at, w.apply("=", w.at, w.count(bounds), integer(0, w.at)), args[2], result)
 }
 
@@ -264,12 +269,14 @@ func (b *binder) addFramed(n *node, sofar []*over, e *expr, rank func(*expr) *ex
 		o.order = []*expr{rank(dense)}
 		o.directions = []direction{{}}
 	}
+
 	o.input = *n
 	if i := slices.IndexFunc(sofar, o.hasSameWindow); i >= 0 {
 		o = sofar[i]
 	} else {
 		o.base = b.base(e.span)
 	}
+
 	for i, offset := range framed.offsets {
 		o.edges = append(o.edges, b.frameEdge(o, framed.frame, framed.Kinds[i], constant(offset, e.span)))
 	}

@@ -82,11 +82,13 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 	if b.err = cmp.Or(b.err, err); b.err != nil {
 		return &single{}, relation{}
 	}
+	// A table counts only if its topic is listed, which it is not for a user who may not describe it.
 	for _, t := range tables {
 		if !slices.Contains(all, t.Name) && slices.Contains(all, t.Topic) {
 			all = append(slices.Clip(all), t.Name) // Clip, because b.topics returns a shared slice
 		}
 	}
+
 	found := b.topicNamed(name, all)
 	if i := slices.IndexFunc(tables, func(t Table) bool { return t.Name == found }); i >= 0 {
 		n, r := b.table(tables[i], name)

@@ -106,7 +106,7 @@ func (b *binder) hasPrimaryKeyOf(g *aggregate, c *column) (found bool) {
 	isMissing := func(key *expr) bool { return b.keyIndex(g, key) < 0 }
 	walk(g.input, func(n node) {
 		l, ok := n.(*latest)
-		found = found || ok && !l.history && ownersIn(l)[c.owner] && !slices.ContainsFunc(l.keys, isMissing)
+		found = found || (ok && !l.history && ownersIn(l)[c.owner] && !slices.ContainsFunc(l.keys, isMissing))
 	})
 	return found
 }
@@ -135,6 +135,7 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		case e.col == nil: // replaceAll goes on with the arguments
 			return nil
 		}
+
 		// The column is no key, but it may be a member of one: a.b is allowed with GROUP BY a.
 		for i, key := range g.keys {
 			if e.col.isTypedKeyOf(key.col) { // the text of _key lacks the kinds and the envelope

@@ -51,6 +51,7 @@ func (b *binder) predicate(e *expr) *expr {
 // of different classes are allowed, and are unequal.
 func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr {
 	args = slices.Clone(b.comparedAsJSON(args, mustMatch))
+	// A literal takes the type of the other side, so a leading one takes that of the first operand that has one.
 	if i := slices.IndexFunc(args, func(e *expr) bool { return !e.isLiteral() }); i > 0 {
 		args[0] = b.coerce(args[0], args[i].typ)
 	}
@@ -95,6 +96,7 @@ func commonType(exprs []*expr) value.Type {
 	for _, e := range typed[1:] {
 		common, _ = value.CommonType(common, e.typ)
 	}
+
 	for _, e := range exprs {
 		if !e.isLiteral() || e.val.IsNull() {
 			continue

@@ -29,6 +29,7 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		}
 		return filtered(u.node(), on), s
 	}
+
 	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
 	table := *t.Right
 	table.AsOf = nil // temporal binds it
@@ -82,6 +83,7 @@ func (b *binder) sideMarker(j *join, side int) func() *expr {
 	return sync.OnceValue(func() *expr {
 		marked := &project{base: b.base(j.span), input: j.inputs[side]}
 		j.inputs[side] = marked
+		// The cached IDs of the left side's nodes may lack the new one.
 		j.leftOwners = nil
 		return ref(marked.compute(boolean(true, j.span)), j.span)
 	})
@@ -99,6 +101,7 @@ func (b *binder) joinCondition(j *join, t *syntax.Table, s scope, visible *with)
 	b.block = block{from: pairs, visible: visible}
 	b.block.required = slices.DeleteFunc(requiredBy(t.On), hasSubquery) // a subquery must not drop unmatched rows
 	j.conds = conjuncts(b.scalar(s, t.On, onClause))
+	// afterJoin can test a condition above an inner join. Above an outer one, it would drop the unmatched rows.
 	if j.isInner() && t.Right.AsOf == nil {
 		return
 	}

@@ -86,7 +86,7 @@ func asScalarEquality(e *expr) *expr {
 		return key.op != function.JSONOrder ||
 			slices.Contains([]value.Kind{value.Array, value.Object, value.Verbatim}, key.args[0].val.Kind)
 	}
-	if e.op != "=" && e.op != "in" || slices.ContainsFunc(e.args, isOther) {
+	if (e.op != "=" && e.op != "in") || slices.ContainsFunc(e.args, isOther) {
 		return e
 	}
 	return e.with(each(e.args, func(key *expr) *expr { return key.args[0] }))
@@ -219,7 +219,7 @@ func withRowArguments(s scope, e *syntax.Expr) *syntax.Expr {
 func markedRow(s scope, e *syntax.Expr, expected bool) *syntax.Expr {
 	isColumn := func() bool {
 		return len(named(s.outputs(), e.Name, func(o output) string { return o.name })) > 0 ||
-			s.mayHave(e.Name) && !expected && s.table(e.Name)[0].hasStar()
+			(s.mayHave(e.Name) && !expected && s.table(e.Name)[0].hasStar())
 	}
 	if (s.isTable(e) && !isColumn()) || e.Kind == syntax.Row || isCallOf(e, "row") {
 		return asRow(e)
@@ -275,13 +275,14 @@ func (b *binder) rowDocument(s scope, e *syntax.Expr) *expr {
 	if e.Kind != syntax.Column || s.table(e.Name)[0].marker == nil {
 		return row
 	}
+	// If an outer join has left the table out, its row is NULL, and not an object of NULLs.
 	exists := b.isNotNull(s.table(e.Name)[0].marker())
 	return typed(apply("case", e.Span, exists, row, null(e.Span)), row.typ)
 }
 
 // isRow reports whether e is a result of rowDocument.
 func isRow(e *expr) bool {
-	return e.op == function.JSONRow || e.op == "case" && e.args[1].op == function.JSONRow
+	return e.op == function.JSONRow || (e.op == "case" && e.args[1].op == function.JSONRow)
 }
 
 // listAggregate binds what array_agg and json_agg do differently with arrays and rows.

@@ -25,6 +25,7 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	if b.err != nil {
 		return n, s
 	}
+
 	j := b.joinKeyed(n, rows, t.KeepLeft || rows.present != nil, t.Span)
 	j.conds = substituteAll(j.conds, c.parameters, c.values)
 	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
@@ -51,6 +52,8 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	if !t.KeepLeft {
 		return filtered(computed, conds), b.extend(s, scope{r}, t.Right.Span)
 	}
+
+	// The join cannot test ON before the row is computed, so a left join makes the columns NULL afterwards.
 	padded := &project{base: b.base(t.Span), input: computed}
 	matches := b.apply("and", t.Span, conds...)
 	for i, o := range r.outputs {
@@ -67,7 +70,7 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 func isPlainValues(t *syntax.Table) bool {
 	q := t.Right.Query
 	hasClauses := q.With != nil || q.OrderBy != nil || q.Limit != nil || q.Offset != nil
-	matchesAll := t.On == nil || t.On.Kind == syntax.Constant && t.On.Text == "true"
+	matchesAll := t.On == nil || (t.On.Kind == syntax.Constant && t.On.Text == "true")
 	return q.Values != nil && !hasClauses && matchesAll && !slices.ContainsFunc(slices.Concat(q.Values...), hasSubquery)
 }
 

@@ -18,7 +18,7 @@ type versions []*decode.Schema
 
 // with adds a schema, which may be nil, if it has members or elements.
 func (v versions) with(s *decode.Schema) versions {
-	if s == nil || s.Fields == nil && s.Elem == nil || slices.Contains(v, s) {
+	if s == nil || (s.Fields == nil && s.Elem == nil) || slices.Contains(v, s) {
 		return v
 	}
 	if len(v) == maxVersions {

@@ -53,6 +53,7 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 			results = append(results, result)
 			return result
 		}
+
 		keys := len(e.args) - len(e.directions)
 		s := &sort{
 			base:       b.base(e.span),
@@ -68,7 +69,7 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 			"rank":       engine.Rank,
 			"dense_rank": engine.DenseRank,
 		}[e.op]
-		if s.ranking == engine.RowNumber {
+		if s.ranking == engine.RowNumber { // the other rankings must give rows that tie the same rank
 			s.breakTies(orderOfSubquery(sorted))
 		}
 		s.rank = s.newColumn()
@@ -101,6 +102,7 @@ func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr, among 
 	s.partition = each(keys, b.groupable)
 	s.rank = s.newColumn()
 	for i, e := range order {
+		// A key is the same in all rows of a partition, so it orders nothing.
 		if slices.ContainsFunc(keys, e.similar) {
 			continue
 		}

@@ -29,7 +29,7 @@ func refersToItself(n syntax.Named) (found bool) {
 		Named: func(syntax.Named) {},
 		Table: func(t *syntax.Table) {
 			isNamed := len(named([]string{n.Name.Text}, t.Name, func(name string) string { return name })) > 0
-			found = found || t.Kind == syntax.Topic && t.Schema == "" && isNamed
+			found = found || (t.Kind == syntax.Topic && t.Schema == "" && isNamed)
 		},
 	}.Walk(n.Query)
 	return found
@@ -43,6 +43,8 @@ func (b *binder) namedQuery(w *with, at syntax.Span) plan {
 		}
 		return b.computedRows(r.outputs, at, func() ([]value.Row, error) { return r.latest, nil })
 	}
+
+	// The query sees the outer names of the place where it is defined, and not those of the place that uses it.
 	defer func(user *correlation) { b.outer = user }(b.outer)
 	b.outer = w.correlation
 	if w.Recursive && refersToItself(w.Named) {

@@ -100,7 +100,8 @@ func (s *valueSet) contains(a []value.Value) (value.Value, error) {
 		}
 	}
 	found := !a[0].IsNull() && s.keys[string(value.AppendKey(nil, a[0]))]
-	if !found && (s.hasNull || a[0].IsNull() && len(s.keys) > 0) {
+	// A comparison with NULL is unknown, but an empty set has no comparisons: NULL IN (no rows) is false.
+	if !found && (s.hasNull || (a[0].IsNull() && len(s.keys) > 0)) {
 		return value.Value{}, nil
 	}
 	return value.Bool(found), nil
@@ -172,7 +173,7 @@ func (r *repetition) run() (value.Value, error) {
 	case syntax.Exists:
 		result.enough = 1
 	case syntax.ScalarQuery:
-		result.enough = 2
+		result.enough = 2 // a second row is an error
 	}
 	err := r.query.Run(r.ctx, result)
 	switch {

@@ -52,6 +52,7 @@ func (b *binder) compareRows(op string, at syntax.Span, x, y []*expr) *expr {
 		case "<>":
 			result = b.apply("or", at, b.apply(op, at, x[i], y[i]), result)
 		default:
+			// Only the last field may be equal for <= or >=. An earlier one decides only if it differs.
 			tie := b.apply("and", at, b.apply("=", at, x[i], y[i]), result)
 			result = b.apply("or", at, b.apply(op[:1], at, x[i], y[i]), tie)
 		}

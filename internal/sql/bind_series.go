@@ -57,11 +57,14 @@ func numberElements(a []value.Value) (value.Value, error) {
 // series takes a start, an end and optionally a step.
 func (b *binder) series(args []*expr, at syntax.Span) *expr {
 	element := commonType(args[:2])
-	if element.Kind == value.Date || element.Kind == value.Text && len(args) == 3 && !args[2].typ.IsNumber() {
+	// Two literals have the common type text, and only the step shows whether they are times.
+	literalTimes := element.Kind == value.Text && len(args) == 3 && !args[2].typ.IsNumber()
+	if element.Kind == value.Date || literalTimes {
 		element = value.TypeTimestamptz()
 	} else if element.Kind == value.Text || element.Kind == value.Null {
 		element = value.TypeBigint()
 	}
+
 	if len(args) == 2 {
 		args = append(args, integer(1, at))
 	}
@@ -76,6 +79,7 @@ func (b *binder) series(args []*expr, at syntax.Span) *expr {
 			args[i] = b.asInstant(args[i])
 		}
 	}
+
 	zone := time.UTC
 	if element.IsZoned() {
 		zone = b.zone.Location()
@@ -93,6 +97,7 @@ func generateSeries(a []value.Value, zone *time.Location) (value.Value, error) {
 	if err != nil {
 		return value.Value{}, err
 	}
+	// The first step shows the direction for numbers and intervals alike.
 	direction, _ := value.Compare(next, current)
 	if direction == 0 {
 		return value.Value{}, sqlstate.Errorf(sqlstate.InvalidParameterValue, "the step of generate_series cannot be 0")

@@ -138,7 +138,7 @@ func (b *binder) lookUp(sub *subquery, rows *keyedRows, required bool, at syntax
 func (b *binder) summarize(sub *subquery, rows *keyedRows, at syntax.Span, calls ...*expr) []*expr {
 	g := b.grouping(rows.node, at, rows.keys)
 	results := b.grouped(g, "", calls...)
-	alwaysMatches := len(rows.keys) == 0
+	alwaysMatches := len(rows.keys) == 0 // an aggregate without keys has a row even for an empty input
 	b.lookUp(sub, &keyedRows{node: g, keys: g.keyColumns(), outerKeys: rows.outerKeys}, alwaysMatches, at)
 	return results
 }
@@ -162,10 +162,11 @@ func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax
 	if len(keys) == 0 { // a grouping without keys would have a row even for an empty input
 		keys = []*expr{boolean(true, at)}
 	}
+	// The grouping leaves one row for each key, so that the join does not repeat an outer row.
 	g := b.grouping(rows.node, at, keys)
 	distinct := g.keyColumns()
 	b.lookUp(sub, &keyedRows{node: g, keys: distinct[:len(rows.keys)], outerKeys: rows.outerKeys}, required, at)
-	if required {
+	if required { // the inner join has dropped the rows without a match
 		return boolean(true, at)
 	}
 	return b.isNotNull(distinct[0])
@@ -196,6 +197,7 @@ func (b *binder) onlyValue(sub *subquery, rows *keyedRows, at syntax.Span) *expr
 		b.lookUp(sub, rows, false, at)
 		return v
 	}
+	// The min of one row is its value, and the count lets opOnlyValue fail if there are more.
 	results := b.summarize(sub, rows, at, b.aggregateOf("count", boolean(true, at), at), b.aggregateOf("min", v, at))
 	return typed(apply(opOnlyValue, at, results...), v.typ)
 }
@@ -220,7 +222,7 @@ func (b *binder) quantifiedQuery(sub *subquery, e *syntax.Expr, required bool) *
 func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operands []*expr, required bool) *expr {
 	at := e.Span
 	rows := b.valuesOf(sub, e, len(operands))
-	if len(operands) > 1 && (op != "=" || !required && rows.present == nil) {
+	if len(operands) > 1 && (op != "=" || (!required && rows.present == nil)) {
 		return b.fail(at, "this comparison of several columns with a subquery is not supported; "+
 			"only IN as a condition of WHERE is, so use EXISTS or NOT EXISTS")
 	}
@@ -240,12 +242,13 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 			rows.addKey(b.apply("=", at, rows.values[i], operand), 0)
 		}
 		matches = b.exists(sub, rows, required, at)
-		if required {
+		if required { // WHERE drops a row for NULL as it does for false, so the two need not be told apart
 			return matches
 		}
 		rows = b.valuesOf(sub, e, 1) // a plan is a tree, so the second use needs its own copy
 		hasNull = b.summarize(sub, rows, at, nullFlag(rows.values[0]))[0]
 	} else {
+		// If such a comparison is true for any value, it is for the lowest or the highest.
 		v := rows.values[0]
 		if v.typ.IsEnum() && op != "<>" { // so that min and max follow its order
 			operands := b.orderable(b.compared(at, []*expr{x, v}, true))
@@ -256,6 +259,8 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 		hasNull = results[0]
 		matches = b.apply("or", at, b.apply(op, at, x, results[1]), b.apply(op, at, x, results[2]))
 	}
+
+	// Without rows, hasNull is NULL, and the result is false even if x is NULL.
 	unknown := b.apply("or", at, b.apply("is null", at, x), b.apply("=", at, hasNull, integer(1, at)))
 	return b.applyTyped("case", value.TypeBoolean(), at,
 		b.apply("is null", at, hasNull), boolean(false, at),

@@ -48,15 +48,18 @@ func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *pro
 		j.conds = append(j.conds, b.apply("=", name.Span, slices.Clone(operands)...))
 
 		operands, common := b.unify("USING", name.Span, operands)
+		// The merged column comes from the side whose rows the join keeps. For an inner join either will do, and
+		// the one that has the common type needs no conversion.
 		e := operands[left]
 		if j.outer[right] && j.outer[left] {
 			e = b.applyTyped("coalesce", common, name.Span, operands...)
-		} else if j.outer[right] || j.isInner() && isNarrower(e.typ, common) {
+		} else if j.outer[right] || (j.isInner() && isNarrower(e.typ, common)) {
 			e = operands[right]
 		}
 		if isNarrower(e.typ, common) {
-			e = b.applyTyped("coalesce", common, name.Span, e)
+			e = b.applyTyped("coalesce", common, name.Span, e) // it changes only the type
 		}
+
 		o := output{name: name.Text, col: e.col}
 		if declared := named(sides[left].outputs(), name, output.nameOf); len(declared) > 0 {
 			o.name = declared[0].name

@@ -20,7 +20,7 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	if kind == "HOP" {
 		lengths = 2
 	}
-	if len(s) != 1 || len(t.Args) < 1+lengths || len(t.Args) > 1+lengths && kind != "SESSION" {
+	if len(s) != 1 || len(t.Args) < 1+lengths || (len(t.Args) > 1+lengths && kind != "SESSION") {
 		b.failAs(sqlstate.UndefinedFunction, t.Name.Span,
 			"wrong arguments of %s: expected %s(table, time, %s)", t.Name.Text, kind, usage)
 		return input, relation{}

@@ -95,7 +95,7 @@ func asksForZone(op string, args []*expr) bool {
 	}
 	time := args[1-setting]
 	mayShowZone := args[setting].op != opConst || function.ShowsZone(args[setting].val.S)
-	return mayShowZone && (time.typ.IsZoned() || time.typ.Kind == value.Date && op == "to_char")
+	return mayShowZone && (time.typ.IsZoned() || (time.typ.Kind == value.Date && op == "to_char"))
 }
 
 // meetsTimes reports whether an operation compares or subtracts its arguments, or puts them into one array.
@@ -137,7 +137,7 @@ func movesOnCalendar(e, time *expr) bool {
 		return false
 	}
 	if e.op != opConst {
-		return e.typ.Kind == value.Interval || e.typ.Kind == value.Null && time.typ.IsZoned()
+		return e.typ.Kind == value.Interval || (e.typ.Kind == value.Null && time.typ.IsZoned())
 	}
 	if e.val.Kind != value.Interval {
 		return false

@@ -16,7 +16,7 @@ const defaultCorrections = value.Day
 // runs after follow, which has planned final results.
 func (q *Query) planCorrections(b *binder, s syntax.Statement, outputs []output) {
 	setsRecord := slices.ContainsFunc(outputs, func(o output) bool { return isRecordColumn(o.name) })
-	appends := s.Kind != syntax.CreateView || !q.Retracts && (q.Settings.Retention > 0 || setsRecord)
+	appends := s.Kind != syntax.CreateView || (!q.Retracts && (q.Settings.Retention > 0 || setsRecord))
 	keep := q.Settings.corrections
 	switch {
 	case q.options.Corrections > 0:
@@ -125,7 +125,7 @@ func (j *join) correct(keep int64) (retracts bool) {
 	if j.windowed {
 		j.correction = engine.Correction{Keep: keep, Counted: !retracts}
 	}
-	j.updating = j.updating || j.unbounded && retracts
+	j.updating = j.updating || (j.unbounded && retracts)
 	return retracts || outer // a late partner replaces an unmatched row
 }
 

@@ -136,6 +136,7 @@ func (d distributor) join(j *join) {
 func (d distributor) aggregate(a *aggregate) {
 	a.store = fmt.Sprint("groups-", a.id)
 	w, _ := a.input.(*window)
+
 	if c := d.usePanes(a); c != nil {
 		d.visit(c.input)
 		keys := w.keys

@@ -19,6 +19,7 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 		u.inputs[i] = p
 		u.exprs[i] = append(u.exprs[i], ref(p.compute(boolean(i == 0, at)), at))
 	}
+
 	list := itemsOf(outputs, at)
 	g := b.grouping(u, at, list.exprs())
 	b.distinctRows(g, list)
@@ -32,6 +33,7 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 
 	least := func(x, y *expr) *expr { return b.apply("case", at, b.apply("<", at, x, y), x, y) }
 	first := counts[0]
+	// One copy is left of the first input's row, so for EXCEPT any occurrence in the second removes it.
 	if q.Distinct {
 		first = least(first, integer(1, at))
 	}

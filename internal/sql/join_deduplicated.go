@@ -40,6 +40,7 @@ func (b *binder) deduplicated(top node, at syntax.Span) (v versioned, ok bool) {
 			if v.key, ok = plainColumns(n.partition); !ok || !keepsLatest(n, conds) {
 				return v, false
 			}
+			// Each version is the latest in its time, so the steps above see the rank 1 in all of them.
 			*place = &project{base: n.base, input: n.input, columns: []*column{n.rank}, exprs: []*expr{integer(1, at)}}
 			v.time = n.order[0]
 			kept := b.apply("and", at, append(conds, boolean(true, at))...)
@@ -58,7 +59,7 @@ func keepsLatest(s *sort, conds []*expr) bool {
 	}
 	onlyFirst := func(e *expr) bool {
 		op, n, ok := e.comparedWith(s.rank)
-		return ok && (n == value.Int(1) && (op == "=" || op == "<=") || n == value.Int(2) && op == "<")
+		return ok && ((n == value.Int(1) && (op == "=" || op == "<=")) || (n == value.Int(2) && op == "<"))
 	}
 	return s.directions[0].descending && (s.limit == 1 || slices.ContainsFunc(conds, onlyFirst))
 }

@@ -44,6 +44,7 @@ func (j *join) reordered() node {
 		return nil
 	}
 	groups := g.connectedGroups()
+	// Within a group each join has a condition, so the new order needs one cross product between each two groups.
 	if len(groups)-1 >= crossProducts {
 		return nil
 	}
@@ -118,14 +119,14 @@ func (g *joinGraph) connects(inLeft, inRight func(table int) bool) bool {
 		a := e.operands[0]
 		b := e.operands[1]
 		if e.equality {
-			if within(a, inLeft) && within(b, inRight) || within(a, inRight) && within(b, inLeft) {
+			if (within(a, inLeft) && within(b, inRight)) || (within(a, inRight) && within(b, inLeft)) {
 				return true
 			}
 		} else if all := slices.Concat(a, b); within(all, inEither) && !within(all, inLeft) && !within(all, inRight) {
 			bounds++
 		}
 	}
-	return bounds >= 2
+	return bounds >= 2 // a time bound needs a lower and an upper limit
 }
 
 func (g *joinGraph) writtenCrossProducts() (count int) {
@@ -210,5 +211,5 @@ func disjuncts(e *expr) (all []*expr) {
 // isSameCondition is equal, but also allows for the operands of an equality in the other order.
 func (e *expr) isSameCondition(other *expr) bool {
 	bothEqualities := e.op == "=" && other.op == "="
-	return e.equal(other) || bothEqualities && e.args[0].equal(other.args[1]) && e.args[1].equal(other.args[0])
+	return e.equal(other) || (bothEqualities && e.args[0].equal(other.args[1]) && e.args[1].equal(other.args[0]))
 }

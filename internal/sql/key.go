@@ -55,6 +55,7 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 			selected = append(selected, o.col)
 		}
 	}
+
 	own, ordered := identity(root, selected)
 	ownColumns, plain := plainColumns(own)
 	key := declared
@@ -72,6 +73,8 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 			return own, true, true
 		}
 	}
+
+	// The step's own key keeps its changes in order, so it needs no repartition (ownKey).
 	if ordered && len(key) == len(own) && len(intersection(key, ownColumns)) == len(key) {
 		return own, true, true
 	}
@@ -85,7 +88,7 @@ func splitsUpdates(root node) (found bool) {
 		case *join:
 			found = found || n.updating
 		case *sort: // it applies a retraction in an open window only after it has emitted the replacement
-			found = found || n.retracts && n.correction.Keep > 0
+			found = found || (n.retracts && n.correction.Keep > 0)
 		}
 	})
 	return found

@@ -65,6 +65,8 @@ func (f facts) smallestKey(selected []*column) []*column {
 			}
 		}
 	}
+
+	// A later column may have made an earlier one spare. The least preferred ones are tried first.
 	for i := len(key) - 1; i >= 0; i-- {
 		if rest := slices.Delete(slices.Clone(key), i, i+1); f.identifiedBy(rest) {
 			key = rest
@@ -252,6 +254,7 @@ func joinFacts(j *join) (f facts) {
 	}
 
 	key := slices.Concat(sides[left].key, sides[right].key)
+	// smallestKey prefers early columns, so those of the side whose rows the join keeps come first.
 	if j.outer[right] && !j.outer[left] {
 		key = slices.Concat(sides[right].key, sides[left].key)
 	}

@@ -143,6 +143,7 @@ func (k *keyed) ranges() (all []KeyRange, limited bool) {
 			}
 		}
 		all = combined
+		// The keys within a range of values are not sorted by the next column, so that cannot narrow them.
 		if slices.ContainsFunc(next, func(r KeyRange) bool { return !r.isSingle() }) {
 			break
 		}
@@ -248,6 +249,7 @@ func (k keyColumn) quantified(e *expr) (ranges []KeyRange, limited bool) {
 func (k keyColumn) compared(op string, constant value.Value) (ranges []KeyRange) {
 	for _, v := range k.readings(constant) {
 		r := only(appendPart(nil, v))
+		// The first byte of a part is its class, and values of different classes are not comparable.
 		class := r.From[0]
 		switch op[0] {
 		case '<':

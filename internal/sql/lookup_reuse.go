@@ -29,7 +29,7 @@ func isSimpleLookup(s syntax.Statement) bool {
 }
 
 func isName(e *syntax.Expr) bool {
-	return e.Kind == syntax.Column || e.Kind == syntax.Member && isName(e.Args[0])
+	return e.Kind == syntax.Column || (e.Kind == syntax.Member && isName(e.Args[0]))
 }
 
 func comparesParams(e *syntax.Expr) bool {

@@ -41,7 +41,7 @@ type scope []relation
 func named[T any](all []T, name syntax.Name, nameOf func(T) string) (found []T) {
 	for _, exact := range []bool{true, false} {
 		for _, item := range all {
-			if n := nameOf(item); exact && n == name.Text || !exact && strings.EqualFold(n, name.Text) {
+			if n := nameOf(item); (exact && n == name.Text) || (!exact && strings.EqualFold(n, name.Text)) {
 				found = append(found, item)
 			}
 		}
@@ -115,6 +115,7 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 	if table := s.table(name); len(found) == 0 && len(table) == 1 && table[0].scalar {
 		found = append(found, ref(table[0].outputs[0].col, at))
 	}
+
 	pseudo := named(PseudoColumns(), name, func(n string) string { return n })
 	if len(found) == 0 {
 		for _, r := range s {
@@ -134,6 +135,7 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 			}
 		}
 	}
+
 	switch {
 	case len(found) == 1:
 		return found[0]
