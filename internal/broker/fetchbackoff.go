@@ -11,11 +11,12 @@ import (
 // ready returns the partitions that can be fetched now, and the time at which the next paused
 // partition becomes ready.
 func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*followed, next time.Time) {
-	slow := f.b.inbound.exceeded(now)
-	full := f.b.balanced.exceeded(now)
-	if f.paused == 0 && !slow && !full && !f.held {
+	overFollowerQuota := f.b.inbound.exceeded(now)
+	overBalancerQuota := f.b.balanced.exceeded(now)
+	if f.paused == 0 && !overFollowerQuota && !overBalancerQuota && !f.held {
 		return f.have, next
 	}
+
 	f.all = true
 	f.held = false
 	ready = make(map[model.TopicIDPartition]*followed, len(f.have))
@@ -23,7 +24,7 @@ func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*follow
 		if !it.after.IsZero() && !it.after.After(now) {
 			f.paused--
 			it.after = time.Time{}
-			if _, ok := it.onDisk(); !ok {
+			if _, ok := it.onDisk(); !ok { // its fetch offset would acknowledge records that are not synced
 				f.pause(it)
 			}
 		}
@@ -31,7 +32,7 @@ func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*follow
 			next = sooner(next, it.after)
 			continue
 		}
-		if it.behind && (slow && it.throttled() || full && f.addedByBalancer(it)) {
+		if it.behind && ((overFollowerQuota && it.throttled()) || (overBalancerQuota && f.addedByBalancer(it))) {
 			f.held = true
 			next = sooner(next, now.Add(throttledPause))
 			continue

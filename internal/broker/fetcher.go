@@ -211,6 +211,7 @@ func (f *fetcher) run() {
 			f.sleep(next.Sub(now))
 			continue
 		}
+
 		err := f.connect()
 		if err == nil && f.pipelined {
 			err = f.runPipeline()
@@ -224,6 +225,7 @@ func (f *fetcher) run() {
 			f.failures = 0
 			continue
 		}
+
 		f.disconnect()
 		if f.b.ctx.Err() != nil || errors.Is(err, context.Canceled) { // shutting down, or interrupted
 			continue
@@ -341,8 +343,10 @@ func (f *fetcher) round(ready map[model.TopicIDPartition]*followed, maxWait time
 	req.MaxWaitMillis = int32(maxWait / time.Millisecond)
 	resp := kmsg.NewPtrFetchResponse()
 	resp.SetVersion(version)
+
 	ctx, done := f.begin(f.millis(config.ReplicaSocketTimeoutMs), !f.fresh)
 	err = f.client.Call(ctx, req.Key(), version, req.AppendTo, func(body []byte) error {
+		// The records refer to the connection's buffer, so they are appended before this function returns.
 		if err := resp.ReadFrom(body); err != nil {
 			return err
 		}
@@ -355,20 +359,24 @@ func (f *fetcher) round(ready map[model.TopicIDPartition]*followed, maxWait time
 	if err != nil {
 		return err
 	}
+
 	f.fresh = false
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		f.resetSession()
 		switch err {
 		case kerr.FetchSessionIDNotFound, kerr.InvalidFetchSessionEpoch, kerr.FetchSessionTopicIDError:
-			return nil
+			return nil // the connection is fine, and the next request starts a new session
 		}
 		return err
 	}
+
 	f.all = false
-	if f.session.id = resp.SessionID; f.session.id == 0 {
+	f.session.id = resp.SessionID
+	if f.session.id == 0 { // the leader keeps no session, so each request must list all partitions
 		f.resetSession()
 	} else {
-		f.session.epoch = f.session.epoch%(1<<31-1) + 1
+		// The epoch wraps to 1, because 0 starts a session and -1 ends it (KIP-227).
+		f.session.epoch = f.session.epoch%math.MaxInt32 + 1
 	}
 	return f.finish(resp, ready)
 }

@@ -172,6 +172,7 @@ func (p *pipeline) plan() (requests []plannedRequest, next time.Time, err error)
 		requests = append(requests, first)
 		p.waiting++
 	}
+
 	for ; p.inFlight() < p.depth; p.waiting++ {
 		requests = append(requests, plannedRequest{req: f.pipelineRequest(nil), round: new(round)})
 	}
@@ -251,6 +252,7 @@ func (p *pipeline) reconcile(r plannedRequest, now time.Time) time.Time {
 		return next
 	}
 	f.all = false
+
 	var forgotten []model.TopicIDPartition
 	for id, at := range p.positioned {
 		if at.it == nil || ready[id] != at.it {
@@ -260,6 +262,7 @@ func (p *pipeline) reconcile(r plannedRequest, now time.Time) time.Time {
 		}
 	}
 	addForgotten(r.req, forgotten)
+
 	topics := make(map[model.UUID]int)
 	for id, it := range ready {
 		if p.positioned[id].it == it {
@@ -289,12 +292,14 @@ func (p *pipeline) receive(r *round, body []byte) {
 	if p.err != nil {
 		return
 	}
+
 	for _, it := range r.positions {
 		if p.positioned[it.p.id()] == (positioning{it: it, by: r}) {
 			p.flowing[it.p.id()] = it
 		}
 	}
 	r.positions = nil
+
 	if p.err = p.apply(body); p.err != nil {
 		return
 	}
@@ -302,6 +307,7 @@ func (p *pipeline) receive(r *round, body []byte) {
 		p.track(r, it)
 	}
 	p.f.passOnMoved()
+
 	p.f.failures = 0
 	p.f.mu.Lock()
 	p.f.watch.begun++
@@ -327,6 +333,7 @@ func (p *pipeline) apply(body []byte) error {
 
 // track makes a round wait for the sync of what its response has added to a partition.
 func (p *pipeline) track(r *round, it *followed) {
+	// The responses that are on their way continue after this one, and would leave a gap.
 	if !it.appliedAll {
 		p.stop(it)
 		return

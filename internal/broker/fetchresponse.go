@@ -29,6 +29,7 @@ func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 			}
 		}
 	}
+
 	// The next request reports the new log start offsets to the leader, which then acknowledges
 	// DeleteRecords. They must be durable first, or the records could reappear if all replicas lose
 	// power.
@@ -54,6 +55,7 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 	if err == nil {
 		err = kerr.ErrorForCode(rp.ErrorCode)
 	}
+
 	switch {
 	case err == nil && rp.DivergingEpoch.EndOffset >= 0:
 		epoch := model.Epoch(rp.DivergingEpoch.Epoch)
@@ -100,6 +102,7 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 			return err
 		}
 	}
+
 	if err != nil && !errors.Is(err, storage.ErrFenced) && !errors.Is(err, storage.ErrClosed) {
 		f.b.cfg.Log.Debug("replica fetch failed for a partition; backing off",
 			"partition", p.Name().String(), "leader", f.leader, "error", err, "backoff", f.backoff(it.failures+1))
@@ -121,7 +124,7 @@ func (f *fetcher) followOffsets(it *followed, rp *kmsg.FetchResponseTopicPartiti
 // that offset. It does the same for a replica that must be rebuilt (untiered.go).
 func (f *fetcher) realign(it *followed) error {
 	p := it.p
-	end, err := f.leaderOffset(it, -1)
+	end, err := f.leaderOffset(it, latestTimestamp)
 	if err != nil {
 		return err
 	}
@@ -132,7 +135,8 @@ func (f *fetcher) realign(it *followed) error {
 		p.lowerHigh()
 		return err
 	}
-	start, err := f.leaderOffset(it, -2)
+
+	start, err := f.leaderOffset(it, earliestTimestamp)
 	if err != nil {
 		return err
 	}
@@ -156,7 +160,13 @@ func (f *fetcher) realign(it *followed) error {
 	return p.Log().Restart(it.epoch, start)
 }
 
-// leaderOffset requests the leader's log end offset (-1) or log start offset (-2).
+// The timestamps with which ListOffsets requests the log end offset and the log start offset.
+const (
+	latestTimestamp   = -1
+	earliestTimestamp = -2
+)
+
+// leaderOffset requests the leader's offset for latestTimestamp or earliestTimestamp.
 func (f *fetcher) leaderOffset(it *followed, which int64) (model.Offset, error) {
 	// Not on the fetcher's connection, whose goroutine is the caller in a pipeline.
 	resp, err := f.b.peers.call(f.leader, it.p.offsetRequest(it.epoch, which))

@@ -166,6 +166,7 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 	if by.Broker >= 0 && by.Broker < f.broker { // a delayed request from before the follower's restart
 		return false, false
 	}
+
 	switch {
 	case by.Offset >= p.local.End:
 		f.caught = now
@@ -179,11 +180,13 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 	if by.Offset != f.offset || by.Offset >= p.local.End {
 		f.progressed = now
 	}
+
 	f.offset = by.Offset
 	f.start = by.Start
 	f.broker = by.Broker
 	f.fetched = now
 	f.endThen = p.local.End
+
 	wanted := by.Eligible && (!by.Impaired || !p.EnoughISR())
 	f.joining = !f.member && wanted && !p.behind(f, now)
 	p.dropStuck(now)
@@ -239,7 +242,7 @@ func (p *Leader) Propose(now time.Time) (Proposal, bool) {
 	}
 	want := make([]model.NodeID, 0, len(p.state.Replicas))
 	for _, id := range p.state.ISR { // keep the order, which shows operators the order of joining
-		if f := p.follower(id); id == p.self || f != nil && !f.evicted && !p.behind(f, now) {
+		if f := p.follower(id); id == p.self || (f != nil && !f.evicted && !p.behind(f, now)) {
 			want = append(want, id)
 		}
 	}
@@ -251,6 +254,9 @@ func (p *Leader) Propose(now time.Time) (Proposal, bool) {
 	if slices.Equal(want, p.state.ISR) {
 		return p.proposal(want), false
 	}
+
+	// The controller may commit the proposal at any time from now on, so the high watermark must already wait for
+	// the new members, and still for the old ones (INV-REPL-3).
 	p.proposed = want
 	for _, id := range want {
 		if f := p.follower(id); f != nil {
@@ -290,7 +296,7 @@ func (p *Leader) Lagging(now time.Time) (lagging, moved bool) {
 		f := &p.followers[i]
 		behind := p.behind(f, now)
 		f.joining = f.joining && !behind
-		lagging = lagging || behind && slices.Contains(p.state.ISR, f.id)
+		lagging = lagging || (behind && slices.Contains(p.state.ISR, f.id))
 	}
 	return lagging, p.advance()
 }
@@ -356,6 +362,7 @@ func (p *Leader) take(s State, now time.Time) {
 			f = old[at]
 		}
 		inISR := slices.Contains(s.ISR, id)
+		// A member that has not fetched in this epoch gets the whole lag limit to do so.
 		if f.offset == model.NoOffset && f.caught.IsZero() && inISR {
 			f.caught = now
 		}

@@ -12,7 +12,7 @@ import "ottla.dev/ottla/internal/kafka/model"
 func TruncationOffset(
 	epoch model.Epoch, leaderEnd model.Offset, own model.Epoch, ownEnd, logEnd model.Offset,
 ) model.Offset {
-	if own == model.NoEpoch { // all local epochs are newer than the leader's
+	if own == model.NoEpoch { // the local epochs do not show where that one ends, so only the leader's offset counts
 		return min(leaderEnd, logEnd)
 	}
 	if own < epoch {
