@@ -54,3 +54,17 @@ type EpochReader interface {
 	// Records of that epoch at later offsets were lost, in a restore or an unclean leader election.
 	EndOfEpoch(ctx context.Context, partition TopicPartition, leaderEpoch int32) (int64, error)
 }
+
+// A LossReporter is a SinkTask that keeps warnings about a sink's destination beyond the end of the task. The worker's
+// is one. It stores them with the partition's offset, and shows them in the status until an operator accepts them with
+// the property ottla.accept.loss. It only logs those of an AuditingSink, which has its own offset metadata.
+//
+// The methods may be called during Put, from any goroutine.
+type LossReporter interface {
+	// ReportLoss reports that the destination does not reflect a record of a partition. The message names the record
+	// and the remedy. It replaces the partition's earlier message of that kind, which is one word.
+	ReportLoss(partition TopicPartition, kind, message string)
+	// RetractLoss reports that later records have made up for all that this task has reported of a kind. A warning
+	// that an earlier task has stored stays.
+	RetractLoss(partition TopicPartition, kind string)
+}

@@ -7,10 +7,25 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// SinkTask is a connect.SinkTask that collects rejected records.
+// SinkTask is a connect.SinkTask that collects rejected records and losses.
 type SinkTask struct {
 	Tolerate bool // as errors.tolerance=all
 	Rejected []*connect.SinkRecord
+	// Losses has the message of each lasting warning, by partition and kind, such as "orders-0 truncate".
+	Losses map[string]string
+}
+
+// ReportLoss implements connect.LossReporter.
+func (t *SinkTask) ReportLoss(partition connect.TopicPartition, kind, message string) {
+	if t.Losses == nil {
+		t.Losses = map[string]string{}
+	}
+	t.Losses[partition.String()+" "+kind] = message
+}
+
+// RetractLoss implements connect.LossReporter.
+func (t *SinkTask) RetractLoss(partition connect.TopicPartition, kind string) {
+	delete(t.Losses, partition.String()+" "+kind)
 }
 
 // Reject records r, and returns an error unless Tolerate is set.
