@@ -51,6 +51,7 @@ type topicSettings struct {
 	index        string
 	id           string
 	ignoreSchema bool
+	dates        dateFields // nil until the index's mapping has been read
 }
 
 func (s *settings) forTopic(topic string) (t topicSettings, err error) {
@@ -210,7 +211,7 @@ func (b *builder) encode(r *connect.SinkRecord, e edit, t topicSettings) (_ []by
 	value := e.value
 	if !t.ignoreSchema {
 		m := mapper{compact: b.cfg.Bool("compact.map.entries"), widens: e.schema != r.ValueSchema}
-		if value, err = m.value(schema, value, 0, false); err != nil {
+		if value, err = m.value(schema, value, place{dates: t.dates}); err != nil {
 			return nil, err
 		}
 		schema = nil

@@ -206,6 +206,8 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 		reason = fmt.Errorf("index %s: %w", a.document.index, reason)
 	}
 	switch {
+	case o == written && a.unchanged == nil:
+		s.losses.Refresh(a.record)
 	case o == malformed:
 		err = s.malformed(ctx, a.record, reason)
 	case o == fatal:

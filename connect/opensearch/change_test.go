@@ -87,7 +87,7 @@ func TestTimesOfRowsKeepOneForm(t *testing.T) {
 		{"ZonedTimestamp", "2026-11-01T10:00:00Z", "2026-11-01T10:00:00Z"},
 	} {
 		schema := &connect.Schema{Type: connect.TypeInt64, Name: "io.debezium.time." + c.name}
-		got, err := m.value(schema, c.value, 0, false)
+		got, err := m.value(schema, c.value, place{})
 		if kind := m.mapping(schema, 0)["type"]; got != c.want || kind != "date" || err != nil {
 			t.Errorf("%+v: got the %v %v and the error %v", c, kind, got, err)
 		}
@@ -96,15 +96,28 @@ func TestTimesOfRowsKeepOneForm(t *testing.T) {
 
 func TestSkippedChangesAreReported(t *testing.T) {
 	s := open(t, confluent, newScript(t).url)
-	s.put(record("t", "1", `{"op":"u","after":null,"source":{"connector":"mongodb"}}`))
-	contains(t, s.host.Progress().Warnings, "change_streams_update_full")
-	s.put(event("t", 1, "d", "null"))
-	equal(t, s.host.Progress().Warnings, "[]")
+	for _, key := range []string{"1", "2"} {
+		s.put(record("t", key, `{"op":"u","after":null,"source":{"connector":"mongodb"}}`))
+	}
+	for _, key := range []string{"1", "2"} {
+		contains(t, s.worker.Losses, "change_streams_update_full")
+		s.put(record("t", key, `{"op":"d","after":null,"source":{"connector":"mongodb"}}`))
+	}
+	equal(t, s.worker.Losses, "map[]")
 
 	truncate := event("t", 1, "t", "null")
 	truncate.Headers = []connect.Header{{Name: change.PartitionsHeader}}
 	s.put(truncate)
-	contains(t, s.host.Progress().Warnings, "several partitions")
+	contains(t, s.worker.Losses, "several partitions")
+}
+
+func TestAnUpdateWithoutItsLargeValueIsALossUntilTheRowIsReplaced(t *testing.T) {
+	s := open(t, confluent, newScript(t).url)
+	update := event("t", 1, "u", `{"body":`+unchanged+`}`)
+	s.put(event("t", 1, "d", "null"), update, event("t", 2, "c", `{"body":"other"}`))
+	contains(t, s.worker.Losses, `unchanged value of "body"`)
+	s.put(event("t", 1, "d", "null"), update, event("t", 1, "r", `{"body":"again"}`))
+	equal(t, s.worker.Losses, "map[]")
 }
 
 func changeEvents(s server) {

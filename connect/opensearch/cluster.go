@@ -199,32 +199,42 @@ func (c *cluster) createTemplate(ctx context.Context, stream string) error {
 }
 
 // createMapping derives the mapping of an index from a schema, unless it has one, for example from
-// an index template.
-func (c *cluster) createMapping(ctx context.Context, name string, schema *connect.Schema, widens bool) error {
+// an index template. It returns the date fields of whichever mapping applies.
+func (c *cluster) createMapping(
+	ctx context.Context, name string, schema *connect.Schema, widens bool,
+) (dateFields, error) {
 	path := "/" + url.PathEscape(name) + "/_mapping"
 	resp, err := c.call(ctx, http.MethodGet, path, nil)
 	if err != nil || resp.Truncated { // only existing mappings are that long
-		return err
+		return nil, err
 	}
 	var indexes map[string]struct{ Mappings object }
 	if !resp.OK() || json.Unmarshal(resp.Body, &indexes) != nil {
-		return failure(resp)
+		return nil, failure(resp)
 	}
+	var dates dateFields
+	exists := false
 	for _, index := range indexes {
+		dates = dates.with(index.Mappings)
 		fields, _ := index.Mappings["properties"].(object)
 		if c.stream {
 			delete(fields, c.streamTimestamp)
 		}
 		if len(fields) > 0 || index.Mappings["dynamic_templates"] != nil || index.Mappings["enabled"] == false {
-			return nil
+			exists = true
 		}
 	}
+	if exists {
+		return dates, nil
+	}
+
 	m := mapper{compact: c.cfg.Bool("compact.map.entries"), widens: widens}
 	mapping := m.mapping(schema, 0)
+	dates = dates.with(mapping)
 	if fields, ok := mapping["properties"].(object); ok && c.stream {
 		delete(fields, c.streamTimestamp)
 	}
-	return c.put(ctx, path, mapping)
+	return dates, c.put(ctx, path, mapping)
 }
 
 // hasEnvelopes reports whether the documents of an index may be whole change events, as its mapping shows.

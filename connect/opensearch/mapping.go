@@ -4,12 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/internal/text/java"
 )
 
 const (
@@ -92,10 +90,24 @@ func (m *mapper) scalarMapping(s *connect.Schema) object {
 	return mapping
 }
 
-// value returns v without a schema: with defaults for required nulls, decimals as doubles, and maps in the
-// form that their mapping has.
-func (m *mapper) value(s *connect.Schema, v any, depth int, isDefault bool) (any, error) {
-	if isDefault {
+// place is where a value is in its document.
+type place struct {
+	depth     int
+	isDefault bool       // it is part of a default
+	dates     dateFields // at and below it
+}
+
+// member returns the place of a member of the object at p.
+func (p place) member(name string) place {
+	p.depth++
+	p.dates = p.dates.of(name)
+	return p
+}
+
+// value returns v without a schema: with defaults for required nulls, and dates and maps in the form that their
+// mapping has.
+func (m *mapper) value(s *connect.Schema, v any, at place) (any, error) {
+	if at.isDefault {
 		text, _ := v.(string)
 		data, _ := v.([]byte)
 		m.defaultBytes += 32 + len(text) + len(data)
@@ -104,34 +116,35 @@ func (m *mapper) value(s *connect.Schema, v any, depth int, isDefault bool) (any
 		v = nil
 	}
 	switch {
-	case depth > maxValueDepth || m.defaultBytes > maxDefaultBytes:
+	case at.depth > maxValueDepth || m.defaultBytes > maxDefaultBytes:
 		return nil, errors.New("the value is nested too deeply, or the defaults of its null fields are too large")
 	case s == nil:
 		return v, nil
 	case v == nil && !s.Optional && s.Default != nil:
-		return m.value(s, s.Default, depth+1, true)
+		at.depth++
+		at.isDefault = true
+		return m.value(s, s.Default, at)
 	case v == nil && !s.Optional:
 		return nil, errors.New("null value for a required field that has no default")
 	}
 	if m.widens && isCapturedTime(s) {
 		return timeText(s, v), nil
 	}
-	child := func(s *connect.Schema, v any) (any, error) { return m.value(s, v, depth+1, isDefault) }
 	switch v := v.(type) {
 	case time.Time:
-		return convert.TimeNumber(s, v)
+		return timeNumber(s, v, at.dates)
 	case connect.Decimal:
-		f, _ := strconv.ParseFloat(string(java.AppendDecimal(nil, v.Unscaled, v.Scale)), 64) // out of range is infinite, as in Java
-		return f, nil
+		return withFraction(v), nil
 	case *connect.Struct:
-		return structValue(v, child)
+		return m.structValue(v, at)
 	case connect.Map:
-		return m.mapValue(s, v, child)
+		return m.mapValue(s, v, at)
 	case []any:
+		at.depth++
 		elements := make([]any, len(v))
 		for i, element := range v {
 			var err error
-			if elements[i], err = child(s.Value, element); err != nil {
+			if elements[i], err = m.value(s.Value, element, at); err != nil {
 				return nil, err
 			}
 		}
@@ -140,16 +153,22 @@ func (m *mapper) value(s *connect.Schema, v any, depth int, isDefault bool) (any
 	return v, nil
 }
 
-type converter = func(*connect.Schema, any) (any, error)
+// withFraction gives a whole number a decimal place, so that dynamic mapping does not take its field for a long.
+func withFraction(d connect.Decimal) connect.Decimal {
+	if d.Scale == 0 {
+		d, _ = d.Rescale(1) // more digits are always exact
+	}
+	return d
+}
 
-func structValue(v *connect.Struct, child converter) (any, error) {
+func (m *mapper) structValue(v *connect.Struct, at place) (any, error) {
 	if len(v.Values) != len(v.Schema.Fields) {
 		return nil, fmt.Errorf("mismatching schema: the struct has %d values for %d fields",
 			len(v.Values), len(v.Schema.Fields))
 	}
 	members := make(connect.Map, len(v.Values))
 	for i, f := range v.Schema.Fields {
-		value, err := child(f.Schema, v.Values[i])
+		value, err := m.value(f.Schema, v.Values[i], at.member(f.Name))
 		if err != nil {
 			return nil, fmt.Errorf("field %.100s: %w", f.Name, err)
 		}
@@ -158,17 +177,21 @@ func structValue(v *connect.Struct, child converter) (any, error) {
 	return members, nil
 }
 
-func (m *mapper) mapValue(s *connect.Schema, v connect.Map, child converter) (any, error) {
+func (m *mapper) mapValue(s *connect.Schema, v connect.Map, at place) (any, error) {
 	members := connect.Map{}
 	entries := []any{}
 	for _, e := range v {
-		key, keyErr := child(s.Key, e.Key)
-		value, err := child(s.Value, e.Value)
+		key, keyErr := m.value(s.Key, e.Key, at.member("key"))
+		name := "value"
+		if m.isObject(s) {
+			name = convert.ToString(key)
+		}
+		value, err := m.value(s.Value, e.Value, at.member(name))
 		switch {
 		case keyErr != nil || err != nil:
 			return nil, errors.Join(keyErr, err)
 		case m.isObject(s):
-			members = append(members, connect.Entry{Key: convert.ToString(key), Value: value})
+			members = append(members, connect.Entry{Key: name, Value: value})
 		default:
 			entries = append(entries, connect.Map{{Key: "key", Value: key}, {Key: "value", Value: value}})
 		}

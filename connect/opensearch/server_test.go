@@ -118,6 +118,7 @@ func mappings(s server) {
 			`"names":{"properties":{"k":{"type":"long"}}},"s":{"type":"text","fields":{"keyword":{"type":"keyword",`+
 			`"ignore_above":256}}},"ts":{"type":"date"}}}}}`,
 	)
+	contains(s.T, s.get("/typed/_count?q=day:2022-01-08"), `"count":1`)
 	contains(s.T, s.get("/own/_mapping"), `"s":{"type":"keyword"}`, `"i8":{"type":"long"}`)
 }
 

@@ -18,21 +18,26 @@ import (
 // minShare is the fewest actions that are worth a concurrent request.
 const minShare = 250
 
+// The kinds of the sink's lasting warnings.
+const (
+	lossCollision = "collision"
+	lossPatch     = "patch"
+	lossTruncate  = "truncate"
+	lossUnchanged = "unchanged"
+)
+
 // sink implements connect.Sink.
 type sink struct {
 	*cluster
 	env       connect.Env
 	bad       *badrecord.Handler
+	losses    *badrecord.Losses
 	builder   builder
 	topics    cache.Cache[string, *topic]
 	bulkBytes int
 	inFlight  int
 
 	conflicts, retries atomic.Int64
-	collision          string // a warning about IDs
-	truncation         string // a warning about the last truncate event that was skipped
-	// patched are documents whose last record was an update of MongoDB that could not be applied.
-	patched map[document]bool
 }
 
 // topic is what the sink knows about a topic, as it is named after the transforms.
@@ -40,13 +45,14 @@ type topic struct {
 	topicSettings
 	origin          string // the Kafka topic of its first record
 	created, mapped bool
+	collides        bool // its records come from several Kafka topics, and that has been reported
 	// probed is set once it is known whether the index stores envelopes instead of their rows.
 	probed, stores bool
 }
 
 func newSink(env connect.Env, task connect.SinkTask, settings *settings) *sink {
 	s := &sink{env: env, bad: badrecord.New(env, task), builder: builder{settings: settings}, bulkBytes: maxBulkBytes}
-	s.patched = map[document]bool{}
+	s.losses = badrecord.NewLosses(task)
 	s.cluster = newCluster(settings, func(cause error) {
 		s.retries.Add(1)
 		s.report("retrying: " + cause.Error())
@@ -77,17 +83,6 @@ func (s *sink) report(activity string) {
 				"or keys repeat in a data stream, which needs key.ignore=true",
 			conflicts,
 		))
-	}
-	if s.collision != "" {
-		p.Warnings = append(p.Warnings, s.collision)
-	}
-	if s.truncation != "" {
-		p.Warnings = append(p.Warnings, s.truncation)
-	}
-	if len(s.patched) > 0 {
-		p.Warnings = append(p.Warnings, "documents are outdated, because updates of MongoDB without the whole "+
-			"document were skipped; set capture.mode=change_streams_update_full in the source, and run "+
-			"`ottla connect snapshot` for it")
 	}
 	s.env.Host.Report(p)
 }
@@ -134,15 +129,15 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		t = &topic{topicSettings: settings, origin: r.Origin.Topic}
 		s.topics.Put(r.Topic, t, 3*len(r.Topic))
 	}
-	if t.id == idOffset && t.origin != r.Origin.Topic && s.collision == "" {
-		s.collision = fmt.Sprintf(
+	if t.id == idOffset && t.origin != r.Origin.Topic && !t.collides {
+		t.collides = true
+		s.losses.Report(r, lossCollision, fmt.Sprintf(
 			"topics %s and %s are both renamed to %s, so records with the same partition and offset get the same "+
 				"document ID and only one is kept; use keys as IDs, or map the topics to the index instead of renaming them",
 			t.origin,
 			r.Origin.Topic,
 			r.Topic,
-		)
-		s.env.Log.Warn(s.collision)
+		))
 	}
 	if err := s.probe(ctx, r, t); err != nil {
 		return nil, fmt.Errorf("cannot read the mapping of index %s: %w", t.index, err)
@@ -169,7 +164,7 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 	if !t.mapped && !t.ignoreSchema && a.source != nil && schema != nil && schema.Type == connect.TypeStruct {
 		// A migration can widen a column, but a mapping never changes. Other records keep the Java connector's types.
 		isRowOfEnvelope := schema != r.ValueSchema
-		if err := s.createMapping(ctx, t.index, schema, isRowOfEnvelope); err != nil {
+		if t.dates, err = s.createMapping(ctx, t.index, schema, isRowOfEnvelope); err != nil {
 			return nil, fmt.Errorf(
 				"cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true",
 				t.index,
@@ -177,6 +172,7 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 			)
 		}
 		t.mapped = true
+		return s.prepare(ctx, r) // the form of its dates was not known yet
 	}
 	return a, nil
 }
@@ -203,31 +199,21 @@ func (s *sink) action(r *connect.SinkRecord, t *topic) (*action, *connect.Schema
 	case err != nil, e.op == change.None, e.op == change.Delete && t.id != idKey:
 		return nil, nil, err
 	case e.op == change.Patch:
-		return nil, nil, s.skipPatch(e, t)
+		// That is no error: the source also sends a patch if the document was deleted before its update was read,
+		// and the delete event then follows.
+		s.losses.Outdate(r, lossPatch, "index "+t.index+" has outdated documents, because updates of MongoDB without "+
+			"the whole document were skipped; set capture.mode=change_streams_update_full in the source, and run "+
+			"`ottla connect snapshot` for it")
+		return nil, nil, nil
 	case e.op == change.Truncate:
 		if reason := s.cannotTruncate(r, t.topicSettings); reason != "" {
-			s.truncation = fmt.Sprintf("the truncate event in %v was skipped, because %s; index %s keeps the rows "+
-				"that its table has lost, so delete them", r.Origin, reason, t.index)
-			s.env.Log.Warn(s.truncation)
+			s.losses.Report(r, lossTruncate, fmt.Sprintf("the truncate event in %v was skipped, because %s; index %s "+
+				"keeps the rows that its table has lost, so delete them", r.Origin, reason, t.index))
 			return nil, nil, nil
 		}
 	}
 	a, err := s.builder.build(r, e, t.topicSettings)
-	if err == nil {
-		delete(s.patched, a.document)
-	}
 	return a, e.schema, err
-}
-
-// skipPatch notes an outdated document. That is no error: the source also sends a patch if the document was deleted
-// before its update was read, and the delete event then follows.
-func (s *sink) skipPatch(e edit, t *topic) error {
-	const maxPatched = 100_000
-	id, err := keyText(e.key)
-	if err == nil && len(s.patched) < maxPatched {
-		s.patched[document{index: t.index, id: id}] = true
-	}
-	return err
 }
 
 func (s *sink) malformed(ctx context.Context, r *connect.SinkRecord, cause error) error {

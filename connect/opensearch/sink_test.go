@@ -107,18 +107,28 @@ type script struct {
 	url    string
 	mu     sync.Mutex
 	bodies []string
+	// mapping is the response to a request for the mapping of an index, if it is set.
+	mapping string
 }
 
 func newScript(t *testing.T, responses ...any) *script {
 	s := new(script)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if strings.HasSuffix(r.URL.Path, "/_mapping") && s.mapping != "" {
+			fmt.Fprint(w, s.mapping)
+			return
+		}
+		if r.URL.Path == "/_mget" { // for one document
+			fmt.Fprint(w, `{"docs":[{"found":false}]}`)
+			return
+		}
 		if r.URL.Path != "/_bulk" {
 			fmt.Fprint(w, `{}`)
 			return
 		}
 		body, _ := io.ReadAll(r.Body)
-		s.mu.Lock()
-		defer s.mu.Unlock()
 		s.bodies = append(s.bodies, string(body))
 		var response any = strings.Repeat(ok+" ", strings.Count(string(body), `"_index"`))
 		if len(s.bodies) <= len(responses) {
@@ -310,7 +320,7 @@ func TestWarningAboutCollidingIDs(t *testing.T) {
 	records := connecttest.SinkRecords(0, numbered("a", "b")...)
 	records[1].Origin.Topic = "other"
 	equal(t, s.Put(t.Context(), records), nil)
-	contains(t, s.host.Progress().Warnings, "topics t and other are both renamed to t")
+	contains(t, s.worker.Losses, "topics t and other are both renamed to t")
 }
 
 // The IDs of a recreated topic look like those of repeated records, so the loss must be visible.
@@ -385,7 +395,7 @@ func typed(topic string) connect.Record {
 	}
 }
 
-const typedDocument = `{"i8":1,"i16":null,"f32":1.5,"s":"x","b":"aGk=","dec":12.5,"ts":1700000000000,"day":19000,` +
+const typedDocument = `{"i8":1,"i16":null,"f32":1.5,"s":"x","b":"aGk=","dec":12.50,"ts":1700000000000,"day":1641600000000,` +
 	`"list":[true],"names":{"k":1},"ids":[{"key":2,"value":0.5}]}`
 
 func TestValues(t *testing.T) {
@@ -395,5 +405,45 @@ func TestValues(t *testing.T) {
 	open(t, confluent, s.url, "topic.schema.ignore", "t").put(typed("t"))
 	contains(t, s.bodies[0], typedDocument)
 	contains(t, s.bodies[1], `"names":[{"key":"k","value":1}]`)
-	contains(t, s.bodies[2], `"dec":"BOI="`, `"ids":[[2,0.5]]`)
+	contains(t, s.bodies[2], `"dec":"BOI="`, `"ids":[[2,0.5]]`, `"day":19000,`)
+}
+
+// withField returns a record whose value has one field.
+func withField(name string, schema *connect.Schema, value any) connect.Record {
+	row := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: name, Schema: schema}}}
+	fields := &connect.Struct{Schema: row, Values: []any{value}}
+	return connect.Record{Topic: "t", Key: "k", ValueSchema: row, Value: fields}
+}
+
+func TestADateHasTheUnitOfItsField(t *testing.T) {
+	const days = `:19000}`
+	const millis = `:1641600000000}`
+	flat := withField("a.day", connect.DateSchema(), time.Unix(19000*86400, 0))
+	inner := withField("day", connect.DateSchema(), time.Unix(19000*86400, 0))
+	nested := withField("a", &connect.Schema{Type: connect.TypeArray, Value: inner.ValueSchema}, []any{inner.Value})
+	for fields, want := range map[string]string{
+		``:                        millis, // the sink creates the mapping
+		`{"day":{"type":"date"}}`: millis,
+		`{"day":{"type":"long"}}`: days,
+		`{"old":{"type":"date"}}`: days, // dynamic mapping makes it a long
+	} {
+		for _, r := range []connect.Record{flat, nested} {
+			s := newScript(t)
+			if fields != "" {
+				s.mapping = `{"t":{"mappings":{"properties":{"a":{"properties":` + fields + `}}}}}`
+			}
+			open(t, confluent, s.url).put(r, r)
+			equal(t, []any{fields, strings.Count(s.bodies[0], want)}, []any{fields, 2})
+		}
+	}
+}
+
+func TestADecimalKeepsItsDigits(t *testing.T) {
+	for text, want := range map[string]string{"12345678901234567.89": "12345678901234567.89", "7": "7.0"} {
+		d, err := connect.ParseDecimal(text)
+		equal(t, err, nil)
+		s := newScript(t)
+		open(t, confluent, s.url).put(withField("d", connect.DecimalSchema(d.Scale), d))
+		contains(t, s.bodies[0], `{"d":`+want+`}`)
+	}
 }

@@ -32,6 +32,7 @@ func (s *sink) complete(ctx context.Context, actions []*action) ([]*action, erro
 			if err := s.bad.Skip(ctx, a.record, missing, true); err != nil {
 				return nil, err
 			}
+			s.losses.Outdate(a.record, lossUnchanged, missing.Error())
 			a.done = true
 			continue
 		}
