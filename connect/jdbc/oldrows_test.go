@@ -151,8 +151,12 @@ func documentEvents(d *db) {
 	}
 	w := d.sink(debeziumSink, replica())
 	w.put(event("c", "1", `{"a": 1}`), event("c", "2", `{"a": 2}`), event("u", "1", `{"b": 1}`), event("u", "2", nil))
-	w.wantWarning("updates without their documents")
+	if !strings.Contains(w.Losses["t-0 patch"], "updates without their documents") {
+		w.Errorf("got the losses %q, want the skipped update", w.Losses)
+	}
 	w.put(event("d", "2", nil))
-	w.wantWarning("")
+	if len(w.Losses) > 0 {
+		w.Errorf("got the losses %q after the delete", w.Losses)
+	}
 	d.want("SELECT id, document FROM t", `1|{"b": 1}`)
 }

@@ -180,11 +180,18 @@ func unchangedValuesAreKept(d *database) {
 	if err != nil || len(task.Rejected) != 2 {
 		d.Fatalf("got the error %v and %d dead letters, want the two with unknown values", err, len(task.Rejected))
 	}
+	if !strings.Contains(task.Losses["c-0 unchanged"], "unchanged large value") {
+		d.Errorf("got the losses %q, want the unknown values", task.Losses)
+	}
 	d.expectDocuments("c",
 		`{"_id": {"id": 1}, "a.b": "text", "n": "$tags", "tags": ["x"], "raw": "bytes"}`,
 		`{"_id": {"id": 2}, "n": "__debezium_unavailable_value"}`,
 		`{"_id": {"id": 5}, "n": 5}`,
 	)
+	task, err = d.put(handler, event("6", "u", "n: "+unchanged), event("6", "r", "n: 'again'"))
+	if err != nil || len(task.Losses) > 0 {
+		d.Errorf("got the error %v and the losses %q, although the row was read again", err, task.Losses)
+	}
 	moved := event("4", "c", "body: "+unchanged)
 	moved.Headers = []connect.Header{{Name: "__debezium.oldkey"}}
 	_, err = d.put(handler, moved)
@@ -240,8 +247,10 @@ func changeEventsReproduceACollection(d *database) {
 		_, err := d.put(config, records...)
 		wantError(d, err, "at offset 5", "does not drop", dropProperty)
 		d.expectDocuments(handler, want...)
-		_, err = d.put(merged(config, properties{dropProperty: "warn"}), records[5])
-		d.check(err)
+		task, err := d.put(merged(config, properties{dropProperty: "warn"}), records[5])
+		if err != nil || len(task.Losses) != 1 {
+			d.Errorf("got the error %v and the losses %q, want the drop as a loss", err, task.Losses)
+		}
 	}
 }
 

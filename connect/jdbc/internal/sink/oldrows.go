@@ -26,17 +26,16 @@ type history struct {
 	autoRepairs       bool            // it had the change.AutoRepairHeader
 	// doubted has the added fields of the last announcement whose old rows do not have the field's default.
 	doubted map[string]bool
-	partial map[string]bool // the keys of the documents whose last update was skipped
 }
 
 // follow adds a record to the history of its topic.
 func (s *sink) follow(r *connect.SinkRecord, e event) {
 	h := s.histories[r.Topic]
 	if h == nil {
-		h = &history{doubted: map[string]bool{}, partial: map[string]bool{}}
+		h = &history{doubted: map[string]bool{}}
 		s.histories[r.Topic] = h
 	}
-	s.followPartial(r, h, e.partial)
+	s.followPartial(r, e.partial)
 	// A repair deletes a row with the schema of its last record, which may be old.
 	hasColumns := e.row != nil && e.op != database.Delete
 	if hasColumns && e.row.Schema != h.current {

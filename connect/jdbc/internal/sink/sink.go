@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -42,6 +43,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 				settings:    cfg,
 				env:         env,
 				task:        task,
+				losses:      badrecord.NewLosses(task),
 				documentRow: documentSchema(),
 				failed:      map[alterationID]bool{},
 				histories:   map[string]*history{},
@@ -69,9 +71,10 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 
 type sink struct {
 	*settings
-	env  connect.Env
-	task connect.SinkTask
-	conn *database.Conn // nil after a failure
+	env    connect.Env
+	task   connect.SinkTask
+	losses *badrecord.Losses
+	conn   *database.Conn // nil after a failure
 	catalog
 	headerSchema *connect.Schema // of the last record, if the key is in the headers
 	documentRow  *connect.Schema

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/verify"
 	rowchange "ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/text/human"
@@ -66,6 +67,7 @@ func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect
 		settings:  &cfg,
 		env:       v.env,
 		task:      r,
+		losses:    badrecord.NewLosses(r),
 		failed:    map[alterationID]bool{},
 		histories: map[string]*history{},
 		unfilled:  map[unfilledColumn]time.Time{},

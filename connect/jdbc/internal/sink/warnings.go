@@ -42,14 +42,6 @@ func (w *warnings) has(message string) bool {
 // warn logs a condition once, and keeps it in the task's status.
 func (s *sink) warn(message string) { s.addWarning(&s.warnings.conditions, message) }
 
-// endWarning removes the warning of a condition.
-func (s *sink) endWarning(message string) {
-	if i := slices.Index(s.warnings.conditions, message); i >= 0 {
-		s.warnings.conditions = slices.Delete(s.warnings.conditions, i, i+1)
-		s.report("")
-	}
-}
-
 // warnOfLoss is warn for a loss.
 func (s *sink) warnOfLoss(message string) { s.addWarning(&s.warnings.pending, message) }
 

@@ -45,16 +45,21 @@ func Open(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.
 	if err != nil {
 		return nil, err
 	}
-	return &sink{env: env, client: c, bad: badrecord.New(env, task)}, nil
+	return &sink{env: env, client: c, bad: badrecord.New(env, task), losses: badrecord.NewLosses(task)}, nil
 }
+
+// The kinds of the sink's lasting warnings.
+const (
+	lossRemoval   = "removal"
+	lossUnchanged = "unchanged"
+)
 
 type sink struct {
 	env    connect.Env
 	client *client.Client
 	bad    *badrecord.Handler
+	losses *badrecord.Losses
 	topics cache.Cache[string, *topic]
-	// removal is the warning of the last drop event that was skipped.
-	removal string
 }
 
 // batch is one bulk write.
@@ -64,6 +69,8 @@ type batch struct {
 	models    []mongo.WriteModel
 	owners    []int // for each model, the position of its record in the call of Put
 	keeps     bool  // a record has unchanged values, so it depends on the writes before it
+	// whole has the records without unchanged values.
+	whole []*connect.SinkRecord
 }
 
 // put is one call of Put.
@@ -89,13 +96,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	return nil
 }
 
-func (s *sink) report() {
-	progress := s.bad.Progress()
-	if s.removal != "" {
-		progress.Warnings = append(progress.Warnings, s.removal)
-	}
-	s.env.Host.Report(progress)
-}
+func (s *sink) report() { s.env.Host.Report(s.bad.Progress()) }
 
 func (s *sink) topic(name string) (*topic, error) {
 	const approximateBytes = 8192
@@ -132,6 +133,9 @@ func (p *put) run(ctx context.Context) error {
 			}
 		}
 		p.batch.keeps = p.batch.keeps || planned.keeps
+		if len(models) > 0 && !planned.keeps {
+			p.batch.whole = append(p.batch.whole, r)
+		}
 		for _, model := range models {
 			p.batch.models = append(p.batch.models, model)
 			p.batch.owners = append(p.batch.owners, i)
@@ -144,8 +148,7 @@ func (p *put) run(ctx context.Context) error {
 func (s *sink) reject(ctx context.Context, t *topic, r *connect.SinkRecord, cause error) error {
 	if errors.Is(cause, errSourceRemoved) {
 		if t.cfg.String(reader.DropProperty) == reader.DropWarn {
-			s.removal = fmt.Sprintf("record %v: %v; do that yourself", r.Origin, cause)
-			s.env.Log.Warn(s.removal)
+			s.losses.Report(r, lossRemoval, fmt.Sprintf("record %v: %v; do that yourself", r.Origin, cause))
 			return nil
 		}
 		// No tolerance applies, because the collection would keep documents that no longer exist.
@@ -161,9 +164,12 @@ func (s *sink) reject(ctx context.Context, t *topic, r *connect.SinkRecord, caus
 // rejectWrite handles the failed write of the record after those that are done.
 func (p *put) rejectWrite(ctx context.Context, failure mongo.WriteError) error {
 	r := p.records[p.done]
+	p.batch.whole = slices.DeleteFunc(p.batch.whole, func(other *connect.SinkRecord) bool { return other == r })
 	if lacksValue(failure) {
+		cause := errUnknownValue(p.batch.namespace)
+		p.losses.Outdate(r, lossUnchanged, cause.Error())
 		// This must not fail the task: a repeated update also finds no document if a later record has deleted it.
-		return p.bad.Skip(ctx, r, errUnknownValue(p.batch.namespace), true)
+		return p.bad.Skip(ctx, r, cause, true)
 	}
 	return p.reject(
 		ctx, p.batch.topic, r, fmt.Errorf("MongoDB rejected the write to %s: %w", p.batch.namespace, failure),
@@ -195,6 +201,9 @@ func (p *put) flush(ctx context.Context, end int) error {
 		b.owners = b.owners[next:]
 	}
 	p.done = end
+	for _, r := range p.batch.whole {
+		p.losses.Refresh(r)
+	}
 	if len(p.batch.models) == 0 {
 		return nil
 	}
