@@ -63,6 +63,17 @@ func parseNumber(s *connect.Schema, text string) (any, error) {
 	return convert.Integer(s.Type, n), nil
 }
 
+// parseBoolean takes the usual spellings. Java reads all but "true" as false, which is right for some of them.
+func parseBoolean(text string) (any, error) {
+	switch strings.ToLower(text) {
+	case "true", "t", "yes", "y", "1":
+		return true, nil
+	case "false", "f", "no", "n", "0":
+		return false, nil
+	}
+	return nil, fmt.Errorf("%.40q is not a valid boolean", text)
+}
+
 func parseDecimal(text string, scale int) (_ connect.Decimal, exact bool) {
 	const maxDigits = 1000
 	if len(text) > maxDigits {
@@ -75,12 +86,11 @@ func parseDecimal(text string, scale int) (_ connect.Decimal, exact bool) {
 	return d.Rescale(scale)
 }
 
-// times parses dates, times and timestamps.
+// times parses dates, times and timestamps. It adds ISO 8601 to the formats, and rejects what Java's lenient parser
+// accepts: month 13 or trailing text.
 type times struct {
 	formats []dateFormat
 	zone    *time.Location
-	// strict adds ISO 8601, and rejects what Java's lenient parser accepts: month 13 or trailing text.
-	strict bool
 }
 
 type dateFormat struct {
@@ -88,8 +98,7 @@ type dateFormat struct {
 	local *java.DateFormat // the part before the time zone; nil if the pattern has none
 }
 
-func newTimes(c connect.Config, strict bool) (t times, err error) {
-	t.strict = strict
+func newTimes(c connect.Config) (t times, err error) {
 	if t.zone, err = time.LoadLocation(c.String("parser.timestamp.timezone")); err != nil {
 		return t, invalid("parser.timestamp.timezone", "%v: use a name such as UTC or Europe/Paris", err)
 	}
@@ -133,7 +142,7 @@ func (t times) instant(s *connect.Schema, text string) (time.Time, bool) {
 		at, err := f.Parse(text, time.Now())
 		at = at.UTC()
 		switch {
-		case err != nil, t.strict && !f.exact(text):
+		case err != nil, !f.exact(text):
 		case f.local != nil:
 			return at.In(t.zone), true
 		default:
@@ -141,9 +150,6 @@ func (t times) instant(s *connect.Schema, text string) (time.Time, bool) {
 				at.Year(), at.Month(), at.Day(), at.Hour(), at.Minute(), at.Second(), at.Nanosecond(), t.zone,
 			), true
 		}
-	}
-	if !t.strict {
-		return time.Time{}, false
 	}
 	layouts := []string{
 		"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05", time.DateOnly, "2006-01-02T15:04",

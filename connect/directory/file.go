@@ -271,10 +271,7 @@ func (f *file) emitAll(ctx context.Context, stored offset) error {
 			}
 			continue
 		}
-		f.at.add(e)
-		record.Headers = f.headers(f, e)
-		record.Position = connect.Position{Partition: f.partition, Offset: f.at}
-		if err := f.task.Emit(ctx, &record); err != nil {
+		if err := f.emit(ctx, e, &record); err != nil {
 			return err
 		}
 	}
@@ -297,21 +294,52 @@ func (f *file) emitAll(ctx context.Context, stored offset) error {
 	return nil
 }
 
+// emit passes on the record of an entry. If a transform or a converter rejects it, the file has its only copy, so it
+// counts as skipped like a malformed one.
+func (f *file) emit(ctx context.Context, e entry, record *connect.SourceRecord) error {
+	before := f.at
+	f.at.add(e)
+	record.Headers = f.headers(f, e)
+	record.Position = connect.Position{Partition: f.partition, Offset: f.at}
+	var rejected error
+	record.Rejected = func(err error) {
+		rejected = err
+		record.Position.Offset = before
+	}
+	if err := f.task.Emit(ctx, record); err != nil || rejected == nil {
+		return err
+	}
+	// halt.on.error=false does not apply: a wrong transform would move all files to error.path.
+	if err := f.task.Reject(f.where(e), rejected); err != nil {
+		return err
+	}
+	f.countSkipped()
+	return nil
+}
+
+func (f *file) where(e entry) string {
+	if e.line == 0 {
+		return fmt.Sprintf("%s, value %d", f.name, e.number)
+	}
+	return fmt.Sprintf("%s, line %d", f.name, e.line)
+}
+
+// countSkipped stores that the entry at the offset has no record.
+func (f *file) countSkipped() {
+	f.at.Skipped++
+	f.task.Advance(connect.Position{Partition: f.partition, Offset: f.at})
+}
+
 // reject skips a bad entry or the rest of the file, or returns the error that fails the task.
 func (f *file) reject(e entry) error {
-	where := fmt.Sprintf("%s, line %d", f.name, e.line)
-	if e.line == 0 {
-		where = fmt.Sprintf("%s, value %d", f.name, e.number)
-	}
 	if p, ok := errors.AsType[*textfile.Problem](e.bad); ok && p.Line == e.line { // it would repeat the line
 		e.bad = &textfile.Problem{Text: "the line " + p.Text, Remedy: p.Remedy}
 	}
-	err := f.task.Reject(where, f.explain(e.bad))
+	err := f.task.Reject(f.where(e), f.explain(e.bad))
 	switch {
 	case err == nil:
 		f.at.add(e)
-		f.at.Skipped++
-		f.task.Advance(connect.Position{Partition: f.partition, Offset: f.at})
+		f.countSkipped()
 	case f.halt:
 		return err
 	default:

@@ -170,7 +170,7 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 	if d := f.dialect; d.separator == d.quote || d.escape == d.quote || d.escape == d.separator {
 		return nil, invalid("csv.separator.char", "the separator, quote and escape characters must differ")
 	}
-	if f.times, err = newTimes(c, false); err != nil {
+	if f.times, err = newTimes(c); err != nil {
 		return nil, err
 	}
 	for property, schema := range map[string]**connect.Schema{"key.schema": &f.key, "value.schema": &f.value} {

@@ -31,6 +31,7 @@ type spoolRows struct {
 	line     int   // the number of lines read
 	before   int   // the lines that do not count in an offset
 	fields   []int // of the value, by column; -1 for a column that is not used
+	columns  int   // the cells that a row may have
 	keyFrom  []int // the fields of the value that form the key
 	row      row
 	fileTime time.Time
@@ -116,6 +117,12 @@ func (r *spoolRows) start() error {
 	for _, name := range names {
 		r.fields = append(r.fields, r.value.Index(name))
 	}
+	// Without a header, only the first row shows whether the schema leaves out the last columns on purpose.
+	r.columns = max(len(names), len(r.row.cells))
+	if r.hasCellsBeyond(len(names)) {
+		r.in.options.Warn(fmt.Errorf("the first row has %d cells, and value.schema has fields for only the first %d",
+			r.columns, len(names)))
+	}
 	for i, f := range r.value.Fields {
 		if slices.Contains(r.fields, i) {
 			continue
@@ -162,6 +169,10 @@ func (r *spoolRows) record(out *connect.Record) (err error) {
 	if len(r.row.cells) < len(r.fields) {
 		return fmt.Errorf("too few cells: the row has %d, and there are %d columns", len(r.row.cells), len(r.fields))
 	}
+	if r.hasCellsBeyond(r.columns) {
+		return fmt.Errorf("too many cells: the row has %d, and there are %d columns; quote cells with a separator",
+			len(r.row.cells), r.columns)
+	}
 	key := connect.NewStruct(r.key)
 	value := connect.NewStruct(r.value)
 	for column, i := range r.fields {
@@ -187,18 +198,24 @@ func (r *spoolRows) record(out *connect.Record) (err error) {
 	return nil
 }
 
+// hasCellsBeyond reports whether the row has text after its first n cells. A trailing separator is none.
+func (r *spoolRows) hasCellsBeyond(n int) bool {
+	rest := r.row.cells[min(n, len(r.row.cells)):]
+	return slices.ContainsFunc(rest, func(cell string) bool { return strings.TrimSpace(cell) != "" })
+}
+
 func (r *spoolRows) cell(s *connect.Schema, text string, null bool) (any, error) {
 	switch {
 	case !null && s.Type == connect.TypeString:
 		return text, nil
-	case !null && s.Type == connect.TypeBoolean:
-		return strings.EqualFold(text, "true"), nil
 	case text == "" && s.Optional:
 		return nil, nil //nolint:nilnil // null
 	case text == "":
 		return nil, errors.New("the cell is empty, but the field is not optional")
+	case s.Type == connect.TypeBoolean:
+		return parseBoolean(strings.TrimSpace(text))
 	case isTemporal(s):
-		return r.times.parse(s, text)
+		return r.times.parse(s, strings.TrimSpace(text))
 	}
 	return parseNumber(s, strings.TrimSpace(text))
 }

@@ -64,13 +64,31 @@ func TestSpoolCSVWithSchemas(t *testing.T) {
 	r.write("a.csv", "title\nid;unused;price;at;ok;n\n7;\"x\ny\";0.5;1970-01-01 00:00:02;yes;\n\n  \nx;;1;;;\n")
 	r.equal(
 		r.run(),
-		`{"id":7}={"ok":false,"id":7,"n":null,"price":"Mg==","at":2000,"absent":null} error: a.csv, line 7: `+
+		`{"id":7}={"ok":true,"id":7,"n":null,"price":"Mg==","at":2000,"absent":null} error: a.csv, line 7: `+
 			`column "id": "x" is not a valid int64`,
 	)
 	r.equal([]any{r.records[0].Timestamp.UnixMilli(), r.records[0].ValueSchema.Name}, "[2000 V]")
 	r.contains(r.stored, `{"fileName":"a.csv"}:{"offset":2,`) // Java counts lines, not rows
 	r.write("a.csv", "title\nid;price\n")
 	r.contains(r.run(), `missing column "ok"`)
+}
+
+func TestSpoolCSVChangesNoRow(t *testing.T) {
+	const schema = `{"name":"V","type":"STRUCT","fieldSchemas":{"ok":{"type":"BOOLEAN","isOptional":true},
+		"day":{"name":"org.apache.kafka.connect.data.Date","type":"INT32","version":1}}}`
+	const good = `{}={"ok":true,"day":1} `
+	for rows, want := range map[string]string{
+		"1,1970-01-02\nNo,1970-01-03,\n,1970-01-04\n": `{}={"ok":false,"day":2} {}={"ok":null,"day":3}`,
+		"1,1970-01-02,unused\n0,1970-01-03,unused\n":  `{}={"ok":false,"day":2}`,
+		"1,1970-01-02\n0,1970-01-03, John\n":          "error: a.csv, line 2: too many cells",
+		"1,1970-01-02\nmaybe,1970-01-03\n":            `error: a.csv, line 2: column "ok": "maybe" is not`,
+		"1,1970-01-02\n0,1970-02-30\n":                `error: a.csv, line 2: column "day": "1970-02-30" is not`,
+	} {
+		r := newRig(t, spoolCSV, "key.schema", `{"name":"K","type":"STRUCT","fieldSchemas":{}}`,
+			"value.schema", schema, "parser.timestamp.date.formats", "yyyy-MM-dd")
+		r.write("a.csv", rows)
+		r.contains(r.run(), good+want)
+	}
 }
 
 func TestSpoolRecordsAndHeaders(t *testing.T) {

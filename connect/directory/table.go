@@ -70,7 +70,7 @@ func newTableFormat(c connect.Config) (_ *tableFormat, err error) {
 			return nil, invalid("key.fields", "%q is not in csv.columns", name)
 		}
 	}
-	t.times, err = newTimes(c, true)
+	t.times, err = newTimes(c)
 	return t, err
 }
 

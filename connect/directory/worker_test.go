@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"ottla.dev/ottla/connect/transform"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
@@ -65,4 +66,32 @@ func TestExactlyOnceInAWorkerThatRestarts(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestAFileWithARecordThatATransformRejectsIsKept(t *testing.T) {
+	r := newRig(t, own,
+		"connector.class", "DirectorySource",
+		"cleanup.policy", "DELETE",
+		"empty.poll.wait.ms", "20",
+		"transforms", "cast",
+		"transforms.cast.type", "org.apache.kafka.connect.transforms.Cast$Value",
+		"transforms.cast.spec", "n:int32",
+	)
+	r.write("a.csv", "id,n\n1,x\n2,2\n")
+	bootstrap := ottlatest.NewCluster(t, ottlatest.Property("group.initial.rebalance.delay.ms", "0")).Bootstrap()[0]
+	restrict := func(cfg *worker.Config) { cfg.Access = worker.Access{Paths: []string{r.root}} }
+	w := workertest.Start(t, testbed.WorkerProperties(bootstrap, "g"), Plugins().With(transform.Plugins()), restrict)
+	w.Do("PUT", "/connectors/c/config", r.config, nil)
+	wait.Until(t, "the task has failed", func() bool {
+		return strings.Contains(fmt.Sprint(w.Status("c").Tasks), "failed in stage TRANSFORMATION")
+	})
+
+	r.config["errors.tolerance"] = "all"
+	w.Do("PUT", "/connectors/c/config", r.config, nil)
+	wait.Until(t, "the file has left the directory", func() bool {
+		_, err := os.Stat(filepath.Join(r.root, "in/a.csv"))
+		return err != nil
+	})
+	w.Stop()
+	r.equal(r.files(), "[bad/a.csv]")
 }

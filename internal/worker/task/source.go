@@ -426,12 +426,12 @@ func (s *source) OnCommit(f func(connect.Position)) {
 }
 
 func (s *source) Reject(where string, cause error) error {
-	return s.pipeline.tolerate(
-		s.graceCtx,
-		&RecordError{Position: where, Stage: "TASK_POLL", Class: s.Spec.Connector.Class, Err: cause},
-		nil,
-		nil,
-	)
+	failure := RecordError{Stage: "TASK_POLL", Class: s.Spec.Connector.Class, Err: cause}
+	if rejected, ok := errors.AsType[*RecordError](cause); ok { // from SourceRecord.Rejected
+		failure = *rejected
+	}
+	failure.Position = where
+	return s.pipeline.tolerate(s.graceCtx, &failure, nil, nil)
 }
 
 // buffer limits the bytes of unacknowledged records. It admits a record of any size while it is
