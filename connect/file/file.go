@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/loss"
 )
 
 var (
@@ -44,6 +45,13 @@ func Plugins() connect.Plugins {
 				Check:   connect.AtLeast(1),
 				Doc: "The longest line. A longer one fails the task, or is skipped with `errors.tolerance=all`. " +
 					"Kafka's connector has no limit.",
+			},
+			{
+				Name:    loss.AcceptProperty,
+				Type:    connect.PropertyInt,
+				Default: "0",
+				Check:   connect.AtLeast(0),
+				Doc:     "A new number ends the warning about lines that may be lost. Specific to Ottla.",
 			},
 			{
 				Name:    "batch.size",

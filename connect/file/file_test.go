@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
@@ -96,6 +97,54 @@ func TestSourceSurvivesRotation(t *testing.T) {
 	offsets := s.Stop()
 	check(t, os.WriteFile(path, []byte("replaced by a longer file\n"), 0o644))
 	expect(t, start(t, path, offsets), "replaced by a longer file")
+}
+
+func TestSourceFinishesAFileThatWasRotatedWhileItWasStopped(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "app.log")
+	var offsets connecttest.Offsets
+	// run reads lines with a new task, and returns its warnings.
+	run := func(accepted string, lines ...string) string {
+		t.Helper()
+		c := Plugins().Connectors[0]
+		props := map[string]string{"file": path, "topic": "t", "ottla.accept.loss": accepted}
+		env := connecttest.Env(t, c.Config, props)
+		s := connecttest.StartSource(t, c, env, offsets)
+		expect(t, s, lines...)
+		offsets = s.Stop()
+		return strings.Join(env.Host.(*connecttest.Host).Progress().Warnings, "\n")
+	}
+	wantWarning := func(got, want string) {
+		t.Helper()
+		if !strings.Contains(got, want) || (want == "" && got != "") {
+			t.Errorf("got the warning %q, want %q", got, want)
+		}
+	}
+	var age time.Duration
+	rotate := func(to, last, first string) {
+		age += time.Hour
+		add(t, path, last)
+		check(t, os.Chtimes(path, time.Time{}, time.Unix(0, 0).Add(age)))
+		check(t, os.Rename(path, filepath.Join(dir, to)))
+		add(t, path, first)
+	}
+	add(t, path, "a\n")
+	run("0", "a")
+
+	add(t, filepath.Join(dir, "app-errors.log"), "a\nother\n")
+	rotate("app.log.1", "b\nunfinished", "c\n")
+	run("0", "b")
+	wantWarning(run("0", "unfinished", "c"), "")
+
+	rotate("app-2.log", "d\n", "missed\n")
+	rotate("app-3.log", "", "e\n")
+	wantWarning(run("0", "d", "e"), "after app-2.log, up to app-3.log")
+
+	rotate("elsewhere", "missed\n", "f\n")
+	wantWarning(run("1", "f"), "after byte 2")
+	add(t, path, "g\nh\n")
+	wantWarning(run("1", "g"), "set ottla.accept.loss=2")
+	wantWarning(run("2", "h"), "")
 }
 
 func TestSourceReadsANamedPipe(t *testing.T) {

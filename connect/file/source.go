@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/loss"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/java"
 )
@@ -24,11 +25,13 @@ const (
 	headSize      = 1024 // the bytes at the start of a file that identify it
 )
 
-// offset is Kafka's offset with one more member, which Kafka ignores.
+// offset is Kafka's offset with more members, which Kafka ignores.
 type offset struct {
 	Position int64 `json:"position"`
 	// Head is the CRC-32 of the file's first bytes, up to headSize or Position. It is 0 if unknown.
 	Head uint32 `json:"head_crc32,omitempty"`
+	// Losses is a loss.Ledger, or "" if there are no warnings.
+	Losses string `json:"ottla_losses,omitempty"`
 }
 
 type source struct {
@@ -43,6 +46,10 @@ type source struct {
 	at       offset // of the first byte of pending
 	pending  []byte // read, but not yet a complete line
 	skipping bool   // within a rejected line
+	// watching is false until the file has been compared with the stored offset. Before that, anything may have
+	// happened to it.
+	watching bool
+	losses   loss.Ledger
 }
 
 func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) error {
@@ -61,11 +68,12 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 	if _, err := task.Offset(ctx, s.partition, &s.at); err != nil {
 		return err
 	}
+	s.openLosses()
 	for {
 		f, info, err := open(env.Host, s.name, os.O_RDONLY)
 		switch {
 		case errors.Is(err, os.ErrNotExist):
-			env.Host.Report(connect.Progress{Activity: "waiting for " + s.name + " to be created"})
+			s.report(connect.Progress{Activity: "waiting for " + s.name + " to be created"})
 			err = awaitPoll(ctx)
 		case err != nil:
 		case info.Mode().IsRegular():
@@ -107,23 +115,20 @@ func (s *source) awaitChange(ctx context.Context, opened os.FileInfo, size int64
 // follow reads a regular file until another one has taken its name.
 func (s *source) follow(ctx context.Context, f *os.File, opened os.FileInfo) error {
 	for rotated := false; ctx.Err() == nil; {
-		size, err := s.checkContent(f)
+		size, err := s.checkContent(ctx, f)
 		if err != nil {
 			return err
 		}
-		s.env.Host.Report(connect.Progress{
+		s.report(connect.Progress{
 			Activity: "reading " + s.name,
 			Done:     s.at.Position,
 			Total:    size,
 			Unit:     "bytes",
 		})
-		held := len(s.pending)
-		s.pending = slices.Grow(s.pending, readSize)
-		n, err := f.ReadAt(s.pending[held:held+readSize], s.at.Position+int64(held))
-		if err != nil && !errors.Is(err, io.EOF) {
+		n, err := s.readMore(f)
+		if err != nil {
 			return err
 		}
-		s.pending = s.pending[:held+n]
 		switch {
 		case n > 0:
 			err = s.emitLines(ctx, false)
@@ -150,31 +155,60 @@ func (s *source) follow(ctx context.Context, f *os.File, opened os.FileInfo) err
 	return ctx.Err()
 }
 
-// checkContent returns the file's size, and restarts at its beginning if it no longer has the
-// content that has been read.
-func (s *source) checkContent(f *os.File) (size int64, err error) {
+// readMore appends the file's next bytes to pending, and returns their number.
+func (s *source) readMore(f *os.File) (int, error) {
+	held := len(s.pending)
+	s.pending = slices.Grow(s.pending, readSize)
+	n, err := f.ReadAt(s.pending[held:held+readSize], s.at.Position+int64(held))
+	s.pending = s.pending[:held+n]
+	if errors.Is(err, io.EOF) {
+		return n, nil
+	}
+	return n, err
+}
+
+// checkContent returns the file's size. If the file no longer has the content that has been read, it finishes the
+// rotated file that has it, and restarts at the beginning.
+func (s *source) checkContent(ctx context.Context, f *os.File) (size int64, err error) {
 	info, err := f.Stat()
 	if err != nil {
 		return 0, err
 	}
-	if s.at.Position < 0 || info.Size() < s.at.Position+int64(len(s.pending)) {
-		s.restart("truncated")
+	sum, err := headSum(f, s.at.Position)
+	if err != nil {
+		return 0, err
 	}
-	head := make([]byte, min(s.at.Position, headSize))
+	var change string
+	switch {
+	case s.at.Position < 0 || info.Size() < s.at.Position+int64(len(s.pending)):
+		change = "truncated"
+	case s.at.Head == 0:
+		s.at.Head = sum
+	case s.at.Head != sum:
+		change = "replaced"
+	}
+	if change != "" {
+		if err := s.finishRotated(ctx); err != nil {
+			return 0, err
+		}
+		s.restart(change)
+	}
+	s.watching = true
+	return info.Size(), nil
+}
+
+// headSum returns the offset.Head of a file that has been read up to a position.
+func headSum(f *os.File, position int64) (uint32, error) {
+	head := make([]byte, min(max(position, 0), headSize))
 	if _, err := f.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
 		return 0, err
 	}
-	if sum := crc32.ChecksumIEEE(head); s.at.Head == 0 {
-		s.at.Head = sum
-	} else if sum != s.at.Head {
-		s.restart("replaced")
-	}
-	return info.Size(), nil
+	return crc32.ChecksumIEEE(head), nil
 }
 
 func (s *source) restart(reason string) {
 	s.env.Log.Info("the file was "+reason+"; reading it from the start", "file", s.name, "position", s.at.Position)
-	s.at = offset{}
+	s.at = offset{Losses: s.at.Losses}
 	s.pending = s.pending[:0]
 	s.skipping = false
 	s.task.Advance(s.position())
