@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/loss"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -209,6 +210,13 @@ func sourceProperties() connect.ConfigDef {
 			"true", "Whether to mirror heartbeat topics even if the topic filter leaves them out."),
 		flag("refresh.topics.enabled", "true", "Whether to keep looking for new topics and partitions."),
 		seconds("refresh.topics", "600", "How often to look for them."),
+		connect.Property{
+			Name:    loss.AcceptProperty,
+			Type:    connect.PropertyInt,
+			Default: "0",
+			Check:   connect.AtLeast(0),
+			Doc:     "A new number ends the warnings about records that were lost or repeated. Specific to Ottla.",
+		},
 	), grouped("Topic configs and ACLs",
 		flag("sync.topic.configs.enabled",
 			"true", "Whether to keep the configs of remote topics equal to those of their source."),
@@ -340,7 +348,7 @@ func consumerConfig(cfg connect.Config) (connect.Config, []connect.Problem) {
 	props := cfg.WithPrefix("consumer.")
 	maps.Copy(props, cfg.WithPrefix("source.consumer."))
 	consumer, problems := connect.ConfigDef{
-		{Name: "isolation.level", Default: "read_uncommitted", Values: []string{"read_uncommitted", "read_committed"}},
+		{Name: "isolation.level", Default: "read_committed", Values: []string{"read_uncommitted", "read_committed"}},
 		{Name: "auto.offset.reset", Default: "earliest", Values: []string{"earliest", "latest", "none"}},
 		{Name: "client.rack"},
 		{Name: "interceptor.classes", Unsupported: noJava},

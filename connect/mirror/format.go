@@ -30,6 +30,8 @@ type storedOffset struct {
 	// LeaderEpoch is that of the record at Offset. It reveals a log that was truncated since, even if
 	// it has grown past Offset again.
 	LeaderEpoch *int32 `json:"leader_epoch,omitempty"`
+	// Losses is the partition's loss.Ledger, or "" if it has no warnings.
+	Losses string `json:"ottla_losses,omitempty"`
 }
 
 // offsetSync pairs the offset of a record with that of its copy.

@@ -194,11 +194,11 @@ func TestExactlyOnceCopiesOnlyCommittedRecords(t *testing.T) {
 		"offset-syncs.topic.location=target",
 		"replication.policy.class="+identityPolicy,
 	)
-	err := r.Try("PUT", "/connectors/m/config", config, nil)
+	err := r.Try("PUT", "/connectors/m/config", with(config, "source.consumer.isolation.level=read_uncommitted"), nil)
 	if err == nil || !strings.Contains(err.Error(), "exactly.once.support") {
 		t.Fatalf("a consumer of uncommitted records was accepted: %v", err)
 	}
-	r.Put("m", with(config, "source.consumer.isolation.level=read_committed"))
+	r.Put("m", config)
 	r.stop("m", "offset:7") // the marker of the aborted transaction
 	transact("second", kgo.TryCommit)
 	r.a.commit("g", "t", 12)
@@ -363,6 +363,16 @@ func TestGapsWhileStoppedAreReported(t *testing.T) {
 	d.awaitProgress("offsets 3 to 7 were deleted")
 	d.awaitProgress("missed_offsets:5")
 	offsets := d.Stop()
+
+	// The warning outlasts the task, until a start accepts the loss.
+	d.start(offsets)
+	d.awaitProgress("set ottla.accept.loss=1")
+	d.Stop()
+	d.start(offsets, "ottla.accept.loss=1")
+	d.awaitProgress("lag 0")
+	if offsets = d.Stop(); strings.Contains(fmt.Sprint(offsets), "deleted") {
+		t.Errorf("the offsets still have the warning: %v", offsets)
+	}
 
 	// The new topic has passed the stored offset, so only its ID reveals it.
 	d.recreate(numbered("t", 0, "new", 0, 20)...)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/loss"
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
@@ -68,6 +69,10 @@ type partition struct {
 	remote string
 	key    connect.SourcePartition
 
+	// Only the copying goroutine uses these.
+	losses       loss.Ledger
+	storedLosses string // storedOffset.Losses
+
 	// The copying goroutine writes these with sourceTask.mu held, and may read them without it.
 	position
 	gaps     gap.List
@@ -79,7 +84,8 @@ type partition struct {
 
 // stored returns the source offset from which a restart continues at next.
 func (p *partition) stored(next int64) connect.Position {
-	return connect.Position{Partition: p.key, Offset: storedOffset{next - 1, p.topicID, p.epoch}}
+	offset := storedOffset{Offset: next - 1, TopicID: p.topicID, LeaderEpoch: p.epoch, Losses: p.storedLosses}
+	return connect.Position{Partition: p.key, Offset: offset}
 }
 
 // outdated reports whether the consumer must be replaced, now that the partition has the range s.

@@ -145,8 +145,8 @@ func TestResume(t *testing.T) {
 		{storedOffset{Offset: -1, TopicID: "new"}, "earliest", 10, 10, "offsets 0 to 9 were deleted"},
 		{storedOffset{Offset: 3}, "latest", 25, 21, "offsets 4 to 9 were deleted"},
 		{storedOffset{Offset: 30}, "earliest", 10, 0, "recreated or its log was truncated"},
-		{storedOffset{40, "new", new(int32(2))}, "earliest", 41, 0, ""},
-		{storedOffset{40, "", new(int32(2))}, "earliest", 10, 0, "recreated or its log was truncated"},
+		{storedOffset{Offset: 40, TopicID: "new", LeaderEpoch: new(int32(2))}, "earliest", 41, 0, ""},
+		{storedOffset{Offset: 40, LeaderEpoch: new(int32(2))}, "earliest", 10, 0, "recreated or its log was truncated"},
 		{storedOffset{Offset: 15, TopicID: "old"}, "earliest", 10, 10, "ID changed from old to new"},
 	} {
 		next, missed, gap := positionOf(c.stored).resume(s, c.reset)

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/data/loss"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -111,6 +112,7 @@ func (t *sourceTask) load(ctx context.Context) error {
 			return err
 		}
 		p.position = positionOf(stored)
+		t.openLosses(p, stored)
 		t.partitions[tp] = p
 		if namedLikeConfigTopic(tp.Topic) {
 			t.warnOfConfigTopic(p)
@@ -266,16 +268,27 @@ func (t *sourceTask) update(change func()) {
 	change()
 }
 
-// noteGap reports a discontinuity. Its warning stays until the task restarts.
+// openLosses takes over the warnings of a partition's offset, unless the config accepts them.
+func (t *sourceTask) openLosses(p *partition, stored storedOffset) {
+	var accepts bool
+	if p.losses, accepts = loss.Open(stored.Losses, t.Config.Int(loss.AcceptProperty)); accepts {
+		stored.Losses = ""
+		t.task.Advance(connect.Position{Partition: p.key, Offset: stored})
+	}
+	p.storedLosses = stored.Losses
+	t.warn("gap "+p.String(), p.losses.Messages()...)
+}
+
+// noteGap reports a discontinuity. The caller stores the next position, which has its warning.
 func (t *sourceTask) noteGap(p *partition, gap string, missed int64) {
 	t.update(func() {
 		t.missed = t.missed + missed
 		t.gaps = t.gaps + 1
 	})
-	t.warn(
-		"gap "+p.String(),
-		fmt.Sprintf("partition %v: %s. Mirroring continues at offset %d", p.topicPartition, gap, p.next),
-	)
+	message := fmt.Sprintf("partition %v: %s. Mirroring continued at offset %d", p.topicPartition, gap, p.next)
+	p.losses.Add("gap", message)
+	p.storedLosses = p.losses.String()
+	t.warn("gap "+p.String(), p.losses.Messages()...)
 }
 
 // consume runs one consumer. It returns nil if another must take its place.
