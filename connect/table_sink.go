@@ -4,9 +4,11 @@ import "context"
 
 // TableSink is a sink that can keep a copy of a table. If it starts on a topic of change events that no longer has all
 // rows of its table, the worker fails the task, unless the connector has ottla.allow.partial.table=true.
+// It does the same if records of such a topic are deleted before the sink has read them.
 type TableSink interface {
 	Sink
 	// NeedsAllRows reports whether the sink keeps the latest row of each key of a topic, and can get those rows only
-	// from its records. It is called before the first record of a topic for which the connector has no offset.
+	// from its records. It is called before the first record of a topic for which the connector has no offset,
+	// and after a topic has lost records or has been created again.
 	NeedsAllRows(ctx context.Context, topic string) (bool, error)
 }

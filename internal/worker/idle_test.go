@@ -225,7 +225,7 @@ func TestARecordReachesAnIdleSinkAtOnce(t *testing.T) {
 func TestIdleSinksKeepTheirIsolationLevels(t *testing.T) {
 	idleTest(t, 1, func(r *idleRig) {
 		r.put("committed/config", plain("consumer.override.isolation.level", "read_committed"))
-		r.put("uncommitted/config", plain())
+		r.put("uncommitted/config", plain("consumer.override.isolation.level", "read_uncommitted"))
 		time.Sleep(untilResting)
 		producer := r.producer(kgo.TransactionalID("t"))
 		r.check(producer.BeginTransaction())

@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/loss"
 )
 
 // MaxTasks limits tasks.max, because each task has its own Kafka clients and buffers.
@@ -143,6 +144,15 @@ func Common(sink bool) connect.ConfigDef {
 				Group:   common,
 				Doc: "Whether a sink that keeps a table may start on a topic of change events whose oldest records " +
 					"have been deleted. Specific to Ottla.",
+			},
+			{
+				Name:    loss.AcceptProperty,
+				Type:    connect.PropertyInt,
+				Default: "0",
+				Check:   connect.AtLeast(0),
+				Group:   common,
+				Doc: "A new number accepts the records that the sink has lost so far, and ends their warnings. " +
+					"Specific to Ottla.",
 			},
 			{Name: "errors.deadletterqueue.topic.name", Group: errs, Doc: "The topic that receives skipped records."},
 			{

@@ -2,9 +2,8 @@ package task
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"time"
+	"errors"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -13,142 +12,215 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// An audit is the worker's side of a connect.AuditingSink. It is guarded by sink.mu.
+// noOffset is an offset that is unknown.
+const noOffset = -1
+
+// An audit finds the records that a sink does not get because they have been deleted, and those that it got before a
+// truncation removed them. It compares positions with the start of the log, so the gaps that compaction and aborted
+// transactions leave do not count. It is guarded by sink.mu.
 //
 // It also commits offsets for partitions without records. Otherwise a later task could not tell records that
 // were deleted unread from those that were deleted before the connector existed.
 type audit struct {
 	task       *sink
-	sink       connect.AuditingSink
+	auditor    auditor
+	losses     *losses // the auditor, or nil if the sink is its own
 	partitions map[connect.TopicPartition]*auditedPartition
-	listedAt   time.Time
+	lister     startLister
+}
+
+// An auditor acts on what an audit finds. The methods are those of connect.AuditingSink.
+type auditor interface {
+	Resume(ctx context.Context, at connect.Resumption) error
+	Deleted(ctx context.Context, gap connect.Gap) error
+	Skipped(record connect.Origin)
+	OffsetMetadata(partition connect.TopicPartition) string
 }
 
 type auditedPartition struct {
 	stored   kgo.EpochOffset // the group's offset; negative if it has none
 	metadata string          // of stored
 	resumed  bool
+	topicID  [16]byte        // set once it is resumed
 	start    kgo.EpochOffset // the offset to commit until records arrive; negative for none
 	next     int64           // the first offset that has not been fetched; negative if it is unknown
+	// expected is the lowest offset that the first record can have, unless the log was truncated. It is noOffset after
+	// that record.
+	expected int64
 }
 
-// newAudit returns nil for other kinds of sinks.
 func newAudit(s *sink) *audit {
-	auditing, ok := s.sink.(connect.AuditingSink)
-	if !ok {
-		return nil
+	a := &audit{task: s, partitions: map[connect.TopicPartition]*auditedPartition{}}
+	if auditing, ok := s.sink.(connect.AuditingSink); ok {
+		a.auditor = auditing
+		return a
 	}
-	return &audit{task: s, sink: auditing, partitions: map[connect.TopicPartition]*auditedPartition{}}
+	a.losses = newLosses(s)
+	a.auditor = a.losses
+	return a
 }
 
 // assign reads the metadata of the group's offsets for new partitions. The caller does not hold sink.mu.
 func (a *audit) assign(ctx context.Context, offsets map[string]map[int32]kgo.Offset) error {
 	s := a.task
-	group := ConsumerGroup(s.Env.Connector, s.Consumer.Config)
-	committed, err := kadm.NewClient(s.client()).FetchOffsets(ctx, group)
+	committed, err := s.groupOffsets(ctx)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	metadata := map[connect.TopicPartition]string{}
 	for topic, partitions := range offsets {
 		for id, offset := range partitions {
+			tp := connect.TopicPartition{Topic: topic, Partition: id}
 			stored := offset.EpochOffset()
-			a.partitions[connect.TopicPartition{Topic: topic, Partition: id}] = &auditedPartition{
+			metadata[tp] = committed[topic][id].Metadata
+			a.partitions[tp] = &auditedPartition{
 				stored:   stored,
-				metadata: committed[topic][id].Metadata,
+				metadata: metadata[tp],
 				start:    stored,
 				next:     stored.Offset,
+				expected: stored.Offset,
 			}
 		}
 	}
-	a.listedAt = time.Time{}
+	if a.losses != nil {
+		a.losses.assign(metadata)
+	}
+	a.lister.reset()
 	return nil
+}
+
+func (s *sink) groupOffsets(ctx context.Context) (kadm.OffsetResponses, error) {
+	return kadm.NewClient(s.client()).FetchOffsets(ctx, ConsumerGroup(s.Env.Connector, s.Consumer.Config))
+}
+
+// revoke forgets partitions that the task no longer owns.
+func (a *audit) revoke(partitions []connect.TopicPartition) {
+	for _, tp := range partitions {
+		delete(a.partitions, tp)
+	}
+	// A task that has failed keeps its warnings in the status.
+	if isOpen := a.task.sink != nil; isOpen && a.losses != nil {
+		a.losses.revoke(partitions)
+	}
 }
 
 // process checks the partitions of a poll before their records are delivered.
 func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
+	for _, f := range fetches.Errors() {
+		if lost, ok := errors.AsType[*kgo.ErrDataLoss](f.Err); ok {
+			a.rewind(connect.TopicPartition{Topic: f.Topic, Partition: f.Partition}, lost.ConsumedTo, lost.ResetTo)
+		}
+	}
 	for _, fetch := range fetches {
 		for _, topic := range fetch.Topics {
 			for _, f := range topic.Partitions {
 				tp := connect.TopicPartition{Topic: topic.Topic, Partition: f.Partition}
-				if len(f.Records) == 0 || a.partitions[tp] == nil {
+				p := a.partitions[tp]
+				if len(f.Records) == 0 || p == nil {
 					continue
 				}
-				if err := a.check(ctx, tp, topic.TopicID, min(f.LogStartOffset, f.Records[0].Offset)); err != nil {
+				first := f.Records[0].Offset
+				if first < p.expected { // without a leader epoch, the consumer resets its offset without an error
+					a.rewind(tp, p.expected, first)
+				}
+				p.expected = noOffset
+				if err := a.check(ctx, tp, topic.TopicID, min(f.LogStartOffset, first)); err != nil {
 					return err
 				}
-				a.partitions[tp].next = f.Records[len(f.Records)-1].Offset + 1
+				p.next = f.Records[len(f.Records)-1].Offset + 1
 			}
 		}
 	}
-	return a.resumeIdle(ctx)
+	return a.checkIdle(ctx, fetches.NumRecords() == 0)
 }
 
-// resumeIdle resumes the partitions that have had no records. One that is offline is tried again later.
-func (a *audit) resumeIdle(ctx context.Context) error {
-	if time.Since(a.listedAt) < idleListInterval {
-		return nil
+// rewind follows the consumer back to the offset to, after a truncation has removed records before the offset from. An
+// AuditingSink finds those in its destination.
+func (a *audit) rewind(tp connect.TopicPartition, from, to int64) {
+	p := a.partitions[tp]
+	if p == nil || a.losses == nil {
+		return
 	}
-	a.listedAt = time.Now()
-	idle := map[string]bool{}
-	for tp, p := range a.partitions {
-		if !p.resumed {
-			idle[tp.Topic] = true
-		}
+	a.losses.add(tp, lossTruncated, fmt.Sprintf("%v has lost records before offset %d that the sink had read, as in "+
+		"an unclean leader election, and the target keeps them. The sink continued at offset %d", tp, from, to))
+
+	// The warning is committed with the new offset, so that no later task finds the truncation again.
+	p.start = kgo.EpochOffset{Epoch: noLeaderEpoch, Offset: to}
+	p.next = to
+	p.expected = noOffset
+	if progress := a.task.partitions[tp]; progress != nil {
+		progress.next = to
+		progress.safe = min(progress.safe, to)
+		progress.nextEpoch = nil
+		progress.safeEpoch = nil
 	}
-	if len(idle) == 0 {
-		return nil
-	}
-	listCtx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	admin := kadm.NewClient(a.task.client())
-	names := slices.Collect(maps.Keys(idle))
-	topics, _ := admin.ListTopics(listCtx, names...)
-	starts, _ := admin.ListStartOffsets(listCtx, names...)
-	for tp, p := range a.partitions {
-		start, listed := starts.Lookup(tp.Topic, tp.Partition)
-		isChecked := a.task.unchecked[tp.Topic] == 0 // otherwise an offset would hide that records are missing
-		if p.resumed || !isChecked || !listed || start.Err != nil || !topics.Has(tp.Topic) {
-			continue
-		}
-		if err := a.check(ctx, tp, topics[tp.Topic].ID, start.Offset); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // check resumes a partition if it is new, and reports the unread offsets before the start of its log.
 func (a *audit) check(ctx context.Context, tp connect.TopicPartition, topicID [16]byte, logStart int64) error {
 	p := a.partitions[tp]
 	if !p.resumed {
-		err := a.sink.Resume(ctx, connect.Resumption{
-			TopicPartition: tp,
-			TopicID:        topicID,
-			LogStart:       logStart,
-			Offset:         p.stored.Offset,
-			Metadata:       p.metadata,
-		})
-		if err != nil {
+		if err := a.resume(ctx, tp, topicID, logStart); err != nil {
 			return err
 		}
-		p.resumed = true
+		if a.losses != nil {
+			defer a.losses.endAcceptance(tp)
+		}
+	}
+	if differ(p.topicID, topicID) {
+		a.forget(tp.Topic)
+		return fmt.Errorf("topic %s was deleted and created again; the task restarts to read the new one", tp.Topic)
 	}
 	if p.next >= logStart {
 		return nil
 	}
-	if p.next >= 0 {
+	hasPosition := p.next >= 0
+	if hasPosition {
 		gap := connect.Gap{TopicPartition: tp, From: p.next, To: logStart, Deleted: true}
-		if err := a.task.reportMissing(ctx, gap, a.sink.Deleted); err != nil {
+		if err := a.task.reportMissing(ctx, gap, a.auditor.Deleted); err != nil {
 			return err
 		}
 	}
-	if a.task.Consumer.Config.String("auto.offset.reset") == "earliest" {
+	// With none, the task must fail again. With latest, a new connector must not go back to the start.
+	reset := a.task.Consumer.Config.String("auto.offset.reset")
+	if reset == "earliest" || (reset == "latest" && hasPosition) {
 		p.next = logStart
 		p.start = kgo.EpochOffset{Epoch: noLeaderEpoch, Offset: logStart}
 	}
 	return nil
+}
+
+func (a *audit) resume(ctx context.Context, tp connect.TopicPartition, topicID [16]byte, logStart int64) error {
+	p := a.partitions[tp]
+	err := a.auditor.Resume(ctx, connect.Resumption{
+		TopicPartition: tp,
+		TopicID:        topicID,
+		LogStart:       logStart,
+		Offset:         p.stored.Offset,
+		Metadata:       p.metadata,
+	})
+	if err != nil {
+		return err
+	}
+	p.resumed = true
+	p.topicID = topicID
+	a.task.Meter.setTopicID(tp.Topic, topicID)
+	return nil
+}
+
+// differ reports whether two topic IDs belong to different topics. An old broker has none.
+func differ(a, b [16]byte) bool { return a != b && a != [16]byte{} && b != [16]byte{} }
+
+// forget keeps the last commit from storing the offsets of a deleted topic for the one that has its name.
+func (a *audit) forget(topic string) {
+	for tp := range a.partitions {
+		if tp.Topic == topic {
+			delete(a.partitions, tp)
+			delete(a.task.partitions, tp)
+		}
+	}
 }
 
 // startOf returns the offset to commit until the first record of a partition has been written. That record's
@@ -160,23 +232,32 @@ func (a *audit) startOf(tp connect.TopicPartition, first int64) int64 {
 	return first
 }
 
+// toCommit returns what the group should have for a partition, and whether it has something else.
+func (a *audit) toCommit(tp connect.TopicPartition) (_ kgo.EpochOffset, metadata string, differs bool) {
+	p := a.partitions[tp]
+	// If a task fails at one partition's gap, an acceptance must also cover those that it has not checked yet.
+	needsLedger := a.losses != nil && !a.losses.isAccepting(tp)
+	if !p.resumed && !needsLedger {
+		return p.stored, p.metadata, false
+	}
+	metadata = a.auditor.OffsetMetadata(tp)
+	offset := p.start
+	if progress := a.task.partitions[tp]; progress != nil {
+		offset = kgo.EpochOffset{Epoch: a.task.epochToCommit(progress), Offset: progress.safe}
+	}
+	return offset, metadata, offset.Offset >= 0 && (offset.Offset != p.stored.Offset || metadata != p.metadata)
+}
+
 // extend adds to a commit the partitions without records, and those whose metadata has changed. It returns the
 // context for the commit, and a function to call after its success.
 func (a *audit) extend(
 	ctx context.Context, offsets map[connect.TopicPartition]kgo.EpochOffset,
 ) (_ context.Context, committed func()) {
 	metadata := map[connect.TopicPartition]string{}
-	for tp, p := range a.partitions {
-		metadata[tp] = p.metadata
-		if !p.resumed {
-			continue
-		}
-		metadata[tp] = a.sink.OffsetMetadata(tp)
-		offset := p.start
-		if progress := a.task.partitions[tp]; progress != nil {
-			offset = kgo.EpochOffset{Epoch: a.task.epochToCommit(progress), Offset: progress.safe}
-		}
-		if offset.Offset >= 0 && (offset.Offset != p.stored.Offset || metadata[tp] != p.metadata) {
+	for tp := range a.partitions {
+		offset, text, differs := a.toCommit(tp)
+		metadata[tp] = text
+		if differs {
 			offsets[tp] = offset
 		}
 	}
@@ -197,4 +278,14 @@ func (a *audit) extend(
 			}
 		}
 	}
+}
+
+// hasWork reports whether the audit needs polls although no records arrive.
+func (a *audit) hasWork() bool {
+	for tp := range a.partitions {
+		if _, _, differs := a.toCommit(tp); differs || a.awaitsResume(tp) {
+			return true
+		}
+	}
+	return a.lister.result != nil
 }

@@ -77,7 +77,7 @@ func ClientDef(kind string) connect.ConfigDef {
 			},
 			connect.Property{
 				Name:    "isolation.level",
-				Default: "read_uncommitted",
+				Default: "read_committed", // unlike Kafka's, because no target can take an aborted record back
 				Values:  []string{"read_uncommitted", "read_committed"},
 			},
 			connect.Property{Name: "allow.auto.create.topics", Type: connect.PropertyBoolean, Default: "true"},

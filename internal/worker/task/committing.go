@@ -34,23 +34,25 @@ func (s *sink) commitBuffered() {
 }
 
 // epochToCommit returns the leader epoch for a partition's safe offset. With it, the next consumer notices
-// if the log has been truncated meanwhile, and goes back to the records that have reused the offsets. An
-// epoch that is too old only repeats records, which a CommittingSink recognizes.
+// if the log has been truncated meanwhile, and goes back to the records that have reused the offsets.
 func (s *sink) epochToCommit(p *partition) int32 {
-	if _, committing := s.sink.(connect.CommittingSink); !committing || p.safeEpoch == nil {
-		return noLeaderEpoch
+	_, committing := s.sink.(connect.CommittingSink)
+	switch {
+	case committing && p.safeEpoch != nil:
+		// An epoch that is too old looks like a truncation. That only repeats records, which this sink recognizes.
+		return *p.safeEpoch
+	case !committing && p.nextEpoch != nil && p.safe > p.epochSince:
+		return *p.nextEpoch
 	}
-	return *p.safeEpoch
+	return noLeaderEpoch
 }
 
 // startAt settles where the consumer starts in newly assigned partitions, and remembers it.
 func (s *sink) startAt(
 	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
 ) (map[string]map[int32]kgo.Offset, error) {
-	if s.audit != nil {
-		if err := s.audit.assign(ctx, offsets); err != nil {
-			return nil, err
-		}
+	if err := s.audit.assign(ctx, offsets); err != nil {
+		return nil, err
 	}
 	offsets, err := s.pinLatest(ctx, offsets)
 	s.mu.Lock()

@@ -303,6 +303,9 @@ func (r *rester) fetchRequests(ctx context.Context, at positions) (map[int32][]f
 		if leader < 0 || !listed || start.Err != nil {
 			return nil, errMetadataChanged
 		}
+		if r.cfg.Meter.isRecreated(tp.Topic, ids[tp.Topic]) { // the offset means nothing in the new topic
+			return nil, errMetadataChanged
+		}
 		cursor := fetch.NewCursor(tp.Topic, ids[tp.Topic], tp.Partition, fetch.At(max(offset, start.Offset)))
 		requests[leader] = append(requests[leader], fetch.Request{Cursor: cursor, LeaderEpoch: epoch})
 	}

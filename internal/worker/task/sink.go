@@ -47,7 +47,7 @@ type sink struct {
 	fetch        *fetchSizer
 	rester       *rester
 	merge        *merge // nil unless the sink has a Merger; guarded by mu
-	audit        *audit // nil unless it is an AuditingSink
+	audit        *audit
 
 	// mu is held by the poll loop and by the consumer's rebalance callbacks.
 	mu         sync.Mutex
@@ -81,7 +81,17 @@ type partition struct {
 	// nextEpoch is the leader epoch of the record before next, and safeEpoch what it was when safe last
 	// reached next. Both are nil until then.
 	nextEpoch, safeEpoch *int32
+	epochSince           int64 // the records from this offset to before next have nextEpoch
 	fetched              bool
+}
+
+// advance moves next past a record.
+func (p *partition) advance(offset int64, leaderEpoch int32) {
+	p.next = offset + 1
+	if p.nextEpoch == nil || *p.nextEpoch != leaderEpoch {
+		p.nextEpoch = new(leaderEpoch)
+		p.epochSince = offset
+	}
 }
 
 // runSink stops in three stages: running ends the polling, work ends the connector's calls, and
@@ -138,6 +148,10 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	defer s.rester.running.Wait()
 	var background sync.WaitGroup
 	defer background.Wait()
+	defer s.audit.lister.stop()
+	if s.audit.losses != nil {
+		background.Go(func() { s.audit.losses.preview(running) })
+	}
 	background.Go(func() { s.lag.watch(running, kadm.NewClient(consumer), s.rester) })
 	background.Go(func() { s.rester.refreshMetadata(running) })
 
@@ -210,7 +224,7 @@ func (s *sink) hasTimedWork() bool {
 		}
 	}
 	_, buffered := s.sink.(connect.BufferedSink)
-	return buffered || s.merge != nil || s.audit != nil
+	return buffered || s.merge != nil || s.audit.hasWork()
 }
 
 // restIfIdle starts or ends a rest after a poll.
@@ -266,10 +280,8 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	if err := s.checkStarts(ctx, fetches); err != nil {
 		return err
 	}
-	if s.audit != nil {
-		if err := s.audit.process(ctx, fetches); err != nil {
-			return err
-		}
+	if err := s.audit.process(ctx, fetches); err != nil {
+		return err
 	}
 	now := time.Now()
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
@@ -278,10 +290,7 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		}
 		tp := connect.TopicPartition{Topic: f.Topic, Partition: f.Partition}
 		if s.partitions[tp] == nil {
-			first := f.Records[0].Offset
-			if s.audit != nil {
-				first = s.audit.startOf(tp, first)
-			}
+			first := s.audit.startOf(tp, f.Records[0].Offset)
 			s.partitions[tp] = &partition{next: first, safe: first, committed: notCommitted}
 		}
 		s.partitions[tp].end = f.HighWatermark

@@ -46,11 +46,7 @@ func (s *sink) commit() error {
 			changed[tp] = kgo.EpochOffset{Epoch: s.epochToCommit(p), Offset: p.safe}
 		}
 	}
-	ctx := s.graceCtx
-	committed := func() {}
-	if s.audit != nil {
-		ctx, committed = s.audit.extend(ctx, changed)
-	}
+	ctx, committed := s.audit.extend(s.graceCtx, changed)
 	if len(changed) == 0 {
 		return nil
 	}
@@ -133,9 +129,12 @@ func (s *sink) pinLatest(
 	return offsets, nil
 }
 
-func (s *sink) assigned(context.Context, *kgo.Client, map[string][]int32) {
+func (s *sink) assigned(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(topics) == 0 && s.audit.losses != nil { // no call of startAt follows
+		s.audit.losses.assign(nil)
+	}
 	s.active = time.Now()
 	s.rester.wake()
 }
@@ -163,14 +162,12 @@ func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32)
 			delete(s.partitions, tp)
 			delete(s.starts, tp)
 			delete(s.gaps, topic)
-			if s.audit != nil {
-				delete(s.audit.partitions, tp)
-			}
 			if s.merge != nil {
 				s.merge.forget(tp)
 			}
 		}
 	}
+	s.audit.revoke(all)
 	if buffered, ok := s.sink.(connect.BufferedSink); ok && len(all) > 0 {
 		if err := Protect(func() error {
 			buffered.Revoke(all)

@@ -22,10 +22,15 @@ const (
 	checkWaiting            // for a record that shows whether the topic has change events
 )
 
+// needsWholeTables reports whether the sink may have to fail on a topic that lacks rows.
+func (s *sink) needsWholeTables() bool {
+	_, keepsTables := s.sink.(connect.TableSink)
+	return keepsTables && !s.Spec.Common.Bool(spec.PartialProperty)
+}
+
 // noteStart schedules the check of a topic in which a partition has no offset. The caller holds s.mu.
 func (s *sink) noteStart(topic string, offset int64) {
-	_, keepsTables := s.sink.(connect.TableSink)
-	if offset >= 0 || !keepsTables || s.Spec.Common.Bool(spec.PartialProperty) {
+	if offset >= 0 || !s.needsWholeTables() {
 		return
 	}
 	if s.unchecked == nil {
@@ -45,11 +50,15 @@ func (s *sink) checkStarts(ctx context.Context, fetches kgo.Fetches) error {
 			s.unchecked[f.Topic] = checkDue
 		}
 	})
+	reader := changetopic.Reader{
+		Accept: "set " + spec.PartialProperty + "=true",
+		Group:  ConsumerGroup(s.Env.Connector, s.Consumer.Config),
+	}
 	for _, topic := range slices.Sorted(maps.Keys(s.unchecked)) {
 		if s.unchecked[topic] != checkDue {
 			continue
 		}
-		switch err := s.checkStart(ctx, topic); {
+		switch err := s.checkStart(ctx, topic, reader); {
 		case errors.Is(err, changetopic.ErrNoValues):
 			s.unchecked[topic] = checkWaiting
 		case err != nil:
@@ -61,19 +70,16 @@ func (s *sink) checkStarts(ctx context.Context, fetches kgo.Fetches) error {
 	return nil
 }
 
-func (s *sink) checkStart(ctx context.Context, topic string) error {
+// checkStart fails if the sink needs all rows of a topic that lacks some. It sets how reader gets the records.
+func (s *sink) checkStart(ctx context.Context, topic string, reader changetopic.Reader) error {
 	client, err := s.Consumer.Open(kgo.BrokerMaxReadBytes(maxResponseBytes))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	reader := changetopic.Reader{
-		Client:    client,
-		Timeout:   listTimeout,
-		Accept:    "set " + spec.PartialProperty + "=true",
-		Group:     ConsumerGroup(s.Env.Connector, s.Consumer.Config),
-		Recognize: func(r *kgo.Record) (change.Code, bool) { return s.pipeline.recognize(ctx, r) },
-	}
+	reader.Client = client
+	reader.Timeout = listTimeout
+	reader.Recognize = func(r *kgo.Record) (change.Code, bool) { return s.pipeline.recognize(ctx, r) }
 	problem := reader.Check(ctx, topic)
 	tables, keepsTables := s.sink.(connect.TableSink)
 	if problem == nil || !keepsTables {

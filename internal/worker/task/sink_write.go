@@ -37,9 +37,7 @@ func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*con
 			if err := s.skip(ctx, in, failure); err != nil {
 				return records, i, err
 			}
-			if s.audit != nil {
-				s.audit.sink.Skipped(origin(in))
-			}
+			s.audit.auditor.Skipped(origin(in))
 		} else if out != nil {
 			records = append(records, out)
 		}
@@ -112,9 +110,7 @@ func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connec
 	}
 	for i, r := range batch {
 		if i == len(batch)-1 || batch[i+1].Partition != r.Partition || batch[i+1].Topic != r.Topic {
-			p := s.partitions[origin(r).TopicPartition]
-			p.next = r.Offset + 1
-			p.nextEpoch = new(r.LeaderEpoch)
+			s.partitions[origin(r).TopicPartition].advance(r.Offset, r.LeaderEpoch)
 		}
 	}
 	if err := s.flush(ctx); err != nil {
@@ -154,8 +150,8 @@ func (s *sink) keepWritten(records []*connect.SinkRecord, err error) int {
 	written := records[:max(0, min(partial.Written, len(records)))]
 	for _, r := range written {
 		p := s.partitions[r.Origin.TopicPartition]
-		p.next = r.Origin.Offset + 1
-		p.safe = r.Origin.Offset + 1
+		p.advance(r.Origin.Offset, r.LeaderEpoch)
+		p.safe = p.next
 	}
 	return len(written)
 }

@@ -157,6 +157,9 @@ type Meter struct {
 	lastError string
 	topics    map[string]bool // used since the last TakeTopics
 
+	losses   []string            // the lasting warnings of a sink
+	topicIDs map[string][16]byte // of the topics that a sink has read
+
 	tables    []connectstatus.Table
 	requests  []connectstatus.Request // that the source has responded to
 	responses []connectstatus.Request // of Capture.Acknowledge
@@ -215,7 +218,7 @@ func (m *Meter) Details() store.Details {
 		Done:           m.progress.Done,
 		Total:          m.progress.Total,
 		Unit:           m.progress.Unit,
-		Warnings:       m.progress.Warnings,
+		Warnings:       slices.Concat(m.losses, m.progress.Warnings),
 		Tables:         m.tables,
 		Requests:       slices.Concat(m.requests, m.responses),
 	}

@@ -1,0 +1,385 @@
+package worker_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/worker"
+)
+
+// settled is long enough for a sink to join its group, read, check its partitions, commit and publish its status.
+const settled = 30 * time.Second
+
+// lossRig is a worker in fake time with the connector "c", which reads the topic "in".
+type lossRig struct {
+	*testing.T
+	cluster *memcluster.Cluster
+	admin   *kadm.Client
+	worker  *worker.Worker
+
+	mu       sync.Mutex
+	received []string
+	blocked  chan struct{} // Put waits until it is closed
+}
+
+func lossTest(t *testing.T, nodes int, run func(*lossRig)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		c := memcluster.Start(t, nodes, memcluster.Props{
+			"offsets.topic.replication.factor":         strconv.Itoa(nodes),
+			"transaction.state.log.replication.factor": strconv.Itoa(nodes),
+			"offsets.topic.num.partitions":             "1",
+			"transaction.state.log.num.partitions":     "1",
+		})
+		c.CreateTopic("in", 2, nil)
+		r := &lossRig{T: t, cluster: c, admin: c.Admin()}
+		r.startWorker()
+		defer func() { r.check(r.worker.Close(t.Context())) }()
+		run(r)
+	})
+}
+
+func (r *lossRig) startWorker() {
+	var err error
+	r.worker, err = worker.Open(r.Context(), worker.Config{
+		Properties: props{
+			"bootstrap.servers":            r.cluster.Nodes[0].BrokerAddr(),
+			"key.converter":                "StringConverter",
+			"value.converter":              "StringConverter",
+			"offset.storage.partitions":    "1",
+			"status.storage.partitions":    "1",
+			"ottla.restart.backoff.max.ms": "5000",
+		},
+		Plugins: convert.Plugins().With(connect.Plugins{Connectors: []connect.Connector{{
+			Class:  "test.LossyConnector",
+			Config: connect.ConfigDef{{Name: "table", Type: connect.PropertyBoolean, Default: "false"}},
+			Sink: func(_ context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
+				return lossySink{rig: r, task: task, keepsTable: env.Config.Bool("table")}, nil
+			},
+		}}}),
+		Log:           slog.New(slog.NewTextHandler(r.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+		ClientOptions: r.cluster.Client().Opts(),
+	})
+	r.check(err)
+}
+
+func (r *lossRig) restartWorker() {
+	r.check(r.worker.Close(r.Context()))
+	r.startWorker()
+	time.Sleep(settled)
+}
+
+// lossySink reports a loss for the value "lose", and retracts it for "mend".
+type lossySink struct {
+	rig        *lossRig
+	task       connect.SinkTask
+	keepsTable bool
+}
+
+func (s lossySink) Put(_ context.Context, records []*connect.SinkRecord) error {
+	s.rig.mu.Lock()
+	blocked := s.rig.blocked
+	for _, record := range records {
+		s.rig.received = append(s.rig.received, fmt.Sprint(record.Value))
+	}
+	s.rig.mu.Unlock()
+	if blocked != nil {
+		<-blocked
+	}
+	reporter, _ := s.task.(connect.LossReporter)
+	for _, record := range records {
+		switch record.Value {
+		case "lose":
+			reporter.ReportLoss(record.Origin.TopicPartition, "own", "a change was skipped")
+		case "mend":
+			reporter.RetractLoss(record.Origin.TopicPartition, "own")
+		}
+	}
+	return nil
+}
+
+func (lossySink) Close() error { return nil }
+
+func (s lossySink) NeedsAllRows(context.Context, string) (bool, error) { return s.keepsTable, nil }
+
+func (r *lossRig) check(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *lossRig) call(method, path string, body any) []byte {
+	r.Helper()
+	text, _ := json.Marshal(body)
+	req := httptest.NewRequest(method, "http://localhost/connectors/c/"+path, strings.NewReader(string(text)))
+	req.Header.Set("Content-Type", "application/json")
+	resp := httptest.NewRecorder()
+	r.worker.Handler().ServeHTTP(resp, req)
+	if resp.Code >= http.StatusBadRequest {
+		r.Fatalf("%s %s: %d %s", method, path, resp.Code, resp.Body)
+	}
+	return resp.Body.Bytes()
+}
+
+func (r *lossRig) configure(more ...string) {
+	r.call(http.MethodPut, "config", with(props{"connector.class": "Lossy", "topics": "in"}, more...))
+	time.Sleep(settled)
+}
+
+func (r *lossRig) whileStopped(f func()) {
+	r.call(http.MethodPut, "stop", nil)
+	time.Sleep(settled)
+	f()
+	r.call(http.MethodPut, "resume", nil)
+	time.Sleep(settled)
+}
+
+func (r *lossRig) producer(opts ...kgo.Opt) *kgo.Client {
+	return r.cluster.Client(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+}
+
+func (r *lossRig) produce(partition int32, values ...string) {
+	r.Helper()
+	producer := r.producer()
+	defer producer.Close()
+	for _, value := range values {
+		record := &kgo.Record{Topic: "in", Partition: partition, Key: []byte("k"), Value: []byte(value)}
+		r.check(producer.ProduceSync(r.Context(), record).FirstErr())
+		time.Sleep(time.Second)
+	}
+	time.Sleep(settled)
+}
+
+func (r *lossRig) deleteBefore(partition int32, offset int64) {
+	r.Helper()
+	var before kadm.Offsets
+	before.AddOffset("in", partition, offset, -1)
+	deleted, err := r.admin.DeleteRecords(r.Context(), before)
+	r.check(errors.Join(err, deleted.Error()))
+}
+
+// expect checks the first task's state, and that each part is in a warning or in the trace. Without parts, there must
+// be no warning.
+func (r *lossRig) expect(state string, parts ...string) {
+	r.Helper()
+	var status worker.Status
+	r.check(json.Unmarshal(r.call(http.MethodGet, "status", nil), &status))
+	warnings := status.Total().Warnings
+	if len(status.Tasks) == 0 || status.Tasks[0].State.State != state || (len(parts) == 0 && len(warnings) > 0) {
+		r.Fatalf("got the status %+v, want %s with %q", status, state, parts)
+	}
+	contains(r.T, fmt.Sprint(warnings, status.Tasks[0].Trace), parts...)
+}
+
+func (r *lossRig) expectReceived(want string) {
+	r.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	equal(r.T, strings.Join(r.received, " "), want)
+}
+
+func TestASinkThatHasMissedRecordsWarnsUntilTheLossIsAccepted(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.produce(0, "0", "1")
+		r.configure()
+		r.whileStopped(func() {
+			r.produce(0, "2", "3", "4")
+			r.deleteBefore(0, 4)
+			r.produce(1, "gone") // in a partition that had no record, and keeps none
+			r.deleteBefore(1, 1)
+		})
+		losses := []string{"offsets 2 to 3 of in-0 were deleted", "offsets 0 to 0 of in-1", "set ottla.accept.loss=1"}
+		r.expect("RUNNING", losses...)
+		r.expectReceived("0 1 4")
+		r.restartWorker()
+		r.expect("RUNNING", losses...)
+		r.configure("tasks.max", "3")
+		r.expect("RUNNING", losses...)
+
+		r.configure("ottla.accept.loss", "1")
+		r.expect("RUNNING")
+		r.restartWorker()
+		r.expect("RUNNING")
+
+		r.whileStopped(func() {
+			r.produce(0, "5")
+			r.deleteBefore(0, 6)
+		})
+		r.expect("RUNNING", "offsets 5 to 5 of in-0", "set ottla.accept.loss=2")
+	})
+}
+
+func TestALossIsShownWhileTheTaskWaitsForItsGroup(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.configure()
+		r.produce(0, "lose")
+		r.check(r.worker.Close(r.Context()))
+		// A member that does not poll delays the rebalance, as one that has crashed does.
+		member := r.cluster.Client(kgo.ConsumerGroup("connect-c"), kgo.ConsumeTopics("in"), kgo.BlockRebalanceOnPoll(),
+			kgo.DisableAutoCommit(), kgo.RebalanceTimeout(time.Hour))
+		r.produce(0, "polled")
+		member.PollFetches(r.Context())
+		defer member.AllowRebalance()
+		r.startWorker()
+		time.Sleep(settled)
+		r.expect("RUNNING", "a change was skipped")
+	})
+}
+
+func TestASlowSinkNoticesALossWithoutAnotherRecord(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.blocked = make(chan struct{})
+		r.configure()
+		r.produce(0, "0", "1", "2", "3") // the consumer fetches one more while Put waits
+		r.deleteBefore(0, 4)
+		close(r.blocked)
+		time.Sleep(settled)
+		r.expectReceived("0 1")
+		r.expect("RUNNING", "offsets 2 to 3 of in-0 were deleted")
+	})
+}
+
+func TestRecordsThatASinkNeedsNotAreNoLoss(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.produce(0, "before the connector")
+		r.deleteBefore(0, 1)
+		r.configure()
+		producer := r.producer(kgo.TransactionalID("t"))
+		transact := func(value string, end kgo.TransactionEndTry) {
+			r.check(producer.BeginTransaction())
+			r.check(producer.ProduceSync(r.Context(), &kgo.Record{Topic: "in", Value: []byte(value)}).FirstErr())
+			r.check(producer.EndTransaction(r.Context(), end))
+			time.Sleep(settled)
+		}
+		transact("committed", kgo.TryCommit)
+		transact("aborted", kgo.TryAbort)
+		r.whileStopped(func() {
+			r.deleteBefore(0, 5) // with the markers
+			transact("aborted", kgo.TryAbort)
+			transact("last", kgo.TryCommit)
+		})
+		r.expectReceived("committed last")
+		r.expect("RUNNING")
+	})
+}
+
+func TestATableSinkStopsAtALoss(t *testing.T) {
+	const event = `{"before":null,"after":{"id":1},"op":"u","source":{"name":"shop","db":"db","table":"t"}}`
+	lose := func(r *lossRig) {
+		r.configure("table", "true")
+		r.whileStopped(func() {
+			for partition := range int32(2) {
+				r.produce(partition, event, event)
+				r.deleteBefore(partition, 1)
+			}
+		})
+		r.expect("FAILED", "were deleted before the sink had read them", "ottla connect snapshot shop db.t",
+			"To accept a partial table, set ottla.accept.loss=1")
+		r.expectReceived("")
+	}
+	lossTest(t, 1, func(r *lossRig) {
+		lose(r)
+		r.configure("table", "true", "ottla.accept.loss", "1")
+		r.expect("RUNNING")
+		r.expectReceived(event + " " + event)
+	})
+	lossTest(t, 1, func(r *lossRig) {
+		lose(r)
+		mark := kgo.RecordHeader{Key: change.CompleteHeader, Value: []byte("0:1,1:1")}
+		record := &kgo.Record{Topic: "in", Value: []byte(event), Headers: []kgo.RecordHeader{mark}}
+		r.check(r.producer().ProduceSync(r.Context(), record).FirstErr())
+		time.Sleep(settled)
+		r.expect("RUNNING", "offsets 0 to 0 of in-0", "offsets 0 to 0 of in-1") // they may have been deletes
+	})
+}
+
+func TestASinkThatKeepsTruncatedRecordsWarns(t *testing.T) {
+	// truncate replaces the last two records of a topic with three others, in an unclean election.
+	truncate := func(r *lossRig, afterLostRecords func(elect func())) {
+		time.Sleep(settled) // until the first nodes have all internal topics
+		leader := r.cluster.Join()
+		follower := r.cluster.Join()
+		_, err := r.admin.DeleteTopic(r.Context(), "in")
+		r.check(err)
+		replicas := []int32{leader.ID, follower.ID}
+		create := kmsg.NewPtrCreateTopicsRequest()
+		create.Topics = []kmsg.CreateTopicsRequestTopic{{
+			Topic:             "in",
+			NumPartitions:     -1,
+			ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{
+				{Name: "unclean.leader.election.enable", Value: new("true")},
+				{Name: "min.insync.replicas", Value: new("1")},
+			},
+		}}
+		_, err = create.RequestWith(r.Context(), r.cluster.Client())
+		r.check(err)
+		r.produce(0, "0")
+		r.configure()
+		r.cluster.Stop(follower)
+		r.produce(0, "lost1", "lost2")
+		afterLostRecords(func() {
+			r.cluster.Stop(leader)
+			r.cluster.Start(follower)
+			r.produce(0, "1", "2", "3")
+			r.cluster.Start(leader)
+		})
+		r.expectReceived("0 lost1 lost2 1 2 3")
+		r.expect("RUNNING", "in-0 has lost records before offset 3", "continued at offset 1")
+		r.restartWorker()
+		r.expect("RUNNING", "in-0 has lost records before offset 3")
+		r.configure("ottla.accept.loss", "1")
+		r.expect("RUNNING")
+	}
+	lossTest(t, 3, func(r *lossRig) { truncate(r, func(elect func()) { elect() }) })
+	lossTest(t, 3, func(r *lossRig) { truncate(r, r.whileStopped) })
+}
+
+func TestATableSinkWarnsOfARecreatedTopic(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.produce(0, "old")
+		r.configure("table", "true", "consumer.override.allow.auto.create.topics", "false")
+		_, err := r.admin.DeleteTopic(r.Context(), "in")
+		r.check(err)
+		r.cluster.CreateTopic("in", 2, nil)
+		r.produce(0, "new")
+		time.Sleep(settled)
+		r.expectReceived("old new")
+		r.expect("RUNNING", "topic in was deleted and created again")
+	})
+}
+
+func TestOnlyItsOwnTaskRetractsTheLossOfASink(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.configure()
+		r.produce(0, "lose")
+		r.expect("RUNNING", "a change was skipped")
+		r.produce(0, "mend")
+		r.expect("RUNNING")
+		r.produce(0, "lose")
+		r.restartWorker()
+		r.produce(0, "lose", "mend")
+		r.expect("RUNNING", "a change was skipped")
+	})
+}

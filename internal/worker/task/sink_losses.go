@@ -1,0 +1,237 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/changetopic"
+	"ottla.dev/ottla/internal/data/loss"
+)
+
+// The kinds of the worker's own lasting warnings.
+const (
+	lossDeleted   = "deleted"
+	lossTruncated = "truncated"
+	lossRecreated = "recreated"
+)
+
+// maxLossWarnings limits the lasting warnings in a task's status. The log has all of them.
+const maxLossWarnings = 10
+
+// losses is the auditor of a sink that is no connect.AuditingSink. It keeps the lasting warnings of each partition as
+// the metadata of the group's offset.
+type losses struct {
+	task   *sink
+	number int64 // the value of loss.AcceptProperty
+
+	mu         sync.Mutex // a sink may report from several goroutines
+	partitions map[connect.TopicPartition]*partitionLosses
+	joined     bool // the task knows its partitions
+}
+
+type partitionLosses struct {
+	loss.Ledger
+	inherited loss.Ledger // what earlier tasks have stored
+	// accepting is set from a start with a new number until the partition has been checked. The gap at which the last
+	// task has failed is found only then.
+	accepting bool
+}
+
+func newLosses(s *sink) *losses {
+	return &losses{
+		task:       s,
+		number:     s.Spec.Common.Int(loss.AcceptProperty),
+		partitions: map[connect.TopicPartition]*partitionLosses{},
+	}
+}
+
+// preview shows the warnings of the whole connector until the task has joined its group. After a crash, that takes a
+// session timeout.
+func (l *losses) preview(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	committed, err := l.task.groupOffsets(ctx)
+	if err != nil { // the consumer reports it
+		return
+	}
+	var messages []string
+	for _, offset := range committed.Sorted() {
+		ledger, _ := loss.Open(offset.Metadata, l.number)
+		messages = append(messages, ledger.Messages()...)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.joined {
+		l.show(messages)
+	}
+}
+
+// assign opens the ledgers of new partitions, of which there may be none.
+func (l *losses) assign(metadata map[connect.TopicPartition]string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for tp, stored := range metadata {
+		p := new(partitionLosses)
+		p.Ledger, p.accepting = loss.Open(stored, l.number)
+		p.inherited.Warnings = slices.Clone(p.Warnings)
+		l.partitions[tp] = p
+	}
+	l.joined = true
+	l.publish()
+}
+
+func (l *losses) revoke(partitions []connect.TopicPartition) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, tp := range partitions {
+		delete(l.partitions, tp)
+	}
+	if l.joined {
+		l.publish()
+	}
+}
+
+func (l *losses) isAccepting(tp connect.TopicPartition) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.partitions[tp].accepting
+}
+
+func (l *losses) endAcceptance(tp connect.TopicPartition) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.partitions[tp].accepting = false
+}
+
+// Resume warns if a topic that a table is copied from has been created again. The group's offsets are deleted with a
+// topic, so only a task that has seen both can tell.
+func (l *losses) Resume(ctx context.Context, at connect.Resumption) error {
+	tables, keepsTables := l.task.sink.(connect.TableSink)
+	if !keepsTables || !l.task.Meter.isRecreated(at.Topic, at.TopicID) {
+		return nil
+	}
+	needs, err := tables.NeedsAllRows(ctx, at.Topic)
+	if needs {
+		l.add(at.TopicPartition, lossRecreated, "topic "+at.Topic+" was deleted and created again, and the target "+
+			"keeps the rows of the earlier topic")
+	}
+	return err
+}
+
+// Deleted adds a warning. It also fails a sink that copies a table, until the topic has all rows of that again: its
+// target would mix old rows with new ones. Other sinks go on, because retention would only delete more meanwhile.
+func (l *losses) Deleted(ctx context.Context, gap connect.Gap) error {
+	cause := fmt.Sprintf("offsets %d to %d of %v were deleted before the sink had read them",
+		gap.From, gap.To-1, gap.TopicPartition)
+	if l.isAccepting(gap.TopicPartition) {
+		l.task.Env.Log.Info("the loss is accepted", "loss", cause)
+		return nil
+	}
+	effect := ", so the target lacks their records"
+	if l.task.Consumer.Config.String("auto.offset.reset") == "latest" {
+		effect += ", and any that auto.offset.reset=latest has skipped after them"
+	}
+	l.add(gap.TopicPartition, lossDeleted, cause+effect)
+
+	if !l.task.needsWholeTables() {
+		return nil
+	}
+	err := l.task.checkStart(ctx, gap.Topic, changetopic.Reader{Accept: loss.HowToAccept(l.number)})
+	if err == nil || errors.Is(err, changetopic.ErrNoValues) { // nothing shows that the records were change events
+		return nil
+	}
+	return fmt.Errorf("%s: %w", cause, err)
+}
+
+// Skipped does nothing, because the status counts the records that errors.tolerance skips.
+func (l *losses) Skipped(connect.Origin) {}
+
+func (l *losses) OffsetMetadata(tp connect.TopicPartition) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.partitions[tp].String()
+}
+
+func (l *losses) add(tp connect.TopicPartition, kind, message string) {
+	message = l.task.Redact(message)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p := l.partitions[tp]; p != nil && p.Add(kind, message) {
+		l.task.logLoss(message)
+		l.publish()
+	}
+}
+
+func (l *losses) retract(tp connect.TopicPartition, kind string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p := l.partitions[tp]; p != nil && !p.inherited.Has(kind) {
+		p.Remove(kind)
+		l.publish()
+	}
+}
+
+// publish puts the warnings into the status. The caller holds l.mu.
+func (l *losses) publish() {
+	var messages []string
+	for _, p := range l.partitions {
+		messages = append(messages, p.Messages()...)
+	}
+	l.show(messages)
+}
+
+func (l *losses) show(messages []string) {
+	slices.Sort(messages)
+	messages = slices.Compact(messages) // a sink may have one message for all partitions
+	if more := len(messages) - maxLossWarnings; more > 0 {
+		messages = append(messages[:maxLossWarnings], fmt.Sprintf("%d more losses are in the worker's log", more))
+	}
+	l.task.Meter.setLosses(messages)
+}
+
+func (s *sink) logLoss(message string) {
+	s.Env.Log.Warn("the sink's target differs from its topic", "reason", message)
+}
+
+// ReportLoss implements connect.LossReporter.
+func (s *sink) ReportLoss(tp connect.TopicPartition, kind, message string) {
+	if s.audit.losses == nil {
+		s.logLoss(message)
+		return
+	}
+	s.audit.losses.add(tp, kind, message)
+}
+
+// RetractLoss implements connect.LossReporter.
+func (s *sink) RetractLoss(tp connect.TopicPartition, kind string) {
+	if s.audit.losses != nil {
+		s.audit.losses.retract(tp, kind)
+	}
+}
+
+// setLosses replaces the lasting warnings.
+func (m *Meter) setLosses(messages []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.losses = messages
+}
+
+func (m *Meter) setTopicID(topic string, id [16]byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.topicIDs == nil {
+		m.topicIDs = map[string][16]byte{}
+	}
+	m.topicIDs[topic] = id
+}
+
+// isRecreated reports whether the task has last read a topic of this name with another ID.
+func (m *Meter) isRecreated(topic string, id [16]byte) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return differ(m.topicIDs[topic], id)
+}
