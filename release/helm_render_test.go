@@ -153,8 +153,10 @@ func productionValues(t *testing.T) string {
 	return readFile(t, "testdata", "production.yaml")
 }
 
-// chartReleases returns the released commits with the versions 0.1.0 and 0.2.0 of the chart.
-func chartReleases() []string { return []string{testbed.TierRelease, testbed.LatestRelease} }
+// chartReleases returns the released commits with the versions 0.1.0 and 0.2.0 of the chart, and the latest.
+func chartReleases() []string {
+	return []string{testbed.TierRelease, testbed.NoHistoryRelease, testbed.LatestRelease}
+}
 
 // releasedChart returns the directory of the chart of a commit.
 func releasedChart(t *testing.T, commit string) string {

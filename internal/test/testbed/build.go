@@ -25,13 +25,17 @@ const (
 	// JournalRelease is the first with the journal, change capture, streams and SQL.
 	JournalRelease = "eac672c"
 	// TierRelease is the first with tiered storage, backups, undelete and the Helm chart.
-	TierRelease   = "4cf7c33"
-	LatestRelease = "7b7fe876"
+	TierRelease = "4cf7c33"
+	// NoHistoryRelease has no history IDs in its backups.
+	NoHistoryRelease = "7b7fe876"
+	LatestRelease    = "0f700a31"
 )
 
 // Releases returns the released commits, oldest first.
 func Releases() []string {
-	return []string{FirstRelease, JournalRelease, TierRelease, "280d1d3", LatestRelease}
+	return []string{
+		FirstRelease, JournalRelease, TierRelease, "280d1d3", NoHistoryRelease, "0008527a", "1a4ddef0", LatestRelease,
+	}
 }
 
 // Ottla returns the path of the whole program of this tree. Its file is named ottla.
