@@ -31,7 +31,7 @@ const (
 )
 
 // atSteadyRate returns the longest time for which a run produces at the steady rate.
-func (t phaseTimes) atSteadyRate() time.Duration { return leadIn + t.steady + t.catchUp }
+func (t phaseTimes) atSteadyRate() time.Duration { return 2*leadIn + t.steady + t.catchUp }
 
 // sustainedRun is a run in progress.
 type sustainedRun struct {
@@ -155,6 +155,11 @@ func (r *sustainedRun) atSteadyRate(ctx context.Context) (err error) {
 func (r *sustainedRun) catchUp(ctx context.Context) (err error) {
 	if r.times.catchUp == 0 {
 		return nil
+	}
+	// The steady phase began without dirty pages too. Otherwise only this one would meet Kafka's write-back.
+	syscall.Sync()
+	if err := retry.Sleep(ctx, leadIn); err != nil {
+		return err
 	}
 	if _, err := r.backlog.do("catchup"); err != nil {
 		return err
