@@ -250,7 +250,9 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 	} else {
 		// If such a comparison is true for any value, it is for the lowest or the highest.
 		v := rows.values[0]
-		if v.typ.IsEnum() && op != "<>" { // so that min and max follow its order
+		// min and max must follow the order of the comparison, which for an enum, jsonb or char is not that of the
+		// values. Equality of enums needs no order.
+		if !v.typ.IsEnum() || op != "<>" {
 			operands := b.orderable(b.compared(at, []*expr{x, v}, true))
 			x = operands[0]
 			v = operands[1]

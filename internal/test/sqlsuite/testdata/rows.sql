@@ -50,3 +50,8 @@ SELECT * FROM (SELECT guest, count(*) FROM stays GROUP BY 1 ORDER BY 2 DESC FETC
 SELECT small FROM stays UNION ALL SELECT 1::smallint ORDER BY 1 FETCH FIRST 2 ROWS WITH TIES;
 SELECT * FROM (SELECT id FROM stays ORDER BY price FETCH FIRST 1 ROW WITH TIES) s WHERE id > 1;
 SELECT a.id, b.id FROM stays a, LATERAL (SELECT id FROM stays WHERE guest = a.guest ORDER BY price FETCH FIRST 1 ROW WITH TIES) b;
+
+-- ANY and ALL use the order of jsonb, in which a longer array is greater and 1 equals 1.0.
+SELECT '[9.5]'::jsonb > ANY (SELECT x FROM (VALUES ('[9]'::jsonb), ('[1,2]'::jsonb), ('[10]'::jsonb)) t(x));
+SELECT '[9.5]'::jsonb <= ALL (SELECT x FROM (VALUES ('[9]'::jsonb), ('[1,2]'::jsonb), ('[10]'::jsonb)) t(x));
+SELECT '[1]'::jsonb <> ANY (SELECT x FROM (VALUES ('[1]'::jsonb), ('[1.0]'::jsonb)) t(x));
