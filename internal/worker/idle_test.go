@@ -165,7 +165,7 @@ func (r *idleRig) committed(group string) int64 {
 }
 
 func TestIdleSinksSendOnlyHeartbeatsAndSendThemTogether(t *testing.T) {
-	const sinks = 9
+	const sinks = 6
 	const period = time.Minute
 	idleTest(t, 1, func(r *idleRig) {
 		time.Sleep(untilResting)
@@ -176,6 +176,7 @@ func TestIdleSinksSendOnlyHeartbeatsAndSendThemTogether(t *testing.T) {
 		kinds := []props{
 			plain(),
 			plain("connector.class", "Buffered"),
+			plain("consumer.override.group.id", "named"),
 			{"connector.class": "Plain", "topics.regex": "i."},
 		}
 		for i := range sinks {

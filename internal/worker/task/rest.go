@@ -70,20 +70,12 @@ func newRester(cfg *Config) *rester {
 }
 
 func (r *rester) options() []kgo.Opt {
-	opts := []kgo.Opt{kgo.WithHooks(&r.gate), kgo.ConnIdleTimeout(connectionIdleTime)}
-	if r.mayShareGroup() {
-		// The group's leader also follows the topics of the other members, which a rest does not check.
-		opts = append(opts, kgo.MetadataMaxAge(metadataInterval))
-	}
-	return opts
+	return []kgo.Opt{kgo.WithHooks(&r.gate), kgo.ConnIdleTimeout(connectionIdleTime)}
 }
-
-// mayShareGroup reports whether the consumer group can have members other than the connector's tasks.
-func (r *rester) mayShareGroup() bool { return r.cfg.Consumer.Config.String("group.id") != "" }
 
 // refreshMetadata takes the place of the consumer's own timer, which could not be stopped during a rest.
 func (r *rester) refreshMetadata(ctx context.Context) {
-	if r.mayShareGroup() || r.cfg.Consumer.Config.String("metadata.max.age.ms") != "" {
+	if r.cfg.Consumer.Config.String("metadata.max.age.ms") != "" {
 		return
 	}
 	for r.cfg.Shared.sleep(ctx, metadataInterval) == nil {
@@ -163,6 +155,7 @@ func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at posit
 	if err != nil {
 		return err
 	}
+	alone := r.isAlone(ctx)
 	for leader, partitions := range requests {
 		watches.Go(func() {
 			r.cfg.Shared.watcher.Await(rest, leader, partitions)
@@ -178,12 +171,19 @@ func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at posit
 		r.resume(topics)
 	})
 	suspended := false
-	interval := r.checkInterval()
+	interval := r.checkInterval(alone)
+	// A group's leader follows the topics of all members. Only a group that the user has named can have other topics.
+	mayHaveOtherTopics := !alone && r.cfg.Consumer.Config.String("group.id") != ""
+	refreshed := time.Now()
 	// The session must outlast the pause before a heartbeat, this timeout, and the pause before the consumer's own.
 	timeout := sessionTimeout(*r.cfg) / heartbeatsPerSession / 2
 	for r.cfg.Shared.sleep(rest, interval) == nil {
 		if err := r.check(ctx, timeout); err != nil {
 			return err
+		}
+		if mayHaveOtherTopics && time.Since(refreshed) >= metadataInterval {
+			r.consumer.ForceMetadataRefresh()
+			refreshed = time.Now()
 		}
 		if !suspended && time.Now().After(watchedFrom) {
 			r.suspend(topics)
@@ -210,10 +210,21 @@ func (r *rester) resume(topics []string) {
 	r.gate.open()
 }
 
-// checkInterval is longer for the only member of a group, which has no rebalances to notice.
-func (r *rester) checkInterval() time.Duration {
+// isAlone reports whether the consumer is the only member of its group. A rebalance ends the rest, so the result holds
+// until then.
+func (r *rester) isAlone(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	req.Groups = []string{r.group}
+	resp, err := req.RequestWith(ctx, r.gate.coordinator(r.cfg.Shared.client))
+	return err == nil && len(resp.Groups) == 1 && len(resp.Groups[0].Members) == 1
+}
+
+// checkInterval is longer for the only member of a group, because no other member can leave partitions to it.
+func (r *rester) checkInterval(alone bool) time.Duration {
 	interval := heartbeatInterval(*r.cfg)
-	if r.cfg.Spec.Common.Int("tasks.max") == 1 && !r.mayShareGroup() {
+	if alone {
 		interval = sessionTimeout(*r.cfg) / heartbeatsPerSession
 	}
 	return min(interval, sharedMetadataAge)

@@ -58,6 +58,8 @@ type sink struct {
 	unchecked  map[string]startCheck            // see checkStarts
 	pending    map[connect.TopicPartition]int64 // from the last Flush: the first offset that is still buffered
 	active     time.Time                        // of the last assignment or record; zero before the group is joined
+	// reportedIdle means that the last poll found the task idle, with no records left to merge.
+	reportedIdle bool
 
 	rejects  sync.Mutex                     // a sink may call Reject from several goroutines
 	batch    []*kgo.Record                  // of the current Put
@@ -232,8 +234,8 @@ func (s *sink) restIfIdle(ctx context.Context, fetches kgo.Fetches) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	failed := slices.ContainsFunc(fetches.Errors(), func(f kgo.FetchError) bool { return !isEndOfPoll(f.Err) })
-	merging := s.merge != nil && s.merge.records > 0
-	if failed || merging || !s.isIdle(time.Now()) {
+	// A rest may have no polls, so the task must have been reported as healthy before it.
+	if failed || !s.reportedIdle || !s.isIdle(time.Now()) {
 		s.rester.wake()
 		return
 	}
@@ -301,6 +303,7 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	s.describeAssignments(fetches)
 	// An idle task counts as healthy, because no Put will prove it.
 	idle := s.isIdle(now)
+	s.reportedIdle = false
 	if len(s.partitions) > 0 || idle { // otherwise the lag is not known yet
 		s.updateLag(ctx)
 	}
@@ -319,6 +322,7 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		}
 		if idle {
 			s.Healthy()
+			s.reportedIdle = true
 		}
 	}
 	for len(records) > 0 {
