@@ -254,6 +254,19 @@ func TestAnIdleSinkFindsNewPartitionsAndTopics(t *testing.T) {
 	})
 }
 
+func TestAnIdleSinkOutlastsANode(t *testing.T) {
+	for name, topic := range map[string]string{"leader": "in", "coordinator": "__consumer_offsets"} {
+		t.Run(name, func(t *testing.T) {
+			idleTest(t, 3, func(r *idleRig) {
+				r.put("c/config", plain())
+				time.Sleep(untilResting)
+				r.cluster.Stop(r.cluster.Leader(topic, 0))
+				r.expectDelivery(r.producer(), "in", 0, 1, 10*time.Second)
+			})
+		})
+	}
+}
+
 func TestAnIdleSinkJoinsARebalanceWithinAHeartbeatInterval(t *testing.T) {
 	idleTest(t, 1, func(r *idleRig) {
 		r.put("c/config", plain("tasks.max", "2"))
