@@ -71,10 +71,6 @@ func (v Version) after(other Version) bool {
 	) > 0
 }
 
-// Replacing reports whether an Upsert or a Tombstone with version v replaces one of these with an old version, as in
-// CurrentRows, and returns the version that their key then has.
-func (v Version) Replacing(old Version) (Version, bool) { return succeeding(v, old), v.after(old) }
-
 // EventKind is what an event does to a table. The numbers are stored.
 type EventKind uint8
 

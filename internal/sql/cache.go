@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"hash/maphash"
 	"sync"
 	"time"
 )
@@ -11,16 +12,20 @@ import (
 // Each query brings the rows up to date itself, with a reader that continues where they end. So the brokers check its
 // user's ACLs, and it sees the history that a scan would see. After any doubt, it scans instead.
 //
-//	cache.go        which tables are kept, and their memory
-//	cache_update.go how a query gets the current rows
-//	cache_scan.go   how its plan reads them
-//	cache_rows.go   their form, and how changes are applied
+//	cache.go            which tables are kept, and their memory
+//	cache_update.go     how a query gets the current rows
+//	cache_lock.go       how long it waits for another query's update
+//	cache_compaction.go which records would let compaction change the rows
+//	cache_scan.go       how its plan reads them
+//	cache_rows.go       their form, and how changes are applied
 
 const (
 	// cacheLifetime is how long a table is kept after its last use.
 	cacheLifetime = 10 * time.Minute
-	// cachePause is how long a table is scanned after an attempt to cache it has failed.
-	cachePause = time.Minute
+	// firstCachePause is how long a table is scanned after an attempt to cache it has failed. Each further failure
+	// doubles that, because an attempt costs more than a scan, and may evict other tables.
+	firstCachePause = time.Minute
+	maxCachePause   = time.Hour
 )
 
 // TableCache has the rows of tables for all users of a server. It is safe for concurrent use.
@@ -28,6 +33,7 @@ type TableCache struct {
 	pool *Pool
 	// limit is for the newest rows of all tables. As much again is for updates, and for older rows that queries still read.
 	limit int64
+	seed  maphash.Seed // for originOf
 
 	mu      sync.Mutex // is taken before that of the pool
 	entries map[string]*cacheEntry
@@ -36,19 +42,20 @@ type TableCache struct {
 
 // cacheEntry is a table that has been scanned recently.
 type cacheEntry struct {
-	updating chan struct{} // a lock that a query can stop waiting for
+	updating *updateLock
 	expiry   *time.Timer
 
 	// These are guarded by TableCache.mu.
 	rows        *tableRows // nil until the table is scanned again
 	used        time.Time
 	pausedUntil time.Time
+	pause       time.Duration // the last one; 0 after a success
 	removed     bool
 }
 
 // NewTableCache returns a cache that takes its memory from a pool, and gives it back when queries need it.
 func NewTableCache(pool *Pool) *TableCache {
-	c := &TableCache{pool: pool, limit: pool.limit / 3, entries: map[string]*cacheEntry{}}
+	c := &TableCache{pool: pool, limit: pool.limit / 3, seed: maphash.MakeSeed(), entries: map[string]*cacheEntry{}}
 	pool.reclaim = func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -80,7 +87,7 @@ func (c *TableCache) noteScan(id string) {
 	if c.entries[id] != nil {
 		return
 	}
-	e := &cacheEntry{updating: make(chan struct{}, 1)}
+	e := &cacheEntry{updating: newUpdateLock()}
 	e.expiry = time.AfterFunc(cacheLifetime, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -148,12 +155,20 @@ func (c *TableCache) checkOut(e *cacheEntry) (*tableRows, bool) {
 	return e.rows, true
 }
 
-// discard drops the rows of a table, and has it scanned for a time.
-func (c *TableCache) discard(e *cacheEntry, pause time.Duration) {
+// discard drops the rows of a table.
+func (c *TableCache) discard(e *cacheEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.drop(e)
-	e.pausedUntil = time.Now().Add(pause)
+}
+
+// suspend drops the rows of a table, and has it scanned for a time.
+func (c *TableCache) suspend(e *cacheEntry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.drop(e)
+	e.pause = min(max(2*e.pause, firstCachePause), maxCachePause)
+	e.pausedUntil = time.Now().Add(e.pause)
 }
 
 // keep makes rows the newest ones of a table. They must not exceed the limit.
@@ -168,6 +183,7 @@ func (c *TableCache) keep(e *cacheEntry, rows *tableRows) {
 	for c.keptBytes()+rows.bytes > c.limit && c.evictOldest(func(*cacheEntry) bool { return true }) {
 	}
 	e.rows = rows
+	e.pause = 0
 }
 
 // keptBytes requires the lock.

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
 )
 
 const (
@@ -18,8 +17,8 @@ const (
 )
 
 // tableRows is the last record of each key of a table, up to a mark in its topic. That includes tombstones, because a
-// later record in another partition may be older. Once the cache has them, they are never modified: an update makes
-// new ones, which share the chunks that it does not change.
+// later record of their key must have the same origin. Once the cache has them, they are never modified: an update
+// makes new ones, which share the chunks that it does not change.
 type tableRows struct {
 	chunks []*chunk // in the order of the keys, which is also that of engine.CurrentRows
 	bytes  int64
@@ -142,12 +141,13 @@ func (v *vector) at(i int) value.Value {
 	return result
 }
 
-// rowAt is a row of a chunk, with the event that counts for it.
+// rowAt is a row of a chunk.
 type rowAt struct {
 	chunk *chunk
 	row   int
-	event string // see eventColumn; "" for that of the chunk
 }
+
+func (r rowAt) value(column int) value.Value { return r.chunk.columns[column].at(r.row) }
 
 // A pendingChange is a record that has yet to be applied.
 type pendingChange struct {
@@ -157,7 +157,7 @@ type pendingChange struct {
 
 // merger applies changes to the rows of a table.
 type merger struct {
-	event   int      // the index of eventColumn
+	origin  int      // the index of the column that has the results of originOf
 	changes []*chunk // in the order of each partition
 	// emit takes the next chunk of the result.
 	emit func(*chunk) error
@@ -222,7 +222,10 @@ func (m *merger) rewrite(old *chunk, changes []pendingChange) error {
 		}
 		row := rowAt{chunk: m.changes[c.chunk], row: int(c.row)}
 		if last := len(m.current) - 1; last >= 0 && m.current[last].chunk.key(m.current[last].row) == c.key {
-			m.current[last] = m.later(m.current[last], row)
+			if m.current[last].value(m.origin) != row.value(m.origin) {
+				return errNeedsScan
+			}
+			m.current[last] = row
 			continue
 		}
 		m.current = append(m.current, row)
@@ -245,36 +248,13 @@ func (m *merger) rewrite(old *chunk, changes []pendingChange) error {
 	return nil
 }
 
-// later returns the row that a key has after a change.
-func (m *merger) later(old, changed rowAt) rowAt {
-	// The update has decoded both events before.
-	previous, _ := engine.DecodeTableEvent(m.valueOf(old, m.event).S)
-	e, _ := engine.DecodeTableEvent(m.valueOf(changed, m.event).S)
-	version, replaces := e.Version.Replacing(previous.Version)
-	if !replaces {
-		return old
-	}
-	if version != e.Version {
-		e.Version = version
-		changed.event = eventValue(e).S
-	}
-	return changed
-}
-
-func (m *merger) valueOf(r rowAt, column int) value.Value {
-	if column == m.event && r.event != "" {
-		return value.Binary(r.event)
-	}
-	return r.chunk.columns[column].at(r.row)
-}
-
 // flush emits the first n rows as a chunk.
 func (m *merger) flush(n int) error {
 	rows := m.current[:n]
 	m.scratch = slices.Grow(m.scratch[:0], n)[:n]
 	k := newChunk(m.scratch, len(rows[0].chunk.columns)-1, func(column int) {
 		for i, r := range rows {
-			m.scratch[i] = m.valueOf(r, column)
+			m.scratch[i] = r.value(column)
 		}
 	})
 	m.current = slices.Delete(m.current, 0, n)

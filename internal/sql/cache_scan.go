@@ -29,6 +29,9 @@ func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
 	if b.live || l.together || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
 		return
 	}
+	if slices.Contains(t.PrimaryKey, "_headers") { // keyChecker would take them for a part of the record's key
+		return
+	}
 	if s.table != nil {
 		s.pseudoColumn(faultColumn)
 	}
@@ -84,6 +87,13 @@ func (q *Query) cacheableScans() (groups [][]*scan) {
 func (q *Query) scansOf(l *latest) []*scan {
 	isOther := func(s *scan) bool { return s.cacheable == nil || s.cacheable.latest != l }
 	return slices.DeleteFunc(slices.Clone(q.scans), isOther)
+}
+
+// noteScans makes the next queries cache the tables of a result of cacheableScans.
+func (q *Query) noteScans(cacheable [][]*scan) {
+	for _, scans := range cacheable {
+		q.options.Cache.noteScan(scans[0].cacheable.id())
+	}
 }
 
 // openCached gives the scans of one table readers, if the cache has its rows or can get them.

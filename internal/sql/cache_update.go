@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 )
@@ -14,7 +16,13 @@ var (
 	errNeedsScan = errors.New("a record of the table cannot be cached")
 	errCacheFull = errors.New("the table does not fit into the cache")
 	errCacheBusy = errors.New("running queries leave no memory to update the cache")
+	// errCacheSlow means that a query has timed out or been canceled while it read much of a table for the cache. That
+	// decodes all columns, so the next query could fail too where a scan would succeed.
+	errCacheSlow = errors.New("the query ended before the table was cached")
 )
+
+// smallUpdate is the most offsets of an update that is too short to have caused a timeout.
+const smallUpdate = 10_000
 
 // currentRows returns the rows of a table at the end of the query's history, or nil if it must be scanned. It drops
 // errors, and leaves them to that scan. The caller releases the rows.
@@ -25,24 +33,22 @@ func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
 		return nil
 	}
 	// The history is fixed under the lock, so that no other query can have moved the rows beyond it.
-	select {
-	case e.updating <- struct{}{}:
-		defer func() { <-e.updating }()
-	case <-ctx.Done():
+	if !e.updating.acquire(ctx) {
 		return nil
 	}
+	defer e.updating.release()
 	old, ok := cache.checkOut(e)
 	if !ok {
 		return nil
 	}
-	rows, err := q.updatedRows(ctx, t, old)
+	rows, err := q.updatedRows(ctx, t, e.updating, old)
 	if errors.Is(err, ErrMarkLost) {
-		cache.discard(e, 0)
-		rows, err = q.updatedRows(ctx, t, nil)
+		cache.discard(e)
+		rows, err = q.updatedRows(ctx, t, e.updating, nil)
 	}
 	// Other errors, such as a missing ACL, need not concern other queries.
-	if errors.Is(err, errNeedsScan) || errors.Is(err, errCacheFull) {
-		cache.discard(e, cachePause)
+	if errors.Is(err, errNeedsScan) || errors.Is(err, errCacheFull) || errors.Is(err, errCacheSlow) {
+		cache.suspend(e)
 	}
 	if err != nil {
 		return nil
@@ -52,8 +58,8 @@ func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
 }
 
 // updatedRows applies the records that follow the old rows, which may be nil. It releases those.
-func (q *Query) updatedRows(ctx context.Context, t *cachedTable, old *tableRows) (*tableRows, error) {
-	u := &cacheUpdate{cachedTable: t, cache: q.options.Cache, rows: old, changes: newTableRows()}
+func (q *Query) updatedRows(ctx context.Context, t *cachedTable, lock *updateLock, old *tableRows) (*tableRows, error) {
+	u := &cacheUpdate{cachedTable: t, cache: q.options.Cache, lock: lock, rows: old, changes: newTableRows()}
 	defer func() {
 		u.cache.release(u.rows)
 		u.cache.release(u.changes)
@@ -74,7 +80,13 @@ func (q *Query) updatedRows(ctx context.Context, t *cachedTable, old *tableRows)
 	if !ok {
 		return nil, errNeedsScan
 	}
-	if err := u.read(ctx, q, marker); err != nil {
+	_, _, offsets := reader.Extent()
+	isLarge := old == nil || offsets > smallUpdate
+	err = u.read(ctx, q, marker)
+	if err != nil && ctx.Err() != nil && isLarge {
+		return nil, errCacheSlow
+	}
+	if err != nil {
 		return nil, err
 	}
 	for _, warning := range u.warnings {
@@ -89,12 +101,14 @@ func (q *Query) updatedRows(ctx context.Context, t *cachedTable, old *tableRows)
 type cacheUpdate struct {
 	*cachedTable
 	cache    *TableCache
+	lock     *updateLock // is held
 	rows     *tableRows
 	changes  *tableRows // those that rows lacks, in the order in which they were read
 	warnings []string   // of the reader
 
 	run     *run
 	keyOf   []eval
+	checker *keyChecker // nil for a view, whose key is that of its records
 	scratch []value.Value
 	keyText []byte
 	keyEnds []int
@@ -118,6 +132,9 @@ func (u *cacheUpdate) read(ctx context.Context, q *Query, reader MarkReader) err
 	u.run.Progress = nil
 	u.run.Warn = func(text string) { u.warnings = append(u.warnings, text) }
 	u.keyOf = u.run.compiler(u.columns).all(u.keys)
+	if u.scan.table != nil {
+		u.checker = newKeyChecker(u.run, u.cachedTable)
+	}
 	all.start(u.run, u.run)
 	if err := u.run.readAll(); !errors.Is(err, errComplete) {
 		return err
@@ -154,17 +171,23 @@ func (u *cacheUpdate) hasFaults() bool {
 
 // Write implements Output.
 func (u *cacheUpdate) Write(batch []Change) error {
-	if u.hasFaults() || !u.encodeKeys(batch) {
+	u.lock.noteProgress()
+	records := u.run.inputs[0].pushed
+	hasSkipped := len(batch) != len(records)
+	if hasSkipped || u.hasFaults() || !u.encodeKeys(batch) || !u.followRecordKeys(records) {
 		return errNeedsScan
 	}
 	width := len(u.columns)
 	u.scratch = slices.Grow(u.scratch[:0], len(batch))[:len(batch)]
 	k := newChunk(u.scratch, width, func(column int) {
 		for i, c := range batch {
-			if column < width {
+			switch column {
+			case width:
+				u.scratch[i] = value.Binary(view(u.key(i)))
+			case u.event: // no plan reads it from the cache
+				u.scratch[i] = originOf(u.cache.seed, records[i])
+			default:
 				u.scratch[i] = c.Value[column]
-			} else {
-				u.scratch[i] = value.Binary(view(u.keyText[u.keyEnds[i]:u.keyEnds[i+1]]))
 			}
 		}
 	})
@@ -207,6 +230,22 @@ func (u *cacheUpdate) encodeKeys(batch []Change) bool {
 	return true
 }
 
+// key returns one of the keys that encodeKeys has encoded.
+func (u *cacheUpdate) key(row int) []byte { return u.keyText[u.keyEnds[row]:u.keyEnds[row+1]] }
+
+// followRecordKeys reports whether the keys of records determine those that encodeKeys has found in their rows.
+func (u *cacheUpdate) followRecordKeys(records []*kgo.Record) bool {
+	if u.checker == nil {
+		return true
+	}
+	for i, r := range records {
+		if !u.checker.determines(r, u.key(i)) {
+			return false
+		}
+	}
+	return true
+}
+
 // applyChanges replaces u.rows with rows that no other query has yet.
 func (u *cacheUpdate) applyChanges() error {
 	old := u.rows
@@ -220,7 +259,8 @@ func (u *cacheUpdate) applyChanges() error {
 	u.changes = newTableRows()
 	defer u.cache.release(changes)
 
-	m := merger{event: u.event, changes: changes.chunks, emit: func(k *chunk) error {
+	m := merger{origin: u.event, changes: changes.chunks, emit: func(k *chunk) error {
+		u.lock.noteProgress()
 		if !u.cache.add(u.rows, k) || u.rows.bytes > u.cache.limit {
 			return errCacheFull
 		}

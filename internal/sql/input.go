@@ -25,6 +25,7 @@ type input struct {
 	run       *run
 	out       sink
 	decoders  []*decoder
+	pushed    []*kgo.Record // of the batch that the operators are processing
 	records   int64
 	remaining int64 // offsets of the history
 	cancel    context.CancelFunc
@@ -102,6 +103,7 @@ func (in *input) process(f Fetch) error {
 				return fmt.Errorf("the schema registry is unavailable: %w", d.failure)
 			}
 			in.records += int64(len(d.batch))
+			in.pushed = d.records
 			if err := in.push(d.batch, d.records, f.Time); err != nil {
 				return err
 			}

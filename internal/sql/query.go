@@ -185,7 +185,14 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	if !s.Explain {
 		cacheable = q.cacheableScans()
 	}
-	if err := q.openReaders(ctx, cacheable); err != nil {
+	for _, scans := range cacheable {
+		q.openCached(ctx, scans)
+	}
+	// Opening readers takes requests, during which all queries that arrive together would decide to scan.
+	if q.arbitraryRows(s) == 0 {
+		q.noteScans(cacheable)
+	}
+	if err := q.openReaders(ctx); err != nil {
 		return err
 	}
 
@@ -204,19 +211,14 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	}
 	q.tailRows = q.rowsFromTail(s)
 	q.params = q.replaceableParams(s, b.params.bound)
-	if q.tailRows == 0 {
-		for _, scans := range cacheable {
-			o.Cache.noteScan(scans[0].cacheable.id())
-		}
+	if q.tailRows == 0 { // only now is that certain of a query for arbitrary rows
+		q.noteScans(cacheable)
 	}
 	return nil
 }
 
-// openReaders gives each scan a reader. cacheable is a result of cacheableScans.
-func (q *Query) openReaders(ctx context.Context, cacheable [][]*scan) error {
-	for _, scans := range cacheable {
-		q.openCached(ctx, scans)
-	}
+// openReaders gives a reader to each scan that does not use the cache.
+func (q *Query) openReaders(ctx context.Context) error {
 	for _, s := range q.scans {
 		if s.isCached() {
 			continue

@@ -22,9 +22,24 @@ const (
 	minTailedOffsets = 5 * tailOffsets
 )
 
-// rowsFromTail returns the LIMIT of a finished plan that the tail of its table may satisfy, or 0. A statement with
-// OFFSET never uses the tail, even with OFFSET 0, so that its pages fit together.
+// rowsFromTail returns the LIMIT of a finished plan that the tail of its table may satisfy, or 0.
 func (q *Query) rowsFromTail(s syntax.Statement) int64 {
+	count := q.arbitraryRows(s)
+	if count == 0 {
+		return 0
+	}
+	scan := q.scans[0]
+	_, partitions, offsets := scan.reader.Extent()
+	readsRecords := !scan.isLookup() && !scan.isCached()
+	if !readsRecords || scan.lastOffset != math.MaxInt64 || partitions != 1 || offsets < minTailedOffsets {
+		return 0
+	}
+	return count
+}
+
+// arbitraryRows returns the LIMIT of a query for a few arbitrary rows of a table, or 0. It needs no readers. A statement
+// with OFFSET never uses the tail, even with OFFSET 0, so that its pages fit together.
+func (q *Query) arbitraryRows(s syntax.Statement) int64 {
 	if q.options.Follow || s.Kind != syntax.SelectStatement || s.Query.Offset != nil || len(q.scans) != 1 {
 		return 0
 	}
@@ -37,12 +52,6 @@ func (q *Query) rowsFromTail(s syntax.Statement) int64 {
 	}
 	// An event of a change table may concern rows that it does not name, or lack their values.
 	if table, ok := belowRowSteps(l.input).(*latest); !ok || table.together || table.history {
-		return 0
-	}
-	scan := q.scans[0]
-	_, partitions, offsets := scan.reader.Extent()
-	readsRecords := !scan.isLookup() && !scan.isCached()
-	if !readsRecords || scan.lastOffset != math.MaxInt64 || partitions != 1 || offsets < minTailedOffsets {
 		return 0
 	}
 	return l.count

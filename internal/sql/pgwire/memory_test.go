@@ -81,9 +81,10 @@ func TestMetricsShowTheMemoryOfCachedTables(t *testing.T) {
 	const memory = 12 << 20
 	metrics := metric.New()
 	f := newFixture(t, pgwire.Config{Memory: memory, Metrics: metrics})
-	f.topic("t", `{"id":1}`)
+	f.topic("t")
 	conn := connect(t, urlOf(f.server))
-	for _, text := range []string{"CREATE TABLE t (id int PRIMARY KEY)", "SELECT * FROM t", "SELECT * FROM t"} {
+	must(conn.Exec(t.Context(), "CREATE TABLE t (id int PRIMARY KEY)"))
+	for _, text := range []string{"INSERT INTO t VALUES (1)", "SELECT * FROM t", "SELECT * FROM t"} {
 		must(conn.Exec(t.Context(), text))
 	}
 	got := map[string]float64{}

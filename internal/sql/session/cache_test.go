@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine"
@@ -16,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/sql/snapshot"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -78,6 +81,7 @@ func TestCachedTablesEqualScans(t *testing.T) {
 				cluster := ottlatest.NewCluster(t, ottlatest.Property("transaction.state.log.num.partitions", "1"))
 				h := &history{user: newUser(t, cluster.Bootstrap()), random: rand.New(rand.NewPCG(s, 0)), kind: kind}
 				h.intact = true
+				h.homes = map[string]int32{}
 				h.createTopic("input", 2)
 				h.expect("Created table input.", `CREATE TABLE input (x int)`)
 				h.create()
@@ -87,10 +91,87 @@ func TestCachedTablesEqualScans(t *testing.T) {
 					h.expectAsScan(cached, `SELECT array_agg(ARRAY[a::text, b, n::text]) FROM r`) // shows the order
 					h.expectAsScan(cached, `SELECT x.n, y.n FROM r x JOIN r y USING (b) WHERE x.n % 3 = 0`)
 					h.expectAsScan(cached, `SELECT n, _offset FROM r`)
+					if h.query(`SELECT count(*) FROM r`) != "0" && cached.Cache.Used() == 0 {
+						t.Errorf("after step %d, the table is not cached", i)
+					}
 				}
-				h.expectCached(cached, h.query(`SELECT n FROM r`), `SELECT n FROM r`)
 			})
 		}
+	}
+}
+
+// A cached table stores each type in its own way, and its plan lacks the step for the latest rows.
+func TestCachedTablesEqualScansForAllTypesAndOperators(t *testing.T) {
+	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
+	u.createTopic("t", 2)
+	u.expect("Created table t.", `CREATE TABLE t (id int, region text, day date, ok boolean, ratio float8,
+		amount numeric, price numeric(10,2), code char(3), at timestamp, zoned timestamptz, span interval, token uuid,
+		raw bytea, doc jsonb, tags int[], PRIMARY KEY (region, day, id))`)
+	u.expect("Inserted 1100 rows into t.", `INSERT INTO t
+		SELECT i, 'r' || (i % 3), DATE '2024-01-01' + i % 40, nullif(i % 3, 0) = 1, i / 7.0::float8,
+			i * 12345678901234567890.5, nullif(i % 50, 0) / 4.0, (i % 100)::text,
+			TIMESTAMP '2024-01-01' + i * INTERVAL '1.000001 seconds', to_timestamp(i), i * INTERVAL '1 month 1 hour',
+			md5(i::text)::uuid, ('x' || i)::bytea, jsonb_build_object('k', i % 5), ARRAY[i, i % 2]
+		FROM generate_series(1, 1100) i`)
+	cached := newCache(t, roomyPool)
+	u.expectCached(cached, "1100", `SELECT count(*) FROM t`)
+	for _, text := range []string{
+		`SELECT * FROM t`,
+		`SELECT id FROM t LIMIT 5`,
+		`SELECT id FROM t WHERE region = 'r1' AND price > 10 AND doc->>'k' = '2' AND code <> '7'`,
+		`SELECT region, ok, sum(amount), avg(ratio), max(span), count(DISTINCT day) FROM t GROUP BY ROLLUP (1, 2)`,
+		`SELECT DISTINCT ON (day) day, id FROM t ORDER BY day, at DESC`,
+		`SELECT id, row_number() OVER (PARTITION BY ok), sum(price) OVER (ORDER BY zoned) FROM t`,
+		`SELECT x.id, y.id FROM t x FULL JOIN (SELECT * FROM t WHERE ok) y ON x.id = y.id + 1`,
+		`SELECT x.id, y.n FROM t x JOIN (SELECT day, count(*) n FROM t GROUP BY 1) y USING (day) WHERE x.id < 4`,
+		`SELECT id FROM t x WHERE price > (SELECT avg(price) FROM t WHERE day = x.day)`,
+		`SELECT id FROM t x WHERE NOT EXISTS (SELECT 1 FROM t WHERE id = 2 * x.id AND ok)`,
+		`SELECT code FROM t EXCEPT SELECT code FROM t WHERE price < 5`,
+		`SELECT id, tag FROM t, unnest(tags) tag`,
+	} {
+		if got := u.query(text); got == "" || strings.HasPrefix(got, "error") {
+			t.Errorf("%s: the scan returns %q", text, got)
+		}
+		u.expectAsScan(cached, text)
+	}
+}
+
+func TestCompactionDoesNotMakeACachedTableDifferFromAScan(t *testing.T) {
+	u := newUser(t, ottlatest.NewCluster(t, ottlatest.Property("log.cleaner.backoff.ms", "20")).Bootstrap())
+	row := []byte(`{"id": 1, "n": 1}`)
+	earlier := time.Now().Add(-time.Minute)
+	// Compaction changes whether the table has the row with the ID 1.
+	for name, records := range map[string][]*kgo.Record{
+		"shared_key":     {{Key: []byte("2"), Value: row}, {Key: []byte("2"), Value: []byte(`{"id": 2, "n": 2}`)}},
+		"no_key":         {{Value: row}},
+		"two_keys":       {{Key: []byte(`{"id":1}`), Value: row}, {Key: []byte("1")}},
+		"two_partitions": {{Key: []byte("1"), Value: row, Partition: 1, Timestamp: earlier}, {Key: []byte("1")}},
+	} {
+		u.createTopic(name, 2)
+		u.expect("Created table "+name+".", `CREATE TABLE `+name+` (id int PRIMARY KEY, n int)`)
+		for _, r := range records {
+			r.Topic = name
+			u.must(nil, u.client.ProduceSync(t.Context(), r).FirstErr())
+		}
+		text := `SELECT count(*) FROM ` + name + ` WHERE n = 1`
+		before := u.query(text)
+		cached := newCache(t, roomyPool)
+		u.expectAsScan(cached, text)
+		u.expectAsScan(cached, text)
+
+		u.must(u.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
+			{Name: "cleanup.policy", Value: new("compact")},
+			{Name: "segment.ms", Value: new("1")},
+			{Name: "delete.retention.ms", Value: new("0")},
+			{Name: "min.cleanable.dirty.ratio", Value: new("0")},
+		}, name))
+		filler := 10 // each has its own key, so that no record after the cached ones is removed
+		wait.Until(t, "the compaction of "+name, func() bool {
+			filler++
+			u.write(name, fmt.Sprint(filler), `{"n": 0}`)
+			return u.query(text) != before
+		})
+		u.expectAsScan(cached, text)
 	}
 }
 
@@ -215,7 +296,7 @@ func TestConcurrentQueriesOfACachedTableSeeEarlierWrites(t *testing.T) {
 	for id := range 6 {
 		writers.Go(func() {
 			for n := range 20 {
-				r := &kgo.Record{Topic: "t", Value: fmt.Appendf(nil, `{"id": %d, "n": %d}`, id, n)}
+				r := &kgo.Record{Topic: "t", Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"n": %d}`, n)}
 				if err := u.client.ProduceSync(t.Context(), r).FirstErr(); err != nil {
 					t.Error(err)
 				}

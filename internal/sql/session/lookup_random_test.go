@@ -35,6 +35,8 @@ type history struct {
 	partitions   int32
 	written      int
 	intact       bool // no record is broken
+	// homes, unless it is nil, keeps all records of a key in one partition.
+	homes map[string]int32
 }
 
 func TestLookupsEqualScans(t *testing.T) {
@@ -74,6 +76,7 @@ func TestLookupsEqualScans(t *testing.T) {
 // create creates the relation and its topic. No runner writes the view.
 func (h *history) create() {
 	h.partitions = 2
+	clear(h.homes)
 	const table = `CREATE TABLE r (b text, a bigint, n int, PRIMARY KEY (a, b))`
 	switch h.kind {
 	case keyedView:
@@ -107,6 +110,7 @@ func (h *history) step() {
 	case choice == 0:
 		h.deleteTopic("r")
 		h.partitions = 1
+		clear(h.homes)
 		h.createTopic("r", h.partitions)
 		h.connect()
 	case choice <= 2:
@@ -172,6 +176,11 @@ func (h *history) record() *kgo.Record {
 		Partition: h.random.Int32N(h.partitions),
 		Key:       []byte("{" + members + "}"),
 		Timestamp: time.Now().Truncate(time.Hour).Add(time.Duration(h.written-h.random.IntN(200)) * time.Millisecond),
+	}
+	if home, found := h.homes[members]; found {
+		r.Partition = home
+	} else if h.homes != nil {
+		h.homes[members] = r.Partition
 	}
 	switch choice := h.random.IntN(40); {
 	case choice < 8: // a tombstone

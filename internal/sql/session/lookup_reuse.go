@@ -25,6 +25,7 @@ func (c *call) planKnown(ctx context.Context, statement syntax.Statement, source
 	known := source.definitions
 	o := c.options
 	o.Source = source
+	o.Cache = nil // the source cannot update it, and the attempt would count as a scan
 	o.Tables = func(context.Context, []string) ([]sql.Table, error) { return known.tables, nil }
 
 	kept := c.reusable
