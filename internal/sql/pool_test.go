@@ -3,10 +3,12 @@ package sql_test
 import (
 	"context"
 	"errors"
+	"os"
 	"testing"
 	"testing/synctest"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
 )
 
@@ -42,4 +44,28 @@ func TestPoolMakesLargeQueriesWait(t *testing.T) {
 			t.Errorf("got the error %v, with %d bytes in use", err, pool.Used())
 		}
 	})
+}
+
+// poolProbe is an Output that notes the most memory that a pool has had in use.
+type poolProbe struct {
+	pool *sql.Pool
+	peak int64
+}
+
+func (*poolProbe) Flush() error { return nil }
+
+func (p *poolProbe) Write([]sql.Change) error {
+	p.peak = max(p.peak, p.pool.Used())
+	return nil
+}
+
+func TestAQueryReservesMemoryForItsGarbage(t *testing.T) {
+	const state = 1 << 20
+	probe := &poolProbe{pool: sql.NewPool(64*state, "memory.bytes")}
+	o := sql.Options{Source: &memorySource{}, Pool: probe.pool, Memory: state}
+	o.TempFile = func() (engine.File, error) { return os.CreateTemp(t.TempDir(), "") }
+	must(t, runInto(t.Context(), o, `SELECT i FROM generate_series(1, 30000) i ORDER BY md5(i::text)`, probe))
+	if probe.peak < state*3/2 || probe.pool.Used() != 0 {
+		t.Errorf("for %d bytes of state, the query reserved %d and kept %d", state, probe.peak, probe.pool.Used())
+	}
 }

@@ -29,7 +29,16 @@ type runMemory struct {
 	most    int64 // for state
 	state   int64
 	fetches int64
+	// reserved is what the pool has given for state and fetches; see withGarbage.
+	reserved int64
 }
+
+// withGarbage returns what to reserve for live memory. Go's heap grows to twice that between two collections. The first
+// bytes count once, so that the queries that need no more never wait.
+func withGarbage(live int64) int64 { return live + max(0, live-smallShare) }
+
+// withoutGarbage is the inverse of withGarbage.
+func withoutGarbage(reserved int64) int64 { return reserved - max(0, reserved-smallShare)/2 }
 
 // acquireMemory waits until the run may start. Its operators must exist.
 func (r *run) acquireMemory() error {
@@ -51,12 +60,14 @@ func (r *run) acquireMemory() error {
 	}
 	// A quarter is enough for most queries, and lets more of them run at once.
 	state := min(max(all, leastState), r.Memory/4)
-	taken, err := r.Pool.Acquire(r.ctx, fetches+state)
+	reserved, err := r.Pool.Acquire(r.ctx, withGarbage(fetches+state))
 	if err != nil {
 		return err
 	}
-	m.state = min(state, max(taken-fetches, taken/2))
-	m.fetches = taken - m.state
+	live := withoutGarbage(reserved)
+	m.reserved = reserved
+	m.state = min(state, max(live-fetches, live/2))
+	m.fetches = live - m.state
 	m.budget.SetLimit(m.state)
 	m.budget.OnShortage(m.raise)
 	return nil
@@ -65,9 +76,11 @@ func (r *run) acquireMemory() error {
 // raise doubles the memory for state if it can.
 func (m *runMemory) raise() bool {
 	more := min(m.state, m.most-m.state)
-	if more <= 0 || !m.pool.tryAcquire(more) {
+	wanted := withGarbage(m.fetches + m.state + more)
+	if more <= 0 || !m.pool.tryAcquire(wanted-m.reserved) {
 		return false
 	}
+	m.reserved = wanted
 	m.state += more
 	m.budget.SetLimit(m.state)
 	return true
@@ -91,8 +104,9 @@ func (r *run) accountFor(f Fetch) {
 	} else {
 		fetches = max(fetches, m.fetches)
 	}
-	if change := fetches + state - m.fetches - m.state; change != 0 {
-		m.pool.adjust(change)
+	if reserved := withGarbage(fetches + state); reserved != m.reserved {
+		m.pool.adjust(reserved - m.reserved)
+		m.reserved = reserved
 		m.fetches = fetches
 		m.state = state
 		m.budget.SetLimit(state)
@@ -101,6 +115,6 @@ func (r *run) accountFor(f Fetch) {
 
 func (m *runMemory) release() {
 	if m.pool != nil {
-		m.pool.Release(m.state + m.fetches)
+		m.pool.Release(m.reserved)
 	}
 }
