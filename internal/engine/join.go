@@ -29,6 +29,9 @@ type Joining[L, R, Out any] struct {
 	// Combine returns the result for a pair, or false if the pair does not match after all. For an
 	// unmatched record of an outer side, the other argument is nil.
 	Combine func(left *L, right *R) (Out, bool)
+	// Paired may be nil. UpdatingJoin calls it after each Combine of two records, with the number of such pairs that
+	// are added, or retracted.
+	Paired func(pairs int64, retract bool)
 }
 
 // Join returns the two inputs of a symmetric join. A pair is emitted

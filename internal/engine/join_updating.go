@@ -14,10 +14,14 @@ import (
 // emitted next to each other, and its partners do not become unmatched in between.
 func UpdatingJoin[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink[L], Sink[R]) {
 	e := newEmitter(env, out)
+	if spec.Paired == nil {
+		spec.Paired = func(int64, bool) {}
+	}
 	left := &updatingInput[L, R, Out]{
 		JoinSide:  spec.Left,
 		out:       &e,
 		combine:   spec.Combine,
+		paired:    spec.Paired,
 		records:   env.Open(),
 		watermark: Start,
 	}
@@ -25,6 +29,7 @@ func UpdatingJoin[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out
 		JoinSide:  spec.Right,
 		out:       &e,
 		combine:   func(r *R, l *L) (Out, bool) { return spec.Combine(l, r) },
+		paired:    spec.Paired,
 		records:   env.Open(),
 		watermark: Start,
 		other:     left,
@@ -42,6 +47,7 @@ type updatingInput[T, Other, Out any] struct {
 	out       *emitter[Out]
 	other     *updatingInput[Other, T, Out]
 	combine   func(*T, *Other) (Out, bool)
+	paired    func(pairs int64, retract bool)
 	records   Store // join key, record → tally
 	watermark int64
 	buf       []byte
@@ -142,6 +148,7 @@ func (j *updatingInput[T, Other, Out]) replace(key string, removed, added *joinC
 				lost = &result
 				now.partners--
 			}
+			j.paired(int64(before.copies), true)
 		}
 		if added != nil {
 			if result, ok := j.combine(added.value, &partner); ok {
@@ -149,6 +156,7 @@ func (j *updatingInput[T, Other, Out]) replace(key string, removed, added *joinC
 				now.partners++
 				partners += before.copies
 			}
+			j.paired(int64(before.copies), false)
 		}
 
 		if j.other.Outer && now != before {

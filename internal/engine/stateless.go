@@ -20,11 +20,16 @@ func (t *transform[In, Out]) Push(batch []Change[In]) error {
 
 // FlatMap returns an operator that replaces each record with those that f emits.
 func FlatMap[In, Out any](env *Env, f func(v In, emit func(Out) error) error, out Sink[Out]) Sink[In] {
+	return FlatMapChanges(env, func(c Change[In], emit func(Out) error) error { return f(c.Value, emit) }, out)
+}
+
+// FlatMapChanges is FlatMap for a function that must know whether a record is retracted.
+func FlatMapChanges[In, Out any](env *Env, f func(c Change[In], emit func(Out) error) error, out Sink[Out]) Sink[In] {
 	return &flatMap[In, Out]{f, newEmitter(env, out)}
 }
 
 type flatMap[In, Out any] struct {
-	f   func(In, func(Out) error) error
+	f   func(Change[In], func(Out) error) error
 	out emitter[Out]
 }
 
@@ -33,7 +38,7 @@ func (m *flatMap[In, Out]) Push(batch []Change[In]) error {
 	emit := func(v Out) error { return m.out.add(v, retract, 0) }
 	for _, c := range batch {
 		retract = c.Retract
-		if err := m.f(c.Value, emit); err != nil {
+		if err := m.f(c, emit); err != nil {
 			return err
 		}
 	}

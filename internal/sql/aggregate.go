@@ -27,8 +27,9 @@ type aggregate struct {
 }
 
 func (a *aggregate) push(conds []*expr) node {
-	a.input = a.input.push(nil)
-	return filtered(a, conds)
+	below, above := a.guardsOfGroups(conds)
+	a.input = a.input.push(below)
+	return filtered(a, above)
 }
 
 func (a *aggregate) follow(b *binder) bool {
@@ -104,6 +105,7 @@ func (a *aggregate) start(r *run, out sink) {
 		at := slices.Index(a.from, a.state)
 		slots := make([]slot, len(a.calls))
 		spec.Add = func(acc *accumulator, c Change, _ *engine.Sets) (int, error) {
+			f.problems.countRow(f.raisedByKey, false)
 			if c.Value[at].S == "" { // the empty state only marks the last row of a pane; see combine
 				return 0, nil
 			}
@@ -118,6 +120,9 @@ func (a *aggregate) start(r *run, out sink) {
 	}
 	if len(a.keys) == 0 { // without GROUP BY, an empty input has one result row too
 		spec.Empty = func() value.Row { return f.result(spec.New(nil)) }
+	}
+	if len(a.calls) > 0 {
+		out = r.countingResults(len(a.keys), out)
 	}
 	scans := len(r.inputs)
 	a.input.start(r, engine.Aggregate(r.stateOf(&a.base), spec, out))

@@ -80,10 +80,15 @@ func (call *aggregateCall) update(s *slot, c Change, sets function.Sets, p *prob
 
 func (call *aggregateCall) result(s *slot, sets function.Sets, p *problems) value.Value {
 	v, err := call.fold.Result(s, sets)
-	if err != nil {
-		return p.report(call.expr, err, becomesNull)
+	if err == nil {
+		return p.limitBuilt(call.expr, v)
 	}
-	return p.limitBuilt(call.expr, v)
+	mark := p.raised
+	p.report(call.expr, err, becomesNull)
+	if p.failing != nil && p.raised != mark {
+		return lost(p.cause) // see countingResults
+	}
+	return value.Value{}
 }
 
 // storedSets gives one call its share of a group's sets, and keeps the first error of the store.
@@ -120,6 +125,8 @@ type aggregator struct {
 	buf      []byte
 	sets     storedSets
 	rows     arena
+
+	raisedByKey int64 // the errors in the key of the last row
 }
 
 // newMerger returns an aggregator without keys that takes no rows, but only the states of others.
@@ -153,6 +160,7 @@ func newAggregator(
 // appendKey appends the key of a row's group. It also leaves the key's values in f.key, where empty finds
 // them: the engine always asks for a row's key before it asks for a new accumulator.
 func (f *aggregator) appendKey(dst []byte, row value.Row) []byte {
+	mark := f.problems.raised
 	for i, key := range f.keys {
 		f.key[i] = key(row)
 		if i < len(f.stars) && f.stars[i] {
@@ -161,6 +169,7 @@ func (f *aggregator) appendKey(dst []byte, row value.Row) []byte {
 			dst = value.AppendKey(dst, f.key[i])
 		}
 	}
+	f.raisedByKey = f.problems.raised - mark
 	return dst
 }
 
@@ -197,6 +206,7 @@ func (f *aggregator) appendKeyValues(row value.Row, acc *accumulator) value.Row 
 
 func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown int, err error) {
 	f.sets = storedSets{sets: sets}
+	mark := f.problems.raised
 	for i := range f.calls {
 		s := &acc.slots[i]
 		if f.calls[i].countsRows {
@@ -208,6 +218,7 @@ func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown i
 		f.calls[i].update(s, c, &f.sets, f.problems)
 		grown += s.Size() - before
 	}
+	f.problems.countRow(f.raisedByKey+f.problems.raised-mark, c.Retract)
 	return grown, f.sets.err
 }
 

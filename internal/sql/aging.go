@@ -103,7 +103,12 @@ func (a *aging) start(r *run, out sink) {
 		},
 	}, out)
 	r.task.tickers = append(r.task.tickers, tick)
-	a.input.start(r, in)
+	var operands []*expr // those of the clock are the same for all rows
+	for _, test := range a.tests {
+		ofRow, _ := split(test.args, func(e *expr) bool { return e.only(func(c *column) bool { return c != a.now }) })
+		operands = append(operands, ofRow...)
+	}
+	a.input.start(r, r.countingErrors(a.from, operands, in))
 }
 
 // FollowsClock reports whether the plan compares rows with now(), so that its result can change without a record.

@@ -37,6 +37,7 @@ type binder struct {
 	system system
 	// persistent means that runners will run the query.
 	persistent bool
+	raises     bool  // see raising
 	nodes      int   // the number of nodes so far, which is also the last ID
 	terms      int   // the size of all expressions so far
 	folded     int64 // the bytes of the large constants that it has computed

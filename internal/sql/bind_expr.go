@@ -169,6 +169,10 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 			args[i] = b.apply("=", e.Span, args[0], args[i])
 		}
 		return b.apply("case", e.Span, args[1:]...)
+	case "<<", ">>":
+		if isNarrow(args[0].typ) {
+			return b.narrowShift(e.Text, e.Span, args[0], args[1])
+		}
 	}
 	if !isOperation(b.functions, e.Text) {
 		return b.fail(e.Span, "the operator %s is not supported", e.Text)
@@ -178,6 +182,18 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 		op = concatenationOf(args[0], args[1])
 	}
 	return b.applyWritten(op, e.Span, args...)
+}
+
+// narrowShift shifts an integer or a smallint. PostgreSQL takes the count modulo 32, and drops the bits that leave the
+// type. Shifts of 64 bits express that, so every runner computes the same.
+func (b *binder) narrowShift(op string, at syntax.Span, x, count *expr) *expr {
+	const countMask = 31
+	unused := integer(64-32, at)
+	if x.typ == value.TypeSmallint() {
+		unused = integer(64-16, at)
+	}
+	wide := b.apply(op, at, x, b.apply("&", at, count, integer(countMask, at)))
+	return b.applyTyped(">>", x.typ, at, b.applyTyped("<<", value.TypeBigint(), at, wide, unused), unused)
 }
 
 // suggest returns a hint with the candidate that is closest to a misspelled name, or "".

@@ -85,7 +85,23 @@ func canCast(from, to value.Kind) bool {
 func isDeclared(c *column) bool { return c.typ.Kind != value.Null || c.typ.IsJSON() }
 
 // castTo returns e cast to a type. Every value is valid JSON as it is, so a cast to json parses no text.
-func (b *binder) castTo(e *expr, to value.Type) *expr { return b.castAt(e, to, e.span) }
+func (b *binder) castTo(e *expr, to value.Type) *expr {
+	cast := b.castAt(e, to, e.span)
+	if e.typ.Kind == value.Null && !e.typ.IsJSON() {
+		return asImplicit(cast, e)
+	}
+	return cast
+}
+
+// asImplicit marks the operations of a cast down to its operand.
+func asImplicit(cast, operand *expr) *expr {
+	if cast == operand || len(cast.args) == 0 {
+		return cast
+	}
+	marked := cast.with(each(cast.args, func(arg *expr) *expr { return asImplicit(arg, operand) }))
+	marked.implicit = true
+	return marked
+}
 
 func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	if !to.Known() {

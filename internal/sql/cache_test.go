@@ -157,6 +157,7 @@ func TestAttemptsToCacheATableBecomeRarer(t *testing.T) {
 		g := newCacheRig(t)
 		g.addRows(1)
 		g.records[1].Value = []byte("[]")
+		g.options.NullOnError = true // skips that record
 		var attempts []int
 		for minute := range 200 {
 			var source slowSource

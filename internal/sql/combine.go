@@ -172,7 +172,9 @@ func (c *combine) start(r *run, out sink) {
 	if len(c.closing) > 0 {
 		spec.Due = c.closing.compile(r, c.from)
 	}
+	var times []*expr
 	if c.time != nil {
+		times = append(times, c.time)
 		timeOf := windowTime(r, c.from, c.time)
 		spec.Key = func(dst []byte, row value.Row) (_ []byte, ok bool) {
 			if t, ok = timeOf(row); !ok {
@@ -190,7 +192,7 @@ func (c *combine) start(r *run, out sink) {
 			return pane + c.pane - c.lag
 		}
 	}
-	c.input.start(r, engine.Combine(r.env, spec, out))
+	c.input.start(r, r.countingErrors(c.from, times, engine.Combine(r.env, spec, out)))
 }
 
 // emitter returns the function that turns a partial state into rows: the keys, the encoded slots as text and,

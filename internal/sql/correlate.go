@@ -343,7 +343,8 @@ func (c *correlation) onlyInEqualities(n node) bool {
 // other sides become the keys. Otherwise the subquery is joined with all values that the parameters can have.
 func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, at syntax.Span) {
 	spine, ok := c.spine(&rows.node)
-	if !ok || slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) }) {
+	hasOnlyEqualities := ok && !slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) })
+	if !hasOnlyEqualities || (b.raises && needsGuardOn(spine)) {
 		d := newDomain(b, c, total, at)
 		rows.keys = d.attach(&rows.node)[:1]
 		outer := each(d.parameters, func(p *column) *expr { return ref(p, at) })

@@ -43,7 +43,7 @@ func (d domain) attach(place *node) (keys []*expr) {
 	}
 	if !d.isUsedIn(*place) {
 		values := d.values()
-		*place = &join{base: d.base(d.at), inputs: [2]node{*place, values}}
+		*place = &join{base: d.base(d.at), inputs: [2]node{*place, values}, guards: d.raises}
 		return values.keyColumns()
 	}
 	n := *place

@@ -28,11 +28,11 @@
 //	keys         key*.go, round.go
 //	late rows    correct.go, late.go
 //	analytic     correlate*.go, intersect.go, over*.go, aging.go
-//	expressions  eval*.go, function*.go, problem.go
+//	expressions  eval*.go, function*.go, problem*.go, guard.go
 //	in a client  run.go, input.go, watermark.go, source.go
-//	in a runner  plan.go, topology.go, task.go, task_output.go
+//	in a runner  plan.go, topology.go, task*.go
 //	records      decode*.go, encode.go
 //
-// A value that an expression cannot use ends a query only if that is strict, or if the value is beyond a limit.
-// Otherwise the expression is NULL, and the problem is counted and reported.
+// An expression for which PostgreSQL has an error ends a query over history, and fails a view; see problem_raise.go.
+// For any other value that it cannot use it is NULL, and the problem is counted and reported.
 package sql

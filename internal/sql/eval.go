@@ -107,6 +107,9 @@ func (c compiler) condition(conds ...*expr) func(value.Row) bool {
 	if len(all) == 1 {
 		return all[0]
 	}
+	if c.problems.watches(conds...) {
+		return c.guardedCondition(all)
+	}
 	return func(row value.Row) bool {
 		for _, holds := range all {
 			if !holds(row) {

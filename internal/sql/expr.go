@@ -47,6 +47,11 @@ type expr struct {
 
 	native native // of opNative
 
+	// implicit marks a conversion that the planner has added for a value without a type; see readsRecord.
+	implicit bool
+	// ofDocument is the result of takesDocument in a stored plan, which has no types.
+	ofDocument bool
+
 	// aggregate is nil unless op is one. Its args are described at filterArgument.
 	aggregate function.Function
 	distinct  bool

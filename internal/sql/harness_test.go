@@ -38,6 +38,7 @@ type setup struct {
 	batch   int
 	memory  int64
 	strict  bool
+	lenient bool // see sql.Options.NullOnError
 	zone    value.SessionZone
 	tables  []sql.Table
 	discard bool // the rows
@@ -220,7 +221,7 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 	q, err := sql.Prepare(ctx, statements[0], sql.Options{
 		Source: &memorySource{setup: s, topics: data, cancel: cancel}, Now: wallClock, Strict: s.strict,
 		Follow: s.follow, Grace: s.grace, Idle: time.Minute, Memory: s.memory, Batch: s.batch,
-		Corrections: s.corrections, Zone: s.zone,
+		Corrections: s.corrections, Zone: s.zone, NullOnError: s.lenient,
 		Warn:   func(w string) { r.warnings = append(r.warnings, w) },
 		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 		TempFile: func() (engine.File, error) {

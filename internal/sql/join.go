@@ -26,6 +26,8 @@ type join struct {
 	conds  []*expr // after push, without the equalities
 	// ordered means that the join keeps its inputs; see reordered.
 	ordered bool
+	// guards means that the join selects the rows for which a subquery is evaluated; see domain.
+	guards bool
 
 	equalities   []*expr
 	keys         [2][]*expr // for each side, its operand of each equality
@@ -98,7 +100,9 @@ func (j *join) push(above []*expr) node {
 			fromAbove, above = split(above, j.on(side))
 		}
 		if !j.outer[side] { // the side's unmatched rows are dropped anyway, so ON may filter it early
-			fromOn, j.conds = split(j.conds, j.on(side))
+			fromOn, j.conds = split(j.conds, func(e *expr) bool {
+				return j.on(side)(e) && !(j.guards && e.needsGuard())
+			})
 		}
 		j.inputs[side] = j.inputs[side].push(slices.Concat(fromOn, fromAbove))
 	}
@@ -310,26 +314,41 @@ func (j *join) start(r *run, out sink) {
 	} else if j.correction.Keep > 0 {
 		operator = j.correctedOperator
 	}
+	combine, paired := j.combiner(r)
 	leftSink, rightSink := operator(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{
 		Left:    j.describeSide(r, left, classes[left]),
 		Right:   j.describeSide(r, right, classes[right]),
 		Lower:   j.lower,
 		Upper:   j.upper,
-		Combine: j.combiner(r),
+		Combine: combine,
+		Paired:  paired,
 	}, out)
 	leftSink = j.filterByKeys(r, left, leftSink)
 	rightSink = j.filterByKeys(r, right, rightSink)
-	j.inputs[left].start(r, engine.Shift(j.lags[left], leftSink))
-	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
+	j.inputs[left].start(r, engine.Shift(j.lags[left], j.countingErrors(r, left, leftSink)))
+	j.inputs[right].start(r, engine.Shift(j.lags[right], j.countingErrors(r, right, rightSink)))
 }
 
-// combiner returns engine.Joining.Combine.
-func (j *join) combiner(r *run) func(a, b *value.Row) (value.Row, bool) {
+// countingErrors counts the errors in the keys and the time of a side.
+func (j *join) countingErrors(r *run, side int, in sink) sink {
+	exprs := slices.Clip(j.keys[side])
+	if j.times[side] != nil {
+		exprs = append(exprs, j.times[side])
+	}
+	return r.countingErrors(j.from[side], exprs, in)
+}
+
+// combiner returns engine.Joining.Combine and Paired. Only an updating join reports the pairs that it retracts, so
+// the errors of any other stay.
+func (j *join) combiner(r *run) (combine func(a, b *value.Row) (value.Row, bool), paired func(int64, bool)) {
 	split := len(j.from[left])
 	width := len(j.from[left]) + len(j.from[right])
 	matches := r.compiler(slices.Concat(j.from[left], j.from[right])).condition(j.conds...)
 	var row value.Row // reused until a pair matches
-	return func(a, b *value.Row) (result value.Row, ok bool) {
+	p := r.problems
+	var raised int64 // by the last pair
+	paired = func(pairs int64, retract bool) { p.countRow(pairs*raised, retract) }
+	combine = func(a, b *value.Row) (result value.Row, ok bool) {
 		if row == nil || a == nil || b == nil { // the missing side must be NULL, so take a new row
 			row = make(value.Row, width)
 		}
@@ -339,13 +358,20 @@ func (j *join) combiner(r *run) func(a, b *value.Row) (value.Row, bool) {
 		if b != nil {
 			copy(row[split:], *b)
 		}
-		if a != nil && b != nil && !matches(row) {
+		mark := p.raised
+		matched := a == nil || b == nil || matches(row)
+		raised = p.raised - mark
+		if raised != 0 && !j.updating {
+			p.countRow(raised, false)
+		}
+		if !matched {
 			return nil, false
 		}
 		result = row
 		row = nil
 		return result, true
 	}
+	return combine, paired
 }
 
 // describeSide also collects, in classes, a bit for each kind that a key has had.

@@ -165,13 +165,13 @@ func (j *temporalJoin) start(r *run, out sink) {
 		Left:    j.versionedSide(r, left, classes[left]),
 		Right:   j.versionedSide(r, right, classes[right]),
 		Deleted: r.compiler(j.from[right]).condition(j.deleted),
-		Combine: j.combiner(r),
 	}
+	spec.Combine, _ = j.combiner(r)
 	if r.Follow && !j.unbounded {
 		spec.Keep = versionsKept
 	}
 	leftSink, rightSink := engine.TemporalJoin(r.stateOf(&j.base), spec, out)
-	j.inputs[left].start(r, engine.Shift(j.lags[left], leftSink))
+	j.inputs[left].start(r, engine.Shift(j.lags[left], j.countingErrors(r, left, leftSink)))
 	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
 }
 

@@ -3,7 +3,6 @@ package sql
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 )
@@ -37,7 +36,7 @@ type latest struct {
 }
 
 // push passes on only the conditions on the key. Any other could remove the latest row of a key, and so bring
-// back an older one.
+// back an older one. One that may raise an error must not see the keys of deleted rows.
 func (l *latest) push(conds []*expr) node {
 	l.conds = conds
 	if l.together {
@@ -46,6 +45,8 @@ func (l *latest) push(conds []*expr) node {
 	}
 	keyed := func(c *column) bool { return slices.ContainsFunc(l.keys, func(e *expr) bool { return e.col == c }) }
 	below, above := split(conds, func(e *expr) bool { return e.only(keyed) })
+	fallible, below := split(below, (*expr).mayRaise)
+	above = append(above, fallible...)
 	l.input = l.input.push(below)
 	return filtered(l, above)
 }
@@ -130,7 +131,6 @@ func (l *latest) keyFunc(r *run) func([]byte, value.Row) ([]byte, bool) {
 
 func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 	event := slices.Index(l.from, l.event.col)
-	isFinal := !r.Follow && !l.history // no later record can bring a missing value
 	spec := engine.TableSpec[value.Value]{
 		Key:         l.keyFunc(r),
 		Codec:       value.RowCodec{Width: len(l.from)},
@@ -140,19 +140,7 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 			row[event] = value.Value{} // the operator stores the version itself
 			return engine.DecodeTableEvent(data)
 		},
-		Present: func(row value.Row, retract bool) {
-			for i, v := range row {
-				if !isUnavailable(v) {
-					continue
-				}
-				row[i] = value.Value{}
-				if isFinal {
-					r.problems.fail(sqlstate.Errorf(sqlstate.DataException, "%s", unavailableCause))
-				} else if !retract {
-					r.problems.noteOfTable(l.span, valueMissing, unavailableCause)
-				}
-			}
-		},
+		Present: l.presenter(r),
 	}
 	if !r.Follow && !l.together { // a change table must look for gaps in all rows
 		spec.Wanted = l.wanted(r)
@@ -173,7 +161,11 @@ func (l *latest) wanted(r *run) func(value.Row) bool {
 	if len(found.members) > 0 { // the filter must see all rows, or it may warn that none had a member
 		return nil
 	}
+	deleted := slices.Index(l.from, l.deleted.col) // a cached table has neither that column nor broken rows
 	return func(row value.Row) bool {
+		if deleted >= 0 && isLost(row[deleted]) { // any of its values may meet the conditions
+			return true
+		}
 		found.built = 0
 		matched := matches(row)
 		if found.hasAny() { // the filter must report the problem, if the row is still current at the end

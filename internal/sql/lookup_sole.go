@@ -39,5 +39,6 @@ func (s *soleRecord) Push(batch []Change) error {
 func (l *latest) setsRow(row value.Row) bool {
 	valueOf := func(e *expr) value.Value { return row[slices.Index(l.from, e.col)] }
 	lacksKey := slices.ContainsFunc(l.keys, func(key *expr) bool { return valueOf(key).IsNull() })
-	return !lacksKey && !valueOf(l.deleted).IsTrue() && !slices.ContainsFunc(row, isUnavailable)
+	deleted := valueOf(l.deleted)
+	return !lacksKey && !deleted.IsTrue() && !isLost(deleted) && !slices.ContainsFunc(row, isUnavailable)
 }

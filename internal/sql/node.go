@@ -108,7 +108,12 @@ func (f *filter) describe(q *Query) (string, []node) {
 }
 
 func (f *filter) start(r *run, out sink) {
-	f.input.start(r, keepRows(r.compiler(f.layout).condition(f.conds...), out))
+	keep := r.compiler(f.layout).condition(f.conds...)
+	if r.problems.watches(f.conds...) {
+		f.input.start(r, &raisingFilter{sink: out, keep: keep, errors: r.rowErrors()})
+	} else {
+		f.input.start(r, keepRows(keep, out))
+	}
 }
 
 // keepRows returns an operator that passes on the rows for which keep is true.
@@ -130,6 +135,9 @@ type project struct {
 	input   node
 	columns []*column
 	exprs   []*expr // of the columns
+	// raises is set in the last step of a view that may raise errors. Its only effect is that the runners of earlier
+	// releases, which would not count them, reject the plan.
+	raises bool
 
 	from, layout []*column
 	pruned       []*expr // the results as of prune, for a plan that runs many times; nil in a decoded plan
@@ -198,16 +206,19 @@ func (p *project) start(r *run, out sink) {
 		p.input.start(r, out) // the rows already have the values, in their order
 		return
 	}
-	p.input.start(r, mapRows(r.compiler(p.from).all(results), out))
+	p.input.start(r, r.mapRows(p.from, results, out))
 }
 
 // mapRows returns an operator whose rows have the values of the expressions.
-func mapRows(exprs []eval, out sink) sink { return &mapper{sink: out, exprs: exprs} }
+func (r *run) mapRows(layout []*column, exprs []*expr, out sink) sink {
+	return &mapper{sink: out, exprs: r.compiler(layout).all(exprs), errors: r.rowErrors()}
+}
 
 type mapper struct {
 	sink
-	exprs []eval
-	buf   []value.Value
+	exprs  []eval
+	errors rowErrors
+	buf    []value.Value
 }
 
 // maxBatchText is the number of bytes of computed text that ends a batch early.
@@ -219,10 +230,16 @@ func (m *mapper) Push(batch []Change) error {
 	start := 0
 	text := 0
 	for i, c := range batch {
+		mark := m.errors.raised
 		for _, f := range m.exprs {
 			v := f(c.Value)
 			m.buf = append(m.buf, v)
 			text += len(v.S)
+		}
+		if m.errors.raised != mark {
+			if err := m.errors.settle(mark, c, batch[start:i], m.sink); err != nil {
+				return err
+			}
 		}
 		batch[i].Value = m.buf[len(m.buf)-width : len(m.buf) : len(m.buf)]
 		// A batch does not end between a retraction and its replacement.
@@ -315,9 +332,14 @@ func (u *unnest) start(r *run, out sink) {
 		}
 		return rows.extend(row, element, ordinal)
 	}
-	u.input.start(r, engine.FlatMap(r.env, func(row value.Row, emit func(value.Row) error) error {
+	p := r.problems
+	u.input.start(r, engine.FlatMapChanges(r.env, func(c Change, emit func(value.Row) error) error {
+		row := c.Value
 		empty := true
-		if v := array(row); v.Kind == value.Array {
+		mark := p.raised
+		v := array(row)
+		p.countRow(p.raised-mark, c.Retract)
+		if v.Kind == value.Array {
 			var position int64
 			for it := v.Items(); it.Next(); {
 				position++
@@ -326,7 +348,10 @@ func (u *unnest) start(r *run, out sink) {
 					element = value.DoubleV1(element)
 				}
 				extended := extend(row, element, value.Int(position))
-				if !matches(extended) {
+				mark = p.raised
+				matched := matches(extended)
+				p.countRow(p.raised-mark, c.Retract)
+				if !matched {
 					continue
 				}
 				empty = false
@@ -407,7 +432,7 @@ func (u *union) describe(*Query) (string, []node) { return "Union all", u.inputs
 
 func (u *union) start(r *run, out sink) {
 	for i, merged := range engine.Merge(len(u.inputs), out) {
-		u.inputs[i].start(r, mapRows(r.compiler(u.from[i]).all(u.results(i)), merged))
+		u.inputs[i].start(r, r.mapRows(u.from[i], u.results(i), merged))
 	}
 }
 
@@ -435,7 +460,12 @@ func (l *limit) follow(b *binder) bool {
 
 func (l *limit) bound(e *expr, claim bool) (int64, bool) { return l.input.bound(e, claim) }
 func (l *limit) prune(needed []*column) []*column        { return l.input.prune(needed) }
-func (l *limit) start(r *run, out sink)                  { l.input.start(r, engine.Limit(l.offset, l.count, out)) }
+
+func (l *limit) start(r *run, out sink) {
+	r.limits++
+	l.input.start(r, engine.Limit(l.offset, l.count, out))
+	r.limits--
+}
 
 func (l *limit) describe(*Query) (string, []node) {
 	var parts []string
@@ -457,6 +487,7 @@ func (p *project) stored() (string, fields) {
 		"input":   &p.input,
 		"columns": &p.columns,
 		"values":  &p.exprs,
+		"raises":  &p.raises,
 		"from":    &p.from,
 		"layout":  &p.layout,
 	}

@@ -115,7 +115,9 @@ func (o *over) start(r *run, out sink) {
 			},
 		})
 	}
-	o.input.start(r, engine.Over(r.stateOf(&o.base), spec, r.interruptible(out)))
+	in := engine.Over(r.stateOf(&o.base), spec, r.interruptible(r.countingResults(len(o.from), out)))
+	arguments := slices.Concat(each(o.calls, rowArguments)...)
+	o.input.start(r, r.countingErrors(o.from, slices.Concat(o.partition, o.order, arguments), in))
 }
 
 // orderKey returns a function that appends the values of the expressions as a key in their order.

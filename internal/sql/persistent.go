@@ -101,6 +101,16 @@ func (q *Query) WholeInputs() []string { return q.inputsWhere(func(s *scan) bool
 // Views returns the materialized views that the query reads, in order.
 func (q *Query) Views() []string { return q.inputsWhere(func(s *scan) bool { return s.view }) }
 
+// ViewID returns Table.ID of a view that the query reads, or "".
+func (q *Query) ViewID(name string) string {
+	for _, s := range q.scans {
+		if s.view && s.topic == name {
+			return s.tableID
+		}
+	}
+	return ""
+}
+
 // TimedInputs returns the topics whose rows can be late, in order.
 func (q *Query) TimedInputs() []string {
 	return q.inputsWhere(func(s *scan) bool { return s.time != nil })

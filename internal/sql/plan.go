@@ -71,6 +71,8 @@ type storedPlan struct {
 	Steps   []map[string]json.RawMessage `json:"steps"`
 	Output  Table                        `json:"output"`
 	Key     []string                     `json:"key,omitempty"`
+	// Raises means that the query is a view that has failed while a row raises an error.
+	Raises bool `json:"raises,omitempty"`
 }
 
 type storedColumn struct {
@@ -88,6 +90,8 @@ type storedExpr struct {
 	Distinct bool          `json:"distinct,omitempty"`
 	Order    [][2]bool     `json:"order,omitempty"` // descending, NULL first
 	At       [2]int        `json:"at"`
+	Implicit bool          `json:"implicit,omitempty"`
+	Document bool          `json:"document,omitempty"`
 }
 
 type storedCorrection struct {
@@ -108,6 +112,7 @@ func (q *Query) Encode() (json.RawMessage, error) {
 		Text:    q.source[q.statement.Start:q.statement.End],
 		Output:  q.Table(),
 		Key:     q.keyNames,
+		Raises:  q.raises,
 	}
 	if timed(q.root) {
 		q.labelColumns()
@@ -205,6 +210,10 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}
 	s.Order = each(x.directions, func(d direction) [2]bool { return [2]bool{d.descending, d.nullsFirst} })
+	if e.plan.Raises {
+		s.Implicit = x.implicit
+		s.Document = x.takesDocument()
+	}
 	if x.op == opConst {
 		s.Value = value.Append(nil, x.val)
 	}
@@ -218,6 +227,7 @@ type Plan struct {
 	output    Table
 	keyNames  []string
 	version   int
+	raises    bool
 	functions function.Index
 }
 
@@ -247,7 +257,7 @@ func DecodePlanWith(data []byte, functions function.Index) (*Plan, error) {
 	if d.err != nil {
 		return nil, fmt.Errorf("invalid plan: %w; if a newer release wrote it, upgrade this runner", d.err)
 	}
-	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key, d.plan.Version, d.functions}, nil
+	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key, d.plan.Version, d.plan.Raises, d.functions}, nil
 }
 
 type planDecoder struct {
@@ -373,6 +383,8 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 	e := operation(d.functions, op, syntax.Span{Start: s.At[0], End: s.At[1]}).with(each(s.Args, d.expr))
 	var err error
 	e.distinct = s.Distinct
+	e.implicit = s.Implicit
+	e.ofDocument = s.Document
 	e.directions = each(s.Order, func(b [2]bool) direction { return direction{b[0], b[1]} })
 	switch {
 	case s.Op == opConst:

@@ -1,7 +1,6 @@
 package sql
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -49,7 +48,10 @@ type problems struct {
 	members []*memberUse
 
 	// persistent means that the query goes on after a value beyond a limit, because it would meet that again.
-	persistent bool
+	persistent  bool
+	nullOnError bool // see Options.NullOnError
+	raising
+	failing *failingRows // nil unless errors fail a view
 	callLimits
 	built int64 // see Options.MaxBuilt
 }
@@ -62,7 +64,7 @@ func (p *problems) fail(err error) {
 }
 
 // hasAny reports whether an expression has had no value.
-func (p *problems) hasAny() bool { return len(p.all) > 0 || p.err != nil }
+func (p *problems) hasAny() bool { return len(p.all) > 0 || p.err != nil || p.raised > 0 }
 
 // reset forgets the problems so far, for a caller that judges each row on its own.
 func (p *problems) reset() {
@@ -92,35 +94,35 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 	if p == nil {
 		return value.Value{}
 	}
+	if p.isError(e, reason, outcome) {
+		p.raise(e, reason, values)
+		if !p.persistent { // a view goes on, and also counts the value as bad
+			return value.Value{}
+		}
+	}
 	key := problemKey{e.span, outcome, reason}
 	if _, varies := reason.(settingError); varies { //nolint:errorlint // it is never wrapped
 		key.reason = nil
 	}
 	found := p.byKey[key]
 	if found == nil {
-		described := make([]string, len(values))
-		for i, v := range values {
-			described[i] = v.Describe()
-		}
-		found = &problem{
-			outcome: outcome,
-			advice:  advice(reason, values),
-			first:   fmt.Sprintf("%v in %s", reason, excerpt(p.source, e.span)),
-		}
-		if len(values) > 0 {
-			found.first += " (" + strings.Join(described, ", ") + ")"
-		}
+		found = &problem{outcome: outcome, advice: advice(reason, values), first: p.describe(e, reason, values)}
 		p.byKey[key] = found
 		p.all = append(p.all, found)
-		warningsOnly := []error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}
-		isError := (p.strict && !slices.Contains(warningsOnly, reason)) || (isBeyondLimit(reason) && !p.persistent)
-		if isError && p.err == nil {
-			code := cmp.Or(sqlstate.Of(reason), sqlstate.InvalidParameterValue)
-			p.err = syntax.CodedErrorf(code, p.source, e.span, "%s%s", found.first, remedy(reason))
+		if isBeyondLimit(reason) && !p.persistent && !p.nullOnError {
+			p.fail(syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s%s", found.first, remedy(reason)))
 		}
 	}
 	found.count++
 	return value.Value{}
+}
+
+func (p *problems) describe(e *expr, reason error, values []value.Value) string {
+	text := fmt.Sprintf("%v in %s", reason, excerpt(p.source, e.span))
+	if len(values) > 0 {
+		text += " (" + strings.Join(each(values, value.Value.Describe), ", ") + ")"
+	}
+	return text
 }
 
 func (p *problem) String() string {

@@ -26,13 +26,18 @@ type Options struct {
 	// HidesTables reports whether Tables has returned nothing for lack of permission. A view is then recognized by its
 	// records. It may be nil.
 	HidesTables func(context.Context) (bool, error)
-	// AllowStale lets a query read a view that has failed. Package session obeys it.
+	// AllowStale lets a query read a view that has failed or is incomplete. Package session obeys it.
 	AllowStale bool
+	// BeforeRead may be nil. Prepare calls it when the inputs are known, and before it fixes the end of their history.
+	BeforeRead func(context.Context, *Query) error
 	// Registry has the schemas of the keys and values that have a schema ID. It may be nil.
 	Registry decode.Registry
 	Now      time.Time // the start of the statement
 	Zone     value.SessionZone
-	Strict   bool
+	// Strict makes errors of the values that an expression cannot use, even if PostgreSQL has no such values.
+	Strict bool
+	// NullOnError makes an expression NULL, with a warning, where PostgreSQL has an error. Strict overrides it.
+	NullOnError bool
 	// Functions may be nil. A caller that plans many statements builds the index once.
 	Functions function.Index
 
@@ -99,6 +104,7 @@ type Query struct {
 	Settings   Settings // of a persistent query
 
 	statement  syntax.Span
+	raises     bool     // see raising
 	keyNames   []string // of the values that follow the columns in the rows of a view that changes
 	options    Options
 	functions  function.Index
@@ -123,12 +129,15 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 		Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow,
 	}
 	q.options.Follow = o.Follow || q.Persistent
+	// Nothing could retract the row of an endless INSERT, and one bad value should not end a live SELECT.
+	q.raises = !o.NullOnError && (!q.options.Follow || s.Kind == syntax.CreateView)
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
 	if !o.TransactionStart.IsZero() {
 		b.now = o.TransactionStart.UnixMilli()
 	}
 	b.functions = q.functions
 	b.zone = o.Zone
+	b.raises = q.raises
 	b.live = q.options.Follow
 	b.topics = sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })
 	b.tables = sync.OnceValues(func() ([]Table, error) {
@@ -179,6 +188,11 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 		return syntax.CodedErrorf(sqlstate.StatementTooComplex, s.Source, q.scans[maxScans].span,
 			"query too large: the limit is %d scans of topics",
 			maxScans)
+	}
+	if o.BeforeRead != nil {
+		if err := o.BeforeRead(ctx, q); err != nil {
+			return err
+		}
 	}
 	// The readers are opened before finish, which needs the partition counts of the topics.
 	var cacheable [][]*scan
@@ -264,6 +278,9 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	}
 	b.settleTies(&p.node)
 	b.followClock(&p.node)
+	if q.raises && b.err == nil {
+		deferProjections(&p.node)
+	}
 	q.root = p.node.push(nil)
 	if !q.options.Follow {
 		narrowCatalogScans(q.root)
@@ -309,6 +326,9 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	result := &project{base: b.base(b.whole), input: q.root, exprs: exprs}
 	for range exprs {
 		result.columns = append(result.columns, result.newColumn())
+	}
+	if q.Persistent && q.raises {
+		result.raises = mayRaiseIn(q.root) || slices.ContainsFunc(q.scans, (*scan).hasPlainRows)
 	}
 	q.root = result
 	q.root.prune(result.columns)

@@ -61,6 +61,7 @@ type run struct {
 	task      *task             // nil unless the query is persistent
 	version1  bool              // see compiler.version1
 	summaries []func() []string // return the warnings of operators
+	limits    int               // the number of LIMITs above the step that is being started
 	gaps      []*gaps           // of the change tables
 
 	fetched      time.Time       // the time of the last fetch
@@ -110,6 +111,8 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 func (q *Query) newRun(ctx context.Context, out Output) *run {
 	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
 	r.problems = &problems{source: q.source, strict: r.Strict, byKey: map[problemKey]*problem{}}
+	r.problems.raises = r.Strict || (!r.Follow && !r.NullOnError)
+	r.problems.nullOnError = r.NullOnError
 	r.problems.callLimits = callLimits{ctx: ctx, pool: r.Pool, maxBuilt: r.MaxBuilt, maxSteps: maxCallSteps}
 	budget := engine.NewBudget(r.Memory)
 	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
@@ -151,7 +154,7 @@ func (r *run) Advance(watermark int64) error {
 }
 
 // failure returns the error that ends the query, if any. Rows that were computed since may be wrong.
-func (r *run) failure() error { return cmp.Or(r.problems.err, r.ctx.Err()) }
+func (r *run) failure() error { return cmp.Or(r.problems.failure(), r.ctx.Err()) }
 
 // interruptible returns out with a check before each batch, for operators that multiply their input.
 func (r *run) interruptible(out sink) sink { return checkedSink{out, r} }

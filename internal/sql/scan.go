@@ -26,6 +26,7 @@ type scan struct {
 	upserts                 bool // tombstones delete rows
 	// decodes means that keys, envelopes and logical types are decoded. Stored plans of version 1 lack it.
 	decodes bool
+	tableID string // see Table.ID
 	// nestedKinds means that the query reads and writes the kinds of the values in objects and in *.
 	nestedKinds bool
 	table       *rowFormat   // of a declared table with a key; otherwise nil

@@ -111,6 +111,10 @@ func (s *sort) describe(q *Query) (string, []node) {
 }
 
 func (s *sort) start(r *run, out sink) {
+	s.input.start(r, r.countingErrors(s.from, slices.Concat(s.partition, s.order), s.operator(r, out)))
+}
+
+func (s *sort) operator(r *run, out sink) sink {
 	c := r.compiler(s.from)
 	order := c.all(s.order)
 	spec := engine.Ordering[value.Row]{
@@ -130,20 +134,18 @@ func (s *sort) start(r *run, out sink) {
 		spec.Number = func(row value.Row, rank int64) value.Row { return append(row, value.Int(rank)) }
 	}
 	if s.updating {
-		s.input.start(r, engine.Top(r.stateOf(&s.base), spec, s.retracts, out))
-		return
+		return engine.Top(r.stateOf(&s.base), spec, s.retracts, out)
 	}
 	r.env.OnLate = r.lateRows("rank", s.from, nil, nil)
 	if s.correction.Keep > 0 {
 		closes := s.closing.compile(r, s.from)
-		s.input.start(r, engine.CorrectedSort(r.stateOf(&s.base), spec, closes, s.retracts, s.correction, out))
-		return
+		return engine.CorrectedSort(r.stateOf(&s.base), spec, closes, s.retracts, s.correction, out)
 	}
 	if s.byWindow { // Sort counts within each window, but OFFSET and LIMIT apply to the whole result
 		spec.Offset = 0
 		out = engine.Limit(s.offset, engine.Add(s.limit, -s.offset), out)
 	}
-	s.input.start(r, engine.Sort(r.stateOf(&s.base), spec, s.closing.compile(r, s.from), out))
+	return engine.Sort(r.stateOf(&s.base), spec, s.closing.compile(r, s.from), out)
 }
 
 func (s *sort) stored() (string, fields) {

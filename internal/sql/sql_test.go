@@ -109,7 +109,8 @@ func TestResults(t *testing.T) {
 		},
 		{`SELECT id, window_end FROM TUMBLE(t, name, INTERVAL '1 s')`, ``, `invalid time in name (text "a")`},
 	} {
-		r := setup{}.must(t, small, c.query)
+		// A problem that no record causes is an error by default.
+		r := setup{lenient: c.warning != "" && !strings.Contains(c.query, " FROM ")}.must(t, small, c.query)
 		if warnings := strings.Join(r.warnings, "\n"); r.String() != c.want || !strings.Contains(warnings, c.warning) {
 			t.Errorf("%s\n got %s\nwant %s\nwarnings %s\nwant %s", c.query, r, c.want, warnings, c.warning)
 		}

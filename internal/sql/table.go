@@ -16,6 +16,8 @@ type Table struct {
 	Columns []TableColumn `json:"columns"`
 	// View is set for a materialized view.
 	View bool `json:"-"`
+	// ID tells the table from earlier ones with its name. It is empty if the catalog is not known.
+	ID string `json:"-"`
 	// Keyed means that the topic belongs to a view whose rows change: a row is the last record of a key.
 	Keyed bool `json:"keyed,omitempty"`
 	// PrimaryKey names the columns that identify a row of a declared table.

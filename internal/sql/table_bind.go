@@ -27,6 +27,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	}
 	s := newScan(b.base(name.Span), t.Topic)
 	s.view = t.View
+	s.tableID = t.ID
 	p := &project{base: b.base(name.Span), input: s}
 	r := relation{name: name.Text, scan: s}
 	if !t.Keyed && len(t.PrimaryKey) > 0 {
@@ -98,7 +99,8 @@ func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
 	defer func(zone value.SessionZone) { b.zone = zone }(b.zone)
 	b.zone = value.SessionZone{}
 	if t.isPseudo(c) {
-		return b.castTo(ref(s.pseudoColumn(c.Name), s.span), typ)
+		part := ref(s.pseudoColumn(c.Name), s.span)
+		return asImplicit(b.castTo(part, typ), part)
 	}
 	col := s.field([]syntax.Name{{Text: c.Name, Quoted: c.Quoted}})
 	if s.table == nil {

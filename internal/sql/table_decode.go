@@ -71,12 +71,13 @@ type tableDecoder struct {
 	unchanged change.Placeholder
 
 	// The state of the current record.
-	payload decode.Payload
-	cells   value.Row // for each column
-	exact   []bool    // the member that set the cell has exactly the column's name
-	members int       // the number of members that have set a cell
-	marked  bool      // change.DeletedField is true
-	enc     encoding
+	payload   decode.Payload
+	cells     value.Row // for each column
+	exact     []bool    // the member that set the cell has exactly the column's name
+	members   int       // the number of members that have set a cell
+	keyIsRead bool      // readKey has succeeded
+	marked    bool      // change.DeletedField is true
+	enc       encoding
 }
 
 func newTableDecoder(f *rowFormat, topic string, payloads *decode.Decoder) *tableDecoder {
@@ -103,8 +104,13 @@ var errNoChange = errors.New("the record changes no row")
 // decodeRow fills the row of a scan.
 func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 	e, err := t.read(r)
+	deleted := value.Bool(e.Kind != engine.Upsert && e.Kind != engine.MoveTo)
 	if decode.IsTemporary(err) {
 		d.failure = err
+	} else if err != nil {
+		unknown, failure := t.loseRow(r, e, err)
+		d.failure = cmp.Or(d.failure, failure)
+		deleted = cmp.Or(unknown, deleted)
 	}
 	for i := range d.fields {
 		f := &d.fields[i]
@@ -117,7 +123,7 @@ func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 		case eventColumn:
 			row[i] = eventValue(e)
 		case deletedColumn:
-			row[i] = value.Bool(e.Kind != engine.Upsert && e.Kind != engine.MoveTo)
+			row[i] = deleted
 		case faultColumn:
 			row[i] = faultValue(err, t.topic, r)
 		default:
@@ -132,11 +138,11 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	t.reset()
 	p, err := t.payloads.Value(r)
 	t.payload = p
+	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, documents: t.Documents, hasSchema: p.Schema != nil}
+	t.enc.protobuf = p.Format == decode.Protobuf
 	if err != nil {
 		return e, err
 	}
-	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, documents: t.Documents, hasSchema: p.Schema != nil}
-	t.enc.protobuf = p.Format == decode.Protobuf
 	if p.IsNull() {
 		e.Kind = engine.Tombstone
 		if r.Key == nil && t.Debezium { // it follows the delete event of a table without a key
@@ -230,6 +236,7 @@ func (t *tableDecoder) reset() {
 	clear(t.exact)
 	t.members = 0
 	t.marked = false
+	t.keyIsRead = false
 }
 
 // columnNamed returns the index of the column of a field, or -1, and whether their names have the same case.
@@ -329,6 +336,7 @@ func (t *tableDecoder) encodedKey() string {
 
 // readKey converts the cells of the primary key, and takes those that are NULL from the record's key.
 func (t *tableDecoder) readKey(r *kgo.Record) error {
+	t.keyIsRead = false
 	if !t.hasKey() && r.Key != nil {
 		if err := t.takeRecordKey(r); err != nil {
 			return err
@@ -350,6 +358,7 @@ func (t *tableDecoder) readKey(r *kgo.Record) error {
 		}
 		return faultf(invalidValue, "%v", err)
 	}
+	t.keyIsRead = true
 	return nil
 }
 

@@ -17,12 +17,12 @@ type severity byte
 const (
 	// harmless is a record that is skipped without a warning.
 	harmless severity = iota
-	// malformed is a record that is no row. It is skipped.
+	// malformed is a record that is no row. It is a gap if its key can be read, and otherwise skipped; see loseRow.
 	malformed
 	// lostValue is a valid change with a value that its column cannot have. Skipping it would keep an outdated
 	// row, so the value is a gap. Without rowFormat.Exact it is NULL, and fails a strict query.
 	lostValue
-	// invalidValue is a row with a value that its column cannot have. It is skipped, and fails a strict query.
+	// invalidValue is a row with a value that its column cannot have. It is treated alike, but fails a strict query.
 	invalidValue
 	// ambiguousValue fails the query, because all records of its connector are written like this.
 	ambiguousValue
@@ -73,7 +73,11 @@ func faultValue(err error, topic string, r *kgo.Record) value.Value {
 // that are to be skipped.
 func (s *scan) reportFaults(r *run, out sink) sink {
 	at := slices.IndexFunc(s.layout, func(c *column) bool { return c.pseudo == faultColumn })
-	return &faultFilter{sink: out, problems: r.problems, span: s.span, fault: at, exact: s.table.Exact}
+	f := &faultFilter{sink: out, problems: r.problems, span: s.span, fault: at, deleted: -1, exact: s.table.Exact}
+	if r.keepsBrokenRows() {
+		f.deleted = slices.IndexFunc(s.layout, func(c *column) bool { return c.pseudo == deletedColumn })
+	}
+	return f
 }
 
 type faultFilter struct {
@@ -81,6 +85,7 @@ type faultFilter struct {
 	problems *problems
 	span     syntax.Span
 	fault    int  // the index of faultColumn
+	deleted  int  // that of deletedColumn, or -1 if all broken records are skipped
 	exact    bool // see rowFormat.Exact
 }
 
@@ -102,6 +107,9 @@ func (f *faultFilter) Push(batch []Change) error {
 			kept = append(kept, c)
 		} else if level != harmless {
 			f.problems.noteOfTable(f.span, recordSkipped, message)
+		}
+		if f.deleted >= 0 && isLost(c.Value[f.deleted]) {
+			kept = append(kept, c)
 		}
 	}
 	if len(kept) == 0 {

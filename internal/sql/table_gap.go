@@ -88,15 +88,15 @@ func (g *gaps) present(row value.Row, retract bool) {
 		if v.Kind != value.Bytea {
 			continue
 		}
-		cause, isLost := strings.CutPrefix(v.S, lostPrefix)
+		cause, hasCause := strings.CutPrefix(v.S, lostPrefix)
 		if isUnavailable(v) {
 			cause = fmt.Sprintf("an update left the large (TOAST) value of column %s unchanged, and the topic "+
 				"has no version with that value; %s", g.names[i], toastAdvice)
-		} else if !isLost {
+		} else if !hasCause {
 			continue
 		}
 		row[i] = value.Value{}
-		if isLost && ((retract && g.history) || g.isFalse(cause)) {
+		if hasCause && ((retract && g.history) || g.isFalse(cause)) {
 			continue
 		}
 		description := fmt.Sprintf("topic %s, row (%s): %s", g.topic(), g.describeKey(row), cause)

@@ -170,3 +170,47 @@ func TestValueThatAPlainTableLacksIsAnError(t *testing.T) {
 		t.Errorf("got %s and %v", got, err)
 	}
 }
+
+func TestABrokenRecordWithAKeyIsAGap(t *testing.T) {
+	const debezium = " WITH (format = 'debezium')"
+	plainRow := func(id int) string { return fmt.Sprintf(`%d|{"id":%d,"n":1}`, id, id) }
+	eventRow := func(id int) string { return event(id, "u", "null", fmt.Sprintf(`{"id":%d,"n":1}`, id)) }
+	for _, c := range []struct {
+		options, broken string
+		row             func(id int) string
+	}{
+		{"", `1|{"id":1,"n":`, plainRow},
+		{"", `1|text`, plainRow},
+		{"", `NULL|{"id":1,"n":"x"}`, plainRow},
+		{debezium, event(1, "u", "null", "null"), eventRow},
+	} {
+		all := keyedTopic(c.row(1), c.row(2), c.broken, c.row(1))
+		broken := topics{"t": all[:3]}
+		table, _, err := createTable(t, topics{"t": all[:2]}, "CREATE TABLE t (id int PRIMARY KEY, n int)"+c.options)
+		must(t, err)
+		s := setup{tables: []sql.Table{table}}
+		const cause = "the record at offset 2 of t-0 is broken"
+		for _, text := range []string{"SELECT count(*) AS n FROM t", "SELECT id FROM t WHERE n IS NULL"} {
+			if _, err := s.run(t, broken, text); !strings.Contains(fmt.Sprint(err), cause) {
+				t.Errorf("%s after %s: got the error %v", text, c.broken, err)
+			}
+			s.must(t, topics{"t": all}, text)
+			setup{tables: s.tables, lenient: true}.must(t, broken, text)
+			got := failureOfView(t, s, text, broken, topics{"t": all[3:]})
+			if !strings.Contains(got[0], cause) || got[1] != "" {
+				t.Errorf("%s after %s: the view has the failures %q", text, c.broken, got)
+			}
+		}
+	}
+}
+
+func TestAViewFailsWhileALargeValueIsMissing(t *testing.T) {
+	all := keyedTopic(`1|{"id":1,"s":"__debezium_unavailable_value"}`, `1|{"id":1,"s":"a"}`)
+	table, _, err := createTable(t, topics{"t": all[1:]}, "CREATE TABLE t (id int PRIMARY KEY, s text)")
+	must(t, err)
+	s := setup{tables: []sql.Table{table}}
+	got := failureOfView(t, s, "SELECT * FROM t", topics{"t": all[:1]}, topics{"t": all[1:]})
+	if !strings.Contains(got[0], "TOAST") || got[1] != "" {
+		t.Errorf("the view has the failures %q", got)
+	}
+}

@@ -162,18 +162,21 @@ func TestTables(t *testing.T) {
 		{
 			name:   "broken records",
 			create: plain,
-			lines:  []string{`1|{"id":1,"n":1}`, `1|{"id":1,"n":`, `1|text`, `1|{"id":1,"n":"x"}`, `1|{"error":5}`},
-			rows:   `1 1`,
-			warns:  "partition 0, offset 1: the value is not an object: the record was skipped 4 times",
+			lines: []string{
+				`1|{"id":1,"n":1}`, `1|{"id":1,"n":`, `1|text`, `1|{"id":1,"n":"x"}`, `1|{"error":5}`,
+				`1|{"id":1,"n":2}`, `NULL|text`,
+			},
+			rows:  `1 2`,
+			warns: "partition 0, offset 1: the value is not an object: the record was skipped 5 times",
 		},
 		{
 			name:   "broken change events",
 			create: plain + debezium,
 			lines: []string{
 				event(1, "c", "null", `{"id":1,"n":1}`), event(1, "u", "null", "null"),
-				event(1, "x", "null", `{"id":1}`), `{"id":1}|{"id":1,"n":5}`,
+				event(1, "x", "null", `{"id":1}`), `{"id":1}|{"id":1,"n":5}`, event(1, "u", "null", `{"id":1,"n":2}`),
 			},
-			rows:  `1 1`,
+			rows:  `1 2`,
 			warns: "no row in after: the record was skipped 3 times",
 		},
 		{

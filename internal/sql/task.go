@@ -32,11 +32,12 @@ type task struct {
 	tickers  []func() error               // of the operators that follow the wall clock
 	onGap    func(task any, cause string) // see TaskOptions.Gap
 	gap      string                       // the cause that it got last
-	omitted  int64                        // see omit
+	onLoss   func(cause string)           // see TaskOptions.Loss
 	late     bool                         // a row has been late since the task was opened
 
 	// hiddenRows describes a key of the view that several rows have. It may be nil.
 	hiddenRows func() error
+	taskGaps
 }
 
 // taskScan is a scan in a task.
@@ -51,7 +52,11 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	defer panics.Recover(&err)
 	t := &task{ctx: ctx, plan: p, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
 	t.onGap = o.Gap
-	t.loadOmitted()
+	t.onLoss = o.Loss
+	t.taskGaps = decodeTaskGaps(ctx.Saved())
+	if t.loss != "" {
+		t.Lost(t.loss)
+	}
 	t.run = &run{
 		Options:  Options{Follow: true, Registry: o.Registry, Warn: o.Warn},
 		ctx:      context.Background(),
@@ -63,6 +68,10 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		env: &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
 	}
 	t.run.env.Now = ctx.Now
+	if p.raises {
+		t.run.problems.raises = true
+		t.run.problems.failing = &t.failing
+	}
 	for i, x := range s.outputs {
 		if x == nil {
 			p.root.start(t.run, newResultWriter(t, i, p))
@@ -243,7 +252,7 @@ func (t *task) Flush() (err error) {
 	defer panics.Recover(&err)
 	env := t.run.env
 	err = cmp.Or(env.Flush(), t.run.problems.err) // rows that were computed since that error may be wrong
-	err = cmp.Or(err, t.saveOmitted())
+	err = cmp.Or(err, t.ctx.Save(t.encode()))
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
 	t.reportGap(t.firstGap())

@@ -46,9 +46,10 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 	if len(x.keys) > 0 {
 		// Hash the same bytes by which an aggregate groups, so that a group's rows reach one partition.
 		w.key = (&aggregator{
-			keys:  t.run.quietCompiler(x.layout).all(x.keys),
-			stars: x.stars,
-			key:   make(value.Row, len(x.keys)),
+			keys:     t.run.quietCompiler(x.layout).all(x.keys),
+			stars:    x.stars,
+			problems: t.run.problems,
+			key:      make(value.Row, len(x.keys)),
 		}).appendKey
 	}
 	if x.rounds {

@@ -16,6 +16,9 @@ type TaskOptions struct {
 	// Gap gets the reason why the results of a task are incomplete, or "" when they no longer are. The first argument
 	// identifies the task. Tasks call it concurrently, and keep running. It may be nil.
 	Gap func(task any, cause string)
+	// Loss gets the description of records that a task has read and their topic has lost, also whenever the task is
+	// opened again. Tasks call it concurrently. It may be nil.
+	Loss func(cause string)
 }
 
 // stage is a sub-topology: the steps between topics.

@@ -43,7 +43,7 @@ func (s setup) planView(tb testing.TB, data topics, text string) (view, error) {
 		return view{}, err
 	}
 	q, err := sql.Prepare(tb.Context(), statements[0], sql.Options{
-		Source: &memorySource{topics: data}, Now: wallClock, Follow: true, Zone: s.zone,
+		Source: &memorySource{topics: data}, Now: wallClock, Follow: true, Zone: s.zone, NullOnError: s.lenient,
 		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 	})
 	if err != nil {

@@ -151,6 +151,7 @@ func (w *window) start(r *run, out sink) {
 			},
 		}, r.interruptible(out))
 	}
+	out = r.countingErrors(w.from, append([]*expr{w.time}, w.keys...), out)
 	w.input.start(r, engine.Shift(w.lag, out))
 }
 

@@ -89,6 +89,8 @@ func TestViewHasTheRightsOfItsOwner(t *testing.T) {
 	admin.awaitRow("SHOW QUERIES", "mine", "TOPIC_AUTHORIZATION_FAILED")
 	n.produce(rowIn("open"))
 	admin.awaitRow("SELECT n FROM theirs", "2", "")
+	_, err = admin.conn.Exec(t.Context(), "SET ottla.allow_stale = on") // the view has failed, or is about to
+	noError(t, err)
 	admin.awaitRow("SELECT n FROM mine", "1", "")
 
 	n.grant(kadm.NewACLs().Topics("open"))

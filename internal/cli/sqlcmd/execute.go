@@ -100,6 +100,7 @@ func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.O
 		Registry:    c.registryDecoder(ctx, fail),
 		Zone:        c.zone.SessionZone,
 		Strict:      c.strict,
+		NullOnError: c.nullOnError,
 		AllowStale:  c.allowStale,
 		ShowText:    c.format == textFormat,
 		Follow:      c.follow,

@@ -56,6 +56,7 @@ type command struct {
 	format      format
 	follow      bool
 	strict      bool
+	nullOnError bool
 	allowStale  bool
 	grace, idle time.Duration
 	corrections time.Duration
@@ -103,9 +104,12 @@ func New(h cli.Host) *cobra.Command {
 		&c.strict,
 		"strict",
 		false,
-		"fail on a failed cast, overflow, division by zero or an argument of the wrong kind",
+		"also fail on a value of the wrong kind, and with --follow on a failed cast, overflow or division by zero",
 	)
-	flags.BoolVar(&c.allowStale, "allow-stale", false, "read a view that has failed, although its rows may be wrong")
+	flags.BoolVar(&c.nullOnError, "null-on-error", false,
+		"make a failed cast, overflow, division by zero or invalid argument NULL with a warning, instead of an error")
+	flags.BoolVar(&c.allowStale, "allow-stale", false,
+		"read a view that has failed or is still being filled, although its rows may be wrong")
 	flags.Var(
 		&c.memory,
 		"memory",

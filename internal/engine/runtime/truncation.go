@@ -35,12 +35,13 @@ func (w *worker) rewind(s *slot, input int, truncation *fetch.TruncationError) {
 	s.task.Rewind(input, truncation.Divergence)
 	// The offsets from the divergence on belong to other records now, which must not be deleted.
 	s.purge[input] = min(s.purge[input], truncation.Divergence)
-	w.reportTruncation(s.location.inputs[input].partitionID, truncation,
+	cause := w.reportTruncation(s.location.inputs[input].partitionID, truncation,
 		fmt.Sprintf("continuing at offset %d, and the results may include the lost records", truncation.Divergence))
+	s.task.ReportLoss(cause)
 }
 
-// reportTruncation adds a truncation to the status and the log.
-func (a *App) reportTruncation(p partitionID, truncation *fetch.TruncationError, consequence string) {
+// reportTruncation adds a truncation to the status and the log, and returns its description.
+func (a *App) reportTruncation(p partitionID, truncation *fetch.TruncationError, consequence string) string {
 	text := p.wrap(fmt.Errorf("%w; %s", truncation, consequence)).Error()
 	a.count(func(s *Status) {
 		s.Truncations++
@@ -50,6 +51,7 @@ func (a *App) reportTruncation(p partitionID, truncation *fetch.TruncationError,
 	a.log.Error("log truncation: records that were read have been lost; "+consequence,
 		"topic", p.topic, "partition", p.partition, "offset", truncation.Offset,
 		"divergence", truncation.Divergence, "exact", truncation.Exact)
+	return text
 }
 
 // checkTopicIDs returns an abortError if the topic of an offset has been deleted or replaced, as of the last

@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
 
 // Rewind makes an input continue at an offset, after its log was truncated there. Buffered records from
 // that offset on are dropped; those that have been processed stay in the results.
@@ -17,4 +21,11 @@ func (t *Task) Rewind(input int, offset int64) {
 	}
 	// The position may return to the committed offset, but its leader epoch will differ.
 	t.changed = true
+}
+
+// ReportLoss passes the reason for a Rewind to the front end, if that observes it.
+func (t *Task) ReportLoss(cause string) {
+	if observer, ok := t.front.(topology.LossObserver); ok {
+		observer.Lost(cause)
+	}
 }

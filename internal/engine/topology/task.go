@@ -45,6 +45,11 @@ type Task interface {
 	Close()
 }
 
+// A LossObserver is a Task that must know when an input has lost records that it may have processed.
+type LossObserver interface {
+	Lost(cause string)
+}
+
 // A Context connects a task to its stores and outputs. All that a task does between two commits takes
 // effect atomically. Methods copy the bytes that they get, so the caller can reuse its buffers.
 type Context interface { //nolint:interfacebloat // it is all that a task can do, and has one implementation

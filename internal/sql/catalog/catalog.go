@@ -58,6 +58,9 @@ type Entry struct {
 	// WholeInputs are the inputs that must have all rows of their tables when the query starts to read them.
 	WholeInputs []string `json:"whole_inputs,omitempty"`
 
+	// AwaitsFill means that a view is incomplete until a runner reports it as filled. Earlier releases do not set it.
+	AwaitsFill bool `json:"awaits_fill,omitempty"`
+
 	Ownership Ownership `json:"-"` // the signature is in a header of the record
 
 	first int64 // the offset at which the reader first saw it
@@ -123,6 +126,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	}
 	e.Table.Name = e.Name
 	e.Table.View = e.Kind == View
+	e.Table.ID = e.ID
 	if e.Kind == Table {
 		e.Table.RecallIntegers(e.Text)
 	}

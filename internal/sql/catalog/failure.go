@@ -13,11 +13,13 @@ import (
 // LastReports is the number of records at the end of ReportTopic from which Failures are read.
 const LastReports = 16
 
-// Failures finds the queries that had failed when the last runners stopped. A view stays wrong while no runner runs,
-// and while a new one restores its state. The zero value is ready for the first record.
+// Failures finds the queries that had failed when the last runners stopped, and the views that had not been filled. A
+// view stays wrong while no runner runs, and while a new one restores its state. The zero value is ready for the first
+// record.
 type Failures struct {
-	byKey map[string]failure
-	first map[string]int64 // the offset of each runner's first report
+	byKey  map[string]failure
+	first  map[string]int64 // the offset of each runner's first report
+	filled map[string]bool
 }
 
 // failure is the last report of a query as failed.
@@ -32,6 +34,7 @@ func (f *Failures) Apply(r *kgo.Record) {
 	if f.byKey == nil {
 		f.byKey = map[string]failure{}
 		f.first = map[string]int64{}
+		f.filled = map[string]bool{}
 	}
 	runner := string(r.Key)
 	if _, known := f.first[runner]; !known {
@@ -40,6 +43,7 @@ func (f *Failures) Apply(r *kgo.Record) {
 	var report Report
 	_ = json.Unmarshal(r.Value, &report) // a runner that has stopped has no value
 	for key, p := range report.Queries {
+		f.filled[key] = f.filled[key] || p.IsFilled()
 		last := f.byKey[key]
 		// A runner beside the one that has failed speaks only for its own tasks, until it has taken over the others.
 		isSuccessor := f.first[runner] > last.offset || r.Timestamp.Sub(last.at) >= 2*ReportInterval
@@ -57,6 +61,9 @@ func (f *Failures) Of(key string) (cause string, failed bool) {
 	last, failed := f.byKey[key]
 	return last.cause, failed
 }
+
+// WasFilled reports whether any runner has reported the view with a key of the catalog as filled.
+func (f *Failures) WasFilled(key string) bool { return f.filled[key] }
 
 // ReadFailures reads the last reports, however old they are.
 func ReadFailures(ctx context.Context, source sql.Source) (*Failures, error) {

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -45,13 +46,33 @@ type Progress struct {
 	StateBytes int64  `json:"state_bytes"`
 	LastBad    string `json:"last_bad,omitempty"`
 	LastError  string `json:"last_error,omitempty"`
-	// DataLoss describes the last truncation of a topic that the runner has found since it started.
+	// Filled means that a view has the results of the records that its inputs had when it was created. It is nil for
+	// an entry without AwaitsFill, and in the reports of earlier releases.
+	Filled *bool `json:"filled,omitempty"`
+	// DataLoss describes the last truncation that has removed records which the query had read.
 	DataLoss string `json:"data_loss,omitempty"`
 	// RunsAs is the verified owner and its address, if the query has their rights instead of the runner's.
 	RunsAs string `json:"runs_as,omitempty"`
 	// Counts has the shares of Late, Bad and Corrected by task. The last report of a runner that has crashed lists
 	// the same tasks as that of its successor.
 	Counts map[string]Counts `json:"counts,omitempty"`
+}
+
+// IsFilled reports whether the view is filled. For a runner of an earlier release, only its lag can show that.
+func (p *Progress) IsFilled() bool {
+	if p.Filled == nil {
+		return p.State == Running && p.Lag == 0
+	}
+	return *p.Filled
+}
+
+// FailForLoss marks a view as failed if it has DataLoss. It keeps the rows of the lost records for good.
+func (p *Progress) FailForLoss(e *Entry) {
+	if p.DataLoss != "" && e.Kind == View && p.State != Failed {
+		p.State = Failed
+		p.LastError = fmt.Sprintf("an input has lost records that the view had read; drop the view %s, and create it "+
+			"again (%s)", e.Name, p.DataLoss)
+	}
 }
 
 // Counts are the late and bad records of a task, over its life on all runners.

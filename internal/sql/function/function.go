@@ -9,12 +9,14 @@ package function
 //go:generate go test -run TestReferencePageIsCurrent -write
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 )
 
@@ -226,6 +228,21 @@ func (c Scalar) Call(args []value.Value) (value.Value, error) {
 type ArgumentError string
 
 func (e ArgumentError) Error() string { return string(e) }
+
+// CodeOf returns PostgreSQL's code for an ArgumentError, or "" if that is the general one for an invalid argument.
+func CodeOf(err error) sqlstate.Code {
+	switch {
+	case errors.Is(err, errNegativeRoot), errors.Is(err, errPower):
+		return sqlstate.InvalidArgumentForPower
+	case errors.Is(err, errLogarithm):
+		return sqlstate.InvalidArgumentForLogarithm
+	case errors.Is(err, errDomain):
+		return sqlstate.NumericValueOutOfRange
+	case errors.Is(err, errDateField):
+		return sqlstate.DatetimeFieldOverflow
+	}
+	return ""
+}
 
 func invalid(format string, a ...any) (value.Value, error) {
 	return value.Value{}, argumentErrorf(format, a...)

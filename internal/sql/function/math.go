@@ -19,7 +19,7 @@ func mathFunctions() []Signature {
 	powers := []string{"pow", "^"}
 	return slices.Concat(
 		unary(Signature{Name: "sqrt", Doc: "The square root", Example: "sqrt(2.25)", Result: "1.5"},
-			numericRoot, ofDouble(math.Sqrt)),
+			numericRoot, doubleRoot),
 		unary(Signature{Name: "exp", Doc: "e to a power", Example: "exp(1.0)", Result: "2.7182818284590452"},
 			numericExp, ofDouble(math.Exp)),
 		unary(Signature{Name: "ln", Doc: "The natural logarithm", Example: "ln(2.0)", Result: "0.6931471805599453"},
@@ -61,8 +61,9 @@ func mathFunctions() []Signature {
 			bitOperator("&", "The bits of both", "6 & 3", "2", func(a, b int64) int64 { return a & b }),
 			bitOperator("|", "The bits of either", "6 | 3", "7", func(a, b int64) int64 { return a | b }),
 			bitOperator("#", "The bits of only one", "6 # 3", "5", func(a, b int64) int64 { return a ^ b }),
-			bitOperator("<<", "Shifts 64 bits left", "1 << 4", "16", func(a, b int64) int64 { return a << (b & 63) }),
-			bitOperator(">>", "Shifts 64 bits right", "16 >> 2", "4", func(a, b int64) int64 { return a >> (b & 63) }),
+			bitOperator("<<", "Shifts left, within the bits of the type", "1 << 4", "16",
+				func(a, b int64) int64 { return a << (b & 63) }),
+			bitOperator(">>", "Shifts right", "16 >> 2", "4", func(a, b int64) int64 { return a >> (b & 63) }),
 		},
 	)
 }
@@ -220,4 +221,11 @@ func widthBucket(a []value.Value) (value.Value, error) {
 		return value.Int(n + 1), nil
 	}
 	return value.Int(count + 1), nil
+}
+
+func doubleRoot(a []value.Value) (value.Value, error) {
+	if a[0].Sign() < 0 {
+		return value.Value{}, errNegativeRoot
+	}
+	return ofDouble(math.Sqrt)(a)
 }

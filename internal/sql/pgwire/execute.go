@@ -161,6 +161,7 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 		Follow:           query.Kind == syntax.SubscribeCommand || isPersistent,
 		Zone:             c.settings.zone(),
 		Strict:           c.settings.isOn(ottlaStrict),
+		NullOnError:      c.settings.isOn(ottlaNullOnError),
 		AllowStale:       c.settings.isOn(ottlaAllowStale),
 		Grace:            c.settings.duration(ottlaGrace),
 		Idle:             c.settings.duration(ottlaIdle),

@@ -29,6 +29,7 @@ const (
 	ottlaFollow      = "ottla.follow"
 	ottlaGrace       = "ottla.grace"
 	ottlaIdle        = "ottla.idle"
+	ottlaNullOnError = "ottla.null_on_error"
 	ottlaStrict      = "ottla.strict"
 )
 
@@ -82,6 +83,7 @@ func parameters() []parameter {
 		{name: ottlaFollow, initial: off, check: checkBool},
 		{name: ottlaGrace, initial: "1s", check: checkDuration},
 		{name: ottlaIdle, initial: "10s", check: checkDuration},
+		{name: ottlaNullOnError, initial: off, check: checkBool},
 		{name: ottlaStrict, initial: off, check: checkBool},
 		{name: "role", initial: "none", check: oneOf("a connection keeps its user", "none")},
 		{name: "search_path", initial: `"$user", public`, check: anyValue},

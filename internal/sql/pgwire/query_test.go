@@ -70,6 +70,19 @@ func TestValueThatTheSampleLacks(t *testing.T) {
 	c.query("SELECT n::text AS n FROM t", "<n:25> (1) (1.5) SELECT_2 ready:I")
 }
 
+func TestAnErrorInAnExpressionCanBeNull(t *testing.T) {
+	conn := connect(t, urlOf(newFixture(t, pgwire.Config{}).server))
+	var n *int64
+	err := conn.QueryRow(t.Context(), "SELECT 6 / 0").Scan(&n)
+	if refused, ok := errors.AsType[*pgconn.PgError](err); !ok || refused.Code != "22012" {
+		t.Errorf("got the error %v", err)
+	}
+	must(conn.Exec(t.Context(), "SET ottla.null_on_error = on"))
+	if err := conn.QueryRow(t.Context(), "SELECT 6 / 0").Scan(&n); err != nil || n != nil {
+		t.Errorf("with the setting, got %v and %v", n, err)
+	}
+}
+
 func TestIntegerThatHasOutgrownAView(t *testing.T) {
 	f := newFixture(t, pgwire.Config{})
 	f.topic("t")
@@ -77,6 +90,7 @@ func TestIntegerThatHasOutgrownAView(t *testing.T) {
 	must(conn.Exec(t.Context(), "CREATE TABLE t (n int)"))
 	must(conn.Exec(t.Context(), "CREATE MATERIALIZED VIEW v AS SELECT n * n AS n FROM t"))
 	f.produce("v", `{"n":4294967296}`) // in place of a runner
+	must(conn.Exec(t.Context(), "SET ottla.allow_stale = on"))
 	var n int64
 	err := conn.QueryRow(t.Context(), "SELECT n FROM v").Scan(&n)
 	if err == nil || !strings.Contains(err.Error(), "the type integer cannot hold") {

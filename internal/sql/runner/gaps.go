@@ -31,6 +31,13 @@ func (g *gaps) set(task any, cause string) {
 	}
 }
 
+// isPending reports whether there is a cause that failure does not return yet.
+func (g *gaps) isPending() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.causes) > 0 && g.last == ""
+}
+
 // failure returns a cause, or "" if there is none, or if the records that the query is behind may soon remove it.
 // Only running tasks show their gaps, so until then the last result stands.
 func (g *gaps) failure(running bool, lag int64, now time.Time) string {

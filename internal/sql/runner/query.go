@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -58,7 +59,10 @@ type query struct {
 	stopping  bool  // the current attempt has lost a topic
 	totals    totals
 	gaps      gaps
-	inputIDs  map[string][]byte // see isReplaced
+	inputIDs  map[string][]byte      // see isReplaced
+	caughtUp  bool                   // awaitFill has succeeded
+	filled    bool                   // see catalog.Progress.Filled
+	loss      atomic.Pointer[string] // see sql.TaskOptions.Loss
 }
 
 // totals are the counts of all attempts.
@@ -148,7 +152,7 @@ func (q *query) runOnce() error {
 		return err
 	}
 	defer release()
-	app, timed, err := q.open(shared.Shared)
+	app, t, err := q.open(shared.Shared)
 	if err != nil {
 		return err
 	}
@@ -165,9 +169,9 @@ func (q *query) runOnce() error {
 
 	q.mu.Lock()
 	q.app = app
-	q.timed = timed
+	q.timed = t.Watermarks
 	q.mu.Unlock()
-	return q.runWatched(app, shared)
+	return q.runWatched(app, t, shared)
 }
 
 // checkWhole fails if an input has lost rows of its table between the creation of the query and its first commit.
@@ -198,7 +202,7 @@ type (
 func (e topicError) Unwrap() error { return e.error }
 
 // runWatched runs the application until it ends or loses a topic, for which it would wait forever.
-func (q *query) runWatched(app *runtime.App, shared clients) error {
+func (q *query) runWatched(app *runtime.App, t *topology.Topology, shared clients) error {
 	ctx, cancel := context.WithCancel(q.ctx)
 	var lost error
 	var watcher sync.WaitGroup
@@ -219,6 +223,9 @@ func (q *query) runWatched(app *runtime.App, shared clients) error {
 			}
 		}
 	})
+	if !q.isFilled() {
+		watcher.Go(func() { q.awaitFill(ctx, shared.direct, q.topicsInOrder(t)) })
+	}
 	err := app.Run(ctx)
 	cancel()
 	watcher.Wait()
@@ -295,7 +302,7 @@ func (q *query) isReplaced(topic string, id [16]byte) bool {
 	return string(q.inputIDs[topic]) != string(id[:])
 }
 
-func (q *query) open(shared *runtime.Shared) (_ *runtime.App, timed bool, err error) {
+func (q *query) open(shared *runtime.Shared) (_ *runtime.App, _ *topology.Topology, err error) {
 	defer func() { // the plan comes from a topic, and the runner may be inside a broker
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("invalid plan: %v", cause)
@@ -303,22 +310,23 @@ func (q *query) open(shared *runtime.Shared) (_ *runtime.App, timed bool, err er
 	}()
 	cfg := q.runner.cfg
 	if q.Version > catalog.Version {
-		return nil, false, fmt.Errorf("unsupported catalog version %d: this runner supports version %d; upgrade it",
+		return nil, nil, fmt.Errorf("unsupported catalog version %d: this runner supports version %d; upgrade it",
 			q.Version, catalog.Version)
 	}
 	plan, err := sql.DecodePlanWith(q.Plan, q.runner.functions())
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	storage, err := q.runner.state.open(q.Application())
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	t := plan.Topology(sql.TaskOptions{
 		Grace:    q.Settings.Grace,
 		Registry: cfg.Registry,
 		Warn:     func(text string) { q.log.Warn(text) },
 		Gap:      q.gaps.set,
+		Loss:     func(cause string) { q.loss.Store(&cause) },
 	})
 	t.ResetAdvice = fmt.Sprintf("drop the query %s, and create it again", q.Name) // a reset would write its rows a second time
 	if q.Kind == catalog.View {
@@ -343,7 +351,7 @@ func (q *query) open(shared *runtime.Shared) (_ *runtime.App, timed bool, err er
 		config.RestInterval = restInterval
 	}
 	app, err := runtime.New(t, config)
-	return app, t.Watermarks, err
+	return app, t, err
 }
 
 func (q *query) progress() (catalog.Progress, totals) {
@@ -409,7 +417,22 @@ func (q *query) progress() (catalog.Progress, totals) {
 	}
 	all := q.totals.plus(s)
 	p.DataLoss = shortened(all.lastTruncation)
+	q.addLastingState(&p)
 	return p, all
+}
+
+// addLastingState adds what outlasts an attempt and a runner. The caller holds q.mu.
+func (q *query) addLastingState(p *catalog.Progress) {
+	if saved := q.loss.Load(); saved != nil {
+		p.DataLoss = cmp.Or(p.DataLoss, *saved)
+	}
+	p.FailForLoss(&q.Entry)
+
+	// The first query that finds the view filled must also find a failure that the records so far have caused.
+	q.filled = q.filled || (q.caughtUp && !q.gaps.isPending())
+	if q.AwaitsFill {
+		p.Filled = new(q.filled)
+	}
 }
 
 func shortened(text string) string {

@@ -183,6 +183,7 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
 		q := newQuery(ctx, r, wanted[key])
 		q.gaps.last, _ = failures.Of(key)
+		q.filled = !q.AwaitsFill || failures.WasFilled(key)
 		r.queries[key] = q
 		running.Go(func() {
 			q.run()
@@ -231,7 +232,7 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 			report.Queries[q.Key()], _ = q.progress()
 		}
 		same := maps.EqualFunc(report.Queries, last.Queries, func(a, b catalog.Progress) bool {
-			return a.State == b.State && (a.Lag == 0) == (b.Lag == 0)
+			return a.State == b.State && (a.Lag == 0) == (b.Lag == 0) && a.IsFilled() == b.IsFilled()
 		})
 		if applied < 0 || same && applied == last.Applied && !due() {
 			continue

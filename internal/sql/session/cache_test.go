@@ -82,6 +82,7 @@ func TestCachedTablesEqualScans(t *testing.T) {
 				h := &history{user: newUser(t, cluster.Bootstrap()), random: rand.New(rand.NewPCG(s, 0)), kind: kind}
 				h.intact = true
 				h.homes = map[string]int32{}
+				h.allowStale = true // the test writes the view in place of a runner
 				h.createTopic("input", 2)
 				h.expect("Created table input.", `CREATE TABLE input (x int)`)
 				h.create()

@@ -181,6 +181,7 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	} else if err := checkName(s, e.Name); err != nil {
 		return "", err
 	}
+	e.AwaitsFill = e.Kind == catalog.View
 	if c.options.Strict {
 		return "", errors.New(
 			"--strict is not supported for a persistent query, because one bad record would stop it for good; " +

@@ -24,6 +24,8 @@ type user struct {
 	t      *testing.T
 	client *kgo.Client
 	admin  *kadm.Client
+
+	nullOnError, allowStale bool // for all statements
 }
 
 func newUser(t *testing.T, bootstrap []string, options ...kgo.Opt) *user {
@@ -105,6 +107,8 @@ func (u *user) query(text string, params ...value.Value) string {
 func (u *user) queryWith(ctx context.Context, o sql.Options, text string, params ...value.Value) string {
 	u.t.Helper()
 	statement := u.parse(text)
+	o.NullOnError = u.nullOnError
+	o.AllowStale = o.AllowStale || u.allowStale
 	return outcome(func(open session.Opener) (session.Result, error) {
 		if len(params) == 0 {
 			return u.Run(ctx, statement, o, open)

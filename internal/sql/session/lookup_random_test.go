@@ -53,6 +53,11 @@ func TestLookupsEqualScans(t *testing.T) {
 			t.Run(fmt.Sprint(kind, s), func(t *testing.T) {
 				cluster := ottlatest.NewCluster(t, ottlatest.Property("transaction.state.log.num.partitions", "1"))
 				indexed, scanning := newUsers(t, cluster, index.Config{})
+				// A scan of a change table fails for the broken record of any key, and a lookup only for those that it reads.
+				indexed.nullOnError = true
+				scanning.nullOnError = true
+				indexed.allowStale = true // the test writes the view in place of a runner
+				scanning.allowStale = true
 				h := &history{user: scanning, random: rand.New(rand.NewPCG(s, 0)), kind: kind}
 				h.createTopic("input", 2)
 				// The catalog comes first, because the first view would otherwise wait for a runner.

@@ -105,6 +105,8 @@ func TestLookupsFollowDefinitions(t *testing.T) {
 	u.expectLookup("1|2", `SELECT * FROM t WHERE n = 1`)
 
 	other.write("t", "1", `{"id": "x", "n": 1}`)
+	u.expect("error 22000", `SELECT * FROM t WHERE n = 1`)
+	u.nullOnError = true
 	u.expectLookup("1|2", `SELECT * FROM t WHERE n = 1`)
 	if got := u.warnings(`SELECT * FROM t WHERE n = 1`); !strings.Contains(got, "the record was skipped") {
 		t.Errorf("a broken record: got the warnings %q", got)

@@ -210,7 +210,7 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 
 // runQuery runs a statement that has a query.
 func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Opener) (result Result, err error) {
-	q, err := c.plan(ctx, statement)
+	q, err := c.planFilled(ctx, statement)
 	if err != nil {
 		return result, err
 	}

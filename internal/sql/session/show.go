@@ -27,6 +27,8 @@ type Query struct {
 	Runners int
 	// unattended means that no runner is running. The state is then StateNoRunner, unless the query had failed.
 	unattended bool
+	// incomplete means that the query is a view that has not been filled yet.
+	incomplete bool
 }
 
 // LateTopic returns the topic that has the query's late rows. It exists if the query has a watermark.
@@ -71,7 +73,7 @@ func (c *call) queries(ctx context.Context) ([]Query, error) {
 	return all, err
 }
 
-// recallFailures marks the queries that had failed when the last runner stopped.
+// recallFailures marks the queries that had failed when the last runner stopped, and the views that were filled.
 func (c *call) recallFailures(ctx context.Context, all []Query) (err error) {
 	if !c.mayHaveReports(ctx) {
 		return nil
@@ -85,6 +87,7 @@ func (c *call) recallFailures(ctx context.Context, all []Query) (err error) {
 		return fmt.Errorf("cannot read the last reports of the SQL runners: %w", err)
 	}
 	for i, q := range all {
+		all[i].incomplete = q.incomplete && !failures.WasFilled(q.Key())
 		if cause, failed := failures.Of(q.Key()); failed && q.State == StateNoRunner {
 			all[i].State = catalog.Failed
 			all[i].LastError = cause
@@ -152,7 +155,7 @@ func failReaders(all []Query) {
 // Summarize returns a query with the sum of the reports, which are those of the running runners, the oldest first.
 func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
-	q := Query{Entry: e, unattended: len(reports) == 0 && !e.Dropping}
+	q := Query{Entry: e, unattended: len(reports) == 0 && !e.Dropping, incomplete: e.AwaitsFill}
 	timed := true
 	counted := map[string]catalog.Counts{}
 	for i, r := range reports {
@@ -160,6 +163,8 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 		if !found {
 			continue
 		}
+		q.incomplete = q.incomplete && !p.IsFilled()
+		p.FailForLoss(&e) // the runners of earlier releases do not
 		q.Runners++
 		q.Owner = cmp.Or(p.RunsAs, q.Owner)
 		if isSuperseded(e, r, reports[i+1:]) {

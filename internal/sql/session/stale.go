@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,13 +81,13 @@ func (s *Session) viewStates(ctx context.Context, since time.Time) *viewStates {
 	return states
 }
 
+// observer returns the session that reads the states of the views.
+func (c *call) observer() *Session { return cmp.Or(c.Observer, c.Session) }
+
 // checkViews returns an error if a query reads a view that has failed, unless it accepts stale results. It passes what
 // else may make a result outdated to warn.
 func (c *call) checkViews(ctx context.Context, views []string, warn func(string)) error {
-	observer := c.Session
-	if c.Observer != nil {
-		observer = c.Observer
-	}
+	observer := c.observer()
 	started := time.Now()
 	states := observer.viewStates(ctx, time.Time{})
 	for _, name := range views {
@@ -97,13 +98,11 @@ func (c *call) checkViews(ctx context.Context, views []string, warn func(string)
 		case view.State == catalog.Failed && c.options.AllowStale:
 			warn(c.describeFailure(ctx, view))
 		case view.State == catalog.Failed:
-			return sqlstate.Errorf(sqlstate.ObjectNotInPrerequisiteState, "%s\nTo read its rows as they are, use "+
-				"`ottla sql --allow-stale`, or SET ottla.allow_stale = on.", c.describeFailure(ctx, view))
+			return staleError(c.describeFailure(ctx, view))
+		case view.incomplete && c.options.AllowStale:
+			warn(describeFill(view))
 		case view.State == StateNoRunner:
 			warn(fmt.Sprintf("materialized view %s is not updated, because no SQL runner is running", name))
-		case view.DataLoss != "":
-			warn(fmt.Sprintf("materialized view %s may be wrong, because an input has lost records that it had read; "+
-				"SHOW QUERIES names them", name))
 		}
 	}
 	isDenied := errors.Is(states.err, kerr.TopicAuthorizationFailed) ||
@@ -115,6 +114,12 @@ func (c *call) checkViews(ctx context.Context, views []string, warn func(string)
 		warn(fmt.Sprintf("cannot tell whether a view has failed: %v", states.err))
 	}
 	return nil
+}
+
+// staleError is the error of a query that does not accept stale results.
+func staleError(cause string) error {
+	return sqlstate.Errorf(sqlstate.ObjectNotInPrerequisiteState, "%s\nTo read its rows as they are, use "+
+		"`ottla sql --allow-stale`, or SET ottla.allow_stale = on.", cause)
 }
 
 // describeFailure has the cause only if the user could see it in SHOW QUERIES, because it can quote the view's inputs.

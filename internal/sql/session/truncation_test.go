@@ -1,9 +1,7 @@
 package session_test
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +10,6 @@ import (
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/sql/runner"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/test/testbed"
@@ -73,7 +70,7 @@ func writeIDs(t *testing.T, s *session.Session, first, last int) {
 	}
 }
 
-func TestAViewContinuesAfterALogTruncationAndReportsIt(t *testing.T) {
+func TestAViewFailsForGoodAfterALogTruncation(t *testing.T) {
 	cluster := ottlatest.NewCluster(t, ottlatest.Nodes(testbed.UncleanNodes),
 		ottlatest.Property("min.insync.replicas", "1"),
 		ottlatest.Property("transaction.state.log.min.isr", "1"),
@@ -90,16 +87,7 @@ func TestAViewContinuesAfterALogTruncationAndReportsIt(t *testing.T) {
 	events := testbed.CreateUncleanTopic(t, cluster, client, "events", "delete")
 	writeIDs(t, s, 1, 5)
 	awaitResult(t, s, `CREATE MATERIALIZED VIEW copy AS SELECT id FROM events`)
-	log := slog.New(slog.DiscardHandler)
-	r, err := runner.Start(runner.Config{Client: options, StateDir: t.TempDir(), Memory: 8 << 20, Log: log})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := r.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	}()
+	stop := startRunner(t, cluster)
 
 	events.StopFollower()
 	writeIDs(t, s, 6, 10)
@@ -107,8 +95,24 @@ func TestAViewContinuesAfterALogTruncationAndReportsIt(t *testing.T) {
 	events.ElectFollower()
 	writeIDs(t, s, 101, 110)
 
-	awaitResult(t, s, `SELECT 'new', count(*), sum(id) FROM copy WHERE id > 100`, "new 10 1055 ")
+	u := newUser(t, cluster.Bootstrap())
+	awaitStale := func(want string) {
+		wait.Until(t, "the rows of the new leader", func() bool {
+			const text = `SELECT count(*), sum(id) FROM copy WHERE id > 100`
+			return u.queryWith(t.Context(), sql.Options{AllowStale: true}, text) == want
+		})
+	}
+	awaitStale("10|1055")
 	const dataLoss = `topic "events", partition 0: log truncation: the leader does not have offsets 5 to 9 ` +
 		`as they were read; continuing at offset 5`
-	awaitResult(t, s, `SHOW QUERIES`, "copy view running 1 0 ", "FROM events "+dataLoss)
+	awaitResult(t, s, `SHOW QUERIES`, "copy view failed 1 0 ", "FROM events "+dataLoss)
+	const remedy = "error: drop the view copy, and create it again"
+	u.await(remedy, `SELECT * FROM copy`)
+
+	stop()
+	startRunner(t, cluster)
+	writeIDs(t, s, 111, 111)
+	awaitStale("11|1166")
+	awaitResult(t, s, `SHOW QUERIES`, "copy view failed 1 0 ", "FROM events "+dataLoss)
+	u.await(remedy, `SELECT * FROM copy`)
 }

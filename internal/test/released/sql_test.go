@@ -25,6 +25,11 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 		var out bytes.Buffer
 		host := newHost()
 		host.Args = args
+		// These were NULL, and are errors now, as in PostgreSQL.
+		query := args[len(args)-1]
+		if strings.Contains(query, "1 / 0") || strings.Contains(query, "'x'::integer") {
+			host.Args = append(host.Args, "--null-on-error")
+		}
 		host.Out = &out
 		host.Err = t.Output()
 		if code := cli.RunContext(t.Context(), host); code != 0 {

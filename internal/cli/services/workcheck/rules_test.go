@@ -259,6 +259,10 @@ func TestQueriesAreJudged(t *testing.T) {
 			"failed it has failed: duplicate key: 2 rows have the same key; [^7]*",
 		},
 		{
+			catalog.Progress{State: catalog.Failed, LastError: "a row has an error, most recently: (bigint 7)"},
+			"failed it has failed: a row has an error; [^7]*",
+		},
+		{
 			catalog.Progress{State: catalog.Running, Late: 2},
 			`degraded 2 rows came too late.*SELECT \* FROM "_ottla_sql-hourly-b-ottla-late".*`,
 		},

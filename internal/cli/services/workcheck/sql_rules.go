@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/text/human"
@@ -23,8 +24,11 @@ func judgeQuery(q session.Query) finding {
 	case catalog.Failed:
 		f.crashed = true
 		f.lastError = lastError
-		return f.failedAfter(crashGrace, "it has failed: "+lastError,
-			"remove the cause; the runner tries again within a minute")
+		fix := "remove the cause; the runner tries again within a minute"
+		if q.DataLoss != "" {
+			fix = recreateAdvice
+		}
+		return f.failedAfter(crashGrace, "it has failed: "+lastError, fix)
 	case catalog.Restoring: // this takes as long as the state is large
 		return f.with(condition.Starting, "it is restoring its state", "")
 	case catalog.Running:
@@ -37,9 +41,12 @@ func judgeQuery(q session.Query) finding {
 	return f.failedAfter(handoverGrace, cause, "if that lasts, check the runners' logs")
 }
 
-// withoutRows removes the key and the value that the error of a gap or a duplicate quotes. Health needs only
-// Describe on the cluster, which allows reading no record.
+// withoutRows removes the key and the value that the error of a gap, a duplicate or an expression quotes. Health needs
+// only Describe on the cluster, which allows reading no record.
 func withoutRows(text string) string {
+	if before, _, quotesValues := strings.Cut(text, sql.FailingRowCause); quotesValues {
+		return before + sql.FailingRowCause + "; SHOW QUERIES names it, and the remedy"
+	}
 	if rows, _, quotesKey := strings.Cut(text, " rows have the key ("); quotesKey {
 		return rows + " rows have the same key; SHOW QUERIES names it, and the remedy"
 	}
@@ -50,12 +57,13 @@ func withoutRows(text string) string {
 	return topic + " has a row with an unknown value; SHOW QUERIES names it, and the remedy"
 }
 
+const recreateAdvice = "to compute the result from what the topics have now, drop it and create it again"
+
 // judgeResult completes the finding of a running query from what its result may lack.
 func judgeResult(f finding, q session.Query) finding {
 	switch {
 	case q.DataLoss != "":
-		return f.with(condition.Degraded, "its result may be wrong: "+q.DataLoss,
-			"to compute the result from what the topics have now, drop it and create it again")
+		return f.with(condition.Degraded, "its result may be wrong: "+q.DataLoss, recreateAdvice)
 	case q.Late > 0:
 		cause := human.Count(q.Late, "row came", "rows came") + " too late, and may be missing from its result"
 		fix := fmt.Sprintf(`see those of the last week with: ottla sql 'SELECT * FROM "%s"'; `+

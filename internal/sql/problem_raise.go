@@ -1,0 +1,205 @@
+package sql
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/function"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// An expression raises an error where PostgreSQL has one, as for a division by zero. Its value is NULL all the same,
+// and the operator that has evaluated it decides what follows: another condition of the row can withdraw the error, a
+// query ends, and a view has failed until the row is retracted; see task_failing.go.
+
+// raising is the part of problems that has the raised errors.
+type raising struct {
+	// raises means that errors are raised, and not only reported as warnings.
+	raises bool
+	raised int64 // the number of errors that have not been withdrawn
+	cause  error // the first of them, or in a view the last
+}
+
+// withdraw takes back the errors since raised had the value mark.
+func (r *raising) withdraw(mark int64) {
+	r.raised = mark
+	if mark == 0 {
+		r.cause = nil
+	}
+}
+
+// failure returns the error that ends the query, if any.
+func (p *problems) failure() error {
+	if p.err != nil || p.persistent {
+		return p.err
+	}
+	return p.cause
+}
+
+// isError reports whether a problem raises an error.
+func (p *problems) isError(e *expr, reason error, outcome string) bool {
+	warningsOnly := []error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}
+	switch {
+	case !p.raises || slices.Contains(warningsOnly, reason):
+		return false
+	case p.strict:
+		return true
+	case outcome != becomesNull || e.readsRecord():
+		return false
+	case errors.Is(reason, errKind): // PostgreSQL has no such values, except in JSON
+		return e.takesDocument()
+	}
+	return true
+}
+
+// readsRecord reports whether e only gives a type to a value of a record. It fails for a record that has no row in
+// PostgreSQL's terms.
+func (e *expr) readsRecord() bool { return e.implicit || e.op == "::json" }
+
+// takesDocument reports whether e is a function of JSON whose arguments all have declared types.
+func (e *expr) takesDocument() bool {
+	if e.ofDocument {
+		return true
+	}
+	isUntyped := func(arg *expr) bool { return !arg.typ.Known() }
+	isTableColumn := func(c *column) bool { return c.pseudo == "" && isDeclared(c) }
+	return len(e.args) > 0 && e.args[0].typ.IsJSON() && !slices.ContainsFunc(e.args, isUntyped) && e.only(isTableColumn)
+}
+
+// raise notes an error of an expression.
+func (p *problems) raise(e *expr, reason error, values []value.Value) {
+	p.raised++
+	switch {
+	case p.persistent:
+		p.cause = errors.New(p.describe(e, reason, values) + wayOut(reason))
+	case p.cause != nil:
+	case p.strict:
+		p.cause = syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s%s",
+			p.describe(e, reason, values), remedy(reason))
+	default:
+		code := codeOf(reason)
+		if errors.Is(reason, errKind) { // that of a JSON value is no type error in PostgreSQL
+			code = sqlstate.InvalidParameterValue
+		}
+		p.cause = syntax.CodedErrorf(code, p.source, e.span, "%s%s. For NULL and a warning instead, %s",
+			p.describe(e, reason, values), wayOut(reason), nullOnErrorAdvice)
+	}
+}
+
+const nullOnErrorAdvice = "use `ottla sql --null-on-error`, or SET ottla.null_on_error = on"
+
+func codeOf(reason error) sqlstate.Code {
+	return cmp.Or(sqlstate.Of(reason), function.CodeOf(reason), sqlstate.InvalidParameterValue)
+}
+
+// wayOut returns a clause that says how a query can avoid an error.
+func wayOut(reason error) string {
+	switch {
+	case isBeyondLimit(reason):
+		return remedy(reason)
+	case errors.Is(reason, value.ErrDivisionByZero):
+		return "; write the divisor as NULLIF(divisor, 0)"
+	case errors.Is(reason, errManyRows):
+		return "; give it an aggregate, or ORDER BY and LIMIT 1"
+	}
+	return "; exclude such values with WHERE or CASE"
+}
+
+// mayRaise is false for an expression that has a value for every row.
+func (e *expr) mayRaise() bool {
+	return e.find(func(e *expr) bool {
+		switch e.op {
+		case opConst, opColumn, opExactKey, opWithoutField, "case", "coalesce", "nullif", "in", "is distinct",
+			"and", "or", "not", "is true", "is false", "is null", "=", "<>", "<", "<=", ">", ">=",
+			"count", "min", "max", "any_value", "bool_and", "bool_or", "row_number", "rank", "dense_rank",
+			"sum", "avg": // their results can overflow, but no row raises an error
+			return false
+		}
+		return !e.readsRecord()
+	}) != nil
+}
+
+// guardedCondition is condition for conditions that may raise errors. PostgreSQL tests them in the order of their
+// costs, so any of them may be the guard of another. An error therefore counts only if no other rejects the row.
+func (c compiler) guardedCondition(tests []func(value.Row) bool) func(value.Row) bool {
+	p := c.problems
+	return func(row value.Row) bool {
+		mark := p.raised
+		all := true
+		for _, holds := range tests {
+			before := p.raised
+			if holds(row) {
+				continue
+			}
+			if p.raised == before {
+				if before != mark {
+					p.withdraw(mark)
+				}
+				return false
+			}
+			all = false
+		}
+		return all
+	}
+}
+
+// watches reports whether any of the expressions may raise an error that counts.
+func (p *problems) watches(exprs ...*expr) bool {
+	return p != nil && p.raises && slices.ContainsFunc(exprs, (*expr).mayRaise)
+}
+
+// rowErrors is for an operator that evaluates expressions once for each row, and passes the rows on in their order.
+type rowErrors struct {
+	*problems
+	limited bool // a LIMIT above may need only the first rows
+}
+
+func (r *run) rowErrors() rowErrors { return rowErrors{problems: r.problems, limited: r.limits > 0} }
+
+// settle handles the errors that a row has raised since mark. earlier are the results that are yet to be pushed. The
+// operator goes on only if the result is nil.
+func (e rowErrors) settle(mark int64, c Change, earlier []Change, out sink) error {
+	if e.persistent {
+		e.countRow(e.raised-mark, c.Retract)
+		return nil
+	}
+	failed := e.raising
+	if e.limited && len(earlier) > 0 { // if they satisfy the LIMIT, PostgreSQL never gets to this row
+		e.withdraw(mark)
+		if err := out.Push(earlier); err != nil {
+			return err
+		}
+		e.raising = failed
+	}
+	return failed.cause
+}
+
+// raisingFilter is a filter whose conditions may raise errors.
+type raisingFilter struct {
+	sink
+	keep   func(value.Row) bool
+	errors rowErrors
+}
+
+func (f *raisingFilter) Push(batch []Change) error {
+	kept := batch[:0]
+	for _, c := range batch {
+		mark := f.errors.raised
+		keep := f.keep(c.Value)
+		if f.errors.raised != mark {
+			if err := f.errors.settle(mark, c, kept, f.sink); err != nil {
+				return err
+			}
+		}
+		if keep {
+			kept = append(kept, c)
+		}
+	}
+	if len(kept) == 0 {
+		return nil
+	}
+	return f.sink.Push(kept)
+}

@@ -1,0 +1,220 @@
+package sql_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/sql"
+)
+
+// guardedTables has the table t, in which only row 3 has values that expressions fail for, and u without that key.
+func guardedTables(t *testing.T) (topics, []sql.Table) {
+	t.Helper()
+	data := topics{
+		"t": keyedTopic(
+			`0|{"id":0,"n":0,"s":"x"}`, `1|{"id":1,"n":0,"s":"x"}`, `0|NULL`,
+			`1|{"id":1,"n":2,"s":"1","j":[1]}`, `2|{"id":2,"n":3,"s":"2","j":[]}`, `3|{"id":3,"n":0,"s":"x","j":5}`),
+		"u":     keyedTopic(`1|{"id":1}`, `2|{"id":2}`),
+		"loose": jsonTopic(`{"n":1,"at":"never"}`, `{"n":"x","tags":5}`, `broken`),
+	}
+	var tables []sql.Table
+	for _, text := range []string{
+		"CREATE TABLE t (id int PRIMARY KEY, n int, s text, j jsonb)",
+		"CREATE TABLE u (id int PRIMARY KEY)",
+		"CREATE TABLE typed (n int) WITH (topic = 'loose')",
+	} {
+		table, _, err := createTable(t, data, text)
+		must(t, err)
+		tables = append(tables, table)
+	}
+	return data, tables
+}
+
+func TestAQueryHasTheErrorsOfPostgreSQL(t *testing.T) {
+	data, tables := guardedTables(t)
+	for text, code := range map[string]sqlstate.Code{
+		"SELECT 6 / 0":        "22012",
+		"SELECT 6 / n FROM t": "22012",
+		"SELECT id FROM t WHERE id > 0 AND 6 % n = 0":             "22012",
+		"SELECT id FROM t WHERE 6 / n IS NULL AND id > 0":         "22012",
+		"SELECT sum(6 / n) FROM t":                                "22012",
+		"SELECT t.id FROM t JOIN u ON 6 / (t.id - u.id) = 6":      "22012",
+		"SELECT id FROM t ORDER BY 6 / n":                         "22012",
+		"SELECT n * 9223372036854775807 FROM t":                   "22003",
+		"SELECT sum(1e308::float8) FROM t":                        "22003",
+		"SELECT s::int FROM t":                                    "22P02",
+		"SELECT n::int FROM loose":                                "22P02",
+		"SELECT ln(n) FROM t":                                     "2201E",
+		"SELECT sqrt(-n) FROM t":                                  "2201F",
+		"SELECT jsonb_array_length(j) FROM t":                     "22023",
+		"SELECT (SELECT id FROM u)":                               "21000",
+		"SELECT (SELECT 6 / n FROM t WHERE id = u.id + 1) FROM u": "22012",
+	} {
+		_, err := setup{tables: tables}.run(t, data, text)
+		if sqlstate.Of(err) != code || !strings.Contains(fmt.Sprint(err), "SET ottla.null_on_error = on") {
+			t.Errorf("%s\nhas the error %v (%s), want %s", text, err, sqlstate.Of(err), code)
+		}
+		if r := (setup{tables: tables, lenient: true}).must(t, data, text); len(r.warnings) == 0 {
+			t.Errorf("%s\nhas no warning instead", text)
+		}
+	}
+}
+
+func TestValuesWithoutAnAnswerInPostgreSQLStayWarnings(t *testing.T) {
+	data, tables := guardedTables(t)
+	for _, text := range []string{
+		"SELECT n + 1 FROM loose",
+		"SELECT sum(n) FROM loose",
+		"SELECT date_trunc('day', at) FROM loose",
+		"SELECT at AT TIME ZONE 'Asia/Tokyo' FROM loose",
+		"SELECT jsonb_array_length(tags), jsonb_array_length(_value -> 'tags') FROM loose",
+		"SELECT n FROM typed",
+	} {
+		if r := (setup{tables: tables}).must(t, data, text); len(r.warnings) == 0 {
+			t.Errorf("%s\nhas no warning", text)
+		}
+	}
+}
+
+// failureOfView feeds a view in steps, with a restart after each, and returns its failure after each.
+func failureOfView(t *testing.T, s setup, text string, steps ...topics) (failures []string) {
+	t.Helper()
+	v, err := s.planView(t, steps[0], "CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS "+text)
+	must(t, err)
+	plan, err := sql.DecodePlan(v.Plan)
+	must(t, err)
+	causes := map[any]string{}
+	options := sql.TaskOptions{Warn: func(string) {}, Gap: func(task any, cause string) { causes[task] = cause }}
+	d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1, Now: wallClock.UnixMilli()})
+	must(t, err)
+	defer d.Close()
+	for _, step := range steps {
+		for _, topic := range v.inputs {
+			for _, r := range step[topic] {
+				write(t, d, topic, r)
+				must(t, d.Commit())
+			}
+		}
+		must(t, d.Restart())
+		must(t, d.Commit())
+		failures = append(failures, strings.Join(slices.Collect(maps.Values(causes)), ""))
+	}
+	return failures
+}
+
+func TestGuardsKeepRowsFromAnExpression(t *testing.T) {
+	data, tables := guardedTables(t)
+	s := setup{tables: tables}
+	for text, want := range map[string]string{
+		"SELECT 6 / n AS x FROM t WHERE n <> 0":                                                              "2 3",
+		"SELECT id AS x FROM t WHERE 6 / n > 2 AND n <> 0":                                                   "1",
+		"SELECT id AS x FROM t WHERE n = 0 OR 6 / n > 2":                                                     "1 3",
+		"SELECT CASE WHEN n > 0 THEN 6 / n WHEN false THEN 1 / 0 ELSE 0 END AS x FROM t":                     "0 2 3",
+		"SELECT coalesce(6 / nullif(n, 0), id, 1 / 0) AS x FROM t":                                           "2 3 3",
+		"SELECT id AS x FROM t WHERE 6 / id = 3":                                                             "2",
+		"SELECT id AS x FROM t WHERE n > 0 AND 6 / (3 - id) = 3":                                             "1",
+		"SELECT sum(6 / n) FILTER (WHERE n > 0) AS x FROM t":                                                 "5",
+		"SELECT sum(6 / n) FILTER (WHERE n > 0) OVER () AS x FROM t":                                         "5 5 5",
+		"SELECT sum(6 / n) AS x FROM t GROUP BY n HAVING n > 0":                                              "2 3",
+		"SELECT x FROM (SELECT id, s::int AS x FROM t) q JOIN u USING (id)":                                  "1 2",
+		"WITH a AS (SELECT id, 6 / n AS x FROM t), b AS (SELECT * FROM a) SELECT x FROM b JOIN u USING (id)": "2 3",
+		"SELECT x FROM (SELECT n, 6 / n AS x FROM t) q WHERE x > 2 AND n > 0":                                "3",
+		"SELECT CASE WHEN n > 0 THEN y ELSE 0 END AS x FROM (SELECT n, 6 / n AS y FROM t) q":                 "0 2 3",
+		"SELECT sum(y) FILTER (WHERE n > 0) AS x FROM (SELECT n, 6 / n AS y FROM t) q":                       "5",
+		"SELECT (SELECT 6 / n FROM t WHERE t.id = u.id) AS x FROM u":                                         "2 3",
+		"SELECT (SELECT sum(s::int) FROM t WHERE t.id = u.id) AS x FROM u":                                   "1 2",
+		"SELECT (SELECT count(*) FROM t WHERE t.id = u.id AND 6 / n > 2) AS x FROM u":                        "0 1",
+		"SELECT (SELECT id FROM t WHERE t.id / 2 = u.id - 1) AS x FROM u WHERE id = 1":                       "1",
+	} {
+		r, err := s.run(t, data, text)
+		if err != nil {
+			t.Errorf("%s\n%v", text, err)
+			continue
+		}
+		got := strings.Split(r.String(), "; ")
+		slices.Sort(got)
+		if strings.Join(got, " ") != want || len(r.warnings) > 0 {
+			t.Errorf("%s\nis %v with the warnings %q, want %s", text, got, r.warnings, want)
+		}
+		if failure := failureOfView(t, s, text, data)[0]; failure != "" {
+			t.Errorf("%s\nfails as a view: %s", text, failure)
+		}
+	}
+}
+
+func TestRowsBeyondALimitRaiseNoError(t *testing.T) {
+	for _, text := range []string{
+		"SELECT n FROM generate_series(1, 5) n WHERE 6 / (3 - n) > 0 LIMIT 2",
+		"SELECT y / 3 FROM (SELECT 6 / (3 - n) AS y FROM generate_series(1, 5) n) q LIMIT 2",
+	} {
+		if got := (setup{}).must(t, nil, text).String(); got != "1; 2" {
+			t.Errorf("%s\nis %s", text, got)
+		}
+		if _, err := (setup{}).run(t, nil, strings.Replace(text, "LIMIT 2", "LIMIT 3", 1)); err == nil {
+			t.Errorf("%s\nhas no error with one more row", text)
+		}
+	}
+}
+
+func TestAViewFailsWhileARowRaisesAnError(t *testing.T) {
+	data, tables := guardedTables(t)
+	steps := []topics{
+		data,
+		{"t": keyedTopic(`4|{"id":4,"n":0,"s":"x","j":5}`, `3|{"id":3,"n":1,"s":"3"}`), "u": keyedTopic(`7|{"id":7}`)},
+		{"t": keyedTopic(`4|NULL`)},
+	}
+	for _, text := range []string{
+		"SELECT id, 6 / n AS x FROM t",
+		"SELECT id FROM t WHERE s::int > 0",
+		"SELECT id, jsonb_array_length(j) AS x FROM t",
+		"SELECT sum(6 / n) AS x FROM t",
+		"SELECT 6 / n AS x, count(*) AS rows FROM t GROUP BY 1",
+		"SELECT id, 6 / sum(n) AS x FROM t GROUP BY id",
+		"SELECT n, jsonb_object_agg(nullif(s, 'x'), id) AS x FROM t GROUP BY n",
+		"SELECT t.id FROM t JOIN u ON t.s::int = u.id",
+		"SELECT t.id, u.id AS other FROM t LEFT JOIN u ON u.id / t.n = 1",
+		"SELECT id, sum(6 / n) OVER (ORDER BY id) AS x FROM t",
+		"SELECT id FROM (SELECT id, row_number() OVER (ORDER BY 6 / n) AS r FROM t) q WHERE r = 1",
+		"SELECT id, x FROM t, unnest(ARRAY[6 / n]) x",
+		"SELECT id FROM t WHERE to_timestamp(6 / n) < now()",
+		"SELECT id, (SELECT t.id FROM t WHERE t.n = 0 OR t.id = u.id) AS x FROM u",
+		"SELECT 6 / n AS x FROM t UNION ALL SELECT id FROM u",
+	} {
+		got := failureOfView(t, setup{tables: tables}, text, steps...)
+		hasFailed := strings.Contains(got[0], sql.FailingRowCause) && strings.Contains(got[1], sql.FailingRowCause)
+		if !hasFailed || got[2] != "" {
+			t.Errorf("%s\nhas the failures %q", text, got)
+		}
+		if got := failureOfView(t, setup{tables: tables, lenient: true}, text, data); got[0] != "" {
+			t.Errorf("%s\nfails in spite of its option: %s", text, got[0])
+		}
+	}
+}
+
+// The runners of earlier releases reject a step with the field raises.
+func TestOnlyAViewThatMayRaiseAnErrorNeedsNewRunners(t *testing.T) {
+	data, tables := guardedTables(t)
+	for text, want := range map[string]int{
+		"SELECT sum(n) AS x FROM typed WHERE n > 0": 1,
+		"SELECT 6 / n AS x FROM typed":              2,
+		"SELECT id FROM t":                          2,
+	} {
+		v, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW v AS "+text)
+		must(t, err)
+		if got := strings.Count(string(v.Plan), `"raises":true`); got != want {
+			t.Errorf("%s\nhas raises %d times, want %d", text, got, want)
+		}
+	}
+}
+
+func TestShiftsStayWithinTheirType(t *testing.T) {
+	const text = "SELECT 1 << 31, 1 << 40, 256 >> 36, 1::smallint << 15, 1::bigint << 40, -8 >> 1"
+	if got := (setup{}).must(t, nil, text).String(); got != "-2147483648 256 16 -32768 1099511627776 -4" {
+		t.Errorf("%s\nis %s", text, got)
+	}
+}

@@ -1,0 +1,92 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+const (
+	// fillTimeout is how long a query waits for a new view, and runnerTimeout how long of that for a runner to appear.
+	fillTimeout   = 10 * time.Second
+	runnerTimeout = 3 * time.Second
+	fillPoll      = 50 * time.Millisecond
+)
+
+// planFilled is plan, but first waits for the views of the query to be filled. A live query gets their rows anyway.
+func (c *call) planFilled(ctx context.Context, statement syntax.Statement) (*sql.Query, error) {
+	if c.options.Follow || c.options.AllowStale || statement.Explain || statement.Kind == syntax.CreateView {
+		return c.plan(ctx, statement)
+	}
+	started := time.Now()
+	waited := false
+	c.options.BeforeRead = func(ctx context.Context, q *sql.Query) error {
+		for _, name := range c.viewsOf(q) {
+			if c.isFilled(ctx, name, q.ViewID(name)) {
+				continue
+			}
+			waited = true
+			if err := c.awaitFill(ctx, name, started); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	q, err := c.plan(ctx, statement)
+	if err != nil || !waited || !c.tablesAreHidden {
+		return q, err
+	}
+	// Without the catalog, the planner has recognized the view by its records, and there may have been none.
+	q.Close()
+	c.options.Source = c.source()
+	return c.plan(ctx, statement)
+}
+
+// isFilled is false if the recent states show a view as incomplete, or are from before it was created. id may be "".
+func (c *call) isFilled(ctx context.Context, name, id string) bool {
+	states := c.observer().viewStates(ctx, time.Time{})
+	view := states.byName[name]
+	isNew := id != "" && id != view.ID && states.err == nil
+	return !view.incomplete && !isNew
+}
+
+// awaitFill returns an error unless a view is filled soon after the start of a query.
+func (c *call) awaitFill(ctx context.Context, name string, started time.Time) error {
+	for since := started; ; {
+		view := c.observer().viewStates(ctx, since).byName[name]
+		timeout := fillTimeout
+		if view.unattended {
+			timeout = runnerTimeout
+		}
+		switch {
+		case view.State == catalog.Failed:
+			return staleError(c.describeFailure(ctx, view))
+		case !view.incomplete:
+			return nil
+		case time.Since(started) >= timeout:
+			return staleError(describeFill(view))
+		}
+		since = time.Now() // queries that wait together share the states that any of them reads
+		if err := retry.Sleep(ctx, fillPoll); err != nil {
+			return err
+		}
+	}
+}
+
+func describeFill(view Query) string {
+	text := "materialized view " + view.Name + " is incomplete: "
+	switch {
+	case view.unattended:
+		return text + NoRunner
+	case view.State != catalog.Running:
+		return text + "its query is still " + view.State + "; try again later, or see SHOW QUERIES"
+	}
+	return text + fmt.Sprintf("it is still being filled, and its lag is %s; try again later, or see SHOW QUERIES",
+		human.Count(view.Lag, "offset", "offsets"))
+}

@@ -1,0 +1,86 @@
+package sql
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// A broken record whose key can be read has changed that key's row in an unknown way. It becomes a version in which all
+// other values are lost, and so is deletedColumn, which every query reads: not even the row's existence is known.
+
+// loseRow returns the value that stands for the cells of a broken record, or NULL if the record can only be skipped.
+func (t *tableDecoder) loseRow(r *kgo.Record, e engine.TableEvent, fault error) (value.Value, error) {
+	level := severityOf(fault)
+	setsRow := e.Kind == engine.Upsert || e.Kind == engine.MoveTo
+	if !setsRow || (level != malformed && level != invalidValue) {
+		return value.Value{}, nil
+	}
+	if !t.keyIsRead {
+		clear(t.cells)
+		if err := t.readKey(r); decode.IsTemporary(err) {
+			return value.Value{}, err
+		}
+	}
+	if !t.keyIsRead || !t.hasKey() {
+		return value.Value{}, nil
+	}
+
+	unknown := lost(fmt.Errorf("the record at offset %d of %s-%d is broken: %w; write its key again, or a tombstone, "+
+		"or skip such records with --null-on-error", r.Offset, t.topic, r.Partition, fault))
+	for i := range t.cells {
+		if !slices.Contains(t.keys, i) {
+			t.cells[i] = unknown
+		}
+	}
+	return unknown, nil
+}
+
+func isLost(v value.Value) bool { return v.Kind == value.Bytea && strings.HasPrefix(v.S, lostPrefix) }
+
+// hasPlainRows reports whether a scan reads a table with a key that is no change table. Earlier releases know no lost
+// values in such a table, and would pass them on.
+func (s *scan) hasPlainRows() bool { return s.table != nil && !s.table.Debezium }
+
+// keepsBrokenRows reports whether broken records are gaps. A live SELECT skips them, even a strict one.
+func (r *run) keepsBrokenRows() bool {
+	return r.problems.failing != nil || (r.problems.raises && !r.Follow)
+}
+
+// presenter returns engine.TableSpec.Present for a table that is not complete.
+func (l *latest) presenter(r *run) func(row value.Row, retract bool) {
+	isFinal := !r.Follow && !l.history // no later record can bring a missing value
+	p := r.problems
+	return func(row value.Row, retract bool) {
+		for i, v := range row {
+			if v.Kind != value.Bytea {
+				continue
+			}
+			cause, isBroken := strings.CutPrefix(v.S, lostPrefix)
+			if isUnavailable(v) {
+				cause = unavailableCause
+			} else if !isBroken {
+				continue
+			}
+			row[i] = value.Value{}
+			switch {
+			case isBroken && retract && l.history: // a replaced version stays in use
+			case p.failing != nil:
+				p.failing.count(1, retract, errors.New(strings.Clone(cause)))
+			case isFinal || isBroken:
+				p.fail(sqlstate.Errorf(sqlstate.DataException, "%s", syntax.Printable(cause)))
+			case !retract:
+				p.noteOfTable(l.span, valueMissing, cause)
+			}
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package sql
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// taskGaps are the reasons why the results of a task are wrong that its stores do not show. The task saves them with
+// its offsets.
+type taskGaps struct {
+	// omitted is the number of rows that do not fit into a record. A broker would reject them at every attempt.
+	omitted int64
+	failing failingRows
+	// loss describes records that the task has read, and that their topic has lost since. Nothing ends that.
+	loss string
+}
+
+// failingRows are the errors that the current rows of a task have raised.
+type failingRows struct {
+	errors int64
+	last   string // the latest error of an added row
+}
+
+func (f *failingRows) count(errors int64, retract bool, cause error) {
+	if retract {
+		f.errors = max(f.errors-errors, 0) // a runner of an earlier release may have added the row
+	} else {
+		f.errors += errors
+		f.last = savedText(syntax.Printable(cause.Error()))
+	}
+}
+
+// savedText shortens a text, so that two fit into topology.MaxSaved.
+func savedText(text string) string {
+	const longest = 280
+	if len(text) > longest {
+		return strings.ToValidUTF8(text[:longest], "") + "…"
+	}
+	return text
+}
+
+// encode never returns nothing. So each task commits at least once, which shows a runner that it has written the
+// results that need no record.
+func (g *taskGaps) encode() []byte {
+	data := binary.AppendVarint(nil, g.omitted)
+	if g.failing.errors == 0 && g.loss == "" {
+		return data
+	}
+	data = binary.AppendVarint(data, g.failing.errors)
+	data = binary.AppendVarint(data, int64(len(g.failing.last)))
+	return append(append(data, g.failing.last...), g.loss...)
+}
+
+// decodeTaskGaps takes what is missing at the end of data as 0.
+func decodeTaskGaps(data []byte) (g taskGaps) {
+	next := func() int64 {
+		v, n := binary.Varint(data)
+		data = data[max(n, 0):]
+		return v
+	}
+	g.omitted = next()
+	g.failing.errors = next()
+	length := next()
+	length = min(max(length, 0), int64(len(data)))
+	g.failing.last = string(data[:length])
+	g.loss = string(data[length:])
+	return g
+}
+
+// omit counts a change that is too large.
+func (t *task) omit(c Change, size int) {
+	if c.Retract {
+		t.omitted = max(t.omitted-1, 0) // an earlier release did not count
+		return
+	}
+	t.omitted++
+	t.ctx.Bad(fmt.Errorf("row too large: %d bytes; the limit is %d, so it was skipped", size, MaxRecordBytes))
+}
+
+// Lost implements topology.LossObserver.
+func (t *task) Lost(cause string) {
+	t.loss = savedText(cause)
+	if t.onLoss != nil {
+		t.onLoss(t.loss)
+	}
+}
+
+// FailingRowCause starts the error of a view that has a row with an error. Values of a row follow.
+const FailingRowCause = "a row has an error"
+
+// firstGap returns why the task's results are incomplete, or nil.
+func (t *task) firstGap() error {
+	if t.omitted > 0 {
+		return fmt.Errorf("the result lacks a row or a group that has more than the %d bytes of a record; make it "+
+			"smaller, or create the query again without its large values", MaxRecordBytes)
+	}
+	// A gap comes before an error, which the NULL in its place may have caused.
+	if gap := t.run.firstGap(); gap != nil {
+		return gap
+	}
+	if t.failing.errors > 0 {
+		return fmt.Errorf("%s, most recently: %s. Correct or delete the row, or create the view again; for NULL "+
+			"instead, %s", FailingRowCause, t.failing.last, nullOnErrorAdvice)
+	}
+	if t.hiddenRows == nil {
+		return nil
+	}
+	return t.hiddenRows()
+}
