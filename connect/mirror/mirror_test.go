@@ -381,6 +381,34 @@ func TestGapsWhileStoppedAreReported(t *testing.T) {
 	d.awaitProgress("the topic was recreated")
 }
 
+func TestAMarkerAfterJavasOffsetFailsNoTask(t *testing.T) {
+	d := newDirect(t)
+	d.a.produce(numbered("t", 0, "v", 0, 3)...)
+	var start kadm.Offsets
+	start.AddOffset("t", 0, 2, -1)
+	must(d.a.DeleteRecords(t.Context(), start))(t)
+	fromJava := connecttest.Offsets{`{"cluster":"a","partition":0,"topic":"t"}`: `{"offset":0}`}
+	d.start(fromJava, "consumer.auto.offset.reset=none")
+	d.expect("v2")
+	d.awaitProgress("may have been only a transaction marker")
+}
+
+func TestLagIncludesTheRecordsBehindAnOpenTransaction(t *testing.T) {
+	d := newDirect(t)
+	d.a.produce(numbered("t", 0, "before", 0, 1)...)
+	producer := d.a.open(kgo.TransactionalID("app"))
+	must(0, producer.BeginTransaction())(t)
+	must(0, producer.ProduceSync(t.Context(), numbered("t", 0, "open", 0, 1)...).FirstErr())(t)
+	d.a.produce(numbered("t", 0, "after", 0, 2)...)
+	d.start(nil)
+	d.expect("before0")
+	d.awaitProgress("lag 3")
+
+	must(0, clienttest.End(t.Context(), producer, kgo.TryAbort))(t)
+	d.expect("after0", "after1")
+	d.awaitProgress("lag 0")
+}
+
 func TestLatestStoresItsStartingPoint(t *testing.T) {
 	d := newDirect(t)
 	d.start(nil, "consumer.auto.offset.reset=latest")

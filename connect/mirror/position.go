@@ -30,6 +30,13 @@ func positionOf(o storedOffset) position {
 	return position{o.Offset + 1, o.TopicID, o.LeaderEpoch}
 }
 
+// mayLackOnlyMarker reports whether the one offset that was deleted before the range s may have been a transaction
+// marker. Java's MirrorMaker stores only the offset of the last record, which such a marker follows.
+func (p position) mayLackOnlyMarker(s span) bool {
+	isForeign := p.next >= 0 && p.topicID == "" && p.epoch == nil
+	return isForeign && p.next+1 == s.start
+}
+
 // resume returns the offset at which to continue in a partition that has the range s. reset is
 // auto.offset.reset. If that offset does not follow the last one, gap describes why, and missed is
 // the number of offsets that will never be copied.
@@ -53,6 +60,11 @@ func (p position) resume(s span, reset string) (next, missed int64, gap string) 
 		)
 	case p.next < s.start && s.gaps.Count(p.next, s.start) == 0:
 		return s.start, 0, ""
+	case p.mayLackOnlyMarker(s):
+		return s.start, 0, fmt.Sprintf(
+			"offset %d was deleted from the source cluster before it was read; it may have been only a transaction marker",
+			p.next,
+		)
 	case p.next < s.start:
 		return next, s.gaps.Count(p.next, next), fmt.Sprintf(
 			"offsets %d to %d were deleted from the source cluster before they were copied; raise the topic's retention",
@@ -79,7 +91,9 @@ type partition struct {
 	consumed bool      // the consumer has it
 	retryAt  time.Time // before which it is left out after an error
 
-	end int64 // the latest known; guarded by sourceTask.mu
+	// end is the latest known high watermark. The last stable offset would hide from the lag the committed records
+	// that wait behind an open transaction. It is guarded by sourceTask.mu.
+	end int64
 }
 
 // stored returns the source offset from which a restart continues at next.

@@ -144,6 +144,8 @@ func TestResume(t *testing.T) {
 		{storedOffset{Offset: 29, TopicID: "new"}, "earliest", 30, 0, ""},
 		{storedOffset{Offset: -1, TopicID: "new"}, "earliest", 10, 10, "offsets 0 to 9 were deleted"},
 		{storedOffset{Offset: 3}, "latest", 25, 21, "offsets 4 to 9 were deleted"},
+		{storedOffset{Offset: 8}, "latest", 10, 0, "may have been only a transaction marker"},
+		{storedOffset{Offset: 8, TopicID: "new"}, "earliest", 10, 1, "offsets 9 to 9 were deleted"},
 		{storedOffset{Offset: 30}, "earliest", 10, 0, "recreated or its log was truncated"},
 		{storedOffset{Offset: 40, TopicID: "new", LeaderEpoch: new(int32(2))}, "earliest", 41, 0, ""},
 		{storedOffset{Offset: 40, LeaderEpoch: new(int32(2))}, "earliest", 10, 0, "recreated or its log was truncated"},

@@ -152,7 +152,7 @@ func (t *sourceTask) inspect(ctx context.Context) (map[topicPartition]span, erro
 	for _, tp := range all {
 		switch s := spans[tp]; {
 		case s.err == nil:
-			t.partitions[tp].end = s.readable
+			t.partitions[tp].end = s.end
 		case errors.Is(s.err, kerr.UnknownTopicOrPartition):
 			problems = append(problems, fmt.Sprintf("partition %v no longer exists in %s; its remote topic is kept",
 				tp, t.cluster(source)))
@@ -226,7 +226,7 @@ func (t *sourceTask) seek(ctx context.Context) (map[string]map[int32]kgo.Offset,
 			continue
 		}
 		next, missed, gap := p.resume(s, reset)
-		if gap != "" && reset == "none" {
+		if gap != "" && reset == "none" && !p.mayLackOnlyMarker(s) {
 			return nil, fmt.Errorf(
 				"cannot continue in partition %v: %s. auto.offset.reset is none: to continue, "+
 					"stop the connector and change or reset its offset",
@@ -415,10 +415,6 @@ func (t *sourceTask) suspend(p *partition, cause error) error {
 func (t *sourceTask) copy(ctx context.Context, p *partition, fetched *kgo.FetchPartition) error {
 	var out connect.SourceRecord
 	next := p.next
-	end := fetched.HighWatermark
-	if t.committed {
-		end = fetched.LastStableOffset
-	}
 	for _, r := range fetched.Records {
 		if r.Offset < next {
 			continue
@@ -446,7 +442,7 @@ func (t *sourceTask) copy(ctx context.Context, p *partition, fetched *kgo.FetchP
 	}
 	t.update(func() {
 		p.next = next
-		p.end = end
+		p.end = fetched.HighWatermark
 	})
 	return nil
 }
