@@ -2,6 +2,7 @@ package directory
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -79,14 +80,19 @@ func TestAFileWithARecordThatATransformRejectsIsKept(t *testing.T) {
 	)
 	r.write("a.csv", "id,n\n1,x\n2,2\n")
 	bootstrap := ottlatest.NewCluster(t, ottlatest.Property("group.initial.rebalance.delay.ms", "0")).Bootstrap()[0]
-	restrict := func(cfg *worker.Config) { cfg.Access = worker.Access{Paths: []string{r.root}} }
-	w := workertest.Start(t, testbed.WorkerProperties(bootstrap, "g"), Plugins().With(transform.Plugins()), restrict)
+	var log strings.Builder // read after the worker has stopped
+	setUp := func(cfg *worker.Config) {
+		cfg.Access = worker.Access{Paths: []string{r.root}}
+		cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	}
+	w := workertest.Start(t, testbed.WorkerProperties(bootstrap, "g"), Plugins().With(transform.Plugins()), setUp)
 	w.Do("PUT", "/connectors/c/config", r.config, nil)
 	wait.Until(t, "the task has failed", func() bool {
 		return strings.Contains(fmt.Sprint(w.Status("c").Tasks), "failed in stage TRANSFORMATION")
 	})
 
 	r.config["errors.tolerance"] = "all"
+	r.config["errors.log.include.messages"] = "true"
 	w.Do("PUT", "/connectors/c/config", r.config, nil)
 	wait.Until(t, "the file has left the directory", func() bool {
 		_, err := os.Stat(filepath.Join(r.root, "in/a.csv"))
@@ -94,4 +100,7 @@ func TestAFileWithARecordThatATransformRejectsIsKept(t *testing.T) {
 	})
 	w.Stop()
 	r.equal(r.files(), "[bad/a.csv]")
+	if !strings.Contains(log.String(), `value="[1 x]"`) {
+		t.Errorf("the log lacks the value of the rejected record:\n%s", &log)
+	}
 }

@@ -267,6 +267,8 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 		failure.Position = describe(r.Position, original.Topic)
 		if r.Rejected != nil && !isRetriable(failure.Err) && ctx.Err() == nil {
 			s.Meter.SetError(failure.Error())
+			failure.key = original.Key
+			failure.value = original.Value
 			r.Rejected(failure)
 			s.advance(r.Position)
 			return nil
@@ -431,7 +433,7 @@ func (s *source) Reject(where string, cause error) error {
 		failure = *rejected
 	}
 	failure.Position = where
-	return s.pipeline.tolerate(s.graceCtx, &failure, nil, nil)
+	return s.pipeline.tolerate(s.graceCtx, &failure, failure.key, failure.value)
 }
 
 // buffer limits the bytes of unacknowledged records. It admits a record of any size while it is

@@ -130,6 +130,8 @@ type RecordError struct {
 	Stage    string // named as in Kafka Connect's dead-letter headers
 	Class    string
 	Err      error
+
+	key, value any // of a source's record, for the log if the connector passes the error on to Reject
 }
 
 func (e *RecordError) Error() string {
