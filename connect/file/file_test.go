@@ -132,6 +132,8 @@ func TestSourceFinishesAFileThatWasRotatedWhileItWasStopped(t *testing.T) {
 	run("0", "a")
 
 	add(t, filepath.Join(dir, "app-errors.log"), "a\nother\n")
+	add(t, filepath.Join(dir, "app-2.log"), "of a second instance\n")
+	add(t, filepath.Join(dir, "app.log.0"), "")
 	rotate("app.log.1", "b\nunfinished", "c\n")
 	run("0", "b")
 	wantWarning(run("0", "unfinished", "c"), "")

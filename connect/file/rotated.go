@@ -54,9 +54,10 @@ func (s *source) finishRotated(ctx context.Context) error {
 		if f == nil {
 			continue
 		}
-		if i > 0 && files[0].ModTime().After(info.ModTime()) {
+		wasMissed := func(other os.FileInfo) bool { return s.isLaterRotation(other, info) }
+		if last := slices.IndexFunc(files[:i], wasMissed); last >= 0 {
 			s.lose(fmt.Sprintf("%s was rotated more than once, so the lines of the files after %s, up to %s, were "+
-				"not read", s.name, info.Name(), files[0].Name()))
+				"not read", s.name, info.Name(), files[last].Name()))
 		}
 		return s.finish(ctx, f)
 	}
@@ -66,6 +67,15 @@ func (s *source) finishRotated(ctx context.Context) error {
 			"so any lines after byte %d of that were not read", s.name, s.at.Position))
 	}
 	return nil
+}
+
+// isLaterRotation reports whether other has lines that the file had after it was rotated to the file rotated. A name
+// such as app-2.log may be that of another program's log, so it counts only if rotated is named in the same way.
+func (s *source) isLaterRotation(other, rotated os.FileInfo) bool {
+	numbers := regexp.MustCompile("[0-9]+")
+	isNamedAlike := numbers.ReplaceAllString(other.Name(), "0") == numbers.ReplaceAllString(rotated.Name(), "0")
+	hasSuffix := filepath.Ext(s.name) != "" && strings.HasPrefix(other.Name(), filepath.Base(s.name))
+	return (isNamedAlike || hasSuffix) && other.Size() > 0 && other.ModTime().After(rotated.ModTime())
 }
 
 // openAtOffset opens a rotated file if it has the content that has been read, and otherwise returns nil.
