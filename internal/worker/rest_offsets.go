@@ -266,6 +266,7 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 		_, err = admin.DeleteGroup(ctx, group)
 	}
 	if len(set) > 0 {
+		task.MarkOutside(ctx, admin, set)
 		if err = admin.CommitAllOffsets(ctx, group, set); err != nil {
 			use.Operation = "Read"
 		}

@@ -29,6 +29,9 @@ import (
 // settled is long enough for a sink to join its group, read, check its partitions, commit and publish its status.
 const settled = 30 * time.Second
 
+// changeEvent is a value that makes a topic one of change events.
+const changeEvent = `{"before":null,"after":{"id":1},"op":"u","source":{"name":"shop","db":"db","table":"t"}}`
+
 // lossRig is a worker in fake time with the connector "c", which reads the topic "in".
 type lossRig struct {
 	*testing.T
@@ -284,12 +287,11 @@ func TestRecordsThatASinkNeedsNotAreNoLoss(t *testing.T) {
 }
 
 func TestATableSinkStopsAtALoss(t *testing.T) {
-	const event = `{"before":null,"after":{"id":1},"op":"u","source":{"name":"shop","db":"db","table":"t"}}`
 	lose := func(r *lossRig) {
 		r.configure("table", "true")
 		r.whileStopped(func() {
 			for partition := range int32(2) {
-				r.produce(partition, event, event)
+				r.produce(partition, changeEvent, changeEvent)
 				r.deleteBefore(partition, 1)
 			}
 		})
@@ -301,15 +303,124 @@ func TestATableSinkStopsAtALoss(t *testing.T) {
 		lose(r)
 		r.configure("table", "true", "ottla.accept.loss", "1")
 		r.expect("RUNNING")
-		r.expectReceived(event + " " + event)
+		r.expectReceived(changeEvent + " " + changeEvent)
 	})
 	lossTest(t, 1, func(r *lossRig) {
 		lose(r)
 		mark := kgo.RecordHeader{Key: change.CompleteHeader, Value: []byte("0:1,1:1")}
-		record := &kgo.Record{Topic: "in", Value: []byte(event), Headers: []kgo.RecordHeader{mark}}
+		record := &kgo.Record{Topic: "in", Value: []byte(changeEvent), Headers: []kgo.RecordHeader{mark}}
 		r.check(r.producer().ProduceSync(r.Context(), record).FirstErr())
 		time.Sleep(settled)
 		r.expect("RUNNING", "offsets 0 to 0 of in-0", "offsets 0 to 0 of in-1") // they may have been deletes
+	})
+}
+
+func TestATableSinkStopsAtTheFirstEventAfterAllHaveExpired(t *testing.T) {
+	expire := func(r *lossRig) {
+		r.configure("table", "true")
+		r.whileStopped(func() {
+			r.produce(0, changeEvent)
+			r.deleteBefore(0, 1)
+		})
+		r.expect("RUNNING", "offsets 0 to 0 of in-0")
+	}
+	lossTest(t, 1, func(r *lossRig) {
+		expire(r)
+		r.restartWorker()
+		r.produce(1, changeEvent)
+		r.expect("FAILED", "were deleted before the sink had read them", "set ottla.accept.loss=1")
+		r.expectReceived("")
+		r.configure("table", "true", "ottla.accept.loss", "1")
+		r.expect("RUNNING")
+		r.expectReceived(changeEvent)
+	})
+	lossTest(t, 1, func(r *lossRig) {
+		expire(r)
+		r.produce(0, "plain")
+		r.expectReceived("plain")
+		if status := string(r.call(http.MethodGet, "status", nil)); strings.Contains(status, "no value left") {
+			r.Errorf("the check is still pending: %s", status)
+		}
+	})
+}
+
+func TestOneOffsetAfterJavasMayBeAMarker(t *testing.T) {
+	takeOver := func(r *lossRig, logStart int64) {
+		r.produce(0, changeEvent, changeEvent, changeEvent, changeEvent)
+		var fromJava kadm.Offsets
+		fromJava.AddOffset("in", 0, 1, -1)
+		fromJava.AddOffset("in", 1, 0, -1)
+		r.check(r.admin.CommitAllOffsets(r.Context(), "connect-c", fromJava))
+		r.deleteBefore(0, logStart)
+		r.configure("table", "true")
+	}
+	lossTest(t, 1, func(r *lossRig) {
+		takeOver(r, 2)
+		r.expect("RUNNING", "offset 1 of in-0", "may have been only a transaction marker")
+		r.expectReceived(changeEvent + " " + changeEvent)
+		r.whileStopped(func() {
+			r.produce(0, changeEvent, changeEvent)
+			r.deleteBefore(0, 5)
+		})
+		r.expect("FAILED", "offsets 4 to 4 of in-0")
+	})
+	lossTest(t, 1, func(r *lossRig) {
+		takeOver(r, 3)
+		r.expect("FAILED", "offsets 1 to 2 of in-0")
+	})
+}
+
+func (r *lossRig) setOffset(partition int32, offset int64) {
+	r.call(http.MethodPatch, "offsets", json.RawMessage(fmt.Sprintf(
+		`{"offsets":[{"partition":{"kafka_topic":"in","kafka_partition":%d},"offset":{"kafka_offset":%d}}]}`,
+		partition, offset,
+	)))
+}
+
+func TestAnOffsetThatIsSetOutsideTheLogIsNoLoss(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.configure()
+		r.produce(0, "0", "1", "2", "3")
+		r.produce(1, "gone")
+		r.whileStopped(func() {
+			r.deleteBefore(0, 2)
+			r.deleteBefore(1, 1)
+			r.setOffset(0, 0)
+			r.setOffset(1, 0) // no record moves this one
+			contains(r.T, string(r.call(http.MethodGet, "offsets", nil)), `"kafka_offset":0`)
+		})
+		r.expect("RUNNING")
+		r.whileStopped(func() { r.setOffset(0, 100) })
+		r.expect("RUNNING")
+		r.expectReceived("0 1 2 3 gone 2 3 2 3")
+
+		r.whileStopped(func() {
+			r.setOffset(0, 0)
+			r.deleteBefore(0, 4)
+		})
+		r.expect("RUNNING", "offsets 2 to 3 of in-0 were deleted")
+	})
+}
+
+func TestCompactionIsNoLoss(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.cluster.CreateTopic("compacted", 1, memcluster.Props{
+			"cleanup.policy": "compact", "segment.ms": "500", "min.cleanable.dirty.ratio": "0.01",
+		})
+		produce := func(value string) {
+			record := &kgo.Record{Topic: "compacted", Key: []byte("k"), Value: []byte(value)}
+			r.check(r.producer().ProduceSync(r.Context(), record).FirstErr())
+			time.Sleep(settled)
+		}
+		r.configure("table", "true", "topics", "compacted")
+		produce("read")
+		r.whileStopped(func() {
+			for _, value := range []string{"replaced", "replaced", "kept", "active"} {
+				produce(value)
+			}
+		})
+		r.expectReceived("read kept active")
+		r.expect("RUNNING")
 	})
 }
 

@@ -238,7 +238,7 @@ func TestServicesNeedNoCredentialsFile(t *testing.T) {
 	b.Get("/login")
 	b.Post("/login", "user", "service", "password", "s", "next", "/topics")
 	admin.gets("204", http.MethodPut, n.connector("avro")+"/stop", nil)
-	b.Await("/connectors/avro/offsets", "kafka_offset")
+	b.Await("/connectors/avro/offsets", `{"kafka_offset":1}`)
 }
 
 func TestServicesWithCredentialsReachTheRegistry(t *testing.T) {

@@ -32,6 +32,8 @@ type Ledger struct {
 	// Accepted is the value of AcceptProperty under which the warnings arose.
 	Accepted int64     `json:"accepted,omitempty"`
 	Warnings []Warning `json:"warnings,omitempty"`
+	// Adopted means that a sink's offset was committed without a ledger, and that no task has checked it yet.
+	Adopted bool `json:"adopted,omitempty"`
 }
 
 // A Warning describes the latest loss of one kind.
@@ -56,6 +58,9 @@ func Open(stored string, number int64) (_ Ledger, accepts bool) {
 	l.Accepted = number
 	return l, false
 }
+
+// IsLedger reports whether a stored text is a ledger, and not that of another program.
+func IsLedger(stored string) bool { return strings.HasPrefix(stored, prefix) }
 
 // String returns the ledger for Open. It shortens the messages until the text fits into an offset's metadata.
 func (l Ledger) String() string {

@@ -75,13 +75,7 @@ func (a *audit) assign(ctx context.Context, offsets map[string]map[int32]kgo.Off
 			tp := connect.TopicPartition{Topic: topic, Partition: id}
 			stored := offset.EpochOffset()
 			metadata[tp] = committed[topic][id].Metadata
-			a.partitions[tp] = &auditedPartition{
-				stored:   stored,
-				metadata: metadata[tp],
-				start:    stored,
-				next:     stored.Offset,
-				expected: stored.Offset,
-			}
+			a.partitions[tp] = a.newPartition(stored, metadata[tp])
 		}
 	}
 	if a.losses != nil {
@@ -89,6 +83,25 @@ func (a *audit) assign(ctx context.Context, offsets map[string]map[int32]kgo.Off
 	}
 	a.lister.reset()
 	return nil
+}
+
+// newPartition returns the state of a partition for which the group has an offset and its metadata.
+func (a *audit) newPartition(stored kgo.EpochOffset, metadata string) *auditedPartition {
+	p := &auditedPartition{
+		stored:   stored,
+		metadata: metadata,
+		start:    stored,
+		next:     stored.Offset,
+		expected: stored.Offset,
+	}
+	switch logStart, isOutside := parseOutside(metadata); {
+	case isOutside && a.losses == nil: // an AuditingSink compares any offset that a tool has set with its destination
+		p.metadata = ""
+	case isOutside:
+		p.next = max(p.next, logStart)
+		p.expected = noOffset
+	}
+	return p
 }
 
 func (s *sink) groupOffsets(ctx context.Context) (kadm.OffsetResponses, error) {
@@ -108,6 +121,11 @@ func (a *audit) revoke(partitions []connect.TopicPartition) {
 
 // process checks the partitions of a poll before their records are delivered.
 func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
+	if a.losses != nil {
+		if err := a.losses.checkUndecided(ctx, fetches); err != nil {
+			return err
+		}
+	}
 	for _, f := range fetches.Errors() {
 		if lost, ok := errors.AsType[*kgo.ErrDataLoss](f.Err); ok {
 			a.rewind(connect.TopicPartition{Topic: f.Topic, Partition: f.Partition}, lost.ConsumedTo, lost.ResetTo)
@@ -166,7 +184,7 @@ func (a *audit) check(ctx context.Context, tp connect.TopicPartition, topicID [1
 			return err
 		}
 		if a.losses != nil {
-			defer a.losses.endAcceptance(tp)
+			defer a.losses.endFirstCheck(tp)
 		}
 	}
 	if differ(p.topicID, topicID) {
@@ -244,6 +262,12 @@ func (a *audit) toCommit(tp connect.TopicPartition) (_ kgo.EpochOffset, metadata
 	offset := p.start
 	if progress := a.task.partitions[tp]; progress != nil {
 		offset = kgo.EpochOffset{Epoch: a.task.epochToCommit(progress), Offset: progress.safe}
+	}
+	// An offset that was set outside the log keeps its mark, or the next task would take it for a loss.
+	if _, isOutside := parseOutside(p.metadata); isOutside && offset.Offset == p.stored.Offset {
+		if !a.losses.hasWarnings(tp) {
+			metadata = p.metadata
+		}
 	}
 	return offset, metadata, offset.Offset >= 0 && (offset.Offset != p.stored.Offset || metadata != p.metadata)
 }

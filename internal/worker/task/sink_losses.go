@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/loss"
@@ -17,6 +19,8 @@ const (
 	lossDeleted   = "deleted"
 	lossTruncated = "truncated"
 	lossRecreated = "recreated"
+	// lossUndecided accompanies lossDeleted until a record shows whether the topic has change events.
+	lossUndecided = "undecided"
 )
 
 // maxLossWarnings limits the lasting warnings in a task's status. The log has all of them.
@@ -77,6 +81,7 @@ func (l *losses) assign(metadata map[connect.TopicPartition]string) {
 	for tp, stored := range metadata {
 		p := new(partitionLosses)
 		p.Ledger, p.accepting = loss.Open(stored, l.number)
+		p.Adopted = p.Adopted || !loss.IsLedger(stored)
 		p.inherited.Warnings = slices.Clone(p.Warnings)
 		l.partitions[tp] = p
 	}
@@ -101,10 +106,24 @@ func (l *losses) isAccepting(tp connect.TopicPartition) bool {
 	return l.partitions[tp].accepting
 }
 
-func (l *losses) endAcceptance(tp connect.TopicPartition) {
+func (l *losses) isAdopted(tp connect.TopicPartition) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.partitions[tp].Adopted
+}
+
+func (l *losses) hasWarnings(tp connect.TopicPartition) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.partitions[tp].Warnings) > 0
+}
+
+// endFirstCheck ends the exceptions that apply only to the offset at which the task has started.
+func (l *losses) endFirstCheck(tp connect.TopicPartition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.partitions[tp].accepting = false
+	l.partitions[tp].Adopted = false
 }
 
 // Resume warns if a topic that a table is copied from has been created again. The group's offsets are deleted with a
@@ -131,20 +150,77 @@ func (l *losses) Deleted(ctx context.Context, gap connect.Gap) error {
 		l.task.Env.Log.Info("the loss is accepted", "loss", cause)
 		return nil
 	}
+	// Java's Connect commits the offset after the last record, which is a marker if that record ended a transaction.
+	if gap.To-gap.From == 1 && l.isAdopted(gap.TopicPartition) {
+		l.add(gap.TopicPartition, lossDeleted, fmt.Sprintf("offset %d of %v was deleted before the sink had read it. "+
+			"It may have been only a transaction marker", gap.From, gap.TopicPartition))
+		return nil
+	}
 	effect := ", so the target lacks their records"
 	if l.task.Consumer.Config.String("auto.offset.reset") == "latest" {
 		effect += ", and any that auto.offset.reset=latest has skipped after them"
 	}
 	l.add(gap.TopicPartition, lossDeleted, cause+effect)
 
+	switch err := l.checkTable(ctx, gap.Topic); {
+	case errors.Is(err, changetopic.ErrNoValues):
+		// The offset moves past the gap, so only the ledger makes a later task repeat the check.
+		l.add(gap.TopicPartition, lossUndecided, "topic "+gap.Topic+" has no value left. If its next one is a change "+
+			"event, the task fails until the topic has all rows of its table")
+	case err != nil:
+		return fmt.Errorf("%s: %w", cause, err)
+	}
+	return nil
+}
+
+// checkTable fails if the sink needs all rows of a topic that lacks some.
+func (l *losses) checkTable(ctx context.Context, topic string) error {
 	if !l.task.needsWholeTables() {
 		return nil
 	}
-	err := l.task.checkStart(ctx, gap.Topic, changetopic.Reader{Accept: loss.HowToAccept(l.number)})
-	if err == nil || errors.Is(err, changetopic.ErrNoValues) { // nothing shows that the records were change events
-		return nil
+	return l.task.checkStart(ctx, topic, changetopic.Reader{Accept: loss.HowToAccept(l.number)})
+}
+
+// checkUndecided repeats the check of Deleted for the topics that had no value then, and have records in a poll.
+func (l *losses) checkUndecided(ctx context.Context, fetches kgo.Fetches) error {
+	for topic, partitions := range l.undecided() {
+		hasRecords := false
+		fetches.EachPartition(func(f kgo.FetchTopicPartition) {
+			hasRecords = hasRecords || (f.Topic == topic && len(f.Records) > 0)
+		})
+		if !hasRecords {
+			continue
+		}
+		switch err := l.checkTable(ctx, topic); {
+		case err == nil:
+			l.decide(partitions)
+		case !errors.Is(err, changetopic.ErrNoValues):
+			return fmt.Errorf("records of topic %s were deleted before the sink had read them: %w", topic, err)
+		}
 	}
-	return fmt.Errorf("%s: %w", cause, err)
+	return nil
+}
+
+// undecided returns the partitions that have lossUndecided, by topic.
+func (l *losses) undecided() map[string][]connect.TopicPartition {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	topics := map[string][]connect.TopicPartition{}
+	for tp, p := range l.partitions {
+		if p.Has(lossUndecided) {
+			topics[tp.Topic] = append(topics[tp.Topic], tp)
+		}
+	}
+	return topics
+}
+
+func (l *losses) decide(partitions []connect.TopicPartition) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, tp := range partitions {
+		l.partitions[tp].Remove(lossUndecided)
+	}
+	l.publish()
 }
 
 // Skipped does nothing, because the status counts the records that errors.tolerance skips.

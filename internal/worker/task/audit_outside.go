@@ -1,0 +1,48 @@
+package task
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// An operator may set a sink's offset outside the log, such as to 0 to read all that is left. That is no loss, but it
+// looks like one to an audit, so such an offset is marked.
+
+// outsidePrefix starts the metadata of such an offset. The log's start offset at that time follows, because the records
+// that are deleted afterwards are lost.
+const outsidePrefix = "ottla-outside1:"
+
+// outsideTimeout limits how long a partition that is offline delays the operator's request.
+const outsideTimeout = 3 * time.Second
+
+// MarkOutside sets the metadata of the offsets that are outside their logs. It leaves out a log that it cannot list.
+func MarkOutside(ctx context.Context, admin *kadm.Client, offsets kadm.Offsets) {
+	ctx, cancel := context.WithTimeout(ctx, outsideTimeout)
+	defer cancel()
+	topics := offsets.TopicsSet().Topics()
+	starts, _ := admin.ListStartOffsets(ctx, topics...)
+	ends, _ := admin.ListEndOffsets(ctx, topics...)
+	for _, offset := range offsets.Sorted() {
+		start, hasStart := starts.Lookup(offset.Topic, offset.Partition)
+		end, hasEnd := ends.Lookup(offset.Topic, offset.Partition)
+		isListed := hasStart && hasEnd && start.Err == nil && end.Err == nil
+		if isListed && (offset.At < start.Offset || offset.At > end.Offset) {
+			offset.Metadata = outsidePrefix + strconv.FormatInt(start.Offset, 10)
+			offsets[offset.Topic][offset.Partition] = offset
+		}
+	}
+}
+
+// parseOutside reads the metadata that MarkOutside has set.
+func parseOutside(metadata string) (logStart int64, isOutside bool) {
+	text, found := strings.CutPrefix(metadata, outsidePrefix)
+	if !found {
+		return 0, false
+	}
+	logStart, err := strconv.ParseInt(text, 10, 64)
+	return logStart, err == nil
+}
