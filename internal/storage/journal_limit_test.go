@@ -131,7 +131,8 @@ func TestALimitThatWonDuringAHiccupIsGivenUp(t *testing.T) {
 		t.Fatalf("during the hiccup, limit = %d", r.limit)
 	}
 	r.top[usualLimit] = 250 * mbPerSecond
-	if r.run(60*mbPerSecond, 2*winnerPause); r.limit != usualLimit {
+	r.run(60*mbPerSecond, 2*winnerPause)
+	if r.limit != usualLimit {
 		t.Errorf("after the hiccup, limit = %d", r.limit)
 	}
 }
