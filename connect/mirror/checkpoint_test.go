@@ -61,7 +61,8 @@ func TestAnOfflineCoordinatorStopsOnlyItsGroups(t *testing.T) {
 			t.Errorf("groups %v, checkpoints %v, warnings %v", task.groups, task.emitted, task.warnings)
 		}
 		must(0, task.syncGroups(t.Context()))(t)
-		if got := must(c.Admin().FetchOffsets(t.Context(), "b"))(t)["orders"][0].At; got != 7 {
+		admin := kadm.NewClient(c.Client(kgo.SeedBrokers(side.addr))) // the stopped node must not be a seed
+		if got := must(admin.FetchOffsets(t.Context(), "b"))(t)["orders"][0].At; got != 7 {
 			t.Errorf("the available group is at offset %d", got)
 		}
 

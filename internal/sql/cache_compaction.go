@@ -22,7 +22,7 @@ func originOf(seed maphash.Seed, r *kgo.Record) value.Value {
 		partition int32
 		key       string
 	}
-	return value.Int(int64(maphash.Comparable(seed, origin{r.Partition, view(r.Key)}))) //nolint:gosec // only compared
+	return value.Int(int64(maphash.Comparable(seed, origin{r.Partition, view(r.Key)})))
 }
 
 // keyChecker compares the primary keys of a declared table's rows with the keys of their records.

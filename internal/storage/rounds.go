@@ -53,14 +53,14 @@ func (s *Syncer) syncInRound(l *Log) {
 	}
 	if !r.running {
 		r.running = true
-		s.scheduler.start(r.run)
+		s.scheduler.start(func() { r.run(s.scheduler.stopping) })
 	}
 }
 
 // run syncs one round after another, until no log is waiting.
-func (r *rounds) run() {
+func (r *rounds) run(stopping <-chan struct{}) {
 	for {
-		r.gather()
+		r.gather(stopping)
 		logs := r.take()
 		if len(logs) == 0 {
 			return
@@ -70,11 +70,15 @@ func (r *rounds) run() {
 }
 
 // gather waits for a pause in the writes.
-func (r *rounds) gather() {
+func (r *rounds) gather(stopping <-chan struct{}) {
 	deadline := time.Now().Add(longestGather)
 	for time.Now().Before(deadline) {
 		before := r.countWrites()
-		time.Sleep(roundGap)
+		select {
+		case <-time.After(roundGap):
+		case <-stopping:
+			return
+		}
 		if r.countWrites() == before {
 			return
 		}
