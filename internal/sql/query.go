@@ -129,8 +129,9 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 		Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow,
 	}
 	q.options.Follow = o.Follow || q.Persistent
+	q.options.NullOnError = isNullOnError(s, o.NullOnError)
 	// Nothing could retract the row of an endless INSERT, and one bad value should not end a live SELECT.
-	q.raises = !o.NullOnError && (!q.options.Follow || s.Kind == syntax.CreateView)
+	q.raises = !q.options.NullOnError && (!q.options.Follow || s.Kind == syntax.CreateView)
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
 	if !o.TransactionStart.IsZero() {
 		b.now = o.TransactionStart.UnixMilli()

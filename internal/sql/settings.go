@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"encoding/json"
 	"maps"
 	"math"
 	"slices"
@@ -81,6 +82,46 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 		"corrections":        duration(&s.corrections, 0),
 		keyOption:            func(syntax.Name) {}, // see declaredKey
 		"retention":          duration(&s.Retention, 1),
+		nullOnErrorOption:    func(v syntax.Name) { b.booleanOption(v) }, // see isNullOnError
 	})
 	return s
+}
+
+func (b *binder) booleanOption(v syntax.Name) bool {
+	on, ok := value.Cast(value.String(v.Text), value.Boolean)
+	if !ok {
+		b.failAs(sqlstate.InvalidParameterValue, v.Span, "invalid value %q: expected true or false", v.Text)
+	}
+	return on.IsTrue()
+}
+
+// nullOnErrorOption is Options.NullOnError for one view.
+const nullOnErrorOption = "null_on_error"
+
+func isNullOnErrorOption(o syntax.Option) bool {
+	return strings.EqualFold(o.Name.Text, nullOnErrorOption)
+}
+
+// isNullOnError returns the option of a view, or else the session's setting. Binding depends on it, and comes before
+// the options are checked.
+func isNullOnError(s syntax.Statement, ofSession bool) bool {
+	i := slices.IndexFunc(s.Options, isNullOnErrorOption)
+	if i < 0 {
+		return ofSession
+	}
+	on, _ := value.Cast(value.String(s.Options[i].Value.Text), value.Boolean)
+	return on.IsTrue()
+}
+
+// ExplicitStatement returns the text of a view's statement, with the option null_on_error if its stored plan has that
+// only from the session, or from an earlier release.
+func ExplicitStatement(s syntax.Statement, plan json.RawMessage) string {
+	var stored struct {
+		Raises bool `json:"raises"`
+	}
+	isLenient := s.Kind == syntax.CreateView && json.Unmarshal(plan, &stored) == nil && !stored.Raises
+	if !isLenient || slices.ContainsFunc(s.Options, isNullOnErrorOption) {
+		return s.Source[s.Start:s.End]
+	}
+	return s.WithOption(nullOnErrorOption + " = true")
 }

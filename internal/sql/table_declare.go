@@ -47,13 +47,7 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 					"unknown format %q: expected debezium, json, avro or protobuf", v.Text)
 			}
 		},
-		"partial": func(v syntax.Name) {
-			partial, ok := value.Cast(value.String(v.Text), value.Boolean)
-			if !ok {
-				b.failAs(sqlstate.InvalidParameterValue, v.Span, "invalid value %q: expected true or false", v.Text)
-			}
-			t.Partial = partial.IsTrue()
-		},
+		"partial":                       func(v syntax.Name) { t.Partial = b.booleanOption(v) },
 		"unavailable_value_placeholder": func(v syntax.Name) { t.Placeholder = v.Text },
 	})
 	if !hasTopic(topics, topic) {

@@ -103,7 +103,7 @@ func (t *task) firstGap() error {
 	}
 	if t.failing.errors > 0 {
 		return fmt.Errorf("%s, most recently: %s. Correct or delete the row, or create the view again; for NULL "+
-			"instead, %s", FailingRowCause, t.failing.last, nullOnErrorAdvice)
+			"instead, create it WITH (%s = true)", FailingRowCause, t.failing.last, nullOnErrorOption)
 	}
 	if t.hiddenRows == nil {
 		return nil

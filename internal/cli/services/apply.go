@@ -95,15 +95,26 @@ func (v views) List(ctx context.Context) (all []manifest.View, inserts map[strin
 			inserts[entry.Name] = append([]string{entry.Table.Topic}, entry.Inputs...)
 			continue
 		}
-		view, err := services{}.ParseView(entry.Text)
+		view, err := existingView(entry)
 		if err != nil {
 			return nil, nil, fmt.Errorf("the statement of %s: %w", entry.Name, err)
 		}
-		view.Name = entry.Name
-		view.Dropping = entry.Dropping
 		all = append(all, view)
 	}
 	return all, inserts, nil
+}
+
+// existingView returns a view or table with a statement that creates an equal one.
+func existingView(entry catalog.Entry) (manifest.View, error) {
+	written, err := parseOne(entry.Text)
+	if err != nil {
+		return manifest.View{}, err
+	}
+	view, err := services{}.ParseView(sql.ExplicitStatement(written, entry.Plan))
+	view.Name = entry.Name
+	view.AsWritten = written.Definition()
+	view.Dropping = entry.Dropping
+	return view, err
 }
 
 func (v views) Conditions(ctx context.Context) (map[string]apply.Condition, error) {

@@ -28,6 +28,15 @@ func (s Statement) Definition() string {
 	return strings.Join(words, " ")
 }
 
+// WithOption returns the text of a CREATE MATERIALIZED VIEW with a further, last option, such as "partitions = 1".
+func (s Statement) WithOption(option string) string {
+	if n := len(s.Options); n > 0 {
+		end := s.Options[n-1].Value.End
+		return s.Source[s.Start:end] + ", " + option + s.Source[end:s.End]
+	}
+	return s.Source[s.Start:s.optionsAt] + "WITH (" + option + ") " + s.Source[s.optionsAt:s.End]
+}
+
 // Tables returns the sorted names that the statement's query has in FROM, at any depth. They include those that WITH
 // defines, because such a name may also be that of a topic which its own definition reads.
 func (s Statement) Tables() []string {

@@ -39,6 +39,8 @@ type Statement struct {
 	Types        []Type // of the columns
 	Options      []Option
 	Conditional  bool // IF EXISTS or IF NOT EXISTS
+
+	optionsAt int // where the WITH of a view is, or would be
 }
 
 // Option is an entry of the WITH clause of CREATE.
@@ -59,6 +61,7 @@ func (p *parser) statement() Statement {
 		s.Conditional = p.accept("if", "not", "exists")
 		s.Name = p.topic()
 		p.viewColumns(&s)
+		s.optionsAt = p.peek().Start
 		s.Options = p.options()
 		p.expect("as")
 		s.Query = p.query()

@@ -223,6 +223,9 @@ type View struct {
 	SQL   string
 	// Canonical is equal for statements that differ only in layout.
 	Canonical string
+	// AsWritten is Canonical of the statement that created an existing view. SQL may have a further option, for a
+	// setting that the view took from elsewhere.
+	AsWritten string
 	// Reads has the names of the topics, tables and views that it reads.
 	Reads []string
 	// Dropping means that a DROP of it has started and not finished.

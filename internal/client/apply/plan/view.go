@@ -32,7 +32,7 @@ func (p *planner) views() {
 			missing = append(missing, name)
 		} else if have.Dropping {
 			p.problem(viewKey(name), "it is being dropped; finish that with DROP MATERIALIZED VIEW")
-		} else if want.Table != have.Table || want.Canonical != have.Canonical {
+		} else if !isSameView(want, have) {
 			p.problem(viewKey(name), "the statement differs from the existing one, and cannot be changed in place; "+
 				"give it a new name, or first DROP it with `ottla sql`. The existing one is: %s", have.SQL)
 		}
@@ -76,4 +76,10 @@ func (p *planner) remainingReader(name string) string {
 		}
 	}
 	return ""
+}
+
+// isSameView accepts both the statement that created a view and the exported one.
+func isSameView(want, have manifest.View) bool {
+	isAsWritten := have.AsWritten != "" && want.Canonical == have.AsWritten
+	return want.Table == have.Table && (want.Canonical == have.Canonical || isAsWritten)
 }
