@@ -81,6 +81,11 @@ func (q *Query) Reopen(ctx context.Context, o Options) (err error) {
 		}
 	}
 	q.options = o
+	if o.BeforeRead != nil {
+		if err := o.BeforeRead(ctx, q); err != nil {
+			return err
+		}
+	}
 	s := q.scans[0]
 	s.reader, err = o.Source.Open(ctx, s.request(q))
 	return err

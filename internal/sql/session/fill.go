@@ -79,6 +79,21 @@ func (c *call) awaitFill(ctx context.Context, name string, started time.Time) er
 	}
 }
 
+// isIncomplete reports whether a view is yet to be filled. A runner of an earlier release cannot tell that from being
+// behind, so a view that has only such runners is read as it was in their release.
+func isIncomplete(e catalog.Entry, reports []catalog.Report) bool {
+	var isReported, isTracked bool
+	for _, r := range reports {
+		p, found := r.Queries[e.Key()]
+		if found && p.IsFilled() {
+			return false
+		}
+		isReported = isReported || found
+		isTracked = isTracked || p.Filled != nil
+	}
+	return e.AwaitsFill && (isTracked || !isReported)
+}
+
 func describeFill(view Query) string {
 	text := "materialized view " + view.Name + " is incomplete: "
 	switch {

@@ -3,9 +3,12 @@ package session_test
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -56,4 +59,30 @@ func TestANewViewWithAnErrorHasFailedAtOnce(t *testing.T) {
 	u.await("error: division by zero in 6 / n", "SELECT * FROM v")
 	u.create("INSERT INTO t VALUES (1, 6)")
 	u.await("1|1\n2|2", "SELECT * FROM v")
+}
+
+func TestAReusedLookupWaitsForItsView(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	u, _ := newUsers(t, ottlatest.NewCluster(t), index.Config{})
+	u.createTopic("t", 1)
+	u.create("CREATE TABLE t (id int PRIMARY KEY, k int)",
+		"CREATE MATERIALIZED VIEW parts AS SELECT k, count(*) AS n FROM t GROUP BY k")
+	prepared, err := u.Prepare(t.Context(), u.parse("SELECT n FROM parts WHERE k = $1"), sql.Options{})
+	u.must(nil, err)
+	now := time.Now() // the plan does not expire
+	lookUp := func(allowStale bool) string {
+		o := sql.Options{AllowStale: allowStale, Now: now}
+		return outcome(func(open session.Opener) (session.Result, error) {
+			return prepared.Run(t.Context(), []value.Value{value.Int(1)}, o, open)
+		})
+	}
+	for range 2 {
+		if got := lookUp(true); got != "" {
+			t.Fatalf("the stale rows are %q", got)
+		}
+	}
+	if got := lookUp(false); !strings.HasPrefix(got, "error 55000") {
+		t.Errorf("got %q from an incomplete view", got)
+	}
 }

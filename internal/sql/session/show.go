@@ -155,7 +155,7 @@ func failReaders(all []Query) {
 // Summarize returns a query with the sum of the reports, which are those of the running runners, the oldest first.
 func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
-	q := Query{Entry: e, unattended: len(reports) == 0 && !e.Dropping, incomplete: e.AwaitsFill}
+	q := Query{Entry: e, unattended: len(reports) == 0 && !e.Dropping, incomplete: isIncomplete(e, reports)}
 	timed := true
 	counted := map[string]catalog.Counts{}
 	for i, r := range reports {
@@ -163,7 +163,6 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 		if !found {
 			continue
 		}
-		q.incomplete = q.incomplete && !p.IsFilled()
 		p.FailForLoss(&e) // the runners of earlier releases do not
 		q.Runners++
 		q.Owner = cmp.Or(p.RunsAs, q.Owner)
