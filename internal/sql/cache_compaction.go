@@ -2,6 +2,7 @@ package sql
 
 import (
 	"hash/maphash"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -15,6 +16,8 @@ import (
 //     compaction also removes the records without a key.
 //   - All records of a row have one origin: the same key in the same partition. Otherwise an older one could outlast
 //     the row's tombstone.
+//
+// An index has the same limits; see Filer.checkRecordKey and index/origin.go.
 
 // originOf returns a hash of what compaction takes for the identity of a record.
 func originOf(seed maphash.Seed, r *kgo.Record) value.Value {
@@ -34,12 +37,16 @@ type keyChecker struct {
 	key       []byte
 }
 
-func newKeyChecker(r *run, t *cachedTable) *keyChecker {
-	narrow := *t.scan
-	narrow.layout = withColumns(nil, t.keys...)
+// hasCheckableKey is false if a keyChecker would take a part of a table's primary key for one of the record's key.
+func hasCheckableKey(t Table) bool { return !slices.Contains(t.PrimaryKey, "_headers") }
+
+// newKeyChecker takes the primary key in terms of the scan.
+func newKeyChecker(q *Query, s *scan, keys []*expr) *keyChecker {
+	narrow := *s
+	narrow.layout = withColumns(nil, keys...)
 	return &keyChecker{
-		decoder: newDecoder(&narrow, r.Registry),
-		parts:   r.quietCompiler(narrow.layout).all(t.keys),
+		decoder: newDecoder(&narrow, q.options.Registry),
+		parts:   compiler{functions: q.functions, layout: narrow.layout}.all(keys),
 		row:     make(value.Row, len(narrow.layout)),
 	}
 }

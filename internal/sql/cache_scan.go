@@ -29,7 +29,7 @@ func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
 	if b.live || l.together || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
 		return
 	}
-	if slices.Contains(t.PrimaryKey, "_headers") { // keyChecker would take them for a part of the record's key
+	if !hasCheckableKey(t) {
 		return
 	}
 	if s.table != nil {

@@ -133,7 +133,7 @@ func (u *cacheUpdate) read(ctx context.Context, q *Query, reader MarkReader) err
 	u.run.Warn = func(text string) { u.warnings = append(u.warnings, text) }
 	u.keyOf = u.run.compiler(u.columns).all(u.keys)
 	if u.scan.table != nil {
-		u.checker = newKeyChecker(u.run, u.cachedTable)
+		u.checker = newKeyChecker(q, u.scan, u.keys)
 	}
 	all.start(u.run, u.run)
 	if err := u.run.readAll(); !errors.Is(err, errComplete) {

@@ -32,6 +32,8 @@ type Filing struct {
 	// Key is nil for a record that every lookup needs. It is valid until the next call of File.
 	Key    []byte
 	Reason byte // of KeepBroken
+	// OfTable means that Key is a primary key, whose records may have different keys or partitions.
+	OfTable bool
 }
 
 // ErrNotIndexable means that a topic has a record with which an index could give wrong results.
@@ -43,6 +45,7 @@ type Filer struct {
 	decoder *decoder
 	parts   []eval // the key columns
 	row     value.Row
+	checker *keyChecker // nil for a view, whose key is that of its records
 
 	key, fromValue []byte
 }
@@ -56,12 +59,16 @@ const (
 func newFiler(s *scan, q *Query) *Filer {
 	narrow := *s
 	narrow.layout = withColumns([]*column{{pseudo: eventColumn}, {pseudo: faultColumn}}, s.keyed.values...)
-	return &Filer{
+	f := &Filer{
 		keyed:   s.keyed,
 		decoder: newDecoder(&narrow, q.options.Registry),
 		parts:   compiler{functions: q.functions, layout: narrow.layout}.all(s.keyed.values),
 		row:     make(value.Row, len(narrow.layout)),
 	}
+	if s.table != nil {
+		f.checker = newKeyChecker(q, s, s.keyed.values)
+	}
+	return f
 }
 
 // File returns the place of a record. The error is ErrNotIndexable, or that of the schema registry.
@@ -69,12 +76,18 @@ func (f *Filer) File(r *kgo.Record) (Filing, error) {
 	clear(f.row)
 	f.decoder.decodeRecord(r, f.row)
 	if err := f.decoder.failure; err != nil {
-		return Filing{}, fmt.Errorf("the schema registry is unavailable: %w", err)
+		return Filing{}, registryFailure(err)
 	}
 	if f.decoder.table == nil {
 		return f.fileChangeOfView(r)
 	}
-	return f.fileRowOfTable(r)
+	filing, err := f.fileRowOfTable(r)
+	filing.OfTable = filing.Key != nil
+	return filing, err
+}
+
+func registryFailure(err error) error {
+	return fmt.Errorf("the schema registry is unavailable: %w", err)
 }
 
 func notIndexable(r *kgo.Record, why string) error {
@@ -125,8 +138,12 @@ func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
 	var complete bool
 	f.key, complete = f.appendParts(f.key[:0])
 	f.key = append(f.key, identityMark)
+	identity := len(f.key)
 	for _, part := range f.parts {
 		f.key = value.AppendKey(f.key, part(f.row))
+	}
+	if err := f.checkRecordKey(r, f.key[identity:], complete); err != nil {
+		return Filing{}, err
 	}
 
 	if fault := f.row[filerFault]; !fault.IsNull() && severity(fault.S[0]) != lostValue {
@@ -139,6 +156,19 @@ func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
 		return Filing{Keep: KeepNone}, nil
 	}
 	return Filing{Keep: KeepLast, Key: f.key}, nil
+}
+
+// checkRecordKey rejects a record that compaction could remove for one of another row, or the reverse. An index does
+// not read records again, so it would keep the row.
+func (f *Filer) checkRecordKey(r *kgo.Record, primaryKey []byte, complete bool) error {
+	isOfNoRow := !complete && (r.Key == nil || f.decoder.table.Debezium) // such as a truncate event
+	if isOfNoRow || r.Value == nil || f.checker.determines(r, primaryKey) {
+		return nil
+	}
+	if err := f.checker.decoder.failure; err != nil {
+		return registryFailure(err)
+	}
+	return notIndexable(r, "the record's key does not have the primary key of its row")
 }
 
 func (f *Filer) fileBroken(r *kgo.Record, level severity, hasKey bool) (Filing, error) {

@@ -26,6 +26,8 @@ var (
 	ErrUnavailable = errors.New("no index")
 	// ErrTooMany means that the records of the keys exceed the limit of memory.
 	ErrTooMany = errors.New("too many records for a lookup")
+	// ErrMixedOrigins means that one of the rows depends on how far its topic is compacted; see origin.go.
+	ErrMixedOrigins = errors.New("a row has records with several keys or in several partitions")
 	// ErrUnreadable is wrapped with the reason why the user cannot fetch the topic. A scan explains it.
 	ErrUnreadable = errors.New("cannot fetch the topic")
 )

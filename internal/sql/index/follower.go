@@ -139,6 +139,8 @@ func isRetriable(err error) bool {
 // explain acts on the error that has ended a round, and returns the one for the lookup.
 func (r *round) explain(err error) error {
 	switch {
+	case errors.Is(err, ErrUnavailable): // there is no index, and the reason has been acted on
+		return err
 	case errors.Is(err, errCompacted), errors.As(err, new(*fetch.TruncationError)),
 		errors.As(err, new(*fetch.BeyondEndError)):
 		r.store.drop(r.index)

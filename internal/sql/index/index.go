@@ -2,6 +2,7 @@ package index
 
 import (
 	"errors"
+	"hash/maphash"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,7 +33,8 @@ type diskError struct{ error }
 type index struct {
 	id      identity
 	cache   *runtime.Cache
-	prefix  []byte      // of its keys in the cache; never used again
+	prefix  []byte // of its keys in the cache; never used again
+	seed    maphash.Seed
 	dropped atomic.Bool // set before its records are deleted
 	// hasCommon is set before the first record of commonSection is stored. It saves most lookups a seek.
 	hasCommon atomic.Bool

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"hash/maphash"
 	"slices"
 	"time"
 
@@ -17,6 +18,8 @@ import (
 // A record is stored under this key:
 //
 //	prefix of the index | section | the filer's key | partition (4 bytes) | slot (8 bytes)
+//
+// In a table, a hash of the record's key (8 bytes) follows the filer's key, so that each origin has its own slots.
 
 // The sections of an index.
 const (
@@ -88,7 +91,7 @@ func (w *writer) store(r *kgo.Record, filing sql.Filing) error {
 			return err
 		}
 	}
-	return w.set(w.slotKey(r, filing, slot), r)
+	return w.set(r, filing, slot)
 }
 
 // slotKey returns a key that is valid until the next call.
@@ -100,13 +103,21 @@ func (w *writer) slotKey(r *kgo.Record, filing sql.Filing, slot int64) []byte {
 	w.key = append(w.key[:0], w.index.prefix...)
 	w.key = append(w.key, section)
 	w.key = append(w.key, filing.Key...)
+	if filing.OfTable {
+		w.key = binary.BigEndian.AppendUint64(w.key, maphash.Bytes(w.index.seed, r.Key))
+	}
 	w.key = binary.BigEndian.AppendUint32(w.key, uint32(r.Partition))
 	w.key = binary.BigEndian.AppendUint64(w.key, uint64(slot))
 	return w.key
 }
 
-func (w *writer) set(key []byte, r *kgo.Record) error {
-	w.data = appendRecord(w.data[:0], r)
+func (w *writer) set(r *kgo.Record, filing sql.Filing, slot int64) error {
+	l := label{transient: r.Value == nil || slot == newestSlot}
+	if filing.OfTable {
+		l.row = maphash.Bytes(w.index.seed, filing.Key)
+	}
+	key := w.slotKey(r, filing, slot)
+	w.data = appendRecord(l.appendTo(w.data[:0]), r)
 	w.bytes += int64(len(key) + len(w.data))
 	return w.batch.Set(key, w.data)
 }
@@ -122,24 +133,23 @@ func (w *writer) keepNewest(r *kgo.Record, filing sql.Filing) error {
 	if err != nil || !found || !replaced.Timestamp.After(r.Timestamp) {
 		return err
 	}
-	key := w.slotKey(r, filing, newestSlot)
-	newest, found, err := w.get(key)
+	newest, found, err := w.get(w.slotKey(r, filing, newestSlot))
 	if err != nil || found && newest.Timestamp.After(replaced.Timestamp) {
 		return err
 	}
-	return w.set(key, replaced)
+	return w.set(replaced, filing, newestSlot)
 }
 
 func (w *writer) get(key []byte) (r *kgo.Record, found bool, err error) {
 	data, found, err := w.batch.Get(key)
 	if found && err == nil {
-		r, err = decodeRecord(string(data))
+		_, r, err = decodeLabeled(data)
 	}
 	return r, found, err
 }
 
 // read returns the records in some ranges of keys, in the order of each partition. It returns ErrTooMany if they take
-// more than limit bytes.
+// more than limit bytes, and ErrMixedOrigins if compaction may have changed one of their rows.
 func (x *index) read(topic string, ranges []sql.KeyRange, limit int64) (records []*kgo.Record, err error) {
 	var stored []runtime.KeyRange
 	if x.hasCommon.Load() {
@@ -149,15 +159,19 @@ func (x *index) read(topic string, ranges []sql.KeyRange, limit int64) (records 
 		stored = append(stored, runtime.KeyRange{From: x.key(keyedSection, r.From), To: x.key(keyedSection, r.To)})
 	}
 	var corrupt error
+	var origins originCheck
+	isDoubtful := false
 	err = x.cache.Scan(stored, func(data []byte) bool {
-		var r *kgo.Record
-		if r, corrupt = decodeRecord(string(data)); corrupt != nil {
+		l, r, err := decodeLabeled(data)
+		if err != nil {
+			corrupt = err
 			return false
 		}
+		isDoubtful = origins.dependsOnCompaction(l, r)
 		r.Topic = topic
 		records = append(records, r)
 		limit -= int64(len(data) + recordOverhead)
-		return limit >= 0
+		return limit >= 0 && !isDoubtful
 	})
 	err = cmp.Or(err, corrupt)
 	switch {
@@ -167,6 +181,8 @@ func (x *index) read(topic string, ranges []sql.KeyRange, limit int64) (records 
 		return nil, diskError{err}
 	case limit < 0:
 		return nil, ErrTooMany
+	case isDoubtful:
+		return nil, ErrMixedOrigins
 	}
 
 	byPosition := func(a, b *kgo.Record) int {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"maps"
 	"path/filepath"
@@ -105,7 +106,8 @@ func (s *Store) acquire(id identity) (*index, error) {
 			s.remove(s.oldestFirst()[0])
 		}
 		s.created++
-		x = &index{id: id, cache: s.cache, prefix: binary.BigEndian.AppendUint64(nil, s.created)}
+		prefix := binary.BigEndian.AppendUint64(nil, s.created)
+		x = &index{id: id, cache: s.cache, prefix: prefix, seed: maphash.MakeSeed()}
 		s.indexes[id] = x
 	}
 	s.uses++

@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/snapshot"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
@@ -137,8 +138,9 @@ func TestCachedTablesEqualScansForAllTypesAndOperators(t *testing.T) {
 	}
 }
 
-func TestCompactionDoesNotMakeACachedTableDifferFromAScan(t *testing.T) {
-	u := newUser(t, ottlatest.NewCluster(t, ottlatest.Property("log.cleaner.backoff.ms", "20")).Bootstrap())
+func TestCompactionDoesNotMakeACachedTableOrALookupDifferFromAScan(t *testing.T) {
+	cluster := ottlatest.NewCluster(t, ottlatest.Property("log.cleaner.backoff.ms", "20"))
+	indexed, u := newUsers(t, cluster, index.Config{})
 	row := []byte(`{"id": 1, "n": 1}`)
 	earlier := time.Now().Add(-time.Minute)
 	// Compaction changes whether the table has the row with the ID 1.
@@ -147,6 +149,11 @@ func TestCompactionDoesNotMakeACachedTableDifferFromAScan(t *testing.T) {
 		"no_key":         {{Value: row}},
 		"two_keys":       {{Key: []byte(`{"id":1}`), Value: row}, {Key: []byte("1")}},
 		"two_partitions": {{Key: []byte("1"), Value: row, Partition: 1, Timestamp: earlier}, {Key: []byte("1")}},
+		"newest_replaced": {
+			{Key: []byte("1"), Value: row},
+			{Key: []byte("1"), Value: []byte(`{"n": 2}`), Timestamp: earlier},
+			{Key: []byte("1"), Value: row, Partition: 1, Timestamp: earlier.Add(time.Second)},
+		},
 	} {
 		u.createTopic(name, 2)
 		u.expect("Created table "+name+".", `CREATE TABLE `+name+` (id int PRIMARY KEY, n int)`)
@@ -159,6 +166,8 @@ func TestCompactionDoesNotMakeACachedTableDifferFromAScan(t *testing.T) {
 		cached := newCache(t, roomyPool)
 		u.expectAsScan(cached, text)
 		u.expectAsScan(cached, text)
+		lookup := text + ` AND id = 1`
+		indexed.expect(before, lookup)
 
 		u.must(u.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
 			{Name: "cleanup.policy", Value: new("compact")},
@@ -173,6 +182,7 @@ func TestCompactionDoesNotMakeACachedTableDifferFromAScan(t *testing.T) {
 			return u.query(text) != before
 		})
 		u.expectAsScan(cached, text)
+		indexed.expect(u.query(text), lookup)
 	}
 }
 

@@ -111,7 +111,7 @@ func (c *call) plan(ctx context.Context, statement syntax.Statement) (*sql.Query
 // needsScan reports whether a scan can follow an error of a lookup.
 func needsScan(err error) bool {
 	return errors.Is(err, index.ErrUnavailable) || errors.Is(err, index.ErrTooMany) ||
-		errors.Is(err, index.ErrUnreadable)
+		errors.Is(err, index.ErrMixedOrigins) || errors.Is(err, index.ErrUnreadable)
 }
 
 // knownSource has the topics of earlier definitions, and opens only lookups.

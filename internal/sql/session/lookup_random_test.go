@@ -59,6 +59,12 @@ func TestLookupsEqualScans(t *testing.T) {
 				indexed.allowStale = true // the test writes the view in place of a runner
 				scanning.allowStale = true
 				h := &history{user: scanning, random: rand.New(rand.NewPCG(s, 0)), kind: kind}
+				expect := indexed.expectLookup
+				if kind != keyedView && s%2 == 0 {
+					h.homes = map[string]int32{}
+				} else if kind != keyedView { // a deleted row with records in two partitions needs a scan
+					expect = indexed.expect
+				}
 				h.createTopic("input", 2)
 				// The catalog comes first, because the first view would otherwise wait for a runner.
 				h.expect("Created table input.", `CREATE TABLE input (x int)`)
@@ -67,7 +73,7 @@ func TestLookupsEqualScans(t *testing.T) {
 					h.step()
 					for range 3 {
 						text := "SELECT a, b, n FROM r WHERE " + h.condition()
-						indexed.expectLookup(scanning.query(text), text)
+						expect(scanning.query(text), text)
 					}
 					if t.Failed() {
 						return
@@ -197,8 +203,7 @@ func (h *history) record() *kgo.Record {
 		r.Value = h.event("t", "null", "null")
 	case choice < 15:
 		r.Value = h.event("d", row, "null")
-	case choice < 17: // a connector that knows no key changes the declared one
-		r.Key = nil
+	case choice < 17: // the declared key changes, without the connector's knowing it
 		r.Value = h.event("u", fmt.Sprintf(`{"a":%s,"b":%q}`, h.number(), h.text()), row)
 	default:
 		r.Value = h.event("u", "null", row)

@@ -95,7 +95,9 @@ func TestLookupsFollowDefinitions(t *testing.T) {
 	u, other := newUsers(t, ottlatest.NewCluster(t), index.Config{})
 	other.createTopic("t", 1)
 	other.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n int)`)
-	other.write("t", "1", `{"id": 1, "n": 10}`, "2", `{"id": 2, "n": 1}`)
+	for _, row := range []string{`{"id": 1, "n": 10}`, `{"id": 2, "n": 1}`} {
+		other.write("t", row, row) // the key has either primary key
+	}
 	u.expectLookup("1|10", `SELECT * FROM t WHERE id = $1`, value.Int(1))
 
 	// The topic is the same, but another user gives the table another key.
@@ -104,7 +106,7 @@ func TestLookupsFollowDefinitions(t *testing.T) {
 	u.expect("10|1", `SELECT * FROM t WHERE id = 1`)
 	u.expectLookup("1|2", `SELECT * FROM t WHERE n = 1`)
 
-	other.write("t", "1", `{"id": "x", "n": 1}`)
+	other.write("t", `{"id": 2, "n": 1}`, `{"id": "x", "n": 1}`)
 	u.expect("error 22000", `SELECT * FROM t WHERE n = 1`)
 	u.nullOnError = true
 	u.expectLookup("1|2", `SELECT * FROM t WHERE n = 1`)
@@ -222,7 +224,7 @@ func TestConcurrentLookupsSeeEarlierWrites(t *testing.T) {
 	for id, w := range []*user{u, u, u, u, other, other} {
 		writers.Go(func() {
 			for n := range 20 {
-				r := &kgo.Record{Topic: "t", Value: fmt.Appendf(nil, `{"id": %d, "n": %d}`, id, n)}
+				r := &kgo.Record{Topic: "t", Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"n": %d}`, n)}
 				if err := w.client.ProduceSync(t.Context(), r).FirstErr(); err != nil {
 					t.Error(err)
 				}
