@@ -47,9 +47,15 @@ func (a *aggregate) bound(e *expr, _ bool) (int64, bool) {
 	return 0, false
 }
 
-func (a *aggregate) prune([]*column) []*column {
+func (a *aggregate) prune(results []*column) []*column {
+	a.calls = withoutUnusedArguments(a.calls, a.columns[len(a.keys):], results)
 	needed := withColumns(nil, slices.Concat(a.keys, a.closing.exprs())...)
 	if a.state != nil {
+		walk(a.input, func(n node) {
+			if c, ok := n.(*combine); ok && slices.Contains(c.columns, a.state) {
+				c.calls = a.calls
+			}
+		})
 		needed = append(needed, a.state)
 	} else {
 		needed = withColumns(needed, a.calls...)

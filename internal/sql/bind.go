@@ -339,7 +339,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	sel := q.Select
 	b.limitColumns(q.Span, max(len(sel.GroupBy), len(q.OrderBy)))
 	defer func(enclosing block) { b.block = enclosing }(b.block)
-	b.block = block{sel.From, visible, requiredBy(sel.Where)}
+	b.block = block{from: sel.From, visible: visible, required: requiredBy(sel.Where), ofRows: rowExpressions(sel)}
 	n, s := b.from(sel.From, visible)
 	if sel.Where != nil {
 		n = b.where(n, b.predicate(b.scalar(s, sel.Where, "WHERE")))

@@ -28,6 +28,7 @@ type block struct {
 	visible *with
 	// required are the conjuncts of WHERE. A row for which one of them is not true can be dropped at once.
 	required []*syntax.Expr
+	ofRows   []*syntax.Expr // see rowExpressions
 }
 
 func requiredBy(e *syntax.Expr) (all []*syntax.Expr) {
@@ -50,6 +51,9 @@ func hasSubquery(e *syntax.Expr) bool {
 // subquery binds EXISTS, ARRAY, a scalar subquery, or a comparison with ANY or ALL.
 func (b *binder) subquery(s scope, e *syntax.Expr) *expr {
 	sub := &subquery{correlation: &correlation{scope: s, block: b.block, parent: b.outer}}
+	if b.raises {
+		sub.branches = branchesTo(e, b.block.ofRows)
+	}
 	required := slices.Contains(b.block.required, e)
 	switch {
 	case e.Kind == syntax.Exists:

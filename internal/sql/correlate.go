@@ -16,6 +16,8 @@ type correlation struct {
 	parent *correlation
 	// repeated is nil unless the subquery runs for each outer row, in which case it has no parameter columns.
 	repeated *repetition
+	// branches are true for each outer row that uses the subquery; see branchesTo.
+	branches []*syntax.Expr
 
 	parameters []*column
 	values     []*expr        // of the parameters, in the outer query

@@ -73,8 +73,15 @@ func (d domain) values() *aggregate {
 	c := d.correlation
 	n, s := d.from(c.block.from, c.block.visible)
 	// The conditions of the outer query save work, and may be all that keeps its joins from pairing all rows.
+	isLocal := func(cond *expr) bool { return c.parent == nil || !c.parent.usedIn(cond) }
 	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
-		if cond := d.predicate(d.expr(s, conjunct)); c.parent == nil || !c.parent.usedIn(cond) {
+		if cond := d.predicate(d.expr(s, conjunct)); isLocal(cond) {
+			n = filtered(n, conjuncts(cond))
+		}
+	}
+	for _, branch := range c.branches {
+		// Here it would also be tested for rows that never get to the CASE.
+		if cond := d.predicate(d.expr(s, branch)); isLocal(cond) && !cond.needsGuard() {
 			n = filtered(n, conjuncts(cond))
 		}
 	}

@@ -121,3 +121,25 @@ func (a *aggregate) guardsOfGroups(conds []*expr) (below, above []*expr) {
 	})
 	return substituteAll(below, keys, a.keys), above
 }
+
+// withoutUnusedArguments returns the calls of aggregates or window functions, of which those that are not needed no
+// longer evaluate arguments that may raise an error. Each call keeps its place and the form of its state.
+func withoutUnusedArguments(calls []*expr, results, needed []*column) []*expr {
+	calls = slices.Clone(calls)
+	for i, call := range calls {
+		if slices.Contains(needed, results[i]) || !slices.ContainsFunc(call.args, (*expr).mayRaise) {
+			continue
+		}
+		args := each(call.args, func(arg *expr) *expr {
+			if arg.op == opConst {
+				return arg
+			}
+			return typed(null(arg.span), arg.typ)
+		})
+		if call.isAggregate() {
+			args[filterArgument] = boolean(false, call.span)
+		}
+		calls[i] = call.with(args)
+	}
+	return calls
+}

@@ -54,6 +54,7 @@ func (o *over) follow(b *binder) bool {
 func (*over) bound(*expr, bool) (int64, bool) { return 0, false }
 
 func (o *over) prune(needed []*column) []*column {
+	o.calls = withoutUnusedArguments(o.calls, o.columns, needed)
 	o.ties = o.settled
 	if len(o.ties) == 0 {
 		o.ties = naturalOrder(o.input)

@@ -131,20 +131,73 @@ func TestGuardsKeepRowsFromAnExpression(t *testing.T) {
 		"SELECT (SELECT count(*) FROM t WHERE t.id = u.id AND 6 / n > 2) AS x FROM u":                        "0 1",
 		"SELECT (SELECT id FROM t WHERE t.id / 2 = u.id - 1) AS x FROM u WHERE id = 1":                       "1",
 	} {
-		r, err := s.run(t, data, text)
-		if err != nil {
-			t.Errorf("%s\n%v", text, err)
-			continue
-		}
-		got := strings.Split(r.String(), "; ")
-		slices.Sort(got)
-		if strings.Join(got, " ") != want || len(r.warnings) > 0 {
-			t.Errorf("%s\nis %v with the warnings %q, want %s", text, got, r.warnings, want)
-		}
-		if failure := failureOfView(t, s, text, data)[0]; failure != "" {
-			t.Errorf("%s\nfails as a view: %s", text, failure)
+		expectNoError(t, s, data, text, want)
+	}
+}
+
+// expectNoError checks the sorted values of a query, and that it does not fail as a view.
+func expectNoError(t *testing.T, s setup, data topics, text, want string) {
+	t.Helper()
+	r, err := s.run(t, data, text)
+	if err != nil {
+		t.Errorf("%s\n%v", text, err)
+		return
+	}
+	got := strings.Split(r.String(), "; ")
+	slices.Sort(got)
+	if strings.Join(got, " ") != want || len(r.warnings) > 0 {
+		t.Errorf("%s\nis %v with the warnings %q, want %s", text, got, r.warnings, want)
+	}
+	if failure := failureOfView(t, s, text, data)[0]; failure != "" {
+		t.Errorf("%s\nfails as a view: %s", text, failure)
+	}
+}
+
+// The results are those of PostgreSQL 15.
+func TestUnusedResultsRaiseNoError(t *testing.T) {
+	data, tables := guardedTables(t)
+	s := setup{tables: tables}
+	for _, c := range [][2]string{
+		{"SELECT count(*) AS x FROM (SELECT id, sum(6 / n) AS y FROM t GROUP BY id) q", "3"},
+		{"SELECT c AS x FROM (SELECT count(*) AS c, sum(s::int) AS y FROM t) q", "3"},
+		{
+			"SELECT c AS x FROM (SELECT count(*) AS c, array_agg(id ORDER BY 6 / n) FILTER (WHERE s::int > 0) FROM t) q",
+			"3",
+		},
+		{"SELECT id AS x FROM (SELECT id, 6 / n AS y FROM t ORDER BY id LIMIT 5) q", "1 2 3"},
+		{"SELECT id AS x FROM (SELECT id, 6 / n AS y FROM t UNION ALL SELECT id, 1 FROM u) q", "1 1 2 2 3"},
+		{"SELECT id AS x FROM (SELECT id, sum(6 / n) OVER () AS y FROM t) q", "1 2 3"},
+		{"SELECT id AS x FROM (SELECT id, lag(6 / n) OVER (ORDER BY id) AS y FROM t) q", "1 2 3"},
+		{"SELECT id AS x FROM (SELECT id, (SELECT sum(6 / n) FROM t) AS y FROM u) q", "1 2"},
+		{"SELECT id AS x FROM (SELECT id, (SELECT 6 / n FROM t WHERE id = u.id + 1) AS y FROM u) q", "1 2"},
+		{"SELECT id AS x FROM u LEFT JOIN (SELECT id, 6 / n AS y FROM t) q USING (id)", "1 2"},
+		{"SELECT CASE WHEN id < 3 THEN (SELECT 6 / n FROM t WHERE id = o.id) ELSE 0 END AS x FROM t o", "0 2 3"},
+		{"SELECT CASE WHEN n <> 0 THEN (SELECT sum(id * 6 / o.n) FROM u) ELSE 0 END AS x FROM t o", "0 6 9"},
+		{"SELECT CASE n WHEN 0 THEN 0 ELSE (SELECT count(*) FROM u WHERE id < 6 / o.n) END AS x FROM t o", "0 1 2"},
+		{"SELECT CASE n WHEN 0 THEN 7 WHEN 2 THEN (SELECT max(id * 6 / o.n) FROM u) ELSE 8 END AS x FROM t o", "6 7 8"},
+		{
+			"SELECT CASE WHEN n = 0 THEN 0 WHEN id > 0 THEN (SELECT count(*) FROM u WHERE id = 6 / o.n) END AS x FROM t o",
+			"0 0 1",
+		},
+		{"SELECT id AS x FROM t o WHERE CASE WHEN n > 0 THEN EXISTS (SELECT 1 FROM u WHERE id = 6 / o.n) END", "2"},
+		{"SELECT sum(CASE WHEN n > 0 THEN (SELECT max(id * 6 / o.n) FROM u) END) AS x FROM t o", "10"},
+		{"SELECT CASE WHEN id > 5 THEN (SELECT id FROM t) ELSE 0 END AS x FROM u", "0 0"},
+	} {
+		expectNoError(t, s, data, c[0], c[1])
+	}
+	for _, text := range []string{
+		"SELECT id FROM (SELECT DISTINCT id, 6 / n FROM t) q",
+		"SELECT id FROM t GROUP BY id HAVING sum(6 / n) > 0",
+		"SELECT CASE WHEN id > 1 THEN (SELECT 6 / n FROM t WHERE id = o.id) END FROM t o",
+	} {
+		if _, err := s.run(t, data, text); sqlstate.Of(err) != "22012" {
+			t.Errorf("%s\nhas the error %v, want a division by zero", text, err)
 		}
 	}
+
+	// The rows of a topic do not change, so a view has partial aggregates.
+	data["events"] = jsonTopic(`{"k":1,"n":0}`, `{"k":1,"n":2}`)
+	expectNoError(t, s, data, "SELECT c FROM (SELECT k, sum(6 / n::int), count(*) AS c FROM events GROUP BY k) q", "2")
 }
 
 func TestRowsBeyondALimitRaiseNoError(t *testing.T) {

@@ -1,0 +1,77 @@
+package sql
+
+import (
+	"slices"
+	"strconv"
+
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// PostgreSQL runs a subquery under a CASE only for the rows that take its branch. A correlated subquery that needs a
+// guard runs for the values of its domain, so the conditions of the branch limit those.
+
+// rowExpressions returns the expressions of a SELECT whose columns are certainly those of a row of its FROM.
+func rowExpressions(sel *syntax.Select) (all []*syntax.Expr) {
+	if sel.Where != nil {
+		all = append(all, sel.Where)
+	}
+	if len(sel.GroupBy) > 0 { // a grouping set has NULL for the keys that it lacks
+		return all
+	}
+	for _, item := range sel.Items {
+		all = append(all, item.Expr)
+	}
+	return all
+}
+
+// branchesTo returns conditions that are true whenever a part of one of the expressions is evaluated.
+func branchesTo(part *syntax.Expr, exprs []*syntax.Expr) (conds []*syntax.Expr) {
+	contains := func(e *syntax.Expr) bool { return hasPart(e, part) }
+	i := slices.IndexFunc(exprs, contains)
+	if i < 0 {
+		return nil
+	}
+	for e := exprs[i]; e != part; e = e.Args[i] {
+		i = slices.IndexFunc(e.Args, contains)
+		if cond := takesBranch(e, i); cond != nil && isRepeatable(cond) {
+			conds = append(conds, cond)
+		}
+	}
+	return conds
+}
+
+func hasPart(e, part *syntax.Expr) bool {
+	return e == part || slices.ContainsFunc(e.Args, func(arg *syntax.Expr) bool { return hasPart(arg, part) })
+}
+
+// takesBranch returns the condition under which an argument is the result of a CASE, or nil for any other argument.
+func takesBranch(e *syntax.Expr, arg int) *syntax.Expr {
+	if e.Kind != syntax.Operator || (e.Text != "case" && e.Text != "case of") {
+		return nil
+	}
+	otherwise := len(e.Args) - 1
+	isResult := func(i int) bool { return i == otherwise || (i > 0 && (otherwise-i)%2 == 1) }
+	if !isResult(arg) {
+		return nil
+	}
+	result := func(taken bool) *syntax.Expr {
+		return &syntax.Expr{Span: e.Span, Kind: syntax.Constant, Text: strconv.FormatBool(taken)}
+	}
+	cond := *e
+	cond.Args = slices.Clone(e.Args[:arg+1])
+	for i := range cond.Args {
+		if isResult(i) {
+			cond.Args[i] = result(i == arg)
+		}
+	}
+	if arg != otherwise {
+		cond.Args = append(cond.Args, result(false))
+	}
+	return &cond
+}
+
+// isRepeatable reports whether e has the same value for another copy of its row. A call may be an aggregate.
+func isRepeatable(e *syntax.Expr) bool {
+	differs := func(arg *syntax.Expr) bool { return !isRepeatable(arg) }
+	return e.Kind != syntax.Call && e.Query == nil && !slices.ContainsFunc(e.Args, differs)
+}
