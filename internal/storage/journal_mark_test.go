@@ -84,6 +84,28 @@ func TestALostEndIsRestoredOrReported(t *testing.T) {
 	}
 }
 
+// A power failure can tear the first and the last of three writes that wait for one sync.
+func TestTwoTornWritesAfterAMarkLeaveTheEndKnown(t *testing.T) {
+	r := usingJournal(t, 1, 1<<20)
+	l := r.logs[0]
+	r.write("jd")
+	r.must(r.f.SaveExtents())
+	synced := l.Size()
+	first := l.EndOffset()
+	r.write("DDD")
+
+	disk := r.mem.CrashClone(nil)
+	segment := format.SegmentPath(l.dir, 0, format.LogSuffix)
+	content := readFile(t, r.mem, segment)
+	clear(content[synced+usualLimit/2:][:512])
+	r.must(vfs.WriteFileSync(disk, segment, content[:len(content)-usualLimit/2], 0o644))
+	got, _ := r.reopened(disk)
+	want := []Hole{{From: first, To: first + 1}}
+	if loss := got.Loss(); loss == nil || !slices.Equal(loss.Holes, want) || got.EndOffset() != first+2 {
+		t.Errorf("the log ends at %d with the loss %+v, want %d and %+v", got.EndOffset(), loss, first+2, want)
+	}
+}
+
 func marksIn(t *testing.T, disk vfs.FS, dir string) []string {
 	t.Helper()
 	names, err := vfs.Names(disk, dir)

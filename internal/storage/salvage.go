@@ -153,7 +153,9 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 		}
 		bridged = bridged || e.bridged // a gap anywhere in the segment puts its end in doubt
 		// Replay does not notice garbage before its entries, and a log with a mark has writes that it cannot restore.
-		garbageAroundEntries := q.marked > 0 && len(flaws) > 0 && e.invalid
+		// Damage that starts after all that is known to be synced is not such garbage: a power failure explains it.
+		damagesSynced := len(flaws) > 0 && flaws[0].hole.From < max(q.marked, q.Durable)
+		garbageAroundEntries := q.marked > 0 && damagesSynced && e.invalid
 		e.bridged = bridged || garbageAroundEntries
 
 		atEnd = e.at != midSegment
