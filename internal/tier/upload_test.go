@@ -343,6 +343,10 @@ func TestSwitchingOffDeletesAndOnBeginsAGeneration(t *testing.T) {
 	withUploads(t, 3, nil, nil, func(t *testing.T, u uploads) {
 		u.Produce("t", 0, 0, 50)
 		first := u.drained()
+		// A follower that kept older records than the leader's would delay the switch until it leads.
+		for _, n := range u.Nodes {
+			wait.Until(u.T, "local retention on every replica", func() bool { return len(localSegments(u.T, n)) == 1 })
+		}
 		u.configure(tiertest.Props{"remote.log.copy.disable": "true", "local.retention.bytes": "-2"})
 		u.Produce("t", 0, 50, 100)
 		time.Sleep(10 * time.Second)

@@ -116,6 +116,7 @@ func (r *idleRig) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ tim
 
 // takeRequests returns the counts of the worker's requests since the last call, and of the instants with heartbeats.
 func (r *idleRig) takeRequests() (requests map[kmsg.Key]int, instants int) {
+	synctest.Wait() // a periodic request that is due at this instant belongs to the period that ends
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	requests = r.requests
@@ -246,7 +247,8 @@ func TestAnIdleSinkFindsNewPartitionsAndTopics(t *testing.T) {
 		time.Sleep(untilResting)
 		_, err := r.admin.UpdatePartitions(r.Context(), 3, "in")
 		r.check(err)
-		r.expectDelivery(r.producer(), "in", 2, 2, found)
+		time.Sleep(time.Second) // the producer may ask a node that has not applied the change yet
+		r.expectDelivery(r.producer(), "in", 2, 2, found-time.Second)
 
 		time.Sleep(untilResting)
 		r.cluster.CreateTopic("in2", 1, nil)
