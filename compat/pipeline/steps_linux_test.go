@@ -72,9 +72,12 @@ func (r *reader) follow(s step) {
 	switch {
 	case serveLine.MatchString(s.script):
 		r.run(s.script)
-		if printed := r.node.Output(); s.output != "" && !matches(s.output, printed) {
-			r.Errorf("the node printed\n%s\nbut the page shows\n%s", printed, s.output)
-		}
+		wait.For(r.T, "the node's output", func() error { // it is ready before it has printed everything
+			if printed := r.node.Output(); s.output != "" && !matches(s.output, printed) {
+				return fmt.Errorf("the node printed\n%s\nbut the page shows\n%s", printed, s.output)
+			}
+			return nil
+		})
 	case observes.MatchString(s.script):
 		wait.For(r.T, s.script, r.node.WhileRunning(func() error { return r.try(s) }))
 	default:
