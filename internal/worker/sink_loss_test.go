@@ -91,7 +91,7 @@ func (r *lossRig) restartWorker() {
 	time.Sleep(settled)
 }
 
-// lossySink reports a loss for the value "lose", and retracts it for "mend".
+// lossySink reports a loss for the value "lose", and retracts it for "repair".
 type lossySink struct {
 	rig        *lossRig
 	task       connect.SinkTask
@@ -113,7 +113,7 @@ func (s lossySink) Put(_ context.Context, records []*connect.SinkRecord) error {
 		switch record.Value {
 		case "lose":
 			reporter.ReportLoss(record.Origin.TopicPartition, "own", "a change was skipped")
-		case "mend":
+		case "repair":
 			reporter.RetractLoss(record.Origin.TopicPartition, "own")
 		}
 	}
@@ -486,11 +486,11 @@ func TestOnlyItsOwnTaskRetractsTheLossOfASink(t *testing.T) {
 		r.configure()
 		r.produce(0, "lose")
 		r.expect("RUNNING", "a change was skipped")
-		r.produce(0, "mend")
+		r.produce(0, "repair")
 		r.expect("RUNNING")
 		r.produce(0, "lose")
 		r.restartWorker()
-		r.produce(0, "lose", "mend")
+		r.produce(0, "lose", "repair")
 		r.expect("RUNNING", "a change was skipped")
 	})
 }
