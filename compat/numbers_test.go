@@ -38,7 +38,7 @@ func variants() []variant {
 	}
 }
 
-// TestNumbers enforces the limits in docs/internals/performance.md. The time to the first
+// TestNumbers enforces the limits in docs/internals/hot-path.md. The time to the first
 // ack depends on what else the machine runs, so outside a full run it is only printed.
 func TestNumbers(t *testing.T) {
 	setUp(t)

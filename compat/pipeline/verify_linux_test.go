@@ -175,7 +175,7 @@ func (r *replica) corruptTopic() {
 	}
 }
 
-// With the full suite this has a million rows, and logs the figures of docs/internals/capture.md.
+// With the full suite this has a million rows, and logs the figures of docs/users/performance.md.
 func TestSmokeVerifyFindsOneChangedValue(t *testing.T) {
 	testbed.Require(t)
 	sizes := []int{2000}
