@@ -33,6 +33,6 @@
 //	in a runner  plan.go, topology.go, task*.go
 //	records      decode*.go, encode.go
 //
-// An expression for which PostgreSQL has an error ends a query over history, and fails a view; see problem_raise.go.
+// An expression for which PostgreSQL has an error ends a query, and fails a view; see problem_raise.go.
 // For any other value that it cannot use it is NULL, and the problem is counted and reported.
 package sql

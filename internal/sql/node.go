@@ -135,8 +135,8 @@ type project struct {
 	input   node
 	columns []*column
 	exprs   []*expr // of the columns
-	// raises is set in the last step of a view that may raise errors. Its only effect is that the runners of earlier
-	// releases, which would not count them, reject the plan.
+	// raises is set in the last step of a persistent query that may raise errors. Its only effect is that the runners
+	// of earlier releases, which would not count them, reject the plan.
 	raises bool
 
 	from, layout []*column

@@ -71,7 +71,7 @@ type storedPlan struct {
 	Steps   []map[string]json.RawMessage `json:"steps"`
 	Output  Table                        `json:"output"`
 	Key     []string                     `json:"key,omitempty"`
-	// Raises means that the query is a view that has failed while a row raises an error.
+	// Raises means that a view has failed while a row raises an error, and that an INSERT stops at such a row.
 	Raises bool `json:"raises,omitempty"`
 }
 

@@ -47,11 +47,12 @@ type problems struct {
 	byKey   map[problemKey]*problem
 	members []*memberUse
 
-	// persistent means that the query goes on after a value beyond a limit, because it would meet that again.
+	// persistent means that a runner runs the query. Unless it raises errors, it goes on after a value beyond a limit,
+	// because it would meet that again.
 	persistent  bool
 	nullOnError bool // see Options.NullOnError
 	raising
-	failing *failingRows // nil unless errors fail a view
+	failing *failingRows // nil unless an error counts only until its row is retracted
 	callLimits
 	built int64 // see Options.MaxBuilt
 }
@@ -96,7 +97,7 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 	}
 	if p.isError(e, reason, outcome) {
 		p.raise(e, reason, values)
-		if !p.persistent { // a view goes on, and also counts the value as bad
+		if p.failing == nil { // otherwise the query goes on, and also reports the NULL
 			return value.Value{}
 		}
 	}

@@ -3,6 +3,7 @@ package sql
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
@@ -13,14 +14,15 @@ import (
 
 // An expression raises an error where PostgreSQL has one, as for a division by zero. Its value is NULL all the same,
 // and the operator that has evaluated it decides what follows: another condition of the row can withdraw the error, a
-// query ends, and a view has failed until the row is retracted; see task_failing.go.
+// query ends, and a view has failed until the row is retracted; see task_failing.go. A live query whose result changes
+// counts its errors like a view, because it also meets the rows that later records replace. It ends if one lasts.
 
 // raising is the part of problems that has the raised errors.
 type raising struct {
 	// raises means that errors are raised, and not only reported as warnings.
 	raises bool
 	raised int64 // the number of errors that have not been withdrawn
-	cause  error // the first of them, or in a view the last
+	cause  error // the first of them, or the last if problems.failing counts them
 }
 
 // withdraw takes back the errors since raised had the value mark.
@@ -33,10 +35,20 @@ func (r *raising) withdraw(mark int64) {
 
 // failure returns the error that ends the query, if any.
 func (p *problems) failure() error {
-	if p.err != nil || p.persistent {
+	if p.err != nil || p.cause == nil || p.failing != nil {
 		return p.err
 	}
-	return p.cause
+	return p.stoppedBy(p.cause)
+}
+
+// stoppedBy returns the error of a query that a row has ended. A persistent one is an INSERT, which cannot retract what
+// it writes. So it must not commit, and every retry meets the row again.
+func (p *problems) stoppedBy(cause error) error {
+	if !p.persistent {
+		return cause
+	}
+	return fmt.Errorf("%s: %w. The query cannot pass that row: drop it, and create it again; for NULL instead, %s",
+		FailingRowCause, cause, nullOnErrorAdvice)
 }
 
 // isError reports whether a problem raises an error.
@@ -73,9 +85,9 @@ func (e *expr) takesDocument() bool {
 func (p *problems) raise(e *expr, reason error, values []value.Value) {
 	p.raised++
 	switch {
+	case p.cause != nil && p.failing == nil:
 	case p.persistent:
 		p.cause = errors.New(p.describe(e, reason, values) + wayOut(reason))
-	case p.cause != nil:
 	case p.strict:
 		p.cause = syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s%s",
 			p.describe(e, reason, values), remedy(reason))
@@ -162,7 +174,7 @@ func (r *run) rowErrors() rowErrors { return rowErrors{problems: r.problems, lim
 // settle handles the errors that a row has raised since mark. earlier are the results that are yet to be pushed. The
 // operator goes on only if the result is nil.
 func (e rowErrors) settle(mark int64, c Change, earlier []Change, out sink) error {
-	if e.persistent {
+	if e.failing != nil {
 		e.countRow(e.raised-mark, c.Retract)
 		return nil
 	}
@@ -174,7 +186,7 @@ func (e rowErrors) settle(mark int64, c Change, earlier []Change, out sink) erro
 		}
 		e.raising = failed
 	}
-	return failed.cause
+	return e.stoppedBy(failed.cause)
 }
 
 // raisingFilter is a filter whose conditions may raise errors.

@@ -130,8 +130,7 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 	}
 	q.options.Follow = o.Follow || q.Persistent
 	q.options.NullOnError = isNullOnError(s, o.NullOnError)
-	// Nothing could retract the row of an endless INSERT, and one bad value should not end a live SELECT.
-	q.raises = !q.options.NullOnError && (!q.options.Follow || s.Kind == syntax.CreateView)
+	q.raises = !q.options.NullOnError
 	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
 	if !o.TransactionStart.IsZero() {
 		b.now = o.TransactionStart.UnixMilli()

@@ -1,15 +1,20 @@
 package sql_test
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // guardedTables has the table t, in which only row 3 has values that expressions fail for, and u without that key.
@@ -214,14 +219,9 @@ func TestRowsBeyondALimitRaiseNoError(t *testing.T) {
 	}
 }
 
-func TestAViewFailsWhileARowRaisesAnError(t *testing.T) {
-	data, tables := guardedTables(t)
-	steps := []topics{
-		data,
-		{"t": keyedTopic(`4|{"id":4,"n":0,"s":"x","j":5}`, `3|{"id":3,"n":1,"s":"3"}`), "u": keyedTopic(`7|{"id":7}`)},
-		{"t": keyedTopic(`4|NULL`)},
-	}
-	for _, text := range []string{
+// failingQueries raise an error for row 3 of guardedTables, each in another operator.
+func failingQueries() []string {
+	return []string{
 		"SELECT id, 6 / n AS x FROM t",
 		"SELECT id FROM t WHERE s::int > 0",
 		"SELECT id, jsonb_array_length(j) AS x FROM t",
@@ -237,7 +237,17 @@ func TestAViewFailsWhileARowRaisesAnError(t *testing.T) {
 		"SELECT id FROM t WHERE to_timestamp(6 / n) < now()",
 		"SELECT id, (SELECT t.id FROM t WHERE t.n = 0 OR t.id = u.id) AS x FROM u",
 		"SELECT 6 / n AS x FROM t UNION ALL SELECT id FROM u",
-	} {
+	}
+}
+
+func TestAViewFailsWhileARowRaisesAnError(t *testing.T) {
+	data, tables := guardedTables(t)
+	steps := []topics{
+		data,
+		{"t": keyedTopic(`4|{"id":4,"n":0,"s":"x","j":5}`, `3|{"id":3,"n":1,"s":"3"}`), "u": keyedTopic(`7|{"id":7}`)},
+		{"t": keyedTopic(`4|NULL`)},
+	}
+	for _, text := range failingQueries() {
 		got := failureOfView(t, setup{tables: tables}, text, steps...)
 		hasFailed := strings.Contains(got[0], sql.FailingRowCause) && strings.Contains(got[1], sql.FailingRowCause)
 		if !hasFailed || got[2] != "" {
@@ -245,6 +255,77 @@ func TestAViewFailsWhileARowRaisesAnError(t *testing.T) {
 		}
 		if got := failureOfView(t, setup{tables: tables, lenient: true}, text, data); got[0] != "" {
 			t.Errorf("%s\nfails in spite of its option: %s", text, got[0])
+		}
+	}
+}
+
+func TestALiveQueryFailsIfARowWithAnErrorStays(t *testing.T) {
+	data, tables := guardedTables(t)
+	correction := keyedTopic(`3|{"id":3,"n":1,"s":"3"}`)[0]
+	correction.Offset = int64(len(data["t"]))
+	correction.Timestamp = time.Unix(correction.Offset, 0)
+	corrected := topics{"t": append(slices.Clone(data["t"]), correction), "u": data["u"]}
+	for _, text := range failingQueries() {
+		// The errors of replaced rows do not count, whether those are in the history or not.
+		for _, history := range []int{0, len(corrected["t"])} {
+			live := setup{tables: tables, follow: true, history: history, batch: 1}
+			if _, err := live.run(t, data, text); sqlstate.Of(err) == "" {
+				t.Errorf("%s\nhas the error %v", text, err)
+			}
+			live.must(t, corrected, text)
+			live.lenient = true
+			live.must(t, data, text)
+		}
+	}
+}
+
+func TestALiveQueryEndsAfterAnErrorHasLasted(t *testing.T) {
+	data, tables := guardedTables(t)
+	statements, err := syntax.Parse("SELECT id, 6 / n FROM t")
+	must(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	q, err := sql.Prepare(ctx, statements[0], sql.Options{
+		Source: &memorySource{setup: setup{follow: true}, topics: data, cancel: cancel},
+		Tables: func(context.Context, []string) ([]sql.Table, error) { return tables, nil },
+		Now:    wallClock,
+		Follow: true,
+		Memory: 1 << 20,
+		Warn:   func(string) {},
+	})
+	must(t, err)
+	defer q.Close()
+	if err := q.Run(ctx, new(result)); sqlstate.Of(err) != "22012" || ctx.Err() != nil { // the source cancels later
+		t.Errorf("got the error %v; canceled: %v", err, ctx.Err())
+	}
+}
+
+func TestRowsThatCannotBeRetractedStopAtAnError(t *testing.T) {
+	data := topics{"events": jsonTopic(`{"n":2}`, `{"n":0}`, `{"n":3}`), "out": nil}
+	const text = "SELECT 6 / n AS x FROM events"
+	r, err := setup{follow: true, batch: 1}.run(t, data, text)
+	if sqlstate.Of(err) != "22012" || strings.Contains(r.String(), "null") {
+		t.Errorf("the live query has the rows %s and the error %v", r, err)
+	}
+
+	for _, lenient := range []bool{false, true} {
+		v, err := setup{lenient: lenient}.planView(t, data, "INSERT INTO out "+text)
+		must(t, err)
+		plan, err := sql.DecodePlan(v.Plan)
+		must(t, err)
+		options := sql.TaskOptions{StopsAtError: true, Warn: func(string) {}}
+		d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1, Now: wallClock.UnixMilli()})
+		must(t, err)
+		defer d.Close()
+		for _, record := range data["events"] {
+			if err == nil {
+				err = cmp.Or(d.Write("events", topology.Record{Value: record.Value}), d.Commit())
+			}
+		}
+		written := len(d.Read("out"))
+		stopped := strings.Contains(fmt.Sprint(err), sql.FailingRowCause+": division by zero") && written == 1
+		if (lenient && (err != nil || written != 3)) || (!lenient && !stopped) {
+			t.Errorf("with null_on_error %t, the INSERT has written %d rows, and has the error %v", lenient, written, err)
 		}
 	}
 }

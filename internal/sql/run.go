@@ -65,6 +65,7 @@ type run struct {
 	gaps      []*gaps           // of the change tables
 
 	fetched      time.Time       // the time of the last fetch
+	failingTimer gapTimer        // of problems.failing
 	shown        time.Time       // when Progress was last called
 	lateWarned   time.Time       // when late rows were last reported
 	lateReported int64           // their number at that time
@@ -101,8 +102,8 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 	if err == nil || r.Follow && ctx.Err() != nil { // cancellation is the normal end of a live query
 		r.ended = true
 		r.report(time.Now())
-		if gap := r.firstGap(); gap != nil && r.Follow { // it has not lasted yet
-			return gap
+		if r.Follow { // a failure that has not lasted yet has still left its NULL in the result
+			return cmp.Or(r.firstGap(), r.problems.failing.failure(), err)
 		}
 	}
 	return err
@@ -111,7 +112,10 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 func (q *Query) newRun(ctx context.Context, out Output) *run {
 	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
 	r.problems = &problems{source: q.source, strict: r.Strict, byKey: map[problemKey]*problem{}}
-	r.problems.raises = r.Strict || (!r.Follow && !r.NullOnError)
+	r.problems.raises = r.Strict || !r.NullOnError
+	if q.raises && q.Retracts && !r.Strict {
+		r.problems.failing = new(failingRows)
+	}
 	r.problems.nullOnError = r.NullOnError
 	r.problems.callLimits = callLimits{ctx: ctx, pool: r.Pool, maxBuilt: r.MaxBuilt, maxSteps: maxCallSteps}
 	budget := engine.NewBudget(r.Memory)

@@ -1,7 +1,6 @@
 package sql
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,9 +50,8 @@ func isLost(v value.Value) bool { return v.Kind == value.Bytea && strings.HasPre
 // values in such a table, and would pass them on.
 func (s *scan) hasPlainRows() bool { return s.table != nil && !s.table.Debezium }
 
-// keepsBrokenRows reports whether broken records are gaps. A live SELECT skips them, even a strict one.
-func (r *run) keepsBrokenRows() bool {
-	return r.problems.failing != nil || (r.problems.raises && !r.Follow)
+func gapError(cause string) error {
+	return sqlstate.Errorf(sqlstate.DataException, "%s", syntax.Printable(cause))
 }
 
 // presenter returns engine.TableSpec.Present for a table that is not complete.
@@ -75,9 +73,9 @@ func (l *latest) presenter(r *run) func(row value.Row, retract bool) {
 			switch {
 			case isBroken && retract && l.history: // a replaced version stays in use
 			case p.failing != nil:
-				p.failing.count(1, retract, errors.New(strings.Clone(cause)))
-			case isFinal || isBroken:
-				p.fail(sqlstate.Errorf(sqlstate.DataException, "%s", syntax.Printable(cause)))
+				p.failing.count(1, retract, gapError(cause))
+			case isFinal || p.raises:
+				p.fail(p.stoppedBy(gapError(cause)))
 			case !retract:
 				p.noteOfTable(l.span, valueMissing, cause)
 			}

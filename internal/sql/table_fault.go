@@ -74,7 +74,7 @@ func faultValue(err error, topic string, r *kgo.Record) value.Value {
 func (s *scan) reportFaults(r *run, out sink) sink {
 	at := slices.IndexFunc(s.layout, func(c *column) bool { return c.pseudo == faultColumn })
 	f := &faultFilter{sink: out, problems: r.problems, span: s.span, fault: at, deleted: -1, exact: s.table.Exact}
-	if r.keepsBrokenRows() {
+	if r.problems.raises { // broken records are gaps
 		f.deleted = slices.IndexFunc(s.layout, func(c *column) bool { return c.pseudo == deletedColumn })
 	}
 	return f

@@ -10,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // A gap is a value of a change table that the topic does not show, or that SQL cannot hold. It matters only in a
@@ -44,7 +43,7 @@ type gaps struct {
 	first    string       // the lowest key of the store, or ""
 	doubtful bool         // see engine.TableSpec.Doubt
 	err      error        // of the store
-	since    time.Time    // when a live query first saw that there are gaps
+	timer    gapTimer
 
 	isNull func(cause string) (bool, error) // see falseGaps; nil in a persistent query
 }
@@ -147,7 +146,7 @@ func (g *gaps) failure() error {
 			"topic %s: a row changed its key while a large (TOAST) value was unchanged, and the topic has got more "+
 				"partitions, so the value may be outdated; %s", g.topic(), toastAdvice)
 	case g.first != "":
-		return sqlstate.Errorf(sqlstate.DataException, "%s", syntax.Printable(g.first))
+		return gapError(g.first)
 	}
 	return nil
 }
@@ -172,23 +171,33 @@ func (g *gaps) Advance(watermark int64) error {
 	return g.sink.Advance(watermark)
 }
 
-// checkGaps fails a live query whose gaps have lasted, once it has read the history.
+// gapTimer has the time since which a live query has seen a failure that later records may end.
+type gapTimer struct{ since time.Time }
+
+// lasting returns the current failure, which may be nil, once there has been one for GapTimeout.
+func (t *gapTimer) lasting(failure error, now time.Time) error {
+	switch {
+	case failure == nil:
+		t.since = time.Time{}
+	case t.since.IsZero():
+		t.since = now
+	case now.Sub(t.since) >= GapTimeout:
+		return failure
+	}
+	return nil
+}
+
+// checkGaps fails a live query whose gaps or failing rows have lasted, once it has read the history.
 func (r *run) checkGaps(now time.Time) error {
 	if slices.ContainsFunc(r.inputs, func(in *input) bool { return !in.caughtUp }) {
 		return nil
 	}
 	for _, g := range r.gaps {
-		err := g.failure()
-		switch {
-		case err == nil:
-			g.since = time.Time{}
-		case g.since.IsZero():
-			g.since = now
-		case now.Sub(g.since) >= GapTimeout:
+		if err := g.timer.lasting(g.failure(), now); err != nil {
 			return err
 		}
 	}
-	return nil
+	return r.failingTimer.lasting(r.problems.failing.failure(), now)
 }
 
 // firstGap returns the failure of the first table that has gaps.

@@ -196,6 +196,11 @@ func TestABrokenRecordWithAKeyIsAGap(t *testing.T) {
 			}
 			s.must(t, topics{"t": all}, text)
 			setup{tables: s.tables, lenient: true}.must(t, broken, text)
+			live := setup{tables: s.tables, follow: true, batch: 1}
+			if _, err := live.run(t, broken, text); !strings.Contains(fmt.Sprint(err), cause) {
+				t.Errorf("%s after %s, with --follow: got the error %v", text, c.broken, err)
+			}
+			live.must(t, topics{"t": all}, text)
 			got := failureOfView(t, s, text, broken, topics{"t": all[3:]})
 			if !strings.Contains(got[0], cause) || got[1] != "" {
 				t.Errorf("%s after %s: the view has the failures %q", text, c.broken, got)

@@ -68,8 +68,8 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		env: &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
 	}
 	t.run.env.Now = ctx.Now
-	if p.raises {
-		t.run.problems.raises = true
+	t.run.problems.raises = p.raises
+	if p.raises && !o.StopsAtError {
 		t.run.problems.failing = &t.failing
 	}
 	for i, x := range s.outputs {
@@ -251,8 +251,10 @@ func (t *task) Tick(now int64) (err error) {
 func (t *task) Flush() (err error) {
 	defer panics.Recover(&err)
 	env := t.run.env
-	err = cmp.Or(env.Flush(), t.run.problems.err) // rows that were computed since that error may be wrong
-	err = cmp.Or(err, t.ctx.Save(t.encode()))
+	if err := cmp.Or(env.Flush(), t.failure()); err != nil { // rows that were computed since that error may be wrong
+		return err
+	}
+	err = t.ctx.Save(t.encode())
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
 	t.reportGap(t.firstGap())
@@ -289,6 +291,16 @@ func (t *task) Flush() (err error) {
 		}
 	}
 	return err
+}
+
+// failure returns the error after which the task must not commit, if any.
+func (t *task) failure() error {
+	p := t.run.problems
+	stopsAtError := p.raises && p.failing == nil
+	if gap := t.run.firstGap(); gap != nil && stopsAtError {
+		return p.stoppedBy(gap)
+	}
+	return p.failure()
 }
 
 func (t *task) countBad(n int64, cause string) {

@@ -1,16 +1,16 @@
 package sql
 
 import (
-	"errors"
 	"slices"
-	"strings"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 )
 
 // A view counts the errors that its current rows have raised. An expression raises the same errors for a row and for
 // its retraction, and both reach the same task, so the count returns to 0 when the last such row is gone. Operators
-// with state evaluate expressions any number of times, so only the places that see each change once count.
+// with state evaluate expressions any number of times, so only the places that see each change once count. A live query
+// whose result changes does the same.
 
 // countRow counts the errors that a row has just raised.
 func (p *problems) countRow(raised int64, retract bool) {
@@ -26,7 +26,7 @@ func (r *run) countingErrors(layout []*column, exprs []*expr, in sink) sink {
 	}
 	// The operator reports the problems as bad values, which must not be counted twice.
 	c := r.compiler(layout)
-	c.problems = &problems{source: r.query.source, persistent: true, byKey: map[problemKey]*problem{}}
+	c.problems = &problems{source: r.query.source, persistent: r.problems.persistent, byKey: map[problemKey]*problem{}}
 	c.problems.raises = true
 	c.problems.failing = r.problems.failing
 	fallible, _ := split(exprs, (*expr).mayRaise)
@@ -72,7 +72,7 @@ func (r *resultCounter) Push(batch []Change) error {
 			if !isLost(v) {
 				continue
 			}
-			r.failing.count(1, c.Retract, errors.New(strings.Clone(v.S[len(lostPrefix):])))
+			r.failing.count(1, c.Retract, sqlstate.Errorf(sqlstate.DataException, "%s", v.S[len(lostPrefix):]))
 			batch[i].Value = slices.Clone(batch[i].Value) // the operator may keep the row
 			batch[i].Value[column] = value.Value{}
 		}

@@ -18,10 +18,19 @@ type taskGaps struct {
 	loss string
 }
 
-// failingRows are the errors that the current rows of a task have raised.
+// failingRows are the errors that the current rows of a task or a live query have raised.
 type failingRows struct {
 	errors int64
-	last   string // the latest error of an added row
+	last   string // the latest error of an added row, as a task saves it
+	cause  error  // the same in full, for a live query
+}
+
+// failure returns an error while there are such rows. f may be nil.
+func (f *failingRows) failure() error {
+	if f == nil || f.errors == 0 {
+		return nil
+	}
+	return f.cause
 }
 
 func (f *failingRows) count(errors int64, retract bool, cause error) {
@@ -29,6 +38,7 @@ func (f *failingRows) count(errors int64, retract bool, cause error) {
 		f.errors = max(f.errors-errors, 0) // a runner of an earlier release may have added the row
 	} else {
 		f.errors += errors
+		f.cause = cause
 		f.last = savedText(syntax.Printable(cause.Error()))
 	}
 }
@@ -88,7 +98,7 @@ func (t *task) Lost(cause string) {
 	}
 }
 
-// FailingRowCause starts the error of a view that has a row with an error. Values of a row follow.
+// FailingRowCause starts the error of a persistent query that has a row with an error. Values of a row follow.
 const FailingRowCause = "a row has an error"
 
 // firstGap returns why the task's results are incomplete, or nil.

@@ -11,6 +11,8 @@ import (
 type TaskOptions struct {
 	Grace    int64 // in milliseconds
 	Registry decode.Registry
+	// StopsAtError is for an INSERT: an error that a row raises fails the task, instead of being passed to Gap.
+	StopsAtError bool
 	// Warn gets problems that are not those of a record. Tasks call it concurrently.
 	Warn func(string)
 	// Gap gets the reason why the results of a task are incomplete, or "" when they no longer are. The first argument

@@ -100,12 +100,7 @@ func New(h cli.Host) *cobra.Command {
 		&c.follow, "follow", "f", false,
 		"continue with new records after the history; makes INSERT INTO a persistent query",
 	)
-	flags.BoolVar(
-		&c.strict,
-		"strict",
-		false,
-		"also fail on a value of the wrong kind, and with --follow on a failed cast, overflow or division by zero",
-	)
+	flags.BoolVar(&c.strict, "strict", false, "also fail on a value of the wrong kind")
 	flags.BoolVar(&c.nullOnError, "null-on-error", false,
 		"make a failed cast, overflow, division by zero or invalid argument NULL with a warning, instead of an error")
 	flags.BoolVar(&c.allowStale, "allow-stale", false,

@@ -327,6 +327,8 @@ func (q *query) open(shared *runtime.Shared) (_ *runtime.App, _ *topology.Topolo
 		Warn:     func(text string) { q.log.Warn(text) },
 		Gap:      q.gaps.set,
 		Loss:     func(cause string) { q.loss.Store(&cause) },
+
+		StopsAtError: q.Kind == catalog.Insert,
 	})
 	t.ResetAdvice = fmt.Sprintf("drop the query %s, and create it again", q.Name) // a reset would write its rows a second time
 	if q.Kind == catalog.View {
