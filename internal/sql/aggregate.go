@@ -41,6 +41,7 @@ func (a *aggregate) follow(b *binder) bool {
 }
 
 func (a *aggregate) bound(e *expr, _ bool) (int64, bool) {
+	// A result is held until its group closes, so only the keys that close groups stay near the watermark.
 	if i := slices.Index(a.columns[:len(a.keys)], e.col); i >= 0 {
 		return a.closing.bound(a.keys[i])
 	}
@@ -51,6 +52,7 @@ func (a *aggregate) prune(results []*column) []*column {
 	a.calls = withoutUnusedArguments(a.calls, a.columns[len(a.keys):], results)
 	needed := withColumns(nil, slices.Concat(a.keys, a.closing.exprs())...)
 	if a.state != nil {
+		// The combine evaluates the arguments, so it is the one that must lose the unused ones.
 		walk(a.input, func(n node) {
 			if c, ok := n.(*combine); ok && slices.Contains(c.columns, a.state) {
 				c.calls = a.calls
@@ -111,6 +113,7 @@ func (a *aggregate) start(r *run, out sink) {
 		at := slices.Index(a.from, a.state)
 		slots := make([]slot, len(a.calls))
 		spec.Add = func(acc *accumulator, c Change, _ *engine.Sets) (int, error) {
+			// The combine has counted the errors of the arguments. Its partial states are never retracted.
 			f.problems.countRow(f.raisedByKey, false)
 			if c.Value[at].S == "" { // the empty state only marks the last row of a pane; see combine
 				return 0, nil
@@ -130,6 +133,7 @@ func (a *aggregate) start(r *run, out sink) {
 	if len(a.calls) > 0 {
 		out = r.countingResults(len(a.keys), out)
 	}
+	// Starting the input appends its scans. readAll takes those below more aggregates first.
 	scans := len(r.inputs)
 	a.input.start(r, engine.Aggregate(r.stateOf(&a.base), spec, out))
 	for _, in := range r.inputs[scans:] {

@@ -88,8 +88,8 @@ func (b *binder) limitColumns(at syntax.Span, n int) {
 	}
 }
 
-// base returns the common part of a new node. IDs increase, so those of a join's left input are all
-// below those of its right input.
+// base returns the common part of a new node. Its ID shows which columns the node owns. IDs start at 1, because 0 is
+// noOwner, and their order says nothing about the tree once joins are reordered or subqueries attached.
 func (b *binder) base(at syntax.Span) base {
 	b.nodes++
 	if b.nodes > maxNodes {
@@ -98,7 +98,8 @@ func (b *binder) base(at syntax.Span) base {
 	return base{id: b.nodes, span: at}
 }
 
-// with is a query in WITH, and those that it can see.
+// with is a query in WITH, and those that it can see. It stays syntax, because a plan is a tree, and each use needs its
+// own nodes.
 type with struct {
 	syntax.Named
 	outer       *with
@@ -127,6 +128,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		}
 	}
 
+	// The ORDER BY of a SELECT can use the columns of its FROM. That of a set operation sees only the result.
 	var p plan
 	var order []*expr
 	if q.Select != nil {
@@ -152,6 +154,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		selected = substituteAll(selected, projection.columns, projection.exprs)
 	}
 	among := choiceAmong(selected...)
+	// WITH TIES is a filter on rank(), which takes the place of the limit.
 	if q.WithTies && count > 0 && count != engine.End {
 		p.node = b.firstRanks(p.node, q, order, engine.Add(count, offset), among)
 		count = engine.End
@@ -164,7 +167,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 			input:  p.node,
 			order:  each(order, b.sortable),
 			offset: offset,
-			limit:  engine.Add(count, offset),
+			limit:  engine.Add(count, offset), // a sort counts from the first row, not from the offset
 		}
 		for _, o := range q.OrderBy {
 			n.directions = append(n.directions, direction{o.Descending, o.NullsFirst})
@@ -184,13 +187,13 @@ func (b *binder) count(e *syntax.Expr, clause string, absent int64) int64 {
 		return absent
 	}
 	bound := b.scalar(nil, e, clause)
-	if bound.param > 0 {
+	if bound.param > 0 { // so the client learns that the parameter is a bigint
 		bound = b.coerce(bound, value.TypeBigint())
 	}
 	if bound.op == opConst && bound.val.IsNull() {
 		return absent
 	}
-	n, ok := function.Integer.Convert(bound.val)
+	n, ok := function.Integer.Convert(bound.val) // val is NULL unless the expression is a constant
 	if !ok || n.IsNull() || n.N < 0 {
 		b.failAs(sqlstate.InvalidParameterValue, e.Span,
 			"invalid %s %s: expected an integer of at least 0", clause, excerpt(b.source, e.Span))
@@ -309,6 +312,7 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 			list = slices.DeleteFunc(slices.Clone(list), func(it item) bool { return it.derived })
 		}
 		found := named(list, e.Name, func(it item) string { return it.name })
+		// As in PostgreSQL, SELECT a, a … ORDER BY a is not ambiguous.
 		if slices.ContainsFunc(found, func(it item) bool { return !it.expr.similar(found[0].expr) }) {
 			return b.failAs(sqlstate.AmbiguousColumn, e.Span,
 				"ambiguous %s %q: the select list has several columns of that name",
@@ -321,7 +325,8 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 	return nil
 }
 
-// key binds an entry of GROUP BY or ORDER BY.
+// key binds an entry of GROUP BY or ORDER BY. Only a bare name or number can refer to the select list: in
+// ORDER BY a + 1, a is a column of FROM.
 func (b *binder) key(s scope, e *syntax.Expr, list items, clause string) *expr {
 	if found := b.listed(e, list, clause); found != nil {
 		b.countTerms(e.Span, found.size)
@@ -360,7 +365,10 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		n, exprs = b.groupBy(n, s, q, list, exprs)
 	}
 
-	n, exprs = b.joinSubqueries(b.rankings(b.joinSubqueries(n, exprs)))
+	// A window function can have a subquery as its argument, and the reverse, so subqueries are joined on both sides.
+	n, exprs = b.joinSubqueries(n, exprs)
+	n, exprs = b.rankings(n, exprs)
+	n, exprs = b.joinSubqueries(n, exprs)
 	n, exprs = b.expandSets(n, exprs)
 	if len(sel.DistinctOn) > 0 {
 		n = b.distinctOn(n, q, exprs[ordered:], exprs[len(list):ordered], choiceAmong(exprs...))
@@ -383,6 +391,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 func (b *binder) projection(n node, q *syntax.Query, list items, exprs []*expr) (plan, []*expr) {
 	p := &project{base: b.base(q.Span), input: n}
 	for i, e := range exprs {
+		// A plain column keeps its identity. So conditions on it move below this node, and a * can still gain fields.
 		if e.col == nil || e.col.owner == noOwner {
 			exprs[i] = ref(p.compute(e), e.span)
 		} else {

@@ -13,6 +13,7 @@ import (
 
 // scalar binds an expression of a clause that allows neither aggregates nor rankings.
 func (b *binder) scalar(s scope, e *syntax.Expr, clause string) *expr {
+	// OVER allows an aggregate only directly in its call's arguments, so sum(max(count(*))) OVER () stays invalid.
 	inWindow := b.inWindow
 	b.inWindow = false
 	bound := b.expr(s, e)
@@ -62,6 +63,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 		return constant(value.Value{}, e.Span)
 	}
 	e = withRowArguments(s, e)
+	// These take forms that the switch would mistake for an ordinary call or column, such as a name of the outer query.
 	if bound := b.systemExpr(s, e); bound != nil {
 		return bound
 	}
@@ -75,6 +77,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	case syntax.Number:
 		return b.number(e)
 	case syntax.String:
+		// As in PostgreSQL, a string or NULL has no type until it meets another operand.
 		return literal(value.String(e.Text), e.Span)
 	case syntax.Param:
 		return b.param(e)
@@ -142,16 +145,16 @@ func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args .
 		return e
 	}
 
-	// Fold the constants.
+	// Fold the constants. An error must not reject the statement, because a CASE may keep every row from it.
 	p := &problems{source: b.source, byKey: map[problemKey]*problem{}}
 	p.callLimits = b.foldingLimits()
 	v := compiler{functions: b.functions, problems: p}.compile(e)(nil)
-	if p.hasAny() { // it is reported if a row needs it
+	if p.hasAny() {
 		return e
 	}
 	b.folded += p.built
 	folded := constant(v, at)
-	if result.Known() {
+	if result.Known() { // the value alone does not show the type of a NULL, or the width of an integer
 		folded.typ = result
 	}
 	return folded
@@ -193,6 +196,7 @@ func (b *binder) narrowShift(op string, at syntax.Span, x, count *expr) *expr {
 		unused = integer(64-16, at)
 	}
 	wide := b.apply(op, at, x, b.apply("&", at, count, integer(countMask, at)))
+	// Shifting up and back drops the unused bits, and extends the sign.
 	return b.applyTyped(">>", x.typ, at, b.applyTyped("<<", value.TypeBigint(), at, wide, unused), unused)
 }
 
@@ -201,7 +205,7 @@ func suggest(name string, candidates []string) string {
 	best := ""
 	least := min(3, len(name)/2+1) // the distance must be below it
 	for _, c := range candidates {
-		if len(name) >= len(c)+least {
+		if len(name) >= len(c)+least { // the distance is at least the difference of the lengths
 			continue
 		}
 		if d := editDistance(strings.ToLower(name), strings.ToLower(c)); d < least {

@@ -28,7 +28,7 @@ type correlation struct {
 const noOwner = 0
 
 func (c *correlation) parameter(v *expr, reference *syntax.Expr) *expr {
-	if v.op == opConst {
+	if v.op == opConst { // it is the same for all outer rows
 		return v
 	}
 	i := slices.IndexFunc(c.values, v.equal)
@@ -96,9 +96,10 @@ func (b *binder) outerReference(s scope, e *syntax.Expr) *expr {
 	if level < 0 {
 		level = slices.IndexFunc(scopes, func(s scope) bool { return s.mayHave(root.Name) })
 	}
-	if level <= 0 {
+	if level <= 0 { // the name is the subquery's own, or unknown, which resolve reports
 		return nil
 	}
+	// Bind it one level out. A name from further out recurs, and so becomes a parameter of each subquery in between.
 	c := b.outer
 	b.outer = c.parent
 	v := b.expr(c.scope, e)
@@ -151,7 +152,7 @@ type keyedRows struct {
 
 // addKey adds an equality, of which the argument at an index belongs to the subquery.
 func (k *keyedRows) addKey(equality *expr, inner int) {
-	if equality.op != "=" { // it was folded
+	if equality.op != "=" { // it was folded to a constant, and matches all outer rows if that is true
 		k.keys = append(k.keys, equality)
 		k.outerKeys = append(k.outerKeys, boolean(true, equality.span))
 		return
@@ -218,7 +219,8 @@ func (c *correlation) takeComparison(top *node) *expr {
 		return nil
 	}
 	e := others[0]
-	if e.op != "<>" && !isOrdering(e.op) || c.innerOperand(e) < 0 {
+	// If one of these comparisons holds for any row, it does for the lowest or the highest; see existsByExtremes.
+	if (e.op != "<>" && !isOrdering(e.op)) || c.innerOperand(e) < 0 {
 		return nil
 	}
 	// Values without a declared type may have several kinds, of which the extremes show only two.
@@ -235,7 +237,8 @@ func (c *correlation) takeComparison(top *node) *expr {
 func (k *keyedRows) simplify(existence bool) {
 	if s, ok := k.node.(*sort); ok && s.rank == nil {
 		k.limitedToOne = s.limit-s.offset <= 1
-		if s.offset == 0 && (s.limit == engine.End || existence && s.limit > 0) {
+		// An offset or LIMIT 0 can leave no row, so they matter even to EXISTS.
+		if s.offset == 0 && (s.limit == engine.End || (existence && s.limit > 0)) {
 			k.node = s.input
 		}
 	}
@@ -257,6 +260,10 @@ func (k *keyedRows) simplify(existence bool) {
 
 // liftOverTotal handles a subquery that is an aggregate without GROUP BY, and returns that node, or nil. The steps
 // above it become the expressions of the rows.
+//
+// Such an aggregate has a row even for an outer row that nothing matches. Once it is grouped by the keys, that row is
+// missing, so HAVING and the select list must be computed after the join, from its NULLs. Missing that is known
+// as the count bug.
 func (b *binder) liftOverTotal(rows *keyedRows, at syntax.Span) *aggregate {
 	values := rows.values
 	conds := []*expr{boolean(true, at)}
@@ -300,7 +307,7 @@ func (c *correlation) spine(top *node) (places []*node, ok bool) {
 		switch n := (*place).(type) {
 		case *filter, *project, *aggregate, *sort, *limit, *over, *unnest:
 		case *join:
-			if n.outer[right] {
+			if n.outer[right] { // the spine goes on in the left input, whose keys this join would pad with NULL
 				return nil, false
 			}
 		default:
@@ -348,7 +355,7 @@ func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, 
 	hasOnlyEqualities := ok && !slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) })
 	if !hasOnlyEqualities || (b.raises && needsGuardOn(spine)) {
 		d := newDomain(b, c, total, at)
-		rows.keys = d.attach(&rows.node)[:1]
+		rows.keys = d.attach(&rows.node)[:1] // an equality of the values themselves would not match NULL
 		outer := each(d.parameters, func(p *column) *expr { return ref(p, at) })
 		rows.outerKeys = []*expr{apply(opExactKey, at, outer...)}
 		return
@@ -369,6 +376,7 @@ func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, 
 func (b *binder) carryKeys(place *node, keys []*expr, total *aggregate) {
 	switch n := (*place).(type) {
 	case *aggregate:
+		// With keys it would lose its row for an empty input, and only liftOverTotal makes up for that.
 		if len(n.keys) == 0 && n != total {
 			b.fail(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
 		}
@@ -377,7 +385,7 @@ func (b *binder) carryKeys(place *node, keys []*expr, total *aggregate) {
 			n.addKey(key, col)
 			keys[i] = ref(col, key.span)
 		}
-	case *limit:
+	case *limit: // it applies to each outer row, and so becomes a top-N for each key
 		*place = &sort{
 			base:      n.base,
 			choice:    n.choice,
@@ -389,7 +397,7 @@ func (b *binder) carryKeys(place *node, keys []*expr, total *aggregate) {
 		}
 	case *sort:
 		n.partition = slices.Concat(n.partition, keys)
-		if n.rank == nil {
+		if n.rank == nil { // a sort without a rank is an ORDER BY of the whole result
 			n.rank = n.newColumn()
 		}
 	case *over:

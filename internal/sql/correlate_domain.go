@@ -23,7 +23,7 @@ type domain struct {
 func newDomain(b *binder, c *correlation, total *aggregate, at syntax.Span) domain {
 	d := domain{binder: b, correlation: c, total: total, at: at}
 	for i, reference := range c.references {
-		if reference != nil {
+		if reference != nil { // the left operand of IN is only compared with the subquery's result
 			d.parameters = append(d.parameters, c.parameters[i])
 			d.references = append(d.references, reference)
 		}
@@ -41,6 +41,7 @@ func (d domain) attach(place *node) (keys []*expr) {
 	if d.err != nil {
 		return []*expr{null(d.at)}
 	}
+	// The values are joined as high as possible, with the first input that has no parameters.
 	if !d.isUsedIn(*place) {
 		values := d.values()
 		*place = &join{base: d.base(d.at), inputs: [2]node{*place, values}, guards: d.raises}
@@ -73,6 +74,7 @@ func (d domain) values() *aggregate {
 	c := d.correlation
 	n, s := d.from(c.block.from, c.block.visible)
 	// The conditions of the outer query save work, and may be all that keeps its joins from pairing all rows.
+	// Leaving one out only adds combinations, so those with a subquery or with parameters are skipped.
 	isLocal := func(cond *expr) bool { return c.parent == nil || !c.parent.usedIn(cond) }
 	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
 		if cond := d.predicate(d.expr(s, conjunct)); isLocal(cond) {
@@ -97,11 +99,13 @@ func (d domain) attachToJoin(j *join) []*expr {
 		return nil
 	}
 	kept := left
-	if j.outer[right] || j.isInner() && !d.isUsedIn(j.inputs[left]) && d.isUsedIn(j.inputs[right]) {
+	onlyRightUsesThem := !d.isUsedIn(j.inputs[left]) && d.isUsedIn(j.inputs[right])
+	if j.outer[right] || (j.isInner() && onlyRightUsesThem) {
 		kept = right
 	}
 	keys := d.attach(&j.inputs[kept])
 	if other := &j.inputs[1-kept]; d.isUsedIn(*other) {
+		// Rows may pair only within one combination.
 		j.conds = append(j.conds, apply("=", d.at, keys[0], d.attach(other)[0]))
 	}
 	return keys
@@ -113,7 +117,7 @@ func (d domain) attachToUnion(u *union) (keys []*expr) {
 		ofInput = d.attach(&u.inputs[i])
 		u.exprs[i] = slices.Concat(u.exprs[i], ofInput)
 	}
-	for _, key := range ofInput {
+	for _, key := range ofInput { // the keys of all inputs have the same types, so the last one's serve
 		c := u.columnFor(key)
 		u.columns = append(u.columns, c)
 		keys = append(keys, ref(c, d.at))

@@ -48,6 +48,7 @@ func (j *join) on(side int) func(*expr) bool {
 	return func(e *expr) bool { return e.only(func(c *column) bool { return j.side(c) == side }) }
 }
 
+// side goes by the column's owner, because no layout exists before prune.
 func (j *join) side(c *column) int {
 	if j.leftOwners == nil {
 		j.leftOwners = ownersIn(j.inputs[left])
@@ -101,7 +102,9 @@ func (j *join) push(above []*expr) node {
 		}
 		if !j.outer[side] { // the side's unmatched rows are dropped anyway, so ON may filter it early
 			fromOn, j.conds = split(j.conds, func(e *expr) bool {
-				return j.on(side)(e) && !(j.guards && e.needsGuard())
+				// Below the join, the condition would also see the rows that no outer row asks for.
+				mayFailEarly := j.guards && e.needsGuard()
+				return j.on(side)(e) && !mayFailEarly
 			})
 		}
 		j.inputs[side] = j.inputs[side].push(slices.Concat(fromOn, fromAbove))
@@ -147,6 +150,7 @@ func (d *difference) add(j *join, e *expr, sign int64) bool {
 		_, fixed := e.val.FixedMillis()
 		return (fixed || e.val.Kind == value.Bigint) && value.ValidInterval(e.val.N)
 	case (e.op == "+" || e.op == "-") && (!oneSided || e.args[0].op == opConst || e.args[1].op == opConst):
+		// A sum of two values of one side, such as a.start + a.length, is not taken apart: it is that side's term.
 		second := sign
 		if e.op == "-" {
 			second = -sign
@@ -176,7 +180,7 @@ func (j *join) findInterval() {
 			continue
 		}
 		if d.numeric {
-			d.constant-- // for the rounding of doubles
+			d.constant-- // widens the interval by 1, for the rounding of doubles
 		}
 		if d.signs[right] > 0 {
 			uppers = append(uppers, d)
@@ -204,7 +208,7 @@ func (j *join) findInterval() {
 
 func (j *join) follow(b *binder) bool {
 	j.retracts = [2]bool{j.inputs[left].follow(b), j.inputs[right].follow(b)}
-	if j.retracts != [2]bool{} {
+	if j.retracts != [2]bool{} { // a retraction can come at any time, and must find all partners of its row
 		return j.keepRows()
 	}
 
@@ -225,6 +229,7 @@ func (j *join) follow(b *binder) bool {
 			return false
 		}
 	}
+	// Only now may the join claim the scans' watermarks for its times; see node.bound.
 	if j.times[left] != nil && bounded(j.times, true) {
 		return false
 	}
@@ -245,6 +250,7 @@ func (j *join) keepRows() bool {
 	j.upper = engine.End
 	j.untyped = false
 	j.unbounded = true
+	// No watermark tells when an outer row can match no more. So it is emitted at once, and retracted for a partner.
 	j.updating = j.retracts != [2]bool{} || j.outer != [2]bool{}
 	return j.updating
 }
@@ -263,7 +269,8 @@ func (j *join) bound(e *expr, claim bool) (int64, bool) {
 	// reaches.
 	for side, reach := range [2]int64{-j.upper, j.lower} {
 		// A padded row has no time, so its group would never close; a window drops it.
-		if j.times[side] != nil && e.equal(j.times[side]) && (claim || j.windowed && !j.outer[1-side]) {
+		isPadded := j.outer[1-side]
+		if j.times[side] != nil && e.equal(j.times[side]) && (claim || (j.windowed && !isPadded)) {
 			return min(0, reach), true
 		}
 	}
@@ -305,6 +312,7 @@ func (j *join) describe(q *Query) (string, []node) {
 }
 
 func (j *join) start(r *run, out sink) {
+	// Keys of different kinds never meet, so no comparison reports them. Only the kinds of all keys show the mistake.
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
 
@@ -331,7 +339,7 @@ func (j *join) start(r *run, out sink) {
 
 // countingErrors counts the errors in the keys and the time of a side.
 func (j *join) countingErrors(r *run, side int, in sink) sink {
-	exprs := slices.Clip(j.keys[side])
+	exprs := slices.Clip(j.keys[side]) // append must not write to the plan, which tasks share
 	if j.times[side] != nil {
 		exprs = append(exprs, j.times[side])
 	}
@@ -341,7 +349,7 @@ func (j *join) countingErrors(r *run, side int, in sink) sink {
 // combiner returns engine.Joining.Combine and Paired. Only an updating join reports the pairs that it retracts, so
 // the errors of any other stay.
 func (j *join) combiner(r *run) (combine func(a, b *value.Row) (value.Row, bool), paired func(int64, bool)) {
-	split := len(j.from[left])
+	leftWidth := len(j.from[left])
 	width := len(j.from[left]) + len(j.from[right])
 	matches := r.compiler(slices.Concat(j.from[left], j.from[right])).condition(j.conds...)
 	var row value.Row // reused until a pair matches
@@ -356,10 +364,10 @@ func (j *join) combiner(r *run) (combine func(a, b *value.Row) (value.Row, bool)
 			copy(row, *a)
 		}
 		if b != nil {
-			copy(row[split:], *b)
+			copy(row[leftWidth:], *b)
 		}
 		mark := p.raised
-		matched := a == nil || b == nil || matches(row)
+		matched := a == nil || b == nil || matches(row) // ON does not apply to a padded row
 		raised = p.raised - mark
 		if raised != 0 && !j.updating {
 			p.countRow(raised, false)
@@ -378,7 +386,7 @@ func (j *join) combiner(r *run) (combine func(a, b *value.Row) (value.Row, bool)
 func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[value.Row] {
 	c := r.compiler(j.from[side])
 	keys := c.all(j.keys[side])
-	time := func(value.Row) value.Value { return value.Time(0) }
+	time := func(value.Row) value.Value { return value.Time(0) } // without a bound, any time is within the interval
 	if j.times[side] != nil {
 		time = c.compile(j.times[side])
 	}
@@ -416,7 +424,7 @@ func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
 		var names []string
 		for k := value.Text; k <= value.UUID; k++ {
 			if set&(1<<k) != 0 {
-				names = append(names, strings.Replace(k.String(), "bigint", "number", 1))
+				names = append(names, strings.Replace(k.String(), "bigint", "number", 1)) // the class of all numbers
 			}
 		}
 		return strings.Join(names, " or ")

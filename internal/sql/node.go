@@ -94,6 +94,7 @@ func filtered(n node, conds []*expr) node {
 	return &filter{input: n, conds: conds}
 }
 
+// push dissolves the filter. Its conditions reappear as filters above the nodes that cannot pass them on.
 func (f *filter) push(conds []*expr) node                 { return f.input.push(slices.Concat(f.conds, conds)) }
 func (f *filter) follow(b *binder) bool                   { return f.input.follow(b) }
 func (f *filter) bound(e *expr, claim bool) (int64, bool) { return f.input.bound(e, claim) }
@@ -241,9 +242,10 @@ func (m *mapper) Push(batch []Change) error {
 				return err
 			}
 		}
+		// The row has no spare capacity, so an operator that appends a column does not overwrite the next row.
 		batch[i].Value = m.buf[len(m.buf)-width : len(m.buf) : len(m.buf)]
 		// A batch does not end between a retraction and its replacement.
-		if i == len(batch)-1 || text >= maxBatchText && !c.Retract {
+		if i == len(batch)-1 || (text >= maxBatchText && !c.Retract) {
 			if err := m.sink.Push(batch[start : i+1]); err != nil {
 				return err
 			}
@@ -344,7 +346,7 @@ func (u *unnest) start(r *run, out sink) {
 			for it := v.Items(); it.Next(); {
 				position++
 				element := it.Value()
-				if r.version1 {
+				if r.version1 { // a retraction must have the bytes of the row that an earlier release stored
 					element = value.DoubleV1(element)
 				}
 				extended := extend(row, element, value.Int(position))
@@ -385,7 +387,7 @@ func (u *union) push(conds []*expr) node {
 		u.inputs[i] = input.push(replaceAll(conds, func(e *expr) *expr {
 			if k := slices.Index(u.columns, e.col); k >= 0 {
 				mapped := *u.exprs[i][k] // a column, or its cast to the common type
-				mapped.span = e.span
+				mapped.span = e.span     // so that messages quote the condition as it was written
 				return &mapped
 			}
 			return nil
@@ -408,7 +410,7 @@ func (u *union) bound(e *expr, claim bool) (int64, bool) {
 		if !ok {
 			return 0, false
 		}
-		least = min(least, lag)
+		least = min(least, lag) // the bound must hold for the rows of every input
 	}
 	return least, true
 }
@@ -452,6 +454,7 @@ func (l *limit) push(conds []*expr) node {
 
 func (l *limit) follow(b *binder) bool {
 	retracts := l.input.follow(b)
+	// Nothing takes the place of a counted row that is retracted. That suits only a LIMIT that ends the query.
 	if retracts && (!l.last || l.offset > 0) {
 		b.failLive(l.span, "this LIMIT or OFFSET needs ORDER BY, because the rows that it counts change")
 	}
@@ -462,7 +465,7 @@ func (l *limit) bound(e *expr, claim bool) (int64, bool) { return l.input.bound(
 func (l *limit) prune(needed []*column) []*column        { return l.input.prune(needed) }
 
 func (l *limit) start(r *run, out sink) {
-	r.limits++
+	r.limits++ // the steps below read it while they are built; see rowErrors
 	l.input.start(r, engine.Limit(l.offset, l.count, out))
 	r.limits--
 }

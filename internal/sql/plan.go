@@ -114,7 +114,7 @@ func (q *Query) Encode() (json.RawMessage, error) {
 		Key:     q.keyNames,
 		Raises:  q.raises,
 	}
-	if timed(q.root) {
+	if timed(q.root) { // only late rows show the labels
 		q.labelColumns()
 	}
 	e.node(q.root)
@@ -148,7 +148,9 @@ func (e *planEncoder) node(n node) int {
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		data, err := json.Marshal(e.field(f[name]))
 		e.err = errors.Join(e.err, err)
-		if !slices.Contains([]string{"null", "false", `""`}, string(data)) { // leave out zero values
+		// A runner rejects a field that it does not know, so an unused one must be absent for earlier releases to run
+		// the plan. The number 0 stays, because it is also the index of a step or a column.
+		if !slices.Contains([]string{"null", "false", `""`}, string(data)) {
 			step[name] = data
 		}
 	}
@@ -210,7 +212,7 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}
 	s.Order = each(x.directions, func(d direction) [2]bool { return [2]bool{d.descending, d.nullsFirst} })
-	if e.plan.Raises {
+	if e.plan.Raises { // both decide whether a problem is an error, and a runner has no types to derive them from
 		s.Implicit = x.implicit
 		s.Document = x.takesDocument()
 	}
@@ -231,7 +233,8 @@ type Plan struct {
 	functions function.Index
 }
 
-// DecodePlan reads what Encode has returned. It rejects a plan with anything that it does not know.
+// DecodePlan reads what Encode has returned. It rejects a plan with a step, a field of a step or an operation that it
+// does not know, because ignoring one would change the results. Unknown fields elsewhere are ignored.
 func DecodePlan(data []byte) (*Plan, error) { return DecodePlanWith(data, function.NewIndex()) }
 
 // DecodePlanWith is DecodePlan for a caller with many plans, which can share the index of functions.
@@ -253,7 +256,7 @@ func DecodePlanWith(data []byte, functions function.Index) (*Plan, error) {
 	for _, step := range d.plan.Steps {
 		d.nodes = append(d.nodes, d.step(step))
 	}
-	root := d.node(len(d.nodes) - 1)
+	root := d.node(len(d.nodes) - 1) // each step follows its inputs
 	if d.err != nil {
 		return nil, fmt.Errorf("invalid plan: %w; if a newer release wrote it, upgrade this runner", d.err)
 	}
@@ -302,9 +305,11 @@ func (d *planDecoder) step(step map[string]json.RawMessage) node {
 
 	s, isScan := n.(*scan)
 	inputs := inputsOf(n)
-	if !isScan && len(inputs) == 0 || slices.ContainsFunc(inputs, func(p *node) bool { return *p == nil }) {
+	isMissing := func(input *node) bool { return *input == nil }
+	if (!isScan && len(inputs) == 0) || slices.ContainsFunc(inputs, isMissing) {
 		d.fail("the step %s lacks an input", kind)
 	}
+	// A stored column does not name its scan.
 	for i := 0; isScan && d.err == nil && i < len(s.layout); i++ {
 		s.layout[i].scan = s
 	}
@@ -375,6 +380,7 @@ func (d *planDecoder) column(i int) *column {
 }
 
 func (d *planDecoder) expr(s *storedExpr) *expr {
+	// Messages quote the text at an expression's span, so a span outside it would panic when a row has a problem.
 	if s == nil || s.At[0] < 0 || s.At[0] > s.At[1] || s.At[1] > len(d.plan.Text) {
 		d.fail("invalid expression")
 		return constant(value.Value{}, syntax.Span{})

@@ -325,7 +325,7 @@ func TestRowsThatCannotBeRetractedStopAtAnError(t *testing.T) {
 		written := len(d.Read("out"))
 		stopped := strings.Contains(fmt.Sprint(err), sql.FailingRowCause+": division by zero") && written == 1
 		if (lenient && (err != nil || written != 3)) || (!lenient && !stopped) {
-			t.Errorf("with null_on_error %t, the INSERT has written %d rows, and has the error %v", lenient, written, err)
+			t.Errorf("with null_on_error %t, the INSERT has %d rows and the error %v", lenient, written, err)
 		}
 	}
 }

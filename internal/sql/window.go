@@ -38,7 +38,8 @@ func (w *window) push(conds []*expr) node {
 
 func (w *window) follow(b *binder) bool {
 	retracts := w.input.follow(b)
-	ok := !retracts || !w.session && readsView(w.input)
+	// TUMBLE and HOP put a retraction into the same windows as its row, whereas a session would have to be split.
+	ok := !retracts || (!w.session && readsView(w.input))
 	if ok {
 		w.lag, ok = w.input.bound(w.time, true)
 	}
@@ -60,7 +61,7 @@ func (w *window) bound(e *expr, claim bool) (int64, bool) {
 	case e.col == w.end:
 		return 1, true
 	}
-	return 1 - w.size, e.col == w.begin || claim && e.equal(w.time)
+	return 1 - w.size, e.col == w.begin || (claim && e.equal(w.time))
 }
 
 func (w *window) prune(needed []*column) []*column {
@@ -117,7 +118,7 @@ func windowTime(r *run, layout []*column, e *expr) func(value.Row) (int64, bool)
 func (w *window) start(r *run, out sink) {
 	c := r.compiler(w.from)
 	time := windowTime(r, w.from, w.time)
-	if w.slide > w.size {
+	if w.slide > w.size { // that is valid, but more likely the arguments are swapped
 		text := fmt.Sprintf(
 			"the slide of HOP (%s) is longer than its size (%s), so rows between the windows are skipped; "+
 				"the order is HOP(table, time, slide, size)",
@@ -126,10 +127,13 @@ func (w *window) start(r *run, out sink) {
 		)
 		r.summaries = append(r.summaries, func() []string { return []string{text} })
 	}
-	r.env.OnLate = w.lateRows(r)
+	r.env.OnLate = w.lateRows(r) // the operator that is built next takes it
 	if w.session {
 		spec := engine.Sessions[value.Row, value.Row]{
-			Gap: w.size, Key: c.key(w.keys), Time: time, Codec: value.RowCodec{Width: len(w.from), Spare: 2},
+			Gap:        w.size,
+			Key:        c.key(w.keys),
+			Time:       time,
+			Codec:      w.codec(),
 			Correction: w.correction,
 			Assign: func(row value.Row, first, last int64) value.Row {
 				return append(row, value.Time(first), value.Time(last+w.size))
@@ -152,6 +156,7 @@ func (w *window) start(r *run, out sink) {
 		}, r.interruptible(out))
 	}
 	out = r.countingErrors(w.from, append([]*expr{w.time}, w.keys...), out)
+	// The input's watermark may be on another time, as in a window over windows. The lag converts it to w.time.
 	w.input.start(r, engine.Shift(w.lag, out))
 }
 
@@ -172,10 +177,13 @@ func (w *window) hopPanes(r *run, time func(value.Row) (int64, bool), out sink) 
 	}, engine.Panes[value.Row]{
 		Width: w.pane(),
 		Key:   r.compiler(w.from).key(keys),
-		Codec: value.RowCodec{Width: len(w.from), Spare: 2},
+		Codec: w.codec(),
 		Merge: w.merger(r),
 	}, out)
 }
+
+// codec leaves room in a decoded row for the two bounds that Assign appends.
+func (w *window) codec() value.RowCodec { return value.RowCodec{Width: len(w.from), Spare: 2} }
 
 // pane returns the length of the intervals whose rows all share their windows: the greatest common divisor of
 // the size and the slide.
@@ -281,7 +289,7 @@ func (c closing) bound(e *expr) (int64, bool) {
 func (c closing) compile(r *run, layout []*column) func(value.Row) int64 {
 	keys := make([]eval, len(c))
 	for i, k := range c {
-		keys[i] = r.quietCompiler(layout).compile(k.expr)
+		keys[i] = r.quietCompiler(layout).compile(k.expr) // the step evaluates it too, and reports its problems
 	}
 	return func(row value.Row) int64 {
 		closes := engine.End
