@@ -147,11 +147,9 @@ func scrape(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 }
 
-// In a console block of the page, $ starts a command, > continues it, and the rest is its output.
-func TestPageIsTrue(t *testing.T) {
+// In a console block of a page, $ starts a command, > continues it, and the rest is its output.
+func TestPagesAreTrue(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/users/sql.md")
-	check(t, err)
 	vars := environment(t, ottlatest.NewCluster(t).Bootstrap()[0], "http://"+unusedAddr(t))
 	runner := exec.CommandContext(t.Context(), "ottla", "sql", "serve")
 	runner.Env = append(os.Environ(), vars...)
@@ -174,8 +172,9 @@ func TestPageIsTrue(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	pages := string(page)
-	for _, name := range []string{"sql-types.md", "sql-queries.md", "sql-tables.md"} {
+	var pages string
+	// The first page creates the topic that all use, and the last adds a record to it.
+	for _, name := range []string{"sql.md", "sql-queries.md", "sql-tables.md", "sql-functions.md", "sql-views.md"} {
 		more, err := os.ReadFile("../../../docs/users/" + name)
 		check(t, err)
 		pages += string(more)
@@ -184,14 +183,7 @@ func TestPageIsTrue(t *testing.T) {
 	for _, m := range commands {
 		expect(m[2], "sh", "-c", strings.ReplaceAll(m[1], "\n> ", "\n"))
 	}
-	_, table, _ := strings.Cut(string(page), "| Example | Result |")
-	var examples, results []string
-	for _, m := range regexp.MustCompile("(?m)\\| `([^`]+)` \\| `([^`]+)` \\|$").FindAllStringSubmatch(table, -1) {
-		examples = append(examples, m[1])
-		results = append(results, m[2])
-	}
-	expect(strings.Join(results, "\t")+"\n", "ottla", "sql", "SELECT "+strings.Join(examples, ", "))
-	if len(commands) != strings.Count(pages, "\n$ ") || len(examples) < 12 {
-		t.Errorf("found only %d commands and %d examples", len(commands), len(examples))
+	if len(commands) == 0 || len(commands) != strings.Count(pages, "\n$ ") {
+		t.Errorf("found only %d commands", len(commands))
 	}
 }

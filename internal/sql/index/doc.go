@@ -1,5 +1,5 @@
 // Package index answers conditions on the key of a view or table from a copy of its records on the local disk.
-// docs/users/sql-lookups.md describes what users see.
+// docs/users/sql-postgres.md describes what users see.
 //
 // An index keeps, for each key, the records that decide its row; sql.Filer says which those are. A lookup returns
 // them as a sql.Reader, so the query does with them what it would do with a scan of the whole topic.

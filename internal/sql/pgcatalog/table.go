@@ -4,7 +4,7 @@
 //
 // The relations have the columns of PostgreSQL 15. Those that describe objects which Ottla lacks, such as triggers,
 // are empty. The columns of a topic come from its records, so they are requested only for the topics that a query
-// asks about. docs/users/sql-catalog.md describes what a user sees.
+// asks about. docs/users/sql-postgres.md describes what a user sees.
 package pgcatalog
 
 import (
