@@ -1,6 +1,6 @@
 // Command cluster compares three-node clusters of Ottla and Apache Kafka. It measures how long a
 // partition rejects writes when a node is killed, paused or stopped, how long the replicas take to
-// get back in sync, and the cost of replication.
+// get back in sync, and how long it takes to create many partitions.
 //
 // Each partition has a prober with its own connection, which writes records sequentially with
 // acks=all. After any error it looks up the leader on all nodes and retries after a millisecond, so
@@ -11,14 +11,9 @@
 //	prober 1 ──▶ leader of 1     ack ack ack ack ack ack ack ack
 //	                                  │ kill ├─ gap ─┤
 //
-// The cost of replication is measured at fixed rates, because three Kafka nodes cannot run at full
-// speed on two cores. The metrics are broker CPU time and end-to-end latency (cost.go). The brokers
-// alternate, each with new log directories and short retention, so that page faults of a virtual
-// machine do not distort the results.
-//
 // Run the command from the repository root:
 //
-//	go run ./bench/cluster -side ottla,kafka -what faults,rates,full,create
+//	go run ./bench/cluster -side ottla,kafka -what faults,create
 //
 // It uses the Kafka jars that the tests in compat download. Each prober is one goroutine, and their
 // shared state is in tracker.
@@ -40,13 +35,12 @@ import (
 
 // bench holds the program's settings.
 type bench struct {
-	rig            *rig.Rig
-	sides          []string
-	rounds         int           // repetitions of each fault and each cost measurement
-	partitions     int           // number of partitions for the create measurement
-	warm, duration time.Duration // warm-up and duration of each cost measurement
-	settings       []string      // additional properties for every node
-	out            *tabwriter.Writer
+	rig        *rig.Rig
+	sides      []string
+	rounds     int      // repetitions of each fault
+	partitions int      // number of partitions for the create measurement
+	settings   []string // additional properties for every node
+	out        *tabwriter.Writer
 }
 
 func main() {
@@ -69,14 +63,10 @@ func main() {
 		&b.sides,
 	)
 	list("set", ";", "additional properties for every node: key=value;…", &b.settings)
-	flag.IntVar(&b.rounds, "rounds", 3, "repetitions of each fault and each cost measurement")
+	flag.IntVar(&b.rounds, "rounds", 3, "repetitions of each fault")
 	flag.IntVar(&b.partitions, "partitions", 10000, "number of partitions to create, with one replica each")
-	flag.DurationVar(&b.warm, "warm", 10*time.Second, "warm-up before each cost measurement")
-	flag.DurationVar(&b.duration, "time", 10*time.Second, "duration of each cost measurement")
 	b.rig.Main(
 		rig.Measurement{Name: "faults", Run: b.each((*cluster).faults)},
-		rig.Measurement{Name: "rates", Run: b.costs((*cluster).rates)},
-		rig.Measurement{Name: "full", Run: b.costs((*cluster).full)},
 		rig.Measurement{Name: "create", Run: b.each((*cluster).create)},
 	)
 }
@@ -85,7 +75,7 @@ func main() {
 func (b *bench) each(measure func(*cluster, context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for _, side := range b.sides {
-			if err := b.with(ctx, side, nil, func(c *cluster) error { return measure(c, ctx) }); err != nil {
+			if err := b.with(ctx, side, measure); err != nil {
 				return err
 			}
 		}
@@ -94,10 +84,10 @@ func (b *bench) each(measure func(*cluster, context.Context) error) func(context
 }
 
 // with starts a cluster, runs measure on it, and removes it.
-func (b *bench) with(ctx context.Context, side string, settings []string, measure func(*cluster) error) error {
-	c, err := b.start(ctx, side, settings)
+func (b *bench) with(ctx context.Context, side string, measure func(*cluster, context.Context) error) error {
+	c, err := b.start(ctx, side)
 	if err == nil {
-		err = measure(c)
+		err = measure(c, ctx)
 	}
 	b.out.Flush()
 	if c != nil {
@@ -108,33 +98,6 @@ func (b *bench) with(ctx context.Context, side string, settings []string, measur
 		return fmt.Errorf("%s: %w", side, err)
 	}
 	return nil
-}
-
-// costs returns a function that measures each broker once per round and prints the results. A
-// failed run, such as one in which a leader changed, is discarded and retried.
-func (b *bench) costs(measure func(*cluster, context.Context, *table) error) func(context.Context) error {
-	const tries = 3
-	return func(ctx context.Context) error {
-		t := &table{b: b}
-		defer t.print() // also prints partial results after an error
-		for range b.rounds {
-			for _, side := range b.sides {
-				for try := 1; ; try++ {
-					run := &table{b: b}
-					err := b.with(ctx, side, shortRetention, func(c *cluster) error { return measure(c, ctx, run) })
-					if err == nil {
-						t.merge(run)
-						break
-					}
-					if try == tries || ctx.Err() != nil {
-						return err
-					}
-					fmt.Fprintf(b.out, "retrying failed run\t%v\n", err)
-				}
-			}
-		}
-		return nil
-	}
 }
 
 // row prints the median and range of the durations.

@@ -33,9 +33,9 @@ const synced = "-synced"
 
 // start starts three nodes in new directories and waits until all are registered. It can return a
 // cluster together with an error; the caller must then remove its directory.
-func (b *bench) start(ctx context.Context, side string, settings []string) (*cluster, error) {
+func (b *bench) start(ctx context.Context, side string) (*cluster, error) {
 	kind, onDisk := strings.CutSuffix(side, synced)
-	settings = slices.Concat(settings, b.settings)
+	settings := slices.Clone(b.settings)
 	if onDisk {
 		settings = append(settings, "log.flush.interval.messages=1")
 	}

@@ -94,7 +94,7 @@ func (t *tracker) refreshLeaders(ctx context.Context, at int) {
 
 // run writes records to one partition sequentially.
 func (t *tracker) run(ctx context.Context, p int32) {
-	value := records(1, 100)
+	value := probeBatch()
 	var cl *wire.Client
 	var at int32
 	for ctx.Err() == nil {
@@ -120,7 +120,7 @@ func (t *tracker) run(ctx context.Context, p int32) {
 			cl = got
 		}
 		limited, cancel := context.WithTimeout(ctx, requestTimeout)
-		_, err := produce(limited, cl, t.topic, p, value)
+		err := produce(limited, cl, t.topic, p, value)
 		cancel()
 		if err == nil {
 			t.acked(p)
@@ -184,12 +184,10 @@ func (t *tracker) since(at time.Time) error {
 	return nil
 }
 
-// records returns an encoded batch of n records with values of the given size.
-func records(n, size int) []byte {
+// probeBatch returns an encoded batch of one record with a value of 100 bytes.
+func probeBatch() []byte {
 	b := batch.NewCodecs().NewBuilder(batch.Plain(0, 0))
-	for range n {
-		b.Add(time.Now().UnixMilli(), nil, make([]byte, size))
-	}
+	b.Add(time.Now().UnixMilli(), nil, make([]byte, 100))
 	out, err := b.Build()
 	if err != nil {
 		panic("BUG: " + err.Error())
@@ -205,8 +203,8 @@ func kerrCode(err error) int16 {
 	return 0
 }
 
-// produce writes a batch with acks=all, waits for the acknowledgement and returns the base offset.
-func produce(ctx context.Context, cl *wire.Client, topic string, p int32, records []byte) (int64, error) {
+// produce writes a batch with acks=all, and waits for the acknowledgement.
+func produce(ctx context.Context, cl *wire.Client, topic string, p int32, records []byte) error {
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(9)
 	req.Acks = -1
@@ -220,8 +218,8 @@ func produce(ctx context.Context, cl *wire.Client, topic string, p int32, record
 	req.Topics = append(req.Topics, t)
 	resp, err := cl.Do(ctx, req)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	got := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
-	return got.BaseOffset, kerr.ErrorForCode(got.ErrorCode)
+	return kerr.ErrorForCode(got.ErrorCode)
 }

@@ -26,12 +26,11 @@ import (
 // flush.messages=1 on the same brokers as the side rig.Kafka.
 const kafkaSynced = "kafka-flush"
 
-// durableRows lists the workloads. The row with the most partitions is last, because its topic is
-// slow to delete.
+// durableRows lists workloads with smaller and larger batches than those of the sustained benchmark.
+// The row with the most partitions is last, because its topic is slow to delete.
 var durableRows = []scenario{
-	durableRow("1kb-100", "produce, 1 KB batches, 100 partitions", 100, 1, 10, 1.5),
-	durableRow("16kb-100", "produce, 16 KB batches, 100 partitions", 100, 16<<10, 4, 1),
-	durableRow("64kb-6", "produce, 64 KB batches, 6 partitions", 6, 64<<10, 6, 1),
+	durableRow("1kb-100", "produce, 1 KB batches, 100 partitions", 100, 1, 10),
+	durableRow("64kb-6", "produce, 64 KB batches, 6 partitions", 6, 64<<10, 6),
 	{
 		name:       "p99-100",
 		title:      "end to end, 2,000 records/s of 1 KB, 100 partitions",
@@ -42,19 +41,19 @@ var durableRows = []scenario{
 			l.Connections = 6
 			l.Rate = 2000
 		},
-		want: []want{{figure: tail, most: 1}, {figure: median}, {figure: perRequest}},
+		want: []want{{figure: tail}, {figure: median}, {figure: perRequest}},
 	},
-	durableRow("1kb-1000", "produce, 1 KB batches, 1,000 partitions", 1000, 1, 10, 1.5),
+	durableRow("1kb-1000", "produce, 1 KB batches, 1,000 partitions", 1000, 1, 10),
 }
 
-func durableRow(name, title string, partitions int32, batch, connections int, least float64) scenario {
+func durableRow(name, title string, partitions int32, batch, connections int) scenario {
 	return scenario{
 		name: name, title: title, kind: load.Produce, partitions: partitions,
 		set: func(l *load.Load) {
 			l.Batch = batch
 			l.Connections = connections
 		},
-		want: []want{{figure: throughput, least: least}, {figure: tail}, {figure: longest}, {figure: perRequest}},
+		want: []want{{figure: throughput}, {figure: tail}, {figure: longest}, {figure: perRequest}},
 	}
 }
 

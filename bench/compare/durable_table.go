@@ -14,11 +14,8 @@ var durableSides = []string{rig.Ottla, rig.Kafka, kafkaSynced, perFile, shared, 
 
 const durableHeader = "| workload | nodes | metric | Ottla | Apache Kafka | Apache Kafka, " +
 	"flush.messages=1 | minimal, sync per file | minimal, journal | earlier binary | " +
-	"Ottla/Kafka | Ottla/Kafka with flush.messages=1 | Ottla/better minimal | Ottla/earlier | target | met |\n" +
-	"|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
-
-// nearMinimal is how far a row may be behind the minimal server if that server misses the target too.
-const nearMinimal = 0.15
+	"Ottla/Kafka | Ottla/Kafka with flush.messages=1 | Ottla/better minimal | Ottla/earlier |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
 
 // reportDurable adds a row's results to the table, and prints and saves the table.
 func (b *bench) reportDurable(s scenario, sides []*durableSide, nodes int) error {
@@ -73,24 +70,5 @@ func durableCells(w want, runs map[string][]float64) (cells []string) {
 			cells[len(cells)-1] = spread(r)
 		}
 	}
-	toKafka, ok := ratio(rig.Ottla, rig.Kafka)
-	if !ok || w.least == 0 && w.most == 0 {
-		return append(cells, "–", "–")
-	}
-	toBest, hasBest := ratio(rig.Ottla, best)
-	target := "≥ " + short(w.least)
-	met := toKafka.Mid >= w.least
-	near := toBest.Mid >= 1-nearMinimal
-	bestToKafka, _ := ratio(best, rig.Kafka)
-	reachable := bestToKafka.Mid >= w.least
-	if w.most > 0 {
-		target = "≤ " + short(w.most)
-		met = toKafka.Mid <= w.most
-		near = toBest.Mid <= 1+nearMinimal
-		reachable = bestToKafka.Mid <= w.most
-	}
-	if !met && hasBest && near && !reachable {
-		return append(cells, target, "limited by the disk: within 15 % of the minimal server")
-	}
-	return append(cells, target, yes(met))
+	return cells
 }

@@ -11,14 +11,14 @@
 //	kafka    ─┼ warm up ─▶│ o k b │ o k b │     median and range of o/k and o/b
 //	baseline ─┘           └───────┴───────┴ …
 //
-// The workloads come from internal/client/load, as in `ottla bench`, and from Apache Kafka's own tools
-// (tools.go) and Java client (sustained.go). Run the command from the repository root:
+// The workloads come from internal/client/load, as in `ottla bench`, and from Apache Kafka's Java
+// client (sustained.go). Run the command from the repository root:
 //
 //	go run ./bench/compare -what sustained -warm 90s -results sustained.jsonl -out bench/results
 //	go run ./bench/compare -what durable -warm 240s -again 500ms -time 3s
-//	go run ./bench/compare -what targets -out bench/results
-//	go run ./bench/compare -what survey,tools -out bench/results/survey
-//	go run ./bench/compare -what targets,survey -profile -out bench/results
+//	go run ./bench/compare -what unsynced -out bench/results
+//	go run ./bench/compare -what survey -out bench/results/survey
+//	go run ./bench/compare -what unsynced,survey -profile -out bench/results
 //
 // It uses the Kafka jars that the tests in compat download. One goroutine owns all state.
 package main
@@ -41,7 +41,7 @@ type bench struct {
 	rig   *rig.Rig
 	disk  string // data directory for synced and latency workloads
 	out   string // output directory; if empty, the table is only printed
-	tools string // class path of Apache Kafka's tools
+	tools string // class path with Apache Kafka's Java clients
 
 	runs       int
 	warm, time time.Duration // duration of Apache Kafka's initial warm-up, and of each measured run
@@ -62,7 +62,6 @@ type bench struct {
 	sustained sustainedFlags
 
 	table table
-	plots []string // Markdown links to the plots of each scenario
 }
 
 func main() {
@@ -101,7 +100,7 @@ func main() {
 		&b.tools,
 		"tools",
 		filepath.Join(filepath.Dir(filepath.Dir(b.rig.Jars)), "kafka-tools-4.3.1", "*"),
-		"the class path of Apache Kafka's tools",
+		"the class path of Apache Kafka's tools, which has the Java clients of sustained",
 	)
 	var rows []string
 	for _, s := range durableRows {
@@ -125,9 +124,8 @@ func main() {
 			})
 		}
 	}
-	add("targets", targets)
+	add("unsynced", unsynced)
 	add("survey", survey)
-	all = append(all, rig.Measurement{Name: "tools", Run: b.measureTools})
 	all = append(all, rig.Measurement{Name: "sustained", Run: b.measureSustained})
 	for _, nodes := range []int{1, 3} {
 		all = append(all, rig.Measurement{
@@ -173,6 +171,6 @@ func (b *bench) measure(ctx context.Context, s scenario) error {
 			}
 		}
 		b.table.addResults(s, sides)
-		return b.plot(s, sides)
+		return b.page()
 	})
 }

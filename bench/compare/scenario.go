@@ -7,9 +7,9 @@ import (
 	"ottla.dev/ottla/internal/client/load"
 )
 
-// scenario is a workload and Ottla's performance targets for it.
+// scenario is a workload and the metrics to report for it.
 type scenario struct {
-	name       string // the value for -what, and the name of the plot file
+	name       string // the value for -what
 	title      string
 	kind       load.Kind
 	set        func(*load.Load) // changes to load.Defaults
@@ -61,24 +61,17 @@ func (s *scenario) against(other string) scenario {
 	return to
 }
 
-// bounded reports whether the scenario has a performance target.
-func (s *scenario) bounded() bool {
-	return slices.ContainsFunc(s.want, func(w want) bool { return w.least > 0 || w.most > 0 })
-}
-
 // onDisk reports whether the scenario's data must be on a disk rather than a tmpfs. On a tmpfs with
 // huge pages, each new file can cost the zeroing of a 2 MB page.
 func (s *scenario) onDisk() bool {
 	return s.synced || s.cold || s.kind == load.Latency || s.partitions > 100
 }
 
-// want is a metric and its performance target. The bounds apply to the ratio of Ottla's result to
-// that of the system named in the field than, or to the absolute value if that field is empty. A
-// bound of 0 is not checked.
+// want is a metric to report. The table has the ratio of Ottla's result to that of the system
+// named in the field than. The durable rows leave that field empty, and compare all their sides.
 type want struct {
-	figure      string
-	than        string
-	least, most float64
+	figure string
+	than   string
 }
 
 // The metrics of a result.
@@ -115,41 +108,35 @@ func figure(name string, r *load.Result) float64 {
 	panic("BUG: unknown metric " + name)
 }
 
-// Metrics that are measured whenever a broker starts.
-var (
-	toFirstAck = line{"start", want{"exec to first ack, ms", "", 0, 100}}
-	idleMemory = line{"start", want{"memory when idle, MB", "", 0, 30}}
-)
-
-// targets lists the workloads that have a performance target.
-var targets = []scenario{
+// unsynced lists the main workloads without fsync, which show the cost of the broker's own code.
+var unsynced = []scenario{
 	{
 		name: "1mb", title: "produce, 1 MB batches", kind: load.Produce, partitions: 4, baseline: true,
 		set:  func(l *load.Load) { l.Batch = 1 << 20 },
-		want: []want{{throughput, rig.Kafka, 1.7, 0}, {perGB, rig.Kafka, 0, 0.5}},
+		want: []want{{throughput, rig.Kafka}, {perGB, rig.Kafka}},
 	},
 	{
 		name: "64kb", title: "produce, 64 KB batches", kind: load.Produce, partitions: 4, baseline: true,
-		want: []want{{throughput, rig.Kafka, 2, 0}, {perGB, rig.Kafka, 0, 0.4}},
+		want: []want{{throughput, rig.Kafka}, {perGB, rig.Kafka}},
 	},
 	{
 		name: "4kb", title: "produce, 4 KB batches", kind: load.Produce, partitions: 4, baseline: true,
 		set:  func(l *load.Load) { l.Batch = 4 << 10 },
-		want: []want{{perRequest, rig.Kafka, 0, 0.25}},
+		want: []want{{perRequest, rig.Kafka}},
 	},
 	{
 		name: "lz4", title: "produce, 64 KB batches, lz4", kind: load.Produce, partitions: 4, baseline: true,
 		set:  func(l *load.Load) { l.Compression = "lz4" },
-		want: []want{{perRequest, rig.Kafka, 0, 0.5}},
+		want: []want{{perRequest, rig.Kafka}},
 	},
 	{
 		name: "zstd", title: "produce, 64 KB batches, zstd", kind: load.Produce, partitions: 4, baseline: true,
 		set:  func(l *load.Load) { l.Compression = "zstd" },
-		want: []want{{perRequest, rig.Kafka, 0, 0.5}, {perRequest, baseline, 0, 0}},
+		want: []want{{perRequest, rig.Kafka}, {perRequest, baseline}},
 	},
 	{
 		name: "fetch", title: "fetch, hot", kind: load.Consume, partitions: 4, baseline: true,
-		want: []want{{perGB, baseline, 0, 1.1}, {perGB, rig.Kafka, 0, 0}, {throughput, rig.Kafka, 0, 0}},
+		want: []want{{perGB, baseline}, {perGB, rig.Kafka}, {throughput, rig.Kafka}},
 	},
 	{
 		name: "latency", title: "end to end, 1,000 records/s", kind: load.Latency, partitions: 1, baseline: true,
@@ -158,16 +145,7 @@ var targets = []scenario{
 			l.Record = 100
 			l.Rate = 1000
 		},
-		want: []want{{median, rig.Kafka, 0, 0.5}, {median, baseline, 0, 0}, {tail, rig.Kafka, 0, 0.5}},
-	},
-	{
-		name:       "synced",
-		title:      "produce, 64 KB batches, synced",
-		kind:       load.Produce,
-		partitions: 4,
-		baseline:   true,
-		synced:     true,
-		want:       []want{{throughput, rig.Kafka, 1, 0}, {throughput, baseline, 0.9, 0}}, // meeting either target is enough
+		want: []want{{median, rig.Kafka}, {median, baseline}, {tail, rig.Kafka}},
 	},
 	{
 		name: "500", title: "produce, 4 KB batches, 500 connections", kind: load.Produce, partitions: 6,
@@ -175,6 +153,6 @@ var targets = []scenario{
 			l.Batch = 4 << 10
 			l.Connections = 500
 		},
-		want: []want{{memory, "", 0, 150}, {perRequest, rig.Kafka, 0, 0}},
+		want: []want{{memory, rig.Kafka}, {perRequest, rig.Kafka}},
 	},
 }

@@ -17,7 +17,6 @@ import (
 
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/client/load"
-	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // side is a system under test: a broker or the baseline server.
@@ -77,8 +76,7 @@ func (b *bench) with(ctx context.Context, s scenario, names []string, use func([
 	return use(sides)
 }
 
-// start starts a system under test and prepares it for a scenario. For scenarios with a performance
-// target, it also measures the broker's time to the first acknowledgement and its idle memory.
+// start starts a system under test and prepares it for a scenario.
 func (b *bench) start(ctx context.Context, s scenario, name, dir string) (*side, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -132,13 +130,6 @@ func (b *bench) start(ctx context.Context, s scenario, name, dir string) (*side,
 	if err := firstAck(ctx, side.cluster); err != nil {
 		return nil, errors.Join(err, server.Stop(true))
 	}
-	if !s.bounded() || b.profiling { // only the targets table has startup metrics
-		return ready(ctx, s, side)
-	}
-	b.table.add(toFirstAck, name, float64(time.Since(server.Started).Microseconds())/1000)
-	const calm = 3 * time.Second
-	_ = retry.Sleep(ctx, calm)
-	b.table.add(idleMemory, name, float64(server.Resident())/1e6)
 	return ready(ctx, s, side)
 }
 

@@ -5,8 +5,8 @@ import (
 	"ottla.dev/ottla/internal/client/load"
 )
 
-// survey lists workloads that have no performance target. Each exercises a code path that the
-// targets do not, to find slow paths.
+// survey lists further workloads. Each exercises a code path that those in unsynced do not, to find
+// slow paths.
 var survey = []scenario{
 	{
 		name: "single", title: "produce, single records, one at a time", kind: load.Produce, partitions: 1,
@@ -161,7 +161,7 @@ func recompressed(codec string) scenario {
 	}
 }
 
-// versusKafka returns metrics that are compared with Apache Kafka, without a target.
+// versusKafka returns metrics that are compared with Apache Kafka.
 func versusKafka(figures ...string) (all []want) {
 	for _, f := range figures {
 		all = append(all, want{figure: f, than: rig.Kafka})

@@ -13,11 +13,10 @@ import (
 	"time"
 
 	"ottla.dev/ottla/bench/rig"
-	"ottla.dev/ottla/internal/client/load"
 	"ottla.dev/ottla/internal/text/plot"
 )
 
-// line identifies a table row: a workload, a metric and its target.
+// line identifies a table row: a workload and a metric.
 type line struct {
 	load string
 	want
@@ -63,16 +62,13 @@ var names = map[string]string{
 // which would only show noise.
 const manyRuns = 30
 
-// ratio returns the median and range of the per-run ratios of one system's results to those of the
-// row's reference system, or of the absolute values if the row has no reference. With manyRuns or
-// more, the range is the 95 % confidence interval of the median, from the sign test.
-func (t *table) ratio(l line, side string) plot.Range {
+// ratio returns the median and range of the per-run ratios of Ottla's results to those of the
+// row's reference system. With manyRuns or more, the range is the 95 % confidence interval of the
+// median, from the sign test.
+func (t *table) ratio(l line) plot.Range {
 	var all []float64
-	for i, own := range t.all[l][side] {
-		if l.than != "" {
-			own /= t.all[l][l.than][i]
-		}
-		all = append(all, own)
+	for i, own := range t.all[l][rig.Ottla] {
+		all = append(all, own/t.all[l][l.than][i])
 	}
 	slices.Sort(all)
 	outside := 0 // values excluded at each end
@@ -90,9 +86,7 @@ func (t *table) ratio(l line, side string) plot.Range {
 // markdown formats the table as Markdown.
 func (t *table) markdown() string {
 	var b strings.Builder
-	b.WriteString(
-		"| workload | metric | Ottla | Apache Kafka | baseline | median and range | target | met |\n|---|---|---|---|---|---|---|---|\n",
-	)
+	b.WriteString("| workload | metric | Ottla | Apache Kafka | baseline | ratio |\n|---|---|---|---|---|---|\n")
 	for _, l := range t.lines {
 		fmt.Fprintf(&b, "| %s | %s |", l.load, l.figure)
 		for _, side := range []string{rig.Ottla, rig.Kafka, baseline} {
@@ -102,25 +96,7 @@ func (t *table) markdown() string {
 			}
 			fmt.Fprintf(&b, " %s |", figure)
 		}
-		r := t.ratio(l, rig.Ottla)
-		of := ""
-		if l.than != "" {
-			of = " of " + names[l.than]
-		}
-		wanted := "–"
-		held := "–"
-		switch {
-		case l.least > 0:
-			wanted = "≥ " + short(l.least)
-			held = yes(r.Mid >= l.least)
-		case l.most > 0:
-			wanted = "≤ " + short(l.most)
-			held = yes(r.Mid <= l.most)
-		}
-		if held == yes(false) && l.than == rig.Kafka && len(t.all[l][baseline]) > 0 { // show whether the target is reachable at all
-			held += "; the baseline reaches " + spread(t.ratio(l, baseline))
-		}
-		fmt.Fprintf(&b, " %s%s | %s | %s |\n", spread(r), of, wanted, held)
+		fmt.Fprintf(&b, " %s of %s |\n", spread(t.ratio(l)), names[l.than])
 	}
 	return b.String()
 }
@@ -140,31 +116,6 @@ func short(f float64) string {
 	return fmt.Sprintf("%.3g", f)
 }
 
-func yes(held bool) string {
-	if held {
-		return "yes"
-	}
-	return "**no**"
-}
-
-// plot writes a scenario's plots and updates the results page.
-func (b *bench) plot(s scenario, sides []*side) error {
-	if b.out == "" {
-		return b.page()
-	}
-	var results []load.Named
-	for _, side := range sides {
-		whole := side.results[0]
-		for _, r := range side.results[1:] {
-			whole.Merge(r)
-		}
-		results = append(results, load.Named{Name: cmp.Or(names[side.name], side.name), Result: whole})
-	}
-	b.plots = append(b.plots, fmt.Sprintf("[%s](%s.svg)", s.title, s.name))
-	err := b.file(s.name+".svg", plot.SVG(load.Charts(s.title, results...)...))
-	return errors.Join(err, b.page())
-}
-
 // page writes the table of the results so far, and the plot of all ratios.
 func (b *bench) page() error {
 	fmt.Printf("\n%s", b.table.markdown())
@@ -174,22 +125,19 @@ func (b *bench) page() error {
 	var ratios []plot.Range
 	for _, l := range b.table.lines {
 		if l.than == rig.Kafka {
-			ratios = append(ratios, b.table.ratio(l, rig.Ottla))
+			ratios = append(ratios, b.table.ratio(l))
 		}
 	}
 	page := fmt.Sprintf("%s; Apache Kafka with -Xmx%s\n\n%s\n"+
-		"In synced workloads, Ottla and the baseline server sync each record before they acknowledge it; "+
-		"Apache Kafka never does. All other workloads run without fsync. Where a metric has two targets, meeting either is enough.\n\n"+
+		"Figures are medians, and ratios are the median and range of the ratios within each run. "+
+		"Unless its name has \"synced\", a workload runs without fsync, which is not Ottla's default.\n\n"+
 		"![ratios](ratios.svg)\n",
 		b.origin(), b.rig.Heap, b.table.markdown())
 	if b.runs >= manyRuns {
 		page += "\nEach range is the 95 % confidence interval of the median.\n"
 	}
-	if len(b.plots) > 0 {
-		page += "\nLatency by percentile, and throughput over time: " + strings.Join(b.plots, "; ") + ".\n"
-	}
 	return errors.Join(
-		b.file("README.md", []byte(page)),
+		b.file("unsynced.md", []byte(page)),
 		b.file("ratios.svg", plot.Ranges("Ratio of Ottla to Apache Kafka", ratios...)),
 	)
 }

@@ -104,13 +104,6 @@ func (r *Result) cost(u Usage) Cost {
 // Throughput returns the throughput in megabytes per second.
 func (r *Result) Throughput() float64 { return float64(r.Bytes) / 1e6 / r.Seconds }
 
-// Merge adds the latency histogram of another run of the same workload to r and appends its time
-// series, for plotting. The totals are not changed.
-func (r *Result) Merge(other *Result) {
-	r.hist.Merge(other.hist)
-	r.Series = append(r.Series, other.Series...)
-}
-
 // Curve returns the latency, in milliseconds, at each of the percentiles.
 func (r *Result) Curve(percentiles []float64) []float64 {
 	out := make([]float64, len(percentiles))
