@@ -83,13 +83,13 @@ func connectionProperties() connect.ConfigDef {
 		{
 			Name: "database.ssl.truststore",
 			Path: true,
-			Doc:  "A PEM, PKCS #12 or JKS file with the trusted certificate authorities. By default they are the system's.",
+			Doc:  "A [file](../connect.md#tls-to-databases) with the trusted CAs. By default they are the system's.",
 		},
 		{Name: "database.ssl.truststore.password", Type: connect.PropertyPassword, Doc: "The truststore's password."},
 		{
 			Name: "database.ssl.keystore",
 			Path: true,
-			Doc:  "A PEM, PKCS #12 or JKS file with the client's key and certificate.",
+			Doc:  "A file with the client's key and certificate.",
 		},
 		{Name: "database.ssl.keystore.password", Type: connect.PropertyPassword, Doc: "The keystore's password."},
 		{
@@ -396,7 +396,7 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	}
 	var more []connect.Problem
 	s.databases, more = cdc.NewFilter(cfg, "database")
-	problems = slices.Concat(problems, more, checkDriverOptions(cfg), checkIneffectiveFilters(cfg))
+	problems = slices.Concat(problems, more, checkDriverOptions(cfg), tlsWarnings(cfg), checkIneffectiveFilters(cfg))
 	// The definitions of the properties have checked the patterns.
 	s.sources.Include, _ = cdc.ParsePatterns(cfg.String("gtid.source.includes"))
 	s.sources.Exclude, _ = cdc.ParsePatterns(cfg.String("gtid.source.excludes"))

@@ -3,7 +3,6 @@ package mysql
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -17,8 +16,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/connect/internal/keystore"
 )
 
 // socket is a network connection on which each read and write has a timeout.
@@ -67,7 +65,7 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 	cfg := env.Config
 	host := strings.Trim(cfg.String("database.hostname"), "[]")
 	address := net.JoinHostPort(host, cfg.String("database.port"))
-	secure, err := tlsConfig(env, host)
+	secure, err := tlsOptions(cfg).Config(env.Host, host)
 	if err != nil {
 		return nil, err
 	}
@@ -162,50 +160,37 @@ func open(ctx context.Context, env connect.Env) (*conn, error) {
 	return c, nil
 }
 
-func tlsConfig(env connect.Env, host string) (*tls.Config, error) {
-	mode := sslMode(env.Config)
-	if mode == "disabled" {
-		return nil, nil
+// tlsOptions reads Debezium's properties.
+func tlsOptions(cfg connect.Config) keystore.Database {
+	file := func(name string) keystore.Setting {
+		return keystore.Setting{Name: name, Value: strings.TrimPrefix(cfg.String(name), "file:")}
 	}
-	options := map[string]string{}
-	for _, store := range []string{"ssl.truststore", "ssl.keystore"} {
-		if name := env.Config.String("database." + store); name != "" {
-			path, err := env.Host.Path(strings.TrimPrefix(name, "file:"))
-			if err != nil {
-				return nil, fmt.Errorf("database.%s: %w", store, err)
-			}
-			options[store+".location"] = path
-			options[store+".password"] = env.Config.String("database." + store + ".password")
-		}
+	d := keystore.Database{
+		Mode:           keystore.Encrypt,
+		Roots:          file("database.ssl.truststore"),
+		RootsPassword:  keystore.Property(cfg, "database.ssl.truststore.password"),
+		Keys:           file("database.ssl.keystore"),
+		KeysPassword:   keystore.Property(cfg, "database.ssl.keystore.password"),
+		AlwaysPresent:  true,
+		RSAKeyExchange: true, // MySQL 5.7 usually lacks ECDHE, and Go lacks DHE
 	}
-	c, err := cert.HTTPSClient(vfs.OS(), options)
-	if err != nil {
-		return nil, fmt.Errorf("invalid database.ssl.truststore or database.ssl.keystore: %w", err)
+	switch mode := sslMode(cfg); {
+	case mode == "disabled":
+		d.Mode = keystore.Plaintext
+	case mode == "verify_identity":
+		d.Mode = keystore.VerifyFull
+	case mode == "verify_ca" || d.Roots.Value != "": // as in Debezium, a truststore is used in every mode
+		d.Mode = keystore.VerifyCA
 	}
-	c.ServerName = host
-	c.InsecureSkipVerify = mode != "verify_identity"
-	// MySQL 5.7 usually lacks ECDHE, and Go lacks DHE. Go still prefers the suites with forward secrecy.
-	c.CipherSuites = []uint16{
-		tls.TLS_RSA_WITH_AES_128_GCM_SHA256,
-		tls.TLS_RSA_WITH_AES_256_GCM_SHA384,
-		tls.TLS_RSA_WITH_AES_128_CBC_SHA,
-		tls.TLS_RSA_WITH_AES_256_CBC_SHA,
+	return d
+}
+
+func tlsWarnings(cfg connect.Config) []connect.Problem {
+	remedy := "database.ssl.mode=verify_identity"
+	if isMariaDB(cfg) {
+		remedy = "database.ssl.mode=verify-full"
 	}
-	for _, suite := range tls.CipherSuites() {
-		c.CipherSuites = append(c.CipherSuites, suite.ID)
-	}
-	// As in Debezium, a truststore is used in every mode.
-	if mode == "verify_ca" || c.InsecureSkipVerify && options["ssl.truststore.location"] != "" {
-		c.VerifyConnection = func(state tls.ConnectionState) error {
-			options := x509.VerifyOptions{Roots: c.RootCAs, Intermediates: x509.NewCertPool()}
-			for _, intermediate := range state.PeerCertificates[1:] {
-				options.Intermediates.AddCert(intermediate)
-			}
-			_, err := state.PeerCertificates[0].Verify(options)
-			return err
-		}
-	}
-	return c, nil
+	return tlsOptions(cfg).Warnings("database.ssl.truststore", remedy)
 }
 
 // close ends the session, which releases its locks and its transaction. c may be nil.

@@ -58,11 +58,12 @@ func connectionProperties() connect.ConfigDef {
 		{
 			Name: "database.sslrootcert",
 			Path: true,
-			Doc: "A PEM file with the trusted certificate authorities. By default they are the system's, " +
+			Doc: "A [file](../connect.md#tls-to-databases) with the trusted CAs. By default they are the system's, " +
 				"and then `verify-ca` also verifies the host name.",
 		},
-		{Name: "database.sslcert", Path: true, Doc: "A PEM file with the client's certificate."},
-		{Name: "database.sslkey", Path: true, Doc: "The client's unencrypted private key, in PEM or in PKCS #8 DER."},
+		{Name: "database.sslcert", Path: true, Doc: "The client's certificate, unless `database.sslkey` contains it."},
+		{Name: "database.sslkey", Path: true, Doc: "The client's private key, or a keystore."},
+		{Name: "database.sslpassword", Type: connect.PropertyPassword, Doc: "The password of that key or keystore."},
 		{
 			Name: queryTimeout, Type: connect.PropertyInt, Default: "600000", Check: connect.AtLeast(0),
 			Doc: "How long to wait for the next part of a query's result, or for a new slot, before the task fails. 0 means no limit.",
@@ -275,11 +276,6 @@ func unsupportedProperties() connect.ConfigDef {
 			Unsupported: noClasses,
 		},
 		{Name: "database.sslfactory", Unsupported: noClasses + "; use database.sslmode and database.sslrootcert"},
-		{
-			Name:        "database.sslpassword",
-			Type:        connect.PropertyPassword,
-			Unsupported: "encrypted keys cannot be read; decrypt the key with openssl pkcs8",
-		},
 		{Name: "xmin.fetch.interval.ms", Default: "0", Unsupported: "source.xmin is always null"},
 	}
 	def = append(def, unsupportedDriverProperties()...)

@@ -2,9 +2,6 @@ package postgres
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -18,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/keystore"
 )
 
 const (
@@ -69,8 +67,11 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	if mode == "disable" {
 		return c, nil
 	}
-	if c.TLSConfig, err = tlsConfig(env, c.Host); err != nil {
+	if c.TLSConfig, err = tlsOptions(cfg).Config(env.Host, c.Host); err != nil {
 		return nil, err
+	}
+	if c.SSLNegotiation == "direct" {
+		c.TLSConfig.NextProtos = []string{"postgresql"}
 	}
 	switch mode {
 	case "prefer":
@@ -82,55 +83,20 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	return c, nil
 }
 
-func tlsConfig(env connect.Env, host string) (*tls.Config, error) {
-	var files [3][]byte
-	for i, name := range []string{"database.sslrootcert", "database.sslcert", "database.sslkey"} {
-		path := env.Config.String(name)
-		if path == "" {
-			continue
-		}
-		var err error
-		if files[i], err = connect.ReadFile(env.Host, path); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
+// tlsOptions reads pgJDBC's parameters.
+func tlsOptions(cfg connect.Config) keystore.Database {
+	roots := keystore.Property(cfg, "database.sslrootcert")
+	return keystore.Database{
+		Mode:         keystore.PostgresMode(sslMode(cfg), roots.Value != ""),
+		Roots:        roots,
+		Keys:         keystore.Property(cfg, "database.sslkey"),
+		KeysPassword: keystore.Property(cfg, "database.sslpassword"),
+		Certificate:  keystore.Property(cfg, "database.sslcert"),
 	}
-	roots := files[0]
-	cert := files[1]
-	key := files[2]
-	mode := sslMode(env.Config)
-	if mode == "verify-ca" && roots == nil { // anyone can get some certificate from a public authority
-		mode = "verify-full"
-	}
-	c := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, InsecureSkipVerify: mode != "verify-full"} //nolint:gosec // as sslmode says
-	if env.Config.String("database.sslNegotiation") == "direct" {
-		c.NextProtos = []string{"postgresql"}
-	}
-	if roots != nil {
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(roots) {
-			return nil, errors.New("database.sslrootcert: the file contains no PEM certificate")
-		}
-	}
-	if mode == "verify-ca" {
-		c.VerifyConnection = func(state tls.ConnectionState) error {
-			options := x509.VerifyOptions{Roots: c.RootCAs, Intermediates: x509.NewCertPool()}
-			for _, intermediate := range state.PeerCertificates[1:] {
-				options.Intermediates.AddCert(intermediate)
-			}
-			_, err := state.PeerCertificates[0].Verify(options)
-			return err
-		}
-	}
-	if cert != nil || key != nil {
-		if block, _ := pem.Decode(key); block == nil {
-			key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
-		}
-		pair, err := tls.X509KeyPair(cert, key)
-		if err != nil {
-			return nil, fmt.Errorf("database.sslcert and database.sslkey: %w", err)
-		}
-		c.Certificates = []tls.Certificate{pair}
-	}
-	return c, nil
+}
+
+func tlsWarnings(cfg connect.Config) []connect.Problem {
+	return tlsOptions(cfg).Warnings("database.sslrootcert", "database.sslmode=verify-full")
 }
 
 // limitSilence makes a connection fail if a read gets nothing for the time in a property.

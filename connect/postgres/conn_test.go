@@ -1,17 +1,10 @@
 package postgres
 
 import (
-	"crypto/tls"
-	"encoding/pem"
-	"io"
-	"log"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/internal/test/dbtls"
 )
 
 func TestEnvironmentIsIgnored(t *testing.T) {
@@ -25,40 +18,22 @@ func TestEnvironmentIsIgnored(t *testing.T) {
 	}
 }
 
-func TestCertificateChecks(t *testing.T) {
-	server := httptest.NewUnstartedServer(nil) // its certificate is for example.com
-	server.Config.ErrorLog = log.New(io.Discard, "", 0)
-	server.StartTLS()
-	defer server.Close()
-	root := filepath.Join(t.TempDir(), "root.pem")
-	err := os.WriteFile(
-		root, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600,
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		mode, root, name string
-		accepted         bool
-	}{
-		{"require", "", "db", true},
-		{"verify-ca", "", "example.com", false},
-		{"verify-ca", root, "db", true},
-		{"verify-full", root, "db", false},
-		{"verify-full", root, "example.com", true},
-	} {
-		cfg := settingsWith(
-			t, "database.sslmode", c.mode, "database.sslrootcert", c.root, "database.hostname", c.name,
+func TestTLS(t *testing.T) {
+	dbtls.Run(t, dbtls.Driver{CertificateFile: true, Configure: func(t *testing.T, s dbtls.Setup) dbtls.Result {
+		modes := map[dbtls.Check]string{
+			dbtls.Nothing: "require", dbtls.Chain: "verify-ca", dbtls.ChainAndName: "verify-full",
+		}
+		cfg := settingsWith(t,
+			"database.hostname", s.Server, "database.sslmode", modes[s.Check], "database.sslrootcert", s.Roots,
+			"database.sslkey", s.Keys, "database.sslpassword", s.KeysPassword, "database.sslcert", s.Certificate,
 		).cfg
-		config := must(connConfig(connect.Env{Config: cfg, Host: &connecttest.Host{}}))
-		conn, err := (&tls.Dialer{Config: config.TLSConfig}).DialContext(
-			t.Context(), "tcp", server.Listener.Addr().String(),
-		)
-		if err == nil {
-			_ = conn.Close()
+		c, err := connConfig(connect.Env{Config: cfg, Host: s.Host})
+		if err != nil {
+			return dbtls.Result{Err: err}
 		}
-		if (err == nil) != c.accepted || len(config.Fallbacks) > 0 {
-			t.Errorf("%+v: got %v and %d fallbacks", c, err, len(config.Fallbacks))
+		if len(c.Fallbacks) > 0 {
+			t.Errorf("%s falls back to plain text", modes[s.Check])
 		}
-	}
+		return dbtls.Result{Config: c.TLSConfig, Warnings: tlsWarnings(cfg)}
+	}})
 }

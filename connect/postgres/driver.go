@@ -57,7 +57,7 @@ func unsupportedDriverProperties() connect.ConfigDef {
 	const noClasses = "Java classes cannot be loaded"
 	return connect.ConfigDef{
 		{Name: "database.sslhostnameverifier", Unsupported: noClasses + "; use database.sslmode=verify-full"},
-		{Name: "database.sslpasswordcallback", Unsupported: noClasses + "; decrypt the key with openssl pkcs8"},
+		{Name: "database.sslpasswordcallback", Unsupported: noClasses + "; use database.sslpassword"},
 		{Name: "database.authenticationPluginClassName", Unsupported: noClasses + "; use database.password"},
 		{Name: "database.socketFactory", Unsupported: noClasses + "; connect through a proxy"},
 		{Name: "database.service", Unsupported: "service files are not read; set their parameters as properties"},

@@ -27,7 +27,7 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	}
 	c := &catalog{env: env}
 	defer c.close(ctx)
-	return inspect(ctx, s, c, false).problems
+	return append(inspect(ctx, s, c, false).problems, tlsWarnings(env.Config)...)
 }
 
 // inspect reads the server's set-up. The result has the statements that a task must run before it

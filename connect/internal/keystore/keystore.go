@@ -2,6 +2,9 @@
 // ssl.* properties, under a prefix of the connector's choice. It accepts the formats that the
 // broker accepts, and reads files only through the worker's allow-list. A Store is safe for
 // concurrent use.
+//
+// The drivers of databases have other names for their options. A connector parses those into a
+// Database, which does the rest.
 package keystore
 
 import (

@@ -8,6 +8,7 @@ import (
 
 const (
 	tagInteger     = 0x02
+	tagBitString   = 0x03
 	tagOID         = 0x06
 	tagSequence    = 0x30
 	bitConstructed = 0x20

@@ -283,10 +283,11 @@ func (in *inputs) material(own *config.Config) (*material, error) {
 	skip := func(file string) func(error) {
 		return func(err error) { m.skipped = append(m.skipped, fmt.Errorf("%s: %w", file, err)) }
 	}
+	setting := func(key config.StringKey) Setting { return Setting{Name: string(key), Value: own.String(key)} }
 	if in.key != nil {
-		password := own.String(config.SSLKeystorePassword)
+		password := setting(config.SSLKeystorePassword)
 		m.chains, err = parseKeystore(
-			in.key, own.String(config.SSLKeystoreType), password, own.String(config.SSLKeyPassword), skip(in.keyName),
+			in.key, own.String(config.SSLKeystoreType), password, setting(config.SSLKeyPassword), skip(in.keyName),
 		)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", in.keyName, err)
@@ -297,7 +298,7 @@ func (in *inputs) material(own *config.Config) (*material, error) {
 		certs, err := parseTruststore(
 			in.trust,
 			own.String(config.SSLTruststoreType),
-			own.String(config.SSLTruststorePassword),
+			setting(config.SSLTruststorePassword),
 			skip(in.trustName),
 		)
 		if err != nil {
@@ -347,17 +348,7 @@ func (m *material) clientConfig(base *tls.Config) {
 	}
 	m.client.RootCAs = m.roots
 	if !m.verify {
-		m.client.InsecureSkipVerify = true // skips only the host name check; VerifyConnection verifies the chain
-		m.client.VerifyConnection = func(state tls.ConnectionState) error {
-			o := x509.VerifyOptions{Roots: m.roots, Intermediates: x509.NewCertPool()}
-			for _, c := range state.PeerCertificates[1:] {
-				o.Intermediates.AddCert(c)
-			}
-			if _, err := state.PeerCertificates[0].Verify(o); err != nil {
-				return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
-			}
-			return nil
-		}
+		SkipHostName(m.client)
 	}
 }
 

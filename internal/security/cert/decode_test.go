@@ -48,7 +48,7 @@ func TestTheOnlyKeyOfAPKCS12FileGetsAllItsCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node, err := parseKeystore(text, "", "", "", func(error) {})
+	node, err := parseKeystore(text, "", Setting{}, Setting{}, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestTheOnlyKeyOfAPKCS12FileGetsAllItsCertificates(t *testing.T) {
 			bags = append(bags, typed(oidCertBag, typed("1.2.840.113549.1.9.22.1", tlv(4, der))))
 		}
 		chains, err := parseKeystore(
-			tlv(tagSequence, tlv(tagInteger, []byte{3}), data(data(bags...))), "", "", "", func(error) {},
+			tlv(tagSequence, tlv(tagInteger, []byte{3}), data(data(bags...))), "", Setting{}, Setting{}, func(error) {},
 		)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)

@@ -44,8 +44,9 @@ func FuzzKeystore(f *testing.F) {
 		f.Add(b[:len(b)/2])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, password := range []string{"", "changeit"} { // without a password, the MAC check does not reject a corrupt file early
-			chains, err := parseKeystore(b, "", password, "changeit", func(error) {})
+		// Without a password, the MAC check does not reject a corrupt file early.
+		for _, password := range []Setting{{}, {Value: "changeit"}} {
+			chains, err := parseKeystore(b, "", password, Setting{Value: "changeit"}, func(error) {})
 			if err == nil && len(chains) == 0 {
 				t.Fatal("neither a key nor an error")
 			}
@@ -82,7 +83,8 @@ func TestPKCS12InBERIsRead(t *testing.T) {
 		}
 		return append(out, 0, 0)
 	}
-	if chains, err := parseKeystore(encode(pfx), "", "changeit", "", func(error) {}); err != nil ||
+	password := Setting{Value: "changeit"}
+	if chains, err := parseKeystore(encode(pfx), "", password, Setting{}, func(error) {}); err != nil ||
 		chains[0].Leaf.Subject.CommonName != "kafka1" {
 		t.Errorf("%v, %v", chains, err)
 	}

@@ -32,53 +32,62 @@ type keyEntry struct {
 	chain [][]byte // DER; the key's own certificate is first if the file identifies it
 }
 
-// decodeStore detects a file's format from its content and decodes it. property names the password.
-func decodeStore(b []byte, kind, property, password string) (ks keystore, err error) {
+// decodeStore detects a file's format from its content and decodes it.
+func decodeStore(b []byte, kind string, password Setting) (ks keystore, err error) {
 	switch {
 	case isJKS(b):
-		ks, err = decodeJKS(b, password)
+		ks, err = decodeJKS(b, password.Value)
 	case isPEM(b):
 		ks, err = decodePEM(b)
 	case strings.EqualFold(kind, "PEM"):
 		err = errors.New("no PEM data found")
 	default:
-		ks, err = decodePKCS12(b, password)
+		ks, err = decodePKCS12(b, password.Value)
 	}
 	switch {
-	case errors.Is(err, errPassword) && password == "":
-		err = errors.New("the file is encrypted; set " + property)
-	case errors.Is(err, errPassword):
-		err = errors.New(property + " is incorrect")
+	case !errors.Is(err, errPassword):
+	case password.Name == "":
+		err = errors.New("the file is encrypted; convert it to PEM")
+	case password.Value == "":
+		err = errors.New("the file is encrypted; set " + password.Name)
+	default:
+		err = errors.New(password.Name + " is incorrect")
 	}
 	return ks, err
 }
 
 // parseKeystore returns a certificate chain for each private key in a keystore. An entry of an
 // unsupported type is passed to the callback skip, and is an error only if no usable entry remains.
-func parseKeystore(b []byte, kind, password, keyPassword string, skip func(error)) ([]tls.Certificate, error) {
-	ks, err := decodeStore(b, kind, "ssl.keystore.password", password)
-	if err != nil && keyPassword != "" && !isJKS(b) { // a PKCS#12 file may be protected by the key password instead of the keystore password
-		if other, e := decodeStore(b, kind, "ssl.key.password", keyPassword); e == nil {
-			ks = other
-			err = nil
-		}
-	}
+func parseKeystore(b []byte, kind string, password, keyPassword Setting, skip func(error)) ([]tls.Certificate, error) {
+	ks, err := decodeKeystore(b, kind, password, keyPassword)
 	if err != nil {
 		return nil, err
 	}
+	return ks.openKeys(isJKS(b), password, keyPassword, skip)
+}
+
+func decodeKeystore(b []byte, kind string, password, keyPassword Setting) (keystore, error) {
+	ks, err := decodeStore(b, kind, password)
+	// A PKCS#12 file may be protected by the key password instead of the keystore password.
+	if err != nil && keyPassword.Value != "" && !isJKS(b) {
+		if other, e := decodeStore(b, kind, keyPassword); e == nil {
+			return other, nil
+		}
+	}
+	return ks, err
+}
+
+// openKeys is the second half of parseKeystore: it decrypts the keys.
+func (ks keystore) openKeys(jks bool, password, keyPassword Setting, skip func(error)) ([]tls.Certificate, error) {
 	var chains []tls.Certificate
 	last := errNoKey
 	for _, entry := range ks.keys {
-		key, err := entry.open(cmp.Or(keyPassword, password))
-		if errors.Is(err, errPassword) && keyPassword != "" && !isJKS(b) {
-			key, err = entry.open(password) // keytool ignores -keypass for PKCS#12
+		key, err := entry.open(cmp.Or(keyPassword.Value, password.Value))
+		if errors.Is(err, errPassword) && keyPassword.Value != "" && !jks {
+			key, err = entry.open(password.Value) // keytool ignores -keypass for PKCS#12
 		}
-		switch {
-		case !errors.Is(err, errPassword):
-		case keyPassword != "":
-			return nil, errors.New("ssl.key.password does not decrypt the private key")
-		default:
-			return nil, errors.New("ssl.keystore.password does not decrypt the private key; set ssl.key.password")
+		if errors.Is(err, errPassword) {
+			return nil, wrongKeyPassword(password, keyPassword)
 		}
 		var chain tls.Certificate
 		if err == nil {
@@ -95,6 +104,18 @@ func parseKeystore(b []byte, kind, password, keyPassword string, skip func(error
 		return nil, last
 	}
 	return chains, nil
+}
+
+func wrongKeyPassword(password, keyPassword Setting) error {
+	switch {
+	case keyPassword.Value != "":
+		return errors.New(keyPassword.Name + " does not decrypt the private key")
+	case keyPassword.Name != "":
+		return errors.New(password.Name + " does not decrypt the private key; set " + keyPassword.Name)
+	case password.Value == "":
+		return errors.New("the private key is encrypted; set " + password.Name)
+	}
+	return errors.New(password.Name + " does not decrypt the private key")
 }
 
 // newChain builds a private key's certificate chain, with the key's own certificate first.
@@ -124,8 +145,8 @@ func newChain(key crypto.PrivateKey, certs [][]byte) (tls.Certificate, error) {
 // parseTruststore returns the trusted certificates. As in Java, these include the certificate of
 // each private key, but not the rest of its chain. A certificate that cannot be parsed is passed to
 // the callback skip, and is an error only if no usable certificate remains.
-func parseTruststore(b []byte, kind, password string, skip func(error)) ([]*x509.Certificate, error) {
-	ks, err := decodeStore(b, kind, "ssl.truststore.password", password)
+func parseTruststore(b []byte, kind string, password Setting, skip func(error)) ([]*x509.Certificate, error) {
+	ks, err := decodeStore(b, kind, password)
 	if err != nil {
 		return nil, err
 	}

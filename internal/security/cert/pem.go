@@ -116,7 +116,7 @@ func rejectsTLS(settings []byte) bool {
 	return false
 }
 
-func openPEMKey(block *pem.Block, password string) (key crypto.PrivateKey, err error) {
+func openPEMKey(block *pem.Block, password string) (_ crypto.PrivateKey, err error) {
 	if block.Type == "ENCRYPTED PRIVATE KEY" {
 		info, err := parseBER(block.Bytes)
 		if err != nil {
@@ -135,26 +135,22 @@ func openPEMKey(block *pem.Block, password string) (key crypto.PrivateKey, err e
 			return nil, err
 		}
 	}
-	switch block.Type {
-	case "RSA PRIVATE KEY":
-		key, err = x509.ParsePKCS1PrivateKey(der)
-	case "EC PRIVATE KEY":
-		key, err = x509.ParseECPrivateKey(der)
-	default:
-		err = errKeyType
+	// The label does not decide the format: Kafka reads PKCS#8 under any label, and a key in DER has none.
+	if key, err := x509.ParsePKCS8PrivateKey(der); err == nil {
+		return key, nil
 	}
-	if err != nil { // Kafka reads PKCS#8 under any label
-		key, err = x509.ParsePKCS8PrivateKey(der)
+	if key, err := x509.ParsePKCS1PrivateKey(der); err == nil {
+		return key, nil
 	}
-	if err != nil {
-		return nil, unreadable
+	if key, err := x509.ParseECPrivateKey(der); err == nil {
+		return key, nil
 	}
-	return key, nil
+	return nil, unreadable
 }
 
 // pemCertificates returns the certificates of a PEM file, at least one.
 func pemCertificates(b []byte) ([]*x509.Certificate, error) {
-	return parseTruststore(b, "PEM", "", func(error) {})
+	return parseTruststore(b, "PEM", Setting{}, func(error) {})
 }
 
 // pemKey returns the private key of a PEM file.

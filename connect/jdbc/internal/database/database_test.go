@@ -37,20 +37,20 @@ func TestParseURL(t *testing.T) {
 
 func TestInvalidURLsKeepTheirSecrets(t *testing.T) {
 	for text, want := range map[string]string{
-		"jdbc:oracle:thin:u/secret@a":                         "unsupported database",
-		"postgresql://u:" + "secret@a/d":                      "must start with",
-		"jdbc:postgresql://u:" + "secret@a/d":                 "unsupported form",
-		"jdbc:postgresql://u:" + "secret?@a/d":                "invalid port",
-		"jdbc:postgresql://a/d;password=secret":               "unsupported form",
-		"jdbc:postgresql://a/d&password=secret":               "unsupported form",
-		"jdbc:postgresql://a/d?password=secret%":              "percent-encoding",
-		"jdbc:postgresql://a/d?sslmode=secret":                "invalid sslmode",
-		"jdbc:postgresql://a/d?sslpassword=secret":            "not supported",
-		"jdbc:mysql://a/d?allowLoadLocalInfile=true":          "not supported",
-		"jdbc:mysql://a/d?trustCertificateKeyStoreUrl=secret": "PEM",
-		"jdbc:sqlite::memory:":                                "must name a database file",
-		"jdbc:sqlite:a.db?vfs=secret":                         "not supported",
-		"jdbc:sqlite:a.db?journal_mode=wal);secret":           "must be one of",
+		"jdbc:oracle:thin:u/secret@a":                      "unsupported database",
+		"postgresql://u:" + "secret@a/d":                   "must start with",
+		"jdbc:postgresql://u:" + "secret@a/d":              "unsupported form",
+		"jdbc:postgresql://u:" + "secret?@a/d":             "invalid port",
+		"jdbc:postgresql://a/d;password=secret":            "unsupported form",
+		"jdbc:postgresql://a/d&password=secret":            "unsupported form",
+		"jdbc:postgresql://a/d?password=secret%":           "percent-encoding",
+		"jdbc:postgresql://a/d?sslmode=secret":             "invalid sslmode",
+		"jdbc:postgresql://a/d?sslpasswordcallback=secret": "not supported",
+		"jdbc:mysql://a/d?allowLoadLocalInfile=true":       "not supported",
+		"jdbc:mysql://a/d?trustStore=https://secret":       "path of a file",
+		"jdbc:sqlite::memory:":                             "must name a database file",
+		"jdbc:sqlite:a.db?vfs=secret":                      "not supported",
+		"jdbc:sqlite:a.db?journal_mode=wal);secret":        "must be one of",
 	} {
 		_, err := ParseURL(text, nil, 0)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {

@@ -74,7 +74,7 @@ func (t *Target) openMySQLHost(
 	c.MaxAllowedPacket = 0
 	c.AllowFallbackToPlaintext = t.tlsMode == tlsPrefer
 	host, _, _ := net.SplitHostPort(address)
-	if c.TLS, err = t.tlsConfig(env, host); err != nil {
+	if c.TLS, err = t.secure.Config(env.Host, host); err != nil {
 		return nil, err
 	}
 	if t.CreatesDatabase() && access == ReadWrite {

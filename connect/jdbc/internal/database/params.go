@@ -91,7 +91,7 @@ func (t *Target) isFlagged(name string) bool {
 // postgresRules covers the parameters of pgJDBC.
 func postgresRules() paramRules {
 	return paramRules{
-		applied: `ssl sslmode sslfactory sslfactoryarg sslrootcert sslcert sslkey channelBinding requireAuth
+		applied: `ssl sslmode sslfactory sslfactoryarg sslrootcert sslcert sslkey sslpassword channelBinding requireAuth
 			currentSchema ApplicationName options targetServerType socketTimeout connectTimeout loginTimeout
 			readOnly readOnlyMode`,
 		harmless: `adaptiveFetch adaptiveFetchMaximum adaptiveFetchMinimum allowEncodingChanges assumeMinServerVersion
@@ -107,8 +107,8 @@ func postgresRules() paramRules {
 			sspiServiceClass stringtype tcpKeepAlive tcpNoDelay unknownLength useSpnego xmlFactoryFactory`,
 		rejected: []rejectedParams{
 			{
-				names:  "sslpassword sslhostnameverifier sslpasswordcallback socketFactory authenticationPluginClassName",
-				remedy: "use a password, or unencrypted PEM files in sslrootcert, sslcert and sslkey",
+				names:  "sslhostnameverifier sslpasswordcallback socketFactory authenticationPluginClassName",
+				remedy: "use a password, or the files in sslrootcert, sslcert and sslkey",
 			},
 			{names: "gssEncMode", neutral: "disable allow prefer", remedy: "use sslmode"},
 			{names: "scramMaxIterations", neutral: "0", remedy: "remove it, and use sslmode=verify-full"},
@@ -132,29 +132,30 @@ func mysqlRules() paramRules {
 			allowPublicKeyRetrieval serverRSAPublicKeyFile socketTimeout connectTimeout sessionVariables
 			transactionIsolation connectionCollation zeroDateTimeBehavior serverTimezone connectionTimeZone timezone
 			forceConnectionTimeZoneToSession createDatabaseIfNotExist failOverReadOnly tinyInt1isBit
-			transformedBitIsBoolean yearIsDateType`,
+			transformedBitIsBoolean yearIsDateType sslpassword trustStore trustStorePassword keyStore keyStorePassword
+			keyPassword trustCertificateKeyStoreUrl trustCertificateKeyStorePassword clientCertificateKeyStoreUrl
+			clientCertificateKeyStorePassword`,
 		harmless: `allowMultiQueries alwaysSendSetIsolation autocommit autoReconnect autoReconnectForPools
 			blobSendChunkSize cacheCallableStmts cacheDefaultTimeZone cachePrepStmts cacheResultSetMetadata
-			cacheServerConfiguration characterEncoding characterSetResults clientCertificateKeyStorePassword
+			cacheServerConfiguration characterEncoding characterSetResults
 			clientCertificateKeyStoreType connectionAttributes continueBatchOnError databaseTerm
 			defaultAuthenticationPlugin defaultFetchSize disablePipeline dumpQueriesOnException elideSetAutoCommits
 			enableQueryTimeouts fallbackToSystemKeyStore initialTimeout interactiveClient jdbcCompliantTruncation
-			keyPassword keyStorePassword keyStoreType logger logSlowQueries maintainTimeStats maxAllowedPacket
+			keyStoreType logger logSlowQueries maintainTimeStats maxAllowedPacket
 			maxQuerySizeToLog maxReconnects netTimeoutForStreamingResults nullCatalogMeansCurrent
 			nullDatabaseMeansCurrent permitRedirect prepStmtCacheSize prepStmtCacheSqlLimit preserveInstants
 			profileSQL retriesAllDown rewriteBatchedStatements socksProxyPort tcpKeepAlive tcpKeepCount tcpKeepIdle
-			tcpKeepInterval tcpNoDelay tcpRcvBuf tcpSndBuf trustCertificateKeyStorePassword
-			trustCertificateKeyStoreType trustStorePassword trustStoreType useAffectedRows useBulkStmts
+			tcpKeepInterval tcpNoDelay tcpRcvBuf tcpSndBuf
+			trustCertificateKeyStoreType trustStoreType useAffectedRows useBulkStmts
 			useBulkStmtsForInserts useCatalogTerm useCompression useCursorFetch useInformationSchema
 			useJDBCCompliantTimezoneShift useLegacyDatetimeCode useLocalSessionState useLocalTransactionState
 			useMysqlMetadata useReadAheadInput useServerPrepStmts useUnicode
 			ldapServerHostname ociConfigFile servicePrincipalName`,
 		rejected: []rejectedParams{
 			{
-				names: `allowLoadLocalInfile allowLoadLocalInfileInPath allowLocalInfile allowUrlInLocalInfile
-					trustCertificateKeyStoreUrl clientCertificateKeyStoreUrl trustStore keyStore`,
+				names:   "allowLoadLocalInfile allowLoadLocalInfileInPath allowLocalInfile allowUrlInLocalInfile",
 				neutral: off,
-				remedy:  "the connector reads no files other than the PEM files in sslrootcert, sslcert and sslkey",
+				remedy:  "the connector reads no files other than its certificates and keys",
 			},
 			{
 				names:   "socksProxyHost localSocket pipe localSocketAddress dnsSrv",

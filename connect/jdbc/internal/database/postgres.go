@@ -99,7 +99,7 @@ func (t *Target) openPostgresServer(ctx context.Context, env connect.Env, server
 		port, _ := strconv.ParseUint(portText, 10, 16)
 		plain := &pgconn.FallbackConfig{Host: host, Port: uint16(port)}
 		secure := &pgconn.FallbackConfig{Host: host, Port: uint16(port)}
-		if secure.TLSConfig, err = t.tlsConfig(env, host); err != nil {
+		if secure.TLSConfig, err = t.secure.Config(env.Host, host); err != nil {
 			return nil, err
 		}
 		switch t.tlsMode {

@@ -2,14 +2,12 @@ package database
 
 import (
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/keystore"
 )
 
 // The TLS modes, with PostgreSQL's names.
@@ -22,37 +20,70 @@ const (
 	tlsVerifyFull = "verify-full"
 )
 
-const pemStart = "-----BEGIN "
-
 // tlsOptions is what the parameters specify about TLS.
 type tlsOptions struct {
-	tlsMode  string
-	roots    string   // a path or PEM text; empty for the system's certificates
-	rootsBy  string   // the parameter that has them
-	versions []uint16 // empty for the default
-	suites   []uint16 // likewise
+	tlsMode string
+	secure  keystore.Database // its Mode follows from tlsMode
 }
 
 func (o *tlsOptions) verifies() bool { return o.tlsMode == tlsVerifyCA || o.tlsMode == tlsVerifyFull }
 func (o *tlsOptions) encrypts() bool { return o.tlsMode == tlsRequire || o.verifies() }
 
-// trust takes the trusted certificates from a parameter, if it is set.
-func (t *Target) trust(name string) error {
-	source := t.param(name)
-	if source == "" {
-		return nil
-	}
-	if hasPrefix(source, "classpath:", "env:", "sys:", "http:", "https:") {
-		return fmt.Errorf("this form of %s is not supported; give the path of a PEM file", name)
-	}
-	t.roots = strings.TrimPrefix(strings.TrimPrefix(source, "file://"), "file:")
-	t.rootsBy = name
-	return nil
+func (t *Target) setting(name string) keystore.Setting {
+	return keystore.Setting{Name: name, Value: t.param(name)}
 }
 
-func (t *Target) warnOfUnusedRoots(remedy string) {
-	if t.roots != "" && !t.verifies() {
-		t.warn("the server's certificate is not verified, although %s is set; set %s", t.rootsBy, remedy)
+// file returns a parameter that has a path or a file: URL.
+func (t *Target) file(name string) (keystore.Setting, error) {
+	s := t.setting(name)
+	if hasPrefix(s.Value, "classpath:", "env:", "sys:", "http:", "https:") {
+		return s, fmt.Errorf("this form of %s is not supported; give the path of a file", name)
+	}
+	s.Value = strings.TrimPrefix(strings.TrimPrefix(s.Value, "file://"), "file:")
+	return s, nil
+}
+
+// trust takes the trusted certificates from a parameter, if it is set. password names another one, or is empty.
+func (t *Target) trust(name, password string) (err error) {
+	if t.param(name) != "" {
+		t.secure.RootsPassword = t.setting(password)
+		t.secure.Roots, err = t.file(name)
+	}
+	return err
+}
+
+// useKeyFiles takes the client's key from pgJDBC's parameters.
+func (t *Target) useKeyFiles() {
+	t.secure.Keys = t.setting("sslkey")
+	t.secure.KeysPassword = t.setting("sslpassword")
+	t.secure.Certificate = t.setting("sslcert")
+}
+
+// useKeystore replaces the client's key with a keystore, if the parameter is set.
+func (t *Target) useKeystore(name, password string) (err error) {
+	if t.param(name) != "" {
+		t.secure.Certificate = keystore.Setting{}
+		t.secure.KeysPassword = t.setting(password)
+		t.secure.KeyPassword = t.setting("keyPassword")
+		t.secure.Keys, err = t.file(name)
+	}
+	return err
+}
+
+// settleTLS is called once tlsMode and the files are known. remedy is what to set so that the roots are used.
+func (t *Target) settleTLS(remedy string) {
+	switch t.tlsMode {
+	case tlsDisable:
+		t.secure.Mode = keystore.Plaintext
+	case tlsVerifyCA:
+		t.secure.Mode = keystore.VerifyCA
+	case tlsVerifyFull:
+		t.secure.Mode = keystore.VerifyFull
+	default:
+		t.secure.Mode = keystore.Encrypt
+	}
+	if warning := t.secure.UnusedRoots(remedy); warning != "" {
+		t.warn("%s", warning)
 	}
 }
 
@@ -68,33 +99,32 @@ func (t *Target) postgresTLS() error {
 	case !listed("disable allow prefer require verify-ca verify-full", t.tlsMode):
 		return errors.New("invalid sslmode: it must be disable, allow, prefer, require, verify-ca or verify-full")
 	}
-	if err := t.trust("sslrootcert"); err != nil {
-		return err
-	}
+	t.useKeyFiles()
+	err := t.trust("sslrootcert", "")
+	remedy := "sslmode=verify-full"
 	switch strings.TrimPrefix(t.param("sslfactory"), "org.postgresql.ssl.") {
 	case "", "LibPQFactory", "jdbc4.LibPQFactory":
-		// With the system's certificates and no check of the name, any public certificate would pass.
-		if t.tlsMode == tlsVerifyCA && t.roots == "" {
+		if keystore.PostgresMode(t.tlsMode, t.secure.Roots.Value != "") == keystore.VerifyFull {
 			t.tlsMode = tlsVerifyFull
 		}
-		t.warnOfUnusedRoots("sslmode=verify-full")
 	case "NonValidatingFactory":
 		if t.verifies() {
 			t.tlsMode = tlsRequire
 		}
-		t.warnOfUnusedRoots("sslmode=verify-full, and remove sslfactory")
+		remedy += ", and remove sslfactory"
 	case "SingleCertValidatingFactory":
 		if t.param("sslfactoryarg") == "" {
 			return errors.New("SingleCertValidatingFactory needs the certificate in sslfactoryarg, as file:PATH")
 		}
 		t.verifyChain()
-		return t.trust("sslfactoryarg")
+		err = errors.Join(err, t.trust("sslfactoryarg", ""))
 	case "DefaultJavaSSLFactory":
 		t.verifyChain()
 	default:
 		return errors.New("this sslfactory is not supported; use sslmode and sslrootcert")
 	}
-	return nil
+	t.settleTLS(remedy)
+	return err
 }
 
 // verifyChain also rules out plain text, to which a connection would otherwise fall back after it
@@ -105,11 +135,17 @@ func (o *tlsOptions) verifyChain() {
 	}
 }
 
+// mysqlTLS takes the parameters of both Java drivers, and pgJDBC's for files.
 func (t *Target) mysqlTLS() error {
+	t.useKeyFiles()
 	err := errors.Join(
 		t.checkValues("useSSL requireSSL verifyServerCertificate fallbackToSystemTrustStore", on+" "+off),
-		t.trust("sslrootcert"),
-		t.trust("serverSslCert"),
+		t.trust("sslrootcert", ""),
+		t.trust("serverSslCert", ""),
+		t.trust("trustCertificateKeyStoreUrl", "trustCertificateKeyStorePassword"),
+		t.trust("trustStore", "trustStorePassword"),
+		t.useKeystore("clientCertificateKeyStoreUrl", "clientCertificateKeyStorePassword"),
+		t.useKeystore("keyStore", "keyStorePassword"),
 		t.parseTLSVersions(t.param("tlsVersions", "enabledTLSProtocols", "enabledSslProtocolSuites")),
 		t.parseCipherSuites(t.param("tlsCiphersuites", "enabledSSLCipherSuites")),
 	)
@@ -119,10 +155,10 @@ func (t *Target) mysqlTLS() error {
 		return err
 	case t.tlsMode == "":
 		return errors.New("invalid sslMode: it must be DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
-	case t.verifies() && t.roots == "" && t.isFalse("fallbackToSystemTrustStore"):
+	case t.verifies() && t.secure.Roots.Value == "" && t.isFalse("fallbackToSystemTrustStore"):
 		return errors.New("fallbackToSystemTrustStore=false needs the trusted certificates in serverSslCert")
 	}
-	t.warnOfUnusedRoots("sslMode=VERIFY_IDENTITY")
+	t.settleTLS("sslMode=VERIFY_IDENTITY")
 	return nil
 }
 
@@ -130,8 +166,9 @@ func (t *Target) mysqlTLS() error {
 // verifies the server and overrides sslMode. In MySQL's, it only encrypts, and sslMode overrides it.
 func (t *Target) mysqlTLSMode() string {
 	mode := strings.ToLower(t.param("sslMode"))
-	// MySQL's driver has no parameter for a PEM file, so a URL with one is not meant for it.
-	mariaDB := t.mariaDB || t.roots != "" && mode == "" && t.param("verifyServerCertificate") == ""
+	// A URL with one of these parameters is not meant for MySQL's driver, which lacks them.
+	hasForeignRoots := t.param("sslrootcert", "serverSslCert", "trustStore") != ""
+	mariaDB := t.mariaDB || (hasForeignRoots && mode == "" && t.param("verifyServerCertificate") == "")
 	switch {
 	case mariaDB && t.isFlagged("useSSL") && t.isFlagged("trustServerCertificate"):
 		return tlsRequire
@@ -167,12 +204,12 @@ func splitNames(list string) []string {
 
 func (o *tlsOptions) parseTLSVersions(list string) error {
 	if slices.Contains(splitNames(list), "TLSv1.2") {
-		o.versions = append(o.versions, tls.VersionTLS12)
+		o.secure.Versions = append(o.secure.Versions, tls.VersionTLS12)
 	}
 	if slices.Contains(splitNames(list), "TLSv1.3") {
-		o.versions = append(o.versions, tls.VersionTLS13)
+		o.secure.Versions = append(o.secure.Versions, tls.VersionTLS13)
 	}
-	if list != "" && o.versions == nil {
+	if list != "" && o.secure.Versions == nil {
 		return errors.New("the driver parameter tlsVersions, or its alias, must include TLSv1.2 or TLSv1.3")
 	}
 	return nil
@@ -186,9 +223,9 @@ func (o *tlsOptions) parseCipherSuites(list string) error {
 	var versions []uint16
 	for _, suite := range tls.CipherSuites() {
 		version := slices.Max(suite.SupportedVersions)
-		allowed := o.versions == nil || slices.Contains(o.versions, version)
+		allowed := o.secure.Versions == nil || slices.Contains(o.secure.Versions, version)
 		if allowed && slices.Contains(splitNames(list), suite.Name) {
-			o.suites = append(o.suites, suite.ID)
+			o.secure.Suites = append(o.secure.Suites, suite.ID)
 			versions = append(versions, version)
 		}
 	}
@@ -196,90 +233,7 @@ func (o *tlsOptions) parseCipherSuites(list string) error {
 		return errors.New("the driver parameter tlsCiphersuites, or its alias, has no supported suite; " +
 			"add one such as TLS_AES_128_GCM_SHA256 or TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256")
 	}
-	o.versions = versions
+	o.secure.Versions = versions
+	o.secure.SuitesBy = "tlsCiphersuites"
 	return nil
-}
-
-// tlsConfig returns the TLS configuration for a host, or nil if TLS is off.
-func (t *Target) tlsConfig(env connect.Env, host string) (c *tls.Config, err error) {
-	if t.tlsMode == tlsDisable {
-		return nil, nil
-	}
-	c = &tls.Config{
-		ServerName:         host,
-		MinVersion:         tls.VersionTLS12,
-		CipherSuites:       t.suites,
-		InsecureSkipVerify: t.tlsMode != tlsVerifyFull, //nolint:gosec // as the URL specifies
-	}
-	if t.versions != nil {
-		c.MinVersion = slices.Min(t.versions)
-		c.MaxVersion = slices.Max(t.versions)
-	}
-	if c.RootCAs, err = t.loadRoots(env.Host); err != nil {
-		return nil, fmt.Errorf("%s: %w", t.rootsBy, err)
-	}
-	if c.Certificates, err = t.loadClientCertificate(env.Host); err != nil {
-		return nil, fmt.Errorf("sslcert and sslkey: %w", err)
-	}
-	c.VerifyConnection = func(state tls.ConnectionState) error { return t.verifyConnection(state, c.RootCAs) }
-	return c, nil
-}
-
-// verifyConnection makes the checks that tls.Config has no setting for: the suite in TLS 1.3, and
-// the chain without the name.
-func (o *tlsOptions) verifyConnection(state tls.ConnectionState, roots *x509.CertPool) error {
-	if o.suites != nil && !slices.Contains(o.suites, state.CipherSuite) {
-		name := tls.CipherSuiteName(state.CipherSuite)
-		return fmt.Errorf("the server chose %s, which is not in tlsCiphersuites", name)
-	}
-	if o.tlsMode != tlsVerifyCA {
-		return nil
-	}
-	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-	for _, intermediate := range state.PeerCertificates[1:] {
-		options.Intermediates.AddCert(intermediate)
-	}
-	_, err := state.PeerCertificates[0].Verify(options)
-	return err
-}
-
-// loadRoots returns nil for the system's certificates.
-func (o *tlsOptions) loadRoots(host connect.Host) (_ *x509.CertPool, err error) {
-	if o.roots == "" {
-		return nil, nil
-	}
-	data := []byte(o.roots)
-	if !strings.HasPrefix(o.roots, pemStart) {
-		if data, err = connect.ReadFile(host, o.roots); err != nil {
-			return nil, err
-		}
-	}
-	pool := x509.NewCertPool()
-	if der, err := x509.ParseCertificate(data); err == nil {
-		pool.AddCert(der)
-	} else if !pool.AppendCertsFromPEM(data) {
-		return nil, errors.New("it contains no PEM certificate")
-	}
-	return pool, nil
-}
-
-func (t *Target) loadClientCertificate(host connect.Host) ([]tls.Certificate, error) {
-	certPath := t.param("sslcert")
-	keyPath := t.param("sslkey")
-	if certPath == "" && keyPath == "" {
-		return nil, nil
-	}
-	if certPath == "" || keyPath == "" {
-		return nil, errors.New("set both or neither; PKCS #12 files are not supported")
-	}
-	cert, certErr := connect.ReadFile(host, certPath)
-	key, keyErr := connect.ReadFile(host, keyPath)
-	if err := errors.Join(certErr, keyErr); err != nil {
-		return nil, err
-	}
-	if block, _ := pem.Decode(key); block == nil { // the Java driver's keys are PKCS #8 in DER
-		key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	return []tls.Certificate{pair}, err
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/internal/test/dbtls"
 )
 
 // selfSigned returns a certificate for the host db, and the path of its PEM file.
@@ -37,7 +38,7 @@ func selfSigned(t *testing.T) (tls.Certificate, string) {
 // handshake connects to a server on loopback as if it were the URL's host.
 func handshake(t *testing.T, target *Target, cert tls.Certificate) (tls.ConnectionState, error) {
 	host, _, _ := net.SplitHostPort(target.hosts[0])
-	config, err := target.tlsConfig(connecttest.Env(t, nil, nil), host)
+	config, err := target.secure.Config(new(connecttest.Host), host)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,6 +59,44 @@ func handshake(t *testing.T, target *Target, cert tls.Certificate) (tls.Connecti
 	}
 	defer conn.Close()
 	return conn.ConnectionState(), nil
+}
+
+func TestTLS(t *testing.T) {
+	type parameters struct {
+		driver                   string
+		modes                    [3]string // by dbtls.Check
+		roots, rootsPassword     string
+		keys, keysPassword, cert string
+	}
+	postgres := [3]string{"require", "verify-ca", "verify-full"}
+	mysql := [3]string{"REQUIRED", "VERIFY_CA", "VERIFY_IDENTITY"}
+	mariaDB := [3]string{"trust", "verify-ca", "verify-full"}
+	for name, p := range map[string]parameters{
+		"pgJDBC":         {"postgresql", postgres, "sslrootcert", "", "sslkey", "sslpassword", "sslcert"},
+		"MySQL with PEM": {"mysql", mysql, "serverSslCert", "", "sslkey", "sslpassword", "sslcert"},
+		"MariaDB":        {"mariadb", mariaDB, "trustStore", "trustStorePassword", "keyStore", "keyStorePassword", ""},
+		"MySQL's stores": {
+			"mysql", mysql, "trustCertificateKeyStoreUrl", "trustCertificateKeyStorePassword",
+			"clientCertificateKeyStoreUrl", "clientCertificateKeyStorePassword", "",
+		},
+	} {
+		configure := func(t *testing.T, s dbtls.Setup) dbtls.Result {
+			properties := map[string]string{"sslmode": p.modes[s.Check], p.roots: s.Roots, p.keys: s.Keys}
+			properties[p.rootsPassword] = s.RootsPassword
+			properties[p.keysPassword] = s.KeysPassword
+			properties[p.cert] = s.Certificate
+			target, err := ParseURL("jdbc:"+p.driver+"://db/d", properties, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			config, err := target.secure.Config(s.Host, s.Server)
+			return dbtls.Result{Config: config, Err: err, Warnings: target.Problems()}
+		}
+		driver := dbtls.Driver{
+			Configure: configure, RootsPassword: p.rootsPassword != "", CertificateFile: p.cert != "",
+		}
+		t.Run(name, func(t *testing.T) { dbtls.Run(t, driver) })
+	}
 }
 
 func TestCertificateIsVerifiedAsInJava(t *testing.T) {
@@ -81,6 +120,9 @@ func TestCertificateIsVerifiedAsInJava(t *testing.T) {
 		"mysql://db/d?useSSL=true&permitMysqlScheme":                                              false,
 		"mysql://db/d?useSSL=true&serverSslCert=OTHER":                                            false,
 		"mysql://ip/d?useSSL=true&verifyServerCertificate=true&serverSslCert=TRUSTED":             true,
+		"mysql://db/d?useSSL=true&trustCertificateKeyStoreUrl=file:OTHER":                         true,
+		"mysql://db/d?sslMode=VERIFY_CA&trustCertificateKeyStoreUrl=file:TRUSTED":                 true,
+		"mysql://db/d?useSSL=true&trustStore=OTHER":                                               false,
 		"postgresql://db/d?sslmode=require":                                                       true,
 		"postgresql://db/d?sslmode=require&" + factory + "DefaultJavaSSLFactory":                  false,
 		"postgresql://db/d?" + factory + "DefaultJavaSSLFactory":                                  false,

@@ -168,9 +168,7 @@ func (s *settings) connection() client.Settings {
 			AuthSource: cfg.String("mongodb.authsource"),
 		})
 	}
-	store := func(name string) client.Store {
-		return client.Store{Path: cfg.String(name), Password: cfg.String(name + ".password")}
-	}
+	store := func(name string) client.Store { return client.StoreOf(cfg, name, name+".password") }
 	return client.Settings{
 		URI:         s.uri(),
 		Base:        base,

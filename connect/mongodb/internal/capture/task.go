@@ -133,9 +133,9 @@ func Validate(ctx context.Context, env connect.Env) []connect.Problem {
 	defer cancel()
 	c, err := client.Open(ctx, env.Host, s.connection())
 	if err != nil {
-		return client.Problem(uriProperty, err)
+		return append(client.Problem(uriProperty, err), s.connection().Warnings(uriProperty)...)
 	}
 	defer c.Close()
 	r := &reader.Reader{Options: s.readerOptions(c), Env: env, Client: c}
-	return client.Problem(uriProperty, r.Check(ctx))
+	return append(client.Problem(uriProperty, r.Check(ctx)), s.connection().Warnings(uriProperty)...)
 }

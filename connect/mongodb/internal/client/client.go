@@ -8,18 +8,13 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"slices"
-	"syscall"
 	"time"
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
-	"go.mongodb.org/mongo-driver/v2/x/mongo/driver/ocsp"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
@@ -33,8 +28,13 @@ const (
 	ValidateTimeout = 10 * time.Second
 )
 
-// Store is a file of keys or certificates in the format JKS or PKCS12.
-type Store struct{ Path, Password string }
+// Store is a file of keys or certificates.
+type Store struct{ Path, Password keystore.Setting }
+
+// StoreOf returns the store that two properties name.
+func StoreOf(cfg connect.Config, path, password string) Store {
+	return Store{Path: keystore.Property(cfg, path), Password: keystore.Property(cfg, password)}
+}
 
 // Settings describe a connection. The options of the connection string take precedence.
 type Settings struct {
@@ -66,11 +66,9 @@ func Open(ctx context.Context, host connect.Host, s Settings) (*Client, error) {
 		return nil, err
 	}
 	opts := s.Base.SetAppName("Ottla").ApplyURI(uri.forDriver())
-	d := dialer{revoked: ocsp.NewCache()}
-	if uri.usesTLS(s.TLS) {
-		if d.keys, err = openKeys(host, uri, s); err != nil {
-			return nil, err
-		}
+	d, err := newDialer(host, s.tlsOptions(uri))
+	if err != nil {
+		return nil, err
 	}
 	opts.SetDialer(d)
 	opts.TLSConfig = nil
@@ -112,81 +110,6 @@ func (c *Client) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), CloseTimeout)
 	defer cancel()
 	_ = c.Disconnect(ctx) // the connections are closed even if it fails
-}
-
-// dialer also performs the TLS handshake, because the driver would keep the first certificates for all connections.
-type dialer struct {
-	keys    *keystore.Client // nil without TLS
-	revoked ocsp.Cache
-}
-
-func (d dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	checked := &net.Dialer{Control: func(network, address string, _ syscall.RawConn) error {
-		return checkAddress(network, address)
-	}}
-	if d.keys == nil {
-		return checked.DialContext(ctx, network, address)
-	}
-	conn, err := d.keys.Dial(ctx, checked, network, address)
-	if err != nil {
-		return nil, err
-	}
-	state := conn.(*tls.Conn).ConnectionState()
-	if len(state.VerifiedChains) == 0 { // the host name check is off, and with it the driver's check of revocation
-		return conn, nil
-	}
-	// Only a stapled response counts: a certificate could name any address as its OCSP responder. Java does not
-	// contact one either.
-	stapled := &ocsp.VerifyOptions{Cache: d.revoked, DisableEndpointChecking: true}
-	if err := ocsp.Verify(ctx, state, stapled); err != nil {
-		_ = conn.Close()
-		return nil, err
-	}
-	return conn, nil
-}
-
-// checkAddress runs for each resolved address, also for those that a server or an SRV record names.
-func checkAddress(network, address string) error {
-	const awsMetadataIPv6 = "fd00:ec2::254"
-	parsed, err := netip.ParseAddrPort(address)
-	if err != nil {
-		return fmt.Errorf("connections of the type %s are not allowed", network)
-	}
-	if ip := parsed.Addr().Unmap(); ip.IsLinkLocalUnicast() || ip.WithZone("").String() == awsMetadataIPv6 {
-		return errors.New("connections to link-local and cloud metadata addresses are not allowed")
-	}
-	return nil
-}
-
-func openKeys(host connect.Host, uri *URI, s Settings) (*keystore.Client, error) {
-	properties := map[string]string{}
-	add := func(kind, format string, store Store) {
-		if store.Path == "" {
-			return
-		}
-		properties["ssl."+kind+".type"] = format
-		properties["ssl."+kind+".location"] = store.Path
-		delete(properties, "ssl."+kind+".password")
-		if store.Password != "" {
-			properties["ssl."+kind+".password"] = store.Password
-		}
-	}
-	// The content of a file tells JKS from PKCS12.
-	add("truststore", "JKS", s.Truststore)
-	add("keystore", "JKS", s.Keystore)
-	add("truststore", "PEM", Store{Path: uri.caFile})
-	add("keystore", "PEM", Store{Path: uri.keyFile})
-	if uri.keyFilePassword != "" {
-		properties["ssl.key.password"] = uri.keyFilePassword
-	}
-	if s.AnyHostName || uri.anyHostName {
-		properties["ssl.endpoint.identification.algorithm"] = ""
-	}
-	keys, err := keystore.OpenClient(connect.Env{Host: host}, "", properties)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the TLS keys and certificates: %w", err)
-	}
-	return keys, nil
 }
 
 // HasCode reports whether err is an error of the server with one of these codes.

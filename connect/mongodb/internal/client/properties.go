@@ -26,10 +26,10 @@ func Properties() connect.ConfigDef {
 		{
 			Name: "connection.ssl.truststore",
 			Path: true,
-			Doc:  "The JKS or PKCS12 file with the trusted CA certificates.",
+			Doc:  "A [file](../connect.md#tls-to-databases) with the trusted CAs.",
 		},
 		{Name: "connection.ssl.truststorePassword", Type: connect.PropertyPassword, Doc: "The password of that file."},
-		{Name: "connection.ssl.keystore", Path: true, Doc: "The JKS or PKCS12 file with the connector's own key."},
+		{Name: "connection.ssl.keystore", Path: true, Doc: "A file with the connector's own key."},
 		{Name: "connection.ssl.keystorePassword", Type: connect.PropertyPassword, Doc: "The password of that file."},
 		{Name: "server.api.version", Values: []string{"1"}, Doc: "The version of the Stable API to declare."},
 		Flag("server.api.strict", false, "Whether the server rejects commands outside that version."),
@@ -68,7 +68,7 @@ func FromProperties(cfg connect.Config) Settings {
 			SetStrict(cfg.Bool("server.api.strict")).
 			SetDeprecationErrors(cfg.Bool("server.api.deprecation.errors")))
 	}
-	store := func(name string) Store { return Store{Path: cfg.String(name), Password: cfg.String(name + "Password")} }
+	store := func(name string) Store { return StoreOf(cfg, name, name+"Password") }
 	return Settings{
 		URI:        cfg.String(URIProperty),
 		Base:       base,

@@ -29,11 +29,12 @@ func Validate(ctx context.Context, env connect.Env) []connect.Problem {
 	}
 	ctx, cancel := context.WithTimeout(ctx, client.ValidateTimeout)
 	defer cancel()
-	c, err := client.Open(ctx, env.Host, client.FromProperties(env.Config))
+	connection := client.FromProperties(env.Config)
+	c, err := client.Open(ctx, env.Host, connection)
 	if err == nil {
 		c.Close()
 	}
-	return client.Problem(client.URIProperty, err)
+	return append(client.Problem(client.URIProperty, err), connection.Warnings(client.URIProperty)...)
 }
 
 // Open opens a task.

@@ -57,13 +57,15 @@ func Validate(ctx context.Context, env connect.Env) []connect.Problem {
 	}
 	ctx, cancel := context.WithTimeout(ctx, client.ValidateTimeout)
 	defer cancel()
-	c, err := client.Open(ctx, env.Host, client.FromProperties(env.Config))
+	connection := client.FromProperties(env.Config)
+	warnings := connection.Warnings(client.URIProperty)
+	c, err := client.Open(ctx, env.Host, connection)
 	if err != nil {
-		return client.Problem(client.URIProperty, err)
+		return append(client.Problem(client.URIProperty, err), warnings...)
 	}
 	defer c.Close()
 	r := &reader.Reader{Options: s.readerOptions(), Env: env, Client: c}
-	return client.Problem(client.URIProperty, r.Check(ctx))
+	return append(client.Problem(client.URIProperty, r.Check(ctx)), warnings...)
 }
 
 // publisher is the reader.Handler that writes the records.
