@@ -20,6 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/tags"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/objstore"
 	s3client "ottla.dev/ottla/internal/sys/objstore/s3"
 )
@@ -93,21 +94,16 @@ func (b *bucket) connect(cfg connect.Config, defaultURL string) error {
 			"store.url", "invalid URL: use http://host:port or https://host:port, without credentials or a path",
 		)
 	}
-	b.transport = &http.Transport{
-		MaxIdleConnsPerHost: parallelUploads,
-		IdleConnTimeout:     15 * time.Second,
-		DisableCompression:  true,
+	proxy, err := proxyOf(cfg)
+	if err != nil {
+		return err
 	}
-	if address := cfg.String("s3.proxy.url"); address != "" {
-		proxy, err := url.Parse(address)
-		if err != nil || proxy.Host == "" || proxy.Scheme != "http" && proxy.Scheme != "https" {
-			return problem("s3.proxy.url", "invalid URL: use http://host:port or https://host:port")
-		}
-		if user := cfg.String("s3.proxy.user"); user != "" {
-			proxy.User = url.UserPassword(user, cfg.String("s3.proxy.password"))
-		}
-		b.transport.Proxy = http.ProxyURL(proxy)
-	}
+	b.transport = httptransport.New(httptransport.Options{
+		Proxy:       httptransport.Through(proxy),
+		IdleTimeout: 15 * time.Second,
+		IdlePerHost: parallelUploads,
+		RawBodies:   true,
+	})
 	options := &minio.Options{
 		Creds: b.keys, Secure: u.Scheme == "https", Transport: b.transport, Region: cfg.String("s3.region"),
 		BucketLookup: minio.BucketLookupDNS, MaxRetries: 1, // one attempt: request does the retrying
@@ -133,6 +129,22 @@ func (b *bucket) connect(cfg connect.Config, defaultURL string) error {
 		b.unknownRegion = false
 	}
 	return nil
+}
+
+// proxyOf returns nil without a proxy. The environment's is never used.
+func proxyOf(cfg connect.Config) (*url.URL, error) {
+	address := cfg.String("s3.proxy.url")
+	if address == "" {
+		return nil, nil
+	}
+	proxy, err := url.Parse(address)
+	if err != nil || proxy.Host == "" || proxy.Scheme != "http" && proxy.Scheme != "https" {
+		return nil, problem("s3.proxy.url", "invalid URL: use http://host:port or https://host:port")
+	}
+	if user := cfg.String("s3.proxy.user"); user != "" {
+		proxy.User = url.UserPassword(user, cfg.String("s3.proxy.password"))
+	}
+	return proxy, nil
 }
 
 func encryption(cfg connect.Config) (encrypt.ServerSide, error) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/keystore"
 	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 // A registryHost is a worker, which can reach the registry of its node as the connector's principal.
@@ -25,15 +25,21 @@ type registryHost interface {
 
 func newClient(env connect.Env) (*sr.Client, error) {
 	c := env.Config
-	transport := &http.Transport{IdleConnTimeout: 10 * time.Second} // no proxy from the environment
+	keys, err := openTLS(env)
+	if err != nil {
+		return nil, fmt.Errorf("schema.registry.ssl.*: %w", err)
+	}
+	transport := httptransport.New(httptransport.Options{
+		Proxy: httptransport.Direct, TLS: keys, IdleTimeout: 10 * time.Second,
+	})
 	var route http.RoundTripper = transport
 	hasCertificate := len(c.WithPrefix("schema.registry.ssl.keystore.")) > 0
 	if host, ok := env.Host.(registryHost); ok && !hasCertificate {
 		route = host.RegistryTransport(transport)
 	}
-	opts := []sr.ClientOpt{sr.UserAgent("ottla"), sr.HTTPClient(&http.Client{
-		Transport: limitedTransport{route}, Timeout: c.Millis("http.read.timeout.ms"),
-	})}
+	timeout := c.Millis("http.read.timeout.ms")
+	client := httptransport.NewClient(limitedTransport{route}, timeout, httptransport.AllRedirects)
+	opts := []sr.ClientOpt{sr.UserAgent("ottla"), sr.HTTPClient(client)}
 	var urls []string
 	for _, text := range c.List("schema.registry.url") {
 		u, err := url.Parse(text)
@@ -58,37 +64,27 @@ func newClient(env connect.Env) (*sr.Client, error) {
 	if token := c.String("bearer.auth.token"); token != "" {
 		opts = append(opts, sr.BearerToken(token))
 	}
-	if ssl := c.WithPrefix("schema.registry.ssl."); len(ssl) > 0 {
-		var err error
-		if transport.DialTLSContext, err = tlsDialer(env, ssl); err != nil {
-			return nil, fmt.Errorf("schema.registry.ssl.*: %w", err)
-		}
-	}
 	return sr.NewClient(append(opts, sr.URLs(urls...))...)
 }
 
-type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
-
-// A tlsHost is a worker. Its dialer may also read the worker's own truststore, which a plugin may not open.
+// A tlsHost is a worker. It may also read its own truststore, which a plugin may not open.
 type tlsHost interface {
-	TLSDialer(ssl map[string]string) (dialer, error)
+	TLSStore(ssl map[string]string) (*keystore.Store, error)
 }
 
-func tlsDialer(env connect.Env, ssl map[string]string) (dialer, error) {
+// openTLS returns nil if the config has no ssl.* property.
+func openTLS(env connect.Env) (httptransport.TLS, error) {
+	ssl := map[string]string{}
+	for name, value := range env.Config.WithPrefix("schema.registry.ssl.") {
+		ssl["ssl."+name] = value
+	}
+	if len(ssl) == 0 {
+		return nil, nil
+	}
 	if host, ok := env.Host.(tlsHost); ok {
-		props := map[string]string{}
-		for name, value := range ssl {
-			props["ssl."+name] = value
-		}
-		return host.TLSDialer(props)
+		return host.TLSStore(ssl)
 	}
-	keys, err := keystore.OpenClient(env, "schema.registry.", nil)
-	if err != nil {
-		return nil, err
-	}
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		return keys.Dial(ctx, new(net.Dialer), network, address)
-	}, nil
+	return keystore.OpenClient(env, "schema.registry.", nil)
 }
 
 // limitedTransport bounds the size of a response.

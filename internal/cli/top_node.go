@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 // topNode is a row of the node table, computed from the node's metrics.
@@ -35,7 +36,8 @@ func scrapeMetrics(ctx context.Context, page string) (n nodeMetrics, err error) 
 	if err != nil {
 		return n, fmt.Errorf("--metrics: %w", err)
 	}
-	resp, err := http.DefaultClient.Do(req)
+	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment})
+	resp, err := httptransport.NewClient(transport, 0, httptransport.AllRedirects).Do(req)
 	if err != nil {
 		return n, fmt.Errorf("--metrics: %w", err)
 	}

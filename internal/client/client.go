@@ -92,6 +92,15 @@ func TLSDialer(props map[string]string, fs vfs.FS) (Dial, error) {
 	if !strings.HasSuffix(strings.ToUpper(props["security.protocol"]), "SSL") {
 		return nil, nil
 	}
+	store, err := TLSStore(props, fs)
+	if err != nil {
+		return nil, err
+	}
+	return store.Dial, nil
+}
+
+// TLSStore loads the files of the ssl.* properties, for any protocol.
+func TLSStore(props map[string]string, fs vfs.FS) (*cert.Store, error) {
 	all := config.Default()
 	for key, value := range props {
 		if strings.HasPrefix(key, "ssl.") {
@@ -102,11 +111,7 @@ func TLSDialer(props map[string]string, fs vfs.FS) (Dial, error) {
 	if err != nil {
 		return nil, err
 	}
-	store, err := cert.FollowClient(fs, settings, "client")
-	if err != nil {
-		return nil, err
-	}
-	return store.Dial, nil
+	return cert.FollowClient(fs, settings, "client")
 }
 
 // saslMechanism returns the mechanism that sasl.mechanism and sasl.jaas.config describe.

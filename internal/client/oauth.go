@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -18,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -70,13 +70,9 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ssl options in sasl.jaas.config: %w", err)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
-	trust.Secure(transport)
-	tokens := credentials.TokenSource(
-		context.WithValue(
-			context.Background(), oauth2.HTTPClient, &http.Client{Transport: transport, Timeout: tokenTimeout},
-		),
-	)
+	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment, TLS: trust})
+	client := httptransport.NewClient(transport, tokenTimeout, httptransport.AllRedirects)
+	tokens := credentials.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, client))
 	return TokenMechanism(func(context.Context) (oauth.Auth, error) {
 		token, err := tokens.Token()
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -61,9 +62,13 @@ func TestClientsFollowARotationOfTheCA(t *testing.T) {
 		"ssl.keystore.location":   "/key.pem",
 		"ssl.truststore.location": "/ca.pem",
 	}
-	for name, secure := range map[string]func(vfs.FS, *http.Transport){
-		"Kafka": func(fs vfs.FS, to *http.Transport) { to.DialTLSContext = orPanic(client.TLSDialer(props, fs)) },
-		"HTTPS": func(fs vfs.FS, to *http.Transport) { orPanic(cert.FollowHTTPS(fs, props)).Secure(to) },
+	for name, secure := range map[string]func(vfs.FS) *http.Transport{
+		"Kafka": func(fs vfs.FS) *http.Transport {
+			return &http.Transport{DisableKeepAlives: true, DialTLSContext: orPanic(client.TLSDialer(props, fs))}
+		},
+		"HTTPS": func(fs vfs.FS) *http.Transport {
+			return httptransport.New(httptransport.Options{TLS: orPanic(cert.FollowHTTPS(fs, props))})
+		},
 	} {
 		fs := vfs.NewMem()
 		write := func(file string, content []byte) {
@@ -73,8 +78,7 @@ func TestClientsFollowARotationOfTheCA(t *testing.T) {
 		}
 		write("/ca.pem", old.CertificatePEM())
 		write("/key.pem", old.issue("first"))
-		transport := &http.Transport{DisableKeepAlives: true}
-		secure(fs, transport)
+		transport := secure(fs)
 		expect := func(server authority, want string) {
 			t.Helper()
 			var got string

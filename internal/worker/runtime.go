@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker/spec"
@@ -237,9 +238,9 @@ func (h host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
 	return h.rt.connection(h.prepared, "producer", overrides, "connector-"+h.prepared.name)
 }
 
-// TLSDialer returns a dialer for ssl.* properties, for a server other than Kafka. It may read the same files as the
+// TLSStore loads the files of ssl.* properties, for a server other than Kafka. It may read the same files as the
 // connector's Kafka clients; see Access.Truststores.
-func (h host) TLSDialer(ssl map[string]string) (client.Dial, error) {
+func (h host) TLSStore(ssl map[string]string) (*cert.Store, error) {
 	// Released workers with this one address pass on their own ssl.* properties, and configs may rely on that.
 	props := h.rt.connectionProperties("producer")
 	isLocal := slices.Equal(client.Servers(props["bootstrap.servers"]), []string{"localhost:9092"})
@@ -251,8 +252,7 @@ func (h host) TLSDialer(ssl map[string]string) (client.Dial, error) {
 	files := guardedFS{vfs.OS(), h.Access, slices.Collect(maps.Values(props))}
 
 	maps.Copy(props, ssl)
-	props["security.protocol"] = "SSL"
-	return client.TLSDialer(props, files)
+	return client.TLSStore(props, files)
 }
 
 func (h host) Report(p connect.Progress) {

@@ -13,7 +13,7 @@ func TestConverterInheritsOnlyTheTruststoreOfALocalWorker(t *testing.T) {
 		}
 		parsed, _ := Properties().Parse(props)
 		h := host{rt: &runtime{settings: &settings{Config: parsed, props: props}}}
-		_, err := h.TLSDialer(map[string]string{"ssl.endpoint.identification.algorithm": ""})
+		_, err := h.TLSStore(map[string]string{"ssl.endpoint.identification.algorithm": ""})
 		if hasReadIt := err != nil; hasReadIt != inherits {
 			t.Errorf("with %s: got %v", servers, err)
 		}

@@ -8,7 +8,6 @@
 package formats
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -27,6 +26,7 @@ import (
 	"ottla.dev/ottla/internal/data/schema/lookup"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/streams"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -42,7 +42,9 @@ type Registry struct{ codecs decode.Registry }
 // NewRegistry returns the registry at a URL, which may contain a user and a password. It connects when a record needs
 // a schema. The client may be nil.
 func NewRegistry(url string, client *http.Client) *Registry {
-	client = cmp.Or(client, &http.Client{Timeout: requestTimeout})
+	if client == nil {
+		client = httptransport.NewClient(httptransport.OfProgram(), requestTimeout, httptransport.AllRedirects)
+	}
 	get := func(ctx context.Context, path string, into any) error {
 		status, err := getJSON(ctx, client, strings.TrimSuffix(url, "/")+path, into)
 		if err != nil && !lookup.Rejected(status) {

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 // Options configures a Client.
@@ -44,25 +45,18 @@ type Client struct {
 
 // New returns a client. It does not connect.
 func New(o Options) *Client {
-	dialer := &net.Dialer{Timeout: o.ConnectTimeout}
-	transport := &http.Transport{
-		Proxy:                  http.ProxyURL(o.Proxy),
-		DialContext:            dialer.DialContext,
-		TLSHandshakeTimeout:    max(o.ConnectTimeout, o.Timeout),
-		IdleConnTimeout:        30 * time.Second,
-		MaxIdleConnsPerHost:    16,
-		MaxResponseHeaderBytes: 256 << 10,
+	options := httptransport.Options{
+		Proxy:            httptransport.Through(o.Proxy),
+		DialTimeout:      o.ConnectTimeout,
+		HandshakeTimeout: max(o.ConnectTimeout, o.Timeout),
+		IdleTimeout:      30 * time.Second,
+		IdlePerHost:      16,
+		MaxHeaderBytes:   256 << 10,
 	}
 	if o.TLS != nil {
-		transport.TLSClientConfig = o.TLS.Snapshot() // package http has no hook for a handshake through a proxy
-		transport.DialTLSContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			// The transport applies no timeout here, and lets a dial outlive its request.
-			ctx, cancel := context.WithTimeout(ctx, o.ConnectTimeout+transport.TLSHandshakeTimeout)
-			defer cancel()
-			return o.TLS.Dial(ctx, dialer, network, addr)
-		}
+		options.TLS = o.TLS
 	}
-	return &Client{o, transport}
+	return &Client{o, httptransport.New(options)}
 }
 
 // Close closes the idle connections.

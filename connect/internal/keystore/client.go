@@ -1,15 +1,14 @@
 package keystore
 
 import (
-	"context"
 	"crypto/tls"
-	"net"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/security/cert"
 )
 
-// Client opens TLS connections, each with the keystore and truststore as they are then. It is safe for concurrent use.
+// Client is an httptransport.TLS with the keystore and truststore as they are at each connection. It is safe for
+// concurrent use.
 type Client struct {
 	// TrustAll turns off the verification of servers. It must be set before the first connection.
 	TrustAll bool
@@ -26,28 +25,15 @@ func OpenClient(env connect.Env, prefix string, overrides map[string]string) (*C
 	return &Client{store: store}, nil
 }
 
-// Snapshot returns a configuration that does not follow the files, for a handshake that Dial cannot perform.
-func (c *Client) Snapshot() *tls.Config {
-	snapshot := c.store.Client("")
+// Client returns the configuration for one connection to a host.
+func (c *Client) Client(host string) *tls.Config {
+	config := c.store.Client(host)
 	if c.TrustAll {
-		snapshot.InsecureSkipVerify = true
-		snapshot.VerifyConnection = nil
+		config.InsecureSkipVerify = true
+		config.VerifyConnection = nil
 	}
-	return snapshot
+	return config
 }
 
-// Dial connects with a dialer, and returns a *tls.Conn. Only ctx limits the handshake.
-func (c *Client) Dial(ctx context.Context, dialer *net.Dialer, network, addr string) (net.Conn, error) {
-	raw, err := dialer.DialContext(ctx, network, addr)
-	if err != nil {
-		return nil, err
-	}
-	settings := c.Snapshot()
-	settings.ServerName, _, _ = net.SplitHostPort(addr) // the dialer has parsed it
-	conn := tls.Client(raw, settings)
-	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = raw.Close()
-		return nil, c.store.Explain(err)
-	}
-	return conn, nil
-}
+// Explain adds to the error of a handshake why the changed files are not in use, if they are not.
+func (c *Client) Explain(err error) error { return c.store.Explain(err) }

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -86,7 +87,7 @@ func (r *localRegistry) reader(ctx context.Context, address string) decode.Regis
 	}
 	c := registryClient(cli.Endpoint{})
 	c.base = base
-	c.http = &http.Client{Transport: inProcess{r.handler}}
+	c.http = httptransport.NewClient(inProcess{r.handler}, 0, httptransport.NoRedirects)
 	return lookup.Registry(c.getSchema).Codecs(ctx)
 }
 

@@ -24,6 +24,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -32,6 +33,8 @@ const (
 	passwordEnv = "OTTLA_CONNECT_PASSWORD" //nolint:gosec // the name of a variable
 	configEnv   = "OTTLA_COMMAND_CONFIG"
 	maxResponse = 64 << 20
+	// idleTimeout is shorter than that of a Java worker, 30 seconds.
+	idleTimeout = 20 * time.Second
 )
 
 // peer describes the server in defaults and error messages.
@@ -124,7 +127,7 @@ func (c *rest) open() error {
 		}
 		c.login = url.UserPassword(c.user, os.Getenv(passwordEnv))
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
+	options := httptransport.Options{Proxy: httptransport.FromEnvironment, IdleTimeout: idleTimeout}
 	if c.config != "" {
 		props, err := cli.ClientProperties(c.config)
 		if err != nil {
@@ -134,20 +137,15 @@ func (c *rest) open() error {
 		if err != nil {
 			return fmt.Errorf("--command-config %s: %w", c.config, err)
 		}
-		trust.Secure(transport)
+		options.TLS = trust
 		// The password of the cluster must not cross the network unencrypted by accident.
 		private := base.Scheme == "https" || base.Hostname() == "localhost" || net.ParseIP(base.Hostname()).IsLoopback()
 		if m, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil && private && m.Options["username"] != "" {
 			c.fallback = url.UserPassword(m.Options["username"], m.Options["password"])
 		}
 	}
-	// A redirect would turn a POST into a GET, which succeeds without doing anything.
 	c.base = base
-	c.http = &http.Client{
-		Transport:     transport,
-		Timeout:       c.timeout,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+	c.http = httptransport.NewClient(httptransport.New(options), c.timeout, httptransport.NoRedirects)
 	return nil
 }
 

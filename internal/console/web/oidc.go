@@ -21,6 +21,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 const (
@@ -70,10 +71,8 @@ func checkPrivate(address string) error {
 
 // oidcClient keeps no connections, so that nothing stays open after a login.
 func oidcClient() *http.Client {
-	return &http.Client{
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
-		Timeout:   loginTimeout,
-	}
+	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment})
+	return httptransport.NewClient(transport, loginTimeout, httptransport.AllRedirects)
 }
 
 // oidcConfig returns the provider's endpoints, from its discovery document. That is fetched at the

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 const maxServiceBytes = 64 << 20
@@ -83,7 +84,7 @@ func (c *REST) Do(ctx context.Context, method, path string, body, result any) er
 
 	transport := c.service.Transport
 	if transport == nil {
-		transport = &http.Transport{DisableKeepAlives: true}
+		transport = httptransport.New(httptransport.Options{Proxy: httptransport.Direct})
 	}
 
 	// Unlike an http.Client, a transport follows no redirect, so the password goes only to this URL.

@@ -18,6 +18,7 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 // defaultSeparator joins the levels of a namespace in a URL.
@@ -26,8 +27,8 @@ const defaultSeparator = "%1F"
 // Options is what a program provides to a Client.
 type Options struct {
 	Storage iceberg.Storage
-	// HTTPClient replaces the default client. Its policy for redirects is not used.
-	HTTPClient *http.Client
+	// Transport replaces the default one.
+	Transport http.RoundTripper
 	// AWSCredentials returns the keys for SigV4 if the properties have none. It is called for each request.
 	AWSCredentials func(ctx context.Context) (id, secret, sessionToken string, err error)
 }
@@ -58,17 +59,18 @@ func New(properties map[string]string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: idleTimeout}}
-	if o.HTTPClient != nil {
-		client = *o.HTTPClient
+	transport := o.Transport
+	if transport == nil {
+		options := httptransport.Options{Proxy: httptransport.FromEnvironment, IdleTimeout: idleTimeout}
+		transport = httptransport.New(options)
 	}
 	// A redirect could turn a commit into a GET that seems to succeed, or take credentials to another server.
-	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	client := httptransport.NewClient(transport, 0, httptransport.NoRedirects)
 	return &Client{
 		settings:   s,
 		properties: maps.Clone(properties),
 		options:    o,
-		http:       &client,
+		http:       client,
 		access:     map[string]*tableAccess{},
 	}, nil
 }

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"net/http"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
@@ -109,11 +108,4 @@ func (s *Store) Explain(err error) error {
 		err = fmt.Errorf("%w (the changed TLS files are not in use: %s)", err, (*failure).Error())
 	}
 	return err
-}
-
-// Secure makes a transport use the Store. Connections through a proxy keep its present state, because package http
-// has no hook for their handshake.
-func (s *Store) Secure(transport *http.Transport) {
-	transport.TLSClientConfig = s.Client("")
-	transport.DialTLSContext = s.Dial
 }

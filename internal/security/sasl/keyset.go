@@ -22,6 +22,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -94,29 +95,16 @@ func newKeySet(s *config.Config, cfg *Config) (*keySet, error) {
 // newClient returns a new HTTP client for each load of the signing keys, so that a renewed
 // truststore is used without a restart.
 func (k *keySet) newClient() (*http.Client, error) {
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	options := httptransport.Options{Proxy: httptransport.FromEnvironment}
 	if k.tls != nil {
-		var err error
-		if transport.TLSClientConfig, err = k.tls(); err != nil {
+		current, err := k.tls()
+		if err != nil {
 			return nil, err
 		}
+		options.TLS = httptransport.FixedTLS(current)
 	}
-	return &http.Client{Transport: transport, Timeout: keysTimeout, CheckRedirect: redirected}, nil
-}
-
-// maxRedirects is the maximum number of HTTP redirects that a load follows.
-const maxRedirects = 5
-
-// redirected is the HTTP redirect policy. It rejects a redirect from HTTPS to HTTP, where an
-// attacker could replace the keys.
-func redirected(next *http.Request, via []*http.Request) error {
-	switch before := via[len(via)-1].URL; {
-	case before.Scheme == "https" && next.URL.Scheme != "https":
-		return fmt.Errorf("redirected from https to %s", next.URL.Redacted())
-	case len(via) > maxRedirects:
-		return fmt.Errorf("more than %d redirects", maxRedirects)
-	}
-	return nil
+	// After a redirect to HTTP, an attacker could replace the keys.
+	return httptransport.NewClient(httptransport.New(options), keysTimeout, httptransport.SecureRedirects), nil
 }
 
 // run refreshes the keys periodically until ctx is done.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 // ForwardedHeader marks every request to the Java cluster. An Ottla worker rejects a request that has
@@ -80,11 +81,11 @@ func HadNoEffect(err error) bool {
 
 // New returns a client. It opens no connection yet.
 func New(cfg Config) *Cluster {
-	transport := &http.Transport{IdleConnTimeout: idleTimeout}
+	options := httptransport.Options{Proxy: httptransport.Direct, IdleTimeout: idleTimeout}
 	if cfg.TLS != nil {
-		cfg.TLS.Secure(transport)
+		options.TLS = cfg.TLS
 	}
-	return &Cluster{cfg: cfg, transport: transport}
+	return &Cluster{cfg: cfg, transport: httptransport.New(options)}
 }
 
 // Close closes the idle connections.

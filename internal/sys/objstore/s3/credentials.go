@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 const (
@@ -250,7 +252,7 @@ func metadata(ctx context.Context, method, address, header, value string) (strin
 	if value != "" {
 		req.Header.Set(header, value)
 	}
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	resp, err := httptransport.New(httptransport.Options{Proxy: httptransport.Direct}).RoundTrip(req)
 	if err != nil {
 		return "", err
 	}

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
@@ -75,8 +75,10 @@ func (m Machine) ConnectorChain(keyProperties string) Source {
 // Keys returns a function that yields the current key of a source, for signing requests to other services.
 func Keys(source Source) func(ctx context.Context) (id, secret, sessionToken string, err error) {
 	cache := NewCredentials(source, func() time.Duration { return objstore.DefaultPolicy().Timeout })
+	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment})
+	sts := httptransport.NewClient(transport, 0, httptransport.NoRedirects)
 	return func(ctx context.Context) (id, secret, sessionToken string, err error) {
-		v, err := cache.GetWithContext(&credentials.CredContext{Client: http.DefaultClient, Context: ctx})
+		v, err := cache.GetWithContext(&credentials.CredContext{Client: sts, Context: ctx})
 		return v.AccessKeyID, v.SecretAccessKey, v.SessionToken, err
 	}
 }

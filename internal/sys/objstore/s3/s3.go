@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -114,15 +115,14 @@ func (o Options) open(loc objstore.Location, names settingNames) (objstore.Store
 }
 
 func newTransport(timeout time.Duration) *http.Transport {
-	// net/http continues to dial after a request is canceled, so dialing needs timeouts of its own.
-	return &http.Transport{
-		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         (&net.Dialer{Timeout: timeout}).DialContext,
-		TLSHandshakeTimeout: timeout,
-		MaxIdleConnsPerHost: idleConnections,
-		IdleConnTimeout:     idleTimeout,
-		DisableCompression:  true,
-	}
+	return httptransport.New(httptransport.Options{
+		Proxy:            httptransport.FromEnvironment,
+		DialTimeout:      timeout,
+		HandshakeTimeout: timeout,
+		IdleTimeout:      idleTimeout,
+		IdlePerHost:      idleConnections,
+		RawBodies:        true,
+	})
 }
 
 // usualChain looks for credentials in the order of Amazon's own libraries.
