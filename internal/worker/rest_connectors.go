@@ -15,14 +15,13 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// NoticeHeader is the header of the response to DELETE /connectors/NAME that names what the
-// connector leaves in the other system, such as a replication slot. In the response to a list of
-// connectors or plugins, it reports that the Java cluster is unreachable.
-const NoticeHeader = "Ottla-Notice"
+// NoticeHeader has a message for the user.
+const NoticeHeader = restclient.NoticeHeader
 
 // readTimeout is how long a read waits for the latest writes of other workers before it responds
 // with what this worker has. The status must stay available while Kafka is not.

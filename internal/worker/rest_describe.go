@@ -2,23 +2,16 @@ package worker
 
 import (
 	"context"
-	"encoding/json"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// CapturedTable is a connect.CapturedTable in a Validation. The schemas have the form of JsonConverter.
-type CapturedTable struct {
-	Name        string          `json:"name"`
-	Topic       string          `json:"topic"`
-	Key         json.RawMessage `json:"key,omitempty"`
-	Row         json.RawMessage `json:"row,omitempty"`
-	Empty       bool            `json:"empty"`
-	KeepHistory string          `json:"keep_history,omitempty"`
-}
+// CapturedTable is a connect.CapturedTable in a Validation.
+type CapturedTable = restclient.CapturedTable
 
 // describeTables returns the tables that a validated config captures. It returns nil if the config has errors, to which
 // it may add one, or if its class is not one of change capture.

@@ -4,30 +4,32 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/worker"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 // action is one request for each named connector.
-type action struct{ method, path, done string }
+type action struct {
+	request restclient.Action
+	done    string
+}
 
 func (a action) apply(ctx context.Context, h cli.Host, c *rest, names []string) error {
 	var errs []error
 	for _, name := range names {
-		r, err := c.do(ctx, a.method, connectorPath(name, a.path), nil, nil)
+		notice, err := c.connect().Act(ctx, name, a.request)
 		errs = append(errs, err)
-		if err != nil && r.status != http.StatusNotFound {
+		if err != nil && !restclient.IsNotFound(err) {
 			break // the other requests would fail in the same way
 		}
 		if err == nil {
 			fmt.Fprintln(h.Out, a.done, output.Escape(name))
 		}
-		if notice := r.header.Get(worker.NoticeHeader); notice != "" {
+		if notice != "" {
 			h.Warn("%s", escapeLines(notice))
 		}
 	}
@@ -47,14 +49,14 @@ func newActions(h cli.Host) []*cobra.Command {
 		return cmd
 	}
 	return []*cobra.Command{
-		command("pause", "Pause connectors", action{http.MethodPut, "/pause", "paused"}),
-		command("resume", "Resume paused or stopped connectors", action{http.MethodPut, "/resume", "resumed"}),
+		command("pause", "Pause connectors", action{restclient.Pause(), "paused"}),
+		command("resume", "Resume paused or stopped connectors", action{restclient.Resume(), "resumed"}),
 		command(
 			"stop",
 			"Stop connectors and remove their tasks, so that their offsets can be changed",
-			action{http.MethodPut, "/stop", "stopped"},
+			action{restclient.Stop(), "stopped"},
 		),
-		command("delete", "Delete connectors; their topics and offsets stay", action{http.MethodDelete, "", "deleted"}),
+		command("delete", "Delete connectors; their topics and offsets stay", action{restclient.Delete(), "deleted"}),
 	}
 }
 
@@ -67,12 +69,12 @@ func newRestart(h cli.Host) *cobra.Command {
 	onlyFailed := cmd.Flags().Bool("failed", false, "restart only what has failed")
 	task := cmd.Flags().Uint("task", 0, "restart only the task with this `ID`")
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {
-		a := action{http.MethodPost, fmt.Sprintf("/restart?includeTasks=true&onlyFailed=%t", *onlyFailed), "restarting"}
+		a := action{restclient.Restart(*onlyFailed), "restarting"}
 		if cmd.Flags().Changed("task") {
 			if *onlyFailed {
 				return cli.UsageErrorf("--task and --failed cannot be combined")
 			}
-			a.path = fmt.Sprintf("/tasks/%d/restart", *task)
+			a.request = restclient.RestartTask(*task)
 			a.done = fmt.Sprintf("restarting task %d of", *task)
 		}
 		return a.apply(cmd.Context(), h, c, names)

@@ -26,18 +26,12 @@ const minWorkerTimeout = 100 * time.Second
 func (services) AddServices(cluster *apply.Cluster, e cli.ApplyEndpoints) {
 	worker := workerPeer("--connect").client(e.Connect)
 	worker.timeout = max(worker.timeout, minWorkerTimeout)
-	cluster.Connect = worker.request
-	cluster.Registry = registryClient(e.Registry).request
+	cluster.Connect = worker.do
+	cluster.Registry = registryClient(e.Registry).do
 	cluster.SQL = views{
 		session:   &session.Session{Connect: e.Client, Timeout: cluster.Timeout, Owner: cluster.Login.User},
 		endpoints: e,
 	}
-}
-
-// request is an apply.REST.
-func (c *rest) request(ctx context.Context, method, path string, body, result any) (int, error) {
-	r, err := c.do(ctx, method, path, body, result)
-	return r.status, err
 }
 
 // ParseView implements cli.ApplyServices.

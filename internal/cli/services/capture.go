@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
@@ -210,8 +210,8 @@ func (c *captureCommand) findConnector(ctx context.Context) error {
 	c.clusterID = cluster.Cluster
 	c.worker = workerPeer("--url").client(c.connection.Endpoint(c.workerURL, urlEnv))
 	c.worker.timeout = workerTimeout
-	r, err := c.worker.do(ctx, http.MethodGet, connectorPath(c.name, "/config"), nil, &c.existing)
-	if r.status == http.StatusNotFound {
+	c.existing, err = c.worker.connect().Config(ctx, c.name)
+	if restclient.IsNotFound(err) {
 		return c.askPassword(ctx)
 	}
 	if err != nil {
@@ -247,7 +247,7 @@ func (c *captureCommand) askPassword(ctx context.Context) (err error) {
 // validate has the worker check the config and the database, and sets c.config and c.tables.
 func (c *captureCommand) validate(ctx context.Context) error {
 	c.config = c.newConfig(false)
-	problems, found, err := c.worker.validateWith(ctx, connectorFile{Name: c.name, Config: c.config}, "?tables=true")
+	problems, found, err := c.worker.validateWith(ctx, connectorFile{Name: c.name, Config: c.config}, true)
 	if err != nil {
 		return err
 	}
@@ -333,7 +333,7 @@ func (c *captureCommand) storeConfig(ctx context.Context) (err error) {
 		err = c.worker.createAfresh(ctx, c.name, c.config)
 		outcome = "created connector %s\n"
 	case !maps.Equal(c.existing, c.config):
-		_, err = c.worker.do(ctx, http.MethodPut, connectorPath(c.name, "/config"), c.config, nil)
+		err = c.worker.connect().PutConfig(ctx, c.name, c.config)
 		outcome = "updated connector %s\n"
 	}
 	if err == nil {

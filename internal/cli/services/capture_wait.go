@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
@@ -56,9 +56,8 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	var status worker.Status
-	r, err := w.worker.do(ctx, http.MethodGet, connectorPath(w.name, "/status"), nil, &status)
-	if r.status == http.StatusNotFound && settling {
+	status, err := w.worker.connect().Status(ctx, w.name)
+	if restclient.IsNotFound(err) && settling {
 		return false, nil
 	}
 	if err != nil {

@@ -208,10 +208,10 @@ func (f *consoleFlags) service(e cli.Endpoint) (*web.Service, error) {
 		return nil, cli.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL",
 			c.base)
 	}
-	transport, _ := c.http.Transport.(*http.Transport)
+	transport, _ := c.transport.(*http.Transport)
 	certificate := transport.TLSClientConfig != nil && transport.TLSClientConfig.GetClientCertificate != nil
 	if !f.login && (c.login != nil || c.fallback != nil || certificate) {
 		f.cfg.Key = cmp.Or(f.cfg.Key, rand.Text())
 	}
-	return &web.Service{URL: c.base.String(), Transport: c.http.Transport, Login: cmp.Or(c.login, c.fallback)}, nil
+	return &web.Service{URL: c.base.String(), Transport: c.transport, Login: cmp.Or(c.login, c.fallback)}, nil
 }

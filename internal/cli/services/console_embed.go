@@ -351,7 +351,7 @@ func (c *nodeConsole) close() {
 }
 
 // inProcess is a transport that calls the handler of a service in the same node. It bypasses the
-// service's listener, whose permissions web.REST checks with the user's own client.
+// service's listener, whose permissions the console checks with the user's own client.
 type inProcess struct{ handler http.Handler }
 
 func (t inProcess) RoundTrip(r *http.Request) (_ *http.Response, err error) {

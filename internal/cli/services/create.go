@@ -2,17 +2,16 @@ package services
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -49,15 +48,16 @@ func (c *rest) create(ctx context.Context, h cli.Host, file connectorFile, repla
 			h.Warn("%s", escapeLines(p.Property+": "+p.Message))
 		}
 	}
-	r, err := c.do(ctx, http.MethodGet, connectorPath(file.Name, ""), nil, nil)
+	exists, err := c.connect().Exists(ctx, file.Name)
 	verb := "created"
 	switch {
-	case r.status == http.StatusNotFound:
-		_, err = c.do(ctx, http.MethodPost, "/connectors", file, nil)
-	case err == nil && replace:
+	case err != nil:
+	case !exists:
+		err = c.connect().Create(ctx, file.Name, file.Config, file.InitialState)
+	case replace:
 		verb = "updated"
-		_, err = c.do(ctx, http.MethodPut, connectorPath(file.Name, "/config"), file.Config, nil)
-	case err == nil:
+		err = c.connect().PutConfig(ctx, file.Name, file.Config)
+	default:
 		err = fmt.Errorf("connector %s already exists; add --replace to change its config", output.Escape(file.Name))
 	}
 	if err == nil {
@@ -68,22 +68,21 @@ func (c *rest) create(ctx context.Context, h cli.Host, file connectorFile, repla
 
 // createAfresh creates a connector without the offsets that a deleted one of the same name has left.
 func (c *rest) createAfresh(ctx context.Context, name string, config map[string]string) error {
-	creation := map[string]any{"name": name, "config": config, "initial_state": "STOPPED"}
-	if _, err := c.do(ctx, http.MethodPost, "/connectors", creation, nil); err != nil {
+	client := c.connect()
+	if err := client.Create(ctx, name, config, "STOPPED"); err != nil {
 		return err
 	}
 	// An interruption must not leave the connector stopped.
 	ctx = context.WithoutCancel(ctx)
-	var stored struct{ Offsets []json.RawMessage }
-	_, err := c.do(ctx, http.MethodGet, connectorPath(name, "/offsets"), nil, &stored)
-	if err == nil && len(stored.Offsets) > 0 {
-		_, err = c.do(ctx, http.MethodDelete, connectorPath(name, "/offsets"), nil, nil)
+	stored, err := client.Offsets(ctx, name)
+	if err == nil && len(stored) > 0 {
+		_, err = client.ResetOffsets(ctx, name)
 	}
 	if err == nil {
-		_, err = c.do(ctx, http.MethodPut, connectorPath(name, "/resume"), nil, nil)
+		_, err = client.Act(ctx, name, restclient.Resume())
 	}
 	if err != nil {
-		_, undone := c.do(ctx, http.MethodDelete, connectorPath(name, ""), nil, nil)
+		_, undone := client.Act(ctx, name, restclient.Delete())
 		return errors.Join(err, undone)
 	}
 	return nil
@@ -96,26 +95,17 @@ type problemRow struct {
 }
 
 func (c *rest) validate(ctx context.Context, file connectorFile) ([]problemRow, error) {
-	problems, _, err := c.validateWith(ctx, file, "")
+	problems, _, err := c.validateWith(ctx, file, false)
 	return problems, err
 }
 
-// validateWith takes the query of the request's URL, and also returns the tables if that asks for them.
+// validateWith also returns the tables that the config captures, if withTables is set.
 func (c *rest) validateWith(
-	ctx context.Context, file connectorFile, query string,
+	ctx context.Context, file connectorFile, withTables bool,
 ) (problems []problemRow, tables []worker.CapturedTable, err error) {
-	var result struct {
-		Configs []struct {
-			Value struct {
-				Name             string
-				Errors, Warnings []string
-			}
-		}
-		Tables []worker.CapturedTable
-	}
-	path := "/connector-plugins/" + url.PathEscape(file.Config["connector.class"]) + "/config/validate" + query
-	r, err := c.do(ctx, http.MethodPut, path, file.Config, &result)
-	if r.status == http.StatusBadRequest && err != nil && strings.Contains(err.Error(), "class") { // unknown or ambiguous
+	result, err := c.connect().Validate(ctx, file.Config, withTables)
+	// The class is unknown or ambiguous.
+	if restclient.Status(err) == http.StatusBadRequest && strings.Contains(err.Error(), "class") {
 		return []problemRow{{"error", "connector.class", err.Error()}}, nil, nil
 	}
 	for _, p := range result.Configs {

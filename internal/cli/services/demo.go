@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -73,7 +72,11 @@ func (services) Demo(ctx context.Context, d cli.Demo, ready func()) error {
 func setUpDemo(ctx context.Context, d cli.Demo) error {
 	worker := &rest{url: d.Connect, peer: workerPeer(""), timeout: demoTimeout}
 	registry := &rest{url: d.Registry, peer: peer{name: "schema registry"}, timeout: demoTimeout}
-	if err := errors.Join(awaitPath(ctx, worker, "/connectors"), awaitPath(ctx, registry, "/subjects")); err != nil {
+	err := errors.Join(
+		awaitList(ctx, func() ([]string, error) { return worker.connect().Names(ctx) }),
+		awaitList(ctx, func() ([]string, error) { return registry.registry().Subjects(ctx, false) }),
+	)
+	if err != nil {
 		return err
 	}
 	if err := createDemoTopics(ctx, d.Broker); err != nil {
@@ -91,8 +94,7 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 			all["value.converter.schema.registry.url"] = "http://" + d.Registry
 		}
 		maps.Copy(all, config)
-		_, err := worker.do(ctx, http.MethodPut, connectorPath(name, "/config"), all, nil)
-		return err
+		return worker.connect().PutConfig(ctx, name, all)
 	}
 	const (
 		avro     = "io.confluent.connect.avro.AvroConverter"
@@ -130,7 +132,8 @@ func setUpDemo(ctx context.Context, d cli.Demo) error {
 	); err != nil {
 		return err
 	}
-	if err := awaitPath(ctx, registry, "/subjects/orders-value/versions/1"); err != nil {
+	versions := func() ([]int, error) { return registry.registry().Versions(ctx, "orders-value", false) }
+	if err := awaitList(ctx, versions); err != nil {
 		return err
 	}
 	if err := errors.Join(orders(demoCoupon), createDemoView(ctx, d.Broker)); err != nil {
@@ -161,10 +164,10 @@ func createDemoView(ctx context.Context, broker string) error {
 	return err
 }
 
-// awaitPath retries a GET request until it succeeds.
-func awaitPath(ctx context.Context, c *rest, path string) error {
+// awaitList retries a request until it succeeds.
+func awaitList[T any](ctx context.Context, list func() ([]T, error)) error {
 	for {
-		_, err := c.do(ctx, http.MethodGet, path, nil, nil)
+		_, err := list()
 		if err == nil || retry.Sleep(ctx, 50*time.Millisecond) != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +35,7 @@ func (services) Diagnose(
 	if outage != "" {
 		found = append(found, javaOutage(outage, all))
 	}
-	configs := c.configs(ctx)
+	configs, _ := c.connect().Configs(ctx) // none if the user may not read them
 	for _, s := range all {
 		if s.Type != "source" {
 			explainSinkGroup(found, s.Name, configs[s.Name])
@@ -81,19 +80,6 @@ func javaOutage(outage string, all []worker.Status) admin.Problem {
 		What:  output.Escape(what),
 		Fix:   "check the Java workers, and the ottla.connect.java.* properties of Ottla's workers",
 	}
-}
-
-// configs returns the configs of the connectors by their names, or none if the user may not read them.
-func (c *rest) configs(ctx context.Context) map[string]map[string]string {
-	var expanded map[string]struct {
-		Info struct{ Config map[string]string }
-	}
-	_, _ = c.do(ctx, http.MethodGet, "/connectors?expand=info", nil, &expanded)
-	configs := map[string]map[string]string{}
-	for name, connector := range expanded {
-		configs[name] = connector.Info.Config
-	}
-	return configs
 }
 
 // explainSinkGroup replaces the advice to delete an empty group, if that group has the offsets of a sink.

@@ -14,7 +14,6 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -87,7 +86,7 @@ func (r *localRegistry) reader(ctx context.Context, address string) decode.Regis
 	}
 	c := registryClient(cli.Endpoint{})
 	c.base = base
-	c.http = httptransport.NewClient(inProcess{r.handler}, 0, httptransport.NoRedirects)
+	c.transport = inProcess{r.handler}
 	return lookup.Registry(c.getSchema).Codecs(ctx)
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/registry"
 )
@@ -54,7 +55,7 @@ func unusedRegistry(n cli.Node, r *http.Request) (reply, bool) {
 	switch {
 	case r.URL.Path == "/":
 		return succeed(struct{}{})
-	case r.URL.Path == registryIdentityPath:
+	case r.URL.Path == restclient.IdentityPath:
 		return succeed(registry.Identity(n.Running.ClusterID().String()))
 	case r.URL.Path == "/subjects":
 		return succeed([]string{})

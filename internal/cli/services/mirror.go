@@ -1,9 +1,7 @@
 package services
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -195,11 +194,13 @@ func (r *mirrorRunner) attempt(ctx context.Context) error {
 			r.failure = errors.Join(r.failure, fmt.Errorf("stopping: %w", err))
 		}
 	}()
-	rest := w.Handler()
+	client := restclient.Connect{Call: restclient.Endpoint{Transport: inProcess{w.Handler()}}.Call}
 	for _, name := range slices.Sorted(maps.Keys(r.connectors)) {
-		if err := callWorker(
-			ctx, rest, http.MethodPut, "/connectors/"+name+"/config", r.connectors[name], nil,
-		); err != nil {
+		err := client.PutConfig(ctx, name, r.connectors[name])
+		if restclient.Status(err) == http.StatusBadRequest {
+			err = invalidFlow{err}
+		}
+		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -213,51 +214,14 @@ func (r *mirrorRunner) attempt(ctx context.Context) error {
 			return err
 		case <-tick.C:
 		}
-		var statuses map[string]struct{ Status worker.Status }
-		if callWorker(ctx, rest, http.MethodGet, "/connectors?expand=status", nil, &statuses) == nil &&
-			ctx.Err() == nil {
-			r.failure = r.progress.show(
-				statuses[mirrorSource].Status,
-				statuses[mirrorCheckpoint].Status,
-				statuses[mirrorHeartbeat].Status,
-				time.Now(),
-			)
+		all, _, err := client.Statuses(ctx)
+		if err != nil || ctx.Err() != nil {
+			continue
 		}
-	}
-}
-
-// callWorker passes a request to the REST interface of a worker in this process.
-func callWorker(ctx context.Context, rest http.Handler, method, path string, body, result any) error {
-	text, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, method, path, bytes.NewReader(text))
-	if err != nil {
-		return err
-	}
-	resp := &bufferedResponse{header: http.Header{}}
-	rest.ServeHTTP(resp, req)
-	if resp.status < http.StatusBadRequest {
-		if result == nil {
-			return nil
+		byName := map[string]worker.Status{}
+		for _, status := range all {
+			byName[status.Name] = status
 		}
-		return json.Unmarshal(resp.Bytes(), result)
+		r.failure = r.progress.show(byName[mirrorSource], byName[mirrorCheckpoint], byName[mirrorHeartbeat], time.Now())
 	}
-	var failure struct{ Message string }
-	_ = json.Unmarshal(resp.Bytes(), &failure) // every error has this form
-	err = errors.New(failure.Message)
-	if resp.status == http.StatusBadRequest {
-		return invalidFlow{err}
-	}
-	return err
 }
-
-type bufferedResponse struct {
-	bytes.Buffer
-	header http.Header
-	status int
-}
-
-func (r *bufferedResponse) Header() http.Header    { return r.header }
-func (r *bufferedResponse) WriteHeader(status int) { r.status = status }

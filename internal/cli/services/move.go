@@ -2,13 +2,13 @@ package services
 
 import (
 	"fmt"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 const moveLong = `Moves a connector between Ottla's workers and the Java cluster in their property
@@ -31,11 +31,7 @@ func newMove(h cli.Host) *cobra.Command {
   ottla connect move orders --to java --config orders.json`,
 	}
 	c := restFlags(cmd)
-	var body struct {
-		To             string            `json:"to"`
-		Config         map[string]string `json:"config,omitempty"`
-		SameConverters bool              `json:"same_converters"`
-	}
+	var body restclient.Move
 	flags := cmd.Flags()
 	flags.StringVar(&body.To, "to", "", "destination `runtime`: ottla or java")
 	file := flags.String("config", "", "replace the connector's config with that in this `file`")
@@ -53,10 +49,9 @@ func newMove(h cli.Host) *cobra.Command {
 			}
 			body.Config = connector.Config
 		}
-		var result struct{ Message string }
-		_, err := c.do(cmd.Context(), http.MethodPost, connectorPath(args[0], "/move"), body, &result)
+		message, err := c.connect().Move(cmd.Context(), args[0], body)
 		if err == nil {
-			fmt.Fprintln(h.Out, output.Escape(result.Message))
+			fmt.Fprintln(h.Out, output.Escape(message))
 		}
 		return err
 	}

@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 const offsetsLong = `Shows the offsets of a connector, or changes them. A source's partitions and offsets are JSON
@@ -40,6 +40,13 @@ type offsetRow struct {
 
 type offsetList struct {
 	Offsets []offsetRow `json:"offsets"`
+}
+
+func (l offsetList) request() (offsets []restclient.Offset) {
+	for _, o := range l.Offsets {
+		offsets = append(offsets, restclient.Offset{Partition: o.Partition.RawMessage, Offset: o.Offset.RawMessage})
+	}
+	return offsets
 }
 
 type offsetsFlags struct {
@@ -72,14 +79,16 @@ func (c *rest) offsets(ctx context.Context, h cli.Host, name string, f offsetsFl
 	if f.reset && f.set != "" || f.execute && !changes {
 		return cli.UsageErrorf("specify either --set or --reset")
 	}
-	var list offsetList
-	path := connectorPath(name, "/offsets")
-	r, err := c.do(ctx, http.MethodGet, path, nil, &list)
-	if r.status == http.StatusNotFound {
+	stored, err := c.connect().Offsets(ctx, name)
+	if restclient.IsNotFound(err) {
 		return fmt.Errorf(
 			"%w\nFor a connector without a worker, `ottla connect run FILE` shows the offsets, and its --reset-offsets deletes them",
 			err,
 		)
+	}
+	list := offsetList{Offsets: []offsetRow{}} // an array in JSON, also if it is empty
+	for _, o := range stored {
+		list.Offsets = append(list.Offsets, offsetRow{jsonText{o.Partition}, jsonText{o.Offset}})
 	}
 	if err == nil && f.set != "" {
 		list, err = readOffsets(h, f.set)
@@ -94,11 +103,11 @@ func (c *rest) offsets(ctx context.Context, h cli.Host, name string, f offsetsFl
 		h.PrintDryRun()
 		return nil
 	}
-	var result struct{ Message string }
+	var message string
 	if f.reset {
-		_, err = c.do(ctx, http.MethodDelete, path, nil, &result)
+		message, err = c.connect().ResetOffsets(ctx, name)
 	} else {
-		_, err = c.do(ctx, http.MethodPatch, path, list, &result)
+		message, err = c.connect().SetOffsets(ctx, name, list.request())
 	}
 	if err != nil && strings.Contains(err.Error(), "STOPPED state") { // also the words of Kafka Connect
 		return fmt.Errorf(
@@ -107,7 +116,7 @@ func (c *rest) offsets(ctx context.Context, h cli.Host, name string, f offsetsFl
 		)
 	}
 	if err == nil {
-		fmt.Fprintln(h.Err, output.Escape(result.Message))
+		fmt.Fprintln(h.Err, output.Escape(message))
 	}
 	return err
 }

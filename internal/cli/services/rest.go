@@ -1,14 +1,11 @@
 package services
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -22,6 +19,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
@@ -32,7 +30,6 @@ const (
 	urlEnv      = "OTTLA_CONNECT_URL"
 	passwordEnv = "OTTLA_CONNECT_PASSWORD" //nolint:gosec // the name of a variable
 	configEnv   = "OTTLA_COMMAND_CONFIG"
-	maxResponse = 64 << 20
 	// idleTimeout is shorter than that of a Java worker, 30 seconds.
 	idleTimeout = 20 * time.Second
 )
@@ -41,19 +38,22 @@ const (
 type peer struct {
 	name, address, flag, variable, start string
 
-	identityPath string // responds with a serviceIdentity
+	// clusterID returns the ID of the server's cluster, or "" if it may serve any.
+	clusterID func(context.Context, restclient.Call) (string, error)
 	// isShared reports whether a cluster may use the server of another one. It is nil if none may.
 	isShared func(context.Context, *kgo.Client) (bool, error)
 }
 
 func workerPeer(flag string) peer {
 	return peer{
-		name:         "worker",
-		address:      cli.DefaultConnectAddress,
-		flag:         flag,
-		variable:     urlEnv,
-		start:        "ottla connect worker",
-		identityPath: "/",
+		name:     "worker",
+		address:  cli.DefaultConnectAddress,
+		flag:     flag,
+		variable: urlEnv,
+		start:    "ottla connect worker",
+		clusterID: func(ctx context.Context, call restclient.Call) (string, error) {
+			return restclient.Connect{Call: call}.ClusterID(ctx)
+		},
 	}
 }
 
@@ -61,7 +61,8 @@ func (p peer) client(e cli.Endpoint) *rest {
 	return &rest{url: e.URL, config: e.CommandConfig, timeout: e.Timeout, peer: p, cluster: e.Cluster}
 }
 
-// rest is a client of the REST interface of a Connect worker or a schema registry.
+// rest is a command's way to a Connect worker or a schema registry. It adds the flags, the check of the default
+// address and the advice in errors to package restclient.
 type rest struct {
 	url, user, config string
 	timeout           time.Duration
@@ -71,10 +72,10 @@ type rest struct {
 	checked           atomic.Bool     // checkDefault has accepted the server
 
 	// These are set by open.
-	base     *url.URL // without credentials
-	http     *http.Client
-	login    *url.Userinfo // sent with every request
-	fallback *url.Userinfo // from --command-config; sent only if the server requires a password
+	base      *url.URL // without credentials
+	transport http.RoundTripper
+	login     *url.Userinfo // sent with every request
+	fallback  *url.Userinfo // from --command-config; sent only if the server requires a password
 }
 
 func restFlags(cmd *cobra.Command) *rest {
@@ -108,7 +109,8 @@ func (c *rest) clusterFlags(cmd *cobra.Command) {
 	)
 }
 
-func connectorPath(name, rest string) string { return "/connectors/" + url.PathEscape(name) + rest }
+func (c *rest) connect() restclient.Connect   { return restclient.Connect{Call: c.do} }
+func (c *rest) registry() restclient.Registry { return restclient.Registry{Call: c.do} }
 
 func (c *rest) open() error {
 	text := cmp.Or(c.url, c.peer.address)
@@ -145,74 +147,39 @@ func (c *rest) open() error {
 		}
 	}
 	c.base = base
-	c.http = httptransport.NewClient(httptransport.New(options), c.timeout, httptransport.NoRedirects)
+	c.transport = httptransport.New(options)
 	return nil
 }
 
-// response is a response without its body.
-type response struct {
-	status int
-	header http.Header
-}
-
-// do sends a request with a JSON body, unless that is nil, and decodes the response into result,
-// unless that is nil. A status other than 2xx is an error.
-func (c *rest) do(ctx context.Context, method, path string, body, result any) (response, error) {
-	if r, err := c.checkDefault(ctx); err != nil {
-		return r, err
+// do is a restclient.Call.
+func (c *rest) do(ctx context.Context, method, path string, body, result any) (http.Header, error) {
+	if err := c.checkDefault(ctx); err != nil {
+		return nil, err
 	}
 	return c.exchange(ctx, method, path, body, result)
 }
 
 // exchange is do for a server of any cluster.
-func (c *rest) exchange(ctx context.Context, method, path string, body, result any) (r response, err error) {
-	if c.http == nil {
+func (c *rest) exchange(ctx context.Context, method, path string, body, result any) (http.Header, error) {
+	if c.transport == nil {
 		if err := c.open(); err != nil {
-			return r, err
+			return nil, err
 		}
 	}
-	var sent, text []byte
-	if body != nil {
-		if sent, err = json.Marshal(body); err != nil {
-			return r, err
-		}
-	}
-	r, text, err = c.send(ctx, method, path, sent)
-	if r.status == http.StatusUnauthorized && c.login == nil && c.fallback != nil {
+	server := restclient.Endpoint{URL: c.base.String(), Transport: c.transport, Timeout: c.timeout, Login: c.login}
+	header, err := server.Call(ctx, method, path, body, result)
+	if restclient.Status(err) == http.StatusUnauthorized && c.login == nil && c.fallback != nil {
 		c.login = c.fallback
-		r, text, err = c.send(ctx, method, path, sent)
+		server.Login = c.fallback
+		header, err = server.Call(ctx, method, path, body, result)
 	}
-	switch {
-	case err != nil:
-		return r, c.explain(err)
-	case r.status/100 != 2:
-		return r, c.rejection(r.status, text)
-	case result != nil && json.Unmarshal(text, result) != nil:
-		return r, fmt.Errorf("unexpected response from %s; is it the REST interface of a %s?", c.base, c.peer.name)
+	if response, ok := errors.AsType[*restclient.Error](err); ok {
+		return header, response.Reword(c.describe(response))
 	}
-	return r, nil
+	return header, c.explain(err)
 }
 
-func (c *rest) send(ctx context.Context, method, path string, body []byte) (response, []byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, c.base.String()+path, bytes.NewReader(body))
-	if err != nil {
-		return response{}, nil, err
-	}
-	req.Header.Set("Accept", "application/json")
-	req.Header.Set("Content-Type", "application/json")
-	if c.login != nil {
-		password, _ := c.login.Password()
-		req.SetBasicAuth(c.login.Username(), password)
-	}
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return response{}, nil, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
-	return response{resp.StatusCode, resp.Header}, text, err
-}
-
+// explain adds advice to the error of a request without a response. err may be nil.
 func (c *rest) explain(err error) error {
 	var op *net.OpError
 	switch {
@@ -236,15 +203,18 @@ func (c *rest) explain(err error) error {
 	return err
 }
 
-func (c *rest) rejection(status int, body []byte) error {
-	var e struct{ Message string }
-	if json.Unmarshal(body, &e) != nil || e.Message == "" {
-		e.Message = fmt.Sprintf("%s responded with HTTP %d %s", c.base, status, http.StatusText(status))
+func (c *rest) describe(e *restclient.Error) string {
+	if e.Malformed != nil {
+		return fmt.Sprintf("unexpected response from %s; is it the REST interface of a %s?", c.base, c.peer.name)
 	}
-	if status == http.StatusUnauthorized && c.login == nil {
-		e.Message += "\nAdd user:password@ to the URL, or use --command-config with an https or loopback URL"
+	message := e.Message
+	if message == "" {
+		message = fmt.Sprintf("%s responded with %v", c.base, e)
 	}
-	return errors.New(escapeLines(e.Message))
+	if e.Status == http.StatusUnauthorized && c.login == nil {
+		message += "\nAdd user:password@ to the URL, or use --command-config with an https or loopback URL"
+	}
+	return escapeLines(message)
 }
 
 // escapeLines escapes the control characters in a server's message, except for line ends and tabs.

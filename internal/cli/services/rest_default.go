@@ -13,62 +13,41 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 // Of two nodes on one machine, the first has the default addresses. A command for the second must not use them: it
 // would change the other cluster's connectors, or decode records with other schemas that have the same IDs.
 
-const registryIdentityPath = "/v1/metadata/id"
-
 // optionalClusterTimeout limits the check in a command that does not otherwise need the brokers.
 const optionalClusterTimeout = 2 * time.Second
 
-// serviceIdentity is how a worker or a registry names its cluster.
-type serviceIdentity struct {
-	OfWorker string `json:"kafka_cluster_id"`
-
-	ID    string `json:"id"`
-	Scope struct {
-		Clusters map[string]string `json:"clusters"`
-	} `json:"scope"`
-}
-
-// cluster returns the ID of the service's cluster, or "". Of registries it knows only Ottla's, which repeats that ID as
-// its own. Any other has been put at the address by the user, and may serve many clusters.
-func (s serviceIdentity) cluster() string {
-	if s.ID != "" && s.ID == s.Scope.Clusters["kafka-cluster"] {
-		return s.ID
-	}
-	return s.OfWorker
-}
-
 // checkDefault returns a cli.ErrDefaultAddress unless the user has given the URL, or the server suits the command's
-// cluster. Any other error is that of an unavailable server, with its response.
-func (c *rest) checkDefault(ctx context.Context) (response, error) {
+// cluster. Any other error is that of an unavailable server.
+func (c *rest) checkDefault(ctx context.Context) error {
 	if c.url != "" || c.cluster == nil || c.checked.Load() {
-		return response{}, nil
+		return nil
 	}
-	var identity serviceIdentity
-	r, err := c.exchange(ctx, http.MethodGet, c.peer.identityPath, nil, &identity)
-	if r.status == 0 || r.status == http.StatusServiceUnavailable {
-		return r, err
+	owner, err := c.peer.clusterID(ctx, c.exchange)
+	status := restclient.Status(err)
+	if err != nil && (status == 0 || status == http.StatusServiceUnavailable) {
+		return err
 	}
-	owner := identity.cluster()
 	if owner == "" {
-		isDefinitive := err == nil || r.status == http.StatusNotFound || r.status == http.StatusForbidden
+		isDefinitive := err == nil || status == http.StatusNotFound || status == http.StatusForbidden
 		c.checked.Store(isDefinitive)
-		return r, nil
+		return nil
 	}
 	err = c.cluster(ctx, func(ctx context.Context, cl *kgo.Client) error { return c.peer.suits(ctx, cl, owner) })
 	switch {
 	case errors.Is(err, cli.ErrDefaultAddress):
-		return response{}, err
+		return err
 	case err != nil: // only from a command that cannot work without its cluster
 		// The cause is not wrapped, so that no caller replaces the message with that of a network error.
-		return response{}, c.peer.unsuitable(owner, err.Error())
+		return c.peer.unsuitable(owner, err.Error())
 	}
 	c.checked.Store(true)
-	return r, nil
+	return nil
 }
 
 // unsuitable returns a cli.ErrDefaultAddress whose text also serves as a warning.

@@ -96,7 +96,7 @@ func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {
 	expect := func(c *rest, want error, warning string) {
 		t.Helper()
 		stderr.Reset()
-		_, err := c.checkDefault(t.Context())
+		err := c.checkDefault(t.Context())
 		printed := stderr.String()
 		if !errors.Is(err, want) || !strings.Contains(printed, warning) || warning == "" && printed != "" {
 			t.Errorf("got %v and the warning %q, want %v and %q", err, printed, want, warning)

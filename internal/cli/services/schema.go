@@ -1,21 +1,16 @@
 package services
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"net/http"
-	"net/url"
 	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
@@ -64,30 +59,10 @@ func schemaFlags(cmd *cobra.Command) schemaClient {
 	return schemaClient{c}
 }
 
-// schemaContent is a schema in the form that a registry accepts.
-type schemaContent struct {
-	Type       string             `json:"schemaType,omitempty"` // a registry omits it for Avro
-	Schema     string             `json:"schema"`
-	References []format.Reference `json:"references,omitempty"`
-	Metadata   json.RawMessage    `json:"metadata,omitempty"`
-	RuleSet    json.RawMessage    `json:"ruleSet,omitempty"`
-}
-
-func (s schemaContent) schemaType() string { return cmp.Or(s.Type, format.TypeAvro) }
-
-// schemaVersion is a registered version of a subject.
-type schemaVersion struct {
-	Subject string `json:"subject"`
-	Version int    `json:"version"`
-	ID      int    `json:"id"`
-	schemaContent
-}
-
 // versionNumber is the number of a version, or latestVersion. It is also the value of a flag, which is 0 if unset.
 type versionNumber int
 
-// latestVersion has the value that registries accept for "latest" in a reference.
-const latestVersion versionNumber = -1
+const latestVersion versionNumber = restclient.Latest
 
 func (v *versionNumber) Set(text string) error {
 	if text == "latest" {
@@ -124,54 +99,30 @@ func subjectArguments(least, most int) cobra.PositionalArgs {
 	})
 }
 
-// pathSegment escapes a subject for a URL, in which "." and ".." would otherwise name a directory.
-func pathSegment(subject string) string {
-	if subject == "." || subject == ".." {
-		return strings.ReplaceAll(subject, ".", "%2E")
-	}
-	return url.PathEscape(subject)
-}
-
-func subjectPath(subject string) string { return "/subjects/" + pathSegment(subject) }
-
-func versionPath(subject string, v versionNumber) string {
-	return subjectPath(subject) + "/versions/" + v.String()
-}
-
-// notFoundError is a response with the status 404.
-type notFoundError struct{ error }
-
-func isNotFound(err error) bool { return errors.As(err, new(notFoundError)) }
-
-// call is rest.do for a caller that only needs to recognize what is not found.
-func (c schemaClient) call(ctx context.Context, method, path string, body, result any) error {
-	r, err := c.do(ctx, method, path, body, result)
-	if r.status == http.StatusNotFound {
-		return notFoundError{err}
-	}
-	return err
-}
-
-func (c schemaClient) get(ctx context.Context, path string, result any) error {
-	return c.call(ctx, http.MethodGet, path, nil, result)
-}
-
-// deletedQuery returns the query of a URL that includes what is soft-deleted, or does not.
-func deletedQuery(deleted bool) string { return fmt.Sprintf("?deleted=%t", deleted) }
-
 func (c schemaClient) version(
 	ctx context.Context, subject string, v versionNumber, deleted bool,
-) (found schemaVersion, err error) {
-	err = c.get(ctx, versionPath(subject, v)+deletedQuery(deleted), &found)
-	return found, err
+) (restclient.Version, error) {
+	return c.registry().Version(ctx, subject, int(v), deleted)
 }
 
 // versionNumbers returns the versions of a subject in ascending order.
 func (c schemaClient) versionNumbers(
 	ctx context.Context, subject string, deleted bool,
 ) (numbers []versionNumber, err error) {
-	err = c.get(ctx, subjectPath(subject)+"/versions"+deletedQuery(deleted), &numbers)
+	all, err := c.registry().Versions(ctx, subject, deleted)
+	for _, n := range all {
+		numbers = append(numbers, versionNumber(n))
+	}
 	return numbers, err
+}
+
+// referencesOf returns an array in JSON, also if it is empty.
+func referencesOf(s restclient.Content) []format.Reference {
+	references := []format.Reference{}
+	for _, r := range s.References {
+		references = append(references, format.Reference(r))
+	}
+	return references
 }
 
 // liveAndAll returns the versions of a subject without and with those that are soft-deleted.
@@ -181,7 +132,7 @@ func (c schemaClient) liveAndAll(ctx context.Context, subject string) (live, all
 		return nil, nil, err
 	}
 	live, err = c.versionNumbers(ctx, subject, false)
-	if isNotFound(err) { // all of them are deleted
+	if restclient.IsNotFound(err) { // all of them are deleted
 		return nil, all, nil
 	}
 	return live, all, err

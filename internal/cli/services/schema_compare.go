@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/data/schema/schematext"
 	"ottla.dev/ottla/internal/text/human"
@@ -32,7 +33,7 @@ compared too. To learn whether a change is compatible, use "ottla schema check".
 // A comparand is one side of a comparison.
 type comparand struct {
 	label string
-	schemaContent
+	restclient.Content
 }
 
 // comparison is the result of `ottla schema compare`.
@@ -74,7 +75,7 @@ func newSchemaCompare(h cli.Host) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			sides = append(sides, comparand{fmt.Sprintf("%s, version %d", v.Subject, v.Version), v.schemaContent})
+			sides = append(sides, comparand{fmt.Sprintf("%s, version %d", v.Subject, v.Version), v.Content})
 		}
 		if *name != "" {
 			content, err := file.read(ctx, h, c, subject, *name)
@@ -157,15 +158,15 @@ func (c schemaClient) compare(ctx context.Context, subject string, from, to comp
 func (c schemaClient) comparableText(ctx context.Context, subject string, s comparand) (string, error) {
 	resolver := format.Resolver{Get: func(r format.Reference) (string, []format.Reference, error) {
 		v, err := c.version(ctx, r.Subject, versionNumber(r.Version), true)
-		return v.Schema, v.References, err
+		return v.Schema, referencesOf(v.Content), err
 	}}
-	dependencies, err := resolver.Resolve(subject, s.References)
+	dependencies, err := resolver.Resolve(subject, referencesOf(s.Content))
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", s.label, err)
 	}
-	parsed, err := format.Parse(s.schemaType(), s.Schema, dependencies)
+	parsed, err := format.Parse(s.SchemaType(), s.Schema, dependencies)
 	if err != nil {
-		return "", fmt.Errorf("%s, read as %s: invalid schema: %w", s.label, s.schemaType(), err)
+		return "", fmt.Errorf("%s, read as %s: invalid schema: %w", s.label, s.SchemaType(), err)
 	}
 
 	var imports []string
@@ -173,7 +174,7 @@ func (c schemaClient) comparableText(ctx context.Context, subject string, s comp
 		imports = append(imports, fmt.Sprintf("imports %s from %s, version %d\n", r.Name, r.Subject, r.Version))
 	}
 	slices.Sort(imports)
-	return "type " + s.schemaType() + "\n" + strings.Join(imports, "") + schematext.Pretty(parsed.Text(false)), nil
+	return "type " + s.SchemaType() + "\n" + strings.Join(imports, "") + schematext.Pretty(parsed.Text(false)), nil
 }
 
 func (r comparison) print(w io.Writer) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -24,7 +23,8 @@ command asks for confirmation first; in a script it goes on.`
 // A schemaDeletion is a subject or a version that is about to be deleted.
 type schemaDeletion struct {
 	what     string // such as "version 2 of orders-value"
-	path     string
+	subject  string
+	version  int // or restclient.AllVersions
 	versions int
 	live     bool // it is not soft-deleted yet
 }
@@ -91,7 +91,7 @@ func (c schemaClient) planDeletion(ctx context.Context, subject string, number v
 	}
 	name := output.Escape(subject)
 	if number == 0 {
-		whole := schemaDeletion{what: "subject " + name, path: subjectPath(subject), versions: len(all)}
+		whole := schemaDeletion{what: "subject " + name, subject: subject, versions: len(all)}
 		whole.live = len(live) > 0
 		return whole, nil
 	}
@@ -104,7 +104,8 @@ func (c schemaClient) planDeletion(ctx context.Context, subject string, number v
 	}
 	return schemaDeletion{
 		what:     fmt.Sprintf("version %d of %s", number, name),
-		path:     versionPath(subject, number),
+		subject:  subject,
+		version:  int(number),
 		versions: 1,
 		live:     slices.Contains(live, number),
 	}, nil
@@ -113,14 +114,14 @@ func (c schemaClient) planDeletion(ctx context.Context, subject string, number v
 // delete returns the words for what it has done. A registry removes only what is soft-deleted.
 func (c schemaClient) delete(ctx context.Context, d schemaDeletion, permanent bool) (string, error) {
 	if d.live {
-		if err := c.call(ctx, http.MethodDelete, d.path, nil, nil); err != nil {
+		if err := c.registry().Delete(ctx, d.subject, d.version, false); err != nil {
 			return "", fmt.Errorf("cannot delete %s: %w", d.what, err)
 		}
 	}
 	if !permanent {
 		return "deleted", nil
 	}
-	if err := c.call(ctx, http.MethodDelete, d.path+"?permanent=true", nil, nil); err != nil {
+	if err := c.registry().Delete(ctx, d.subject, d.version, true); err != nil {
 		return "", fmt.Errorf("%s is soft-deleted, but cannot be removed: %w", d.what, err)
 	}
 	return "permanently deleted", nil

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -29,7 +30,7 @@ Protobuf import's path or a JSON Schema's $ref. VERSION is a number, or latest i
 // schemaFile holds the flags that describe a user's schema file.
 type schemaFile struct {
 	schemaType string
-	references []format.Reference
+	references []restclient.Reference
 }
 
 func schemaFileFlags(cmd *cobra.Command) *schemaFile {
@@ -59,7 +60,7 @@ func (f *schemaFile) addReference(text string) error {
 	if name == "" || subject == "" {
 		return errors.New("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")
 	}
-	f.references = append(f.references, format.Reference{Name: name, Subject: subject, Version: int(number)})
+	f.references = append(f.references, restclient.Reference{Name: name, Subject: subject, Version: int(number)})
 	return nil
 }
 
@@ -71,10 +72,10 @@ func endsContext(subject string, i int) bool {
 // read returns the schema in a file, with its type and with numbers for the versions of its references.
 func (f *schemaFile) read(
 	ctx context.Context, h cli.Host, c schemaClient, subject, name string,
-) (schemaContent, error) {
+) (restclient.Content, error) {
 	text, err := readText(h, name)
 	if err != nil {
-		return schemaContent{}, err
+		return restclient.Content{}, err
 	}
 	s, err := parseSchemaFile(name, text, f.schemaType)
 	if err != nil {
@@ -82,12 +83,12 @@ func (f *schemaFile) read(
 	}
 	if s.Type == "" {
 		latest, err := c.version(ctx, subject, latestVersion, false)
-		if isNotFound(err) {
+		if restclient.IsNotFound(err) {
 			return s, cli.UsageErrorf("%s could be Avro or JSON Schema; specify --type avro or --type json", name)
 		} else if err != nil {
 			return s, err
 		}
-		s.Type = latest.schemaType()
+		s.Type = latest.SchemaType()
 	}
 
 	if len(f.references) > 0 {
@@ -97,7 +98,7 @@ func (f *schemaFile) read(
 		if versionNumber(r.Version) != latestVersion {
 			continue
 		}
-		latest, err := c.version(ctx, r.Target(subject), latestVersion, false)
+		latest, err := c.version(ctx, format.Reference(r).Target(subject), latestVersion, false)
 		if err != nil {
 			return s, fmt.Errorf("reference %s: %w", r.Name, err)
 		}
@@ -108,7 +109,7 @@ func (f *schemaFile) read(
 
 // parseSchemaFile returns the schema in a file. Its type is the given one or else the one that the file shows. It is
 // empty if the schema is valid in both Avro and JSON Schema, as {"type": "string"} is.
-func parseSchemaFile(name string, text []byte, givenType string) (schemaContent, error) {
+func parseSchemaFile(name string, text []byte, givenType string) (restclient.Content, error) {
 	// A Protobuf comment ends only at LF, so with CR line ends it would hide the rest of the schema.
 	text = []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)))
 	text = bytes.TrimRight(text, " \t\n")
@@ -116,18 +117,19 @@ func parseSchemaFile(name string, text []byte, givenType string) (schemaContent,
 	extension := strings.ToLower(filepath.Ext(name))
 	switch {
 	case len(start) == 0:
-		return schemaContent{}, errors.New("the file is empty")
+		return restclient.Content{}, errors.New("the file is empty")
 	case bytes.HasPrefix(start, []byte("```")):
-		return schemaContent{}, errors.New("it starts with a Markdown code fence: remove it, and the one at the end")
+		const message = "it starts with a Markdown code fence: remove it, and the one at the end"
+		return restclient.Content{}, errors.New(message)
 	case extension == ".avdl":
-		return schemaContent{}, errors.New("a registry does not accept Avro IDL; convert the file to .avsc")
+		return restclient.Content{}, errors.New("a registry does not accept Avro IDL; convert the file to .avsc")
 	}
 	if s, ok := unwrapSchema(text); ok {
-		s.Type = cmp.Or(givenType, s.schemaType())
+		s.Type = cmp.Or(givenType, s.SchemaType())
 		return s, nil
 	}
 	byExtension := map[string]string{".avsc": format.TypeAvro, ".proto": format.TypeProtobuf}[extension]
-	s := schemaContent{Schema: string(text), Type: cmp.Or(givenType, byExtension)}
+	s := restclient.Content{Schema: string(text), Type: cmp.Or(givenType, byExtension)}
 	if s.Type != "" {
 		return s, nil
 	}
@@ -137,20 +139,20 @@ func parseSchemaFile(name string, text []byte, givenType string) (schemaContent,
 }
 
 // unwrapSchema reads a registry's request or response, or the JSON of `ottla schema show`.
-func unwrapSchema(text []byte) (_ schemaContent, ok bool) {
+func unwrapSchema(text []byte) (_ restclient.Content, ok bool) {
 	var wrapper struct {
-		schemaContent
+		restclient.Content
 		ShownType    string          `json:"type"`
 		ShownRuleSet json.RawMessage `json:"rule_set"`
 	}
 	if json.Unmarshal(text, &wrapper) != nil || wrapper.Schema == "" {
-		return schemaContent{}, false
+		return restclient.Content{}, false
 	}
 	// A schema may have a property named "schema", but the names of its types are in lower case.
 	if wrapper.ShownType != strings.ToUpper(wrapper.ShownType) {
-		return schemaContent{}, false
+		return restclient.Content{}, false
 	}
-	s := wrapper.schemaContent
+	s := wrapper.Content
 	s.Type = cmp.Or(s.Type, wrapper.ShownType)
 	if s.RuleSet == nil {
 		s.RuleSet = wrapper.ShownRuleSet

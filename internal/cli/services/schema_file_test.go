@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 func TestSchemaFilesAsUsersSaveThem(t *testing.T) {
@@ -41,7 +41,7 @@ func TestReferenceFlags(t *testing.T) {
 	for _, text := range []string{"a.proto=a:2", "https://example.com/b=b", "C=:.eu:c", "D=:.eu:d:latest"} {
 		noError(t, f.addReference(text))
 	}
-	want := []format.Reference{
+	want := []restclient.Reference{
 		{Name: "a.proto", Subject: "a", Version: 2},
 		{Name: "https://example.com/b", Subject: "b", Version: -1},
 		{Name: "C", Subject: ":.eu:c", Version: -1},

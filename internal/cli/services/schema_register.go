@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/schematext"
 )
 
@@ -22,7 +23,7 @@ type submission struct {
 	client    schemaClient
 	subject   string
 	file      string
-	content   schemaContent
+	content   restclient.Content
 	normalize bool
 }
 
@@ -39,17 +40,16 @@ func submissionFlags(h cli.Host, cmd *cobra.Command) func(args []string) (*submi
 	}
 }
 
-// post sends the schema, and returns the status of the response. The parameter verbose affects only a check.
-func (s *submission) post(ctx context.Context, path string, result any) (status int, _ error) {
-	query := "?verbose=true"
-	if s.normalize { // false would override the subject's config
-		query += "&normalize=true"
+func (s *submission) request() restclient.Submission {
+	return restclient.Submission{Subject: s.subject, Content: s.content, Normalize: s.normalize}
+}
+
+// explain names the file in an error about an invalid schema. err may be nil.
+func (s *submission) explain(err error) error {
+	if restclient.Status(err) == http.StatusUnprocessableEntity {
+		return fmt.Errorf("%s, read as %s: %w", s.file, s.content.Type, err)
 	}
-	r, err := s.client.do(ctx, http.MethodPost, path+query, s.content, result)
-	if r.status == http.StatusUnprocessableEntity {
-		err = fmt.Errorf("%s, read as %s: %w", s.file, s.content.Type, err)
-	}
-	return r.status, err
+	return err
 }
 
 // checkResult is the result of `ottla schema check`.
@@ -61,17 +61,9 @@ type checkResult struct {
 
 // check compares the schema with one version or, for 0, with those that the compatibility level names.
 func (s *submission) check(ctx context.Context, against versionNumber) (checkResult, error) {
-	path := subjectPath(s.subject) + "/versions"
-	if against != 0 {
-		path = versionPath(s.subject, against)
-	}
-	var response struct {
-		Compatible bool     `json:"is_compatible"`
-		Messages   []string `json:"messages"`
-	}
-	_, err := s.post(ctx, "/compatibility"+path, &response)
+	response, err := s.client.registry().Check(ctx, s.request(), int(against))
 	reasons := append([]string{}, schematext.Reasons(response.Messages)...) // an array in JSON, also if it is empty
-	return checkResult{Subject: s.subject, Compatible: response.Compatible, Reasons: reasons}, err
+	return checkResult{Subject: s.subject, Compatible: response.Compatible, Reasons: reasons}, s.explain(err)
 }
 
 // failure returns nil if the schema is compatible.
@@ -131,7 +123,7 @@ func newSchemaCheck(h cli.Host) *cobra.Command {
 // warnIfUnchecked warns if any valid schema would pass the check, as it does for a misspelled subject.
 func (s *submission) warnIfUnchecked(ctx context.Context, h cli.Host) {
 	subject := output.Escape(s.subject)
-	if _, err := s.client.versionNumbers(ctx, s.subject, false); isNotFound(err) {
+	if _, err := s.client.versionNumbers(ctx, s.subject, false); restclient.IsNotFound(err) {
 		h.Warn("subject %s has no versions, so any valid schema is compatible", subject)
 		return
 	}
@@ -192,13 +184,12 @@ func newSchemaRegister(h cli.Host) *cobra.Command {
 func (s *submission) register(ctx context.Context) (registration, error) {
 	r := registration{Subject: s.subject, Type: s.content.Type}
 	before, err := s.client.versionNumbers(ctx, s.subject, false)
-	if err != nil && !isNotFound(err) {
+	if err != nil && !restclient.IsNotFound(err) {
 		return r, err
 	}
 
-	var registered schemaVersion
-	status, err := s.post(ctx, subjectPath(s.subject)+"/versions", &registered)
-	if status == http.StatusConflict {
+	registered, err := s.client.registry().Register(ctx, s.request())
+	if restclient.Status(err) == http.StatusConflict {
 		// The message of the conflict buries the reasons between copies of the schemas.
 		if result, checkErr := s.check(ctx, 0); checkErr == nil && !result.Compatible {
 			return r, result.failure(s.file)
@@ -206,13 +197,15 @@ func (s *submission) register(ctx context.Context) (registration, error) {
 		return r, cli.ExitError(exitIncompatible, err)
 	}
 	if err != nil {
-		return r, err
+		return r, s.explain(err)
 	}
 	if registered.Version == 0 { // older registries respond only with the ID
-		if _, err := s.post(ctx, subjectPath(s.subject), &registered); err != nil {
+		found, err := s.client.registry().LookUp(ctx, s.request())
+		if err != nil {
 			return r, fmt.Errorf("the schema is registered with ID %d, but its version is unknown: %w",
-				registered.ID, err)
+				registered.ID, s.explain(err))
 		}
+		registered.Version = found.Version
 	}
 	r.ID = registered.ID
 	r.Version = registered.Version

@@ -5,20 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 // A schemaSetting is a setting of a registry that a subject may override.
 type schemaSetting struct {
 	command  string
 	title    string
-	path     string
+	group    restclient.Group
 	readKey  string // its name in a response
 	writeKey string // its name in a request
 	values   []string
@@ -29,7 +29,7 @@ func compatibilitySetting() schemaSetting {
 	return schemaSetting{
 		command:  "compatibility",
 		title:    "compatibility level",
-		path:     "/config",
+		group:    restclient.Config,
 		readKey:  "compatibilityLevel",
 		writeKey: "compatibility",
 		values: []string{
@@ -48,7 +48,7 @@ func modeSetting() schemaSetting {
 	return schemaSetting{
 		command:  "mode",
 		title:    "mode",
-		path:     "/mode",
+		group:    restclient.Mode,
 		readKey:  "mode",
 		writeKey: "mode",
 		values:   []string{"READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"},
@@ -95,7 +95,7 @@ func newSchemaSetting(h cli.Host, s schemaSetting) *cobra.Command {
 		case *reset:
 			err = s.reset(ctx, c, subject)
 		case value != "":
-			err = c.call(ctx, http.MethodPut, s.pathOf(subject), map[string]string{s.writeKey: value}, nil)
+			err = c.registry().PutSettings(ctx, s.group, subject, map[string]any{s.writeKey: value})
 		}
 		if err != nil {
 			return err
@@ -109,20 +109,12 @@ func newSchemaSetting(h cli.Host, s schemaSetting) *cobra.Command {
 	return cmd
 }
 
-func (s schemaSetting) pathOf(subject string) string {
-	if subject == "" {
-		return s.path
-	}
-	return s.path + "/" + pathSegment(subject)
-}
-
 func (s schemaSetting) read(ctx context.Context, c schemaClient, subject string) (settingRow, error) {
 	row := settingRow{Subject: subject}
-	var members map[string]any
-	err := c.get(ctx, s.pathOf(subject), &members)
-	if isNotFound(err) && subject != "" {
+	members, err := c.registry().Settings(ctx, s.group, subject, false)
+	if restclient.IsNotFound(err) && subject != "" {
 		row.Inherited = true
-		err = c.get(ctx, s.pathOf(subject)+"?defaultToGlobal=true", &members)
+		members, err = c.registry().Settings(ctx, s.group, subject, true)
 	}
 	row.Value, _ = members[s.readKey].(string)
 	return row, err
@@ -130,9 +122,8 @@ func (s schemaSetting) read(ctx context.Context, c schemaClient, subject string)
 
 // reset deletes a subject's own value. That deletes its whole config, so it fails if there is more in it.
 func (s schemaSetting) reset(ctx context.Context, c schemaClient, subject string) error {
-	var members map[string]any
-	err := c.get(ctx, s.pathOf(subject), &members)
-	if isNotFound(err) { // it already inherits the value
+	members, err := c.registry().Settings(ctx, s.group, subject, false)
+	if restclient.IsNotFound(err) { // it already inherits the value
 		return nil
 	}
 	if err != nil {
@@ -149,5 +140,5 @@ func (s schemaSetting) reset(ctx context.Context, c schemaClient, subject string
 		return fmt.Errorf("--reset would also delete these settings of the subject: %s; use --set instead",
 			escapeLines(strings.Join(others, ", ")))
 	}
-	return c.call(ctx, http.MethodDelete, s.pathOf(subject), nil, nil)
+	return c.registry().DeleteSettings(ctx, s.group, subject)
 }

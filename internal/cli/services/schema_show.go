@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/data/schema/schematext"
 )
@@ -27,8 +27,8 @@ type versionRow struct {
 	Deleted bool   `json:"deleted" show:"if-set"`
 }
 
-func rowOf(v schemaVersion) versionRow {
-	return versionRow{Subject: v.Subject, Version: v.Version, ID: v.ID, Type: v.schemaType()}
+func rowOf(v restclient.Version) versionRow {
+	return versionRow{Subject: v.Subject, Version: v.Version, ID: v.ID, Type: v.SchemaType()}
 }
 
 func newSchemaList(h cli.Host) *cobra.Command {
@@ -52,7 +52,8 @@ func newSchemaList(h cli.Host) *cobra.Command {
 func (c schemaClient) list(ctx context.Context, subjects []string, deleted bool) (rows []versionRow, _ error) {
 	named := len(subjects) > 0
 	if !named {
-		if err := c.get(ctx, "/subjects"+deletedQuery(deleted), &subjects); err != nil {
+		var err error
+		if subjects, err = c.registry().Subjects(ctx, deleted); err != nil {
 			return nil, err
 		}
 		slices.Sort(subjects)
@@ -63,7 +64,7 @@ func (c schemaClient) list(ctx context.Context, subjects []string, deleted bool)
 		rows = append(rows, found...)
 		switch {
 		case err == nil:
-		case !isNotFound(err):
+		case !restclient.IsNotFound(err):
 			return rows, errors.Join(missing, err)
 		case named: // otherwise it was deleted a moment ago
 			missing = errors.Join(missing, err)
@@ -136,7 +137,7 @@ func newSchemaShow(h cli.Host) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		ctx := cmd.Context()
 		subject := cmp.Or(args...)
-		var v schemaVersion
+		var v restclient.Version
 		switch byID := cmd.Flags().Changed("id"); {
 		case byID && cmd.Flags().Changed("version"):
 			return cli.UsageErrorf("--id and --version cannot be combined")
@@ -169,39 +170,36 @@ func newSchemaShow(h cli.Host) *cobra.Command {
 }
 
 // versionWithID returns a version that has a schema ID, in the given subject if possible. The subject may be empty.
-func (c schemaClient) versionWithID(ctx context.Context, id int, subject string) (schemaVersion, error) {
-	query := url.Values{"deleted": {"true"}} // records keep the IDs of deleted versions
-	if subject != "" {
-		query.Set("subject", subject)
-	}
-	var holders []schemaVersion
-	if err := c.get(ctx, fmt.Sprintf("/schemas/ids/%d/versions?%s", id, query.Encode()), &holders); err != nil {
-		return schemaVersion{}, err
+func (c schemaClient) versionWithID(ctx context.Context, id int, subject string) (restclient.Version, error) {
+	holders, err := c.registry().VersionsWithID(ctx, id, subject)
+	if err != nil {
+		return restclient.Version{}, err
 	}
 	if len(holders) == 0 {
-		return schemaVersion{}, fmt.Errorf("no subject has the schema with ID %d", id)
+		return restclient.Version{}, fmt.Errorf("no subject has the schema with ID %d", id)
 	}
 	holder := holders[0]
-	if i := slices.IndexFunc(holders, func(v schemaVersion) bool { return v.Subject == subject }); i >= 0 {
+	if i := slices.IndexFunc(holders, func(v restclient.Version) bool { return v.Subject == subject }); i >= 0 {
 		holder = holders[i]
 	}
 	return c.version(ctx, holder.Subject, versionNumber(holder.Version), true)
 }
 
-func (c schemaClient) details(ctx context.Context, v schemaVersion) (schemaDetails, error) {
+func (c schemaClient) details(ctx context.Context, v restclient.Version) (schemaDetails, error) {
 	d := schemaDetails{
 		Subject:      v.Subject,
 		Version:      v.Version,
 		ID:           v.ID,
-		Type:         v.schemaType(),
-		References:   append([]format.Reference{}, v.References...), // an array in JSON, also if it is empty
+		Type:         v.SchemaType(),
+		References:   referencesOf(v.Content),
 		ReferencedBy: []int{},
 		Metadata:     v.Metadata,
 		RuleSet:      v.RuleSet,
 		Schema:       v.Schema,
 	}
-	err := c.get(ctx, versionPath(v.Subject, versionNumber(v.Version))+"/referencedby", &d.ReferencedBy)
-	if isNotFound(err) { // some registries have no result for a deleted version
+	users, err := c.registry().ReferencedBy(ctx, v.Subject, v.Version)
+	d.ReferencedBy = append(d.ReferencedBy, users...)
+	if restclient.IsNotFound(err) { // some registries have no result for a deleted version
 		return d, nil
 	}
 	return d, err

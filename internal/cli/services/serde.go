@@ -6,13 +6,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net/http"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
@@ -23,19 +23,21 @@ import (
 
 func registryClient(e cli.Endpoint) *rest {
 	return peer{
-		name:         "schema registry",
-		address:      cli.DefaultRegistryAddress,
-		flag:         "--registry",
-		variable:     registryURLEnv,
-		start:        "ottla registry serve",
-		identityPath: registryIdentityPath,
-		isShared:     lacksRegistry,
+		name:     "schema registry",
+		address:  cli.DefaultRegistryAddress,
+		flag:     "--registry",
+		variable: registryURLEnv,
+		start:    "ottla registry serve",
+		isShared: lacksRegistry,
+		clusterID: func(ctx context.Context, call restclient.Call) (string, error) {
+			return restclient.Registry{Call: call}.ClusterID(ctx)
+		},
 	}.client(e)
 }
 
 func (c *rest) getSchema(ctx context.Context, path string, into any) error {
-	r, err := c.do(ctx, http.MethodGet, path, nil, into)
-	if err != nil && !lookup.Rejected(r.status) {
+	err := c.registry().Call.Get(ctx, path, into)
+	if err != nil && !lookup.Rejected(restclient.Status(err)) {
 		return decode.Unavailable(err)
 	}
 	return err
@@ -126,7 +128,7 @@ func detectedJSON(d *decode.Decoder, r *kgo.Record, part decode.Part) ([]byte, e
 // SchemaRegistry connects to a registry, so that a command fails before its first record.
 func (services) SchemaRegistry(ctx context.Context, e cli.Endpoint) (decode.Registry, error) {
 	c := registryClient(e)
-	if _, err := c.do(ctx, http.MethodGet, "/schemas/types", nil, new([]string)); err != nil {
+	if _, err := c.registry().Types(ctx); err != nil {
 		return nil, err
 	}
 	return lookup.Registry(c.getSchema).Codecs(ctx), nil

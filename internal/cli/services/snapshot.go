@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/store"
@@ -43,11 +43,10 @@ func newSnapshot(h cli.Host) *cobra.Command {
 	c := restFlags(cmd)
 	noWait := cmd.Flags().Bool("no-wait", false, "return as soon as the connector has stored the request")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s := snapshotWatch{host: h, client: c, connector: args[0]}
-		body := worker.SnapshotRequest{Tables: args[1:]}
-		r, err := c.do(cmd.Context(), http.MethodPost, connectorPath(s.connector, "/snapshot"), body, &s.request)
+		request, err := c.connect().Snapshot(cmd.Context(), args[0], args[1:])
+		s := snapshotWatch{host: h, client: c, connector: args[0], request: request}
 		switch {
-		case err != nil && r.status == http.StatusNotFound:
+		case restclient.IsNotFound(err):
 			return s.explainNotFound(cmd.Context())
 		case err != nil:
 			return err

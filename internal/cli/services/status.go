@@ -3,9 +3,6 @@ package services
 import (
 	"context"
 	"fmt"
-	"maps"
-	"net/http"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -91,22 +88,17 @@ func counts(t connectstatus.Total) string {
 // statuses returns the status of the named connectors, or of all. In the latter case, outage is the
 // worker's message if its Java cluster is unreachable.
 func (c *rest) statuses(ctx context.Context, names []string) (all []worker.Status, outage string, err error) {
+	if len(names) == 0 {
+		return c.connect().Statuses(ctx)
+	}
 	for _, name := range names {
-		var s worker.Status
-		if _, err := c.do(ctx, http.MethodGet, connectorPath(name, "/status"), nil, &s); err != nil {
+		s, err := c.connect().Status(ctx, name)
+		if err != nil {
 			return all, "", err
 		}
 		all = append(all, s)
 	}
-	if len(names) > 0 {
-		return all, "", nil
-	}
-	var expanded map[string]struct{ Status worker.Status }
-	r, err := c.do(ctx, http.MethodGet, "/connectors?expand=status", nil, &expanded)
-	for _, name := range slices.Sorted(maps.Keys(expanded)) {
-		all = append(all, expanded[name].Status)
-	}
-	return all, r.header.Get(worker.NoticeHeader), err
+	return all, "", nil
 }
 
 type listRow struct {

@@ -3,10 +3,10 @@ package services
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/text/human"
@@ -170,11 +171,11 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 	c.worker = workerPeer("--connect-url").client(c.connection.Endpoint(c.workerURL, urlEnv))
 	c.worker.timeout = workerTimeout
 	wait := backfill{tableCommand: c, source: source}
-	r, err := c.worker.do(ctx, http.MethodGet, connectorPath(c.connector, "/config"), nil, &c.config)
+	c.config, err = c.worker.connect().Config(ctx, c.connector)
 	switch {
-	case r.status == http.StatusNotFound:
+	case restclient.IsNotFound(err):
 		err = c.create(ctx, source, chosen)
-	case r.status == 0 && err != nil && !errors.Is(err, cli.ErrDefaultAddress):
+	case err != nil && restclient.Status(err) == 0 && !errors.Is(err, cli.ErrDefaultAddress):
 		err = fmt.Errorf("%w\nA node with a properties file offers a worker and a catalog with "+
 			"ottla.services.enable=true, and only a worker with ottla.connect.enable=true", err)
 	case err == nil:
@@ -211,7 +212,7 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 			"event. If a record replaces the earlier one of its key, use --mode upsert, with a new --table")
 	}
 	if plan.setsRegistry(chosen) { // the sample of an empty topic has not used it
-		if _, err := registryClient(source.registry).checkDefault(ctx); errors.Is(err, cli.ErrDefaultAddress) {
+		if err := registryClient(source.registry).checkDefault(ctx); errors.Is(err, cli.ErrDefaultAddress) {
 			return err
 		}
 	}
@@ -262,7 +263,7 @@ func (c *tableCommand) update(ctx context.Context, chosen map[string]string) (ch
 	if err := c.checkSameDestination(ctx, changes); err != nil {
 		return false, err
 	}
-	if _, err := c.worker.do(ctx, http.MethodPatch, connectorPath(c.connector, "/config"), changes, nil); err != nil {
+	if err := c.worker.connect().PatchConfig(ctx, c.connector, changes); err != nil {
 		return false, err
 	}
 	maps.Copy(c.config, changes)
@@ -291,22 +292,19 @@ func (c *tableCommand) checkSameDestination(ctx context.Context, changes map[str
 
 // offsets returns the offsets that the connector has committed for the topic, by partition.
 func (c *tableCommand) offsets(ctx context.Context) (map[int32]int64, error) {
-	var body struct {
-		Offsets []struct {
-			Partition struct {
-				Topic string `json:"kafka_topic"`
-				ID    int32  `json:"kafka_partition"`
-			}
-			Offset struct {
-				Next int64 `json:"kafka_offset"`
-			}
-		}
-	}
-	_, err := c.worker.do(ctx, http.MethodGet, connectorPath(c.connector, "/offsets"), nil, &body)
+	stored, err := c.worker.connect().Offsets(ctx, c.connector)
 	offsets := map[int32]int64{}
-	for _, o := range body.Offsets {
-		if o.Partition.Topic == c.topic {
-			offsets[o.Partition.ID] = o.Offset.Next
+	for _, o := range stored {
+		var position struct {
+			Topic     string `json:"kafka_topic"`
+			Partition int32  `json:"kafka_partition"`
+			Next      int64  `json:"kafka_offset"`
+		}
+		if err := errors.Join(json.Unmarshal(o.Partition, &position), json.Unmarshal(o.Offset, &position)); err != nil {
+			return nil, fmt.Errorf("invalid offset of connector %s: %w", output.Escape(c.connector), err)
+		}
+		if position.Topic == c.topic {
+			offsets[position.Partition] = position.Next
 		}
 	}
 	return offsets, err
@@ -328,7 +326,7 @@ func (c *tableCommand) report(ctx context.Context) (report catalog.Report, _ err
 		report.Authenticates = other["credential"]+other["token"] != ""
 		return report, nil
 	}
-	_, err := c.worker.do(ctx, http.MethodGet, "/iceberg/topics/"+url.PathEscape(c.topic), nil, &report)
+	err := c.worker.connect().IcebergReport(ctx, c.topic, &report)
 	return report, err
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/iceberg"
@@ -64,8 +64,8 @@ func (b *backfill) poll(ctx context.Context) (status worker.Status, done bool, _
 		return status, false, err
 	}
 	settling := time.Since(b.started) < statusDelay
-	r, err := b.worker.do(ctx, http.MethodGet, connectorPath(b.connector, "/status"), nil, &status)
-	if r.status == http.StatusNotFound && settling {
+	status, err = b.worker.connect().Status(ctx, b.connector)
+	if restclient.IsNotFound(err) && settling {
 		return status, false, nil
 	}
 	if err != nil {

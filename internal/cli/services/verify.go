@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"reflect"
 	"strings"
 	"time"
@@ -14,8 +13,8 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/worker"
 )
 
 const verifyLong = `Compares a copy of a table with its original while both are being written: the tables of a change
@@ -107,12 +106,10 @@ func newVerify(h cli.Host) *cobra.Command {
 		if err := format.Check(reflect.TypeFor[verifyRow]()); err != nil {
 			return err
 		}
-		path := connectorPath(args[0], "/verify")
 		if *cancel {
-			_, err := c.do(cmd.Context(), http.MethodDelete, path, nil, nil)
-			return err
+			return c.connect().CancelVerification(cmd.Context(), args[0])
 		}
-		result, err := c.verify(cmd.Context(), h, path, *repair)
+		result, err := c.verify(cmd.Context(), h, args[0], *repair)
 		if err == nil {
 			err = format.Print(h.Out, verifyRows(result))
 		}
@@ -125,29 +122,30 @@ func newVerify(h cli.Host) *cobra.Command {
 }
 
 // verify starts a verification and returns its result. An interrupt cancels it.
-func (c *rest) verify(ctx context.Context, h cli.Host, path string, repair bool) (*connectstatus.Verification, error) {
-	var started connectstatus.Verification
-	r, err := c.do(ctx, http.MethodPost, path, worker.VerifyRequest{Repair: repair}, &started)
+func (c *rest) verify(ctx context.Context, h cli.Host, name string, repair bool) (*connectstatus.Verification, error) {
+	started, err := c.connect().StartVerification(ctx, name, repair)
+	// The message for a missing connector names it.
+	lacksRoute := restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404")
 	var result *connectstatus.Verification
 	if err == nil {
-		result, err = c.awaitVerification(ctx, h, path, started.ID)
+		result, err = c.awaitVerification(ctx, h, name, started.ID)
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 		defer cancel()
-		if _, err := c.do(ctx, http.MethodDelete, path, nil, nil); err != nil {
+		if err := c.connect().CancelVerification(ctx, name); err != nil {
 			return nil, fmt.Errorf("interrupted; the verification may still be running: %w", err)
 		}
 		return nil, errors.New("interrupted; the verification was canceled")
-	case r.status == http.StatusNotFound && strings.Contains(err.Error(), "HTTP 404"): // not a missing connector
+	case lacksRoute:
 		return nil, fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.base)
 	}
 	return result, err
 }
 
 func (c *rest) awaitVerification(
-	ctx context.Context, h cli.Host, path, id string,
+	ctx context.Context, h cli.Host, name, id string,
 ) (*connectstatus.Verification, error) {
 	onTerminal := output.IsTerminal(h.Err)
 	if onTerminal {
@@ -155,8 +153,8 @@ func (c *rest) awaitVerification(
 	}
 	loggedAt := time.Now()
 	for {
-		var all connectstatus.Verifications
-		if _, err := c.do(ctx, http.MethodGet, path, nil, &all); err != nil {
+		all, err := c.connect().Verifications(ctx, name)
+		if err != nil {
 			return nil, err
 		}
 		switch latest := all.Latest; {

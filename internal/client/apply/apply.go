@@ -16,6 +16,7 @@ package apply
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -26,12 +27,9 @@ import (
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
 )
-
-// REST sends a request with a JSON body, unless that is nil, and decodes the response into result, unless that is nil.
-// A status other than 2xx is also an error. The status is 0 without a response.
-type REST func(ctx context.Context, method, path string, body, result any) (status int, err error)
 
 // SQL manages materialized views and declared tables.
 type SQL interface {
@@ -59,8 +57,8 @@ type Cluster struct {
 	// ConnectAs returns a client of the same listener with another login. It is nil if the listener has no SASL.
 	ConnectAs func(sasl.Mechanism) (*kgo.Client, error)
 
-	Registry REST
-	Connect  REST
+	Registry restclient.Call
+	Connect  restclient.Call
 	SQL      SQL
 
 	// Progress reports how many changes have been attempted. It may be nil.
@@ -132,7 +130,14 @@ func (r *reader) retry(ctx context.Context, read func() error) (err error) {
 	return err
 }
 
-func isDenied(err error) bool { return errclass.Denied(err) || errors.As(err, new(deniedError)) }
+func isDenied(err error) bool {
+	return errclass.Denied(err) || restclient.Status(err) == http.StatusForbidden
+}
 
-// deniedError is a response of a REST interface with the status 403.
-type deniedError struct{ error }
+// unlessNotFound returns nil for a response with the status 404, with which a result is the zero value.
+func unlessNotFound(err error) error {
+	if restclient.IsNotFound(err) {
+		return nil
+	}
+	return err
+}

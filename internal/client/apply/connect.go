@@ -11,28 +11,25 @@ import (
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
-func connectorPath(name string) string { return "/connectors/" + segment(name) }
-
-// worker sends a request to Connect, and repeats it while the workers rebalance.
-func (c *Cluster) worker(ctx context.Context, method, path string, body, result any) (status int, err error) {
-	poll(ctx, c.Patience, func() bool {
-		status, err = c.Connect(ctx, method, path, body, result)
-		if status != http.StatusConflict || err == nil {
-			return true
-		}
-		text := strings.ToLower(err.Error())
-		return !strings.Contains(text, "rebalanc") && !strings.Contains(text, "stale") &&
-			!strings.Contains(text, "conflicting")
-	})
-	return status, err
+// worker returns a client of Connect that repeats a request while the workers rebalance.
+func (c *Cluster) worker() restclient.Connect {
+	call := func(ctx context.Context, method, path string, body, result any) (header http.Header, err error) {
+		poll(ctx, c.Patience, func() bool {
+			header, err = c.Connect(ctx, method, path, body, result)
+			return !restclient.IsRebalancing(err)
+		})
+		return header, err
+	}
+	return restclient.Connect{Call: call}
 }
 
 // connectorStatus returns the zero status for a connector that is missing or new.
-func (c *Cluster) connectorStatus(ctx context.Context, name string) (status connectstatus.Status, err error) {
-	_, err = REST(c.worker).find(ctx, http.MethodGet, connectorPath(name)+"/status", nil, &status)
-	return status, err
+func (c *Cluster) connectorStatus(ctx context.Context, name string) (connectstatus.Status, error) {
+	status, err := c.worker().Status(ctx, name)
+	return status, unlessNotFound(err)
 }
 
 // targetState returns the state that a connector was last told to have.
@@ -55,10 +52,8 @@ func (r *reader) readConnectors(ctx context.Context) error {
 	if r.Connect == nil {
 		return errCoreBuild
 	}
-	rest := REST(r.worker)
-	// The expanded list would be one request, but Kafka Connect omits the connectors without a status from it.
-	var existing []string
-	if err := rest.call(ctx, http.MethodGet, "/connectors", nil, &existing); err != nil {
+	existing, err := r.worker().Names(ctx)
+	if err != nil {
 		return err
 	}
 	for _, name := range selected(r, manifest.Connectors, r.want.Connectors, existing) {
@@ -76,11 +71,9 @@ func (r *reader) readConnectors(ctx context.Context) error {
 }
 
 func (r *reader) readConnector(ctx context.Context, name string) error {
-	rest := REST(r.worker)
-	var properties map[string]*string
-	found, err := rest.find(ctx, http.MethodGet, connectorPath(name)+"/config", nil, &properties)
-	if !found {
-		return err
+	properties, err := r.worker().NullableConfig(ctx, name)
+	if err != nil {
+		return unlessNotFound(err)
 	}
 	status, err := r.connectorStatus(ctx, name)
 	if err != nil {
@@ -118,8 +111,11 @@ func connectorProperties(name string, connector manifest.Connector) map[string]s
 }
 
 func (w *writer) writeConnector(ctx context.Context, change *plan.Change) error {
-	rest := REST(w.worker)
-	path := connectorPath(change.Name)
+	worker := w.worker()
+	act := func(a restclient.Action) error {
+		_, err := worker.Act(ctx, change.Name, a)
+		return err
+	}
 	want := w.want.Connectors[change.Name]
 	config := connectorProperties(change.Name, want)
 	configures := len(change.Set)+len(change.Unset) > 0
@@ -129,22 +125,24 @@ func (w *writer) writeConnector(ctx context.Context, change *plan.Change) error 
 	case w.validateOnly:
 		return nil
 	case change.Action == plan.Delete:
-		_, err := rest.find(ctx, http.MethodDelete, path, nil, nil)
-		return err
+		return unlessNotFound(act(restclient.Delete()))
 	case change.Action == plan.Create && want.State != manifest.Running: // so that it never runs
-		body := map[string]any{"name": change.Name, "config": config, "initial_state": strings.ToUpper(want.State)}
-		return rest.call(ctx, http.MethodPost, "/connectors", body, nil)
+		return worker.Create(ctx, change.Name, config, strings.ToUpper(want.State))
 	}
 	var steps []func() error
 	if configures {
-		steps = append(steps, func() error { return rest.call(ctx, http.MethodPut, path+"/config", config, nil) })
+		steps = append(steps, func() error { return worker.PutConfig(ctx, change.Name, config) })
 	}
 	changesState := slices.ContainsFunc(change.Details, func(d plan.Detail) bool {
 		return d.Property == plan.StateProperty
 	})
 	if changesState && change.Action == plan.Update {
-		verb := map[string]string{manifest.Running: "/resume", manifest.Paused: "/pause", manifest.Stopped: "/stop"}
-		steps = append(steps, func() error { return rest.call(ctx, http.MethodPut, path+verb[want.State], nil, nil) })
+		actions := map[string]restclient.Action{
+			manifest.Running: restclient.Resume(),
+			manifest.Paused:  restclient.Pause(),
+			manifest.Stopped: restclient.Stop(),
+		}
+		steps = append(steps, func() error { return act(actions[want.State]) })
 	}
 	if want.State != manifest.Running { // the new config must not run before the connector has halted
 		slices.Reverse(steps)
@@ -158,16 +156,8 @@ func (w *writer) writeConnector(ctx context.Context, change *plan.Change) error 
 }
 
 func (c *Cluster) checkConnector(ctx context.Context, config map[string]string) error {
-	var result struct {
-		Configs []struct {
-			Value struct {
-				Name   string
-				Errors []string
-			}
-		}
-	}
-	path := "/connector-plugins/" + segment(config[manifest.ClassKey]) + "/config/validate"
-	if err := REST(c.worker).call(ctx, http.MethodPut, path, config, &result); err != nil {
+	result, err := c.worker().Validate(ctx, config, false)
+	if err != nil {
 		return err
 	}
 	objections := connectorConfigError{}

@@ -3,7 +3,6 @@ package apply_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -110,16 +110,17 @@ quotas: [{client: <default>, config: {producer_byte_rate: %[1]d000}}]`, round)
 }
 
 // slowWorker is a worker that first rebalances, and shows a new connector only after a delay.
-func slowWorker(delay time.Duration) apply.REST {
+func slowWorker(delay time.Duration) restclient.Call {
 	start := time.Now()
 	var config any
 	var visible time.Time
-	return func(_ context.Context, method, path string, body, result any) (int, error) {
+	return func(_ context.Context, method, path string, body, result any) (http.Header, error) {
 		var response any
 		switch {
 		case strings.HasPrefix(path, "/connector-plugins/"), strings.HasSuffix(path, "/status"):
 		case method == http.MethodPut && time.Since(start) < time.Second:
-			return http.StatusConflict, errors.New("Cannot complete request because a rebalance is expected")
+			const message = "Cannot complete request because a rebalance is expected"
+			return nil, &restclient.Error{Status: http.StatusConflict, Message: message}
 		case method == http.MethodPut:
 			config = body
 			visible = time.Now().Add(delay)
@@ -133,7 +134,7 @@ func slowWorker(delay time.Duration) apply.REST {
 		if err == nil && result != nil {
 			err = json.Unmarshal(text, result)
 		}
-		return http.StatusOK, err
+		return nil, err
 	}
 }
 

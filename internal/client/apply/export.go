@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 // An Export holds the resources of a cluster.
@@ -76,23 +76,19 @@ func (c *Cluster) markUnchecked(ctx context.Context, name string, subject manife
 	if len(subject.Versions) < 2 {
 		return nil
 	}
-	var config struct{ CompatibilityLevel string }
-	if _, err := c.Registry.find(
-		ctx, http.MethodGet, configPath(name)+"?defaultToGlobal=true", nil, &config,
-	); err != nil {
+	level, err := c.registry().Level(ctx, name, true)
+	if unlessNotFound(err) != nil {
 		return err
 	}
 	for i := 1; i < len(subject.Versions); i++ {
 		earlier := subject.Versions[i-1 : i]
-		if strings.HasSuffix(config.CompatibilityLevel, "_TRANSITIVE") {
+		if strings.HasSuffix(level, "_TRANSITIVE") {
 			earlier = subject.Versions[:i]
 		}
 		version := &subject.Versions[i]
 		body, _ := schemaRequest(*version, func(r manifest.Reference) int { return r.Version })
 		for _, other := range earlier {
-			var result compatibility
-			err := c.Registry.call(ctx, http.MethodPost, "/compatibility"+versionPath(name, other.Number),
-				body, &result)
+			result, err := c.registry().Check(ctx, restclient.Submission{Subject: name, Content: body}, other.Number)
 			if err != nil {
 				return err
 			}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 // The patterns are compiled on first use, so that they cost an idle node no memory.
@@ -119,9 +119,8 @@ func (c *Cluster) definition(ctx context.Context, plugin string) (map[string]str
 	if types, known := c.definitions[plugin]; known || plugin == "" {
 		return types, nil
 	}
-	var properties []struct{ Name, Type string }
-	status, err := c.worker(ctx, http.MethodGet, "/connector-plugins/"+segment(plugin)+"/config", nil, &properties)
-	if status == 0 {
+	properties, err := c.worker().Definitions(ctx, plugin)
+	if err != nil && restclient.Status(err) == 0 {
 		return nil, fmt.Errorf("plugin %s: %w", plugin, err)
 	}
 	types := map[string]string{}

@@ -10,17 +10,18 @@ import (
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/restclient"
 )
 
 func TestWhichValuesOfAConnectorAreSecret(t *testing.T) {
 	const definition = `[{"name": "url", "type": "STRING"}, {"name": "declared", "type": "PASSWORD"},
 		{"name": "api.key", "type": "STRING"}, {"name": "http.headers", "type": "LIST"}, {"name": "key.fields", "type": "LIST"},
 		{"name": "token.expiry.ms", "type": "LONG"}, {"name": "field", "type": "STRING"}]`
-	cluster := &Cluster{Connect: func(_ context.Context, _, path string, _, result any) (int, error) {
+	cluster := &Cluster{Connect: func(_ context.Context, _, path string, _, result any) (http.Header, error) {
 		if path != "/connector-plugins/Known/config" {
-			return http.StatusNotFound, errors.New("no such plugin")
+			return nil, &restclient.Error{Status: http.StatusNotFound}
 		}
-		return http.StatusOK, json.Unmarshal([]byte(definition), result)
+		return nil, json.Unmarshal([]byte(definition), result)
 	}}
 	const jaas = "producer.override.sasl.jaas.config"
 	for _, c := range []struct {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 )
@@ -14,8 +15,8 @@ import (
 //
 // It leaves out --url if the worker has the command's default address.
 func command(r *web.Request, verb, operand string, flags ...string) string {
-	if worker := r.Connect(); worker != nil && worker.Address() != "http://127.0.0.1:8083" {
-		flags = append(flags, "--url", worker.Address())
+	if address := r.ConnectURL(); address != "" && address != "http://127.0.0.1:8083" {
+		flags = append(flags, "--url", address)
 	}
 	if strings.HasPrefix(operand, "-") {
 		return ui.Shell(slices.Concat([]string{"connect", verb}, flags, []string{"--", operand})...)
@@ -27,11 +28,15 @@ func command(r *web.Request, verb, operand string, flags ...string) string {
 func planAction(r *web.Request) (*web.Plan, error) {
 	name := r.Name("name")
 	verb := r.Name("action")
-	a, ok := map[string]struct{ title, method, path, state, done string }{
-		"pause":   {"Pause", http.MethodPut, "/pause", "PAUSED", "Paused"},
-		"resume":  {"Resume", http.MethodPut, "/resume", "RUNNING", "Resumed"},
-		"stop":    {"Stop", http.MethodPut, "/stop", "STOPPED", "Stopped"},
-		"restart": {"Restart", http.MethodPost, "/restart?includeTasks=true", "RUNNING", "Restarted"},
+	a, ok := map[string]struct {
+		title       string
+		request     restclient.Action
+		state, done string
+	}{
+		"pause":   {"Pause", restclient.Pause(), "PAUSED", "Paused"},
+		"resume":  {"Resume", restclient.Resume(), "RUNNING", "Resumed"},
+		"stop":    {"Stop", restclient.Stop(), "STOPPED", "Stopped"},
+		"restart": {"Restart", restclient.Restart(false), "RUNNING", "Restarted"},
 	}[verb]
 	if !ok {
 		return nil, web.Errorf(http.StatusNotFound, "unknown action %q", verb)
@@ -40,10 +45,11 @@ func planAction(r *web.Request) (*web.Plan, error) {
 	unit := "connector " + name
 	flags := []string(nil)
 	if task := r.Value("task"); task != "" && verb == "restart" {
-		if _, err := strconv.ParseUint(task, 10, 31); err != nil {
+		id, err := strconv.ParseUint(task, 10, 31)
+		if err != nil {
 			return nil, web.Errorf(http.StatusBadRequest, "invalid task ID %q", task)
 		}
-		a.path = "/tasks/" + task + "/restart"
+		a.request = restclient.RestartTask(uint(id))
 		unit = "task " + task + " of " + name
 		flags = []string{"--task", task}
 	}
@@ -56,7 +62,7 @@ func planAction(r *web.Request) (*web.Plan, error) {
 		Command:   command(r, verb, name, flags...),
 		Done:      a.done + " " + unit + ".",
 		Apply: func() error {
-			err := r.Connect().Do(r.Ctx, a.method, restPath(name, a.path), nil, nil)
+			_, err := r.Connect().Act(r.Ctx, name, a.request)
 			if err == nil {
 				settle(r, name, a.state)
 			}
@@ -69,13 +75,13 @@ func planAction(r *web.Request) (*web.Plan, error) {
 // acted.
 func settle(r *web.Request, name, state string) {
 	r.Settle(func() bool {
-		s, err := status(r, name)
+		s, err := r.Connect().Status(r.Ctx, name)
 		return err == nil && s.Connector.State == state
 	})
 }
 
 func planDelete(r *web.Request) (*web.Plan, error) {
-	s, err := status(r, r.Name("name"))
+	s, err := r.Connect().Status(r.Ctx, r.Name("name"))
 	effect := "This deletes the connector's config."
 	if len(s.Tasks) > 0 {
 		effect = "This stops " + ui.Count(len(s.Tasks), "task", "tasks") + " and deletes the connector's config."
@@ -91,7 +97,10 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 		Command: command(r, "delete", s.Name),
 		Done:    "Deleted connector " + s.Name + ".",
 		Next:    "/connectors",
-		Apply:   func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(s.Name, ""), nil, nil) },
+		Apply: func() error {
+			_, err := r.Connect().Act(r.Ctx, s.Name, restclient.Delete())
+			return err
+		},
 	}, err
 }
 
@@ -111,6 +120,9 @@ func planResetOffsets(r *web.Request) (*web.Plan, error) {
 		Command: command(r, "offsets", name, "--reset", "--execute"),
 		Done:    "Reset the offsets.",
 		Next:    ui.Path("connectors", name, "offsets"),
-		Apply:   func() error { return r.Connect().Do(r.Ctx, http.MethodDelete, restPath(name, "/offsets"), nil, nil) },
+		Apply: func() error {
+			_, err := r.Connect().ResetOffsets(r.Ctx, name)
+			return err
+		},
 	}, err
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
@@ -15,16 +14,11 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 )
 
-func status(r *web.Request, name string) (s connectstatus.Status, err error) {
-	err = r.Connect().Do(r.Ctx, http.MethodGet, restPath(name, "/status"), nil, &s)
-	return s, err
-}
-
 // tab returns the page of a connector with the given body.
 func tab(body func(*web.Request, *Connector) ui.Node) func(*web.Request) (*ui.Page, error) {
 	const refresh = 2 * time.Second
 	return func(r *web.Request) (*ui.Page, error) {
-		s, err := status(r, r.Name("name"))
+		s, err := r.Connect().Status(r.Ctx, r.Name("name"))
 		if err != nil {
 			return nil, err
 		}
@@ -149,7 +143,7 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 	notices = addProblems(notices, "The connector", c.Connector)
 
 	topics, err := web.Cached(r, "connectors/topics/"+c.Name,
-		5*time.Second, func(ctx context.Context) ([]string, error) { return Topics(ctx, r.Connect(), c.Name) })
+		5*time.Second, func(ctx context.Context) ([]string, error) { return r.Connect().Topics(ctx, c.Name) })
 	used := ui.Node(ui.Join(ui.Map(topics, ui.TopicLink), ", "))
 	if err != nil {
 		used = ui.Muted(err.Error())
@@ -213,8 +207,8 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 }
 
 func configTab(r *web.Request, c *Connector) ui.Node {
-	var config map[string]string
-	if err := r.Connect().Do(r.Ctx, http.MethodGet, restPath(c.Name, "/config"), nil, &config); err != nil {
+	config, err := r.Connect().Config(r.Ctx, c.Name)
+	if err != nil {
 		return ui.Error(err)
 	}
 	class := config["connector.class"]
@@ -233,16 +227,13 @@ func configTab(r *web.Request, c *Connector) ui.Node {
 
 // offsets returns a row for each offset of a connector, with the JSON as the worker has sent it.
 func offsets(r *web.Request, name string) (rows [][]ui.Node, err error) {
-	var result struct {
-		Offsets []struct{ Partition, Offset json.RawMessage }
-	}
-	err = r.Connect().Do(r.Ctx, http.MethodGet, restPath(name, "/offsets"), nil, &result)
+	stored, err := r.Connect().Offsets(r.Ctx, name)
 	compact := func(raw []byte) ui.Node {
 		var line bytes.Buffer
 		_ = json.Compact(&line, raw) // it has been parsed once
 		return ui.Mono(line.String())
 	}
-	for _, o := range result.Offsets {
+	for _, o := range stored {
 		rows = append(rows, []ui.Node{compact(o.Partition), compact(o.Offset)})
 	}
 	return rows, err

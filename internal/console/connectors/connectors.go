@@ -1,16 +1,13 @@
 // Package connectors is the console's section on Connect: the connectors with their status, rates and
 // errors, a form that is generated from a plugin's config definition, and the actions on a connector.
 //
-// It uses only the REST interface, through web.REST, so it has the user's rights and also works with
+// It uses only the REST interface, through web.Request.Connect, so it has the user's rights and also works with
 // Kafka Connect. Its only state is a session's record counts, from which it derives rates.
 package connectors
 
 import (
 	"context"
 	_ "embed"
-	"maps"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -64,8 +62,6 @@ func crumbs(name ...string) []ui.Ref {
 	return refs
 }
 
-func restPath(name, rest string) string { return "/connectors/" + url.PathEscape(name) + rest }
-
 // denied returns why the user cannot change connectors. Without a login, the worker gets other
 // credentials than the brokers, so the rights in the cluster tell nothing.
 func denied(r *web.Request) string {
@@ -105,10 +101,9 @@ func runtimeName(runtime string) string {
 }
 
 // JavaOutage returns why the worker cannot reach its Java cluster, or "".
-func JavaOutage(ctx context.Context, worker *web.REST) string {
-	var root struct{ Java connectstatus.JavaCluster }
-	_ = worker.Do(ctx, http.MethodGet, "/", nil, &root) // the caller's other requests report a worker that is down
-	return root.Java.Error
+func JavaOutage(ctx context.Context, worker restclient.Connect) string {
+	java, _ := worker.JavaCluster(ctx) // the caller's other requests report a worker that is down
+	return java.Error
 }
 
 // javaNotice reports an unreachable Java cluster, and what that means for the page.
@@ -161,29 +156,20 @@ func (m *meter) add(all []*Connector, now time.Time) {
 func List(r *web.Request) ([]*Connector, error) {
 	worker := r.Connect()
 	rates := web.State[meter](r, "connectors/rates")
-	if worker == nil {
+	if !r.HasConnect() {
 		return nil, nil
 	}
 	return web.Cached(r, "connectors", 1500*time.Millisecond, func(ctx context.Context) (all []*Connector, _ error) {
-		var expanded map[string]struct{ Status connectstatus.Status }
-		if err := worker.Do(ctx, http.MethodGet, "/connectors?expand=status", nil, &expanded); err != nil {
+		statuses, _, err := worker.Statuses(ctx)
+		if err != nil {
 			return nil, err
 		}
-		for _, name := range slices.Sorted(maps.Keys(expanded)) {
-			s := expanded[name].Status
-			s.Name = name
+		for _, s := range statuses {
 			all = append(all, &Connector{Status: s, Sum: s.Total()})
 		}
 		rates.add(all, time.Now())
 		return all, nil
 	})
-}
-
-// Topics returns the topics that a connector has used (KIP-558).
-func Topics(ctx context.Context, worker *web.REST, name string) ([]string, error) {
-	var result map[string]struct{ Topics []string }
-	err := worker.Do(ctx, http.MethodGet, restPath(name, "/topics"), nil, &result)
-	return slices.Sorted(slices.Values(result[name].Topics)), err
 }
 
 func names(r *web.Request) (refs []ui.Ref, err error) {
@@ -214,7 +200,7 @@ func (c *Connector) rate() ui.Node {
 
 func list(r *web.Request) (*ui.Page, error) {
 	type row = *Connector
-	if r.Connect() == nil {
+	if !r.HasConnect() {
 		return &ui.Page{Title: "Connectors", Body: ui.Empty("connectors", "This console has no Connect worker",
 			ui.E("p",
 				"Connectors import records from databases and files, or export them. "+

@@ -4,38 +4,21 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
-// property is the definition of a property, and the result of validating it.
-type property struct {
-	Definition struct {
-		Name, Type, Importance, Group string
-		Required                      bool
-		Default                       string `json:"default_value"`
-		Doc                           string `json:"documentation"`
-	}
-	Value struct {
-		Name             string
-		Recommended      []string `json:"recommended_values"`
-		Errors, Warnings []string
-	}
-}
+type property = restclient.Property
 
 // definition is the config definition of a connector's class.
 type definition []property
 
-func validate(ctx context.Context, worker *web.REST, config map[string]string) (definition, error) {
-	var result struct{ Configs definition }
-	err := worker.Do(
-		ctx, http.MethodPut, "/connector-plugins/"+url.PathEscape(config["connector.class"])+"/config/validate",
-		config, &result,
-	)
+func validate(ctx context.Context, worker restclient.Connect, config map[string]string) (definition, error) {
+	result, err := worker.Validate(ctx, config, false)
 	return result.Configs, err
 }
 
@@ -43,7 +26,7 @@ func validate(ctx context.Context, worker *web.REST, config map[string]string) (
 // that request reports the allowed values. Kafka Connect rejects a sink's config without topics.
 //
 // name is that of an existing connector, or "". It selects the runtime for a class that both have.
-func define(ctx context.Context, worker *web.REST, class, name string) (definition, error) {
+func define(ctx context.Context, worker restclient.Connect, class, name string) (definition, error) {
 	config := map[string]string{"connector.class": class}
 	if name != "" {
 		config["name"] = name

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -36,7 +35,7 @@ type editor struct {
 func newEditor(r *web.Request) (e *editor, err error) {
 	e = &editor{name: r.Name("name"), class: r.Name("class")}
 	if e.name != "" {
-		if err := r.Connect().Do(r.Ctx, http.MethodGet, restPath(e.name, "/config"), nil, &e.stored); err != nil {
+		if e.stored, err = r.Connect().Config(r.Ctx, e.name); err != nil {
 			return nil, err
 		}
 		e.class = e.stored["connector.class"]
@@ -317,7 +316,7 @@ func (e *editor) check(r *web.Request, config map[string]string) (def definition
 		}
 	}
 	if e.name == "" && config["name"] != "" {
-		if _, err := status(r, config["name"]); err == nil {
+		if _, err := r.Connect().Status(r.Ctx, config["name"]); err == nil {
 			field := e.fieldOf("name")
 			invalid[field] = strings.TrimSpace(invalid[field] + "\nA connector with this name already exists.")
 		}
@@ -357,9 +356,7 @@ func (e *editor) plan(r *web.Request, c spec.Creation) (*web.Plan, error) {
 		Done:    "Created connector " + name + ".",
 		Command: command(r, "create", "connector.json"),
 	}
-	method := http.MethodPost
-	path := "/connectors"
-	body := any(c)
+	save := func() error { return r.Connect().Create(r.Ctx, name, config, c.InitialState) }
 	if e.name != "" {
 		changes := differences(e.stored, config, def.masked(e.stored), shown.Config)
 		if len(changes) == 0 {
@@ -371,9 +368,7 @@ func (e *editor) plan(r *web.Request, c spec.Creation) (*web.Plan, error) {
 			Done:    "Saved the config.",
 			Command: command(r, "create", "connector.json", "--replace"),
 		}
-		method = http.MethodPut
-		path = restPath(name, "/config")
-		body = config
+		save = func() error { return r.Connect().PutConfig(r.Ctx, name, config) }
 		preview = append(preview, ui.Rows("changes", []string{"Property", "Before", "After"}, changes))
 	}
 
@@ -384,7 +379,7 @@ func (e *editor) plan(r *web.Request, c spec.Creation) (*web.Plan, error) {
 		ui.E(".field", ui.E("span.label", "connector.json"), ui.Code(indented(shown))),
 	}
 	plan.Apply = func() error {
-		err := r.Connect().Do(r.Ctx, method, path, body, nil)
+		err := save()
 		if err == nil {
 			settle(r, name, cmp.Or(strings.ToUpper(c.InitialState), "RUNNING"))
 		}

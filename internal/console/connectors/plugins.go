@@ -1,24 +1,18 @@
 package connectors
 
 import (
-	"net/http"
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 )
 
-// plugin is a connector class that the worker offers.
-type plugin struct {
-	Class, Type, Runtime string
-	Title, Description   string // only Ottla's worker reports these
-}
-
 // listPlugins returns the plugins in the order of their titles.
-func listPlugins(r *web.Request) ([]plugin, error) {
-	var all []plugin
-	if err := r.Connect().Do(r.Ctx, http.MethodGet, "/connector-plugins?describe=true", nil, &all); err != nil {
+func listPlugins(r *web.Request) ([]restclient.Plugin, error) {
+	all, err := r.Connect().Plugins(r.Ctx)
+	if err != nil {
 		return nil, err
 	}
 	for i, p := range all {
@@ -26,7 +20,7 @@ func listPlugins(r *web.Request) ([]plugin, error) {
 			all[i].Title = title(p.Class)
 		}
 	}
-	slices.SortFunc(all, ui.By(func(p plugin) string { return strings.ToLower(p.Title) + " " + p.Class }))
+	slices.SortFunc(all, ui.By(func(p restclient.Plugin) string { return strings.ToLower(p.Title) + " " + p.Class }))
 	return slices.Compact(all), nil // Kafka Connect lists each version of a plugin
 }
 
@@ -41,7 +35,7 @@ func pluginTitle(r *web.Request, class string) string {
 	return title(class)
 }
 
-func (p plugin) tile() ui.Node {
+func pluginTile(p restclient.Plugin) ui.Node {
 	return ui.Link(ui.Path("new", "connector", p.Class),
 		ui.E("strong", p.Title),
 		ui.If(p.Description != "", ui.E("span", ui.Prose(p.Description))),
@@ -57,7 +51,7 @@ func plugins(r *web.Request) (*ui.Page, error) {
 		return nil, err
 	}
 	card := func(heading, kind string) ui.Node {
-		tiles := ui.Map(all, func(p plugin) ui.Node { return ui.If(p.Type == kind, p.tile()) })
+		tiles := ui.Map(all, func(p restclient.Plugin) ui.Node { return ui.If(p.Type == kind, pluginTile(p)) })
 		return ui.Card(heading, nil, ui.E(".plugins", tiles))
 	}
 	return &ui.Page{

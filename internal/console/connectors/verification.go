@@ -2,7 +2,6 @@ package connectors
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -19,9 +18,8 @@ func verification(r *web.Request, c *Connector) ui.Node {
 		return nil
 	}
 	all, err := web.Cached(r, "connectors/verify/"+c.Name, 2*time.Second,
-		func(ctx context.Context) (all connectstatus.Verifications, err error) {
-			err = r.Connect().Do(ctx, http.MethodGet, restPath(c.Name, "/verify"), nil, &all)
-			return all, err
+		func(ctx context.Context) (connectstatus.Verifications, error) {
+			return r.Connect().Verifications(ctx, c.Name)
 		})
 	if err != nil || (all.Latest == nil && all.Result == nil) { // the user may not, or the worker is Kafka Connect's
 		return nil

@@ -103,7 +103,7 @@ func (b *builder) addConnectors(r *web.Request) map[*node][]string {
 				continue
 			}
 			g.Go(func() (err error) {
-				lists[i], err = connectors.Topics(ctx, r.Connect(), c.Name)
+				lists[i], err = r.Connect().Topics(ctx, c.Name)
 				return err
 			})
 		}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/connectors"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
@@ -80,15 +82,11 @@ func (d *diagnosis) addNodeProblems(r *web.Request) {
 }
 
 // failedConnectors returns the failures that a worker reports and the nodes do not, as with Apache Kafka.
-func failedConnectors(ctx context.Context, connect *web.REST, parts []condition.Entry) (found []admin.Problem) {
-	type unit struct{ State string }
-	var all map[string]struct {
-		Status struct {
-			Connector unit
-			Tasks     []unit
-		}
-	}
-	if connect.Do(ctx, http.MethodGet, "/connectors?expand=status", nil, &all) != nil {
+func failedConnectors(
+	ctx context.Context, connect restclient.Connect, parts []condition.Entry,
+) (found []admin.Problem) {
+	all, _, err := connect.Statuses(ctx)
+	if err != nil {
 		return nil // there is no worker, or its own page reports the error
 	}
 	if outage := connectors.JavaOutage(ctx, connect); outage != "" {
@@ -98,12 +96,13 @@ func failedConnectors(ctx context.Context, connect *web.REST, parts []condition.
 			Fix:   "check the Java workers; Connectors lists the connectors that they have",
 		})
 	}
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		s := all[name].Status
-		if slices.Contains(append(s.Tasks, s.Connector), unit{"FAILED"}) && !listsFailure(parts, name) {
+	isFailed := func(t connectstatus.TaskStatus) bool { return t.State.State == connectstatus.Failed }
+	for _, s := range all {
+		failed := s.Connector.State == connectstatus.Failed || slices.ContainsFunc(s.Tasks, isFailed)
+		if failed && !listsFailure(parts, s.Name) {
 			found = append(found, admin.Problem{
 				Level: admin.Bad,
-				What:  connectorPrefix + name + failedSuffix,
+				What:  connectorPrefix + s.Name + failedSuffix,
 				Fix:   "its page shows the error, and restarts it",
 			})
 		}

@@ -276,10 +276,10 @@ func (e *execution) options(ctx context.Context) sql.Options {
 
 // decoder returns the function for sql.Options.Registry.
 func (e *execution) decoder(ctx context.Context) decode.Registry {
-	if e.Registry() == nil {
+	if !e.HasRegistry() {
 		return nil
 	}
-	return e.Registry().Schemas().Codecs(ctx)
+	return e.Schemas().Codecs(ctx)
 }
 
 // update sends the status, and the rows if they have changed.

@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/data/schema/schematext"
@@ -64,7 +64,7 @@ func registerForm(r *web.Request) (*ui.Form, error) {
 
 func planRegister(r *web.Request) (*web.Plan, error) {
 	subject := cmp.Or(r.Name("subject"), r.Value("subject"))
-	next := version{Type: r.Value("type"), Schema: r.Value("schema")}
+	next := restclient.Content{Type: r.Value("type"), Schema: r.Value("schema")}
 	if subject == "" {
 		return nil, web.FieldErrors{"subject": "A subject is required."}
 	}
@@ -80,21 +80,15 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 		return nil, err
 	}
 
-	// POST /subjects/NAME only looks the schema up; it registers nothing.
-	var known version
-	err = r.Registry().Do(r.Ctx, http.MethodPost, restPath(subject, ""), next, &known)
-	if err == nil && !known.isNamesakeOf(subject) {
+	submission := restclient.Submission{Subject: subject, Content: next}
+	known, err := r.Registry().LookUp(r.Ctx, submission)
+	if err == nil && !version(known).isNamesakeOf(subject) {
 		return nil, web.FieldErrors{
 			"schema": fmt.Sprintf("This schema is already registered as version %d.", known.Version),
 		}
 	}
 
-	var check struct {
-		Compatible bool `json:"is_compatible"`
-		Messages   []string
-	}
-	err = r.Registry().Do(r.Ctx, http.MethodPost, "/compatibility"+restPath(subject, "/versions?verbose=true"),
-		next, &check)
+	check, err := r.Registry().Check(r.Ctx, submission, restclient.AllVersions)
 	switch {
 	case err != nil && web.Status(err) == http.StatusUnprocessableEntity:
 		return nil, web.FieldErrors{"schema": err.Error()}
@@ -126,8 +120,7 @@ func planRegister(r *web.Request) (*web.Plan, error) {
 		}
 	}
 	plan.Apply = func() error {
-		var registered version
-		err := r.Registry().Do(r.Ctx, http.MethodPost, restPath(subject, "/versions"), next, &registered)
+		registered, err := r.Registry().Register(r.Ctx, submission)
 		plan.Done = fmt.Sprintf("Registered the schema with ID %d.", registered.ID)
 		return err
 	}
@@ -186,21 +179,22 @@ func planCompatibility(r *web.Request) (*web.Plan, error) {
 		},
 		Apply: func() error {
 			if level == "" {
-				return r.Registry().Do(r.Ctx, http.MethodDelete, "/config/"+url.PathEscape(subject), nil, nil)
+				return r.Registry().DeleteSettings(r.Ctx, restclient.Config, subject)
 			}
-			return r.Registry().Do(r.Ctx, http.MethodPut, "/config/"+url.PathEscape(subject),
-				map[string]string{"compatibility": level}, nil)
+			return r.Registry().SetLevel(r.Ctx, subject, level)
 		},
 	}, nil
 }
 
 // checkNoRules fails if a subject's config has rule sets, because resetting the level deletes the whole config.
 func checkNoRules(r *web.Request, subject string) error {
-	var config struct{ DefaultRuleSet, OverrideRuleSet map[string]any }
-	if err := r.Registry().Do(r.Ctx, http.MethodGet, "/config/"+url.PathEscape(subject), nil, &config); err != nil {
+	config, err := r.Registry().Settings(r.Ctx, restclient.Config, subject, false)
+	if err != nil {
 		return err
 	}
-	if len(config.DefaultRuleSet)+len(config.OverrideRuleSet) > 0 {
+	defaults, _ := config["defaultRuleSet"].(map[string]any)
+	overrides, _ := config["overrideRuleSet"].(map[string]any)
+	if len(defaults)+len(overrides) > 0 {
 		return web.FieldErrors{
 			"level": "This would also delete the subject's rules, such as encryption. Choose a level.",
 		}
@@ -211,12 +205,12 @@ func checkNoRules(r *web.Request, subject string) error {
 // planDelete plans a soft delete of a subject or, with the parameter version, of one version.
 func planDelete(r *web.Request) (*web.Plan, error) {
 	subject := r.Name("subject")
-	var numbers []int
-	if err := r.Registry().Do(r.Ctx, http.MethodGet, restPath(subject, "/versions"), nil, &numbers); err != nil {
+	numbers, err := r.Registry().Versions(r.Ctx, subject, false)
+	if err != nil {
 		return nil, err
 	}
 	what := "subject " + subject
-	path := restPath(subject, "")
+	target := restclient.AllVersions
 	plan := &web.Plan{
 		Crumbs:  crumbs(subject),
 		Button:  "Delete subject",
@@ -235,7 +229,7 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 			plan.Next = "" // the subject remains, so return to its page
 		}
 		what = fmt.Sprintf("version %d of %s", n, subject)
-		path = restPath(subject, "/versions/"+strconv.Itoa(n))
+		target = n
 		numbers = []int{n}
 	}
 	plan.Title = "Delete " + what
@@ -243,6 +237,6 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 	plan.Preview = ui.Notice(ui.Warn, "This deletes "+ui.Count(len(numbers), "version", "versions")+".",
 		"Consumers can still fetch a deleted schema by its ID, so existing records stay readable. "+
 			"A producer that looks it up without registering it fails.")
-	plan.Apply = func() error { return r.Registry().Do(r.Ctx, http.MethodDelete, path, nil, nil) }
+	plan.Apply = func() error { return r.Registry().Delete(r.Ctx, subject, target, false) }
 	return plan, nil
 }

@@ -1,8 +1,8 @@
 // Package schemas is the console's section on the schema registry: the subjects, their versions with
 // the differences between them, and the registration and deletion of versions.
 //
-// It uses only the registry's REST interface, through web.REST, so it has the user's rights. It has no
-// state of its own. The list reads the latest version of only the subjects that it shows.
+// It uses only the registry's REST interface, through web.Request.Registry, so it has the user's rights. It
+// has no state of its own. The list reads the latest version of only the subjects that it shows.
 package schemas
 
 import (
@@ -11,7 +11,6 @@ import (
 	_ "embed"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -56,23 +56,8 @@ func crumbs(subject ...string) []ui.Ref {
 	return refs
 }
 
-func restPath(subject, rest string) string { return "/subjects/" + url.PathEscape(subject) + rest }
-
 // version is a version of a subject.
-type version struct {
-	Subject    string      `json:"subject,omitempty"`
-	ID         int         `json:"id,omitempty"`
-	Version    int         `json:"version,omitempty"`
-	Type       string      `json:"schemaType,omitempty"` // empty for Avro
-	Schema     string      `json:"schema"`
-	References []reference `json:"references,omitempty"`
-}
-
-type reference struct {
-	Name    string `json:"name"`
-	Subject string `json:"subject"`
-	Version int    `json:"version"`
-}
+type version restclient.Version
 
 func formats() []ui.Option {
 	return []ui.Option{
@@ -82,7 +67,7 @@ func formats() []ui.Option {
 
 func (v version) format() string {
 	for _, f := range formats() {
-		if f.Value == cmp.Or(v.Type, "AVRO") {
+		if f.Value == v.SchemaType() {
 			return f.Label
 		}
 	}
@@ -90,12 +75,9 @@ func (v version) format() string {
 }
 
 // getVersion returns a version of a subject. 0 stands for the latest.
-func getVersion(ctx context.Context, registry *web.REST, subject string, number int) (v version, err error) {
-	name := "latest"
-	if number != 0 {
-		name = strconv.Itoa(number)
-	}
-	err = registry.Do(ctx, http.MethodGet, restPath(subject, "/versions/"+name), nil, &v)
+func getVersion(ctx context.Context, registry restclient.Registry, subject string, number int) (version, error) {
+	found, err := registry.Version(ctx, subject, cmp.Or(number, restclient.Latest), false)
+	v := version(found)
 	if err == nil && v.isNamesakeOf(subject) {
 		return version{}, web.Errorf(http.StatusNotFound, "Subject '%s' not found.", subject)
 	}
@@ -110,22 +92,22 @@ func (v version) isNamesakeOf(subject string) bool {
 
 // compatibility returns the level that applies to a subject, and whether it is the subject's own.
 func compatibility(r *web.Request, subject string) (level string, own bool, err error) {
-	var result struct{ CompatibilityLevel string }
-	path := "/config/" + url.PathEscape(subject)
-	if err = r.Registry().Do(r.Ctx, http.MethodGet, path, nil, &result); err == nil && result.CompatibilityLevel != "" {
-		return result.CompatibilityLevel, true, nil
+	if subject == "" { // it would name the whole registry
+		return "", false, web.Errorf(http.StatusNotFound, "Subject '' not found.")
 	}
-	err = r.Registry().Do(r.Ctx, http.MethodGet, path+"?defaultToGlobal=true", nil, &result)
-	return result.CompatibilityLevel, false, err
+	if level, err = r.Registry().Level(r.Ctx, subject, false); level != "" {
+		return level, true, err
+	}
+	level, err = r.Registry().Level(r.Ctx, subject, true)
+	return level, false, err
 }
 
 func subjects(r *web.Request) ([]string, error) {
-	if r.Registry() == nil {
+	if !r.HasRegistry() {
 		return nil, nil
 	}
-	return web.Cached(r, "schemas", 2*time.Second, func(ctx context.Context) (all []string, _ error) {
-		// The prefix :*: selects the subjects of all contexts.
-		err := r.Registry().Do(ctx, http.MethodGet, "/subjects?subjectPrefix=:*:", nil, &all)
+	return web.Cached(r, "schemas", 2*time.Second, func(ctx context.Context) ([]string, error) {
+		all, err := r.Registry().SubjectsOfAllContexts(ctx)
 		slices.Sort(all)
 		return all, err
 	})
@@ -147,7 +129,7 @@ func topicOf(c *inventory.Cluster, subject string) ui.Node {
 }
 
 func list(r *web.Request) (*ui.Page, error) {
-	if r.Registry() == nil {
+	if !r.HasRegistry() {
 		return &ui.Page{Title: "Schemas", Body: ui.Empty("schemas", "This console has no schema registry",
 			ui.E("p",
 				"A registry stores the schemas of Avro, Protobuf and JSON records. "+
@@ -218,7 +200,7 @@ func healthNotice(r *web.Request) ui.Node {
 		wait   = 200 * time.Millisecond
 	)
 	cause, _ := web.Soon(r, "schemas/health", maxAge, wait, func(ctx context.Context) (string, error) {
-		err := r.Registry().Do(ctx, http.MethodGet, "/health", nil, nil)
+		err := r.Registry().Health(ctx)
 		if err != nil && web.Status(err) == http.StatusServiceUnavailable {
 			return err.Error(), nil
 		}
@@ -246,7 +228,7 @@ func latestVersions(r *web.Request, subjects []string) map[string]version {
 		err := g.Wait()
 		bySubject := map[string]version{}
 		for i, v := range found {
-			bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Type: v.Type}
+			bySubject[subjects[i]] = version{ID: v.ID, Version: v.Version, Content: restclient.Content{Type: v.Type}}
 		}
 		return bySubject, err
 	}
@@ -266,8 +248,8 @@ func deniedAlter(r *web.Request) string {
 func show(r *web.Request) (*ui.Page, error) {
 	subject := r.Name("subject")
 	path := ui.Path("schemas", r.Name("subject"))
-	var numbers []int
-	if err := r.Registry().Do(r.Ctx, http.MethodGet, restPath(subject, "/versions"), nil, &numbers); err != nil {
+	numbers, err := r.Registry().Versions(r.Ctx, subject, false)
+	if err != nil {
 		return nil, err
 	}
 	number, _ := strconv.Atoi(r.Value("version"))
@@ -327,7 +309,7 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 		)
 	}
 	if len(v.References) > 0 {
-		references = ui.E("p", "References: ", ui.Join(ui.Map(v.References, func(ref reference) ui.Node {
+		references = ui.E("p", "References: ", ui.Join(ui.Map(v.References, func(ref restclient.Reference) ui.Node {
 			return ui.Link(fmt.Sprintf("%s?version=%d", ui.Path("schemas", ref.Subject), ref.Version), ref.Name)
 		}), ", "))
 	}

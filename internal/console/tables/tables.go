@@ -9,13 +9,13 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -54,9 +54,9 @@ type listing struct {
 	denied int // topics
 }
 
-func load(ctx context.Context, worker *web.REST) (listing, error) {
-	var topics []string
-	if err := worker.Do(ctx, http.MethodGet, "/iceberg/topics", nil, &topics); err != nil {
+func load(ctx context.Context, worker restclient.Connect) (listing, error) {
+	topics, err := worker.IcebergTopics(ctx)
+	if err != nil {
 		return listing{}, err
 	}
 	reports := make([]catalog.Report, len(topics))
@@ -65,7 +65,7 @@ func load(ctx context.Context, worker *web.REST) (listing, error) {
 	g.SetLimit(parallelReports)
 	for i, topic := range topics {
 		g.Go(func() error {
-			errs[i] = worker.Do(ctx, http.MethodGet, "/iceberg/topics/"+url.PathEscape(topic), nil, &reports[i])
+			errs[i] = worker.IcebergReport(ctx, topic, &reports[i])
 			return nil
 		})
 	}

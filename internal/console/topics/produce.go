@@ -5,8 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -30,14 +29,13 @@ const (
 // hasSchema reports whether the registry has a schema for the topic's keys or values. An error means that this is
 // unknown.
 func (t *topic) hasSchema(part string) (bool, error) {
-	if t.r.Registry() == nil {
+	if !t.r.HasRegistry() {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(t.r.Ctx, schemaLookup)
 	defer cancel()
-	path := "/subjects/" + url.PathEscape(t.Name+"-"+part) + "/versions/latest"
-	err := t.r.Registry().Do(ctx, http.MethodGet, path, nil, nil)
-	if response, ok := errors.AsType[*web.StatusError](err); ok && response.Status == http.StatusNotFound {
+	_, err := t.r.Registry().Version(ctx, t.Name+"-"+part, restclient.Latest, false)
+	if restclient.IsNotFound(err) {
 		return false, nil
 	}
 	return err == nil, err
@@ -102,7 +100,7 @@ func (t *topic) produceForm() (*ui.Form, error) {
 			{Value: "hex", Label: "Hex"},
 			{Value: null, Label: "Null"},
 		}
-		if t.r.Registry() != nil {
+		if t.r.HasRegistry() {
 			all = append(all, ui.Option{
 				Value: "registry",
 				Label: "JSON, encoded with the latest schema of " + t.Name + "-" + part,
@@ -184,7 +182,7 @@ func (t *topic) encode(text, format, subject string) ([]byte, error) {
 			return nil, err
 		}
 	case "registry":
-		encode, _, err := t.r.Registry().Schemas().Encoder(t.r.Ctx, subject)
+		encode, _, err := t.r.Schemas().Encoder(t.r.Ctx, subject)
 		if err != nil {
 			return nil, err
 		}

@@ -44,8 +44,8 @@ func (t *topic) query() (*query, error) {
 
 	// Without an explicit order, a start position means reading forwards from it.
 	q.newest = r.Value("order") == "newest" || r.Value("order") == "" && r.Value("from") == "" || r.Value("live") != ""
-	if registry := r.Registry(); registry != nil {
-		q.decoder.Registry = registry.Schemas().Codecs(r.Ctx)
+	if r.HasRegistry() {
+		q.decoder.Registry = r.Schemas().Codecs(r.Ctx)
 	}
 	q.decoder.Topic = t.Name
 	for _, name := range r.Form["column"] {

@@ -229,7 +229,7 @@ func (d *detail) formatOf(part string, p payload.Payload) ui.Node {
 	path := "/schemas/ids/" + p.Schema.String()
 	subject := "?subject=" + url.QueryEscape(d.Name+"-"+part) // it selects the context of the ID
 	get := func(path string, into any) error {
-		return d.r.Registry().Do(d.r.Ctx, http.MethodGet, path+subject, nil, into)
+		return d.r.Registry().Call.Get(d.r.Ctx, path+subject, into)
 	}
 	if get(path, &schema) != nil || get(path+"/versions", &versions) != nil || len(versions) == 0 {
 		return []ui.Node{"Schema ", p.Schema.Number}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -23,15 +22,15 @@ const (
 
 // tables returns the topic's tables in the cluster's Iceberg catalog, through the Connect worker.
 func (t *topic) tables() (catalog.Report, error) {
-	worker := t.r.Connect()
-	if worker == nil {
+	if !t.r.HasConnect() {
 		return catalog.Report{}, nil
 	}
+	worker := t.r.Connect()
 	return web.Soon(t.r, "iceberg/"+t.Name, tablesMaxAge, tablesWait,
 		func(ctx context.Context) (report catalog.Report, _ error) {
 			ctx, cancel := context.WithTimeout(ctx, tablesTimeout)
 			defer cancel()
-			err := worker.Do(ctx, http.MethodGet, "/iceberg/topics/"+t.Name, nil, &report)
+			err := worker.IcebergReport(ctx, t.Name, &report)
 			return report, err
 		})
 }

@@ -1,23 +1,20 @@
 package web
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/httptransport"
 )
-
-const maxServiceBytes = 64 << 20
 
 // Service is the REST interface of a Connect worker or a schema registry.
 type Service struct {
@@ -26,45 +23,56 @@ type Service struct {
 	Login     *url.Userinfo     // sent if the console has no Login; otherwise the user's password is
 }
 
-// REST sends requests to a Service for a user. If users log in, it first checks the permission that
-// the service's own listener would require. It stays valid after the request that returned it.
-type REST struct {
+// HasConnect reports whether the console has a Connect worker.
+func (r *Request) HasConnect() bool { return r.server.cfg.Connect != nil }
+
+// ConnectURL returns the address of that worker, or "".
+func (r *Request) ConnectURL() string {
+	if !r.HasConnect() {
+		return ""
+	}
+	return r.server.cfg.Connect.URL
+}
+
+// HasRegistry reports whether the console has a schema registry.
+func (r *Request) HasRegistry() bool { return r.server.cfg.Registry != nil }
+
+// Connect returns the user's client of the Connect worker. Like that of Registry, it stays valid after the request, and
+// a failure is a *StatusError, also if the console has no such service.
+func (r *Request) Connect() restclient.Connect {
+	return restclient.Connect{Call: caller{"Connect", r.server.cfg.Connect, httpauth.ConnectPermission, r}.call}
+}
+
+// Registry returns the user's client of the schema registry.
+func (r *Request) Registry() restclient.Registry {
+	c := caller{"the schema registry", r.server.cfg.Registry, httpauth.RegistryPermission, r}
+	return restclient.Registry{Call: c.call}
+}
+
+// Schemas returns a reader of the registry's schemas, to decode and encode records.
+func (r *Request) Schemas() lookup.Registry {
+	return func(ctx context.Context, path string, into any) error {
+		err := r.Registry().Call.Get(ctx, path, into)
+		if response, ok := errors.AsType[*StatusError](err); err == nil || ok && lookup.Rejected(response.Status) {
+			return err
+		}
+		return decode.Unavailable(err)
+	}
+}
+
+// caller sends requests to a Service for a user.
+type caller struct {
 	name    string
-	service *Service
+	service *Service // nil if the console has none
 	need    func(*http.Request) httpauth.Permission
 	request *Request
 }
 
-// Connect returns the client of the Connect worker, or nil if the console has none.
-func (r *Request) Connect() *REST {
-	return r.rest("Connect", r.server.cfg.Connect, httpauth.ConnectPermission)
-}
-
-// Registry returns the client of the schema registry, or nil if the console has none.
-func (r *Request) Registry() *REST {
-	return r.rest("the schema registry", r.server.cfg.Registry, httpauth.RegistryPermission)
-}
-
-func (r *Request) rest(name string, s *Service, need func(*http.Request) httpauth.Permission) *REST {
-	if s == nil {
-		return nil
-	}
-	return &REST{name, s, need, r}
-}
-
-// Do sends a request with a JSON body, unless that is nil, and decodes the response into result,
-// unless that is nil. Numbers in an interface value are json.Number. A status other than 2xx is a
-// *StatusError, as is a call on a nil REST.
-func (c *REST) Do(ctx context.Context, method, path string, body, result any) error {
-	if c == nil {
-		return Errorf(http.StatusNotFound, "this console has no address for the service; see docs/users/console.md")
-	}
-	var sent []byte
-	if body != nil {
-		var err error
-		if sent, err = json.Marshal(body); err != nil {
-			return err
-		}
+// call is a restclient.Call.
+func (c caller) call(ctx context.Context, method, path string, body, result any) (http.Header, error) {
+	if c.service == nil {
+		const message = "this console has no address for the service; see docs/users/console.md"
+		return nil, Errorf(http.StatusNotFound, message)
 	}
 	if user := c.request.User; user != "" { // for a service in the same process, which gets no password
 		ctx = httpauth.WithActor(ctx, httpauth.Actor{
@@ -72,84 +80,62 @@ func (c *REST) Do(ctx context.Context, method, path string, body, result any) er
 			Address:   clientAddress(c.request.http),
 		})
 	}
-	req, err := http.NewRequestWithContext(ctx, method, c.service.URL+path, bytes.NewReader(sent))
+	login, err := c.authorize(ctx, method, path)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	req.Header.Set("Accept", "application/json")
-	req.Header.Set("Content-Type", "application/json")
-	if err := c.authorize(req, path); err != nil {
-		return err
+	server := restclient.Endpoint{URL: c.service.URL, Transport: c.service.Transport, Login: login}
+	if server.Transport == nil {
+		server.Transport = httptransport.New(httptransport.Options{Proxy: httptransport.Direct})
 	}
-
-	transport := c.service.Transport
-	if transport == nil {
-		transport = httptransport.New(httptransport.Options{Proxy: httptransport.Direct})
-	}
-
-	// Unlike an http.Client, a transport follows no redirect, so the password goes only to this URL.
-	resp, err := transport.RoundTrip(req)
+	header, err := server.Call(ctx, method, path, body, result)
 	if err != nil {
+		return header, c.explain(err)
+	}
+	return header, nil
+}
+
+// explain returns the error for a page.
+func (c caller) explain(err error) error {
+	response, ok := errors.AsType[*restclient.Error](err)
+	if !ok {
+		if failed, ok := errors.AsType[*url.Error](err); ok { // the page does not show the service's URL
+			err = failed.Err
+		}
 		return Errorf(http.StatusServiceUnavailable, "cannot reach %s: %w", c.name, err)
 	}
-	defer resp.Body.Close()
-
-	decoder := json.NewDecoder(io.LimitReader(resp.Body, maxServiceBytes))
-	decoder.UseNumber()
-	if resp.StatusCode/100 != 2 {
-		var e struct{ Message string }
-		if decoder.Decode(&e) != nil || e.Message == "" {
-			e.Message = fmt.Sprintf("%s responded with HTTP %d", c.name, resp.StatusCode)
-		}
-
-		// The status becomes that of the console's page, where a 401 or a redirect would mean something
-		// else.
-		if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode < http.StatusBadRequest {
-			resp.StatusCode = http.StatusForbidden
-		}
-		return Errorf(resp.StatusCode, "%s", e.Message)
+	if response.Malformed != nil {
+		return response.Reword(fmt.Sprintf("invalid response from %s: %v", c.name, response.Malformed))
 	}
-	if result != nil && resp.StatusCode != http.StatusNoContent {
-		if err := decoder.Decode(result); err != nil {
-			return fmt.Errorf("invalid response from %s: %w", c.name, err)
-		}
+
+	// The status becomes that of the console's page, where a 401 or a redirect would mean something else.
+	status := response.Status
+	if status == http.StatusUnauthorized || status < http.StatusBadRequest {
+		status = http.StatusForbidden
 	}
-	return nil
+	message := cmp.Or(response.Message, fmt.Sprintf("%s responded with HTTP %d", c.name, response.Status))
+	return &StatusError{Status: status, Err: response.Reword(message)}
 }
 
-// authorize checks the user's permission with the brokers, and adds the credentials. The console
-// must check it, because the service may not: a worker in the same process is called without its
-// listener.
-func (c *REST) authorize(req *http.Request, path string) error {
-	login := c.service.Login
-	if c.request.server.cfg.Login != nil {
-		relative, err := url.ParseRequestURI(path)
-		if err != nil {
-			return err
-		}
-		need := c.need(&http.Request{Method: req.Method, URL: relative})
-		if allowed, err := httpauth.Allowed(req.Context(), c.request.Kafka, need); err != nil {
-			return err
-		} else if !allowed {
-			return Errorf(http.StatusForbidden, "User %s is not authorized: the request requires %s",
-				c.request.User, need)
-		}
-		login = c.request.session.password
+// authorize returns the credentials for a request. If users log in, it first checks with the brokers the permission
+// that the service's own listener would require. The console must check it, because the service may not: a worker in
+// the same process is called without its listener.
+func (c caller) authorize(ctx context.Context, method, path string) (*url.Userinfo, error) {
+	if c.request.server.cfg.Login == nil {
+		return c.service.Login, nil
 	}
-	if login != nil {
-		password, _ := login.Password()
-		req.SetBasicAuth(login.Username(), password)
+	relative, err := url.ParseRequestURI(path)
+	if err != nil {
+		return nil, err
 	}
-	return nil
-}
-
-// Schemas returns a reader of the registry's schemas, to decode and encode records.
-func (c *REST) Schemas() lookup.Registry {
-	return func(ctx context.Context, path string, into any) error {
-		err := c.Do(ctx, http.MethodGet, path, nil, into)
-		if response, ok := errors.AsType[*StatusError](err); err == nil || ok && lookup.Rejected(response.Status) {
-			return err
-		}
-		return decode.Unavailable(err)
+	need := c.need(&http.Request{Method: method, URL: relative})
+	allowed, err := httpauth.Allowed(ctx, c.request.Kafka, need)
+	if err != nil {
+		return nil, err
 	}
+	if !allowed {
+		return nil, Errorf(http.StatusForbidden, "User %s is not authorized: the request requires %s",
+			c.request.User, need)
+	}
+	return c.request.session.password, nil
 }

@@ -26,6 +26,3 @@ func (r *Request) Settle(done func() bool) {
 		}
 	}
 }
-
-// Address returns the URL of the service.
-func (c *REST) Address() string { return c.service.URL }
