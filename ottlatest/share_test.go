@@ -220,20 +220,6 @@ func TestShareDeadLetters(t *testing.T) {
 		"2=2 jobs 0 2 g 2 Offset delivery count exceeded the threshold.")
 }
 
-func TestShareGroupContinuesWithAnUnusableDeadLetterTopic(t *testing.T) {
-	q := newQueue(t, 1)
-	q.create("dlq.closed", 1, nil)
-	q.configure("errors.deadletterqueue.topic.name", "dlq.closed")
-	q.produce(q.cl, 0, 1)
-	q.take(q.worker(), 1, func(*kgo.Record) kgo.AckStatus { return kgo.AckReject })
-	q.awaitPosition(1, 0)
-	ends, err := q.adm.ListEndOffsets(q.ctx, "dlq.closed")
-	q.check(err)
-	if ends["dlq.closed"][0].Offset != 0 {
-		t.Error("a topic without errors.deadletterqueue.group.enable got a dead letter")
-	}
-}
-
 func TestShareLockExpires(t *testing.T) {
 	q := newQueue(t, 1)
 	q.configure("share.record.lock.duration.ms", "1000")

@@ -82,7 +82,8 @@ func (b *Broker) coordinatorLoading(p *Partition) bool {
 // Conditions returns the problems of the partitions that this node leads, with one condition for
 // all partitions that have the same kind of problem.
 func (b *Broker) Conditions() []condition.Condition {
-	found := b.writeConditions(func(string) bool { return true })
+	found := b.missingDirConditions()
+	found = append(found, b.writeConditions(func(string) bool { return true })...)
 	if held := b.HeldTombstones(); len(held) > 0 {
 		found = append(found, condition.New(condition.TombstonesHeld, fmt.Sprintf(
 			"compaction keeps expired tombstones and markers in %s (first: %s) until broker %s has them",

@@ -23,10 +23,15 @@ func integrityOf(log *storage.Log) *integrity.Report {
 	return in
 }
 
-// Integrity reports the state of a replica's log, or nil if there is no such log here.
+// Integrity reports the state of a replica's log, or nil if there is no such replica here or it is offline
+// for another reason than a missing log directory.
 func (b *Broker) Integrity(tp model.TopicPartition) *integrity.Report {
-	if p := b.partition(tp); p != nil && p.Log() != nil {
+	switch p := b.partition(tp); {
+	case p == nil:
+	case p.Log() != nil:
 		return integrityOf(p.Log())
+	case p.awaitsDir():
+		return new(integrity.OfMissingDir())
 	}
 	return nil
 }

@@ -150,6 +150,9 @@ func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir,
 			return []*storage.LogDir{f}, f.Failed()
 		}
 	}
+	if err := b.checkNewLog(p, part); err != nil {
+		return nil, err
+	}
 	f, err := b.place(p.Name(), part)
 	return []*storage.LogDir{f}, err
 }
@@ -157,12 +160,7 @@ func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir,
 // openLog opens or creates a partition's log in the log directories that locate returned.
 func (b *Broker) openLog(p *Partition, part *image.Partition, logDirs []*storage.LogDir) (*storage.Log, error) {
 	o := b.logOptions(p, part)
-	if id, _ := b.assigned(part); id == model.DirLost && !p.sole(part) {
-		// The metadata no longer names the replica's log directory, so the controller cannot tell
-		// whether that directory was replaced, and would elect an empty log as the last known
-		// leader.
-		o.Incomplete = true
-	}
+	o.Incomplete = b.startsIncomplete(p, part)
 	if len(logDirs) == 1 {
 		if err := b.revive(p, logDirs[0]); err != nil {
 			return nil, err
@@ -214,7 +212,6 @@ func (b *Broker) place(tp model.TopicPartition, part *image.Partition) (*storage
 		if f := b.byID(id); f != nil {
 			return f, f.Failed()
 		}
-		// Like Kafka, assume that the disk was replaced. An unmounted disk looks the same.
 		b.cfg.Log.Warn(
 			"log directory of a replica not found; recreating the replica without records. "+
 				"If a disk is not mounted, stop this node and mount it",

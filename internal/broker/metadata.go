@@ -178,14 +178,20 @@ func (b *Broker) reconfigure(topic *Topic, img *image.Image) {
 	topic.settings.Store(s)
 	it, ok := img.TopicByID(topic.ID)
 	for _, p := range *topic.parts.Load() {
-		if p == nil || p.Log() == nil {
+		if p == nil {
 			continue
 		}
-		p.Log().SetConfigLater(b.logConfig(s.Topic))
+		if log := p.Log(); log != nil {
+			log.SetConfigLater(b.logConfig(s.Topic))
+		}
 		if !ok {
 			continue
 		}
-		if part, ok := it.Partition(p.Index); ok { // min.insync.replicas may have changed
+		switch part, exists := it.Partition(p.Index); {
+		case !exists:
+		case p.awaitsDir() && s.UncleanElection:
+			b.openAgain(p, part)
+		case p.Log() != nil: // min.insync.replicas may have changed
 			b.assume(p, part)
 		}
 	}

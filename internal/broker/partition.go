@@ -58,6 +58,9 @@ type Partition struct {
 	// log is nil if it could not be opened. A move to another log directory replaces it.
 	log atomic.Pointer[storage.Log]
 
+	// mayStartEmpty is set once the loss of the replica's log directory has been accepted.
+	mayStartEmpty atomic.Bool
+
 	// role is replaced by the goroutine that applies metadata. It changes together with the lead
 	// field, while mu is held.
 	role atomic.Pointer[Role]

@@ -240,7 +240,7 @@ func (r *repair) explain(err error) {
 	case p.sole(part):
 		log.Error(
 			"records are lost on the only replica, and reading them fails; "+
-				"restore the partition's directory from a backup, or skip them with `"+
+				"`ottla restore --topic` copies those of a backup into a new topic; skip them here with `"+
 				command+"`",
 			"lost_offsets",
 			describeLoss(x),
@@ -317,6 +317,9 @@ func (b *Broker) AcceptLoss(tp model.TopicPartition) error {
 	p := b.partition(tp)
 	if p == nil {
 		return ErrNoPartition
+	}
+	if p.awaitsDir() {
+		return b.startEmpty(p)
 	}
 	if err := p.Role().Dead; err != nil {
 		return err

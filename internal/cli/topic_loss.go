@@ -21,6 +21,9 @@ consumers skip the offsets that it lacks. Start every broker that can be started
 replicas repair each other. While another running replica has records that this one lacks,
 the command refuses to give them up without --discard-intact.
 
+A partition whose only replica was on a lost disk starts empty. --broker selects all such
+partitions of one broker.
+
 Without --execute the command only prints what would be lost. A partition that has a
 complete leader is left unchanged.`
 
@@ -28,6 +31,7 @@ complete leader is left unchanged.`
 type lossOptions struct {
 	execute       bool
 	discardIntact bool
+	broker        int32
 }
 
 func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
@@ -37,9 +41,19 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 		Short: "Accept the loss of records and make a partition available again",
 		Long:  acceptLossLong,
 		Example: "  ottla topic accept-loss orders-0\n  ottla topic accept-loss orders-0 --execute\n" +
-			"  ottla topic accept-loss orders-{0..99}",
-		Args: arguments(1, -1),
+			"  ottla topic accept-loss orders-{0..99}\n  ottla topic accept-loss --broker 2",
+		Args: func(cmd *cobra.Command, names []string) error {
+			if cmd.Flags().Changed("broker") {
+				return arguments(0, 0)(cmd, names)
+			}
+			return arguments(1, -1)(cmd, names)
+		},
 		RunE: func(cmd *cobra.Command, names []string) error {
+			if cmd.Flags().Changed("broker") {
+				return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+					return acceptLostDirs(ctx, h, a, opts)
+				})
+			}
 			var parts []model.TopicPartition
 			for _, name := range names {
 				topic, p, ok := admin.ParsePartition(name)
@@ -62,7 +76,25 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().BoolVar(&opts.execute, "execute", false, "accept the loss instead of only printing it")
 	cmd.Flags().BoolVar(&opts.discardIntact, "discard-intact", false,
 		"also give up records that another running replica still has")
+	cmd.Flags().Int32Var(&opts.broker, "broker", 0,
+		"instead of named partitions, all whose only replica is in a missing log directory of this broker")
 	return cmd
+}
+
+// acceptLostDirs is acceptLoss for each partition that awaits a log directory of a broker.
+func acceptLostDirs(ctx context.Context, h Host, a *admin.Client, opts lossOptions) error {
+	parts, err := a.AwaitingDirs(ctx, opts.broker)
+	if err != nil {
+		return err
+	}
+	if len(parts) == 0 {
+		fmt.Fprintf(h.Out, "no loss to accept: no partition waits for a log directory of broker %d\n", opts.broker)
+	}
+	var errs []error
+	for _, tp := range parts {
+		errs = append(errs, acceptLoss(ctx, h, a, tp, opts))
+	}
+	return errors.Join(errs...)
 }
 
 func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPartition, opts lossOptions) error {
@@ -115,6 +147,11 @@ func checkSurplus(h Host, plan *admin.Loss, opts lossOptions) error {
 func printLoss(h Host, plan *admin.Loss) {
 	best := plan.Best
 	tp := plan.Best.TopicPartition
+	if best.DirMissing {
+		fmt.Fprintf(h.Out, "%s: its log directory on broker %d is missing; all local records are lost, "+
+			"and their offsets will be reused\n", tp, best.Broker)
+		return
+	}
 	fmt.Fprintf(h.Out, "%s: the replica on broker %d is used; its end offset is %d\n", tp, best.Broker, best.Reached())
 	if len(best.Lost) > 0 {
 		fmt.Fprintf(h.Out, "%s: offsets %s are lost and will be skipped\n", tp, best.LostOffsets())

@@ -64,6 +64,7 @@ func (n *Node) conditionsWith(parts []condition.Part) (found []condition.Conditi
 	}
 	found = append(found, n.broker.LinkConditions()...)
 	found = append(found, n.storeConditions()...)
+	found = append(found, n.queue.Conditions()...)
 	return append(found, n.broker.Conditions()...)
 }
 

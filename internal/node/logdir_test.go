@@ -306,38 +306,6 @@ func TestAnUnusableLogDirIsSkippedAtStartup(t *testing.T) {
 	}
 }
 
-// An empty log directory may be a new disk or an unmounted one. Its partitions are recreated empty,
-// with a warning in the log.
-func TestAReplacedLogDirIsLogged(t *testing.T) {
-	mem := vfs.NewMem()
-	f := startSeeded(t, mem, 1, twoLogDirs)
-	c := f.dial()
-	c.create("t", 6)
-	f.awaitDirAssignments("t")
-	c.c.Close()
-	f.stop()
-	if err := mem.RemoveAll("/b"); err != nil {
-		t.Fatal(err)
-	}
-	f = start(t, mem, twoLogDirs)
-	defer f.stop()
-	c = f.dial()
-	defer c.c.Close()
-	for p := range int32(6) {
-		var code int16
-		wait.Until(t, "the election of a replica that was created again", func() bool {
-			code = c.produceTo("t", p, "x")
-			return code != kerr.NotLeaderForPartition.Code
-		})
-		if code != 0 {
-			t.Errorf("partition %d: error %d", p, code)
-		}
-	}
-	if reported := f.node.Logged("log directory of a replica not found"); len(reported) != 3 {
-		t.Errorf("3 partitions were in the folder, the log tells of\n%s", strings.Join(reported, "\n"))
-	}
-}
-
 // An operator error is not treated as a disk failure: the node does not start until it is fixed.
 func TestAMisconfiguredLogDirPreventsStartup(t *testing.T) {
 	leak.Check(t)

@@ -80,6 +80,12 @@ groups:
         annotations:
           summary: 'a disk of {{ $labels.instance }} has failed'
           description: 'Check the disk and the node''s log, repair or replace the disk, then restart the node.'
+      - alert: OttlaLogDirMissing
+        expr: 'ottla_node_conditions{condition="disk_missing"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'partitions are offline, because a disk of {{ $labels.instance }} is missing'
+          description: 'Mount the disk and restart the node; if the disk is lost, start the partitions empty with `ottla topic accept-loss --broker ID`.'
       - alert: OttlaControllerUnreachable
         expr: 'ottla_node_conditions{condition="controller_unreachable"} > 0'
         labels: {severity: critical}
@@ -116,6 +122,12 @@ groups:
         annotations:
           summary: 'the clock of {{ $labels.instance }} has jumped, and retention ignores the new time'
           description: 'Correct the clock; if it is right, wait, or set the node''s ottla.clock.jump.wait.ms to 0 with `ottla config set` until this warning ends.'
+      - alert: OttlaDeadLettersFailing
+        expr: 'ottla_node_conditions{condition="dead_letters_failing"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: 'a share group on {{ $labels.instance }} waits for its dead-letter topic'
+          description: 'Create or correct the dead-letter topic; to go on without dead letters, remove errors.deadletterqueue.topic.name from the group.'
       - alert: OttlaTombstonesHeld
         expr: 'ottla_node_conditions{condition="tombstones_held"} > 0'
         labels: {severity: warning}

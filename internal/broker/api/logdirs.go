@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
@@ -76,7 +77,12 @@ func (c call) describeLogDirs() {
 		}
 	}
 	all := req.Topics == nil
-	for _, f := range c.s.cfg.Broker.DescribeLogDirs(func(tp model.TopicPartition) bool { return all || wanted[tp] }) {
+	want := func(tp model.TopicPartition) bool { return all || wanted[tp] }
+	dirs := c.s.cfg.Broker.DescribeLogDirs(want)
+	if tagged(&req.UnknownTags, feature.IntegrityTag, "") {
+		dirs = append(dirs, c.missingDir(want)...)
+	}
+	for _, f := range dirs {
 		d := kmsg.NewDescribeLogDirsResponseDir()
 		d.Dir = f.Path
 		d.ErrorCode = code(f.Err)
@@ -110,6 +116,20 @@ func (c call) describeLogDirs() {
 		}
 	}
 	c.reply(resp)
+}
+
+// missingDir returns an entry without a path for the selected replicas whose log directory is missing, or nil.
+func (c call) missingDir(want func(model.TopicPartition) bool) []broker.LogDirState {
+	missing := broker.LogDirState{Err: broker.ErrLogDir}
+	for _, tp := range c.s.cfg.Broker.AwaitingDirs() {
+		if want(tp) {
+			missing.Replicas = append(missing.Replicas, broker.ReplicaState{TopicPartition: tp})
+		}
+	}
+	if len(missing.Replicas) == 0 {
+		return nil
+	}
+	return []broker.LogDirState{missing}
 }
 
 // addIntegrity reports the state of a replica's log; with onlyAffected, only if it has or had

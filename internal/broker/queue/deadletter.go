@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,20 +17,24 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/delivery"
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // Dead letters (KIP-1191) take three steps: the records become Archiving in the share coordinator,
 // they are written to the dead-letter topic, and they become Archived. A new leader resumes at the
 // second step, so a dead letter can be written twice but is not lost.
+//
+// Kafka archives the records without dead letters if the topic cannot be used. Here they wait for it,
+// which stops their share-partition when its window is full.
 
-// errUndeliverable marks a failure that no retry resolves. As in Kafka, the records are then archived
-// without dead letters, so that a wrong config does not stop the group.
-var errUndeliverable = errors.New("the dead-letter topic cannot be used")
+// errNoTopic ends the wait: the records are archived as in a group that never had a dead-letter topic.
+var errNoTopic = errors.New("the group no longer has a dead-letter topic")
 
 // errDownloading makes the writer of dead letters try again after a pause.
 var errDownloading = errors.New("the original records are being read from the object store")
@@ -44,6 +49,7 @@ func (p *partition) writeDeadLetters() {
 		letters := p.state.DeadLetters()
 		if len(letters) == 0 || !p.alive() {
 			p.lettering = false
+			p.letterErr.Store(nil)
 			p.mu.Unlock()
 			return
 		}
@@ -52,7 +58,7 @@ func (p *partition) writeDeadLetters() {
 		switch {
 		case err == nil:
 			p.s.counts.letters.Add(total(done))
-		case errors.Is(err, errUndeliverable):
+		case errors.Is(err, errNoTopic):
 			p.s.counts.droppedLetters.Add(total(done))
 			p.s.cfg.Log.Error(
 				"share group archived records without dead letters",
@@ -65,6 +71,7 @@ func (p *partition) writeDeadLetters() {
 			)
 		default:
 			if failures >= quietFailures {
+				p.letterErr.Store(&err)
 				p.s.letterLog.Do(func() {
 					p.s.cfg.Log.Warn("cannot write to the dead-letter topic; retrying",
 						"group", p.key.Group, "partition", p.local.Name().String(), "error", err)
@@ -77,10 +84,27 @@ func (p *partition) writeDeadLetters() {
 			continue
 		}
 		failures = 0
+		p.letterErr.Store(nil)
 		p.mu.Lock()
 		p.state.Archive(done)
 		p.commitLocked()
 	}
+}
+
+// Conditions returns one condition for all share-partitions whose dead letters keep failing. It does no I/O.
+func (s *Service) Conditions() []condition.Condition {
+	var causes []string
+	for _, p := range s.loaded() {
+		if err := p.letterErr.Load(); err != nil {
+			causes = append(causes, fmt.Sprintf("%s of share group %s: %v", p.local.Name(), p.key.Group, *err))
+		}
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	return []condition.Condition{condition.New(condition.DeadLettersFailing, fmt.Sprintf(
+		"dead letters cannot be written, which stops the deliveries of %s; first: %s",
+		human.Count(len(causes), "partition", "partitions"), slices.Min(causes)))}
 }
 
 func total(letters []delivery.DeadLetter) (n int64) {
@@ -113,17 +137,10 @@ func (p *partition) sendDeadLetters(letters []delivery.DeadLetter) ([]delivery.D
 			break
 		}
 	}
-	if isWrongTime(err) { // the letters wait until the clocks agree
-		return done, err
+	if err != nil {
+		return done, fmt.Errorf("writing to %s: %w", topic.Name, err)
 	}
-	var k *kerr.Error
-	if errors.As(err, &k) && (!k.Retriable || k == kerr.CorruptMessage) && k != kerr.UnknownServerError ||
-		errors.Is(err, broker.ErrTooLarge) ||
-		errors.Is(err, batch.ErrInvalid) || errors.Is(err, batch.ErrTooLarge) ||
-		errors.Is(err, storage.ErrTooLarge) {
-		err = fmt.Errorf("%w: %s rejected the records: %w", errUndeliverable, topic.Name, err)
-	}
-	return done, err
+	return done, nil
 }
 
 func isWrongTime(err error) bool {
@@ -136,16 +153,16 @@ func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.To
 	b := s.cfg.Broker
 	prefix := b.Settings().String(config.ErrorsDeadletterqueueTopicNamePrefix)
 	if name == "" {
-		return nil, 0, fmt.Errorf("%w: the group no longer has one", errUndeliverable)
+		return nil, 0, errNoTopic
 	}
 	if !strings.HasPrefix(name, prefix) {
-		return nil, 0, fmt.Errorf("%w: the name %s does not start with %q (%s)",
-			errUndeliverable, name, prefix, config.ErrorsDeadletterqueueTopicNamePrefix)
+		return nil, 0, fmt.Errorf("the name %s does not start with %q (%s)",
+			name, prefix, config.ErrorsDeadletterqueueTopicNamePrefix)
 	}
 	if _, ok := b.Image().Topic(name); !ok {
 		if !b.Settings().Bool(config.ErrorsDeadletterqueueAutoCreateTopicsEnable) {
-			return nil, 0, fmt.Errorf("%w: %s does not exist; create it, or set %s=true",
-				errUndeliverable, name, config.ErrorsDeadletterqueueAutoCreateTopicsEnable)
+			return nil, 0, fmt.Errorf("%s does not exist; create it, or set %s=true",
+				name, config.ErrorsDeadletterqueueAutoCreateTopicsEnable)
 		}
 		err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{
 			Topic:             name,
@@ -156,11 +173,8 @@ func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.To
 				{Name: "message.timestamp.type", Value: new("CreateTime")},
 			},
 		})
-		if errors.Is(err, kerr.InvalidTopicException) {
-			err = fmt.Errorf("%w: creating %s: %w", errUndeliverable, name, err)
-		}
 		if err != nil {
-			return nil, 0, err
+			return nil, 0, fmt.Errorf("creating %s: %w", name, err)
 		}
 	}
 	img := b.Image()
@@ -170,7 +184,7 @@ func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.To
 	}
 	settings := b.Settings().Topic(img.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
 	if !settings.DeadLetter {
-		return nil, 0, fmt.Errorf("%w: set errors.deadletterqueue.group.enable=true on %s", errUndeliverable, name)
+		return nil, 0, fmt.Errorf("%s lacks errors.deadletterqueue.group.enable=true", name)
 	}
 	return t, int(settings.MaxMessageBytes), nil
 }
@@ -327,7 +341,7 @@ func (s *Service) produce(ctx context.Context, t *image.Topic, index int32, reco
 		b.Send(part.Leader, req, func(resp kmsg.Response, err error) {
 			if r, ok := resp.(*kmsg.ProduceResponse); ok && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 {
 				got <- kerr.ErrorForCode(r.Topics[0].Partitions[0].ErrorCode)
-			} else { // not wrapped: a Kafka error of the connection does not make the records undeliverable
+			} else {
 				got <- fmt.Errorf("no response from broker %d: %s", part.Leader, fmt.Sprint(err))
 			}
 		})

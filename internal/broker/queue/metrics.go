@@ -43,7 +43,7 @@ func (s *Service) registerMetrics() {
 	)
 	letters := t.Counter(
 		"ottla_share_dead_letters_total",
-		"Number of records for dead-letter topics, by result: written, or dropped because the topic cannot be used.",
+		"Number of records for dead-letter topics, by result: written, or dropped because the group no longer has one.",
 		"result",
 	)
 	writes := t.Counter("ottla_share_state_writes_total",

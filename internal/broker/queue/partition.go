@@ -30,6 +30,9 @@ type partition struct {
 	sessions atomic.Int32 // number of sessions that use it; incremented only under Service.mu
 	failed   atomic.Pointer[error]
 
+	// letterErr is why dead letters have kept failing for longer than a failover takes, or nil.
+	letterErr atomic.Pointer[error]
+
 	// reading lets one fetch at a time read the log, so that fetches do not read the same batches.
 	// Unlike mu, it is held during I/O.
 	reading iolock.Mutex

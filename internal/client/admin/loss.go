@@ -115,6 +115,20 @@ func (c *Client) AcceptLoss(ctx context.Context, plan *Loss) (leader int32, err 
 	return leader, nil
 }
 
+// AwaitingDirs returns the partitions that are offline because their only replica is in a missing log directory of a
+// broker.
+func (c *Client) AwaitingDirs(ctx context.Context, broker int32) (found []model.TopicPartition, _ error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	replicas, err := readIntegrity(ctx, c.cl, broker, nil)
+	for _, r := range replicas {
+		if r.DirMissing {
+			found = append(found, r.TopicPartition)
+		}
+	}
+	return found, err
+}
+
 // Replica is a broker's integrity report for its replica of a partition.
 type Replica struct {
 	integrity.Report
@@ -287,6 +301,9 @@ func (c *Client) checkCorruption(ctx context.Context, s *Cluster) (found []Probl
 		replicas, failed := readIntegrity(ctx, c.cl, id, nil)
 		err = errors.Join(err, failed)
 		for _, r := range replicas {
+			if r.DirMissing { // the broker reports one condition for all of these
+				continue
+			}
 			leader := int32(-1)
 			i := slices.IndexFunc(s.Partitions, func(p Partition) bool { return p.TopicPartition == r.TopicPartition })
 			if i >= 0 {
@@ -314,7 +331,7 @@ func (r Replica) problem(leader int32) Problem {
 		return Problem{
 			Bad,
 			what + ", and reading them fails",
-			"restore the partition's directory from a backup, or skip them with " + command,
+			"`ottla restore --topic` copies those of a backup into a new topic; skip them here with " + command,
 		}
 	case leader < 0:
 		return Problem{

@@ -383,7 +383,9 @@ func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (f
 		return found
 	}
 	return append(found, Problem{
-		Bad, fmt.Sprintf("share group %s drops its dead letters: its dead-letter topic %s %s", group, topic, why), fix,
+		Bad,
+		fmt.Sprintf("share group %s cannot write dead letters: its dead-letter topic %s %s", group, topic, why),
+		fix,
 	})
 }
 

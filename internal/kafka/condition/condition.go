@@ -21,6 +21,7 @@ const (
 	DiskStalled           Kind = "disk_stalled"
 	DiskReadOnly          Kind = "disk_read_only"
 	DiskFailed            Kind = "disk_failed"
+	DiskMissing           Kind = "disk_missing"
 	ControllerUnreachable Kind = "controller_unreachable"
 	BrokerUnreachable     Kind = "broker_unreachable"
 	BelowMinISR           Kind = "below_min_isr"
@@ -28,6 +29,7 @@ const (
 	WritesFailing         Kind = "writes_failing"
 	ClockJumped           Kind = "clock_jumped"
 	TombstonesHeld        Kind = "tombstones_held"
+	DeadLettersFailing    Kind = "dead_letters_failing"
 	UploadsStalled        Kind = "uploads_stalled"
 	RemoteReadsFailing    Kind = "remote_reads_failing"
 	RemoteDataLost        Kind = "remote_data_lost"
@@ -76,6 +78,12 @@ func Definitions() []Definition {
 			Fix:   "check the disk and the node's log, repair or replace the disk, then restart the node",
 		},
 		{
+			Kind:  DiskMissing,
+			Level: Bad,
+			Fix: "mount the disk and restart the node; if the disk is lost, start the partitions empty with " +
+				"`ottla topic accept-loss --broker ID`",
+		},
+		{
 			Kind:  ControllerUnreachable,
 			Level: Bad,
 			Fix: "check that a majority of the controllers is running, " +
@@ -113,6 +121,12 @@ func Definitions() []Definition {
 			Kind:  TombstonesHeld,
 			Level: Warn,
 			Fix:   "start the absent brokers, or move their replicas with `ottla cluster reassign`",
+		},
+		{
+			Kind:  DeadLettersFailing,
+			Level: Bad,
+			Fix: "create or correct the dead-letter topic; to go on without dead letters, " +
+				"remove errors.deadletterqueue.topic.name from the group",
 		},
 		{
 			Kind:  UploadsStalled,

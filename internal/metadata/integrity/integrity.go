@@ -25,7 +25,14 @@ type Report struct {
 
 	// Quarantine is the directory with the reports of past corruption, if there are any.
 	Quarantine string `json:"quarantine,omitempty"`
+
+	// DirMissing means that the replica has no log, because its log directory is missing.
+	DirMissing bool `json:"dir_missing,omitempty"`
 }
+
+// OfMissingDir returns the report of a replica whose log directory is missing. Its end is unknown, so
+// offset 0 stands for all that it had.
+func OfMissingDir() Report { return Report{Lost: [][2]model.Offset{{0, 1}}, DirMissing: true} }
 
 // Without returns the report of a replica that also lacks the offsets in [from, to). Applied to all replicas, it keeps
 // offsets that never had records out of a comparison.
