@@ -1,19 +1,25 @@
 package share
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 )
 
 // A state refers to the log as it was in the state's leader epoch. An unclean election can truncate
 // that log, and later records then reuse its offsets. A leader therefore sends its leader epoch history
 // with each Read. The coordinator discards the state from the first offset of a later epoch on, in the
 // same record that raises the state's leader epoch, so no crash can separate the two.
+//
+// A second unclean election can bring back records of an earlier epoch, at offsets where the state refers
+// to others. A snapshot therefore keeps the history that its leader sent, for comparison with the next.
 //
 // After clean elections nothing is discarded: a leader delivers only records below its high watermark,
 // and every later epoch starts at or above that.
@@ -72,12 +78,81 @@ func (e *entry) divergence(log History) (_ model.Offset, ok bool) {
 	if e.epochUnknown && (log.End < 0 || e.extent() <= log.End) {
 		return model.NoOffset, false // the state may stem from an offset reset in any later epoch
 	}
-	for _, later := range log.Epochs {
-		if later.Epoch > e.LeaderEpoch {
-			return later.Start, later.Start < e.extent()
+	at := e.extent()
+	if i := slices.IndexFunc(log.Epochs, func(s EpochStart) bool { return s.Epoch > e.LeaderEpoch }); i >= 0 {
+		at = min(at, log.Epochs[i].Start)
+	}
+	if e.knowsHistory() {
+		at = commonEnd(e.history, log.Epochs, at)
+	}
+	return at, at < e.extent()
+}
+
+// knowsHistory reports whether the stored history is that of the state's leader epoch. A coordinator of an
+// earlier release raises the epoch alone.
+func (e *entry) knowsHistory() bool {
+	return len(e.history) > 0 && e.history[len(e.history)-1].Epoch == e.LeaderEpoch
+}
+
+// commonEnd returns the highest offset up to end below which two logs are the same, as far as both histories
+// reach back.
+//
+// It searches backwards, because logs that have the same epoch at an offset are the same up to there
+// (KIP-101). Earlier starts can differ all the same, if one replica has copied a compacted log.
+func commonEnd(a, b []EpochStart, end model.Offset) model.Offset {
+	for {
+		inA, knownInA := epochBefore(a, end)
+		inB, knownInB := epochBefore(b, end)
+		if !knownInA || !knownInB || inA.Epoch == inB.Epoch {
+			return end
+		}
+		end = max(inA.Start, inB.Start)
+	}
+}
+
+// epochBefore returns the epoch of the last record below an offset.
+func epochBefore(epochs []EpochStart, offset model.Offset) (_ EpochStart, known bool) {
+	for _, e := range slices.Backward(epochs) {
+		if e.Start < offset {
+			return e, true
 		}
 	}
-	return model.NoOffset, false
+	return EpochStart{}, false
+}
+
+// storedEpochs is how many of the latest leader epochs a snapshot keeps.
+const storedEpochs = 32
+
+// latest returns the epochs that a snapshot keeps.
+func (h History) latest() []EpochStart { return h.Epochs[max(0, len(h.Epochs)-storedEpochs):] }
+
+// encodeSnapshot returns a snapshot's value. The history follows Kafka's tagged fields as one more, which Kafka
+// and earlier releases skip.
+func encodeSnapshot(v *record.ShareSnapshotValue, history []EpochStart) []byte {
+	value := v.Append([]byte{0, 0}, 0)
+	if len(history) == 0 {
+		return value
+	}
+	// Without tagged fields, their count is the last byte.
+	untagged := *v
+	untagged.DeliveryCompleteCount = -1
+	value[len(untagged.Append([]byte{0, 0}, 0))-1]++
+
+	field := History{Epochs: history, End: model.NoOffset}.encode()
+	value = binary.AppendUvarint(value, feature.ShareHistoryTag)
+	value = binary.AppendUvarint(value, uint64(len(field)))
+	return append(value, field...)
+}
+
+// storedHistory returns the history in a snapshot's value, which decodes as v, or nil.
+func storedHistory(v *record.ShareSnapshotValue, value []byte) []EpochStart {
+	known := min(len(encodeSnapshot(v, nil)), len(value))
+	field, found := bytes.CutPrefix(value[known:], binary.AppendUvarint(nil, feature.ShareHistoryTag))
+	size, n := binary.Uvarint(field)
+	if !found || n <= 0 || size > uint64(len(field)-n) {
+		return nil
+	}
+	return decodeHistory(field[n:][:size]).Epochs
 }
 
 // The value of feature.ShareHistoryTag is the log end offset, followed by each epoch and its start offset.
@@ -89,16 +164,19 @@ const (
 
 // tags returns the tagged fields that carry the history in a request.
 func (h History) tags() (tags kmsg.Tags) {
-	if len(h.Epochs) == 0 {
-		return tags
+	if len(h.Epochs) > 0 {
+		tags.Set(feature.ShareHistoryTag, h.encode())
 	}
+	return tags
+}
+
+func (h History) encode() []byte {
 	b := binary.BigEndian.AppendUint64(nil, uint64(h.End))
 	for _, e := range h.Epochs {
 		b = binary.BigEndian.AppendUint32(b, uint32(e.Epoch))
 		b = binary.BigEndian.AppendUint64(b, uint64(e.Start))
 	}
-	tags.Set(feature.ShareHistoryTag, b)
-	return tags
+	return b
 }
 
 // historyOf returns the history in a request's tagged fields. It ignores a malformed one.
@@ -109,6 +187,10 @@ func historyOf(tags kmsg.Tags) History {
 			b = value
 		}
 	})
+	return decodeHistory(b)
+}
+
+func decodeHistory(b []byte) History {
 	if len(b) < offsetBytes || (len(b)-offsetBytes)%epochStartBytes != 0 {
 		return History{}
 	}

@@ -1,7 +1,10 @@
 package share
 
 import (
+	"encoding/hex"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -92,6 +95,50 @@ func TestProgressAfterARewindSurvivesTheNextElection(t *testing.T) {
 	for _, log := range []History{logOf(10, 0, 10), logOf(200, 0, 10, 150)} { // the first is a delayed duplicate
 		if got, want := h.inspect(Read, log), "60+0 [{110 110 0 1}]"; got != want {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestRecordsThatASecondUncleanElectionBringsBackAreDelivered(t *testing.T) {
+	// The first election drops the records of epoch 0 from offset 10 on. The group then finishes others up to 60.
+	for name, c := range map[string]struct {
+		read []History // by the leaders in between
+		log  History
+		want string
+	}{
+		"the old leader returns":    {log: logOf(130, 0, -1, 130), want: "10+0 []"},
+		"after a clean election":    {[]History{logOf(60, 0, 10, 60)}, logOf(130, 0, -1, -1, 130), "10+0 []"},
+		"an epoch without records":  {[]History{logOf(60, 0, 10, 60)}, logOf(60, 0, 10, -1, 60), "60+0 []"},
+		"a copy of a compacted log": {log: logOf(60, 0, 40, 60), want: "60+0 []"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := consumed(t)
+			h.inspect(Read, logOf(10, 0, 10))
+			for range 4 { // through a snapshot
+				h.do(Write, "g", State{LeaderEpoch: 1, Start: 60}, nil)
+			}
+			for _, log := range c.read {
+				h.inspect(Read, log)
+			}
+			if got := h.inspect(Read, c.log); got != c.want {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+func TestASnapshotWithAHistoryHasKafkasFormat(t *testing.T) {
+	history := []EpochStart{{3, 10}}
+	const field = "b84e14" + "ffffffffffffffff" + "00000003000000000000000a"
+	for _, complete := range []int32{-1, 7} {
+		want := record.ShareSnapshotValue{LeaderEpoch: 3, StartOffset: 12, DeliveryCompleteCount: complete}
+		value := encodeSnapshot(&want, history)
+		var got record.ShareSnapshotValue
+		if err := got.Read(value[2:], 0); err != nil || got.String() != want.String() {
+			t.Errorf("decoded %v, %v; want %v", &got, err, &want)
+		}
+		if !strings.HasSuffix(hex.EncodeToString(value), field) || !slices.Equal(storedHistory(&got, value), history) {
+			t.Errorf("%x has the history %v", value, storedHistory(&got, value))
 		}
 	}
 }

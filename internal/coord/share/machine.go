@@ -58,6 +58,7 @@ type entry struct {
 	updates          int          // number of updates since then
 	created, written int64        // timestamps of the snapshot
 	epochUnknown     bool         // LeaderEpoch is placeholderEpoch
+	history          []EpochStart // the latest epochs of the log that the state refers to; see knowsHistory
 }
 
 // Two leader epochs in a snapshot have a special meaning.
@@ -104,6 +105,7 @@ func (m *Machine) Replay(offset model.Offset, _ int64, _ model.Producer, r coord
 			created:       v.CreateTimestamp,
 			written:       v.WriteTimestamp,
 			epochUnknown:  v.LeaderEpoch == placeholderEpoch,
+			history:       storedHistory(v, r.Value),
 		}
 		e.State = State{StateEpoch: v.StateEpoch, Start: model.NoOffset}.
 			with(
@@ -245,18 +247,28 @@ func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord
 // read returns the state for a leader. For a new leader epoch it adds the record that fences earlier
 // leaders, and that discards the state of records that the leader's log does not have.
 func (m *Machine) read(r *coord.Result, ask *Request, e *entry, now int64) State {
-	if ask.LeaderEpoch == e.LeaderEpoch {
+	sameEpoch := ask.LeaderEpoch == e.LeaderEpoch
+	if len(ask.Log.Epochs) == 0 { // a leader in its partition's first epoch, or one of Apache Kafka
+		if !sameEpoch {
+			fence := State{LeaderEpoch: ask.LeaderEpoch, Start: e.Start, Complete: e.Complete}
+			r.Records = m.change(ask.Of, e, fence, now)
+		}
 		return e.State
 	}
-	at, diverges := e.divergence(ask.Log)
-	if !diverges {
-		r.Records = m.change(ask.Of, e, State{LeaderEpoch: ask.LeaderEpoch, Start: e.Start, Complete: e.Complete}, now)
+	if sameEpoch && e.knowsHistory() {
 		return e.State
 	}
-	kept := e.below(at)
+	kept := e.State
+	if at, diverges := e.divergence(ask.Log); diverges {
+		kept = e.below(at)
+		r.Effects = []any{Rewind{Of: ask.Of, LeaderEpoch: e.LeaderEpoch, From: e.extent(), To: at}}
+	}
 	kept.LeaderEpoch = ask.LeaderEpoch
-	r.Records = []coord.Record{e.snapshot(ask.Of, kept, now, now)} // an update cannot remove ranges
-	r.Effects = []any{Rewind{Of: ask.Of, LeaderEpoch: e.LeaderEpoch, From: e.extent(), To: at}}
+
+	// An update can neither remove ranges nor hold a history.
+	next := *e
+	next.history = ask.Log.latest()
+	r.Records = []coord.Record{next.snapshot(ask.Of, kept, now, now)}
 	return kept
 }
 
@@ -338,7 +350,7 @@ func (e *entry) snapshot(key Key, s State, created, written int64) coord.Record 
 		WriteTimestamp:        written,
 		StateBatches:          batchesOf(s.Ranges),
 	}
-	return coord.Record{Key: key.encode(snapshotType), Value: v.Append([]byte{0, 0}, 0)}
+	return coord.Record{Key: key.encode(snapshotType), Value: encodeSnapshot(&v, e.history)}
 }
 
 func (k Key) encode(keyType byte) []byte {

@@ -95,7 +95,8 @@ const (
 const CleanedOffsetTag = 10_020
 
 // ShareHistoryTag is an Ottla tagged field of the partitions in ReadShareGroupState and
-// ReadShareGroupStateSummary requests. It holds the log's leader epoch history, as a share.History.
+// ReadShareGroupStateSummary requests. It holds the log's leader epoch history, as a share.History. A snapshot
+// in __share_group_state has the same field.
 const ShareHistoryTag = 10_040
 
 // The metadata.version levels that Ottla's code depends on.
