@@ -84,7 +84,6 @@ func unevenProgram(b builder) func(s *streams.State, key string) error {
 	versions.Stream().Merge(right(b))
 	first := func(acc, _ string) string { return acc }
 	shared := streams.NewStore("shared", streams.String, streams.String)
-	wide := streams.NewStore("wide", streams.String, streams.String)
 	put := func(store streams.Store[string, string]) func(*streams.Context[string, string]) func(record) error {
 		return func(c *streams.Context[string, string]) func(record) error {
 			s := store.Open(c)
@@ -93,13 +92,6 @@ func unevenProgram(b builder) func(s *streams.State, key string) error {
 	}
 	streams.Process(in, "p1", put(shared), shared)
 	streams.Process(in, "p2", put(shared), shared)
-	streams.Process(
-		in,
-		"p3",
-		func(*streams.Context[string, string]) func(record) error { return func(record) error { return nil } },
-		wide,
-	)
-	streams.Process(right(b), "p4", put(wide), wide)
 	repartitioned := right(b).Repartition("narrow", 3)
 	repartitioned.Merge(in)
 	fetch := func(w streams.WindowedTable[string, string]) func(*streams.State, string) (string, bool, error) {
@@ -117,7 +109,6 @@ func unevenProgram(b builder) func(s *streams.State, key string) error {
 		).Get,
 		"repartitioned": repartitioned.ToTable("three").Get,
 		"shared store":  shared.Get,
-		"wide store":    wide.Get,
 		"windows":       fetch(in.GroupByKey().Window(streams.Tumbling(size, 0)).Reduce("windows", first)),
 		"sessions":      fetch(in.GroupByKey().Sessions(streams.Session(gap, 0)).Reduce("sessions", first)),
 	}
@@ -141,6 +132,25 @@ func TestReadsUseThePartitionCountOfTheStoresInput(t *testing.T) {
 			streamstest.WriteAt(d, text(topic), key, "v", at(10))
 		}
 		must(t, check(d.State(), key))
+	}
+}
+
+func TestTheInputsOfAProcessorsStoreMustBeCopartitioned(t *testing.T) {
+	store := streams.NewStore("s", streams.String, streams.String)
+	open := func(*streams.Context[string, string]) func(record) error { return func(record) error { return nil } }
+	for name, program := range map[string]func(builder){
+		"merged": func(b builder) { streams.Process(left(b).Merge(right(b)), "p", open, store) },
+		"shared": func(b builder) {
+			streams.Process(left(b), "p", open, store)
+			streams.Process(right(b), "q", open, store)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := streams.NewBuilder()
+			program(b)
+			defer func() { mentions(t, fmt.Errorf("%v", recover()), "are not co-partitioned") }()
+			streamstest.New(nil, b, streamstest.Partitions(2), streamstest.Partitions(5, "r"))
+		})
 	}
 }
 

@@ -158,8 +158,8 @@ type Policy struct {
 	Batch int
 	// Watermarks makes time follow the calls of Advance only, and not the events.
 	Watermarks bool
-	// Replay logs the deletion of expired entries. Otherwise changelogs drop them by their timestamps,
-	// which is too early for old input.
+	// Replay logs the deletion of expired entries. Otherwise changelogs drop them by the highest time in
+	// their store, which can be far ahead of a watermark.
 	Replay bool
 	// Fail handles the error of one record. If it returns nil, the record is skipped.
 	Fail func(source *topology.Record, cause error) error

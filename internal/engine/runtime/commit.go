@@ -29,7 +29,6 @@ func (w *worker) commitIsDue() bool {
 // commit commits the outputs, changelog records and offsets of all tasks, and then updates the local stores.
 func (w *worker) commit() error {
 	defer func() { w.nextCommit = time.Now().Add(w.cfg.CommitInterval) }()
-	offsets := positions{}
 	prepared := map[*slot][]task.Position{}
 	for _, s := range w.slots {
 		if s.task == nil {
@@ -39,22 +38,12 @@ func (w *worker) commit() error {
 		if err != nil {
 			return err
 		}
-		if positions == nil {
-			continue
-		}
-		prepared[s] = positions
-		for i, fd := range s.feeds {
-			if fd != nil {
-				offsets[fd.partitionID] = position{
-					Position:    positions[i],
-					leaderEpoch: fd.cursor.PositionAt(positions[i].Offset).Epoch,
-					topicID:     fd.cursor.TopicID,
-				}
-			}
+		if positions != nil {
+			prepared[s] = positions
 		}
 	}
 	// After a failure reads fail too, and a task might have skipped a record for that.
-	if err := w.storage.failure(); err != nil || len(offsets) == 0 {
+	if err := w.storage.failure(); err != nil || len(prepared) == 0 {
 		return err
 	}
 	err := w.producer.flush()
@@ -62,9 +51,9 @@ func (w *worker) commit() error {
 	case err != nil:
 		return err
 	case w.producer.txn != nil:
-		err = w.member.commitTransaction(w.producer.txn, offsets)
+		err = w.member.commitTransaction(w.producer.txn, w.offsetsOf(prepared))
 	default:
-		err = w.member.commitOffsets(offsets)
+		err = w.member.commitOffsets(w.offsetsOf(prepared))
 	}
 	if err != nil {
 		return w.member.explain(needs("Read", err))
@@ -82,6 +71,26 @@ func (w *worker) commit() error {
 		}
 	}
 	return nil
+}
+
+// offsetsOf returns the offsets to commit for prepared tasks whose records have been acknowledged.
+func (w *worker) offsetsOf(prepared map[*slot][]task.Position) positions {
+	offsets := positions{}
+	for s, inputs := range prepared {
+		if ends := w.advanceEnds(s); len(ends) > 0 {
+			inputs = s.task.Positions(ends)
+		}
+		for i, fd := range s.feeds {
+			if fd != nil {
+				offsets[fd.partitionID] = position{
+					Position:    inputs[i],
+					leaderEpoch: fd.cursor.PositionAt(inputs[i].Offset).Epoch,
+					topicID:     fd.cursor.TopicID,
+				}
+			}
+		}
+	}
+	return offsets
 }
 
 // committed writes a task's committed changes to its stores. Each store has its own checkpoint, so a
@@ -119,6 +128,7 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 			s.LastBad = lastBad.Error()
 		}
 	})
+	w.reportLostUpdates(s)
 	return nil
 }
 

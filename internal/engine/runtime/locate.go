@@ -18,6 +18,7 @@ type location struct {
 	at         time.Time       // before the last stable offsets were listed
 	committed  bool            // some input has a committed offset
 	changelogs []logRange      // for each store
+	ends       []changelogEnd  // likewise; each commit advances them
 }
 
 // An inputLocation is where a task starts in one input. It is zero if the topic lacks the task's partition.
@@ -45,17 +46,24 @@ func (w *worker) locate(ctx context.Context, id taskID, standby bool) (l locatio
 		return l, err
 	}
 	sub := w.plan.sub(id)
+	l.changelogs = make([]logRange, len(w.plan.Subs[sub].Changelogs))
+	l.ends = make([]changelogEnd, len(l.changelogs))
 	for i, topic := range w.plan.Subs[sub].Changelogs {
-		var ranges []logRange
 		if topic < 0 {
-			ranges = []logRange{{}}
-		} else {
-			store := storeID{w.cfg.ID, w.plan.Topology.Subtopologies[sub].Stores[i].Name, id.Partition}
-			if ranges, err = w.locateStore(ctx, w.conn, store, topic); err != nil {
-				return l, err
-			}
+			continue
 		}
-		l.changelogs = append(l.changelogs, ranges...)
+		store := storeID{w.cfg.ID, w.plan.Topology.Subtopologies[sub].Stores[i].Name, id.Partition}
+		ranges, err := w.locateStore(ctx, w.conn, store, topic)
+		if err != nil {
+			return l, err
+		}
+		l.changelogs[i] = ranges[0]
+		if l.ends[i], err = w.locateEnd(ctx, store, topic, l.inputs, ranges[0]); err != nil {
+			return l, err
+		}
+		if l.ends[i].truncation != nil { // only a restore from the start can disprove that
+			l.changelogs[i].diverged = true
+		}
 	}
 	return l, nil
 }

@@ -61,6 +61,10 @@ type outPartition struct {
 	// end is the position after the last acknowledged record; its offset is 0 if it is unknown. A Produce response
 	// has no leader epoch, so that is the one in the metadata. If it was stale, a local store is restored needlessly.
 	end fetch.Position
+	// written is set by an acknowledgement, and cleared by the commit of a changelog. first is the offset of the
+	// first record in between.
+	written bool
+	first   int64
 }
 
 // partitionBatches are the batches that are being sent to one partition.
@@ -70,6 +74,7 @@ type partitionBatches struct {
 	sent     int          // the number of acknowledged batches
 	built    batch.Batch  // builders[sent]
 	leader   fetch.Leader // to which built is sent
+	first    int64        // the offset of the first acknowledged record, if end is known
 	end      fetch.Position
 }
 
@@ -189,7 +194,11 @@ func (p *producer) awaitInFlight() {
 	}
 	p.failed = cmp.Or(p.failed, <-p.result)
 	for _, s := range p.inFlight {
-		if s.end.Offset > s.to.end.Offset {
+		if s.end.Offset > 0 {
+			if !s.to.written {
+				s.to.first = s.first
+			}
+			s.to.written = true
 			s.to.end = s.end
 		}
 		// The builders are reused, with at most one that this round did not need.
@@ -322,6 +331,9 @@ func (s *partitionBatches) acknowledge(r *kmsg.ProduceResponseTopicPartition) er
 	switch {
 	case err == nil || errors.Is(err, kerr.DuplicateSequenceNumber):
 		if err == nil && r.BaseOffset >= 0 {
+			if s.end.Offset == 0 {
+				s.first = r.BaseOffset
+			}
 			s.end = fetch.Position{Offset: r.BaseOffset + int64(s.built.Count()), Epoch: s.leader.Epoch}
 		}
 		s.sent = s.sent + 1

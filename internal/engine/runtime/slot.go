@@ -40,6 +40,7 @@ type slot struct {
 	globals []*entries
 	ending  bool    // the end offsets of a bounded run have been requested
 	purge   []int64 // for each input, the committed offset if records before it can be deleted
+	expiry  expiry
 }
 
 // open adds a slot.
@@ -129,7 +130,10 @@ func (w *worker) openStores(s *slot) error {
 		}
 		fo := w.follow(w.fetcher, store, topic, s.location.changelogs[i:i+1])
 		var buf []byte
-		fo.apply = func(r *topology.Record) error { return task.Restore(spec, store, r, &buf) }
+		fo.apply = func(r *topology.Record) error {
+			s.location.ends[i].note(r)
+			return task.Restore(spec, store, r, &buf)
+		}
 		fo.expired = spec.Expired
 		s.stores = append(s.stores, store)
 		s.followers = append(s.followers, fo)
@@ -242,6 +246,7 @@ func (w *worker) start(s *slot) (err error) {
 	}
 	s.state = Running
 	w.openInputs(s)
+	w.reportLostUpdates(s)
 	w.log.Info("task is running", "task", s.id.Sub, "partition", s.id.Partition, "offsets_restored", s.restored)
 	w.publish()
 	return nil

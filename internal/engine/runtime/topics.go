@@ -178,6 +178,7 @@ func (p *plan) describe(c *conn) error {
 		if err := checkConfigs(&p.Topics[i], configs, p.ResetAdvice()); err != nil {
 			return err
 		}
+		endTimedRetention(c, &p.Topics[i], configs["retention.ms"])
 	}
 	return nil
 }
@@ -191,12 +192,11 @@ func checkConfigs(t *topology.Topic, actual map[string]string, reset string) err
 		return strings.Contains(configs["cleanup.policy"], policy)
 	}
 	retention, _ := strconv.ParseInt(actual["retention.ms"], 10, 64)
-	needed, _ := strconv.ParseInt(t.Configs["retention.ms"], 10, 64)
 	var wrong string
 	switch deletes := has(actual, "delete"); {
 	case has(actual, "compact") != has(t.Configs, "compact"), deletes && !has(t.Configs, "delete") && retention >= 0:
 		wrong = "cleanup.policy"
-	case deletes && t.Role == topology.ChangelogRole && retention >= 0 && retention < needed-dayMillis:
+	case deletes && t.Role == topology.ChangelogRole && retention >= 0 && retention < t.Retention:
 		wrong = "retention.ms"
 	case actual["message.timestamp.type"] != t.Configs["message.timestamp.type"]:
 		wrong = "message.timestamp.type"

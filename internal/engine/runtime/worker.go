@@ -232,6 +232,7 @@ func (w *worker) tick(now time.Time) error {
 		if err := s.task.Tick(now.UnixMilli()); err != nil {
 			return err
 		}
+		w.expire(s, now)
 	}
 	if now.After(w.nextPurge) {
 		w.nextPurge = now.Add(purgeInterval)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"strings"
 
 	"ottla.dev/ottla/internal/engine/topology"
@@ -19,6 +20,8 @@ const (
 	maxMetadata = 3000
 	// maxSenders bounds what a corrupt record can make a task allocate.
 	maxSenders = 1 << 20
+	// maxChangelogEnds fit into maxMetadata together with topology.MaxSaved.
+	maxChangelogEnds = 100
 )
 
 // state is what a task stores with each commit, apart from its inputs.
@@ -27,7 +30,18 @@ type state struct {
 	late, bad  int64
 	saved      []byte
 	corrected  int64
+	changelogs []ChangelogEnd
 }
+
+// A ChangelogEnd is the position after the last record that a task has committed to the changelog of a store.
+type ChangelogEnd struct {
+	Store  uint32 // the StoreHash, which stays the same when other stores are added
+	Offset int64
+	Epoch  int32
+}
+
+// StoreHash returns what identifies a store in a ChangelogEnd.
+func StoreHash(name string) uint32 { return crc32.ChecksumIEEE([]byte(name)) }
 
 // A decoder reads varints and strings. After the first failure it returns zeros.
 type decoder struct {
@@ -123,19 +137,43 @@ func encodeMetadata(in *input, s *state) string {
 		b = append(appendInts(b, s.streamTime, s.late, s.bad, int64(len(s.saved))), s.saved...)
 	}
 	b = appendHolder(b, in.own.holder)
-	// If the marks do not fit, those of running tasks are left out, since they are sent again.
-	full := appendMarks(b, in.marks, true)
-	if len(full) > maxMetadata {
-		full = appendMarks(b, in.marks, false)
-	}
 	corrected := int64(0)
+	var ends []byte
 	if s != nil {
 		corrected = s.corrected
+		ends = encodeChangelogEnds(s.changelogs)
 	}
-	if corrected > 0 || len(in.history.steps) > 0 { // last and optional, because earlier releases do not know them
+	// If the marks do not fit, those of running tasks are left out, since they are sent again.
+	full := appendMarks(b, in.marks, true)
+	if len(full)+len(ends) > maxMetadata {
+		full = appendMarks(b, in.marks, false)
+	}
+	// These are last and optional, because earlier releases do not know them.
+	if corrected > 0 || len(in.history.steps) > 0 || len(ends) > 0 {
 		full = in.history.appendSteps(appendInts(full, corrected))
+		full = append(full, ends...)
 	}
 	return metadataPrefix + base64.RawStdEncoding.EncodeToString(full)
+}
+
+// encodeChangelogEnds returns nil for an empty list.
+func encodeChangelogEnds(ends []ChangelogEnd) []byte {
+	if len(ends) == 0 {
+		return nil
+	}
+	ends = ends[:min(len(ends), maxChangelogEnds)]
+	b := appendInts(nil, int64(len(ends)))
+	for _, e := range ends {
+		b = appendInts(b, int64(e.Store), e.Offset, int64(e.Epoch))
+	}
+	return b
+}
+
+func (d *decoder) changelogEnds() (ends []ChangelogEnd) {
+	for range d.count(maxChangelogEnds) {
+		ends = append(ends, ChangelogEnd{Store: uint32(d.int()), Offset: d.int(), Epoch: int32(d.int())})
+	}
+	return ends
 }
 
 // appendMarks appends each writer's marks as runs of equal ones, with times relative to the previous run.
@@ -198,6 +236,9 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 		s.corrected += d.int() // 0 in the inputs without the state
 		in.history.steps = d.steps()
 	}
+	if len(d.b) > 0 {
+		s.changelogs = d.changelogEnds()
+	}
 	if d.failed {
 		return errors.New("corrupt offset metadata")
 	}
@@ -243,4 +284,13 @@ func (d *decoder) marks() [][]mark {
 func HasEnded(metadata string) bool {
 	var in input
 	return decodeMetadata(metadata, &in, &state{}) == nil && in.watermark == topology.End
+}
+
+// ChangelogEnds returns those in the offset metadata of an input. Open reports metadata that is corrupt.
+func ChangelogEnds(metadata string) []ChangelogEnd {
+	var s state
+	if decodeMetadata(metadata, &input{}, &s) != nil {
+		return nil
+	}
+	return s.changelogs
 }

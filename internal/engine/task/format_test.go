@@ -37,6 +37,11 @@ func TestOffsetMetadataVersion1(t *testing.T) {
 			watermark: 7, highest: topology.Start, end: -1, own: lowest,
 			marks: [][]mark{{{time: 7}, {time: 9}, {time: 9}, {time: 2, idle: true}}, {{time: topology.End}, lowest}},
 		}, &state{streamTime: 5, late: 1, bad: 2, saved: []byte("saved")}},
+		{
+			"ottla:AgAAAAIAAAAAAAAAAAACAhQG",
+			input{marks: [][]mark{}},
+			&state{saved: []byte{}, changelogs: []ChangelogEnd{{Store: 1, Offset: 10, Epoch: 3}}},
+		},
 	} {
 		if got := encodeMetadata(&c.in, c.state); got != c.fixture {
 			t.Errorf("encoded %s, want %s", got, c.fixture)

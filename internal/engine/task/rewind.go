@@ -23,8 +23,9 @@ func (t *Task) Rewind(input int, offset int64) {
 	t.changed = true
 }
 
-// ReportLoss passes the reason for a Rewind to the front end, if that observes it.
+// ReportLoss passes the truncation of an input or a changelog to the front end, if that observes it.
 func (t *Task) ReportLoss(cause string) {
+	t.changed = true // the front end may save the cause with the next commit
 	if observer, ok := t.front.(topology.LossObserver); ok {
 		observer.Lost(cause)
 	}

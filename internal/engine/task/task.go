@@ -65,6 +65,7 @@ type Task struct {
 	outputs []output
 	stores  []*Store
 	globals []*Store
+	samples []keySample // for each input
 
 	now        int64
 	state      state  // stored with each commit
@@ -93,6 +94,7 @@ func Open(cfg Config, now int64) (*Task, error) {
 			return nil, err
 		}
 	}
+	t.sampleKeys()
 
 	front, err := t.spec.Open((*taskContext)(t))
 	if err != nil {
@@ -146,6 +148,9 @@ func (t *Task) Step(now int64) (bool, error) {
 }
 
 func (t *Task) process(i int, batch []topology.Record) error {
+	if err := t.checkPartitioner(i, batch); err != nil {
+		return err
+	}
 	in := &t.inputs[i]
 	// Read the times first, because the front end may overwrite the batch.
 	highest := topology.Start
@@ -232,6 +237,13 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 	if !t.changed {
 		return nil, nil
 	}
+	return t.Positions(nil), nil
+}
+
+// Positions returns the result of Prepare with the ends of the task's changelogs, which are known only when the
+// sink has delivered their records.
+func (t *Task) Positions(changelogs []ChangelogEnd) []Position {
+	t.state.changelogs = changelogs
 	positions := make([]Position, len(t.inputs))
 	shared := &t.state // stored with the first input that is present
 	for i := range t.inputs {
@@ -240,7 +252,7 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 			shared = nil
 		}
 	}
-	return positions, nil
+	return positions
 }
 
 // Committed notes that the positions of Prepare have been committed. It returns the counts since the

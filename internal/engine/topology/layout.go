@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 )
 
 // A Role is what an application uses a topic for.
@@ -28,7 +27,12 @@ type Topic struct {
 	// Writers are the sub-topologies that write a repartition topic, ordered by their lowest input name,
 	// so that the order does not depend on that of the topology.
 	Writers []int
+	// Retention is that of a changelog's store, if the runtime deletes the expired records.
+	Retention int64
 }
+
+// RetentionMargin is how much longer than its store a changelog keeps records: a day, as in Kafka Streams.
+const RetentionMargin = 24 * 60 * 60 * 1000
 
 // A Layout is a topology with the names and partition counts of its topics.
 type Layout struct {
@@ -153,13 +157,15 @@ func (l *Layout) addChangelog(store StoreSpec) int {
 	if store.Unlogged {
 		return -1
 	}
-	const day = 24 * 60 * 60 * 1000
-	configs := map[string]string{"cleanup.policy": "compact"}
-	if store.Retention > 0 && store.Retention < End-day {
-		configs["cleanup.policy"] = "compact,delete"
-		configs["retention.ms"] = strconv.FormatInt(store.Retention+day, 10)
+	name := ChangelogTopic(l.ID, store.Name)
+	if store.Retention <= 0 || store.Retention >= End-RetentionMargin {
+		return l.addInternal(name, ChangelogRole, map[string]string{"cleanup.policy": "compact"}, store.Configs)
 	}
-	return l.addInternal(ChangelogTopic(l.ID, store.Name), ChangelogRole, configs, store.Configs)
+	// The broker's retention follows the wall clock, and would delete the open windows of old input.
+	configs := map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1"}
+	i := l.addInternal(name, ChangelogRole, configs, store.Configs)
+	l.Topics[i].Retention = store.Retention
+	return i
 }
 
 // useLate returns the index of the topic of late records, and adds it if it is new.

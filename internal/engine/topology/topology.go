@@ -105,7 +105,8 @@ type StoreSpec struct {
 	// keep their committed entries when a transaction is aborted.
 	Unlogged bool
 	// Retention, if positive, is how long entries are needed after their time (for windows, size plus
-	// grace). The changelog is then "compact,delete", and retains records one day longer.
+	// grace). The changelog is then "compact,delete", and the runtime deletes records that the store's
+	// time has passed by that and RetentionMargin.
 	Retention int64
 	Configs   map[string]string // override the default configs of the changelog
 	// ChangelogKey and LocalKey append the changelog's key for a local key, and the reverse. Both are nil

@@ -108,6 +108,13 @@ func (p *plan) complete(o Options, batch int) {
 		}
 	}
 	p.setStoreInputs()
+	for _, store := range p.Stores {
+		// A processor is not keyed, but a key of its store must be in one partition all the same.
+		ofProcessor := slices.ContainsFunc(p.nodes, func(n *Node) bool { return slices.Contains(n.Shares, store.Name) })
+		if ofProcessor && len(store.Inputs) > 1 {
+			p.Copartitioned = append(p.Copartitioned, store.Inputs)
+		}
+	}
 	// The runtime needs the time of a record in advance only to merge inputs and to bound a run.
 	if in := &p.Inputs[0]; len(p.Inputs) == 1 && in.Time != nil && !o.Bounded {
 		in.Time = nil
