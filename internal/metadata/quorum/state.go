@@ -93,8 +93,8 @@ type state struct {
 }
 
 // synced records how much of the logs is known to be durable, so that startup can distinguish
-// corruption from a torn write. The record is written after each sync of the Raft log but is not
-// itself synced, so after a power failure it may lag behind the logs. It is never ahead of them.
+// corruption from a torn write. The record is written after each sync of the Raft log, and synced
+// within stateSyncDelay, so after a power failure it may lag by that. It is never ahead of the logs.
 type synced struct {
 	last   position     // the last durable entry of the Raft log
 	end    model.Offset // the metadata offset after that entry; NoOffset if unknown
@@ -107,7 +107,9 @@ type stateFile struct {
 	f    vfs.File
 	seq  uint64 // sequence number of the newest write
 	safe int    // the slot that was synced last, -1 before the first sync
-	buf  []byte
+	// unsynced means that the other slot has a newer write.
+	unsynced bool
+	buf      []byte
 }
 
 // openState opens or creates the state file and returns the newest valid state. found is false for
@@ -235,34 +237,50 @@ func appendSlot(b []byte, seq uint64, st *state) ([]byte, error) {
 // and syncs the other slot too.
 func (s *stateFile) write(st *state, durable bool) error {
 	if !durable {
-		_, err := s.writeSlot(st)
-		return err
+		return s.writeSlot(st)
 	}
 	for range 2 {
-		slot, err := s.writeSlot(st)
-		if err != nil {
+		if err := s.writeSlot(st); err != nil {
 			return err
 		}
-		if err := s.f.Sync(); err != nil {
-			return fmt.Errorf("syncing the quorum state: %w", err)
+		if err := s.sync(); err != nil {
+			return err
 		}
-		s.safe = slot
 	}
 	return nil
 }
 
-func (s *stateFile) writeSlot(st *state) (slot int, err error) {
+// spare returns the slot that was not synced last.
+func (s *stateFile) spare() int {
+	if s.safe == 0 {
+		return 1
+	}
+	return 0
+}
+
+func (s *stateFile) writeSlot(st *state) (err error) {
 	s.seq++
 	if s.buf, err = appendSlot(s.buf[:0], s.seq, st); err != nil {
-		return 0, err
+		return err
 	}
-	if s.safe == 0 {
-		slot = 1
+	if _, err := s.f.WriteAt(s.buf, int64(s.spare())*slotSize); err != nil {
+		return fmt.Errorf("writing the quorum state: %w", err)
 	}
-	if _, err := s.f.WriteAt(s.buf, int64(slot)*slotSize); err != nil {
-		return 0, fmt.Errorf("writing the quorum state: %w", err)
+	s.unsynced = true
+	return nil
+}
+
+// sync makes the last write durable.
+func (s *stateFile) sync() error {
+	if !s.unsynced {
+		return nil
 	}
-	return slot, nil
+	if err := s.f.Sync(); err != nil {
+		return fmt.Errorf("syncing the quorum state: %w", err)
+	}
+	s.safe = s.spare()
+	s.unsynced = false
+	return nil
 }
 
 // replaceState atomically replaces a state file that is not open.

@@ -78,19 +78,28 @@ func (w *writer) take() []job {
 	return jobs
 }
 
+// stateSyncDelay is how long a write of the state file stays unsynced. For that long, corruption of the newest
+// entries looks like a torn write after a power failure.
+const stateSyncDelay = time.Second
+
 // run processes jobs until ctx is done. It then finishes the jobs already submitted, but does not
 // wait for disk space.
 func (w *writer) run(ctx context.Context) error {
+	var syncDue <-chan time.Time
 	for {
-		jobs := w.take()
-		if len(jobs) > 0 {
-			if err := w.do(ctx, jobs); err != nil {
-				return err
-			}
-			continue
+		if err := w.do(ctx, w.take()); err != nil {
+			return err
+		}
+		if w.file.unsynced && syncDue == nil {
+			syncDue = time.After(stateSyncDelay)
 		}
 		select {
 		case <-w.ready:
+		case <-syncDue:
+			syncDue = nil
+			if err := w.file.sync(); err != nil {
+				return err
+			}
 		case <-ctx.Done():
 			return w.do(ctx, w.take())
 		}

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -130,4 +132,27 @@ func TestCommitIndexNeverCoversReplacedEntries(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheDurableEndOfTheRaftLogSurvivesAPowerFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		n := startNode(t, testConfig(fs, 1, 1))
+		defer n.close()
+		joinBroker(n, 1, 1)
+		last, err := n.q.rlog.LastIndex()
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(stateSyncDelay)
+		synctest.Wait()
+		file, st, _, err := openState(fs.CrashClone(nil), n.q.dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer file.close()
+		if st.synced.last.index < last {
+			t.Errorf("the state file knows of %d durable entries, want %d", st.synced.last.index, last)
+		}
+	})
 }
