@@ -179,6 +179,9 @@ func (r *Registry) health(q *request) (any, error) {
 	if gap := s.follower.Gap(); gap != nil {
 		return members{"status": "healthy", "warning": gap.String()}, nil
 	}
+	if cause, remedy := r.Warning(); cause != "" {
+		return members{"status": "healthy", "warning": cause + "; " + remedy}, nil
+	}
 	return members{"status": "healthy"}, nil
 }
 

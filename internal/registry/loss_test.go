@@ -235,6 +235,7 @@ func TestWithoutTheIDTopicARunningInstanceMarksTheLoss(t *testing.T) {
 	must(t, created[0].Err)
 	r := open(t, bootstrap)
 	r.run([][3]string{{"POST /subjects/s/versions", body(`"int"`), `~"id":1,`}})
+	r.awaitHealth(200, "warning", "the ACLs deny topic "+idsTopic)
 
 	deleteTopic(t, bootstrap, schemasTopic)
 	r.awaitHealth(503, "Do not restart")

@@ -199,6 +199,17 @@ func (r *Registry) Problem() error {
 	return s.follower.Problem()
 }
 
+// Warning returns what the registry works without, and the remedy, or two empty strings. It does no I/O.
+func (r *Registry) Warning() (cause, remedy string) {
+	ids := r.store().ids
+	if !ids.denied.Load() {
+		return "", ""
+	}
+	cause = fmt.Sprintf("the ACLs deny topic %s, so schema IDs can be assigned again if the schema topic is lost "+
+		"while no instance runs", ids.name)
+	return cause, "allow the registry Create, Read and Write on that topic, and restart it"
+}
+
 // Close stops the registry. Requests that wait for the cluster fail.
 func (r *Registry) Close(ctx context.Context) error {
 	for _, c := range r.collectors {

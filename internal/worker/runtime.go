@@ -60,6 +60,9 @@ func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err
 func (rt *runtime) ownTopic(kind string, inGroup bool) store.Topic {
 	t := rt.settings.topic(kind)
 	t.Transactional = inGroup
+	if inGroup && kind != "status" { // a worker writes statuses only when it has opened its other topics
+		t.Witness = rt.settings.topic("status").Name
+	}
 	t.Log = rt.log
 	t.Waiting = rt.cfg.Waiting
 	return t

@@ -42,6 +42,12 @@ type backend interface {
 	Problem() error
 }
 
+// A warner is a backend that can work, but need attention.
+type warner interface {
+	// Warning returns the cause and the remedy, or two empty strings. It does no I/O.
+	Warning() (cause, remedy string)
+}
+
 // server is a backend with its listeners.
 type server struct {
 	kind       kind

@@ -228,6 +228,12 @@ func (s *supervisor) part(name string) condition.Part {
 	}
 	if problem == nil {
 		part.State = condition.Working
+		if w, warns := now.backend.(warner); warns {
+			part.Cause, part.Fix = w.Warning()
+		}
+		if part.Cause != "" {
+			part.State = condition.Degraded
+		}
 		return part
 	}
 	part.Cause = problem.Error()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/test/memcluster"
@@ -191,6 +192,23 @@ func TestRecordsThatWereDeletedWhileNoInstanceRanAreReported(t *testing.T) {
 }
 
 // The remaining cases concern one service.
+
+func TestConnectReportsATopicThatWasDeletedWhileNoWorkerRan(t *testing.T) {
+	connect := services()[1]
+	runWith(t, connect, nil, func(t *testing.T, r *rig) {
+		r.start("first").close()
+		settle()
+		if reports := r.takeReports(); strings.Contains(reports, "truncated or deleted") {
+			t.Fatalf("a new topic is reported: %s", reports)
+		}
+		r.CreateTopic("connect-status", 1, memcluster.Props{"cleanup.policy": "compact"})
+		status := &kgo.Record{Topic: "connect-status", Key: []byte("status-connector-first"), Value: []byte("{}")}
+		r.must(r.Client().ProduceSync(r.Context(), status).FirstErr())
+		r.deleteTopic()
+		r.awaitLoss(r.start())
+		r.expectDiagnosis("connect-status has records")
+	})
+}
 
 func TestARegistryForThreeBrokersStartsOnOneAndGrows(t *testing.T) {
 	runWith(t, services()[0], nil, func(_ *testing.T, r *rig) {

@@ -77,7 +77,7 @@ func openRegistry(r *rig) (instance, error) {
 }
 
 func openConnect(r *rig) (instance, error) {
-	topic := store.Topic{Name: "connect-configs", Transactional: true, Waiting: r.note}
+	topic := store.Topic{Name: "connect-configs", Transactional: true, Witness: "connect-status", Waiting: r.note}
 	configs, err := store.OpenConfigs(r.Context(), r.options(), topic, "g", r.log(), func(string, string) {})
 	if err != nil {
 		return instance{}, err

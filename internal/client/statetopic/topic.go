@@ -54,6 +54,8 @@ type Spec struct {
 	Transactional bool
 	// Configs are those of a new topic.
 	Configs map[string]string
+	// Witness, if set, is a topic that the service writes only once this one exists. See Info.Replaced.
+	Witness string
 
 	Log *slog.Logger // may be nil
 	// Waiting, unless it is nil, receives the reason while the creation waits for brokers.
@@ -85,6 +87,8 @@ type Info struct {
 	Usable bool
 	// Created means that this call of Prepare has created the topic.
 	Created bool
+	// Replaced means that the witness had records before that, so an earlier topic has been deleted.
+	Replaced bool
 }
 
 func orDiscard(log *slog.Logger) *slog.Logger { return cmp.Or(log, slog.New(slog.DiscardHandler)) }
@@ -96,6 +100,11 @@ func Prepare(ctx context.Context, cl *kgo.Client, spec Spec) (Info, error) {
 		return info, explainCreation(spec.Name, kerr.TopicAuthorizationFailed)
 	}
 	if !errors.Is(err, ErrMissing) {
+		return info, err
+	}
+	// In this order, an instance that starts at the same time does not look like an earlier one.
+	used, err := hasRecords(ctx, cl, spec.Witness)
+	if err != nil {
 		return info, err
 	}
 	created, err := createCompacted(ctx, cl, spec)
@@ -112,7 +121,27 @@ func Prepare(ctx context.Context, cl *kgo.Client, spec Spec) (Info, error) {
 		return err
 	})
 	info.Created = created
+	info.Replaced = created && used
 	return info, err
+}
+
+// hasRecords reports whether a topic has ever had a record. One that is missing or denied has not.
+func hasRecords(ctx context.Context, cl *kgo.Client, topic string) (found bool, _ error) {
+	if topic == "" {
+		return false, nil
+	}
+	err := repeat(ctx, errclass.Retriable, func() error {
+		if _, _, err := describe(ctx, cl, topic); err != nil {
+			return err
+		}
+		ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic)
+		ends.Each(func(end kadm.ListedOffset) { found = found || end.Offset > 0 })
+		return cmp.Or(err, ends.Error())
+	})
+	if err != nil && !errors.Is(err, ErrMissing) && !errclass.Denied(err) {
+		return false, fmt.Errorf("topic %s: %w", topic, err)
+	}
+	return found, nil
 }
 
 func createCompacted(ctx context.Context, cl *kgo.Client, spec Spec) (created bool, _ error) {

@@ -49,7 +49,7 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, ap
 	if err != nil {
 		return err
 	}
-	if _, err = statetopic.Prepare(ctx, l.client, spec); err == nil {
+	if err = l.prepare(ctx); err == nil {
 		l.follower, err = statetopic.Follow(statetopic.Config{
 			Topic:   l.topic,
 			Log:     spec.Log,
@@ -71,6 +71,16 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, ap
 	return nil
 }
 
+// prepare creates the topic if it is missing, and marks the loss if it was deleted while no worker ran.
+func (l *log) prepare(ctx context.Context) error {
+	info, err := statetopic.Prepare(ctx, l.client, l.spec)
+	if err != nil || !info.Replaced {
+		return err
+	}
+	cause := fmt.Errorf("%w before a worker started, since %s has records", fetch.ErrTopicDeleted, l.spec.Witness)
+	return statetopic.MarkLoss(ctx, l.connect, &statetopic.LostError{Topic: l.topic, Err: l.withUndeleteSteps(cause)})
+}
+
 func (t Topic) spec() statetopic.Spec {
 	return statetopic.Spec{
 		Name:          t.Name,
@@ -78,6 +88,7 @@ func (t Topic) spec() statetopic.Spec {
 		Replicas:      t.ReplicationFactor,
 		Transactional: t.Transactional,
 		Configs:       t.Configs,
+		Witness:       t.Witness,
 		Log:           t.Log,
 		Waiting:       t.Waiting,
 	}
@@ -191,6 +202,7 @@ func (l *log) Close() {
 	defer cancel()
 	spec := l.spec
 	spec.Ordered = false
+	spec.Witness = ""
 	spec.AnyPolicy = true // the mark is also needed once such a topic has been repaired
 	_, err := statetopic.Prepare(ctx, client, spec)
 	if err == nil {

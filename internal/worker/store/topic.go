@@ -30,6 +30,7 @@ type Topic struct {
 
 	// These apply only to an internal topic, as in statetopic.Spec. So does a ReplicationFactor of 0.
 	Transactional bool
+	Witness       string
 	Log           *slog.Logger
 	Waiting       func(error)
 }
