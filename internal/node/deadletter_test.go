@@ -19,7 +19,7 @@ func TestDeadLettersWaitForAUsableTopic(t *testing.T) {
 		q.startAtZero()
 		worker := q.worker()
 		reject := func() {
-			q.submit(0, "bad", 1)
+			q.submit(0, strings.Repeat("bad", 1000), 1) // too large for a copy, which must not stop the partition
 			worker.PollFetches(q.ctx).Records()[0].Ack(kgo.AckReject)
 			q.must(worker.FlushAcks(q.ctx))
 			time.Sleep(30 * time.Second)
@@ -32,10 +32,14 @@ func TestDeadLettersWaitForAUsableTopic(t *testing.T) {
 				t.Errorf("the health is %s; want %q in it: %t", got, cause, want)
 			}
 		}
+		q.must(q.configureGroup("workers", "errors.deadletterqueue.copy.record.enable", "true"))
 		q.must(q.configureGroup("workers", topicKey, "dlq.jobs"))
 		reject()
 		expectHealth("jobs-0 of share group workers: dlq.jobs does not exist", true)
-		q.CreateTopic("dlq.jobs", 1, map[string]string{"errors.deadletterqueue.group.enable": "true"})
+		q.CreateTopic("dlq.jobs", 1, map[string]string{
+			"errors.deadletterqueue.group.enable": "true",
+			"max.message.bytes":                   "1000",
+		})
 		q.awaitPositions("1+0")
 		expectHealth("dead letters", false)
 

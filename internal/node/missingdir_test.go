@@ -135,7 +135,8 @@ func TestTheOnlyReplicaStartsEmptyOnceTheLossOfItsDiskIsAccepted(t *testing.T) {
 				c.restartWith(vfs.NewMem())
 				c.expectOffline()
 				const advice = "`ottla topic accept-loss --broker 1`"
-				if got := c.diagnosis(); !strings.Contains(got, "2 offline partitions") || !strings.Contains(got, advice) {
+				got := c.diagnosis()
+				if !strings.Contains(got, "2 offline partitions") || !strings.Contains(got, advice) {
 					t.Errorf("the doctor finds %s", got)
 				}
 

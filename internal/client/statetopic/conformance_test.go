@@ -207,6 +207,7 @@ func TestConnectReportsATopicThatWasDeletedWhileNoWorkerRan(t *testing.T) {
 		r.deleteTopic()
 		r.awaitLoss(r.start())
 		r.expectDiagnosis("connect-status has records")
+		r.expectDiagnosis("accept the loss with `echo ottla-state-loss=0 | ottla produce connect-configs ")
 	})
 }
 
