@@ -4,7 +4,8 @@
 // A batch is never decoded into objects. [Batch] is a byte slice with accessors. Validation and
 // iteration parse the bytes in place, and a batch that needs no change is stored as received.
 // Compressed records are decompressed as a stream through a small window, so a malicious batch
-// costs the memory of one block, not of its whole contents.
+// costs the memory of one block, not of its whole contents. [All] iterates over consecutive batches,
+// such as those of a fetch response.
 //
 //	 0  baseOffset           int64
 //	 8  batchLength          int32   bytes after this field
@@ -79,7 +80,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Batch is the bytes of exactly one batch, including the header. Its accessors assume at least
-// HeaderSize bytes, which Peek and Check verify.
+// HeaderSize bytes, which First and Check verify.
 type Batch []byte
 
 // Peek returns the total size of the batch at the start of b. It needs only the first 17 bytes, so

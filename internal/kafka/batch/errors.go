@@ -7,7 +7,7 @@ import (
 
 // Errors for malformed or invalid batches. Callers map them to Kafka error codes.
 var (
-	// ErrShort means that there are too few bytes to determine the batch's size.
+	// ErrShort means that the bytes end before the batch does.
 	ErrShort = errors.New("truncated record batch")
 
 	// ErrCorrupt means that the bytes differ from what was written (CORRUPT_MESSAGE).
