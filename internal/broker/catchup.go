@@ -132,14 +132,14 @@ func (rule catchUpRule) check(data []byte, from model.Offset) (count int, err er
 	if !rule.gaps && hasGap(data, from) {
 		return 0, storage.ErrMisfit
 	}
-	for ; ; count++ {
-		size, err := batch.Peek(data)
-		if err != nil || size > len(data) {
-			return count, nil
+	for b, err := range batch.All(data) {
+		if err != nil {
+			break
 		}
-		if epoch := batch.Batch(data).LeaderEpoch(); epoch < rule.minEpoch || epoch > rule.maxEpoch {
+		if epoch := b.LeaderEpoch(); epoch < rule.minEpoch || epoch > rule.maxEpoch {
 			return 0, storage.ErrMisfit
 		}
-		data = data[size:]
+		count++
 	}
+	return count, nil
 }

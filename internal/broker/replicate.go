@@ -21,12 +21,10 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 	batches := 0
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
-			for data := resp.Topics[i].Partitions[j].RecordBatches; ; batches++ {
-				size, err := batch.Peek(data)
-				if err != nil || size > len(data) {
-					break
+			for _, err := range batch.All(resp.Topics[i].Partitions[j].RecordBatches) {
+				if err == nil {
+					batches++
 				}
-				data = data[size:]
 			}
 		}
 	}
@@ -83,15 +81,12 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		written.Done()
 	}
 	list := make([]*storage.Append, 0, 8)
-	for len(data) > 0 {
-		size, err := batch.Peek(data)
-		if errors.Is(err, batch.ErrShort) || err == nil && size > len(data) {
+	for b, err := range batch.All(data) {
+		if errors.Is(err, batch.ErrShort) {
 			it.partial = true
 			break
 		}
-		b := batch.Batch(nil)
 		if err == nil {
-			b = batch.Batch(data[:size])
 			err = b.Check()
 		}
 		if err != nil {
@@ -103,7 +98,6 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		if n == 0 && b.Count() == 0 {
 			b = it.trim(b)
 		}
-		data = data[size:]
 		it.fetchedEnd = b.NextOffset()
 		a := &free[n]
 		n++
@@ -137,17 +131,17 @@ func (it *followed) trim(b batch.Batch) batch.Batch {
 // is below the leader's start offset and below the end of the local log, which is empty or has only
 // older records.
 func (it *followed) restartAtBatch(data []byte) error {
-	size, err := batch.Peek(data)
+	b, err := batch.First(data)
 	if err != nil {
 		return err
 	}
-	if err := it.p.Log().Restart(it.epoch, batch.Batch(data[:size]).BaseOffset()); err != nil {
+	if err := it.p.Log().Restart(it.epoch, b.BaseOffset()); err != nil {
 		return err
 	}
 	it.err = nil
 	it.fetchOffset = it.p.Log().EndOffset()
 	var written sync.WaitGroup
-	it.append(data[:size], make([]storage.Append, 1), &written, false)
+	it.append(b, make([]storage.Append, 1), &written, false)
 	written.Wait()
 	return it.err
 }

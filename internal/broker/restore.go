@@ -137,17 +137,15 @@ func (r *repair) verifyLeader(log *storage.Log, part *image.Partition, from mode
 // checkBatches verifies the batches that a fetch at an offset returned, and returns the offset
 // after the valid ones. It returns an error if none is valid.
 func checkBatches(data []byte, from model.Offset) (next model.Offset, err error) {
-	for next = from; ; {
-		size, err := batch.Peek(data)
-		if err != nil || size > len(data) {
+	next = from
+	for b, err := range batch.All(data) {
+		if err != nil {
 			break
 		}
-		b := batch.Batch(data[:size])
 		if err := b.Check(); err != nil {
 			return next, err
 		}
 		next = max(next, b.NextOffset())
-		data = data[size:]
 	}
 	if next == from {
 		return from, errReplicated
@@ -260,12 +258,10 @@ func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offs
 			return err
 		}
 		before := from
-		for from < h.To {
-			size, err := batch.Peek(data)
-			if err != nil || size > len(data) {
+		for b, err := range batch.All(data) {
+			if err != nil || from >= h.To {
 				break
 			}
-			b := batch.Batch(data[:size])
 			if b.BaseOffset() > from || b.Count() > 0 && b.Count() <= b.LastOffsetDelta() { // the source has compacted this range
 				return storage.ErrMisfit
 			}
@@ -276,7 +272,6 @@ func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offs
 				return err
 			}
 			from = b.NextOffset()
-			data = data[size:]
 		}
 		if from == before { // the source's log ends here
 			return storage.ErrMisfit

@@ -68,18 +68,16 @@ func (b *Broker) tombstonesKeptFor(p *Partition) bool {
 
 // hasGap reports whether fetched batches lack any record from the offset next on.
 func hasGap(data []byte, next model.Offset) bool {
-	for {
-		size, err := batch.Peek(data)
-		if err != nil || size > len(data) {
-			return false
+	for b, err := range batch.All(data) {
+		if err != nil {
+			break
 		}
-		b := batch.Batch(data[:size])
 		if b.BaseOffset() > next || b.Count() <= b.LastOffsetDelta() {
 			return b.Check() == nil // a corrupt header proves nothing
 		}
 		next = b.NextOffset()
-		data = data[size:]
 	}
+	return false
 }
 
 // startOver discards the follower's log, so that it copies the leader's from the given offset.

@@ -193,15 +193,12 @@ func (p *Partition) addSkip(log *storage.Log, from, to model.Offset) error {
 func (p *Partition) noteCopy(log *storage.Log, data []byte, from, to model.Offset) error {
 	end := from
 	placeholders := false
-	for end < to {
-		size, err := batch.Peek(data)
-		if err != nil || size > len(data) {
+	for b, err := range batch.All(data) {
+		if err != nil || end >= to {
 			break
 		}
-		b := batch.Batch(data[:size])
 		placeholders = placeholders || storage.IsPlaceholder(b)
 		end = min(b.NextOffset(), to)
-		data = data[size:]
 	}
 	listed := slices.ContainsFunc(log.Skips(), func(s storage.Skip) bool { return s.Overlaps(from, end) })
 	if !placeholders && !listed {

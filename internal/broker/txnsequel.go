@@ -138,12 +138,10 @@ func (p *Partition) batchesAt(offset, limit model.Offset) (batches []batch.Batch
 	if err != nil {
 		return nil, err
 	}
-	for {
-		size, cut := batch.Peek(data)
-		if whole := cut == nil && size <= len(data); !whole {
-			return batches, nil
+	for b, tail := range batch.All(data) {
+		if tail == nil {
+			batches = append(batches, b)
 		}
-		batches = append(batches, data[:size])
-		data = data[size:]
 	}
+	return batches, nil
 }

@@ -115,16 +115,10 @@ func (s *Shard) replay(from, end model.Offset) (model.Offset, error) {
 
 // replayData replays whole batches.
 func (s *Shard) replayData(data []byte, from model.Offset) (model.Offset, error) {
-	for len(data) > 0 {
-		size, err := batch.Peek(data)
-		if err == nil && size > len(data) {
-			err = batch.ErrShort
-		}
+	for b, err := range batch.All(data) {
 		if err != nil {
 			return from, err
 		}
-		b := batch.Batch(data[:size])
-		data = data[size:]
 		if b.NextOffset() <= from {
 			continue
 		}

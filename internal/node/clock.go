@@ -76,12 +76,12 @@ func (n *Node) resumeClockFromCluster() {
 	if err != nil {
 		return
 	}
-	size, err := batch.Peek(data)
-	if err != nil || size > len(data) {
+	b, err := batch.First(data)
+	if err != nil {
 		return
 	}
 	// A controller whose clock is ahead is no reason to change this node's timestamps.
-	if stamp := time.UnixMilli(batch.Batch(data).MaxTimestamp()); stamp.Before(n.clock.Earliest()) {
+	if stamp := time.UnixMilli(b.MaxTimestamp()); stamp.Before(n.clock.Earliest()) {
 		n.clock.Resume(clock.State{Expected: stamp})
 	}
 }

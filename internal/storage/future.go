@@ -211,18 +211,15 @@ func (c *Future) step() (int64, error) {
 	}
 	var list []*Append
 	var size int64
-	for len(data) > 0 {
-		n, err := batch.Peek(data)
-		if err != nil || n > len(data) {
+	for b, err := range batch.All(data) {
+		if err != nil {
 			break // the log was truncated and rewritten concurrently
 		}
-		b := batch.Batch(data[:n])
 		if err := b.Check(); err != nil {
 			return 0, fmt.Errorf("corrupt batch in %s at offset %d: %w", c.src.dir, from, err)
 		}
 		list = append(list, &Append{Batch: b, Replica: true})
-		size += int64(n)
-		data = data[n:]
+		size += int64(len(b))
 	}
 	return size, c.append(list)
 }

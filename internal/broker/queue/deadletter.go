@@ -286,13 +286,11 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
 		return nil, 0, err
 	}
 	found = map[model.Offset]batch.Record{}
-	for kept := 0; len(data) > 0; {
-		size, err := batch.Peek(data)
-		if err != nil || size > len(data) {
-			return nil, 0, errors.Join(batch.ErrShort, err)
+	kept := 0
+	for b, err := range batch.All(data) {
+		if err != nil {
+			return nil, 0, err
 		}
-		b := batch.Batch(data[:size])
-		data = data[size:]
 		if b.Check() != nil {
 			continue // the record may have been rejected because of this very corruption
 		}

@@ -93,11 +93,8 @@ func (c *Client) replica(s *survey, p migrate.PartitionState, broker int32) stor
 
 // firstWholeBatch returns the first batch of a response, or nil if the response ends inside it.
 func firstWholeBatch(data []byte) batch.Batch {
-	size, err := batch.Peek(data)
-	if err != nil || size > len(data) {
-		return nil
-	}
-	return data[:size]
+	b, _ := batch.First(data)
+	return b
 }
 
 // batches yields the batches that have offsets in [from, to), or the first one after a gap at the end of that range.

@@ -166,13 +166,10 @@ func (c *consumer) handleResponse(payload []byte) (sum counts, err error) {
 // consumeBatches counts the complete batches in data and advances the partition's fetch offset past
 // them.
 func (c *consumer) consumeBatches(part int32, data []byte, now time.Duration) (sum counts, err error) {
-	for len(data) > 0 {
-		size, err := batch.Peek(data)
-		if err != nil || size > len(data) {
+	for b, err := range batch.All(data) {
+		if err != nil {
 			break // a partial batch, which the next fetch returns again
 		}
-		b := batch.Batch(data[:size])
-		data = data[size:]
 		if int64(b.LastOffset()) < c.at[part] {
 			continue
 		}
@@ -185,7 +182,7 @@ func (c *consumer) consumeBatches(part int32, data []byte, now time.Duration) (s
 			c.read.Add(1)
 		} else { // a latency run counts throughput at the producer instead
 			sum.records += int64(b.Count())
-			sum.bytes += int64(size)
+			sum.bytes += int64(len(b))
 		}
 		c.at[part] = int64(b.NextOffset())
 	}

@@ -107,18 +107,16 @@ func (q *Quorum) appendMeta(ctx context.Context, data []byte, epoch model.Epoch)
 	at := 0
 	next := c.end
 	have := q.meta.log.EndOffset()
-	for at < len(data) {
-		n, err := batch.Peek(data[at:])
-		if err != nil || n > len(data)-at {
+	for b, err := range batch.All(data) {
+		if err != nil {
 			return fmt.Errorf("%w: at byte %d of %d: %w", ErrCorrupt, at, len(data), err)
 		}
-		b := batch.Batch(data[at : at+n])
 		if b.BaseOffset() != next || b.LeaderEpoch() != epoch {
 			// invariant Q5
 			return fmt.Errorf("BUG: batch at offset %d of epoch %d, expected %d of epoch %d",
 				b.BaseOffset(), b.LeaderEpoch(), next, epoch)
 		}
-		at += n
+		at += len(b)
 		next = b.NextOffset()
 		c.last = b.MaxTimestamp()
 		if b.Control() {

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"errors"
 	"fmt"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -69,22 +70,25 @@ func decodeEntry(c *batch.Codecs, b batch.Batch) (*pb.Entry, error) {
 // eachBatch calls f for each of the consecutive batches in data, after checking its length and
 // checksum.
 func eachBatch(data []byte, f func(batch.Batch) error) error {
-	for len(data) > 0 {
-		n, err := batch.Peek(data)
+	for b, err := range batch.All(data) {
 		if err != nil {
-			return err
+			return tailError(b, err)
 		}
-		if n > len(data) {
-			return fmt.Errorf("%w: batch of %d bytes, but only %d bytes remain", ErrCorrupt, n, len(data))
-		}
-		b := batch.Batch(data[:n:n])
 		if err := b.Check(); err != nil {
 			return err
 		}
 		if err := f(b); err != nil {
 			return err
 		}
-		data = data[n:]
 	}
 	return nil
+}
+
+// tailError returns the error for the tail that batch.All has reported in stored data. Only a fetch response
+// may end inside a batch, so here that is corruption.
+func tailError(tail batch.Batch, err error) error {
+	if errors.Is(err, batch.ErrShort) {
+		return fmt.Errorf("%w: %w", ErrCorrupt, tail.Check())
+	}
+	return err
 }

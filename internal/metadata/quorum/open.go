@@ -423,16 +423,11 @@ func (q *Quorum) connectRaft(st *state) error {
 // endOf returns the offset after an entry's last batch.
 func endOf(data []byte) (model.Offset, error) {
 	end := model.NoOffset
-	for at := 0; at < len(data); {
-		n, err := batch.Peek(data[at:])
+	for b, err := range batch.All(data) {
 		if err != nil {
-			return end, err
+			return end, tailError(b, err)
 		}
-		if n > len(data)-at {
-			return end, fmt.Errorf("%w: batch of %d bytes, but only %d bytes remain", ErrCorrupt, n, len(data)-at)
-		}
-		end = batch.Batch(data[at : at+n]).NextOffset()
-		at += n
+		end = b.NextOffset()
 	}
 	return end, nil
 }

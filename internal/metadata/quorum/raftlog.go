@@ -405,22 +405,7 @@ func readLog(log *storage.Log, from, limit model.Offset, most int64, f func(batc
 	if err != nil {
 		return err
 	}
-	for len(data) > 0 {
-		n, err := batch.Peek(data)
-		if err != nil {
-			return err
-		}
-		n = min(n, len(data)) // Check reports a truncated batch
-		b := batch.Batch(data[:n:n])
-		if err := b.Check(); err != nil {
-			return err
-		}
-		if err := f(b); err != nil {
-			return err
-		}
-		data = data[n:]
-	}
-	return nil
+	return eachBatch(data, f)
 }
 
 // readBytes reads about most bytes of a log, starting with the batch that contains from.

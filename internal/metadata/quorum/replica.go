@@ -277,20 +277,18 @@ func (r *Replica) append(ctx context.Context, data []byte) error {
 	var ends []int
 	next := r.meta.log.EndOffset()
 	at := 0
-	for at < len(data) {
-		n, err := batch.Peek(data[at:])
-		if errors.Is(err, batch.ErrShort) || err == nil && n > len(data)-at {
+	for b, err := range batch.All(data) {
+		if errors.Is(err, batch.ErrShort) {
 			break
 		}
 		if err != nil {
 			return err
 		}
-		b := batch.Batch(data[at : at+n])
 		if err := b.Check(); err != nil {
 			return err
 		}
 		if b.NextOffset() <= next { // a response starts with the batch that contains the fetch offset
-			data = data[at+n:]
+			data = data[at+len(b):]
 			at = 0
 			ends = nil
 			continue
@@ -299,7 +297,7 @@ func (r *Replica) append(ctx context.Context, data []byte) error {
 			return fmt.Errorf("%w: the leader sent a batch at offset %d, expected %d", ErrCorrupt, b.BaseOffset(), next)
 		}
 		next = b.NextOffset()
-		at = at + n
+		at += len(b)
 		ends = append(ends, at)
 	}
 	if len(ends) == 0 {

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,12 +19,16 @@ const verifyEvery = 10 * time.Second
 
 // verifyBatches verifies the batches that a read of the metadata log returned for the given offset.
 func verifyBatches(data []byte, from model.Offset) error {
-	for first := true; len(data) >= batch.HeaderSize; first = false {
-		n, err := batch.Peek(data)
-		if err != nil || n > len(data) && !first {
+	first := true
+	for b, err := range batch.All(data) {
+		// A reader drops a truncated batch and asks for it again. It is then the first, which Check rejects.
+		truncated := errors.Is(err, batch.ErrShort)
+		if len(b) < batch.HeaderSize || (truncated && !first) {
+			break
+		}
+		if err != nil && !truncated {
 			return err
 		}
-		b := batch.Batch(data[:min(n, len(data))])
 		if err := b.Check(); err != nil {
 			return err
 		}
@@ -31,7 +36,7 @@ func verifyBatches(data []byte, from model.Offset) error {
 			return fmt.Errorf("%w: offsets %d to %d where %d was expected",
 				batch.ErrCorrupt, b.BaseOffset(), b.LastOffset(), from)
 		}
-		data = data[n:]
+		first = false
 		from = b.NextOffset()
 	}
 	return nil

@@ -47,18 +47,16 @@ func newJournalRow(e format.JournalEntry, batches []byte, at int64) journalRow {
 		Position: at, Partition: e.TopicPartition.String(), TopicID: e.TopicID.String(), LeaderEpoch: int32(e.Epoch),
 		FirstOffset: -1, LastOffset: -1, Bytes: e.Size, Segment: int64(e.Segment), SegmentPosition: e.Pos,
 	}
-	for {
-		size, err := batch.Peek(batches)
-		if err != nil || size > len(batches) {
-			return r
+	for b, err := range batch.All(batches) {
+		if err != nil {
+			break
 		}
-		b := batch.Batch(batches[:size])
 		if r.FirstOffset < 0 {
 			r.FirstOffset = int64(b.BaseOffset())
 		}
 		r.LastOffset = int64(b.LastOffset())
-		batches = batches[size:]
 	}
+	return r
 }
 
 func (r journalRow) text() string {

@@ -52,13 +52,11 @@ func (p *logPrinter) raftEntry(h batch.Batch, r *batch.Record, show bool) error 
 	if len(r.Key) > 0 {
 		return nil
 	}
-	for data := r.Value; len(data) > 0; {
-		n, err := batch.Peek(data)
-		if err == nil && n > len(data) {
-			err = fmt.Errorf("truncated batch: its size is %d bytes, but only %d remain", n, len(data))
-		}
+	for b, err := range batch.All(r.Value) {
 		if err == nil {
-			err = batch.Batch(data[:n]).Check()
+			err = b.Check()
+		} else if size, unknown := batch.Peek(b); unknown == nil {
+			err = fmt.Errorf("truncated batch: its size is %d bytes, but only %d remain", size, len(b))
 		}
 		if err != nil {
 			return &format.CorruptionError{
@@ -68,10 +66,9 @@ func (p *logPrinter) raftEntry(h batch.Batch, r *batch.Record, show bool) error 
 				Means:  "the node stops when it applies the entry",
 			}
 		}
-		if err := p.nested(data[:n], show); err != nil {
+		if err := p.nested(b, show); err != nil {
 			return err
 		}
-		data = data[n:]
 	}
 	return nil
 }

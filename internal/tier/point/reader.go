@@ -2,6 +2,7 @@ package point
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -87,22 +88,19 @@ func (r *Reader) Batches(ctx context.Context, p Partition) iter.Seq2[batch.Batch
 // Split yields the batches in data, and verifies their checksums. An error ends the sequence.
 func Split(data []byte) iter.Seq2[batch.Batch, error] {
 	return func(yield func(batch.Batch, error) bool) {
-		for rest := data; len(rest) > 0; {
-			size, err := batch.Peek(rest)
-			if err == nil && size > len(rest) {
-				err = fmt.Errorf("%w: the last batch is cut short", batch.ErrCorrupt)
-			}
+		for b, err := range batch.All(data) {
 			if err == nil {
-				err = batch.Batch(rest[:size]).Check()
+				err = b.Check()
+			} else if errors.Is(err, batch.ErrShort) {
+				err = fmt.Errorf("%w: the last batch is cut short", batch.ErrCorrupt)
 			}
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			if !yield(batch.Batch(rest[:size:size]), nil) {
+			if !yield(b, nil) {
 				return
 			}
-			rest = rest[size:]
 		}
 	}
 }

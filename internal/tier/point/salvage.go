@@ -76,19 +76,11 @@ func locate(data []byte, size int) (found []located) {
 	})
 	for r, err := range s.Ranges() {
 		if err == nil && r.Damage == nil { // reading memory cannot fail
-			found = append(found, located{batchAt(data, int(r.Pos)), int(r.Pos)})
+			b, _ := batch.First(data[r.Pos:]) // the scanner has verified it
+			found = append(found, located{b, int(r.Pos)})
 		}
 	}
 	return found
-}
-
-// batchAt returns the unchecked batch at a position, or nil if its length is impossible.
-func batchAt(data []byte, at int) batch.Batch {
-	size, err := batch.Peek(data[at:])
-	if err != nil || size > len(data)-at {
-		return nil
-	}
-	return data[at : at+size : at+size]
 }
 
 // confirmHeaders returns the batches whose base offset and leader epoch agree with a neighbor or with the point. The

@@ -335,9 +335,9 @@ func (s span) parse(data []byte, lastEpoch model.Epoch, damage Damage) (chunks [
 // computed.
 func (s section) split(data []byte) (batches []batch.Batch, _ error) {
 	next := model.Offset(0)
-	for at := 0; at < len(data); {
-		b := batchAt(data, at)
-		if b == nil || b.BaseOffset() < next || b.NextOffset() > s.end {
+	at := 0
+	for b, err := range batch.All(data) {
+		if err != nil || b.BaseOffset() < next || b.NextOffset() > s.end {
 			return nil, fmt.Errorf("%w: the batch at position %d is malformed or out of order", ErrCorrupt, at)
 		}
 		batches = append(batches, b)

@@ -143,13 +143,10 @@ func (s *search) records(b batch.Batch) error {
 
 // eachBatch calls use for the batches of a block that have offsets in [from, to).
 func eachBatch(block []byte, from, to model.Offset, use func(batch.Batch) error) error {
-	for len(block) > 0 {
-		size, err := batch.Peek(block)
-		if err != nil || size > len(block) {
+	for b, err := range batch.All(block) {
+		if err != nil {
 			return fmt.Errorf("%w: a block does not consist of whole batches", segment.ErrCorrupt)
 		}
-		b := batch.Batch(block[:size:size])
-		block = block[size:]
 		if b.LastOffset() < from || b.BaseOffset() >= to {
 			continue
 		}

@@ -91,16 +91,14 @@ func (a *appender) skipTo(offset model.Offset) {
 func (a *appender) flush() error {
 	var written sync.WaitGroup
 	var appends []*storage.Append
-	for _, rest := range a.pending {
-		for len(rest) > 0 {
-			size := batch.LengthEnd + int(batch.Batch(rest).Length())
+	for _, data := range a.pending {
+		for b := range batch.All(data) { // the log rejects a malformed tail
 			appends = append(appends, &storage.Append{
-				Batch:   rest[:size],
+				Batch:   b,
 				Replica: true,
 				Epoch:   math.MaxInt32, // nothing fences a log that is being restored
 				Done:    func(*storage.Append) { written.Done() },
 			})
-			rest = rest[size:]
 		}
 	}
 	written.Add(len(appends))

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -146,15 +147,11 @@ func (s *source) oldestTimestamp(ctx context.Context, p point.Partition) (_ int6
 
 // firstTimestamp returns the largest timestamp of the first batch with records whose header is in data.
 func firstTimestamp(data []byte) (_ int64, found bool) {
-	for len(data) >= batch.HeaderSize {
-		size, err := batch.Peek(data)
-		if err != nil {
-			break
+	for b, err := range batch.All(data) {
+		hasHeader := err == nil || (errors.Is(err, batch.ErrShort) && len(b) >= batch.HeaderSize)
+		if hasHeader && b.Count() > 0 && !b.Control() {
+			return b.MaxTimestamp(), true
 		}
-		if header := batch.Batch(data); header.Count() > 0 && !header.Control() {
-			return header.MaxTimestamp(), true
-		}
-		data = data[min(size, len(data)):]
 	}
 	return 0, false
 }
