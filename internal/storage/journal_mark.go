@@ -106,13 +106,13 @@ func isMarker(name string) bool {
 }
 
 // removeMarkers durably removes the markers, after recovery has recorded what they mean.
-func (l *Log) removeMarkers(names map[string]bool) error {
+func removeMarkers(fsys vfs.FS, dir string, names map[string]bool) error {
 	removed := false
 	for name := range names {
 		if !isMarker(name) {
 			continue
 		}
-		if err := removeFile(l.disk.fs, filepath.Join(l.dir, name)); err != nil {
+		if err := removeFile(fsys, filepath.Join(dir, name)); err != nil {
 			return err
 		}
 		removed = true
@@ -120,5 +120,5 @@ func (l *Log) removeMarkers(names map[string]bool) error {
 	if !removed {
 		return nil
 	}
-	return l.disk.fs.SyncDir(l.dir)
+	return fsys.SyncDir(dir)
 }

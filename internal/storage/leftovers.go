@@ -13,8 +13,24 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// cleanUp completes or rolls back file operations that a crash interrupted, and returns the
-// remaining file names:
+// leftovers deals with the files that a crash has left in a log's directory. It runs before the log has any
+// state, on the goroutine that opens the log, and so needs no lock.
+type leftovers struct {
+	fs    vfs.FS
+	dir   string
+	names map[string]bool // the files in dir, kept up to date
+
+	removed     bool // some file was removed
+	corruptSwap bool // a compaction's output has invalid batches, so the whole log must be verified
+}
+
+func (x *leftovers) remove(name string) error {
+	delete(x.names, name)
+	x.removed = true
+	return removeFile(x.fs, filepath.Join(x.dir, name))
+}
+
+// cleanUp completes or rolls back file operations that a crash interrupted:
 //
 //   - .deleted and .tmp files are removed, except for the journal's markers, which recovery needs.
 //   - .cleaned files belong to an unfinished compaction. They are removed, as are the .swap files
@@ -22,17 +38,10 @@ import (
 //   - Other .swap files belong to a finished compaction. The segments that they replace are
 //     removed, and then they are renamed. Both steps are idempotent.
 //   - Index files without a .log file are removed.
-func (l *Log) cleanUp(names map[string]bool, q *recoveryCheck) (map[string]bool, error) {
-	changed := false
-	remove := func(name string) error {
-		delete(names, name)
-		changed = true
-		return removeFile(l.disk.fs, filepath.Join(l.dir, name))
-	}
-
+func (x *leftovers) cleanUp() error {
 	minCleaned := model.Offset(math.MaxInt64)
 	var swaps, cleaned []string
-	for name := range names {
+	for name := range x.names {
 		base, _, isSegment := format.ParseName(name)
 		switch {
 		case isMarker(name):
@@ -42,8 +51,8 @@ func (l *Log) cleanUp(names map[string]bool, q *recoveryCheck) (map[string]bool,
 			}
 			cleaned = append(cleaned, name)
 		case strings.HasSuffix(name, format.DeletedSuffix), strings.HasSuffix(name, format.TmpSuffix):
-			if err := remove(name); err != nil {
-				return nil, err
+			if err := x.remove(name); err != nil {
+				return err
 			}
 		case strings.HasSuffix(name, format.SwapSuffix) && isSegment:
 			swaps = append(swaps, name)
@@ -56,47 +65,47 @@ func (l *Log) cleanUp(names map[string]bool, q *recoveryCheck) (map[string]bool,
 	for _, name := range swaps {
 		if base, _, _ := format.ParseName(name); base < minCleaned {
 			finished = append(finished, name)
-		} else if err := remove(name); err != nil {
-			return nil, err
+		} else if err := x.remove(name); err != nil {
+			return err
 		}
 	}
-	if changed && len(cleaned) > 0 {
-		if err := l.disk.fs.SyncDir(l.dir); err != nil {
-			return nil, err
+	if x.removed && len(cleaned) > 0 {
+		if err := x.fs.SyncDir(x.dir); err != nil {
+			return err
 		}
 	}
 	for _, name := range cleaned {
-		if err := remove(name); err != nil {
-			return nil, err
+		if err := x.remove(name); err != nil {
+			return err
 		}
 	}
 
 	if len(finished) > 0 {
-		if err := l.swap(q, names, finished, remove); err != nil {
-			return nil, err
+		if err := x.swap(finished); err != nil {
+			return err
 		}
 	}
 
-	for name := range names {
+	for name := range x.names {
 		base, suffix, ok := format.ParseName(name)
 		isIndex := suffix == format.IndexSuffix || suffix == format.TimeSuffix || suffix == format.TxnSuffix
 		if !ok || !isIndex {
 			continue
 		}
-		if !names[format.SegmentName(base, format.LogSuffix)] {
-			if err := remove(name); err != nil {
-				return nil, err
+		if !x.names[format.SegmentName(base, format.LogSuffix)] {
+			if err := x.remove(name); err != nil {
+				return err
 			}
 		}
 	}
-	if changed {
-		return names, l.disk.fs.SyncDir(l.dir)
+	if x.removed {
+		return x.fs.SyncDir(x.dir)
 	}
-	return names, nil
+	return nil
 }
 
 // swap replaces the source segments of a compaction with its output.
-func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remove func(string) error) error {
+func (x *leftovers) swap(swaps []string) error {
 	from := model.Offset(math.MaxInt64)
 	to := model.Offset(0)
 	for _, name := range swaps {
@@ -104,27 +113,27 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 		if suffix != format.LogSuffix+format.SwapSuffix {
 			continue
 		}
-		next, valid, err := l.endOfSwap(names, base)
+		next, valid, err := x.endOfSwap(base)
 		if err != nil {
 			return err
 		}
-		q.all = q.all || !valid
+		x.corruptSwap = x.corruptSwap || !valid
 		// always replace the first segment, even if the output is empty
 		from = min(from, base)
 		to = max(to, next, base+1)
 	}
 
-	for name := range names {
+	for name := range x.names {
 		base, suffix, ok := format.ParseName(name)
 		if !ok || base < from || base >= to || strings.HasSuffix(suffix, format.SwapSuffix) ||
 			suffix == format.SnapshotSuffix {
 			continue
 		}
-		if err := remove(name); err != nil {
+		if err := x.remove(name); err != nil {
 			return err
 		}
 	}
-	if err := l.disk.fs.SyncDir(l.dir); err != nil {
+	if err := x.fs.SyncDir(x.dir); err != nil {
 		return err
 	}
 
@@ -137,13 +146,13 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 				continue
 			}
 			plain := strings.TrimSuffix(name, format.SwapSuffix)
-			if err := l.disk.fs.Rename(filepath.Join(l.dir, name), filepath.Join(l.dir, plain)); err != nil {
+			if err := x.fs.Rename(filepath.Join(x.dir, name), filepath.Join(x.dir, plain)); err != nil {
 				return err
 			}
-			delete(names, name)
-			names[plain] = true
+			delete(x.names, name)
+			x.names[plain] = true
 		}
-		if err := l.disk.fs.SyncDir(l.dir); err != nil {
+		if err := x.fs.SyncDir(x.dir); err != nil {
 			return err
 		}
 	}
@@ -153,18 +162,18 @@ func (l *Log) swap(q *recoveryCheck, names map[string]bool, swaps []string, remo
 // endOfSwap returns the offset after the last valid batch of the .log.swap file at base, and
 // whether the whole file is valid. The segments below that offset are deleted, so it must not
 // come from a corrupt header.
-func (l *Log) endOfSwap(names map[string]bool, base model.Offset) (end model.Offset, valid bool, err error) {
+func (x *leftovers) endOfSwap(base model.Offset) (end model.Offset, valid bool, err error) {
 	end = base
 	valid = true
 	err = format.WithFile(
-		l.disk.fs,
-		l.name(base, format.LogSuffix+format.SwapSuffix),
+		x.fs,
+		format.SegmentPath(x.dir, base, format.LogSuffix+format.SwapSuffix),
 		func(f vfs.File, size int64) error {
 			swap := scan.New(scan.File{Reader: f, Size: size, Base: base, Evidence: &scan.Evidence{}})
 			for r, err := range swap.Ranges() {
 				unconfirmed := r.Damage == nil && r.From > end && r.Pos+r.Size == size // no later batch confirms its offset
 				if err == nil && unconfirmed {
-					err = l.matchSource(names, base, r.Batch)
+					err = x.matchSource(base, r.Batch)
 				}
 				switch {
 				case err != nil && !corrupt(err):
@@ -183,9 +192,9 @@ func (l *Log) endOfSwap(names map[string]bool, base model.Offset) (end model.Off
 
 // matchSource returns format.ErrCorrupt if b's offsets fall in a segment after the one at base, and
 // compaction cannot have produced b from that segment's batch.
-func (l *Log) matchSource(names map[string]bool, base model.Offset, b batch.Batch) error {
+func (x *leftovers) matchSource(base model.Offset, b batch.Batch) error {
 	source := base
-	for name := range names {
+	for name := range x.names {
 		if at, suffix, ok := format.ParseName(name); ok && suffix == format.LogSuffix && at <= b.LastOffset() {
 			source = max(source, at)
 		}
@@ -193,14 +202,16 @@ func (l *Log) matchSource(names map[string]bool, base model.Offset, b batch.Batc
 	if source == base {
 		return nil
 	}
-	return format.WithFile(l.disk.fs, l.name(source, format.LogSuffix), func(f vfs.File, size int64) error {
+	path := format.SegmentPath(x.dir, source, format.LogSuffix)
+	return format.WithFile(x.fs, path, func(f vfs.File, size int64) error {
 		// Compaction never includes the active segment.
 		matches := false
-		for name := range names {
+		for name := range x.names {
 			at, suffix, ok := format.ParseName(name)
 			matches = matches || (ok && suffix == format.LogSuffix && at > source)
 		}
-		err := l.scan(&handle{f: f}, 0, size, func(old batch.Batch, _ int64) bool {
+		headers := sequential{f: f, buf: make([]byte, scanBuffer)}
+		err := headers.scan(0, size, func(old batch.Batch, _ int64) bool {
 			if old.LastOffset() < b.BaseOffset() {
 				return true
 			}

@@ -109,9 +109,11 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	if err := l.openTopicID(names, o.found); err != nil {
 		return err
 	}
-	if names, err = l.cleanUp(names, q); err != nil {
+	left := leftovers{fs: l.disk.fs, dir: l.dir, names: names}
+	if err := left.cleanUp(); err != nil {
 		return err
 	}
+	q.all = q.all || left.corruptSwap
 
 	q.gaps = markedGaps(names)
 	q.marked = markedEnd(names)
@@ -159,7 +161,7 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	}
 
 	// The markers stay until here, so that a crash during recovery does not lose what they show.
-	if err := l.removeMarkers(names); err != nil {
+	if err := removeMarkers(l.disk.fs, l.dir, names); err != nil {
 		return err
 	}
 	if unknown { // the list of lost offsets is corrupt, so any offset may be lost
