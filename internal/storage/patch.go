@@ -191,7 +191,7 @@ func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 	want := p.l.expectLocked()
 	limit := p.l.limit(p.l.findLocked(s.base))
 	p.l.mu.Unlock()
-	err := p.l.rewrite(s.base, func(w io.Writer, src vfs.File) (err error) {
+	err := rewriteSegment(p.l.disk.fs, p.l.dir, s.base, func(w io.Writer, src vfs.File) (err error) {
 		if src == nil {
 			return os.ErrNotExist
 		}
@@ -212,7 +212,7 @@ func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 	if err != nil || len(rest) == 0 {
 		return err
 	}
-	return p.l.rewrite(rest[0].BaseOffset(), func(w io.Writer, _ vfs.File) error {
+	return rewriteSegment(p.l.disk.fs, p.l.dir, rest[0].BaseOffset(), func(w io.Writer, _ vfs.File) error {
 		_, err := w.Write(slices.Concat(rest...))
 		return err
 	})

@@ -253,7 +253,7 @@ const maxAttempts = 6
 func (q *recoveryCheck) learn(l *Log, err error) error {
 	switch {
 	case errors.Is(err, errSalvage):
-		return l.salvage(q)
+		return salvage(l, q)
 	case errors.Is(err, errEpochs) && !q.rebuild:
 		if l.Size() > 0 {
 			l.disk.corruptions.Inc()

@@ -39,11 +39,23 @@ type flaw struct {
 	cause     error
 }
 
-func (l *Log) salvage(q *recoveryCheck) error {
-	var flaws []flaw
+// salvager salvages a log whose attempt to open has failed with errSalvage. It reads that log's list of
+// segments, changes only its files and its lost offsets, and tells the next attempt what to verify. No other
+// goroutine knows the log, so there is no lock.
+type salvager struct {
+	log   *Log
+	check *recoveryCheck
+
+	flaws []flaw // found so far, in the order of the log
+	last  surveyed
+}
+
+// salvage runs the four steps.
+func salvage(l *Log, q *recoveryCheck) error {
+	sv := salvager{log: l, check: q, last: surveyed{epoch: model.NoEpoch}}
 	head := q.atLogStart(l)
 	if v := decide(head); v.action == salvageHole {
-		flaws = append(flaws, flaw{
+		sv.flaws = append(sv.flaws, flaw{
 			hole:     Hole{head.end, v.to, q.epochBefore(v.to)},
 			before:   model.NoEpoch,
 			trailing: true,
@@ -51,34 +63,33 @@ func (l *Log) salvage(q *recoveryCheck) error {
 		})
 	}
 
-	at := surveyed{epoch: model.NoEpoch}
 	for i, s := range l.segments {
 		if !q.walks(s) {
 			continue
 		}
-		if decide(q.atSegmentStart(l, i, at.end)).action == quarantineSegment { // the next attempt surveys the rest
-			if err := l.quarantine(flaw{s: s, size: s.size, cause: errOverlap}); err != nil {
+		if decide(q.atSegmentStart(l, i, sv.last.end)).action == quarantineSegment { // the next attempt surveys the rest
+			if err := sv.quarantine(flaw{s: s, size: s.size, cause: errOverlap}); err != nil {
 				return err
 			}
 			return errors.Join(removeFile(l.disk.fs, l.name(s.base, format.LogSuffix)), l.disk.fs.SyncDir(l.dir))
 		}
-		found, err := l.survey(q, i, &at)
+		found, err := sv.survey(i)
 		if err != nil {
 			return err
 		}
-		flaws = append(flaws, found...)
+		sv.flaws = append(sv.flaws, found...)
 	}
 
 	// The holes are recorded first. Once placeholders cover them, the segments are valid and show no loss.
-	if err := l.recordFlaws(q, flaws); err != nil {
+	if err := sv.recordFlaws(); err != nil {
 		return err
 	}
-	for len(flaws) > 0 {
+	for flaws := sv.flaws; len(flaws) > 0; {
 		n := 1
 		for n < len(flaws) && flaws[n].s == flaws[0].s {
 			n++
 		}
-		if err := l.excise(q, flaws[:n]); err != nil {
+		if err := sv.excise(flaws[:n]); err != nil {
 			return err
 		}
 		flaws = flaws[n:]
@@ -121,7 +132,9 @@ func (q *recoveryCheck) epochBefore(to model.Offset) model.Epoch {
 }
 
 // survey lists the invalid byte ranges and missing offsets of the i-th segment.
-func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err error) {
+func (sv *salvager) survey(i int) (flaws []flaw, err error) {
+	l := sv.log
+	q := sv.check
 	s := l.segments[i]
 	h, err := l.acquire(&s.file, s.base, format.LogSuffix, 0)
 	if err != nil {
@@ -140,7 +153,7 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 			return nil, err
 		}
 		if r.Batch != nil {
-			*last = surveyed{r.To, r.Batch.LeaderEpoch()}
+			sv.last = surveyed{r.To, r.Batch.LeaderEpoch()}
 			continue
 		}
 		if err := oldMessage(h.f, r.Pos, size); err != nil {
@@ -160,7 +173,7 @@ func (l *Log) survey(q *recoveryCheck, i int, last *surveyed) (flaws []flaw, err
 
 		atEnd = e.at != midSegment
 		if found := decide(e); found.action == salvageHole { // recovery truncates a torn tail
-			f := flaw{s: s, pos: r.Pos, size: r.Size, before: last.epoch, trailing: atEnd, cause: causeOf(r, e)}
+			f := flaw{s: s, pos: r.Pos, size: r.Size, before: sv.last.epoch, trailing: atEnd, cause: causeOf(r, e)}
 			f.hole = Hole{r.From, found.to, q.holeEpoch(found, v.Header())}
 			flaws = append(flaws, f)
 		}
@@ -198,17 +211,19 @@ func (q *recoveryCheck) holeEpoch(v decision, next batch.Batch) model.Epoch {
 
 // recordFlaws copies the invalid bytes to the quarantine directory and records the lost offsets
 // (steps 2 and 3 of salvage).
-func (l *Log) recordFlaws(q *recoveryCheck, flaws []flaw) error {
+func (sv *salvager) recordFlaws() error {
+	l := sv.log
+	q := sv.check
 	var x Loss
 	if old := l.loss.Load(); old != nil {
 		x = *old
 	}
-	for _, f := range flaws {
+	for _, f := range sv.flaws {
 		// A log that was being refetched from the leader has already reported the offsets missing
 		// at its end.
 		reported := f.size == 0 && f.hole.To == q.refill && f.hole.From >= q.Durable
 		if !reported {
-			if err := l.quarantine(f); err != nil {
+			if err := sv.quarantine(f); err != nil {
 				return err
 			}
 		}
@@ -232,7 +247,8 @@ func (l *Log) recordFlaws(q *recoveryCheck, flaws []flaw) error {
 
 // quarantine logs one instance of corruption, and saves the invalid bytes and a report in the
 // quarantine directory.
-func (l *Log) quarantine(f flaw) error {
+func (sv *salvager) quarantine(f flaw) error {
+	l := sv.log
 	dir := filepath.Join(l.dir, format.QuarantineDir)
 	base := f.hole.From
 	if f.s != nil {
@@ -289,7 +305,9 @@ func (l *Log) quarantine(f flaw) error {
 
 // excise rewrites one segment without its invalid bytes, and covers its lost offsets with empty
 // placeholder batches (step 4 of salvage).
-func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
+func (sv *salvager) excise(flaws []flaw) error {
+	l := sv.log
+	q := sv.check
 	s := flaws[0].s
 	last := flaws[len(flaws)-1]
 	var aborted []format.AbortedTxn
@@ -299,7 +317,7 @@ func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
 	}
 
 	if s != nil && slices.ContainsFunc(flaws, func(f flaw) bool { return f.size > 0 }) {
-		err := l.rewrite(s.base, func(w io.Writer, src vfs.File) error {
+		err := rewriteSegment(l.disk.fs, l.dir, s.base, func(w io.Writer, src vfs.File) error {
 			pos := int64(0)
 			for _, f := range flaws {
 				if err := copyRange(w, src, pos, f.pos); err != nil || f.trailing {
@@ -330,8 +348,8 @@ func (l *Log) excise(q *recoveryCheck, flaws []flaw) error {
 	// Offsets in a segment are 32-bit distances from its base, so a wide hole needs several segments.
 	for end := last.hole.To; last.trailing && last.hole.From < end; last.hole.From = last.hole.To {
 		last.hole.To = min(end, last.hole.From+math.MaxInt32)
-		err := l.rewrite(last.hole.From, func(w io.Writer, _ vfs.File) error { return q.fill(w, last, aborted) })
-		if err != nil {
+		fill := func(w io.Writer, _ vfs.File) error { return q.fill(w, last, aborted) }
+		if err := rewriteSegment(l.disk.fs, l.dir, last.hole.From, fill); err != nil {
 			return err
 		}
 		if lastBase := end - math.MaxInt32; IsLeap(last.hole.To, lastBase) { // it may need thousands of segments
@@ -410,12 +428,11 @@ func Placeholder(from, to model.Offset, epoch model.Epoch) batch.Batch {
 // for a producer do not count.
 func IsPlaceholder(b batch.Batch) bool { return b.Count() == 0 && b.Producer().ID < 0 }
 
-// rewrite replaces or creates the segment at base, atomically and durably. src is its old
+// rewriteSegment replaces or creates the segment at base, atomically and durably. src is its old
 // file, nil if there is none. The segment loses its indexes first, so that the next attempt
 // to open the log rebuilds them.
-func (l *Log) rewrite(base model.Offset, write func(w io.Writer, src vfs.File) error) error {
-	fsys := l.disk.fs
-	name := l.name(base, format.LogSuffix)
+func rewriteSegment(fsys vfs.FS, dir string, base model.Offset, write func(w io.Writer, src vfs.File) error) error {
+	name := format.SegmentPath(dir, base, format.LogSuffix)
 	src, err := fsys.Open(name)
 	if err == nil {
 		defer src.Close()
@@ -425,7 +442,8 @@ func (l *Log) rewrite(base model.Offset, write func(w io.Writer, src vfs.File) e
 			return err
 		}
 	}
-	if err := errors.Join(removeFile(fsys, l.name(base, format.IndexSuffix)), fsys.SyncDir(l.dir)); err != nil {
+	index := format.SegmentPath(dir, base, format.IndexSuffix)
+	if err := errors.Join(removeFile(fsys, index), fsys.SyncDir(dir)); err != nil {
 		return err
 	}
 	return replaceFile(fsys, name, func(w io.Writer) error { return write(w, src) })
