@@ -125,7 +125,7 @@ func (l *Log) OpenClosed(
 	if err != nil {
 		return nil, err
 	}
-	if err := l.decidedIn(from, v.next); err != nil {
+	if err := l.undecided.decidedIn(l, from, v.next); err != nil {
 		return nil, err
 	}
 	file, err := l.disk.fs.Open(l.name(base, format.LogSuffix))
@@ -152,14 +152,14 @@ func (l *Log) OpenClosed(
 	if c.Aborted, err = l.Aborted(from, v.next); err != nil {
 		return nil, err
 	}
-	if c.Producers, err = l.producersAt(v.next); err != nil {
+	if c.Producers, err = l.ProducersAt(v.next); err != nil {
 		return nil, fmt.Errorf("reading the producer state at offset %d of %s: %w", v.next, l.dir, err)
 	}
 	// A repair or a deletion in the meantime may have replaced what was read.
 	if now, err := l.viewOf(base); err != nil || now.s != v.s || now.size != v.size {
 		return nil, fmt.Errorf("segment %d of %s: %w", base, l.dir, errMoved)
 	}
-	return c, l.decidedIn(from, v.next)
+	return c, l.undecided.decidedIn(l, from, v.next)
 }
 
 // confirmCorruption returns the error for a segment that failed its verification with cause. If the
@@ -171,9 +171,9 @@ func (l *Log) confirmCorruption(ctx context.Context, v view, cause error) error 
 	return fmt.Errorf("reading segment %d of %s: %w", v.s.base, l.dir, cause)
 }
 
-// producersAt returns the producer state before the offset end. A roll leaves a snapshot at each segment
+// ProducersAt returns the producer state before the offset end. A roll leaves a snapshot at each segment
 // boundary. Without a valid one, the log is replayed from an earlier one.
-func (l *Log) producersAt(end model.Offset) ([]format.ProducerEntry, error) {
+func (l *Log) ProducersAt(end model.Offset) ([]format.ProducerEntry, error) {
 	if entries, ok, err := l.readSnapshot(end); ok || err != nil {
 		return entries, err
 	}

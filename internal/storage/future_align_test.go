@@ -42,7 +42,7 @@ func TestAMoveDropsRecordsThatTheLogHasReplaced(t *testing.T) {
 			replicate(t, l, 6, 25, "new")
 		},
 		"refill with the same epochs": func(t *testing.T, l *Log, _ *Future) {
-			l.loss.Store(&Loss{Refill: 15})
+			l.loss.current.Store(&Loss{Refill: 15})
 			must(t, l.Refill(9, 0, 15))
 			replicate(t, l, 3, 10, "compacted")
 			replicate(t, l, 5, 15, "compacted")

@@ -166,12 +166,12 @@ type Log struct {
 	// producer's last write.
 	start, end, flushed, unstable, openSince atomic.Int64
 
-	// loss describes the log's missing records, and is nil if there are none.
-	loss atomic.Pointer[Loss]
+	// loss lists the log's missing records, at which reads stop.
+	loss lossFile
 
 	// skips lists the losses that were accepted, here or on a leader (skipped.go).
 	skips     atomic.Pointer[[]Skip]
-	undecided atomic.Pointer[undecided]
+	undecided undecided
 
 	// cold and warm are the log end offsets at the two most recent updates of .ottla_durable; cold
 	// is the older one.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
@@ -91,6 +92,15 @@ func (x *Loss) readable(from, limit model.Offset) (model.Offset, error) {
 	return limit, nil
 }
 
+// completeBelow returns ErrCorrupt if records below an offset are lost. x may be nil.
+func (x *Loss) completeBelow(offset model.Offset) error {
+	if x == nil || len(x.Holes) == 0 || x.Holes[0].From >= offset {
+		return nil
+	}
+	_, err := x.readable(x.Holes[0].From, offset)
+	return err
+}
+
 // without returns the list of lost ranges with the offsets in [from, to) removed.
 func without(holes []Hole, from, to model.Offset) (out []Hole) {
 	for _, h := range holes {
@@ -130,25 +140,60 @@ func readLoss(fsys vfs.FS, dir string) (x Loss, err error) {
 	return x, nil
 }
 
-// saveLoss durably records x as the log's lost offsets. The caller must be the log's writer or be
-// opening the log.
-func (l *Log) saveLoss(x Loss) error {
-	name := filepath.Join(l.dir, format.LostName)
+// lossFile is a log's list of lost offsets, in memory and in the file format.LostName. Any goroutine may call
+// Load. The other methods are for the log's writer, or the goroutine that opens the log, so there is no lock.
+type lossFile struct {
+	current atomic.Pointer[Loss]
+}
+
+// Load returns the list, or nil if there is none. Unlike Log.Loss, it includes offsets below the log start
+// offset.
+func (f *lossFile) Load() *Loss { return f.current.Load() }
+
+// open reads the file, which must exist. unknown is true if it is corrupt.
+func (f *lossFile) open(disk *Syncer, dir string) (unknown bool, err error) {
+	x, err := readLoss(disk.fs, dir)
+	if errors.Is(err, format.ErrCorrupt) {
+		disk.corruptions.Inc()
+		disk.log.Error("corrupt list of lost offsets; treating the whole log as incomplete", "log", dir, "error", err)
+		return true, nil
+	}
+	f.current.Store(&x)
+	return false, err
+}
+
+// save durably replaces the list with x.
+func (f *lossFile) save(fsys vfs.FS, dir string, x Loss) error {
+	name := filepath.Join(dir, format.LostName)
 	if len(x.Holes) == 0 && x.Refill == 0 {
-		if err := errors.Join(removeFile(l.disk.fs, name), l.disk.fs.SyncDir(l.dir)); err != nil {
+		if err := errors.Join(removeFile(fsys, name), fsys.SyncDir(dir)); err != nil {
 			return err
 		}
-		l.loss.Store(nil)
+		f.current.Store(nil)
 		return nil
 	}
 	text := fmt.Appendf(nil, "0 %d\n", int64(x.Refill))
 	for _, h := range x.Holes {
 		text = fmt.Appendf(text, "%d %d %d\n", int64(h.From), int64(h.To), int32(h.Epoch))
 	}
-	if err := vfs.WriteFileSync(l.disk.fs, name, appendChecksum(text), 0o644); err != nil {
+	if err := vfs.WriteFileSync(fsys, name, appendChecksum(text), 0o644); err != nil {
 		return err
 	}
-	l.loss.Store(&x)
+	f.current.Store(&x)
+	return nil
+}
+
+// trim forgets the lost offsets outside [first, end), which a truncation has removed from the log.
+func (f *lossFile) trim(fsys vfs.FS, dir string, first, end model.Offset) error {
+	x := f.Load()
+	if x == nil || len(x.Holes) == 0 {
+		return nil
+	}
+	left := Loss{Holes: without(without(x.Holes, end, noLimit), 0, first), Refill: x.Refill}
+	if err := f.save(fsys, dir, left); !isNoSpace(err) {
+		return err
+	}
+	f.current.Store(&left) // the file on disk still lists more lost offsets than this, which is safe
 	return nil
 }
 
@@ -165,7 +210,7 @@ func (l *Log) changeLoss(change func(Loss) (Loss, error)) error {
 		if err != nil || unchanged {
 			return err
 		}
-		if err := l.saveLoss(x); err != nil {
+		if err := l.loss.save(l.disk.fs, l.dir, x); err != nil {
 			return l.writeError(err)
 		}
 		return l.retract()
@@ -195,7 +240,7 @@ func (l *Log) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
 		x.Refill = max(x.Refill, l.EndOffset(), leaderEnd) // after a crash, the log may have been longer than recorded
 		// The target is saved before the truncation, or a crash in between would leave a short log that
 		// counts as complete.
-		if err := l.saveLoss(x); err != nil {
+		if err := l.loss.save(l.disk.fs, l.dir, x); err != nil {
 			return x, l.writeError(err)
 		}
 		defer l.refills.Add(1)
@@ -215,18 +260,7 @@ func (l *Log) Refilled(leaderEnd model.Offset) error {
 }
 
 // trimLoss forgets the lost ranges that a truncation has removed from the log.
-func (l *Log) trimLoss() error {
-	x := l.loss.Load()
-	if x == nil || len(x.Holes) == 0 {
-		return nil
-	}
-	left := Loss{Holes: without(without(x.Holes, l.EndOffset(), noLimit), 0, l.first()), Refill: x.Refill}
-	if err := l.saveLoss(left); !isNoSpace(err) {
-		return err
-	}
-	l.loss.Store(&left) // the file on disk still lists more lost offsets than this, which is safe
-	return nil
-}
+func (l *Log) trimLoss() error { return l.loss.trim(l.disk.fs, l.dir, l.first(), l.EndOffset()) }
 
 // Quarantine returns the path of the directory that holds the corrupt bytes found in this log and
 // the reports about them, or "" if there are none.

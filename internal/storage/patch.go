@@ -151,7 +151,7 @@ func (p *Patch) merge(q *recoveryCheck) error {
 			x.Holes = without(x.Holes, r.from, r.to)
 		}
 	}
-	return l.saveLoss(x)
+	return l.loss.save(l.disk.fs, l.dir, x)
 }
 
 // invalidate removes the files that were derived from the log while it lacked the lost records: the

@@ -165,7 +165,8 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 		return err
 	}
 	if unknown { // the list of lost offsets is corrupt, so any offset may be lost
-		return l.saveLoss(Loss{Holes: without([]Hole{{0, end, model.NoEpoch}}, 0, l.first())})
+		everything := without([]Hole{{0, end, model.NoEpoch}}, 0, l.first())
+		return l.loss.save(l.disk.fs, l.dir, Loss{Holes: everything})
 	}
 	// Holes beyond the end of the log are left by a crash that interrupted a truncation.
 	if x := l.loss.Load(); x != nil && len(x.Holes) > 0 && x.Holes[len(x.Holes)-1].To > l.EndOffset() {
@@ -181,15 +182,7 @@ func (l *Log) loadLoss(names map[string]bool) (unknown bool, err error) {
 	if !names[format.LostName] {
 		return false, nil
 	}
-	x, err := readLoss(l.disk.fs, l.dir)
-	if errors.Is(err, format.ErrCorrupt) {
-		l.disk.corruptions.Inc()
-		l.disk.log.Error("corrupt list of lost offsets; treating the whole log as incomplete",
-			"log", l.dir, "error", err)
-		return true, nil
-	}
-	l.loss.Store(&x)
-	return false, err
+	return l.loss.open(l.disk, l.dir)
 }
 
 // names returns the file names in the log's directory, creating the directory if necessary.

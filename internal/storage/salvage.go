@@ -242,7 +242,7 @@ func (sv *salvager) recordFlaws() error {
 			x.Holes = with(x.Holes, h)
 		}
 	}
-	return l.saveLoss(x)
+	return l.loss.save(l.disk.fs, l.dir, x)
 }
 
 // quarantine logs one instance of corruption, and saves the invalid bytes and a report in the

@@ -45,16 +45,11 @@ func (l *Log) keepProducers() error {
 		}
 		return errors.Join(file.Sync(), file.Close(), l.disk.fs.SyncDir(l.dir))
 	}
-	entries, err := l.producersAt(base)
+	entries, err := l.ProducersAt(base)
 	if err != nil {
 		return err
 	}
 	return vfs.WriteFileSync(l.disk.fs, name, format.AppendSnapshot(nil, entries), 0o644)
-}
-
-// ProducersAt returns the producer state before an offset of the log.
-func (l *Log) ProducersAt(offset model.Offset) ([]format.ProducerEntry, error) {
-	return l.producersAt(offset)
 }
 
 // RestartWith is like Restart, for a log whose records below start still exist elsewhere. producers is the

@@ -43,21 +43,11 @@ func (l *Log) OffsetForTime(ts int64, limit model.Offset) (found OffsetTime, ok 
 	if ok {
 		below = found.Offset
 	}
-	if err = cmp.Or(err, l.lostBelow(below)); err != nil {
+	// Lost records may have had any timestamp, because timestamps need not ascend.
+	if err = cmp.Or(err, l.Loss().completeBelow(below)); err != nil {
 		return OffsetTime{}, false, err
 	}
 	return found, ok, nil
-}
-
-// lostBelow returns ErrCorrupt if records below an offset are lost. Lost records may have had any
-// timestamp, because timestamps need not ascend.
-func (l *Log) lostBelow(offset model.Offset) error {
-	x := l.Loss()
-	if x == nil || len(x.Holes) == 0 || x.Holes[0].From >= offset {
-		return nil
-	}
-	_, err := x.readable(x.Holes[0].From, offset)
-	return err
 }
 
 // MaxTimestamp returns the first record with the largest timestamp below limit. ok is false if
@@ -70,7 +60,7 @@ func (l *Log) MaxTimestamp(limit model.Offset) (found OffsetTime, ok bool, err e
 			found, ok, err = next.MaxTimestamp(limit)
 		}
 	}()
-	if err := l.lostBelow(limit); err != nil {
+	if err := l.Loss().completeBelow(limit); err != nil {
 		return found, false, err
 	}
 	begin := func() {

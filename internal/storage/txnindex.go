@@ -76,7 +76,7 @@ func (l *Log) ReadCommitted(from, limit model.Offset, maxBytes int64, minOne boo
 		if next := l.next.Load(); next != nil {
 			return next.ReadCommitted(from, limit, maxBytes, minOne)
 		}
-		decided, err := l.decidedLimit(from, limit)
+		decided, err := l.undecided.decidedLimit(l, from, limit)
 		if err != nil && from >= l.StartOffset() { // below the start, Read reports the range
 			return Chunk{}, nil, err
 		}

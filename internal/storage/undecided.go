@@ -3,23 +3,38 @@ package storage
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage/format"
 )
 
 // A transaction that is open where lost offsets begin may have its marker among them. The transaction
 // index, which is rebuilt without that marker, then gives it the outcome of the producer's next
 // transaction. So committed reads stop at such a transaction until the lost records are restored.
 
-// undecided is the first offset of the oldest transaction that is open at a hole.
+// undecided finds those transactions for the readers of one log. It is safe for concurrent use, and has no
+// lock: readers that race find the same answer.
 type undecided struct {
+	last atomic.Pointer[openAtHole]
+}
+
+// lossyLog is what undecided needs of a Log.
+type lossyLog interface {
+	Dir() string
+	Loss() *Loss
+	ProducersAt(offset model.Offset) ([]format.ProducerEntry, error)
+}
+
+// openAtHole is the first offset of the oldest transaction that is open at a hole.
+type openAtHole struct {
 	hole  model.Offset // the first lost offset
 	first model.Offset // equal to hole if no transaction is open there
 }
 
 // decidedLimit lowers limit to the offset up to which the outcomes of transactions are known for a
 // reader at from. It returns ErrCorrupt if the reader cannot advance.
-func (l *Log) decidedLimit(from, limit model.Offset) (model.Offset, error) {
+func (u *undecided) decidedLimit(l lossyLog, from, limit model.Offset) (model.Offset, error) {
 	loss := l.Loss()
 	if loss == nil || from >= limit {
 		return limit, nil
@@ -29,7 +44,7 @@ func (l *Log) decidedLimit(from, limit model.Offset) (model.Offset, error) {
 		return loss.readable(from, limit)
 	}
 	hole := loss.Holes[next]
-	first, err := l.firstOpenAt(hole.From)
+	first, err := u.firstOpenAt(l, hole.From)
 	if err != nil {
 		return from, err
 	}
@@ -43,13 +58,13 @@ func (l *Log) decidedLimit(from, limit model.Offset) (model.Offset, error) {
 
 // firstOpenAt returns the first offset of the oldest transaction that is open at the offset hole, or
 // else hole. The last answer is kept, because finding it can take a scan of a segment.
-func (l *Log) firstOpenAt(hole model.Offset) (model.Offset, error) {
-	if known := l.undecided.Load(); known != nil && known.hole == hole {
+func (u *undecided) firstOpenAt(l lossyLog, hole model.Offset) (model.Offset, error) {
+	if known := u.last.Load(); known != nil && known.hole == hole {
 		return known.first, nil
 	}
-	producers, err := l.producersAt(hole)
+	producers, err := l.ProducersAt(hole)
 	if err != nil {
-		return 0, fmt.Errorf("reading the producer state at offset %d of %s: %w", hole, l.dir, err)
+		return 0, fmt.Errorf("reading the producer state at offset %d of %s: %w", hole, l.Dir(), err)
 	}
 	first := hole
 	for _, p := range producers {
@@ -57,15 +72,15 @@ func (l *Log) firstOpenAt(hole model.Offset) (model.Offset, error) {
 			first = min(first, p.TxnStart)
 		}
 	}
-	l.undecided.Store(&undecided{hole: hole, first: first})
+	u.last.Store(&openAtHole{hole: hole, first: first})
 	return first, nil
 }
 
 // decidedIn returns ErrCorrupt if records in [from, to), or the outcomes of their transactions, are lost.
-func (l *Log) decidedIn(from, to model.Offset) error {
-	limit, err := l.decidedLimit(from, to)
+func (u *undecided) decidedIn(l lossyLog, from, to model.Offset) error {
+	limit, err := u.decidedLimit(l, from, to)
 	if err == nil && limit < to {
-		_, err = l.decidedLimit(limit, to)
+		_, err = u.decidedLimit(l, limit, to)
 	}
 	return err
 }
