@@ -9,7 +9,7 @@ import (
 func integrityOf(log *storage.Log) *integrity.Report {
 	const epochs = 64
 	in := &integrity.Report{Start: log.StartOffset(), End: log.EndOffset(), Epochs: log.EpochStarts(epochs)}
-	if dir := log.Quarantine(); dir != "" {
+	if dir := log.Repair().Quarantine(); dir != "" {
 		in.Quarantine = absolute(dir)
 	}
 	if x := log.Loss(); x != nil {

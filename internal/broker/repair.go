@@ -137,7 +137,7 @@ func (r *repair) run() {
 
 // attempt does what the replica needs next, and reports whether that made progress.
 func (r *repair) attempt() (progress bool, err error) {
-	if r.p.mustCompareSkips() && !r.p.Log().Suspect() && !r.p.hasHoles() {
+	if r.p.mustCompareSkips() && !r.p.Log().Repair().Suspect() && !r.p.hasHoles() {
 		r.since = time.Now()
 		return r.compareSkips() // a failover waits for this, so it does not queue behind other repairs
 	}
@@ -158,7 +158,7 @@ func (r *repair) inTurn(work func() (bool, error)) (progress bool, err error) {
 func (p *Partition) needsRepair() bool { return p.damaged() || p.mayCatchUp() || p.mustCompareSkips() }
 
 // damaged reports whether the replica is corrupt or incomplete.
-func (p *Partition) damaged() bool { return p.Log().Suspect() || p.Log().Loss() != nil }
+func (p *Partition) damaged() bool { return p.Log().Repair().Suspect() || p.Log().Loss() != nil }
 
 // step makes one repair attempt and reports whether the log has changed.
 func (r *repair) step() (progress bool, err error) {
@@ -168,11 +168,11 @@ func (r *repair) step() (progress bool, err error) {
 	if !ok { // the image that adds the partition is still being applied
 		return false, nil
 	}
-	if p.Log().Suspect() {
+	if p.Log().Repair().Suspect() {
 		return true, b.recoverLog(p, part)
 	}
 	log := p.Log()
-	if err := log.Refilled(noEnd); err != nil {
+	if err := log.Repair().Refilled(noEnd); err != nil {
 		return false, err
 	}
 	loss := log.Loss()
@@ -283,7 +283,7 @@ func (b *Broker) logOptions(p *Partition, part *image.Partition) storage.LogOpti
 
 // recoverLog verifies and salvages the log while it is in use.
 func (b *Broker) recoverLog(p *Partition, part *image.Partition) error {
-	if err := p.Log().Recover(b.logOptions(p, part), p.log.Store); err != nil {
+	if err := p.Log().Repair().Recover(b.logOptions(p, part), p.log.Store); err != nil {
 		return err
 	}
 	b.replaced(p)
@@ -366,5 +366,5 @@ func (p *Partition) skipLost(part *image.Partition) error {
 			return err
 		}
 	}
-	return log.AcceptLoss()
+	return log.Repair().AcceptLoss()
 }

@@ -38,7 +38,7 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 		if err != nil {
 			return false, err
 		}
-		return false, log.Refilled(end)
+		return false, log.Repair().Refilled(end)
 	}
 	start, err := r.leaderOffset(part, -2)
 	// A log that ends below the leader's start offset is truncated and fetched again instead,
@@ -79,7 +79,7 @@ func (r *repair) refill(
 	}
 	r.b.cfg.Log.Warn(why,
 		"partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
-	err = log.Refill(part.LeaderEpoch, from, end)
+	err = log.Repair().Refill(part.LeaderEpoch, from, end)
 	r.verified = verified{}
 	r.p.lowerHigh()
 	r.b.reassess(r.p)
@@ -212,14 +212,14 @@ func (r *repair) patchFrom(
 	}
 	r.p.patching.Lock()
 	defer r.p.patching.Unlock()
-	patch := log.NewPatch()
+	patch := log.Repair().NewPatch()
 	defer patch.Close()
 	for i, h := range loss.Holes {
 		from := max(h.From, log.StartOffset())
 		staged := patch.Len()
 		err := r.fetchHole(patch, h, from, source)
 		if errors.Is(err, storage.ErrMisfit) && patch.Len() == staged {
-			if oldest, ok := log.OldestPart(h); ok { // a lagging source may lack only the later epochs
+			if oldest, ok := log.Repair().OldestPart(h); ok { // a lagging source may lack only the later epochs
 				err = r.fetchHole(patch, oldest, from, source)
 			}
 		}

@@ -148,7 +148,7 @@ func (p *Partition) checkRead(log *storage.Log, r *Read, s *Slice) {
 // ReadError wraps err in ErrLost if only an operator can resolve the loss. Corruption that is being
 // repaired is returned unchanged, since a retry will succeed.
 func (p *Partition) ReadError(role *Role, err error) error {
-	if errors.Is(err, storage.ErrCorrupt) && len(role.Replicas) == 1 && !p.Log().Suspect() && p.hasHoles() {
+	if errors.Is(err, storage.ErrCorrupt) && len(role.Replicas) == 1 && !p.Log().Repair().Suspect() && p.hasHoles() {
 		return fmt.Errorf("%w: %w", ErrLost, err)
 	}
 	return err

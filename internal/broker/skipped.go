@@ -83,7 +83,8 @@ func (b *Broker) serveSkips(_ context.Context, _ operation.Caller, req skipsRequ
 	}
 	p.skips.reported[req.Replica] = &req
 	p.mu.Unlock()
-	return skipsResponse{Skips: p.Log().Skips(), Start: p.StartOffset(), LocalStart: p.Log().StartOffset()}, nil
+	skips := p.Log().Repair().Skips()
+	return skipsResponse{Skips: skips, Start: p.StartOffset(), LocalStart: p.Log().StartOffset()}, nil
 }
 
 // comparesSkips reports whether a broker takes part. Apache Kafka and earlier releases do not.
@@ -97,7 +98,7 @@ func (p *Partition) checkFollower(r *Read, role *Role) error {
 	if r.Replica == role.Leader || !contains(role.Replicas, r.Replica) {
 		return ErrNotLeader
 	}
-	skips := p.Log().Skips()
+	skips := p.Log().Repair().Skips()
 	if len(skips) == 0 || !p.isrs.b.comparesSkips(r.Replica) {
 		return nil
 	}
@@ -126,7 +127,7 @@ func (p *Partition) mustCompareSkips() bool {
 	if role.Leader == model.NoNode || role.Leader == p.self {
 		return false
 	}
-	skips := p.Log().Skips()
+	skips := p.Log().Repair().Skips()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.skips.demanded || (len(skips) > 0 && !p.skips.matched.confirms(role.Epoch, skips))
@@ -146,7 +147,7 @@ func (r *repair) compareSkips() (progress bool, err error) {
 		Replica:   p.self,
 		Broker:    r.b.Epoch(),
 		Epoch:     part.LeaderEpoch,
-		Skips:     log.Skips(),
+		Skips:     log.Repair().Skips(),
 	}
 	if r.b.comparesSkips(part.Leader) {
 		leader, err := operation.Call[skipsResponse](r.b.ctx, r.b.Peer(part.Leader), skipsOperation, req)
@@ -169,14 +170,14 @@ func (r *repair) compareSkips() (progress bool, err error) {
 // adoptSkips truncates the log where it may differ from the leader's, and then takes the leader's skips.
 func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skipsResponse) (progress bool, err error) {
 	start := max(log.StartOffset(), leader.Start)
-	if from, differs := storage.FirstDifference(log.Skips(), leader.Skips, start, log.EndOffset()); differs {
+	if from, differs := storage.FirstDifference(log.Repair().Skips(), leader.Skips, start, log.EndOffset()); differs {
 		onlyInStore := []storage.Hole{{To: leader.LocalStart}}
 		const why = "truncating a replica to refill it from the leader, because only one of them has accepted a loss"
 		if err := r.refill(log, part, from, onlyInStore, why); err != nil {
 			return false, err
 		}
 	}
-	if err := log.AdoptSkips(part.LeaderEpoch, leader.Skips); err != nil {
+	if err := log.Repair().AdoptSkips(part.LeaderEpoch, leader.Skips); err != nil {
 		return false, err
 	}
 	r.b.reassess(r.p)
@@ -185,7 +186,7 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 
 // addSkip records that the log is about to change in [from, to) in a way that other replicas cannot see.
 func (p *Partition) addSkip(log *storage.Log, from, to model.Offset) error {
-	return log.AddSkip(storage.Skip{From: from, To: to, Node: p.self, Epoch: p.Role().Epoch})
+	return log.Repair().AddSkip(storage.Skip{From: from, To: to, Node: p.self, Epoch: p.Role().Epoch})
 }
 
 // noteCopy must precede the copy of batches in [from, to) from a source whose skips were not compared. The
@@ -200,7 +201,7 @@ func (p *Partition) noteCopy(log *storage.Log, data []byte, from, to model.Offse
 		placeholders = placeholders || storage.IsPlaceholder(b)
 		end = min(b.NextOffset(), to)
 	}
-	listed := slices.ContainsFunc(log.Skips(), func(s storage.Skip) bool { return s.Overlaps(from, end) })
+	listed := slices.ContainsFunc(log.Repair().Skips(), func(s storage.Skip) bool { return s.Overlaps(from, end) })
 	if !placeholders && !listed {
 		return nil
 	}

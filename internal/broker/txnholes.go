@@ -181,7 +181,7 @@ func (m *markerPlan) apply(part *image.Partition) error {
 	}
 	slices.SortFunc(m.batches, func(a, b batch.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
 	log := m.p.Log()
-	patch := log.NewPatch()
+	patch := log.Repair().NewPatch()
 	defer patch.Close()
 	for _, b := range m.batches {
 		place := storage.Hole{From: b.BaseOffset(), To: b.NextOffset(), Epoch: b.LeaderEpoch()}

@@ -67,7 +67,7 @@ func (b *Broker) awaitsOutcomes(p *Partition, r *Role) bool {
 
 // justAcceptedLoss reports whether the log has had no append since a loss was accepted.
 func (p *Partition) justAcceptedLoss() bool {
-	return slices.ContainsFunc(p.Log().Skips(), func(s storage.Skip) bool { return p.unwrittenSince(s.Epoch) })
+	return slices.ContainsFunc(p.Log().Repair().Skips(), func(s storage.Skip) bool { return p.unwrittenSince(s.Epoch) })
 }
 
 // unwrittenSince reports whether the log's last batch is from before a leader epoch.

@@ -261,7 +261,7 @@ func (r *cleaning) readError(err error) error {
 // segment.
 func (r *cleaning) segmentError(s *segment, err error) error {
 	if err = r.readError(err); corruptOrMissing(err) {
-		return errors.Join(err, r.l.suspect(s, err))
+		return errors.Join(err, r.l.repair.suspect(s, err))
 	}
 	return err
 }

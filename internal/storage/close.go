@@ -120,7 +120,7 @@ func (l *Log) retire() {
 // log directory has failed.
 func (l *Log) abort() error {
 	return l.doHere(func() error {
-		l.stalled = false
+		l.repair.giveUp()
 		if !l.alive.Load() {
 			return errors.Join(ErrClosed)
 		}

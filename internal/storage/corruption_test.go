@@ -78,7 +78,7 @@ func (v *victim) suffer(when string, damage func()) {
 		v.open()
 	}
 	if err := v.l.Scrub(context.Background(), nil); errors.Is(err, ErrCorrupt) {
-		if err := v.l.Recover(v.options(), func(l *Log) { v.l = l }); err != nil {
+		if err := v.l.Repair().Recover(v.options(), func(l *Log) { v.l = l }); err != nil {
 			v.t.Fatal(err)
 		}
 	} else if err != nil {
@@ -97,7 +97,7 @@ func (v *victim) lost() (offsets []model.Offset) {
 	}
 	for at := range model.Offset(54) {
 		got, err := readAll(v.l, at, at+1, 1000)
-		if errors.Is(err, ErrCorrupt) && !v.l.Suspect() {
+		if errors.Is(err, ErrCorrupt) && !v.l.Repair().Suspect() {
 			offsets = append(offsets, at)
 		} else if err != nil || len(got) != 1 ||
 			!bytes.Equal(got[0][batch.HeaderSize:], v.batches[at][batch.HeaderSize:]) || got[0].BaseOffset() != at {
@@ -113,7 +113,7 @@ func (v *victim) lost() (offsets []model.Offset) {
 // patch restores at most n of the log's lost batches.
 func (v *victim) patch(n int) {
 	v.t.Helper()
-	p := v.l.NewPatch()
+	p := v.l.Repair().NewPatch()
 	defer p.Close()
 	for _, h := range v.l.Loss().Holes {
 		for at := h.From; at < h.To && n > 0; at, n = at+1, n-1 {
@@ -237,7 +237,7 @@ func TestCorruptionCostsOnlyTheCorruptBatches(t *testing.T) {
 					v.whole()
 					return
 				}
-				if v.l.Quarantine() == "" {
+				if v.l.Repair().Quarantine() == "" {
 					t.Error("nothing is in quarantine")
 				}
 				// The lost offsets stay recorded, and no offset is reused.
@@ -295,11 +295,11 @@ func TestAnyFlippedByteCostsAtMostItsBatch(t *testing.T) {
 func TestQuarantineHasTheInvalidBytes(t *testing.T) {
 	v := newVictim(t)
 	v.suffer("crash", v.change("last.log", flipAt(66)))
-	names, _ := vfs.Names(v.mem, v.l.Quarantine())
+	names, _ := vfs.Names(v.mem, v.l.Repair().Quarantine())
 	slices.Sort(names)
 	want := flipAt(66)(slices.Clone(v.batches[45]))
-	if len(names) != 2 || !bytes.Equal(readFile(t, v.mem, v.l.Quarantine(), names[0]), want) ||
-		!strings.Contains(string(readFile(t, v.mem, v.l.Quarantine(), names[1])), "lost offsets: 45 to 45") {
+	if len(names) != 2 || !bytes.Equal(readFile(t, v.mem, v.l.Repair().Quarantine(), names[0]), want) ||
+		!strings.Contains(string(readFile(t, v.mem, v.l.Repair().Quarantine(), names[1])), "lost offsets: 45 to 45") {
 		t.Fatalf("the quarantine has %v", names)
 	}
 }
@@ -315,7 +315,7 @@ func TestAnAcceptedLossIsSkipped(t *testing.T) {
 	if a := put(v.l, &Append{Batch: plain(1, 500, "new"), Epoch: 3}); a.Err != nil || a.Base != 54 {
 		t.Fatalf("an append to the incomplete log got offset %d, %v", a.Base, a.Err)
 	}
-	if err := v.l.AcceptLoss(); err != nil {
+	if err := v.l.Repair().AcceptLoss(); err != nil {
 		t.Fatal(err)
 	}
 	v.suffer("crash", func() {})
@@ -382,9 +382,10 @@ func TestTornTailOrCorruption(t *testing.T) {
 			if x := l.Loss(); x != nil {
 				holes = x.Holes
 			}
-			if l.EndOffset() != c.end || !slices.Equal(holes, c.holes) || (l.Quarantine() != "") != (c.holes != nil) {
+			quarantined := l.Repair().Quarantine() != ""
+			if l.EndOffset() != c.end || !slices.Equal(holes, c.holes) || quarantined != (c.holes != nil) {
 				t.Errorf("end %d, holes %v, quarantine %q; want %d, %v",
-					l.EndOffset(), holes, l.Quarantine(), c.end, c.holes)
+					l.EndOffset(), holes, l.Repair().Quarantine(), c.end, c.holes)
 			}
 		})
 	}
@@ -440,11 +441,11 @@ func TestPowerFailureDuringSalvageAndPatch(t *testing.T) {
 func TestARefillingLogStaysIncomplete(t *testing.T) {
 	v := newVictim(t)
 	v.suffer("clean stop", v.change(".log", zeroed))
-	if err := v.l.Refill(3, 9, 54); err != nil {
+	if err := v.l.Repair().Refill(3, 9, 54); err != nil {
 		t.Fatal(err)
 	}
 	for _, b := range v.batches[9:] {
-		if err := v.l.Refilled(54); err != nil || v.l.Loss() == nil {
+		if err := v.l.Repair().Refilled(54); err != nil || v.l.Loss() == nil {
 			t.Fatalf("complete at %d of 54: %v", v.l.EndOffset(), err)
 		}
 		if b.BaseOffset() == 20 { // the loss must also be reported after a restart, even if the partition directory is missing
@@ -461,7 +462,7 @@ func TestARefillingLogStaysIncomplete(t *testing.T) {
 			t.Fatal(a.Err)
 		}
 	}
-	if err := errors.Join(v.l.Sync(context.Background()), v.l.Refilled(60)); err != nil || v.l.Loss() != nil {
+	if err := errors.Join(v.l.Sync(context.Background()), v.l.Repair().Refilled(60)); err != nil || v.l.Loss() != nil {
 		t.Fatalf("%v, loss %+v", err, v.l.Loss())
 	}
 	v.whole()
@@ -551,7 +552,7 @@ func TestVerifyChunkFindsCorruptionWithoutAllocating(t *testing.T) {
 	for _, at := range []int{6, 7, 9, 14, 66, -2} {
 		v := newVictim(t)
 		v.change(".log", flipAt(at))()
-		if err := verify(v, 9); !errors.Is(err, ErrCorrupt) || !v.l.Suspect() {
+		if err := verify(v, 9); !errors.Is(err, ErrCorrupt) || !v.l.Repair().Suspect() {
 			t.Errorf("byte %d: %v", at, err)
 		}
 	}

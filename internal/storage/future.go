@@ -62,7 +62,7 @@ func CanMove(tp model.TopicPartition) bool {
 // NewFuture starts copying a log into this log directory, or resumes an existing copy. The log must
 // be in a different log directory.
 func (f *LogDir) NewFuture(l *Log, o LogOptions) (*Future, error) {
-	c := &Future{src: l, f: f, refills: l.refills.Load()}
+	c := &Future{src: l, f: f, refills: l.repair.refills.Load()}
 	l.copying.Add(1)
 	l.logDir.mu.Lock()
 	cleaned := l.logDir.points.cleaned[l.tp]
@@ -126,7 +126,7 @@ func (c *Future) align() error {
 			return err
 		}
 		// A refill keeps the epochs, but the leader's copy may have been compacted differently.
-		if n := c.src.refills.Load(); n != c.refills {
+		if n := c.src.repair.refills.Load(); n != c.refills {
 			c.refills = n
 			return c.restart(base)
 		}

@@ -43,11 +43,11 @@ func TestAMoveDropsRecordsThatTheLogHasReplaced(t *testing.T) {
 		},
 		"refill with the same epochs": func(t *testing.T, l *Log, _ *Future) {
 			l.loss.current.Store(&Loss{Refill: 15})
-			must(t, l.Refill(9, 0, 15))
+			must(t, l.Repair().Refill(9, 0, 15))
 			replicate(t, l, 3, 10, "compacted")
 			replicate(t, l, 5, 15, "compacted")
 			must(t, l.Sync(t.Context()))
-			must(t, l.Refilled(15))
+			must(t, l.Repair().Refilled(15))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

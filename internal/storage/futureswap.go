@@ -119,7 +119,7 @@ func (c *Future) inherit() error {
 			t.snapshot = model.NoOffset // forces a snapshot on close
 		}
 		t.inheritFrom(l)
-		return t.replaceSkips(l.Skips())
+		return t.repair.replaceSkips(l.repair.Skips())
 	})
 }
 

@@ -257,7 +257,7 @@ func (c *journalCrash) step() {
 	case r < 88:
 		c.move(i)
 	case r < 90:
-		c.must(p.l.Recover(journalOptions(i), func(n *Log) { c.change(i, func(p *journalPart) { p.l = n }) }))
+		c.must(p.l.Repair().Recover(journalOptions(i), func(n *Log) { c.change(i, func(p *journalPart) { p.l = n }) }))
 	case r < 93:
 		p.l.disk.sweep()
 	case r < 97:

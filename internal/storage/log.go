@@ -134,14 +134,12 @@ type Notify interface {
 
 // Log is the log of one partition, or another log in the same format.
 type Log struct {
-	disk        *Syncer
-	logDir      *LogDir // nil for logs opened with OpenLog
-	dir         string
-	tp          model.TopicPartition // set only for logs in a LogDir
-	id          model.UUID           // topic ID; zero = none
-	notify      Notify
-	noProducers bool
-	quarantined bool // the log had a quarantine directory when it was opened
+	disk   *Syncer
+	logDir *LogDir // nil for logs opened with OpenLog
+	dir    string
+	tp     model.TopicPartition // set only for logs in a LogDir
+	id     model.UUID           // topic ID; zero = none
+	notify Notify
 
 	// queue holds appends and operations until the writer takes them.
 	queue queue
@@ -152,9 +150,6 @@ type Log struct {
 	// copying counts the future replicas being copied from this log. Compaction skips the log while
 	// it is not zero.
 	copying atomic.Int32
-
-	// refills counts the calls of Refill, each of which restarts a future replica.
-	refills atomic.Uint32
 
 	// compacting pauses retention during a compaction, as in Apache Kafka. Deleting a segment
 	// aborts a compaction, so without the pause a compaction that takes longer than the retention
@@ -167,11 +162,10 @@ type Log struct {
 	start, end, flushed, unstable, openSince atomic.Int64
 
 	// loss lists the log's missing records, at which reads stop.
-	loss lossFile
-
-	// skips lists the losses that were accepted, here or on a leader (skipped.go).
-	skips     atomic.Pointer[[]Skip]
+	loss      lossFile
 	undecided undecided
+
+	repair Repair
 
 	// cold and warm are the log end offsets at the two most recent updates of .ottla_durable; cold
 	// is the older one.
@@ -217,7 +211,6 @@ type guarded struct {
 	aux      []auxFile // files to sync before the recovery point advances (invariant D2)
 
 	truncating *model.Offset // target end offset of a truncation in progress (invariant D10)
-	suspicion  *suspicion    // nil unless corruption was found since the log was opened
 }
 
 // owned holds the fields that only the log's writer, or the goroutine that opens the log, may
@@ -229,11 +222,11 @@ type owned struct {
 	term      model.Epoch  // epoch of the latest SetLeaderEpoch or SetFollowerEpoch
 	snapshot  model.Offset // offset of the newest producer snapshot; -1 = none
 	passed    func()       // set when the log is replaced; called once its queue is forwarded
-	stalled   bool         // Recover closed the log but did not finish, and must be retried
 	wasCut    bool         // recovery removed bytes
 	brief     bool         // the producer state may lack the earlier batches of each producer, which snapshots omit; see backfillProducers
 
-	justRolled bool // a segment was started, and the sync for that has not been requested yet
+	noProducers bool // see LogOptions.NoProducers
+	justRolled  bool // a segment was started, and the sync for that has not been requested yet
 }
 
 // auxFile is an index or snapshot file that must be synced before the recovery point passes it.

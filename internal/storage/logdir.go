@@ -399,7 +399,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	}
 	f.mu.Unlock()
 	f.disk.changed.Store(true)
-	if d == nil || l.quarantined { // the entry in .ottla_durable may describe a lost directory, or predate a salvage
+	if d == nil || l.repair.quarantined { // the entry in .ottla_durable may describe a lost directory, or predate a salvage
 		if err := l.retract(); err != nil {
 			f.closeUnused(l)
 			return nil, err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -17,7 +16,7 @@ import (
 // A log that has lost records keeps every intact batch and its end offset. Empty batches
 // replace the lost ones (salvage.go), so the segments stay valid for any reader, and
 // format.LostName lists their offsets. Reading those offsets fails until the records are
-// restored from another replica (patch.go, Refill) or the loss is accepted.
+// restored from another replica (patch.go, Repair.Refill) or the loss is accepted.
 
 // Hole is a range of offsets, [From, To), whose records a log has lost.
 type Hole struct {
@@ -30,26 +29,11 @@ type Hole struct {
 	Epoch model.Epoch
 }
 
-// OldestPart returns the part of a hole that belongs to its first leader epoch. ok is false unless the
-// hole is known to span several epochs.
-func (l *Log) OldestPart(h Hole) (part Hole, ok bool) {
-	// The epochs within a hole come from the checkpoint, which is stale if it lacks the last one.
-	if last, known := l.EpochOf(h.To - 1); !known || last != h.Epoch {
-		return Hole{}, false
-	}
-	first, known := l.EpochOf(max(h.From, l.StartOffset()))
-	if !known || first >= h.Epoch {
-		return Hole{}, false
-	}
-	_, end := l.EpochEnd(first)
-	return Hole{From: h.From, To: end, Epoch: first}, true
-}
-
 // Loss describes the records that a log is missing. It is immutable.
 type Loss struct {
 	Holes []Hole // ascending and disjoint
 
-	// Refill is the end offset that the log must reach again after Log.Refill has truncated it, or
+	// Refill is the end offset that the log must reach again after Repair.Refill has truncated it, or
 	// 0 if no refill is in progress.
 	Refill model.Offset
 }
@@ -197,80 +181,5 @@ func (f *lossFile) trim(fsys vfs.FS, dir string, first, end model.Offset) error 
 	return nil
 }
 
-// changeLoss applies the function change to the log's record of lost offsets and saves the result.
-// change runs on the log's writer.
-func (l *Log) changeLoss(change func(Loss) (Loss, error)) error {
-	return l.doHere(func() error {
-		if err := l.usable(); err != nil {
-			return err
-		}
-		old := cmp.Or(l.loss.Load(), &Loss{})
-		x, err := change(*old)
-		unchanged := x.Refill == old.Refill && slices.Equal(x.Holes, old.Holes)
-		if err != nil || unchanged {
-			return err
-		}
-		if err := l.loss.save(l.disk.fs, l.dir, x); err != nil {
-			return l.writeError(err)
-		}
-		return l.retract()
-	})
-}
-
-// AcceptLoss permanently gives up on all lost records: from now on, readers skip their offsets. A
-// log that is being refetched from the leader (Refill) must be recovered first, which records the
-// offsets that it still lacks as lost.
-func (l *Log) AcceptLoss() error {
-	return l.changeLoss(func(x Loss) (Loss, error) {
-		if x.Refill > l.EndOffset() {
-			return x, fmt.Errorf("%w: %s is being refilled up to offset %d", ErrCorrupt, l.dir, x.Refill)
-		}
-		return Loss{}, nil
-	})
-}
-
-// Refill truncates a follower's log, at or below its first lost offset if it has any, so that it can fetch the
-// rest again from the leader of epoch e. The log counts as incomplete until Refilled marks it
-// complete.
-func (l *Log) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
-	return l.changeLoss(func(x Loss) (Loss, error) {
-		if e < l.term {
-			return x, ErrFenced
-		}
-		x.Refill = max(x.Refill, l.EndOffset(), leaderEnd) // after a crash, the log may have been longer than recorded
-		// The target is saved before the truncation, or a crash in between would leave a short log that
-		// counts as complete.
-		if err := l.loss.save(l.disk.fs, l.dir, x); err != nil {
-			return x, l.writeError(err)
-		}
-		defer l.refills.Add(1)
-		return Loss{Refill: x.Refill}, l.truncateTo(from)
-	})
-}
-
-// Refilled marks a log that is being refetched as complete if it is flushed up to Loss.Refill, or
-// up to the leader's log end offset if that is lower.
-func (l *Log) Refilled(leaderEnd model.Offset) error {
-	return l.changeLoss(func(x Loss) (Loss, error) {
-		if len(x.Holes) == 0 && l.FlushedOffset() >= min(x.Refill, leaderEnd) {
-			x.Refill = 0
-		}
-		return x, nil
-	})
-}
-
 // trimLoss forgets the lost ranges that a truncation has removed from the log.
 func (l *Log) trimLoss() error { return l.loss.trim(l.disk.fs, l.dir, l.first(), l.EndOffset()) }
-
-// Quarantine returns the path of the directory that holds the corrupt bytes found in this log and
-// the reports about them, or "" if there are none.
-func (l *Log) Quarantine() string {
-	if !l.quarantined {
-		return ""
-	}
-	dir := filepath.Join(l.dir, format.QuarantineDir)
-	if names, err := vfs.Names(l.disk.fs, dir); errors.Is(err, fs.ErrNotExist) || (err == nil && len(names) == 0) {
-		return ""
-	}
-	return dir
-}

@@ -25,8 +25,8 @@ func TestATimestampLookupDoesNotSkipLostOffsets(t *testing.T) {
 	if at, _, err := v.l.MaxTimestamp(54); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("largest timestamp: %+v, %v", at, err)
 	}
-	if err := v.l.AcceptLoss(); err != nil || v.l.Suspect() {
-		t.Fatalf("%v, suspect: %v", err, v.l.Suspect())
+	if err := v.l.Repair().AcceptLoss(); err != nil || v.l.Repair().Suspect() {
+		t.Fatalf("%v, suspect: %v", err, v.l.Repair().Suspect())
 	}
 	if at, ok, err := v.l.OffsetForTime(4, 54); err != nil || !ok || at.Offset != 18 {
 		t.Errorf("after the loss is accepted: %+v, %v, %v", at, ok, err)
@@ -43,7 +43,7 @@ func TestAReadInALeapReportsTheLostOffsetsAfterIt(t *testing.T) {
 		l.Append(&Append{Batch: b, Epoch: epoch, Leap: true})
 	}
 	r.write("j")
-	r.must(l.changeLoss(func(Loss) (Loss, error) {
+	r.must(l.repair.changeLoss(func(Loss) (Loss, error) {
 		return Loss{Holes: []Hole{{From: to - 1, To: to, Epoch: epoch}}}, nil
 	}))
 

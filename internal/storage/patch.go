@@ -49,7 +49,7 @@ const (
 var ErrMisfit = errors.New("batch does not match the lost offsets")
 
 // NewPatch returns an empty Patch for the log.
-func (l *Log) NewPatch() *Patch { return &Patch{l: l} }
+func (r *Repair) NewPatch() *Patch { return &Patch{l: r.log} }
 
 // Len is the number of bytes staged.
 func (p *Patch) Len() int64 { return p.size }
@@ -108,7 +108,7 @@ func (p *Patch) Add(h Hole, b batch.Batch) error {
 
 // Apply merges the staged batches into the log. As with Recover, a new Log replaces the old one and
 // is passed to the callback taken.
-func (p *Patch) Apply(o LogOptions, taken func(*Log)) error { return p.l.reopen(o, p, taken) }
+func (p *Patch) Apply(o LogOptions, taken func(*Log)) error { return p.l.repair.reopen(o, p, taken) }
 
 // Close removes the staging file.
 func (p *Patch) Close() {

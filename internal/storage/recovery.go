@@ -49,10 +49,12 @@ func openAfter(
 	s.noteFlushPolicy(o.Config)
 	for attempt := 1; ; attempt++ {
 		l := &Log{
-			disk: s, logDir: logDir, dir: dir, tp: tp, id: o.TopicID, noProducers: o.NoProducers,
+			disk: s, logDir: logDir, dir: dir, tp: tp, id: o.TopicID,
 			guarded: guarded{cfg: s.shared(o.Config)},
 			owned:   owned{leader: model.NoEpoch, term: model.NoEpoch, snapshot: model.NoOffset, wasCut: attempt > 1},
 		}
+		l.noProducers = o.NoProducers
+		l.repair.log = l
 		l.alive.Store(true)
 		l.publishOpenTxns()
 		l.sync.rolled = model.NoOffset
@@ -141,10 +143,7 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	if err := l.checkIndexes(names, q); err != nil {
 		return err
 	}
-	if err := l.loadSkips(names, q.skips); err != nil {
-		return err
-	}
-	unknown, err := l.loadLoss(names)
+	unknown, err := l.repair.load(names, q.skips)
 	if err != nil {
 		return err
 	}
@@ -173,16 +172,6 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 		return l.trimLoss()
 	}
 	return nil
-}
-
-// loadLoss reads the file that lists the log's lost offsets. unknown is true if the file is
-// corrupt.
-func (l *Log) loadLoss(names map[string]bool) (unknown bool, err error) {
-	l.quarantined = names[format.QuarantineDir]
-	if !names[format.LostName] {
-		return false, nil
-	}
-	return l.loss.open(l.disk, l.dir)
 }
 
 // names returns the file names in the log's directory, creating the directory if necessary.

@@ -43,7 +43,7 @@ func TestCorruptionInAnOldSegmentAffectsNoOther(t *testing.T) {
 				if n := len(l.segments); n < 4 {
 					t.Fatalf("%d segments are left", n)
 				}
-				if x := l.Loss(); x == nil || len(x.Holes) != 1 || l.AcceptLoss() != nil {
+				if x := l.Loss(); x == nil || len(x.Holes) != 1 || l.Repair().AcceptLoss() != nil {
 					t.Fatalf("the loss is %+v", x)
 				}
 				var got []model.Offset

@@ -71,7 +71,7 @@ func (l *Log) scrubSegment(ctx context.Context, v view, pace *Throttle) error {
 			return errMoved
 		}
 	}
-	return l.suspect(v.s, fmt.Errorf("segment %d: %w", v.s.base, err))
+	return l.repair.suspect(v.s, fmt.Errorf("segment %d: %w", v.s.base, err))
 }
 
 // expectLocked returns the offsets and leader epochs against which the batches of an open log are

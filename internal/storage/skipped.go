@@ -41,8 +41,8 @@ func FirstDifference(a, b []Skip, from, to model.Offset) (model.Offset, bool) {
 }
 
 // Skips returns the log's skips. The caller must not modify them.
-func (l *Log) Skips() []Skip {
-	if skips := l.skips.Load(); skips != nil {
+func (r *Repair) Skips() []Skip {
+	if skips := r.skips.Load(); skips != nil {
 		return *skips
 	}
 	return nil
@@ -50,33 +50,33 @@ func (l *Log) Skips() []Skip {
 
 // AddSkip durably adds a skip. It must precede the change that it describes, which a crash could
 // otherwise hide.
-func (l *Log) AddSkip(s Skip) error {
-	return l.doHere(func() error {
-		if slices.Contains(l.Skips(), s) {
+func (r *Repair) AddSkip(s Skip) error {
+	return r.log.doHere(func() error {
+		if slices.Contains(r.Skips(), s) {
 			return nil
 		}
-		return l.replaceSkips(append(slices.Clone(l.Skips()), s))
+		return r.replaceSkips(append(slices.Clone(r.Skips()), s))
 	})
 }
 
 // AdoptSkips durably replaces a follower's skips with those of the leader of epoch e. The log must have
 // been truncated at their FirstDifference.
-func (l *Log) AdoptSkips(e model.Epoch, skips []Skip) error {
-	return l.doHere(func() error {
-		if e < l.term {
+func (r *Repair) AdoptSkips(e model.Epoch, skips []Skip) error {
+	return r.log.doHere(func() error {
+		if e < r.log.term {
 			return ErrFenced
 		}
-		return l.replaceSkips(skips)
+		return r.replaceSkips(skips)
 	})
 }
 
 // replaceSkips runs on the writer of an open log.
-func (l *Log) replaceSkips(skips []Skip) error {
-	if err := l.usable(); err != nil {
+func (r *Repair) replaceSkips(skips []Skip) error {
+	if err := r.log.usable(); err != nil {
 		return err
 	}
-	if err := l.saveSkips(skips); err != nil {
-		return l.writeError(err)
+	if err := r.saveSkips(skips); err != nil {
+		return r.log.writeError(err)
 	}
 	return nil
 }
@@ -87,36 +87,37 @@ const (
 )
 
 // saveSkips writes format.SkippedName, unless the log already has these skips.
-func (l *Log) saveSkips(skips []Skip) error {
-	if slices.Equal(skips, l.Skips()) {
+func (r *Repair) saveSkips(skips []Skip) error {
+	if slices.Equal(skips, r.Skips()) {
 		return nil
 	}
 	text := []byte(skipsVersion + "\n")
 	for _, s := range skips {
 		text = fmt.Appendf(text, skipLine+"\n", s.From, s.To, s.Node, s.Epoch)
 	}
-	name := filepath.Join(l.dir, format.SkippedName)
-	if err := vfs.WriteFileSync(l.disk.fs, name, appendChecksum(text), 0o644); err != nil {
+	name := filepath.Join(r.log.dir, format.SkippedName)
+	if err := vfs.WriteFileSync(r.log.disk.fs, name, appendChecksum(text), 0o644); err != nil {
 		return err
 	}
-	l.skips.Store(&skips)
+	r.skips.Store(&skips)
 	return nil
 }
 
 // loadSkips reads the skips of a log that is being opened. known has those of the log that it
 // replaces, if any, which outlive the loss of their file.
-func (l *Log) loadSkips(names map[string]bool, known []Skip) error {
+func (r *Repair) loadSkips(names map[string]bool, known []Skip) error {
+	l := r.log
 	if len(known) > 0 || !names[format.SkippedName] {
-		return l.saveSkips(known)
+		return r.saveSkips(known)
 	}
 	skips, err := readSkips(l.disk.fs, l.dir)
 	if errors.Is(err, format.ErrCorrupt) {
 		l.disk.corruptions.Inc()
 		l.disk.log.Error("corrupt list of skipped offsets; followers that may differ will copy the leader's log again",
 			"log", l.dir, "error", err)
-		return l.saveSkips([]Skip{{To: noLimit, Node: model.NoNode, Epoch: model.NoEpoch}})
+		return r.saveSkips([]Skip{{To: noLimit, Node: model.NoNode, Epoch: model.NoEpoch}})
 	}
-	l.skips.Store(&skips)
+	r.skips.Store(&skips)
 	return err
 }
 

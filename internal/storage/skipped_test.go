@@ -35,7 +35,7 @@ func TestFirstDifferenceOfSkips(t *testing.T) {
 func TestSkipsOutliveTheLogThatAddedThem(t *testing.T) {
 	want := []Skip{{From: 3, To: 5, Node: 1, Epoch: 2}}
 	v := newVictim(t)
-	if err := v.l.AddSkip(want[0]); err != nil {
+	if err := v.l.Repair().AddSkip(want[0]); err != nil {
 		t.Fatal(err)
 	}
 	if text := readFile(t, v.mem, v.l.dir+"/"+format.SkippedName); string(text[:10]) != "0\n3 5 1 2\n" {
@@ -44,13 +44,13 @@ func TestSkipsOutliveTheLogThatAddedThem(t *testing.T) {
 	v.suffer("crash", func() {})
 	v.suffer("running", v.remove(""))
 	v.suffer("clean stop", func() {})
-	if got := v.l.Skips(); !slices.Equal(got, want) {
+	if got := v.l.Repair().Skips(); !slices.Equal(got, want) {
 		t.Fatalf("the skips are %v, want %v", got, want)
 	}
 
 	v.suffer("clean stop", v.change(format.SkippedName, flipAt(3)))
-	if from, differs := FirstDifference(v.l.Skips(), want, 0, v.l.EndOffset()); !differs || from != 0 {
-		t.Errorf("a corrupt list became %v, want one that differs everywhere", v.l.Skips())
+	if from, differs := FirstDifference(v.l.Repair().Skips(), want, 0, v.l.EndOffset()); !differs || from != 0 {
+		t.Errorf("a corrupt list became %v, want one that differs everywhere", v.l.Repair().Skips())
 	}
 }
 
@@ -59,7 +59,7 @@ func TestSkipsOfAFormerLeaderAreRejected(t *testing.T) {
 	if err := v.l.SetFollowerEpoch(9); err != nil {
 		t.Fatal(err)
 	}
-	if err := v.l.AdoptSkips(8, []Skip{{To: 1}}); !errors.Is(err, ErrFenced) {
+	if err := v.l.Repair().AdoptSkips(8, []Skip{{To: 1}}); !errors.Is(err, ErrFenced) {
 		t.Errorf("got %v, want ErrFenced", err)
 	}
 }

@@ -108,8 +108,9 @@ func hasFile(sorted []string, s *segment, suffix string) bool {
 func (l *Log) summarize() []byte {
 	end := l.EndOffset()
 	active := l.active()
+	damaged := l.repair.Suspect() || l.Loss() != nil || len(l.repair.Skips()) > 0
 	if !l.sync.sealed || l.sync.epochs || l.sync.trimmed ||
-		l.suspicion != nil || l.Loss() != nil || len(l.Skips()) > 0 || l.noProducers || !active.known ||
+		damaged || l.noProducers || !active.known ||
 		end > 0 && l.snapshot != end || filepath.Base(l.dir) != l.tp.String() {
 		return nil
 	}

@@ -74,7 +74,7 @@ func (l *Log) finish(err error) error {
 		return err
 	}
 	if _, watched := l.notify.(CorruptionNotify); watched && l.logDir != nil && corruptOrMissing(err) {
-		return l.suspect(nil, err)
+		return l.repair.suspect(nil, err)
 	}
 	return l.fail(fmt.Errorf("truncating %s: %w", l.dir, err))
 }

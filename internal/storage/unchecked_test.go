@@ -42,7 +42,7 @@ func TestTruncationDoesNotTrustACorruptHeader(t *testing.T) {
 			t.Run(fmt.Sprint(name, " at ", at), func(t *testing.T) {
 				v := newVictim(t)
 				v.editBatch(at, edit)
-				if err := v.l.TruncateTo(at + 1); !errors.Is(err, ErrCorrupt) || !v.l.Suspect() {
+				if err := v.l.TruncateTo(at + 1); !errors.Is(err, ErrCorrupt) || !v.l.Repair().Suspect() {
 					t.Fatalf("truncation returned %v, want ErrCorrupt", err)
 				}
 				v.suffer("running", func() {})

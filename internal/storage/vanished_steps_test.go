@@ -145,11 +145,11 @@ func (v *vanishing) checkOnline() {
 // readable or reported as lost.
 func (v *vanishing) checkRecovers(end model.Offset) {
 	v.t.Helper()
-	if !v.l.Suspect() {
+	if !v.l.Repair().Suspect() {
 		_ = v.l.Scrub(v.t.Context(), nil)
 	}
-	if v.l.Suspect() {
-		v.must(v.l.Recover(v.options(), v.take))
+	if v.l.Repair().Suspect() {
+		v.must(v.l.Repair().Recover(v.options(), v.take))
 	}
 	v.checkOnline()
 	if v.l.EndOffset() < end {
@@ -197,9 +197,9 @@ func TestFilesThatVanishAtAnyStepAffectOnlyTheirLog(t *testing.T) {
 func TestADirectoryThatVanishesAtAnyStepOfSalvageAffectsOnlyItsLog(t *testing.T) {
 	everyStep(t, func(v *vanishing, step int) bool {
 		alter(v.t, v.mem, v.l.name(0, format.LogSuffix), flipAt(batch.HeaderSize+2))
-		_ = v.l.suspect(nil, format.ErrCorrupt)
+		_ = v.l.repair.suspect(nil, format.ErrCorrupt)
 		reached := v.before(step, func(vfs.Op) { v.remove(testRoot, "") }, func() error {
-			return v.l.Recover(v.options(), v.take)
+			return v.l.Repair().Recover(v.options(), v.take)
 		})
 		v.checkOnline()
 		v.checkRecovers(vanishingRecords)

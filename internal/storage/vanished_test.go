@@ -20,7 +20,7 @@ func TestTrimmingALogWithoutItsDirectoryAffectsOnlyThatLog(t *testing.T) {
 	if err := v.f.Failed(); err != nil {
 		t.Fatalf("the log directory has failed: %v", err)
 	}
-	if err := v.l.Recover(v.options(), func(l *Log) { v.l = l }); err != nil {
+	if err := v.l.Repair().Recover(v.options(), func(l *Log) { v.l = l }); err != nil {
 		t.Fatal(err)
 	}
 	if v.l.StartOffset() != start || v.l.Loss() == nil {
