@@ -25,7 +25,7 @@ func TestALeaderThatHasLostRecordsMakesNoFollowerTruncate(t *testing.T) {
 		if err := w.mem.RemoveAll("/data/t-0"); err != nil {
 			t.Fatal(err)
 		}
-		if err := p.Log().Scrub(t.Context(), nil); !errors.Is(err, storage.ErrCorrupt) {
+		if err := p.Log().Repair().Scrub(t.Context(), nil); !errors.Is(err, storage.ErrCorrupt) {
 			t.Fatalf("scrub: %v", err)
 		}
 		synctest.Wait()

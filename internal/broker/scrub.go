@@ -79,7 +79,7 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 		}
 		pace.Set(float64(rate()))
 		log := p.Log()
-		err := log.Scrub(ctx, pace)
+		err := log.Repair().Scrub(ctx, pace)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, storage.ErrCorrupt) && !errors.Is(err, storage.ErrClosed) {
 			b.events.unreadable.Add(1)
 			b.cfg.Log.Error("scrub cannot read a log; check the disk",
@@ -87,7 +87,7 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 			// An unreadable replica must not lead or count as in sync. If it is the partition's
 			// only replica, it keeps serving the records that are still readable.
 			if part, ok := b.current(p); ok && !p.sole(part) {
-				log.FailUnreadable(err)
+				log.Repair().FailUnreadable(err)
 			}
 		}
 	}

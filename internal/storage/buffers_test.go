@@ -33,7 +33,7 @@ func TestScrubDoesNotAllocateABufferPerSegment(t *testing.T) {
 	l := r.logs[0]
 	lead(t, l, sized(scrubWindow))
 	awaitFlushed(t, l)
-	n := bytesPerRun(t, func() { r.must(l.Scrub(t.Context(), nil)) })
+	n := bytesPerRun(t, func() { r.must(l.Repair().Scrub(t.Context(), nil)) })
 	if n > scrubWindow/2 {
 		t.Errorf("a scrub of one segment allocates %d bytes", n)
 	}

@@ -113,7 +113,7 @@ type ClosedSegment struct {
 // Close releases the segment's file.
 func (c *ClosedSegment) Close() error { return c.file.Close() }
 
-// OpenClosed verifies the closed segment with the given base offset as Scrub does, and returns its
+// OpenClosed verifies the closed segment with the given base offset as a scrub does, and returns its
 // batches from the one that contains from, calling visit with each of them. The segment must end at
 // or below the last stable offset, or the list of aborted transactions may be incomplete.
 //
@@ -128,9 +128,10 @@ func (l *Log) OpenClosed(
 	if err := l.undecided.decidedIn(l, from, v.next); err != nil {
 		return nil, err
 	}
+	scrub := segmentScrub{log: l, view: v}
 	file, err := l.disk.fs.Open(l.name(base, format.LogSuffix))
 	if err != nil {
-		return nil, l.confirmCorruption(ctx, v, err)
+		return nil, scrub.confirm(ctx, err)
 	}
 	defer func() {
 		if err != nil {
@@ -138,7 +139,7 @@ func (l *Log) OpenClosed(
 		}
 	}()
 	var skipped int64
-	err = l.verifyFile(ctx, v, file, nil, func(b batch.Batch) {
+	err = scrub.verifyFile(ctx, file, func(b batch.Batch) {
 		if b.NextOffset() <= from {
 			skipped += int64(len(b))
 			return
@@ -146,7 +147,7 @@ func (l *Log) OpenClosed(
 		visit(b)
 	})
 	if err != nil {
-		return nil, l.confirmCorruption(ctx, v, err)
+		return nil, scrub.confirm(ctx, err)
 	}
 	c := &ClosedSegment{SectionReader: io.NewSectionReader(file, skipped, v.size-skipped), file: file}
 	if c.Aborted, err = l.Aborted(from, v.next); err != nil {
@@ -160,15 +161,6 @@ func (l *Log) OpenClosed(
 		return nil, fmt.Errorf("segment %d of %s: %w", base, l.dir, errMoved)
 	}
 	return c, l.undecided.decidedIn(l, from, v.next)
-}
-
-// confirmCorruption returns the error for a segment that failed its verification with cause. If the
-// segment is corrupt, it is recorded for repair.
-func (l *Log) confirmCorruption(ctx context.Context, v view, cause error) error {
-	if err := l.scrubSegment(ctx, v, nil); err != nil {
-		return err
-	}
-	return fmt.Errorf("reading segment %d of %s: %w", v.s.base, l.dir, cause)
 }
 
 // ProducersAt returns the producer state before the offset end. A roll leaves a snapshot at each segment

@@ -77,14 +77,14 @@ func (v *victim) suffer(when string, damage func()) {
 		damage()
 		v.open()
 	}
-	if err := v.l.Scrub(context.Background(), nil); errors.Is(err, ErrCorrupt) {
+	if err := v.l.Repair().Scrub(context.Background(), nil); errors.Is(err, ErrCorrupt) {
 		if err := v.l.Repair().Recover(v.options(), func(l *Log) { v.l = l }); err != nil {
 			v.t.Fatal(err)
 		}
 	} else if err != nil {
 		v.t.Fatal(err)
 	}
-	if err := v.l.Scrub(context.Background(), nil); err != nil {
+	if err := v.l.Repair().Scrub(context.Background(), nil); err != nil {
 		v.t.Fatalf("after recovery: %v", err)
 	}
 }
@@ -484,7 +484,7 @@ func TestAMissingSegmentOfACompactedLog(t *testing.T) {
 	to := l.segments[2].base
 	closeLogDir(t, f)
 	if l := openPart(t, openLogDir(t, mem.CrashClone(nil)), cfg); l.Loss() != nil ||
-		l.Scrub(context.Background(), nil) != nil {
+		l.Repair().Scrub(context.Background(), nil) != nil {
 		t.Fatalf("the intact log has lost %+v", l.Loss())
 	}
 	if err := mem.Remove(damageAt(t, mem, ".log")); err != nil {

@@ -14,9 +14,9 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Repair is the part of a log that deals with corruption. It collects the findings of the log's operations,
-// recovers the open log (reopen.go), restores lost records or gives them up (patch.go, Refill, AcceptLoss), and
-// lists the losses that were accepted (skipped.go).
+// Repair is the part of a log that deals with corruption. It collects the findings of the log's operations and
+// of the scrub (scrub.go), recovers the open log (reopen.go), restores lost records or gives them up (patch.go,
+// Refill, AcceptLoss), and lists the losses that were accepted (skipped.go).
 //
 // The log's operations only report to it, with suspect and giveUp. The log's owner calls the exported methods.
 // They are safe for concurrent use, because they change the log only on its writer. A log that replaces another

@@ -28,7 +28,8 @@ const (
 // Scrub verifies all segments of the log and their indexes, at the given pace. On finding
 // corruption, Scrub records it so that Recover can repair the log, and returns ErrCorrupt. An I/O
 // error is returned too, but does not fail the log directory: see FailUnreadable.
-func (l *Log) Scrub(ctx context.Context, pace *Throttle) error {
+func (r *Repair) Scrub(ctx context.Context, pace *Throttle) error {
+	l := r.log
 	var found error
 	for at := l.StartOffset(); l.usable() == nil; {
 		l.mu.Lock()
@@ -39,7 +40,7 @@ func (l *Log) Scrub(ctx context.Context, pace *Throttle) error {
 		if !ok {
 			continue
 		}
-		if err := l.scrubSegment(ctx, v, pace); errors.Is(err, ErrCorrupt) {
+		if err := (segmentScrub{log: l, view: v, pace: pace}).run(ctx); errors.Is(err, ErrCorrupt) {
 			found = err
 		} else if err != nil && !errors.Is(err, errMoved) {
 			return err
@@ -54,14 +55,32 @@ func (l *Log) Scrub(ctx context.Context, pace *Throttle) error {
 
 // FailUnreadable takes an error returned by Scrub, and fails the log directory if the same error in
 // a client's read would have failed it.
-func (l *Log) FailUnreadable(err error) { _ = l.disk.readError(err) }
+func (r *Repair) FailUnreadable(err error) { _ = r.log.disk.readError(err) }
 
-// scrubSegment verifies one segment. It reports corruption only if the segment still belongs to the
-// log and also fails a second verification, which runs after the writer's current operation.
-func (l *Log) scrubSegment(ctx context.Context, v view, pace *Throttle) error {
+// expectLocked returns the offsets and leader epochs against which the batches of an open log are
+// verified. The result shares its epochs slice with the log.
+func (l *Log) expectLocked() scan.Evidence {
+	x := scan.Evidence{Durable: l.EndOffset(), Epochs: l.epochs, Dense: !l.cfg.Compact}
+	x.Epoch, _ = l.epochs.at(x.Durable - 1)
+	return x
+}
+
+// segmentScrub verifies one segment of an open log. It changes nothing, and only reports to the log's Repair.
+// It takes Log.mu to copy what it expects of the segment, and holds no lock while it reads.
+type segmentScrub struct {
+	log  *Log
+	view view
+	pace *Throttle // nil = unthrottled
+}
+
+// run reports corruption only if the segment still belongs to the log and also fails a second
+// verification, which runs after the writer's current operation.
+func (s segmentScrub) run(ctx context.Context) error {
+	l := s.log
+	v := s.view
 	var err error
 	for range 2 {
-		if err = l.verifySegment(ctx, v, pace); !corruptOrMissing(err) && !errors.Is(err, errEpochs) {
+		if err = s.verify(ctx); !corruptOrMissing(err) && !errors.Is(err, errEpochs) {
 			return err
 		}
 		if err := l.doHere(l.usable); err != nil {
@@ -74,32 +93,35 @@ func (l *Log) scrubSegment(ctx context.Context, v view, pace *Throttle) error {
 	return l.repair.suspect(v.s, fmt.Errorf("segment %d: %w", v.s.base, err))
 }
 
-// expectLocked returns the offsets and leader epochs against which the batches of an open log are
-// verified. The result shares its epochs slice with the log.
-func (l *Log) expectLocked() scan.Evidence {
-	x := scan.Evidence{Durable: l.EndOffset(), Epochs: l.epochs, Dense: !l.cfg.Compact}
-	x.Epoch, _ = l.epochs.at(x.Durable - 1)
-	return x
-}
-
-// verifySegment opens a segment's files by name and verifies them. It does not use the log's
-// descriptors, so that it detects a file that was removed or replaced while open.
-func (l *Log) verifySegment(ctx context.Context, v view, pace *Throttle) error {
-	if err := pace.take(ctx, scrubSegmentCost); err != nil {
+// confirm returns the error for a segment whose file could not be opened or verified because of cause. If the
+// segment is corrupt, it is recorded for repair.
+func (s segmentScrub) confirm(ctx context.Context, cause error) error {
+	if err := s.run(ctx); err != nil {
 		return err
 	}
-	f, err := l.disk.fs.Open(l.name(v.s.base, format.LogSuffix))
+	return fmt.Errorf("reading segment %d of %s: %w", s.view.s.base, s.log.dir, cause)
+}
+
+// verify opens a segment's files by name and verifies them. It does not use the log's
+// descriptors, so that it detects a file that was removed or replaced while open.
+func (s segmentScrub) verify(ctx context.Context) error {
+	if err := s.pace.take(ctx, scrubSegmentCost); err != nil {
+		return err
+	}
+	f, err := s.log.disk.fs.Open(s.log.name(s.view.s.base, format.LogSuffix))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	// A pass over all logs would otherwise displace the records that consumers are about to read.
-	return l.verifyFile(ctx, v, vfs.ReadOnce(f), pace, func(batch.Batch) {})
+	return s.verifyFile(ctx, vfs.ReadOnce(f), func(batch.Batch) {})
 }
 
 // verifyFile verifies a segment's open file and its indexes, and calls visit with each valid batch,
 // whose memory is reused afterwards.
-func (l *Log) verifyFile(ctx context.Context, v view, f vfs.File, pace *Throttle, visit func(batch.Batch)) error {
+func (s segmentScrub) verifyFile(ctx context.Context, f vfs.File, visit func(batch.Batch)) error {
+	l := s.log
+	v := s.view
 	l.mu.Lock()
 	want := l.expectLocked()
 	closed := v.s != l.active() && v.size == v.s.size
@@ -118,7 +140,7 @@ func (l *Log) verifyFile(ctx context.Context, v view, f vfs.File, pace *Throttle
 	if err := c.load(l, want.Dense && l.loss.Load() == nil); err != nil {
 		return err
 	}
-	r := l.newReadCheck()
+	r := l.disk.newReadCheck()
 	defer l.disk.readChecks.Put(r)
 	r.want = want
 	r.start(f, v, 0, scrubWindow)
@@ -138,7 +160,7 @@ func (l *Log) verifyFile(ctx context.Context, v view, f vfs.File, pace *Throttle
 		visit(b)
 		if r.Pos()-paid >= scrubWindow || r.Pos() == v.size {
 			l.disk.scrubbed.Add(float64(r.Pos() - paid))
-			if err := pace.take(ctx, r.Pos()-paid); err != nil {
+			if err := s.pace.take(ctx, r.Pos()-paid); err != nil {
 				return err
 			}
 			paid = r.Pos()
@@ -260,9 +282,9 @@ type readCheck struct {
 	want scan.Evidence
 }
 
-// newReadCheck returns a readCheck, which the caller puts into l.disk.readChecks after use.
-func (l *Log) newReadCheck() *readCheck {
-	if r, ok := l.disk.readChecks.Get().(*readCheck); ok {
+// newReadCheck returns a readCheck, which the caller puts into s.readChecks after use.
+func (s *Syncer) newReadCheck() *readCheck {
+	if r, ok := s.readChecks.Get().(*readCheck); ok {
 		return r
 	}
 	return new(readCheck)
@@ -313,7 +335,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	if c.n == 0 {
 		return nil
 	}
-	r := l.newReadCheck()
+	r := l.disk.newReadCheck()
 	defer l.disk.readChecks.Put(r)
 	l.mu.Lock()
 	own := r.want.Epochs[:0]
@@ -352,7 +374,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	}
 	// The chunk has an offset gap. Verify the whole segment to distinguish earlier compaction from
 	// a corrupt base offset.
-	err := l.scrubSegment(context.Background(), v, nil)
+	err := segmentScrub{log: l, view: v}.run(context.Background())
 	l.mu.Lock()
 	v.s.gaps = err == nil
 	l.mu.Unlock()

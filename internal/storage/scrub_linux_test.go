@@ -42,7 +42,7 @@ func TestScrubDoesNotFillThePageCache(t *testing.T) {
 	readFromDisk := func() int64 {
 		var before, after unix.Rusage
 		must(unix.Getrusage(unix.RUSAGE_SELF, &before))
-		must(l.Scrub(t.Context(), nil))
+		must(l.Repair().Scrub(t.Context(), nil))
 		must(unix.Getrusage(unix.RUSAGE_SELF, &after))
 		return int64(after.Inblock-before.Inblock) * 512
 	}

@@ -64,7 +64,7 @@ func TestTruncationRemovesACorruptBatchAboveItsOffset(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := equalBatches(contents(t, v.l, 0, 1000), v.batches[:50])
-	if err != nil || v.l.Scrub(context.Background(), nil) != nil {
+	if err != nil || v.l.Repair().Scrub(context.Background(), nil) != nil {
 		t.Fatalf("the log is not the first 50 batches: %v", err)
 	}
 }

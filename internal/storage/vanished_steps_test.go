@@ -146,7 +146,7 @@ func (v *vanishing) checkOnline() {
 func (v *vanishing) checkRecovers(end model.Offset) {
 	v.t.Helper()
 	if !v.l.Repair().Suspect() {
-		_ = v.l.Scrub(v.t.Context(), nil)
+		_ = v.l.Repair().Scrub(v.t.Context(), nil)
 	}
 	if v.l.Repair().Suspect() {
 		v.must(v.l.Repair().Recover(v.options(), v.take))
