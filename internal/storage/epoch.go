@@ -90,7 +90,8 @@ func (e *epochs) cutStart(start model.Offset) bool {
 
 // refillEpochs scans the log for epochs that precede the first one in the checkpoint. The
 // checkpoint may have been written for a log start offset that a crash rolled back.
-func (l *Log) refillEpochs(q *recoveryCheck, start, end model.Offset) error {
+func (ld *loader) refillEpochs(start, end model.Offset) error {
+	l := ld.log
 	first := end
 	if len(l.epochs) > 0 {
 		first = l.epochs[0].Start
@@ -102,7 +103,7 @@ func (l *Log) refillEpochs(q *recoveryCheck, start, end model.Offset) error {
 		if err != nil {
 			return err
 		}
-		for v := q.verifier(l, i, h, s.size); err == nil && v.Pos() < s.size && v.End() < first; {
+		for v := ld.check.verifier(l, i, h, s.size); err == nil && v.Pos() < s.size && v.End() < first; {
 			var b batch.Batch
 			if b, err = v.Next(); err == nil && b.BaseOffset() < first { // after compaction, the first batch may start at or above first
 				found.assign(b.LeaderEpoch(), b.BaseOffset())

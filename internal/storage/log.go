@@ -222,7 +222,6 @@ type owned struct {
 	term      model.Epoch  // epoch of the latest SetLeaderEpoch or SetFollowerEpoch
 	snapshot  model.Offset // offset of the newest producer snapshot; -1 = none
 	passed    func()       // set when the log is replaced; called once its queue is forwarded
-	wasCut    bool         // recovery removed bytes
 	brief     bool         // the producer state may lack the earlier batches of each producer, which snapshots omit; see backfillProducers
 
 	noProducers bool // see LogOptions.NoProducers

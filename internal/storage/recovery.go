@@ -51,7 +51,7 @@ func openAfter(
 		l := &Log{
 			disk: s, logDir: logDir, dir: dir, tp: tp, id: o.TopicID,
 			guarded: guarded{cfg: s.shared(o.Config)},
-			owned:   owned{leader: model.NoEpoch, term: model.NoEpoch, snapshot: model.NoOffset, wasCut: attempt > 1},
+			owned:   owned{leader: model.NoEpoch, term: model.NoEpoch, snapshot: model.NoOffset},
 		}
 		l.noProducers = o.NoProducers
 		l.repair.log = l
@@ -60,7 +60,8 @@ func openAfter(
 		l.sync.rolled = model.NoOffset
 		l.sync.fresh = attempt > 1 // an earlier attempt may have created directory entries
 
-		err := l.open(o, q)
+		ld := loader{log: l, options: o, check: q, wasCut: attempt > 1}
+		err := ld.open()
 		if err == nil {
 			l.notify = o.Notify
 			// Records from before the opening are cold, so fetches verify them (Log.Cold).
@@ -73,15 +74,27 @@ func openAfter(
 		if o.partition && attempt < maxAttempts {
 			err = q.learn(l, err)
 		}
-		l.abandon()
+		ld.abandon()
 		if err != nil {
 			return nil, fmt.Errorf("opening log %s: %w", dir, err)
 		}
 	}
 }
 
+// loader makes one attempt to open a log: it builds the state of an empty Log from the files. No other goroutine
+// knows the log yet, so the loader acts as its writer, and its own fields need no lock.
+type loader struct {
+	log     *Log
+	options LogOptions
+	check   *recoveryCheck // shared with the other attempts
+
+	names  map[string]bool // the files in the log's directory
+	wasCut bool            // this attempt or an earlier one removed bytes
+}
+
 // abandon releases all files of a log that failed to open.
-func (l *Log) abandon() {
+func (ld *loader) abandon() {
+	l := ld.log
 	l.alive.Store(false)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,33 +111,35 @@ func (l *Log) abandon() {
 	}
 }
 
-func (l *Log) open(o LogOptions, q *recoveryCheck) error {
+func (ld *loader) open() error {
+	l := ld.log
+	o := &ld.options
+	q := ld.check
 	// The summary of a clean shutdown makes it unnecessary to read the log's files (summary.go).
-	if l.restore(o) {
+	if ld.restore() {
 		return nil
 	}
 
-	names, err := l.names()
-	if err != nil {
+	if err := ld.listFiles(); err != nil {
 		return err
 	}
-	if err := l.openTopicID(names, o.found); err != nil {
+	if err := ld.openTopicID(); err != nil {
 		return err
 	}
-	left := leftovers{fs: l.disk.fs, dir: l.dir, names: names}
+	left := leftovers{fs: l.disk.fs, dir: l.dir, names: ld.names}
 	if err := left.cleanUp(); err != nil {
 		return err
 	}
 	q.all = q.all || left.corruptSwap
 
-	q.gaps = markedGaps(names)
-	q.marked = markedEnd(names)
+	q.gaps = markedGaps(ld.names)
+	q.marked = markedEnd(ld.names)
 	if q.marked <= o.Start { // the marked records have been deleted, so their absence is no loss
 		q.marked = 0
 	}
-	fresh := l.listSegments(names)
+	fresh := ld.listSegments()
 	if fresh {
-		if err := l.createFirst(max(o.Start, 0)); err != nil {
+		if err := ld.createFirst(max(o.Start, 0)); err != nil {
 			return err
 		}
 	}
@@ -137,13 +152,13 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 		q.unsure = l.segments[l.findLocked(o.RecoveryPoint)].base
 	}
 
-	if err := l.loadEpochs(names, q); err != nil {
+	if err := ld.loadEpochs(); err != nil {
 		return err
 	}
-	if err := l.checkIndexes(names, q); err != nil {
+	if err := ld.checkIndexes(); err != nil {
 		return err
 	}
-	unknown, err := l.repair.load(names, q.skips)
+	unknown, err := l.repair.load(ld.names, q.skips)
 	if err != nil {
 		return err
 	}
@@ -151,16 +166,16 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 		return err
 	}
 
-	end, scanned, err := l.recover(q)
+	end, scanned, err := ld.recover()
 	if err != nil {
 		return err
 	}
-	if err := l.settleOpen(o, q, end, scanned, fresh, format.SnapshotsIn(maps.Keys(names))); err != nil {
+	if err := ld.settleOpen(end, scanned, fresh); err != nil {
 		return err
 	}
 
 	// The markers stay until here, so that a crash during recovery does not lose what they show.
-	if err := removeMarkers(l.disk.fs, l.dir, names); err != nil {
+	if err := removeMarkers(l.disk.fs, l.dir, ld.names); err != nil {
 		return err
 	}
 	if unknown { // the list of lost offsets is corrupt, so any offset may be lost
@@ -174,34 +189,35 @@ func (l *Log) open(o LogOptions, q *recoveryCheck) error {
 	return nil
 }
 
-// names returns the file names in the log's directory, creating the directory if necessary.
-func (l *Log) names() (map[string]bool, error) {
+// listFiles sets ld.names, and creates the log's directory if necessary.
+func (ld *loader) listFiles() error {
+	l := ld.log
 	list, err := vfs.Names(l.disk.fs, l.dir)
+	ld.names = make(map[string]bool, len(list))
 	if errors.Is(err, fs.ErrNotExist) {
 		l.sync.fresh = true
 		if l.logDir != nil { // never recreate a missing log directory, because it would lack meta.properties
-			return map[string]bool{}, l.disk.fs.Mkdir(l.dir, 0o755)
+			return l.disk.fs.Mkdir(l.dir, 0o755)
 		}
-		return map[string]bool{}, l.disk.fs.MkdirAll(l.dir, 0o755)
+		return l.disk.fs.MkdirAll(l.dir, 0o755)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	names := make(map[string]bool, len(list))
 	for _, name := range list {
-		names[name] = true
+		ld.names[name] = true
 	}
-	return names, nil
+	return nil
 }
 
-// openTopicID validates partition.metadata, or writes it. found is the topic ID already read from
-// the file, or zero if the file has not been read.
-func (l *Log) openTopicID(names map[string]bool, found model.UUID) error {
+// openTopicID validates partition.metadata, or writes it.
+func (ld *loader) openTopicID() error {
+	l := ld.log
 	name := l.dir + "/" + format.TopicIDName
-	if names[format.TopicIDName] {
-		id := found
+	if ld.names[format.TopicIDName] {
+		id := ld.options.found // zero if the LogDir has not read the file
 		unread := error(nil)
-		if found == model.ZeroUUID {
+		if id == model.ZeroUUID {
 			text, err := vfs.ReadFile(l.disk.fs, name, format.MaxMeta)
 			if err != nil {
 				return err
@@ -233,12 +249,13 @@ func (l *Log) openTopicID(names map[string]bool, found model.UUID) error {
 }
 
 // listSegments adds a segment for each .log file. fresh is true if there are none.
-func (l *Log) listSegments(names map[string]bool) (fresh bool) {
+func (ld *loader) listSegments() (fresh bool) {
+	l := ld.log
 	now := l.disk.now().UnixMilli()
-	for name := range names {
+	for name := range ld.names {
 		if base, suffix, ok := format.ParseName(name); ok && suffix == format.LogSuffix {
 			s := newSegment(base, now)
-			if names[format.SegmentName(base, format.TxnSuffix)] {
+			if ld.names[format.SegmentName(base, format.TxnSuffix)] {
 				l.hasTxns = true
 			} else {
 				s.txns.count = 0
@@ -256,7 +273,8 @@ func (l *Log) listSegments(names map[string]bool) (fresh bool) {
 }
 
 // createFirst creates the first segment of an empty log. The first sync job syncs the directory.
-func (l *Log) createFirst(base model.Offset) error {
+func (ld *loader) createFirst(base model.Offset) error {
+	l := ld.log
 	s := newSegment(base, l.disk.now().UnixMilli())
 	s.index.count = 0
 	s.times.count = 0
@@ -265,10 +283,6 @@ func (l *Log) createFirst(base model.Offset) error {
 	l.segments = []*segment{s}
 	l.sync.dir = true
 	l.sync.fresh = true
-	return l.createFile(base)
-}
-
-func (l *Log) createFile(base model.Offset) error {
 	f, err := l.disk.fs.OpenFile(l.name(base, format.LogSuffix), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
@@ -278,8 +292,10 @@ func (l *Log) createFile(base model.Offset) error {
 
 // loadEpochs reads the leader epoch checkpoint. If the file is corrupt, the epochs are rebuilt by
 // scanning the whole log.
-func (l *Log) loadEpochs(names map[string]bool, q *recoveryCheck) error {
-	if !q.rebuild && names[format.EpochName] {
+func (ld *loader) loadEpochs() error {
+	l := ld.log
+	q := ld.check
+	if !q.rebuild && ld.names[format.EpochName] {
 		text, err := vfs.ReadFile(l.disk.fs, l.dir+"/"+format.EpochName, format.MaxCheckpoint)
 		if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
 			return err
@@ -302,7 +318,9 @@ func (l *Log) loadEpochs(names map[string]bool, q *recoveryCheck) error {
 
 // checkIndexes reads the segment sizes and marks for scanning the segments whose indexes are
 // missing or corrupt.
-func (l *Log) checkIndexes(names map[string]bool, q *recoveryCheck) error {
+func (ld *loader) checkIndexes() error {
+	l := ld.log
+	q := ld.check
 	for _, s := range l.segments {
 		info, err := l.disk.fs.Stat(l.name(s.base, format.LogSuffix))
 		if err != nil {
@@ -313,8 +331,8 @@ func (l *Log) checkIndexes(names map[string]bool, q *recoveryCheck) error {
 		if q.walks(s) || s.size == 0 {
 			continue
 		}
-		if !names[format.SegmentName(s.base, format.IndexSuffix)] ||
-			!names[format.SegmentName(s.base, format.TimeSuffix)] {
+		if !ld.names[format.SegmentName(s.base, format.IndexSuffix)] ||
+			!ld.names[format.SegmentName(s.base, format.TimeSuffix)] {
 			l.disk.log.Warn("segment index is missing; rebuilding it", "log", l.dir, "segment", int64(s.base))
 			q.walk[s.base] = true
 			continue
@@ -334,7 +352,9 @@ func (l *Log) checkIndexes(names map[string]bool, q *recoveryCheck) error {
 
 // findEnd derives the log end offset from the indexes of the active segment. If the result is
 // implausible, it marks the segment for scanning.
-func (l *Log) findEnd(q *recoveryCheck) (model.Offset, error) {
+func (ld *loader) findEnd() (model.Offset, error) {
+	l := ld.log
+	q := ld.check
 	s := l.active()
 	if q.walks(s) {
 		return s.base, nil
@@ -357,13 +377,14 @@ func (l *Log) findEnd(q *recoveryCheck) (model.Offset, error) {
 	return end, nil
 }
 
-// recover scans the segments that q selects for verification, and returns the log end offset.
+// recover scans the segments that ld.check selects for verification, and returns the log end offset.
 // scanned is the number of segments from the first selected one to the end of the log.
-func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err error) {
-	if end, err = l.findEnd(q); err != nil {
+func (ld *loader) recover() (end model.Offset, scanned int, err error) {
+	l := ld.log
+	if end, err = ld.findEnd(); err != nil {
 		return 0, 0, err
 	}
-	from := slices.IndexFunc(l.segments, q.walks)
+	from := slices.IndexFunc(l.segments, ld.check.walks)
 	if from < 0 {
 		return end, 0, nil
 	}
@@ -380,11 +401,11 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 	for i, next := from, model.NoOffset; i < len(l.segments); i++ {
 		left--
 		l.disk.toScan.Add(-1)
-		if q.walks(l.segments[i]) {
-			next, err = l.recoverSegment(q, i, next)
+		if ld.check.walks(l.segments[i]) {
+			next, err = ld.recoverSegment(i, next)
 		} else {
 			next = model.NoOffset
-			err = l.syncWalked(i)
+			err = ld.syncWalked(i)
 		}
 		if err != nil {
 			return 0, 0, err
@@ -403,24 +424,25 @@ func (l *Log) recover(q *recoveryCheck) (end model.Offset, scanned int, err erro
 
 // recoverSegment scans the i-th segment and returns the offset that the log has then reached. previous is the end
 // offset of the previous segment, or NoOffset if that was not scanned.
-func (l *Log) recoverSegment(q *recoveryCheck, i int, previous model.Offset) (model.Offset, error) {
+func (ld *loader) recoverSegment(i int, previous model.Offset) (model.Offset, error) {
+	l := ld.log
 	s := l.segments[i]
 	if previous == model.NoOffset {
 		if err := l.loadProducers(s.base); err != nil {
 			return 0, err
 		}
-	} else if v := decide(q.atSegmentStart(l, i, previous)); v.action == truncateLog {
-		return previous, l.dropDetached(q, i, previous)
+	} else if v := decide(ld.check.atSegmentStart(l, i, previous)); v.action == truncateLog {
+		return previous, ld.dropDetached(i, previous)
 	} else if err := v.interruption(); err != nil {
 		return 0, err
 	}
 
-	act, end, err := l.walk(q, i)
+	act, end, err := ld.walk(i)
 	switch {
 	case err != nil:
 	case act == truncateLog && i+1 < len(l.segments):
-		err = l.dropFrom(i + 1)
-	case act == truncateSegment && end < q.whole:
+		err = ld.dropFrom(i + 1)
+	case act == truncateSegment && end < ld.check.whole:
 		l.disk.log.Error(
 			"flushed records are corrupt; this replica has lost them and the rest of the segment, but other replicas may have them",
 			"log", l.dir,
@@ -432,19 +454,21 @@ func (l *Log) recoverSegment(q *recoveryCheck, i int, previous model.Offset) (mo
 }
 
 // dropDetached removes the i-th segment, which does not continue from the offset end, and all after it.
-func (l *Log) dropDetached(q *recoveryCheck, i int, end model.Offset) error {
+func (ld *loader) dropDetached(i int, end model.Offset) error {
+	l := ld.log
 	l.disk.log.Warn("segment is not contiguous with the previous one; deleting it and all later segments",
 		"log", l.dir, "segment", int64(l.segments[i].base), "expected", int64(end))
-	if err := l.dropFrom(i); err != nil {
+	if err := ld.dropFrom(i); err != nil {
 		return err
 	}
-	_, err := q.judge(l, i-1, intactEnd(end)) // the log now ends here, which may be too early
+	_, err := ld.check.judge(l, i-1, intactEnd(end)) // the log now ends here, which may be too early
 	return err
 }
 
 // syncWalked syncs the scanned segments before the i-th. Sync jobs would miss them, because they
 // stop at the newest segment that needs no sync.
-func (l *Log) syncWalked(i int) error {
+func (ld *loader) syncWalked(i int) error {
+	l := ld.log
 	for i--; i >= 0 && l.segments[i].dirty != nil; i-- {
 		s := l.segments[i]
 		if err := s.dirty.f.Sync(); err != nil {
@@ -458,8 +482,9 @@ func (l *Log) syncWalked(i int) error {
 }
 
 // dropFrom removes the i-th segment and all after it, newest first.
-func (l *Log) dropFrom(i int) error {
-	l.wasCut = true
+func (ld *loader) dropFrom(i int) error {
+	l := ld.log
+	ld.wasCut = true
 	gone := slices.Clone(l.segments[i:])
 	l.segments = l.segments[:i]
 	for _, s := range slices.Backward(gone) {
@@ -472,9 +497,9 @@ func (l *Log) dropFrom(i int) error {
 
 // settleOpen completes recovery: it makes the start offset, leader epochs and producer state
 // consistent with the log end offset, and syncs the scanned segments.
-func (l *Log) settleOpen(
-	o LogOptions, q *recoveryCheck, end model.Offset, scanned int, fresh bool, snapshots []model.Offset,
-) error {
+func (ld *loader) settleOpen(end model.Offset, scanned int, fresh bool) error {
+	l := ld.log
+	o := &ld.options
 	start := max(o.Start, l.segments[0].base)
 	l.end.Store(int64(end))
 	l.start.Store(int64(min(start, end)))
@@ -489,7 +514,7 @@ func (l *Log) settleOpen(
 		l.sync.epochs = true
 	}
 	if !o.Clean {
-		if err := l.refillEpochs(q, start, end); err != nil {
+		if err := ld.refillEpochs(start, end); err != nil {
 			return err
 		}
 	}
@@ -498,9 +523,9 @@ func (l *Log) settleOpen(
 		l.sync.epochs = true
 	}
 
-	snapshots, err := l.dropStraySnapshots(snapshots, end)
+	snapshots, err := l.dropStraySnapshots(format.SnapshotsIn(maps.Keys(ld.names)), end)
 	if err == nil && scanned > 0 {
-		snapshots, err = l.dropTornSnapshots(snapshots, l.segments[len(l.segments)-scanned].base)
+		snapshots, err = ld.dropTornSnapshots(snapshots, l.segments[len(l.segments)-scanned].base)
 	}
 	if err != nil {
 		return err
@@ -521,7 +546,7 @@ func (l *Log) settleOpen(
 	}
 	// A log that has leader epochs may have been emptied by a truncation that is only in the page cache.
 	// It must be synced before the next append (invariant D6).
-	neverWritten := l.Size() == 0 && !l.wasCut && len(q.Epochs) == 0
+	neverWritten := l.Size() == 0 && !ld.wasCut && len(ld.check.Epochs) == 0
 	if fresh || scanned == 0 || neverWritten {
 		l.mu.Lock()
 		for _, s := range l.segments {
@@ -531,7 +556,7 @@ func (l *Log) settleOpen(
 			}
 		}
 		l.mu.Unlock()
-		l.closeSegmentFiles()
+		ld.closeSegmentFiles()
 		return nil
 	}
 
@@ -543,14 +568,14 @@ func (l *Log) settleOpen(
 		return err
 	}
 	l.flushed.Store(int64(end))
-	l.closeSegmentFiles()
+	ld.closeSegmentFiles()
 	return nil
 }
 
 // closeSegmentFiles closes the files used during recovery, because most logs are idle after
 // startup.
-func (l *Log) closeSegmentFiles() {
-	for _, s := range l.segments {
+func (ld *loader) closeSegmentFiles() {
+	for _, s := range ld.log.segments {
 		s.doom()
 	}
 }

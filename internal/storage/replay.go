@@ -205,7 +205,8 @@ func (l *Log) replaySegment(s *segment, from, end model.Offset) error {
 // dropTornSnapshots removes the unreadable producer snapshots above base, which may not have been
 // synced with the log (invariant D2). Otherwise a torn snapshot would go unnoticed until all newer
 // ones were removed.
-func (l *Log) dropTornSnapshots(all []model.Offset, base model.Offset) (left []model.Offset, err error) {
+func (ld *loader) dropTornSnapshots(all []model.Offset, base model.Offset) (left []model.Offset, err error) {
+	l := ld.log
 	for _, at := range all {
 		if at > base && !l.noProducers {
 			data, err := vfs.ReadFile(l.disk.fs, l.name(at, format.SnapshotSuffix), format.MaxSnapshot)

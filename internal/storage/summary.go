@@ -186,9 +186,10 @@ func parseSummary(b []byte, now int64) *logSummary {
 }
 
 // restore opens the log from its summary, if it has one that agrees with .ottla_durable.
-func (l *Log) restore(o LogOptions) bool {
-	x := o.summary
-	e := o.recorded
+func (ld *loader) restore() bool {
+	l := ld.log
+	x := ld.options.summary
+	e := ld.options.recorded
 	if x == nil || x.id != l.id || x.start != e.start || x.end != e.written || e.refill > 0 {
 		return false
 	}

@@ -25,9 +25,11 @@ func (q *recoveryCheck) verifier(l *Log, i int, h *handle, size int64) *scan.Sca
 
 // walk verifies every batch of the i-th segment, rebuilds the segment's indexes, and applies the
 // batches to the leader epochs and producer state. At the first invalid byte, walk truncates the
-// file and returns the action that called for it. If q classifies the invalid bytes as corruption, walk returns an
+// file and returns the action that called for it. If the invalid bytes count as corruption, walk returns an
 // error instead.
-func (l *Log) walk(q *recoveryCheck, i int) (act action, end model.Offset, err error) {
+func (ld *loader) walk(i int) (act action, end model.Offset, err error) {
+	l := ld.log
+	q := ld.check
 	s := l.segments[i]
 	h, err := l.acquire(&s.file, s.base, format.LogSuffix, 0)
 	if err != nil {
@@ -51,7 +53,7 @@ func (l *Log) walk(q *recoveryCheck, i int) (act action, end model.Offset, err e
 	for {
 		b, err := r.Next()
 		if err != nil {
-			if act, err = l.endWalk(q, i, h, r, err); err != nil {
+			if act, err = ld.endWalk(i, h, r, err); err != nil {
 				return accept, 0, err
 			}
 			break
@@ -76,18 +78,19 @@ func (l *Log) walk(q *recoveryCheck, i int) (act action, end model.Offset, err e
 			txns = append(txns, l.producers.Aborted(b.Producer().ID, t))
 		}
 	}
-	l.wasCut = l.wasCut || act != accept
+	ld.wasCut = ld.wasCut || act != accept
 	// If the segment is intact, the truncation only frees preallocated blocks.
 	if err := h.f.Truncate(s.size); err != nil {
 		return accept, 0, err
 	}
-	return act, end, l.rewriteTables(s, txns, s.base < q.unsure)
+	return act, end, ld.rewriteTables(s, txns, s.base < q.unsure)
 }
 
 // endWalk returns the action for the error that ended the scan of the i-th segment.
-func (l *Log) endWalk(q *recoveryCheck, i int, h *handle, r *scan.Scanner, cause error) (action, error) {
+func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (action, error) {
+	l := ld.log
 	if errors.Is(cause, io.EOF) {
-		return q.judge(l, i, intactEnd(r.End()))
+		return ld.check.judge(l, i, intactEnd(r.End()))
 	}
 	d, ok := errors.AsType[*scan.Damage](cause)
 	if !ok {
@@ -100,7 +103,7 @@ func (l *Log) endWalk(q *recoveryCheck, i int, h *handle, r *scan.Scanner, cause
 	if err != nil {
 		return accept, err
 	}
-	act, err := q.judge(l, i, damaged)
+	act, err := ld.check.judge(l, i, damaged)
 	if err != nil {
 		return accept, err
 	}
@@ -113,7 +116,8 @@ func (l *Log) endWalk(q *recoveryCheck, i int, h *handle, r *scan.Scanner, cause
 // settled means that the segment is below the recovery point. After a crash such a segment is
 // scanned again only if its offset index is missing, so that index is removed first and written
 // last.
-func (l *Log) rewriteTables(s *segment, txns []format.AbortedTxn, settled bool) error {
+func (ld *loader) rewriteTables(s *segment, txns []format.AbortedTxn, settled bool) error {
+	l := ld.log
 	tables := []struct {
 		t      *table
 		suffix string
@@ -132,7 +136,7 @@ func (l *Log) rewriteTables(s *segment, txns []format.AbortedTxn, settled bool) 
 				x.t.count = 0
 				continue
 			}
-			l.wasCut = true // force a sync, or a crash could restore the stale entries
+			ld.wasCut = true // force a sync, or a crash could restore the stale entries
 		}
 		if err := removeFile(l.disk.fs, name); err != nil {
 			return err
