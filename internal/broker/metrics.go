@@ -103,7 +103,7 @@ func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
 				usable(s, float64(left), f.Path())
 			}
 			partitions(s, float64(f.Count()), f.Path())
-			deleted(s, float64(f.KeptBytes()), f.Path())
+			deleted(s, float64(f.Trash().KeptBytes()), f.Path())
 			logs(s, float64(l), f.Path())
 			segments(s, float64(n), f.Path())
 		}

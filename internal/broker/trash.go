@@ -55,7 +55,7 @@ func (b *Broker) keepLogs(parts []*Partition) {
 // keepLog keeps a log, or the one that has replaced it in a move to another log directory. If that fails,
 // it deletes the log, whose name may be needed at once.
 func (b *Broker) keepLog(log *storage.Log, high model.Offset, suspect bool) {
-	err := log.LogDir().Keep(log, high, suspect)
+	err := log.LogDir().Trash().Keep(log, high, suspect)
 	if err == nil {
 		return
 	}
@@ -98,7 +98,7 @@ func (b *Broker) keepFound(img *image.Image, f *storage.LogDir, d storage.Partit
 // keeper returns the log directory that has a kept log of the partition, or nil.
 func (b *Broker) keeper(p *Partition) *storage.LogDir {
 	for _, f := range b.cfg.LogDirs {
-		if f.Keeps(p.Topic.ID, p.Index) {
+		if f.Trash().Keeps(p.Topic.ID, p.Index) {
 			return f
 		}
 	}
@@ -108,19 +108,19 @@ func (b *Broker) keeper(p *Partition) *storage.LogDir {
 // revive brings back the logs that f keeps of the partition's topic, if the partition's is among them.
 func (b *Broker) revive(p *Partition, f *storage.LogDir) error {
 	id := p.Topic.ID
-	if !f.Keeps(id, p.Index) || b.holds(f, p.Name(), id) {
+	if !f.Trash().Keeps(id, p.Index) || b.holds(f, p.Name(), id) {
 		return nil
 	}
 	topic, ok := b.deleted.latest.Load().TopicByID(id)
 	if !ok {
 		return ErrTopicDeleted
 	}
-	err := f.Revive(id, p.Topic.Name, func(index int32) bool {
+	err := f.Trash().Revive(id, p.Topic.Name, func(index int32) bool {
 		tp := model.TopicPartition{Topic: p.Topic.Name, Partition: index}
 		replaced := slices.ContainsFunc(b.cfg.LogDirs, func(dir *storage.LogDir) bool { return b.holds(dir, tp, id) })
 		return b.replicates(topic, index) && !replaced
 	})
-	if err == nil && f.Keeps(id, p.Index) {
+	if err == nil && f.Trash().Keeps(id, p.Index) {
 		err = fmt.Errorf("undeleting log %s: the log of another topic with this name is still being removed", p.Name())
 	}
 	return err
@@ -150,8 +150,8 @@ func (b *Broker) lostKeptLog(p *Partition, part *image.Partition, f *storage.Log
 func (b *Broker) reviewKept(img *image.Image) {
 	var ids []model.UUID
 	for _, f := range b.cfg.LogDirs {
-		for _, id := range f.KeptTopics() {
-			f.Hold(id, false) // a log directory holds what it finds, in case it is about to be revived
+		for _, id := range f.Trash().KeptTopics() {
+			f.Trash().Hold(id, false) // a log directory holds what it finds, in case it is about to be revived
 			ids = append(ids, id)
 		}
 	}
@@ -172,7 +172,7 @@ func (b *Broker) eraseUnneeded(img *image.Image, ids []model.UUID) {
 		b.tasks.Go(func() {
 			for _, id := range ids {
 				if b.ctx.Err() == nil && f.Failed() == nil { // otherwise the next start erases them
-					f.Erase(id, unneeded[id])
+					f.Trash().Erase(id, unneeded[id])
 				}
 			}
 		})
@@ -190,7 +190,7 @@ func (b *Broker) unneeded(img *image.Image, f *storage.LogDir, id model.UUID) fu
 	for index := range topic.Partitions() {
 		p := b.partition(model.TopicPartition{Topic: topic.Name, Partition: index})
 		waiting := b.replicates(topic, index) && (p == nil || p.Log() == nil)
-		selected[index] = !waiting && f.Keeps(id, index)
+		selected[index] = !waiting && f.Trash().Keeps(id, index)
 	}
 	return func(index int32) bool { return selected[index] }
 }
@@ -202,7 +202,7 @@ func (b *Broker) KeptCopies(topic model.UUID) (copies []trash.Copy) {
 		if f.Failed() != nil || f.Stalled() > 0 {
 			continue
 		}
-		for _, log := range f.Kept(topic) {
+		for _, log := range f.Trash().Kept(topic) {
 			copies = append(copies, trash.Copy{
 				Partition: log.Partition,
 				Dir:       f.ID(),
@@ -220,7 +220,7 @@ func (b *Broker) KeptCopies(topic model.UUID) (copies []trash.Copy) {
 func (b *Broker) HoldDeleted(topic model.UUID, held bool) {
 	b.deleted.hold(topic, held)
 	for _, f := range b.cfg.LogDirs {
-		f.Hold(topic, held)
+		f.Trash().Hold(topic, held)
 	}
 }
 

@@ -308,11 +308,16 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	return result == "done", err
 }
 
+// cleanedPoint returns a partition's entry in the cleaner checkpoint, or 0 if it has none.
+func (f *LogDir) cleanedPoint(tp model.TopicPartition) model.Offset {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.points.cleaned[tp]
+}
+
 // firstDirty returns the offset at which compaction of the log resumes.
 func (f *LogDir) firstDirty(l *Log) model.Offset {
-	f.mu.Lock()
-	at := f.points.cleaned[l.tp]
-	f.mu.Unlock()
+	at := f.cleanedPoint(l.tp)
 	if start := l.StartOffset(); at < start || at > l.EndOffset() {
 		return start
 	}

@@ -134,6 +134,13 @@ func (f *LogDir) moveAside(tp model.TopicPartition, path, to string) error {
 	return nil
 }
 
+// list adds a partition whose directory has appeared, so that Open finds it.
+func (f *LogDir) list(d *PartitionDir) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.dirs[d.TopicPartition] = d
+}
+
 // unlist removes a partition whose directory is gone from the log directory's lists.
 func (f *LogDir) unlist(tp model.TopicPartition) {
 	f.mu.Lock()

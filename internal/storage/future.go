@@ -64,9 +64,7 @@ func CanMove(tp model.TopicPartition) bool {
 func (f *LogDir) NewFuture(l *Log, o LogOptions) (*Future, error) {
 	c := &Future{src: l, f: f, refills: l.repair.refills.Load()}
 	l.copying.Add(1)
-	l.logDir.mu.Lock()
-	cleaned := l.logDir.points.cleaned[l.tp]
-	l.logDir.mu.Unlock()
+	cleaned := l.logDir.cleanedPoint(l.tp)
 	o.Cleaned = cleaned
 	log, found, err := f.openCopy(l, o)
 	if err != nil {

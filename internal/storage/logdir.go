@@ -102,7 +102,7 @@ type LogDir struct {
 	written map[string][sha256.Size]byte // hash of each checkpoint file, by name; guarded by writing
 
 	extents
-	trash
+	trash Trash
 }
 
 // PartitionDir describes a partition directory in a LogDir.
@@ -153,6 +153,7 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 		written: make(map[string][sha256.Size]byte),
 		copies:  make(map[model.TopicPartition]*Log), found: make(map[model.TopicPartition]PartitionDir),
 	}
+	f.trash.dir = f
 	if err := f.open(c); err != nil {
 		return nil, errors.Join(fmt.Errorf("log directory %s: %w", c.Path, err), lock.Close())
 	}
@@ -167,8 +168,8 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 	for _, name := range f.obsolete {
 		f.disk.unlinkDir(0, name)
 	}
-	f.disk.reclaim = f.reclaim
-	f.watchSpace()
+	f.disk.reclaim = f.trash.reclaim
+	f.trash.watchSpace()
 	return f, nil
 }
 
@@ -244,7 +245,7 @@ func (f *LogDir) note(fsys vfs.FS, name string) {
 		stem = name[:i]
 		stray = true
 	} else if strings.HasSuffix(name, format.DeleteSuffix) && i >= 0 {
-		if !f.noteKept(fsys, path) {
+		if !f.trash.noteKept(fsys, path) {
 			f.obsolete = append(f.obsolete, path)
 		}
 		return

@@ -140,9 +140,7 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 		return nil, err
 	}
 
-	f.mu.Lock()
-	o.Cleaned = f.points.cleaned[l.tp]
-	f.mu.Unlock()
+	o.Cleaned = f.cleanedPoint(l.tp)
 	o.TopicID = l.id
 	o.Clean = false
 	o.RecoveryPoint = l.RecoveryPoint()

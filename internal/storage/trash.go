@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -22,16 +23,24 @@ import (
 // and earlier releases therefore remove it when they start. Its note (trash_note.go) holds what the log
 // directory's checkpoints knew about it, because a new topic of the same name replaces their entries.
 
-// trash is a LogDir's state of its kept logs.
-type trash struct {
+// Trash holds the kept logs of a log directory. It takes a closed log out of the directory's lists with
+// LogDir.moveAside, and puts it back with LogDir.announce and LogDir.list. The directory only tells it what
+// startup has found (noteKept), and asks it for space (reclaim). It is safe for concurrent use.
+type Trash struct {
+	dir *LogDir
+
 	// moving is held while kept logs are revived or erased. It is held across I/O, and acquired before
-	// LogDir.writing and LogDir.mu.
+	// mu, LogDir.writing and LogDir.mu.
 	moving iolock.Mutex
 
-	// The remaining fields are guarded by LogDir.mu.
+	// mu guards the following fields. It is never held across I/O, and is acquired before LogDir.mu.
+	mu       sync.Mutex
 	kept     map[model.UUID]*keptTopic
 	watching bool // a check of the free space is scheduled
 }
+
+// Trash returns the logs of deleted topics that the log directory keeps.
+func (f *LogDir) Trash() *Trash { return &f.trash }
 
 // keptTopic holds the kept logs of one topic.
 type keptTopic struct {
@@ -65,7 +74,8 @@ type KeptLog struct {
 // Keep closes the log of a deleted topic, and sets it aside until Revive or Erase is called for the topic or
 // the disk runs short of space. high is its high watermark. suspect means that the caller knows that it
 // may have lost records. After an error, the log must be deleted.
-func (f *LogDir) Keep(l *Log, high model.Offset, suspect bool) error {
+func (tr *Trash) Keep(l *Log, high model.Offset, suspect bool) error {
+	f := tr.dir
 	if f.Full() {
 		return ErrFull
 	}
@@ -81,9 +91,6 @@ func (f *LogDir) Keep(l *Log, high model.Offset, suspect bool) error {
 	if !sealed || l.Successor() != nil {
 		return ErrClosed
 	}
-	f.mu.Lock()
-	cleaned := f.points.cleaned[l.tp]
-	f.mu.Unlock()
 	k := keptLog{
 		path: f.nameWith(l.tp, l.id, format.DeleteSuffix),
 		note: keptNote{
@@ -93,23 +100,23 @@ func (f *LogDir) Keep(l *Log, high model.Offset, suspect bool) error {
 			start:     l.StartOffset(),
 			end:       l.EndOffset(),
 			high:      high,
-			cleaned:   cleaned,
+			cleaned:   f.cleanedPoint(l.tp),
 			size:      l.Size(),
 			suspect:   suspect || l.Loss() != nil,
 			extent:    l.extent(),
 		},
 	}
-	f.eraseOlderCopy(l.id, l.tp.Partition)
+	tr.eraseOlderCopy(l.id, l.tp.Partition)
 	if err := vfs.WriteFileSync(f.disk.fs, filepath.Join(l.dir, keptNoteName), k.note.encode(), 0o644); err != nil {
 		return l.writeError(err)
 	}
 	if err := f.moveAside(l.tp, l.dir, k.path); err != nil {
 		return l.writeError(err)
 	}
-	f.mu.Lock()
-	f.addKeptLocked(k)
-	f.mu.Unlock()
-	f.watchSpace()
+	tr.mu.Lock()
+	tr.addKeptLocked(k)
+	tr.mu.Unlock()
+	tr.watchSpace()
 	// If a crash undid the rename, the log would be opened without its entry in .ottla_durable.
 	if err := f.disk.fs.SyncDir(f.path); err != nil {
 		return f.disk.writeError(err)
@@ -118,41 +125,41 @@ func (f *LogDir) Keep(l *Log, high model.Offset, suspect bool) error {
 }
 
 // eraseOlderCopy removes what an earlier deletion of the same topic has left of a partition.
-func (f *LogDir) eraseOlderCopy(topic model.UUID, partition int32) {
-	if f.Keeps(topic, partition) {
-		f.Erase(topic, func(p int32) bool { return p == partition })
+func (tr *Trash) eraseOlderCopy(topic model.UUID, partition int32) {
+	if tr.Keeps(topic, partition) {
+		tr.Erase(topic, func(p int32) bool { return p == partition })
 	}
 }
 
-func (f *LogDir) addKeptLocked(k keptLog) *keptTopic {
-	if f.kept == nil {
-		f.kept = make(map[model.UUID]*keptTopic)
+func (tr *Trash) addKeptLocked(k keptLog) *keptTopic {
+	if tr.kept == nil {
+		tr.kept = make(map[model.UUID]*keptTopic)
 	}
-	t := f.kept[k.note.topic]
+	t := tr.kept[k.note.topic]
 	if t == nil {
 		t = &keptTopic{logs: make(map[int32]keptLog), since: time.UnixMilli(k.note.time)}
-		f.kept[k.note.topic] = t
+		tr.kept[k.note.topic] = t
 	}
 	t.logs[k.note.partition] = k
 	return t
 }
 
-func (f *LogDir) removeKeptLocked(k keptLog) {
-	t := f.kept[k.note.topic]
+func (tr *Trash) removeKeptLocked(k keptLog) {
+	t := tr.kept[k.note.topic]
 	delete(t.logs, k.note.partition)
 	if len(t.logs) == 0 {
-		delete(f.kept, k.note.topic)
+		delete(tr.kept, k.note.topic)
 	}
 }
 
 // noteKept registers a directory with the name of a deleted log if it is a kept log, and reports whether
 // it is. It is called while the log directory is being opened.
-func (f *LogDir) noteKept(fsys vfs.FS, path string) bool {
+func (tr *Trash) noteKept(fsys vfs.FS, path string) bool {
 	note, ok := keptAt(fsys, path)
 	if !ok {
 		return false
 	}
-	t := f.addKeptLocked(keptLog{path: path, note: note})
+	t := tr.addKeptLocked(keptLog{path: path, note: note})
 	t.heldUntil = time.Now().Add(KeptHold) // the topic may have been undeleted while the node was down
 	return true
 }
@@ -171,17 +178,17 @@ func IsKept(fsys vfs.FS, path string) bool {
 }
 
 // KeptTopics returns the IDs of the topics that have kept logs.
-func (f *LogDir) KeptTopics() []model.UUID {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return slices.Collect(maps.Keys(f.kept))
+func (tr *Trash) KeptTopics() []model.UUID {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return slices.Collect(maps.Keys(tr.kept))
 }
 
 // KeptBytes returns the total size of the kept logs.
-func (f *LogDir) KeptBytes() (total int64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, t := range f.kept {
+func (tr *Trash) KeptBytes() (total int64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for _, t := range tr.kept {
 		for _, k := range t.logs {
 			total += k.note.size
 		}
@@ -190,10 +197,10 @@ func (f *LogDir) KeptBytes() (total int64) {
 }
 
 // Keeps reports whether the log directory has a kept log of a partition. It does no I/O.
-func (f *LogDir) Keeps(topic model.UUID, partition int32) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	t := f.kept[topic]
+func (tr *Trash) Keeps(topic model.UUID, partition int32) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	t := tr.kept[topic]
 	if t == nil {
 		return false
 	}
@@ -202,10 +209,10 @@ func (f *LogDir) Keeps(topic model.UUID, partition int32) bool {
 }
 
 // keptLogs returns a topic's kept logs, by partition.
-func (f *LogDir) keptLogs(topic model.UUID) (logs []keptLog) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if t := f.kept[topic]; t != nil {
+func (tr *Trash) keptLogs(topic model.UUID) (logs []keptLog) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if t := tr.kept[topic]; t != nil {
 		for _, partition := range slices.Sorted(maps.Keys(t.logs)) {
 			logs = append(logs, t.logs[partition])
 		}
@@ -215,9 +222,9 @@ func (f *LogDir) keptLogs(topic model.UUID) (logs []keptLog) {
 
 // Kept describes the kept logs of a topic. It checks the sizes of their segments, and omits the logs that
 // someone has removed in whole or in part.
-func (f *LogDir) Kept(topic model.UUID) (logs []KeptLog) {
-	for _, k := range f.keptLogs(topic) {
-		if size, err := segmentBytes(f.disk.fs, k.path); err != nil || size < k.note.size {
+func (tr *Trash) Kept(topic model.UUID) (logs []KeptLog) {
+	for _, k := range tr.keptLogs(topic) {
+		if size, err := segmentBytes(tr.dir.disk.fs, k.path); err != nil || size < k.note.size {
 			continue
 		}
 		logs = append(logs, KeptLog{
@@ -250,13 +257,14 @@ func segmentBytes(fsys vfs.FS, dir string) (total int64, err error) {
 }
 
 // Revive turns the selected kept logs of a topic into partition directories with the given topic name, which
-// Open then opens. It skips the partitions whose directory names are still in use. It takes all partitions
+// LogDir.Open then opens. It skips the partitions whose directory names are still in use. It takes all partitions
 // at once, because it must write the checkpoints.
-func (f *LogDir) Revive(topic model.UUID, name string, selected func(partition int32) bool) error {
-	f.moving.Lock()
-	defer f.moving.Unlock()
+func (tr *Trash) Revive(topic model.UUID, name string, selected func(partition int32) bool) error {
+	f := tr.dir
+	tr.moving.Lock()
+	defer tr.moving.Unlock()
 	logs := make(map[model.TopicPartition]keptLog)
-	for _, k := range f.keptLogs(topic) {
+	for _, k := range tr.keptLogs(topic) {
 		tp := model.TopicPartition{Topic: name, Partition: k.note.partition}
 		if selected(tp.Partition) && f.announce(tp, k.note) {
 			logs[tp] = k
@@ -270,7 +278,7 @@ func (f *LogDir) Revive(topic model.UUID, name string, selected func(partition i
 		return err
 	}
 	for _, tp := range format.SortedPartitions(logs) {
-		if err := f.revive(tp, logs[tp]); err != nil {
+		if err := tr.revive(tp, logs[tp]); err != nil {
 			return fmt.Errorf("undeleting log %s: %w", tp, f.disk.writeError(err))
 		}
 	}
@@ -309,8 +317,9 @@ func (f *LogDir) announce(tp model.TopicPartition, note keptNote) bool {
 	return true
 }
 
-// revive renames one kept log. If someone has removed it, Open finds its extent and reports the loss.
-func (f *LogDir) revive(tp model.TopicPartition, k keptLog) error {
+// revive renames one kept log. If someone has removed it, LogDir.Open finds its extent and reports the loss.
+func (tr *Trash) revive(tp model.TopicPartition, k keptLog) error {
+	f := tr.dir
 	path := filepath.Join(f.path, tp.String())
 	// Apache Kafka opens deleted logs too, and may have been stopped before it removed this one.
 	state := revivedClosed
@@ -321,32 +330,33 @@ func (f *LogDir) revive(tp model.TopicPartition, k keptLog) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.removeKeptLocked(k)
+	tr.mu.Lock() // held for both changes, so that the log is always either kept or listed
+	defer tr.mu.Unlock()
+	tr.removeKeptLocked(k)
 	if err == nil {
-		f.dirs[tp] = &PartitionDir{TopicPartition: tp, TopicID: k.note.topic, Path: path, revived: state}
+		f.list(&PartitionDir{TopicPartition: tp, TopicID: k.note.topic, Path: path, revived: state})
 	}
 	return nil
 }
 
 // Erase removes the selected kept logs of a topic. The space of large logs is freed in the background.
-func (f *LogDir) Erase(topic model.UUID, selected func(partition int32) bool) {
-	for _, k := range f.keptLogs(topic) {
+func (tr *Trash) Erase(topic model.UUID, selected func(partition int32) bool) {
+	for _, k := range tr.keptLogs(topic) {
 		if selected(k.note.partition) {
-			f.moving.Lock() // for one log at a time, so that a large topic does not delay another's revival
-			if !f.eraseLaterLocked(k) {
-				f.eraseLocked(k)
+			tr.moving.Lock() // for one log at a time, so that a large topic does not delay another's revival
+			if !tr.eraseLaterLocked(k) {
+				tr.eraseLocked(k)
 			}
-			f.moving.Unlock()
+			tr.moving.Unlock()
 		}
 	}
 }
 
 // eraseLaterLocked turns a large kept log into an ordinary deleted one, which is removed without delaying
-// syncs, and reports whether it did. The caller must hold f.moving.
-func (f *LogDir) eraseLaterLocked(k keptLog) bool {
-	if k.note.size <= largeSegment || !f.disk.mayShrink() || !f.Keeps(k.note.topic, k.note.partition) {
+// syncs, and reports whether it did. The caller must hold tr.moving.
+func (tr *Trash) eraseLaterLocked(k keptLog) bool {
+	f := tr.dir
+	if k.note.size <= largeSegment || !f.disk.mayShrink() || !tr.Keeps(k.note.topic, k.note.partition) {
 		return false
 	}
 	// The note has no effect in a directory that is not named after the topic's ID (keptAt).
@@ -355,21 +365,22 @@ func (f *LogDir) eraseLaterLocked(k keptLog) bool {
 	if f.disk.fs.Rename(k.path, to) != nil {
 		return false
 	}
-	f.mu.Lock()
-	f.removeKeptLocked(k)
-	f.mu.Unlock()
+	tr.mu.Lock()
+	tr.removeKeptLocked(k)
+	tr.mu.Unlock()
 	f.disk.eraseDir(to)
 	return true
 }
 
-// eraseLocked removes a log if it is still kept. The caller must hold f.moving.
-func (f *LogDir) eraseLocked(k keptLog) {
-	if !f.Keeps(k.note.topic, k.note.partition) {
+// eraseLocked removes a log if it is still kept. The caller must hold tr.moving.
+func (tr *Trash) eraseLocked(k keptLog) {
+	f := tr.dir
+	if !tr.Keeps(k.note.topic, k.note.partition) {
 		return
 	}
-	f.mu.Lock()
-	f.removeKeptLocked(k)
-	f.mu.Unlock()
+	tr.mu.Lock()
+	tr.removeKeptLocked(k)
+	tr.mu.Unlock()
 	// What a crash leaves without a note is removed at the next start.
 	err := errors.Join(removeFile(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
 	if err != nil {

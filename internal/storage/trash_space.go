@@ -22,10 +22,10 @@ const (
 
 // Hold protects a topic's kept logs from being erased for space while the topic is being undeleted, or
 // ends the protection.
-func (f *LogDir) Hold(topic model.UUID, held bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	t := f.kept[topic]
+func (tr *Trash) Hold(topic model.UUID, held bool) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	t := tr.kept[topic]
 	if t == nil {
 		return
 	}
@@ -36,32 +36,33 @@ func (f *LogDir) Hold(topic model.UUID, held bool) {
 }
 
 // watchSpace checks the free space periodically for as long as there are kept logs.
-func (f *LogDir) watchSpace() {
-	f.mu.Lock()
-	start := !f.watching && len(f.kept) > 0
+func (tr *Trash) watchSpace() {
+	tr.mu.Lock()
+	start := !tr.watching && len(tr.kept) > 0
 	if start {
-		f.watching = true
+		tr.watching = true
 	}
-	f.mu.Unlock()
+	tr.mu.Unlock()
 	if start {
-		f.disk.scheduler.afterAsync(spaceRecheck, f.checkSpace)
+		tr.dir.disk.scheduler.afterAsync(spaceRecheck, tr.checkSpace)
 	}
 }
 
-func (f *LogDir) checkSpace() {
-	for f.shortOfSpace() {
-		if !f.reclaim() {
+func (tr *Trash) checkSpace() {
+	for tr.shortOfSpace() {
+		if !tr.reclaim() {
 			break
 		}
 	}
-	f.mu.Lock()
-	f.watching = false
-	f.mu.Unlock()
-	f.watchSpace()
+	tr.mu.Lock()
+	tr.watching = false
+	tr.mu.Unlock()
+	tr.watchSpace()
 }
 
 // shortOfSpace reports whether kept logs must give way.
-func (f *LogDir) shortOfSpace() bool {
+func (tr *Trash) shortOfSpace() bool {
+	f := tr.dir
 	if f.Full() && !f.disk.hasSpace() { // also an exhausted quota, or a lack of inodes
 		return true
 	}
@@ -74,40 +75,41 @@ func (f *LogDir) shortOfSpace() bool {
 
 // reclaim erases the kept logs of the topic that was deleted first. It reports whether the caller should
 // check the free space again.
-func (f *LogDir) reclaim() bool {
-	if _, ok := f.oldestKept(); !ok {
+func (tr *Trash) reclaim() bool {
+	if _, ok := tr.oldestKept(); !ok {
 		return false
 	}
-	if !f.moving.TryLock() { // someone else may be freeing enough
-		f.moving.Lock()
-		defer f.moving.Unlock()
+	if !tr.moving.TryLock() { // someone else may be freeing enough
+		tr.moving.Lock()
+		defer tr.moving.Unlock()
 		return true
 	}
-	defer f.moving.Unlock()
-	topic, ok := f.oldestKept()
+	defer tr.moving.Unlock()
+	topic, ok := tr.oldestKept()
 	if !ok {
 		return true
 	}
 	var bytes int64
-	for _, k := range f.keptLogs(topic) {
-		f.eraseLocked(k)
+	for _, k := range tr.keptLogs(topic) {
+		tr.eraseLocked(k)
 		bytes += k.note.size
 	}
+	f := tr.dir
 	f.disk.log.Warn("erased the logs of a deleted topic early to free disk space; undeleting it needs another replica",
 		"log_dir", f.path, "topic_id", topic.String(), "bytes", bytes)
 	return true
 }
 
 // oldestKept returns the topic that was deleted first among those that are not held.
-func (f *LogDir) oldestKept() (oldest model.UUID, ok bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (tr *Trash) oldestKept() (oldest model.UUID, ok bool) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	now := time.Now()
-	for id, t := range f.kept {
+	for id, t := range tr.kept {
 		if now.Before(t.heldUntil) {
 			continue
 		}
-		if !ok || t.since.Before(f.kept[oldest].since) {
+		if !ok || t.since.Before(tr.kept[oldest].since) {
 			oldest = id
 			ok = true
 		}

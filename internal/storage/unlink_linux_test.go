@@ -147,8 +147,8 @@ func (x *largeLog) expire() {
 }
 
 func (x *largeLog) erase() {
-	x.must(x.dir.Keep(x.log, x.log.EndOffset(), false))
-	x.dir.Erase(testTopic, func(int32) bool { return true })
+	x.must(x.dir.Trash().Keep(x.log, x.log.EndOffset(), false))
+	x.dir.Trash().Erase(testTopic, func(int32) bool { return true })
 }
 
 // occupyWorkers keeps all removals waiting until the returned time.
@@ -203,7 +203,7 @@ func TestLargeSegmentsAreFreedInSteps(t *testing.T) {
 	})
 	withLargeLog(t, "kept log", func(x *largeLog) {
 		x.erase()
-		if x.dir.Keeps(testTopic, testPart.Partition) {
+		if x.dir.Trash().Keeps(testTopic, testPart.Partition) {
 			x.t.Error("the log is still kept")
 		}
 		x.wantRemoved(2*testStep, testStep)

@@ -219,7 +219,7 @@ func everyStep(t *testing.T, try func(v *vanishing, step int) bool) {
 var removals = map[string]func(*LogDir, *Log) error{
 	"delete": (*LogDir).Delete,
 	"keep": func(f *LogDir, l *Log) error {
-		if f.Keep(l, 0, false) == nil {
+		if f.Trash().Keep(l, 0, false) == nil {
 			return nil
 		}
 		return f.Delete(l)
