@@ -292,11 +292,11 @@ func (r *cleaning) groups() ([][]*segment, error) {
 		if k+1 < len(list) {
 			end = list[k+1].base
 		}
-		i, err := l.fileSize(s.base, format.IndexSuffix)
+		i, err := fileSize(l.disk.fs, l.name(s.base, format.IndexSuffix))
 		if err != nil {
 			return nil, err
 		}
-		t, err := l.fileSize(s.base, format.TimeSuffix)
+		t, err := fileSize(l.disk.fs, l.name(s.base, format.TimeSuffix))
 		if err != nil {
 			return nil, err
 		}
@@ -321,7 +321,7 @@ func (r *cleaning) groups() ([][]*segment, error) {
 // rewrite runs the second pass for one group of segments.
 func (r *cleaning) rewrite(ctx context.Context, group []*segment) (err error) {
 	l := r.l
-	o, err := l.newOutput(group[0].base, r.c.cfg.IOBuffer/2)
+	o, err := newOutput(l, group[0].base, r.c.cfg.IOBuffer/2)
 	if err != nil {
 		return r.writeError(err)
 	}
@@ -358,14 +358,14 @@ func (r *cleaning) rewrite(ctx context.Context, group []*segment) (err error) {
 	if !changed && len(o.txns) == r.entries(group[0]) { // the segment is unchanged
 		return nil
 	}
-	mod, err := l.modTime(group[len(group)-1])
+	mod, err := l.SegmentModified(group[len(group)-1].base)
 	if err != nil {
 		return r.segmentError(group[len(group)-1], err)
 	}
 	if err := o.finish(mod); err != nil {
 		return r.writeError(err)
 	}
-	if err = l.replace(group, o, r.gen); err == nil {
+	if err = o.replace(group, r.gen); err == nil {
 		r.gen = o.gen
 	}
 	drop = errors.Is(err, errMoved) || errors.Is(err, ErrClosed) || errors.Is(err, ErrFull)

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Compaction replaces a group of adjacent segments with one new segment. Its files are renamed in
@@ -51,7 +52,7 @@ var errLarge = errors.New("a compacted segment would be larger than 2 GiB")
 // outputFiles are the suffixes of a segment's files, in the order of their renaming.
 var outputFiles = [...]string{format.LogSuffix, format.IndexSuffix, format.TimeSuffix, format.TxnSuffix}
 
-func (l *Log) newOutput(base model.Offset, room int) (*output, error) {
+func newOutput(l *Log, base model.Offset, room int) (*output, error) {
 	o := &output{l: l, s: newSegment(base, l.disk.now().UnixMilli()), bufSize: room}
 	o.s.index.count = 0
 	o.s.times.count = 0
@@ -177,11 +178,12 @@ func (o *output) close(drop bool) {
 	}
 }
 
-// replace replaces the segments of group with o. It returns errMoved if the log's segments have
+// replace puts o in the place of the segments of group. It returns errMoved if the log's segments have
 // changed since gen, because records may have been dropped in favor of newer ones that no longer
 // exist. Nothing has changed after errMoved or ErrClosed. Any other error fails the log directory or, if
 // files have vanished, only the log. The next open completes or rolls back the swap.
-func (l *Log) replace(group []*segment, o *output, gen uint32) error {
+func (o *output) replace(group []*segment, gen uint32) error {
+	l := o.l
 	return l.doHere(func() error {
 		if err := l.usable(); err != nil {
 			return err
@@ -196,7 +198,7 @@ func (l *Log) replace(group []*segment, o *output, gen uint32) error {
 		if err := o.commit(); err != nil {
 			return err
 		}
-		err := l.swapIn(group, i, o)
+		err := o.swapIn(group, i)
 		if err != nil && !errors.Is(err, ErrFailed) {
 			err = l.fail(fmt.Errorf("compacting %s: %w", l.dir, err))
 		}
@@ -243,7 +245,8 @@ func (o *output) commit() error {
 // swapIn renames the old segments for deletion and gives the compacted segment its final name
 // (steps 3 and 4 of the swap). It runs on the log's writer. i is the index of the first segment to
 // replace.
-func (l *Log) swapIn(group []*segment, i int, o *output) error {
+func (o *output) swapIn(group []*segment, i int) error {
+	l := o.l
 	l.mu.Lock()
 	l.segments = slices.Concat(l.segments[:i], []*segment{o.s}, l.segments[i+len(group):])
 	l.gen++
@@ -268,18 +271,9 @@ func (l *Log) swapIn(group []*segment, i int, o *output) error {
 	return errors.Join(o.rename(format.SwapSuffix, "", outputFiles[1:]...), l.disk.fs.SyncDir(l.dir))
 }
 
-// modTime is when a segment's file was last written.
-func (l *Log) modTime(s *segment) (time.Time, error) {
-	info, err := l.disk.fs.Stat(l.name(s.base, format.LogSuffix))
-	if err != nil {
-		return time.Time{}, err
-	}
-	return info.ModTime(), nil
-}
-
-// fileSize is the size of one of a segment's files, 0 if there is none.
-func (l *Log) fileSize(base model.Offset, suffix string) (int64, error) {
-	info, err := l.disk.fs.Stat(l.name(base, suffix))
+// fileSize returns the size of a file, or 0 if there is none.
+func fileSize(fsys vfs.FS, name string) (int64, error) {
+	info, err := fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
