@@ -2,10 +2,8 @@ package storage
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"slices"
 	"time"
 
@@ -166,10 +164,10 @@ func (l *Log) OpenClosed(
 // ProducersAt returns the producer state before the offset end. A roll leaves a snapshot at each segment
 // boundary. Without a valid one, the log is replayed from an earlier one.
 func (l *Log) ProducersAt(end model.Offset) ([]format.ProducerEntry, error) {
-	if entries, ok, err := l.readSnapshot(end); ok || err != nil {
+	if entries, ok, err := readSnapshot(l.disk.fs, l.dir, end); ok || err != nil {
 		return entries, err
 	}
-	all, err := l.snapshots()
+	all, err := listSnapshots(l.disk.fs, l.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +177,7 @@ func (l *Log) ProducersAt(end model.Offset) ([]format.ProducerEntry, error) {
 		if at >= end {
 			continue
 		}
-		entries, ok, err := l.readSnapshot(at)
+		entries, ok, err := readSnapshot(l.disk.fs, l.dir, at)
 		if err != nil {
 			return nil, err
 		}
@@ -208,18 +206,6 @@ func (l *Log) basesOver(from, end model.Offset) (bases []model.Offset) {
 		}
 	}
 	return bases
-}
-
-// readSnapshot reads a producer snapshot. ok is false if it is missing or corrupt.
-func (l *Log) readSnapshot(at model.Offset) (entries []format.ProducerEntry, ok bool, err error) {
-	data, err := vfs.ReadFile(l.disk.fs, l.name(at, format.SnapshotSuffix), format.MaxSnapshot)
-	if err == nil {
-		entries, err = format.ParseSnapshot(data)
-	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, format.ErrCorrupt) || errors.Is(err, vfs.ErrTooLarge) {
-		return nil, false, nil
-	}
-	return entries, err == nil, err
 }
 
 // replayInto applies a segment's batches in [from, end) to a producer state other than the log's own.

@@ -212,12 +212,12 @@ func OpenOne(
 		}
 		logs = append(logs, l)
 	}
-	best := slices.MaxFunc(logs, func(a, b *Log) int { return a.compare(b, preferred) })
+	best := slices.MaxFunc(logs, func(a, b *Log) int { return compareLogs(a, b, preferred) })
 	for _, l := range logs {
 		if l == best {
 			continue
 		}
-		whole := best.contains(l) && best.Loss() == nil
+		whole := containsLog(best, l) && best.Loss() == nil
 		l.disk.log.Warn(
 			"partition found in two log directories; keeping the most up-to-date log",
 			"partition", tp.String(),
@@ -240,8 +240,8 @@ func OpenOne(
 	return best, nil
 }
 
-// compare orders two logs of one partition. The result is positive if l is more up to date.
-func (l *Log) compare(other *Log, preferred *LogDir) int {
+// compareLogs orders two logs of one partition. The result is positive if l is more up to date.
+func compareLogs(l, other *Log, preferred *LogDir) int {
 	mine, _ := l.LatestEpoch()
 	theirs, _ := other.LatestEpoch()
 	tie := func(l *Log) int {
@@ -265,8 +265,8 @@ func (l *Log) compare(other *Log, preferred *LogDir) int {
 	)
 }
 
-// contains reports whether this log has all records of another log, judging by their leader epochs.
-func (l *Log) contains(other *Log) bool {
+// containsLog reports whether l has all records of another log, judging by their leader epochs.
+func containsLog(l, other *Log) bool {
 	epoch, ok := other.LatestEpoch()
 	if !ok {
 		return other.EndOffset() <= l.EndOffset()

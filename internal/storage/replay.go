@@ -17,7 +17,7 @@ import (
 // end and the batches after that snapshot. It is called by the writer, or while the log is being
 // opened.
 func (l *Log) loadProducers(end model.Offset) error {
-	all, err := l.snapshots()
+	all, err := listSnapshots(l.disk.fs, l.dir)
 	if err != nil {
 		return err
 	}
@@ -142,13 +142,25 @@ func (l *Log) bytesFrom(at model.Offset) (n int64) {
 	return n
 }
 
-// snapshots lists the producer snapshots' offsets, ascending.
-func (l *Log) snapshots() ([]model.Offset, error) {
-	names, err := vfs.Names(l.disk.fs, l.dir)
+// listSnapshots lists the producer snapshots' offsets, ascending.
+func listSnapshots(fsys vfs.FS, dir string) ([]model.Offset, error) {
+	names, err := vfs.Names(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
 	return format.SnapshotsIn(slices.Values(names)), nil
+}
+
+// readSnapshot reads a producer snapshot. ok is false if it is missing or corrupt.
+func readSnapshot(fsys vfs.FS, dir string, at model.Offset) (entries []format.ProducerEntry, ok bool, err error) {
+	data, err := vfs.ReadFile(fsys, format.SegmentPath(dir, at, format.SnapshotSuffix), format.MaxSnapshot)
+	if err == nil {
+		entries, err = format.ParseSnapshot(data)
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, format.ErrCorrupt) || errors.Is(err, vfs.ErrTooLarge) {
+		return nil, false, nil
+	}
+	return entries, err == nil, err
 }
 
 // replay applies the batches in [from, end) to the producer state. It reads only the headers of

@@ -34,7 +34,7 @@ func (l *Log) keepProducers() error {
 		return nil
 	}
 	name := l.name(base, format.SnapshotSuffix)
-	_, valid, err := l.readSnapshot(base)
+	_, valid, err := readSnapshot(l.disk.fs, l.dir, base)
 	if err != nil {
 		return err
 	}
