@@ -37,6 +37,9 @@
 //	D10 The extent that the log directory records for a log never exceeds the log, so
 //	    a log that opens with less has lost data (durable.go, lost.go).
 //
+// A loader opens a log (recovery.go). Repair deals with corruption in an open log, a Cleaner compacts it, a
+// Future moves it to another log directory, and Trash keeps it after its topic is deleted.
+//
 // An idle partition costs a Log of under 1 KB, with no goroutine, timer, open file or buffer.
 // Descriptors are opened on use and evicted with the clock algorithm. The log directory's
 // housekeeping releases write buffers.
