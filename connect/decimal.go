@@ -5,6 +5,8 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
+
+	"ottla.dev/ottla/internal/data/twos"
 )
 
 // MaxDecimalExponent bounds the exponent in the text of a decimal, so that a short text cannot
@@ -38,29 +40,10 @@ func ParseDecimal(text string) (Decimal, error) {
 }
 
 // DecimalFromBytes decodes an unscaled value in big-endian two's complement.
-func DecimalFromBytes(b []byte, scale int) Decimal {
-	n := new(big.Int).SetBytes(b)
-	if len(b) > 0 && b[0]&0x80 != 0 {
-		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-	}
-	return Decimal{n, scale}
-}
+func DecimalFromBytes(b []byte, scale int) Decimal { return Decimal{twos.Decode(b), scale} }
 
 // Bytes returns the unscaled value in the shortest big-endian two's complement.
-func (d Decimal) Bytes() []byte {
-	n := d.Unscaled
-	negative := d.Unscaled.Sign() < 0
-	if negative {
-		n = new(big.Int).Not(n)
-	}
-	b := n.FillBytes(make([]byte, n.BitLen()/8+1))
-	if negative {
-		for i := range b {
-			b[i] = ^b[i]
-		}
-	}
-	return b
-}
+func (d Decimal) Bytes() []byte { return twos.Append(nil, d.Unscaled, 0) }
 
 // Rescale returns the same number with another scale. It reports false if that would drop
 // digits other than zeros; the result is then truncated toward zero.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/bits"
 	"strconv"
 	"time"
 	"unicode/utf16"
@@ -14,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -253,13 +253,8 @@ func (e *JSONEncoder) appendDecimal(dst []byte, s *connect.Schema, d connect.Dec
 	if !exact {
 		return nil, fmt.Errorf("decimal of scale %d does not fit its schema's scale %d", d.Scale, scale)
 	}
-	if !scaled.Unscaled.IsInt64() {
-		return appendBase64(dst, scaled.Bytes()), nil
-	}
-	var buf [8]byte
-	n := scaled.Unscaled.Int64()
-	binary.BigEndian.PutUint64(buf[:], uint64(n))
-	return appendBase64(dst, buf[7-bits.Len64(uint64(n^n>>63))/8:]), nil
+	var buf [16]byte
+	return appendBase64(dst, twos.Append(buf[:0], scaled.Unscaled, 0)), nil
 }
 
 func decimalScale(s *connect.Schema) (int, error) {

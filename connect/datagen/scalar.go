@@ -8,11 +8,11 @@ import (
 	"math"
 	"math/big"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/data/twos"
 )
 
 const (
@@ -232,11 +232,10 @@ func (g *generator) decimals(a *format.Avro, limits format.Object) (node, error)
 }
 
 func appendDecimal(dst []byte, a *format.Avro, unscaled *big.Int) []byte {
-	b := connect.Decimal{Unscaled: unscaled}.Bytes()
 	if a.Type == "bytes" {
-		return appendString(dst, b)
+		return appendString(dst, twos.Append(nil, unscaled, 0))
 	}
-	return append(append(dst, slices.Repeat([]byte{byte(int8(b[0]) >> 7)}, max(0, a.Size-len(b)))...), b...)
+	return twos.Append(dst, unscaled, a.Size)
 }
 
 func (g *generator) strings(args format.Object) (node, error) {

@@ -15,6 +15,8 @@ import (
 
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
+
+	"ottla.dev/ottla/internal/data/twos"
 )
 
 // An avroObject is a JSON object in an Avro schema.
@@ -141,7 +143,7 @@ func avroType(field Field, logical bool) any {
 // toAvro converts a single value for the type that avroType returns without logical types.
 func toAvro(t Type, v any) any {
 	if unscaled, ok := v.(*big.Int); ok {
-		return twosComplement(unscaled, DecimalBytes(t.Precision))
+		return twos.Append(nil, unscaled, DecimalBytes(t.Precision))
 	}
 	return promote(t, v)
 }
@@ -163,7 +165,7 @@ func fromAvro(t Type, v any) any {
 		return v[:]
 	case []byte:
 		if t.Kind == Decimal {
-			return fromTwosComplement(v)
+			return twos.Decode(v)
 		}
 	}
 	return promote(t, v)

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ottla.dev/ottla/internal/data/twos"
 )
 
 // A Transform derives a partition value from a column. It is one of the constants, "bucket[N]" or "truncate[W]".
@@ -168,7 +170,7 @@ func hashValue(v any) uint32 {
 	case string:
 		return murmur3([]byte(v))
 	case *big.Int:
-		return murmur3(twosComplement(v, 0))
+		return murmur3(twos.Append(nil, v, 0))
 	}
 	return murmur3(v.([]byte))
 }

@@ -9,6 +9,8 @@ import (
 	"math/big"
 	"slices"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/data/twos"
 )
 
 // A single value is nil or has the Go type that belongs to its Iceberg type:
@@ -46,7 +48,7 @@ func EncodeValue(t Type, v any) []byte {
 	case []byte:
 		return append([]byte{}, v...)
 	case *big.Int:
-		return twosComplement(v, 0)
+		return twos.Append(nil, v, 0)
 	}
 	return nil
 }
@@ -84,32 +86,9 @@ func DecodeValue(t Type, b []byte) (any, error) {
 	case kind == Binary || kind == Fixed || kind == UUID:
 		return append([]byte{}, b...), nil
 	case kind == Decimal && len(b) > 0:
-		return fromTwosComplement(b), nil
+		return twos.Decode(b), nil
 	}
 	return nil, invalid("a value of the type %s cannot have %d bytes", t, len(b))
-}
-
-// twosComplement returns n in big-endian order, in the fewest bytes that are at least size.
-func twosComplement(n *big.Int, size int) []byte {
-	magnitude := n
-	if n.Sign() < 0 {
-		magnitude = new(big.Int).Not(n)
-	}
-	b := magnitude.FillBytes(make([]byte, max(size, magnitude.BitLen()/8+1)))
-	if n.Sign() < 0 {
-		for i := range b {
-			b[i] = ^b[i]
-		}
-	}
-	return b
-}
-
-func fromTwosComplement(b []byte) *big.Int {
-	n := new(big.Int).SetBytes(b)
-	if len(b) > 0 && b[0] >= 0x80 {
-		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-	}
-	return n
 }
 
 // Compare orders two values of the same type. nil comes first, -0 comes before +0, and NaN comes last.

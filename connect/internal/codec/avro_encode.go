@@ -1,7 +1,6 @@
 package codec
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/data/twos"
 )
 
 func (c avroCodec) encoder(s *connect.Schema, target format.Schema) (encoder, error) {
@@ -262,7 +262,7 @@ func avroTextEncoder(s *connect.Schema, a *format.Avro) encoder {
 		return func(dst []byte, v any) ([]byte, error) {
 			b, err := avroBytes(s, a, v)
 			if _, decimal := v.(connect.Decimal); err == nil && decimal && len(b) < a.Size && a.Size <= 1024 {
-				b = append(bytes.Repeat([]byte{byte(int8(b[0]) >> 7)}, a.Size-len(b)), b...)
+				b = twos.AppendExtended(make([]byte, 0, a.Size), b, a.Size)
 			}
 			if err == nil && len(b) != a.Size {
 				err = fmt.Errorf("%d bytes do not fit the fixed type %s of size %d", len(b), a.Name, a.Size)

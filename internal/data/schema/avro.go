@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/avro"
 
+	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -321,10 +322,7 @@ func appendFloat(out []byte, f float64, v any) ([]byte, error) {
 
 // decimal formats an Avro decimal. b is the unscaled value in big-endian two's complement.
 func decimal(b []byte, scale int) string {
-	unscaled := new(big.Int).SetBytes(b)
-	if len(b) > 0 && b[0]&0x80 != 0 {
-		unscaled.Sub(unscaled, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-	}
+	unscaled := twos.Decode(b)
 	of := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(scale)), nil)
 	return new(big.Rat).SetFrac(unscaled, of).FloatString(scale)
 }

@@ -5,6 +5,8 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
+
+	"ottla.dev/ottla/internal/data/twos"
 )
 
 // MaxDigits is the most digits that a numeric has, and also its largest scale.
@@ -72,22 +74,10 @@ func BigDecimal(unscaled *big.Int, scale int) (Value, error) {
 // DecimalFromBytes is BigDecimal for an unscaled number in big-endian two's complement, as Avro and Connect
 // have it. No bytes are 0.
 func DecimalFromBytes(bytes []byte, scale int) (Value, error) {
-	negative := len(bytes) > 0 && int8(bytes[0]) < 0
-	if len(bytes) <= 8 && scale >= 0 && scale <= MaxDigits {
-		n := int64(0)
-		if negative {
-			n = -1
-		}
-		for _, b := range bytes {
-			n = n<<8 | int64(b)
-		}
+	if n, ok := twos.DecodeInt64(bytes); ok && scale >= 0 && scale <= MaxDigits {
 		return Decimal(n, scale), nil
 	}
-	n := new(big.Int).SetBytes(bytes)
-	if negative {
-		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(bytes))))
-	}
-	return BigDecimal(n, scale)
+	return BigDecimal(twos.Decode(bytes), scale)
 }
 
 // ParseNumeric reads a decimal number with an optional sign and exponent, as a padded numeric.

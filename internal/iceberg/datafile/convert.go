@@ -8,6 +8,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 
+	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -87,21 +88,14 @@ func decimalConverter(to *iceberg.Type, from parquet.Type) converter {
 	}
 	if !hasBytes(from) {
 		integer := integerReader(from)
-		return func(row Row, v *parquet.Value) (Row, error) { return row.appendSmallDecimal(integer(v)), nil }
+		return func(row Row, v *parquet.Value) (Row, error) { return twos.Append128(row, integer(v)), nil }
 	}
 	return func(row Row, v *parquet.Value) (Row, error) {
 		value := v.ByteArray()
 		if len(value) > decimalBytes {
 			return nil, fmt.Errorf("a decimal has %d bytes, and the limit is %d", len(value), decimalBytes)
 		}
-		extension := byte(0)
-		if len(value) > 0 && value[0]&0x80 != 0 {
-			extension = 0xff
-		}
-		for range decimalBytes - len(value) {
-			row = append(row, extension)
-		}
-		return append(row, value...), nil
+		return twos.AppendExtended(row, value, decimalBytes), nil
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
+	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -136,7 +137,7 @@ func randomValue(r *rand.Rand, f *iceberg.Field) any {
 		return floats[r.IntN(len(floats))]
 	case iceberg.Decimal:
 		limit := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(t.Precision)), nil)
-		return limit.Rem(decimalOf(randomBytes(decimalBytes)), limit)
+		return limit.Rem(twos.Decode(randomBytes(decimalBytes)), limit)
 	case iceberg.String:
 		return strings.Repeat(string(rune('a'+r.IntN(500))), r.IntN(30))
 	case iceberg.Binary:

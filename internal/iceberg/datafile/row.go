@@ -12,6 +12,7 @@ import (
 	"math"
 	"math/big"
 
+	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -83,32 +84,9 @@ func (r Row) AppendBinary(v []byte) Row { return append(r.AppendCount(len(v)), v
 // AppendDecimal appends an unscaled value, which must have at most 38 digits.
 func (r Row) AppendDecimal(unscaled *big.Int) Row {
 	if unscaled.IsInt64() {
-		return r.appendSmallDecimal(unscaled.Int64())
+		return twos.Append128(r, unscaled.Int64())
 	}
-	var encoded [decimalBytes]byte
-	if unscaled.Sign() >= 0 {
-		unscaled.FillBytes(encoded[:])
-		return append(r, encoded[:]...)
-	}
-	new(big.Int).Not(unscaled).FillBytes(encoded[:])
-	for _, b := range encoded {
-		r = append(r, ^b)
-	}
-	return r
-}
-
-func (r Row) appendSmallDecimal(unscaled int64) Row {
-	r = binary.BigEndian.AppendUint64(r, uint64(unscaled>>63))
-	return binary.BigEndian.AppendUint64(r, uint64(unscaled))
-}
-
-// decimalOf decodes big-endian two's complement.
-func decimalOf(b []byte) *big.Int {
-	n := new(big.Int).SetBytes(b)
-	if len(b) > 0 && b[0]&0x80 != 0 {
-		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-	}
-	return n
+	return twos.Append(r, unscaled, decimalBytes)
 }
 
 func (r Row) int32() int32 { return int32(binary.LittleEndian.Uint32(r)) }
@@ -322,7 +300,7 @@ func (r Row) primitive(kind iceberg.Kind) any {
 	case iceberg.Double:
 		return math.Float64frombits(uint64(r.int64()))
 	case iceberg.Decimal:
-		return decimalOf(r)
+		return twos.Decode(r)
 	case iceberg.String:
 		return string(r)
 	}

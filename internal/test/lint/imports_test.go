@@ -19,7 +19,7 @@ internal/metadata/balance internal/metadata/integrity internal/metadata/gap
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry
 internal/security/acl internal/security/token internal/text/plot internal/text/human internal/text/timetext
 internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
-internal/data/change internal/data/loss internal/sql/snapshot
+internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
 internal/engine/topology internal/engine/task internal/engine/driver
 internal/client/apply/plan internal/client/apply/manifest
 `

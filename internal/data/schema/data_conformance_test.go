@@ -1,0 +1,15 @@
+package schema
+
+import (
+	"math/big"
+	"testing"
+
+	"ottla.dev/ottla/internal/test/datatest"
+)
+
+func TestAvroDecimalsConform(t *testing.T) {
+	datatest.DecodesIntegers(t, func(b []byte) *big.Int {
+		n, _ := new(big.Int).SetString(decimal(b, 0), 10)
+		return n
+	})
+}
