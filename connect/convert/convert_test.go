@@ -129,22 +129,3 @@ func BenchmarkJSON(b *testing.B) {
 		}
 	})
 }
-
-// Strings are scanned eight bytes at a time, so a character must be found at every position.
-func TestEscapingDoesNotDependOnThePosition(t *testing.T) {
-	special := []string{"ü", "€", "😀"}
-	for c := range 256 {
-		special = append(special, string([]byte{byte(c)}))
-	}
-	for _, s := range special {
-		alone := AppendJSONString(nil, s)
-		for n := range 17 {
-			before := strings.Repeat("a", n)
-			after := strings.Repeat("b", 9)
-			want := `"` + before + string(alone[1:len(alone)-1]) + after + `"`
-			if got := AppendJSONString(nil, before+s+after); string(got) != want {
-				t.Fatalf("%q at %d: got %s, want %s", s, n, got, want)
-			}
-		}
-	}
-}

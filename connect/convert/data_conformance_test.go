@@ -19,3 +19,9 @@ func TestDecimalBytesConform(t *testing.T) {
 		return b
 	})
 }
+
+func TestJSONStringsConform(t *testing.T) {
+	datatest.QuotesStrings(t, datatest.Jackson, func(s string) string {
+		return string(AppendJSONString(nil, s))
+	})
+}

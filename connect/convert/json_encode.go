@@ -2,19 +2,17 @@ package convert
 
 import (
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"strconv"
 	"time"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 const (
@@ -298,52 +296,5 @@ func appendJSONFloat(dst []byte, f float64, bits int) []byte {
 // AppendJSONString appends a quoted string with the escapes of Java's Jackson library: control
 // characters, quotes, backslashes and characters beyond U+FFFF. Invalid UTF-8 becomes U+FFFD.
 func AppendJSONString(dst []byte, s string) []byte {
-	dst = append(dst, '"')
-	start := 0
-	for i := 0; i < len(s); {
-		if i+8 <= len(s) && plain(s[i:i+8]) {
-			i += 8
-			continue
-		}
-		c := s[i]
-		if c-' ' < utf8.RuneSelf-' ' && c != '"' && c != '\\' {
-			i++
-			continue
-		}
-		r, n := utf8.DecodeRuneInString(s[i:])
-		if n == 2 || n == 3 {
-			i += n
-			continue
-		}
-		dst = append(dst, s[start:i]...)
-		switch {
-		case c == '"' || c == '\\':
-			dst = append(dst, '\\', c)
-		case c >= '\b' && c <= '\r' && c != '\v':
-			dst = append(dst, '\\', "btn fr"[c-'\b'])
-		case c < ' ':
-			dst = appendEscape(dst, r)
-		case n == 4:
-			high, low := utf16.EncodeRune(r)
-			dst = appendEscape(appendEscape(dst, high), low)
-		default:
-			dst = utf8.AppendRune(dst, utf8.RuneError)
-		}
-		i += n
-		start = i
-	}
-	return append(append(dst, s[start:]...), '"')
-}
-
-// plain reports whether eight bytes are all ASCII characters that JSON does not escape.
-func plain(s string) bool {
-	const ones = 0x0101010101010101
-	w := binary.LittleEndian.Uint64([]byte(s[:8]))
-	// Subtracting sets the high bit of a byte that is below a space, or that the XOR has made zero.
-	return (w|(w-' '*ones)|((w^'"'*ones)-ones)|((w^'\\'*ones)-ones))&(0x80*ones) == 0
-}
-
-func appendEscape(dst []byte, r rune) []byte {
-	const hex = "0123456789ABCDEF"
-	return append(dst, '\\', 'u', hex[r>>12&15], hex[r>>8&15], hex[r>>4&15], hex[r&15])
+	return rawjson.AppendString(dst, s, rawjson.Jackson)
 }

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // The types of values in MySQL's binary JSON.
@@ -153,17 +154,7 @@ func (w *jsonWriter) double(x float64) {
 }
 
 func (w *jsonWriter) string(text []byte) {
-	w.out = append(w.out, '"')
-	for _, b := range text {
-		if b >= ' ' && b != '"' && b != '\\' {
-			w.out = append(w.out, b)
-		} else if i := bytes.IndexByte([]byte("\"\\\b\t\n\f\r"), b); i >= 0 {
-			w.out = append(w.out, '\\', `"\btnfr`[i])
-		} else {
-			w.out = fmt.Appendf(w.out, `\u%04X`, b)
-		}
-	}
-	w.out = append(w.out, '"')
+	w.out = rawjson.AppendString(w.out, rawjson.View(text), rawjson.JacksonText)
 }
 
 // opaque writes a value of one of MySQL's own types.

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // array maps an array with one dimension.
@@ -158,23 +158,13 @@ func hstoreJSON(entries connect.Map) any {
 	return string(append(out, '}'))
 }
 
-// appendJSON appends a string or null with only the escapes that JSON requires.
+// appendJSON appends a string or null as Debezium does.
 func appendJSON(dst []byte, value any) []byte {
 	text, ok := value.(string)
 	if !ok {
 		return append(dst, "null"...)
 	}
-	dst = append(dst, '"')
-	for _, c := range []byte(text) {
-		if i := strings.IndexByte("\"\\\b\t\n\f\r", c); i >= 0 {
-			dst = append(dst, '\\', `"\btnfr`[i])
-		} else if c < ' ' {
-			dst = fmt.Appendf(dst, `\u%04X`, c)
-		} else {
-			dst = append(dst, c)
-		}
-	}
-	return append(dst, '"')
+	return rawjson.AppendString(dst, text, rawjson.JacksonText)
 }
 
 // vector maps a dense vector of pgvector, such as "[1,2.5]".

@@ -13,14 +13,12 @@ import (
 	"slices"
 	"strconv"
 	"time"
-	"unicode"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
 	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // Mode is a dialect of Extended JSON.
@@ -264,29 +262,4 @@ func (w *writer) pointer(namespace string, id [12]byte) {
 	w.raw("}")
 }
 
-func (w *writer) text(s string) {
-	out := append(w.out, '"')
-	for _, r := range s {
-		switch {
-		case r == '"', r == '\\':
-			out = append(out, '\\', byte(r))
-		case r >= ' ' && r <= '~':
-			out = append(out, byte(r))
-		case r >= '\b' && r <= '\r' && r != '\v':
-			out = append(out, '\\', "btnvfr"[r-'\b'])
-		case utf16.RuneLen(r) == 2:
-			high, low := utf16.EncodeRune(r)
-			out = fmt.Appendf(out, `\u%04x\u%04x`, high, low)
-		case isLiteral(r):
-			out = utf8.AppendRune(out, r)
-		default:
-			out = fmt.Appendf(out, `\u%04x`, r)
-		}
-	}
-	w.out = append(out, '"')
-}
-
-// isLiteral reports whether Java writes a character without an escape. It escapes marks and modifier letters.
-func isLiteral(r rune) bool {
-	return unicode.In(r, unicode.Lu, unicode.Ll, unicode.Lt, unicode.Lo, unicode.N, unicode.Zs, unicode.P, unicode.S)
-}
+func (w *writer) text(s string) { w.out = rawjson.AppendString(w.out, s, rawjson.MongoDB) }

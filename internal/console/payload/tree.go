@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // maxProtobufDepth limits the recursion into bytes that parse as nested messages.
@@ -130,13 +132,7 @@ func (t *Tree) appendJSON(b []byte) []byte {
 }
 
 // Quote returns a JSON string.
-func Quote(s string) string {
-	var b strings.Builder
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(s) // a string cannot fail
-	return strings.TrimSuffix(b.String(), "\n")
-}
+func Quote(s string) string { return string(rawjson.AppendString(nil, s, rawjson.Go)) }
 
 func protobufJSON(data []byte) ([]byte, error) {
 	t := protobufMessage(data, 0)

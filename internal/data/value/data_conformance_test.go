@@ -17,3 +17,12 @@ func TestDecimalBytesConform(t *testing.T) {
 		return v.Unscaled()
 	})
 }
+
+func TestJSONStringsConform(t *testing.T) {
+	datatest.QuotesStrings(t, datatest.Printable, func(s string) string {
+		return string(value.AppendJSON(nil, value.String(s)))
+	})
+	datatest.QuotesStrings(t, datatest.PostgreSQL, func(s string) string {
+		return string(value.AppendJSONB(nil, value.String(s)))
+	})
+}

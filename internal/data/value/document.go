@@ -2,10 +2,11 @@ package value
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // This file has the values of the types json and jsonb, called documents. A document has the kind that a field of a
@@ -195,16 +196,5 @@ func (v Value) DocumentNumber() Value {
 
 // AppendDocumentString is AppendQuoted with the escapes that PostgreSQL writes.
 func AppendDocumentString(dst []byte, s string) []byte {
-	dst = append(dst, '"')
-	for _, c := range []byte(s) {
-		switch short := strings.IndexByte("\"\\\b\f\n\r\t", c); {
-		case short >= 0:
-			dst = append(dst, '\\', `"\bfnrt`[short])
-		case c < ' ':
-			dst = fmt.Appendf(dst, `\u%04x`, c)
-		default:
-			dst = append(dst, c)
-		}
-	}
-	return append(dst, '"')
+	return rawjson.AppendString(dst, s, rawjson.PostgreSQL)
 }

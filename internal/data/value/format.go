@@ -2,13 +2,13 @@ package value
 
 import (
 	"encoding/hex"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // Bytes returns a key, value or header as text: unchanged if it is UTF-8, and otherwise as \x and
@@ -55,29 +55,7 @@ func AppendJSON(dst []byte, v Value) []byte {
 
 // AppendQuoted appends s as a JSON string.
 func AppendQuoted(dst []byte, s string) []byte {
-	dst = append(dst, '"')
-	// Copy the leading printable ASCII in one step. The subtraction wraps around for control characters, so
-	// one comparison tests both ends of the range.
-	plain := 0
-	for plain < len(s) && s[plain]-' ' < 0x7f-' ' && s[plain] != '"' && s[plain] != '\\' {
-		plain++
-	}
-	dst = append(dst, s[:plain]...)
-	s = s[plain:]
-	done := 0 // s[:done] has been appended
-	for i, r := range s {
-		if r >= ' ' && r < 0x7f && r != '"' && r != '\\' || r >= 0x7f && !unicode.IsControl(r) {
-			continue
-		}
-		dst = append(dst, s[done:i]...)
-		done = i + utf8.RuneLen(r)
-		if short := strings.IndexRune("\"\\\n\r\t", r); short >= 0 {
-			dst = append(dst, '\\', `"\nrt`[short])
-		} else {
-			dst = fmt.Appendf(dst, `\u%04x`, r)
-		}
-	}
-	return append(append(dst, s[done:]...), '"')
+	return rawjson.AppendString(dst, s, rawjson.Printable)
 }
 
 // AppendText appends v as a query prints it: timestamps in RFC 3339, arrays and objects as JSON.

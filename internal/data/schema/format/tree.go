@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -130,7 +131,7 @@ func AppendTree(dst []byte, v any) []byte {
 	case nil:
 		return append(dst, "null"...)
 	case string:
-		return AppendString(dst, v)
+		return rawjson.AppendString(dst, v, rawjson.JacksonText)
 	case []any:
 		dst = append(dst, '[')
 		for i, e := range v {
@@ -146,27 +147,12 @@ func AppendTree(dst []byte, v any) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = AppendTree(append(AppendString(dst, m.Name), ':'), m.Value)
+			dst = rawjson.AppendString(dst, m.Name, rawjson.JacksonText)
+			dst = AppendTree(append(dst, ':'), m.Value)
 		}
 		return append(dst, '}')
 	}
 	return fmt.Append(dst, v)
-}
-
-// AppendString appends a JSON string with the escapes that Java's Jackson writes.
-func AppendString(dst []byte, s string) []byte {
-	dst = append(dst, '"')
-	for i := range len(s) {
-		c := s[i]
-		if c >= ' ' && c != '"' && c != '\\' {
-			dst = append(dst, c)
-		} else if j := strings.IndexByte("\"\\\b\f\n\r\t", c); j >= 0 {
-			dst = append(dst, '\\', `"\bfnrt`[j])
-		} else {
-			dst = fmt.Appendf(dst, `\u%04X`, c)
-		}
-	}
-	return append(dst, '"')
 }
 
 func treeText(v any) string { return string(AppendTree(nil, v)) }

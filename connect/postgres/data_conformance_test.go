@@ -1,0 +1,13 @@
+package postgres
+
+import (
+	"testing"
+
+	"ottla.dev/ottla/internal/test/datatest"
+)
+
+func TestJSONStringsConform(t *testing.T) {
+	datatest.QuotesStrings(t, datatest.JacksonText, func(s string) string {
+		return string(appendJSON(nil, s))
+	})
+}
