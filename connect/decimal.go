@@ -3,9 +3,9 @@ package connect
 import (
 	"fmt"
 	"math/big"
-	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/twos"
 )
 
@@ -21,22 +21,15 @@ type Decimal struct {
 
 // ParseDecimal parses text such as "-12.50" or "1.5e3". The scale is that of the text.
 func ParseDecimal(text string) (Decimal, error) {
-	digits := text
-	exponent := 0
-	if i := strings.IndexAny(text, "eE"); i >= 0 {
-		var err error
-		exponent, err = strconv.Atoi(text[i+1:])
-		if err != nil || max(exponent, -exponent) > MaxDecimalExponent || exponent < -MaxDecimalExponent {
-			return Decimal{}, fmt.Errorf("invalid exponent in decimal %.40q", text)
-		}
-		digits = text[:i]
+	l, err := exact.Split(text)
+	if exponent := l.Exponent(); max(exponent, -exponent) > MaxDecimalExponent {
+		err = exact.ErrExponent
 	}
-	whole, fraction, _ := strings.Cut(digits, ".")
-	n, ok := new(big.Int).SetString(whole+fraction, 10)
-	if !ok || strings.ContainsAny(fraction, "+-") {
-		return Decimal{}, fmt.Errorf("invalid decimal %.40q", text)
+	if err != nil {
+		// With the copy, a caller that converts bytes to text can keep that on its stack.
+		return Decimal{}, fmt.Errorf("%w %.40q", err, strings.Clone(text))
 	}
-	return Decimal{n, len(fraction) - exponent}, nil
+	return Decimal{l.Unscaled(), l.Scale()}, nil
 }
 
 // DecimalFromBytes decodes an unscaled value in big-endian two's complement.
@@ -47,29 +40,10 @@ func (d Decimal) Bytes() []byte { return twos.Append(nil, d.Unscaled, 0) }
 
 // Rescale returns the same number with another scale. It reports false if that would drop
 // digits other than zeros; the result is then truncated toward zero.
-func (d Decimal) Rescale(scale int) (_ Decimal, exact bool) {
-	if scale == d.Scale {
-		return d, true
-	}
-	power := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(max(scale-d.Scale, d.Scale-scale))), nil)
-	if scale > d.Scale {
-		return Decimal{power.Mul(power, d.Unscaled), scale}, true
-	}
-	quotient, remainder := new(big.Int).QuoRem(d.Unscaled, power, new(big.Int))
-	return Decimal{quotient, scale}, remainder.Sign() == 0
+func (d Decimal) Rescale(scale int) (_ Decimal, isExact bool) {
+	unscaled, isExact := exact.Shift(d.Unscaled, scale-d.Scale)
+	return Decimal{unscaled, scale}, isExact
 }
 
 // String returns the number without an exponent, such as "-0.050".
-func (d Decimal) String() string {
-	if d.Scale <= 0 {
-		whole, _ := d.Rescale(0)
-		return whole.Unscaled.String()
-	}
-	digits, negative := strings.CutPrefix(d.Unscaled.String(), "-")
-	digits = strings.Repeat("0", max(0, d.Scale+1-len(digits))) + digits
-	text := digits[:len(digits)-d.Scale] + "." + digits[len(digits)-d.Scale:]
-	if negative {
-		return "-" + text
-	}
-	return text
-}
+func (d Decimal) String() string { return exact.New(d.Unscaled, d.Scale).String() }

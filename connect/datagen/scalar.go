@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/data/twos"
 )
@@ -200,7 +201,7 @@ func (g *generator) decimals(a *format.Avro, limits format.Object) (node, error)
 	if precision < 1 || precision > maxPrecision || scale < 0 || scale > precision {
 		return nil, fmt.Errorf("a decimal needs a precision from 1 to %d, and a scale up to that", maxPrecision)
 	}
-	end := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(precision)), nil)
+	end := exact.Pow10(precision)
 	if a.Type == "fixed" && (a.Size > maxLength || end.BitLen() >= 8*a.Size) {
 		return nil, errors.New("the size of a fixed does not suit its precision")
 	}

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
@@ -59,9 +60,7 @@ func (c *column) bindPrimitive() {
 }
 
 // decimalLimit returns the lowest unscaled magnitude that has too many digits.
-func decimalLimit(precision int) *big.Int {
-	return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(precision)), nil)
-}
+func decimalLimit(precision int) *big.Int { return exact.Pow10(precision) }
 
 func (c *column) appendUnsupported(_ datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	return nil, c.mismatch(schema, value, "the sink does not support that type")

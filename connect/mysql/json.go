@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/big"
 	"strconv"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/rawjson"
 )
@@ -147,10 +147,8 @@ func (w *jsonWriter) double(x float64) {
 	if w.out = java.AppendFloat(w.out, x, 64); !bytes.ContainsRune(w.out[start:], 'E') {
 		return
 	}
-	exact := new(big.Rat).SetFloat64(x)
-	scale := exact.Denom().BitLen() - 1 // the denominator is a power of two
-	unscaled := new(big.Int).Exp(big.NewInt(5), big.NewInt(int64(scale)), nil)
-	w.out = java.AppendDecimal(w.out[:start], unscaled.Mul(unscaled, exact.Num()), scale)
+	d := exact.FromFloat(x)
+	w.out = java.AppendDecimal(w.out[:start], d.Unscaled(), d.Scale())
 }
 
 func (w *jsonWriter) string(text []byte) {

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/data/exact"
 )
 
 // kind is a group of column types that are converted alike.
@@ -411,10 +412,8 @@ func (f *field) number(text string) (any, error) {
 
 // round rounds half away from zero.
 func round(d connect.Decimal, scale int) connect.Decimal {
-	d, _ = d.Rescale(scale + 1)
-	d.Unscaled = new(big.Int).Add(d.Unscaled, big.NewInt(int64(5*d.Unscaled.Sign())))
-	d, _ = d.Rescale(scale)
-	return d
+	rounded := exact.New(d.Unscaled, d.Scale).Round(scale, exact.HalfAwayFromZero)
+	return connect.Decimal{Unscaled: rounded.Unscaled(), Scale: rounded.Scale()}
 }
 
 // parseDefault returns the value of a default, or nil if it has none or cannot be converted.

@@ -11,3 +11,13 @@ func TestJSONStringsConform(t *testing.T) {
 		return string(appendJSON(nil, s))
 	})
 }
+
+func TestDecimalsConform(t *testing.T) {
+	datatest.ParsesDecimals(t, func(text string) (string, bool) {
+		d, err := parseDecimal([]byte(text))
+		if err != nil {
+			return "", false
+		}
+		return d.String(), true
+	})
+}

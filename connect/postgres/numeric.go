@@ -86,24 +86,6 @@ func special(text []byte) string {
 }
 
 func parseDecimal(text []byte) (connect.Decimal, error) {
-	digits, negative := bytes.CutPrefix(text, []byte("-"))
-	n := int64(0)
-	scale := 0
-	small := len(digits) > 0 && len(digits) <= 18
-	for i := 0; small && i < len(digits); i++ {
-		if c := digits[i]; c == '.' && scale == 0 {
-			scale = len(digits) - i - 1
-		} else {
-			n = n*10 + int64(c-'0')
-			small = c-'0' <= 9
-		}
-	}
-	if negative {
-		n = -n
-	}
-	if small {
-		return connect.Decimal{Unscaled: big.NewInt(n), Scale: scale}, nil
-	}
 	d, err := connect.ParseDecimal(string(text))
 	if err != nil {
 		return d, invalid("numeric")

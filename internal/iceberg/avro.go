@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/twos"
 )
 
@@ -159,7 +160,7 @@ func fromAvro(t Type, v any) any {
 	case time.Duration:
 		return v.Microseconds()
 	case *big.Rat:
-		unscaled := new(big.Int).Mul(v.Num(), powerOfTen(t.Scale))
+		unscaled := new(big.Int).Mul(v.Num(), exact.Pow10(t.Scale))
 		return unscaled.Quo(unscaled, v.Denom())
 	case [uuidBytes]byte:
 		return v[:]

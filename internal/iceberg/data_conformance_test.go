@@ -20,3 +20,9 @@ func TestDecimalBytesConform(t *testing.T) {
 		return v.(*big.Int)
 	})
 }
+
+func TestDecimalsInPartitionPathsConform(t *testing.T) {
+	datatest.PrintsDecimals(t, func(n *big.Int, scale int) string {
+		return boundField{result: Type{Kind: Decimal, Scale: scale}}.format(n)
+	})
+}

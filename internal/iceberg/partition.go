@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ottla.dev/ottla/internal/data/exact"
 )
 
 const (
@@ -253,7 +255,7 @@ func (f boundField) format(value any) string {
 		}
 		return base64.StdEncoding.EncodeToString(value)
 	case *big.Int:
-		return new(big.Rat).SetFrac(value, powerOfTen(f.result.Scale)).FloatString(f.result.Scale)
+		return exact.New(value, f.result.Scale).String()
 	}
 	return fmt.Sprint(value)
 }

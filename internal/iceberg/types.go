@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"ottla.dev/ottla/internal/data/exact"
 )
 
 // A Kind is a type without its parameters.
@@ -231,11 +233,7 @@ func CanPromote(from, to Type) bool {
 
 // DecimalBytes returns the fewest bytes that hold each decimal of a precision in two's complement.
 func DecimalBytes(precision int) int {
-	largest := powerOfTen(precision)
+	largest := exact.Pow10(precision)
 	largest.Sub(largest, big.NewInt(1))
 	return largest.BitLen()/8 + 1
-}
-
-func powerOfTen(exponent int) *big.Int {
-	return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(exponent)), nil)
 }

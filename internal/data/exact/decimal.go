@@ -1,16 +1,17 @@
-// Package exact has the arithmetic that SQL's functions and aggregates do without rounding errors: decimals of any
-// size, and sums of doubles that do not depend on the order of their terms. A result is rounded once, at the end, to
-// the number of digits that PostgreSQL chooses for it. The package is pure.
+// Package exact has decimals of any size, with their text and arithmetic, and sums of doubles that do not depend on
+// the order of their terms. A result is rounded once, at the end, to the number of digits that PostgreSQL chooses for
+// it. The package is pure.
+//
+// Two other types store a decimal, and leave parsing, printing and large numbers to this package. A numeric of package
+// value keeps up to 18 digits in an int64, so that a row of SQL needs no allocation. connect.Decimal has exported
+// fields and, like Java's BigDecimal, may have a negative scale. Package twos has the binary form of the digits.
 package exact
 
 import (
 	"math"
 	"math/big"
 	"math/bits"
-	"strconv"
 	"strings"
-
-	"ottla.dev/ottla/internal/data/value"
 )
 
 // Decimal is an integer divided by a power of ten. It is immutable, and the zero value is 0.
@@ -22,7 +23,7 @@ type Decimal struct {
 // New returns unscaled / 10^scale. The caller must not change unscaled afterwards.
 func New(unscaled *big.Int, scale int) Decimal {
 	if scale < 0 {
-		return Decimal{unscaled: new(big.Int).Mul(unscaled, value.Pow10(-scale))}
+		return Decimal{unscaled: new(big.Int).Mul(unscaled, Pow10(-scale))}
 	}
 	return Decimal{unscaled, scale}
 }
@@ -48,28 +49,6 @@ func FromFloat(f float64) Decimal {
 	return Decimal{n.Mul(n, power(5, -exponent)), -exponent}
 }
 
-// Parse reads digits with an optional sign, point and exponent.
-func Parse(s string) (Decimal, bool) {
-	if s == "0" {
-		return Decimal{}, true
-	}
-	digits, exponentText, hasExponent := strings.Cut(strings.ToLower(s), "e")
-	exponent, err := strconv.ParseInt(exponentText, 10, 16)
-	if hasExponent && err != nil {
-		return Decimal{}, false
-	}
-	whole, fraction, _ := strings.Cut(digits, ".")
-	n, ok := new(big.Int).SetString(whole+fraction, 10)
-	if !ok {
-		return Decimal{}, false
-	}
-	return New(n, len(fraction)-int(exponent)), true
-}
-
-func power(base int64, exponent int) *big.Int {
-	return new(big.Int).Exp(big.NewInt(base), big.NewInt(int64(exponent)), nil)
-}
-
 // Unscaled returns the digits of d as an integer, which the caller must not change.
 func (d Decimal) Unscaled() *big.Int {
 	if d.unscaled == nil {
@@ -87,26 +66,10 @@ func (d Decimal) Sign() int { return d.Unscaled().Sign() }
 // Size estimates the bytes that d has allocated.
 func (d Decimal) Size() int { return d.Unscaled().BitLen() / 8 }
 
-// String returns all digits of d, without an exponent.
-func (d Decimal) String() string {
-	digits, negative := strings.CutPrefix(d.Unscaled().String(), "-")
-	if d.scale > 0 {
-		digits = strings.Repeat("0", max(d.scale+1-len(digits), 0)) + digits
-		point := len(digits) - d.scale
-		digits = digits[:point] + "." + digits[point:]
-	}
-	if negative {
-		return "-" + digits
-	}
-	return digits
-}
-
 // at returns the digits of d at a scale that is at least its own.
 func (d Decimal) at(scale int) *big.Int {
-	if scale == d.scale {
-		return d.Unscaled()
-	}
-	return new(big.Int).Mul(d.Unscaled(), value.Pow10(scale-d.scale))
+	n, _ := Shift(d.Unscaled(), scale-d.scale)
+	return n
 }
 
 // Add returns d + e, with the larger scale.
@@ -116,7 +79,16 @@ func (d Decimal) Add(e Decimal) Decimal {
 }
 
 // Sub returns d - e, with the larger scale.
-func (d Decimal) Sub(e Decimal) Decimal { return d.Add(e.Neg()) }
+func (d Decimal) Sub(e Decimal) Decimal {
+	scale := max(d.scale, e.scale)
+	return Decimal{new(big.Int).Sub(d.at(scale), e.at(scale)), scale}
+}
+
+// Rem returns the remainder of d / e, with the sign of d and the larger scale. e must not be 0.
+func (d Decimal) Rem(e Decimal) Decimal {
+	scale := max(d.scale, e.scale)
+	return Decimal{new(big.Int).Rem(d.at(scale), e.at(scale)), scale}
+}
 
 // Mul returns d * e, with the sum of the scales.
 func (d Decimal) Mul(e Decimal) Decimal {
@@ -130,26 +102,24 @@ func (d Decimal) Neg() Decimal { return Decimal{new(big.Int).Neg(d.Unscaled()), 
 func (d Decimal) Abs() Decimal { return Decimal{new(big.Int).Abs(d.Unscaled()), d.scale} }
 
 // Cmp returns the sign of d - e.
-func (d Decimal) Cmp(e Decimal) int { return d.Sub(e).Sign() }
+func (d Decimal) Cmp(e Decimal) int {
+	scale := max(d.scale, e.scale)
+	return d.at(scale).Cmp(e.at(scale))
+}
 
 // Quo returns d / e, rounded to a scale. A negative scale rounds to tens, hundreds and so on. e must not be 0.
-func (d Decimal) Quo(e Decimal, scale int, mode value.Rounding) Decimal {
-	dividend := d.Unscaled()
-	divisor := e.Unscaled()
-	if shift := scale + e.scale - d.scale; shift >= 0 {
-		dividend = new(big.Int).Mul(dividend, value.Pow10(shift))
-	} else {
-		divisor = new(big.Int).Mul(divisor, value.Pow10(-shift))
-	}
-	return New(value.RoundedQuotient(dividend, divisor, mode), scale)
+func (d Decimal) Quo(e Decimal, scale int, mode Rounding) Decimal {
+	// The quotient of the digits has the difference of the scales, so the dividend needs their sum.
+	dividendScale := max(d.scale, scale+e.scale)
+	return New(roundedQuotient(d.at(dividendScale), e.at(dividendScale-scale), mode), scale)
 }
 
 // Round returns d at another scale.
-func (d Decimal) Round(scale int, mode value.Rounding) Decimal {
+func (d Decimal) Round(scale int, mode Rounding) Decimal {
 	if scale >= d.scale {
 		return Decimal{d.at(scale), scale}
 	}
-	return d.Quo(FromInt(1), scale, mode)
+	return New(roundedQuotient(d.Unscaled(), Pow10(d.scale-scale), mode), scale)
 }
 
 // Trim returns d without the zeros at the end of its fraction.
@@ -159,7 +129,7 @@ func (d Decimal) Trim() Decimal {
 	}
 	digits := d.unscaled.String()
 	zeros := len(digits) - len(strings.TrimRight(digits, "0"))
-	return d.Round(max(d.scale-zeros, 0), value.TowardZero)
+	return d.Round(max(d.scale-zeros, 0), TowardZero)
 }
 
 // Int64 returns d as an integer, and reports whether it is one that fits.

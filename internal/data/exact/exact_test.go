@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/data/exact"
-	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/test/seed"
 )
 
@@ -78,7 +77,7 @@ func TestDigitsOfResults(t *testing.T) {
 		return d
 	}
 	quo := func(a, b string) exact.Decimal {
-		return number(a).Quo(number(b), number(a).QuoScale(number(b)), value.HalfAwayFromZero)
+		return number(a).Quo(number(b), number(a).QuoScale(number(b)), exact.HalfAwayFromZero)
 	}
 	first := func(d exact.Decimal, _ bool) exact.Decimal { return d }
 	for want, got := range map[string]exact.Decimal{
@@ -91,8 +90,8 @@ func TestDigitsOfResults(t *testing.T) {
 		"3.0000000000000000":     first(number("1e3").Log(number("10"))),
 		"1.1576250000000000":     first(number("1.05").Pow(number("3"))),
 		"1.4142135623730950":     first(number("2").Pow(number("0.5"))),
-		"-1300":                  number("-1250").Round(-2, value.HalfAwayFromZero),
-		"-2":                     number("-1.01").Round(0, value.Down),
+		"-1300":                  number("-1250").Round(-2, exact.HalfAwayFromZero),
+		"-2":                     number("-1.01").Round(0, exact.Down),
 		"0.375":                  exact.FromFloat(0.375),
 		"10":                     number("10.00").Trim(),
 	} {

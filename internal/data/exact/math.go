@@ -3,8 +3,6 @@ package exact
 import (
 	"math"
 	"math/big"
-
-	"ottla.dev/ottla/internal/data/value"
 )
 
 // PostgreSQL chooses the scale of a result that cannot be exact from an estimate of its size, so that it has about
@@ -36,10 +34,10 @@ func (d Decimal) exponent() int {
 }
 
 // size returns what PostgreSQL's estimates use of d.
-func (d Decimal) size() value.Size { return value.SizeOf(d.Abs().unscaled.String(), d.scale) }
+func (d Decimal) size() Size { return SizeOf(d.Abs().unscaled.String(), d.scale) }
 
 // QuoScale returns PostgreSQL's scale of d / e.
-func (d Decimal) QuoScale(e Decimal) int { return value.QuotientScale(d.size(), e.size()) }
+func (d Decimal) QuoScale(e Decimal) int { return QuotientScale(d.size(), e.size()) }
 
 // Sqrt returns the square root of d, which must not be negative, at PostgreSQL's scale.
 func (d Decimal) Sqrt() Decimal {
@@ -51,8 +49,8 @@ func (d Decimal) Sqrt() Decimal {
 // SqrtAt returns the square root of d, which must not be negative, rounded to a scale.
 func (d Decimal) SqrtAt(scale int) Decimal {
 	// One more digit, rounded down, decides the rounding.
-	square := d.Round(2*(scale+1), value.TowardZero)
-	return New(new(big.Int).Sqrt(square.Unscaled()), scale+1).Round(scale, value.HalfAwayFromZero)
+	square := d.Round(2*(scale+1), TowardZero)
+	return New(new(big.Int).Sqrt(square.Unscaled()), scale+1).Round(scale, HalfAwayFromZero)
 }
 
 // Exp returns e^d. It reports false if the result is too large.
@@ -94,11 +92,11 @@ func (d Decimal) Pow(e Decimal) (Decimal, bool) {
 		count := max(n, -n)
 		product := Decimal{new(big.Int).Exp(d.Unscaled(), big.NewInt(count), nil), d.scale * int(count)}
 		if n < 0 {
-			return FromInt(1).Quo(product, scale, value.HalfAwayFromZero), true
+			return FromInt(1).Quo(product, scale, HalfAwayFromZero), true
 		}
-		return product.Round(scale, value.HalfAwayFromZero), true
+		return product.Round(scale, HalfAwayFromZero), true
 	case d.Sign() == 0:
-		return d.Round(significantDigits, value.TowardZero), true
+		return d.Round(significantDigits, TowardZero), true
 	}
 
 	logarithm := newFloat().Mul(ln(d.Abs().bigFloat()), e.bigFloat())
@@ -115,13 +113,13 @@ func (d Decimal) Pow(e Decimal) (Decimal, bool) {
 func newFloat() *big.Float { return new(big.Float).SetPrec(precision) }
 
 func (d Decimal) bigFloat() *big.Float {
-	return newFloat().Quo(newFloat().SetInt(d.Unscaled()), newFloat().SetInt(value.Pow10(d.scale)))
+	return newFloat().Quo(newFloat().SetInt(d.Unscaled()), newFloat().SetInt(Pow10(d.scale)))
 }
 
 // fromBigFloat reports false if the result has more digits than f is sure to have right.
 func fromBigFloat(f *big.Float, scale int) (Decimal, bool) {
 	fraction, _ := f.Rat(nil)
-	d := New(fraction.Num(), 0).Quo(New(fraction.Denom(), 0), scale, value.HalfAwayFromZero)
+	d := New(fraction.Num(), 0).Quo(New(fraction.Denom(), 0), scale, HalfAwayFromZero)
 	return d, d.exponent()+scale < preciseDigits || d.Sign() == 0
 }
 
@@ -129,7 +127,7 @@ func fromBigFloat(f *big.Float, scale int) (Decimal, bool) {
 func expScale(x *big.Float) int {
 	estimate, _ := x.Float64()
 	wholeDigits := int(max(minExponent, min(estimate, maxExponent)) * math.Log10E)
-	return min(significantDigits-wholeDigits, value.MaxDigits)
+	return min(significantDigits-wholeDigits, MaxScale)
 }
 
 func exp(x *big.Float, scale int) (Decimal, bool) {

@@ -9,13 +9,13 @@ import (
 	"io"
 	"maps"
 	"math"
-	"math/big"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/twmb/avro"
 
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -321,11 +321,7 @@ func appendFloat(out []byte, f float64, v any) ([]byte, error) {
 }
 
 // decimal formats an Avro decimal. b is the unscaled value in big-endian two's complement.
-func decimal(b []byte, scale int) string {
-	unscaled := twos.Decode(b)
-	of := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(scale)), nil)
-	return new(big.Rat).SetFrac(unscaled, of).FloatString(scale)
-}
+func decimal(b []byte, scale int) string { return exact.New(twos.Decode(b), scale).String() }
 
 func (s *avroSchema) fromJSON(b []byte) ([]byte, error) {
 	given, parseErr := parse(b)

@@ -4,6 +4,7 @@ import (
 	"math/big"
 	"testing"
 
+	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/test/datatest"
 )
 
@@ -12,4 +13,8 @@ func TestAvroDecimalsConform(t *testing.T) {
 		n, _ := new(big.Int).SetString(decimal(b, 0), 10)
 		return n
 	})
+}
+
+func TestAvroDecimalTextConforms(t *testing.T) {
+	datatest.PrintsDecimals(t, func(n *big.Int, scale int) string { return decimal(twos.Append(nil, n, 0), scale) })
 }

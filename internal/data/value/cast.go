@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/data/exact"
 )
 
 // Cast converts a value that is not NULL to a scalar kind, and reports whether that is possible.
@@ -85,7 +87,7 @@ func fitNumeric(v Value, precision, scale int) (Value, error) {
 		return Value{}, err
 	}
 	allowed := precision + v.Scale() - scale // a negative scale adds zeros
-	fits := allowed <= smallDigits && v.S == "" && magnitude(v.N) < uint64(smallPowers[allowed])
+	fits := allowed <= exact.SmallDigits && v.S == "" && magnitude(v.N) < uint64(exact.SmallPow10(allowed))
 	if !fits && len(v.digits()) > allowed {
 		return Value{}, ErrOverflow
 	}
@@ -94,7 +96,7 @@ func fitNumeric(v Value, precision, scale int) (Value, error) {
 
 // fitTime rounds a timestamp, time or interval to a number of digits of a second.
 func fitTime(v Value, digits int) (Value, error) {
-	unit := smallPowers[maxSecondDigits-digits]
+	unit := exact.SmallPow10(maxSecondDigits - digits)
 	round := func(micros int64) int64 {
 		if micros < 0 {
 			return (micros - unit/2) / unit * unit

@@ -26,3 +26,41 @@ func TestJSONStringsConform(t *testing.T) {
 		return string(value.AppendJSONB(nil, value.String(s)))
 	})
 }
+
+func TestDecimalsConform(t *testing.T) {
+	text := func(v value.Value, _ error) string { return string(value.AppendText(nil, v)) } // NULL after an error
+	datatest.ParsesDecimals(t, func(s string) (string, bool) {
+		v, err := value.ParseNumeric(s)
+		return text(v, err), err == nil
+	})
+	datatest.PrintsDecimals(t, func(n *big.Int, scale int) string { return text(value.BigDecimal(n, scale)) })
+	for mode, expected := range map[value.Rounding]datatest.Rounding{
+		value.HalfAwayFromZero: datatest.HalfAwayFromZero,
+		value.TowardZero:       datatest.TowardZero,
+		value.Down:             datatest.Down,
+		value.Up:               datatest.Up,
+	} {
+		datatest.RoundsDecimals(t, expected, func(s string, scale int) string {
+			v, _ := value.ParseNumeric(s)
+			return text(value.Round(v, scale, mode))
+		})
+	}
+}
+
+func TestArithmeticBeyondInt64(t *testing.T) {
+	const large = "-100000000000000000000.6"
+	for op, want := range map[byte]string{
+		'+': "-99999999999999999999.85",
+		'-': "-100000000000000000001.35",
+		'*': "-75000000000000000000.450",
+		'/': "-133333333333333333334.13",
+		'%': "-0.10",
+	} {
+		a, _ := value.ParseNumeric(large)
+		b, _ := value.ParseNumeric("0.75")
+		result, err := value.Arithmetic(op, a, b)
+		if got := string(value.AppendText(nil, result)); err != nil || got != want {
+			t.Errorf("%s %c 0.75 = %s, %v; want %s", large, op, got, err, want)
+		}
+	}
+}

@@ -1,11 +1,13 @@
 package value
 
 import (
+	"bytes"
 	"math"
 	"math/big"
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/twos"
 )
 
@@ -24,22 +26,7 @@ const (
 	realDigits   = 6
 	// exactIntegers is the size up to which a float64 holds every integer.
 	exactIntegers = 1 << 53
-	// smallDigits is how many decimal digits always fit an int64.
-	smallDigits = 18
 )
-
-// smallPowers has the powers of 10 that fit an int64.
-var smallPowers = [smallDigits + 1]int64{
-	1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
-}
-
-// Pow10 returns 10 to the power of n, which is at least 0.
-func Pow10(n int) *big.Int {
-	if n <= smallDigits {
-		return big.NewInt(smallPowers[n])
-	}
-	return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(n)), nil)
-}
 
 // Decimal returns the padded numeric unscaled × 10^-scale, or NULL if the scale is out of range.
 func Decimal(unscaled int64, scale int) Value {
@@ -57,7 +44,7 @@ func BigDecimal(unscaled *big.Int, scale int) (Value, error) {
 		return Value{}, ErrOverflow
 	}
 	if scale < 0 {
-		unscaled = new(big.Int).Mul(unscaled, Pow10(-scale))
+		unscaled = exact.New(unscaled, scale).Unscaled()
 		scale = 0
 	}
 	if unscaled.IsInt64() {
@@ -73,49 +60,27 @@ func BigDecimal(unscaled *big.Int, scale int) (Value, error) {
 
 // DecimalFromBytes is BigDecimal for an unscaled number in big-endian two's complement, as Avro and Connect
 // have it. No bytes are 0.
-func DecimalFromBytes(bytes []byte, scale int) (Value, error) {
-	if n, ok := twos.DecodeInt64(bytes); ok && scale >= 0 && scale <= MaxDigits {
+func DecimalFromBytes(encoded []byte, scale int) (Value, error) {
+	if n, ok := twos.DecodeInt64(encoded); ok && scale >= 0 && scale <= MaxDigits {
 		return Decimal(n, scale), nil
 	}
-	return BigDecimal(twos.Decode(bytes), scale)
+	return BigDecimal(twos.Decode(encoded), scale)
 }
 
 // ParseNumeric reads a decimal number with an optional sign and exponent, as a padded numeric.
 func ParseNumeric(text string) (Value, error) {
-	exponent := 0
-	if i := strings.IndexAny(text, "eE"); i >= 0 {
-		n, err := strconv.ParseInt(text[i+1:], 10, 32)
-		if err != nil {
-			return Value{}, ErrCast
-		}
-		exponent = int(n)
-		text = text[:i]
-	}
-	text, negative := cutSign(text)
-	whole, fraction, _ := strings.Cut(text, ".")
-	if whole == "" && fraction == "" || !allDigits(whole) || !allDigits(fraction) {
+	l, err := exact.Split(text)
+	if err != nil {
 		return Value{}, ErrCast
 	}
-
-	scale := len(fraction) - exponent
-	if len(whole)+len(fraction) <= smallDigits && scale >= 0 && scale <= MaxDigits {
-		high, _ := smallInteger(whole)
-		low, _ := smallInteger(fraction)
-		n := high*smallPowers[len(fraction)] + low
-		if negative {
-			n = -n
-		}
+	scale := l.Scale()
+	if n, fits := l.SmallUnscaled(); fits && scale >= 0 && scale <= MaxDigits {
 		return Decimal(n, scale), nil
 	}
-	digits := strings.TrimLeft(whole+fraction, "0")
-	if len(digits) > MaxDigits {
+	if l.Precision() > MaxDigits { // before the conversion, whose time is quadratic
 		return Value{}, ErrOverflow
 	}
-	n, _ := new(big.Int).SetString("0"+digits, 10)
-	if negative {
-		n.Neg(n)
-	}
-	return BigDecimal(n, scale)
+	return BigDecimal(l.Unscaled(), scale)
 }
 
 func cutSign(s string) (rest string, negative bool) {
@@ -186,12 +151,12 @@ func narrowed(v Value) Value {
 
 // fitsDouble reports whether a numeric has so few digits that it is the exact value of the nearest double.
 func (v Value) fitsDouble() bool {
-	return v.S == "" && magnitude(v.N) < uint64(smallPowers[doubleDigits]) && v.Scale() <= smallDigits
+	return v.S == "" && magnitude(v.N) < uint64(exact.SmallPow10(doubleDigits)) && v.Scale() <= exact.SmallDigits
 }
 
 func (v Value) numericFloat() float64 {
 	if v.fitsDouble() { // both operands are exact, so the quotient is the nearest double
-		return float64(v.N) / float64(smallPowers[v.Scale()])
+		return float64(v.N) / float64(exact.SmallPow10(v.Scale()))
 	}
 	f, _ := strconv.ParseFloat(string(appendNumeric(nil, v)), 64) // infinite if it is out of range
 	return f
@@ -211,6 +176,11 @@ func (v Value) Unscaled() *big.Int {
 	}
 	return n
 }
+
+// large returns a numeric or bigint for arithmetic beyond int64.
+func (v Value) large() exact.Decimal { return exact.New(v.Unscaled(), v.Scale()) }
+
+func fromLarge(d exact.Decimal) (Value, error) { return BigDecimal(d.Unscaled(), d.Scale()) }
 
 // digits returns the unscaled digits without a sign.
 func (v Value) digits() string {
@@ -243,34 +213,16 @@ func (v Value) WithPadding(padded bool) Value {
 }
 
 func appendNumeric(dst []byte, v Value) []byte {
-	var buffer [smallDigits + 2]byte
-	digits := buffer[:0]
+	var buffer [len("-9223372036854775808")]byte
+	integer := buffer[:0]
 	if v.S == "" {
-		digits = strconv.AppendUint(digits, magnitude(v.N), 10)
+		integer = strconv.AppendInt(integer, v.N, 10)
 	} else {
-		digits = append(digits, v.digits()...)
+		integer = append(integer, v.S...)
 	}
-	if v.N < 0 {
-		dst = append(dst, '-')
+	dst = exact.AppendScaled(dst, integer, v.Scale())
+	if v.IsPadded() || v.Scale() == 0 {
+		return dst
 	}
-	whole := len(digits) - v.Scale()
-	if whole > 0 {
-		dst = append(dst, digits[:whole]...)
-	} else {
-		dst = append(dst, '0')
-	}
-
-	point := len(dst)
-	dst = append(dst, '.')
-	for range -whole {
-		dst = append(dst, '0')
-	}
-	dst = append(dst, digits[max(whole, 0):]...)
-	for !v.IsPadded() && dst[len(dst)-1] == '0' {
-		dst = dst[:len(dst)-1]
-	}
-	if len(dst) == point+1 {
-		return dst[:point]
-	}
-	return dst
+	return bytes.TrimSuffix(bytes.TrimRight(dst, "0"), []byte("."))
 }

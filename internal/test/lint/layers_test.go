@@ -16,7 +16,7 @@ var innerLayers = map[string]string{
 	"internal/coord":    ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker":   "delivery telemetry replication audit < . < queue undelete < api",
 	"internal/tier":     "segment < point < restore remote < . backup",
-	"internal/data":     "sqlstate columnar change loss twos < value < decode exact < schema changetopic",
+	"internal/data":     "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
 	"internal/engine":   "topology < . task < driver runtime",
 	"internal/cli":      "output kafkatool < . < services sqlcmd streamscmd",
 }
