@@ -1,11 +1,12 @@
 package convert
 
 import (
+	"bytes"
 	"fmt"
-	"strconv"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // The limits of Java's Jackson library.
@@ -18,7 +19,8 @@ func errDepth() error {
 	return fmt.Errorf("value is nested deeper than the limit of %d levels", maxDepth)
 }
 
-// reader reads the tokens of JSON text. Like Kafka, it accepts leading zeros in numbers.
+// reader reads the tokens of JSON text, and reports where one is invalid. Like Kafka, it accepts leading zeros in
+// numbers.
 type reader struct {
 	data      []byte
 	pos       int
@@ -136,111 +138,48 @@ func (r *reader) raw() (_ []byte, err error) {
 
 // number returns the text of a number, and whether it has neither a fraction nor an exponent.
 func (r *reader) number() (text []byte, whole bool, err error) {
-	start := r.pos
-	skip := func(a, b byte) bool {
-		found := r.pos < len(r.data) && (r.data[r.pos] == a || r.data[r.pos] == b)
-		if found {
-			r.pos++
-		}
-		return found
-	}
-	digits := func() bool {
-		from := r.pos
-		for r.pos < len(r.data) && r.data[r.pos]-'0' <= 9 {
-			r.pos++
-		}
-		return r.pos > from
-	}
-	skip('-', '-')
-	valid := digits()
-	whole = true
-	if valid && skip('.', '.') {
-		valid = digits()
-		whole = false
-	}
-	if valid && skip('e', 'E') {
-		skip('+', '-')
-		valid = digits()
-		whole = false
-	}
-	if !valid || !r.ends(r.pos) {
-		r.pos = start
+	end, whole := rawjson.SkipPaddedNumber(rawjson.View(r.data), r.pos)
+	if end < 0 || !r.ends(end) {
 		return nil, false, r.expected("a value")
 	}
-	if r.pos-start > maxNumberLength {
+	if end-r.pos > maxNumberLength {
 		return nil, false, fmt.Errorf("number at byte %d is longer than the limit of %d characters",
-			start, maxNumberLength)
+			r.pos, maxNumberLength)
 	}
-	return r.data[start:r.pos], whole, nil
+	text = r.data[r.pos:end]
+	r.pos = end
+	return text, whole, nil
 }
 
 // string returns the content of a string, which may refer to the input.
 func (r *reader) string() ([]byte, error) {
-	if !r.take('"') {
+	if r.peek() != '"' {
 		return nil, r.expected("a string")
 	}
-	var unescaped []byte
-	var seen byte // the union of all bits
-	data := r.data
-	start := r.pos
-	for i := start; i < len(data); {
-		c := data[i]
-		if c >= ' ' && c != '"' && c != '\\' {
-			seen |= c
-			i++
-			continue
-		}
-		r.pos = i
-		text := data[start:i]
-		switch {
-		case c < ' ':
-			return nil, r.expected("an escape for the control character")
-		case seen >= utf8.RuneSelf && !utf8.Valid(text):
-			return nil, r.expected("valid UTF-8 in the string that ends")
-		case c == '"':
-			r.pos++
-			if unescaped != nil {
-				text = append(unescaped, text...)
-			}
-			return text, nil
-		}
-		char, ok := r.escape()
-		if !ok {
-			return nil, r.expected("a valid escape")
-		}
-		unescaped = utf8.AppendRune(append(unescaped, text...), char)
-		i = r.pos
-		start = r.pos
+	end, plain := rawjson.SkipString(rawjson.View(r.data), r.pos)
+	if end < 0 {
+		r.pos = ^end
+		return nil, r.invalidString()
 	}
-	r.pos = len(data)
-	return nil, r.expected("a closing quote")
+	text := r.data[r.pos+1 : end-1]
+	if !plain && !utf8.Valid(text) {
+		r.pos = end - 1
+		return nil, r.expected("valid UTF-8 in the string that ends")
+	}
+	r.pos = end
+	if plain || bytes.IndexByte(text, '\\') < 0 {
+		return text, nil
+	}
+	return rawjson.AppendUnescaped(make([]byte, 0, len(text)), rawjson.View(text)), nil
 }
 
-// escape reads an escape sequence, or two that form a surrogate pair.
-func (r *reader) escape() (rune, bool) {
-	if r.pos+1 < len(r.data) {
-		if i := strings.IndexByte(`"\/bfnrt`, r.data[r.pos+1]); i >= 0 {
-			r.pos += 2
-			return rune("\"\\/\b\f\n\r\t"[i]), true
-		}
+// invalidString returns the error for the current byte, which is inside a string.
+func (r *reader) invalidString() error {
+	switch {
+	case r.pos == len(r.data):
+		return r.expected("a closing quote")
+	case r.data[r.pos] == '\\':
+		return r.expected("a valid escape")
 	}
-	first, ok := r.codeUnit()
-	if !ok {
-		return 0, false
-	}
-	r.pos += 6
-	if second, ok := r.codeUnit(); ok && utf16.DecodeRune(first, second) != utf8.RuneError {
-		r.pos += 6
-		return utf16.DecodeRune(first, second), true
-	}
-	return first, true
-}
-
-func (r *reader) codeUnit() (rune, bool) {
-	rest := r.data[r.pos:]
-	if len(rest) < 6 || rest[0] != '\\' || rest[1] != 'u' {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(rest[2:6]), 16, 16)
-	return rune(n), err == nil
+	return r.expected("an escape for the control character")
 }

@@ -1,7 +1,6 @@
 package sql
 
 import (
-	"encoding/binary"
 	"math"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // flatDecoder is a shortcut for the usual record of a declared table: a JSON object with a valid scalar for some of
@@ -266,29 +266,14 @@ func readScalar(text string) (v value.Value, size int) {
 		}
 		return v, size
 	}
-	end := 1 + strings.IndexByte(text[1:], '"')
-	if end == 0 || !isPlainASCII(text[1:end]) && !isUnescaped(text[1:end]) {
+	end, plain := rawjson.SkipString(text, 0)
+	if end < 0 || (!plain && !isUnescaped(text[:end])) {
 		return v, 0
 	}
-	return value.String(text[1:end]), end + 1
+	return value.String(text[1 : end-1]), end
 }
 
-// isUnescaped reports whether text can stand between the quotes of a JSON string as it is.
-func isUnescaped(text string) bool {
-	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(c rune) bool { return c == '\\' || c < ' ' })
-}
-
-// isPlainASCII is isUnescaped for ASCII, of which it tests eight bytes at once.
-func isPlainASCII(text string) bool {
-	const ones = 0x0101010101010101
-	var found uint64 // a byte has its highest bit set if one was below a space, a backslash, or not ASCII
-	for ; len(text) >= 8; text = text[8:] {
-		word := binary.LittleEndian.Uint64([]byte(text[:8]))
-		found |= word | (word - ' '*ones) | ((word ^ '\\'*ones) - ones)
-	}
-	for i := range len(text) {
-		c := text[i]
-		found |= uint64(c | (c - ' ') | ((c ^ '\\') - 1))
-	}
-	return found&(utf8.RuneSelf*ones) == 0
+// isUnescaped reports whether a valid JSON string has its text between its quotes as it is.
+func isUnescaped(quoted string) bool {
+	return utf8.ValidString(quoted) && !strings.Contains(quoted, `\`)
 }

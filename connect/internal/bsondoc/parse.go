@@ -7,10 +7,11 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // maxDepth bounds the parser's stack. MongoDB stores at most 200 levels.
@@ -239,52 +240,26 @@ func (p *parser) quoted() (string, error) {
 			return "", errors.New("unterminated string")
 		}
 		plain := p.rest[:i]
-		closed := p.rest[i] != '\\'
-		p.rest = p.rest[i+1:]
-		if closed {
+		stop := p.rest[i:]
+		p.rest = stop[1:]
+		if stop[0] != '\\' {
 			return string(unescaped) + plain, nil
 		}
-		r, err := p.escape()
-		if err != nil {
-			return "", err
+		r, size := decodeEscape(stop)
+		if size == 0 {
+			return "", errors.New("invalid escape")
 		}
+		p.rest = stop[size:]
 		unescaped = utf8.AppendRune(append(unescaped, plain...), r)
 	}
 }
 
-// escape consumes what follows a backslash.
-func (p *parser) escape() (rune, error) {
-	const (
-		names      = `"'\/bfnrt`
-		characters = "\"'\\/\b\f\n\r\t"
-		unitLength = len("u0000")
-	)
-	if p.rest != "" {
-		if i := strings.IndexByte(names, p.rest[0]); i >= 0 {
-			p.rest = p.rest[1:]
-			return rune(characters[i]), nil
-		}
+// decodeEscape adds the shell's \' to the escapes of JSON.
+func decodeEscape(text string) (r rune, size int) {
+	if strings.HasPrefix(text, `\'`) {
+		return '\'', len(`\'`)
 	}
-	unit := func(text string) (rune, bool) {
-		if len(text) < unitLength || text[0] != 'u' {
-			return 0, false
-		}
-		n, err := strconv.ParseUint(text[1:unitLength], 16, 16)
-		return rune(n), err == nil
-	}
-	first, ok := unit(p.rest)
-	if !ok {
-		return 0, errors.New("invalid escape")
-	}
-	p.rest = p.rest[unitLength:]
-	if next, escaped := strings.CutPrefix(p.rest, `\`); escaped {
-		second, _ := unit(next) // 0 is not a surrogate
-		if pair := utf16.DecodeRune(first, second); pair != utf8.RuneError {
-			p.rest = next[unitLength:]
-			return pair, nil
-		}
-	}
-	return first, nil
+	return rawjson.DecodeEscape(text)
 }
 
 func (p *parser) regex() (any, error) {

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // The names of logical types that codecs select by other means than the name.
@@ -231,31 +232,10 @@ func uuidFromBytes(s *Schema, v value.Value) (value.Value, error) {
 // embeddedJSON keeps text that is not JSON, such as Debezium's placeholder, and a document that is too deep to be
 // a member of a record.
 func embeddedJSON(_ *Schema, v value.Value) (value.Value, error) {
-	if document, ok := value.ParseJSON(v.S); ok && Nesting(document.S) <= value.MaxDepth/2 {
+	if document, ok := value.ParseJSON(v.S); ok && rawjson.Nesting(v.S) <= value.MaxDepth/2 {
 		return document, nil
 	}
 	return v, nil
-}
-
-// Nesting returns how deep the arrays and objects of valid JSON are nested.
-func Nesting(text string) (deepest int) {
-	depth := 0
-	inString := false
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			inString = !inString
-		case inString:
-		case c == '{', c == '[':
-			depth++
-			deepest = max(deepest, depth)
-		case c == '}', c == ']':
-			depth--
-		}
-	}
-	return deepest
 }
 
 // maxPaddedBits is the longest bit string that is filled up to its length. Debezium declares the largest int32 for

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // The parameters of a field that have the name and the default of its Connect schema.
@@ -195,7 +196,7 @@ func (d *protoDecoder) appendOwnJSON(dst []byte, m protoreflect.Message, depth i
 		return nil, err
 	}
 	dst = append(dst, text...)
-	return dst, decode.CheckLimits(dst, depth+decode.Nesting(string(text))-1)
+	return dst, decode.CheckLimits(dst, depth+rawjson.Nesting(string(text))-1)
 }
 
 func (d *protoDecoder) appendList(

@@ -76,7 +76,7 @@ func Dimensions(v Value) (lengths []int64, ok bool) {
 	var inner []int64
 	for it := v.Items(); it.Next(); length++ {
 		var own []int64
-		if it.raw[0] == '[' {
+		if it.Raw()[0] == '[' {
 			if own, ok = Dimensions(it.Value()); !ok || own == nil {
 				return nil, false
 			}

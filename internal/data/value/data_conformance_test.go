@@ -64,3 +64,14 @@ func TestArithmeticBeyondInt64(t *testing.T) {
 		}
 	}
 }
+
+func TestJSONReaderConforms(t *testing.T) {
+	datatest.ValidatesJSON(t, datatest.Syntax{MaxDepth: 200}, func(text string) bool {
+		_, ok := value.ParseJSON(text)
+		return ok
+	})
+	datatest.ReadsStrings(t, func(quoted string) string {
+		v, _ := value.ParseJSON(quoted)
+		return v.S
+	})
+}

@@ -78,7 +78,7 @@ func (v Value) isSpelled() bool {
 }
 
 // Document returns the current item as a document.
-func (it *Items) Document() Value { return documentOf(it.raw) }
+func (it *Items) Document() Value { return documentOf(it.Raw()) }
 
 // DocumentMember returns the last member of an object with a name, or NULL if there is none.
 func (v Value) DocumentMember(name string) (member Value) {
@@ -151,7 +151,7 @@ func appendUntagged(dst []byte, s string) []byte {
 		if start < 0 {
 			return append(dst, s...)
 		}
-		end := skipValue(s, start, 0, true)
+		end := rawjson.SkipValue(s, start, true)
 		if s[start] == '"' {
 			dst = append(dst, s[:end]...)
 		} else {
@@ -166,7 +166,7 @@ func AppendJSONB(dst []byte, v Value) []byte {
 	switch v = v.Normal(); v.Kind {
 	case Array, Object:
 		it := v.Items()
-		dst = append(dst, it.opening())
+		dst = append(dst, it.Opening())
 		for i, m := range v.SortedMembers() {
 			if i > 0 {
 				dst = append(dst, ", "...)
@@ -176,7 +176,7 @@ func AppendJSONB(dst []byte, v Value) []byte {
 			}
 			dst = AppendJSONB(dst, m.Value)
 		}
-		return append(dst, it.closing)
+		return append(dst, it.Closing())
 	case Double, Verbatim:
 		v = v.DocumentNumber()
 	}

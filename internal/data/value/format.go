@@ -38,7 +38,7 @@ func AppendJSON(dst []byte, v Value) []byte {
 		return append(AppendText(append(dst, '"'), v), '"')
 	case Array, Object:
 		it := v.Items()
-		dst = append(dst, it.opening())
+		dst = append(dst, it.Opening())
 		for n := 0; it.Next(); n++ {
 			if n > 0 {
 				dst = append(dst, ',')
@@ -48,7 +48,7 @@ func AppendJSON(dst []byte, v Value) []byte {
 			}
 			dst = it.AppendJSON(dst)
 		}
-		return append(dst, it.closing)
+		return append(dst, it.Closing())
 	}
 	return AppendText(dst, v)
 }

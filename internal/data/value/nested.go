@@ -47,7 +47,7 @@ func AppendMemberKinds(dst []byte, start int, name string, v Value) []byte {
 }
 
 // MayLoseKinds reports whether the current item may be, or may contain, a literal that only typed JSON has.
-func (it *Items) MayLoseKinds() bool { return it.raw[0] != '"' && strings.Contains(it.raw, "@") }
+func (it *Items) MayLoseKinds() bool { return it.Raw()[0] != '"' && strings.Contains(it.Raw(), "@") }
 
 // hasNestedTags reports whether an array has an object or array that may lose kinds.
 func hasNestedTags(array Value) bool {
@@ -55,7 +55,7 @@ func hasNestedTags(array Value) bool {
 		return false
 	}
 	for it := array.Items(); it.Next(); {
-		if it.raw[0] != '@' && it.MayLoseKinds() {
+		if it.Raw()[0] != '@' && it.MayLoseKinds() {
 			return true
 		}
 	}
@@ -63,7 +63,7 @@ func hasNestedTags(array Value) bool {
 }
 
 func itemName(it *Items, index int) string {
-	if it.closing == ']' {
+	if it.Closing() == ']' {
 		return strconv.Itoa(index)
 	}
 	return it.Name()
@@ -73,7 +73,7 @@ func itemName(it *Items, index int) string {
 func restoreItems(v Value, kinds string) Value {
 	text := make([]byte, 0, len(v.S)+len(kinds))
 	it := v.Items()
-	text = append(text, it.opening())
+	text = append(text, it.Opening())
 	kind := Fields(kinds, false)
 	pending := kind.Next()
 	for index := 0; it.Next(); index++ {
@@ -85,13 +85,13 @@ func restoreItems(v Value, kinds string) Value {
 			text = append(AppendQuoted(text, name), ':')
 		}
 		if !pending || kind.Name() != name {
-			text = append(text, it.raw...)
+			text = append(text, it.Raw()...)
 			continue
 		}
 		text = appendRestored(text, RestoreKind(it.Value(), kind.Value().S))
 		pending = kind.Next()
 	}
-	return Value{Kind: v.Kind, S: string(append(text, it.closing))}
+	return Value{Kind: v.Kind, S: string(append(text, it.Closing()))}
 }
 
 // appendRestored is AppendTyped, except that a whole double is still printed without a fraction.

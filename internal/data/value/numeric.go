@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/twos"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // MaxDigits is the most digits that a numeric has, and also its largest scale.
@@ -90,7 +91,7 @@ func cutSign(s string) (rest string, negative bool) {
 	return s, false
 }
 
-func allDigits(s string) bool { return s == "" || skipDigits(s, 0) == len(s) }
+func allDigits(s string) bool { return s == "" || rawjson.SkipDigits(s, 0) == len(s) }
 
 // ToNumeric converts a number. As in PostgreSQL, a double gives 15 digits and a real 6, but a number from JSON
 // gives all that were written. The result is NULL if those are more than a numeric has.

@@ -75,9 +75,6 @@ func appendTagged(dst []byte, tag byte, v Value) []byte {
 	return append(AppendText(append(dst, '@', tag, '"'), v), '"')
 }
 
-// isTagged reports whether text that starts with @ goes on with a letter and a string.
-func isTagged(s string) bool { return len(s) > 2 && s[1] >= 'a' && s[2] == '"' }
-
 // fromTagged converts a tagged literal. One that is invalid for its kind is text.
 func fromTagged(raw string) Value {
 	text := fromJSON(raw[len("@n"):])
@@ -140,7 +137,7 @@ func LosesKind(v Value) bool {
 			return false
 		}
 		for it := v.Items(); it.Next(); {
-			if it.raw[0] == '@' {
+			if it.Raw()[0] == '@' {
 				return true
 			}
 		}

@@ -59,14 +59,6 @@ func FuzzJSON(f *testing.F) {
 	})
 }
 
-func TestDeepJSONIsInvalid(t *testing.T) {
-	for depth, want := range map[int]bool{value.MaxDepth: true, value.MaxDepth + 1: false, 1 << 20: false} {
-		if _, ok := value.ParseJSON(strings.Repeat("[", depth) + strings.Repeat("]", depth)); ok != want {
-			t.Errorf("depth %d: got %v", depth, ok)
-		}
-	}
-}
-
 func TestKeysSortAsValuesDo(t *testing.T) {
 	parse := func(text string) value.Value {
 		v, _ := value.ParseJSON(text)

@@ -8,8 +8,9 @@ import (
 	"strings"
 	"sync"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // maxEscapeLevels is how often text is unescaped. JSON inside a JSON string has two levels.
@@ -98,53 +99,10 @@ func appendUnescaped(texts []string, text string) []string {
 
 // unescape resolves the escapes of JSON. The text need not be JSON, because a log line often contains some.
 func unescape(text string) string {
-	const (
-		letters  = `"\/bfnrt`
-		meanings = "\"\\/\b\f\n\r\t"
-	)
 	if !strings.Contains(text, `\`) {
 		return text
 	}
-	var b strings.Builder
-	for {
-		at := strings.IndexByte(text, '\\')
-		if at < 0 || at == len(text)-1 {
-			b.WriteString(text)
-			return b.String()
-		}
-		b.WriteString(text[:at])
-		text = text[at:]
-		if r, rest, ok := cutCodePoint(text); ok {
-			b.WriteRune(r)
-			text = rest
-		} else if i := strings.IndexByte(letters, text[1]); i >= 0 {
-			b.WriteByte(meanings[i])
-			text = text[2:]
-		} else {
-			b.WriteByte('\\')
-			text = text[1:]
-		}
-	}
-}
-
-// cutCodePoint reads \uXXXX, or two of them that are a surrogate pair.
-func cutCodePoint(text string) (r rune, rest string, ok bool) {
-	r, rest, ok = cutCodeUnit(text)
-	if low, after, paired := cutCodeUnit(rest); ok && paired {
-		if both := utf16.DecodeRune(r, low); both != utf8.RuneError {
-			return both, after, true
-		}
-	}
-	return r, rest, ok
-}
-
-func cutCodeUnit(text string) (r rune, rest string, ok bool) {
-	const length = len(`\u0000`)
-	if len(text) < length || !strings.HasPrefix(text, `\u`) {
-		return 0, text, false
-	}
-	unit, err := strconv.ParseUint(text[len(`\u`):length], 16, 16)
-	return rune(unit), text[length:], err == nil
+	return rawjson.View(rawjson.AppendUnescaped(make([]byte, 0, len(text)), text))
 }
 
 // fold returns text in lower case. Going through upper case first unites letters with two lower cases, such as σ and ς.

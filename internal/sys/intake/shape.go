@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 const (
@@ -56,7 +58,7 @@ func Scan[T string | []byte](text T) (Shape, error) {
 		current := &levels[len(levels)-1]
 		switch text[i] {
 		case '"':
-			end := endOfString(text, i)
+			end := rawjson.ClosingQuote(text, i)
 			name = int64(end - i)
 			i = end
 		case '\n':
@@ -94,17 +96,6 @@ func (s *Shape) addElement(array int64) int64 {
 	s.Elements++
 	s.PathBytes += array + indexBytes
 	return array + indexBytes
-}
-
-// endOfString returns the index of the quote that ends the string at start, or one past the text.
-func endOfString[T string | []byte](text T, start int) int {
-	i := start + 1
-	for ; i < len(text) && text[i] != '"'; i++ {
-		if text[i] == '\\' {
-			i++
-		}
-	}
-	return i
 }
 
 // encodedSize counts the bytes that encoding/json or an error message would escape or replace with their escapes.

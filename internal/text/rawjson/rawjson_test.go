@@ -38,3 +38,39 @@ func TestEscapingDoesNotDependOnThePosition(t *testing.T) {
 		}
 	}
 }
+
+func TestScanner(t *testing.T) {
+	datatest.ValidatesJSON(t, datatest.Syntax{MaxDepth: rawjson.MaxDepth}, func(text string) bool {
+		_, ok := rawjson.Validate(text, false)
+		return ok
+	})
+	datatest.ReadsStrings(t, func(quoted string) string {
+		it := rawjson.Members("{"+quoted+":1}", false)
+		it.Next()
+		return it.Name()
+	})
+}
+
+func TestTypedLiterals(t *testing.T) {
+	for text, want := range map[string]bool{
+		`[@-1,@d"\""]`: true, `@`: false, `@d`: false, `@d"`: false, `@"a"`: false, `@@1`: false, `@true`: false,
+	} {
+		if _, ok := rawjson.Validate(text, true); ok != want {
+			t.Errorf("%s: got %v", text, ok)
+		}
+	}
+}
+
+func TestInvalidEscapesStay(t *testing.T) {
+	if got := rawjson.AppendUnescaped(nil, `C:\users\x\n\`); string(got) != "C:\\users\\x\n\\" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestNestingIgnoresStrings(t *testing.T) {
+	for text, want := range map[string]int{`1`: 0, `"[{"`: 0, `[[],{"\"]":["\\",[]]}]`: 4} {
+		if got := rawjson.Nesting(text); got != want {
+			t.Errorf("%s: got %d, want %d", text, got, want)
+		}
+	}
+}

@@ -5,14 +5,14 @@
 package fastjson
 
 import (
-	"bytes"
 	"encoding"
 	"encoding/json"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // Decoder decodes one struct type.
@@ -82,14 +82,9 @@ func (d *Decoder) Decode(data []byte, v reflect.Value) bool {
 	return end >= 0 && space(data, end) == len(data)
 }
 
-// The following functions take the position of a token. They return the position after it, or -1.
+// The following functions take the position of a token. They return the position after it, or a negative number.
 
-func space(data []byte, i int) int {
-	for i < len(data) && data[i] <= ' ' && (data[i] == ' ' || data[i] == '\n' || data[i] == '\t' || data[i] == '\r') {
-		i++
-	}
-	return i
-}
+func space(data []byte, i int) int { return rawjson.SkipSpace(rawjson.View(data), i) }
 
 func is(data []byte, i int, c byte) bool { return i < len(data) && data[i] == c }
 
@@ -101,8 +96,8 @@ func (d *Decoder) object(data []byte, i int, v reflect.Value) int {
 		return i + 1
 	}
 	for guess := 0; ; i = space(data, i+1) {
-		end, ascii := plainString(data, i)
-		if end < 0 || !ascii {
+		end, plain := rawjson.SkipString(rawjson.View(data), i)
+		if !plain {
 			return -1
 		}
 		n := d.find(data[i+1:end-1], guess)
@@ -111,7 +106,7 @@ func (d *Decoder) object(data []byte, i int, v reflect.Value) int {
 		}
 		i = space(data, i+1)
 		if n < 0 {
-			i = skip(data, i)
+			i = rawjson.SkipValue(rawjson.View(data), i, false)
 		} else {
 			f := &d.fields[n]
 			i = f.decode(data, i, v.Field(f.index))
@@ -130,145 +125,49 @@ func (d *Decoder) object(data []byte, i int, v reflect.Value) int {
 }
 
 func (f *field) decode(data []byte, i int, v reflect.Value) int {
+	text := rawjson.View(data)
 	if is(data, i, 'n') {
 		if v.Kind() == reflect.Pointer {
 			v.SetZero()
 		} else if f.kind == reflect.Invalid {
 			return -1
 		}
-		return literal(data, i, "null")
+		return rawjson.SkipWord(text, i)
 	}
 	switch f.kind {
 	case reflect.Struct:
 		return f.nested.object(data, i, v)
 	case reflect.Bool:
 		v.SetBool(is(data, i, 't'))
-		return max(literal(data, i, "true"), literal(data, i, "false"))
+		return rawjson.SkipWord(text, i)
 	case reflect.Int:
-		if end := number(data, i); end >= 0 {
-			if n, err := strconv.ParseInt(string(data[i:end]), 10, 64); err == nil && !v.OverflowInt(n) {
+		if end := rawjson.SkipNumber(text, i); end >= 0 {
+			if n, err := strconv.ParseInt(text[i:end], 10, 64); err == nil && !v.OverflowInt(n) {
 				v.SetInt(n)
 				return end
 			}
 		}
 		return -1
 	case reflect.Float64:
-		if end := number(data, i); end >= 0 {
-			if n, err := strconv.ParseFloat(string(data[i:end]), 64); err == nil {
+		if end := rawjson.SkipNumber(text, i); end >= 0 {
+			if n, err := strconv.ParseFloat(text[i:end], 64); err == nil {
 				v.SetFloat(n)
 				return end
 			}
 		}
 		return -1
 	case reflect.String:
-		if end, ascii := plainString(data, i); end >= 0 && (ascii || utf8.Valid(data[i:end])) {
+		end, plain := rawjson.SkipString(text, i)
+		if plain {
 			v.SetString(string(data[i+1 : end-1]))
-			return end
+		} else if end >= 0 {
+			v.SetString(strings.Clone(rawjson.Unescape(text[i+1 : end-1]))) // it may be a view of data
 		}
+		return end
 	}
-	end := extent(data, i)
+	end := rawjson.SkipValue(text, i, false)
 	if end < 0 || json.Unmarshal(data[i:end], v.Addr().Interface()) != nil {
 		return -1
 	}
 	return end
-}
-
-func literal(data []byte, i int, text string) int {
-	if !bytes.HasPrefix(data[i:], []byte(text)) {
-		return -1
-	}
-	return i + len(text)
-}
-
-// plainString reads a string without escapes.
-func plainString(data []byte, i int) (end int, ascii bool) {
-	if !is(data, i, '"') {
-		return -1, false
-	}
-	var bits byte
-	for n, c := range data[i+1:] {
-		if c == '"' {
-			return i + n + 2, bits < utf8.RuneSelf
-		}
-		if c < ' ' || c == '\\' {
-			break
-		}
-		bits |= c
-	}
-	return -1, false
-}
-
-func digits(data []byte, i int) int {
-	start := i
-	for i < len(data) && data[i]-'0' <= 9 {
-		i++
-	}
-	if i == start {
-		return -1
-	}
-	return i
-}
-
-func number(data []byte, i int) int {
-	if is(data, i, '-') {
-		i++
-	}
-	if is(data, i, '0') {
-		i++
-	} else {
-		i = digits(data, i)
-	}
-	if i >= 0 && is(data, i, '.') {
-		i = digits(data, i+1)
-	}
-	if i >= 0 && (is(data, i, 'e') || is(data, i, 'E')) {
-		if i++; is(data, i, '+') || is(data, i, '-') {
-			i++
-		}
-		i = digits(data, i)
-	}
-	return i
-}
-
-// skip reads and validates any value.
-func skip(data []byte, i int) int {
-	if end, _ := plainString(data, i); end >= 0 {
-		return end
-	}
-	if end := number(data, i); end >= 0 {
-		return end
-	}
-	end := extent(data, i)
-	if end < 0 || !json.Valid(data[i:end]) {
-		return -1
-	}
-	return end
-}
-
-// maxDepth is far below the limit of encoding/json, which therefore decides on deep values.
-const maxDepth = 100
-
-// extent finds the end of the value of a member, if that is valid.
-func extent(data []byte, i int) int {
-	for depth := 0; i < len(data) && depth < maxDepth; i++ {
-		switch data[i] {
-		case '"':
-			for i++; i < len(data) && data[i] != '"'; i++ {
-				if data[i] == '\\' {
-					i++
-				}
-			}
-		case '{', '[':
-			depth++
-		case ',':
-			if depth == 0 {
-				return i
-			}
-		case '}', ']':
-			if depth--; depth < 0 {
-				return i
-			}
-		}
-	}
-	return -1
 }

@@ -7,6 +7,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // maxPrettyBytes limits the indented text of a schema, which deep nesting can make huge.
@@ -25,20 +27,16 @@ func Pretty(schema string) string {
 func indentedSize(text string) int {
 	size := len(text)
 	depth := 0
-	quoted := false
 	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '"':
-			quoted = !quoted
-		case quoted && c == '\\':
-			i++
-		case quoted:
-		case c == '{', c == '[':
+		switch text[i] {
+		case '"':
+			i = rawjson.ClosingQuote(text, i)
+		case '{', '[':
 			depth++
 			size += 4 * depth // also the line of its closing bracket
-		case c == '}', c == ']':
+		case '}', ']':
 			depth = max(0, depth-1)
-		case c == ',':
+		case ',':
 			size += 2 * depth
 		}
 	}
