@@ -1,11 +1,11 @@
 package textfile
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"unicode"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // Type is the type of all the cells of a column.
@@ -48,25 +48,7 @@ type Column struct {
 }
 
 // isJSONNumber reports whether s is a number in JSON, which excludes 007, +7 and .5.
-func isJSONNumber(s string) bool {
-	s = strings.TrimPrefix(s, "-")
-	rest := skipDigits(s)
-	if len(rest) == len(s) || s[0] == '0' && len(s)-len(rest) > 1 {
-		return false
-	}
-	if fraction, ok := strings.CutPrefix(rest, "."); ok {
-		if rest = skipDigits(fraction); len(rest) == len(fraction) {
-			return false
-		}
-	}
-	if len(rest) < 2 || rest[0] != 'e' && rest[0] != 'E' {
-		return rest == ""
-	}
-	if rest = rest[1:]; rest[0] == '+' || rest[0] == '-' {
-		rest = rest[1:]
-	}
-	return allDigits(rest)
-}
+func isJSONNumber(s string) bool { return rawjson.SkipNumber(s, 0) == len(s) }
 
 func skipDigits(s string) string {
 	for s != "" && s[0] >= '0' && s[0] <= '9' {
@@ -211,18 +193,4 @@ func (t *tally) infer(name string) (Type, *Problem) {
 		return Text, nil
 	}
 	return Text, warning
-}
-
-// appendString appends s as a JSON string, without escaping HTML.
-func appendString(dst []byte, s string) []byte {
-	if !strings.ContainsFunc(s, func(r rune) bool {
-		return r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029'
-	}) {
-		return append(append(append(dst, '"'), s...), '"')
-	}
-	out := bytes.NewBuffer(dst)
-	enc := json.NewEncoder(out)
-	enc.SetEscapeHTML(false)
-	_ = enc.Encode(s) // encoding a string cannot fail
-	return bytes.TrimSuffix(out.Bytes(), []byte("\n"))
 }

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // MaxColumns is the largest number of cells in a row. It is also the limit of Excel.
@@ -426,7 +428,7 @@ func (t *Table) assignTypes() error {
 			c.declared = true
 			c.lenient = true
 		}
-		c.key = append(appendString(nil, key), ':')
+		c.key = append(rawjson.AppendString(nil, key, rawjson.Go), ':')
 		if typ, ok := specified[i]; ok {
 			c.Type = typ
 			c.declared = true
@@ -542,7 +544,7 @@ func (r Row) AppendJSON(dst []byte) ([]byte, error) {
 		dst = append(dst, r.table.columns[i].key...)
 		switch v := v.(type) {
 		case string:
-			dst = appendString(dst, v)
+			dst = rawjson.AppendString(dst, v, rawjson.Go)
 		case json.Number:
 			dst = append(dst, v...)
 		case bool:
