@@ -157,6 +157,7 @@ func (j *journal) write(f *frame) bool {
 	took := time.Since(began)
 	j.syncSeconds.Observe(took.Seconds())
 	j.disk.meter.noteFrame(n, took)
+	j.disk.noteWriter()
 	return true
 }
 

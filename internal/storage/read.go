@@ -27,6 +27,8 @@ type Chunk struct {
 	next model.Offset // an offset after the chunk's last batch; see OffsetAfter
 	gen  uint32       // the log's generation at the time of the read
 	more bool         // a larger maxBytes would have returned more data; see More
+
+	competes bool
 }
 
 // Source holds the bytes of a chunk that does not come from a Log.
@@ -50,6 +52,9 @@ func (c *Chunk) Len() int64 { return c.n }
 // More reports whether Read would have returned more data with a larger maxBytes. It can be true
 // for an empty chunk.
 func (c *Chunk) More() bool { return c.more }
+
+// Competes reports whether reading the chunk may delay syncs: its records are old, and the disk has writers.
+func (c *Chunk) Competes() bool { return c.competes }
 
 // ReadAt reads from position off of the chunk.
 func (c *Chunk) ReadAt(p []byte, off int64) (int, error) {
@@ -318,7 +323,9 @@ func (l *Log) readSegment(v view, from, limit model.Offset, maxBytes int64, minO
 		l.hintLocked(end)
 	}
 	l.mu.Unlock()
-	return Chunk{h: h, s: v.s, off: pos, n: end.pos - pos, next: end.offset, gen: v.gen, more: more}, nil
+	c = Chunk{h: h, s: v.s, off: pos, n: end.pos - pos, next: end.offset, gen: v.gen, more: more}
+	c.competes = l.competes(from)
+	return c, nil
 }
 
 // longChunk is the chunk size from which the end of a chunk is found with the index alone. The

@@ -220,6 +220,7 @@ func (l *Log) runSync() {
 		took := time.Since(start)
 		l.disk.syncSeconds.Observe(took.Seconds())
 		l.disk.meter.noteSync(took)
+		l.disk.noteWriter()
 	}
 	raised := l.settle(job, err)
 	l.jobs.RUnlock()

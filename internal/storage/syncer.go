@@ -85,7 +85,8 @@ type Syncer struct {
 	journal *journal // nil if it is disabled, or if the Syncer does not belong to a LogDir
 	meter   *meter   // nil without a journal
 
-	rounds rounds
+	rounds   rounds
+	lastSync atomic.Int64 // when a segment or the journal was last synced, in Unix nanoseconds
 
 	pool
 	members

@@ -239,7 +239,7 @@ func (s *Server) filePart(at int, chunk storage.Chunk) wire.FilePart {
 	}
 	l.chunk = chunk
 	file, off := chunk.File()
-	part := wire.FilePart{At: at, File: file, Off: off, N: chunk.Len(), Release: l.release}
+	part := wire.FilePart{At: at, File: file, Off: off, N: chunk.Len(), Paced: chunk.Competes(), Release: l.release}
 	if file == nil {
 		part.Src = &l.chunk
 		part.Off = 0

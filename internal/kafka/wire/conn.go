@@ -46,8 +46,10 @@ type Conn struct {
 	phase    atomic.Uint32 // the reader's current phase, for the timeout scan
 	progress atomic.Uint64 // incremented on each read or write that counts as activity
 
-	rd   reader
-	cold int // number of upcoming file sends expected to wait for the disk; owned by the writer role
+	rd reader
+	// These belong to the writer role; see pace.go.
+	cold int           // number of upcoming file sends expected to wait for the disk
+	owed time.Duration // the length of the next pause
 
 	mu    sync.Mutex
 	wake  sync.Cond // on mu; signaled when the next request may be able to start, or when the connection closes

@@ -56,6 +56,8 @@ type FilePart struct {
 	// Off and N are the offset and length in bytes. If the file is shorter, the connection is
 	// closed, because the response length has already been sent.
 	Off, N int64
+	// Paced makes the connection pause for as long as it has waited for the disk, which writers need too.
+	Paced bool
 	// Release, if not nil, is called once, on any goroutine, after the bytes are written or
 	// discarded.
 	Release func()

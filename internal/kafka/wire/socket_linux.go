@@ -82,25 +82,6 @@ func (w *writer) writeSocket(fd uintptr) bool {
 	return true
 }
 
-// A file read that takes longer than slowSend is assumed to have waited for the disk, and one of
-// the connection's next coldSends file sends probably will too. Those sends first yield to the Go
-// scheduler. The reason is that the thread that received the request is the one that was polling
-// all sockets, and while it is in a system call Go may not start another poller for up to 10 ms.
-// Yielding wakes another poller, but yielding before every send would add 5% to the cost of cached
-// fetches.
-const (
-	slowSend  = 300 * time.Microsecond
-	coldSends = 8
-)
-
-// noteFileRead checks whether the file read that started at began was slow. If so, the connection's
-// next file sends are expected to wait for the disk.
-func (c *Conn) noteFileRead(began time.Time) {
-	if time.Since(began) > slowSend {
-		c.cold = coldSends
-	}
-}
-
 // sendFile sends a file range without copying it through user space. RawConn.Control keeps the
 // file's descriptor open, and the nested RawConn.Write waits for the socket. It uses an explicit
 // offset, because the file's seek position is shared.
@@ -165,11 +146,11 @@ func (w *writer) sendSome(socket uintptr) (int, error) {
 	maxN := int(min(w.left, sendChunk))
 	if p != nil && p.has == 0 {
 		p.fill(w.file, &w.off, maxN)
-		w.c.noteFileRead(began)
+		w.noteFileRead(began)
 	}
 	if p != nil && p.has > 0 {
 		return p.drain(socket, w.left > int64(p.has))
 	}
-	defer w.c.noteFileRead(began)
+	defer w.noteFileRead(began)
 	return unix.Sendfile(int(socket), w.file, &w.off, maxN)
 }

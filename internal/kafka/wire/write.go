@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 	"io"
+	"time"
 )
 
 const (
@@ -32,6 +33,8 @@ type writer struct {
 	file      int   // the file's descriptor; valid only within controlFile
 	pipe      *pipe // pipe for splicing, or nil for sendfile; valid only within sendFile
 	err       error // result of the RawConn callbacks
+
+	waited time.Duration // for the disk, since pacedPart has reset it
 
 	writeFn   func(uintptr) bool // method values of this writer, allocated once
 	sendFn    func(uintptr) bool
@@ -154,7 +157,13 @@ func (w *writer) addBody(r *Request, b []byte, skip int) error {
 			return err
 		}
 		at = end
-		if err := w.part(p); err != nil {
+		var err error
+		if p.Paced {
+			err = w.pacedPart(p)
+		} else {
+			err = w.part(p)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -230,7 +239,7 @@ func (w *writer) part(p *FilePart) error {
 	for off, left := p.Off, p.N; left > 0; {
 		n := int(min(left, copyChunk))
 		b := w.c.srv.pool.get(n)
-		if got, err := src.ReadAt(b.b[:n], off); got < n {
+		if got, err := w.readPart(p, src, b.b[:n], off); got < n {
 			w.held = append(w.held, b)
 			if err == nil || err == io.EOF {
 				err = io.ErrUnexpectedEOF

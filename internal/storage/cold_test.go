@@ -1,0 +1,41 @@
+package storage
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+func TestOnlyOldRecordsOnADiskWithWritersCompete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := usingJournal(t, 2, 16<<20)
+		old, other := r.logs[0], r.logs[1]
+		write := func(l *Log) {
+			r.must(put(l, &Append{Batch: plain(1, 1000, "x")}).Err)
+			awaitFlushed(t, l)
+			synctest.Wait()
+		}
+		expect := func(when string, from model.Offset, want bool) {
+			t.Helper()
+			c, err := old.Read(from, old.EndOffset(), 1<<20, true)
+			r.must(err)
+			defer c.Close()
+			if c.Len() == 0 || c.Competes() != want {
+				t.Errorf("%s: %d bytes, competes = %v", when, c.Len(), c.Competes())
+			}
+		}
+		write(old)
+		r.must(r.f.SaveExtents())
+		r.must(r.f.SaveExtents())
+		write(old)
+		expect("an old record after a sync", 0, true)
+		expect("a new record after a sync", old.EndOffset()-1, false)
+
+		time.Sleep(writersWindow)
+		expect("an old record on a quiet disk", 0, false)
+		write(other)
+		expect("an old record after another log's sync", 0, true)
+	})
+}
