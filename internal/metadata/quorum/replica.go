@@ -287,10 +287,8 @@ func (r *Replica) append(ctx context.Context, data []byte) error {
 		if err := b.Check(); err != nil {
 			return err
 		}
-		if b.NextOffset() <= next { // a response starts with the batch that contains the fetch offset
-			data = data[at+len(b):]
-			at = 0
-			ends = nil
+		if at == 0 && b.NextOffset() <= next { // a response starts with the batch that contains the fetch offset
+			data = data[len(b):]
 			continue
 		}
 		if b.BaseOffset() != next {

@@ -213,6 +213,23 @@ func TestReplicaTruncatesDivergentRecords(t *testing.T) {
 	}
 }
 
+func TestReplicaRejectsARepeatedBatch(t *testing.T) {
+	data, _, _ := metadataLog(t, 2)
+	first, err := batch.Peek(data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := OpenReplica(ReplicaConfig{FS: vfs.NewMem(), Dir: "/data"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	err = r.append(t.Context(), append(bytes.Clone(data), data[:first]...))
+	if !errors.Is(err, ErrCorrupt) || r.meta.log.EndOffset() != 0 {
+		t.Errorf("the log ends at %d after %v", r.meta.log.EndOffset(), err)
+	}
+}
+
 func TestReplicaLoadsASnapshotAndRejectsACorruptOne(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := testConfig(fs, 1, 1)
