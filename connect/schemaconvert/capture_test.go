@@ -94,8 +94,10 @@ func TestCaptureContinuesExistingSubjects(t *testing.T) {
 			t.Errorf("%s: the key %q has become %q", name, before, after)
 		}
 
-		first := r.encode(r.converter(p), name, capturedEvent("a"))
-		lookedUp := r.encode(r.converter(forCapture(p), "auto.register.schemas=false"), name, capturedEvent("a"))
+		dated := capturedEvent("a")
+		dated.Get("after").(*connect.Struct).Set("a", int32(1))
+		first := r.encode(r.converter(p), name, dated)
+		lookedUp := r.encode(r.converter(forCapture(p), "auto.register.schemas=false"), name, dated)
 		if !bytes.Equal(first[:idPrefixSize], lookedUp[:idPrefixSize]) {
 			t.Errorf("%s: a lookup does not find the registered schema", name)
 		}

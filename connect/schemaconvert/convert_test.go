@@ -258,7 +258,7 @@ func TestSchemasOfOtherProducers(t *testing.T) {
 		sr.SchemaReference{Name: "n.json", Subject: "n", Version: 1},
 	)
 	if _, got := r.decode(
-		r.converter(JSONSchema()), append(header, `{"z":1,"other":2}`...),
+		r.converter(JSONSchema()), append(header, `{"z":1,"other":null}`...),
 	); got != `{"z":1,"a":null}` {
 		t.Errorf("JSON Schema: got %s", got)
 	}

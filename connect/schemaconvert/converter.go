@@ -146,7 +146,10 @@ func (c *converter) resolve(ctx context.Context, key writerKey) (registered, err
 		}
 		candidates = c.codec.Candidates(key.schema, state)
 	}
-	r, err := c.registerFirst(ctx, subject, candidates)
+	r, found, err := c.existingKey(ctx, key.role, subject, candidates[0])
+	if !found && err == nil {
+		r, err = c.registerFirst(ctx, subject, candidates)
+	}
 	if err == nil {
 		c.ids.Put([2]string{subject, text}, r, r.size+len(text))
 	}
@@ -178,8 +181,9 @@ func (c *converter) registerFirst(ctx context.Context, subject string, texts []s
 	for _, text := range texts {
 		r, err := c.register(ctx, subject, text)
 		if err == nil && first != nil && c.schemaType == format.TypeProtobuf {
-			c.log.Warn("nulls are written as zero or empty, because the subject has no schema with optional fields; "+
-				"register one, or set optional.for.nullables=false to accept that", "subject", subject, "error", first)
+			c.log.Warn("a record with a null will be rejected, because the subject has no schema with optional "+
+				"fields; register one, or set optional.for.nullables=false to write zeros",
+				"subject", subject, "error", first)
 		}
 		if err == nil || isRetriable(err) {
 			return r, err
@@ -187,6 +191,16 @@ func (c *converter) registerFirst(ctx context.Context, subject string, texts []s
 		first = cmp.Or(first, err)
 	}
 	return registered{}, first
+}
+
+// request returns the parameters and the body with which a schema is registered or looked up.
+func (c *converter) request(ctx context.Context, text string) (context.Context, sr.Schema) {
+	request := sr.Schema{Schema: text}
+	_ = request.Type.UnmarshalText([]byte(c.schemaType)) // the client knows all three types
+	if c.config.Bool("normalize.schemas") {
+		ctx = sr.WithParams(ctx, sr.Normalize)
+	}
+	return ctx, request
 }
 
 func (c *converter) register(ctx context.Context, subject, text string) (r registered, _ error) {
@@ -198,13 +212,7 @@ func (c *converter) register(ctx context.Context, subject, text string) (r regis
 			err,
 		)
 	}
-	request := sr.Schema{Schema: text}
-	if err := request.Type.UnmarshalText([]byte(c.schemaType)); err != nil {
-		return r, err
-	}
-	if c.config.Bool("normalize.schemas") {
-		ctx = sr.WithParams(ctx, sr.Normalize)
-	}
+	ctx, request := c.request(ctx, text)
 	var found sr.SubjectSchema
 	action := "looking up the schema in subject "
 	strict := ""

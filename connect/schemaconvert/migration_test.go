@@ -51,7 +51,7 @@ func TestScrubbedNames(t *testing.T) {
 	}
 }
 
-// The settings that the reference page gives keep the bytes of keys whose schema has another text.
+// A key keeps its bytes although its subject has another text for its schema.
 func TestKeysKeepTheirSchemaID(t *testing.T) {
 	r := start(t)
 	key := record("db.t.Key", "id", of(connect.TypeInt32), int32(1))
@@ -69,10 +69,33 @@ func TestKeysKeepTheirSchemaID(t *testing.T) {
 			1,
 		),
 	} {
-		c := r.converter(formats()[name], "auto.register.schemas=false", "use.latest.version=true")
-		got, err := c.Encode(t.Context(), connect.Target{Topic: name, Role: connect.RoleKey}, key.Schema, key)
-		if err != nil || string(got) != string(want) {
-			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+		for _, settings := range [][]string{{"auto.register.schemas=false", "use.latest.version=true"}, nil} {
+			if got := r.encodeKey(r.converter(formats()[name], settings...), name, key); string(got) != string(want) {
+				t.Errorf("%s with %v: got %q, want %q", name, settings, got, want)
+			}
+		}
+	}
+}
+
+func (r rig) encodeKey(c connect.Converter, topic string, key *connect.Struct) []byte {
+	r.Helper()
+	data, err := c.Encode(r.Context(), connect.Target{Topic: topic, Role: connect.RoleKey}, key.Schema, key)
+	if err != nil {
+		r.Fatal(topic, ": ", err)
+	}
+	return data
+}
+
+func TestAKeyTakesNoOtherSchemaID(t *testing.T) {
+	r := start(t)
+	key := record("Key", "id", of(connect.TypeInt32), int32(1))
+	own := r.encodeKey(r.converter(Protobuf()), "written", key)
+	r.register("written-key", sr.TypeProtobuf,
+		`syntax = "proto3"; option java_package = "x"; message Key { int32 id = 1; }`)
+	r.register("wider-key", sr.TypeProtobuf, `syntax = "proto3"; message Key { int32 id = 1; int32 shop = 2; }`)
+	for _, topic := range []string{"written", "wider"} {
+		if got := r.encodeKey(r.converter(Protobuf()), topic, key); string(got) != string(own) {
+			t.Errorf("%s: got %q, want %q", topic, got, own)
 		}
 	}
 }

@@ -101,7 +101,8 @@ func Protobuf() connect.Plugin[connect.Converter] {
 			flag(
 				"optional.for.nullables",
 				"false",
-				"Write optional primitive fields with the label `optional`, which keeps nulls.",
+				"Write optional primitive fields with the label `optional`, which keeps nulls. "+
+					"If it is set to `false`, a null is written as zero or empty instead of being an error.",
 			),
 			flag(
 				"wrapper.for.nullables",
@@ -134,6 +135,13 @@ func JSONSchema() connect.Plugin[connect.Converter] {
 		flag("object.additional.properties",
 			"true", "If false, objects are closed, so that later versions can add optional fields."),
 		ignored("use.optional.for.nonrequired", "A property that is not required is always read as optional."),
+		{
+			Name:    codec.UnknownFieldsProperty,
+			Default: "reject",
+			Values:  []string{"reject", "ignore"},
+			Doc: "Whether to reject a document that has a value for which its schema declares no property, " +
+				"or to leave that value out, as Confluent's converter does.",
+		},
 		flag("json.fail.invalid.schema", "false", "Validate each document against its schema."),
 		unsupported("generalized.sum.type.support",
 			"false", "Use the representation of unions that all formats share."),

@@ -80,6 +80,7 @@ func Protobuf(c connect.Config) Codec {
 		unionIndex:    c.Bool("generate.index.for.unions"),
 		intEnums:      c.Bool("int.for.enums"),
 		typeNames:     c.Bool("ottla.logical.type.names"),
+		nullIsZero:    !c.Bool("optional.for.nullables") && c.IsSet("optional.for.nullables"),
 
 		impliedOptionals: c.Bool("optional.for.nullables") && !c.IsSet("optional.for.nullables"),
 		impliedTypeNames: c.Bool("ottla.logical.type.names") && !c.IsSet("ottla.logical.type.names"),
@@ -95,6 +96,8 @@ func JSONSchema(c connect.Config) Codec {
 		open:          open,
 		validate:      c.Bool("json.fail.invalid.schema"),
 		impliedClosed: !open && !c.IsSet("object.additional.properties"),
+
+		rejectsUnknown: c.String(UnknownFieldsProperty) == "reject",
 	}}
 }
 

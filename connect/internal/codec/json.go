@@ -18,6 +18,7 @@ type jsonCodec struct {
 	options
 	numeric, open, validate bool
 	impliedClosed           bool // objects are closed only by the connector's default
+	rejectsUnknown          bool // as in treeCodec, but not for the defaults in a schema
 }
 
 func (c jsonCodec) trees() treeCodec { return treeCodec{options: c.options, numeric: c.numeric} }
@@ -142,6 +143,7 @@ func (c jsonCodec) decoder(source format.Schema) (decoder, error) {
 		}
 		trees := c.trees()
 		trees.values = new(allowanceFor(data))
+		trees.rejectsUnknown = c.rejectsUnknown
 		v, err := trees.value(s, tree)
 		return s, v, err
 	}, err

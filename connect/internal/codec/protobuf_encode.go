@@ -31,6 +31,8 @@ type protoCodec struct {
 	options
 	enhanced, optionals, wrappers, rawPrimitives, unionIndex, intEnums, typeNames bool
 
+	// nullIsZero lets a null be written to a field without presence, which readers take for zero or empty.
+	nullIsZero bool
 	// These are set if optionals and typeNames come only from the connector's defaults.
 	impliedOptionals, impliedTypeNames bool
 	// These fields keep the form that they have in the subject.
@@ -296,6 +298,7 @@ func (c protoCodec) fill(m pr.Message, s *connect.Schema, v any) error {
 		value := c.orDefault(f.Schema, st.Values[i])
 		switch field := desc.Fields().ByName(pr.Name(c.name(f.Name))); {
 		case value == nil && f.Schema.Optional:
+			err = c.checkNull(field)
 		case value == nil:
 			err = mismatch(f.Schema, nil)
 		case isProtoUnion(f.Schema):
@@ -310,6 +313,16 @@ func (c protoCodec) fill(m pr.Message, s *connect.Schema, v any) error {
 		}
 	}
 	return nil
+}
+
+// checkNull rejects a null that would be read as zero. Arrays and maps are exempt: no form of theirs has a null.
+func (c protoCodec) checkNull(f pr.FieldDescriptor) error {
+	if c.nullIsZero || f == nil || f.HasPresence() || f.Cardinality() == pr.Repeated {
+		return nil
+	}
+	return errors.New("its null would be read as zero or empty, because the Protobuf field is not optional; " +
+		"write a schema with optional fields by setting the converter's optional.for.nullables=true, " +
+		"or accept the zero with optional.for.nullables=false")
 }
 
 func (c protoCodec) setField(m pr.Message, f pr.FieldDescriptor, s *connect.Schema, v any) error {

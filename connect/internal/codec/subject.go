@@ -48,6 +48,32 @@ func (c Codec) Candidates(s *connect.Schema, subject Subject) []string {
 	return []string{textOf(c.codec, s)}
 }
 
+// Equivalent reports whether two schemas are read as the same Connect schema, which for Protobuf includes the numbers
+// of the fields.
+func (c Codec) Equivalent(a, b format.Schema) bool {
+	first := readSchema(c.codec, a)
+	return first != nil && first.Equal(readSchema(c.codec, b))
+}
+
+// readSchema returns the Connect schema of a JSON Schema or of the first message in a Protobuf file, or else nil.
+func readSchema(c codec, source format.Schema) (s *connect.Schema) {
+	var err error
+	switch c := c.(type) {
+	case protoCodec:
+		r := protoReader{protoCodec: c, source: source.(*format.Protobuf)}
+		if messages := r.source.File().Messages(); messages.Len() > 0 {
+			s, _, err = r.message(messages.Get(0), nil, c.rawPrimitives)
+		}
+	case jsonCodec:
+		r := jsonReader{jsonCodec: c, source: source.(*format.JSON)}
+		s, err = r.read(r.source.Compiled)
+	}
+	if err != nil {
+		return nil
+	}
+	return s
+}
+
 func textOf(c codec, s *connect.Schema) string {
 	text, _, _ := c.describe(s) // whether it fails does not depend on the form
 	return text

@@ -3,6 +3,7 @@ package codec
 import (
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -21,7 +22,15 @@ type treeCodec struct {
 	latin1  bool // bytes are code points, as in Avro, instead of base64
 	numeric bool // decimals are numbers instead of bytes
 	values  *allowance
+	// rejectsUnknown makes it an error if an object has a value for which its struct has no field.
+	rejectsUnknown bool
 }
+
+// UnknownFieldsProperty decides whether such a value is an error or is left out.
+const UnknownFieldsProperty = "ottla.unknown.fields"
+
+var errUndeclared = errors.New("the schema does not declare it; register a schema that does, or set the converter's " +
+	UnknownFieldsProperty + "=ignore to leave it out")
 
 func hasStringKeys(s *connect.Schema) bool {
 	return s.Key.Type == connect.TypeString && !s.Key.Optional
@@ -250,6 +259,9 @@ func (c treeCodec) structValue(s *connect.Schema, object format.Object) (_ any, 
 	if err := c.values.use(len(s.Fields)); err != nil {
 		return nil, err
 	}
+	if err := c.checkDeclared(s, object); err != nil {
+		return nil, err
+	}
 	st := connect.NewStruct(s)
 	for i, f := range s.Fields {
 		var tree any
@@ -268,6 +280,20 @@ func (c treeCodec) structValue(s *connect.Schema, object format.Object) (_ any, 
 	return st, nil
 }
 
+// checkDeclared lets an undeclared null pass, because nothing is lost without it.
+func (c treeCodec) checkDeclared(s *connect.Schema, object format.Object) error {
+	if !c.rejectsUnknown {
+		return nil
+	}
+	for i, m := range object {
+		inPlace := i < len(s.Fields) && s.Fields[i].Name == m.Name // the usual case, which needs no search
+		if !inPlace && m.Value != nil && s.Index(m.Name) < 0 {
+			return fmt.Errorf("property %.200q: %w", m.Name, errUndeclared)
+		}
+	}
+	return nil
+}
+
 // unionValue takes the branch that fits and, for an object, has the most of its members.
 func (c treeCodec) unionValue(s *connect.Schema, tree any) (any, error) {
 	if err := c.values.use(len(s.Fields)); err != nil {
@@ -276,6 +302,7 @@ func (c treeCodec) unionValue(s *connect.Schema, tree any) (any, error) {
 	object, _ := tree.(format.Object)
 	st := connect.NewStruct(s)
 	best := -1
+	var undeclared error
 	for i, f := range s.Fields {
 		matches := 0
 		for _, m := range object {
@@ -283,11 +310,17 @@ func (c treeCodec) unionValue(s *connect.Schema, tree any) (any, error) {
 				matches++
 			}
 		}
-		if v, err := c.value(f.Schema, tree); err == nil && matches > best {
+		switch v, err := c.value(f.Schema, tree); {
+		case err == nil && matches > best:
 			clear(st.Values)
 			st.Values[i] = v
 			best = matches
+		case errors.Is(err, errUndeclared):
+			undeclared = err
 		}
+	}
+	if best < 0 && undeclared != nil {
+		return nil, fmt.Errorf("the JSON value fits no branch of its schema; in one of them, %w", undeclared)
 	}
 	if best < 0 {
 		return nil, fmt.Errorf("the JSON value fits none of the %d branches of its schema", len(s.Fields))
