@@ -11,12 +11,14 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/text/java"
 )
 
 func cast() []plugin {
-	const doc = "Converts fields, or the whole key or value, to another type. Numbers are narrowed as in Java, without an error. " +
+	const doc = "Converts fields, or the whole key or value, to another type. " +
+		"A cast to an integer or a boolean drops a fraction, and one to a float gives the nearest value. " +
 		"Bytes can become a string in base64, and a date or time its number or its text in ISO 8601 (UTC)."
 	return keyAndValue("Cast", doc, connect.ConfigDef{
 		{
@@ -25,6 +27,8 @@ func cast() []plugin {
 				"The types are int8, int16, int32, int64, float32, float64, boolean and string.",
 		},
 		replaceNullProperty(),
+		badrecord.InexactValues("", "Whether a number beyond the type's range, a NaN as an integer, and a string "+
+			"other than `true` or `false` as a boolean are errors, or give what Java gives: 44 for 300 as an int8."),
 	}, newCaster)
 }
 
@@ -33,11 +37,13 @@ type caster struct {
 	names    []string
 	types    map[string]connect.Type
 	defaults bool
+	inexact  bool // see badrecord.InexactProperty
 	plans    reshape.Plans
 }
 
 func newCaster(cfg connect.Config) (edit, error) {
 	t := &caster{types: map[string]connect.Type{}, defaults: cfg.Bool(replaceNull)}
+	t.inexact = badrecord.AcceptsInexact(cfg)
 	spec := cfg.List("spec")
 	for _, element := range spec {
 		name, typeName, isField := strings.Cut(element, ":")
@@ -76,7 +82,7 @@ func (t *caster) apply(d datum, _ *connect.Record, _ *connect.Origin) (_ datum, 
 	case d.schema == nil:
 		return editMap(d.value, func(m connect.Map, b *convert.MapBuilder) error {
 			for _, name := range t.names {
-				value, err := castValue(nil, lookup(m, name), t.types[name])
+				value, err := t.cast(nil, lookup(m, name), t.types[name])
 				if err != nil {
 					return inField(name, err)
 				}
@@ -98,7 +104,7 @@ func (t *caster) apply(d datum, _ *connect.Record, _ *connect.Origin) (_ datum, 
 }
 
 func (t *caster) castWhole(d datum) (datum, error) {
-	value, err := castValue(d.schema, d.value, t.whole)
+	value, err := t.cast(d.schema, d.value, t.whole)
 	if err != nil || d.schema == nil {
 		return datum{nil, value}, err
 	}
@@ -111,7 +117,7 @@ func (t *caster) castWhole(d datum) (datum, error) {
 			to.Version = 0
 			to.Parameters = nil
 		}
-		to.Default, err = castValue(s, s.Default, t.whole)
+		to.Default, err = t.cast(s, s.Default, t.whole)
 		return &reshape.Plan{Schema: to}, err
 	})
 	return datum{plan.Schema, value}, err
@@ -123,7 +129,7 @@ func (t *caster) plan(s *connect.Schema) (_ *reshape.Plan, err error) {
 	for i, f := range s.Fields {
 		if to, ok := t.types[f.Name]; ok {
 			field := &connect.Schema{Type: to, Optional: f.Schema.Optional}
-			if field.Default, err = castValue(f.Schema, f.Schema.Default, to); err != nil {
+			if field.Default, err = t.cast(f.Schema, f.Schema.Default, to); err != nil {
 				return nil, inField(f.Name, fmt.Errorf("default: %w", err))
 			}
 			plan.Schema.Fields[i].Schema = field
@@ -139,12 +145,22 @@ func (t *caster) castFields(plan *reshape.Plan, v *connect.Struct) (_ *connect.S
 	out := plan.Apply(v, t.defaults)
 	for _, name := range t.names {
 		if i := v.Schema.Index(name); i >= 0 {
-			if out.Values[i], err = castValue(v.Schema.Fields[i].Schema, out.Values[i], t.types[name]); err != nil {
+			if out.Values[i], err = t.cast(v.Schema.Fields[i].Schema, out.Values[i], t.types[name]); err != nil {
 				return nil, inField(name, err)
 			}
 		}
 	}
 	return out, nil
+}
+
+// cast is castValue, but rejects a result that does not stand for the value.
+func (t *caster) cast(s *connect.Schema, value any, to connect.Type) (any, error) {
+	result, err := castValue(s, value, to)
+	if err != nil || t.inexact || standsFor(result, s, value) {
+		return result, err
+	}
+	return nil, fmt.Errorf("cannot cast %s to %v, which has no such value; use another type, or set the transform's "+
+		"%s for Java's result", convert.Describe(value), to, badrecord.AcceptInexact)
 }
 
 // castValue converts a scalar as Java does.

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/text/java"
 )
@@ -36,6 +37,8 @@ func timestampConverter() []plugin {
 			Doc:     "The unit of Unix times.",
 		},
 		replaceNullProperty(),
+		badrecord.InexactValues("", "Whether a text such as 30 February, a fraction of a second without exactly three "+
+			"digits, and a Unix time beyond an INT64 are errors, or give the other time that Java gives."),
 	}, newTimeConverter)
 }
 
@@ -44,6 +47,7 @@ type timeConverter struct {
 	format        *java.DateFormat // nil if there is none
 	perSecond     int64            // units of a Unix time
 	defaults      bool
+	inexact       bool // see badrecord.InexactProperty
 	required      *connect.Schema
 	optional      *connect.Schema
 	plans         reshape.Plans
@@ -51,6 +55,7 @@ type timeConverter struct {
 
 func newTimeConverter(cfg connect.Config) (_ edit, err error) {
 	t := &timeConverter{field: cfg.String("field"), target: cfg.String("target.type"), defaults: cfg.Bool(replaceNull)}
+	t.inexact = badrecord.AcceptsInexact(cfg)
 	t.perSecond = map[string]int64{
 		"seconds": 1, "milliseconds": 1e3, "microseconds": 1e6, "nanoseconds": 1e9,
 	}[cfg.String("unix.precision")]
@@ -125,28 +130,12 @@ func (t *timeConverter) convertField(plan *reshape.Plan, value any) (any, error)
 }
 
 func (t *timeConverter) convert(value any) (any, error) {
-	var millis int64
-	switch v := value.(type) {
-	case nil:
+	if value == nil {
 		return nil, nil
-	case time.Time:
-		millis = v.UnixMilli()
-	case int64:
-		millis = rescale(v, t.perSecond, 1e3)
-	case string:
-		if t.format == nil {
-			return nil, errors.New("parsing a string requires the property format")
-		}
-		parsed, err := t.format.Parse(v, time.Now())
-		if err != nil {
-			return nil, err
-		}
-		millis = parsed.UnixMilli()
-	default:
-		return nil, fmt.Errorf(
-			"cannot convert %s to a time; it must be a STRING, an INT64, a Date, a Time or a Timestamp",
-			convert.Describe(value),
-		)
+	}
+	millis, err := t.millis(value)
+	if err != nil {
+		return nil, err
 	}
 	const day = 24 * 60 * 60 * 1000
 	clock := (millis%day + day) % day
@@ -154,7 +143,7 @@ func (t *timeConverter) convert(value any) (any, error) {
 	case "string":
 		return string(t.format.Append(nil, time.UnixMilli(millis).UTC())), nil
 	case "unix":
-		return rescale(millis, 1e3, t.perSecond), nil
+		return t.rescale(millis, 1e3, t.perSecond)
 	case "Date":
 		millis -= clock
 	case "Time":
@@ -163,16 +152,46 @@ func (t *timeConverter) convert(value any) (any, error) {
 	return time.UnixMilli(millis).UTC(), nil
 }
 
-// rescale converts between units, given per second. Like Java, it truncates and saturates.
-func rescale(n, from, to int64) int64 {
+// millis returns a value as milliseconds since 1970.
+func (t *timeConverter) millis(value any) (int64, error) {
+	switch v := value.(type) {
+	case time.Time:
+		return v.UnixMilli(), nil
+	case int64:
+		return t.rescale(v, t.perSecond, 1e3)
+	case string:
+		if t.format == nil {
+			return 0, errors.New("parsing a string requires the property format")
+		}
+		parsed, exact, err := t.format.ParseExact(v, time.Now())
+		if err == nil && !exact {
+			err = t.changed("the text has a field out of its range, or a fraction of a second without three digits")
+		}
+		return parsed.UnixMilli(), err
+	}
+	return 0, fmt.Errorf("cannot convert %s to a time; it must be a STRING, an INT64, a Date, a Time or a Timestamp",
+		convert.Describe(value))
+}
+
+// rescale converts between units, given per second. Like Java, it truncates, and saturates if that is accepted.
+func (t *timeConverter) rescale(n, from, to int64) (int64, error) {
+	const overflow = "the time is beyond the range of an INT64 with this unix.precision"
 	switch factor := to / from; {
 	case factor == 0:
-		return n / (from / to)
+		return n / (from / to), nil
 	case n > math.MaxInt64/factor:
-		return math.MaxInt64
+		return math.MaxInt64, t.changed(overflow)
 	case n < math.MinInt64/factor:
-		return math.MinInt64
+		return math.MinInt64, t.changed(overflow)
 	default:
-		return n * factor
+		return n * factor, nil
 	}
+}
+
+// changed returns the error for a value that Java converts to another time, or nil if that is accepted.
+func (t *timeConverter) changed(reason string) error {
+	if t.inexact {
+		return nil
+	}
+	return fmt.Errorf("%s; for the other time that Java gives, set the transform's %s", reason, badrecord.AcceptInexact)
 }

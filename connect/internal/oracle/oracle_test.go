@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"log/slog"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/debezium"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/transform"
 	"ottla.dev/ottla/internal/test/testbed"
 )
@@ -216,6 +218,12 @@ func TestResultsEqualJavas(t *testing.T) {
 			t.Errorf("%v %.100q no longer differs from Java", e.Plugin, e.Value)
 		}
 		got, err := run(t, all, e)
+		// Where Java changes a value without an error, the error names the property that gives Java's result.
+		if err != nil && strings.Contains(err.Error(), badrecord.AcceptInexact) {
+			e.Plugin = &plugin{e.Plugin.Class, maps.Clone(e.Plugin.Config)}
+			e.Plugin.Config[badrecord.InexactProperty] = "accept"
+			got, err = run(t, all, e)
+		}
 		if err != nil {
 			got = "error"
 		} else if e.Plugin != nil {

@@ -11,6 +11,8 @@ import (
 type dateFields struct {
 	value [128]int
 	set   [128]bool
+	// oddFraction means that the milliseconds look like a fraction with another value, as in .5 or .000123.
+	oddFraction bool
 }
 
 func (d *dateFields) put(letter byte, n int) {
@@ -29,6 +31,13 @@ func (d *dateFields) get(letter byte, fallback int) int {
 // the text after the pattern is ignored. A time without a zone is in UTC. A year of two digits is
 // within 80 years before now and 20 after it.
 func (f *DateFormat) Parse(text string, now time.Time) (time.Time, error) {
+	t, _, err := f.ParseExact(text, now)
+	return t, err
+}
+
+// ParseExact is Parse, and also reports whether the result is the time that the text shows. It is not if a field has
+// carried over, as in 30 February, or if a fraction of a second was taken for a count of milliseconds.
+func (f *DateFormat) ParseExact(text string, now time.Time) (_ time.Time, exact bool, _ error) {
 	var d dateFields
 	rest := text
 	shortYear := false
@@ -49,6 +58,9 @@ func (f *DateFormat) Parse(text string, now time.Time) (time.Time, error) {
 					n = n + (now.Year()-80)/100*100
 					shortYear = true
 				}
+				if p.letter == 'S' && i > 0 && strings.ContainsAny(f.parts[i-1].text, ".,") {
+					d.oddFraction = length != len("000") && n != 0
+				}
 				length += len(field) - len(digits)
 			}
 		default:
@@ -56,7 +68,7 @@ func (f *DateFormat) Parse(text string, now time.Time) (time.Time, error) {
 			n, length = parseName(p, rest)
 		}
 		if length == 0 {
-			return time.Time{}, fmt.Errorf("text does not match the date pattern at character %d",
+			return time.Time{}, false, fmt.Errorf("text does not match the date pattern at character %d",
 				len(text)-len(rest)+1)
 		}
 		d.store(p.letter, n)
@@ -66,7 +78,31 @@ func (f *DateFormat) Parse(text string, now time.Time) (time.Time, error) {
 		d.value['y'] += 100
 		d.value['Y'] += 100
 	}
-	return d.time(), nil
+	return d.time(), !d.oddFraction && d.inRange(), nil
+}
+
+// inRange reports whether the date exists and the time is one of a day. It allows 24:00 and a leap second.
+func (d *dateFields) inRange() bool {
+	upTo := func(letter byte, highest int) bool { return 0 <= d.value[letter] && d.value[letter] <= highest }
+	lastHour := 23
+	if d.value['m'] == 0 && d.value['s'] == 0 {
+		lastHour = 24
+	}
+	// Without AM or PM, Java reads 13 under hh as that hour.
+	isClock := upTo('H', lastHour) && upTo('K', 23-12*d.value['a']) && upTo('m', 59) && upTo('s', 60) && upTo('S', 999)
+
+	_, month, day := civil(epochDay(d.year(), d.get('M', 1), d.get('d', 1)))
+	yearOfDay, _, _ := civil(epochDay(d.year(), 1, d.get('D', 1)))
+	return isClock && month == d.get('M', 1) && day == d.get('d', 1) && yearOfDay == d.year()
+}
+
+// year counts 1 BC as 0.
+func (d *dateFields) year() int {
+	year := d.get('y', d.get('Y', 1970))
+	if d.get('G', 1) == 0 {
+		return 1 - year
+	}
+	return year
 }
 
 // store sets a field, under one letter for each unit.
@@ -84,10 +120,7 @@ func (d *dateFields) store(letter byte, n int) {
 }
 
 func (d *dateFields) time() time.Time {
-	year := d.get('y', d.get('Y', 1970))
-	if d.get('G', 1) == 0 {
-		year = 1 - year
-	}
+	year := d.year()
 	days := epochDay(year, d.get('M', 1), d.get('d', 1))
 	switch {
 	case d.set['Y'] && !d.set['y'], d.set['w'] && !d.set['d']: // Java then ignores the month and its day
