@@ -27,6 +27,14 @@ func Plugins() connect.Plugins {
 }
 
 func withSettings(read func(connect.Env) *settings, c connect.Connector) connect.Connector {
+	c.Config = append(c.Config, connect.Property{
+		Name:    outageProperty,
+		Type:    connect.PropertyBoolean,
+		Default: "false",
+		Group:   c.Config[slices.IndexFunc(c.Config, isRetryLimit)].Group,
+		Doc: "Whether a connector that skips failed requests also skips them if the API is unavailable, " +
+			"as the Java connector does.",
+	})
 	c.PluginDefaults = connect.KeepNulls()
 	c.Validate = func(_ context.Context, env connect.Env) []connect.Problem { return read(env).problems }
 	c.Sink = func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
@@ -34,6 +42,8 @@ func withSettings(read func(connect.Env) *settings, c connect.Connector) connect
 	}
 	return c
 }
+
+func isRetryLimit(p connect.Property) bool { return p.Name == "max.retries" }
 
 func confluentConnector() connect.Connector {
 	return connect.Connector{
@@ -227,7 +237,7 @@ func failureConfig() connect.ConfigDef {
 			Name:    "behavior.on.error",
 			Default: "fail",
 			Values:  []string{"fail", "log", "ignore"},
-			Doc:     "Whether a record that cannot be delivered fails the task, or is skipped with or without a log line.",
+			Doc:     "Whether a record that the API rejects fails the task, or is skipped with or without a log line.",
 		},
 	})
 }

@@ -17,6 +17,8 @@ import (
 // maxResponseBytes keeps a report, in which JSON can escape every byte, below Kafka's default size limit.
 const maxResponseBytes = 96 << 10
 
+const outageProperty = "ottla.skip.during.outage"
+
 // sink implements connect.Sink.
 type sink struct {
 	*settings
@@ -116,6 +118,13 @@ func (s *sink) deliver(ctx context.Context, b *batch) error {
 	if err := s.reporter.failures(ctx, s.settings, b, resp, err); err != nil {
 		return err
 	}
+	if b.err == nil && isOutage(resp) && !s.cfg.Bool(outageProperty) {
+		if s.onError != "fail" {
+			err = fmt.Errorf("%w; no record is skipped while the API is unavailable, unless you set %s=true",
+				err, outageProperty)
+		}
+		return s.bad.Fail(ctx, b.entries[0].record, err)
+	}
 	if s.onError == "fail" {
 		return s.bad.Fail(ctx, b.entries[0].record, fmt.Errorf("%w; to skip such records, %s", err, s.skipAdvice))
 	}
@@ -125,6 +134,20 @@ func (s *sink) deliver(ctx context.Context, b *batch) error {
 		}
 	}
 	return nil
+}
+
+// isOutage reports whether a failed request says nothing about its records, so that skipping it would drain the topic.
+// The status 500 is none, because many APIs return it for a record that they cannot process.
+func isOutage(resp *httpclient.Response) bool {
+	if resp == nil {
+		return true
+	}
+	switch resp.Status {
+	case http.StatusUnauthorized, http.StatusRequestTimeout, http.StatusTooManyRequests,
+		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	return false
 }
 
 // send returns the last response, if there is one, and an error unless its status is 2xx.

@@ -294,6 +294,28 @@ func TestRetriesAndErrors(t *testing.T) {
 	)
 }
 
+func TestAnOutageSkipsNoRecord(t *testing.T) {
+	const noResponse = 0
+	two := records("a", "1", "b", "2")
+	for _, status := range []int{noResponse, 401, 429, 503} {
+		for _, put := range []func(a *api, more ...string) error{
+			func(a *api, more ...string) error {
+				return a.put(t.Context(), "/", two, append(more, "behavior.on.error", "ignore")...)
+			},
+			func(a *api, more ...string) error {
+				return a.putAiven(two, append(more, "errors.tolerance", "all", "errors.log.enable", "true")...)
+			},
+		} {
+			a := withStatuses(t, status)
+			contains(t, put(a, "max.retries", "0"), "t-0 at offset 0", "ottla.skip.during.outage=true")
+			equal(t, a.received(), "[POST / 1]")
+			a = withStatuses(t, status)
+			equal(t, put(a, "max.retries", "0", "ottla.skip.during.outage", "true"), nil)
+			equal(t, a.received(), "[POST / 1 POST / 2]")
+		}
+	}
+}
+
 func TestStoppingSkipsNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	a := newAPI(t, func(w http.ResponseWriter, _ *http.Request, n int, _ string) {
