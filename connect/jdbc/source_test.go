@@ -363,6 +363,20 @@ func TestSlowPollLosesNoRow(t *testing.T) {
 	d.read(s, 1, 2, 3)
 }
 
+func TestARowWithoutAValidTimestampFailsItsTable(t *testing.T) {
+	d := sqliteServer().open(t, "main")
+	d.exec("CREATE TABLE a (id int, at text NOT NULL)", "CREATE TABLE b (id int, at text NOT NULL)",
+		"INSERT INTO a VALUES (1, '01/02/2024'), (2, '2024-01-02 03:04:05')", "INSERT INTO b VALUES (3, '2024-01-02')")
+	mode := props{"mode": "timestamp", "timestamp.column.name": "at"}
+	s := d.read(d.source(nil, mode), 2, 3)
+	_, err := s.Wait()
+	d.wantError(err, "table a", "'01/02/2024'", "validate.non.null=false")
+
+	s = d.read(d.source(nil, mode, props{"validate.non.null": "false"}), 2, 3)
+	d.exec("INSERT INTO a VALUES (4, '2024-01-03')")
+	d.read(s, 4)
+}
+
 func TestSQLiteReachesNoOtherFile(t *testing.T) {
 	d := sqliteServer().open(t, "main")
 	other := filepath.Join(t.TempDir(), "other.db")

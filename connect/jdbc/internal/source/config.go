@@ -135,7 +135,8 @@ func modeProperties() connect.ConfigDef {
 			Type:    connect.PropertyBoolean,
 			Default: "true",
 			Group:   group,
-			Doc:     "Whether those columns must be NOT NULL. A row in which they are null is never read.",
+			Doc: "Whether those columns must be NOT NULL, and in SQLite have valid timestamps. " +
+				"If false, other rows are left out.",
 		},
 		{
 			Name:  "timestamp.initial",

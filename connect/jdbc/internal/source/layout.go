@@ -19,6 +19,7 @@ type table struct {
 	partition connect.SourcePartition
 	cursor    cursor
 	layout    *layout // nil before the first poll
+	untimed   int64   // the rows without a valid timestamp that errors.tolerance has let the task skip
 }
 
 // layout is what follows from a table's columns. It is kept while they stay the same, because
@@ -31,6 +32,9 @@ type layout struct {
 	warnings []string
 
 	idColumn, timeColumn string // the SQL for the parts of the cursor
+	// storedTime is the SQL for the timestamp as it is stored, which in SQLite may be any value.
+	storedTime string
+	localTime  bool // a timestamp column has no zone
 }
 
 // column is a column that the records contain.
@@ -110,7 +114,7 @@ func (t *table) describe(ctx context.Context, conn *database.Conn) error {
 		}
 	}
 	if t.timestamped {
-		if l.timeColumn, err = t.timestampColumn(fields); err != nil {
+		if err := t.findTimestamp(l, fields); err != nil {
 			return err
 		}
 	}
@@ -161,37 +165,40 @@ func (t *table) incrementingColumn(fields []database.Field, described *database.
 	return "q." + t.target.Dialect.Quote(f.Name), t.checkNotNull(f.Nullable, f.Name)
 }
 
-func (t *table) timestampColumn(fields []database.Field) (string, error) {
+// findTimestamp adds the timestamp columns to a layout.
+func (t *table) findTimestamp(l *layout, fields []database.Field) error {
 	names := t.columnsFor(t.id, t.timeBy, "timestamp.column.name")
 	nullable := true
 	if len(names) == 0 {
-		return "", errors.New("no entry of timestamp.columns.mapping matches it; add one, or exclude the table")
+		return errors.New("no entry of timestamp.columns.mapping matches it; add one, or exclude the table")
 	}
 	quoted := make([]string, len(names))
 	d := t.target.Dialect
 	for i, name := range names {
 		f, err := findField(fields, name, "timestamp.column.name")
 		if err != nil {
-			return "", err
+			return err
 		}
 		if d != database.SQLite && !strings.HasPrefix(f.Type, "timestamp") && f.Type != "datetime" {
-			return "", fmt.Errorf("the timestamp column %q has the type %s; it must be a timestamp or datetime",
+			return fmt.Errorf("the timestamp column %q has the type %s; it must be a timestamp or datetime",
 				f.Name, f.Type)
 		}
 		quoted[i] = "q." + d.Quote(f.Name)
 		nullable = nullable && f.Nullable
+		l.localTime = l.localTime || f.Type != "timestamptz"
 	}
-	sql := quoted[0]
+	l.storedTime = quoted[0]
 	if len(quoted) > 1 {
-		sql = "COALESCE(" + strings.Join(quoted, ", ") + ")"
+		l.storedTime = "COALESCE(" + strings.Join(quoted, ", ") + ")"
 	}
+	l.timeColumn = l.storedTime
 	if d == database.SQLite { // a column can hold text, Julian days or milliseconds
-		sql = fmt.Sprintf(
+		l.timeColumn = fmt.Sprintf(
 			"CASE typeof(%[1]s) WHEN 'integer' THEN %[1]s ELSE CAST(round(unixepoch(%[1]s, 'subsec') * 1000) AS INTEGER) END",
-			sql,
+			l.storedTime,
 		)
 	}
-	return sql, t.checkNotNull(nullable, names...)
+	return t.checkNotNull(nullable, names...)
 }
 
 // decode converts a row of the result of nextQuery. It fails only if the row has no valid cursor.

@@ -132,6 +132,9 @@ func (s *settings) clock(ctx context.Context, conn *database.Conn) (now time.Tim
 			return err
 		}
 		utc, err := s.instant(values[1], time.UTC)
+		if utc.In(s.zone).Format(time.DateTime) == now.In(s.zone).Format(time.DateTime) {
+			now = utc // a local time in the repeated hour has been taken for the later of its two instants
+		}
 		if ahead := now.Sub(utc).Round(time.Minute); ahead != 0 {
 			warnings = []string{
 				fmt.Sprintf(
@@ -152,13 +155,32 @@ func (s *settings) clock(ctx context.Context, conn *database.Conn) (now time.Tim
 func (t *table) end(ctx context.Context, task connect.SourceTask, now time.Time) (end time.Time, err error) {
 	if initial := t.Int("timestamp.initial"); !t.cursor.hasTime && initial == -1 {
 		// It is stored at once, or else a restart would skip the rows in between.
-		t.cursor = cursor{hasTime: true, time: now.Truncate(time.Second).Add(-time.Millisecond)}
+		t.cursor = cursor{hasTime: true, time: t.settled(now).Add(-time.Millisecond)}
 		task.Advance(connect.Position{Partition: t.partition, Offset: t.cursor})
 		err = task.Commit(ctx)
 	} else if !t.cursor.hasTime {
 		t.cursor = cursor{hasTime: true, time: time.UnixMilli(initial).UTC()}
 	}
-	return now.Add(-t.Millis("timestamp.delay.interval.ms")).Truncate(time.Second), err
+	return t.settled(now.Add(-t.Millis("timestamp.delay.interval.ms"))), err
+}
+
+// settled returns the time before which the timestamp column gets no new values after now. When daylight saving time
+// ends, a column without a zone gets the values of one hour twice, so that hour is read only after its second pass.
+func (t *table) settled(now time.Time) time.Time {
+	now = now.Truncate(time.Second)
+	if !t.layout.localTime {
+		return now
+	}
+	previous, next := now.In(t.zone).ZoneBounds()
+	for _, change := range []time.Time{previous, next} {
+		_, before := change.Add(-time.Second).Zone()
+		_, after := change.Zone()
+		repeated := time.Duration(before-after) * time.Second
+		if first := change.Add(-repeated); !now.Before(first) && now.Before(change.Add(repeated)) {
+			return first.UTC()
+		}
+	}
+	return now
 }
 
 // bound returns a timestamp as a parameter.

@@ -107,6 +107,9 @@ func (p *poller) round(ctx context.Context) error {
 		}
 		err := p.poll(ctx, t)
 		if err == nil {
+			err = p.checkTimestamps(ctx, t)
+		}
+		if err == nil {
 			err = p.conn.Exec(ctx, "COMMIT")
 		}
 		if err == nil {
@@ -193,6 +196,26 @@ func (p *poller) poll(ctx context.Context, t *table) error {
 		return err
 	}
 	return p.emit(ctx, t, held, true)
+}
+
+// checkTimestamps rejects the rows of SQLite that no poll selects, because their timestamps are not times.
+func (p *poller) checkTimestamps(ctx context.Context, t *table) error {
+	if !t.timestamped || t.target.Dialect != database.SQLite || !t.Bool("validate.non.null") {
+		return nil
+	}
+	l := t.layout
+	sql := fmt.Sprintf("SELECT count(*), min(quote(%[1]s)) FROM %[2]s WHERE %[1]s IS NOT NULL AND %[3]s IS NULL",
+		l.storedTime, t.from(), l.timeColumn)
+	return p.conn.Query(ctx, sql, nil, func(values []any) error {
+		count, err := toInt(values[0], 64)
+		if err == nil && count > t.untimed {
+			err = p.task.Reject("a row of "+t.label(), fmt.Errorf("its timestamp %.40s is not ISO 8601, so it is "+
+				"never read (%d such rows); give it the current time, or set validate.non.null=false",
+				database.Text(values[1]), count))
+		}
+		t.untimed = count
+		return err
+	})
 }
 
 func (p *poller) emit(ctx context.Context, t *table, r row, advances bool) error {
