@@ -186,14 +186,12 @@ func (h *history) views() target {
 	}
 }
 
+// jdbcSink has a connector for each table, because a value that a column would round fails the task.
 func (h *history) jdbcSink() target {
 	server := h.wave.postgres
-	return target{
-		name: "JDBC sink",
-		read: func(table string) (copied, error) {
-			return allColumns(query(h.Context(), server.URL("postgres"), "SELECT * FROM "+h.copyName(table)))
-		},
-		problems: h.sink("jdbc", map[string]string{
+	problems := map[string]func(string, error) []string{}
+	for _, table := range []string{migrated, bystander} {
+		problems[table] = h.sink("jdbc-"+table, map[string]string{
 			"connector.class":     "io.debezium.connector.jdbc.JdbcSinkConnector",
 			"connection.url":      "jdbc:postgresql://" + net.JoinHostPort(server.Host, server.Port) + "/postgres",
 			"connection.username": testbed.PostgresUser,
@@ -203,7 +201,14 @@ func (h *history) jdbcSink() target {
 			"delete.enabled":      "true",
 			"truncate.enabled":    "true",
 			"schema.evolution":    "basic",
-		}, migrated, bystander),
+		}, table)
+	}
+	return target{
+		name: "JDBC sink",
+		read: func(table string) (copied, error) {
+			return allColumns(query(h.Context(), server.URL("postgres"), "SELECT * FROM "+h.copyName(table)))
+		},
+		problems: func(table string, difference error) []string { return problems[table](table, difference) },
 	}
 }
 

@@ -132,6 +132,7 @@ func startPipeline(t *testing.T, rows int64) *pipeline {
 		"connection.username": testbed.PostgresUser, "connection.password": testbed.Password,
 		"collection.name.format": "orders", "schema.evolution": "basic",
 		"insert.mode": "upsert", "primary.key.mode": "record_key", "delete.enabled": "true",
+		"truncate.enabled": "true",
 	})
 	return p
 }

@@ -71,6 +71,7 @@ func startReplica(t *testing.T) *replica {
 		"insert.mode":            "upsert",
 		"primary.key.mode":       "record_key",
 		"delete.enabled":         "true",
+		"truncate.enabled":       "true",
 		"schema.evolution":       "basic",
 	})
 	r.broker.AwaitOffsets(replicaTopic, 1)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/connect"
 )
@@ -122,15 +123,16 @@ func foreignColumns(d *db) {
 		t := withValue(table, numeric(12, 4))
 		w.put(t.row(1, decimal("1.5000")))
 		w.wantWarnings()
-		w.put(t.row(2, decimal("0.0049")), t.row(3, decimal("0.0051")))
-		w.wantWarnings("table " + d.pick("", d.name+".", "") + table + `: column "v"`)
+		d.wantError(w.try(t.row(2, decimal("0.0049"))), "table "+d.pick("", d.name+".", "")+table+`: column "v"`)
+		d.sink(debeziumSink, replica(), inexact(), props{"schema.evolution": evolution}).
+			put(t.row(2, decimal("0.0049")), t.row(3, decimal("0.0051")))
 		d.want("SELECT v FROM "+table+" ORDER BY id", "1.50 0.00 0.01")
 	}
 	w := d.sink(debeziumSink, replica())
 	t := withValue("theirs", numeric(12, 4))
 	d.wantError(w.try(t.row(4, nil)), "null")
 
-	// A column that the user has just widened causes no warning.
+	// A column that the user has just widened causes no error.
 	w.put(t.row(1, decimal("1.5000")))
 	d.exec("ALTER TABLE theirs " + d.pick("ALTER v TYPE", "MODIFY v", "") + " decimal(12,4)")
 	w.put(t.row(2, decimal("0.0049")))
@@ -145,9 +147,10 @@ func blockedWidening(d *db) {
 	w.put(newTopic("t", field("id", connect.TypeInt64), price).row(1, decimal("1.50")))
 	d.exec("CREATE VIEW prices AS SELECT v FROM t")
 	t := withValue("t", numeric(12, 4))
-	w.put(t.row(2, decimal("2.5001")), t.row(3, nil))
+	w.put(t.row(2, decimal("2.5000")), t.row(3, nil))
 	d.want("SELECT v FROM t ORDER BY id", "1.50 2.50 NULL")
-	w.wantWarnings(`cannot widen column "v"`, "rounded or cut")
+	w.wantWarnings(`cannot widen column "v"`)
+	d.wantError(w.try(t.row(4, decimal("2.5001"))), "rounds or cuts")
 }
 
 // MODIFY keeps a key's collation and a default, and sessionVariables do not end the strict mode.
@@ -195,8 +198,10 @@ func nullableColumns(d *db) {
 	}
 }
 
-// Each value that the database changes without an error causes a warning.
-func reportedLosses(d *db) {
+func inexact() props { return props{"ottla.inexact.values": "accept"} }
+
+// Each value that the database would change without an error is a bad record.
+func inexactValues(d *db) {
 	text := &connect.Schema{Type: connect.TypeString}
 	nanos := semantic(connect.TypeInt64, "time.NanoTimestamp")
 	duration := semantic(connect.TypeInt64, "time.MicroDuration")
@@ -232,8 +237,50 @@ func reportedLosses(d *db) {
 		d.exec("CREATE TABLE " + t.name + " (id bigint PRIMARY KEY, v " + c.column + ")")
 		w := d.sink(debeziumSink, replica())
 		w.put(t.row(1, c.kept))
-		w.wantWarnings()
-		w.put(t.row(2, c.changed))
-		w.wantWarnings(t.name + `: column "v"`)
+		d.wantError(w.try(t.row(2, c.changed)), t.name+`: column "v"`, "ottla.inexact.values=accept")
+		w.Tolerate = true
+		w.put(t.row(2, c.changed), t.row(3, c.kept))
+		d.sink(debeziumSink, replica(), inexact()).put(t.row(4, c.changed))
+		d.want("SELECT id FROM "+t.name+" ORDER BY id", "1 3 4")
+	}
+}
+
+// A column of the sink's own type stops no task unless the config asks for that, but warns of what it cannot hold.
+func createdColumns(d *db) {
+	number := semantic(connect.TypeStruct, "data.VariableScaleDecimal")
+	number.Fields = []connect.Field{field("scale", connect.TypeInt32), field("value", connect.TypeBytes)}
+	variable := func(text string) *connect.Struct {
+		return &connect.Struct{Schema: number, Values: []any{int32(decimal(text).Scale), decimal(text).Bytes()}}
+	}
+	zoned := semantic(connect.TypeString, "time.ZonedTimestamp")
+	const infinity = int64(9223372036825200000)
+	for _, c := range []struct {
+		schema         *connect.Schema
+		kept, extreme  any
+		extremeIsExact string // the dialects
+	}{
+		{semantic(connect.TypeInt32, "time.Date"), int32(1), int32(-2147472691), "postgres"},
+		{semantic(connect.TypeInt64, "time.MicroTimestamp"), int64(1)<<40 + 1, infinity, "postgres"},
+		{zoned, "2024-01-02T03:04:05.678901Z", "infinity", "postgres"},
+		{connect.TimestampSchema(), time.UnixMilli(1 << 40), time.UnixMilli(infinity), "postgres"},
+		{semantic(connect.TypeInt64, "time.NanoTime"), int64(1000), int64(1001), ""},
+		{number, variable("19.99"), variable("0.33333333333333333333"), "postgres"},
+		{numeric(30, 2), decimal("19.99"), decimal("12345678901234567.89"), "postgres mysql"},
+		{&connect.Schema{Type: connect.TypeFloat32}, float32(0.1), float32(1.0 / 3), "postgres mysql sqlite"},
+	} {
+		t := withValue("t", c.schema)
+		w := d.sink(debeziumSink, replica())
+		w.put(t.row(1, c.kept))
+		w.wantLoss("", "")
+		w.put(t.row(2, c.extreme))
+		if strings.Contains(c.extremeIsExact, d.dialect) {
+			w.wantLoss("", "")
+		} else {
+			w.wantLoss("rounded", `column "v"`)
+			strict := d.sink(debeziumSink, replica(), props{"ottla.inexact.values": "reject"})
+			d.wantError(strict.try(t.row(3, c.extreme)), "ottla.inexact.values=accept")
+		}
+		d.want("SELECT count(*) FROM t", "2")
+		d.exec("DROP TABLE t")
 	}
 }

@@ -105,24 +105,33 @@ func oldRows(d *db) {
 	w.wantWarning("")
 }
 
-func skippedTruncation(d *db) {
+// Only the config can let a table keep the rows that its source has lost.
+func skippedEvents(d *db) {
 	t := people("t")
-	w := d.sink(debeziumSink, replica())
-	w.put(t.event("r", 1, "a"), t.event("t", nil, nil))
-	w.wantWarning("a truncate event in topic t was skipped")
-	w = d.sink(debeziumSink, replica(), props{"truncate.enabled": "false"})
-	w.put(t.event("t", nil, nil))
-	w.wantWarning("")
+	upserts := props{"insert.mode": "upsert", "primary.key.mode": "record_key", "schema.evolution": "basic"}
+	w := d.sink(debeziumSink, upserts)
+	w.put(t.event("r", 1, "a"), t.event("d", 1, "a"))
+	w.wantLoss("delete", "delete.enabled=true")
+	d.wantError(w.try(t.event("t", nil, nil)), "offset 2", "truncate.enabled")
+	w = d.sink(debeziumSink, upserts, props{"truncate.enabled": "false", "delete.enabled": "false"})
+	w.put(t.event("d", 1, "a"), t.event("t", nil, nil))
+	w.wantLoss("", "")
+	d.want("SELECT id FROM t", "1")
 }
 
-// The warning of a loss outlasts the task, until the user deletes it or the rows are right.
+// The warning about the old rows of a column outlasts the task, until the user deletes it or the rows are right.
 func lastingWarnings(d *db) {
 	id := required("id", connect.TypeInt64)
 	coded := newTopic("t", id, required("code", connect.TypeInt64))
+	rename := func(w *writer, table string) {
+		renamed := newTopic(table, field("id", connect.TypeInt64), field("title", connect.TypeString))
+		w.put(people(table).event("r", 1, "a"), renamed.event("c", 2, "b"))
+	}
 	w := d.sink(debeziumSink, replica())
-	w.put(newTopic("t", id).row(1), coded.row(2, 20), people("u").event("t", nil, nil))
+	w.put(newTopic("t", id).row(1), coded.row(2, 20))
+	rename(w, "u")
 	w = w.restart()
-	w.wantWarnings("a truncate event", `column "code" is required`)
+	w.wantWarnings(`column "code" is required`, "the renamed column")
 	d.sink(debeziumSink, replica()).wantWarnings() // another connector
 
 	w.put(coded.row(1, 10))
@@ -130,9 +139,9 @@ func lastingWarnings(d *db) {
 	d.exec("DELETE FROM ottla_sink_warnings")
 	w.restart().wantWarnings()
 
-	d.exec("DROP TABLE ottla_sink_warnings")
-	w = d.sink(debeziumSink, replica(), props{"schema.evolution": "none"})
-	w.put(people("u").event("t", nil, nil))
+	d.exec("ALTER TABLE ottla_sink_warnings DROP COLUMN connector")
+	w = d.sink(debeziumSink, replica())
+	rename(w, "v")
 	w.wantWarnings("this warning ends with the task")
 }
 

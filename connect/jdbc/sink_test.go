@@ -18,11 +18,13 @@ func sinkTests() map[string]func(*db) {
 		"modes": insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints,
 		"evolve": evolution, "names": hostileNames,
 		"types": confluentTypes, "semantic": semanticTypes, "envelopes": envelopes, "toast": unavailableValues,
-		"old": oldRows, "lasting": lastingWarnings, "documents": documentEvents, "truncated": skippedTruncation,
+		"old": oldRows, "lasting": lastingWarnings, "documents": documentEvents, "truncated": skippedEvents,
 		"bad": badRows, "setup": setUpErrors,
 		"shared": tableOfAnotherTask, "json": structAsJSON,
 		"similar": similarKeys, "quoted": quotedTableNames, "strings": stringValues, "decimals": longDecimals,
-		"required": requiredColumns, "nullable": nullableColumns, "losses": reportedLosses,
+		"required": requiredColumns, "nullable": nullableColumns, "losses": inexactValues,
+		"created": createdColumns, "missing": rowsWithoutTheirLargeValue, "repeated": repeatedRecords,
+		"absent": absentFields,
 	}
 }
 
@@ -242,7 +244,7 @@ func semanticTypes(d *db) {
 
 func envelopes(d *db) {
 	t := people("shop.public.t")
-	d.sink(debeziumSink, replica(), props{"delete.enabled": "false"}).put(
+	d.sink(debeziumSink, replica(), props{"delete.enabled": "false", "truncate.enabled": "false"}).put(
 		t.event("r", 1, "a"), t.event("d", 1, "a"), t.tombstone(1), t.event("t", nil, nil), t.event("u", 2, "b"),
 	)
 	d.want("SELECT * FROM shop_public_t ORDER BY id", "1|a 2|b")
@@ -272,10 +274,51 @@ func unavailableValues(d *db) {
 	// After a restart, an update can arrive again for a row that has since been deleted.
 	w.put(t.event("u", 2, 2, nil, placeholder))
 	d.want("SELECT id FROM t", "1")
-	if warnings := w.host.Progress().Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], "missing row") {
-		d.Errorf("got the warnings %q", warnings)
-	}
+	w.wantLoss("unchanged", "missing row")
 	d.wantError(w.try(t.event("c", 3, 2, nil, placeholder)), "offset 3", "doc")
+}
+
+// wantLoss expects one lasting warning in the topic t, or none if the kind is empty.
+func (w *writer) wantLoss(kind, text string) {
+	w.Helper()
+	if len(w.Losses) != min(len(kind), 1) || !strings.Contains(w.Losses["t-0 "+kind], text) {
+		w.Errorf("got the losses %q, want %q with %q", w.Losses, kind, text)
+	}
+}
+
+// A nullable column does not get a null in silence for a value that the sink never had.
+func rowsWithoutTheirLargeValue(d *db) {
+	t := newTopic("t", field("id", connect.TypeInt64), field("n", connect.TypeInt64), field("doc", connect.TypeString))
+	w := d.sink(debeziumSink, replica())
+	w.put(t.event("c", 1, 1, "a"), t.event("u", 1, 2, placeholder), t.event("u", 2, 2, placeholder), t.row(3, 3, "c"))
+	d.want("SELECT * FROM t ORDER BY id", "1|2|a 3|3|c")
+	w.wantLoss("unchanged", "missing row")
+	w.put(t.event("u", 2, 3, placeholder), t.event("d", 2, nil, nil))
+	w.wantLoss("", "")
+
+	w.put(t.event("d", 1, nil, nil), t.event("c", 4, 2, placeholder), t.event("u", 4, 3, placeholder))
+	w.wantLoss("unchanged", `lacks the value of column "doc"`)
+	w.put(t.event("r", 4, 3, "a"))
+	w.wantLoss("", "")
+}
+
+// After a crash, only a row without a key is written twice. The record's offset can be that key.
+func repeatedRecords(d *db) {
+	t := people("t")
+	for range 2 {
+		d.sink(confluentSink, props{"auto.create": "true"}).put(t.row(1, "a"))
+		d.sink(confluentSink, props{
+			"auto.create": "true", "insert.mode": "upsert", "pk.mode": "kafka", "table.name.format": "once",
+		}).put(t.row(1, "a"))
+	}
+	d.want("SELECT name FROM t", "a a")
+	d.want("SELECT name FROM once", "a")
+}
+
+// An upsert cannot tell a removed field from one that its record does not concern.
+func absentFields(d *db) {
+	d.sink(confluentSink, upserts()).put(people("t").row(1, "a"), newTopic("t", field("id", connect.TypeInt64)).row(1))
+	d.want("SELECT * FROM t", "1|a")
 }
 
 func badRows(d *db) {

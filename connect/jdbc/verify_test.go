@@ -115,7 +115,7 @@ func verifyIgnoresTypesButNotRounding(d *db) {
 			"at " + d.pick("timestamp(0)", "datetime", "datetime") + ", j " + d.pick("jsonb", "json", "text") + ", " +
 			"raw " + d.pick("bytea", "binary(4)", "blob") + ", own int DEFAULT 7)",
 	)
-	w := &loggedWriter{writer: d.sink(confluentSink, upserts())}
+	w := &loggedWriter{writer: d.sink(confluentSink, upserts(), inexact())}
 	t := newTopic("t", field("id", connect.TypeInt64), named("n", connect.DecimalSchema(3)),
 		field("f", connect.TypeFloat64), field("s", connect.TypeInt64), field("flag", connect.TypeBoolean),
 		named("at", connect.TimestampSchema()), field("j", connect.TypeString), field("raw", connect.TypeBytes))
@@ -159,7 +159,8 @@ func verifyFollowsTheHistory(d *db) {
 	w.repair()
 	d.want("SELECT id, big, n FROM t ORDER BY id", "1|large|5 2|b|5 3|c|NULL")
 
-	// By default the sink skips a truncation, and so keeps rows that the source lacks.
+	// A sink that tolerates errors skips a truncation by default, and so keeps rows that the source lacks.
+	w.Tolerate = true
 	w.put(at(5, after.event("t", 0, nil, nil)), at(6, after.event("c", 3, "d", 1)))
 	w.wantVerified("1 equal, extra id=1, extra id=2")
 	w.repair()

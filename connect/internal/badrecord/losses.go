@@ -1,6 +1,7 @@
 package badrecord
 
 import (
+	"slices"
 	"sync"
 
 	"ottla.dev/ottla/connect"
@@ -22,6 +23,7 @@ type Losses struct {
 // outdatedKeys are the keys of a partition whose latest change was skipped for one reason.
 type outdatedKeys struct {
 	offsets    map[string]int64 // of the skipped record
+	last       int64            // the highest offset of any skipped record
 	incomplete bool             // there are others, so the warning cannot end by itself
 }
 
@@ -51,6 +53,7 @@ func (l *Losses) Outdate(r *connect.SinkRecord, kind, message string) {
 		keys = &outdatedKeys{offsets: map[string]int64{}}
 		l.outdated[tp][kind] = keys
 	}
+	keys.last = max(keys.last, r.Origin.Offset)
 	l.Report(r, kind, message)
 
 	key := convert.ToString(r.Key)
@@ -65,12 +68,15 @@ func (l *Losses) Outdate(r *connect.SinkRecord, kind, message string) {
 	keys.offsets[key] = r.Origin.Offset
 }
 
-// Refresh notes that a record has replaced or deleted the whole row of its key.
-func (l *Losses) Refresh(r *connect.SinkRecord) {
+// Refresh notes that a record has replaced or deleted the whole row of its key. With kinds, it makes up only for those.
+func (l *Losses) Refresh(r *connect.SinkRecord, kinds ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	tp := r.Origin.TopicPartition
 	for kind, keys := range l.outdated[tp] {
+		if len(kinds) > 0 && !slices.Contains(kinds, kind) {
+			continue
+		}
 		key := convert.ToString(r.Key)
 		if skipped, known := keys.offsets[key]; !known || skipped >= r.Origin.Offset {
 			continue
@@ -78,6 +84,21 @@ func (l *Losses) Refresh(r *connect.SinkRecord) {
 		delete(keys.offsets, key)
 		l.keys--
 		if len(keys.offsets) == 0 && !keys.incomplete {
+			delete(l.outdated[tp], kind)
+			l.retract(tp, kind)
+		}
+	}
+}
+
+// Truncate notes that a record has deleted the rows of all earlier records of its partition. It ends the warnings of
+// Outdate, unless a later record has been skipped already.
+func (l *Losses) Truncate(r *connect.SinkRecord) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	tp := r.Origin.TopicPartition
+	for kind, keys := range l.outdated[tp] {
+		if keys.last < r.Origin.Offset {
+			l.keys -= len(keys.offsets)
 			delete(l.outdated[tp], kind)
 			l.retract(tp, kind)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -51,6 +52,7 @@ type settings struct {
 	timestampUnit            time.Duration
 	placeholder, postgisHome string
 	mergesKeys               bool            // keys that a table considers equal are one key
+	acceptsInexact           bool            // a column may round or cut a value
 	hidesValues              bool            // errors do not quote records
 	stringRow                *connect.Schema // the row for a value that is a string; nil if that is an error
 }
@@ -100,6 +102,8 @@ func commonProperties(batchSize string) connect.ConfigDef {
 			Doc: "Whether different keys share a row if the table considers them equal, such as `a` and `A`, " +
 				"or if MySQL finds the row through another unique index. Otherwise the second key is an error.",
 		},
+		badrecord.InexactValues(writes, "Whether a value that its column would round or cut is a bad record, "+
+			"or is written, as by the Java connectors. If it is not set, a column of the sink's own type only warns."),
 	}
 }
 
@@ -236,7 +240,7 @@ func DebeziumProperties() connect.ConfigDef {
 			Type:    connect.PropertyBoolean,
 			Default: "false",
 			Group:   writes,
-			Doc:     "Whether a truncate event empties the table.",
+			Doc:     "Whether a truncate event empties the table or is skipped. If it is not set, one is a bad record.",
 		},
 		{
 			Name:    "use.reduction.buffer",
@@ -399,6 +403,8 @@ func commonSettings(cfg connect.Config) *settings {
 		mergesKeys:  cfg.Bool(mergeKeysProperty),
 		dateZone:    time.UTC,
 		postgisHome: "public",
+
+		acceptsInexact: badrecord.AcceptsInexact(cfg),
 	}
 }
 

@@ -9,13 +9,9 @@ func documentSchema() *connect.Schema {
 	return &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "document", Schema: text}}}
 }
 
-// followPartial keeps a warning while a row lacks an update that came without its document. That is brief if the
+// skipPatch keeps a warning while a row lacks an update that came without its document. That is brief if the
 // document was deleted before the source could look it up.
-func (s *sink) followPartial(r *connect.SinkRecord, isPartial bool) {
-	if !isPartial {
-		s.losses.Refresh(r)
-		return
-	}
-	s.losses.Outdate(r, "patch", "topic "+r.Topic+": updates without their documents were skipped; "+
+func (s *sink) skipPatch(r *connect.SinkRecord) {
+	s.losses.Outdate(r, lossPatch, "topic "+r.Topic+": updates without their documents were skipped; "+
 		"set capture.mode=change_streams_update_full in the source, and "+readAgain)
 }

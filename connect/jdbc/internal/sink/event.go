@@ -52,10 +52,6 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		return e, false, badRecordf("CloudEvents are not supported; use a converter that keeps Debezium's envelope")
 	case rowchange.IsEnvelopeSchema(name, func(field string) bool { return value.Schema.Index(field) >= 0 }):
 		e, ok, err = s.envelope(value)
-		if e.op == database.Truncate && !s.truncates && !s.env.Config.IsSet("truncate.enabled") {
-			s.warnOfLoss("a truncate event in topic " + r.Topic + " was skipped, so the table keeps rows that its " +
-				"source lacks; delete them, and set truncate.enabled=true, or set it to false to keep such rows")
-		}
 		if ok && e.op == database.Truncate && slices.ContainsFunc(r.Headers, marksCopy) {
 			return e, false, badRecordf(
 				"the truncate event is in a topic with several partitions, so it could remove " +
@@ -163,8 +159,11 @@ func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) 
 func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error) {
 	e, ok, err := s.event(r)
 	s.follow(r, e)
-	if !ok {
+	if err != nil {
 		return change{}, err
+	}
+	if !ok {
+		return change{}, s.skip(r, e)
 	}
 	id := shapeID{topic: r.Topic, op: e.op}
 	if strings.Contains(s.tableFormat, "${source.") {
@@ -191,6 +190,22 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		return change{}, err
 	}
 	return s.encodeChange(r, e, sh, key, row)
+}
+
+// skip reports an event that leaves the table different from its source, unless the config chooses that.
+func (s *sink) skip(r *connect.SinkRecord, e event) error {
+	switch {
+	case e.partial:
+		s.skipPatch(r)
+	case e.op == database.Truncate && !s.env.Config.IsSet("truncate.enabled"):
+		return badRecordf("the record is a truncate event; set truncate.enabled=true to empty the table, " +
+			"or set it to false to keep the rows that its source has lost")
+	case e.op == database.Delete && s.op == database.Upsert && !s.env.Config.IsSet("delete.enabled"):
+		s.losses.Report(r, lossDelete, "a delete in topic "+r.Topic+" was skipped, so the table keeps rows that its "+
+			"source lacks; set delete.enabled=true and run `ottla connect verify --repair`, "+
+			"or set it to false to keep them")
+	}
+	return nil
 }
 
 // encodeChange returns the change that writes the values of a record's key and row.
@@ -223,11 +238,18 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 				"so that other keys could share its row; give the column more precision, or set %s=true",
 				f.name, f.column.SizedType, mergeKeysProperty)
 		}
+		if f.checkExact != nil && v != nil {
+			if err := f.checkExact(r, from[f.index], v); err != nil {
+				return change{}, err
+			}
+		}
 		c.values = append(c.values, v)
 	}
 	c.key, c.movable = sh.identify(c.values[:sh.keys])
 	if unavailable != nil {
 		c.statement = s.partial(sh, unavailable, e.created)
+		c.unavailable = sh.fields[unavailable[0]].column.Name
+		c.creates = e.created
 	}
 	return c, nil
 }

@@ -35,7 +35,6 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 		h = &history{doubted: map[string]bool{}}
 		s.histories[r.Topic] = h
 	}
-	s.followPartial(r, e.partial)
 	// A repair deletes a row with the schema of its last record, which may be old.
 	hasColumns := e.row != nil && e.op != database.Delete
 	if hasColumns && e.row.Schema != h.current {

@@ -1,8 +1,13 @@
 package sink
 
 import (
+	"errors"
+	"fmt"
+	"slices"
+
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
@@ -15,5 +20,54 @@ func placeholderTest(schema *connect.Schema, text string) func(any) bool {
 		return func(v any) bool { return rowchange.IsUnchanged(cdc.Values{}, &placeholder, v) }
 	default:
 		return nil
+	}
+}
+
+// errMissingRow is the failure of a statement that needs the stored row of each of its changes. Like the error of a bad
+// row, it makes the sink isolate the change.
+var errMissingRow = errors.New("a row to update does not exist")
+
+// partial returns the statement for a row without its unavailable fields. Unless the event creates the row, an upsert
+// becomes an update, because it would add a missing row with nulls.
+func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
+	var fields []field
+	isRequired := false
+	for i, f := range sh.fields {
+		if !slices.Contains(unavailable, i) {
+			fields = append(fields, f)
+		} else if f.column.NotNull && !f.column.HasDefault {
+			isRequired = true
+		}
+	}
+	op := sh.statement.Op
+	// An update needs a column to set, and an upsert that omits a required one fails even if the row exists.
+	if !created && (len(fields) > sh.keys || isRequired) {
+		op = database.Update
+	}
+	return s.statement(op, sh.statement.Table, fields, sh.keys, op != sh.statement.Op)
+}
+
+// skipMissing warns of an update whose row the table lacks. That is no bad record, because after a restart an update
+// can be repeated for a row that a later record has deleted. That record then ends the warning.
+func (s *sink) skipMissing(c change) {
+	s.losses.Outdate(c.record, lossUnchanged, fmt.Sprintf("table %v: an update of a missing row was skipped, because "+
+		"it leaves out an unchanged large value; unless a later record deletes the row, %s",
+		c.statement.Table, readAgain))
+}
+
+// noteCommitted starts and ends the warnings about rows that lack a change.
+func (s *sink) noteCommitted(changes []change) {
+	for _, c := range changes {
+		switch {
+		case s.rejected[c.record]:
+		case c.statement.Op == database.Truncate:
+			s.losses.Truncate(c.record)
+		case c.unavailable == "":
+			s.losses.Refresh(c.record)
+		case c.creates:
+			s.losses.Outdate(c.record, lossUnchanged, fmt.Sprintf("table %v: a new row lacks the value of column %q, "+
+				"because its key has changed; set REPLICA IDENTITY FULL on the source table, and %s",
+				c.statement.Table, c.unavailable, readAgain))
+		}
 	}
 }

@@ -17,6 +17,9 @@ type change struct {
 	// movable means that the change affects only the row with its key, and that no key which the
 	// database considers equal differs from it by more than case.
 	movable bool
+
+	unavailable string // a column for which the record has only a placeholder
+	creates     bool   // the record is a change event of a new row
 }
 
 // statement is a database.Statement of which equal ones have one address.

@@ -13,42 +13,97 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// This file finds the values that a database rounds or cuts without an error. Such a key is a bad
-// record, because several keys could share a row. Any other value causes a warning.
+// This file finds the values that a database rounds or cuts without an error. Each is a bad record, unless the config
+// accepts it or the sink has chosen the column's type. A key has a property of its own for that, because several keys
+// could then share a row.
 
 // postgresFractionDigits is the precision of a time or timestamp without a size.
 const postgresFractionDigits = 6
 
-// reportLosses makes the encoder of a field warn of the first value that its column does not keep.
-func (s *sink) reportLosses(table database.TableID, f *field) {
+// An exactnessCheck reports a record's value, which is given with its encoded form, if its column does not keep it.
+type exactnessCheck func(r *connect.SinkRecord, value, encoded any) error
+
+// roundingID identifies a warning about a column.
+type roundingID struct {
+	partition connect.TopicPartition
+	message   string
+}
+
+// exactnessCheck returns nil if the column of a field keeps all values, or may change them.
+func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exactnessCheck {
+	isChanged := s.changeTest(&f)
+	if isChanged == nil || s.acceptsInexact || (isKey && s.mergesKeys) {
+		return nil
+	}
+	message := fmt.Sprintf("table %v: column %q has the type %s, which rounds or cuts a value of field %q; "+
+		"give the column a type that holds it, or set %s",
+		table, f.column.Name, cmp.Or(f.column.SizedType, f.column.FullType), f.name, badrecord.AcceptInexact)
+
+	// A table that the sink has created must not stop it, although a database may have no type for nanoseconds or for
+	// a number of any length.
+	_, wider := compare(s.target.Dialect, f.column.SizedType, s.columnType(f.schema, isKey), isKey)
+	onlyWarns := f.column.Managed && wider == "" && !isKey && !s.env.Config.IsSet(badrecord.InexactProperty)
+
+	return func(r *connect.SinkRecord, value, encoded any) error {
+		id := roundingID{r.Origin.TopicPartition, message}
+		switch {
+		case (onlyWarns && s.rounded[id]) || !isChanged(value, encoded):
+		case !onlyWarns, s.stale: // the user may have widened the column, so Put first reads the catalog again
+			return badRecord{errors.New(message)}
+		default:
+			s.rounded[id] = true
+			s.losses.Report(r, lossRounded, message)
+		}
+		return nil
+	}
+}
+
+// changeTest returns a function that reports whether a value is stored as another one, or nil if none is.
+func (s *sink) changeTest(f *field) func(value, encoded any) bool {
 	cuts := s.encodingLossTest(f)
 	rounds := s.lossTest(f)
-	if cuts == nil && rounds == nil {
-		return
+	isInfinite := s.infinityTest(f)
+	if cuts == nil && rounds == nil && isInfinite == nil {
+		return nil
 	}
-	message := fmt.Sprintf("table %v: column %q has the type %s, which has rounded or cut a value of field %q; "+
-		"give the column a type that holds the values, and write the records again",
-		table, f.column.Name, cmp.Or(f.column.SizedType, f.column.FullType), f.name)
-	encode := f.encode
-	warned := s.warnings.has(message)
-	f.encode = func(v any) (any, error) {
-		encoded, err := encode(v)
-		if err != nil || warned {
-			return encoded, err
+	return func(value, encoded any) bool {
+		return (cuts != nil && cuts(value)) || (rounds != nil && rounds(encoded)) ||
+			(isInfinite != nil && isInfinite(value, encoded))
+	}
+}
+
+// infinityTest returns a function that reports whether an infinite date or timestamp has been encoded as a finite
+// one, or nil if none can be.
+func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
+	name := cmp.Or(s.semantic(f.schema), f.schema.Name)
+	isDate := name == connect.DateName || name == "time.Date" || name == "time.IsoDate"
+	isTimestamp := name == connect.TimestampName || strings.HasSuffix(s.semantic(f.schema), "Timestamp")
+	if s.target.Dialect == database.Postgres || (!isDate && !isTimestamp) {
+		return nil
+	}
+	limit := int64(infiniteCount)
+	if isDate {
+		limit = infiniteDays
+	}
+	return func(value, encoded any) bool {
+		if _, isFormatted := encoded.(string); !isFormatted { // a number is stored as it came
+			return false
 		}
-		lost := cuts != nil && cuts(v) || rounds != nil && rounds(encoded)
-		switch {
-		case !lost, f.isRounded != nil && f.isRounded(encoded): // such a key is not written
-		case s.stale: // the user may have widened the column, so Put reads the catalog again
-			return nil, errors.New("the column may not hold the value")
-		default:
-			warned = true
-			s.warnOfLoss(message)
+		n, _ := integer(value)
+		switch v := value.(type) {
+		case string:
+			return strings.HasSuffix(v, "infinity")
+		case time.Time:
+			n = v.UnixMilli()
+			if isDate {
+				n = v.Unix() / secondsPerDay
+			}
 		}
-		return encoded, nil
+		return n >= limit || n <= -limit
 	}
 }
 

@@ -59,6 +59,7 @@ type field struct {
 	schema *connect.Schema
 	column *database.Column
 	codec
+	checkExact    exactnessCheck // may be nil
 	isPlaceholder func(any) bool // nil if it cannot be one
 	isRounded     func(any) bool // nil unless it is in the key, and its column can round
 	exact         string         // as in database.Binding
@@ -125,8 +126,8 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 		return err
 	}
 	s.guardKeys(table, sh, id.op)
-	for i := range sh.fields {
-		s.reportLosses(tableID, &sh.fields[i])
+	for i, f := range sh.fields {
+		sh.fields[i].checkExact = s.exactnessCheck(tableID, f, i < sh.keys)
 	}
 	sh.statement = s.statement(id.op, tableID, sh.fields, sh.keys, false)
 	return nil
@@ -283,30 +284,4 @@ func (s *sink) statement(op database.Op, table database.TableID, fields []field,
 	}
 	s.statements[string(id)] = st
 	return st
-}
-
-// partial returns the statement for a row without its unavailable fields. An upsert that omits a
-// required column fails even if the row exists, so it becomes an update.
-func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
-	op := sh.statement.Op
-	table := sh.statement.Table
-	fields := make([]field, 0, len(sh.fields))
-	for i, f := range sh.fields {
-		if !slices.Contains(unavailable, i) {
-			fields = append(fields, f)
-			continue
-		}
-		if f.column.NotNull && !f.column.HasDefault && !created { // a new row without the value is a bad row
-			op = database.Update
-		}
-		if created {
-			s.warnOfLoss(fmt.Sprintf(
-				"table %v: a new row lacks the value of column %q, because its key has changed; "+
-					"set REPLICA IDENTITY FULL on the source table",
-				table,
-				f.column.Name,
-			))
-		}
-	}
-	return s.statement(op, table, fields, sh.keys, op != sh.statement.Op)
 }

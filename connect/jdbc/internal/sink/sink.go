@@ -48,6 +48,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 				failed:      map[alterationID]bool{},
 				histories:   map[string]*history{},
 				unfilled:    map[unfilledColumn]time.Time{},
+				rounded:     map[roundingID]bool{},
 			}
 			if err := s.open(ctx, database.ReadWrite); err != nil {
 				return nil, err
@@ -84,6 +85,7 @@ type sink struct {
 	histories map[string]*history          // by topic
 	failed    map[alterationID]bool        // they are not tried again, because each attempt locks the table
 	unfilled  map[unfilledColumn]time.Time // when each may be checked again
+	rounded   map[roundingID]bool          // the warnings that have been reported
 }
 
 // badRecord is the error of a record that can never be written.
@@ -156,10 +158,12 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 func (s *sink) reset(ctx context.Context, cause error) {
 	_, beforeBegin := errors.AsType[badRecord](cause)
 	s.catalog = (catalog{})
-	if s.conn == nil || !beforeBegin && (!database.IsBadRow(cause) || s.conn.Exec(ctx, "ROLLBACK") != nil) {
+	if s.conn == nil || !beforeBegin && (!concernsARow(cause) || s.conn.Exec(ctx, "ROLLBACK") != nil) {
 		_ = s.Close()
 	}
 }
+
+func concernsARow(err error) bool { return database.IsBadRow(err) || errors.Is(err, errMissingRow) }
 
 // mode is how an attempt writes.
 type mode int8
@@ -216,6 +220,7 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 	if err := s.conn.Exec(ctx, "COMMIT"); err != nil {
 		return commitError{fmt.Errorf("commit: %w", s.explain(err))}
 	}
+	s.noteCommitted(changes)
 	s.checkUnfilled(ctx)
 	// An error must not repeat the committed records. The next attempt stores what is left.
 	if s.syncWarnings(ctx) != nil {
@@ -270,11 +275,7 @@ func (s *sink) write(ctx context.Context, changes []change, reorder bool) error 
 	}
 	for i, b := range batches {
 		if statements[i].mustExist && matched[i] < int64(len(b.Rows)) {
-			s.warnOfLoss(fmt.Sprintf(
-				"table %v: an update of a missing row was skipped, because it lacks the value of a NOT NULL column; "+
-					"unless records were delivered again after a restart, "+readAgain,
-				b.Table,
-			))
+			return errMissingRow
 		}
 	}
 	return nil
@@ -309,7 +310,7 @@ func (s *sink) isolate(ctx context.Context, changes []change) error {
 	}
 	cause := s.write(ctx, changes, false)
 	if cause != nil {
-		if !database.IsBadRow(cause) {
+		if !concernsARow(cause) {
 			return cause
 		}
 		if err := s.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT part"); err != nil {
@@ -318,6 +319,10 @@ func (s *sink) isolate(ctx context.Context, changes []change) error {
 	}
 	if err := s.conn.Exec(ctx, "RELEASE SAVEPOINT part"); err != nil || cause == nil {
 		return err
+	}
+	if len(changes) == 1 && errors.Is(cause, errMissingRow) {
+		s.skipMissing(changes[0])
+		return nil
 	}
 	if len(changes) == 1 {
 		return s.reject(ctx, changes[0].record, cause)

@@ -71,6 +71,7 @@ func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect
 		failed:    map[alterationID]bool{},
 		histories: map[string]*history{},
 		unfilled:  map[unfilledColumn]time.Time{},
+		rounded:   map[roundingID]bool{},
 	}
 	defer r.writer.Close()
 

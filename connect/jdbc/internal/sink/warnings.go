@@ -14,8 +14,17 @@ import (
 )
 
 // A warning about a condition, such as a column that cannot be widened, ends with the task, because the next task
-// meets the condition again. A loss, such as a rounded value, shows in no later record. So its warning is stored in
-// the target database, where it lasts as long as the damaged rows, until the user deletes it.
+// meets the condition again. A loss shows in no later record, so its warning is stored. That of a skipped record goes
+// with the record's offset. That of an added column's old rows goes into the target database, because the column is
+// added only once: after a crash before the next offset commit, the repeated record would not raise it again.
+
+// The kinds of the warnings that are stored with an offset.
+const (
+	lossDelete    = "delete"
+	lossPatch     = "patch"
+	lossRounded   = "rounded"
+	lossUnchanged = "unchanged"
+)
 
 const (
 	// maxWarnings limits the warnings in the status. The log has all of them.
@@ -42,7 +51,7 @@ func (w *warnings) has(message string) bool {
 // warn logs a condition once, and keeps it in the task's status.
 func (s *sink) warn(message string) { s.addWarning(&s.warnings.conditions, message) }
 
-// warnOfLoss is warn for a loss.
+// warnOfLoss is warn for a loss that is stored in warningsTable.
 func (s *sink) warnOfLoss(message string) { s.addWarning(&s.warnings.pending, message) }
 
 func (s *sink) addWarning(list *[]string, message string) {
