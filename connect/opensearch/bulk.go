@@ -156,7 +156,18 @@ func (s *sink) post(ctx context.Context, actions []*action) (*httpclient.Respons
 		r.Body = compressed.Bytes()
 		r.Header.Set("Content-Encoding", "gzip")
 	}
-	return s.send(ctx, r)
+	return s.send(ctx, r, func() { s.warnOfLateWrites(actions) })
+}
+
+// warnOfLateWrites is called for a request that the cluster may still apply. Without a version, its changes would then
+// overwrite later ones.
+func (s *sink) warnOfLateWrites(actions []*action) {
+	for _, a := range actions {
+		if a.version < 0 && a.document.id != "" && !a.unique && a.op != "create" {
+			s.losses.Report(a.record, lossTimeout, "a request with upserts for index "+a.document.index+" has timed "+
+				"out, and may have taken effect after later ones; raise read.timeout.ms, and write the records again")
+		}
+	}
 }
 
 // parseItems accepts only a response that accounts for every action.
@@ -208,6 +219,8 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 	switch {
 	case o == written && a.unchanged == nil:
 		s.losses.Refresh(a.record)
+	case o == written:
+		s.losses.Refresh(a.record, lossConflict)
 	case o == malformed:
 		err = s.malformed(ctx, a.record, reason)
 	case o == fatal:
@@ -223,6 +236,12 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 		err = s.bad.Skip(ctx, a.record, reason, false)
 	default:
 		s.conflicts.Add(1)
+		if s.hasOffsetVersion(a) {
+			// If the record is only repeated, the one that has set the higher version follows, and ends the warning.
+			s.losses.Outdate(a.record, lossConflict, "index "+a.document.index+" lacks records whose documents have "+
+				"higher versions. Unless the task is only repeating records, keys have moved to another partition "+
+				"or offsets are in use again; write the topic to a new index")
+		}
 		if s.onConflict == "warn" {
 			s.env.Log.Warn("version conflict; keeping the stored document",
 				"record", a.record.Origin.String(), "error", reason)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strconv"
@@ -55,8 +56,9 @@ func (c *cluster) next() (i int) {
 	return i
 }
 
-// send returns the first response that is not a transient failure. r.URL is a path.
-func (c *cluster) send(ctx context.Context, r httpclient.Request) (*httpclient.Response, error) {
+// send returns the first response that is not a transient failure. r.URL is a path. abandoned is called for each
+// attempt that the cluster may still be working on.
+func (c *cluster) send(ctx context.Context, r httpclient.Request, abandoned func()) (*httpclient.Response, error) {
 	path := r.URL
 	header := r.Header
 	first := c.next()
@@ -69,7 +71,7 @@ func (c *cluster) send(ctx context.Context, r httpclient.Request) (*httpclient.R
 		if n.authorization != "" {
 			r.Header.Set("Authorization", n.authorization)
 		}
-		resp, err := c.http.Do(ctx, r)
+		resp, err := c.attempt(ctx, r, abandoned)
 		if err == nil && !httpclient.Transient(resp.Status) {
 			return resp, nil
 		}
@@ -93,6 +95,18 @@ func (c *cluster) send(ctx context.Context, r httpclient.Request) (*httpclient.R
 	}
 }
 
+func (c *cluster) attempt(ctx context.Context, r httpclient.Request, abandoned func()) (*httpclient.Response, error) {
+	var sent atomic.Bool
+	trace := &httptrace.ClientTrace{WroteRequest: func(info httptrace.WroteRequestInfo) { sent.Store(info.Err == nil) }}
+	start := time.Now()
+	resp, err := c.http.Do(httptrace.WithClientTrace(ctx, trace), r)
+	timedOut := err != nil && sent.Load() && time.Since(start) >= c.client.Timeout
+	if timedOut || (err == nil && resp.Status == http.StatusGatewayTimeout) {
+		abandoned()
+	}
+	return resp, err
+}
+
 // call sends body as JSON, unless it is nil.
 func (c *cluster) call(ctx context.Context, method, path string, body any) (_ *httpclient.Response, err error) {
 	r := httpclient.Request{Method: method, URL: path, Header: http.Header{}}
@@ -102,7 +116,7 @@ func (c *cluster) call(ctx context.Context, method, path string, body any) (_ *h
 			return nil, err
 		}
 	}
-	return c.send(ctx, r)
+	return c.send(ctx, r, func() {})
 }
 
 // failure describes a response with an unexpected status.

@@ -29,6 +29,7 @@ func TestOpenSearch(t *testing.T) {
 		run  func(server)
 	}{
 		{"versions", versions},
+		{"recreated topic", func(s server) { recreatedTopic(s.T, s.URL, "shop.again") }},
 		{"upserts", upserts},
 		{"change events", changeEvents},
 		{"mappings", mappings},

@@ -21,7 +21,9 @@ const minShare = 250
 // The kinds of the sink's lasting warnings.
 const (
 	lossCollision = "collision"
+	lossConflict  = "conflict"
 	lossPatch     = "patch"
+	lossTimeout   = "timeout"
 	lossTruncate  = "truncate"
 	lossUnchanged = "unchanged"
 )
@@ -48,6 +50,7 @@ type topic struct {
 	collides        bool // its records come from several Kafka topics, and that has been reported
 	// probed is set once it is known whether the index stores envelopes instead of their rows.
 	probed, stores bool
+	checked        map[string][16]byte // the IDs of the Kafka topics that checkOrigin has passed
 }
 
 func newSink(env connect.Env, task connect.SinkTask, settings *settings) *sink {
@@ -126,7 +129,7 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		if err != nil {
 			return nil, s.bad.Fail(ctx, r, err)
 		}
-		t = &topic{topicSettings: settings, origin: r.Origin.Topic}
+		t = &topic{topicSettings: settings, origin: r.Origin.Topic, checked: map[string][16]byte{}}
 		s.topics.Put(r.Topic, t, 3*len(r.Topic))
 	}
 	if t.id == idOffset && t.origin != r.Origin.Topic && !t.collides {
@@ -174,8 +177,15 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		t.mapped = true
 		return s.prepare(ctx, r) // the form of its dates was not known yet
 	}
+	if a.unique || s.hasOffsetVersion(a) {
+		if err := s.checkOrigin(ctx, r, t); err != nil {
+			return nil, err
+		}
+	}
 	return a, nil
 }
+
+func (s *sink) hasOffsetVersion(a *action) bool { return a.version >= 0 && s.versionHeader == "" }
 
 // probe finds out, at the first envelope of a topic, whether its index has been storing envelopes.
 func (s *sink) probe(ctx context.Context, r *connect.SinkRecord, t *topic) (err error) {
@@ -238,6 +248,7 @@ func (s *sink) write(ctx context.Context, actions []*action) error {
 		if err := s.truncate(ctx, actions[last]); err != nil {
 			return fmt.Errorf("cannot empty index %s for a truncate event: %w", actions[last].document.index, err)
 		}
+		s.losses.Truncate(actions[last].record)
 		return nil
 	}
 	ready, err := s.complete(ctx, actions)

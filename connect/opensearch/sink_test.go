@@ -117,6 +117,9 @@ func newScript(t *testing.T, responses ...any) *script {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if strings.HasSuffix(r.URL.Path, "/_mapping") && s.mapping != "" {
+			if body, _ := io.ReadAll(r.Body); strings.HasPrefix(string(body), `{"_meta"`) {
+				s.mapping = `{"t":{"mappings":` + string(body) + `}}`
+			}
 			fmt.Fprint(w, s.mapping)
 			return
 		}
