@@ -159,6 +159,27 @@ func TestCrashesAndZombies(t *testing.T) {
 	})
 }
 
+// Only a condition stops a replaced task that ends its file at an earlier record.
+func TestAZombieOverwritesWithoutConditions(t *testing.T) {
+	records := events(6, 1)
+	for _, c := range []struct{ requested, honored bool }{{true, true}, {true, false}, {false, true}} {
+		r := newRig(t, startFake(t, !c.honored))
+		conditions := fmt.Sprint("enable.conditional.writes=", c.requested)
+		zombie := r.open(conditions, "flush.size=3")
+		r.write(zombie, records[:2])
+		r.write(r.open(conditions, "flush.size=6"), records)
+		_, _ = r.put(zombie, records[2:3]) // it may be a write conflict
+		if err := r.onceEach(len(records), false); (err == nil) != (c.requested && c.honored) {
+			t.Errorf("%+v: got %v", c, err)
+		}
+		fixed := validate(t.Context(), r.env(conditions))
+		timed := validate(t.Context(), r.env(conditions, "rotate.schedule.interval.ms=1000"))
+		if len(fixed) > 0 || (len(timed) == 0) != c.requested || connect.Errors(timed) != nil {
+			t.Errorf("%+v: got the problems %v and %v", c, fixed, timed)
+		}
+	}
+}
+
 // A store can apply a request after its client has canceled it. Without conditions, that write would
 // replace the object of the next task.
 func TestFailedTaskLeavesNoUploadInFlight(t *testing.T) {

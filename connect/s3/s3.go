@@ -64,7 +64,21 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 			Message: "gzip applies only to JsonFormat and ByteArrayFormat; use avro.codec or parquet.codec",
 		})
 	}
+	if !s.bucket.conditional && !s.hasFixedBoundaries() {
+		problems = append(problems, connect.Problem{
+			Property: "enable.conditional.writes", Warning: true,
+			Message: "without conditions, a late write of a replaced task can lose records, because where files end " +
+				"depends on timing; enable them, or use no Wallclock time, no rotate.schedule.interval.ms, " +
+				"and schema.compatibility=NONE",
+		})
+	}
 	return problems
+}
+
+// hasFixedBoundaries reports whether all tasks end their files at the same records, and so write equal objects.
+func (s *sink) hasFixedBoundaries() bool {
+	usesClock := s.names.extractor == "Wallclock" && (s.interval > 0 || s.names.duration > 0)
+	return !usesClock && s.schedule <= 0 && s.compatibility == "NONE"
 }
 
 func problem(property, message string) error {
