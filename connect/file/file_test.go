@@ -263,6 +263,31 @@ func TestSinkEndsAPartialLine(t *testing.T) {
 	}
 }
 
+// The limit on the size of files stands for a full disk. It applies to the whole process, so the file is a large,
+// sparse one.
+func TestSinkLeavesNoPartialLineOnAFullDisk(t *testing.T) {
+	const size = 1 << 30
+	path := filepath.Join(t.TempDir(), "f")
+	add(t, path, "")
+	check(t, os.Truncate(path, size-1))
+	add(t, path, "\n")
+	s, err := openSink(t.Context(), sourceEnv(t, path), nil)
+	check(t, err)
+	defer s.Close()
+
+	var limit syscall.Rlimit
+	check(t, syscall.Getrlimit(syscall.RLIMIT_FSIZE, &limit))
+	lowered := syscall.Rlimit{Cur: size + uint64(len("one\ntw")), Max: limit.Max}
+	check(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &lowered))
+	full := s.Put(t.Context(), connecttest.SinkRecords(0, connect.Record{Value: "one"}, connect.Record{Value: "two"}))
+	check(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &limit))
+	info, err := os.Stat(path)
+	check(t, err)
+	if written := info.Size() - size; full == nil || written != int64(len("one\n")) {
+		t.Errorf("got the error %v and %d bytes, want an error and one line", full, written)
+	}
+}
+
 func TestSinkValidationWarnsAboutItsDirectory(t *testing.T) {
 	dir := t.TempDir()
 	c := Plugins().Connectors[1]

@@ -1,9 +1,11 @@
 package file
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -81,8 +83,8 @@ func (s *sink) open() (err error) {
 	return nil
 }
 
-// endLine ends the partial line that a full disk or a crash has left, so that the next record is
-// on a line of its own.
+// endLine ends the partial line that a crash has left, so that the next record is on a line of its own. It does not
+// remove the line, which may be another program's.
 func (s *sink) endLine() error {
 	if s.info.Size() == 0 {
 		return nil
@@ -122,7 +124,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	for i, r := range records {
 		buf = append(convert.AppendString(buf, r.Value), '\n')
 		if len(buf) >= writeSize || i == len(records)-1 {
-			if _, err := s.file.Write(buf); err != nil {
+			if err := s.write(buf); err != nil {
 				return err
 			}
 			buf = buf[:0]
@@ -135,6 +137,21 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		return s.file.Sync()
 	}
 	return nil
+}
+
+// write appends whole lines. If the disk takes only a part of one, it removes that part.
+func (s *sink) write(lines []byte) error {
+	n, err := s.file.Write(lines)
+	partial := int64(n - (bytes.LastIndexByte(lines[:n], '\n') + 1))
+	if partial == 0 || !s.regular() {
+		return err
+	}
+	end, seekErr := s.file.Seek(0, io.SeekCurrent)
+	info, statErr := s.file.Stat()
+	if seekErr != nil || statErr != nil || info.Size() != end { // another writer's lines may follow
+		return err
+	}
+	return errors.Join(err, s.file.Truncate(end-partial))
 }
 
 func (s *sink) Close() error {
