@@ -41,6 +41,8 @@ type settings struct {
 	remedy  map[textfile.Remedy]string
 	// restarts is set if Java's connector ignores its own offsets, which have no checksum.
 	restarts bool
+	// adopts is set if it resumes at them. It also keeps those of finished files, and nothing tells the two apart.
+	adopts bool
 }
 
 func invalid(property, format string, a ...any) error {

@@ -31,6 +31,8 @@ type offset struct {
 	// Sum is a hash of the entries up to that one. It is 0 if a user or Java set the offset.
 	Sum     int64 `json:"checksum,omitempty"`
 	Skipped int64 `json:"skipped,omitempty"` // entries
+	// Doubtful means that entries were passed over for an offset of Java's connector, which may be another file's.
+	Doubtful bool `json:"doubtful,omitempty"`
 
 	// The rest is set once a version of the file needs no more reading.
 	Done     bool  `json:"done,omitempty"`
@@ -222,7 +224,7 @@ func (f *file) explain(err error) error {
 // otherwise one at the beginning.
 func (f *file) resume(ctx context.Context, stored offset) (reader, error) {
 	r, err := f.start()
-	if err != nil || stored.Offset == 0 || stored.Sum == 0 && f.restarts {
+	if err != nil || stored.Offset == 0 || stored.Sum == 0 && (f.restarts || f.mayBeOfFinishedFile()) {
 		return r, err
 	}
 	for err == nil && f.at.Offset < stored.Offset {
@@ -241,9 +243,11 @@ func (f *file) resume(ctx context.Context, stored offset) (reader, error) {
 			f.name,
 			stored.Offset,
 		))
+		f.at.Doubtful = f.adopts
 		return r, nil
 	case f.at.Offset == stored.Offset && f.at.Sum == stored.Sum:
 		f.at.Skipped = stored.Skipped
+		f.at.Doubtful = stored.Doubtful
 		return r, nil
 	}
 	f.env.Log.Info("the file differs from the one that its offset belongs to; reading it from the start",
@@ -251,10 +255,23 @@ func (f *file) resume(ctx context.Context, stored offset) (reader, error) {
 	return f.start()
 }
 
+// mayBeOfFinishedFile reports whether an offset of Java's connector may belong to an earlier file with this name, as
+// finished.path shows. Reading from the start then repeats entries at worst.
+func (f *file) mayBeOfFinishedFile() bool {
+	if !f.adopts || f.finished == "" {
+		return false
+	}
+	path, err := f.env.Host.Path(filepath.Join(f.finished, f.name))
+	if err == nil {
+		_, err = os.Lstat(path)
+	}
+	return err == nil
+}
+
 func (f *file) emitAll(ctx context.Context, stored offset) error {
 	r, err := f.resume(ctx, stored)
 	if err != nil { // the stored offset stays valid for a repaired file
-		f.at = offset{Offset: stored.Offset, Sum: stored.Sum, Skipped: stored.Skipped}
+		f.at = offset{Offset: stored.Offset, Sum: stored.Sum, Skipped: stored.Skipped, Doubtful: stored.Doubtful}
 	}
 	for err == nil && ctx.Err() == nil {
 		var e entry

@@ -26,10 +26,10 @@ const partialSuffix = ".ottla-partial"
 func (f *file) cleanUp() (gone bool, err error) {
 	root := f.finished
 	below := filepath.Dir(f.name)
-	switch {
-	case f.at.damaged() && f.failed == "", !f.at.damaged() && f.policy == keep:
+	switch damaged := f.at.damaged() || (f.at.Doubtful && f.policy == remove); {
+	case damaged && f.failed == "", !damaged && f.policy == keep:
 		return false, nil
-	case f.at.damaged():
+	case damaged:
 		root = f.failed
 	case f.policy == moveByDate:
 		below = filepath.Join(time.Unix(0, f.modified).Format(time.DateOnly), below)

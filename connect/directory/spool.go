@@ -166,6 +166,7 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.adopts = true
 	f := &spoolFormat{config: c, dialect: newDialect(c), header: c.Bool("csv.first.row.as.header"), stamp: -1}
 	if d := f.dialect; d.separator == d.quote || d.escape == d.quote || d.escape == d.separator {
 		return nil, invalid("csv.separator.char", "the separator, quote and escape characters must differ")

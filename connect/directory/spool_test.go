@@ -91,6 +91,29 @@ func TestSpoolCSVChangesNoRow(t *testing.T) {
 	}
 }
 
+// Java's offset may be that of a half-read file, or of a finished one with the same name.
+func TestAnOffsetOfJavaDeletesNoUnreadLine(t *testing.T) {
+	const first = `{}={"column01":"a"} `
+	const second = `{}={"column01":"b"}`
+	for _, c := range []struct {
+		policy    string
+		hasFormer bool
+		want      string
+	}{
+		{policy: "MOVE", want: second + "[done/a.csv]"},
+		{policy: "MOVE", hasFormer: true, want: first + second + "[done/a-1.csv done/a.csv]"},
+		{policy: "DELETE", want: second + "[bad/a.csv]"},
+	} {
+		r := newRig(t, spoolCSV, "schema.generation.enabled", "true", "cleanup.policy", c.policy)
+		if c.hasFormer {
+			r.write("../done/a.csv", "x\n")
+		}
+		r.write("a.csv", "a\nb\n")
+		r.stored[`{"fileName":"a.csv"}`] = `{"offset":1}`
+		r.equal(fmt.Sprint(r.run(), r.files()), c.want)
+	}
+}
+
 func TestSpoolRecordsAndHeaders(t *testing.T) {
 	for class, c := range map[int]struct{ text, records, offset string }{
 		spoolCSV:   {"a,b\nc,d\n", `{}={"column01":"a","column02":"b"} {}={"column01":"c","column02":"d"}`, "2"},
