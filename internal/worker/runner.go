@@ -69,6 +69,9 @@ func (rt *runtime) start(
 		healthyState: state,
 		redact:       func(text string) string { return text },
 	}
+	if unit.IsTask() && state == store.Running {
+		r.state = store.Unassigned // see started
+	}
 	go func() {
 		defer notify() // after done is closed, so that the receiver finds the runner ended
 		defer close(r.done)
@@ -167,6 +170,17 @@ func (r *runner) fail(err error, restart time.Time) {
 	r.meter.SetError(r.trace)
 }
 
+// started makes a new task RUNNING. As in Kafka Connect, it is UNASSIGNED until then. A task that has failed needs more
+// proof; see healthy.
+func (r *runner) started() {
+	defer r.notify()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.state == store.Unassigned {
+		r.state = r.healthyState
+	}
+}
+
 // healthy ends the state FAILED.
 func (r *runner) healthy() {
 	r.mu.Lock()
@@ -261,6 +275,7 @@ func (r *runner) runPrepared(
 		CreateTopics:   s.Bool("topic.creation.enable"),
 		Confirm:        confirm,
 		Fenced:         fenced,
+		Started:        r.started,
 		Healthy:        r.healthy,
 		Requests:       r.requests,
 		Responded:      r.notify,

@@ -42,6 +42,7 @@ type lossRig struct {
 	mu       sync.Mutex
 	received []string
 	blocked  chan struct{} // Put waits until it is closed
+	opening  chan struct{} // a new sink waits until it is closed
 }
 
 func lossTest(t *testing.T, nodes int, run func(*lossRig)) {
@@ -76,6 +77,9 @@ func (r *lossRig) startWorker() {
 			Class:  "test.LossyConnector",
 			Config: connect.ConfigDef{{Name: "table", Type: connect.PropertyBoolean, Default: "false"}},
 			Sink: func(_ context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
+				if r.opening != nil {
+					<-r.opening
+				}
 				return lossySink{rig: r, task: task, keepsTable: env.Config.Bool("table")}, nil
 			},
 		}}}),
@@ -199,6 +203,19 @@ func (r *lossRig) expectReceived(want string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	equal(r.T, strings.Join(r.received, " "), want)
+}
+
+func TestATaskRunsOnlyOnceItsSinkIsOpen(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.opening = make(chan struct{})
+		open := sync.OnceFunc(func() { close(r.opening) })
+		defer open()
+		r.configure()
+		r.expect("UNASSIGNED")
+		open()
+		time.Sleep(time.Second)
+		r.expect("RUNNING")
+	})
 }
 
 func TestASinkThatHasMissedRecordsWarnsUntilTheLossIsAccepted(t *testing.T) {

@@ -122,14 +122,10 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	if s.deadProducer != nil {
 		defer closeWith(graceCtx, s.deadProducer.Close)()
 	}
-	if s.sink, err = cfg.Spec.Connector.Sink(work, cfg.Env, s); err != nil {
+	if err := s.openSink(work); err != nil {
 		return err
 	}
 
-	if _, ok := s.sink.(connect.CommittingSink); ok {
-		s.lag.pending = true
-		s.CommitInterval = min(s.CommitInterval, committingInterval)
-	}
 	s.merge = newMerge(s)
 	s.audit = newAudit(s)
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
@@ -175,6 +171,19 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	}
 	s.sink = nil // closing the consumer still calls revoked
 	return err
+}
+
+// openSink lets the connector open its target, after which the task has started.
+func (s *sink) openSink(ctx context.Context) (err error) {
+	if s.sink, err = s.Spec.Connector.Sink(ctx, s.Env, s); err != nil {
+		return err
+	}
+	if _, ok := s.sink.(connect.CommittingSink); ok {
+		s.lag.pending = true
+		s.CommitInterval = min(s.CommitInterval, committingInterval)
+	}
+	s.Started()
+	return nil
 }
 
 func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {

@@ -106,6 +106,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	if err := s.takeOver(running); err != nil {
 		return err
 	}
+	cfg.Started()
 
 	var committer sync.WaitGroup
 	committer.Go(func() { s.commitPeriodically(running) })
