@@ -59,6 +59,7 @@ func TestCapture(t *testing.T) {
 		"large":          largeDocuments,
 		"former_offsets": formerOffsets,
 		"time_series":    timeSeriesWarning,
+		"later_series":   laterTimeSeriesWarning,
 		"chunks":         chunksFollowTheOrderOfIDs,
 		"corrected":      streamCorrectsChunks,
 		"oversized":      oversizedEventIsRepaired,
@@ -365,10 +366,20 @@ func timeSeriesWarning(d *database) {
 	d.awaitWarning(env, "time_series.c is a time series collection")
 }
 
+func laterTimeSeriesWarning(d *database) {
+	d.insert("first", "{_id: 1}")
+	c := connector(captureClass)
+	env := connecttest.Env(d, c.Config, d.captureConfig())
+	connecttest.StartSource(d, c, env, nil).Next()
+	d.command("{create: 'c', timeseries: {timeField: 't'}}")
+	d.awaitWarning(env, "later_series.c is a time series collection")
+}
+
 func TestLostPosition(t *testing.T) {
 	d := &database{T: t, server: mongobed.Start(t, 1, "--oplogSize=1", "--syncdelay=1"), name: "lost"}
-	config := d.captureConfig(properties{"collection.include.list": "lost.c", "errors.tolerance": "all"})
+	config := d.captureConfig(properties{"collection.include.list": "lost.c,lost.gone", "errors.tolerance": "all"})
 	d.insert("c", "{_id: 1}", "{_id: 2}")
+	d.insert("gone", "{_id: 1}")
 	behind := d.start(captureClass, config, nil) // it waits in its snapshot, so its stream starts too late
 	d.expect(behind, `c 1 r {"_id": 1}`)
 	offsets := behind.Offsets()
@@ -384,6 +395,7 @@ func TestLostPosition(t *testing.T) {
 	})
 	_, err := behind.Wait()
 	wantError(t, err, "no longer contains", "ChangeStreamHistoryLost", "snapshot.mode=when_needed")
+	d.command("{drop: 'gone'}")
 	_, err = d.start(captureClass, config, offsets).Wait()
 	wantError(t, err, "no longer contains", "the oplog starts at")
 
@@ -397,8 +409,10 @@ func TestLostPosition(t *testing.T) {
 	env := connecttest.Env(t, c.Config, merged(config, properties{"snapshot.mode": "when_needed"}))
 	d.expect(connecttest.StartSource(t, c, env, offsets), `c 1 r {"_id": 1}`, `c 2 r {"_id": 2} last`)
 	d.awaitWarning(env, "deleted meanwhile")
+	d.awaitWarning(env, "lost.gone was dropped or renamed")
 
 	// A repair also removes the documents that are gone. Without a worker, it needs a truncate event for that.
 	repairing := merged(config, properties{"snapshot.mode": "when_needed", "ottla.repair.mode": "auto"})
-	d.expect(d.start(captureClass, repairing, offsets), "c <nil> t", `c 1 r {"_id": 1}`, `c 2 r {"_id": 2}`)
+	d.expect(d.start(captureClass, repairing, offsets),
+		"c <nil> t", `c 1 r {"_id": 1}`, `c 2 r {"_id": 2}`, "gone <nil> t")
 }

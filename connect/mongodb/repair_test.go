@@ -131,6 +131,7 @@ func TestRepairs(t *testing.T) {
 		"commands":  commandsAreRepaired,
 		"included":  includedCollectionIsRepaired,
 		"manual":    manualRepair,
+		"shared":    secondCollectionOfATopicStops,
 		"suspended": onlyOneCollectionStops,
 		"verified":  wrongRecordsAreFoundAndRepaired,
 	})
@@ -211,6 +212,17 @@ func onlyOneCollectionStops(d *database) {
 		m.expectEqual(name)
 	}
 	m.awaitRepairs()
+}
+
+func secondCollectionOfATopicStops(d *database) {
+	d.insert("a b", "{_id: 1, of: 'second'}")
+	d.insert("a_b", "{_id: 1, of: 'first'}")
+	m := newMirror(d)
+	m.configure(nil)
+	m.awaitStatus(`"table":"shared.a b","state":"suspended"`, true)
+	d.delete("a b", 1)
+	d.insert("a_b", "{_id: 2}")
+	m.expectEqual("a_b")
 }
 
 func TestRepairOfShardedCollection(t *testing.T) {

@@ -78,7 +78,7 @@ func (s *stream) newMapping(ctx context.Context, id cdc.TableID, b *buffer) (m *
 		return nil, err
 	}
 	if m.columns, err = parseStorage(b); err != nil {
-		return nil, tableError{fmt.Errorf("table %s: %w", id, err)}
+		return nil, cdc.TableError{Err: fmt.Errorf("table %s: %w", id, err)}
 	}
 	if s.mariaDB {
 		if err := s.adaptMariaDB(ctx, m); err != nil {

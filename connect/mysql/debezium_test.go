@@ -70,6 +70,7 @@ func compareRecords(t *testing.T, s *server, java, ours side, modes map[string]m
 			for name, value := range map[string]string{ // more of Debezium's defaults
 				"enable.time.adjuster":                      "true",
 				"bigint.unsigned.handling.mode":             "long",
+				convertingProperty:                          "warn",
 				"value.converter":                           "org.apache.kafka.connect.json.JsonConverter",
 				"value.converter.replace.null.with.default": "true",
 			} {

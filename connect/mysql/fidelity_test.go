@@ -33,6 +33,7 @@ func TestFidelity(t *testing.T) {
 		run("stored_labels", looksUpLabelsInRows)
 		run("inexact", reportsInexactValues)
 		run("advice", warnsOfCascades)
+		run("keyless", truncatesKeylessTableBeforeItsSecondReading)
 		if !s.mariaDB { // it has no functional indexes
 			run("behind", keepsKeysWhileBehind)
 		}
@@ -265,11 +266,19 @@ func reportsInexactValues(d *database) {
 	d.config[convertingProperty] = "fail"
 	d.expectFailure("column n: inexact value: a BIGINT UNSIGNED from 2^63 on", "bigint.unsigned.handling.mode=precise")
 	d.config["bigint.unsigned.handling.mode"] = "precise"
+	d.expectFailure("column day: inexact value: a date with a zero month or day")
+	delete(d.config, convertingProperty)
 	source := d.start()
 	if got := summary(source.Next()); !strings.Contains(got, "18446744073709551615") {
 		d.Errorf("got %s", got)
 	}
 	d.awaitWarning("column inexact.t.day: a date with a zero month or day")
+}
+
+func truncatesKeylessTableBeforeItsSecondReading(d *database) {
+	d.exec("CREATE TABLE t (n int); INSERT INTO t VALUES (1), (1), (2)")
+	d.expect("t r [1]")
+	d.expect("t t", "t r [1]", "t r [1]", "t r [2] last")
 }
 
 // Without automatic repairs, the warning names the command.

@@ -44,6 +44,7 @@ func TestIncrementalSnapshots(t *testing.T) {
 		runAll(t, s, "_gtids")
 		s.disableGTIDs()
 		runAll(t, s, "_files")
+		t.Run("unlocked", func(t *testing.T) { snapshotAwaitsCommit(newDatabase(t, s, bootstrap, "unlocked", nil)) })
 	})
 }
 
@@ -254,6 +255,28 @@ func waitsForReplica(d *database) {
 	d.awaitActivity("waiting for a transaction")
 	d.exec(prefix + "enabled = OFF")
 	d.expectFrom(source, "t r [1 1]")
+}
+
+// The position of a snapshot without a lock follows a transaction that is logged, but that no query sees yet.
+func snapshotAwaitsCommit(d *database) {
+	const prefix = "SET GLOBAL rpl_semi_sync_source_"
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)")
+	d.exec(prefix+"wait_point = AFTER_SYNC", prefix+"timeout = 600000", prefix+"enabled = ON")
+	var committing sync.WaitGroup
+	defer committing.Wait()
+	defer d.exec(prefix + "enabled = OFF")
+	other := d.connect()
+	committing.Go(func() { must(other.Exec("UPDATE t SET v = 1")) })
+	const waiting = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE '%semi-sync%'"
+	wait.Until(d, "the update waits for a replica", func() bool { return d.server.value(waiting) == "1" })
+	d.config["snapshot.locking.mode"] = "none"
+	d.config["snapshot.lock.timeout.ms"] = "100"
+	d.expectFailure("logged transactions are not committed yet")
+	d.config["snapshot.lock.timeout.ms"] = "600000"
+	source := d.start()
+	d.awaitActivity("waiting for the transactions that are committing")
+	d.exec(prefix + "enabled = OFF")
+	d.expectFrom(source, "t r [1 1] last")
 }
 
 // Replaying the records gives the table, and no value goes back, while sessions write, the table is altered

@@ -75,8 +75,11 @@ func (c *conn) copiedLabels(id cdc.TableID, column *ddl.Column) (map[string]stri
 	return c.queryMap("SELECT CAST(label AS UNSIGNED), label FROM " + copied)
 }
 
-// resolveLabels replaces the doubtful labels of a new definition, so that the history has the right
-// ones. Those that it cannot read are looked up when a change has them.
+// resolveLabels replaces the doubtful labels of a definition that was just read from the server, so that the history
+// has the right ones. Those that it cannot read are looked up when a change has them.
+//
+// A definition from the binary log must stay doubtful. The table may have other labels by now, and the statement that
+// gave it those must differ from the definition, so that it causes a repair.
 func (t *task) resolveLabels(definition *ddl.Table) {
 	for i := range definition.Columns {
 		column := &definition.Columns[i]

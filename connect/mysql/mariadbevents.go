@@ -205,9 +205,9 @@ func (s *stream) adaptMariaDB(ctx context.Context, m *mapping) error {
 	for i, column := range m.columns[:min(len(fields), len(m.columns))] {
 		old := []byte{mysql.MYSQL_TYPE_TIME, mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP}
 		if slices.Contains(old, column.code) && fields[i].column.Length > 0 {
-			return tableError{fmt.Errorf("column %s of %s has fractional seconds in the format of MariaDB 5.3, "+
-				"which is not supported; set mysql56_temporal_format=ON, and rebuild the table with ALTER TABLE … FORCE",
-				fields[i].column.Name, m.table.ID)}
+			return cdc.TableError{Err: fmt.Errorf("column %s of %s has fractional seconds in the format of "+
+				"MariaDB 5.3, which is not supported; set mysql56_temporal_format=ON, and rebuild the table with "+
+				"ALTER TABLE … FORCE", fields[i].column.Name, m.table.ID)}
 		}
 	}
 	// Each unique key that is too long for an index adds a hidden column with its hash.

@@ -170,8 +170,14 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 	}
 	report()
 	readsAllRows := r.SelectOverride(id) == ""
-	if resumes := from != nil && from.table == id; readsAllRows && !resumes {
+	switch resumes := from != nil && from.table == id; {
+	case !readsAllRows:
+	case !resumes:
 		r.emitter.Warnings.BeginRead(id)
+	case s.table.Key == nil: // it starts again from its first row, and no key would replace the earlier records
+		if err := r.emitTruncate(ctx, id, r.source.of(s.table.database, s.table.name)); err != nil {
+			return err
+		}
 	}
 
 	var failure error // of a callback, which the library would wrap

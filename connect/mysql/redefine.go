@@ -178,15 +178,15 @@ func (s *stream) adopt(ctx context.Context, id cdc.TableID, a *awaitedDefinition
 	a.create.Printed = true
 	changes, failure := s.catalog.Apply(a.create)
 	if failure != nil {
-		return tableError{fmt.Errorf("cannot read the definition of %s: %w", id, failure)}
+		return cdc.TableError{Err: fmt.Errorf("cannot read the definition of %s: %w", id, failure)}
 	}
 	if changes[0].Table == nil {
-		return tableError{fmt.Errorf("the server's definition of %s describes no table", id)}
+		return cdc.TableError{Err: fmt.Errorf("the server's definition of %s describes no table", id)}
 	}
 	definition := changes[0].Table
 	s.resolveLabels(definition)
 	if a.refuted != nil && a.refuted == s.adopted[id] && reflect.DeepEqual(a.refuted.Columns, definition.Columns) {
-		return tableError{fmt.Errorf("the server's definition of %s does not fit its rows: %s", id, a.cause)}
+		return cdc.TableError{Err: fmt.Errorf("the server's definition of %s does not fit its rows: %s", id, a.cause)}
 	}
 	s.adopted[id] = definition
 	s.refreshForeignKeys(id)

@@ -26,8 +26,8 @@ func (t *task) unconvertible(f *field, cause error) error {
 		return valueError{f, cause}
 	}
 	warning := f.warning(fmt.Sprintf("a value became null: %v; correct the row, or exclude the column", cause))
-	if !t.emitter.Warnings.Tolerate(warning) {
-		return valueError{f, cdc.ChangedValues.Stop(cause)}
+	if err := t.emitter.Warnings.Accept(warning, cause); err != nil {
+		return valueError{f, err}
 	}
 	return nil
 }
@@ -40,11 +40,16 @@ func (t *task) reject(id cdc.TableID, where string, cause error) error {
 		Table:   id,
 		Message: fmt.Sprintf("changes to %s were skipped: %v", id, cause),
 	}
-	if invalid, ok := errors.AsType[valueError](cause); ok {
+	invalid, isValue := errors.AsType[valueError](cause)
+	if isValue {
 		warning = invalid.field.warning(fmt.Sprintf("a row was skipped: %v; correct it, or exclude the column",
 			invalid.cause))
 	}
 	explicit := t.cfg.IsSet(processingProperty) || t.cfg.IsSet("errors.tolerance") || t.FailsAt(warning.Fault)
+	losesRow := isValue && !explicit && !errors.Is(cause, errLookup)
+	if cdc.IsTableError(cause) || losesRow && t.emitter.Repairs.IsStrict(cdc.ChangedValues) {
+		return t.emitter.Repairs.RejectRow(id, fmt.Errorf("cannot convert %s: %w", where, cause))
+	}
 	if t.cfg.String(processingProperty) == "fail" && (explicit || errors.Is(cause, errLookup)) {
 		if err := t.worker.Reject(where, cause); err != nil {
 			return err

@@ -59,19 +59,13 @@ func (t *task) knownTables() (ids []cdc.TableID) {
 	return ids
 }
 
-// tableError is an error that concerns one table, and that another attempt would not cure.
-type tableError struct{ error }
-
-func (e tableError) Unwrap() error { return e.error }
-
 func isTableError(err error) bool {
 	const (
 		tablespaceMissing   = 1812
 		tablespaceDiscarded = 1814
 		missingInEngine     = 1932 // MariaDB
 	)
-	_, marked := errors.AsType[tableError](err)
-	return marked || errors.Is(err, errUnknownCharset) || isDenied(err) ||
+	return cdc.IsTableError(err) || errors.Is(err, errUnknownCharset) || isDenied(err) ||
 		hasCode(err, mysql.ER_CRASHED_ON_USAGE, tablespaceMissing, tablespaceDiscarded, missingInEngine)
 }
 

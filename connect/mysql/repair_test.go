@@ -54,12 +54,6 @@ func migrations() []migration {
 		{name: "selected", statements: "RENAME TABLE @ TO x@; CREATE TABLE @ (PRIMARY KEY (id)) SELECT id FROM x@ WHERE id > 1"},
 		{name: "partition", setup: ranges, statements: "ALTER TABLE @ TRUNCATE PARTITION p"},
 		{name: "ignored", statements: "ALTER IGNORE TABLE @ ADD UNIQUE (s)", onlyMariaDB: true},
-		{name: "statement", statements: "SET binlog_format = STATEMENT; DELETE FROM @ WHERE id = 2"},
-		{
-			name:        "loaded",
-			statements:  "SELECT 7 INTO OUTFILE '@.txt'; SET binlog_format = STATEMENT; LOAD DATA INFILE '@.txt' INTO TABLE @ (id)",
-			onlyMariaDB: true, // MySQL restricts the files
-		},
 		{name: "minimal", statements: "SET binlog_row_image = MINIMAL; UPDATE @ SET n = 9; DELETE FROM @ WHERE id = 1"},
 		{name: "rolled_back", statements: "XA START '@'; INSERT INTO @ (id) VALUES (9); XA END '@'; XA PREPARE '@'; " +
 			"XA ROLLBACK '@'; INSERT INTO @ (id) VALUES (8)"},
@@ -114,6 +108,9 @@ func TestSmokeRepairs(t *testing.T) {
 				"added":     readsAddedTables,
 				"suspended": suspendsOneTable,
 				"gaps":      repairsGapsInTheLog,
+				"logged":    repairsWhatStatementsReach,
+				"inexact":   suspendsAtInexactValues,
+				"labels":    repairsReorderedLabels,
 			} {
 				t.Run(name, func(t *testing.T) {
 					test(newPipeline(newDatabase(t, s, bootstrap, name, nil), bootstrap))
@@ -349,6 +346,81 @@ func suspendsOneTable(p *pipeline) {
 	p.awaitTables("suspended.bad suspended")
 	p.exec("ALTER TABLE bad DROP `a-b`")
 	p.awaitEqual("bad")
+	p.awaitTables()
+}
+
+// Each of these statements has all tables of its database read again, so it would hide a failure among the migrations.
+func repairsWhatStatementsReach(p *pipeline) {
+	const asStatement = "SET binlog_format = STATEMENT; "
+	p.create("t")
+	p.exec("CREATE VIEW xview AS SELECT * FROM t; CREATE TABLE xlog (id int)",
+		"CREATE TRIGGER xtrigger AFTER INSERT ON xlog FOR EACH ROW DELETE FROM t WHERE id = NEW.id",
+		"CREATE DATABASE percona; CREATE TABLE percona.checksums (n int)")
+	p.worker.Put(p.name, p.config)
+	p.awaitEqual("t")
+	p.exec(asStatement+"REPLACE INTO `percona`.`checksums` SELECT COUNT(*) FROM t", "SET binlog_format = ROW",
+		"INSERT INTO t (id) VALUES (4)")
+	p.awaitEqual("t")
+	p.awaitTables()
+	p.replay()
+	if p.reads["t"] != 0 {
+		p.Errorf("a checksum has had %d rows read again", p.reads["t"])
+	}
+
+	statements := []string{"UPDATE xview SET n = 9", "INSERT INTO xlog VALUES (1)"}
+	if p.server.mariaDB { // MySQL restricts the files
+		statements = append(statements, "SELECT 7 INTO OUTFILE 't.txt'; LOAD DATA INFILE 't.txt' INTO TABLE t (id)")
+	}
+	for _, statement := range statements {
+		p.exec(asStatement + statement)
+		p.awaitEqual("t")
+		p.awaitTables()
+	}
+}
+
+// A new connector replaces no value until its configuration asks for that.
+func suspendsAtInexactValues(p *pipeline) {
+	p.create("good")
+	p.exec("SET sql_mode = 'ALLOW_INVALID_DATES'",
+		"CREATE TABLE a_zero (id int PRIMARY KEY, day date); INSERT INTO a_zero VALUES (1, '0000-00-00')",
+		"CREATE TABLE b_wide (id int PRIMARY KEY, n bigint unsigned)",
+		"CREATE TABLE c_null (id int PRIMARY KEY, day date); CREATE TABLE d_row (id int PRIMARY KEY, day date NOT NULL)")
+	p.worker.Put(p.name, p.config)
+	p.awaitEqual("good")
+	p.exec("SET sql_mode = 'ALLOW_INVALID_DATES'", "INSERT INTO b_wide VALUES (1, 18446744073709551615)",
+		"INSERT INTO c_null VALUES (1, '2023-02-30'); INSERT INTO d_row VALUES (1, '2023-02-30')",
+		"DELETE FROM good WHERE id = 1")
+	p.awaitEqual("good")
+	p.awaitTables("inexact.a_zero suspended", "inexact.b_wide suspended", "inexact.c_null suspended",
+		"inexact.d_row suspended")
+	if len(p.rows) != 1 {
+		p.Errorf("the topics have %v", p.rows)
+	}
+
+	p.exec("DELETE FROM d_row; DELETE FROM good WHERE id = 2")
+	p.awaitEqual("good")
+	p.config[convertingProperty] = "warn"
+	p.worker.Put(p.name, p.config)
+	p.awaitTables()
+	wait.Until(p, "the rows with replaced values", func() bool {
+		p.replay()
+		return len(p.rows["a_zero"])+len(p.rows["b_wide"])+len(p.rows["c_null"]) == 3
+	})
+}
+
+// The server prints both labels as ?, and by the time the task looks one up, they have changed places.
+func repairsReorderedLabels(p *pipeline) {
+	p.exec("GRANT CREATE TEMPORARY TABLES ON labels.* TO capture",
+		"CREATE TABLE xvotes (id int PRIMARY KEY, vote enum('👍', '👎')) COLLATE utf8mb4_bin",
+		"INSERT INTO xvotes VALUES (1, '👍')")
+	p.create("t")
+	p.worker.Put(p.name, p.config)
+	p.awaitEqual("t")
+	p.whileStopped(func() {
+		p.exec("CREATE TABLE votes (PRIMARY KEY (id)) SELECT * FROM xvotes",
+			"ALTER TABLE votes MODIFY vote enum('👎', '👍') COLLATE utf8mb4_bin")
+	})
+	p.awaitEqual("votes")
 	p.awaitTables()
 }
 

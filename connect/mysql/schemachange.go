@@ -64,7 +64,9 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	return s.publish(ctx, e, changes)
 }
 
-// dataStatement handles a change to rows that was logged as a statement.
+// dataStatement handles a change to rows that was logged as a statement. Through a view or a trigger it can change
+// other tables than it names, and the documented privileges do not show triggers. So all tables of the databases that
+// it writes to are suspect. Those of other databases are not, or a monitor's heartbeat would have them read for ever.
 func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) error {
 	if s.foreign {
 		return nil
@@ -73,7 +75,17 @@ func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) err
 		return err
 	}
 	s.warn(statementWarning)
-	for _, id := range s.catalog.Targets(statement) {
+	written := map[string]bool{}
+	for _, name := range s.catalog.WrittenNames(statement) {
+		written[s.catalog.Key(name).Namespace] = true
+	}
+	var reached []cdc.TableID
+	for table := range s.catalog.Tables() {
+		if written[s.catalog.Key(table.ID).Namespace] {
+			reached = append(reached, table.ID)
+		}
+	}
+	for _, id := range reached {
 		s.catalog.MarkWritten(id)
 		s.suspectWithDescendants(id, "a session with binlog_format=STATEMENT or MIXED")
 	}
@@ -153,8 +165,6 @@ func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change
 			changes[0] = ddl.Change{ID: cdc.TableID{Namespace: statement.Database}, SQL: statement.SQL}
 		} else if strings.HasPrefix(strings.ToUpper(c.SQL), "UNIQUE") && t.mariaDB { // there it keeps the first word
 			changes[0].SQL = statement.SQL
-		} else if statement.Printed && c.Table != nil && t.captures(c.ID) {
-			t.resolveLabels(c.Table)
 		}
 		return changes, nil
 	case !slices.ContainsFunc(failure.Tables, t.captures):

@@ -70,6 +70,12 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 	if v.at, err = v.conn.logEnd(t.variables); err != nil {
 		return nil, err
 	}
+	// MariaDB's position and MySQL's GTIDs have only the committed transactions, and a lock waits for the others.
+	if v.locker == nil && !t.mariaDB && !t.usesGTIDs() {
+		if err := t.awaitCommits(ctx, v.conn); err != nil {
+			return nil, err
+		}
+	}
 	v.at.seconds = time.Now().Unix()
 	v.at.snapshot = true
 	v.at.stale = v.at.gtids != "" && !t.usesGTIDs()
@@ -274,10 +280,16 @@ func (t *task) define(ctx context.Context, at offset, statements []ddl.Statement
 		changes, err := t.apply(ctx, statement)
 		if failure, ok := errors.AsType[*ddl.Error](err); ok && !t.failsAtStatement() {
 			changes = t.forget(statement, failure)
-			err = t.suspend(changes[0].Altered, tableError{fmt.Errorf("cannot read its definition: %w", failure)})
+			cause := fmt.Errorf("cannot read its definition: %w", failure)
+			err = t.suspend(changes[0].Altered, cdc.TableError{Err: cause})
 		}
 		if err != nil {
 			return nil, err
+		}
+		for _, c := range changes {
+			if statement.Printed && c.Table != nil && t.captures(c.ID) {
+				t.resolveLabels(c.Table)
+			}
 		}
 		all = append(all, changes...)
 	}

@@ -347,7 +347,8 @@ func (s *stream) close(e event) offset {
 }
 
 const statementWarning = "changes were logged as statements, because a session set binlog_format to STATEMENT or " +
-	"MIXED; they have no events, and go unnoticed if they are made through a view or by a trigger; set it to ROW there"
+	"MIXED; they have no events, and go unnoticed if a view or a trigger makes them in another database; " +
+	"set it to ROW there"
 
 func (s *stream) query(ctx context.Context, e event) error {
 	q, err := parseQuery(e)

@@ -60,7 +60,7 @@ func (s *settings) describeTable(definition *ddl.Table, source *connect.Schema) 
 	}
 	var err error
 	if t.Table, err = s.NewTable(id, columns, definition.Key, source); err != nil {
-		return nil, tableError{err}
+		return nil, cdc.TableError{Err: err}
 	}
 	t.HasUniqueIndex = slices.ContainsFunc(definition.Indexes, func(index ddl.Index) bool { return index.Unique })
 	values := t.Value.Fields

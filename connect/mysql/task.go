@@ -122,6 +122,13 @@ func (t *task) prepare(ctx context.Context) error {
 	for _, p := range problems {
 		t.warn(p.Message)
 	}
+	tables, err := t.capturedTables(ctx)
+	if err != nil {
+		return err
+	}
+	if err := t.emitter.ClaimTopics(ctx, tables); err != nil {
+		return err
+	}
 	t.resetCatalog()
 	t.report(connect.Progress{Activity: "reading the schema history topic " + t.history.topic})
 	warning, err := t.history.prepare(ctx)

@@ -111,11 +111,15 @@ func (f *field) year(y int) int {
 	return y + 1900
 }
 
-// civil converts a DATE, DATETIME or TIMESTAMP. A zero date is null, or else the default or 1970.
+var errZeroDate = errors.New("a date with a zero month or day does not exist, and can only be written as null, or in " +
+	"a NOT NULL column as the default or 1970; update such rows")
+
+// civil converts a DATE, DATETIME or TIMESTAMP. If a zero date is accepted, it is null, or else the default or 1970.
 func (f *field) civil(c civil) (any, error) {
-	if c.isZero() && f.warnings != nil { // old schemas use such dates for "none", so they never fail a task
-		f.warnings.Add(f.warning("a date with a zero month or day does not exist, so it is written as null, or in a " +
-			"NOT NULL column as the default or 1970; update such rows"))
+	if c.isZero() {
+		if err := f.approximate(errZeroDate); err != nil {
+			return nil, err
+		}
 	}
 	switch {
 	case !c.isZero():

@@ -81,7 +81,7 @@ type field struct {
 	warnings *cdc.Warnings // nil without a task
 }
 
-// errInexact marks the error of a value that could be approximated, but that the configuration rejects.
+// errInexact marks the error of a value that could be approximated, but that the policy rejects.
 var errInexact = errors.New("inexact value")
 
 // warning returns the lasting warning about values that records do not hold exactly.
@@ -96,10 +96,13 @@ func (f *field) warning(problem string) cdc.Warning {
 
 // approximate returns nil if an approximation may stand for a value, and warns then.
 func (f *field) approximate(cause error) error {
-	if f.warnings == nil || f.warnings.Tolerate(f.warning(cause.Error())) {
+	if f.warnings == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", errInexact, cdc.ChangedValues.Stop(cause))
+	if err := f.warnings.Accept(f.warning(cause.Error()), cause); err != nil {
+		return fmt.Errorf("%w: %w", errInexact, err)
+	}
+	return nil
 }
 
 func (m *typeMapper) newField(c *ddl.Column) *field {

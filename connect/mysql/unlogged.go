@@ -31,7 +31,8 @@ func divergenceProperties() connect.ConfigDef {
 		Doc: "What the task does if a DDL statement changes rows or their keys without row events, or a table " +
 			"cannot be captured. With `correct` and `warn` it continues, and the topic has a warning until it is " +
 			"repaired. `fail` fails the task, and `adaptive` does so if it cannot repair the topic. `ignore` does " +
-			"nothing, as Debezium does, and a start with it dismisses earlier warnings.",
+			"nothing, as Debezium does, and a start with it dismisses earlier warnings. Unless this is set, a new " +
+			"connector suspends the table where no repair would help.",
 	}}
 }
 

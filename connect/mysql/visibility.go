@@ -2,19 +2,25 @@ package mysql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// maxChunkWait is how long the stream stands still for a transaction to become visible.
-const maxChunkWait = 250 * time.Millisecond
+const (
+	// maxChunkWait is how long the stream stands still for a transaction to become visible.
+	maxChunkWait = 250 * time.Millisecond
+	// commitPoll is the time between two checks of that.
+	commitPoll = 2 * time.Millisecond
+)
 
 // visibility tracks the transactions that the stream has had, but that queries may not see. A chunk without
 // them would follow their records with older values.
@@ -93,7 +99,7 @@ func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting stri
 		if visible, err := s.isVisible(&watch); visible || err != nil {
 			return "", err
 		}
-		if err := retry.Sleep(ctx, 2*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, commitPoll); err != nil {
 			return "", err
 		}
 	}
@@ -127,6 +133,27 @@ func (s *stream) isVisible(watch *commitWatch) (bool, error) {
 		}
 	}
 	return executed.Contain(s.done), nil
+}
+
+// awaitCommits waits until MySQL has committed the transactions that it has logged. The end of the binary log follows
+// them, so a snapshot that did not see them would lose them.
+func (t *task) awaitCommits(ctx context.Context, c *conn) error {
+	t.report(connect.Progress{Activity: "waiting for the transactions that are committing"})
+	watch := commitWatch{ordered: t.variables["binlog_order_commits"] == "ON"}
+	deadline := time.Now().Add(t.cfg.Millis("snapshot.lock.timeout.ms"))
+	for {
+		committing, err := c.committing()
+		if err != nil || watch.observe(committing) {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return errors.New("cannot start the snapshot, because logged transactions are not committed yet, as while " +
+				"they wait for a semisynchronous replica; raise snapshot.lock.timeout.ms, or set gtid_mode=ON")
+		}
+		if err := retry.Sleep(ctx, commitPoll); err != nil {
+			return err
+		}
+	}
 }
 
 // commitWatch finds out, without GTIDs, when MySQL has committed all transactions that it had logged at one

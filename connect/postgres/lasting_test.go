@@ -224,6 +224,7 @@ func compactedTopic(d *database) {
 		"topic.creation.default.partitions":         "1",
 		"topic.creation.default.replication.factor": "1",
 		"topic.creation.default.cleanup.policy":     "compact",
+		cdc.DivergenceProperty:                      "warn",
 	})
 	worker := workertest.Start(d, testbed.WorkerProperties(bootstrap, "connect"), Plugins())
 	worker.Put(d.name, d.config)

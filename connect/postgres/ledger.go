@@ -68,6 +68,11 @@ func (t topicState) inDoubt() bool {
 	return t.Origin != "" || t.Unread != "" || t.Flaw != "" || len(t.UnreadParts) > 0
 }
 
+// getsOtherKey reports whether the key has changed between the settlements before t and in next.
+func (t topicState) getsOtherKey(next topicState) bool {
+	return t.OID == next.OID && (t.Flaw == flawRekeyed || t.Origin == originExisting || !t.Key.equal(next.Key))
+}
+
 // origin is what a table was before it began to feed a topic.
 type origin string
 

@@ -109,7 +109,7 @@ func movedRow(d *database) {
 		d.exec("VACUUM t")
 		offsets := d.oneByOne(nil, "t r [1] first")
 		d.exec("UPDATE t SET n = n WHERE n = 3", "SELECT 1 / count(*) FROM t WHERE n = 3 AND ctid = '(0,1)'")
-		d.oneByOne(offsets, "t r [3] first_in_data_collection")
+		d.oneByOne(offsets, "t t", "t r [3] first_in_data_collection")
 		d.exec(
 			"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'moved_"+name+"'",
 			"DROP PUBLICATION IF EXISTS "+quote(name),

@@ -116,7 +116,6 @@ func deferrableKey(d *database) {
 	d.exec("UPDATE seats SET place = 2")
 	d.fix(d.problem(false, "would make UPDATE and DELETE fail"))
 	d.expect(d.start(nil), "seats r [2] last")
-	d.awaitWarning("the key of public.seats is deferrable")
 	d.exec("UPDATE seats SET place = 3")
 }
 

@@ -30,9 +30,9 @@ func (l *ledger) withPart(root string, part, xid uint32) *ledger {
 }
 
 // withRootTruncated returns the ledger after the truncate event of a table, which gives each of its
-// partitions a new file.
+// partitions a new file. A table that is not settled yet has no stamps, but its settlement needs the transaction too.
 func (l *ledger) withRootTruncated(root string, xid uint32) *ledger {
-	if len(l.Topics[root].Stamps) == 0 {
+	if topic := l.Topics[root]; len(topic.Stamps) == 0 && topic.Origin != originCreated {
 		return l
 	}
 	return l.withTopic(root, func(topic *topicState) {
@@ -87,19 +87,33 @@ func hasNewFile(earlier, current map[uint32]partStamp) bool {
 	return false
 }
 
+// fileOrigin is where a table has got its file from since the last settlement.
+type fileOrigin int
+
+const (
+	fileUnchanged fileOrigin = iota
+	fileOfRewrite
+	fileOfTruncator // a transaction whose truncation the stream has had, and which may have rewritten the table too
+)
+
 // settleFile records the file of a table without partitions as its only stamp, if it can be made unlogged: the server
-// rejects that for one that a publication lists. It reports whether the table has a new file for another reason than
-// a truncation in the stream.
-func settleFile(topic topicState, t tableInfo, srv *server) (_ topicState, rewritten bool) {
+// rejects that for one that a publication lists.
+func settleFile(topic topicState, t tableInfo, srv *server) (topicState, fileOrigin) {
 	earlier, known := topic.Stamps[t.oid]
-	sameFile := earlier.File == t.file || earlier.File == 0 && t.alteredXID == topic.TruncatedXID
+	truncated := earlier.File == 0 && t.alteredXID == topic.TruncatedXID
 	topic.Stamps = nil
 	topic.TruncatedXID = 0
 	if topic.Member == 0 || srv.listed[t.oid].oid != 0 || !strings.Contains(srv.operations, "t") {
-		return topic, false
+		return topic, fileUnchanged
 	}
 	topic.Stamps = map[uint32]partStamp{t.oid: {File: t.file}}
-	return topic, known && !sameFile
+	switch {
+	case !known, earlier.File == t.file:
+		return topic, fileUnchanged
+	case truncated:
+		return topic, fileOfTruncator
+	}
+	return topic, fileOfRewrite
 }
 
 // follows reports whether a transaction ID is later than another. IDs wrap around.

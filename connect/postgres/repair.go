@@ -3,7 +3,6 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -50,10 +49,14 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 			t.warnOfColumns(ctx, topic, current, altered) // its shape has no file that would show a conversion
 		}
 		if !info.partitioned {
-			var rewritten bool
-			if topic, rewritten = settleFile(topic, info, srv); rewritten && len(altered) == 0 {
+			var origin fileOrigin
+			topic, origin = settleFile(topic, info, srv)
+			if len(altered) == 0 && t.isRewritten(ctx, info, origin) {
 				t.warnOfRewrite(ctx, old.Topics[name], info.id, cmp.Or(t.reconciledXID, old.Horizon))
 			}
+		}
+		if earlier.Topics[name].getsOtherKey(topic) {
+			t.emitter.Repairs.Resume(info.id)
 		}
 		moveHorizon = moveHorizon ||
 			slices.ContainsFunc(current.columns, func(a attribute) bool { return a.changedSince(old.Horizon) })
@@ -66,15 +69,32 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 	t.reconciledXID = uint32(srv.oldestXID)
 }
 
+// sampledRows is how many rows of a table show whether it was rewritten. A rewrite puts its rows first.
+const sampledRows = 100
+
+// isRewritten reports whether a table's file is from a rewrite. If the last transaction to alter the table truncated
+// it, the order of that transaction's commands decides: TRUNCATE updates pg_class before any row is inserted, and a
+// rewrite does so after it has copied the rows.
+func (t *task) isRewritten(ctx context.Context, info tableInfo, origin fileOrigin) bool {
+	if origin != fileOfTruncator || !t.mirrors(info.id) {
+		return origin == fileOfRewrite
+	}
+	query := fmt.Sprintf(`SELECT count(*) FROM (SELECT xmin AS x, cmin AS command FROM ONLY %s LIMIT %d) t, pg_class c
+		WHERE c.oid = %d AND x = c.xmin AND command::text::int8 <= c.cmin::text::int8`,
+		quoteTable(info.id), sampledRows, info.oid)
+	copiedRows, err := t.count(ctx, query)
+	// A table that is locked, as by the next TRUNCATE, is worth a repair but not a warning that needs an operator.
+	return copiedRows > 0 || err != nil && t.emitter.Repairs.Automatic()
+}
+
 // warnOfRewrite adds the warning about a table that has got a new file since a transaction, and so may have been
 // unlogged. SET LOGGED gives all rows its own transaction ID, whereas VACUUM FULL and CLUSTER keep theirs.
 func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.TableID, since uint32) {
 	if topic.Flaw != "" || topic.Origin != "" || !t.mirrors(id) {
 		return
 	}
-	const sample = 100
 	query := fmt.Sprintf("SELECT count(*) FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) t WHERE age(x) > age('%d'::xid)",
-		quoteTable(id), sample, since)
+		quoteTable(id), sampledRows, since)
 	if olderRows, err := t.count(ctx, query); err == nil && olderRows > 0 {
 		return
 	}
@@ -315,7 +335,7 @@ func (s repairSource) Truncate(ctx context.Context, id cdc.TableID) error {
 	}
 	current.id = id
 	t, err := s.newTable(ctx, current)
-	if errors.As(err, new(tableError)) {
+	if cdc.IsTableError(err) {
 		return nil // the reading reports it
 	} else if err != nil {
 		return err
@@ -338,14 +358,9 @@ func (t *task) emitTruncate(ctx context.Context, of *table, source *sourceBlock)
 	})
 }
 
-// tableError is why the records of one table cannot be made, whatever its rows are.
-type tableError struct{ error }
-
-func (e tableError) Unwrap() error { return e.error }
-
 // suspendAt suspends a table if that is what an error concerns, and returns any other error.
 func (t *task) suspendAt(id cdc.TableID, err error) error {
-	if !errors.As(err, new(tableError)) || !t.streams() {
+	if !cdc.IsTableError(err) || !t.streams() {
 		return err
 	}
 	return t.emitter.Repairs.Suspend(id, err)

@@ -221,6 +221,7 @@ func TestSmokeRepairsOfRewrites(t *testing.T) {
 	r := newRepairRig(t, `CREATE SCHEMA other;
 		CREATE TABLE loaded (id int PRIMARY KEY); INSERT INTO loaded VALUES (1), (2);
 		CREATE TABLE reloaded (id int PRIMARY KEY); INSERT INTO reloaded VALUES (1);
+		CREATE TABLE at_once (id int PRIMARY KEY); INSERT INTO at_once VALUES (1);
 		CREATE TABLE vacuumed (id int PRIMARY KEY); INSERT INTO vacuumed VALUES (1);
 		CREATE TABLE truncated (id int PRIMARY KEY); INSERT INTO truncated VALUES (1);
 		CREATE TABLE parted (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
@@ -234,9 +235,50 @@ func TestSmokeRepairsOfRewrites(t *testing.T) {
 		"ALTER TABLE loaded SET UNLOGGED", "UPDATE loaded SET id = id * 3", "ALTER TABLE loaded SET LOGGED",
 		"TRUNCATE reloaded", "ALTER TABLE reloaded SET UNLOGGED", "INSERT INTO reloaded VALUES (1), (2)",
 		"ALTER TABLE reloaded SET LOGGED",
+		`BEGIN; TRUNCATE at_once; ALTER TABLE at_once SET UNLOGGED; INSERT INTO at_once VALUES (1), (2);
+			ALTER TABLE at_once SET LOGGED; COMMIT`,
+		"CREATE UNLOGGED TABLE born (id int PRIMARY KEY); INSERT INTO born VALUES (1)", "ALTER TABLE born SET LOGGED",
+		"CREATE TABLE emptied (id int PRIMARY KEY)", "TRUNCATE emptied; INSERT INTO emptied VALUES (1)",
 		"ALTER TABLE parted ALTER n TYPE int USING n + 1", "INSERT INTO parted VALUES (2, 0)")
-	r.expectEqual("loaded", "reloaded", "parted")
-	for table, want := range map[string]string{"vacuumed": "r", "truncated": "rc"} {
+	r.expectEqual("loaded", "reloaded", "at_once", "born", "parted")
+	for table, want := range map[string]string{"vacuumed": "r", "truncated": "rc", "emptied": "c"} {
+		if _, operations := r.replay(table); operations != want {
+			t.Errorf("%s has the events %s, want %s", table, operations, want)
+		}
+	}
+}
+
+// A new connector repairs what a deferrable key does to a topic, and suspends a table before it writes a wrong record.
+func TestSmokeWrongRecordsAreRepairedOrNotWritten(t *testing.T) {
+	r := newRepairRig(t, `CREATE TABLE shifted (id int PRIMARY KEY DEFERRABLE, n int);
+		CREATE TABLE replaced (id int PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, n int);
+		CREATE TABLE moved (id int PRIMARY KEY DEFERRABLE, n int);
+		ALTER TABLE shifted REPLICA IDENTITY FULL; ALTER TABLE replaced REPLICA IDENTITY FULL;
+		ALTER TABLE moved REPLICA IDENTITY FULL; INSERT INTO shifted VALUES (1, 1), (2, 2);
+		INSERT INTO replaced VALUES (1, 1); INSERT INTO moved VALUES (1, 1), (2, 2);
+		CREATE TABLE early (id int PRIMARY KEY, span interval); INSERT INTO early VALUES (1, '1 month');
+		CREATE TABLE late (id int PRIMARY KEY, n numeric);
+		CREATE TABLE coded (id int PRIMARY KEY, code int NOT NULL); INSERT INTO coded VALUES (1, 0), (2, 7);
+		CREATE TABLE "заказы" (id int PRIMARY KEY); INSERT INTO "заказы" VALUES (1);
+		CREATE TABLE "товары" (id int PRIMARY KEY); INSERT INTO "товары" VALUES (2)`,
+		map[string]string{"message.key.columns": "public.coded:code", "errors.tolerance": "all"})
+	r.exec("INSERT INTO late VALUES (1, 'NaN')", "DELETE FROM coded WHERE id = 2", "UPDATE moved SET id = id + 10")
+	for _, want := range []string{
+		"public.early is suspended: cannot convert row 1 of the snapshot of public.early: column span",
+		"public.late is suspended: cannot convert the change of public.late",
+		"public.coded is suspended: the replica identity of public.coded lacks a key column",
+		"public.товары is suspended: public.товары would share the topic p.public.______ with public.заказы",
+	} {
+		r.expectStatus(want)
+	}
+	r.exec("UPDATE early SET span = NULL", "UPDATE late SET n = NULL", "ALTER TABLE coded REPLICA IDENTITY FULL",
+		`DROP TABLE "товары"`, "UPDATE shifted SET id = id + 1",
+		"BEGIN; INSERT INTO replaced VALUES (1, 2); DELETE FROM replaced WHERE n = 1; COMMIT",
+		"INSERT INTO moved VALUES (3, 3)")
+	testbed.Consume(r, r.bootstrap, "p.public.moved", 9) // the stream has passed the corrections
+	r.worker.Do("POST", "/connectors/c/tasks/0/restart", nil, nil)
+	r.expectEqual("shifted", "replaced", "moved", "early", "late", "coded")
+	for table, want := range map[string]string{"moved": "rrdcdcc", "early": "r", "______": "r"} {
 		if _, operations := r.replay(table); operations != want {
 			t.Errorf("%s has the events %s, want %s", table, operations, want)
 		}

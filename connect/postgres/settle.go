@@ -31,6 +31,16 @@ func (s settlement) feedsTopic(t tableInfo) (feeds, sent bool) {
 	return feeds, sent
 }
 
+// feeding returns the tables that feed a topic.
+func (s settlement) feeding() (ids []cdc.TableID) {
+	for _, t := range s.server.tables {
+		if feeds, _ := s.feedsTopic(t); feeds {
+			ids = append(ids, t.id)
+		}
+	}
+	return ids
+}
+
 // baseline returns a ledger in which no topic lacks anything. If a snapshot is about to read the
 // tables, it includes those that are not published.
 func (s settlement) baseline(snapshot bool) *ledger {
@@ -125,11 +135,16 @@ func (s settlement) settleTopic(topic topicState, t tableInfo, roots oidSet) top
 	}
 	wasPublished := func(ancestor tableInfo) bool { return roots.has(s.server.listed[ancestor.oid].oid) }
 	member := s.membership(t)
+	rewritten := !t.partitioned && t.file != t.oid && t.alteredXID != topic.TruncatedXID // its first file has its OID
 	switch {
 	case member != 0 && member != topic.Member && (topic.Origin == "" || topic.Member != 0):
 		topic.Flaw = flawRepublished
 		topic.Unread = missed
 	case topic.Origin == "":
+	case topic.Origin == originCreated && s.server.allTables && rewritten:
+		// It may have been loaded while it was unlogged, and so in no publication.
+		topic.Unread = unreadRows
+		topic.Flaw = cmp.Or(topic.Flaw, flawRepublished)
 	case topic.Origin == originCreated && (s.server.allTables || s.createdUnder(t, wasPublished)):
 		// The stream has had all its rows.
 	case s.server.sendsInserts && topic.Member == 0:

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -164,7 +163,7 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 	}
 	t, _, err := s.open(ctx, r)
 	o := &s.position
-	if errors.As(err, new(tableError)) { // the repair of the suspended table takes over
+	if cdc.IsTableError(err) { // the repair of the suspended table takes over
 		o.ledger = o.ledger.truncated(r)
 	}
 	if err != nil {
@@ -442,6 +441,9 @@ func (s *snapshot) read(ctx context.Context, r reading, done string, start *offs
 
 	readsAllRows := !q.custom && r.part == 0
 	if readsAllRows && q.args == nil {
+		if err := s.discardFirstReading(ctx, r, t, *start.snapshot); err != nil {
+			return err
+		}
 		s.emitter.Warnings.BeginRead(r.id)
 	}
 	if err := s.emitRows(ctx, r, t, q, progress); err != nil {
@@ -451,6 +453,18 @@ func (s *snapshot) read(ctx context.Context, r reading, done string, start *offs
 		s.emitter.Warnings.EndRead(r.id)
 	}
 	return nil
+}
+
+// discardFirstReading emits a truncate event if an interrupted table starts again from its first row, and has no key
+// by which the new records would replace the earlier ones.
+func (s *snapshot) discardFirstReading(ctx context.Context, r reading, t *table, interrupted snapshotProgress) error {
+	// The stream has also had the rows that row-level security hides, and the reading would not bring them back.
+	if interrupted.table != r.oid || t.Key != nil || r.truncate || r.rowSecurity {
+		return nil
+	}
+	s.position.snapshot = &snapshotProgress{done: interrupted.done, added: interrupted.added}
+	s.position.after = nil
+	return s.emitTruncate(ctx, t, &s.source)
 }
 
 // rowQuery is the query of a reading.

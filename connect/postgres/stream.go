@@ -41,6 +41,7 @@ type stream struct {
 	source        sourceBlock
 
 	changedSums checksums // by the current transaction
+	takenKeys   takenKeys // likewise
 	// lastDescribed are the last two tables that were described since the last change, in that order.
 	lastDescribed [2]uint32
 
@@ -191,6 +192,7 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 	s.incremental.remember(xid)
 	s.inTransaction = true
 	s.current = mark{xid: xid}
+	s.takenKeys = takenKeys{}
 	s.micros = micros
 	s.committed = commit + 1
 	s.lag = max(0, time.Since(time.UnixMicro(micros)))
@@ -326,6 +328,7 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	} else {
 		s.sumChange(t, op, nil, after)
 	}
+	s.watchDeferrableKey(t, op, before, after)
 	if done == cdc.StepLast && !s.emitter.Transactions {
 		return nil
 	}
@@ -350,6 +353,12 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 	c.Before = nil
 	c.After = nil
 	c.PartialBefore = part == 'K' && !t.keyInIdentity
+	if c.PartialBefore && c.Op == cdc.Delete {
+		warning := cdc.Warning{Fault: cdc.StaleRows, Table: t.ID, Message: unsentOldKey(t.ID), HasAllInserts: true}
+		if err := s.emitter.Diverge(warning); err != nil {
+			return err
+		}
+	}
 	c.NeedsHistory = s.stopsCompaction && after != nil && t.omitsValues(after)
 	if part == 'O' {
 		if t, err = s.refresh(ctx, t, &s.before); err != nil {

@@ -20,6 +20,7 @@ type table struct {
 	columns         []column
 	namespace, name any  // for the source block
 	keyInIdentity   bool // an old key in the stream has all columns of the record's key
+	deferrable      bool // two rows can have the record's key until their transaction ends
 	warnings        *cdc.Warnings
 }
 
@@ -87,7 +88,7 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	}
 	var err error
 	if result.Table, err = t.NewTable(rel.id, described, rel.key, t.sourceSchema); err != nil {
-		return nil, tableError{err}
+		return nil, cdc.TableError{Err: err}
 	}
 	if err := t.keepKeyDefaults(ctx, result); err != nil {
 		return nil, err
@@ -98,13 +99,7 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	}
 	if t.KeyOverride(rel.id, rel.columnNames()) == nil {
 		result.SparseKey = rel.sparse
-		if rel.deferrable {
-			conditions = append(conditions, fmt.Sprintf(
-				"the key of %s is deferrable, so a statement that shifts or swaps keys can give the delete of a key "+
-					"after the record of its new row; make the constraint NOT DEFERRABLE, or set message.key.columns",
-				rel.id,
-			))
-		}
+		result.deferrable = rel.deferrable
 	}
 	for i := range result.columns {
 		if !result.Uses(i) {
@@ -117,17 +112,19 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	// Without any replica identity there are no deletes, and validation has warned.
 	if !result.keyInIdentity && !t.Skips(cdc.Delete) &&
 		slices.ContainsFunc(rel.columns, func(a attribute) bool { return a.inIdentity }) {
-		conditions = append(conditions, fmt.Sprintf(
-			"deletes of %s get a wrong key, because its replica identity lacks a key column; run: ALTER TABLE %s REPLICA IDENTITY FULL;",
-			rel.id,
-			quoteTable(rel.id),
-		))
+		conditions = append(conditions, unsentOldKey(rel.id))
 	}
 	t.setConditions(rel.oid, conditions)
 	if rel.streamed {
 		return result, t.announceOldValues(result)
 	}
 	return result, nil
+}
+
+// unsentOldKey describes a table whose replica identity lacks a column of the record's key.
+func unsentOldKey(id cdc.TableID) string {
+	return fmt.Sprintf("the replica identity of %s lacks a key column, so PostgreSQL does not send the key of a "+
+		"deleted row, or the old key of an updated one; run: ALTER TABLE %s REPLICA IDENTITY FULL;", id, quoteTable(id))
 }
 
 // keepKeyDefaults gives the schema of a key the defaults that it had in the topic's first record. They are part of
@@ -195,8 +192,12 @@ func (t *table) decode(text *tuple) ([]any, error) {
 	for _, i := range text.unchanged {
 		c := &t.columns[i]
 		row[i] = c.unavailable
-		if name := t.relation.columns[i].name; c.lacksPlaceholder && !t.tolerate(name, "null or zero", errUnsent) {
-			return nil, fmt.Errorf("column %s: %w", name, cdc.ChangedValues.Stop(errUnsent))
+		if !c.lacksPlaceholder {
+			continue
+		}
+		name := t.relation.columns[i].name
+		if err := t.accept(name, "null or zero", errUnsent); err != nil {
+			return nil, fmt.Errorf("column %s: %w", name, err)
 		}
 	}
 	return row, nil
@@ -223,16 +224,17 @@ func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	case required, !notFinite && slices.Contains(t.KeyColumns, column):
 		return nil, cause
 	}
-	if !t.tolerate(t.relation.columns[column].name, replacement, cause) {
-		return nil, cdc.ChangedValues.Stop(cause)
+	if err := t.accept(t.relation.columns[column].name, replacement, cause); err != nil {
+		return nil, err
 	}
 	return value, nil
 }
 
-// tolerate reports whether a value that has an error may be replaced, and warns if so.
-func (t *table) tolerate(column, replacement string, cause error) bool {
+// accept returns nil if a value that has an error may be replaced, and warns then.
+func (t *table) accept(column, replacement string, cause error) error {
 	message := fmt.Sprintf("values of column %s.%s are replaced with %s: %v", t.qualified, column, replacement, cause)
-	return t.warnings.Tolerate(cdc.Warning{Fault: cdc.ChangedValues, Table: t.ID, Column: column, Message: message})
+	warning := cdc.Warning{Fault: cdc.ChangedValues, Table: t.ID, Column: column, Message: message}
+	return t.warnings.Accept(warning, cause)
 }
 
 // contradicted returns a corrected definition if a whole row has a null in a required column, or a

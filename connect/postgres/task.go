@@ -215,7 +215,7 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	if r.settings == nil {
 		return connect.Errors(r.problems)
 	}
-	return nil
+	return t.emitter.ClaimTopics(ctx, t.settlement(&r.server).feeding())
 }
 
 func (t *task) dropSlotOnStop(ctx context.Context) {
@@ -258,11 +258,16 @@ func (t *task) reject(id cdc.TableID, where string, cause error) error {
 	// Without a stream, nothing would resume a suspended table.
 	isDecided := t.cfg.IsSet(property) || t.cfg.IsSet("errors.tolerance") || cdc.IsStop(cause) || !t.streams()
 	switch {
+	case cdc.IsTableError(cause): // the properties for whole rows must not turn a replaced value into a lost row
+		return t.emitter.Repairs.RejectRow(id, fmt.Errorf("cannot convert %s: %w", where, cause))
 	case !isDecided && isReadAgain: // the repair fails, and the table's changes go on
 	case !isDecided:
 		return t.emitter.Repairs.Suspend(id, fmt.Errorf("cannot convert %s: %w", where, cause))
 	case mode == "fail":
-		return t.worker.Reject(where, cause)
+		if err := t.worker.Reject(where, cause); err != nil {
+			return err
+		}
+		fallthrough
 	case mode == "warn":
 		t.emitter.Warnings.Add(cdc.Warning{
 			Fault:     cdc.MissingRows,

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/repair"
 )
 
 // topicTask rejects one topic as the worker does, and keeps all offsets.
@@ -80,4 +81,48 @@ func TestTableWithoutATopicIsSkipped(t *testing.T) {
 	if insertInto(t, newTestEmitter(t, task, DivergenceProperty, "fail", ""), "a_b") == nil {
 		t.Error("the mode fail skips the table")
 	}
+}
+
+func TestSecondTableOfATopicIsSuspendedInEveryRun(t *testing.T) {
+	first := TableID{Namespace: "s", Name: "订单"}
+	second := TableID{Namespace: "s", Name: "客户"}
+	w := &fakeWorker{}
+	start := func(tables ...TableID) *Emitter {
+		t.Helper()
+		e := w.start(t)
+		if err := e.ClaimTopics(t.Context(), tables); err != nil {
+			t.Fatal(err)
+		}
+		return e
+	}
+	w.insert(t, start(first), first)
+
+	// The owner is idle, comes last, and in the end is not even captured.
+	for _, captured := range [][]TableID{{second, first}, {second}} {
+		e := start(captured...)
+		w.expectSuspended(t, "s.客户 would share the topic p.s.__ with s.订单")
+		e.Repairs.Resume(second)
+		w.insert(t, e, second)
+		w.expectRecords(t, 1)
+	}
+
+	e := start(first)
+	w.expectSuspended(t)
+	if warnings := e.Warnings.Messages(); len(warnings) > 0 {
+		t.Errorf("a table that never had a topic leaves the warnings %q", warnings)
+	}
+
+	w.mark = repair.Mark{} // the topic is deleted
+	w.insert(t, start(second), second)
+	w.expectRecords(t, 2)
+}
+
+// No offset names such a table, so it must come first.
+func TestTableWhoseNameIsTheTopicsKeepsIt(t *testing.T) {
+	w := &fakeWorker{}
+	tables := []TableID{{Namespace: "s", Name: "a b"}, {Namespace: "s", Name: "a_b"}}
+	if err := w.start(t).ClaimTopics(t.Context(), tables); err != nil {
+		t.Fatal(err)
+	}
+	w.expectSuspended(t, "s.a b would share the topic p.s.a_b with s.a_b")
 }

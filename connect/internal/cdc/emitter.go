@@ -116,8 +116,15 @@ func FormatUUID(id [16]byte) string {
 // a key change those two and a create event.
 func (e *Emitter) Change(ctx context.Context, c *Change) error {
 	t := c.Table
-	if t.WrongKey != "" && c.Op != Truncate {
-		e.Warnings.Add(Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey, Incurable: true})
+	warning := Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey, Incurable: true}
+	switch {
+	case t.WrongKey == "", c.Op == Truncate:
+	case t.Key == nil: // as in any table without a key, no record replaces that of another row
+		e.Warnings.Add(warning)
+	default:
+		if err := e.Diverge(warning); err != nil {
+			return err
+		}
 	}
 	before := t.value(c.Before)
 	after := t.value(c.After)

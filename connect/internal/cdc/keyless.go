@@ -8,8 +8,8 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// emitRow emits a record of a row. One without a key is skipped if its topic is compacted, unless the
-// table cannot be expected to have keys: for such a table, compaction is an error in the set-up.
+// emitRow emits a record of a row. One without a key is a fault of its table if the topic is compacted,
+// unless the table cannot be expected to have keys: for such a table, compaction is an error in the set-up.
 func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step Step) error {
 	id := c.Table.ID
 	position := func() connect.Position { return c.Position(step) }
@@ -19,21 +19,23 @@ func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step
 	if !lacksKey || e.settings.FailsAt(MissingRows) {
 		return e.emitRecord(ctx, id, position)
 	}
+	rejected := false
 	e.record.NeedsKey = func(error) {
-		e.Warnings.Add(Warning{
-			Fault: MissingRows,
-			Table: id,
-			Message: fmt.Sprintf(
-				"the topic of %s lacks rows that no unique index identifies, because they have no key and "+
-					"it has cleanup.policy=compact; add a primary key, set message.key.columns, or change the policy",
-				id,
-			),
-			Incurable: true,
-		})
-		e.Repairs.SkipRow()
-		e.record.Position = c.Position(step) // now with the warning
+		rejected = true
+		e.record.Position = connect.Position{} // it must not be stored without the warning
 	}
-	return e.emitRecord(ctx, id, position)
+	if err := e.emitRecord(ctx, id, position); err != nil || !rejected {
+		return err
+	}
+
+	e.Repairs.SkipRow()
+	message := fmt.Sprintf("the topic of %s lacks rows that no unique index identifies, because they have no key and "+
+		"it has cleanup.policy=compact; add a primary key, set message.key.columns, or change the policy", id)
+	if err := e.Diverge(Warning{Fault: MissingRows, Table: id, Message: message}); err != nil {
+		return err
+	}
+	e.task.Advance(position())
+	return nil
 }
 
 // EmitTruncate is EmitRow for a truncate event. Such an event has no key and no row, so a compacted topic
@@ -41,12 +43,12 @@ func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step
 func (e *Emitter) EmitTruncate(
 	ctx context.Context, id TableID, r connect.Record, position func() connect.Position,
 ) error {
+	if err := e.claimTopic(id); err != nil {
+		return err
+	}
 	if e.Repairs.Suspended(id) {
 		e.task.Advance(position())
 		return nil
-	}
-	if err := e.ClaimTopic(id); err != nil {
-		return err
 	}
 	e.Repairs.IsOutbox(id) // a warning needs the result, and Rejected cannot call the worker for it
 	rejected := false

@@ -65,9 +65,11 @@ func (f Fault) property() (name, silent string) {
 func (s *Settings) FailsAt(f Fault) bool { return reactionTo(f, s.cfg) == reactFail }
 
 // Stop adds the way to continue to the error with which a task fails at a fault.
-func (f Fault) Stop(cause error) error {
+func (f Fault) Stop(cause error) error { return stopError{f.withRemedy(cause)} }
+
+func (f Fault) withRemedy(cause error) error {
 	property, _ := f.property()
-	return stopError{fmt.Errorf("%w; to continue with a warning, set %s=warn", cause, property)}
+	return fmt.Errorf("%w; to continue with a warning, set %s=warn", cause, property)
 }
 
 type stopError struct{ error }
@@ -77,6 +79,67 @@ func (e stopError) Unwrap() error { return e.error }
 // IsStop reports whether an error is from Stop, and so one that the configuration has asked for.
 func IsStop(err error) bool { return errors.As(err, new(stopError)) }
 
+// TableError is an error that concerns one table, and that another attempt would not cure. It suspends that table.
+type TableError struct{ Err error }
+
+func (e TableError) Error() string { return e.Err.Error() }
+
+func (e TableError) Unwrap() error { return e.Err }
+
+// IsTableError reports whether an error wraps a TableError.
+func IsTableError(err error) bool { return errors.As(err, new(TableError)) }
+
+// IsStrict reports whether a table stops at a fault that no repair would cure. A connector that Debezium or an earlier
+// release has started goes on with a warning, as it did there, and so does one whose configuration chooses a mode.
+func (r *Repairs) IsStrict(f Fault) bool {
+	property, _ := f.property()
+	return r.state.Strict && !r.emitter.settings.cfg.IsSet(property)
+}
+
+// Accept applies the policy to a fault that no repair would cure, before its record is written. It adds the warning and
+// returns nil if the source may go on. Otherwise it returns the cause, as an error from Stop or as a TableError.
+func (w *Warnings) Accept(warning Warning, cause error) error {
+	switch {
+	case w.sparesOutbox(warning):
+	case reactionTo(warning.Fault, w.cfg) == reactFail:
+		return warning.Fault.Stop(cause)
+	case w.repairs.IsStrict(warning.Fault):
+		return TableError{Err: warning.Fault.withRemedy(cause)}
+	default:
+		warning.Incurable = warning.Fault != ChangedValues // which is incurable by its kind
+		w.Add(warning)
+	}
+	return nil
+}
+
+// Diverge is Accept for a fault in the rows or keys of a topic. It suspends the table if it may not go on, and returns
+// an error if the task must fail.
+func (e *Emitter) Diverge(warning Warning) error {
+	err := e.Warnings.Accept(warning, errors.New(warning.Message))
+	if IsTableError(err) {
+		return e.Repairs.stopTable(warning.Table, err)
+	}
+	return err
+}
+
+// RejectRow suspends the table of a row that has a value which the records cannot hold. A reading that is only for a
+// verification changes no state, and ends with a doubt.
+func (r *Repairs) RejectRow(id TableID, cause error) error {
+	r.SkipRow()
+	if r.chunk.row.Visited {
+		return nil
+	}
+	return r.stopTable(id, cause)
+}
+
+// stopTable is Suspend, unless there is no stream that could resume the table.
+func (r *Repairs) stopTable(id TableID, cause error) error {
+	if !r.emitter.settings.streams() {
+		return cause
+	}
+	return r.Suspend(id, cause)
+}
+
 func policyProperties() connect.ConfigDef {
 	return connect.ConfigDef{
 		{
@@ -84,14 +147,16 @@ func policyProperties() connect.ConfigDef {
 			Default: "warn",
 			Values:  []string{"fail", "warn", "skip"},
 			Doc: "Whether a value that its type in the records cannot hold is an error of its row, or becomes null or " +
-				"an approximation, with or without a warning. A start with `skip` dismisses earlier warnings about values.",
+				"an approximation, with or without a warning. A start with `skip` dismisses earlier warnings about " +
+				"values. Unless this is set, a new connector suspends the table instead.",
 		},
 		{
 			Name:    DivergenceProperty,
 			Default: "warn",
 			Values:  []string{"warn", "fail", "ignore"},
 			Doc: "Whether the task continues with a warning, fails, or continues silently if it cannot keep the rows and " +
-				"keys of a topic right. A start with `ignore` dismisses earlier warnings about that.",
+				"keys of a topic right. A start with `ignore` dismisses earlier warnings about that. " +
+				"Unless this is set, a new connector suspends the table where no repair would help.",
 		},
 	}
 }

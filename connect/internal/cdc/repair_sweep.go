@@ -68,7 +68,7 @@ func (r *Repairs) ownerOf(ctx context.Context, db Database, id TableID) (owner, 
 	topic := r.route(id).Topic
 	o := owner{prefix: s.Prefix, table: id, routed: topic != s.Topic(id.Namespace, id.Name)}
 	for _, other := range tables {
-		o.shared = o.shared || other != id && r.route(other).Topic == topic
+		o.shared = o.shared || other != id && !r.isDisplaced(other) && r.route(other).Topic == topic
 	}
 	return o, err
 }

@@ -99,6 +99,8 @@ type job struct {
 	// Wanted is what has come up since the current pass started, so that it takes another.
 	Wanted need `json:"wanted,omitzero"`
 	Pass   pass `json:"pass,omitzero"`
+	// Displaced is set if the table was suspended because it has no topic of its own.
+	Displaced bool `json:"displaced,omitempty"`
 
 	started    time.Time // of the pass, if that was in this run
 	firstFault time.Time // since the last pass started
@@ -140,8 +142,12 @@ func (j *job) underWay() bool { return !connectstatus.Table{State: j.State}.Stuc
 // repairState is the member ottla_repairs of an offset.
 type repairState struct {
 	// New is set if the connector's first start found no offset.
-	New  bool   `json:"new,omitempty"`
-	Jobs []*job `json:"tables,omitempty"`
+	New bool `json:"new,omitempty"`
+	// Strict is New for the releases that have IsStrict.
+	Strict bool   `json:"strict,omitempty"`
+	Jobs   []*job `json:"tables,omitempty"`
+	// Owners are the tables that have a topic which other names give too. See Emitter.ClaimTopics.
+	Owners []storedTable `json:"owners,omitempty"`
 	// Requests are the last ones that the task has accepted or rejected, so that it acts on none twice.
 	Requests []connectstatus.Request `json:"requests,omitempty"`
 }
@@ -206,7 +212,10 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 		}
 	}
 	cfg := r.emitter.settings.cfg
-	r.state.New = r.state.New || !hadOffset && r.worker != nil
+	if !hadOffset && r.worker != nil {
+		r.state.New = true
+		r.state.Strict = true
+	}
 	mode := cfg.String(repair.ModeProperty)
 	ignores := reactionTo(StaleRows, cfg) == reactIgnore
 	r.automatic = !ignores && (mode == "auto" || mode == "" && r.state.New)
@@ -220,8 +229,8 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 			r.remove(j)
 		case j.State == connectstatus.TableReading:
 			r.reading = j
-		case j.State == connectstatus.TableSuspended:
-			r.Resume(j.id()) // the configuration may have changed
+		case j.State == connectstatus.TableSuspended && r.automatic:
+			r.queue(j) // the configuration may have changed
 		}
 	}
 	for _, w := range r.emitter.Warnings.list {
@@ -229,6 +238,7 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 			r.noteFault(Warning{Table: id, Fault: w.Fault})
 		}
 	}
+	r.emitter.restoreOwners(r.state.Owners)
 	r.changed()
 	r.unsaved = r.Stored() != stored
 	return nil
@@ -391,7 +401,7 @@ func (r *Repairs) Suspended(id TableID) bool {
 // Resume captures a suspended table and reads it again, if repairs are automatic. A source calls it if the cause
 // may have ended.
 func (r *Repairs) Resume(id TableID) {
-	if r.automatic && r.Suspended(id) {
+	if r.automatic && r.Suspended(id) && !r.isDisplaced(id) {
 		r.queue(r.jobs[id])
 	}
 }

@@ -23,6 +23,7 @@ type Settings struct {
 	masks                             []mask
 	propagateColumns, propagateTypes  Patterns
 	skipped                           string
+	onlySnapshot                      bool
 }
 
 // NewSettings parses a configuration whose definition includes Properties.
@@ -49,6 +50,7 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 		problems = append(problems, connect.Problem{Property: "message.key.columns", Message: err.Error()})
 	}
 	original := cfg.Original()
+	s.onlySnapshot = strings.EqualFold(strings.TrimSpace(original["snapshot.mode"]), "initial_only")
 	for _, name := range slices.Sorted(maps.Keys(original)) {
 		if m, ok, err := parseMask(name); err != nil {
 			problems = append(problems, connect.Problem{Property: name, Message: err.Error()})
@@ -70,6 +72,9 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 
 // Skips reports whether skipped.operations contains an operation.
 func (s *Settings) Skips(op Op) bool { return strings.IndexByte(s.skipped, byte(op)) >= 0 }
+
+// streams reports whether the connector follows the changes after its snapshot.
+func (s *Settings) streams() bool { return !s.onlySnapshot }
 
 // SelectOverride returns the statement with which a snapshot reads a table, or "".
 func (s *Settings) SelectOverride(id TableID) string {

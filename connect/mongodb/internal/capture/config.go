@@ -49,9 +49,15 @@ func parseSettings(cfg connect.Config) (*settings, []connect.Problem) {
 			shared[p.Name] = value
 		}
 	}
-	if tolerance, ok := cfg.Original()[toleranceProperty]; ok { // it keeps a bad record from suspending its collection
-		shared[toleranceProperty] = tolerance
+	// Whether the user has set these decides whether a fault suspends its collection, so they must have no default.
+	original := cfg.Original()
+	for _, name := range []string{toleranceProperty, cdc.DivergenceProperty} {
+		delete(shared, name)
+		if value, ok := original[name]; ok {
+			shared[name] = value
+		}
 	}
+	shared["snapshot.mode"] = cfg.String("snapshot.mode")
 	common, problems := cdc.Properties().Parse(shared)
 	check := func(property string, err error) { problems = append(problems, client.Problem(property, err)...) }
 	s.Settings, _ = cdc.NewSettings(common) // its problems concern properties that are not shared
@@ -270,7 +276,7 @@ func (s *settings) ownStages() []bson.D {
 	if conditions != nil {
 		changes = bsondoc.Set(changes, "$expr", bsondoc.Of("$and", conditions))
 	}
-	structure := bsondoc.Of("operationType", bsondoc.Of("$in", bson.A{"drop", "rename", "invalidate"}))
+	structure := bsondoc.Of("operationType", bsondoc.Of("$in", bson.A{"create", "drop", "rename", "invalidate"}))
 	wanted := bson.A{structure, changes}
 	for _, text := range s.cfg.List(signalProperty) {
 		name := reader.ParseNamespace(text)

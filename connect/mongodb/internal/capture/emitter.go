@@ -26,6 +26,7 @@ type emitter struct {
 	reader    *reader.Reader
 
 	snapshots snapshots
+	known     knownCollections
 	// lostPosition is set once the task has started again from the present.
 	lostPosition bool
 	// leftToRepair are the collections that the snapshot of this run leaves out.
@@ -131,11 +132,12 @@ func (e *emitter) collection(name reader.Namespace) *collection {
 
 func (e *emitter) position(at reader.Position) connect.Position {
 	p := position{
-		Position:  at,
-		selection: e.settings.selection,
-		warnings:  e.out.Warnings.Stored(),
-		repairs:   e.out.Repairs.Stored(),
-		requests:  e.snapshots.requests,
+		Position:    at,
+		selection:   e.settings.selection,
+		warnings:    e.out.Warnings.Stored(),
+		repairs:     e.out.Repairs.Stored(),
+		requests:    e.snapshots.requests,
+		collections: e.known.stored(),
 	}
 	if complete := e.settings.complete; complete != nil && at.Copy != nil && !at.Copy.Only {
 		p.complete = complete.selection
@@ -164,6 +166,9 @@ func (e *emitter) Change(ctx context.Context, event *reader.Event, before, after
 	case "":
 		return errors.New("a change event has no operationType; cursor.pipeline must keep it")
 	default:
+		if event.Operation == "drop" || event.Operation == "rename" { // the reader has dealt with its documents
+			e.known.remove(event.Namespace)
+		}
 		e.snapshots.correct(event, bson.RawValue{})
 		return nil
 	}
@@ -237,6 +242,7 @@ func (e *emitter) emit(ctx context.Context, c *collection, content change, at re
 	if content.op == cdc.Truncate {
 		return e.out.EmitTruncate(ctx, c.Table(), r, func() connect.Position { return e.position(at) })
 	}
+	e.known.add(c.Namespace)
 	return e.out.EmitRow(ctx, c.Table(), r, func() connect.Position { return e.position(at) })
 }
 

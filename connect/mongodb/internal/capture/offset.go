@@ -30,26 +30,30 @@ type offset struct {
 	Warnings  string `json:"ottla_warnings,omitempty"`    // see cdc.Warnings
 	Repairs   string `json:"ottla_repairs,omitempty"`     // see cdc.Repairs
 	Requests  string `json:"ottla_incremental,omitempty"` // see incremental.Requests
+
+	Collections string `json:"ottla_collections,omitempty"` // see knownCollections
 }
 
 // position encodes a position as an offset, which happens only when it is committed.
 type position struct {
 	reader.Position
 	selection, complete, warnings, repairs string
+	collections                            string
 	requests                               *incremental.Requests
 }
 
 func (p position) MarshalJSON() ([]byte, error) {
 	o := offset{
-		Seconds:    noTime,
-		Order:      noTime,
-		Token:      base64.StdEncoding.EncodeToString(p.Token),
-		Snapshot:   p.Copy != nil,
-		CopyOffset: p.Copy.Offset(),
-		Selection:  p.selection,
-		Complete:   p.complete,
-		Warnings:   p.warnings,
-		Repairs:    p.repairs,
+		Seconds:     noTime,
+		Order:       noTime,
+		Token:       base64.StdEncoding.EncodeToString(p.Token),
+		Snapshot:    p.Copy != nil,
+		CopyOffset:  p.Copy.Offset(),
+		Selection:   p.selection,
+		Complete:    p.complete,
+		Warnings:    p.warnings,
+		Repairs:     p.repairs,
+		Collections: p.collections,
 	}
 	if p.requests != nil {
 		text, _ := json.Marshal(p.requests) // strings and numbers always encode

@@ -72,8 +72,44 @@ func (e *emitter) repairs(name reader.Namespace) bool {
 	return warns && e.out.Repairs.Automatic() && e.settings.readsWhole(name)
 }
 
-// found is called at the start for each captured collection. It finds those whose changes the topic has missed.
-func (e *emitter) found(name reader.Namespace) error {
+// found is called at the start with the captured collections. It finds those whose changes the topic has missed.
+func (e *emitter) found(ctx context.Context, collections []reader.Collection) error {
+	exists := map[reader.Namespace]bool{}
+	var ids []cdc.TableID
+	for _, c := range collections {
+		exists[c.Namespace] = true
+		ids = append(ids, c.Table())
+		e.noteMissedChanges(c.Namespace)
+	}
+	if e.lostPosition {
+		e.noteMissedDrops(exists)
+	}
+	e.known.complete(collections)
+	return e.out.ClaimTopics(ctx, ids)
+}
+
+// noteMissedDrops finds the collections whose drop or rename was in the part of the oplog that is lost.
+func (e *emitter) noteMissedDrops(exists map[reader.Namespace]bool) {
+	if e.reader.OnDrop == "" { // the topics are meant to keep the documents
+		return
+	}
+	if e.known.partial {
+		e.reader.Warn("the offset does not list all collections, so the topic of one that was dropped while the " +
+			"oplog lost the connector's position may keep its documents")
+	}
+	for _, name := range e.known.sorted() {
+		if exists[name] {
+			continue
+		}
+		message := fmt.Sprintf("collection %s was dropped or renamed while the oplog lost the connector's position, "+
+			"so its topic still has its documents", name)
+		e.out.Warnings.Add(cdc.Warning{Fault: cdc.StaleRows, Table: name.Table(), Message: message})
+		e.known.remove(name)
+	}
+}
+
+// noteMissedChanges warns of a collection that exists, if the stream lacks changes of it.
+func (e *emitter) noteMissedChanges(name reader.Namespace) {
 	s := e.settings
 	warning := cdc.Warning{Fault: cdc.StaleRows, Table: name.Table()}
 	if s.Skips(cdc.Delete) {
@@ -92,7 +128,6 @@ func (e *emitter) found(name reader.Namespace) error {
 		e.out.Warnings.Add(warning)
 		e.leftToRepair[name] = e.repairs(name)
 	}
-	return e.out.ClaimTopic(name.Table())
 }
 
 // query leaves the collections that a repair will read out of a snapshot.

@@ -53,8 +53,7 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	err = r.Run(ctx, from)
 	mode := env.Config.String("snapshot.mode")
 	if errors.Is(err, reader.ErrPositionLost) && (mode == "when_needed" || mode == "always") {
-		r.Warn("the oplog had lost the connector's position, so the collections are read again; " +
-			"the topic of one that was dropped meanwhile keeps its documents")
+		r.Warn("the oplog had lost the connector's position, so the collections are read again")
 		e.lostPosition = true
 		e.snapshots.window = nil
 		s.complete = nil
@@ -113,6 +112,10 @@ func (e *emitter) restore(stored offset) (err error) {
 		return err
 	}
 	if err := e.out.Repairs.Restore(stored.Repairs, true); err != nil {
+		return err
+	}
+	isCaptured := func(name reader.Namespace) bool { return e.collection(name).captured }
+	if err := e.known.restore(stored.Collections, isCaptured); err != nil {
 		return err
 	}
 	e.snapshots.requests, err = incremental.ParseRequests(stored.Requests)

@@ -108,8 +108,8 @@ type Reader struct {
 	Handler Handler
 	// Lasting are the warnings that the handler keeps in its offsets. It is nil if it keeps none.
 	Lasting *cdc.Warnings
-	// Found, if set, is called at the start for each captured collection that exists.
-	Found func(Namespace) error
+	// Found, if set, is called at the start with the captured collections that exist.
+	Found func(context.Context, []Collection) error
 	// Interlude may be nil.
 	Interlude Interlude
 	// Skipped, if set, is called for an event that the server cannot send. The stream continues if it returns nil.
@@ -163,20 +163,32 @@ func (r *Reader) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// This is advice, so it needs no privilege that a stream does not need.
-	collections, _ := r.Collections(ctx, r.Scope)
-	for _, c := range collections {
-		if c.TimeSeries {
-			r.Warn(fmt.Sprintf("%s is a time series collection, whose changes MongoDB does not report; "+
-				"leave it out of the connector's collections", c.Namespace))
-		}
-		if r.Found != nil {
-			if err := r.Found(c.Namespace); err != nil {
-				return err
-			}
-		}
+	if err := r.survey(ctx); err != nil {
+		return err
 	}
 	return r.Handler.Advance(ctx, r.at)
+}
+
+// survey reports the collections that exist at the start.
+func (r *Reader) survey(ctx context.Context) error {
+	collections, err := r.Collections(ctx, r.Scope)
+	if takesSnapshot := r.at.Copy != nil && !r.at.Copy.Only; err != nil && takesSnapshot {
+		return err
+	}
+	for _, c := range collections {
+		if c.TimeSeries {
+			r.warnOfTimeSeries(c.Namespace)
+		}
+	}
+	if listed := err == nil; !listed || r.Found == nil { // a stream must not need the privilege to list them
+		return nil
+	}
+	return r.Found(ctx, collections)
+}
+
+func (r *Reader) warnOfTimeSeries(name Namespace) {
+	r.Warn(fmt.Sprintf("%s is a time series collection, whose changes MongoDB does not report; "+
+		"leave it out of the connector's collections", name))
 }
 
 // present returns the resume token of the present.

@@ -62,6 +62,14 @@ func (e *Event) Document(path ...string) bson.Raw {
 	return doc
 }
 
+// createsTimeSeries reports whether a create event is that of a time series collection. Servers that have no nsType
+// show it as a view of its buckets.
+func (e *Event) createsTimeSeries() bool {
+	kind, _ := e.Lookup("nsType").StringValueOK()
+	viewOn, _ := e.Lookup("operationDescription", "viewOn").StringValueOK()
+	return kind == "timeseries" || viewOn == "system.buckets."+e.Namespace.Collection
+}
+
 // watch opens a stream. The server fails on an event above 16 MiB, such as an update with both
 // images of a large document, unless it may split the event.
 func (r *Reader) watch(
@@ -233,6 +241,10 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 	e := NewEvent(raw)
 	var vanished []Namespace
 	switch e.Operation {
+	case "create":
+		if e.createsTimeSeries() && f.captures(e.Namespace) {
+			f.warnOfTimeSeries(e.Namespace)
+		}
 	case "drop":
 		vanished = []Namespace{e.Namespace}
 	case "rename":

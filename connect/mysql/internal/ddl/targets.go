@@ -10,6 +10,16 @@ import (
 // Targets returns the known tables that a statement may change, without understanding more of it than where
 // their names can stand. It does not find those that it changes through a view or a trigger.
 func (c *Catalog) Targets(s Statement) (ids []cdc.TableID) {
+	for _, name := range c.WrittenNames(s) {
+		if t := c.Table(name); t != nil && !slices.Contains(ids, t.ID) {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
+}
+
+// WrittenNames returns what may be the name of a table or a view that a statement writes to, known or not.
+func (c *Catalog) WrittenNames(s Statement) (names []cdc.TableID) {
 	tokens, _ := scan(s.SQL, !s.NoBackslashEscapes, math.MaxInt) // the tokens before an error count
 	p := &parser{Statement: s, catalog: c, tokens: tokens}
 	p.skipVariables()
@@ -23,16 +33,19 @@ func (c *Catalog) Targets(s Statement) (ids []cdc.TableID) {
 		ends = []string{"WHERE"}
 	case "SELECT", "DO": // the server logs these for a stored function that writes
 		for t := range c.Tables() {
-			ids = append(ids, t.ID)
+			names = append(names, t.ID)
 		}
-		return ids
+		return names
 	}
 	for !p.done() && !p.sees(ends...) {
+		// These reserved words would count as names in the session's database.
+		isKeyword := p.sees("INSERT", "REPLACE", "UPDATE", "DELETE", "LOW_PRIORITY", "IGNORE", "INTO", "FROM")
 		name := p.ahead()
-		if t := c.Table(name.tableID()); name.err == nil && t != nil && !slices.Contains(ids, t.ID) {
-			ids = append(ids, t.ID)
+		id := name.tableID()
+		if name.err == nil && !isKeyword {
+			names = append(names, id)
 		}
 		p.at = max(p.at+1, name.at)
 	}
-	return ids
+	return names
 }

@@ -101,6 +101,18 @@ func TestTargets(t *testing.T) {
 	}
 }
 
+func TestWrittenNames(t *testing.T) {
+	for sql, want := range map[string]string{
+		"REPLACE INTO `percona`.`checksums` (n) SELECT COUNT(*) FROM t": "[percona.checksums]",
+		"UPDATE percona.heartbeat SET ts = 1":                           "[percona.heartbeat]",
+		"DELETE FROM a_view WHERE id = 1":                               "[d.a_view]",
+	} {
+		if got := fmt.Sprint(catalogWithRows(t).WrittenNames(Statement{SQL: sql, Database: "d"})); got != want {
+			t.Errorf("%s: got %s, want %s", sql, got, want)
+		}
+	}
+}
+
 func TestOutline(t *testing.T) {
 	table := NewCatalog(0, "").Outline(Statement{Database: "d", SQL: "CREATE TABLE `t` (`a` future_type, `b` int, " +
 		"KEY `k` (`a`), CONSTRAINT `f` FOREIGN KEY (`a`, `b`) REFERENCES `e`.`p` (`x`, `y`) ON DELETE SET NULL " +

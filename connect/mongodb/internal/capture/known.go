@@ -1,0 +1,104 @@
+package capture
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect/mongodb/internal/reader"
+)
+
+// maxKnownBytes bounds the names of the known collections, because they are part of each offset.
+const maxKnownBytes = 64 << 10
+
+// knownCollections are the collections whose topics may have documents. If the oplog has lost the event of a drop,
+// nothing else shows that the collection existed. The zero value has none.
+type knownCollections struct {
+	names map[reader.Namespace]bool
+	bytes int // of the names
+	// partial is set if there may be others: they did not fit, or the offset is from Debezium or an earlier release.
+	partial bool
+	encoded string // empty if it is outdated
+}
+
+// storedCollections is the member ottla_collections of an offset.
+type storedCollections struct {
+	Names   []string `json:"names,omitempty"`
+	Partial bool     `json:"partial,omitempty"`
+}
+
+// restore takes over the names in an offset that are still captured.
+func (k *knownCollections) restore(text string, isCaptured func(reader.Namespace) bool) error {
+	if text == "" {
+		k.partial = true
+		return nil
+	}
+	var stored storedCollections
+	if err := json.Unmarshal([]byte(text), &stored); err != nil {
+		return fmt.Errorf("invalid member ottla_collections of the offset: %w; remove it", err)
+	}
+	k.partial = stored.Partial
+	for _, text := range stored.Names {
+		if name := reader.ParseNamespace(text); isCaptured(name) {
+			k.add(name)
+		}
+	}
+	return nil
+}
+
+// complete adds all collections that exist.
+func (k *knownCollections) complete(existing []reader.Collection) {
+	k.partial = false
+	k.encoded = ""
+	for _, c := range existing {
+		k.add(c.Namespace)
+	}
+}
+
+func (k *knownCollections) add(name reader.Namespace) {
+	if k.names[name] {
+		return
+	}
+	size := len(name.String())
+	switch {
+	case k.bytes+size <= maxKnownBytes:
+		if k.names == nil {
+			k.names = map[reader.Namespace]bool{}
+		}
+		k.names[name] = true
+		k.bytes += size
+		k.encoded = ""
+	case !k.partial:
+		k.partial = true
+		k.encoded = ""
+	}
+}
+
+func (k *knownCollections) remove(name reader.Namespace) {
+	if k.names[name] {
+		delete(k.names, name)
+		k.bytes -= len(name.String())
+		k.encoded = ""
+	}
+}
+
+func (k *knownCollections) sorted() []reader.Namespace {
+	byName := func(a, b reader.Namespace) int { return strings.Compare(a.String(), b.String()) }
+	return slices.SortedFunc(maps.Keys(k.names), byName)
+}
+
+// stored returns the collections as an offset has them.
+func (k *knownCollections) stored() string {
+	if k.encoded != "" {
+		return k.encoded
+	}
+	stored := storedCollections{Partial: k.partial}
+	for _, name := range k.sorted() {
+		stored.Names = append(stored.Names, name.String())
+	}
+	text, _ := json.Marshal(stored) // strings always encode
+	k.encoded = string(text)
+	return k.encoded
+}
