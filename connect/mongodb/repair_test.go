@@ -131,7 +131,7 @@ func TestRepairs(t *testing.T) {
 		"commands":  commandsAreRepaired,
 		"included":  includedCollectionIsRepaired,
 		"manual":    manualRepair,
-		"shared":    secondCollectionOfATopicStops,
+		"shared":    secondCollectionGetsItsOwnTopic,
 		"suspended": onlyOneCollectionStops,
 		"verified":  wrongRecordsAreFoundAndRepaired,
 	})
@@ -214,15 +214,20 @@ func onlyOneCollectionStops(d *database) {
 	m.awaitRepairs()
 }
 
-func secondCollectionOfATopicStops(d *database) {
+func secondCollectionGetsItsOwnTopic(d *database) {
 	d.insert("a b", "{_id: 1, of: 'second'}")
 	d.insert("a_b", "{_id: 1, of: 'first'}")
 	m := newMirror(d)
 	m.configure(nil)
-	m.awaitStatus(`"table":"shared.a b","state":"suspended"`, true)
+	m.expectEqual("a_b")
 	d.delete("a b", 1)
 	d.insert("a_b", "{_id: 2}")
+	wait.Until(m, "the later insert", func() bool {
+		m.poll()
+		return m.topics["a_b"]["2"] != "" && m.topics["a_b-355fded3"] != nil
+	})
 	m.expectEqual("a_b")
+	m.awaitRepairs()
 }
 
 func TestRepairOfShardedCollection(t *testing.T) {

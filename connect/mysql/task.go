@@ -126,7 +126,7 @@ func (t *task) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := t.emitter.ClaimTopics(ctx, tables); err != nil {
+	if err := t.emitter.ClaimTopics(tables); err != nil {
 		return err
 	}
 	t.resetCatalog()

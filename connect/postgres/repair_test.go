@@ -267,17 +267,22 @@ func TestSmokeWrongRecordsAreRepairedOrNotWritten(t *testing.T) {
 		"public.early is suspended: cannot convert row 1 of the snapshot of public.early: column span",
 		"public.late is suspended: cannot convert the change of public.late",
 		"public.coded is suspended: the replica identity of public.coded lacks a key column",
-		"public.товары is suspended: public.товары would share the topic p.public.______ with public.заказы",
 	} {
 		r.expectStatus(want)
 	}
 	r.exec("UPDATE early SET span = NULL", "UPDATE late SET n = NULL", "ALTER TABLE coded REPLICA IDENTITY FULL",
-		`DROP TABLE "товары"`, "UPDATE shifted SET id = id + 1",
+		"UPDATE shifted SET id = id + 1",
 		"BEGIN; INSERT INTO replaced VALUES (1, 2); DELETE FROM replaced WHERE n = 1; COMMIT",
 		"INSERT INTO moved VALUES (3, 3)")
 	testbed.Consume(r, r.bootstrap, "p.public.moved", 9) // the stream has passed the corrections
 	r.worker.Do("POST", "/connectors/c/tasks/0/restart", nil, nil)
 	r.expectEqual("shifted", "replaced", "moved", "early", "late", "coded")
+	r.exec(`ALTER TABLE "товары" ALTER id TYPE int USING id + 1`, `INSERT INTO "товары" VALUES (4)`)
+	const suffixed = "______-6ba7cab1"
+	wait.Until(t, "the repair of the topic with a suffix", func() bool {
+		rows, _ := r.replay(suffixed)
+		return fmt.Sprint(rows) == "[map[id:3] map[id:4]]"
+	})
 	for table, want := range map[string]string{"moved": "rrdcdcc", "early": "r", "______": "r"} {
 		if _, operations := r.replay(table); operations != want {
 			t.Errorf("%s has the events %s, want %s", table, operations, want)

@@ -215,7 +215,7 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	if r.settings == nil {
 		return connect.Errors(r.problems)
 	}
-	return t.emitter.ClaimTopics(ctx, t.settlement(&r.server).feeding())
+	return t.emitter.ClaimTopics(t.settlement(&r.server).feeding())
 }
 
 func (t *task) dropSlotOnStop(ctx context.Context) {

@@ -1,9 +1,10 @@
 package cdc
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 )
@@ -12,12 +13,12 @@ import (
 // can see. Or they give topics that differ only in dots and underscores, of which Kafka accepts one.
 // The worker reports that, because it depends on the transforms and on which topic came first.
 //
-// The first table keeps the topic, and a strict connector suspends the others. The offset has that owner, so that a
-// restart chooses no other, unless the topic spells out its name: only one table can have such a name, and it claims
-// its topic before the others do.
+// The first table keeps the topic, and a strict connector gives each other one a topic with a suffix. The offset has
+// those tables, and the owners, so that a restart chooses alike. It needs no owner whose topic spells out its name:
+// only one table can have such a name, and it claims its topic before the others do.
 
-// maxOwners bounds the stored owners, because they are part of each offset.
-const maxOwners = 500
+// maxStoredTables bounds the owners, and the tables with a suffix, because they are part of each offset.
+const maxStoredTables = 1000
 
 // storedTable is a TableID as an offset has it.
 type storedTable struct {
@@ -31,18 +32,32 @@ func (s *Settings) spellsOut(id TableID) bool {
 	return s.Topic(id.Namespace, id.Name) == whole && !strings.Contains(id.Namespace, s.delimiter)
 }
 
-func (e *Emitter) restoreOwners(owners []storedTable) {
-	for _, owner := range owners {
+func (e *Emitter) restoreTopics(state repairState) {
+	for _, owner := range state.Owners {
 		e.topics.owners[e.settings.Topic(owner.Namespace, owner.Name)] = TableID(owner)
 	}
+	for _, table := range state.Suffixed {
+		e.addSuffix(TableID(table))
+	}
+}
+
+// addSuffix gives a table a topic of its own. Users' topics have these names, so the suffix cannot change.
+func (e *Emitter) addSuffix(id TableID) {
+	suffix := fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(id.Namespace+"\x00"+id.Name)))
+	topic := e.settings.Topic(id.Namespace, id.Name)
+	e.topics.suffixed[id] = topic[:min(len(topic), maxTopicLength-len(suffix))] + suffix
+	e.topics.claimed[id] = id
+	delete(e.Repairs.routes, id)
+}
+
+// topicOf returns the topic of a table before the transforms, given the one that its name has.
+func (e *Emitter) topicOf(id TableID, usual string) string {
+	return cmp.Or(e.topics.suffixed[id], usual)
 }
 
 // ClaimTopics applies the policy to those of the captured tables that have the same topic. A source calls it at its
 // start, after Repairs.Restore, so that a table without changes counts as well.
-func (e *Emitter) ClaimTopics(ctx context.Context, tables []TableID) error {
-	if !e.settings.streams() { // each table that is read claims its topic then
-		return nil
-	}
+func (e *Emitter) ClaimTopics(tables []TableID) error {
 	e.Repairs.forgetDisplaced(tables)
 	var spelled, others []TableID
 	for _, id := range tables {
@@ -53,35 +68,10 @@ func (e *Emitter) ClaimTopics(ctx context.Context, tables []TableID) error {
 		}
 	}
 	for _, id := range slices.Concat(spelled, others) {
-		if err := e.releaseTopic(ctx, id, tables); err != nil {
-			return err
-		}
 		if err := e.claimTopic(id); err != nil {
 			return err
 		}
 	}
-	return nil
-}
-
-// releaseTopic frees the topic of a table if its owner is no longer captured, and has left no records in it.
-func (e *Emitter) releaseTopic(ctx context.Context, id TableID, captured []TableID) error {
-	topic := e.settings.Topic(id.Namespace, id.Name)
-	owner, taken := e.topics.owners[topic]
-	if !taken || owner == id || slices.Contains(captured, owner) {
-		return nil
-	}
-	r := e.Repairs
-	mark, err := r.mark(ctx, id)
-	if err != nil {
-		return fmt.Errorf("cannot list the offsets of the topic of %s: %w", id, err)
-	}
-	if slices.ContainsFunc(mark.Ends, func(end int64) bool { return end > 0 }) {
-		return nil
-	}
-	delete(e.topics.owners, topic)
-	clear(e.topics.claimed)
-	r.state.Owners = slices.DeleteFunc(r.state.Owners, func(t storedTable) bool { return TableID(t) == owner })
-	r.changed()
 	return nil
 }
 
@@ -97,15 +87,18 @@ func (e *Emitter) claimTopic(id TableID) error {
 		return nil
 	}
 	topic := e.settings.Topic(id.Namespace, id.Name)
-	// A transform that chooses the topic by a record's content may keep the tables apart.
-	mayBeApart := r.worker != nil && (r.route(id).Scattered || r.route(id).Outbox)
-	if r.IsStrict(StaleRows) && !mayBeApart {
-		return r.displace(id, StaleRows.withRemedy(fmt.Errorf("%s would share the topic %s with %s, because %s; "+
-			"rename it or capture it with another connector, and restart the task", id, topic, owner, topicRule)))
+	warning := sharedTopic(topic, owner, id)
+	switch {
+	case !r.IsStrict(StaleRows):
+		return e.Diverge(warning)
+	case len(r.state.Suffixed) >= maxStoredTables:
+		return r.displace(id, StaleRows.withRemedy(errors.New(warning.Message)))
 	}
-	if warning := sharedTopic(topic, owner, id); !e.Warnings.Tolerate(warning) {
-		return warning.Fault.Stop(errors.New(warning.Message))
-	}
+	e.addSuffix(id)
+	r.state.Suffixed = append(r.state.Suffixed, storedTable(id))
+	r.changed()
+	r.log.Warn("a table gets a topic with a suffix, because another one has the topic of its name",
+		"table", id.String(), "topic", e.topics.suffixed[id], "other", owner.String())
 	return nil
 }
 
@@ -116,15 +109,12 @@ func (e *Emitter) assignTopic(id TableID) TableID {
 		return owner
 	}
 	e.topics.owners[topic] = id
-	if r := e.Repairs; r.state.Strict && !e.settings.spellsOut(id) && len(r.state.Owners) < maxOwners {
+	if r := e.Repairs; r.state.Strict && !e.settings.spellsOut(id) && len(r.state.Owners) < maxStoredTables {
 		r.state.Owners = append(r.state.Owners, storedTable(id))
 		r.changed()
 	}
 	return id
 }
-
-const topicRule = "a topic's name has '_' for each character other than ASCII letters, digits, '.' and '-', " +
-	"and ends after 249 characters"
 
 // sharedTopic returns the warning about two tables, which does not depend on their order.
 func sharedTopic(topic string, a, b TableID) Warning {
@@ -136,7 +126,9 @@ func sharedTopic(topic string, a, b TableID) Warning {
 		Table:     b,
 		Incurable: true,
 		Message: fmt.Sprintf("%s and %s both have the topic %s, so a record of one replaces or deletes that of "+
-			"the other with the same key: %s; rename or exclude one of them", a, b, topic, topicRule),
+			"the other with the same key: a topic's name has '_' for each character other than ASCII letters, "+
+			"digits, '.' and '-', and ends after %d characters; rename or exclude one of them",
+			a, b, topic, maxTopicLength),
 	}
 }
 

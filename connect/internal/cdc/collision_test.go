@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/client/repair"
 )
 
 // topicTask rejects one topic as the worker does, and keeps all offsets.
@@ -83,46 +82,38 @@ func TestTableWithoutATopicIsSkipped(t *testing.T) {
 	}
 }
 
-func TestSecondTableOfATopicIsSuspendedInEveryRun(t *testing.T) {
+func TestEachTableKeepsATopicOfItsOwn(t *testing.T) {
 	first := TableID{Namespace: "s", Name: "订单"}
 	second := TableID{Namespace: "s", Name: "客户"}
+	spaced := TableID{Namespace: "s", Name: "a b"}
+	plain := TableID{Namespace: "s", Name: "a_b"}
 	w := &fakeWorker{}
-	start := func(tables ...TableID) *Emitter {
-		t.Helper()
-		e := w.start(t)
-		if err := e.ClaimTopics(t.Context(), tables); err != nil {
+	e := w.start(t)
+	w.insert(t, e, first)
+	w.insert(t, e, plain)
+
+	// The owners are idle and come last, and in the end they are not even captured.
+	for _, captured := range [][]TableID{{second, first, spaced, plain}, {second, spaced}} {
+		e = w.start(t)
+		if err := e.ClaimTopics(captured); err != nil {
 			t.Fatal(err)
 		}
-		return e
-	}
-	w.insert(t, start(first), first)
-
-	// The owner is idle, comes last, and in the end is not even captured.
-	for _, captured := range [][]TableID{{second, first}, {second}} {
-		e := start(captured...)
-		w.expectSuspended(t, "s.客户 would share the topic p.s.__ with s.订单")
-		e.Repairs.Resume(second)
 		w.insert(t, e, second)
-		w.expectRecords(t, 1)
+		w.insert(t, e, spaced)
 	}
-
-	e := start(first)
-	w.expectSuspended(t)
-	if warnings := e.Warnings.Messages(); len(warnings) > 0 {
-		t.Errorf("a table that never had a topic leaves the warnings %q", warnings)
+	const want = "p.s.__ p.s.a_b p.s.__-2231ab2c p.s.a_b-077de8c3 p.s.__-2231ab2c p.s.a_b-077de8c3"
+	if got := strings.Join(w.topics, " "); got != want || e.Warnings.Stored() != "" {
+		t.Errorf("got the topics %s and the warnings %s, want %s", got, e.Warnings.Stored(), want)
 	}
-
-	w.mark = repair.Mark{} // the topic is deleted
-	w.insert(t, start(second), second)
-	w.expectRecords(t, 2)
 }
 
-// No offset names such a table, so it must come first.
-func TestTableWhoseNameIsTheTopicsKeepsIt(t *testing.T) {
-	w := &fakeWorker{}
-	tables := []TableID{{Namespace: "s", Name: "a b"}, {Namespace: "s", Name: "a_b"}}
-	if err := w.start(t).ClaimTopics(t.Context(), tables); err != nil {
-		t.Fatal(err)
+func TestTableWithoutATopicLeavesNoWarningOnceItIsExcluded(t *testing.T) {
+	w := &fakeWorker{colliding: "p.s.a_b"}
+	w.insert(t, w.start(t), TableID{Namespace: "s", Name: "a_b"})
+	w.expectSuspended(t, "it collides")
+	e := w.start(t)
+	if err := e.ClaimTopics(nil); err != nil || len(e.Warnings.Messages()) > 0 {
+		t.Errorf("got the error %v and the warnings %q", err, e.Warnings.Messages())
 	}
-	w.expectSuspended(t, "s.a b would share the topic p.s.a_b with s.a_b")
+	w.expectSuspended(t)
 }

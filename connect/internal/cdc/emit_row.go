@@ -12,8 +12,9 @@ import (
 
 // topicUse is what a task has seen of its topics.
 type topicUse struct {
-	owners  map[string]TableID  // by topic
-	claimed map[TableID]TableID // for each table that was seen, the owner of its topic
+	owners   map[string]TableID  // by topic
+	claimed  map[TableID]TableID // for each table that was seen, the owner of its topic
+	suffixed map[TableID]string  // the topics of the tables whose names give that of another
 
 	// needsTopic is the SourceRecord.NeedsTopic of all rows, so that a row allocates no closure. It
 	// sets rejection. It is nil if the task must fail instead.
@@ -27,7 +28,7 @@ type topicUse struct {
 }
 
 func (e *Emitter) trackTopics() {
-	e.topics = topicUse{owners: map[string]TableID{}, claimed: map[TableID]TableID{}}
+	e.topics = topicUse{owners: map[string]TableID{}, claimed: map[TableID]TableID{}, suffixed: map[TableID]string{}}
 	if !e.settings.FailsAt(MissingRows) {
 		e.topics.needsTopic = func(cause error) {
 			e.topics.rejection = cause
@@ -69,6 +70,7 @@ func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() co
 		e.task.Advance(position())
 		return nil
 	}
+	e.record.Topic = e.topicOf(id, e.record.Topic)
 	e.record.Position = position()
 	e.record.NeedsTopic = e.topics.needsTopic
 	// Only a table with a key can be read again.

@@ -50,6 +50,7 @@ func (e *Emitter) EmitTruncate(
 		e.task.Advance(position())
 		return nil
 	}
+	r.Topic = e.topicOf(id, r.Topic)
 	e.Repairs.IsOutbox(id) // a warning needs the result, and Rejected cannot call the worker for it
 	rejected := false
 	var lost atomic.Bool // Done also runs on a goroutine of the worker

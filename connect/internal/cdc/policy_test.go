@@ -21,8 +21,7 @@ type fakeWorker struct {
 	colliding string // the topic that cannot be created
 	keepsAll  bool   // the topics are not compacted
 	offset    string
-	records   int
-	mark      repair.Mark
+	topics    []string // of the records
 	tables    []connectstatus.Table
 }
 
@@ -31,8 +30,6 @@ func (*fakeWorker) HasOutbox() bool { return false }
 func (*fakeWorker) Route(r *connect.SourceRecord, _ bool) repair.Route {
 	return repair.Route{Topic: r.Topic, Event: true}
 }
-
-func (w *fakeWorker) Mark(context.Context, string) (repair.Mark, error) { return w.mark, nil }
 
 func (w *fakeWorker) Report(tables []connectstatus.Table, _ []connectstatus.Request) {
 	w.tables = tables
@@ -51,8 +48,7 @@ func (w *fakeWorker) Emit(_ context.Context, r *connect.SourceRecord) error {
 	case r.Key == nil && !w.keepsAll:
 		r.NeedsKey(errors.New("it has no key"))
 	default:
-		w.records++
-		w.mark.Ends = []int64{int64(w.records)}
+		w.topics = append(w.topics, r.Topic)
 	}
 	w.Advance(r.Position)
 	return nil
@@ -92,8 +88,8 @@ func (w *fakeWorker) insert(t *testing.T, e *Emitter, id TableID, edits ...func(
 
 func (w *fakeWorker) expectRecords(t *testing.T, want int) {
 	t.Helper()
-	if w.records != want {
-		t.Errorf("got %d records, want %d", w.records, want)
+	if len(w.topics) != want {
+		t.Errorf("got %d records, want %d", len(w.topics), want)
 	}
 }
 

@@ -144,6 +144,12 @@ func (r *Repairs) endReload(j *job) {
 
 func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts TableFacts) error {
 	id := j.id()
+	// A table that has had no record yet needs its topic before the mark.
+	if !facts.Dropped {
+		if err := r.emitter.claimTopic(id); err != nil || r.Suspended(id) {
+			return err
+		}
+	}
 	mark, err := r.mark(ctx, id)
 	// A topic without deletes is meant to keep the rows that are gone.
 	keysUnknown := r.worker == nil || mark.Expired && r.writesDeletes(id)

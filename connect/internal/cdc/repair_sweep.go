@@ -23,7 +23,9 @@ func (r *Repairs) route(id TableID) repair.Route {
 		return route
 	}
 	s := r.emitter.settings
-	route = r.worker.Route(&connect.SourceRecord{Record: s.sampleDelete(id)}, r.emitter.tombstones)
+	sample := s.sampleDelete(id)
+	sample.Topic = r.emitter.topicOf(id, sample.Topic)
+	route = r.worker.Route(&connect.SourceRecord{Record: sample}, r.emitter.tombstones)
 	if s.Skips(Delete) {
 		route.Event = false
 		route.Tombstone = false
@@ -66,7 +68,7 @@ func (r *Repairs) ownerOf(ctx context.Context, db Database, id TableID) (owner, 
 	tables, err := db.Tables(ctx)
 	s := r.emitter.settings
 	topic := r.route(id).Topic
-	o := owner{prefix: s.Prefix, table: id, routed: topic != s.Topic(id.Namespace, id.Name)}
+	o := owner{prefix: s.Prefix, table: id, routed: topic != r.emitter.topicOf(id, s.Topic(id.Namespace, id.Name))}
 	for _, other := range tables {
 		o.shared = o.shared || other != id && !r.isDisplaced(other) && r.route(other).Topic == topic
 	}

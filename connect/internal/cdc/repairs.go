@@ -146,8 +146,9 @@ type repairState struct {
 	// Strict is New for the releases that have IsStrict.
 	Strict bool   `json:"strict,omitempty"`
 	Jobs   []*job `json:"tables,omitempty"`
-	// Owners are the tables that have a topic which other names give too. See Emitter.ClaimTopics.
-	Owners []storedTable `json:"owners,omitempty"`
+	// Owners are the tables that have a topic which other names give too, and Suffixed those that came later.
+	Owners   []storedTable `json:"owners,omitempty"`
+	Suffixed []storedTable `json:"suffixed,omitempty"`
 	// Requests are the last ones that the task has accepted or rejected, so that it acts on none twice.
 	Requests []connectstatus.Request `json:"requests,omitempty"`
 }
@@ -220,6 +221,7 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 	ignores := reactionTo(StaleRows, cfg) == reactIgnore
 	r.automatic = !ignores && (mode == "auto" || mode == "" && r.state.New)
 	r.answered = r.state.Requests
+	r.emitter.restoreTopics(r.state)
 
 	for _, j := range slices.Clone(r.state.Jobs) {
 		r.jobs[j.id()] = j
@@ -238,7 +240,6 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 			r.noteFault(Warning{Table: id, Fault: w.Fault})
 		}
 	}
-	r.emitter.restoreOwners(r.state.Owners)
 	r.changed()
 	r.unsaved = r.Stored() != stored
 	return nil

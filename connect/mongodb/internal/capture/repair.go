@@ -73,7 +73,7 @@ func (e *emitter) repairs(name reader.Namespace) bool {
 }
 
 // found is called at the start with the captured collections. It finds those whose changes the topic has missed.
-func (e *emitter) found(ctx context.Context, collections []reader.Collection) error {
+func (e *emitter) found(collections []reader.Collection) error {
 	exists := map[reader.Namespace]bool{}
 	var ids []cdc.TableID
 	for _, c := range collections {
@@ -85,7 +85,7 @@ func (e *emitter) found(ctx context.Context, collections []reader.Collection) er
 		e.noteMissedDrops(exists)
 	}
 	e.known.complete(collections)
-	return e.out.ClaimTopics(ctx, ids)
+	return e.out.ClaimTopics(ids)
 }
 
 // noteMissedDrops finds the collections whose drop or rename was in the part of the oplog that is lost.

@@ -109,7 +109,7 @@ type Reader struct {
 	// Lasting are the warnings that the handler keeps in its offsets. It is nil if it keeps none.
 	Lasting *cdc.Warnings
 	// Found, if set, is called at the start with the captured collections that exist.
-	Found func(context.Context, []Collection) error
+	Found func([]Collection) error
 	// Interlude may be nil.
 	Interlude Interlude
 	// Skipped, if set, is called for an event that the server cannot send. The stream continues if it returns nil.
@@ -183,7 +183,7 @@ func (r *Reader) survey(ctx context.Context) error {
 	if listed := err == nil; !listed || r.Found == nil { // a stream must not need the privilege to list them
 		return nil
 	}
-	return r.Found(ctx, collections)
+	return r.Found(collections)
 }
 
 func (r *Reader) warnOfTimeSeries(name Namespace) {
