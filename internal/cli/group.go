@@ -114,6 +114,7 @@ func newGroupDescribe(h Host, c *cluster) *cobra.Command {
   partition  group, topic, partition, committed offset, end offset, lag, member
 
 The lag is the end offset minus the committed offset; it is empty if no offset is committed.
+A warning then counts the records of such partitions, which the group's lag does not include.
 For a share group, the committed offset is its start offset, the lag counts the records that it
 has not finished with, and a partition may have several members.
 With -o json a group is one object.`,
@@ -134,6 +135,9 @@ With -o json a group is one object.`,
 							warning(h.Err, "group %s: %v", name, unread)
 						}
 						err = f.Print(h.Out, []admin.Group{*g})
+						if uncommitted := g.Uncommitted(); uncommitted != "" {
+							warning(h.Err, "group %s: %s", name, uncommitted)
+						}
 					}
 					if err != nil {
 						errs = append(errs, admin.GroupError(name, err))

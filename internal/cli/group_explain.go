@@ -12,7 +12,7 @@ import (
 
 const groupExplainLong = `Explains why a group makes no progress, and suggests a fix. It detects a group without members,
 a rebalance and the members that delay it, idle members, lag without commits, offsets pending
-in a transaction, and records that are not visible yet.
+in a transaction, records that are not visible yet, and consumers that are slower than the producers.
 
 The group is sampled twice (--for sets the interval) and nothing is changed. A partition is
 stalled if its records have waited much longer than the group usually takes between commits.

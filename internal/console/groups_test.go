@@ -107,6 +107,17 @@ func TestGroupsShowLagInRecordsAndTime(t *testing.T) {
 	s.Get("/groups/billing/delete").Has("stop its consumers first")
 }
 
+func TestAGroupIsNotUpToDateWhileAPartitionHasNoCommit(t *testing.T) {
+	s := newShop(t)
+	_, err := s.Kadm.CreateTopic(t.Context(), 2, 1, nil, "scans")
+	s.must(err)
+	producer := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	s.must(producer.ProduceSync(t.Context(), &kgo.Record{Topic: "scans", Partition: 1}).FirstErr())
+	s.must(s.Kadm.CommitAllOffsets(t.Context(), "quit", kadm.Offsets{"scans": {0: {Topic: "scans", LeaderEpoch: -1}}}))
+	s.Await("/groups?state=behind", "quit Empty classic 0 1 ≥ 0")
+	s.Get("/groups/quit").Has("Lag in records ≥ 0", "1 partition of scans has no committed offset and holds 1 record")
+}
+
 func TestShareGroupHasLagAndCanBeReset(t *testing.T) {
 	s := newShop(t, "share.coordinator.state.topic.num.partitions", "1")
 	wait.For(t, "the share group has a start offset", func() error {

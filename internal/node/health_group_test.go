@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -80,6 +81,91 @@ func TestAGroupIsStalledOnlyWhenItsOwnCommitIsOverdue(t *testing.T) {
 			})
 		})
 	}
+}
+
+// clicks writes perSecond records a second to the topic t, which the group g reads at a given rate.
+func (c *inspected) clicks(perSecond, consumed *atomic.Int64) {
+	ctx := c.T.Context()
+	producer := c.Client(kgo.DefaultProduceTopic("t"))
+	consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.AutoCommitInterval(5*time.Second))
+	go func() {
+		for ctx.Err() == nil {
+			producer.Produce(ctx, kgo.StringRecord("click"), nil)
+			time.Sleep(time.Second / time.Duration(perSecond.Load()))
+		}
+	}()
+	go func() {
+		for ctx.Err() == nil {
+			consumer.PollRecords(ctx, 1)
+			time.Sleep(time.Second / time.Duration(consumed.Load()))
+		}
+	}()
+	c.T.Cleanup(func() { time.Sleep(time.Second) }) // the goroutines must end within the bubble
+}
+
+func TestASlowGroupIsReportedWithItsRates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInspected(t, 1, nil)
+		c.create(c.dial("b1:9092"), "t", 1)
+		var written, consumed atomic.Int64
+		written.Store(12)
+		consumed.Store(5)
+		c.clicks(&written, &consumed)
+		a := admin.New(c.Client(), admin.Options{})
+
+		rates := regexp.MustCompile(`it read (4\.[89]|5|5\.[12]) records/s, while producers wrote 12 records/s`)
+		time.Sleep(20 * time.Second)
+		for range 3 { // at different times between the commits
+			explanation, problems := c.diagnoseGroup(a)
+			for _, text := range []string{explanation, problems} {
+				if !strings.Contains(text, "is too slow") || !strings.Contains(text, "add partitions") ||
+					!rates.MatchString(text) {
+					t.Fatalf("the slow group is not reported: %s", text)
+				}
+			}
+		}
+
+		written.Store(1)
+		time.Sleep(time.Minute)
+		if explanation, problems := c.diagnoseGroup(a); !strings.Contains(explanation, "is catching up") ||
+			problems != "[]" {
+			t.Errorf("the group is catching up:\n%s\n%s", explanation, problems)
+		}
+	})
+}
+
+func TestDoctorReportsAPartitionWithoutCommitsOnlyIfRecordsArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInspected(t, 1, nil)
+		c.dial("b1:9092").create("t", 2)
+		producer := c.Client(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		if err := producer.ProduceSync(t.Context(), &kgo.Record{}, &kgo.Record{Partition: 1}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+		consumer.PollFetches(t.Context())
+		if err := consumer.CommitRecords(t.Context(), &kgo.Record{Topic: "t", LeaderEpoch: -1}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Minute)
+		a := admin.New(c.Client(), admin.Options{})
+		const want = "1 partition of t has no committed offset"
+		if explanation, problems := c.diagnoseGroup(a); !strings.Contains(explanation, want) || problems != "[]" {
+			t.Errorf("an idle partition:\n%s\n%s", explanation, problems)
+		}
+
+		var writing sync.WaitGroup
+		writing.Go(func() {
+			for range 10 {
+				producer.Produce(t.Context(), &kgo.Record{Partition: 1}, nil)
+				time.Sleep(time.Second)
+			}
+		})
+		if _, problems := c.diagnoseGroup(a); !strings.Contains(problems, want) {
+			t.Errorf("a partition that receives records: %s", problems)
+		}
+		writing.Wait()
+	})
 }
 
 func TestAShareGroupMayTakeItsTimeOverARecord(t *testing.T) {

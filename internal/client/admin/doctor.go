@@ -187,7 +187,7 @@ func checkSpace(where string, total, usable int64) []Problem {
 	}}
 }
 
-// checkGroups samples all groups twice, interval apart, and reports those that make no progress.
+// checkGroups samples all groups twice, interval apart, and reports those that make too little progress.
 func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found []Problem, err error) {
 	listed, err := c.ListGroups(ctx)
 	if errors.Is(err, errNoCoordinator) { // Health reports that, and the other groups can still be checked
@@ -204,7 +204,7 @@ func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found
 					Warn,
 					fmt.Sprintf("%s could not be checked (first: %s): %v",
 						human.Count(len(unread), "group", "groups"), g.Group, err),
-					fmt.Sprintf("run `ottla group explain %s` for details", human.ShellWord(g.Group)),
+					fixExplain(g.Group),
 				})
 				return
 			}
@@ -239,25 +239,39 @@ func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found
 	for _, g := range listed {
 		if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
 			found = append(found, c.shareProblems(ctx, was, now)...)
-			why := now.stuck(was)
-			if now.Type == shareGroup {
-				why = c.shareStall(ctx, was, now)
-			}
-			if why != "" && now.State == "Stable" && now.Type != shareGroup { // it may only commit rarely
-				found = append(found, c.judgeStalls(ctx, was, now, interval, sampled).problems(now)...)
-			} else if why != "" {
-				fix := fmt.Sprintf("run `ottla group explain %s` for details", human.ShellWord(g.Group))
-				if len(now.Members) == 0 {
-					fix = "start its consumers, or delete the group if it is unused; " + fix
-				}
-				found = append(found, Problem{
-					Warn, fmt.Sprintf("group %s %s", g.Group, why),
-					fix,
-				})
-			}
+			found = append(found, c.groupProblems(ctx, was, now, interval, sampled)...)
 		}
 	}
 	return found, err
+}
+
+// groupProblems judges two samples of a group. Its arguments are those of judgeStalls.
+func (c *Client) groupProblems(
+	ctx context.Context, was, now *Group, interval time.Duration, sampled time.Time,
+) []Problem {
+	why := now.stuck(was)
+	if now.Type == shareGroup {
+		why = c.shareStall(ctx, was, now)
+	} else if now.State == "Stable" {
+		if neglected := now.neglected(was); why != "" || len(neglected) > 0 { // it may only commit rarely
+			if found := c.judgeStalls(ctx, was, now, interval, sampled).problems(now, neglected); len(found) > 0 {
+				return found
+			}
+		}
+		return c.measurePace(ctx, was, now, interval).problems(now)
+	}
+	if why == "" {
+		return nil
+	}
+	fix := fixExplain(now.Group)
+	if len(now.Members) == 0 {
+		fix = "start its consumers, or delete the group if it is unused; " + fix
+	}
+	return []Problem{{Warn, fmt.Sprintf("group %s %s", now.Group, why), fix}}
+}
+
+func fixExplain(group string) string {
+	return fmt.Sprintf("run `ottla group explain %s` for details", human.ShellWord(group))
 }
 
 // stuck compares the group with an earlier sample and describes why it made no progress in between.
@@ -267,10 +281,17 @@ func (g *Group) stuck(was *Group) string {
 	switch g.State {
 	case "Stable":
 	case "Empty", "Dead":
+		var facts []string
 		if g.Lag > 0 {
-			return fmt.Sprintf("has no members and is %s behind", human.Count(g.Lag, "record", "records"))
+			facts = append(facts, " and is "+g.behind(g.Lag))
 		}
-		return ""
+		if uncommitted := g.Uncommitted(); uncommitted != "" {
+			facts = append(facts, ": "+uncommitted)
+		}
+		if len(facts) == 0 {
+			return ""
+		}
+		return "has no members" + strings.Join(facts, "")
 	default:
 		if g.State == was.State && g.Epoch == was.Epoch {
 			return fmt.Sprintf("is stuck in state %s, which blocks consumption", g.State)

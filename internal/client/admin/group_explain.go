@@ -61,14 +61,20 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 	}
 	var unread error
 	var stalls stallReport
+	var pace paceReport
 	if second.isConsuming() {
 		stalls = c.judgeStalls(ctx, first, second, interval, time.Now())
+		pace = c.measurePace(ctx, first, second, interval)
 	}
 	found = first.compare(second, interval, stalls, sync.OnceValue(func() *groupLog {
 		l := c.readGroupLog(ctx, name)
 		unread = l.err
 		return l
 	}))
+	if pace.pace.over > 0 || !stalls.anyStalled() { // a stall already explains why the pace is unknown
+		found = append(found, pace.findings(second)...)
+	}
+	found = append(found, second.uncommittedFindings()...)
 	if unread != nil {
 		found = append(found, Finding{
 			fmt.Sprintf("The time of the last rebalance is unknown, because %s cannot be read: %v.",
@@ -118,7 +124,7 @@ func (g *Group) stateFindings(still bool, interval time.Duration, readLog func()
 	case "Empty", "Dead":
 		what := "The group has no members, so it is not consuming"
 		if lag := g.lag(); lag > 0 {
-			what += fmt.Sprintf("; it is %s behind", human.Count(lag, "record", "records"))
+			what += "; it is " + g.behind(lag)
 		}
 		if g.Type == shareGroup {
 			return []Finding{

@@ -21,12 +21,22 @@ const (
 	defaultPatience = 75 * time.Second
 	// maxPause limits the effect of one long pause, which may only be a time without records.
 	maxPause = 5 * time.Minute
+	// keptRecent is the least number of a group's latest commits that a history keeps for group_pace.go.
+	keptRecent = 1 << 16
 )
 
 // commitHistory is what a stretch of __consumer_offsets that reaches its end shows about one group.
 type commitHistory struct {
 	partitions map[model.TopicPartition]*partitionCommits
-	rebalances []time.Time // times of the records about the group's members, in log order
+	rebalances []time.Time    // times of the records about the group's members, in log order
+	recent     []offsetCommit // in log order
+}
+
+// offsetCommit is one commit of one partition.
+type offsetCommit struct {
+	partition model.TopicPartition
+	offset    int64
+	at        time.Time
 }
 
 // partitionCommits holds the recent commits of one partition.
@@ -40,6 +50,10 @@ type partitionCommits struct {
 }
 
 func (h *commitHistory) addCommit(tp model.TopicPartition, offset int64, at time.Time) {
+	if len(h.recent) == 2*keptRecent {
+		h.recent = slices.Delete(h.recent, 0, keptRecent)
+	}
+	h.recent = append(h.recent, offsetCommit{tp, offset, at})
 	c := h.partitions[tp]
 	switch {
 	case c == nil:

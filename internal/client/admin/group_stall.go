@@ -20,8 +20,25 @@ type stallReport struct {
 	missing error
 }
 
+func (r stallReport) anyStalled() bool {
+	for _, v := range r.verdicts {
+		if v.progress == stalled {
+			return true
+		}
+	}
+	return false
+}
+
 func (p *GroupPartition) id() model.TopicPartition {
 	return model.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+}
+
+func (g *Group) byID() map[model.TopicPartition]*GroupPartition {
+	partitions := make(map[model.TopicPartition]*GroupPartition)
+	for i := range g.Partitions {
+		partitions[g.Partitions[i].id()] = &g.Partitions[i]
+	}
+	return partitions
 }
 
 // next returns the offset of the first record that the group has not committed, and whether there is
@@ -38,10 +55,7 @@ func (p *GroupPartition) next() (int64, bool) {
 // standstills returns the partitions that have unconsumed records and have committed nothing since
 // the sample was, which is interval older.
 func (g *Group) standstills(was *Group, interval time.Duration) (found []standstill, next []Position) {
-	before := make(map[model.TopicPartition]*GroupPartition)
-	for i := range was.Partitions {
-		before[was.Partitions[i].id()] = &was.Partitions[i]
-	}
+	before := was.byID()
 	for _, p := range g.Partitions {
 		q := before[p.id()]
 		offset, behind := p.next()
@@ -202,9 +216,12 @@ func (c *Client) readHistory(ctx context.Context, group string, of []model.Topic
 // fixUndecided is the fix for a standstill that cannot be judged.
 const fixUndecided = "run this with --for 90s, or as a user who may read the topic and " + model.OffsetsTopic
 
-// problems returns doctor's summary of the verdicts. It leaves out partitions without a committed
-// offset, because some applications store their offsets elsewhere.
-func (r stallReport) problems(g *Group) []Problem {
+// problems returns doctor's summary of the verdicts. Of the partitions without a committed offset it
+// considers only the neglected ones.
+func (r stallReport) problems(g *Group, neglected []GroupPartition) []Problem {
+	neglected = slices.DeleteFunc(neglected, func(p GroupPartition) bool {
+		return r.verdicts[p.id()].progress != stalled
+	})
 	var stalls []*GroupPartition
 	unknown := false
 	for i := range g.Partitions {
@@ -222,9 +239,11 @@ func (r stallReport) problems(g *Group) []Problem {
 	case len(stalls) > 0:
 		what := fmt.Sprintf("group %s is stalled on %s (first: %s): it has members and lag, but %s", g.Group,
 			human.Count(len(stalls), "partition", "partitions"), stalls[0].name(), r.verdicts[stalls[0].id()].overdue())
-		return []Problem{
-			{Warn, what, fmt.Sprintf("run `ottla group explain %s` for details", human.ShellWord(g.Group))},
-		}
+		return []Problem{{Warn, what, fixExplain(g.Group)}}
+	case len(neglected) > 0:
+		what := fmt.Sprintf("group %s may not be reading all its partitions: %s",
+			g.Group, describeUncommitted(neglected))
+		return []Problem{{Warn, what, fixExplain(g.Group)}}
 	case unknown:
 		what := fmt.Sprintf("group %s could not be checked: it has lag and did not commit between the samples, and %v",
 			g.Group, r.missing)

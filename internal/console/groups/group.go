@@ -177,9 +177,10 @@ func (s *snapshot) figures() []ui.Figure {
 		seconds := min(float64(s.Lag)/-rate, maxSeconds)
 		direction.Note = "done in " + age(time.Duration(seconds)*time.Second)
 	}
+	partial := s.LagErr() != nil || s.Uncommitted() != ""
 	return []ui.Figure{
-		{Label: "Lag in records", Value: []ui.Node{ui.If(s.LagErr() != nil, "≥ "), ui.Int(s.Lag)}},
-		{Label: "Time behind", Value: s.delay.show(s.Lag)},
+		{Label: "Lag in records", Value: []ui.Node{ui.If(partial, "≥ "), ui.Int(s.Lag)}},
+		{Label: "Time behind", Value: s.delay.showPartial(s.Lag, partial)},
 		direction,
 		{Label: "Members", Value: ui.Int(len(s.Members))},
 		{Label: "Protocol", Value: s.Type},
@@ -200,6 +201,7 @@ func offsetsTab(r *web.Request, s *snapshot) ui.Node {
 	explanation := ui.Path("groups", s.Group.Group, "explain")
 	return []ui.Node{
 		ui.Error(s.LagErr()),
+		ui.If(s.Uncommitted() != "", ui.Notice(ui.Info, s.Uncommitted()+".")),
 		ui.Grid(
 			ui.Card("Lag", nil, ui.Chart{
 				Label:  "Lag in records",

@@ -81,6 +81,16 @@ func readDelays(ctx context.Context, a *admin.Client, groups map[string][]invent
 
 const unreadable = "The first unconsumed record has not been read; that requires READ on the topic"
 
+// showPartial is show for a lag that may leave out partitions, so that 0 does not mean up to date.
+func (d delay) showPartial(lag int64, partial bool) ui.Node {
+	if partial && lag == 0 {
+		return ui.Missing(partialLag)
+	}
+	return d.show(lag)
+}
+
+const partialLag = "The lag leaves out partitions without a committed offset or a known end offset"
+
 // show formats the delay of a group whose lag in records is known.
 func (d delay) show(lag int64) ui.Node {
 	switch {

@@ -29,6 +29,8 @@ func (g row) records() int64 {
 	return g.lag.Lag
 }
 
+func (g row) mayBeBehind() bool { return g.lag != nil && (g.lag.Lag > 0 || g.lag.Partial) }
+
 // kind returns the type of a consumer group, and for any other its protocol type, such as connect.
 func (g row) kind() string {
 	if g.Protocol == "" || g.Protocol == "consumer" || g.Protocol == g.Type {
@@ -58,7 +60,7 @@ func list(r *web.Request) (*ui.Page, error) {
 		idle := g.State == "Empty" || g.State == "Dead"
 		if filter == "" || filter == "active" && !idle || filter == "empty" && idle ||
 			filter == "rebalancing" && !idle && g.State != "Stable" && g.State != "NotReady" ||
-			filter == "behind" && next.records() > 0 {
+			filter == "behind" && next.mayBeBehind() {
 			rows = append(rows, next)
 		}
 	}
@@ -166,13 +168,16 @@ func (d *details) columns() []ui.Column[row] {
 			Cell:   withLag(func(g row) ui.Node { return ui.Int(len(g.lag.Topics)) }),
 		},
 		{Title: "Lag", Number: true, Compare: ui.By(row.records), Cell: withLag(func(g row) ui.Node {
-			return []ui.Node{ui.If(g.lag.Partial, "≥ "), ui.Int(g.lag.Lag)}
+			if g.lag.Partial {
+				return ui.E("span", ui.A("title", partialLag), "≥ ", ui.Int(g.lag.Lag))
+			}
+			return ui.Int(g.lag.Lag)
 		})},
 		{
 			Title:  "Time behind",
 			Number: true,
 			Wide:   true,
-			Cell:   withLag(func(g row) ui.Node { return d.delays[g.Group].show(g.lag.Lag) }),
+			Cell:   withLag(func(g row) ui.Node { return d.delays[g.Group].showPartial(g.lag.Lag, g.lag.Partial) }),
 		},
 		{Title: "Trend", Number: true, Wide: true, Compare: ui.By(row.growth), Cell: withLag(func(g row) ui.Node {
 			tone, text := trend(g.lag.Trend)

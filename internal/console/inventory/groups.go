@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // groupsPerRequest limits the size of an OffsetFetch request.
@@ -42,7 +43,7 @@ type GroupLag struct {
 	Commits []Commit
 	Topics  map[string]int64 // the lag by topic
 	Lag     int64
-	Partial bool       // Lag leaves out partitions whose end offset is unknown
+	Partial bool       // Lag leaves out partitions whose end offset is unknown, or that have records but no commit
 	Trend   []ui.Point // of Lag
 }
 
@@ -92,8 +93,10 @@ func readLags(
 	ends, gaps := ListEnds(ctx, cl, topics)
 	now := time.Now()
 	for name, g := range l.Groups {
+		committed := make(map[model.TopicPartition]bool, len(g.Commits))
 		for i := range g.Commits {
 			commit := &g.Commits[i]
+			committed[model.TopicPartition{Topic: commit.Topic, Partition: commit.Partition}] = true
 			end := ends[commit.Topic]
 
 			// A share group already has its lag, if the broker knows it.
@@ -103,6 +106,12 @@ func readLags(
 			g.Partial = g.Partial || commit.Lag < 0
 			g.Lag += max(0, commit.Lag)
 			g.Topics[commit.Topic] += max(0, commit.Lag)
+		}
+		for topic := range g.Topics {
+			for p, end := range ends[topic] {
+				uncommitted := g.Type != "share" && !committed[model.TopicPartition{Topic: topic, Partition: int32(p)}]
+				g.Partial = g.Partial || uncommitted && end.Offset > 0
+			}
 		}
 		if before := previous.Groups[name]; before != nil {
 			g.Trend = before.Trend

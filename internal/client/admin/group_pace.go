@@ -1,0 +1,266 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// Lag is a sawtooth that drops at each commit, so two samples a few seconds apart do not show whether a
+// group is too slow. This file compares the lag at three of its recent commits instead. The committed
+// offsets come from __consumer_offsets, and the end offsets at those times from the records' timestamps.
+
+const (
+	// minDelay is the lag in time below which a group keeps up, however often it commits.
+	minDelay = 5 * time.Second
+	// paceWindow is the time over which rates are measured. Samples this far apart need no history.
+	paceWindow = time.Minute
+	// minPaceStep is the least time between the commits that are compared.
+	minPaceStep = 2 * time.Second
+	// paceMargin is the factor by which two rates must differ to count as different.
+	paceMargin = 1.1
+)
+
+// pace is how many records a group has committed, and producers have written, in the same time.
+type pace struct {
+	read, written int64
+	over          time.Duration
+}
+
+func (p pace) losing() bool  { return float64(p.written) > paceMargin*float64(p.read) }
+func (p pace) gaining() bool { return float64(p.read) > paceMargin*float64(p.written) }
+
+// rate formats a number of records as a rate over the time of p.
+func (p pace) rate(records int64) string {
+	perSecond := float64(records) / p.over.Seconds()
+	if perSecond < 10 {
+		return fmt.Sprintf("%.2g records/s", perSecond)
+	}
+	return fmt.Sprintf("%.0f records/s", perSecond)
+}
+
+func (p pace) String() string {
+	return fmt.Sprintf("over %v it read %s, while producers wrote %s",
+		p.over.Round(time.Second), p.rate(p.read), p.rate(p.written))
+}
+
+// paceReport describes a group that is behind. Its zero value is for a group that keeps up.
+type paceReport struct {
+	partition string        // the one with the most lag
+	age       time.Duration // of that partition's oldest unread record
+	pace      pace          // zero if it could not be measured
+	slow      bool          // the lag has grown throughout
+}
+
+// checkpoint holds the committed offsets and end offsets of a group's partitions at one time.
+type checkpoint struct {
+	at             time.Time
+	committed, end map[model.TopicPartition]int64
+}
+
+// measurePace finds out whether a running group keeps up with the producers. The samples are interval apart.
+func (c *Client) measurePace(ctx context.Context, was, now *Group, interval time.Duration) paceReport {
+	if now.Lag == 0 {
+		return paceReport{}
+	}
+	worst := slices.MaxFunc(now.Partitions, func(a, b GroupPartition) int {
+		return cmp.Compare(deref(a.Lag), deref(b.Lag))
+	})
+	offset, behind := worst.next()
+	if !behind {
+		return paceReport{}
+	}
+	next := Position{Topic: worst.Topic, Partition: worst.Partition, Offset: offset}
+	at := c.clusterTime(ctx)
+	var report paceReport
+	if written := c.RecordTimes(ctx, []Position{next})[next]; !written.IsZero() {
+		report = paceReport{partition: worst.name(), age: at.Sub(written)}
+		if report.age < minDelay { // a consumer that keeps up costs no read of the log
+			return paceReport{}
+		}
+		if measured, ok := c.paceFromHistory(ctx, now, worst.id(), at, report); ok {
+			return measured
+		}
+	}
+	if p := now.paceBetween(was.checkpoint(at.Add(-interval)), now.checkpoint(at)); p.over >= paceWindow && p.read > 0 {
+		report.pace = p
+		report.slow = p.written > p.read*3/2 // the samples are at any point of the sawtooth
+	}
+	return report
+}
+
+// paceFromHistory completes a report from the group's recent commits, if there are enough of them.
+func (c *Client) paceFromHistory(
+	ctx context.Context, g *Group, worst model.TopicPartition, now time.Time, report paceReport,
+) (paceReport, bool) {
+	history, err := c.readHistory(ctx, g.Group, []model.TopicPartition{worst})
+	if err != nil {
+		return report, false
+	}
+	patience, usual := history.patience(new(deref(history.partitions[worst])))
+	times, ok := history.paceTimes()
+	if !ok || now.Sub(times[2]) > patience { // a group that has stopped committing has no pace
+		return report, false
+	}
+	var points [3]checkpoint
+	for i, t := range times {
+		if points[i], err = c.checkpointAt(ctx, g, history, t); err != nil {
+			return report, false
+		}
+	}
+	report.pace = g.paceBetween(points[0], points[2])
+	// When one member commits, the others may have an interval's worth of records to commit.
+	tolerated := float64(report.pace.written) * max(minDelay, usual*3/2).Seconds() / report.pace.over.Seconds()
+	if float64(g.lagAt(points[2])) <= tolerated {
+		return paceReport{}, true
+	}
+	// A single burst raises the lag in only one half.
+	report.slow = g.paceBetween(points[0], points[1]).losing() && g.paceBetween(points[1], points[2]).losing()
+	return report, true
+}
+
+// paceTimes chooses three times at which the current members advanced an offset: the last, one about
+// paceWindow earlier, and one in between.
+func (h *commitHistory) paceTimes() (chosen [3]time.Time, ok bool) {
+	since := h.membersSince(0)
+	offsets := make(map[model.TopicPartition]int64)
+	var advances []time.Time
+	for _, c := range h.recent {
+		previous, seen := offsets[c.partition]
+		if !seen && c.at.After(since) { // the partition's offset is unknown until then
+			since = c.at
+		}
+		if !seen || c.offset != previous {
+			advances = append(advances, c.at)
+		}
+		offsets[c.partition] = c.offset
+	}
+	var times []time.Time // from the newest
+	for _, t := range slices.Backward(advances) {
+		if t.Before(since) || len(times) >= len(chosen) && times[0].Sub(t) > paceWindow {
+			break
+		}
+		if len(times) == 0 || times[len(times)-1].Sub(t) >= minPaceStep {
+			times = append(times, t)
+		}
+	}
+	if len(times) < len(chosen) {
+		return chosen, false
+	}
+	return [3]time.Time{times[len(times)-1], times[len(times)/2], times[0]}, true
+}
+
+// checkpoint returns the offsets of a sample that was taken at a given time.
+func (g *Group) checkpoint(at time.Time) checkpoint {
+	point := checkpoint{at, make(map[model.TopicPartition]int64), make(map[model.TopicPartition]int64)}
+	for _, p := range g.Partitions {
+		if p.Lag != nil {
+			point.committed[p.id()] = *p.Committed
+			point.end[p.id()] = *p.End
+		}
+	}
+	return point
+}
+
+// checkpointAt reconstructs the offsets at a time that the history covers.
+func (c *Client) checkpointAt(ctx context.Context, g *Group, h *commitHistory, at time.Time) (checkpoint, error) {
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	point := g.checkpoint(at)
+	for _, commit := range h.recent {
+		if !commit.at.After(at) {
+			point.committed[commit.partition] = commit.offset
+		}
+	}
+	topics := make(kadm.TopicsSet)
+	for tp := range point.end {
+		topics.Add(tp.Topic)
+	}
+	ends, err := c.adm.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics.Topics()...)
+	if err != nil {
+		return point, err
+	}
+	for tp := range point.end {
+		end := LookupOffset(ends, tp.Topic, tp.Partition)
+		if end == nil {
+			return point, ErrNoResult
+		}
+		point.end[tp] = *end
+	}
+	return point, nil
+}
+
+// paceBetween compares two checkpoints in the partitions that both have.
+func (g *Group) paceBetween(from, to checkpoint) pace {
+	sum := pace{over: to.at.Sub(from.at)}
+	for _, p := range g.Partitions {
+		firstEnd, inFirst := from.end[p.id()]
+		lastEnd, inLast := to.end[p.id()]
+		if inFirst && inLast {
+			sum.read += p.gaps.Count(from.committed[p.id()], to.committed[p.id()])
+			sum.written += p.gaps.Count(firstEnd, lastEnd)
+		}
+	}
+	return sum
+}
+
+func (g *Group) lagAt(point checkpoint) (lag int64) {
+	for _, p := range g.Partitions {
+		lag += p.gaps.Count(point.committed[p.id()], point.end[p.id()])
+	}
+	return lag
+}
+
+// findings explains the pace of the group g.
+func (r paceReport) findings(g *Group) []Finding {
+	var age string
+	if r.age > 0 {
+		age = fmt.Sprintf(" The oldest unread record of %s is %v old.", r.partition, r.age.Round(time.Second))
+	}
+	state := "The group is " + g.behind(g.Lag)
+	switch {
+	case r.slow:
+		return []Finding{{
+			fmt.Sprintf("The group is too slow, so its lag of %d is growing: %v.%s", g.Lag, r.pace, age),
+			g.fixSlow(),
+		}}
+	case r.pace.gaining():
+		return []Finding{{fmt.Sprintf("%s and is catching up: %v.%s", state, r.pace, age), ""}}
+	case r.pace.over > 0:
+		return []Finding{{fmt.Sprintf("%s and is not catching up: %v.%s", state, r.pace, age), g.fixSlow()}}
+	case r.age > 0:
+		return []Finding{{
+			fmt.Sprintf("%s.%s Too few recent commits are known to show whether the lag is growing; "+
+				"`ottla group explain %s --for 90s` measures it.", state, age, human.ShellWord(g.Group)),
+			"",
+		}}
+	}
+	return nil
+}
+
+// problems returns doctor's summary of the pace of the group g.
+func (r paceReport) problems(g *Group) []Problem {
+	if !r.slow {
+		return nil
+	}
+	what := fmt.Sprintf("group %s is too slow, so its lag of %d is growing: %v", g.Group, g.Lag, r.pace)
+	return []Problem{{Warn, what, g.fixSlow()}}
+}
+
+func (g *Group) fixSlow() string {
+	const faster = "make the consumers process records faster"
+	size := human.Count(len(g.Members), "member", "members") + " for " +
+		human.Count(len(g.Partitions), "partition", "partitions")
+	if len(g.Members) < len(g.Partitions) {
+		return fmt.Sprintf("start more consumers (the group has %s), or %s", size, faster)
+	}
+	return fmt.Sprintf("%s, or add partitions with `ottla topic alter TOPIC --partitions N` and "+
+		"start more consumers (the group has %s)", faster, size)
+}

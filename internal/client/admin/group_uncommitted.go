@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// A partition without a committed offset has no lag, because the client's auto.offset.reset decides where
+// the group starts. Its records may be unread all the same, so every summary of a group mentions them.
+
+// Uncommitted describes the records that the group's lag leaves out because their partitions have no
+// committed offset. It returns "" if there are none.
+func (g *Group) Uncommitted() string {
+	return describeUncommitted(g.uncommitted())
+}
+
+// uncommitted returns the partitions that have records but no committed offset.
+func (g *Group) uncommitted() (found []GroupPartition) {
+	if g.Type == shareGroup { // its coordinator sets the start offsets and reports the lag
+		return nil
+	}
+	for _, p := range g.Partitions {
+		if p.Committed == nil && p.Start != nil && p.End != nil && p.recordsFrom(*p.Start) > 0 {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+func describeUncommitted(partitions []GroupPartition) string {
+	if len(partitions) == 0 {
+		return ""
+	}
+	var records int64
+	var topics []string
+	for _, p := range partitions {
+		records += p.recordsFrom(*p.Start)
+		topics = append(topics, p.Topic)
+	}
+	subject := human.Count(len(partitions), "partition", "partitions") + " of " +
+		strings.Join(slices.Compact(topics), ", ")
+	predicate := "have no committed offset and hold"
+	if len(partitions) == 1 {
+		predicate = "has no committed offset and holds"
+	}
+	return fmt.Sprintf("%s %s %s, which the lag does not include",
+		subject, predicate, human.Count(records, "record", "records"))
+}
+
+// uncommittedFindings is Uncommitted for an explanation.
+func (g *Group) uncommittedFindings() []Finding {
+	what := g.Uncommitted()
+	switch {
+	case what == "":
+		return nil
+	case len(g.Members) > 0: // the findings about the partitions have the fixes
+		return []Finding{{what + ".", ""}}
+	}
+	first := g.uncommitted()[0]
+	return []Finding{{
+		what + ".",
+		fmt.Sprintf("a consumer reads such records with auto.offset.reset=earliest, and skips them with latest; "+
+			"to decide now, run `ottla group reset-offsets %s --topic %s:%d` with --to-earliest or --to-latest",
+			human.ShellWord(g.Group), first.Topic, first.Partition),
+	}}
+}
+
+// behind returns the lag in words. It is a lower bound if the lag leaves out records.
+func (g *Group) behind(lag int64) string {
+	text := human.Count(lag, "record", "records") + " behind"
+	if len(g.uncommitted()) > 0 {
+		return "at least " + text
+	}
+	return text
+}
+
+// neglected returns the partitions without a committed offset that doctor reports for a running group: those
+// that have received records since the sample was, in topics for which the group commits. The group may have
+// started at the end of an idle partition, or may store a topic's offsets elsewhere.
+func (g *Group) neglected(was *Group) []GroupPartition {
+	commits := make(map[string]bool)
+	for _, p := range g.Partitions {
+		commits[p.Topic] = commits[p.Topic] || p.Committed != nil
+	}
+	before := was.byID()
+	return slices.DeleteFunc(g.uncommitted(), func(p GroupPartition) bool {
+		q := before[p.id()]
+		return !commits[p.Topic] || q == nil || q.End == nil || *q.End == *p.End
+	})
+}
