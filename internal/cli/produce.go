@@ -250,6 +250,10 @@ func (f *produceFlags) explain(ctx context.Context, p *producer, topic string, e
 			err,
 		)
 	}
+	// An idempotent producer that may write to no topic is denied its producer ID, on the cluster.
+	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return writeDenied(topic, p.newTopic, err)
+	}
 	if errors.Is(err, kgo.ErrRecordTimeout) {
 		return fmt.Errorf("topic %s: %w; run `ottla doctor` to look for the cause", topic, err)
 	}
@@ -268,6 +272,22 @@ func (f *produceFlags) explain(ctx context.Context, p *producer, topic string, e
 		return admin.NoPartitionError(topic, f.partition, n)
 	}
 	return admin.TopicError(topic, err)
+}
+
+// writeDenied explains an authorization error of a write to a topic, which may be missing.
+func writeDenied(topic string, missing bool, err error) error {
+	action := "write to"
+	operations := "write"
+	if missing {
+		action = "create and write to"
+		operations = "create,write"
+	}
+	code, _ := errors.AsType[*kerr.Error](err)
+	return admin.WithMessage(err, fmt.Sprintf(
+		"the user is not authorized to %s topic %s (%s)\n"+
+			"An administrator can allow it with `ottla acl add --principal User:NAME --operation %s --topic %s`",
+		action, topic, code.Message, operations, human.ShellWord(topic),
+	))
 }
 
 func headers(kvs []string) ([]kgo.RecordHeader, error) {

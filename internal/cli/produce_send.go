@@ -111,13 +111,25 @@ func newProducer(ctx context.Context, c *cluster, topic string, opts []kgo.Opt, 
 func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) (limit int, missing bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	meta, err := kadm.NewClient(client).Metadata(ctx, topic)
-	if err != nil || len(meta.Brokers) == 0 {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	req.AllowAutoTopicCreation = false
+	req.IncludeTopicAuthorizedOperations = true
+	meta, err := req.RequestWith(ctx, client)
+	if err != nil || len(meta.Brokers) == 0 || len(meta.Topics) != 1 {
+		return 0, false
+	}
+	t := meta.Topics[0]
+	missing = t.ErrorCode == kerr.UnknownTopicOrPartition.Code
+	// A request that is sure to be denied would put an ordinary writer into the audit log.
+	reported := t.AuthorizedOperations >= 0
+	mayNotDescribe := reported && t.AuthorizedOperations&(1<<kmsg.ACLOperationDescribeConfigs) == 0
+	if mayNotDescribe || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 		return 0, missing
 	}
 	of := entity{kmsg.ConfigResourceTypeTopic, topic}
 	name := "max.message.bytes"
-	if missing = errors.Is(meta.Topics[topic].Err, kerr.UnknownTopicOrPartition); missing {
+	if missing {
 		of = entity{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(meta.Brokers[0].NodeID))}
 		name = "message.max.bytes"
 	}

@@ -25,7 +25,7 @@ func (c call) initProducerID() {
 	switch {
 	case req.TransactionalID != nil && !c.may(acl.Write, acl.TransactionalID, *req.TransactionalID):
 		c.initialized(-1, -1, denied(acl.TransactionalID).Code)
-	case req.TransactionalID == nil && !c.mayClusterQuiet(acl.IdempotentWrite) && !c.maySome(acl.Write, acl.Topic):
+	case req.TransactionalID == nil && !c.mayWriteIdempotently():
 		c.initialized(-1, -1, denied(acl.Cluster).Code)
 	case (req.ProducerID == -1) != (req.ProducerEpoch == -1): // ID and epoch must both be set or both be -1
 		c.initialized(-1, -1, kerr.InvalidRequest.Code)
@@ -45,6 +45,14 @@ func (c call) initProducerID() {
 			return &txn.Init{InitProducerIDRequest: req, Fresh: fresh}
 		}, func(code int16) { c.initialized(-1, -1, code) })
 	}
+}
+
+// mayWriteIdempotently reports whether the client has IdempotentWrite on the cluster, or may write to some topic.
+func (c call) mayWriteIdempotently() bool {
+	if c.mayClusterQuiet(acl.IdempotentWrite) || c.maySome(acl.Write, acl.Topic) {
+		return true
+	}
+	return c.mayCluster(acl.IdempotentWrite) // audits the denial, now that no other permission suffices
 }
 
 func (c call) initialized(id int64, epoch, code int16) {
