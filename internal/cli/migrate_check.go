@@ -70,8 +70,11 @@ func (m *migration) check(ctx context.Context, baseline string) error {
 	}
 	phase, next := view.Phase()
 	fmt.Fprintf(m.h.Out, "phase: %s\nnext: %s\n", phase, next)
-	fmt.Fprintln(m.h.Out, "no controller is active while the last one changes to Ottla, or the first one back to Kafka")
-	fmt.Fprintln(m.h.Out, "`ottla migrate finish` is the only step that cannot be undone")
+	if view.HasSteps() {
+		fmt.Fprintln(m.h.Out,
+			"no controller is active while the last one changes to Ottla, or the first one back to Kafka")
+		fmt.Fprintln(m.h.Out, "`ottla migrate finish` is the only step that cannot be undone")
+	}
 	if baseline != "" {
 		if err := m.saveBaseline(ctx, baseline); err != nil {
 			return fmt.Errorf("no baseline was saved: %w", err)
@@ -80,7 +83,11 @@ func (m *migration) check(ctx context.Context, baseline string) error {
 	if len(obstacles) > 0 {
 		return exitError{3, fmt.Errorf("found %s", human.Count(len(obstacles), "obstacle", "obstacles"))}
 	}
-	fmt.Fprintf(m.h.Out, "no obstacle in the cluster or on node %d; each other node needs its own check\n", id)
+	var others string
+	if len(view.Nodes) > 1 {
+		others = "; each other node needs its own check"
+	}
+	fmt.Fprintf(m.h.Out, "no obstacle in the cluster or on node %d%s\n", id, others)
 	return nil
 }
 
@@ -143,9 +150,11 @@ func (m *migration) clusterObstacles(ctx context.Context, view *migrationView) (
 	if view.state == nil {
 		return []error{view.unreadable}
 	}
-	for _, n := range view.Nodes {
-		for _, p := range view.state.RestartCheck(n.ID) {
-			obstacles = append(obstacles, fmt.Errorf("while node %d is stopped, %v", n.ID, p))
+	if view.HasSteps() {
+		for _, n := range view.Nodes {
+			for _, p := range view.state.RestartCheck(n.ID) {
+				obstacles = append(obstacles, fmt.Errorf("while node %d is stopped, %v", n.ID, p))
+			}
 		}
 	}
 	features, err := m.admin.Features(ctx)

@@ -307,11 +307,14 @@ func (c Cluster) Phase() (phase, next string) {
 	case len(voters) > 0 || len(c.votersIn(Following)) > 0:
 		phase = "some nodes run Ottla, and the quorum is Kafka's"
 	case c.finished() && len(c.votersIn(OttlaQuorum)) == 0:
-		return "finished", "nothing"
+		return phaseFinished, "nothing"
 	default:
 		phase = "the quorum is Ottla's, and the way back is open"
 	}
 	switch {
+	case c.singleKafka():
+		return phase, "a single node needs no migration: stop Kafka, back up its log directories, " +
+			"and run `ottla serve FILE` with its properties file"
 	case len(silent) > 0:
 		return phase, fmt.Sprintf("start node %d, or repeat the command that was interrupted there", silent[0])
 	case len(brokers) > 0:
@@ -322,6 +325,19 @@ func (c Cluster) Phase() (phase, next string) {
 		return phase, fmt.Sprintf("`ottla migrate controllers` on node %d", voters[0])
 	}
 	return phase, "`ottla migrate verify`, and then `ottla migrate finish`"
+}
+
+const phaseFinished = "finished"
+
+// singleKafka reports whether the cluster is known to be one Kafka node, which Ottla takes over without a migration.
+func (c Cluster) singleKafka() bool {
+	return c.Leader >= 0 && len(c.Nodes) == 1 && c.Nodes[0].Broker && c.Nodes[0].Program == Kafka
+}
+
+// HasSteps reports whether steps of a migration remain, which stop the nodes one at a time.
+func (c Cluster) HasSteps() bool {
+	phase, _ := c.Phase()
+	return phase != phaseFinished && !c.singleKafka()
 }
 
 // backQueue returns the nodes that run Ottla, in the order in which they return to Kafka.

@@ -283,3 +283,14 @@ func TestCompareReportsWhatIsMissingOrHasGoneBackwards(t *testing.T) {
 		t.Errorf("got %v, want findings for %v", got, want)
 	}
 }
+
+func TestASingleKafkaNodeIsTakenOverWithoutSteps(t *testing.T) {
+	c := migrate.Cluster{Leader: 1, Nodes: []migrate.Node{{ID: 1, Broker: true, Voter: true, Program: migrate.Kafka}}}
+	if _, next := c.Phase(); c.HasSteps() || !strings.Contains(next, "`ottla serve FILE`") {
+		t.Errorf("one node: next is %q", next)
+	}
+	c.Nodes = append(c.Nodes, migrate.Node{ID: 2, Broker: true, Program: migrate.Kafka})
+	if _, next := c.Phase(); !c.HasSteps() || !strings.Contains(next, "`ottla migrate brokers`") {
+		t.Errorf("two nodes: next is %q", next)
+	}
+}
