@@ -147,9 +147,8 @@ func (c *cluster) probe() error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(c.timeout, 3*time.Second))
 	defer cancel()
 	hasKey := file.props["ssl.keystore.location"]+file.props["ssl.keystore.key"] != ""
-	return mismatch(
-		*addr, client.Probe(ctx, *addr), cmp.Or(strings.ToUpper(file.props["security.protocol"]), "PLAINTEXT"), hasKey,
-	)
+	protocol := cmp.Or(strings.ToUpper(file.props["security.protocol"]), "PLAINTEXT")
+	return mismatch(*addr, client.Probe(ctx, *addr, strings.HasSuffix(protocol, "SSL")), protocol, hasKey)
 }
 
 // mismatch returns the reason why a client with a security protocol cannot use a listener, or nil.

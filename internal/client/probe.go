@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,22 +26,42 @@ type Listener struct {
 
 // Probe finds out which protocol the server at addr speaks, to explain why a client failed. It
 // sends no credentials. The result is the zero value if the server gave no clue before ctx ended.
-func Probe(ctx context.Context, addr string) Listener {
+//
+// A node logs each connection in a wrong protocol as a client's mistake. The guesses are therefore tried one
+// after the other, starting with the client's own: Kafka, with TLS if secure is set.
+func Probe(ctx context.Context, addr string, secure bool) Listener {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results := make(chan Listener, 4)
-	for _, secure := range []bool{false, true} {
-		for _, speak := range []func(net.Conn, *Listener){speakKafka, speakHTTP} {
-			go func() { results <- probe(ctx, addr, secure, speak) }()
-		}
+	guesses := []struct {
+		secure bool
+		speak  func(net.Conn, *Listener)
+	}{{secure, speakKafka}, {!secure, speakKafka}, {false, speakHTTP}, {true, speakHTTP}}
+	// A server may wait for more bytes of a wrong protocol, so each guess gets only its share of the time.
+	share := time.Second
+	if deadline, ok := ctx.Deadline(); ok {
+		share = time.Until(deadline) / time.Duration(len(guesses)+1)
 	}
+	results := make(chan Listener, len(guesses))
 	var best Listener
-	for range cap(results) {
-		switch l := <-results; {
-		case l.Kafka, l.HTTP:
-			return l
-		case l.TLS:
-			best = l
+	for running := 0; running > 0 || len(guesses) > 0; {
+		var next <-chan time.Time
+		if len(guesses) > 0 {
+			guess := guesses[0]
+			guesses = guesses[1:]
+			running++
+			go func() { results <- probe(ctx, addr, guess.secure, guess.speak) }()
+			next = time.After(share)
+		}
+		select {
+		case <-next:
+		case l := <-results:
+			running--
+			if l.Kafka || l.HTTP {
+				return l
+			}
+			if l.TLS {
+				best = l
+			}
 		}
 	}
 	return best
