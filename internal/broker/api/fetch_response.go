@@ -201,7 +201,10 @@ func (f *fetch) encodeRecords(w *codec.Writer, it *fetchItem) {
 	}
 	it.got = 0 // the code below takes ownership of the chunk
 	if n >= sendfileFrom || f.inline+n > maxInline {
-		f.files = append(f.files, f.s.filePart(len(w.Buf), it.slice.Chunk))
+		part := f.s.filePart(len(w.Buf), it.slice.Chunk)
+		// Producers may be waiting for another partition on a follower's connection.
+		part.Paced = part.Paced && it.want.Replica < 0
+		f.files = append(f.files, part)
 		return
 	}
 	f.inline += n
