@@ -17,7 +17,7 @@ type event struct {
 	op      database.Op
 	row     *connect.Struct // nil for a tombstone
 	source  *connect.Struct // of an envelope
-	created bool            // the envelope's operation is not an update
+	created bool            // it is known not to be an update
 	partial bool            // it is an update of MongoDB without the document
 }
 
@@ -60,8 +60,11 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		}
 		return e, ok, err
 	}
-	return event{op: s.op, row: value}, true, nil
+	return event{op: s.op, row: value, created: slices.ContainsFunc(r.Headers, marksNewKey)}, true, nil
 }
+
+// marksNewKey reports whether a header shows that the row has had another key, also without its envelope.
+func marksNewKey(h connect.Header) bool { return h.Name == rowchange.OldKeyHeader }
 
 // marksCopy reports whether a header shows that other partitions have the same record.
 func marksCopy(h connect.Header) bool { return h.Name == connect.PartitionsHeader }
