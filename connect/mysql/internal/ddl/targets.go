@@ -30,21 +30,26 @@ func (c *Catalog) WrittenNames(s Statement) (names []cdc.TableID) {
 	case "UPDATE":
 		ends = []string{"SET"}
 	case "DELETE":
-		ends = []string{"WHERE"}
+		ends = []string{"WHERE", "ORDER", "LIMIT"}
 	case "SELECT", "DO": // the server logs these for a stored function that writes
 		for t := range c.Tables() {
 			names = append(names, t.ID)
 		}
 		return names
 	}
+	mayBeAlias := false
 	for !p.done() && !p.sees(ends...) {
-		// These reserved words would count as names in the session's database.
-		isKeyword := p.sees("INSERT", "REPLACE", "UPDATE", "DELETE", "LOW_PRIORITY", "IGNORE", "INTO", "FROM")
+		// These words and aliases would count as names in the session's database.
+		isKeyword := p.sees("INSERT", "REPLACE", "UPDATE", "DELETE", "LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED",
+			"IGNORE", "INTO", "FROM", "TABLE", "JOIN", "STRAIGHT_JOIN", "USING", "AS")
+		isAs := p.sees("AS")
 		name := p.ahead()
 		id := name.tableID()
-		if name.err == nil && !isKeyword {
+		isName := name.err == nil && !isKeyword
+		if isAlias := mayBeAlias && c.Table(id) == nil; isName && !isAlias {
 			names = append(names, id)
 		}
+		mayBeAlias = isName || isAs
 		p.at = max(p.at+1, name.at)
 	}
 	return names

@@ -105,6 +105,10 @@ func TestWrittenNames(t *testing.T) {
 	for sql, want := range map[string]string{
 		"REPLACE INTO `percona`.`checksums` (n) SELECT COUNT(*) FROM t": "[percona.checksums]",
 		"UPDATE percona.heartbeat SET ts = 1":                           "[percona.heartbeat]",
+		"UPDATE ops.heartbeat h SET ts = 1":                             "[ops.heartbeat]",
+		"UPDATE ops.a AS x, a_view v SET n = 1":                         "[ops.a d.a_view]",
+		"DELETE FROM ops.log ORDER BY id LIMIT 10":                      "[ops.log]",
+		"INSERT DELAYED ops.log VALUE (1)":                              "[ops.log]",
 		"DELETE FROM a_view WHERE id = 1":                               "[d.a_view]",
 	} {
 		if got := fmt.Sprint(catalogWithRows(t).WrittenNames(Statement{SQL: sql, Database: "d"})); got != want {
