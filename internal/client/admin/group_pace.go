@@ -79,19 +79,23 @@ func (c *Client) measurePace(ctx context.Context, was, now *Group, interval time
 	}
 	next := Position{Topic: worst.Topic, Partition: worst.Partition, Offset: offset}
 	at := c.clusterTime(ctx)
+	sampled := now.paceBetween(was.checkpoint(at.Add(-interval)), now.checkpoint(at))
 	var report paceReport
 	if written := c.RecordTimes(ctx, []Position{next})[next]; !written.IsZero() {
 		report = paceReport{partition: worst.name(), age: at.Sub(written)}
 		if report.age < minDelay { // a consumer that keeps up costs no read of the log
 			return paceReport{}
 		}
-		if measured, ok := c.paceFromHistory(ctx, now, worst.id(), at, report); ok {
+		measured, ok := c.paceFromHistory(ctx, now, worst.id(), at, report)
+		// The history finds writes by their timestamps, and so misses those of a backfill or a mirror.
+		missesWrites := measured.pace.over > 0 && measured.pace.written == 0 && sampled.written > 0
+		if ok && !missesWrites {
 			return measured
 		}
 	}
-	if p := now.paceBetween(was.checkpoint(at.Add(-interval)), now.checkpoint(at)); p.over >= paceWindow && p.read > 0 {
-		report.pace = p
-		report.slow = p.written > p.read*3/2 // the samples are at any point of the sawtooth
+	if sampled.over >= paceWindow && sampled.read > 0 {
+		report.pace = sampled
+		report.slow = sampled.written > sampled.read*3/2 // the samples are at any point of the sawtooth
 	}
 	return report
 }
