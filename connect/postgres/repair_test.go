@@ -283,7 +283,7 @@ func TestSmokeWrongRecordsAreRepairedOrNotWritten(t *testing.T) {
 		rows, _ := r.replay(suffixed)
 		return fmt.Sprint(rows) == "[map[id:3] map[id:4]]"
 	})
-	for table, want := range map[string]string{"moved": "rrdcdcc", "early": "r", "______": "r"} {
+	for table, want := range map[string]string{"moved": "rrdcdcc", "early": "r", "______-cb8a6005": "r"} {
 		if _, operations := r.replay(table); operations != want {
 			t.Errorf("%s has the events %s, want %s", table, operations, want)
 		}

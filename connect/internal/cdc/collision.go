@@ -13,9 +13,9 @@ import (
 // can see. Or they give topics that differ only in dots and underscores, of which Kafka accepts one.
 // The worker reports that, because it depends on the transforms and on which topic came first.
 //
-// The first table keeps the topic, and a strict connector gives each other one a topic with a suffix. The offset has
-// those tables, and the owners, so that a restart chooses alike. It needs no owner whose topic spells out its name:
-// only one table can have such a name, and it claims its topic before the others do.
+// A table that has the topic first keeps it, and a strict connector gives each other one a topic with a suffix.
+// The offset has those tables, and the owners, so that a restart chooses alike. It needs no owner whose topic spells
+// out its name: only one table can have such a name, and it claims its topic before the others do.
 
 // maxStoredTables bounds the owners, and the tables with a suffix, because they are part of each offset.
 const maxStoredTables = 1000
@@ -59,20 +59,43 @@ func (e *Emitter) topicOf(id TableID, usual string) string {
 // start, after Repairs.Restore, so that a table without changes counts as well.
 func (e *Emitter) ClaimTopics(tables []TableID) error {
 	e.Repairs.forgetDisplaced(tables)
-	var spelled, others []TableID
+	var others []TableID
 	for _, id := range tables {
-		if e.settings.spellsOut(id) {
-			spelled = append(spelled, id)
-		} else {
+		if !e.settings.spellsOut(id) {
 			others = append(others, id)
+		} else if err := e.claimTopic(id); err != nil {
+			return err
 		}
 	}
-	for _, id := range slices.Concat(spelled, others) {
+	e.noteRivals(others)
+	for _, id := range others {
 		if err := e.claimTopic(id); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// noteRivals lets none of several tables have a topic that has no owner yet. After a reset of the offsets, nothing
+// shows whose rows that topic has.
+func (e *Emitter) noteRivals(tables []TableID) {
+	if !e.Repairs.IsStrict(StaleRows) {
+		return
+	}
+	first := map[string]TableID{}
+	for _, id := range tables {
+		topic := e.settings.Topic(id.Namespace, id.Name)
+		_, taken := e.topics.owners[topic]
+		if rival, contested := first[topic]; contested && !taken {
+			// Each of the two finds the topic taken by the other.
+			e.topics.owners[topic] = rival
+			if _, seen := e.topics.claimed[rival]; !seen {
+				e.topics.claimed[rival] = id
+			}
+		} else if !contested {
+			first[topic] = id
+		}
+	}
 }
 
 // claimTopic precedes each record of a table. It applies the policy if another table has the topic.

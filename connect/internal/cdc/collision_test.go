@@ -107,6 +107,26 @@ func TestEachTableKeepsATopicOfItsOwn(t *testing.T) {
 	}
 }
 
+func TestTablesThatStartTogetherGetTopicsInAnyOrder(t *testing.T) {
+	a := TableID{Namespace: "s", Name: "订单"}
+	b := TableID{Namespace: "s", Name: "客户"}
+	for _, captured := range [][]TableID{{a, b}, {b, a}} {
+		w := &fakeWorker{}
+		for range 2 { // also after a restart
+			e := w.start(t)
+			if err := e.ClaimTopics(captured); err != nil {
+				t.Fatal(err)
+			}
+			w.insert(t, e, a)
+			w.insert(t, e, b)
+		}
+		const want = "p.s.__-34feb30a p.s.__-2231ab2c "
+		if got := strings.Join(w.topics, " ") + " "; got != want+want {
+			t.Errorf("got the topics %s for %v", got, captured)
+		}
+	}
+}
+
 func TestTableWithoutATopicLeavesNoWarningOnceItIsExcluded(t *testing.T) {
 	w := &fakeWorker{colliding: "p.s.a_b"}
 	w.insert(t, w.start(t), TableID{Namespace: "s", Name: "a_b"})
