@@ -27,7 +27,7 @@ Differences from Kafka's converter:
 - The strings "NaN", "Infinity" and "-Infinity", which both write for those floats, are read back as such. Kafka reads 0.
 - A decimal whose scale differs from its schema's is rescaled if no digit is lost. Kafka rejects it.
 - Floats have the shortest digits, as with Java 19 and later. Java 17 writes more digits for some large values, such as
-  1.70921008E12 for the FLOAT32 1.7092101E12. A key with such a float changes its partition, as it does when Java is upgraded.`
+  1.70921008E12 for the FLOAT32 1.7092101E12, which [matters for keys](../guarantees.md#converters-and-transforms).`
 
 // JSON returns Kafka's JsonConverter.
 func JSON() connect.Plugin[connect.Converter] {
