@@ -209,7 +209,14 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 			repair := fault.inject(c)
 			time.Sleep(reportLimit)
 			s := c.inspect()
-			if got := lines(s.Health()); len(got) != 1 || !regexp.MustCompile(fault.health).MatchString(got[0]) {
+			got := lines(s.Health())
+			if strings.Contains(fault.health, "listener CONTROLLER") {
+				// If that controller is the active one, a broker that needs a new connection to it cannot ask it.
+				got = slices.DeleteFunc(got, func(line string) bool {
+					return strings.HasPrefix(line, "bad: no active controller")
+				})
+			}
+			if len(got) != 1 || !regexp.MustCompile(fault.health).MatchString(got[0]) {
 				t.Errorf("%s: health reports %q, want %q", name, got, fault.health)
 			}
 			listed := func(e condition.Entry) bool { return e.Kind == fault.kind && e.State == fault.state }

@@ -367,7 +367,7 @@ var topicConfigs = map[string]struct {
 	"follower.replication.throttled.replicas": {shown: "throttle_test.go: TestAThrottledReplicaWaitsForItsQuota"},
 	"unclean.leader.election.enable":          {shown: "../metadata/controller/script_test.go: TestScripts"}, // testdata/elections.txt
 	"errors.deadletterqueue.group.enable": {
-		shown: "../../ottlatest/share_test.go: TestShareGroupContinuesWithAnUnusableDeadLetterTopic",
+		shown: "deadletter_test.go: TestDeadLettersWaitForAUsableTopic",
 	},
 	"preallocate":                  {value: "true"},
 	"local.retention.ms":           {shown: "../tier/config_test.go: TestLocalRetentionByTimeKeepsTheRemoteRecords"},

@@ -11,7 +11,8 @@ import (
 func TestOnlyOldRecordsOnADiskWithWritersCompete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := usingJournal(t, 2, 16<<20)
-		old, other := r.logs[0], r.logs[1]
+		old := r.logs[0]
+		other := r.logs[1]
 		write := func(l *Log) {
 			r.must(put(l, &Append{Batch: plain(1, 1000, "x")}).Err)
 			awaitFlushed(t, l)

@@ -188,7 +188,7 @@ func TestChanges(t *testing.T) {
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, 1, -1)
 	must(t, b.Kadm.CommitAllOffsets(t.Context(), consoletest.Markup, offsets))
-	b.Await("/topics/orders/consumers", consoletest.Markup+" classic Empty 2")
+	b.Await("/topics/orders/consumers", consoletest.Markup+" classic Empty at least 2") // the others have no commit
 	b.Await("/", "Largest lags Show all "+consoletest.Markup+" 2", "only the console of an Ottla node")
 
 	b.Post("/topics/orders/configs/retention.bytes", "value", "x").Lacks("Nothing changes")

@@ -92,7 +92,7 @@ func (a *appender) flush() error {
 	var written sync.WaitGroup
 	var appends []*storage.Append
 	for _, data := range a.pending {
-		for b := range batch.All(data) { // the log rejects a malformed tail
+		for b := range batch.All(data) { //nolint:errcheck // the log rejects a malformed tail
 			appends = append(appends, &storage.Append{
 				Batch:   b,
 				Replica: true,
