@@ -3,9 +3,11 @@ package tier
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 
+	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -15,7 +17,7 @@ import (
 // A fault is an entry whose objects are not all intact.
 type fault struct {
 	chain.Entry
-	objects []string // missing, of the wrong size, or unreadable
+	objects []string // missing, corrupt, or of the wrong size
 }
 
 // isLost reports whether an error is the fault of the object, and not of the store.
@@ -90,43 +92,60 @@ func (s *Service) checkListed(ctx context.Context, found listing, e chain.Entry)
 		return nil, nil
 	}
 	// The size in a clamped entry is only an estimate.
-	return s.checkSegment(ctx, e)
+	return s.checkSegment(ctx, e, s.hasSize)
 }
 
-// checkSegment returns the first object of a segment that is not intact. It does not read the records.
-func (s *Service) checkSegment(ctx context.Context, e chain.Entry) (bad []string, _ error) {
-	meta, err := segment.ReadMeta(ctx, s.cfg.Store, e)
+// A logCheck reports whether a .log object fits its Meta.
+type logCheck func(ctx context.Context, key string, meta *segment.Meta) (bool, error)
+
+// checkSegment returns the first object of a segment that is not intact.
+func (s *Service) checkSegment(ctx context.Context, e chain.Entry, fits logCheck) (bad []string, _ error) {
+	meta, err := s.readMeta(ctx, e)
 	if isLost(err) {
 		return []string{e.Key + segment.MetaSuffix}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	stored, err := s.hasObject(ctx, e.Key+segment.LogSuffix, meta.Size)
+	stored, err := fits(ctx, e.Key+segment.LogSuffix, meta)
 	if err != nil || stored {
 		return nil, err
 	}
 	return []string{e.Key + segment.LogSuffix}, nil
 }
 
-func (s *Service) hasObject(ctx context.Context, key string, size int64) (bool, error) {
+// readMeta takes the Meta of another segment for a corrupt one, although its checksum is right.
+func (s *Service) readMeta(ctx context.Context, e chain.Entry) (*segment.Meta, error) {
+	meta, err := segment.ReadMeta(ctx, s.cfg.Store, e)
+	if err != nil {
+		return nil, err
+	}
+	if name, ok := segment.ParseKey(e.Key); ok && name.Start != meta.Start {
+		return nil, fmt.Errorf("%s%s: %w: it starts at offset %d",
+			e.Key, segment.MetaSuffix, segment.ErrCorrupt, meta.Start)
+	}
+	return meta, nil
+}
+
+// hasSize is the logCheck that does not read the records.
+func (s *Service) hasSize(ctx context.Context, key string, meta *segment.Meta) (bool, error) {
 	object, err := s.cfg.Store.Stat(ctx, key)
 	if isLost(err) {
 		return false, nil
 	}
-	return err == nil && object.Size == size, err
+	return err == nil && object.Size == meta.Size, err
 }
 
-// checkRange checks the objects that hold the offsets from start to end. Unlike that of survey, its cost does not
-// grow with the chain.
+// checkRange checks the objects that hold the offsets from start to end. Unlike survey, it reads their records, and
+// its cost does not grow with the chain.
 func (s *Service) checkRange(
-	ctx context.Context, entries []chain.Entry, start, end model.Offset,
+	ctx context.Context, p *broker.Partition, entries []chain.Entry, start, end model.Offset,
 ) (faults []fault, _ error) {
 	for _, e := range entries {
 		if e.End <= start || e.Start >= end {
 			continue
 		}
-		found, err := s.checkEntry(ctx, e, start, end)
+		found, err := s.checkEntry(ctx, p, e, start, end)
 		if err != nil {
 			return nil, err
 		}
@@ -135,9 +154,13 @@ func (s *Service) checkRange(
 	return faults, nil
 }
 
-func (s *Service) checkEntry(ctx context.Context, e chain.Entry, start, end model.Offset) ([]fault, error) {
+func (s *Service) checkEntry(
+	ctx context.Context, p *broker.Partition, e chain.Entry, start, end model.Offset,
+) ([]fault, error) {
 	if e.Level == 0 {
-		bad, err := s.checkSegment(ctx, e)
+		bad, err := s.checkSegment(ctx, e, func(ctx context.Context, key string, meta *segment.Meta) (bool, error) {
+			return s.hasRecords(ctx, p, key, meta)
+		})
 		if bad == nil {
 			return nil, err
 		}
@@ -150,7 +173,7 @@ func (s *Service) checkEntry(ctx context.Context, e chain.Entry, start, end mode
 	if err != nil {
 		return nil, err
 	}
-	return s.checkRange(ctx, listed, start, end)
+	return s.checkRange(ctx, p, listed, start, end)
 }
 
 // dropped reports whether an entry of the chain old has left the chain now, so that its objects may have been

@@ -112,7 +112,30 @@ func (s *Service) expireLocal(ctx context.Context, k *keeper) error {
 	if err != nil || end == model.NoOffset {
 		return err
 	}
-	err = s.Secure(ctx, k.p, end)
+	for _, step := range expirySteps(k.p.Log().Segments(), end) {
+		if err := s.expireBelow(ctx, k, step); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// expirySteps divides the deletion of the segments below end, so that a disk gets space back while a backlog is read.
+func expirySteps(segments []storage.SegmentInfo, end model.Offset) (ends []model.Offset) {
+	const stepBytes = 1 << 30
+	var size int64
+	for _, local := range segments {
+		size += local.Size
+		if size >= stepBytes && local.End < end {
+			ends = append(ends, local.End)
+			size = 0
+		}
+	}
+	return append(ends, end)
+}
+
+func (s *Service) expireBelow(ctx context.Context, k *keeper, end model.Offset) error {
+	err := s.Secure(ctx, k.p, end)
 	if last, ok := errors.AsType[lastCopyError](err); ok {
 		end = last.fault.Start
 	} else if err != nil {
@@ -133,11 +156,7 @@ func (s *Service) trim() {
 
 // Secure makes sure that the store has a replica's local records below end, and uploads them again if need be.
 func (s *Service) Secure(ctx context.Context, p *broker.Partition, end model.Offset) error {
-	c := p.Chain()
-	if c == nil || c.End < end {
-		return broker.ErrChainUnknown
-	}
-	faults, err := s.checkRange(ctx, c.Entries, max(c.Start, p.Log().StartOffset()), end)
+	faults, err := s.checkLocal(ctx, p, end)
 	if err != nil || len(faults) == 0 {
 		return err
 	}
@@ -145,7 +164,29 @@ func (s *Service) Secure(ctx context.Context, p *broker.Partition, end model.Off
 	if p.Role().Leading && k.blocked.Load() == nil {
 		k.suspect.Store(true) // whatever has removed these objects may have removed others
 	}
-	return s.repair(ctx, k, faults)
+	repairErr := s.repair(ctx, k, faults)
+	if last, ok := errors.AsType[lastCopyError](repairErr); ok {
+		end = min(end, last.fault.Start)
+	} else if repairErr != nil {
+		return repairErr
+	}
+
+	// Whatever has corrupted an object may have done the same to its replacement.
+	if faults, err = s.checkLocal(ctx, p, end); err != nil || len(faults) == 0 {
+		return cmp.Or(err, repairErr)
+	}
+	return lastCopyError{fault: faults[0], cause: errNotKept}
+}
+
+var errNotKept = errors.New("the store does not return what was written")
+
+// checkLocal checks the objects of a replica's local records below end.
+func (s *Service) checkLocal(ctx context.Context, p *broker.Partition, end model.Offset) ([]fault, error) {
+	c := p.Chain()
+	if c == nil || c.End < end {
+		return nil, broker.ErrChainUnknown
+	}
+	return s.checkRange(ctx, p, c.Entries, max(c.Start, p.Log().StartOffset()), end)
 }
 
 // repair uploads what the replica has of the faulty entries. Its error is about the first that remains faulty.
@@ -163,7 +204,7 @@ func (s *Service) repair(ctx context.Context, k *keeper, faults []fault) error {
 			if start >= suspected.End {
 				continue
 			}
-			confirmed, err := s.checkRange(ctx, now.Entries, start, suspected.End)
+			confirmed, err := s.checkRange(ctx, k.p, now.Entries, start, suspected.End)
 			if err != nil {
 				return err
 			}
@@ -230,7 +271,7 @@ func (s *Service) SecureChain(ctx context.Context, p *broker.Partition, c chain.
 	}
 	for _, f := range faults {
 		if f.End > p.Log().StartOffset() {
-			current, err := s.checkRange(ctx, p.Chain().Entries, f.End-1, f.End)
+			current, err := s.checkRange(ctx, p, p.Chain().Entries, f.End-1, f.End)
 			if err != nil || len(current) == 0 {
 				return nil, cmp.Or(err, errReplaced)
 			}

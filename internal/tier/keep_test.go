@@ -2,6 +2,7 @@ package tier_test
 
 import (
 	"bytes"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -75,8 +76,73 @@ func (u uploads) dropLocalCopies() {
 	}
 }
 
+// contentFaults returns the faults that only reading the records shows.
+func contentFaults() map[string]func(uploads) {
+	return map[string]func(uploads){
+		"flipped bit": func(u uploads) { u.Store.Corrupt(u.objects(segment.LogSuffix)[1], 100) },
+		"flipped bit in a locked log": func(u uploads) {
+			key := u.objects(segment.LogSuffix)[20]
+			u.Store.Corrupt(key, 7) // in the base offset, which the batch's own CRC omits
+			u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: key, Err: objstore.ErrLocked})
+		},
+		"flipped bit and no meta": func(u uploads) {
+			u.Store.Corrupt(u.objects(segment.LogSuffix)[1], 100)
+			u.Store.Drop(u.objects(segment.MetaSuffix)[1])
+		},
+		"objects of another segment": func(u uploads) {
+			for _, suffix := range []string{segment.LogSuffix, segment.MetaSuffix} {
+				other, _ := u.Store.Bytes(u.objects(suffix)[2])
+				u.Store.Set(u.objects(suffix)[1], other)
+			}
+		},
+	}
+}
+
+func TestReplicasShareOneReadOfEachSegment(t *testing.T) {
+	withLocalCopies(t, 3, func(t *testing.T, u uploads) {
+		const replicas = 3
+		var logs, others int64
+		for _, key := range u.Store.Keys("") {
+			data, _ := u.Store.Bytes(key)
+			if strings.HasSuffix(key, segment.LogSuffix) {
+				logs += int64(len(data))
+			} else {
+				others += int64(len(data))
+			}
+		}
+		u.Store.Inject(objstore.Rule{Op: objstore.OpGet, Contains: segment.LogSuffix, Delay: 50 * time.Millisecond})
+		before := u.Store.Counts().BytesGot
+		u.dropLocalCopies()
+		if got := u.Store.Counts().BytesGot - before; got < logs || got > logs+replicas*others {
+			t.Errorf("read %d bytes, for %d of records and %d of other objects", got, logs, others)
+		}
+	})
+}
+
+func TestTheLastCopyStaysWhileTheStoreCorruptsIt(t *testing.T) {
+	withLocalCopies(t, 1, func(t *testing.T, u uploads) {
+		key := u.objects(segment.LogSuffix)[1]
+		u.Store.Corrupt(key, 100)
+		corrupt, _ := u.Store.Bytes(key)
+		u.Store.Inject(objstore.Rule{Op: objstore.OpStat, Contains: key, Delay: time.Second})
+		u.configure(tiertest.Props{"local.retention.bytes": "1"})
+		for range 100 {
+			elapse(300 * time.Millisecond)
+			u.Store.Set(key, corrupt)
+		}
+		entry, _ := segment.EntryKey(key)
+		if name, _ := segment.ParseKey(entry); u.status().LocalStart != int64(name.Start) {
+			t.Errorf("got %+v, want the local records from offset %d on", u.status(), name.Start)
+		}
+		u.dropLocalCopies()
+		u.Expect("t", 0, 0, keptRecords)
+	})
+}
+
 func TestTheLastCopyIsUploadedBeforeItIsDeleted(t *testing.T) {
-	for name, damage := range objectFaults() {
+	faults := objectFaults()
+	maps.Copy(faults, contentFaults())
+	for name, damage := range faults {
 		t.Run(name, func(t *testing.T) {
 			withLocalCopies(t, 2, func(t *testing.T, u uploads) {
 				damage(u)

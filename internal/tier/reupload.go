@@ -37,7 +37,7 @@ func (s *Service) rewrite(ctx context.Context, p *broker.Partition, e chain.Entr
 	if e.Level > 0 {
 		return errNotLocal
 	}
-	stored, err := segment.ReadMeta(ctx, s.cfg.Store, e)
+	stored, err := s.readMeta(ctx, e)
 	if err != nil && !isLost(err) {
 		return err
 	}
@@ -53,7 +53,7 @@ func (s *Service) rewrite(ctx context.Context, p *broker.Partition, e chain.Entr
 	if !sameBatches(&x.meta, stored, e) {
 		return errNotLocal
 	}
-	hasLog, err := s.hasObject(ctx, e.Key+segment.LogSuffix, x.meta.Size)
+	hasLog, err := s.hasRecords(ctx, p, e.Key+segment.LogSuffix, &x.meta)
 	if err == nil && !hasLog {
 		err = s.putLog(ctx, e.Key, x)
 	}

@@ -42,9 +42,10 @@ type Config struct {
 
 // Service is a broker's part of tiered storage.
 type Service struct {
-	cfg      Config
-	work     scheduler
-	counters uploadCounters
+	cfg       Config
+	work      scheduler
+	counters  uploadCounters
+	readBacks readBacks
 }
 
 // New returns a Service. It does no I/O.
@@ -55,6 +56,7 @@ func New(cfg Config) *Service {
 	cfg.Broker.SetTier(&broker.Tier{DeleteRecords: s.deleteRecords, Secure: s.Secure})
 	operation.Handle(cfg.Operations, status.Describe, operation.CheckedByHandler, s.serveStatus)
 	operation.Handle(cfg.Operations, status.Check, acl.Describe, s.serveCheck)
+	operation.Handle(cfg.Operations, readBackOperation, acl.ClusterAction, s.readBacks.serve)
 	return s
 }
 
