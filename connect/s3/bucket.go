@@ -44,6 +44,8 @@ type bucket struct {
 	tags              map[string]string // nil without tagging
 	tagsOptional      bool
 	tagsRejected      atomic.Bool
+
+	probed, ignoresConditions atomic.Bool // see probeConditions
 }
 
 func newBucket(env connect.Env) (b *bucket, err error) {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -167,7 +168,12 @@ func TestAZombieOverwritesWithoutConditions(t *testing.T) {
 		conditions := fmt.Sprint("enable.conditional.writes=", c.requested)
 		zombie := r.open(conditions, "flush.size=3")
 		r.write(zombie, records[:2])
-		r.write(r.open(conditions, "flush.size=6"), records)
+		owner := r.open(conditions, "flush.size=6")
+		r.write(owner, records)
+		warnings := owner.env.Host.(*connecttest.Host).Progress().Warnings
+		if slices.Contains(warnings, ignoredConditionsWarning) == (c.honored || !c.requested) {
+			t.Errorf("%+v: got the warnings %q", c, warnings)
+		}
 		_, _ = r.put(zombie, records[2:3]) // it may be a write conflict
 		if err := r.onceEach(len(records), false); (err == nil) != (c.requested && c.honored) {
 			t.Errorf("%+v: got %v", c, err)

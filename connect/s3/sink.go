@@ -296,6 +296,9 @@ func (s *sink) report(activity string) {
 			"objects have no tags, because the store rejected them; grant s3:PutObjectTagging and restart the task",
 		)
 	}
+	if s.bucket.ignoresConditions.Load() {
+		progress.Warnings = append(progress.Warnings, ignoredConditionsWarning)
+	}
 	s.env.Host.Report(progress)
 }
 

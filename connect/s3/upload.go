@@ -86,14 +86,13 @@ func (b *bucket) put(ctx context.Context, o object) error {
 	for attempt := 0; ; attempt++ {
 		err := b.upload(ctx, o, found.etag, tagged)
 		r := s3client.Response(err)
-		conflict := r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict ||
-			slices.Contains(
-				[]string{"PreconditionFailed", "ConditionalRequestConflict", "NoSuchUpload", "NoSuchKey"}, r.Code,
-			) // a completion can fail with the status 200
 		switch {
 		case err == nil:
 			if b.tags != nil && !tagged {
 				b.tagsRejected.Store(true)
+			}
+			if o.exclusive && !b.probed.Swap(true) {
+				b.probeConditions(ctx, o, tagged)
 			}
 			return nil
 		case tagged && b.tagsOptional &&
@@ -101,7 +100,7 @@ func (b *bucket) put(ctx context.Context, o object) error {
 			b.log.Warn("S3 rejected an object with tags; retrying without them",
 				"object", o.name, "error", explain(err))
 			tagged = false
-		case !conflict || attempt > b.retries+1:
+		case !isConflict(err) || attempt > b.retries+1:
 			return fmt.Errorf("cannot upload %s to bucket %s: %w", o.name, b.name, explain(err))
 		case o.exclusive:
 			if found, err = b.stat(ctx, o.name); err != nil || found.stamp == o.stamp {
@@ -120,6 +119,31 @@ func (b *bucket) put(ctx context.Context, o object) error {
 		}
 	}
 }
+
+// isConflict reports whether a write has failed because of another one.
+func isConflict(err error) bool {
+	r := s3client.Response(err)
+	// A completion can fail with the status 200.
+	codes := []string{"PreconditionFailed", "ConditionalRequestConflict", "NoSuchUpload", "NoSuchKey"}
+	return r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict ||
+		slices.Contains(codes, r.Code)
+}
+
+// probeConditions creates an object again that has just been stored, which the store must reject. Unlike a test
+// object, that needs no further permission, and leaves nothing for the bucket's readers to find.
+func (b *bucket) probeConditions(ctx context.Context, o object, tagged bool) {
+	switch err := b.upload(ctx, o, "", tagged); {
+	case err == nil:
+		b.ignoresConditions.Store(true)
+		b.log.Warn(ignoredConditionsWarning)
+	case !isConflict(err) && ctx.Err() == nil:
+		b.log.Warn("cannot check whether the store honors If-None-Match", "object", o.name, "error", explain(err))
+	}
+}
+
+const ignoredConditionsWarning = "the store ignores If-None-Match, so a late write of a replaced task can lose or " +
+	"repeat records; use a store with conditional writes, or set enable.conditional.writes=false and follow the " +
+	"advice of the validation"
 
 // An upload is the writer of one object. It becomes a multipart upload when it exceeds one part.
 type upload struct {
