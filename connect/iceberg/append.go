@@ -21,13 +21,19 @@ func (a *appender) add(ctx context.Context, r *connect.SinkRecord, at position) 
 	if err != nil {
 		return err
 	}
-	return a.table.rows.add(a.table.layout, row, at, nil)
+	if err := a.table.rows.add(a.table.layout, row, at, nil); err != nil {
+		return err
+	}
+	if field := a.table.omittedField(); field != "" {
+		a.table.awaitColumn(untypedRow{at: at, value: r.Value, field: field}, len(row))
+	}
+	return nil
 }
 
 func (a *appender) prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error) {
 	if !same {
 		// Earlier files are left to the removal of orphans: a commit whose reply was lost may have added them.
-		keep := func(at position, _ []byte) bool { return live(at) }
+		keep := func(at position, tag []byte) bool { return live(at) && a.table.untyped.isCurrent(at, tag) }
 		files, err := a.table.writeRows(ctx, keep, nil)
 		if err != nil {
 			return iceberg.Change{}, err
@@ -40,6 +46,7 @@ func (a *appender) prepare(ctx context.Context, live func(position) bool, same b
 func (a *appender) finish(context.Context, bool) error {
 	a.files = nil
 	a.table.rows.reset()
+	a.table.untyped = untypedRows{}
 	return nil
 }
 

@@ -18,14 +18,18 @@ var _ connect.AuditingSink = (*sink)(nil)
 // A resumption is an assigned partition.
 type resumption struct {
 	connect.Resumption
-	key      string // in offsets.Partitions
-	audited  bool   // the group's offset was committed with receipts, even if with none
-	receipts []receipt
+	key     string // in offsets.Partitions
+	audited bool   // the group's offset was committed with receipts, even if with none
+	ledger
+	resumedTally tally // as it was committed with the offset
+	read         int64 // the offset after the last record that was put
 }
 
 func (s *sink) Resume(ctx context.Context, at connect.Resumption) error {
 	p := &resumption{Resumption: at, key: partitionKey(at.TopicPartition, at.TopicID)}
-	p.receipts, p.audited = parseReceipts(at.Metadata)
+	p.ledger, p.audited = parseLedger(at.Metadata, at.Offset)
+	p.resumedTally = p.overflow.Tally
+	s.census = nil
 	s.resumed[at.TopicPartition] = p
 	for _, t := range s.tables {
 		if err := s.checkResumed(ctx, t, p); err != nil {
@@ -40,27 +44,34 @@ func (s *sink) Resume(ctx context.Context, at connect.Resumption) error {
 
 // checkResumed checks that a table has neither fewer nor more of a partition's earlier records than the topic.
 func (s *sink) checkResumed(ctx context.Context, t *table, p *resumption) error {
-	if err := t.checkReceipt(ctx, p); err != nil {
+	if err := s.checkReceipt(ctx, t, p); err != nil {
 		return err
 	}
 	return s.checkAhead(ctx, t, p)
 }
 
 // checkReceipt checks that a table is still the one that got the earlier records of a partition.
-func (t *table) checkReceipt(ctx context.Context, p *resumption) error {
+func (s *sink) checkReceipt(ctx context.Context, t *table, p *resumption) error {
 	i := slices.IndexFunc(p.receipts, t.receipt().hasSameName)
-	if i >= 0 && p.receipts[i].precedesTable() {
+	if i < 0 {
+		return s.checkOverflow(ctx, t, p)
+	}
+	if p.receipts[i].precedesTable() {
 		t.markIncomplete(lossSkipped, fmt.Sprintf("records of %s were skipped or deleted before the table existed",
 			p.TopicPartition))
 		return nil
 	}
-	if i < 0 || t.receipt().continues(p.receipts[i]) {
+	if t.receipt().continues(p.receipts[i]) {
 		return nil
 	}
 	// The partition's last owner may have committed since the table was loaded.
 	if err := t.load(ctx); err != nil || t.receipt().continues(p.receipts[i]) {
 		return err
 	}
+	return t.loseDropped(p)
+}
+
+func (t *table) loseDropped(p *resumption) error {
 	return t.lose(lossDropped, fmt.Sprintf("the table that had the records of %s before offset %d was dropped, "+
 		"renamed or restored to an earlier state", p.TopicPartition, p.Offset))
 }
@@ -205,11 +216,12 @@ func (s *sink) storedOffset(t *table, tp connect.TopicPartition) (next int64) {
 
 func (s *sink) OffsetMetadata(tp connect.TopicPartition) string {
 	p := s.resumed[tp]
+	s.advanceTally(p)
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		t := s.tables[name]
 		// Until a table has stored a loss, the next task must be able to find it again.
 		if len(t.losses) > 0 && t.meta == nil && !slices.ContainsFunc(p.receipts, t.receipt().hasSameName) {
-			p.receipts = withReceipt(p.receipts, t.receipt())
+			p.put(t.receipt())
 			p.audited = true
 		}
 		if len(t.losses) > 0 && !p.audited && s.router.field == nil {
@@ -220,9 +232,9 @@ func (s *sink) OffsetMetadata(tp connect.TopicPartition) string {
 		}
 		current := t.receipt()
 		if _, written := t.offsets.Partitions[p.key]; written || slices.ContainsFunc(p.receipts, current.hasSameName) {
-			p.receipts = withReceipt(p.receipts, current)
+			p.put(current)
 		}
 	}
 	p.audited = true
-	return formatReceipts(p.receipts)
+	return p.format()
 }

@@ -19,6 +19,9 @@ type commit struct {
 
 // commit writes the buffered records that the table lacks. After an error they are still buffered.
 func (t *table) commit(ctx context.Context) error {
+	if err := t.retype(ctx); err != nil {
+		return err
+	}
 	if err := t.storeLosses(ctx); err != nil {
 		return err
 	}

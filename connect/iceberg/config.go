@@ -112,7 +112,8 @@ func schemaProperties() connect.ConfigDef {
 			Default: "reject",
 			Values:  []string{"reject", "ignore"},
 			Doc: "Without schema evolution, whether to reject a record that has a value for which the table has " +
-				"no column, or to leave that value out, as Apache's sink does.",
+				"no column, or to leave that value out, as Apache's sink does. With or without it, `ignore` also " +
+				"accepts null for an empty array or object that has no column.",
 		},
 	}
 }

@@ -45,6 +45,17 @@ type tableLister interface {
 
 // discover opens the tables to which earlier tasks have routed records.
 func (s *sink) discover(ctx context.Context) error {
+	return s.eachTable(ctx, func(name, _ string) error {
+		_, err := s.table(ctx, name)
+		return err
+	})
+}
+
+// A tableVisitor receives the name of a table, and the text of the connector's offsets in it.
+type tableVisitor func(name, stored string) error
+
+// eachTable visits the tables of the catalog to which the connector has committed.
+func (s *sink) eachTable(ctx context.Context, visit tableVisitor) error {
 	lister, canList := s.catalog.(tableLister)
 	if !canList {
 		return errors.New("it cannot list tables")
@@ -59,12 +70,12 @@ func (s *sink) discover(ctx context.Context) error {
 		namespaces = append(namespaces, slices.DeleteFunc(children, func(child []string) bool {
 			return len(child) <= len(namespaces[i])
 		})...)
-		err = s.discoverIn(ctx, lister, namespaces[i])
+		err = s.eachTableIn(ctx, lister, namespaces[i], visit)
 	}
 	return err
 }
 
-func (s *sink) discoverIn(ctx context.Context, lister tableLister, namespace []string) error {
+func (s *sink) eachTableIn(ctx context.Context, lister tableLister, namespace []string, visit tableVisitor) error {
 	names, err := lister.ListTables(ctx, namespace)
 	if err != nil {
 		return err
@@ -78,11 +89,14 @@ func (s *sink) discoverIn(ctx context.Context, lister tableLister, namespace []s
 		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		// A table that the connector may not read is not one of its own.
-		if err != nil || loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)] == "" {
+		if err != nil {
+			continue // a table that the connector may not read is not one of its own
+		}
+		stored := loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)]
+		if stored == "" {
 			continue
 		}
-		if _, err := s.table(ctx, name.String()); err != nil {
+		if err := visit(name.String(), stored); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/big"
@@ -21,6 +22,8 @@ type column struct {
 	path     string // from the root, with dots
 	rules    *schemaRules
 	children []*column
+	// omitted is shared with the root. It has the path of a field without a column that was [] or {} in the last row.
+	omitted *string
 	// appendValue appends a value that is not null. schema is nil if the record has none.
 	appendValue func(c *column, row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error)
 
@@ -45,13 +48,13 @@ type plan struct {
 
 func newRoot(schema *iceberg.Schema, rules schemaRules) *column {
 	root := iceberg.Field{Required: true, Type: iceberg.Type{Kind: iceberg.Struct, Fields: schema.Fields}}
-	return newColumn(root, "", &rules)
+	return newColumn(root, "", &rules, new(string))
 }
 
-func newColumn(f iceberg.Field, path string, rules *schemaRules) *column {
-	c := &column{field: f, path: path, rules: rules}
+func newColumn(f iceberg.Field, path string, rules *schemaRules, omitted *string) *column {
+	c := &column{field: f, path: path, rules: rules, omitted: omitted}
 	for _, child := range f.Type.Children() {
-		c.children = append(c.children, newColumn(child, c.pathOf(child.Name), rules))
+		c.children = append(c.children, newColumn(child, c.pathOf(child.Name), rules, omitted))
 	}
 	switch f.Type.Kind {
 	case iceberg.Struct:
@@ -107,6 +110,7 @@ func notARow(value any) error {
 
 // appendRow appends a whole record. c is the root.
 func (c *column) appendRow(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	*c.omitted = ""
 	switch value.(type) {
 	case *connect.Struct, connect.Map:
 		return c.appendStruct(row, schema, value)
@@ -224,9 +228,15 @@ func (c *column) ambiguous(first, second string) error {
 	return fmt.Errorf("fields %.200q and %.200q both match column %.200q", first, second, c.path)
 }
 
-// checkUnknown returns an error if leaving out a field without a column would lose a value.
+// checkUnknown returns an error if leaving out a field without a column would lose a value that has a type.
 func (c *column) checkUnknown(name string, schema *connect.Schema, value any) error {
-	if c.rules.ignoreUnknown || value == nil || schema == nil && isEmpty(value) {
+	if c.rules.ignoreUnknown || value == nil {
+		return nil
+	}
+	if schema == nil && isEmpty(value) {
+		if !c.rules.ignoreEmpty {
+			*c.omitted = cmp.Or(c.pathOf(name), `""`)
+		}
 		return nil
 	}
 	advice := ""

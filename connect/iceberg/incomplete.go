@@ -21,6 +21,7 @@ const (
 	lossOrder     = "order"
 	lossOldValues = "old-values"
 	lossUnfilled  = "unfilled"
+	lossEmpty     = "empty"
 	lossWidened   = "widened"
 )
 

@@ -169,17 +169,24 @@ func TestRowCountAfterAnotherEnginesDeletes(t *testing.T) {
 
 func TestReceiptsKeepTheirFormat(t *testing.T) {
 	const stored = "iceberg1:AAAAAQAAAAIAAAAD"
-	receipts, ok := parseReceipts(stored)
-	if !ok || fmt.Sprint(receipts) != "[{1 2 3}]" || formatReceipts(receipts) != stored {
-		t.Errorf("got %v", receipts)
+	l, ok := parseLedger(stored, 5)
+	if !ok || fmt.Sprint(l.receipts) != "[{1 2 3}]" || l.format() != stored {
+		t.Errorf("got %v", l.receipts)
 	}
-	if _, ok := parseReceipts(formatReceipts(nil)); !ok || shortHash("abc") != 0xba7816bf {
+	if _, ok := parseLedger(new(ledger).format(), 0); !ok || shortHash("abc") != 0xba7816bf {
 		t.Error("no receipts, or the hash, have another format")
 	}
 	for name := range uint32(1000) {
-		receipts = withReceipt(receipts, receipt{Name: name})
+		l.put(receipt{Name: name, UUID: 1})
+		if n := len(l.format()); n > 4096 {
+			t.Fatalf("brokers would reject %d bytes", n)
+		}
 	}
-	if n := len(formatReceipts(receipts)); n > 4096 {
-		t.Errorf("brokers would reject %d bytes", n)
+	text := l.format()
+	if !strings.HasPrefix(text, "iceberg2:AAAAAAAAAAUAAAAB") || shortHash(text) != 0x7a75811b {
+		t.Errorf("the overflow has another format: %#x, %.40s", shortHash(text), text)
+	}
+	if parsed, ok := parseLedger(text, 9); !ok || parsed.format() != text {
+		t.Error("the overflow changes when it is read")
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 const (
 	receiptsPrefix = "iceberg1:"
+	overflowPrefix = "iceberg2:"
 	receiptBytes   = 12
 	// maxReceipts fit into the default of the brokers' offset.metadata.max.bytes.
 	maxReceipts = 250
@@ -47,29 +48,63 @@ func (r receipt) continues(earlier receipt) bool {
 	return r.UUID == earlier.UUID && int32(r.Sequence-earlier.Sequence) >= 0
 }
 
-func formatReceipts(receipts []receipt) string {
-	data, _ := binary.Append(nil, binary.BigEndian, receipts) // they have a fixed size
-	return receiptsPrefix + base64.RawURLEncoding.EncodeToString(data)
+// A ledger is the metadata of a group's offset.
+type ledger struct {
+	receipts []receipt
+	overflow overflow
 }
 
-// parseReceipts returns false for the metadata of any other program.
-func parseReceipts(metadata string) (_ []receipt, ok bool) {
-	text, found := strings.CutPrefix(metadata, receiptsPrefix)
+// format uses the first version while that has space, because earlier releases read it.
+func (l *ledger) format() string {
+	prefix := receiptsPrefix
+	var data []byte
+	if l.overflow.isUsed() {
+		prefix = overflowPrefix
+		data, _ = binary.Append(data, binary.BigEndian, &l.overflow) // it has a fixed size
+	}
+	data, _ = binary.Append(data, binary.BigEndian, l.receipts) // so have they
+	return prefix + base64.RawURLEncoding.EncodeToString(data)
+}
+
+// parseLedger returns false for the metadata of any other program.
+func parseLedger(metadata string, offset int64) (l ledger, ok bool) {
+	none := ledger{overflow: overflow{Tally: tallyOf(nil, offset)}}
+	text, found := strings.CutPrefix(metadata, overflowPrefix)
+	hasOverflow := found
+	if !found {
+		text, found = strings.CutPrefix(metadata, receiptsPrefix)
+	}
 	data, err := base64.RawURLEncoding.DecodeString(text)
 	if !found || err != nil {
-		return nil, false
+		return none, false
 	}
-	receipts := make([]receipt, len(data)/receiptBytes)
-	_, err = binary.Decode(data, binary.BigEndian, receipts)
-	return receipts, err == nil
+	if hasOverflow {
+		size, err := binary.Decode(data, binary.BigEndian, &l.overflow)
+		if err != nil {
+			return none, false
+		}
+		data = data[size:]
+	}
+	l.receipts = make([]receipt, len(data)/receiptBytes)
+	_, _ = binary.Decode(data, binary.BigEndian, l.receipts) // data is long enough
+	if !hasOverflow {
+		l.overflow.Tally = tallyOf(l.receipts, offset)
+	}
+	return l, true
 }
 
-// withReceipt replaces or adds the receipt of a table. At the limit, the oldest is removed.
-func withReceipt(receipts []receipt, r receipt) []receipt {
-	if i := slices.IndexFunc(receipts, r.hasSameName); i >= 0 {
-		receipts[i] = r
-		return receipts
+// put replaces or adds the receipt of a table. At the limit, the oldest go into the overflow.
+func (l *ledger) put(r receipt) {
+	if i := slices.IndexFunc(l.receipts, r.hasSameName); i >= 0 {
+		l.receipts[i] = r
+		return
 	}
-	receipts = append(receipts, r)
-	return receipts[max(0, len(receipts)-maxReceipts):]
+	l.receipts = append(l.receipts, r)
+	if len(l.receipts) <= maxReceipts && !l.overflow.isUsed() {
+		return
+	}
+	for len(l.receipts) > maxRecentReceipts {
+		l.overflow.add(l.receipts[0])
+		l.receipts = l.receipts[1:]
+	}
 }

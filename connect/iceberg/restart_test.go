@@ -85,7 +85,7 @@ func TestRestartDoesNotBringBackARowThatLeftAllTables(t *testing.T) {
 
 func TestRestartKeepsALossFromBeforeTheTableExisted(t *testing.T) {
 	r := newRig(t)
-	at := connect.Resumption{TopicPartition: partitionOfIn(0), Offset: 0, Metadata: formatReceipts(nil)}
+	at := connect.Resumption{TopicPartition: partitionOfIn(0), Offset: 0, Metadata: receiptsPrefix}
 	s := r.open()
 	must(t, s.Resume(t.Context(), at))
 	s.Skipped(connect.Origin{TopicPartition: at.TopicPartition})

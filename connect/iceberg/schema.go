@@ -41,16 +41,19 @@ type schemaRules struct {
 	forceOptional bool
 	ignoreCase    bool
 	ignoreUnknown bool
+	ignoreEmpty   bool             // a field without a column may lose [] and {}
 	aliases       map[int][]string // other names of columns, by field ID
 }
 
 func newSchemaRules(cfg connect.Config) schemaRules {
 	evolve := cfg.Bool(evolveProperty)
+	ignore := cfg.String(unknownFieldsProperty) == "ignore"
 	return schemaRules{
 		evolve:        evolve,
 		forceOptional: cfg.Bool(forceOptionalProperty),
 		ignoreCase:    cfg.Bool(ignoreCaseProperty),
-		ignoreUnknown: !evolve && cfg.String(unknownFieldsProperty) == "ignore",
+		ignoreUnknown: !evolve && ignore,
+		ignoreEmpty:   ignore,
 	}
 }
 

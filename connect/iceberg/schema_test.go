@@ -205,7 +205,7 @@ func TestSchemalessRecords(t *testing.T) {
 	)...)
 	r.wantColumns("id long, tags {element double}, items {element {a long, b string, c boolean}}")
 	r.wantRows(
-		"db.t", "[1 <nil> <nil>]", "[2 [1 2.5] [[1 <nil> <nil>] [<nil> x <nil>]]]", "[4 <nil> [[<nil> <nil> true]]]",
+		"db.t", "[1 [] <nil>]", "[2 [1 2.5] [[1 <nil> <nil>] [<nil> x <nil>]]]", "[4 <nil> [[<nil> <nil> true]]]",
 	)
 	var rejected []int64
 	for _, record := range s.worker.Rejected {

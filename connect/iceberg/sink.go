@@ -34,6 +34,8 @@ type sink struct {
 
 	tables     map[string]*table // by name
 	discovered bool              // all tables of the connector are open
+	// census has the marks of the connector's tables, by name, or is nil. It is not older than any resumption.
+	census     map[string]map[string]mark
 	resumed    map[connect.TopicPartition]*resumption
 	lastCommit time.Time     // when the last round of commits started, or the task
 	commitTook time.Duration // that round, with its maintenance
@@ -127,6 +129,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 			return err
 		}
 	}
+	s.noteRead(records)
 	return s.limitMemory()
 }
 

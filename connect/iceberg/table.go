@@ -61,6 +61,7 @@ type table struct {
 	projected  *column
 
 	rows        *rowSpool
+	untyped     untypedRows
 	sources     []*source // that are assigned or have buffered records
 	assigned    map[connect.TopicPartition]*source
 	lastSource  *source

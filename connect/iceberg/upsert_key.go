@@ -266,6 +266,9 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 	if err != nil {
 		return nil, nil, err
 	}
+	if field := t.omittedField(); field != "" {
+		t.markOmitted(field)
+	}
 	// Another process may have created the table with identifier fields of its own.
 	if now := u.idColumns(); fromKey && (len(now) == 0 || slices.Equal(now, names)) {
 		u.state.KeyColumns = names

@@ -1,0 +1,182 @@
+package iceberg
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+// The metadata of an offset has no space for a receipt of every table. The names of the others go into a Bloom filter,
+// which never misses one, but can also match the name of a new table. A sum of the names of all tables settles that:
+// if the catalog's tables add up to it, none was dropped.
+
+const (
+	// With an overflow, these fit into the default of the brokers' offset.metadata.max.bytes.
+	maxRecentReceipts = 100
+	filterBytes       = 1792
+
+	filterHashes = 7
+)
+
+// A tally identifies the tables whose first record of a partition is before an offset.
+type tally struct {
+	Before int64
+	Sum    uint32 // of the hashes of their names; it wraps around
+}
+
+// An overflow stands for the tables that have lost their receipts.
+type overflow struct {
+	Tally tally // of all tables, with or without a receipt
+	// Untallied means that the filter also has a table that lost records before it existed.
+	Untallied bool
+	Filter    [filterBytes]byte
+}
+
+func (o *overflow) isUsed() bool { return o.Filter != [filterBytes]byte{} }
+
+// filterBits returns the positions of a name's bits in the filter.
+func filterBits(name uint32) (bits [filterHashes]uint32) {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint32(nil, name))
+	for i := range bits {
+		bits[i] = binary.BigEndian.Uint32(sum[4*i:]) % (8 * filterBytes)
+	}
+	return bits
+}
+
+func (o *overflow) add(r receipt) {
+	o.Untallied = o.Untallied || r.precedesTable()
+	for _, bit := range filterBits(r.Name) {
+		o.Filter[bit/8] |= 1 << (bit % 8)
+	}
+}
+
+func (o *overflow) mayHave(name uint32) bool {
+	for _, bit := range filterBits(name) {
+		if o.Filter[bit/8]&(1<<(bit%8)) == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// tallyOf returns the tally at an offset whose metadata has a receipt for every table.
+func tallyOf(receipts []receipt, offset int64) tally {
+	all := tally{Before: max(offset, 0)}
+	for _, r := range receipts {
+		if !r.precedesTable() {
+			all.Sum += r.Name
+		}
+	}
+	return all
+}
+
+// noteRead records how far the partitions have been read.
+func (s *sink) noteRead(records []*connect.SinkRecord) {
+	for i, r := range records {
+		if i+1 < len(records) && records[i+1].Origin.TopicPartition == r.Origin.TopicPartition {
+			continue
+		}
+		if p := s.resumed[r.Origin.TopicPartition]; p != nil {
+			p.read = r.Origin.Offset + 1
+		}
+	}
+}
+
+// advanceTally adds the tables of the records that have been committed since its last call.
+func (s *sink) advanceTally(p *resumption) {
+	committed := p.read
+	for _, t := range s.tables {
+		if src := t.assigned[p.TopicPartition]; src != nil && src.buffered > 0 {
+			committed = min(committed, src.first)
+		}
+	}
+	all := &p.overflow.Tally
+	end := max(all.Before, committed)
+	for _, t := range s.tables {
+		m, written := t.offsets.Partitions[p.key]
+		if !written || m.From >= end {
+			continue
+		}
+		r := t.receipt()
+		// An earlier table is unknown after a tool has set the offset. It is known once it has a receipt.
+		known := p.overflow.mayHave(r.Name) || slices.ContainsFunc(p.receipts, r.hasSameName)
+		if m.From >= all.Before || !known && len(t.losses) == 0 {
+			all.Sum += r.Name
+		}
+	}
+	all.Before = end
+}
+
+// checkOverflow is checkReceipt for a table without a receipt.
+func (s *sink) checkOverflow(ctx context.Context, t *table, p *resumption) error {
+	name := t.receipt().Name
+	if _, written := t.offsets.Partitions[p.key]; written || !p.overflow.mayHave(name) {
+		return nil
+	}
+	err := s.takeCensus(ctx)
+	if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
+		return errors.Join(err, ctx.Err())
+	}
+	doubt := "at least one of those is no longer in the catalog"
+	if err != nil {
+		doubt = "the catalog cannot be searched for those: " + err.Error()
+	}
+
+	missing := p.resumedTally.Sum
+	for other, marks := range s.census {
+		if m, written := marks[p.key]; written && m.From < p.resumedTally.Before {
+			missing -= shortHash(other)
+		}
+	}
+	_, wasWritten := s.census[t.settings.name.String()][p.key]
+	if err == nil && missing == 0 && !wasWritten && !p.overflow.Untallied {
+		return nil
+	}
+
+	// The partition's last owner may have committed since the table was loaded.
+	if err := t.load(ctx); err != nil {
+		return err
+	}
+	if _, written := t.offsets.Partitions[p.key]; written {
+		return nil
+	}
+	if wasWritten || err == nil && missing == name {
+		return t.loseDropped(p)
+	}
+	// This does not fail the task, because the table may be new.
+	t.markIncomplete(lossDropped, fmt.Sprintf("it may replace one of the many tables that had the records of %s "+
+		"before offset %d, and %s", p.TopicPartition, p.Offset, doubt))
+	return nil
+}
+
+// takeCensus reads the marks of all tables of the connector, unless it has since the last assignment.
+func (s *sink) takeCensus(ctx context.Context) error {
+	if s.census != nil {
+		return nil
+	}
+	census := map[string]map[string]mark{}
+	count := func(name, stored string) error {
+		o, err := parseOffsets(offsetsPrefix+s.env.Connector, stored)
+		census[name] = o.Partitions
+		return err
+	}
+	if s.router.dynamic {
+		if err := s.eachTable(ctx, count); err != nil {
+			return err
+		}
+	}
+	for _, t := range s.router.static {
+		if err := t.load(ctx); err != nil {
+			return err
+		}
+		census[t.settings.name.String()] = t.offsets.Partitions
+	}
+	s.census = census
+	return nil
+}
