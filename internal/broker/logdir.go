@@ -159,17 +159,25 @@ func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir,
 
 // openLog opens or creates a partition's log in the log directories that locate returned.
 func (b *Broker) openLog(p *Partition, part *image.Partition, logDirs []*storage.LogDir) (*storage.Log, error) {
+	log, err := b.openIn(p, part, logDirs)
+	if err == nil {
+		b.distrustLeftover(p, part, log)
+	}
+	return log, err
+}
+
+func (b *Broker) openIn(p *Partition, part *image.Partition, logDirs []*storage.LogDir) (*storage.Log, error) {
 	o := b.logOptions(p, part)
 	o.Incomplete = b.startsIncomplete(p, part)
 	if len(logDirs) == 1 {
 		if err := b.revive(p, logDirs[0]); err != nil {
 			return nil, err
 		}
-		o.Incomplete = o.Incomplete || b.lostKeptLog(p, part, logDirs[0])
+		o.Incomplete = o.Incomplete || b.lostKeptLog(p, part, logDirs[0]) || b.mayHaveMoved(p, part, logDirs[0])
 		log, err := logDirs[0].Open(p.Name(), p.Topic.ID, o)
 		if err != nil && logDirs[0].Failed() != nil {
 			if other, lost := b.locate(p, part); lost == nil { // a new log can be created in another directory
-				return b.openLog(p, part, other)
+				return b.openIn(p, part, other)
 			}
 		}
 		return log, err

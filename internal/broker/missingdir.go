@@ -3,10 +3,12 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -16,7 +18,8 @@ import (
 // other replicas truncate:
 //
 //   - If another replica leads, the new log follows it.
-//   - If none does, the new log is incomplete (repair.go).
+//   - If none does, or the missing log is eligible to lead, the new log is incomplete (repair.go). The
+//     controller then keeps the old directory's ID, and can elect that log when its disk is back.
 //   - A partition's only replica gets no log until the loss is accepted. The metadata keeps naming the
 //     old directory, so the controller elects no leader, and a start with the disk finds all as it was.
 
@@ -51,7 +54,48 @@ func (b *Broker) startsIncomplete(p *Partition, part *image.Partition) bool {
 		return true
 	}
 	led := part.Leader != model.NoNode && part.Leader != p.self
-	return b.dirMissing(part) && !led
+	return (b.dirMissing(part) && !led) || b.eligibleInMissingDir(part)
+}
+
+// eligibleInMissingDir reports whether the local replica could be elected if its log directory returned.
+func (b *Broker) eligibleInMissingDir(part *image.Partition) bool {
+	id, named := b.assigned(part)
+	return named && b.byID(id) == nil && b.eligible(part)
+}
+
+// eligible reports whether the controller could elect the local replica without waiting for it to catch up.
+func (b *Broker) eligible(part *image.Partition) bool {
+	self := b.cfg.NodeID
+	if part.Leader != model.NoNode {
+		return contains(part.ELR, self)
+	}
+	return contains(part.ISR, self) || contains(part.ELR, self) || contains(part.LastKnownELR, self)
+}
+
+// mayHaveMoved reports whether an eligible replica, which has no log in the directory that the metadata names, may be
+// in a missing one. A move between directories is reported only after it has ended.
+func (b *Broker) mayHaveMoved(p *Partition, part *image.Partition, dir *storage.LogDir) bool {
+	if _, exists := dir.Partition(p.Name()); exists || p.sole(part) || !b.eligible(part) {
+		return false
+	}
+	_, epoch := dir.Complete()
+	usedApart := func(other *storage.LogDir) bool {
+		_, otherEpoch := other.Complete()
+		return otherEpoch != epoch
+	}
+	return len(b.cfg.Offline) > 0 || slices.ContainsFunc(b.cfg.LogDirs, usedApart)
+}
+
+// distrustLeftover makes a log incomplete that was found in another directory than the eligible, missing one. An
+// earlier start without the disk may have left it under the mount point, so it can lack any number of records.
+func (b *Broker) distrustLeftover(p *Partition, part *image.Partition, log *storage.Log) {
+	if log.Loss() != nil || p.sole(part) || !b.eligibleInMissingDir(part) {
+		return
+	}
+	end := log.EndOffset()
+	if err := log.Repair().Refill(part.LeaderEpoch, end, end+1); err != nil { // the controller still does not elect it
+		b.cfg.Log.Warn("cannot mark an outdated log as incomplete", "partition", p.Name().String(), "error", err)
+	}
 }
 
 // awaitsDir reports whether the replica is offline until its log directory returns or its loss is accepted.
@@ -90,12 +134,34 @@ func (b *Broker) AwaitingDirs() (found []model.TopicPartition) {
 func (b *Broker) missingDirConditions() []condition.Condition {
 	offline := b.AwaitingDirs()
 	if len(offline) == 0 {
-		return nil
+		return b.missingEligibleConditions()
 	}
 	c := condition.New(condition.DiskMissing, fmt.Sprintf(
 		"a missing log directory has the only replica of %s (first: %s)",
 		human.Count(len(offline), "offline partition", "offline partitions"), offline[0]))
 	c.Fix = fmt.Sprintf("mount the disk and restart the node; if the disk is lost, start the partitions empty with "+
 		"`ottla topic accept-loss --broker %d`", b.cfg.NodeID)
+	return []condition.Condition{c}
+}
+
+// missingEligibleConditions reports the replicated partitions that a missing log directory could bring back online.
+func (b *Broker) missingEligibleConditions() []condition.Condition {
+	var offline []model.TopicPartition
+	for p := range b.partitions {
+		if p.Role().Leader != model.NoNode {
+			continue
+		}
+		if part, ok := b.current(p); ok && part.Leader == model.NoNode && b.eligibleInMissingDir(part) {
+			offline = append(offline, p.Name())
+		}
+	}
+	if len(offline) == 0 {
+		return nil
+	}
+	c := condition.New(condition.DiskMissing, fmt.Sprintf(
+		"a missing log directory has an eligible leader replica of %s (first: %s)",
+		human.Count(len(offline), "offline partition", "offline partitions"), offline[0]))
+	c.Fix = fmt.Sprintf("mount the disk and restart the node, or start the other replicas' brokers; if their disks "+
+		"are lost too, accept the loss of each partition, as in `ottla topic accept-loss %s`", offline[0])
 	return []condition.Condition{c}
 }

@@ -22,6 +22,9 @@ func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, p
 	if r.b.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
 		return false, false, nil
 	}
+	if r.b.eligibleInMissingDir(part) { // the missing log goes on after the uploaded records
+		return false, false, nil
+	}
 	c, err := r.b.loadChain(r.p)
 	if err != nil {
 		return false, true, err

@@ -290,6 +290,13 @@ func (n *Node) registration() *kmsg.BrokerRegistrationRequest {
 	if whole, epoch := n.previousEpoch(); whole {
 		req.PreviousBrokerEpoch = int64(epoch)
 	}
+	complete := controller.CompleteDirs{}
+	for _, dir := range n.logDirs {
+		if whole, epoch := dir.Complete(); whole {
+			complete[dir.ID()] = epoch
+		}
+	}
+	complete.AddTo(req)
 	return req
 }
 

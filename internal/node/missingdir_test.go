@@ -63,7 +63,7 @@ func (c diskBed) expectOffline() {
 	c.T.Helper()
 	time.Sleep(time.Minute)
 	if leader := c.brokers[0].LeaderOf("t", 0); leader != model.NoNode {
-		c.T.Fatalf("broker %d leads with an empty log", leader)
+		c.T.Fatalf("broker %d leads without all records", leader)
 	}
 }
 
@@ -82,6 +82,15 @@ func (c diskBed) expect(want ...string) {
 	if !slices.Equal(got, want) {
 		c.T.Errorf("the topic has %q, want %q", got, want)
 	}
+}
+
+func (c diskBed) acceptLoss() {
+	c.T.Helper()
+	a := admin.New(c.Client(), admin.Options{})
+	plan, err := a.PlanLoss(c.Context(), model.TopicPartition{Topic: "t"})
+	must(c.T, err)
+	_, err = a.AcceptLoss(c.Context(), plan)
+	must(c.T, err)
 }
 
 func (c diskBed) diagnosis() string {
@@ -103,6 +112,117 @@ func TestPartitionsWaitForDisksThatAreNotMounted(t *testing.T) {
 			c.expect("before", "after")
 		})
 	}
+}
+
+// newLaggingBed returns three stopped brokers, of which the first lacks the record "missed". The last one led last.
+func newLaggingBed(t *testing.T) (c diskBed, older *vfs.Mem) {
+	c = newDiskBed(t, 3)
+	two := []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}
+	_, err := c.Admin().AlterTopicConfigs(c.Context(), two, "t")
+	must(t, err)
+
+	// The second broker runs without its disk once, which leaves a log under the mount point.
+	n := c.brokers[1]
+	own := n.Disk
+	older = vfs.NewMem()
+	c.restartOne(n, older)
+	c.restartOne(n, own)
+
+	c.Stop(c.brokers[0])
+	c.put("missed")
+	c.Stop(c.brokers[1])
+	c.Stop(c.brokers[2])
+	return c, older
+}
+
+// restartOne restarts a broker with a disk, and gives it time to catch up.
+func (c diskBed) restartOne(n *memcluster.Node, disk *vfs.Mem) {
+	c.Stop(n)
+	n.Disk = disk
+	c.Start(n)
+	time.Sleep(20 * time.Second)
+}
+
+func TestALaggingReplicaWaitsForTheDisksOfTheOthers(t *testing.T) {
+	for name, end := range map[string]func(c diskBed, disks []*vfs.Mem){
+		"the last leader's returns": func(c diskBed, disks []*vfs.Mem) {
+			c.restartOne(c.brokers[2], disks[2])
+			c.expect("before", "missed", "after")
+		},
+		"its follower's returns": func(c diskBed, disks []*vfs.Mem) {
+			c.restartOne(c.brokers[1], disks[1])
+			c.expect("before", "missed", "after")
+		},
+		"the loss is accepted": func(c diskBed, _ []*vfs.Mem) {
+			c.acceptLoss()
+			c.expect("before", "after")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, older := newLaggingBed(t)
+				var disks []*vfs.Mem
+				for i, other := range []*vfs.Mem{vfs.NewMem(), older, vfs.NewMem()} {
+					disks = append(disks, c.brokers[i].Disk)
+					c.brokers[i].Disk = other
+					c.Start(c.brokers[i])
+				}
+				c.restartOne(c.brokers[0], disks[0])
+				c.expectOffline()
+				if got := c.diagnosis(); !strings.Contains(got, "has an eligible leader replica of 1 offline") {
+					t.Errorf("the doctor finds %s", got)
+				}
+				end(c, disks)
+			})
+		})
+	}
+}
+
+// Only one of each broker's two disks is missing, and the last leader's never returns.
+func TestAReplicaLeadsWhenOneOfItsBrokersDisksReturns(t *testing.T) {
+	for _, moved := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newDiskBed(t, 2)
+			follower := c.brokers[0]
+			restart := func(logDirs string) {
+				c.Stop(follower)
+				follower.Props["log.dirs"] = logDirs
+				c.Start(follower)
+			}
+			restart("/data,/second")
+			c.put("both")
+			c.Stop(follower)
+			c.Stop(c.brokers[1])
+			c.brokers[1].Disk = vfs.NewMem()
+			c.Start(c.brokers[1])
+
+			follower.Props["log.dirs"] = "/empty,/second"
+			if moved { // the controller has not learned of a move to the disk that is missing
+				must(t, follower.Disk.Rename("/data/t-0", "/second/t-0"))
+				must(t, follower.Disk.Remove("/data/.ottla_durable"))
+				follower.Props["log.dirs"] = "/data,/empty"
+			}
+			c.Start(follower)
+			c.expectOffline()
+			restart("/data,/second")
+			if moved { // no directory ID identifies the log, so it takes a decision
+				c.acceptLoss()
+			}
+			c.expect("before", "both", "after")
+		})
+	}
+}
+
+func TestReplicasWithNewDisksStartEmptyOnceTheLossIsAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDiskBed(t, 2)
+		c.restartWith(vfs.NewMem(), vfs.NewMem())
+		c.expectOffline()
+		unclean := []kadm.AlterConfig{{Name: "unclean.leader.election.enable", Value: new("true")}}
+		_, err := c.Admin().AlterTopicConfigs(c.Context(), unclean, "t")
+		must(t, err)
+		c.expect("after")
+	})
 }
 
 func TestTheOnlyReplicaStartsEmptyOnceTheLossOfItsDiskIsAccepted(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -163,6 +164,51 @@ func TestALeaderWithANewDiskContinuesAfterTheStore(t *testing.T) {
 		c.Produce("t", 0, uploaded, uploaded+50)
 		c.Expect("t", 0, 0, uploaded+50)
 	})
+}
+
+// The store lacks the newest records, so it does not make an empty replica complete.
+func TestATieredPartitionWaitsForDisksThatAreNotMounted(t *testing.T) {
+	for _, mounted := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := tiertest.Start(t, 1, tiertest.Props{"ottla.rebalance.enable": "false"})
+			c.CreateTopic("t", 1, tiertest.Tiered())
+			replicas := []*memcluster.Node{c.Join(), c.Join()}
+			move := kadm.AlterPartitionAssignmentsReq{"t": {0: {replicas[0].ID, replicas[1].ID}}}
+			if _, err := c.Admin().AlterPartitionAssignments(c.Context(), move); err != nil {
+				t.Fatal(err)
+			}
+			elapse(time.Minute)
+			c.Produce("t", 0, 0, 100)
+			elapse(time.Minute)
+			end := int(awaitUploadsTo(c, 80))
+			c.Stop(replicas[0])
+			c.Stop(replicas[1])
+			own := replicas[1].Disk
+			for _, n := range replicas {
+				n.Disk = vfs.NewMem()
+			}
+			c.Start(replicas...)
+			elapse(time.Minute)
+
+			if mounted {
+				c.Stop(replicas[1])
+				replicas[1].Disk = own
+				c.Start(replicas[1])
+				end = 100
+			} else {
+				a := admin.New(c.Client(), admin.Options{})
+				plan, err := a.PlanLoss(c.Context(), model.TopicPartition{Topic: "t"})
+				if err == nil {
+					_, err = a.AcceptLoss(c.Context(), plan)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.Produce("t", 0, end, end+10)
+			c.Expect("t", 0, 0, end+10)
+		})
+	}
 }
 
 func TestACorruptSegmentIsRepairedFromTheStore(t *testing.T) {

@@ -244,20 +244,28 @@ func leaderError(img *image.Image, p *image.Partition, version int16) int16 {
 }
 
 // offline lists the replicas whose broker is fenced, unregistered or lacks the listener, or whose
-// log directory has failed.
+// log directory has failed or is missing.
 func offline(img *image.Image, p *image.Partition, listener string) []int32 {
 	var out []int32
 	for i, id := range p.Replicas {
 		b, ok := img.Broker(id)
 		if ok && !b.Fenced {
 			_, ok = endpoint(img, id, listener)
-			if lost := i < len(p.Dirs) && p.Dirs[i] == model.DirLost; ok && !lost {
+			if ok && (i >= len(p.Dirs) || hasDir(b, p.Dirs[i])) {
 				continue
 			}
 		}
 		out = append(out, int32(id))
 	}
 	return out
+}
+
+// hasDir reports whether a replica's log directory is online on its broker. An unknown one counts as online.
+func hasDir(b *image.Broker, dir model.UUID) bool {
+	if dir == model.ZeroUUID || dir == model.DirUnassigned {
+		return true
+	}
+	return dir != model.DirLost && (len(b.Dirs) == 0 || slices.Contains(b.Dirs, dir))
 }
 
 func ids(nodes []model.NodeID) []int32 {

@@ -73,10 +73,9 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 	}
 	if known && !same {
 		m := c.moves(env.Image)
+		m.remove(id)
 		if env.Image.Feature(feature.EligibleLeaderVersion) > 0 && req.PreviousBrokerEpoch != int64(old.Epoch) {
-			m.removeUnclean(id, req.LogDirs) // the broker may have lost records that it acknowledged as a follower
-		} else {
-			m.remove(id)
+			m.unclean = &uncleanRestart{previous: old, dirs: req.LogDirs, complete: readCompleteDirs(req)}
 		}
 		recs = m.appendTo(recs)
 	}
@@ -522,6 +521,15 @@ func (c *Controller) assignDir(
 		return nil, kerr.NotLeaderForPartition
 	}
 	g := c.newChange(img, t, tp.Partition, p)
+	if eligibleInMissingDir(p, b) {
+		if !dirOnline(b, dir) { // the replica is offline already, and only the ID lets its directory be recognized
+			return nil, nil
+		}
+		g.lost = b.ID            // this is another log than the eligible one
+		if len(p.Replicas) > 1 { // otherwise no other can lead
+			g.lastKnown = without(g.lastKnown, b.ID)
+		}
+	}
 	g.dirs = make([]model.UUID, len(p.Replicas))
 	copy(g.dirs, p.Dirs)
 	g.dirs[i] = dir
@@ -529,7 +537,7 @@ func (c *Controller) assignDir(
 	g.accept = func(r model.NodeID) bool {
 		return !(offline && r == b.ID) && active(img, r) && (r == b.ID || onlineDir(img, p, r))
 	}
-	returns := i < len(p.Dirs) && p.Dirs[i] == model.DirLost // the replica was marked as lost and is now usable again
+	returns := !onlineDir(img, p, b.ID) // the replica was lost or its directory missing, and it is now usable again
 	if (offline || returns) && c.uncleanAllowed(img, t.Name) {
 		g.election = unclean
 	}

@@ -18,10 +18,9 @@ type moves struct {
 	// gone holds the brokers to remove from every ISR and from leadership, regardless of their
 	// state in the image.
 	gone map[model.NodeID]bool
-	// lost holds those of the removed brokers (gone) that restarted uncleanly. They also leave the
-	// ELR.
-	lost map[model.NodeID]bool
-	dirs [][16]byte // log directories of the lost broker
+	// unclean is set if one of the removed brokers restarted uncleanly. Its replicas that may have lost
+	// records also leave the ELR.
+	unclean *uncleanRestart
 	// joined holds the brokers that may now lead, regardless of their state in the image.
 	joined map[model.NodeID]bool
 	// offline holds a broker's newly failed log directories. Only the replicas in them leave the
@@ -35,20 +34,12 @@ func (c *Controller) moves(img *image.Image) *moves {
 
 func (m *moves) remove(id model.NodeID) { m.gone[id] = true }
 
-// removeUnclean is like remove, for a broker that restarted with the given log directories and may
-// have lost acknowledged records.
-func (m *moves) removeUnclean(id model.NodeID, dirs [][16]byte) {
-	m.gone[id] = true
-	m.lost = map[model.NodeID]bool{id: true}
-	m.dirs = dirs
-}
-
-// emptied reports whether a replica's log directory is missing from those that its broker restarted
-// with, which means that all of its data is lost.
-func (m *moves) emptied(p *image.Partition, r model.NodeID) bool {
-	i := slices.Index(p.Replicas, r)
-	return m.lost[r] && i >= 0 && i < len(p.Dirs) && !reservedDir(p.Dirs[i]) &&
-		!slices.Contains(m.dirs, [16]byte(p.Dirs[i]))
+// lost returns the replica of a partition that may have lost acknowledged records, or NoNode.
+func (m *moves) lost(p *image.Partition) model.NodeID {
+	if m.unclean != nil && m.unclean.mayHaveLost(p) {
+		return m.unclean.previous.ID
+	}
+	return model.NoNode
 }
 
 func (m *moves) add(id model.NodeID) { m.joined = map[model.NodeID]bool{id: true} }
@@ -97,10 +88,8 @@ func (m *moves) touches(p *image.Partition) bool {
 			return true
 		}
 	}
-	for _, r := range slices.Concat(p.ELR, p.LastKnownELR) {
-		if m.lost[r] {
-			return true
-		}
+	if slices.Contains(p.ELR, m.lost(p)) {
+		return true
 	}
 	return p.Leader != noLeader && m.gone[p.Leader]
 }
@@ -108,8 +97,7 @@ func (m *moves) touches(p *image.Partition) bool {
 func (m *moves) change(t *image.Topic, id int32, p *image.Partition) *record.PartitionChangeRecord {
 	g := m.c.newChange(m.img, t, id, p)
 	g.accept = func(r model.NodeID) bool { return m.accepts(p, r) }
-	g.lost = m.lost
-	g.emptied = func(r model.NodeID) bool { return m.emptied(p, r) }
+	g.lost = m.lost(p)
 	if m.c.uncleanAllowed(m.img, t.Name) {
 		g.election = unclean
 	}

@@ -59,32 +59,32 @@ type change struct {
 	isr, replicas, removing, adding []model.NodeID
 	recovery                        int8
 	dirs                            []model.UUID
-	// lost holds the replicas that restarted uncleanly. They leave the ELR.
-	lost map[model.NodeID]bool
-	// emptied reports whether a replica that restarted uncleanly has lost all of its data. It may
-	// be nil.
-	emptied func(model.NodeID) bool
+	// lost is a replica that may have lost acknowledged records, or NoNode. It leaves the ELR.
+	lost model.NodeID
+	// lastKnown is the last known leader, which is elected once the ISR and the ELR are empty.
+	lastKnown []model.NodeID
 
 	// Results of the election.
 	leader    model.NodeID
 	uncleanly bool
 	elrNew    []model.NodeID
-	lastKnown []model.NodeID
 }
 
 // newChange returns a change whose target is the partition's current state.
 func (c *Controller) newChange(img *image.Image, t *image.Topic, id int32, p *image.Partition) *change {
 	return &change{
 		topic: t.ID, id: id, p: p,
-		election: online,
-		elr:      img.Feature(feature.EligibleLeaderVersion) > 0,
-		minISR:   c.minISR(img, t.Name),
-		isr:      p.ISR,
-		replicas: p.Replicas,
-		removing: p.Removing,
-		adding:   p.Adding,
-		recovery: p.RecoveryState,
-		dirs:     p.Dirs,
+		election:  online,
+		elr:       img.Feature(feature.EligibleLeaderVersion) > 0,
+		minISR:    c.minISR(img, t.Name),
+		isr:       p.ISR,
+		replicas:  p.Replicas,
+		removing:  p.Removing,
+		adding:    p.Adding,
+		recovery:  p.RecoveryState,
+		dirs:      p.Dirs,
+		lost:      model.NoNode,
+		lastKnown: p.LastKnownELR,
 	}
 }
 
@@ -207,9 +207,9 @@ func (g *change) elect() {
 			return
 		}
 	}
-	if g.elr && len(g.isr) == 0 && len(g.eligibleNow()) == 0 && len(g.p.LastKnownELR) == 1 &&
-		slices.Contains(g.replicas, g.p.LastKnownELR[0]) && g.accept(g.p.LastKnownELR[0]) {
-		g.takeUnclean(g.p.LastKnownELR[0])
+	if g.elr && len(g.isr) == 0 && len(g.eligibleNow()) == 0 && len(g.lastKnown) == 1 &&
+		slices.Contains(g.replicas, g.lastKnown[0]) && g.accept(g.lastKnown[0]) {
+		g.takeUnclean(g.lastKnown[0])
 		return
 	}
 	if g.election == unclean {
@@ -250,12 +250,12 @@ func (g *change) takeUnclean(r model.NodeID) {
 }
 
 // eligibleNow returns the ELR for the target ISR: former ISR or ELR members that are still
-// replicas, are not in the target ISR, and did not restart uncleanly.
+// replicas, are not in the target ISR, and have lost no records.
 func (g *change) eligibleNow() []model.NodeID {
 	var out []model.NodeID
 	for _, list := range [2][]model.NodeID{g.p.ELR, g.p.ISR} {
 		for _, r := range list {
-			if !slices.Contains(g.isr, r) && !slices.Contains(out, r) && !g.lost[r] && slices.Contains(g.replicas, r) {
+			if !slices.Contains(g.isr, r) && !slices.Contains(out, r) && r != g.lost && slices.Contains(g.replicas, r) {
 				out = append(out, r)
 			}
 		}
@@ -274,23 +274,9 @@ func (g *change) eligible() {
 		return
 	}
 	g.elrNew = g.eligibleNow()
-	g.lastKnown = g.p.LastKnownELR
 	if len(g.isr) == 0 && len(g.p.ISR) > 0 && g.p.Leader != noLeader {
 		// The ISR has just become empty, so remember the last leader.
 		g.lastKnown = []model.NodeID{g.p.Leader}
-	}
-	if g.emptied != nil && slices.ContainsFunc(g.lastKnown, g.emptied) {
-		// The last leader has lost all of its data, and electing it would truncate the other
-		// replicas. Records that only the last leader had are lost anyway, so choose a replica that
-		// still has data.
-		for _, r := range g.replicas {
-			if !g.emptied(r) {
-				g.lastKnown = []model.NodeID{r}
-				if g.accept(r) {
-					break
-				}
-			}
-		}
 	}
 }
 

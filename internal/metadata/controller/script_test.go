@@ -227,6 +227,9 @@ func ints(s string) (out []int32) {
 
 // dir returns the ID of a log directory with a name such as "1a".
 func (w *world) dir(name string) model.UUID {
+	if name == "lost" {
+		return model.DirLost
+	}
 	u := model.UUID{0: 0xdd}
 	copy(u[1:], name)
 	w.names[u.String()] = "d" + name
