@@ -17,7 +17,7 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	name := strings.ToLower(e.Name.Text)
 	result := operation(b.functions, name, e.Span)
 	now := constant(value.Time(b.now), e.Span)
-	now.typ = value.TypeRecordTime()
+	now.typ = value.TypeTimestamptz()
 	switch {
 	case name == "current_date" && len(e.Args) == 0:
 		return b.castTo(now, value.TypeDate())
@@ -168,7 +168,7 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 	case "@>", "<@", "&&", "array_cat":
 		args[0], args[1] = b.containerLiteral(args[0], args[1].typ), b.containerLiteral(args[1], args[0].typ)
 	case "array_to_string":
-		if b.showsOffset(args[0].typ.Element()) {
+		if args[0].typ.Element().IsZoned() {
 			args[0] = b.castTo(args[0], value.ArrayOf(value.TypeText()))
 		}
 	case "concat", "concat_ws", "format", "quote_nullable":
@@ -182,14 +182,10 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 // typedText casts to text if only the type tells the text: that it has an offset, is a name, or is JSON or an array.
 func (b *binder) typedText(e *expr) *expr {
 	t := e.typ
-	if b.showsOffset(t) || hasCatalogText(t) || t.IsJSON() || t.Kind == value.Array {
+	if t.IsZoned() || hasCatalogText(t) || t.IsJSON() || t.Kind == value.Array {
 		return b.castTo(e, value.TypeText())
 	}
 	return e
-}
-
-func (b *binder) showsOffset(t value.Type) bool {
-	return t.Unsized() == value.TypeTimestamptz() || (t.IsZoned() && !b.zone.IsUTC())
 }
 
 // joined prepares the operands of a || that is neither that of jsonb nor that of arrays.

@@ -16,14 +16,14 @@ func (b *binder) currentTime(at syntax.Span) *expr {
 		return b.startTime(at)
 	}
 	if b.clock == nil {
-		b.clock = &column{owner: noOwner, typ: value.TypeRecordTime()}
+		b.clock = &column{owner: noOwner, typ: value.TypeTimestamptz()}
 	}
 	return ref(b.clock, at)
 }
 
 func (b *binder) startTime(at syntax.Span) *expr {
 	start := constant(value.Time(b.now), at)
-	start.typ = value.TypeRecordTime()
+	start.typ = value.TypeTimestamptz()
 	return start
 }
 

@@ -227,7 +227,7 @@ func pseudoType(name string) value.Type {
 	case "_offset":
 		return value.TypeBigint()
 	case "_timestamp":
-		return value.TypeRecordTime()
+		return value.TypeTimestamptz()
 	case "_headers":
 		return value.TypeJSONB()
 	}
@@ -239,7 +239,7 @@ func windowType(time *expr) value.Type {
 	if time.typ.Kind == value.Timestamp {
 		return time.typ.Unsized()
 	}
-	return value.TypeRecordTime()
+	return value.TypeTimestamptz()
 }
 
 // unifyColumns gives each column of a set operation the common type of its parts. The expressions are by part, and

@@ -22,6 +22,15 @@ func (b *binder) plain(e *expr) *expr {
 	return b.applyTyped(function.PlainJSON, e.typ.Sampled(), e.span, e)
 }
 
+// unspelled returns a value of the type json without the spelling of a scalar, so that equal ones are identical. Other
+// expressions are unchanged.
+func (b *binder) unspelled(e *expr) *expr {
+	if e.typ != value.TypeJSON() {
+		return e
+	}
+	return b.applyTyped(function.NormalJSON, e.typ, e.span, e)
+}
+
 // documentOrder returns an expression that is equal and sorts as a document does.
 func (b *binder) documentOrder(e *expr) *expr {
 	return b.applyTyped(function.JSONOrder, value.TypeBytea(), e.span, b.coerce(e, value.TypeJSONB()))
@@ -53,7 +62,8 @@ func (b *binder) comparedAsJSON(args []*expr, ordered bool) []*expr {
 		return args
 	case !areDocuments(args...):
 		args = each(args, func(e *expr) *expr {
-			if isField(e) { // it stays a column, so that a lookup finds it; JSON's null then is of another kind
+			// A field stays a column, so that a lookup finds it; JSON's null then is of another kind.
+			if isField(e) && e.typ != value.TypeJSON() {
 				return e
 			}
 			return b.plain(e)
@@ -66,6 +76,7 @@ func (b *binder) comparedAsJSON(args []*expr, ordered bool) []*expr {
 		return each(args, b.documentOrder)
 	}
 	return each(args, func(e *expr) *expr {
+		e = b.unspelled(e)
 		if e.isLiteral() && e.param == 0 && mayBeDocument(e) {
 			e = b.coerce(e, value.TypeJSONB())
 		}
@@ -104,7 +115,7 @@ func isNumberOrBooleanText(v value.Value) bool {
 // documentOperator returns the function that an operator means for its operands.
 func documentOperator(op string, args []*expr) string {
 	switch {
-	case (op == "->>" || op == "#>>") && args[0].typ == value.TypeJSON():
+	case slices.Contains([]string{"->", "->>", "#>", "#>>"}, op) && args[0].typ == value.TypeJSON():
 		return function.OfJSON + op
 	case op == "||" && areDocuments(args...):
 		return function.JSONConcat
@@ -188,8 +199,6 @@ func (b *binder) documentItem(e *expr, family value.Type) *expr {
 		return b.castToDocument(e, family, e.span)
 	case e.typ.Element() == value.TypeJSONB() && family == value.TypeJSON():
 		return b.applyTyped(function.JSONElements, value.ArrayOf(family), e.span, e)
-	case e.typ == value.TypeRecordTime():
-		e = b.castTo(e, value.TypeTimestamptz())
 	case e.typ.Element().Kind == value.Timestamp:
 		text = value.ArrayOf(text)
 	case e.typ.Kind != value.Timestamp:

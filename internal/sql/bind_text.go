@@ -33,7 +33,7 @@ func (b *binder) groupable(e *expr) *expr {
 	if e.typ.Sized { // all values have the same length
 		return e
 	}
-	return b.unpadded(e)
+	return b.unspelled(b.unpadded(e))
 }
 
 // sortable returns an expression whose values sort as PostgreSQL sorts those of e.

@@ -17,7 +17,7 @@ func (b *binder) timeShorthand(s scope, e *syntax.Expr) *expr {
 	}
 	switch name := e.Name.Folded(); {
 	case len(e.Args) == 0 && name == "statement_timestamp" && !b.persistent:
-		return typed(constant(value.Time(b.system.options.Now.UnixMilli()), e.Span), value.TypeRecordTime())
+		return typed(constant(value.Time(b.system.options.Now.UnixMilli()), e.Span), value.TypeTimestamptz())
 	case len(e.Args) == 0 && (name == "transaction_timestamp" || name == "statement_timestamp"):
 		return b.currentTime(e.Span)
 	case len(e.Args) != 1:

@@ -124,7 +124,7 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	case from == value.TypeDouble() && to.Kind == value.Numeric:
 		// A double that a view has written as JSON must not count as a number with exact digits.
 		e = b.castAt(e, from, at)
-	case from.Unsized() == value.TypeTimestamptz() && to.Kind == value.Text:
+	case from.IsZoned() && to.Kind == value.Text:
 		e = b.applyTyped(opZonedText, to.Unsized(), at, e)
 	case from.Kind == value.Text && isLocal && e.hasTypedInputs():
 		// PostgreSQL ignores an offset here. In a record without a schema, it is all that tells the instant.

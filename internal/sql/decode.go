@@ -18,10 +18,11 @@ import (
 type decoder struct {
 	layout    []*column
 	fields    []fieldSlot
-	others    []int // the indexes of the pseudo-columns and the whole record
-	parses    bool  // the query reads fields or *
-	decodes   bool  // the query reads the value in any form
-	showsText bool  // see Options.ShowText
+	spelled   []fieldSlot // those of the fields that are read with their spelling
+	others    []int       // the indexes of the pseudo-columns and the whole record
+	parses    bool        // the query reads fields or *
+	decodes   bool        // the query reads the value in any form
+	showsText bool        // see Options.ShowText
 	payloads  *decode.Decoder
 	legacy    bool          // see scan.decodes
 	nested    bool          // KindsHeader must be applied to the whole record, because the query reads * or members
@@ -102,6 +103,11 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 			d.others = append(d.others, i)
 		}
 	}
+	for _, f := range d.fields {
+		if layout[f.index].spelled.Known() {
+			d.spelled = append(d.spelled, f)
+		}
+	}
 	// A query that reads no field, such as count(*), has no reason to warn about the format of the values.
 	d.parses = slices.ContainsFunc(layout, (*column).isField)
 	d.decodes = d.parses || slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
@@ -124,6 +130,9 @@ func (d *decoder) decode(records []*kgo.Record) {
 	for i, r := range records {
 		row := d.values[i*width : (i+1)*width : (i+1)*width]
 		d.decodeRecord(r, row)
+		if len(d.spelled) > 0 {
+			d.restoreSpelling(r, row)
+		}
 		d.batch = append(d.batch, Change{Value: row})
 	}
 }

@@ -31,7 +31,7 @@
 //	expressions  eval*.go, function*.go, problem*.go, guard.go
 //	in a client  run.go, input.go, watermark.go, source.go
 //	in a runner  plan.go, topology.go, task*.go
-//	records      decode*.go, encode.go
+//	records      decode*.go, encode.go, spelling.go
 //
 // An expression for which PostgreSQL has an error ends a query, and fails a view; see problem_raise.go.
 // For any other value that it cannot use it is NULL, and the problem is counted and reported.

@@ -1,7 +1,9 @@
 package sql
 
 import (
+	"math"
 	"slices"
+	"strings"
 
 	"ottla.dev/ottla/internal/data/value"
 )
@@ -70,8 +72,10 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 				r.Timestamp = t.N
 			}
 		case i == e.key, i == e.stamp:
+		case isSpelled(c.Type) && !c.Star:
+			e.addSpelled(&r, i, v)
 		case !c.Star:
-			r.Value = value.AppendRecordJSON(append(nextMember(r.Value), e.names[i]...), v)
+			r.Value = appendField(append(nextMember(r.Value), e.names[i]...), v)
 			if e.nested && (v.Kind == value.Object || v.Kind == value.Array) {
 				r.Kinds = value.AppendMemberKinds(r.Kinds, 0, c.Name, v)
 			} else {
@@ -99,11 +103,45 @@ func (e *Encoder) addFields(r *Encoded, fields value.Value) {
 		if e.taken[name] {
 			continue
 		}
-		r.Value = it.AppendJSON(append(value.AppendQuoted(nextMember(r.Value), name), ':'))
+		r.Value = appendItem(append(value.AppendQuoted(nextMember(r.Value), name), ':'), it)
 		if e.nested && it.MayLoseKinds() {
 			r.Kinds = value.AppendMemberKinds(r.Kinds, 0, name, it.Value())
 		}
 	}
+}
+
+// taggedNegativeZero is part of the typed JSON of a real that is a negative zero.
+const taggedNegativeZero = `"-0"`
+
+// appendField appends the JSON of a field. A negative zero gets a fraction, because -0 is read as the integer 0.
+func appendField(dst []byte, v value.Value) []byte {
+	if v.Kind == value.Double && v.S == "" && v.Float() == 0 && math.Signbit(v.Float()) {
+		return append(dst, "-0.0"...)
+	}
+	isContainer := v.Kind == value.Array || v.Kind == value.Object
+	if !isContainer || !strings.Contains(v.S, taggedNegativeZero) {
+		return value.AppendRecordJSON(dst, v)
+	}
+	it := v.Items()
+	dst = append(dst, it.Opening())
+	for n := 0; it.Next(); n++ {
+		if n > 0 {
+			dst = append(dst, ',')
+		}
+		if v.Kind == value.Object {
+			dst = append(value.AppendQuoted(dst, it.Name()), ':')
+		}
+		dst = appendItem(dst, it)
+	}
+	return append(dst, it.Closing())
+}
+
+// appendItem is appendField for the current item of an array or object.
+func appendItem(dst []byte, it value.Items) []byte {
+	if it.MayLoseKinds() && strings.Contains(it.Raw(), taggedNegativeZero) {
+		return appendField(dst, it.Value())
+	}
+	return it.AppendJSON(dst)
 }
 
 // nextMember appends what precedes a member of a JSON object: the opening brace, or a comma.

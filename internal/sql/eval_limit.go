@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
+	"strings"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
@@ -119,8 +121,7 @@ func (p *problems) failBuilt(e *expr) value.Value {
 	return value.Value{}
 }
 
-// integerRange is the highest value of integer or smallint, or 0 for any other type. A stored plan has no types, so a
-// persistent query computes with 64 bits.
+// integerRange is the highest value of integer or smallint, or 0 for any other type.
 type integerRange int64
 
 func rangeOf(t value.Type) integerRange {
@@ -149,4 +150,29 @@ func (r integerRange) overflows(result value.Value, operands ...value.Value) boo
 		}
 	}
 	return true
+}
+
+// rangeSeparator precedes the type in the stored name of an operation that can leave the range of integer or smallint.
+// A runner that would compute it with 64 bits does not know that name, and so rejects the plan.
+const rangeSeparator = " within "
+
+// storedRange returns what follows the name of an operation in a stored plan, which otherwise has no types.
+func storedRange(functions function.Index, e *expr) string {
+	isArithmetic := slices.Contains([]string{"+", "-", "*", "/"}, e.op)
+	isOther := func(arg *expr) bool { return !isNarrow(arg.typ) }
+	isCallOfIntegers := isFunction(functions, e.op) && !slices.ContainsFunc(e.args, isOther)
+	if isNarrow(e.typ) && (isArithmetic || isCallOfIntegers) {
+		return rangeSeparator + e.typ.Name
+	}
+	return ""
+}
+
+// cutStoredRange separates the result of storedRange from a stored name. The type is unknown if there is none.
+func cutStoredRange(stored string) (name string, _ value.Type) {
+	for _, t := range []value.Type{value.TypeSmallint(), value.TypeInteger()} {
+		if name, found := strings.CutSuffix(stored, rangeSeparator+t.Name); found {
+			return name, t
+		}
+	}
+	return stored, value.Type{}
 }

@@ -26,6 +26,7 @@ type column struct {
 	pseudo   string        // the name of a pseudo-column
 	path     []syntax.Name // otherwise the path of a field; empty for the whole record
 	optional bool          // there is no warning if no record has the field
+	spelled  value.Type    // json or json[] if the field is read with its spelling; see spelling.go
 }
 
 func (c *column) isField() bool { return c.scan != nil && c.pseudo == "" }

@@ -34,8 +34,9 @@ var grammar = map[string]string{
 		({text} || {text}) ## ({text} || {int}) ## lower({text}) ## upper({text}) ## trim({text}) ## trim(LEADING 'a ' FROM {text}) ## rtrim({text}, 'bë')
 		substring({text} FROM {small} FOR {count}) ## substring({text}, {small}) ## substring({text} FROM {regexp}) ## replace({text}, {text}, {text})
 		split_part({text}, {separator}, {position}) ## (regexp_match({text}, {regexp}))[1] ## (string_to_array({text}, {separator}))[2]
-		({int})::text ## ({bool})::text ## (@d)::text ## ({time})::text ## to_char({time}, {format}) ## coalesce({text}, {text}) ## nullif({text}, {text})
-		(@addr->>'city') ## (@addr->'list'->>{small}) ## CASE WHEN {bool} THEN {text} ELSE {text} END ## ({time} - {time})::text`,
+		({int})::text ## ({bool})::text ## (@d)::text ## ({time})::timestamp::text ## to_char({time}, {format}) ## coalesce({text}, {text}) ## nullif({text}, {text})
+		(@addr->>'city') ## (@addr->'list'->>{small}) ## CASE WHEN {bool} THEN {text} ELSE {text} END ## ({time} - {time})::text
+		«@_timestamp::text¦@_timestamp::timestamptz::text»`,
 	"small":     `0 ## 1 ## 2 ## 3 ## -1 ## -2`,
 	"count":     `0 ## 1 ## 2 ## 5`,
 	"position":  `1 ## 2 ## -1 ## 4`,

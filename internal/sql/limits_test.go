@@ -24,9 +24,10 @@ func TestIntegerOverflowIsAnError(t *testing.T) {
 		}
 	}
 
-	// A view has the exact number, and a query can go on with it.
+	// A view of an earlier release has the exact number, and a query can go on with it.
 	v, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW v AS SELECT id, id + 1 AS next FROM t")
 	must(t, err)
+	v.Plan = []byte(strings.ReplaceAll(string(v.Plan), " within integer", ""))
 	written := topics{"v": v.applyHistories(t, map[string]*tpchHistory{"t": {inserts: data["t"]}})}
 	got := setup{tables: []sql.Table{v.table}}.must(t, written, "SELECT next::bigint, next + 1 FROM v")
 	if got.String() != "2147483648 2147483649" {

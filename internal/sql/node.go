@@ -139,6 +139,8 @@ type project struct {
 	// raises is set in the last step of a persistent query that may raise errors. Its only effect is that the runners
 	// of earlier releases, which would not count them, reject the plan.
 	raises bool
+	// spelled is set in the last step of a persistent query that reads or writes json with its spelling.
+	spelled bool
 
 	from, layout []*column
 	pruned       []*expr // the results as of prune, for a plan that runs many times; nil in a decoded plan
@@ -491,6 +493,7 @@ func (p *project) stored() (string, fields) {
 		"columns": &p.columns,
 		"values":  &p.exprs,
 		"raises":  &p.raises,
+		"spelled": &p.spelled,
 		"from":    &p.from,
 		"layout":  &p.layout,
 	}

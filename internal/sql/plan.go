@@ -80,6 +80,7 @@ type storedColumn struct {
 	Path     []TableColumn `json:"path,omitempty"`
 	Optional bool          `json:"optional,omitempty"`
 	Label    string        `json:"label,omitempty"`
+	Spelled  string        `json:"spelled,omitempty"`
 }
 
 type storedExpr struct {
@@ -198,7 +199,7 @@ func (e *planEncoder) column(c *column) *int {
 		i = len(e.plan.Columns)
 		e.indexes[c] = len(e.plan.Columns)
 		path := each(c.path, func(n syntax.Name) TableColumn { return TableColumn{Name: n.Text, Quoted: n.Quoted} })
-		e.plan.Columns = append(e.plan.Columns, storedColumn{c.pseudo, path, c.optional, c.label})
+		e.plan.Columns = append(e.plan.Columns, storedColumn{c.pseudo, path, c.optional, c.label, c.spelled.String()})
 	}
 	return &i
 }
@@ -207,7 +208,7 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	if x == nil {
 		return nil
 	}
-	op := e.functions.StoredName(x.op, each(x.args, (*expr).asArgument))
+	op := e.functions.StoredName(x.op, each(x.args, (*expr).asArgument)) + storedRange(e.functions, x)
 	s := &storedExpr{Op: op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
 	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}
@@ -251,7 +252,9 @@ func DecodePlanWith(data []byte, functions function.Index) (*Plan, error) {
 	d.err = json.Unmarshal(data, &d.plan)
 	for _, c := range d.plan.Columns {
 		path := each(c.Path, func(c TableColumn) syntax.Name { return syntax.Name{Text: c.Name, Quoted: c.Quoted} })
-		d.columns = append(d.columns, &column{pseudo: c.Pseudo, path: path, optional: c.Optional, label: c.Label})
+		decodedColumn := &column{pseudo: c.Pseudo, path: path, optional: c.Optional, label: c.Label}
+		decodedColumn.spelled = spelledType(c.Spelled)
+		d.columns = append(d.columns, decodedColumn)
 	}
 	for _, step := range d.plan.Steps {
 		d.nodes = append(d.nodes, d.step(step))
@@ -385,9 +388,11 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 		d.fail("invalid expression")
 		return constant(value.Value{}, syntax.Span{})
 	}
-	op := d.functions.FromStored(s.Op)
+	name, integers := cutStoredRange(s.Op)
+	op := d.functions.FromStored(name)
 	e := operation(d.functions, op, syntax.Span{Start: s.At[0], End: s.At[1]}).with(each(s.Args, d.expr))
 	var err error
+	e.typ = integers
 	e.distinct = s.Distinct
 	e.implicit = s.Implicit
 	e.ofDocument = s.Document

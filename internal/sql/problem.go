@@ -174,7 +174,9 @@ type memberUse struct {
 // watch returns the function f of a member or subscript with a constant name or index, changed to
 // note what suggests a mistake in the query.
 func (p *problems) watch(e *expr, f implementation) implementation {
-	watched := []string{".", `."`, "->", "->>", function.OfJSON + "->>", "[]", function.Element}
+	watched := []string{
+		".", `."`, "->", "->>", function.OfJSON + "->", function.OfJSON + "->>", "[]", function.Element,
+	}
 	if p == nil || !slices.Contains(watched, function.CalledAs(e.op)) {
 		return f
 	}

@@ -332,6 +332,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	}
 	q.root = result
 	q.root.prune(result.columns)
+	result.spelled = q.Persistent && q.hasSpelledColumns()
 }
 
 func resultColumns(outputs []output) []Column {

@@ -352,3 +352,35 @@ func TestShiftsStayWithinTheirType(t *testing.T) {
 		t.Errorf("%s\nis %s", text, got)
 	}
 }
+
+func TestAViewFailsWhileAnIntegerOverflows(t *testing.T) {
+	extreme := topics{"t": keyedTopic(`1|{"id":1,"n":-2147483648,"m":-32768}`)}
+	ordinary := topics{"t": keyedTopic(`1|{"id":1,"n":1,"m":1}`)}
+	table, _, err := createTable(t, extreme, "CREATE TABLE t (id int PRIMARY KEY, n int, m smallint)")
+	must(t, err)
+	s := setup{tables: []sql.Table{table}}
+	for text, fails := range map[string]bool{
+		"SELECT n - 1 AS x FROM t":                          true,
+		"SELECT m + m AS x FROM t":                          true,
+		"SELECT n / -1 AS x FROM t":                         true,
+		"SELECT -m AS x FROM t":                             true,
+		"SELECT id FROM t WHERE n * 2 < 0":                  true,
+		"SELECT sum(n * 2) AS x FROM t":                     true,
+		"SELECT abs(min(n)) AS x FROM t":                    true,
+		"SELECT abs(n) AS x FROM t GROUP BY n":              true,
+		"SELECT gcd(n, 0) AS x FROM t":                      true,
+		"SELECT m * 2 AS x, n::bigint * 2 AS y FROM t":      false,
+		"SELECT n << 1 AS x, n % -1 AS y FROM t":            false,
+		"SELECT CASE WHEN n > 0 THEN n * 2 END AS x FROM t": false,
+
+		"SELECT count(*) OVER (ORDER BY n RANGE 5 PRECEDING) AS x FROM t": false,
+	} {
+		if _, err := s.run(t, extreme, text); (err != nil) != fails {
+			t.Errorf("%s\nas a query has the error %v", text, err)
+		}
+		got := failureOfView(t, s, text, extreme, ordinary)
+		if strings.Contains(got[0], "integer out of range") != fails || got[1] != "" {
+			t.Errorf("%s\nhas the failures %q", text, got)
+		}
+	}
+}

@@ -12,6 +12,7 @@ func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
 	data := topics{"t": jsonTopic(`{"o":{"a":null,"b":[1, 2]},"n":2000000000,"day":"2026-03-01"}`)}
 	for _, c := range []struct{ item, now, released string }{
 		{`o->'a' IS NULL`, `false`, `true`},
+		{`length(day::text) * 2000000000`, `null`, `20000000000`},
 		{`o->>'b'`, `"[1, 2]"`, `"[1,2]"`},
 		{`to_char(n::float8 / 3, 'FM999999999.00000000')`, `"666666666.666667"`, `"666666666.66666700"`},
 		{`to_date(day, 'YYYY - MM - DD')`, `"2026-03-01"`, `null`},
@@ -19,7 +20,7 @@ func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
 		v, err := planView(t, data, nil, "CREATE MATERIALIZED VIEW v AS SELECT "+c.item+" AS a FROM t")
 		must(t, err)
 		released := v
-		released.Plan = []byte(strings.ReplaceAll(string(v.Plan), ` 2"`, `"`))
+		released.Plan = []byte(strings.NewReplacer(` 2"`, `"`, ` within integer"`, `"`).Replace(string(v.Plan)))
 		for want, v := range map[string]view{c.now: v, c.released: released} {
 			d := v.start(t, driver.Config{})
 			write(t, d, "t", data["t"][0])

@@ -136,9 +136,10 @@ func (s *scan) prune(needed []*column) []*column {
 		s.layout = withColumns(needed, s.time)
 	}
 	if s.table != nil && !s.isCached() {
-		// Earlier releases reject a plan with Documents, so only a query that reads such a column sets it.
+		// Earlier releases reject a plan with these fields, so only a query that reads such a column sets them.
 		isDocument := func(c *column) bool { return c.pseudo == "" && c.typ.IsJSON() }
 		s.table.Documents = s.table.Debezium && slices.ContainsFunc(s.layout, isDocument)
+		s.table.Spelled = s.table.Debezium && s.readsSpelling()
 		s.layout = withColumns(s.layout, ref(s.pseudoColumn(faultColumn), s.span))
 	}
 	return s.layout

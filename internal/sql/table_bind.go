@@ -86,6 +86,7 @@ func viewColumn(s *scan, t Table, c TableColumn) *column {
 	}
 	col := s.field([]syntax.Name{{Text: c.Name, Quoted: true}})
 	col.typ, _ = value.ParseType(c.Result) // the type stays unknown if there is none
+	col.spelled = spelledType(c.Result)
 	return col
 }
 
@@ -103,6 +104,9 @@ func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
 		return asImplicit(b.castTo(part, typ), part)
 	}
 	col := s.field([]syntax.Name{{Text: c.Name, Quoted: c.Quoted}})
+	if canBeSpelled(c, t.PrimaryKey) {
+		col.spelled = typ
+	}
 	if s.table == nil {
 		return b.castTo(ref(col, s.span), typ)
 	}

@@ -33,6 +33,7 @@ type typedColumn struct {
 	TableColumn
 	typ      value.Type
 	inferred bool // see rowFormat.Inferred
+	spelled  bool // see rowFormat.Spelled
 }
 
 // convert returns a value of a record, which is not NULL, as one of the column.
@@ -130,6 +131,9 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 		parse := value.ParseJSON
 		if enc.documents {
 			parse = value.ParseJSONB
+		}
+		if c.spelled {
+			parse = func(text string) (value.Value, bool) { return value.ParseDocument(text, c.typ) }
 		}
 		if parsed, ok := parse(v.S); ok {
 			return parsed, nil

@@ -35,6 +35,8 @@ type rowFormat struct {
 	Offsetless []string `json:"offsetless,omitempty"`
 	// Documents means that a column of JSON can be JSON's null, which is otherwise read as NULL.
 	Documents bool `json:"documents,omitempty"`
+	// Spelled means that a column of json has the text that its change events have in a string.
+	Spelled bool `json:"spelled,omitempty"`
 }
 
 // UnmarshalJSON rejects what this release does not know.
@@ -88,7 +90,8 @@ func newTableDecoder(f *rowFormat, topic string, payloads *decode.Decoder) *tabl
 		}
 		t.byName[c.Name] = len(t.columns)
 		typ, _ := value.ParseType(c.Type) // binding, or UnmarshalJSON, has checked it
-		t.columns = append(t.columns, typedColumn{TableColumn: c, typ: typ, inferred: f.Inferred})
+		spelled := f.Spelled && canBeSpelled(c, f.PrimaryKey)
+		t.columns = append(t.columns, typedColumn{TableColumn: c, typ: typ, inferred: f.Inferred, spelled: spelled})
 	}
 	t.unchanged, _ = change.ParsePlaceholder(cmp.Or(f.Placeholder, change.DefaultPlaceholder))
 	t.seen = make([]bool, len(t.columns))
@@ -167,7 +170,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	}
 	t.useSchema(p.Schema)
 	t.restoreKinds(r)
-	t.restoreJSONNulls(r, "")
+	t.restoreDocuments(r, "")
 	if err := t.readKey(r); err != nil {
 		return e, err
 	}
@@ -224,7 +227,7 @@ func (t *tableDecoder) readEvent(r *kgo.Record, fields *decode.ChangeFields) (en
 		t.reset()
 	}
 	t.extract(after.Items())
-	t.restoreJSONNulls(r, "after")
+	t.restoreDocuments(r, "after")
 	if err := t.readKey(r); err != nil {
 		return e, err
 	}

@@ -51,18 +51,23 @@ func lackOfFilled(column string) error {
 		"database writes no events for that; if the column was added, %s", column, snapshotAdvice)
 }
 
-// restoreJSONNulls finds the cells that are NULL only because their schema has parsed the document null. The row is a
-// member of the record's value or, without a name, the value itself.
-func (t *tableDecoder) restoreJSONNulls(r *kgo.Record, member string) {
+// restoreDocuments undoes what a schema loses when it parses a document: null has become NULL, and json lacks its
+// spelling. The row is a member of the record's value or, without a name, the value itself.
+func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 	inDoubt := func(column int) bool {
 		return t.written[column].name == decode.DebeziumJSON && t.columns[column].typ.IsJSON() &&
 			t.cells[column].IsNull()
 	}
-	needed := false
-	for i := 0; t.Documents && i < len(t.cells); i++ {
-		needed = needed || inDoubt(i)
+	isSpelled := func(column int) bool {
+		return t.columns[column].spelled && t.written[column].name == decode.DebeziumJSON
 	}
-	if !needed || !t.payload.MayEmbedNull(r) {
+	hasDoubt := false
+	hasSpelled := false
+	for i := 0; (t.Documents || t.Spelled) && i < len(t.cells); i++ {
+		hasDoubt = hasDoubt || t.Documents && inDoubt(i)
+		hasSpelled = hasSpelled || isSpelled(i)
+	}
+	if !hasSpelled && (!hasDoubt || !t.payload.MayEmbedNull(r)) {
 		return
 	}
 	row := t.payloads.Unconverted(r, &t.payload)
@@ -73,7 +78,14 @@ func (t *tableDecoder) restoreJSONNulls(r *kgo.Record, member string) {
 		return
 	}
 	for it := row.Items(); it.Next(); {
-		if i, _ := t.columnNamed(it.Name()); i >= 0 && inDoubt(i) && strings.TrimSpace(it.Value().S) == "null" {
+		i, _ := t.columnNamed(it.Name())
+		switch {
+		case i < 0:
+		case isSpelled(i):
+			if document, ok := value.ParseDocument(it.Value().S, value.TypeJSON()); ok {
+				t.cells[i] = document
+			}
+		case inDoubt(i) && strings.TrimSpace(it.Value().S) == "null":
 			t.cells[i] = value.JSONNull()
 		}
 	}

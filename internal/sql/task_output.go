@@ -225,6 +225,11 @@ const upsertOverhead = 96
 
 func newResultWriter(t *task, output int, p *Plan) sink {
 	columns := each(p.output.Columns, func(c TableColumn) Column { return Column{Name: c.Name, Star: c.Star} })
+	if last, ok := p.root.(*project); ok && last.spelled {
+		for i, c := range p.output.Columns {
+			columns[i].Type = spelledType(c.Result)
+		}
+	}
 	w := &resultWriter{task: t, output: output, values: NewEncoder(columns)}
 	if p.output.Keyed {
 		w.values = newEncoder(columns)

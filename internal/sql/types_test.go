@@ -23,7 +23,9 @@ func payments() topics {
 
 func TestTypedResults(t *testing.T) {
 	for query, want := range map[string]string{
-		`SELECT 0.1 + 0.2, 3 / 2.0, 1.50, 10 / 3.0, 2.5::int, 1.5::numeric(10,2) * 3`:              `0.3 1.5 1.5 3.3333333333333333 3 4.50`,
+		`SELECT 0.1 + 0.2, 3 / 2.0, 1.50, 10 / 3.0, 2.5::int, 1.5::numeric(10,2) * 3`: `0.3 1.5 1.5 3.3333333333333333 3 4.50`,
+		`SELECT _timestamp::text, now()::text, 'at ' || _timestamp FROM p WHERE id = 1`: `"1970-01-01 00:00:00+00" ` +
+			`"2030-01-01 00:00:00+00" "at 1970-01-01 00:00:00+00"`,
 		`SELECT 0.1::real, 0.1::real::float8, 'abcd'::varchar(2), '{1.5,NULL}'::numeric(4,2)[]`:    `0.1 0.10000000149011612 "ab" [1.50,null]`,
 		`SELECT DATE '2026-01-31' + '1 month', TIME '10:00' - '00:30', 'a'::bytea`:                 `"2026-02-28T00:00:00.000Z" "09:30:00" "\\x61"`,
 		`SELECT TIMESTAMP '2026-03-29 02:30' AT TIME ZONE 'Europe/Oslo'`:                           `"2026-03-29T01:30:00.000Z"`,

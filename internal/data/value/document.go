@@ -80,17 +80,13 @@ func (v Value) isSpelled() bool {
 // Document returns the current item as a document.
 func (it *Items) Document() Value { return documentOf(it.Raw()) }
 
-// DocumentMember returns the last member of an object with a name, or NULL if there is none.
-func (v Value) DocumentMember(name string) (member Value) {
-	if v.Kind != Object {
-		return member
+// Spelled returns the current item as a value of the type json, so a scalar keeps its escapes and its digits.
+func (it *Items) Spelled() Value {
+	v := it.Document()
+	if raw := it.Raw(); strings.IndexByte("@[{", raw[0]) < 0 && string(AppendJSONText(nil, v)) != raw {
+		return Value{Kind: Verbatim, S: strings.ToValidUTF8(raw, string(utf8.RuneError))}
 	}
-	for it := v.Items(); it.Next(); {
-		if it.Name() == name {
-			member = it.Document()
-		}
-	}
-	return member
+	return v
 }
 
 // Member is a member of a document.

@@ -20,8 +20,6 @@ type Type struct {
 	// or the digits of a second.
 	Sized            bool
 	Precision, Scale int
-	// recordTime marks TypeRecordTime.
-	recordTime bool
 	// widened marks TypeWidenedInteger.
 	widened bool
 	// sampled marks the result of Sampled.
@@ -89,10 +87,6 @@ func TypeTimestamp() Type { return Type{Kind: Timestamp, Name: "timestamp"} }
 
 // TypeTimestamptz returns timestamp with time zone.
 func TypeTimestamptz() Type { return Type{Kind: Timestamp, Name: timestamptzName} }
-
-// TypeRecordTime returns the type of a record's timestamp and of the times derived from it. It is timestamptz, but a
-// cast to text adds no offset, because queries had such times as text before there were time zones.
-func TypeRecordTime() Type { return Type{Kind: Timestamp, Name: timestamptzName, recordTime: true} }
 
 // TypeInterval returns interval.
 func TypeInterval() Type { return Type{Kind: Interval, Name: "interval"} }
@@ -187,7 +181,7 @@ func TypeOf(v Value) Type {
 	case v.IsReal():
 		return TypeReal()
 	case v.Kind == Timestamp:
-		return TypeRecordTime()
+		return TypeTimestamptz()
 	case v.Kind == Object:
 		return TypeJSONB()
 	}
@@ -350,7 +344,7 @@ func CommonType(a, b Type) (Type, bool) {
 	// In each family, a type converts implicitly to the later ones.
 	for _, family := range [][]Type{
 		{TypeSmallint(), TypeInteger(), TypeWidenedInteger(), TypeBigint(), TypeNumeric(), TypeReal(), TypeDouble()},
-		{TypeDate(), TypeTimestamp(), TypeRecordTime(), TypeTimestamptz()},
+		{TypeDate(), TypeTimestamp(), TypeTimestamptz()},
 		{TypeJSON().Sampled(), TypeJSONB().Sampled(), TypeJSON(), TypeJSONB()},
 	} {
 		i := slices.Index(family, a)

@@ -102,7 +102,7 @@ func NewIndex() Index {
 			}
 		}
 	}
-	for _, s := range releasedFunctions() {
+	for _, s := range slices.Concat(releasedFunctions(), unspelledFunctions()) {
 		x[s.Name] = append(x[s.Name], s)
 	}
 	return x

@@ -15,20 +15,46 @@ type flavor string
 const (
 	asJSON  flavor = "json"
 	asJSONB flavor = "jsonb"
+	// asUnspelled is json in the plans of earlier releases, where a scalar loses its spelling when it is extracted.
+	asUnspelled flavor = "unspelled json"
 )
 
-func (f flavor) members(v value.Value) []value.Member {
-	if f == asJSON {
-		return v.Members()
+// name returns the type, with which the names of its functions start.
+func (f flavor) name() string {
+	if f == asUnspelled {
+		return string(asJSON)
 	}
-	return v.SortedMembers()
+	return string(f)
+}
+
+// item returns the current item of a document.
+func (f flavor) item(it value.Items) value.Value {
+	if f == asJSON {
+		return it.Spelled()
+	}
+	return it.Document()
+}
+
+func (f flavor) members(v value.Value) (all []value.Member) {
+	if f == asJSONB {
+		return v.SortedMembers()
+	}
+	for it := v.Items(); it.Next(); {
+		all = append(all, value.Member{Name: it.Name(), Value: f.item(it)})
+	}
+	return all
 }
 
 func (f flavor) appendText(dst []byte, v value.Value) []byte {
-	if f == asJSON {
+	if f != asJSONB {
 		return value.AppendJSONText(dst, v)
 	}
 	return value.AppendJSONB(dst, v)
+}
+
+// isSpelledString reports whether v is a string of json that has kept its escapes.
+func (f flavor) isSpelledString(v value.Value) bool {
+	return f == asJSON && v.Kind == value.Verbatim && v.Normal().Kind == value.Text
 }
 
 // text returns a document as ->> does: a string without its quotes, and NULL for JSON's null.
@@ -36,7 +62,7 @@ func (f flavor) text(v value.Value) value.Value {
 	switch {
 	case v.IsNull(), v.IsJSONNull():
 		return value.Value{}
-	case typeName(v) == "string":
+	case typeName(v) == "string", f.isSpelledString(v):
 		text, _ := value.Cast(v, value.Text)
 		return text
 	}
@@ -52,7 +78,7 @@ func both(define func(f flavor) []Signature) []Signature {
 	return append(define(asJSONB), ofText...)
 }
 
-// OfJSON precedes the operators ->> and #>> if their operand has the type json.
+// OfJSON precedes the operators ->, ->>, #> and #>> if their operand has the type json.
 const OfJSON = "json "
 
 const sampleDocument = `'{"a": [1, 2]}'::jsonb`
@@ -65,26 +91,25 @@ func jsonFunctions() []Signature {
 		{Name: `."`, Params: params{Any, Text}, Run: member(true)},
 		{Name: "::json", Params: params{Any}, Returns: "json", Run: castToJSON},
 		{
-			Name: "->", Params: pair, Returns: likeDocument, Run: child,
+			Name: "->", Params: pair, Returns: likeDocument, Run: asJSONB.child,
 			Doc: "A member, or an element from 0 or from the end", Example: sample + "->'a'", Result: "[1,2]",
 		},
-		{Name: OfJSON + "->>", Params: pair, Returns: "text", Run: asJSON.asText(child)},
 		{
-			Name: "->>", Params: pair, Returns: "text", Run: asJSONB.asText(child),
+			Name: "->>", Params: pair, Returns: "text", Run: asJSONB.asText(asJSONB.child),
 			Doc: "The same as text; NULL for JSON's null", Example: sample + "->'a'->>-1", Result: "2",
 		},
 		{
-			Name: "#>", Params: params{JSON, Array}, Returns: likeDocument, Run: listed(descendant),
+			Name: "#>", Params: params{JSON, Array}, Returns: likeDocument, Run: listed(asJSONB.descendant),
 			Doc: "The value at a path", Example: sample + " #> '{a,0}'", Result: "1",
 		},
-		{Name: OfJSON + "#>>", Params: params{JSON, Array}, Returns: "text", Run: asJSON.asText(listed(descendant))},
 		{
-			Name: "#>>", Params: params{JSON, Array}, Returns: "text", Run: asJSONB.asText(listed(descendant)),
+			Name: "#>>", Params: params{JSON, Array}, Returns: "text", Run: asJSONB.asText(listed(asJSONB.descendant)),
 			Doc: "The same as text", Example: sample + " #>> '{a,0}'", Result: "1",
 		},
 		{
-			Name: JSONSubscript, Params: pair, Returns: "jsonb", Run: descendant, Syntax: "jsonb[text or integer]",
-			Doc: "A member, or an element from 0 or from the end", Example: "(" + sample + ")['a'][0]", Result: "1",
+			Name: JSONSubscript, Params: pair, Returns: "jsonb", Run: asJSONB.descendant,
+			Syntax: "jsonb[text or integer]",
+			Doc:    "A member, or an element from 0 or from the end", Example: "(" + sample + ")['a'][0]", Result: "1",
 		},
 		{
 			Name: "@>", Aliases: []string{"jsonb_contains"}, Params: params{JSON, JSON}, Returns: "boolean",
@@ -111,36 +136,52 @@ func jsonFunctions() []Signature {
 			Run: hasNames(true), Doc: "The same for all", Example: sample + " ?& ARRAY['a', 'b']", Result: "false",
 		},
 	}
-	return append(all, both(func(f flavor) []Signature {
-		name := string(f)
-		return []Signature{
-			{
-				Name:     name + "_extract_path",
-				Params:   params{JSON, Text},
-				Variadic: true,
-				Returns:  name,
-				Run:      descendant,
-				Doc:      "The value at a path",
-				Example:  "jsonb_extract_path(" + sample + ", 'a', '1')",
-				Result:   "2",
-			},
-			{
-				Name: name + "_extract_path_text", Params: params{JSON, Text}, Variadic: true, Returns: "text",
-				Run: f.asText(descendant),
-				Doc: "The same as text", Example: "jsonb_extract_path_text(" + sample + ", 'a', '1')", Result: "2",
-			},
-			{
-				Name: name + "_typeof", Params: params{JSON}, Returns: "text",
-				Run:     func(a []value.Value) (value.Value, error) { return value.String(typeName(a[0])), nil },
-				Doc:     "`object`, `array`, `string`, `number`, `boolean` or `null`",
-				Example: "jsonb_typeof(" + sample + ")", Result: "object",
-			},
-			{
-				Name: name + "_array_length", Params: params{JSON}, Returns: "integer", Run: jsonLength,
-				Doc: "The number of elements", Example: "jsonb_array_length(" + sample + "->'a')", Result: "2",
-			},
-		}
-	})...)
+	return slices.Concat(all, asJSON.operators(), both(flavor.pathFunctions), both(flavor.inspectors))
+}
+
+// operators returns the operators whose operand has the type json.
+func (f flavor) operators() []Signature {
+	pair := params{JSON, Any}
+	path := params{JSON, Array}
+	if f == asJSON { // an empty path selects the operand, whose spelling the conversion to JSON would drop
+		path = params{Any, Array}
+	}
+	return []Signature{
+		{Name: OfJSON + "->", Params: pair, Returns: "json", Run: f.child},
+		{Name: OfJSON + "->>", Params: pair, Returns: "text", Run: f.asText(f.child)},
+		{Name: OfJSON + "#>", Params: path, Returns: "json", Run: listed(f.descendant)},
+		{Name: OfJSON + "#>>", Params: path, Returns: "text", Run: f.asText(listed(f.descendant))},
+	}
+}
+
+func (f flavor) pathFunctions() []Signature {
+	name := f.name()
+	return []Signature{
+		{
+			Name: name + "_extract_path", Params: params{JSON, Text}, Variadic: true, Returns: name, Run: f.descendant,
+			Doc: "The value at a path", Example: "jsonb_extract_path(" + sampleDocument + ", 'a', '1')", Result: "2",
+		},
+		{
+			Name: name + "_extract_path_text", Params: params{JSON, Text}, Variadic: true, Returns: "text",
+			Run: f.asText(f.descendant),
+			Doc: "The same as text", Example: "jsonb_extract_path_text(" + sampleDocument + ", 'a', '1')", Result: "2",
+		},
+	}
+}
+
+func (f flavor) inspectors() []Signature {
+	return []Signature{
+		{
+			Name: f.name() + "_typeof", Params: params{JSON}, Returns: "text",
+			Run:     func(a []value.Value) (value.Value, error) { return value.String(typeName(a[0])), nil },
+			Doc:     "`object`, `array`, `string`, `number`, `boolean` or `null`",
+			Example: "jsonb_typeof(" + sampleDocument + ")", Result: "object",
+		},
+		{
+			Name: f.name() + "_array_length", Params: params{JSON}, Returns: "integer", Run: jsonLength,
+			Doc: "The number of elements", Example: "jsonb_array_length(" + sampleDocument + "->'a')", Result: "2",
+		},
+	}
 }
 
 // The operations on documents that the planner inserts. Their names are part of stored plans.
@@ -273,19 +314,32 @@ func (f flavor) asText(find Implementation) Implementation {
 }
 
 // child implements ->. The result is NULL, without a warning, if there is no such member or element.
-func child(a []value.Value) (value.Value, error) {
+func (f flavor) child(a []value.Value) (value.Value, error) {
 	if a[1].Kind == value.Text {
-		return a[0].DocumentMember(a[1].S), nil
+		return f.member(a[0], a[1].S), nil
 	}
 	index, ok := Integer.Convert(a[1])
 	if !ok {
 		return value.Value{}, value.ErrKind
 	}
-	return documentElement(a[0], index.N), nil
+	return f.element(a[0], index.N), nil
 }
 
-// documentElement counts from 0 or, with a negative index, from the end.
-func documentElement(v value.Value, index int64) value.Value {
+// member returns the last member of an object with a name, or NULL if there is none.
+func (f flavor) member(v value.Value, name string) (member value.Value) {
+	if v.Kind != value.Object {
+		return member
+	}
+	for it := v.Items(); it.Next(); {
+		if it.Name() == name {
+			member = f.item(it)
+		}
+	}
+	return member
+}
+
+// element counts from 0 or, with a negative index, from the end.
+func (f flavor) element(v value.Value, index int64) value.Value {
 	if v.Kind != value.Array {
 		return value.Value{}
 	}
@@ -294,24 +348,27 @@ func documentElement(v value.Value, index int64) value.Value {
 	}
 	for it := v.Items(); index >= 0 && it.Next(); index-- {
 		if index == 0 {
-			return it.Document()
+			return f.item(it)
 		}
 	}
 	return value.Value{}
 }
 
 // descendant follows the path in the further arguments.
-func descendant(a []value.Value) (value.Value, error) {
+func (f flavor) descendant(a []value.Value) (value.Value, error) {
 	v := a[0]
+	if f == asJSON && len(a) == 1 { // the result lacks the spaces around the document
+		v, _ = value.ParseDocument(strings.TrimSpace(string(f.appendText(nil, v))), value.TypeJSON())
+	}
 	for _, step := range a[1:] {
 		if step.IsNull() {
 			return step, nil
 		}
 		name := output(step)
 		if index, err := strconv.ParseInt(name, 10, 64); err == nil && v.Kind == value.Array {
-			v = documentElement(v, index)
+			v = f.element(v, index)
 		} else {
-			v = v.DocumentMember(name)
+			v = f.member(v, name)
 		}
 	}
 	return v, nil

@@ -57,14 +57,16 @@ func jsonEditors() []Signature {
 			Doc: "The text, with a line for each item", Example: "length(jsonb_pretty('[1]'))", Result: "9",
 		},
 	}
-	return append(all, both(func(f flavor) []Signature {
-		return []Signature{{
-			Name: string(f) + "_strip_nulls", Params: params{JSON}, Returns: string(f),
-			Run:     func(a []value.Value) (value.Value, error) { return f.stripNulls(a[0]) },
-			Doc:     "Removes the members that are null, at any depth",
-			Example: `jsonb_strip_nulls('{"a": null, "b": [null]}')`, Result: `{"b":[null]}`,
-		}}
-	})...)
+	return append(all, both(flavor.editors)...)
+}
+
+func (f flavor) editors() []Signature {
+	return []Signature{{
+		Name: f.name() + "_strip_nulls", Params: params{JSON}, Returns: f.name(),
+		Run:     func(a []value.Value) (value.Value, error) { return f.stripNulls(a[0]) },
+		Doc:     "Removes the members that are null, at any depth",
+		Example: `jsonb_strip_nulls('{"a": null, "b": [null]}')`, Result: `{"b":[null]}`,
+	}}
 }
 
 func joinDocuments(a []value.Value) (value.Value, error) {
@@ -206,6 +208,9 @@ func locate(v value.Value, step string) (place, error) {
 }
 
 func (f flavor) stripNulls(v value.Value) (_ value.Value, err error) {
+	if f.isSpelledString(v) { // PostgreSQL writes strings again, but not numbers
+		return v.Normal(), nil
+	}
 	if !isContainer(v) {
 		return v, nil
 	}

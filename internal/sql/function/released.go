@@ -49,6 +49,19 @@ func releasedFunctions() []Signature {
 	return all
 }
 
+// unspelledFunctions returns the functions that extract a value from json, as earlier releases compute them.
+func unspelledFunctions() []Signature {
+	const f = asUnspelled
+	all := slices.Concat(f.operators(), f.pathFunctions(), f.sets(), f.editors())
+	all = slices.DeleteFunc(all, func(s Signature) bool {
+		return s.Name == "json_object_keys" || slices.Contains(s.Columns, RecordColumn)
+	})
+	for i := range all {
+		all[i].Name += unspelledSuffix
+	}
+	return all
+}
+
 func (s Signature) as(name string, run Implementation) Signature {
 	s.Name = name
 	s.Run = run

@@ -15,10 +15,16 @@ const (
 	releasedSuffix = " as released"
 	// revisedSuffix ends the name of a call in a stored plan if earlier releases would compute something else.
 	revisedSuffix = " 2"
+	// unspelledSuffix and spelledSuffix are the same two for the functions that now keep the spelling of json.
+	unspelledSuffix = " without spelling"
+	spelledSuffix   = " 3"
 )
 
 // StoredName returns the name that a call has in a stored plan.
 func (x Index) StoredName(op string, args []Argument) string {
+	if x[op+unspelledSuffix] != nil {
+		return op + spelledSuffix
+	}
 	if x.isAsReleased(op, args) {
 		return op
 	}
@@ -30,14 +36,23 @@ func (x Index) FromStored(name string) string {
 	if x[name+releasedSuffix] != nil {
 		return name + releasedSuffix
 	}
-	if op, ok := strings.CutSuffix(name, revisedSuffix); ok && x[op] != nil {
+	if op, ok := strings.CutSuffix(name, spelledSuffix); ok && x[op+unspelledSuffix] != nil {
+		return op
+	}
+	op := strings.TrimSuffix(name, revisedSuffix)
+	switch {
+	case x[op+unspelledSuffix] != nil:
+		return op + unspelledSuffix
+	case x[op] != nil:
 		return op
 	}
 	return name
 }
 
 // CalledAs returns the name by which a query has called an operation.
-func CalledAs(op string) string { return strings.TrimSuffix(op, releasedSuffix) }
+func CalledAs(op string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(op, releasedSuffix), unspelledSuffix)
+}
 
 // isAsReleased reports whether earlier releases compute the same for a call, or do not know its name.
 func (x Index) isAsReleased(op string, args []Argument) bool {

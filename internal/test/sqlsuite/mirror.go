@@ -42,7 +42,10 @@ func (t Table) Mirror() (sql.Table, []*kgo.Record, error) {
 			case types[i].IsJSON():
 				members = append(members, name+":"+cell)
 				document, _ := value.ParseJSONB(cell) // a table with other text does not read back
-				kinds = value.AppendMemberKinds(kinds, 0, t.Columns[i], document)
+				// As in a record of INSERT, json has no kinds that would replace its spelling.
+				if types[i] != value.TypeJSON() || document.IsJSONNull() {
+					kinds = value.AppendMemberKinds(kinds, 0, t.Columns[i], document)
+				}
 			default:
 				members = append(members, name+":"+string(value.AppendQuoted(nil, cell)))
 			}

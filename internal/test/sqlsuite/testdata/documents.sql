@@ -46,3 +46,14 @@ SELECT jsonb_typeof('nope');
 SELECT jsonb_array_elements('{}');
 SET TimeZone = 'Asia/Kolkata';
 SELECT to_jsonb(at), to_json(ARRAY[at]), ARRAY[at]::text FROM orders;
+
+-- json keeps the spelling of its scalars.
+CREATE TABLE spelled (id int, j json);
+INSERT INTO spelled VALUES (1, '{"s": "\u00e9\/", "n": 0.00001, "z": -0, "a": ["\u0041", 1E2, null]}'), (2, '"\u0041"'), (3, '1e3');
+SELECT id, j::text, (j->'s')::text, (j->'n')::text, (j->'a'->0)::text, (j#>'{a,1}')::text, json_extract_path(j, 'z')::text FROM spelled;
+SELECT id, j->>'s', j->>'n', j->>'z', j#>>'{a,0}', json_extract_path_text(j, 'n'), json_typeof(j->'s'), (j->'s')::jsonb::text FROM spelled;
+SELECT key, value::text FROM spelled, json_each(j) WHERE id = 1;
+SELECT key, value FROM spelled, json_each_text(j) WHERE id = 1;
+SELECT e::text FROM spelled, json_array_elements(j->'a') e;
+SELECT json_build_object('k', j->'s')::text, jsonb_build_array(j->'s')::text, json_strip_nulls(j)::text FROM spelled WHERE id = 1;
+SELECT (j#>'{}')::text, j#>>'{}' FROM spelled;
