@@ -85,7 +85,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'partitions are offline, because a disk of {{ $labels.instance }} is missing'
-          description: 'Mount the disk and restart the node; if the disk is lost, start the partitions empty with `ottla topic accept-loss --broker ID`.'
+          description: 'Mount the disk and restart the node; if the disk is lost, run the `ottla topic accept-loss` command that `ottla cluster health` prints.'
       - alert: OttlaControllerUnreachable
         expr: 'ottla_node_conditions{condition="controller_unreachable"} > 0'
         labels: {severity: critical}
