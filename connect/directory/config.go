@@ -43,6 +43,8 @@ type settings struct {
 	restarts bool
 	// adopts is set if it resumes at them. It also keeps those of finished files, and nothing tells the two apart.
 	adopts bool
+	// markerSuffix ends the names of markers. It is empty for a connector without them.
+	markerSuffix string
 }
 
 func invalid(property, format string, a ...any) error {

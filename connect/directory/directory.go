@@ -5,8 +5,8 @@
 // All four share one task. It scans the directory (scan.go), reads each file through a reader for
 // its format (file.go), commits, and only then moves or deletes the file (move.go). An offset counts
 // the entries of a file and holds their checksum, so that a repaired or extended file continues
-// where it stopped, and another file of the same name starts from its beginning. A task uses one
-// goroutine.
+// where it stopped, and another file of the same name starts from its beginning. The SpoolDir
+// sources claim each file first (marker.go). A task uses one goroutine.
 package directory
 
 import (

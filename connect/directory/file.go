@@ -88,6 +88,10 @@ type file struct {
 	partition connect.SourcePartition
 	at        offset
 
+	marker  *marker // nil unless the task has it
+	resumed bool    // the marker is from an earlier attempt
+	cleaned bool    // the cleanup policy has been applied
+
 	handle   *os.File
 	info     fs.FileInfo
 	position int64        // in the file as it is stored
@@ -99,6 +103,9 @@ type file struct {
 // read emits the rest of the file, and advances to an offset that marks it as done.
 func (f *file) read(ctx context.Context) (err error) {
 	f.stopped = ctx.Err
+	if err := f.claim(); err != nil {
+		return err
+	}
 	var stored offset
 	if _, err := f.task.Offset(ctx, f.partition, &stored); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -31,6 +32,7 @@ const (
 type rig struct {
 	*testing.T
 	connecttest.Host
+	name   string // of the connector, unless it is the default
 	class  int
 	root   string
 	config map[string]string
@@ -105,6 +107,7 @@ func (r *rig) files() (names []string) {
 
 func (r *rig) env() connect.Env {
 	env := connecttest.Env(r.T, Plugins().Connectors[r.class].Config, r.config)
+	env.Connector = cmp.Or(r.name, env.Connector)
 	env.Host = r
 	env.Log = slog.New(slog.DiscardHandler)
 	return env

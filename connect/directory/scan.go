@@ -31,6 +31,9 @@ type known struct {
 	settled bool      // this version needs no more work
 	warning string
 	scan    int // the last one that found the file
+
+	blocked       string    // why a marker keeps the task from the file, unless another task is reading it
+	unlockedSince time.Time // of another connector's marker
 }
 
 // census is the result of a scan.
@@ -80,10 +83,15 @@ func (s *source) scanDir(relative string, c *census) error {
 			name := filepath.Join(relative, e.Name())
 			var err error
 			path := filepath.Join(s.input, name)
+			marked, isMarker := strings.CutSuffix(name, s.markerSuffix)
 			switch {
 			case e.IsDir():
 				if s.recursive && path != s.finished && path != s.failed {
 					err = s.scanDir(name, c)
+				}
+			case isMarker && s.markerSuffix != "":
+				if s.mine(marked) {
+					err = s.removeOrphan(marked)
 				}
 			case !s.pattern.MatchString(e.Name()) || strings.HasSuffix(name, partialSuffix):
 				c.unmatched++

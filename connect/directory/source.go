@@ -47,6 +47,11 @@ func (s *source) run(ctx context.Context) (err error) {
 		}
 		s.waiting = 0
 		activity := "waiting for files in " + s.input
+		for _, k := range s.census.ready {
+			if k.blocked != "" {
+				s.census.warn(k.blocked)
+			}
+		}
 		if s.census.young > 0 {
 			activity += fmt.Sprintf("; %d younger than file.minimum.age.ms", s.census.young)
 		}
@@ -74,7 +79,12 @@ func (s *source) warn(text string) {
 // readGroup reads the first n files, and cleans up those that it has finished, also if a later one
 // fails.
 func (s *source) readGroup(ctx context.Context, ready []*known) (n int, err error) {
-	var done []*file
+	var done, attempted []*file
+	defer func() {
+		for _, f := range attempted {
+			f.release()
+		}
+	}()
 	changed := false
 	for began := time.Now(); err == nil && n < min(len(ready), groupFiles) &&
 		(n == 0 || time.Since(began) < groupTime); n++ {
@@ -84,7 +94,10 @@ func (s *source) readGroup(ctx context.Context, ready []*known) (n int, err erro
 			known:     ready[n],
 			partition: connect.NewSourcePartition(map[string]any{"fileName": ready[n].name}),
 		}
+		attempted = append(attempted, f)
 		switch err = f.read(ctx); {
+		case errors.Is(err, errClaimed):
+			err = nil
 		case err == nil:
 			done = append(done, f)
 		case errors.Is(err, errChanged):
@@ -117,6 +130,7 @@ func (s *source) finish(ctx context.Context, done []*file) error {
 	}
 	for _, f := range done {
 		gone, err := f.cleanUp()
+		f.cleaned = err == nil
 		switch {
 		case errors.Is(err, errChanged), errors.Is(err, fs.ErrNotExist) && f.unchanged() != nil:
 		case err != nil:

@@ -18,7 +18,17 @@ import (
 // spoolDef defines the properties that all SpoolDir connectors have.
 func spoolDef() connect.ConfigDef {
 	return slices.Concat(commonDef(true), grouped("Files", []connect.Property{
-		{Name: "processing.file.extension", Ignored: true, Doc: "No marker files are written or looked for."},
+		{
+			Name:    "processing.file.extension",
+			Default: ".PROCESSING",
+			Check: func(suffix string) error {
+				if strings.ContainsRune(suffix, filepath.Separator) {
+					return errors.New("it must not contain a slash")
+				}
+				return nil
+			},
+			Doc: "What is appended to the name of a file for the marker that keeps other connectors from it.",
+		},
 		{
 			Name:    "cleanup.policy.maintain.relative.path",
 			Ignored: true,
@@ -148,10 +158,19 @@ func spoolHeaders(first int64) func(*file, entry) []connect.Header {
 	}
 }
 
+// spoolSettings parses the properties of spoolDef.
+func spoolSettings(c connect.Config, charset string) (*settings, error) {
+	s, err := commonSettings(c, charset)
+	if err == nil {
+		s.markerSuffix = c.String("processing.file.extension")
+	}
+	return s, err
+}
+
 // spoolText returns the parser of the config of the JSON or the line connector.
 func spoolText(open func(input) (reader, error), firstOffset int64) func(connect.Config) (*settings, error) {
 	return func(c connect.Config) (*settings, error) {
-		s, err := commonSettings(c, "file.charset")
+		s, err := spoolSettings(c, "file.charset")
 		if err == nil {
 			s.open = open
 			s.headers = spoolHeaders(firstOffset)
@@ -162,7 +181,7 @@ func spoolText(open func(input) (reader, error), firstOffset int64) func(connect
 }
 
 func spoolCSVSettings(c connect.Config) (*settings, error) {
-	s, err := commonSettings(c, "csv.file.charset")
+	s, err := spoolSettings(c, "csv.file.charset")
 	if err != nil {
 		return nil, err
 	}
