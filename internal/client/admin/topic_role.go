@@ -194,6 +194,7 @@ func RoleByRecord(key, value []byte) TopicRole {
 		{keyPrefix: "status-java-connector-", member: "status", role: ConnectStatusTopic},
 		{keyPrefix: "status-connector-", member: "worker_id", role: ConnectStatusTopic},
 		{keyPrefix: "status-task-", member: "worker_id", role: ConnectStatusTopic},
+		{keyPrefix: "status-witness-", member: "partitions", role: ConnectStatusTopic},
 		{keyPrefix: "status-topic-", member: "topic", role: ConnectStatusTopic},
 	} {
 		if strings.HasPrefix(string(key), format.keyPrefix) && members[format.member] != nil {

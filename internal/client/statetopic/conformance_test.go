@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/test/memcluster"
@@ -148,7 +147,10 @@ func (r *rig) awaitLoss(in instance) {
 }
 
 // loseInElection adds an item that only the first leader has.
-func loseInElection(r *rig, running instance) {
+func loseInElection(r *rig, running instance) { loseInElectionAfter(r, running, settle) }
+
+// loseInElectionAfter calls before between the item and the election.
+func loseInElectionAfter(r *rig, running instance, before func()) {
 	topic := r.service.topic
 	leader := r.Join()
 	stale := r.Join()
@@ -161,7 +163,7 @@ func loseInElection(r *rig, running instance) {
 	r.Stop(stale)
 	r.awaitISR(topic, 1)
 	r.must(running.add("second"))
-	settle()
+	before()
 	r.Stop(leader)
 	r.Start(stale)
 }
@@ -201,9 +203,6 @@ func TestConnectReportsATopicThatWasDeletedWhileNoWorkerRan(t *testing.T) {
 		if reports := r.takeReports(); strings.Contains(reports, "truncated or deleted") {
 			t.Fatalf("a new topic is reported: %s", reports)
 		}
-		r.CreateTopic("connect-status", 1, memcluster.Props{"cleanup.policy": "compact"})
-		status := &kgo.Record{Topic: "connect-status", Key: []byte("status-connector-first"), Value: []byte("{}")}
-		r.must(r.Client().ProduceSync(r.Context(), status).FirstErr())
 		r.deleteTopic()
 		r.awaitLoss(r.start())
 		r.expectDiagnosis("connect-status has records")

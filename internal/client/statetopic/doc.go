@@ -24,9 +24,9 @@
 // topic is truncated, deleted or created again, and when retention or DeleteRecords removes a record that it has not
 // read or that is the latest of its key.
 //
-// A reader that starts after a loss cannot compare the topic with what it was. It reports a [Gap] if the topic has lost
-// its first offsets, or has the record that [MarkLoss] writes, until an operator accepts that. A service may have more
-// exact evidence of its own. See docs/formats/state.md.
+// A reader that starts after a loss reports a [Gap] if the topic has lost its first offsets, or has the record that
+// [MarkLoss] writes, until an operator accepts that. [Follower.KeepWitness] writes that record if the topic lacks what
+// an earlier instance has read. A service may have more exact evidence of its own. See docs/formats/state.md.
 //
 // All methods are safe for concurrent use. conformance_test.go has the cases that every service must pass.
 package statetopic

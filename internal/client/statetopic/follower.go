@@ -82,7 +82,7 @@ func Follow(cfg Config) (*Follower, error) {
 		done:       make(chan struct{}),
 		partitions: map[int32]progress{},
 		changed:    make(chan struct{}),
-		evidence:   evidence{live: map[recordKey]int64{}},
+		evidence:   evidence{live: map[recordKey]int64{}, last: map[int32]lastRecord{}},
 	}
 	go f.run(ctx)
 	f.watcher.Go(func() { f.watch(ctx) })

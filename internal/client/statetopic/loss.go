@@ -134,10 +134,17 @@ type evidence struct {
 	// unread is the number of offsets that had been removed at the start. It is valid once verified is set.
 	unread   int64
 	verified bool
+	// last and marked are as in witness.
+	last   map[int32]lastRecord
+	marked int64
 }
 
 func (e *evidence) apply(r *kgo.Record) {
 	e.marks.Apply(r)
+	e.last[r.Partition] = lastRecord{Offset: r.Offset, Epoch: r.LeaderEpoch, Timestamp: r.Timestamp.UnixMilli()}
+	if IsMark(r) {
+		e.marked = r.Timestamp.UnixMilli()
+	}
 	key := recordKey{partition: r.Partition, key: string(r.Key)}
 	if r.Key != nil && len(r.Value) > 0 {
 		e.live[key] = r.Offset

@@ -82,6 +82,12 @@ func openConnect(r *rig) (instance, error) {
 	if err != nil {
 		return instance{}, err
 	}
+	statuses, err := store.OpenStatuses(r.Context(), r.options(), store.Topic{Name: topic.Witness})
+	if err != nil {
+		configs.Close()
+		return instance{}, err
+	}
+	stopWitness := configs.KeepWitness(statuses)
 	return instance{
 		add: func(name string) error {
 			return configs.Update(r.Context(), func(b *store.Batch) error {
@@ -98,7 +104,11 @@ func openConnect(r *rig) (instance, error) {
 			return fmt.Sprint(all), err
 		},
 		problem: configs.Problem,
-		close:   configs.Close,
+		close: func() {
+			stopWitness()
+			configs.Close()
+			statuses.Close()
+		},
 	}, nil
 }
 

@@ -45,6 +45,7 @@ func (w *catalogWatch) run(ctx context.Context) {
 		err := w.follow(ctx)
 		if lost, isLost := errors.AsType[*statetopic.LostError](err); isLost {
 			w.lost = lost
+			w.runner.witness.set(nil) // so that it does not outlive the deletion of both topics
 		}
 		if errors.Is(err, statetopic.ErrMissing) {
 			err = nil // no statement has needed a catalog yet
@@ -100,12 +101,17 @@ func (w *catalogWatch) follow(ctx context.Context) error {
 		return err
 	}
 	defer c.follower.Close()
+	stopWitness := func() {}
+	defer func() { stopWitness() }()
 	for loaded := false; ; {
 		err := c.follower.Stalled()
 		if !loaded {
 			err = w.load(ctx, c)
 			loaded = err == nil
 			w.last.next = -1
+			if loaded {
+				stopWitness = c.follower.KeepWitness(&w.runner.witness)
+			}
 		}
 		if stopped := c.follower.Err(); stopped != nil {
 			return stopped

@@ -63,6 +63,7 @@ type Runner struct {
 
 	functions func() function.Index // builds it for the first query
 	reporting statetopic.Outage
+	witness   witnessStore
 
 	mu      sync.Mutex
 	queries map[string]*query // by their keys in the catalog, until they have stopped
@@ -80,6 +81,7 @@ func Start(cfg Config) (*Runner, error) {
 		wake:    make(chan struct{}, 1),
 	}
 	r.state = &stateDir{parent: cfg.StateDir, memory: cfg.Memory}
+	r.witness.runner = r
 	r.functions = sync.OnceValue(function.NewIndex)
 	var err error
 	if r.client, err = r.connect(); err != nil {
@@ -288,7 +290,7 @@ func (r *Runner) produce(ctx context.Context, key, value []byte) error {
 	done := make(chan error, 1)
 	r.client.Produce(
 		ctx,
-		&kgo.Record{Topic: catalog.ReportTopic, Key: key, Value: value},
+		&kgo.Record{Topic: catalog.ReportTopic, Key: key, Value: value, Headers: r.witness.headers()},
 		func(_ *kgo.Record, err error) { done <- err },
 	)
 	select {

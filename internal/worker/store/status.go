@@ -84,6 +84,7 @@ type Statuses struct {
 	java   map[string]JavaStatus
 
 	verifications map[string]Verifications // by connector
+	witnesses     map[string][]byte        // by key
 }
 
 func newStatuses() *Statuses {
@@ -92,6 +93,7 @@ func newStatuses() *Statuses {
 		topics:        map[string]map[string]bool{},
 		java:          map[string]JavaStatus{},
 		verifications: map[string]Verifications{},
+		witnesses:     map[string][]byte{},
 	}
 }
 
@@ -112,6 +114,10 @@ func OpenStatuses(ctx context.Context, opts []kgo.Opt, t Topic) (*Statuses, erro
 func (s *Statuses) apply(r *kgo.Record) {
 	if name, ok := strings.CutPrefix(string(r.Key), keyJavaStatus); ok {
 		s.applyJava(name, r)
+		return
+	}
+	if strings.HasPrefix(string(r.Key), keyWitness) {
+		s.witnesses[string(r.Key)] = slices.Clone(r.Value)
 		return
 	}
 	if s.applyVerify(r) {
