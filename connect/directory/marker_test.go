@@ -70,7 +70,7 @@ func TestAnAbandonedMarkerBlocksNoFileForGood(t *testing.T) {
 		r.equal(other.run(), "")
 		other.rescans = int(markerTimeout / time.Minute)
 		r.equal(other.run(), `"1" "2" "3"`)
-		r.contains(other.Progress().Warnings, "the connector test has not finished", "a Java connector has not finished")
+		r.contains(other.Progress().Warnings, "connector test has not finished", "Java connector has not finished")
 		r.equal(r.files(), "[done/a.txt done/java.txt]")
 	})
 }

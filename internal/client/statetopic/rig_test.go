@@ -58,6 +58,9 @@ func runWith(t *testing.T, s service, props memcluster.Props, test func(*testing
 // settle lets enough fake time pass for every instance to have checked its topic.
 func settle() { time.Sleep(15 * time.Second) }
 
+// propagate lets a record reach its readers, but is too short for an instance to check its topic.
+func propagate() { time.Sleep(time.Second) }
+
 func (r *rig) must(err error) {
 	r.T.Helper()
 	if err != nil {

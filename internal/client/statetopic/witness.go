@@ -179,21 +179,22 @@ func (k *witnessKeeper) findLoss(ctx context.Context, seen witness) (*LostError,
 		if isSameTopic {
 			cause = "it was truncated while no instance ran, as by an unclean leader election"
 		}
-		return &LostError{
-			Topic: k.cfg.Topic,
-			Err:   fmt.Errorf("%s, and partition %d lacks the record that was at offset %d", cause, partition, last.Offset),
-		}, nil
+		missing := fmt.Errorf("%s, and partition %d lacks its record at offset %d", cause, partition, last.Offset)
+		return &LostError{Topic: k.cfg.Topic, Err: missing}, nil
 	}
 	return nil, nil
 }
 
 // hasRecord reports whether a record below the end of a partition is, or was, the one at its offset.
-func (k *witnessKeeper) hasRecord(ctx context.Context, partition int32, last lastRecord, isSameTopic bool) (bool, error) {
+func (k *witnessKeeper) hasRecord(
+	ctx context.Context, partition int32, last lastRecord, isSameTopic bool,
+) (bool, error) {
 	var found *kgo.Record
 	cluster := fetch.Via(k.syncing)
 	bounds := fetch.Range{From: fetch.At(last.Offset), To: last.Offset + 1}
 	cfg := fetch.Config{Isolation: fetch.ReadUncommitted}
-	err := fetch.ReadRange(ctx, fetch.NewTopic(cluster, k.cfg.Topic), partition, bounds, cfg, func(r *kgo.Record) error {
+	topic := fetch.NewTopic(cluster, k.cfg.Topic)
+	err := fetch.ReadRange(ctx, topic, partition, bounds, cfg, func(r *kgo.Record) error {
 		found = r
 		return nil
 	})

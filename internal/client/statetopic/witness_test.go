@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -48,7 +47,7 @@ func (r *rig) expectNoLoss() {
 func TestALossWhileNoInstanceRanIsReportedUntilItIsAccepted(t *testing.T) {
 	elect := func(r *rig, running instance) {
 		loseInElectionAfter(r, running, func() {
-			time.Sleep(time.Second) // until a runner has read the item, but not until its next witness is due
+			propagate()
 			running.close()
 		})
 	}
@@ -129,7 +128,10 @@ func (r *rig) follow(witness *fixedWitness) *statetopic.Gap {
 
 // The witnesses are those of docs/formats/state.md.
 func TestWitnessesOfVersion1(t *testing.T) {
-	const record, marker = 0, 1 // offsets; a reader finds nothing at the second, as after compaction
+	const (
+		record = 0
+		marker = 1 // a reader finds nothing at this offset, as after compaction
+	)
 	for name, c := range map[string]struct {
 		otherCluster, otherTopic bool
 		offset, epochs, millis   int // the last two are added to those of the record
@@ -156,7 +158,7 @@ func TestWitnessesOfVersion1(t *testing.T) {
 				r.must(producer.BeginTransaction())
 				r.must(producer.ProduceSync(r.Context(), written).FirstErr())
 				r.must(producer.EndTransaction(r.Context(), kgo.TryCommit))
-				time.Sleep(time.Second) // until the marker is written
+				propagate() // the marker
 
 				metadata, err := r.Admin().Metadata(r.Context(), "state")
 				r.must(err)
