@@ -25,6 +25,8 @@ type Connector struct {
 	// Source runs a source task until ctx ends or the task fails. If it returns nil earlier, the
 	// task has finished: the worker commits its offsets and does not restart it.
 	Source func(ctx context.Context, env Env, task SourceTask) error
+	// Connects means that Source calls [Connected]. Until then, its task is not RUNNING.
+	Connects bool
 	// Sink opens a sink task. ctx lasts until the task stops.
 	Sink func(ctx context.Context, env Env, task SinkTask) (Sink, error)
 

@@ -91,3 +91,10 @@ type SourceTask interface {
 	// returns nil. Otherwise it returns the error with which the source must end.
 	Reject(where string, cause error) error
 }
+
+// Connected reports that a source with [Connector.Connects] has reached its system. Further calls have no effect.
+func Connected(task SourceTask) {
+	if worker, ok := task.(interface{ Connected() }); ok {
+		worker.Connected()
+	}
+}

@@ -47,6 +47,11 @@ func openSink(ctx context.Context, env connect.Env, task connect.SinkTask, parse
 		}
 	}
 	s.http = httpclient.New(s.client)
+	if !env.Config.Bool(outageProperty) { // otherwise the records are to be skipped
+		if err := s.http.Reach(ctx, s.url.origin); err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+	}
 	return s, nil
 }
 

@@ -459,3 +459,14 @@ func TestWorkerWithReports(t *testing.T) {
 		t.Error("the log contains the path")
 	}
 }
+
+func TestASinkOpensOnlyIfItReachesItsServer(t *testing.T) {
+	stopped := httptest.NewServer(nil)
+	stopped.Close()
+	c := Plugins().Connectors[0]
+	for skips, want := range map[string]string{"false": "cannot connect to " + stopped.URL, "true": "<nil>"} {
+		env := connecttest.Env(t, c.Config, properties(stopped.URL, outageProperty, skips))
+		_, err := c.Sink(t.Context(), env, &connecttest.SinkTask{})
+		contains(t, fmt.Sprint(err), want)
+	}
+}

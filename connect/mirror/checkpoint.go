@@ -127,6 +127,7 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 	if err := t.load(ctx); err != nil {
 		return err
 	}
+	connect.Connected(task)
 	steps := []struct {
 		every time.Duration
 		run   func(context.Context) error

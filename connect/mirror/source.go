@@ -54,6 +54,7 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 	if err := t.load(ctx); err != nil {
 		return err
 	}
+	connect.Connected(task)
 	var err error
 	if t.syncs, err = newSyncWriter(t.flow); err != nil {
 		return err

@@ -42,6 +42,7 @@ func newConnector(class, title, manual string, def connect.ConfigDef) connect.Co
 		Doc:      manual,
 		Config:   def,
 		Source:   run,
+		Connects: true,
 		Validate: validate,
 		Describe: describeCaptured,
 		Verify:   verify.Capture,

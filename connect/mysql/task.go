@@ -119,6 +119,7 @@ func (t *task) prepare(ctx context.Context) error {
 	if t.variables, problems = inspect(t.settings, c); connect.Errors(problems) != nil {
 		return connect.Errors(problems)
 	}
+	connect.Connected(t.worker)
 	for _, p := range problems {
 		t.warn(p.Message)
 	}

@@ -291,6 +291,15 @@ func checkCluster(ctx context.Context, s *settings) {
 	}
 }
 
+// reach returns nil once a node has responded and accepted the credentials. Writing needs no access to this path.
+func (c *cluster) reach(ctx context.Context) error {
+	resp, err := c.call(ctx, http.MethodGet, "/", nil)
+	if err == nil && resp.Status == http.StatusUnauthorized {
+		return failure(resp)
+	}
+	return err
+}
+
 func (c *cluster) checkVersion(ctx context.Context) error {
 	resp, err := c.call(ctx, http.MethodGet, "/", nil)
 	switch {

@@ -10,6 +10,7 @@ package opensearch
 import (
 	"context"
 	_ "embed" // for the manuals
+	"errors"
 
 	"ottla.dev/ottla/connect"
 )
@@ -47,12 +48,17 @@ func withSettings(read func(connect.Env) *settings, c connect.Connector) connect
 		}
 		return s.problems
 	}
-	c.Sink = func(_ context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
+	c.Sink = func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
 		s := read(env)
 		if err := connect.Errors(s.problems); err != nil {
 			return nil, err
 		}
-		return newSink(env, task, s), nil
+		opened := newSink(env, task, s)
+		if err := opened.reach(ctx); err != nil {
+			return nil, errors.Join(err, opened.Close())
+		}
+		opened.report("")
+		return opened, nil
 	}
 	return c
 }

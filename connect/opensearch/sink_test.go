@@ -450,3 +450,17 @@ func TestADecimalKeepsItsDigits(t *testing.T) {
 		contains(t, s.bodies[0], `{"d":`+want+`}`)
 	}
 }
+
+func TestASinkOpensOnlyIfItReachesItsCluster(t *testing.T) {
+	c := Plugins().Connectors[confluent]
+	for status, opens := range map[int]bool{401: false, 503: false, 403: true, 404: true} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+		}))
+		env := connecttest.Env(t, c.Config, properties(server.URL, "max.retries", "0"))
+		if _, err := c.Sink(t.Context(), env, &connecttest.SinkTask{}); (err == nil) != opens {
+			t.Errorf("status %d: %v", status, err)
+		}
+		server.Close()
+	}
+}

@@ -35,6 +35,7 @@ func Plugins() connect.Plugins {
 		Doc:      doc,
 		Config:   properties(),
 		Source:   run,
+		Connects: true,
 		Validate: validate,
 		Describe: describeCaptured,
 		Verify:   verify.Capture,

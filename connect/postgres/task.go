@@ -188,6 +188,7 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	if err := connect.Errors(r.problems); err != nil {
 		return err
 	}
+	connect.Connected(t.worker)
 	t.fromStandby = t.standby
 	if hasOffset && t.position.ledger == nil && t.streams() {
 		// The ledger is stored first, so that no restart takes an added table for a complete one.

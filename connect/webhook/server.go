@@ -96,6 +96,7 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		url = strings.Replace(url, "http", "https", 1)
 	}
 	serving := httpConfig(env.Config).Serve(s, env.Log, socket)
+	connect.Connected(task)
 	// The writer outlives ctx, to finish the requests that were accepted.
 	writing, stopWriting := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan error, 1)

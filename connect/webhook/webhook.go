@@ -30,7 +30,8 @@ var doc string
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{{
 		Class: "ottla.connect.webhook.WebhookSourceConnector", Title: "Webhook source", Doc: doc, Config: config(),
-		Source: run,
+		Source:   run,
+		Connects: true,
 		Validate: func(_ context.Context, env connect.Env) []connect.Problem {
 			_, problems := newServer(env)
 			return problems

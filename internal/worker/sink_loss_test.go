@@ -42,7 +42,7 @@ type lossRig struct {
 	mu       sync.Mutex
 	received []string
 	blocked  chan struct{} // Put waits until it is closed
-	opening  chan struct{} // a new sink waits until it is closed
+	opening  chan struct{} // a new task waits until it is closed
 }
 
 func lossTest(t *testing.T, nodes int, run func(*lossRig)) {
@@ -81,6 +81,15 @@ func (r *lossRig) startWorker() {
 					<-r.opening
 				}
 				return lossySink{rig: r, task: task, keepsTable: env.Config.Bool("table")}, nil
+			},
+		}, {
+			Class:    "test.RemoteConnector",
+			Connects: true,
+			Source: func(ctx context.Context, _ connect.Env, task connect.SourceTask) error {
+				<-r.opening
+				connect.Connected(task)
+				<-ctx.Done()
+				return ctx.Err()
 			},
 		}}}),
 		Log:           slog.New(slog.NewTextHandler(r.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
@@ -211,6 +220,20 @@ func TestATaskRunsOnlyOnceItsSinkIsOpen(t *testing.T) {
 		open := sync.OnceFunc(func() { close(r.opening) })
 		defer open()
 		r.configure()
+		r.expect("UNASSIGNED")
+		open()
+		time.Sleep(time.Second)
+		r.expect("RUNNING")
+	})
+}
+
+func TestATaskRunsOnlyOnceItsSourceHasConnected(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.opening = make(chan struct{})
+		open := sync.OnceFunc(func() { close(r.opening) })
+		defer open()
+		r.call(http.MethodPut, "config", props{"connector.class": "Remote"})
+		time.Sleep(settled)
 		r.expect("UNASSIGNED")
 		open()
 		time.Sleep(time.Second)

@@ -62,6 +62,22 @@ func New(o Options) *Client {
 // Close closes the idle connections.
 func (c *Client) Close() { c.transport.CloseIdleConnections() }
 
+// Reach opens and closes a TCP connection to the server of an origin, or to the proxy. It sends no request, which an
+// unknown API might act on.
+func (c *Client) Reach(ctx context.Context, origin string) error {
+	server, err := url.Parse(origin)
+	if err != nil {
+		return err
+	}
+	server = cmp.Or(c.options.Proxy, server)
+	address := net.JoinHostPort(server.Hostname(), cmp.Or(server.Port(), server.Scheme))
+	conn, err := c.transport.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return fmt.Errorf("cannot connect to %s: %w", Origin(server), err)
+	}
+	return conn.Close()
+}
+
 // Request is an HTTP request. Body must not change afterwards, even once Do has returned.
 type Request struct {
 	Method, URL string

@@ -145,7 +145,7 @@ func (s *source) drain(e *epoch) (offsets []store.Offset, _ error) {
 func (s *source) committed(e *epoch) {
 	s.Meter.lastCommit.Store(time.Now().UnixMilli())
 	s.commits.Add(1)
-	if s.graceCtx.Err() == nil && !s.stopping.Load() {
+	if s.connected.Load() && s.graceCtx.Err() == nil && !s.stopping.Load() {
 		s.Healthy()
 	}
 	if all := s.onCommit.Load(); all != nil {
@@ -172,8 +172,6 @@ func (s *source) interval() time.Duration {
 }
 
 func (s *source) commitPeriodically(ctx context.Context) {
-	settled := time.AfterFunc(settleTime, s.Healthy)
-	defer settled.Stop()
 	for interval := s.interval(); retry.Sleep(ctx, interval) == nil; {
 		err := Protect(func() error {
 			if s.TransactionalID == "" {

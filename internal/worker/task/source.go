@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,6 +61,9 @@ type source struct {
 	capture    *Capture
 	background sync.WaitGroup // sweeps and requests
 
+	connected atomic.Bool
+	settled   *time.Timer // reports a connected source without work as healthy
+
 	committing sync.Mutex // serializes commits without transactions; taken before mu
 
 	mu         sync.Mutex
@@ -106,11 +110,15 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	if err := s.takeOver(running); err != nil {
 		return err
 	}
-	cfg.Started()
+	s.settled = time.AfterFunc(math.MaxInt64, s.Healthy) // Connected starts it
+	if !cfg.Spec.Connector.Connects {
+		s.Connected()
+	}
 
 	var committer sync.WaitGroup
 	committer.Go(func() { s.commitPeriodically(running) })
 	err = Protect(func() error { return cfg.Spec.Connector.Source(running, cfg.Env, s) })
+	s.settled.Stop()
 	finished := err == nil && running.Err() == nil
 	if ctx.Err() != nil {
 		err = nil // the source was told to stop
@@ -131,6 +139,14 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 		return &StopError{err}
 	}
 	return err
+}
+
+// Connected is what connect.Connected calls.
+func (s *source) Connected() {
+	if !s.connected.Swap(true) {
+		s.Started()
+		s.settled.Reset(settleTime)
+	}
 }
 
 // takeOver fences the task's predecessor and then reads its offsets.

@@ -54,8 +54,8 @@ type Config struct {
 	// Fenced is called once an exactly-once source has fenced its predecessor. It returns nil if
 	// the task's config is still current.
 	Fenced func(ctx context.Context) error
-	// Started reports that a sink has opened its target, or that a source has read its offsets. A source connects
-	// within its one function, so the worker cannot tell when it has.
+	// Started reports that a sink has opened its target, or that a source has read its offsets and, if it
+	// reports that, has reached its system.
 	Started func()
 	// Healthy reports that the task has done work.
 	Healthy func()

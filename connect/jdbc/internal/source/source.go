@@ -22,7 +22,8 @@ import (
 // Connector returns the source without its names and documentation.
 func Connector() connect.Connector {
 	return connect.Connector{
-		Config: properties(), Source: run, Validate: validate, Tasks: tasks, CheckOffset: checkOffset,
+		Config: properties(), Source: run, Connects: true,
+		Validate: validate, Tasks: tasks, CheckOffset: checkOffset,
 		PluginDefaults: cdc.PluginDefaults(),
 		TasksInterval:  func(cfg connect.Config) time.Duration { return cfg.Millis("table.poll.interval.ms") },
 		// A timestamp alone does not identify a row.
@@ -60,6 +61,9 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 			return err
 		}
 		p.tables = append(p.tables, t)
+	}
+	if len(p.tables) == 0 { // it needs no connection
+		connect.Connected(task)
 	}
 	for {
 		if err := p.round(ctx); err != nil {
@@ -105,6 +109,7 @@ func (p *poller) round(ctx context.Context) error {
 		if err := p.begin(ctx); err != nil {
 			return errors.Join(append(errs, err)...)
 		}
+		connect.Connected(p.task)
 		err := p.poll(ctx, t)
 		if err == nil {
 			err = p.checkTimestamps(ctx, t)

@@ -30,6 +30,7 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		return err
 	}
 	defer c.Close()
+	connect.Connected(task)
 	e := newEmitter(s, env, task)
 	from, err := e.startPosition(ctx, c.SetName)
 	if err != nil {

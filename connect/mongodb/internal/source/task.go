@@ -39,6 +39,7 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		return err
 	}
 	defer c.Close()
+	connect.Connected(task)
 	r := &reader.Reader{Options: s.readerOptions(), Env: env, Client: c, Handler: p}
 	p.warn = r.Warn
 	err = r.Run(ctx, from)
