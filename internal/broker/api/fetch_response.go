@@ -201,10 +201,7 @@ func (f *fetch) encodeRecords(w *codec.Writer, it *fetchItem) {
 	}
 	it.got = 0 // the code below takes ownership of the chunk
 	if n >= sendfileFrom || f.inline+n > maxInline {
-		part := f.s.filePart(len(w.Buf), it.slice.Chunk)
-		// Producers may be waiting for another partition on a follower's connection.
-		part.Paced = part.Paced && it.want.Replica < 0
-		f.files = append(f.files, part)
+		f.files = append(f.files, f.s.filePart(len(w.Buf), it.slice.Chunk, it.want.Replica >= 0))
 		return
 	}
 	f.inline += n
@@ -235,14 +232,16 @@ func newPendingChunk(s *Server) *pendingChunk {
 }
 
 // filePart wraps a chunk for insertion into a response at position at.
-func (s *Server) filePart(at int, chunk storage.Chunk) wire.FilePart {
+func (s *Server) filePart(at int, chunk storage.Chunk, toFollower bool) wire.FilePart {
 	l, ok := s.pendingChunks.Get().(*pendingChunk)
 	if !ok {
 		l = newPendingChunk(s)
 	}
 	l.chunk = chunk
 	file, off := chunk.File()
-	part := wire.FilePart{At: at, File: file, Off: off, N: chunk.Len(), Paced: chunk.Competes(), Release: l.release}
+	// Producers may be waiting for another partition on a follower's connection.
+	paced := chunk.Competes() && !toFollower
+	part := wire.FilePart{At: at, File: file, Off: off, N: chunk.Len(), Paced: paced, Release: l.release}
 	if file == nil {
 		part.Src = &l.chunk
 		part.Off = 0

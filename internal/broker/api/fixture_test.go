@@ -27,6 +27,7 @@ type fixture struct {
 	s   *Server
 	b   *broker.Broker
 	img *image.Image
+	dir *storage.LogDir
 
 	client *wire.Client // connected to s
 }
@@ -53,7 +54,7 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 		t.Fatal(err)
 	}
 	log := slog.New(slog.DiscardHandler)
-	w := &fixture{t: t, img: image.Empty(), b: broker.New(broker.Config{
+	w := &fixture{t: t, dir: logDir, img: image.Empty(), b: broker.New(broker.Config{
 		NodeID: 1, Settings: settings, LogDirs: []*storage.LogDir{logDir}, Codecs: batch.NewCodecs(),
 		Rand: rand.New(rand.NewPCG(1, 2)), Machines: machines, Log: log,
 	})}

@@ -212,7 +212,7 @@ func (e *shareEncoder) partition(r *queue.Result) {
 	case n == 0:
 	case n >= sendfileFrom || e.inline+n > maxInline:
 		r.Local.Sent(n, false)
-		e.files = append(e.files, e.s.filePart(len(w.Buf), r.Chunk))
+		e.files = append(e.files, e.s.filePart(len(w.Buf), r.Chunk, false))
 	default:
 		r.Local.Sent(n, false)
 		at := len(w.Buf)
