@@ -57,3 +57,30 @@ func TestDeadLettersWaitForAUsableTopic(t *testing.T) {
 		}
 	})
 }
+
+func TestDeadLettersOfADeletedGroupStopWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newJobQueue(t)
+		q.startAtZero()
+		q.must(q.configureGroup("workers", "errors.deadletterqueue.topic.name", "dlq.jobs"))
+		worker := q.worker()
+		q.submit(0, "bad", 1)
+		worker.PollFetches(q.ctx).Records()[0].Ack(kgo.AckReject)
+		q.must(worker.FlushAcks(q.ctx))
+		worker.Close()
+		a := admin.New(q.cl, admin.Options{})
+		waiting := func() bool {
+			time.Sleep(30 * time.Second)
+			cluster, err := a.InspectCluster(q.ctx)
+			q.must(err)
+			return strings.Contains(fmt.Sprint(cluster.Health()), "dead letters")
+		}
+		if !waiting() {
+			t.Fatal("the dead letter of a group without members does not wait")
+		}
+		q.must(a.DeleteGroup(q.ctx, "workers"))
+		if waiting() {
+			t.Error("the dead letter of a deleted group still waits")
+		}
+	})
+}

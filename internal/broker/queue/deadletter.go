@@ -42,6 +42,10 @@ var errDownloading = errors.New("the original records are being read from the ob
 // letterBytes limits a batch of dead letters, unless it has only one, and a read of their originals.
 const letterBytes = 1 << 20
 
+// failuresPerRecheck is the number of failed attempts, about five seconds' worth, after which the state is
+// compared with the coordinator's. Nothing else tells a waiting leader that the group was deleted or reset.
+const failuresPerRecheck = 10
+
 // writeDeadLetters runs until no record waits for the dead-letter topic.
 func (p *partition) writeDeadLetters() {
 	for failures := 0; ; {
@@ -81,6 +85,9 @@ func (p *partition) writeDeadLetters() {
 				return
 			}
 			failures++
+			if failures%failuresPerRecheck == 0 {
+				p.recheck()
+			}
 			continue
 		}
 		failures = 0

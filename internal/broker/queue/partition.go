@@ -245,8 +245,9 @@ func (p *partition) initial(reset config.OffsetReset) (model.Offset, error) {
 	return at.Offset, nil
 }
 
-// recheck has the state compared with the coordinator's, for a session that starts or resumes to fetch
-// the partition. The session must acquire nothing until verified has reached the result.
+// recheck has the state compared with the coordinator's, for dead letters that wait, or for a session
+// that starts or resumes to fetch the partition. The session must acquire nothing until verified has
+// reached the result.
 //
 // The state is reset or deleted only in an empty group, but a client that has left the group may have
 // kept its session open, and with it the share-partition.
