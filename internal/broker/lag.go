@@ -4,21 +4,24 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
+	"ottla.dev/ottla/internal/coord/sharegroup"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/lag"
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // Consumer group lag is computed at scrape time, from the committed offsets of the local group
-// coordinators and the high watermarks of the partition leaders. Values that do not arrive in time
-// are omitted, because a missing sample is better than a wrong one.
+// coordinators and the high watermarks of the partition leaders. A lag whose offsets do not arrive in
+// time is NaN: if its series were missing, a sum over the group's topics would look like less lag.
 
 // lagTimeout is how long a scrape waits for the coordinators and the leaders in total.
 const lagTimeout = 2 * time.Second
@@ -28,14 +31,15 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 	members := t.Gauge(
 		"ottla_group_members", "Number of members of each non-empty group that this node coordinates.", "group",
 	)
-	lag := t.Gauge(
+	behind := t.Gauge(
 		"ottla_group_lag", "Consumer lag: the offsets between the group's committed offset and the high watermark, "+
-			"summed over the topic's partitions. For a share group, the records that it has not finished with.",
+			"summed over the topic's partitions. A partition without a committed offset counts from its start. "+
+			"For a share group, the records that it has not finished with. NaN if it is unknown.",
 		"group", "topic",
 	)
 	committed := t.Gauge(
 		"ottla_group_committed_offset", "The group's committed offsets, summed over the topic's partitions, "+
-			"for the groups and topics that have their own series of ottla_group_lag.",
+			"for the groups and topics that have a committed offset and their own series of ottla_group_lag.",
 		"group", "topic",
 	)
 	t.Register(func(s metric.Scrape) {
@@ -47,8 +51,8 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 			defer cancel()
 			b.cfg.Survey(half, groups)
 		}
-		ends := b.ends(ctx, groups)
 		img := b.Image()
+		topicLags := b.lagByTopic(ctx, img, groups)
 		counts := make(map[[2]string]int)
 		sizes := b.cfg.Metrics.Largest()
 		lags := b.cfg.Metrics.Largest()
@@ -62,16 +66,18 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 			for _, c := range g.Committed {
 				offsets[[2]string{g.ID, c.Topic}] += float64(recordsBetween(img, c.TopicPartition, 0, c.Offset))
 			}
-			for topic, n := range lagByTopic(img, g, ends) {
-				lags.Add(n, g.ID, topic)
-			}
+		}
+		for labels, n := range topicLags {
+			lags.Add(n, labels[0], labels[1])
 		}
 		for which, n := range counts {
 			count(s, float64(n), which[0], which[1])
 		}
 		sizes.Emit(s, members)
-		for _, labels := range lags.Emit(s, lag) {
-			committed(s, offsets[[2]string(labels)], labels...)
+		for _, labels := range lags.Emit(s, unknownAsNaN(behind)) {
+			if sum, ok := offsets[[2]string(labels)]; ok {
+				committed(s, sum, labels...)
+			}
 		}
 	})
 }
@@ -94,11 +100,10 @@ func (b *Broker) GroupOffsets() (all []GroupOffset) {
 	img := b.Image()
 	for _, g := range groups {
 		for _, c := range g.Committed {
-			end, known := ends[c.TopicPartition]
 			gaps := gap.OfPartition(img, c.TopicPartition)
 			c.Offset = model.Offset(gaps.Skip(int64(c.Offset))) // as OffsetFetch reports it
-			lag := gaps.Count(int64(c.Offset), int64(end))
-			all = append(all, GroupOffset{Group: g.ID, Committed: c, Lag: lag, LagKnown: known})
+			n, known := lag.Partition{Committed: int64(c.Offset), End: ends.of(c.TopicPartition), Gaps: gaps}.Records()
+			all = append(all, GroupOffset{Group: g.ID, Committed: c, Lag: n, LagKnown: known})
 		}
 	}
 	return all
@@ -129,7 +134,7 @@ func (b *Broker) surveyGroups(ctx context.Context) (all []group.Summary) {
 }
 
 // ends returns the high watermarks of the partitions for which the groups have committed offsets.
-func (b *Broker) ends(ctx context.Context, groups []group.Summary) map[model.TopicPartition]model.Offset {
+func (b *Broker) ends(ctx context.Context, groups []group.Summary) listedOffsets {
 	var list []model.TopicPartition
 	for i := range groups {
 		for _, c := range groups[i].Committed {
@@ -142,7 +147,28 @@ func (b *Broker) ends(ctx context.Context, groups []group.Summary) map[model.Top
 // Ends returns the high watermarks of partitions on any broker. It omits those that it cannot
 // determine before ctx ends.
 func (b *Broker) Ends(ctx context.Context, list []model.TopicPartition) map[model.TopicPartition]model.Offset {
-	ends := make(map[model.TopicPartition]model.Offset)
+	return b.listOffsets(ctx, list, latestOffset)
+}
+
+// The timestamps with which ListOffsets requests the high watermark and the log start offset.
+const (
+	latestOffset   = -1
+	earliestOffset = -2
+)
+
+// listedOffsets has an offset for each partition whose leader has reported one.
+type listedOffsets map[model.TopicPartition]model.Offset
+
+func (l listedOffsets) of(tp model.TopicPartition) int64 {
+	if offset, ok := l[tp]; ok {
+		return int64(offset)
+	}
+	return lag.None
+}
+
+// listOffsets returns the latestOffset or the earliestOffset of partitions on any broker.
+func (b *Broker) listOffsets(ctx context.Context, list []model.TopicPartition, which int64) listedOffsets {
+	found := make(listedOffsets)
 	seen := make(map[model.TopicPartition]bool)
 	elsewhere := make(map[model.NodeID][]model.TopicPartition)
 	img := b.Image()
@@ -152,8 +178,8 @@ func (b *Broker) Ends(ctx context.Context, list []model.TopicPartition) map[mode
 		}
 		seen[tp] = true
 		if p := b.partition(tp); p != nil && p.Role().Leading {
-			if p.Settled() {
-				ends[tp] = p.High()
+			if offset, ok := p.ledOffset(which); ok {
+				found[tp] = offset
 			}
 			continue
 		}
@@ -165,7 +191,7 @@ func (b *Broker) Ends(ctx context.Context, list []model.TopicPartition) map[mode
 	}
 	responses := make(chan *kmsg.ListOffsetsResponse, len(elsewhere))
 	for node, list := range elsewhere {
-		b.peers.do(node, endsRequest(list), func(resp kmsg.Response, _ error) {
+		b.peers.do(node, offsetsRequest(list, which), func(resp kmsg.Response, _ error) {
 			r, _ := resp.(*kmsg.ListOffsetsResponse) // nil after an error
 			responses <- r
 		})
@@ -173,16 +199,25 @@ func (b *Broker) Ends(ctx context.Context, list []model.TopicPartition) map[mode
 	for range elsewhere {
 		select {
 		case r := <-responses:
-			takeEnds(ends, r)
+			found.take(r)
 		case <-ctx.Done():
-			return ends
+			return found
 		}
 	}
-	return ends
+	return found
 }
 
-func endsRequest(list []model.TopicPartition) *kmsg.ListOffsetsRequest {
-	const latest = -1
+// ledOffset returns the latestOffset or the earliestOffset of a partition that this broker leads.
+func (p *Partition) ledOffset(which int64) (_ model.Offset, known bool) {
+	if which == earliestOffset {
+		start, err := p.ExactStart()
+		return start, err == nil
+	}
+	settled := p.Settled()
+	return p.High(), settled
+}
+
+func offsetsRequest(list []model.TopicPartition, which int64) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.SetVersion(7)
 	for topic, parts := range byTopic(slices.Values(list)) {
@@ -191,7 +226,7 @@ func endsRequest(list []model.TopicPartition) *kmsg.ListOffsetsRequest {
 		for _, index := range parts {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
 			p.Partition = index
-			p.Timestamp = latest
+			p.Timestamp = which
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)
@@ -199,36 +234,97 @@ func endsRequest(list []model.TopicPartition) *kmsg.ListOffsetsRequest {
 	return req
 }
 
-func takeEnds(ends map[model.TopicPartition]model.Offset, r *kmsg.ListOffsetsResponse) {
+func (l listedOffsets) take(r *kmsg.ListOffsetsResponse) {
 	if r == nil {
 		return
 	}
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode == 0 {
-				ends[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = model.Offset(p.Offset)
+				l[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = model.Offset(p.Offset)
 			}
 		}
 	}
 }
 
-// lagByTopic returns a group's lag for each topic. It omits a topic if the high watermark of one of
-// its partitions is unknown.
-func lagByTopic(img *image.Image, g *group.Summary, ends map[model.TopicPartition]model.Offset) map[string]float64 {
-	sums := make(map[string]float64)
-	for _, c := range g.Committed {
-		n := math.NaN() // makes the topic's sum NaN too
-		if end, ok := ends[c.TopicPartition]; ok {
-			n = float64(recordsBetween(img, c.TopicPartition, c.Offset, end))
+// lagByTopic returns the lag for each pair of a group and a topic, or +Inf if a part of it is unknown. That
+// ranks first, so the bound on the number of series does not hide it.
+func (b *Broker) lagByTopic(ctx context.Context, img *image.Image, groups []group.Summary) map[[2]string]float64 {
+	positions := make([]map[model.TopicPartition]int64, len(groups))
+	var all, uncommitted []model.TopicPartition
+	for i := range groups {
+		positions[i] = positionsOf(img, &groups[i])
+		for tp, committed := range positions[i] {
+			all = append(all, tp)
+			if committed < 0 {
+				uncommitted = append(uncommitted, tp)
+			}
 		}
-		sums[c.Topic] += n
 	}
-	for topic, n := range sums {
-		if math.IsNaN(n) {
-			delete(sums, topic)
+
+	// In parallel, because a leader that does not respond uses up the time.
+	var starts listedOffsets
+	var listing sync.WaitGroup
+	listing.Go(func() { starts = b.listOffsets(ctx, uncommitted, earliestOffset) })
+	ends := b.listOffsets(ctx, all, latestOffset)
+	listing.Wait()
+
+	sums := make(map[[2]string]float64)
+	for i, g := range groups {
+		for tp, committed := range positions[i] {
+			n, known := lag.Partition{
+				Committed: committed,
+				Start:     starts.of(tp),
+				End:       ends.of(tp),
+				Gaps:      gap.OfPartition(img, tp),
+			}.Records()
+			labels := [2]string{g.ID, tp.Topic}
+			sums[labels] += float64(n)
+			if !known {
+				sums[labels] = math.Inf(1)
+			}
+		}
+		for _, topic := range g.Unknown {
+			sums[[2]string{g.ID, topic}] = math.Inf(1)
 		}
 	}
 	return sums
+}
+
+// positionsOf returns the committed offset, or lag.None, of each existing partition that counts in a group's lag.
+func positionsOf(img *image.Image, g *group.Summary) map[model.TopicPartition]int64 {
+	topics := slices.Clone(g.Subscribed)
+	committed := make(listedOffsets, len(g.Committed))
+	for _, c := range g.Committed {
+		committed[c.TopicPartition] = c.Offset
+		topics = append(topics, c.Topic)
+	}
+	slices.Sort(topics)
+	positions := make(map[model.TopicPartition]int64, len(committed))
+	for _, name := range slices.Compact(topics) {
+		t, ok := img.Topic(name)
+		if !ok {
+			continue
+		}
+		for index := range int32(t.NumPartitions()) {
+			tp := model.TopicPartition{Topic: name, Partition: index}
+			// A share group has no lag until share.auto.offset.reset has selected its start offset.
+			if offset := committed.of(tp); offset >= 0 || g.Kind != sharegroup.Type {
+				positions[tp] = offset
+			}
+		}
+	}
+	return positions
+}
+
+// unknownAsNaN emits an unknown lag as NaN, because +Inf would exceed the threshold of every alert.
+func unknownAsNaN(emit metric.Emit) metric.Emit {
+	return func(s metric.Scrape, value float64, labels ...string) {
+		if math.IsInf(value, 1) {
+			value = math.NaN()
+		}
+		emit(s, value, labels...)
+	}
 }
 
 // recordsBetween returns the number of offsets in [from, to) that no restore has skipped.

@@ -113,8 +113,8 @@ func newGroupDescribe(h Host, c *cluster) *cobra.Command {
   member     group, member, instance, client, host, assignment
   partition  group, topic, partition, committed offset, end offset, lag, member
 
-The lag is the end offset minus the committed offset; it is empty if no offset is committed.
-A warning then counts the records of such partitions, which the group's lag does not include.
+A partition's lag is the end offset minus the committed offset; it is empty if no offset is
+committed. The group's lag includes all records of such partitions, and a warning counts them.
 For a share group, the committed offset is its start offset, the lag counts the records that it
 has not finished with, and a partition may have several members.
 With -o json a group is one object.`,

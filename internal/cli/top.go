@@ -3,16 +3,13 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
@@ -30,7 +27,8 @@ it is printed once.
 
 The busiest topics and the groups with the most lag come first. For a group, slowest is the
 partition with the most lag, and growth is the change in lag in records per second; it is
-negative while the group catches up.
+negative while the group catches up. All records of a partition without a committed offset
+count as lag.
 
 Connections, requests, CPU and memory are not available through the Kafka protocol. To show
 them, pass the metrics URLs of Ottla nodes (ottla.http.listener) with --metrics.`
@@ -125,14 +123,14 @@ func (t *top) run(ctx context.Context, h Host) error {
 type topSample struct {
 	at      time.Time
 	meta    kadm.Metadata
+	starts  kadm.ListedOffsets
 	ends    kadm.ListedOffsets
 	skipped gap.Topics
 	disks   kadm.DescribedAllLogDirs
-	groups  kadm.ListedGroups
-	// committed lacks the offsets of groups whose coordinator was unavailable.
-	committed kadm.FetchOffsetsResponses
-	nodes     []nodeMetrics
-	gaps      []string // warnings about incomplete data
+	groups  []admin.ListedGroup
+	lags    map[string]topLag // by group
+	nodes   []nodeMetrics
+	gaps    []string // warnings about incomplete data
 }
 
 // gap records a warning that err left the named statistics incomplete.
@@ -177,6 +175,7 @@ func (l *topSample) query(ctx context.Context, client *kgo.Client, lister *admin
 			return fmt.Errorf("listing end offsets: %w", admin.Unshard(err))
 		}
 		l.gap("record rates and lag are", cmp.Or(err, l.ends.Error()))
+		l.starts, _ = adm.ListStartOffsets(ctx, l.meta.Topics.Names()...) // queryLags warns if it lacks one
 		if l.skipped, err = fetch.GapsBelow(ctx, client, l.ends); err != nil {
 			return err
 		}
@@ -185,16 +184,9 @@ func (l *topSample) query(ctx context.Context, client *kgo.Client, lister *admin
 		return fmt.Errorf("describing log directories: %w", admin.Unshard(err))
 	}
 	l.gap("sizes are", err)
-	l.groups, err = lister.GroupsByName(ctx)
+	l.groups, err = lister.GroupsInTime(ctx)
 	l.gap("the list of groups is", err)
-	l.committed = adm.FetchManyOffsets(ctx, l.groups.Groups()...)
-	for _, name := range l.groups.Groups() {
-		r := l.committed[name]
-		if err := cmp.Or(r.Err, r.Fetched.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-			l.gap("the lag of group "+name+" is", err)
-			break
-		}
-	}
+	l.queryLags(ctx, adm, lister)
 	return nil
 }
 
@@ -268,7 +260,7 @@ func (l *topSample) since(before *topSample) topView {
 	for _, b := range l.meta.Brokers {
 		v.Brokers = append(v.Brokers, g.broker(b))
 	}
-	for _, group := range l.groups.Sorted() {
+	for _, group := range l.groups {
 		v.Groups = append(v.Groups, g.group(group))
 	}
 	for i, n := range l.nodes {
@@ -360,12 +352,11 @@ func (g *growth) broker(b kadm.BrokerDetail) topBroker {
 	return broker
 }
 
-func (g *growth) group(l kadm.ListedGroup) topGroup {
-	group := topGroup{Group: l.Group, State: l.State}
-	group.Lag, group.Slowest = g.now.lag(l.Group)
-	if _, ok := g.was.groups[l.Group]; ok {
-		was, _ := g.was.lag(l.Group)
-		group.Growth = per[output.Rate](group.Lag-was, g.over)
+func (g *growth) group(l admin.ListedGroup) topGroup {
+	now := g.now.lags[l.Group]
+	group := topGroup{Group: l.Group, State: l.State, Lag: now.sum, Slowest: now.slowest}
+	if was, ok := g.was.lags[l.Group]; ok && was.err == nil && now.err == nil {
+		group.Growth = per[output.Rate](now.sum-was.sum, g.over)
 	}
 	return group
 }
@@ -406,24 +397,6 @@ func (l *topSample) free(broker int32) *output.Bytes {
 		return nil
 	}
 	return &sum
-}
-
-// lag returns the total lag of a group and the partition with the most lag.
-func (l *topSample) lag(group string) (sum int64, slowest string) {
-	most := int64(0)
-	for _, o := range l.committed[group].Fetched.Sorted() {
-		end := admin.LookupOffset(l.ends, o.Topic, o.Partition)
-		if o.Err != nil || o.At < 0 || end == nil {
-			continue
-		}
-		lag := l.skipped.Of(o.Topic, o.Partition).Count(o.At, *end)
-		sum += lag
-		if lag > most {
-			most = lag
-			slowest = o.Topic + "-" + strconv.Itoa(int(o.Partition))
-		}
-	}
-	return sum, slowest
 }
 
 // fit trims the topic and group tables to fit the screen height, but keeps at least three rows of

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 // seen returns a sample of a cluster with two brokers, one single-partition topic and one group.
@@ -33,10 +35,9 @@ func seen(at time.Time, end, size, committed int64, isr ...int32) *topSample {
 			Topics:      kadm.DescribedLogDirTopics{"t": {0: log}},
 		}
 	}
-	l.groups = kadm.ListedGroups{"g": {Group: "g", State: "Stable"}}
-	l.committed = kadm.FetchOffsetsResponses{
-		"g": {Group: "g", Fetched: kadm.OffsetResponses{"t": {0: {Offset: kadm.Offset{Topic: "t", At: committed}}}}},
-	}
+	l.groups = []admin.ListedGroup{{Group: "g", State: "Stable"}}
+	offsets := kadm.OffsetResponses{"t": {0: {Offset: kadm.Offset{Topic: "t", At: committed}}}}
+	l.lags = map[string]topLag{"g": l.consumerLag(kadm.FetchOffsetsResponse{Fetched: offsets}, nil)}
 	return l
 }
 
@@ -85,6 +86,15 @@ group	g	Stable	0	-10	-
 		if err := form.Print(out, []topView{c.view}); err != nil || out.String() != c.want {
 			t.Errorf("%s: %v\n%s\nwant\n%s", c.name, err, out, c.want)
 		}
+	}
+}
+
+func TestTopDoesNotShowAnUnknownLagAsShrinking(t *testing.T) {
+	now := time.UnixMilli(1_000_000)
+	const unknown = -1
+	second := seen(now.Add(time.Second), unknown, 5000, 90)
+	if g := second.since(seen(now, 100, 5000, 90)).Groups[0]; g.Growth != nil || second.lags["g"].err == nil {
+		t.Errorf("the group is %+v, with the error %v", g, second.lags["g"].err)
 	}
 }
 

@@ -114,8 +114,8 @@ func TestAGroupIsNotUpToDateWhileAPartitionHasNoCommit(t *testing.T) {
 	producer := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	s.must(producer.ProduceSync(t.Context(), &kgo.Record{Topic: "scans", Partition: 1}).FirstErr())
 	s.must(s.Kadm.CommitAllOffsets(t.Context(), "quit", kadm.Offsets{"scans": {0: {Topic: "scans", LeaderEpoch: -1}}}))
-	s.Await("/groups?state=behind", "quit Empty classic 0 1 ≥ 0")
-	s.Get("/groups/quit").Has("Lag in records ≥ 0", "1 partition of scans has no committed offset and holds 1 record")
+	s.Await("/groups?state=behind", "quit Empty classic 0 1 1")
+	s.Get("/groups/quit").Has("Lag in records 1", "1 partition of scans has no committed offset and holds 1 record")
 }
 
 func TestShareGroupHasLagAndCanBeReset(t *testing.T) {

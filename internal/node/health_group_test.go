@@ -84,13 +84,14 @@ func TestAGroupIsStalledOnlyWhenItsOwnCommitIsOverdue(t *testing.T) {
 }
 
 // clicks writes perSecond records a second to the topic t, which the group g reads at a given rate.
-func (c *inspected) clicks(perSecond, consumed *atomic.Int64) {
+// Their timestamps are age in the past.
+func (c *inspected) clicks(perSecond, consumed *atomic.Int64, age time.Duration) {
 	ctx := c.T.Context()
 	producer := c.Client(kgo.DefaultProduceTopic("t"))
 	consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.AutoCommitInterval(5*time.Second))
 	go func() {
 		for ctx.Err() == nil {
-			producer.Produce(ctx, kgo.StringRecord("click"), nil)
+			producer.Produce(ctx, &kgo.Record{Timestamp: time.Now().Add(-age)}, nil)
 			time.Sleep(time.Second / time.Duration(perSecond.Load()))
 		}
 	}()
@@ -103,6 +104,90 @@ func (c *inspected) clicks(perSecond, consumed *atomic.Int64) {
 	c.T.Cleanup(func() { time.Sleep(time.Second) }) // the goroutines must end within the bubble
 }
 
+func TestAHotPartitionIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInspected(t, 1, nil)
+		c.CreateTopic("t", 3, nil)
+		producer := c.Client(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.AutoCommitInterval(5*time.Second))
+		ctx := t.Context()
+		go func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				partition := min(2, int32(i%20)) // 18 of 20
+				producer.Produce(ctx, &kgo.Record{Partition: partition}, nil)
+				time.Sleep(50 * time.Millisecond)
+			}
+		}()
+		go func() {
+			for ctx.Err() == nil {
+				consumer.PollRecords(ctx, 1)
+				time.Sleep(80 * time.Millisecond)
+			}
+		}()
+		t.Cleanup(func() { time.Sleep(time.Second) }) // the goroutines must end within the bubble
+		time.Sleep(40 * time.Second)
+		explanation, problems := c.diagnoseGroup(admin.New(c.Client(), admin.Options{}))
+		skew := regexp.MustCompile(`t-2 gets (89|90|91) % of the writes to t.*another key`)
+		for _, text := range []string{explanation, problems} {
+			if !skew.MatchString(text) || strings.Contains(text, "start more") {
+				t.Errorf("the skew is not reported: %s", text)
+			}
+		}
+		if !strings.HasPrefix(explanation, "[{The group is too slow") {
+			t.Errorf("the verdict is not first: %s", explanation)
+		}
+	})
+}
+
+// The rates from before a consumer froze say nothing about it.
+func TestAFrozenConsumerIsNotReportedAsSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInspected(t, 1, nil)
+		c.create(c.dial("b1:9092"), "t", 1)
+		producer := c.Client(kgo.DefaultProduceTopic("t"))
+		consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+		// The long pause raises the time after which the group counts as stalled to 40 seconds.
+		for _, pause := range []time.Duration{0, 5, 20, 5, 5, 5, 5} {
+			time.Sleep(pause * time.Second)
+			for range 3 {
+				producer.Produce(t.Context(), &kgo.Record{}, nil)
+			}
+			record := consumer.PollRecords(t.Context(), 1).Records()[0]
+			if err := consumer.CommitRecords(t.Context(), record); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(28 * time.Second)
+		explanation, _ := c.diagnoseGroup(admin.New(c.Client(), admin.Options{}))
+		if !strings.Contains(explanation, "It may be stalled: it has committed no new offset for 30s") ||
+			!strings.Contains(explanation, "check again in 10s") || strings.Contains(explanation, "records/s") {
+			t.Errorf("group explain: %s", explanation)
+		}
+	})
+}
+
+// The group's history finds no writes if their timestamps are old, which must not look like an idle producer.
+func TestABackfillIsNotReportedAsCatchingUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInspected(t, 1, nil)
+		c.create(c.dial("b1:9092"), "t", 1)
+		var written, consumed atomic.Int64
+		written.Store(12)
+		consumed.Store(5)
+		c.clicks(&written, &consumed, 24*time.Hour)
+		time.Sleep(30 * time.Second)
+		a := admin.New(c.Client(), admin.Options{})
+		if explanation, _ := c.diagnoseGroup(a); strings.Contains(explanation, "is catching up") ||
+			!strings.Contains(explanation, "--for 90s") {
+			t.Errorf("two seconds do not show the pace: %s", explanation)
+		}
+		findings, err := a.ExplainGroup(t.Context(), "g", 90*time.Second)
+		if err != nil || !strings.Contains(fmt.Sprint(findings), "is too slow") {
+			t.Errorf("the slow group is not reported: %v, %v", findings, err)
+		}
+	})
+}
+
 func TestASlowGroupIsReportedWithItsRates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newInspected(t, 1, nil)
@@ -110,7 +195,7 @@ func TestASlowGroupIsReportedWithItsRates(t *testing.T) {
 		var written, consumed atomic.Int64
 		written.Store(12)
 		consumed.Store(5)
-		c.clicks(&written, &consumed)
+		c.clicks(&written, &consumed, 0)
 		a := admin.New(c.Client(), admin.Options{})
 
 		rates := regexp.MustCompile(`it read (4\.[89]|5|5\.[12]) records/s, while producers wrote 12 records/s`)
@@ -118,7 +203,7 @@ func TestASlowGroupIsReportedWithItsRates(t *testing.T) {
 		for range 3 { // at different times between the commits
 			explanation, problems := c.diagnoseGroup(a)
 			for _, text := range []string{explanation, problems} {
-				if !strings.Contains(text, "is too slow") || !strings.Contains(text, "add partitions") ||
+				if !strings.Contains(text, "is too slow") || !strings.Contains(text, "alter t --partitions") ||
 					!rates.MatchString(text) {
 					t.Fatalf("the slow group is not reported: %s", text)
 				}

@@ -22,9 +22,10 @@ func TestOldRecordsArePacedForConsumersButNotForFollowers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.request(&kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{
+			topics := []kmsg.ProduceRequestTopic{
 				{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}},
-			}})
+			}
+			w.request(&kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: 1000, Topics: topics})
 			synctest.Wait()
 		}
 		write()

@@ -306,7 +306,7 @@ func (s *Service) Positions(ctx context.Context, id string, list []model.TopicPa
 }
 
 // Survey gives each share group the committed offsets that a consumer group with the same lag would
-// have. It leaves out a topic in which the position of some partition is unknown.
+// have. A topic in which the position of some partition is unknown goes into Unknown instead.
 func (s *Service) Survey(ctx context.Context, groups []group.Summary) {
 	for i := range groups {
 		g := &groups[i]
@@ -317,7 +317,10 @@ func (s *Service) Survey(ctx context.Context, groups []group.Summary) {
 		positions := s.starts(ctx, g.ID, list)
 		unknown := map[string]bool{}
 		for _, p := range positions {
-			unknown[p.Topic] = unknown[p.Topic] || p.Err != nil
+			if p.Err != nil && !unknown[p.Topic] {
+				unknown[p.Topic] = true
+				g.Unknown = append(g.Unknown, p.Topic)
+			}
 		}
 		for _, p := range positions {
 			if p.Start >= 0 && !unknown[p.Topic] {

@@ -45,10 +45,22 @@ func (c *Client) listCoordinated(ctx context.Context, topic string, req kmsg.Req
 		func(_ []kgo.ResponseShard, err error) bool { return isTransient(err) })
 }
 
-// GroupsByName replaces kadm's ListGroups, which omits the groups of a moving or offline coordinator without an error.
-// It lists the groups in the given states, or all. With an error, it returns those that it has. It retries only during
-// the first half of the time of ctx, which leaves the caller time to use an incomplete list.
+// GroupsByName is GroupsInTime in kadm's form. It replaces kadm's ListGroups, which omits the groups of a moving
+// or offline coordinator without an error.
 func (c *Client) GroupsByName(ctx context.Context, states ...string) (kadm.ListedGroups, error) {
+	listed, err := c.GroupsInTime(ctx, states...)
+	groups := kadm.ListedGroups{}
+	for _, g := range listed {
+		groups[g.Group] = kadm.ListedGroup{
+			Coordinator: g.Coordinator, Group: g.Group, ProtocolType: g.Protocol, State: g.State,
+		}
+	}
+	return groups, err
+}
+
+// GroupsInTime lists the groups in the given states, or all. With an error, it returns those that it has. It retries
+// only during the first half of the time of ctx, which leaves the caller time to use an incomplete list.
+func (c *Client) GroupsInTime(ctx context.Context, states ...string) ([]ListedGroup, error) {
 	retryTime := c.timeout
 	if deadline, limited := ctx.Deadline(); limited {
 		retryTime = time.Until(deadline) / 2
@@ -61,13 +73,7 @@ func (c *Client) GroupsByName(ctx context.Context, states ...string) (kadm.Liste
 	shards, err := retryWhile(retries,
 		func() ([]kgo.ResponseShard, error) { return c.listOnce(ctx, model.OffsetsTopic, req) },
 		func(_ []kgo.ResponseShard, err error) bool { return isTransient(err) })
-	groups := kadm.ListedGroups{}
-	for _, g := range groupsIn(shards) {
-		groups[g.Group] = kadm.ListedGroup{
-			Coordinator: g.Coordinator, Group: g.Group, ProtocolType: g.Protocol, State: g.State,
-		}
-	}
-	return groups, err
+	return groupsIn(shards), err
 }
 
 func (c *Client) listOnce(ctx context.Context, topic string, req kmsg.Request) ([]kgo.ResponseShard, error) {

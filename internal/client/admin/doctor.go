@@ -283,7 +283,7 @@ func (g *Group) stuck(was *Group) string {
 	case "Empty", "Dead":
 		var facts []string
 		if g.Lag > 0 {
-			facts = append(facts, " and is "+g.behind(g.Lag))
+			facts = append(facts, " and is "+g.behind())
 		}
 		if uncommitted := g.Uncommitted(); uncommitted != "" {
 			facts = append(facts, ": "+uncommitted)

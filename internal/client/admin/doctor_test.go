@@ -28,7 +28,7 @@ func TestDoctorChecks(t *testing.T) {
 			Group:      "g",
 			State:      state,
 			Lag:        lag,
-			Partitions: []GroupPartition{{Topic: "t", Committed: &committed, Lag: &lag}},
+			Partitions: []GroupPartition{{Topic: "t", Committed: &committed, End: new(committed + lag), Lag: &lag}},
 		}
 	}
 	stuck := func(was, now *Group) []Problem {

@@ -98,6 +98,7 @@ func TestGroupFindings(t *testing.T) {
 			Group{State: "Empty"},
 			Group{
 				State:      "Empty",
+				Lag:        1,
 				Partitions: []GroupPartition{{Topic: "orders", End: at(4), Committed: at(3), Start: at(0), Lag: at(1)}},
 			},
 			[]string{"The group has no members, so it is not consuming; it is 1 record behind."},

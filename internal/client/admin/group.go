@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/lag"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -75,7 +76,7 @@ type Group struct {
 	Coordinator int32            `json:"coordinator"`
 	Epoch       int32            `json:"epoch,omitempty" show:"wide"`            // consumer groups only
 	TargetEpoch int32            `json:"assignment_epoch,omitempty" show:"wide"` // the group epoch for which the target assignment was computed
-	Lag         int64            `json:"lag"`                                    // summed over all partitions
+	Lag         int64            `json:"lag"`                                    // as package lag defines it
 	Members     []Member         `json:"members" show:"rows=member"`
 	Partitions  []GroupPartition `json:"partitions" show:"rows=partition"`
 
@@ -104,7 +105,7 @@ type GroupPartition struct {
 	Start     *int64     `json:"start,omitempty" show:"wide"`
 	Stable    *int64     `json:"last_stable,omitempty" show:"wide"` // the last stable offset, where read_committed consumers stop
 	End       *int64     `json:"end,omitempty"`
-	Lag       *int64     `json:"lag,omitempty"`
+	Lag       *int64     `json:"lag,omitempty"` // nil without a committed offset, as in Kafka's tools
 	Member    string     `json:"member,omitempty"`
 	Pending   human.Bool `json:"pending,omitempty"` // an open transaction has a pending offset commit
 
@@ -114,16 +115,32 @@ type GroupPartition struct {
 // recordsFrom returns the number of records from an offset to the end, which must be known.
 func (p *GroupPartition) recordsFrom(offset int64) int64 { return p.gaps.Count(offset, *p.End) }
 
-// LagErr returns an error if the lag leaves out a partition whose end offset is unknown.
+// Offsets returns the offsets that determine a consumer group's lag in the partition.
+func (p *GroupPartition) Offsets() lag.Partition {
+	return lag.Partition{
+		Committed: lag.Offset(p.Committed),
+		Start:     lag.Offset(p.Start),
+		End:       lag.Offset(p.End),
+		Gaps:      p.gaps,
+	}
+}
+
+// LagErr returns an error if the lag leaves out a partition whose offsets are unknown.
 func (g *Group) LagErr() error {
 	for _, p := range g.Partitions {
-		if p.Committed != nil && p.End == nil {
-			return fmt.Errorf(
-				"the end offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader",
-				p.name(),
-				human.ShellWord(p.Topic),
-			)
+		if _, known := p.Offsets().Records(); known || p.Committed == nil && g.Type == shareGroup {
+			continue
 		}
+		which := "end"
+		if p.End != nil {
+			which = "start"
+		}
+		return fmt.Errorf(
+			"the %s offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader",
+			which,
+			p.name(),
+			human.ShellWord(p.Topic),
+		)
 	}
 	return nil
 }
@@ -151,8 +168,8 @@ func (ps PartitionSet) count() int {
 	return n
 }
 
-// lag returns the total lag of the partitions whose lag is known.
-func (g *Group) lag() int64 {
+// committedLag returns the known lag in the partitions that have a committed offset.
+func (g *Group) committedLag() int64 {
 	var sum int64
 	for _, p := range g.Partitions {
 		if p.Lag != nil {
@@ -315,8 +332,10 @@ func (c *Client) readOffsets(ctx context.Context, g *Group) error {
 			if o, ok := pending.Lookup(t.Topic, p); ok {
 				s.Pending = human.Bool(errors.Is(o.Err, kerr.UnstableOffsetCommit))
 			}
-			if s.Committed != nil && s.End != nil {
-				s.Lag = new(s.recordsFrom(*s.Committed))
+			records, known := s.Offsets().Records()
+			g.Lag += records
+			if known && s.Committed != nil {
+				s.Lag = &records
 			}
 			for _, m := range g.Members {
 				if m.Assigned.has(t.Topic, p) {
@@ -326,7 +345,6 @@ func (c *Client) readOffsets(ctx context.Context, g *Group) error {
 			g.Partitions = append(g.Partitions, s)
 		}
 	}
-	g.Lag = g.lag()
 	return nil
 }
 

@@ -66,14 +66,16 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 		stalls = c.judgeStalls(ctx, first, second, interval, time.Now())
 		pace = c.measurePace(ctx, first, second, interval)
 	}
-	found = first.compare(second, interval, stalls, sync.OnceValue(func() *groupLog {
+	compared := first.compare(second, interval, stalls, sync.OnceValue(func() *groupLog {
 		l := c.readGroupLog(ctx, name)
 		unread = l.err
 		return l
 	}))
-	if pace.pace.over > 0 || !stalls.anyStalled() { // a stall already explains why the pace is unknown
+	found, remarks := splitByFix(compared)
+	if pace.pace.over > 0 || !stalls.anyStalledOrLate() { // a stall already explains why the pace is unknown
 		found = append(found, pace.findings(second)...)
 	}
+	found = append(found, remarks...)
 	found = append(found, second.uncommittedFindings()...)
 	if unread != nil {
 		found = append(found, Finding{
@@ -89,6 +91,18 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 		found = []Finding{{fmt.Sprintf("No problems found: the group is %s and has no lag.", second.State), ""}}
 	}
 	return found, err
+}
+
+// splitByFix separates the findings that need action from remarks, such as that a partition is progressing.
+func splitByFix(all []Finding) (faults, remarks []Finding) {
+	for _, f := range all {
+		if f.Fix != "" {
+			faults = append(faults, f)
+		} else {
+			remarks = append(remarks, f)
+		}
+	}
+	return faults, remarks
 }
 
 // compare returns the findings from two samples of a group, g and the later now, taken interval
@@ -123,8 +137,8 @@ func (g *Group) stateFindings(still bool, interval time.Duration, readLog func()
 	switch g.State {
 	case "Empty", "Dead":
 		what := "The group has no members, so it is not consuming"
-		if lag := g.lag(); lag > 0 {
-			what += "; it is " + g.behind(lag)
+		if g.Lag > 0 {
+			what += "; it is " + g.behind()
 		}
 		if g.Type == shareGroup {
 			return []Finding{

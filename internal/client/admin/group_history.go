@@ -99,6 +99,10 @@ func (h *commitHistory) patience(c *partitionCommits) (patience, usual time.Dura
 	return patience, usual
 }
 
+// isLate reports whether a wait has outlasted two of a group's usual commit intervals. That may be long before
+// its patience ends, but the group's earlier pace no longer describes it.
+func isLate(waited, usual time.Duration) bool { return usual > 0 && waited > max(minDelay, 2*usual) }
+
 // membersSince returns when the current members got their chance to consume: the last rebalance or,
 // for consumers that keep crashing, the first of a series with less than pause between them.
 func (h *commitHistory) membersSince(pause time.Duration) (since time.Time) {

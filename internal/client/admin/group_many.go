@@ -8,9 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Membership is the number of members of a group, and what the client may do with the group.
+// Membership is the number of members of a group, what they consume, and what the client may do with the group.
 type Membership struct {
 	Members    int
+	Topics     []string // subscribed to or assigned, in ascending order; empty for a share group
 	Operations []kmsg.ACLOperation
 }
 
@@ -38,28 +39,29 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 			classic.Groups = append(classic.Groups, g.Group)
 		}
 	}
-	add := func(name string, code int16, members int, operations int32) {
+	add := func(name string, code int16, members int, operations int32, topics []string) {
 		if code == 0 {
-			found[name] = Membership{members, kadm.DecodeACLOperations(operations)}
+			slices.Sort(topics)
+			found[name] = Membership{members, slices.Compact(topics), kadm.DecodeACLOperations(operations)}
 		}
 	}
 	// If some coordinators fail, the response still has the groups of the others.
 	if len(classic.Groups) > 0 {
 		resp, _ := classic.RequestWith(ctx, c.cl)
 		for _, g := range deref(resp).Groups {
-			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations, classicTopics(&g))
 		}
 	}
 	if len(consumer.Groups) > 0 {
 		resp, _ := consumer.RequestWith(ctx, c.cl)
 		for _, g := range deref(resp).Groups {
-			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations, consumerTopics(&g))
 		}
 	}
 	if len(share.GroupIDs) > 0 {
 		resp, _ := share.RequestWith(ctx, c.cl)
 		for _, g := range deref(resp).Groups {
-			add(g.GroupID, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+			add(g.GroupID, g.ErrorCode, len(g.Members), g.AuthorizedOperations, nil)
 		}
 	}
 	for coordinator, names := range streams { // the client does not split this request
@@ -68,10 +70,46 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 			IncludeAuthorizedOperations: true,
 		}).RequestWith(ctx, c.cl.Broker(int(coordinator)))
 		for _, g := range deref(resp).Groups {
-			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations)
+			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations, streamsTopics(&g))
 		}
 	}
 	return found
+}
+
+func classicTopics(g *kmsg.DescribeGroupsResponseGroup) (topics []string) {
+	if g.ProtocolType != "consumer" {
+		return nil
+	}
+	for _, m := range g.Members {
+		var subscription kmsg.ConsumerMemberMetadata
+		if subscription.ReadFrom(m.ProtocolMetadata) == nil {
+			topics = append(topics, subscription.Topics...)
+		}
+	}
+	return topics
+}
+
+func consumerTopics(g *kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
+	for _, m := range g.Members {
+		topics = append(topics, m.SubscribedTopics...)
+		for _, t := range m.Assignment.TopicPartitions { // those that match a regular expression
+			topics = append(topics, t.Topic)
+		}
+	}
+	return topics
+}
+
+func streamsTopics(g *kmsg.StreamsGroupDescribeResponseGroup) (topics []string) {
+	if len(g.Members) == 0 {
+		return nil
+	}
+	for _, s := range deref(g.Topology).Subtopologies {
+		topics = append(topics, s.SourceTopics...)
+		for _, t := range s.RepartitionSourceTopics {
+			topics = append(topics, t.Topic)
+		}
+	}
+	return topics
 }
 
 // DeleteGroups deletes groups, and waits for their coordinators. The result has the error of each group whose

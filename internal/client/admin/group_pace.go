@@ -32,6 +32,7 @@ const (
 type pace struct {
 	read, written int64
 	over          time.Duration
+	writtenTo     map[model.TopicPartition]int64
 }
 
 func (p pace) losing() bool  { return float64(p.written) > paceMargin*float64(p.read) }
@@ -67,12 +68,10 @@ type checkpoint struct {
 
 // measurePace finds out whether a running group keeps up with the producers. The samples are interval apart.
 func (c *Client) measurePace(ctx context.Context, was, now *Group, interval time.Duration) paceReport {
-	if now.Lag == 0 {
+	if now.committedLag() == 0 {
 		return paceReport{}
 	}
-	worst := slices.MaxFunc(now.Partitions, func(a, b GroupPartition) int {
-		return cmp.Compare(deref(a.Lag), deref(b.Lag))
-	})
+	worst := now.slowest()
 	offset, behind := worst.next()
 	if !behind {
 		return paceReport{}
@@ -100,6 +99,13 @@ func (c *Client) measurePace(ctx context.Context, was, now *Group, interval time
 	return report
 }
 
+// slowest returns the partition with the most lag. The group must have a partition.
+func (g *Group) slowest() GroupPartition {
+	return slices.MaxFunc(g.Partitions, func(a, b GroupPartition) int {
+		return cmp.Compare(deref(a.Lag), deref(b.Lag))
+	})
+}
+
 // paceFromHistory completes a report from the group's recent commits, if there are enough of them.
 func (c *Client) paceFromHistory(
 	ctx context.Context, g *Group, worst model.TopicPartition, now time.Time, report paceReport,
@@ -110,7 +116,11 @@ func (c *Client) paceFromHistory(
 	}
 	patience, usual := history.patience(new(deref(history.partitions[worst])))
 	times, ok := history.paceTimes()
-	if !ok || now.Sub(times[2]) > patience { // a group that has stopped committing has no pace
+	if !ok {
+		return report, false
+	}
+	silent := isLate(now.Sub(history.recent[len(history.recent)-1].at), usual)
+	if silent || now.Sub(times[2]) > patience { // a group that has stopped committing has no pace
 		return report, false
 	}
 	var points [3]checkpoint
@@ -203,13 +213,14 @@ func (c *Client) checkpointAt(ctx context.Context, g *Group, h *commitHistory, a
 
 // paceBetween compares two checkpoints in the partitions that both have.
 func (g *Group) paceBetween(from, to checkpoint) pace {
-	sum := pace{over: to.at.Sub(from.at)}
+	sum := pace{over: to.at.Sub(from.at), writtenTo: make(map[model.TopicPartition]int64)}
 	for _, p := range g.Partitions {
 		firstEnd, inFirst := from.end[p.id()]
 		lastEnd, inLast := to.end[p.id()]
 		if inFirst && inLast {
 			sum.read += p.gaps.Count(from.committed[p.id()], to.committed[p.id()])
-			sum.written += p.gaps.Count(firstEnd, lastEnd)
+			sum.writtenTo[p.id()] = p.gaps.Count(firstEnd, lastEnd)
+			sum.written += sum.writtenTo[p.id()]
 		}
 	}
 	return sum
@@ -228,17 +239,18 @@ func (r paceReport) findings(g *Group) []Finding {
 	if r.age > 0 {
 		age = fmt.Sprintf(" The oldest unread record of %s is %v old.", r.partition, r.age.Round(time.Second))
 	}
-	state := "The group is " + g.behind(g.Lag)
+	state := "The group is " + g.behind()
+	skew, fix := r.pace.bottleneck(g)
 	switch {
 	case r.slow:
 		return []Finding{{
-			fmt.Sprintf("The group is too slow, so its lag of %d is growing: %v.%s", g.Lag, r.pace, age),
-			g.fixSlow(),
+			fmt.Sprintf("The group is too slow, so its lag of %d is growing: %v%s.%s", g.Lag, r.pace, skew, age),
+			fix,
 		}}
 	case r.pace.gaining():
 		return []Finding{{fmt.Sprintf("%s and is catching up: %v.%s", state, r.pace, age), ""}}
 	case r.pace.over > 0:
-		return []Finding{{fmt.Sprintf("%s and is not catching up: %v.%s", state, r.pace, age), g.fixSlow()}}
+		return []Finding{{fmt.Sprintf("%s and is not catching up: %v%s.%s", state, r.pace, skew, age), fix}}
 	case r.age > 0:
 		return []Finding{{
 			fmt.Sprintf("%s.%s Too few recent commits are known to show whether the lag is growing; "+
@@ -254,17 +266,7 @@ func (r paceReport) problems(g *Group) []Problem {
 	if !r.slow {
 		return nil
 	}
-	what := fmt.Sprintf("group %s is too slow, so its lag of %d is growing: %v", g.Group, g.Lag, r.pace)
-	return []Problem{{Warn, what, g.fixSlow()}}
-}
-
-func (g *Group) fixSlow() string {
-	const faster = "make the consumers process records faster"
-	size := human.Count(len(g.Members), "member", "members") + " for " +
-		human.Count(len(g.Partitions), "partition", "partitions")
-	if len(g.Members) < len(g.Partitions) {
-		return fmt.Sprintf("start more consumers (the group has %s), or %s", size, faster)
-	}
-	return fmt.Sprintf("%s, or add partitions with `ottla topic alter TOPIC --partitions N` and "+
-		"start more consumers (the group has %s)", faster, size)
+	skew, fix := r.pace.bottleneck(g)
+	what := fmt.Sprintf("group %s is too slow, so its lag of %d is growing: %v%s", g.Group, g.Lag, r.pace, skew)
+	return []Problem{{Warn, what, fix}}
 }

@@ -20,9 +20,9 @@ type stallReport struct {
 	missing error
 }
 
-func (r stallReport) anyStalled() bool {
+func (r stallReport) anyStalledOrLate() bool {
 	for _, v := range r.verdicts {
-		if v.progress == stalled {
+		if v.progress == stalled || isLate(v.waited, v.usual) {
 			return true
 		}
 	}
@@ -153,6 +153,7 @@ func (c *Client) recheckDoubtful(
 		); ok && o.Err == nil && o.At != s.committed {
 			v := verdicts[s.partition]
 			v.progress = notDue
+			v.waited = 0
 			verdicts[s.partition] = v
 		}
 	}
@@ -284,6 +285,12 @@ func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Find
 		return Finding{
 			fmt.Sprintf("%s. Whether a commit is overdue is unknown, because %v.", state, r.missing), fixUndecided,
 		}
+	case v.progress == notDue && isLate(v.waited, v.usual):
+		return Finding{
+			fmt.Sprintf("%s. It may be stalled: it %s.", state, v.overdue()),
+			fmt.Sprintf("check again in %v; until then it may only be a pause",
+				max(time.Second, (v.patience-v.waited).Round(time.Second))),
+		}
 	case v.progress == notDue && v.usual > 0:
 		return Finding{
 			fmt.Sprintf("%s. It commits about every %v, and the next commit is not overdue.",
@@ -291,7 +298,7 @@ func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Find
 			"",
 		}
 	case v.progress == notDue:
-		return Finding{state + ". A commit is not overdue yet.", ""}
+		return Finding{fmt.Sprintf("%s. A commit is not overdue yet; check again in %v.", state, minPatience), ""}
 	case p.Committed == nil:
 		return Finding{
 			state + ".",

@@ -8,11 +8,11 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// A partition without a committed offset has no lag, because the client's auto.offset.reset decides where
-// the group starts. Its records may be unread all the same, so every summary of a group mentions them.
+// All records of a partition without a committed offset count as lag, although the client's auto.offset.reset
+// may skip them. So every summary of a group mentions them.
 
-// Uncommitted describes the records that the group's lag leaves out because their partitions have no
-// committed offset. It returns "" if there are none.
+// Uncommitted describes the part of the group's lag that is in partitions without a committed offset. It
+// returns "" if there is none.
 func (g *Group) Uncommitted() string {
 	return describeUncommitted(g.uncommitted())
 }
@@ -46,7 +46,7 @@ func describeUncommitted(partitions []GroupPartition) string {
 	if len(partitions) == 1 {
 		predicate = "has no committed offset and holds"
 	}
-	return fmt.Sprintf("%s %s %s, which the lag does not include",
+	return fmt.Sprintf("%s %s %s, which the lag includes",
 		subject, predicate, human.Count(records, "record", "records"))
 }
 
@@ -59,20 +59,32 @@ func (g *Group) uncommittedFindings() []Finding {
 	case len(g.Members) > 0: // the findings about the partitions have the fixes
 		return []Finding{{what + ".", ""}}
 	}
-	first := g.uncommitted()[0]
+	var flags strings.Builder
+	var topic string
+	for _, p := range g.uncommitted() { // they are sorted by topic
+		if p.Topic == topic {
+			fmt.Fprintf(&flags, ",%d", p.Partition)
+		} else {
+			fmt.Fprintf(&flags, " --topic %s:%d", p.Topic, p.Partition)
+		}
+		topic = p.Topic
+	}
 	return []Finding{{
 		what + ".",
 		fmt.Sprintf("a consumer reads such records with auto.offset.reset=earliest, and skips them with latest; "+
-			"to decide now, run `ottla group reset-offsets %s --topic %s:%d` with --to-earliest or --to-latest",
-			human.ShellWord(g.Group), first.Topic, first.Partition),
+			"to decide now, run `ottla group reset-offsets %s%s --to-earliest --execute`, or the same with --to-latest",
+			human.ShellWord(g.Group), flags.String()),
 	}}
 }
 
-// behind returns the lag in words. It is a lower bound if the lag leaves out records.
-func (g *Group) behind(lag int64) string {
-	text := human.Count(lag, "record", "records") + " behind"
-	if len(g.uncommitted()) > 0 {
+// behind returns the lag in words.
+func (g *Group) behind() string {
+	text := human.Count(g.Lag, "record", "records") + " behind"
+	switch {
+	case g.LagErr() != nil:
 		return "at least " + text
+	case len(g.uncommitted()) > 0:
+		return "up to " + text
 	}
 	return text
 }

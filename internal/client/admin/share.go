@@ -142,7 +142,7 @@ func (c *Client) readShareOffsets(ctx context.Context, g *Group) error {
 			g.Partitions = append(g.Partitions, p)
 		}
 	}
-	g.Lag = g.lag()
+	g.Lag = g.committedLag()
 	return nil
 }
 

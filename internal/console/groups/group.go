@@ -74,6 +74,8 @@ func describe(r *web.Request) (*snapshot, error) {
 					Offset:    *p.Committed,
 					Lag:       *p.Lag,
 				})
+			} else if g.Type != "share" {
+				commits = append(commits, inventory.NewCommit(p.Topic, p.Partition, p.Offsets()))
 			}
 		}
 
@@ -177,7 +179,7 @@ func (s *snapshot) figures() []ui.Figure {
 		seconds := min(float64(s.Lag)/-rate, maxSeconds)
 		direction.Note = "done in " + age(time.Duration(seconds)*time.Second)
 	}
-	partial := s.LagErr() != nil || s.Uncommitted() != ""
+	partial := s.LagErr() != nil
 	return []ui.Figure{
 		{Label: "Lag in records", Value: []ui.Node{ui.If(partial, "≥ "), ui.Int(s.Lag)}},
 		{Label: "Time behind", Value: s.delay.showPartial(s.Lag, partial)},

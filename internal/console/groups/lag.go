@@ -89,7 +89,7 @@ func (d delay) showPartial(lag int64, partial bool) ui.Node {
 	return d.show(lag)
 }
 
-const partialLag = "The lag leaves out partitions without a committed offset or a known end offset"
+const partialLag = "The lag leaves out partitions whose offsets are unknown"
 
 // show formats the delay of a group whose lag in records is known.
 func (d delay) show(lag int64) ui.Node {

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/lag"
 )
 
 // groupsPerRequest limits the size of an OffsetFetch request.
@@ -30,20 +31,30 @@ func Groups(r *web.Request) ([]admin.ListedGroup, error) {
 	})
 }
 
-// Commit is a committed offset, or the start offset of a share group. Lag is -1 if it is unknown.
+// Commit is the offset from which a group's lag in a partition counts: its committed offset, the log start
+// offset if it has none, or the start offset of a share group. Lag is -1 if it is unknown.
 type Commit struct {
 	Topic       string
 	Partition   int32
 	Offset, Lag int64
 }
 
-// GroupLag is how far a group is behind, in the partitions for which it has committed offsets.
+// NewCommit returns the Commit for a consumer group's offsets in a partition.
+func NewCommit(topic string, partition int32, offsets lag.Partition) Commit {
+	records, known := offsets.Records()
+	if !known {
+		records = -1
+	}
+	return Commit{Topic: topic, Partition: partition, Offset: offsets.From(), Lag: records}
+}
+
+// GroupLag is how far a group is behind, as package lag defines it.
 type GroupLag struct {
 	admin.ListedGroup
 	Commits []Commit
 	Topics  map[string]int64 // the lag by topic
 	Lag     int64
-	Partial bool       // Lag leaves out partitions whose end offset is unknown, or that have records but no commit
+	Partial bool       // Lag leaves out partitions whose offsets are unknown
 	Trend   []ui.Point // of Lag
 }
 
@@ -68,7 +79,7 @@ func Lags(r *web.Request) (*ClusterLags, error) {
 		if len(groups) == 0 && err != nil {
 			return nil, err
 		}
-		l := readLags(ctx, r.Kafka, c, groups, cmp.Or(last.Load(), new(ClusterLags)))
+		l := readLags(ctx, r, c, groups, cmp.Or(last.Load(), new(ClusterLags)))
 		last.Store(l)
 		return l, nil
 	})
@@ -76,9 +87,10 @@ func Lags(r *web.Request) (*ClusterLags, error) {
 }
 
 func readLags(
-	ctx context.Context, cl *kgo.Client, c *Cluster, groups []admin.ListedGroup, previous *ClusterLags,
+	ctx context.Context, r *web.Request, c *Cluster, groups []admin.ListedGroup, previous *ClusterLags,
 ) *ClusterLags {
-	l := &ClusterLags{Groups: fetchCommits(ctx, cl, c, groups), ByTopic: map[string][]*GroupLag{}}
+	l := &ClusterLags{Groups: fetchCommits(ctx, r.Kafka, c, groups), ByTopic: map[string][]*GroupLag{}}
+	l.addSubscriptions(ctx, r.Admin, c)
 	var topics []*Topic
 	for _, g := range l.Groups {
 		for name := range g.Topics {
@@ -90,29 +102,21 @@ func readLags(
 	}
 
 	// The end offsets are read after the commits, so that no commit is beyond its end.
-	ends, gaps := ListEnds(ctx, cl, topics)
+	var starts map[string][]Offset
+	var listing sync.WaitGroup
+	listing.Go(func() { starts = ListOffsets(ctx, r.Kafka, topics, Earliest) })
+	ends, gaps := ListEnds(ctx, r.Kafka, topics)
+	listing.Wait()
 	now := time.Now()
 	for name, g := range l.Groups {
-		committed := make(map[model.TopicPartition]bool, len(g.Commits))
-		for i := range g.Commits {
-			commit := &g.Commits[i]
-			committed[model.TopicPartition{Topic: commit.Topic, Partition: commit.Partition}] = true
-			end := ends[commit.Topic]
-
-			// A share group already has its lag, if the broker knows it.
-			if commit.Lag < 0 && int(commit.Partition) < len(end) && end[commit.Partition].Offset >= 0 {
-				commit.Lag = gaps.Of(commit.Topic, commit.Partition).Count(commit.Offset, end[commit.Partition].Offset)
+		g.count(c, func(topic string, partition int32) lag.Partition {
+			return lag.Partition{
+				Committed: lag.None,
+				Start:     offsetOf(starts[topic], partition),
+				End:       offsetOf(ends[topic], partition),
+				Gaps:      gaps.Of(topic, partition),
 			}
-			g.Partial = g.Partial || commit.Lag < 0
-			g.Lag += max(0, commit.Lag)
-			g.Topics[commit.Topic] += max(0, commit.Lag)
-		}
-		for topic := range g.Topics {
-			for p, end := range ends[topic] {
-				uncommitted := g.Type != "share" && !committed[model.TopicPartition{Topic: topic, Partition: int32(p)}]
-				g.Partial = g.Partial || uncommitted && end.Offset > 0
-			}
-		}
+		})
 		if before := previous.Groups[name]; before != nil {
 			g.Trend = before.Trend
 		}
@@ -125,6 +129,62 @@ func readLags(
 		})
 	}
 	return l
+}
+
+// addSubscriptions adds the topics of c that members consume, since a group may have committed nothing in them.
+func (l *ClusterLags) addSubscriptions(ctx context.Context, a *admin.Client, c *Cluster) {
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
+	var running []admin.ListedGroup
+	for _, g := range l.Groups {
+		if g.Type != "share" && g.State != "Empty" {
+			running = append(running, g.ListedGroup)
+		}
+	}
+	members := a.DescribeMemberships(ctx, running)
+	for _, listed := range running {
+		g := l.Groups[listed.Group]
+		m, described := members[g.Group]
+		g.Partial = g.Partial || !described
+		for _, topic := range m.Topics {
+			if c.Topic(topic) != nil {
+				g.Topics[topic] = 0
+			}
+		}
+	}
+}
+
+func offsetOf(offsets []Offset, partition int32) int64 {
+	if int(partition) >= len(offsets) {
+		return lag.None
+	}
+	return offsets[partition].Offset
+}
+
+// count fills in the group's lag. logOf returns the offsets of a partition, without a committed one.
+func (g *GroupLag) count(c *Cluster, logOf func(topic string, partition int32) lag.Partition) {
+	committed := make(map[model.TopicPartition]bool, len(g.Commits))
+	for i := range g.Commits {
+		commit := &g.Commits[i]
+		committed[model.TopicPartition{Topic: commit.Topic, Partition: commit.Partition}] = true
+		if commit.Lag < 0 { // a share group already has its lag, if the broker knows it
+			offsets := logOf(commit.Topic, commit.Partition)
+			offsets.Committed = commit.Offset
+			*commit = NewCommit(commit.Topic, commit.Partition, offsets)
+		}
+	}
+	for topic := range g.Topics {
+		for _, p := range c.Topic(topic).Partitions {
+			if g.Type != "share" && !committed[model.TopicPartition{Topic: topic, Partition: p.Partition}] {
+				g.Commits = append(g.Commits, NewCommit(topic, p.Partition, logOf(topic, p.Partition)))
+			}
+		}
+	}
+	for _, commit := range g.Commits {
+		g.Partial = g.Partial || commit.Lag < 0
+		g.Lag += max(0, commit.Lag)
+		g.Topics[commit.Topic] += max(0, commit.Lag)
+	}
 }
 
 // fetchCommits fetches the offsets of many groups per request, from all coordinators in parallel.
@@ -221,6 +281,7 @@ func newGroupLag(
 			t = byID[rt.TopicID]
 		}
 		for _, p := range rt.Partitions {
+			g.Partial = g.Partial || t != nil && p.ErrorCode != 0
 			if t != nil && p.ErrorCode == 0 && p.Offset >= 0 && p.Partition >= 0 {
 				g.Commits = append(g.Commits, Commit{Topic: t.Name, Partition: p.Partition, Offset: p.Offset, Lag: -1})
 				g.Topics[t.Name] = 0

@@ -68,6 +68,8 @@ type OffsetOwner interface {
 	// Subscribed reports whether the group consumes a topic, which protects its offsets from expiry
 	// and deletion.
 	Subscribed(topic string) bool
+	// Subscriptions returns the topics for which Subscribed is true, in any order.
+	Subscriptions() []string
 }
 
 // Groups is the Machine's table of groups, as a Kind sees it.

@@ -89,6 +89,8 @@ func (toyOwner) MayFetch(member string, _ int32) *kerr.Error {
 
 func (o toyOwner) Subscribed(string) bool { return o.size > 0 }
 
+func (o toyOwner) Subscriptions() []string { return nil }
+
 // toyHarness has a topic t and a toy group g with one member.
 type toyHarness struct{ *harness }
 

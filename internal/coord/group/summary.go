@@ -1,6 +1,9 @@
 package group
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
@@ -25,6 +28,11 @@ type Summary struct {
 	ID, Kind, State string
 	Members         int
 	Committed       []Committed // unordered
+	// Subscribed has the topics that the members consume, in any order and possibly repeated. It is empty
+	// for a group that does not commit offsets.
+	Subscribed []string
+	// Unknown has the topics in which the group's position could not be read. The Machine leaves it empty.
+	Unknown []string
 }
 
 // Committed is one committed offset.
@@ -42,6 +50,7 @@ func (m *Machine) summarize() coord.Result {
 		} else if g.other != nil {
 			s.Members = g.other.Size()
 		}
+		s.Subscribed = g.subscribedTopics()
 		for topic, parts := range g.offsets.topics {
 			for p, o := range parts {
 				s.Committed = append(s.Committed, Committed{
@@ -52,4 +61,19 @@ func (m *Machine) summarize() coord.Result {
 		all = append(all, s)
 	}
 	return coord.Result{Response: &SummaryResponse{Groups: all}}
+}
+
+func (g *group) subscribedTopics() []string {
+	if owner, ok := g.other.(OffsetOwner); ok {
+		return owner.Subscriptions()
+	}
+	if g.consumer == nil {
+		topics, _ := g.classic.subscriptions()
+		return slices.Collect(maps.Keys(topics))
+	}
+	topics := slices.Collect(maps.Keys(g.consumer.names))
+	for regex := range g.consumer.regexes {
+		topics = append(topics, g.consumer.patterns[regex].topics...)
+	}
+	return topics
 }

@@ -207,6 +207,14 @@ func (g *streamsGroup) Subscribed(topic string) bool {
 	return len(g.members) > 0 && g.readers[topic] != ""
 }
 
+// Subscriptions implements group.OffsetOwner.
+func (g *streamsGroup) Subscriptions() []string {
+	if len(g.members) == 0 {
+		return nil
+	}
+	return slices.Collect(maps.Keys(g.readers))
+}
+
 // readersOf returns the ID of the first subtopology that reads each topic.
 func readersOf(t *record.StreamsGroupTopologyValue) map[string]string {
 	readers := map[string]string{}

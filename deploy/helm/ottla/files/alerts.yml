@@ -226,12 +226,13 @@ groups:
           description: 'It blocks read_committed consumers. Find it with `ottla txn find-hanging` and abort it with `ottla txn abort`.'
       - alert: OttlaGroupBehind
         # The lag of a working group rises between its commits, so compare its lowest values.
-        expr: 'sum by (group) (min_over_time(ottla_group_lag[15m])) > 100000 and sum by (group) (min_over_time(ottla_group_lag[15m])) > sum by (group) (min_over_time(ottla_group_lag[15m] offset 15m))'
+        # A group that has never committed may store its offsets elsewhere, and is left out.
+        expr: 'sum by (group) (min_over_time(ottla_group_lag[15m])) > 100000 and sum by (group) (min_over_time(ottla_group_lag[15m])) > sum by (group) (min_over_time(ottla_group_lag[15m] offset 15m)) and on (group) ottla_group_committed_offset'
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'group {{ $labels.group }} has a growing lag of {{ $value }} records'
-          description: 'Add consumers, up to the number of partitions. `ottla group describe` shows the assignment.'
+          description: '`ottla group explain` shows whether more consumers, more partitions or another key would help.'
       - alert: OttlaGroupStalled
         # The lag has grown for 10 minutes without a commit, in a group that has committed at least 80 times
         # in the last 4 hours. A group that commits more rarely gets 3 hours.
@@ -249,12 +250,20 @@ groups:
           summary: 'group {{ $labels.group }} has members and lag on {{ $labels.topic }}, but has stopped committing'
           description: '`ottla group explain` names the member and the record.'
       - alert: OttlaGroupAbandoned
-        expr: 'sum by (group) (ottla_group_lag) > 0 unless on (group) ottla_group_members'
+        expr: 'sum by (group) (ottla_group_lag > 0) unless on (group) ottla_group_members'
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: 'group {{ $labels.group }} has a lag of {{ $value }} records and no members'
           description: 'Its consumers are not running. Delete the group if it is no longer needed.'
+      - alert: OttlaGroupLagUnknown
+        # Only NaN differs from itself.
+        expr: 'count by (topic) (ottla_group_lag != ottla_group_lag)'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'the lag of {{ $value }} groups on {{ $labels.topic }} is unknown, so the alerts on it cannot fire'
+          description: 'A leader of the topic, or a share coordinator, is missing or does not respond. Run `ottla doctor`.'
       - alert: OttlaFewFilesLeft
         expr: 'process_open_fds{job="ottla"} / process_max_fds{job="ottla"} > 0.8'
         for: 5m
