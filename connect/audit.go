@@ -47,6 +47,14 @@ type OffsetCounter interface {
 	CountOffsets(ctx context.Context, partition TopicPartition, from, to int64) (int64, error)
 }
 
+// A PartitionCounter is a SinkTask that can tell whether a record is ordered with all others of its topic. The worker's
+// is one.
+type PartitionCounter interface {
+	// CountPartitions returns the current number of a topic's partitions, including those of other tasks. It sends a
+	// request, and may be called only during Put.
+	CountPartitions(ctx context.Context, topic string) (int32, error)
+}
+
 // An EpochReader is a SinkTask with which a sink can tell whether a log still has a record that it once wrote.
 // The worker's is one.
 type EpochReader interface {

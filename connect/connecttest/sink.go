@@ -13,6 +13,13 @@ type SinkTask struct {
 	Rejected []*connect.SinkRecord
 	// Losses has the message of each lasting warning, by partition and kind, such as "orders-0 truncate".
 	Losses map[string]string
+	// Partitions is the number of partitions of each topic. Zero means one.
+	Partitions int32
+}
+
+// CountPartitions implements connect.PartitionCounter.
+func (t *SinkTask) CountPartitions(context.Context, string) (int32, error) {
+	return max(t.Partitions, 1), nil
 }
 
 // ReportLoss implements connect.LossReporter.

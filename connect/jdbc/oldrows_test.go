@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // announcing gives a record the header that says what the old rows have in a column of integers.
@@ -142,7 +143,27 @@ func lastingWarnings(d *db) {
 	d.exec("ALTER TABLE ottla_sink_warnings DROP COLUMN connector")
 	w = d.sink(debeziumSink, replica())
 	rename(w, "v")
-	w.wantWarnings("this warning ends with the task")
+	w.wantWarnings()
+	if !strings.Contains(w.Losses["v-0 oldrows"], "the renamed column") {
+		w.Errorf("got the losses %q, want the one that the database has not taken", w.Losses)
+	}
+
+	// The worker's warning ends when the last of the columns is filled.
+	d.exec("DROP TABLE t")
+	twice := newTopic("t", id, required("code", connect.TypeInt64), required("rank", connect.TypeInt64))
+	w = d.sink(debeziumSink, replica())
+	w.put(newTopic("t", id).row(1), twice.row(2, 20, 2))
+	w.wantLoss("unfilled", "is required")
+	await := func(what string, record connect.Record, done func() bool) {
+		wait.Until(w, what, func() bool { // the sink checks a column only from time to time
+			w.put(record)
+			return done()
+		})
+	}
+	await("the other column", coded.row(1, 10), func() bool {
+		return strings.Contains(w.Losses["t-0 unfilled"], `"rank"`)
+	})
+	await("the end of the warning", twice.row(1, 10, 1), func() bool { return len(w.Losses) == 0 })
 }
 
 func documentEvents(d *db) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 const placeholder = "__debezium_unavailable_value"
@@ -18,6 +19,7 @@ func sinkTests() map[string]func(*db) {
 		"modes": insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints,
 		"evolve": evolution, "names": hostileNames,
 		"types": confluentTypes, "semantic": semanticTypes, "envelopes": envelopes, "toast": unavailableValues,
+		"placeholders": updatesWithOnlyPlaceholders, "rekeyed": flattenedRowWithANewKey,
 		"old": oldRows, "lasting": lastingWarnings, "documents": documentEvents, "truncated": skippedEvents,
 		"bad": badRows, "setup": setUpErrors,
 		"shared": tableOfAnotherTask, "json": structAsJSON,
@@ -253,6 +255,9 @@ func envelopes(d *db) {
 	copied := t.event("t", nil, nil)
 	copied.Headers = []connect.Header{{Name: connect.PartitionsHeader, Value: "2"}}
 	d.wantError(d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"}).try(copied), "several partitions")
+	w := d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"})
+	w.Partitions = 2
+	d.wantError(w.try(t.event("t", nil, nil)), "several partitions") // as Debezium writes it
 	d.want("SELECT * FROM shop_public_t", "4|d")
 	d.sink(debeziumSink, replica(), props{
 		"table.name.format": "x_${source.table}", "field.exclude.list": "shop.public.t:name",
@@ -300,6 +305,31 @@ func rowsWithoutTheirLargeValue(d *db) {
 	w.wantLoss("unchanged", `lacks the value of column "doc"`)
 	w.put(t.event("r", 4, 3, "a"))
 	w.wantLoss("", "")
+}
+
+// An update that has nothing to set still shows that its row is missing.
+func updatesWithOnlyPlaceholders(d *db) {
+	for _, doc := range []connect.Field{field("doc", connect.TypeString), required("doc", connect.TypeString)} {
+		t := newTopic("t", field("id", connect.TypeInt64), doc)
+		w := d.sink(debeziumSink, replica())
+		w.put(t.event("c", 1, "a"), t.event("u", 1, placeholder))
+		w.wantLoss("", "")
+		w.put(t.event("u", 1, placeholder), t.event("u", 2, placeholder))
+		d.want("SELECT * FROM t", "1|a")
+		w.wantLoss("unchanged", "missing row")
+		d.exec("DROP TABLE t")
+	}
+}
+
+// Without its envelope, only a header tells the row of a new key from an update of a missing row.
+func flattenedRowWithANewKey(d *db) {
+	t := newTopic("t", field("id", connect.TypeInt64), field("n", connect.TypeInt64), field("doc", connect.TypeString))
+	moved := t.row(2, 1, placeholder)
+	moved.Headers = []connect.Header{{Name: change.OldKeyHeader, Value: "1"}}
+	w := d.sink(confluentSink, upserts())
+	w.put(t.row(1, 1, "a"), t.tombstone(1), moved)
+	d.want("SELECT id, n, doc FROM t", "2|1|NULL")
+	w.wantLoss("unchanged", `lacks the value of column "doc"`)
 }
 
 // After a crash, only a row without a key is written twice. The record's offset can be that key.

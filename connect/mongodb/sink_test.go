@@ -23,13 +23,18 @@ const (
 // put gives records to a new sink task, which tolerates errors as the configuration specifies.
 func (d *database) put(config properties, records ...connect.Record) (*connecttest.SinkTask, error) {
 	d.Helper()
+	task := &connecttest.SinkTask{Tolerate: config["errors.tolerance"] == "all"}
+	return task, d.putAs(task, config, records...)
+}
+
+func (d *database) putAs(task connect.SinkTask, config properties, records ...connect.Record) error {
+	d.Helper()
 	c := connector(sinkClass)
 	config = merged(properties{"connection.uri": d.server.URI, "database": d.name}, config)
-	task := &connecttest.SinkTask{Tolerate: config["errors.tolerance"] == "all"}
 	sink, err := c.Sink(d.Context(), connecttest.Env(d, c.Config, config), task)
 	d.check(err)
 	defer sink.Close()
-	return task, sink.Put(d.Context(), connecttest.SinkRecords(0, records...))
+	return sink.Put(d.Context(), connecttest.SinkRecords(0, records...))
 }
 
 // values returns records of the topic c.
@@ -268,6 +273,7 @@ func truncateEmptiesOnlyIfAsked(d *database) {
 		_, err := d.put(merged(handler, more), truncate)
 		wantError(d, err, "got a truncate event")
 	}
+	wantError(d, d.putAs(&connecttest.SinkTask{Partitions: 2}, truncating, truncate), "several partitions")
 	truncate.Headers = []connect.Header{{Name: connect.PartitionsHeader}}
 	_, err = d.put(truncating, truncate)
 	wantError(d, err, "several partitions")

@@ -109,6 +109,11 @@ func TestSkippedChangesAreReported(t *testing.T) {
 	truncate.Headers = []connect.Header{{Name: change.PartitionsHeader}}
 	s.put(truncate)
 	contains(t, s.worker.Losses, "several partitions")
+
+	clear(s.worker.Losses)
+	s.worker.Partitions = 2
+	s.put(event("t", 1, "t", "null")) // as Debezium writes it
+	contains(t, s.worker.Losses, "several partitions")
 }
 
 func TestAnUpdateWithoutItsLargeValueIsALossUntilTheRowIsReplaced(t *testing.T) {

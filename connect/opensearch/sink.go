@@ -32,6 +32,7 @@ const (
 type sink struct {
 	*cluster
 	env       connect.Env
+	task      connect.SinkTask
 	bad       *badrecord.Handler
 	losses    *badrecord.Losses
 	builder   builder
@@ -55,6 +56,7 @@ type topic struct {
 
 func newSink(env connect.Env, task connect.SinkTask, settings *settings) *sink {
 	s := &sink{env: env, bad: badrecord.New(env, task), builder: builder{settings: settings}, bulkBytes: maxBulkBytes}
+	s.task = task
 	s.losses = badrecord.NewLosses(task)
 	s.cluster = newCluster(settings, func(cause error) {
 		s.retries.Add(1)
@@ -157,6 +159,14 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		)
 	case a == nil:
 		return nil, nil
+	case a.op == opTruncate:
+		isUnordered, err := badrecord.IsUnordered(ctx, s.task, r)
+		if isUnordered {
+			s.skipTruncate(r, t.index, "the topic has several partitions, and the others may have later rows")
+		}
+		if isUnordered || err != nil {
+			return nil, err
+		}
 	}
 	if !t.created {
 		if err := s.create(ctx, t.index); err != nil {
@@ -217,8 +227,7 @@ func (s *sink) action(r *connect.SinkRecord, t *topic) (*action, *connect.Schema
 		return nil, nil, nil
 	case e.op == change.Truncate:
 		if reason := s.cannotTruncate(r, t.topicSettings); reason != "" {
-			s.losses.Report(r, lossTruncate, fmt.Sprintf("the truncate event in %v was skipped, because %s; index %s "+
-				"keeps the rows that its table has lost, so delete them", r.Origin, reason, t.index))
+			s.skipTruncate(r, t.index, reason)
 			return nil, nil, nil
 		}
 	}

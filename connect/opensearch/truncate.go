@@ -8,7 +8,6 @@ import (
 	"net/url"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/data/change"
 )
 
 // scrollTimeout is how long the cluster keeps a search between two of its pages.
@@ -19,12 +18,15 @@ func (s *settings) cannotTruncate(r *connect.SinkRecord, t topicSettings) string
 	switch {
 	case t.index != indexName(r.Origin.Topic):
 		return "the index is not named after the topic, so it may have other documents too"
-	case hasHeader(r, change.PartitionsHeader):
-		return "the topic has several partitions, and the others may have later rows"
 	case s.versionHeader != "":
 		return "external.version.header leaves open which documents are older"
 	}
 	return ""
+}
+
+func (s *sink) skipTruncate(r *connect.SinkRecord, index, reason string) {
+	s.losses.Report(r, lossTruncate, fmt.Sprintf("the truncate event in %v was skipped, because %s; index %s "+
+		"keeps the rows that its table has lost, so delete them", r.Origin, reason, index))
 }
 
 // page is a part of a search's result.

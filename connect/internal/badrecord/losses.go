@@ -35,8 +35,13 @@ func NewLosses(task connect.SinkTask) *Losses {
 
 // Report warns of a skipped record that no later one makes up for.
 func (l *Losses) Report(r *connect.SinkRecord, kind, message string) {
+	l.ReportIn(r.Origin.TopicPartition, kind, message)
+}
+
+// ReportIn is Report for a loss that is not that of one record.
+func (l *Losses) ReportIn(tp connect.TopicPartition, kind, message string) {
 	if l.reporter != nil {
-		l.reporter.ReportLoss(r.Origin.TopicPartition, kind, message)
+		l.reporter.ReportLoss(tp, kind, message)
 	}
 }
 
@@ -85,7 +90,7 @@ func (l *Losses) Refresh(r *connect.SinkRecord, kinds ...string) {
 		l.keys--
 		if len(keys.offsets) == 0 && !keys.incomplete {
 			delete(l.outdated[tp], kind)
-			l.retract(tp, kind)
+			l.Retract(tp, kind)
 		}
 	}
 }
@@ -100,12 +105,13 @@ func (l *Losses) Truncate(r *connect.SinkRecord) {
 		if keys.last < r.Origin.Offset {
 			l.keys -= len(keys.offsets)
 			delete(l.outdated[tp], kind)
-			l.retract(tp, kind)
+			l.Retract(tp, kind)
 		}
 	}
 }
 
-func (l *Losses) retract(tp connect.TopicPartition, kind string) {
+// Retract ends the warning of a kind, unless an earlier task has stored it.
+func (l *Losses) Retract(tp connect.TopicPartition, kind string) {
 	if l.reporter != nil {
 		l.reporter.RetractLoss(tp, kind)
 	}

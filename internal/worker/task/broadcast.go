@@ -17,7 +17,7 @@ import (
 // broadcast produces a record to every partition of its topic. r.Done receives the outcome of the
 // last copy. The caller holds s.mu.
 func (s *source) broadcast(ctx context.Context, o *outgoing, r *connect.SourceRecord) error {
-	count, err := s.partitionCount(ctx, o.Topic)
+	count, err := partitionCount(ctx, s.producer, o.Topic)
 	if err != nil {
 		return fmt.Errorf("cannot list the partitions of topic %s: %w", o.Topic, err)
 	}
@@ -67,12 +67,12 @@ func (s *source) copyOf(o *outgoing) *outgoing {
 
 // partitionCount returns the current number of a topic's partitions. A topic that does not exist
 // has no earlier records, and counts as having one.
-func (s *source) partitionCount(ctx context.Context, topic string) (int32, error) {
+func partitionCount(ctx context.Context, client *kgo.Client, topic string) (int32, error) {
 	requested := kmsg.NewMetadataRequestTopic()
 	requested.Topic = &topic
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = append(request.Topics, requested)
-	response, err := request.RequestWith(ctx, s.producer)
+	response, err := request.RequestWith(ctx, client)
 	if err != nil {
 		return 0, err
 	}

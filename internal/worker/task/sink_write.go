@@ -160,3 +160,10 @@ func (s *sink) put(ctx context.Context, records []*connect.SinkRecord) error {
 	defer s.Meter.await(waitingForSink)()
 	return s.sink.Put(ctx, records)
 }
+
+// CountPartitions implements connect.PartitionCounter.
+func (s *sink) CountPartitions(ctx context.Context, topic string) (int32, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	return partitionCount(ctx, s.client(), topic)
+}

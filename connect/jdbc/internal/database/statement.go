@@ -31,6 +31,9 @@ type Statement struct {
 	// OtherIndex marks an upsert in MySQL that can match a row through another unique index than the
 	// key's. Write then returns ErrOtherRow if that row has another key.
 	OtherIndex bool
+	// Unchanged is a column that an update without other columns than the key's sets to itself. Such an update
+	// only shows whether its rows exist.
+	Unchanged string
 }
 
 // Binding is a column of a statement.
@@ -63,6 +66,18 @@ func (s *Statement) each(d Dialect, first, end int, format, separator string) st
 		parts = append(parts, fmt.Sprintf(format, d.Quote(s.Columns[i].Column), value))
 	}
 	return strings.Join(parts, separator)
+}
+
+// updateAssignments returns what an update does to a row.
+func (s *Statement) updateAssignments(d Dialect) string {
+	if s.Keys < len(s.Columns) {
+		return s.each(d, s.Keys, len(s.Columns), "%[1]s = %[2]s", ", ")
+	}
+	column := d.Quote(s.Unchanged)
+	if d == Postgres {
+		return column + " = t." + column
+	}
+	return column + " = " + column
 }
 
 func (s *Statement) onConflict(d Dialect) string {
@@ -123,7 +138,7 @@ func (s *Statement) postgresSQL() string {
 		return "DELETE FROM " + table + " AS t USING " + rows + " WHERE " +
 			s.each(d, 0, s.Keys, "t.%[1]s = %[2]s", " AND ") + s.postgresCollisions(rows)
 	case Update:
-		return "UPDATE " + table + " AS t SET " + s.each(d, s.Keys, n, "%[1]s = %[2]s", ", ") + " FROM " + rows +
+		return "UPDATE " + table + " AS t SET " + s.updateAssignments(d) + " FROM " + rows +
 			" WHERE " + s.each(d, 0, s.Keys, "t.%[1]s = %[2]s", " AND ") + s.postgresCollisions(rows)
 	}
 	return "INSERT INTO " + table + " AS t (" + s.each(d, 0, n, "%[1]s", ", ") + ") OVERRIDING SYSTEM VALUE SELECT " +
@@ -145,7 +160,7 @@ func (s *Statement) valuesSQL(d Dialect, rows int) string {
 	case s.Op == Delete:
 		return "DELETE FROM " + table + " WHERE " + repeat("("+where+")", " OR ")
 	case s.Op == Update:
-		return "UPDATE " + table + " SET " + s.each(d, s.Keys, n, "%[1]s = %[2]s", ", ") + " WHERE " + where
+		return "UPDATE " + table + " SET " + s.updateAssignments(d) + " WHERE " + where
 	}
 	return "INSERT INTO " + table + " (" + s.each(d, 0, n, "%[1]s", ", ") + ") VALUES " +
 		repeat("("+s.each(d, 0, n, "%[2]s", ", ")+")", ", ") + s.onConflict(d)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
@@ -51,23 +52,13 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	case strings.HasSuffix(name, "CloudEvents.Envelope"):
 		return e, false, badRecordf("CloudEvents are not supported; use a converter that keeps Debezium's envelope")
 	case rowchange.IsEnvelopeSchema(name, func(field string) bool { return value.Schema.Index(field) >= 0 }):
-		e, ok, err = s.envelope(value)
-		if ok && e.op == database.Truncate && slices.ContainsFunc(r.Headers, marksCopy) {
-			return e, false, badRecordf(
-				"the truncate event is in a topic with several partitions, so it could remove " +
-					"later rows of the others; use a topic with one partition, or set truncate.enabled=false",
-			)
-		}
-		return e, ok, err
+		return s.envelope(value)
 	}
 	return event{op: s.op, row: value, created: slices.ContainsFunc(r.Headers, marksNewKey)}, true, nil
 }
 
 // marksNewKey reports whether a header shows that the row has had another key, also without its envelope.
 func marksNewKey(h connect.Header) bool { return h.Name == rowchange.OldKeyHeader }
-
-// marksCopy reports whether a header shows that other partitions have the same record.
-func marksCopy(h connect.Header) bool { return h.Name == connect.PartitionsHeader }
 
 // isString reports whether the value is a string that becomes one column. It has no field for a key.
 func (s *sink) isString(r *connect.SinkRecord) bool {
@@ -168,6 +159,11 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	if !ok {
 		return change{}, s.skip(r, e)
 	}
+	if e.op == database.Truncate {
+		if err := s.checkTruncate(ctx, r); err != nil {
+			return change{}, err
+		}
+	}
 	id := shapeID{topic: r.Topic, op: e.op}
 	if strings.Contains(s.tableFormat, "${source.") {
 		if r.Value == nil { // the delete event before the tombstone has named the table
@@ -193,6 +189,15 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		return change{}, err
 	}
 	return s.encodeChange(r, e, sh, key, row)
+}
+
+// checkTruncate returns an error unless a truncate event may empty its table.
+func (s *sink) checkTruncate(ctx context.Context, r *connect.SinkRecord) error {
+	if isUnordered, err := badrecord.IsUnordered(ctx, s.task, r); !isUnordered {
+		return err
+	}
+	return badRecordf("the truncate event is in a topic with several partitions, so it could remove " +
+		"later rows of the others; use a topic with one partition, or set truncate.enabled=false")
 }
 
 // skip reports an event that leaves the table different from its source, unless the config chooses that.

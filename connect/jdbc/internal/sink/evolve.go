@@ -176,7 +176,7 @@ func (s *sink) checkUnfilled(ctx context.Context) {
 		found, err := s.anyRow(ctx, c.table, s.conn.Quote(c.name)+" IS NULL")
 		s.unfilled[c] = time.Now().Add(restFactor * time.Since(start))
 		if found || err != nil {
-			s.warnOfLoss(c.warning())
+			s.warnOfLoss(lossUnfilled, c.warning())
 		} else if s.forgetWarning(ctx, c.warning()) == nil {
 			delete(s.unfilled, c)
 		}

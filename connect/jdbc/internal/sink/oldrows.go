@@ -177,6 +177,7 @@ func (s *sink) vanishedColumn(table *database.Table, h *history) string {
 }
 
 func (s *sink) warnOfOldRows(table database.TableID, column, reason string) {
-	s.warnOfLoss(fmt.Sprintf("table %v: the old rows may lack their values in the added column %q: %s; %s",
-		table, column, reason, readAgain))
+	message := fmt.Sprintf("table %v: the old rows may lack their values in the added column %q: %s; %s",
+		table, column, reason, readAgain)
+	s.warnOfLoss(lossOldRows, message)
 }

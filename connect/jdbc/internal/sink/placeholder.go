@@ -31,20 +31,20 @@ var errMissingRow = errors.New("a row to update does not exist")
 // becomes an update, because it would add a missing row with nulls.
 func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
 	var fields []field
-	isRequired := false
 	for i, f := range sh.fields {
 		if !slices.Contains(unavailable, i) {
 			fields = append(fields, f)
-		} else if f.column.NotNull && !f.column.HasDefault {
-			isRequired = true
 		}
 	}
 	op := sh.statement.Op
-	// An update needs a column to set, and an upsert that omits a required one fails even if the row exists.
-	if !created && (len(fields) > sh.keys || isRequired) {
+	if !created {
 		op = database.Update
 	}
-	return s.statement(op, sh.statement.Table, fields, sh.keys, op != sh.statement.Op)
+	st := s.statement(op, sh.statement.Table, fields, sh.keys, op != sh.statement.Op)
+	if st != nil && op == database.Update && len(fields) == sh.keys {
+		st.Unchanged = sh.fields[unavailable[0]].column.Name
+	}
+	return st
 }
 
 // skipMissing warns of an update whose row the table lacks. That is no bad record, because after a restart an update

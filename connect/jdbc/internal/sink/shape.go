@@ -268,7 +268,7 @@ func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 
 // statement returns the one statement with these attributes, or nil for an update of no column.
 func (s *sink) statement(op database.Op, table database.TableID, fields []field, keys int, mustExist bool) *statement {
-	if op == database.Update && len(fields) == keys {
+	if op == database.Update && len(fields) == keys && !mustExist {
 		return nil
 	}
 	st := &statement{database.Statement{Op: op, Table: table, Keys: keys}, mustExist}

@@ -193,7 +193,7 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 	}
 	changes, err := s.changes(ctx, records, mode)
 	if err == nil {
-		err = s.syncWarnings(ctx)
+		err = s.syncWarnings(ctx, records)
 	}
 	if err != nil || len(changes) == 0 {
 		return err
@@ -223,7 +223,7 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 	s.noteCommitted(changes)
 	s.checkUnfilled(ctx)
 	// An error must not repeat the committed records. The next attempt stores what is left.
-	if s.syncWarnings(ctx) != nil {
+	if s.syncWarnings(ctx, records) != nil {
 		_ = s.Close()
 	}
 	return nil

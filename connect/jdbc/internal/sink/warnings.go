@@ -16,11 +16,14 @@ import (
 // A warning about a condition, such as a column that cannot be widened, ends with the task, because the next task
 // meets the condition again. A loss shows in no later record, so its warning is stored. That of a skipped record goes
 // with the record's offset. That of an added column's old rows goes into the target database, because the column is
-// added only once: after a crash before the next offset commit, the repeated record would not raise it again.
+// added only once: after a crash before the next offset commit, the repeated record would not raise it again. Only
+// if the database does not take it, it goes with an offset too.
 
 // The kinds of the warnings that are stored with an offset.
 const (
 	lossDelete    = "delete"
+	lossOldRows   = "oldrows"
+	lossUnfilled  = "unfilled"
 	lossPatch     = "patch"
 	lossRounded   = "rounded"
 	lossUnchanged = "unchanged"
@@ -37,38 +40,49 @@ const (
 
 type warnings struct {
 	conditions []string
-	stored     []string // the losses in warningsTable
-	pending    []string // the losses that are yet to be stored
-	unstored   []string // the losses that the database has not taken
+	stored     []string     // the losses in warningsTable
+	pending    []columnLoss // those that are yet to be stored
+	reported   []columnLoss // those that the database has not taken, and the worker has
 	loaded     time.Time
 }
 
+// A columnLoss is the warning about the old rows of an added column.
+type columnLoss struct {
+	kind, message string
+	partition     connect.TopicPartition // with whose offset the worker stores it
+}
+
 func (w *warnings) has(message string) bool {
+	isIt := func(l columnLoss) bool { return l.message == message }
 	return slices.Contains(w.conditions, message) || slices.Contains(w.stored, message) ||
-		slices.Contains(w.pending, message) || slices.Contains(w.unstored, message)
+		slices.ContainsFunc(w.pending, isIt) || slices.ContainsFunc(w.reported, isIt)
 }
 
 // warn logs a condition once, and keeps it in the task's status.
-func (s *sink) warn(message string) { s.addWarning(&s.warnings.conditions, message) }
-
-// warnOfLoss is warn for a loss that is stored in warningsTable.
-func (s *sink) warnOfLoss(message string) { s.addWarning(&s.warnings.pending, message) }
-
-func (s *sink) addWarning(list *[]string, message string) {
+func (s *sink) warn(message string) {
 	if !s.warnings.has(message) {
-		*list = append(*list, message)
+		s.warnings.conditions = append(s.warnings.conditions, message)
+		s.env.Log.Warn(message)
+		s.report("")
+	}
+}
+
+// warnOfLoss is warn for a loss that syncWarnings stores.
+func (s *sink) warnOfLoss(kind, message string) {
+	if !s.warnings.has(message) {
+		s.warnings.pending = append(s.warnings.pending, columnLoss{kind: kind, message: message})
 		s.env.Log.Warn(message)
 		s.report("")
 	}
 }
 
 func (s *sink) report(activity string) {
-	all := slices.Concat(s.warnings.conditions, s.warnings.pending)
+	all := slices.Clone(s.warnings.conditions)
+	for _, l := range s.warnings.pending {
+		all = append(all, l.message)
+	}
 	for _, message := range s.warnings.stored {
 		all = append(all, message+"; then delete this warning from the table "+warningsTable)
-	}
-	for _, message := range s.warnings.unstored {
-		all = append(all, message+"; this warning ends with the task, which cannot write the table "+warningsTable)
 	}
 	if more := len(all) - maxWarnings; more > 0 {
 		all = append(all[:maxWarnings], fmt.Sprintf("%d more warnings are in the worker's log", more))
@@ -84,19 +98,24 @@ func (s *sink) warningsID() database.TableID {
 }
 
 // syncWarnings stores the new losses, and from time to time sees what the user and other tasks have changed. It must
-// not be called in a transaction.
-func (s *sink) syncWarnings(ctx context.Context) error {
+// not be called in a transaction. The records are those of the current Put, whose partitions the task owns.
+func (s *sink) syncWarnings(ctx context.Context, records []*connect.SinkRecord) error {
 	w := &s.warnings
 	if len(w.pending) == 0 && time.Since(w.loaded) < catalogLifetime {
 		return nil
 	}
-	for len(w.pending) > 0 {
-		message := w.pending[0]
-		if err := s.storeWarning(ctx, message); database.IsTransient(err) || ctx.Err() != nil {
+	if len(w.pending) > 0 {
+		defer s.report("")
+	}
+	for len(w.pending) > 0 && len(records) > 0 {
+		l := w.pending[0]
+		if err := s.storeWarning(ctx, l.message); database.IsTransient(err) || ctx.Err() != nil {
 			return fmt.Errorf("cannot store a warning: %w", cmp.Or(err, ctx.Err()))
 		} else if err != nil {
-			s.env.Log.Warn("cannot store a warning", "table", warningsTable, "error", err)
-			w.unstored = append(w.unstored, message)
+			s.env.Log.Info("the warning is stored with the offsets instead", "table", warningsTable, "error", err)
+			l.partition = records[0].Origin.TopicPartition
+			w.reported = append(w.reported, l)
+			s.losses.ReportIn(l.partition, l.kind, l.message)
 		}
 		w.pending = w.pending[1:]
 	}
@@ -153,7 +172,7 @@ func (s *sink) loadWarnings(ctx context.Context) error {
 		s.env.Log.Debug("cannot read the stored warnings", "table", warningsTable, "error", err)
 	}
 	s.warnings.loaded = time.Now()
-	if !slices.Equal(stored, s.warnings.stored) || len(s.warnings.unstored) > 0 {
+	if !slices.Equal(stored, s.warnings.stored) {
 		s.warnings.stored = stored
 		s.report("")
 	}
@@ -169,8 +188,18 @@ func (s *sink) forgetWarning(ctx context.Context, message string) error {
 			return err
 		}
 	}
-	for _, list := range []*[]string{&w.stored, &w.pending, &w.unstored} {
-		*list = slices.DeleteFunc(*list, func(other string) bool { return other == message })
+	isIt := func(l columnLoss) bool { return l.message == message }
+	w.stored = slices.DeleteFunc(w.stored, func(other string) bool { return other == message })
+	w.pending = slices.DeleteFunc(w.pending, isIt)
+	if i := slices.IndexFunc(w.reported, isIt); i >= 0 {
+		ended := w.reported[i]
+		s.losses.Retract(ended.partition, ended.kind)
+		w.reported = slices.Delete(w.reported, i, i+1)
+		for _, other := range w.reported { // the worker has one warning for all columns of a kind
+			if other.kind == ended.kind {
+				s.losses.ReportIn(other.partition, other.kind, other.message)
+			}
+		}
 	}
 	s.report("")
 	return nil

@@ -8,7 +8,6 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 	"ottla.dev/ottla/internal/data/change"
@@ -205,10 +204,9 @@ func applyRowEvent(r *record, code change.Code, key, event bson.D) ([]write, err
 
 // checkTruncate returns an error unless a truncate event may delete all documents of its collection. Only the user
 // knows whether applications or other connectors write to it too.
-func (t *topic) checkTruncate(r *record) error {
-	isCopy := func(h connect.Header) bool { return h.Name == change.PartitionsHeader }
+func (t *topic) checkTruncate(isUnordered bool) error {
 	switch {
-	case slices.ContainsFunc(r.Headers, isCopy):
+	case isUnordered:
 		return fmt.Errorf("got a truncate event in a topic with several partitions, and %w", errSourceRemoved)
 	case t.cfg.String(reader.DropProperty) != reader.DropTruncate:
 		return fmt.Errorf("got a truncate event, and without %s=%s %w",

@@ -28,6 +28,7 @@ type record struct {
 	placeholder *change.Placeholder // of its topic
 	hasOwnID    bool                // its _id was generated, so no other record has it
 	keeps       bool                // one of its writes keeps stored values
+	truncates   bool                // its write deletes all documents
 }
 
 func newRecord(r *connect.SinkRecord) *record {

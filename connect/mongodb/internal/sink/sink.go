@@ -46,7 +46,13 @@ func Open(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.
 	if err != nil {
 		return nil, err
 	}
-	return &sink{env: env, client: c, bad: badrecord.New(env, task), losses: badrecord.NewLosses(task)}, nil
+	return &sink{
+		env:    env,
+		task:   task,
+		client: c,
+		bad:    badrecord.New(env, task),
+		losses: badrecord.NewLosses(task),
+	}, nil
 }
 
 // The kinds of the sink's lasting warnings.
@@ -57,6 +63,7 @@ const (
 
 type sink struct {
 	env    connect.Env
+	task   connect.SinkTask
 	client *client.Client
 	bad    *badrecord.Handler
 	losses *badrecord.Losses
@@ -120,6 +127,15 @@ func (p *put) run(ctx context.Context) error {
 		}
 		planned := newRecord(r)
 		namespace, models, invalid := t.plan(planned)
+		if planned.truncates {
+			isUnordered, err := badrecord.IsUnordered(ctx, p.task, r)
+			if err != nil {
+				return err
+			}
+			if invalid = t.checkTruncate(isUnordered); invalid != nil {
+				models = nil
+			}
+		}
 		limit := int(t.cfg.Int("max.batch.size"))
 		full := limit > 0 && len(p.batch.models) >= limit
 		if invalid != nil || full || t != p.batch.topic || namespace != p.batch.namespace {

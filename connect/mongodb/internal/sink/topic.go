@@ -198,7 +198,8 @@ func (t *topic) writes(r *record) ([]write, error) {
 	if t.handler != nil {
 		writes, err := t.handler(r)
 		if len(writes) == 1 && writes[0].operation == deleteAll {
-			return writes, t.checkTruncate(r)
+			r.truncates = true
+			return writes, nil
 		}
 		if t.cfg.Bool("change.data.capture.handler.remove.null.values") {
 			writes = removeNulls(writes)
