@@ -9,6 +9,6 @@ type TableSink interface {
 	Sink
 	// NeedsAllRows reports whether the sink keeps the latest row of each key of a topic, and can get those rows only
 	// from its records. It is called before the first record of a topic for which the connector has no offset,
-	// and after a topic has lost records or has been created again.
+	// after a topic has lost records or has been created again, and for fetches whose offsets have gaps.
 	NeedsAllRows(ctx context.Context, topic string) (bool, error)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -43,17 +44,25 @@ type lossRig struct {
 	received []string
 	blocked  chan struct{} // Put waits until it is closed
 	opening  chan struct{} // a new task waits until it is closed
+	putTime  time.Duration // how long each Put takes
 }
 
 func lossTest(t *testing.T, nodes int, run func(*lossRig)) {
 	t.Helper()
+	lossTestWith(t, nodes, nil, run)
+}
+
+func lossTestWith(t *testing.T, nodes int, more memcluster.Props, run func(*lossRig)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := memcluster.Start(t, nodes, memcluster.Props{
+		brokers := memcluster.Props{
 			"offsets.topic.replication.factor":         strconv.Itoa(nodes),
 			"transaction.state.log.replication.factor": strconv.Itoa(nodes),
 			"offsets.topic.num.partitions":             "1",
 			"transaction.state.log.num.partitions":     "1",
-		})
+		}
+		maps.Copy(brokers, more)
+		c := memcluster.Start(t, nodes, brokers)
 		c.CreateTopic("in", 2, nil)
 		r := &lossRig{T: t, cluster: c, admin: c.Admin()}
 		r.startWorker()
@@ -98,20 +107,24 @@ func (r *lossRig) startWorker() {
 	r.check(err)
 }
 
+// pass lets fake time pass.
+func (*lossRig) pass(d time.Duration) { time.Sleep(d) }
+
 func (r *lossRig) restartWorker() {
 	r.check(r.worker.Close(r.Context()))
 	r.startWorker()
 	time.Sleep(settled)
 }
 
-// lossySink reports a loss for the value "lose", and retracts it for "repair".
+// lossySink reports a loss for the value "lose", and retracts it for "repair". For "count", it
+// reports the number of partitions.
 type lossySink struct {
 	rig        *lossRig
 	task       connect.SinkTask
 	keepsTable bool
 }
 
-func (s lossySink) Put(_ context.Context, records []*connect.SinkRecord) error {
+func (s lossySink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	s.rig.mu.Lock()
 	blocked := s.rig.blocked
 	for _, record := range records {
@@ -121,11 +134,16 @@ func (s lossySink) Put(_ context.Context, records []*connect.SinkRecord) error {
 	if blocked != nil {
 		<-blocked
 	}
+	time.Sleep(s.rig.putTime)
 	reporter, _ := s.task.(connect.LossReporter)
 	for _, record := range records {
 		switch record.Value {
 		case "lose":
 			reporter.ReportLoss(record.Origin.TopicPartition, "own", "a change was skipped")
+		case "count":
+			counter, _ := s.task.(connect.PartitionCounter)
+			count, err := counter.CountPartitions(ctx, record.Topic)
+			reporter.ReportLoss(record.Origin.TopicPartition, "own", fmt.Sprint(count, " partitions, ", err))
 		case "repair":
 			reporter.RetractLoss(record.Origin.TopicPartition, "own")
 		}
@@ -532,5 +550,28 @@ func TestOnlyItsOwnTaskRetractsTheLossOfASink(t *testing.T) {
 		r.restartWorker()
 		r.produce(0, "lose", "repair")
 		r.expect("RUNNING", "a change was skipped")
+	})
+}
+
+func TestASinkCountsThePartitionsOfAllTasks(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.configure("tasks.max", "2")
+		r.produce(0, "count")
+		r.expect("RUNNING", "2 partitions, <nil>")
+	})
+}
+
+func TestANewLossIsCommittedAtOnce(t *testing.T) {
+	lossTest(t, 1, func(r *lossRig) {
+		r.configure()
+		producer := r.producer()
+		for partition := range int32(2) { // a periodic commit can follow at most one of them
+			record := &kgo.Record{Topic: "in", Partition: partition, Value: []byte("lose")}
+			r.check(producer.ProduceSync(r.Context(), record).FirstErr())
+			time.Sleep(time.Second)
+			committed, err := r.admin.FetchOffsets(r.Context(), "connect-c")
+			r.check(err)
+			contains(r.T, committed["in"][partition].Metadata, "a change was skipped")
+		}
 	})
 }

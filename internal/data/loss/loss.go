@@ -34,6 +34,9 @@ type Ledger struct {
 	Warnings []Warning `json:"warnings,omitempty"`
 	// Adopted means that a sink's offset was committed without a ledger, and that no task has checked it yet.
 	Adopted bool `json:"adopted,omitempty"`
+	// CompleteMs is a time, in Unix milliseconds, at which a sink that keeps a table could not have missed a tombstone
+	// after its offset. It is 0 if that is unknown, or if the sink has written nothing of the partition.
+	CompleteMs int64 `json:"complete,omitempty"`
 }
 
 // A Warning describes the latest loss of one kind.

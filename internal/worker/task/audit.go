@@ -17,7 +17,7 @@ const noOffset = -1
 
 // An audit finds the records that a sink does not get because they have been deleted, and those that it got before a
 // truncation removed them. It compares positions with the start of the log, so the gaps that compaction and aborted
-// transactions leave do not count. It is guarded by sink.mu.
+// transactions leave do not count; a tombstoneWatch judges those. It is guarded by sink.mu.
 //
 // It also commits offsets for partitions without records. Otherwise a later task could not tell records that
 // were deleted unread from those that were deleted before the connector existed.
@@ -26,7 +26,8 @@ type audit struct {
 	auditor    auditor
 	losses     *losses // the auditor, or nil if the sink is its own
 	partitions map[connect.TopicPartition]*auditedPartition
-	lister     startLister
+	lister     lister[logStarts]
+	tombstones *tombstoneWatch // nil unless the sink can keep a table, and has losses
 }
 
 // An auditor acts on what an audit finds. The methods are those of connect.AuditingSink.
@@ -47,6 +48,7 @@ type auditedPartition struct {
 	// expected is the lowest offset that the first record can have, unless the log was truncated. It is noOffset after
 	// that record.
 	expected int64
+	complete completeness // used by the tombstoneWatch
 }
 
 func newAudit(s *sink) *audit {
@@ -57,7 +59,18 @@ func newAudit(s *sink) *audit {
 	}
 	a.losses = newLosses(s)
 	a.auditor = a.losses
+	if tables, ok := s.sink.(connect.TableSink); ok {
+		a.tombstones = &tombstoneWatch{audit: a, tables: tables, topics: map[string]compaction{}}
+	}
 	return a
+}
+
+// stop ends the background requests after the last poll.
+func (a *audit) stop() {
+	a.lister.stop()
+	if a.tombstones != nil {
+		a.tombstones.lister.stop()
+	}
 }
 
 // assign reads the metadata of the group's offsets for new partitions. The caller does not hold sink.mu.
@@ -82,6 +95,9 @@ func (a *audit) assign(ctx context.Context, offsets map[string]map[int32]kgo.Off
 		a.losses.assign(metadata)
 	}
 	a.lister.reset()
+	if a.tombstones != nil {
+		a.tombstones.lister.reset()
+	}
 	return nil
 }
 
@@ -147,9 +163,17 @@ func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
 				if err := a.check(ctx, tp, topic.TopicID, min(f.LogStartOffset, first)); err != nil {
 					return err
 				}
+				if a.tombstones != nil {
+					if err := a.tombstones.check(ctx, tp, f); err != nil {
+						return err
+					}
+				}
 				p.next = f.Records[len(f.Records)-1].Offset + 1
 			}
 		}
+	}
+	if a.tombstones != nil {
+		a.tombstones.follow(ctx)
 	}
 	return a.checkIdle(ctx, fetches.NumRecords() == 0)
 }
@@ -222,6 +246,9 @@ func (a *audit) resume(ctx context.Context, tp connect.TopicPartition, topicID [
 	if err != nil {
 		return err
 	}
+	if a.tombstones != nil {
+		a.tombstones.resume(tp, logStart)
+	}
 	p.resumed = true
 	p.topicID = topicID
 	a.task.Meter.setTopicID(tp.Topic, topicID)
@@ -277,6 +304,9 @@ func (a *audit) toCommit(tp connect.TopicPartition) (_ kgo.EpochOffset, metadata
 func (a *audit) extend(
 	ctx context.Context, offsets map[connect.TopicPartition]kgo.EpochOffset,
 ) (_ context.Context, committed func()) {
+	if a.tombstones != nil {
+		a.tombstones.advance()
+	}
 	metadata := map[connect.TopicPartition]string{}
 	for tp := range a.partitions {
 		offset, text, differs := a.toCommit(tp)
@@ -311,5 +341,5 @@ func (a *audit) hasWork() bool {
 			return true
 		}
 	}
-	return a.lister.result != nil
+	return a.lister.result != nil || (a.tombstones != nil && a.tombstones.hasWork())
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -15,50 +14,16 @@ import (
 // A consumer that has fallen behind the start of a log moves there without an error, and only its next record shows
 // that. This file checks the partitions that have none.
 
-// A startLister lists the start offsets in the background, because a partition that is offline would block the polls.
-type startLister struct {
-	startedAt time.Time
-	result    chan logStarts // nil unless a listing is under way
-	cancel    context.CancelFunc
-	running   sync.WaitGroup
-}
-
 // logStarts lacks what could not be listed, which a later listing tries again.
 type logStarts struct {
 	topics  kadm.TopicDetails
 	offsets kadm.ListedOffsets
 }
 
-func (l *startLister) start(ctx context.Context, admin *kadm.Client, topics []string) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	result := make(chan logStarts, 1)
-	l.startedAt = time.Now()
-	l.result = result
-	l.cancel = cancel
-	l.running.Go(func() {
-		defer cancel()
-		var listed logStarts
-		listed.topics, _ = admin.ListTopics(ctx, topics...)
-		listed.offsets, _ = admin.ListStartOffsets(ctx, topics...)
-		result <- listed
-	})
-}
-
-// reset discards the listing that is under way, which may be of a topic that has been created again since.
-func (l *startLister) reset() {
-	if l.cancel != nil {
-		l.cancel()
-	}
-	l.startedAt = time.Time{}
-	l.result = nil
-}
-
-// stop ends the listing after the last poll.
-func (l *startLister) stop() {
-	if l.cancel != nil {
-		l.cancel()
-	}
-	l.running.Wait()
+func listStarts(ctx context.Context, admin *kadm.Client, topics []string) (listed logStarts) {
+	listed.topics, _ = admin.ListTopics(ctx, topics...)
+	listed.offsets, _ = admin.ListStartOffsets(ctx, topics...)
+	return listed
 }
 
 // checkIdle uses a listing that has finished, or starts one if it is due. isEmpty means that the poll had no records.
@@ -81,7 +46,10 @@ func (a *audit) checkIdle(ctx context.Context, isEmpty bool) error {
 		}
 	}
 	if len(topics) > 0 {
-		a.lister.start(ctx, kadm.NewClient(a.task.client()), slices.Collect(maps.Keys(topics)))
+		admin := kadm.NewClient(a.task.client())
+		a.lister.start(ctx, func(ctx context.Context) logStarts {
+			return listStarts(ctx, admin, slices.Collect(maps.Keys(topics)))
+		})
 	}
 	return nil
 }

@@ -146,7 +146,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	defer s.rester.running.Wait()
 	var background sync.WaitGroup
 	defer background.Wait()
-	defer s.audit.lister.stop()
+	defer s.audit.stop()
 	if s.audit.losses != nil {
 		background.Go(func() { s.audit.losses.preview(running) })
 	}
@@ -201,7 +201,8 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 			return err
 		}
 		limit = nextPollLimit(limit, most, fetches.NumRecords(), time.Since(started), budget)
-		if !time.Now().Before(commitAt) {
+		hasNewLoss := s.audit.losses != nil && s.audit.losses.takeRaised()
+		if hasNewLoss || !time.Now().Before(commitAt) {
 			s.mu.Lock()
 			_ = s.commit() // after a failure, the next commit sends the same offsets
 			s.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -19,6 +20,7 @@ const (
 	lossDeleted   = "deleted"
 	lossTruncated = "truncated"
 	lossRecreated = "recreated"
+	lossCompacted = "compacted"
 	// lossUndecided accompanies lossDeleted until a record shows whether the topic has change events.
 	lossUndecided = "undecided"
 )
@@ -35,6 +37,7 @@ type losses struct {
 	mu         sync.Mutex // a sink may report from several goroutines
 	partitions map[connect.TopicPartition]*partitionLosses
 	joined     bool // the task knows its partitions
+	raised     bool // a partition has got a warning of a new kind since takeRaised
 }
 
 type partitionLosses struct {
@@ -116,6 +119,28 @@ func (l *losses) hasWarnings(tp connect.TopicPartition) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.partitions[tp].Warnings) > 0
+}
+
+func (l *losses) has(tp connect.TopicPartition, kind string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.partitions[tp].Has(kind)
+}
+
+// completeAt returns the time of loss.Ledger.CompleteMs, or zero.
+func (l *losses) completeAt(tp connect.TopicPartition) time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if ms := l.partitions[tp].CompleteMs; ms != 0 {
+		return time.UnixMilli(ms)
+	}
+	return time.Time{}
+}
+
+func (l *losses) setCompleteAt(tp connect.TopicPartition, at time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.partitions[tp].CompleteMs = at.UnixMilli()
 }
 
 // endFirstCheck ends the exceptions that apply only to the offset at which the task has started.
@@ -236,10 +261,26 @@ func (l *losses) add(tp connect.TopicPartition, kind, message string) {
 	message = l.task.Redact(message)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p := l.partitions[tp]; p != nil && p.Add(kind, message) {
+	p := l.partitions[tp]
+	if p == nil {
+		return
+	}
+	before := len(p.Warnings)
+	if p.Add(kind, message) {
+		l.raised = l.raised || len(p.Warnings) > before
 		l.task.logLoss(message)
 		l.publish()
 	}
+}
+
+// takeRaised reports whether there is a new warning, which should be committed now: after a crash, the repeated
+// records need not raise it again.
+func (l *losses) takeRaised() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	raised := l.raised
+	l.raised = false
+	return raised
 }
 
 func (l *losses) retract(tp connect.TopicPartition, kind string) {
