@@ -219,7 +219,7 @@ func (u *upserter) withOldValue(
 	case !u.isCaptured(c) && f.Schema.Default == nil: // other documents or source tables lack the field
 	case f.Schema.Default == nil && !f.Schema.Optional:
 		reason = "it is NOT NULL, and its events show no default"
-	case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}):
+	case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}), f.Schema.Parameter(cdc.ComputedDefaultParameter) != "":
 		reason = "its default is a function"
 	case f.Schema.Default == nil && c.source.IsPostgres():
 		// Ottla's source has not always announced nulls.

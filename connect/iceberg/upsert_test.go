@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -315,6 +316,8 @@ func TestAddedColumns(t *testing.T) {
 	name := optionalField("name", connect.TypeString, nil)
 	now := optionalField("created", connect.TypeInt64, int64(0))
 	now.Schema.Name = "io.debezium.time.MicroTimestamp"
+	computed := optionalField("created", connect.TypeInt64, nil)
+	computed.Schema.Parameters = []connect.Parameter{{Name: cdc.ComputedDefaultParameter, Value: "true"}}
 	start := func(t *testing.T, properties ...string) (*rig, *testSink, *capturedTable) {
 		r := newRig(t)
 		table := newCapturedTable(t, id, name)
@@ -343,6 +346,7 @@ func TestAddedColumns(t *testing.T) {
 	})
 	for cause, columns := range map[string][]connect.Field{
 		"its default is a function": {id, name, now},
+		"is a function":             {id, name, computed},
 		"it is NOT NULL":            {id, name, requiredField("n", connect.TypeInt64)},
 		"the renamed column":        {id, optionalField("title", connect.TypeString, nil)},
 	} {

@@ -56,7 +56,10 @@ const (
 	maxWindowBytes = 128 << 20
 )
 
-var errTruncated = errors.New("the event is shorter than its content")
+var (
+	errTruncated = errors.New("the event is shorter than its content")
+	errEndOfLog  = errors.New("the server ended the binary log stream")
+)
 
 // event is an event of the binary log. Its body is valid until the next one is read.
 type event struct {
@@ -221,7 +224,7 @@ func (b *binlog) nextOuter() (event, error) {
 	if status := b.buffer[0]; status != mysql.OK_HEADER {
 		text, _ := io.ReadAll(io.LimitReader(&b.message, 4<<10)) // what has arrived is enough
 		if status != mysql.ERR_HEADER || len(text) < 8 {
-			return event{}, errors.New("the server ended the binary log stream")
+			return event{}, errEndOfLog
 		}
 		return event{}, &mysql.MyError{
 			Code:    binary.LittleEndian.Uint16(text),

@@ -187,6 +187,10 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 			return fmt.Errorf("invalid row of %s: %w", m.table.ID, errTruncated)
 		}
 		s.source.values[sourceRow] = int32(at.row)
+		if s.xaRow != nil {
+			s.source.values[sourceRow] = *s.xaRow
+			*s.xaRow++
+		}
 		c.Done = s.skip.stepOf(at)
 		c.Source = s.source.of(m.table.database, m.table.name)
 		var err error

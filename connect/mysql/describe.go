@@ -32,6 +32,7 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 	nameCase, _ := strconv.Atoi(v["lower_case_table_names"]) // 0 if it is unknown
 	definitions := ddl.NewCatalog(nameCase, v["character_set_server"])
 	definitions.MariaDB = s.mariaDB
+	var ids []cdc.TableID
 	for _, listed := range tables {
 		described, err := s.describeOne(c, definitions, listed.id)
 		if err != nil {
@@ -42,8 +43,9 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 				"to have them sent, set binlog_row_image=FULL"
 		}
 		all = append(all, described)
+		ids = append(ids, listed.id)
 	}
-	return all, nil
+	return all, s.AssignTopics(ctx, env, ids, all)
 }
 
 func (s *settings) describeOne(c *conn, definitions *ddl.Catalog, id cdc.TableID) (d connect.CapturedTable, _ error) {

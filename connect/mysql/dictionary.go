@@ -66,6 +66,7 @@ func (s *stream) decodeStatement(q query) (ddl.Statement, error) {
 		Database:           q.database,
 		ServerCharset:      s.collations[fmt.Sprint(q.serverCollation)],
 		NoBackslashEscapes: q.mode&noBackslashEscapes != 0,
+		RealAsFloat:        q.mode&realAsFloat != 0,
 		Strict:             q.mode&strictModes != 0,
 		Printed:            s.inTransaction,
 	}, nil

@@ -105,8 +105,14 @@ type query struct {
 	clientCollation, serverCollation uint64
 }
 
+// starts reports whether the statement starts with a text, in any case.
+func (q query) starts(prefix string) bool {
+	return len(q.text) >= len(prefix) && bytes.EqualFold(q.text[:len(prefix)], []byte(prefix))
+}
+
 // Bits of sql_mode.
 const (
+	realAsFloat        = 1 << 0
 	noBackslashEscapes = 1 << 20
 	strictModes        = 1<<21 | 1<<22 // STRICT_TRANS_TABLES and STRICT_ALL_TABLES
 )

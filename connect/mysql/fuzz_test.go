@@ -82,7 +82,6 @@ func FuzzEvents(f *testing.F) {
 			history:      &history{},
 		}
 		t.variables = variables{"gtid_mode": "ON"}
-		t.prepared = map[string]bool{}
 		t.dictionary.dial = func() (*conn, error) { return nil, errors.New("there is no server") }
 		t.resetCatalog()
 		_, _ = t.catalog.Apply(ddl.Statement{SQL: "CREATE TABLE d.t (c " + columns[int(column)%len(columns)][0] + ")"})

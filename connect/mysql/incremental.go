@@ -193,7 +193,6 @@ func (n *chunkReader) endSession() {
 
 func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 	s.chunks.held = nil
-	s.chunks.noteEmitted(s.requests.Tables[0])
 	source := s.newSourceBlock(s.position, "incremental")
 	source.setTime(time.Now().UnixMicro())
 	change := cdc.Change{

@@ -219,21 +219,10 @@ func waitsForLockAndXA(d *database) {
 
 	must(other.Exec("XA START 'x'; UPDATE t SET v = 1; XA END 'x'; XA PREPARE 'x'"))
 	d.exec(d.execute("t"))
-	d.expectFrom(source, "t u [1 1]")
-	d.awaitActivity("waiting for a prepared XA transaction")
+	d.expectFrom(source, "t r [1 0]")
+	d.awaitActivity("holding 1 prepared XA transaction")
 	must(other.Exec("XA COMMIT 'x'"))
-	d.expectFrom(source, "t r [1 1]")
-
-	// The next task does not know of this transaction until it is committed.
-	must(other.Exec("XA START 'y'; UPDATE t SET v = 2; XA END 'y'; XA PREPARE 'y'"))
-	d.exec("DELETE FROM ready")
-	d.expectFrom(source, "t u [1 2]", "ready d [1]", "ready tombstone")
-	d.offsets = source.Stop()
-	d.exec(d.execute("t"))
-	source = d.start()
-	d.expectFrom(source, "t r [1 1]")
-	must(other.Exec("XA COMMIT 'y'"))
-	d.expectFrom(source, "t r [1 2]")
+	d.expectFrom(source, "t u [1 1]")
 }
 
 // A transaction that waits for a semisynchronous replica is in the stream, but no query sees it.

@@ -30,7 +30,8 @@ const (
 const (
 	groupStandalone  = 1 << 0 // one statement without a commit
 	groupHasCommitID = 1 << 1
-	groupXA          = 1<<6 | 1<<7 // prepares or completes an XA transaction
+	groupPreparesXA  = 1 << 6
+	groupXA          = groupPreparesXA | 1<<7 // prepares or completes an XA transaction
 
 	groupStartsAlter    = 1 << 1
 	groupRollsBackAlter = 1 << 3
@@ -40,6 +41,7 @@ const (
 type mariaDBGroup struct {
 	gtid       gtid
 	standalone bool
+	preparesXA bool
 	// void is set for a statement that changes nothing. With binlog_alter_two_phase, an ALTER TABLE is
 	// logged when it starts, and again when it commits or is rolled back.
 	void bool
@@ -51,6 +53,7 @@ func parseMariaDBGroup(e event) (g mariaDBGroup, err error) {
 	g.gtid.origin = &origin{domain: uint32(b.uint(4)), server: uint32(e.serverID)}
 	flags := b.uint(1)
 	g.standalone = flags&groupStandalone != 0
+	g.preparesXA = flags&groupPreparesXA != 0
 	if flags&groupHasCommitID != 0 {
 		b.bytes(8)
 	}
@@ -83,6 +86,9 @@ func (s *stream) beginMariaDBGroup(ctx context.Context, e event) error {
 		// Debezium's offset after a statement is the statement's GTID event, with a count of events.
 		s.repeated = s.resumesIn(e.start) && s.resume.event > 0
 		return nil
+	}
+	if g.preparesXA {
+		return s.beginXA(ctx, e, nil)
 	}
 	return s.begin(ctx, e, nil)
 }

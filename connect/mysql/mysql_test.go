@@ -73,6 +73,7 @@ func TestStoredValues(t *testing.T) {
 		{"bigint unsigned", mysql.MYSQL_TYPE_LONGLONG, "", "ffffffffffffff7f", "int64 9223372036854775807"},
 		{"boolean", mysql.MYSQL_TYPE_TINY, "", "05", "bool true"},
 		{"decimal(14,4)", mysql.MYSQL_TYPE_NEWDECIMAL, "0e04", "7ef204c72dfb2d", "connect.Decimal -1234567890.1234"},
+		{"real", mysql.MYSQL_TYPE_DOUBLE, "08", "9a9999999999b93f", "float64 0.1"},
 		{"bit(9)", mysql.MYSQL_TYPE_BIT, "0101", "0103", "[]uint8 [3 1]"},
 		{"binary(3)", mysql.MYSQL_TYPE_STRING, "fe03", "61", "[]uint8 [97 0 0]"},
 		{"text CHARSET latin1", mysql.MYSQL_TYPE_BLOB, "02", "e980", "string é€"},
@@ -127,6 +128,22 @@ func TestDefaults(t *testing.T) {
 		if got := fmt.Sprint(fieldOf(t, definition).schema.Default); got != want {
 			t.Errorf("%s: got %s, want %s", definition, got, want)
 		}
+	}
+}
+
+func TestFloatIsNoDefinitionOfADouble(t *testing.T) {
+	if (storage{code: mysql.MYSQL_TYPE_DOUBLE, size: 8}).holds(fieldOf(t, "float")) {
+		t.Error("its values would be rounded")
+	}
+}
+
+func TestNullableColumnHasNoStandInForNow(t *testing.T) {
+	changes, _ := ddl.NewCatalog(0, "utf8mb4").Apply(ddl.Statement{
+		SQL: "CREATE TABLE t (a datetime DEFAULT NOW(), b datetime NOT NULL DEFAULT NOW())",
+	})
+	fields := must(testSettings(t, nil).describeTable(changes[0].Table, nil)).Value.Fields
+	if a, b := fields[0].Schema.Default, fields[1].Schema.Default; a != nil || b != int64(0) {
+		t.Errorf("got the defaults %v and %v", a, b)
 	}
 }
 

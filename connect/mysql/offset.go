@@ -38,8 +38,9 @@ type offset struct {
 	// requests are set only in an offset that is read or handed to the worker. A task keeps them apart from
 	// its position, which the history stores too.
 	requests *incremental.Requests
-	warnings string // likewise; see cdc.Warnings
-	repairs  string // likewise; see cdc.Repairs
+	warnings string           // likewise; see cdc.Warnings
+	repairs  string           // likewise; see cdc.Repairs
+	prepared []*xaTransaction // likewise
 }
 
 // progress counts what has been emitted of a transaction or statement.
@@ -79,6 +80,7 @@ type storedOffset struct {
 	Requests   string `json:"ottla_incremental,omitempty"`
 	Warnings   string `json:"ottla_warnings,omitempty"`
 	Repairs    string `json:"ottla_repairs,omitempty"`
+	XA         string `json:"ottla_xa,omitempty"`       // a storedXA
 	Cursor     string `json:"ottla_snapshot,omitempty"` // a storedCursor, because an offset is flat
 }
 
@@ -92,6 +94,10 @@ type storedCursor struct {
 }
 
 func (o offset) MarshalJSON() ([]byte, error) {
+	o, xa, err := o.encodeXA()
+	if err != nil {
+		return nil, err
+	}
 	s := storedOffset{
 		Seconds:    o.seconds,
 		File:       o.file,
@@ -107,6 +113,7 @@ func (o offset) MarshalJSON() ([]byte, error) {
 		ServerUUID: o.serverUUID,
 		Warnings:   o.warnings,
 		Repairs:    o.repairs,
+		XA:         xa,
 	}
 	s.Requests, s.Collection = o.requests.Encode()
 	if o.snapshot {
@@ -166,6 +173,9 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 		o.requests, err = incremental.ParseCollections(s.Collection)
 	}
 	if err != nil {
+		return err
+	}
+	if err := o.decodeXA(s.XA); err != nil {
 		return err
 	}
 	if s.Cursor == "" || !o.snapshot {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
@@ -103,8 +104,10 @@ func (s storage) holds(f *field) bool {
 		return f.column.JDBCType == ddl.Integer && f.kind == kindInteger
 	case mysql.MYSQL_TYPE_LONGLONG:
 		return f.column.JDBCType == ddl.BigInt
-	case mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
+	case mysql.MYSQL_TYPE_FLOAT:
 		return f.kind == kindFloat
+	case mysql.MYSQL_TYPE_DOUBLE:
+		return f.kind == kindFloat && f.schema.Type == connect.TypeFloat64
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_STRING, mysql.MYSQL_TYPE_BLOB:
 		return f.kind == kindText || f.kind == kindBinary || s.holdsMariaDB(f)
 	case mysql.MYSQL_TYPE_GEOMETRY:

@@ -148,7 +148,8 @@ func (t *task) snapshot(ctx context.Context, from *cursor) error {
 	t.position = v.at
 	t.noGTIDsYet = t.usesGTIDs() && v.at.gtids == ""
 	t.position.cursor = from
-	t.prepared = map[string]bool{}
+	t.prepared = nil // the stream may never get their outcomes
+	t.tookSnapshot = true
 	r := t.newReader(v)
 	for _, c := range changes {
 		if from == nil && t.publishes(c) && t.cfg.Bool("include.schema.changes") {

@@ -1,7 +1,6 @@
 package mysql
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +43,8 @@ type stream struct {
 	start                  offset   // of the transaction, with the number of its complete events
 	skip                   progress // what an earlier run has emitted of it
 	transactionID          string
-	xid                    string              // of the last XA END
+	xa                     *openXA             // nil unless it is an XA transaction that is held
+	xaRow                  *int32              // the next source.row while XA COMMIT is handled, whose rows share one position
 	numbers                map[uint64]*mapping // the tables of the current statement; nil for one that is not captured
 	parents                map[uint64]*parent  // those of them that foreign keys refer to
 	mappings               map[cdc.TableID]*mapping
@@ -85,19 +85,24 @@ func (t *task) follow(ctx context.Context, until *offset) error {
 	if err != nil {
 		return err
 	}
-	timeout := t.cfg.Millis("connect.keep.alive.interval.ms")
-	request.heartbeat = min(time.Second, timeout/4)
-	if interval := t.cfg.Millis("heartbeat.interval.ms"); interval > 0 {
-		request.heartbeat = min(request.heartbeat, max(interval, 10*time.Millisecond))
-	}
+	request.heartbeat = t.heartbeatPeriod()
 	if s.log, err = startBinlog(c, request); err != nil {
 		return c.explain(err)
 	}
 	defer s.log.close()
 	defer s.chunks.endSession()
-	c.socket.timeout = timeout
+	c.socket.timeout = t.cfg.Millis("connect.keep.alive.interval.ms")
 	c.socket.property = "connect.keep.alive.interval.ms"
 	return s.run(ctx, c, until)
+}
+
+// heartbeatPeriod returns how often the server is to send an event while its log is idle.
+func (t *task) heartbeatPeriod() time.Duration {
+	period := min(time.Second, t.cfg.Millis("connect.keep.alive.interval.ms")/4)
+	if interval := t.cfg.Millis("heartbeat.interval.ms"); interval > 0 {
+		period = min(period, max(interval, 10*time.Millisecond))
+	}
+	return period
 }
 
 func (s *stream) run(ctx context.Context, c *conn, until *offset) error {
@@ -164,8 +169,9 @@ func (s *stream) tick(ctx context.Context, e event) error {
 		if s.cfg.String("heartbeat.action.query") == "" { // a session that is rarely used could be cut off meanwhile
 			s.endSession()
 		}
+		details := s.describePrepared() + s.requests.Describe(s.chunks.waiting)
 		s.report(connect.Progress{
-			Activity: "streaming from " + s.read.String() + s.requests.Describe(s.chunks.waiting),
+			Activity: "streaming from " + s.read.String() + details,
 			Gauges:   map[string]float64{"lag_seconds": lag},
 		})
 	}
@@ -185,6 +191,11 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 	}
 	if e.end != 0 {
 		s.read.pos = e.end
+	}
+	if s.xa != nil {
+		if held, err := s.holdXA(ctx, e); held || err != nil {
+			return err
+		}
 	}
 	switch e.kind {
 	case eventRotate:
@@ -209,10 +220,6 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 	case eventWrite, eventWriteV1, eventUpdate, eventUpdateV1, eventDelete, eventDeleteV1, eventPartialUpdate:
 		err = s.rows(ctx, e)
 	case eventXID, eventXAPrepare:
-		if onePhase := e.kind == eventXAPrepare && len(e.body) > 0 && e.body[0] != 0; onePhase {
-			delete(s.prepared, s.xid)
-			delete(s.chunks.xa, s.xid)
-		}
 		err = s.commit(ctx, e)
 	case eventIncident:
 		err = s.incident(e)
@@ -355,14 +362,6 @@ func (s *stream) query(ctx context.Context, e event) error {
 	if err != nil {
 		return err
 	}
-	starts := func(prefix string) bool {
-		return len(q.text) >= len(prefix) && bytes.EqualFold(q.text[:len(prefix)], []byte(prefix))
-	}
-	if starts("XA ") {
-		command := string(q.text[len("XA "):])
-		s.trackXA(command)
-		s.noteXA(command)
-	}
 	if s.repeated {
 		s.resume.pos = e.end
 		s.repeated = false
@@ -370,20 +369,26 @@ func (s *stream) query(ctx context.Context, e event) error {
 	switch {
 	case s.void:
 		s.advance(s.close(e))
-	case starts("BEGIN"), starts("XA START"):
+	case q.starts("BEGIN"):
 		return s.begin(ctx, e, q.thread)
-	case starts("COMMIT"):
+	case q.starts("XA START"):
+		return s.beginXA(ctx, e, q.thread)
+	case q.starts(xaCommit) && !s.inTransaction:
+		return s.commitXA(ctx, e, string(q.text[len(xaCommit):]), q.thread)
+	case q.starts(xaRollback) && !s.inTransaction:
+		return s.rollBackXA(ctx, e, string(q.text[len(xaRollback):]))
+	case q.starts("COMMIT"), q.starts(xaCommit):
 		return s.commit(ctx, e)
-	case starts("ROLLBACK"), starts("XA ROLLBACK"):
+	case q.starts("ROLLBACK"), q.starts(xaRollback):
 		s.chunks.invalidate()
 		if s.inTransaction {
 			s.suspectRolledBack(s.chunks.changed)
 		}
-		if starts("ROLLBACK TO") {
+		if q.starts("ROLLBACK TO") {
 			return nil
 		}
 		return s.commit(ctx, e)
-	case !starts("XA "):
+	case !q.starts("XA "):
 		return s.statement(ctx, e, q)
 	case !s.inTransaction:
 		s.advance(s.close(e))
@@ -399,26 +404,6 @@ func (s *stream) suspectRolledBack(ids []cdc.TableID) {
 }
 
 const rollbackCause = "the rollback of a transaction that had been logged"
-
-// trackXA handles the end of an XA transaction whose rows the topics have wrongly, or lack. One that was prepared
-// before the snapshot is neither in that nor in the stream.
-func (s *stream) trackXA(command string) {
-	verb, xid, _ := strings.Cut(command, " ")
-	changed, streamed := s.chunks.xa[xid]
-	precedesSnapshot := s.prepared != nil && !s.prepared[xid]
-	switch {
-	case verb == "END" && s.prepared != nil: // MariaDB does not log XA START
-		s.prepared[xid] = true
-		return
-	case verb == "COMMIT" && precedesSnapshot:
-		s.suspectAll("an XA transaction that was prepared before the snapshot")
-	case verb == "ROLLBACK" && streamed:
-		s.suspectRolledBack(changed)
-	case verb == "ROLLBACK" && !precedesSnapshot:
-		s.suspectAll(rollbackCause)
-	}
-	delete(s.prepared, xid)
-}
 
 // begin starts a transaction. thread is the value of source.thread.
 func (s *stream) begin(ctx context.Context, e event, thread any) error {

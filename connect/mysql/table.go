@@ -56,6 +56,8 @@ func (s *settings) describeTable(definition *ddl.Table, source *connect.Schema) 
 			Length:    c.Length,
 			Scale:     c.Scale,
 			Character: c.HasCharacters() && f.kind != kindBinary,
+
+			ComputedDefault: c.Default != nil && *c.Default == ddl.Now,
 		}
 	}
 	var err error

@@ -37,8 +37,10 @@ type task struct {
 	requests *incremental.Requests
 	// noGTIDsYet is set if the position's GTID set is empty, rather than unknown.
 	noGTIDsYet bool
-	// prepared has the open XA transactions that began after this run's snapshot; nil if it took none.
-	prepared map[string]bool
+	// prepared has the XA transactions before the position that have no outcome yet, oldest first.
+	prepared []*xaTransaction
+	// tookSnapshot is set if this run's stream starts at its own snapshot.
+	tookSnapshot bool
 }
 
 func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err error) {
@@ -68,6 +70,8 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	}
 	t.requests = t.position.requests
 	t.position.requests = nil
+	t.prepared = t.position.prepared
+	t.position.prepared = nil
 	if err := t.restoreWarnings(found); err != nil {
 		return err
 	}
@@ -273,6 +277,7 @@ func (t *task) heartbeat(ctx context.Context) error {
 func (t *task) moveTo(o offset) connect.Position {
 	t.position = o
 	o.requests = t.requests
+	o.prepared = t.prepared
 	o.warnings = t.emitter.Warnings.Stored()
 	o.repairs = t.emitter.Repairs.Stored()
 	return connect.Position{Partition: t.partition, Offset: &o}

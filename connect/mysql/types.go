@@ -196,7 +196,7 @@ func (f *field) describeNumber() (kind, *connect.Schema) {
 		}
 		return kindBits, plain(connect.TypeBoolean)
 	case ddl.Float, ddl.Real, ddl.Double:
-		if c.JDBCType == ddl.Real || c.Base() == "FLOAT" && c.Scale < 0 && c.Length <= 24 {
+		if c.Base() == "FLOAT" && c.Scale < 0 && c.Length <= 24 {
 			return kindFloat, plain(connect.TypeFloat32)
 		}
 		return kindFloat, plain(connect.TypeFloat64)
@@ -297,10 +297,11 @@ func (f *field) float(x float64) any {
 }
 
 // selection returns the item of a SELECT list that reads the column. The server would print only six
-// digits of a FLOAT, so that different rows could get one key.
+// digits of a FLOAT, so that different rows could get one key. A REAL can be a FLOAT if Debezium or an earlier
+// release has stored its definition.
 func (f *field) selection() string {
 	name := ddl.Quote(f.column.Name)
-	if f.column.JDBCType == ddl.Float {
+	if f.column.JDBCType == ddl.Float || f.column.JDBCType == ddl.Real {
 		return name + " + 0e0 AS " + name
 	}
 	return name

@@ -142,7 +142,7 @@ func warnsOfPreparedXA(d *database) {
 	if got += ", " + summary(source.Next()) + ", " + summary(source.Next()); got != "t r [1] last, t c [3], t c [4]" {
 		d.Errorf("got %s", got)
 	}
-	d.awaitWarning("prepared before the snapshot may have changed rows of xa.t")
+	d.awaitWarning("prepared before the snapshot or the stored offset may have changed rows of xa.t")
 	if warnings := d.host.Progress().Warnings; len(warnings) != 1 {
 		d.Errorf("got the warnings %q", warnings)
 	}

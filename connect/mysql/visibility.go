@@ -11,7 +11,6 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
-	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -25,12 +24,9 @@ const (
 // visibility tracks the transactions that the stream has had, but that queries may not see. A chunk without
 // them would follow their records with older values.
 //
-// The server logs a transaction before it commits it, and a semisynchronous one waits in between. An XA
-// transaction is logged when it is prepared.
+// The server logs a transaction before it commits it, and a semisynchronous one waits in between.
 type visibility struct {
-	changed []cdc.TableID            // by the current transaction
-	xa      map[string][]cdc.TableID // by each prepared XA transaction
-	emitted []incremental.Request    // those of which this stream has emitted rows
+	changed []cdc.TableID // by the current transaction
 }
 
 func (v *visibility) noteChange(id cdc.TableID) {
@@ -39,60 +35,11 @@ func (v *visibility) noteChange(id cdc.TableID) {
 	}
 }
 
-func (v *visibility) noteEmitted(r incremental.Request) {
-	r.Repair = min(r.Repair, 1) // one entry stands for all repairs of a table
-	if !slices.Contains(v.emitted, r) {
-		v.emitted = append(v.emitted, r)
-	}
-}
-
-// noteXA follows an XA statement, given without its first word.
-func (s *stream) noteXA(command string) {
-	n := &s.chunks
-	verb, xid, _ := strings.Cut(command, " ")
-	_, known := n.xa[xid]
-	switch verb {
-	case "END":
-		if n.xa == nil {
-			n.xa = map[string][]cdc.TableID{}
-		}
-		s.xid = xid
-		n.xa[xid] = slices.Clone(n.changed)
-		return
-	case "COMMIT", "ROLLBACK":
-		delete(n.xa, xid)
-	}
-	if verb != "COMMIT" || known {
-		return
-	}
-	// It was prepared before the stream started, so any row that has been read can be older than its changes.
-	n.invalidate()
-	var signalled []incremental.Request
-	for _, r := range n.emitted {
-		if r.Repair == 0 {
-			signalled = append(signalled, r)
-		} else {
-			s.suspect(r.ID(), "an XA transaction that was prepared before the task started")
-		}
-	}
-	if next, err := s.requests.Add(signalled...); err != nil {
-		s.warn(fmt.Sprintf("incremental snapshots may lack the XA transaction %s, and need a new signal: %v", xid, err))
-	} else {
-		s.requests = next
-	}
-	n.emitted = nil
-}
-
 // awaitVisible returns "" once queries of a table see all that the stream has had. Otherwise it returns what
 // they wait for, as the end of the task's activity.
 func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting string, err error) {
 	if s.awaited[id] != nil {
 		return ", waiting for the stream to reach the table's current definition", nil
-	}
-	for _, changed := range s.chunks.xa {
-		if slices.Contains(changed, id) {
-			return ", waiting for a prepared XA transaction", nil
-		}
 	}
 	watch := commitWatch{ordered: s.variables["binlog_order_commits"] == "ON"}
 	for start := time.Now(); time.Since(start) < maxChunkWait; {

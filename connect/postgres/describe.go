@@ -32,6 +32,7 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 	if err != nil {
 		return nil, err
 	}
+	var ids []cdc.TableID
 	for _, info := range tables {
 		if !s.captures(info.id) {
 			continue
@@ -41,8 +42,9 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 			return nil, fmt.Errorf("table %s: %w", info.id, err)
 		}
 		all = append(all, described)
+		ids = append(ids, info.id)
 	}
-	return all, nil
+	return all, s.AssignTopics(ctx, env, ids, all)
 }
 
 func (c *catalog) describeOne(ctx context.Context, s *settings, info tableInfo) (d connect.CapturedTable, _ error) {

@@ -336,3 +336,36 @@ func TestSmokeHiddenRowsAreKept(t *testing.T) {
 	}
 	r.expectStatus("row-level security may hide its rows")
 }
+
+func TestSmokeDescribedTopicsHaveTheirSuffixes(t *testing.T) {
+	r := newRepairRig(t, `CREATE TABLE "订单" (id int PRIMARY KEY); CREATE TABLE "客户" (id int PRIMARY KEY);
+		INSERT INTO "订单" VALUES (1)`, nil)
+	describe := func(connector string) (topics []string) {
+		config := maps.Clone(r.config)
+		config["name"] = connector
+		config["slot.name"] = "other"
+		var response struct{ Tables []struct{ Topic string } }
+		r.worker.Do("PUT", "/connector-plugins/PostgresConnector/config/validate?tables=true", config, &response)
+		for _, table := range response.Tables {
+			topics = append(topics, table.Topic)
+		}
+		return topics
+	}
+	if topics := describe("new"); len(topics) != 2 || topics[0] == topics[1] {
+		t.Errorf("a new connector would have the topics %q", topics)
+	}
+
+	// Only the offset shows that the remaining table has a suffix.
+	r.exec(`DROP TABLE "客户"`)
+	wait.For(t, "the topic is the one with the row", func() error {
+		topics := describe("c")
+		ends, _ := r.admin.ListEndOffsets(t.Context(), topics...) // a missing topic has no records
+		if len(topics) != 1 || ends[topics[0]][0].Offset != 1 {
+			return fmt.Errorf("got the topics %q", topics)
+		}
+		return nil
+	})
+	if topics := describe("new"); !slices.Equal(topics, []string{"p.public.__"}) {
+		t.Errorf("a new connector would have the topics %q", topics)
+	}
+}

@@ -36,7 +36,7 @@ type typeMapper struct {
 	keepsMonths                       bool // the user has not chosen to approximate them
 	moneyScale                        int
 	placeholder, placeholderUUID      string
-	function, literal                 *regexp.Regexp // in default expressions
+	function, literal, constant       *regexp.Regexp // in default expressions
 }
 
 func newTypeMapper(cfg connect.Config) (typeMapper, error) {
@@ -55,7 +55,8 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 		function: regexp.MustCompile(
 			`(?i)^\(?[\w.]+\(.*\)|^(current_(timestamp|time|date)|localtime|localtimestamp)$`,
 		),
-		literal: regexp.MustCompile(`'((?:[^']|'')*)'`),
+		literal:  regexp.MustCompile(`'((?:[^']|'')*)'`),
+		constant: regexp.MustCompile(`^(?:B?'(?:[^']|'')*'|[-+.\de]+|true|false)(?:::(?:[\pL\w .,()]|"[^"]*")+)*$`),
 	}, err
 }
 
@@ -88,6 +89,7 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 		(typ.enum || slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, typ.name))
 	d.Schema.Optional = !a.notNull
 	d.Schema.Default = m.defaultValue(a.expression, declared, c)
+	d.ComputedDefault = !m.constant.MatchString(a.expression)
 	result := column{decode: c.decode, required: a.notNull, unavailable: c.unavailable}
 	result.lacksPlaceholder = c.unavailable == nil
 	if a.notNull {

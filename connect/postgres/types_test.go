@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/cdc"
 )
 
 // settingsWith returns valid settings with additional properties, given as names and values.
@@ -137,6 +138,41 @@ func TestDefaults(t *testing.T) {
 		got, _ := m.column(attribute{typmod: -1, expression: c.expression}, typeNamed(c.typ), false)
 		if got.Schema.Default != c.want {
 			t.Errorf("%s DEFAULT %s: got %#v, want %#v", c.typ, c.expression, got.Schema.Default, c.want)
+		}
+	}
+}
+
+func TestNoComputedDefaultReplacesNull(t *testing.T) {
+	s := settingsWith(t)
+	for _, c := range []struct {
+		typ, expression string
+		want            any
+	}{
+		{"int4", "nextval('t_id_seq'::regclass)", nil},
+		{"timestamptz", "CURRENT_TIMESTAMP", nil},
+		{"text", "CURRENT_USER", nil},
+		{"text", "('a'::text || (random())::text)", nil},
+		{"int4", "7", int32(7)},
+		{"int4", "'-5'::integer", int32(-5)},
+		{"bool", "true", true},
+		{"varchar", "'f(x)'::character varying(5)", "f(x)"},
+		{"timestamp", "'1970-01-01 00:00:01'::timestamp without time zone", int64(1e6)},
+	} {
+		a := attribute{name: "nullable", typmod: -1, expression: c.expression}
+		nullable, _ := s.types.column(a, typeNamed(c.typ), false)
+		a.name = "required"
+		a.notNull = true
+		required, _ := s.types.column(a, typeNamed(c.typ), false)
+		table := must(s.NewTable(cdc.TableID{}, []cdc.Column{nullable, required}, []string{"nullable"}, nil))
+		if got := table.Value.Fields[0].Schema.Default; got != c.want {
+			t.Errorf("%s DEFAULT %s: got %#v, want %#v", c.typ, c.expression, got, c.want)
+		}
+		marked := table.Value.Fields[0].Schema.Parameter(cdc.ComputedDefaultParameter) != ""
+		if marked != (c.want == nil) {
+			t.Errorf("%s DEFAULT %s: marked as computed is %t", c.typ, c.expression, marked)
+		}
+		if table.Value.Fields[1].Schema.Default == nil || table.Key.Fields[0].Schema.Default == nil {
+			t.Errorf("%s DEFAULT %s: a required field or the key has lost its default", c.typ, c.expression)
 		}
 	}
 }

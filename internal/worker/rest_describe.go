@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"encoding/json"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
@@ -23,7 +24,11 @@ func (w *Worker) describeTables(ctx context.Context, p *prepared) []CapturedTabl
 	defer cancel()
 	all := []CapturedTable{}
 	err := task.Protect(func() error {
-		tables, err := p.Connector.Describe(ctx, w.env(p, store.NoTask, nil))
+		env := w.env(p, store.NoTask, nil)
+		if _, exists := w.configs.Get(p.name); exists {
+			env.Host = describingHost{Host: env.Host, worker: w, config: p}
+		}
+		tables, err := p.Connector.Describe(ctx, env)
 		for i := 0; i < len(tables) && err == nil; i++ {
 			var table CapturedTable
 			table, err = newCapturedTable(tables[i])
@@ -36,6 +41,22 @@ func (w *Worker) describeTables(ctx context.Context, p *prepared) []CapturedTabl
 		return nil
 	}
 	return all
+}
+
+// describingHost lets an existing source read its offsets, which have the topics that it has chosen for its tables.
+type describingHost struct {
+	connect.Host
+	worker *Worker
+	config *prepared
+}
+
+// SourceOffsets returns the committed offsets, without their partitions.
+func (h describingHost) SourceOffsets(ctx context.Context) (offsets []json.RawMessage, _ error) {
+	stored, err := h.worker.readOffsets(ctx, h.config)
+	for _, o := range stored {
+		offsets = append(offsets, o.Offset)
+	}
+	return offsets, err
 }
 
 func newCapturedTable(t connect.CapturedTable) (out CapturedTable, err error) {

@@ -59,6 +59,7 @@ func (e *Emitter) topicOf(id TableID, usual string) string {
 // start, after Repairs.Restore, so that a table without changes counts as well.
 func (e *Emitter) ClaimTopics(tables []TableID) error {
 	e.Repairs.forgetDisplaced(tables)
+	clear(e.topics.rivals)
 	var others []TableID
 	for _, id := range tables {
 		if !e.settings.spellsOut(id) {
@@ -67,7 +68,11 @@ func (e *Emitter) ClaimTopics(tables []TableID) error {
 			return err
 		}
 	}
-	e.noteRivals(others)
+	for _, id := range others {
+		if topic := e.settings.Topic(id.Namespace, id.Name); !slices.Contains(e.topics.rivals[topic], id) {
+			e.topics.rivals[topic] = append(e.topics.rivals[topic], id)
+		}
+	}
 	for _, id := range others {
 		if err := e.claimTopic(id); err != nil {
 			return err
@@ -76,41 +81,19 @@ func (e *Emitter) ClaimTopics(tables []TableID) error {
 	return nil
 }
 
-// noteRivals lets none of several tables have a topic that has no owner yet. After a reset of the offsets, nothing
-// shows whose rows that topic has.
-func (e *Emitter) noteRivals(tables []TableID) {
-	if !e.Repairs.IsStrict(StaleRows) {
-		return
-	}
-	first := map[string]TableID{}
-	for _, id := range tables {
-		topic := e.settings.Topic(id.Namespace, id.Name)
-		_, taken := e.topics.owners[topic]
-		if rival, contested := first[topic]; contested && !taken {
-			// Each of the two finds the topic taken by the other.
-			e.topics.owners[topic] = rival
-			if _, seen := e.topics.claimed[rival]; !seen {
-				e.topics.claimed[rival] = id
-			}
-		} else if !contested {
-			first[topic] = id
-		}
-	}
-}
-
-// claimTopic precedes each record of a table. It applies the policy if another table has the topic.
+// claimTopic precedes each record of a table. It applies the policy if another table has the topic, or contests it.
 func (e *Emitter) claimTopic(id TableID) error {
-	owner, seen := e.topics.claimed[id]
+	other, seen := e.topics.claimed[id]
 	if !seen {
-		owner = e.assignTopic(id)
-		e.topics.claimed[id] = owner
+		other = e.assignTopic(id)
+		e.topics.claimed[id] = other
 	}
 	r := e.Repairs
-	if owner == id || r.Suspended(id) {
+	if other == id || r.Suspended(id) {
 		return nil
 	}
 	topic := e.settings.Topic(id.Namespace, id.Name)
-	warning := sharedTopic(topic, owner, id)
+	warning := sharedTopic(topic, other, id)
 	switch {
 	case !r.IsStrict(StaleRows):
 		return e.Diverge(warning)
@@ -121,15 +104,20 @@ func (e *Emitter) claimTopic(id TableID) error {
 	r.state.Suffixed = append(r.state.Suffixed, storedTable(id))
 	r.changed()
 	r.log.Warn("a table gets a topic with a suffix, because another one has the topic of its name",
-		"table", id.String(), "topic", e.topics.suffixed[id], "other", owner.String())
+		"table", id.String(), "topic", e.topics.suffixed[id], "other", other.String())
 	return nil
 }
 
-// assignTopic returns the owner of a table's topic, which is that table unless there is one already.
+// assignTopic makes a table the owner of its topic and returns it, or else returns a table that prevents that.
 func (e *Emitter) assignTopic(id TableID) TableID {
 	topic := e.settings.Topic(id.Namespace, id.Name)
 	if owner, taken := e.topics.owners[topic]; taken {
 		return owner
+	}
+	// None of several tables that start together gets the topic. After a reset of the offsets, nothing shows whose
+	// rows it has.
+	if rivals := e.topics.rivals[topic]; len(rivals) > 1 && e.Repairs.IsStrict(StaleRows) {
+		return rivals[slices.IndexFunc(rivals, func(rival TableID) bool { return rival != id })]
 	}
 	e.topics.owners[topic] = id
 	if r := e.Repairs; r.state.Strict && !e.settings.spellsOut(id) && len(r.state.Owners) < maxStoredTables {

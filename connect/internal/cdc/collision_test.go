@@ -127,6 +127,20 @@ func TestTablesThatStartTogetherGetTopicsInAnyOrder(t *testing.T) {
 	}
 }
 
+func TestTableThatSpellsOutItsTopicKeepsItAmongRivals(t *testing.T) {
+	plain := TableID{Namespace: "s", Name: "a_b"}
+	w := &fakeWorker{}
+	e := w.start(t)
+	captured := []TableID{{Namespace: "s", Name: "a b"}, {Namespace: "s", Name: "a$b"}, plain}
+	if err := e.ClaimTopics(captured); err != nil {
+		t.Fatal(err)
+	}
+	w.insert(t, e, plain)
+	if got := strings.Join(w.topics, " "); got != "p.s.a_b" {
+		t.Errorf("got the topic %s", got)
+	}
+}
+
 func TestTableWithoutATopicLeavesNoWarningOnceItIsExcluded(t *testing.T) {
 	w := &fakeWorker{colliding: "p.s.a_b"}
 	w.insert(t, w.start(t), TableID{Namespace: "s", Name: "a_b"})

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// ComputedDefaultParameter marks an optional field without a default whose column has one. A sink must not assume that
+// the rows from before such a column have null in it.
+const ComputedDefaultParameter = "__ottla.computed.default"
+
 // Column describes a column of a table.
 type Column struct {
 	Name string
@@ -16,6 +20,8 @@ type Column struct {
 	Schema *connect.Schema
 	// Absent is set if the database does not send the column, so that no key can have it.
 	Absent bool
+	// ComputedDefault is set if the database computes the default for each row, so that the schema's is a stand-in.
+	ComputedDefault bool
 
 	TypeName      string // in the database
 	Length, Scale int    // -1 if there is none
@@ -138,6 +144,13 @@ func (s *Settings) KeyOverride(id TableID, columns []string) (key []string) {
 // valueField returns the field of a column and the function that masks its values, if any.
 func (s *Settings) valueField(table string, c Column) (connect.Field, func(any) any) {
 	field := connect.Field{Name: adjust(s.fieldAdjustment, c.Name, false), Schema: c.Schema.Clone()}
+	// A reader would put the stand-in in place of NULL. A required field keeps it, because a registry accepts a new
+	// one only with a default. So does a key, whose bytes must not change.
+	if c.ComputedDefault && field.Schema.Optional && field.Schema.Default != nil {
+		field.Schema.Default = nil
+		mark := connect.Parameter{Name: ComputedDefaultParameter, Value: "true"}
+		field.Schema.Parameters = append(field.Schema.Parameters, mark)
+	}
 	var apply func(any) any
 	// A mask sorts before a truncation, so a column that matches both is never revealed.
 	if i := slices.IndexFunc(s.masks, func(m mask) bool { return m.columns.Match(table + "." + c.Name) }); i >= 0 {

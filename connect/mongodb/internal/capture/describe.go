@@ -21,10 +21,15 @@ func Describe(ctx context.Context, env connect.Env) (all []connect.CapturedTable
 	}
 	defer c.Close()
 	r := &reader.Reader{Options: s.readerOptions(c), Env: env, Client: c}
+	var ids []cdc.TableID
 	err = r.EachCollection(ctx, func(name reader.Namespace, empty bool) {
 		topic := s.Topic(name.Database, name.Collection)
 		key := cdc.Struct(s.SchemaName(topic+".Key"), cdc.Required("id", connect.TypeString))
 		all = append(all, connect.CapturedTable{Name: name.String(), Topic: topic, Key: key, Empty: empty})
+		ids = append(ids, name.Table())
 	})
-	return all, err
+	if err != nil {
+		return nil, err
+	}
+	return all, s.AssignTopics(ctx, env, ids, all)
 }

@@ -182,6 +182,11 @@ func (p *parser) dataType(d *definition) {
 	case Decimal, Numeric:
 		d.Length = 10
 		d.Scale = 0
+	case Real:
+		if p.RealAsFloat {
+			d.Type = "FLOAT"
+			d.JDBCType = Float
+		}
 	case Bit:
 		d.Length = 1
 	case NChar:

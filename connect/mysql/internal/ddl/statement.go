@@ -15,6 +15,8 @@ type Statement struct {
 	Database           string
 	ServerCharset      string // character_set_server, if it is known
 	NoBackslashEscapes bool
+	// RealAsFloat is set if sql_mode makes REAL a name of FLOAT, instead of DOUBLE.
+	RealAsFloat bool
 	// Strict is set if sql_mode makes the server reject a value that does not fit its column.
 	Strict bool
 	// Printed is set if the server wrote the text, as for SHOW CREATE TABLE and CREATE TABLE … SELECT.

@@ -1,0 +1,51 @@
+package cdc
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+
+	"ottla.dev/ottla/connect"
+)
+
+// offsetHost is the worker's connect.Host during Describe, if the connector exists.
+type offsetHost interface {
+	SourceOffsets(ctx context.Context) ([]json.RawMessage, error)
+}
+
+// AssignTopics gives described tables the topics that the connector's task would give them, which may have a suffix.
+// ids is parallel to tables.
+func (s *Settings) AssignTopics(
+	ctx context.Context, env connect.Env, ids []TableID, tables []connect.CapturedTable,
+) error {
+	var offsets []json.RawMessage
+	var err error
+	if host, ok := env.Host.(offsetHost); ok {
+		offsets, err = host.SourceOffsets(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read the connector's offsets: %w", err)
+	}
+	var stored struct {
+		Repairs string `json:"ottla_repairs"`
+	}
+	for _, offset := range offsets {
+		if err := json.Unmarshal(offset, &stored); err != nil {
+			return fmt.Errorf("invalid offset: %w", err)
+		}
+	}
+
+	// This emitter has no task, and its state is not stored.
+	env.Log = slog.New(slog.DiscardHandler)
+	e := NewEmitter(s, "", env, nil)
+	e.Repairs.state.Strict = len(offsets) == 0
+	if err := e.Repairs.Restore(stored.Repairs, true); err != nil {
+		return err
+	}
+	_ = e.ClaimTopics(ids) // if the task would fail at a shared topic, the result shows that topic twice
+	for i, id := range ids {
+		tables[i].Topic = e.topicOf(id, tables[i].Topic)
+	}
+	return nil
+}
