@@ -158,6 +158,14 @@ func keepsRealValues(d *database) {
 	d.oneByOne("r c [1 0.123456789012 1.1]", "r c [2 1e+300 1.6777216e+07]")
 }
 
+func TestStoredXAOfVersion1(t *testing.T) {
+	o := offsetOf(`"file":"b.1","pos":100,"ottla_xa":"{\"position\":{\"file\":\"b.2\",\"pos\":90},` +
+		`\"prepared\":[{\"xid\":\"X'61',X'',1\",\"start\":{\"file\":\"b.1\",\"pos\":100}}]}"`)
+	if o.String() != "b.2:90" || len(o.prepared) != 1 || o.prepared[0].xid != "X'61',X'',1" {
+		t.Errorf("got %+v", o)
+	}
+}
+
 func TestOffsetStaysAtTheOldestPreparedXAForOtherReaders(t *testing.T) {
 	o := offsetOf(`"file":"b.2","pos":90,"event":3,"gtids":"U:1-9","ottla_repairs":"{}"`)
 	for i := range 1000 {
