@@ -2,8 +2,11 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -40,4 +43,35 @@ func (p peer) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: node %d: %w", ErrPeer, p.node, ctx.Err())
 	}
+}
+
+// ErrOldController means that the active controller does not know a request of Ottla.
+var ErrOldController = errors.New("the active controller runs Apache Kafka or an earlier release of Ottla")
+
+// askController sends a request as JSON in a tagged field of AssignReplicasToDirs, and decodes the response from the
+// same field.
+func (b *Broker) askController(ctx context.Context, tag uint32, request, response any) error {
+	value, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrAssignReplicasToDirsRequest()
+	req.BrokerID = int32(b.cfg.NodeID)
+	req.BrokerEpoch = int64(b.Epoch())
+	req.UnknownTags.Set(tag, value)
+	reply, err := b.cfg.Controller.Do(ctx, req)
+	if err != nil {
+		return err
+	}
+	resp := reply.(*kmsg.AssignReplicasToDirsResponse)
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return err
+	}
+	err = ErrOldController
+	resp.UnknownTags.Each(func(found uint32, value []byte) {
+		if found == tag {
+			err = json.Unmarshal(value, response)
+		}
+	})
+	return err
 }

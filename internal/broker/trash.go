@@ -2,14 +2,10 @@ package broker
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -224,32 +220,8 @@ func (b *Broker) HoldDeleted(topic model.UUID, held bool) {
 	}
 }
 
-// ErrOldController means that the active controller does not know about deleted topics.
-var ErrOldController = errors.New("the active controller runs Apache Kafka or an earlier release of Ottla")
-
 // ChangeTrash sends a change of a deleted topic's entry to the controller.
 func (b *Broker) ChangeTrash(ctx context.Context, change trash.Change) (result trash.ChangeResult, err error) {
-	value, err := json.Marshal(change)
-	if err != nil {
-		return result, err
-	}
-	req := kmsg.NewPtrAssignReplicasToDirsRequest()
-	req.BrokerID = int32(b.cfg.NodeID)
-	req.BrokerEpoch = int64(b.Epoch())
-	req.UnknownTags.Set(trash.ChangeTag, value)
-	reply, err := b.cfg.Controller.Do(ctx, req)
-	if err != nil {
-		return result, err
-	}
-	resp := reply.(*kmsg.AssignReplicasToDirsResponse)
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return result, err
-	}
-	err = ErrOldController
-	resp.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == trash.ChangeTag {
-			err = json.Unmarshal(value, &result)
-		}
-	})
+	err = b.askController(ctx, trash.ChangeTag, change, &result)
 	return result, err
 }

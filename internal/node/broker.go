@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/coord/group"
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
@@ -139,3 +140,13 @@ func (n *Node) unfence(ctx context.Context) error {
 	}
 	return n.link.WaitCaughtUp(ctx)
 }
+
+// Broker returns the node's broker, or nil without that role. It is for standbys, which use a Kafka client and are
+// therefore not linked into the node.
+func (n *Node) Broker() *broker.Broker { return n.broker }
+
+// Codecs returns the node's compression codecs.
+func (n *Node) Codecs() *batch.Codecs { return n.codecs }
+
+// CatchUp waits until Image has all metadata that is committed now.
+func (n *Node) CatchUp(ctx context.Context) error { return n.link.WaitCaughtUp(ctx) }

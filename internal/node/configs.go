@@ -89,7 +89,7 @@ func (n *Node) applied(img *image.Image, d *image.Delta) {
 	if d != nil {
 		n.queue.Changed(d)
 	}
-	if d == nil || len(d.Topics) > 0 {
+	if d == nil || len(d.Topics) > 0 || changesStandbys(d) {
 		n.watchers.notify()
 	}
 	if s := n.store.services.Load(); s != nil {

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/sys/socket"
@@ -307,6 +308,7 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 		{Name: feature.Operations, Max: 1},
 		{Name: feature.Skips, Max: 1},
 		{Name: trash.Feature, Max: 1},
+		{Name: mirror.Feature, Max: 1},
 		{Name: controller.LeaseFeature, Max: 1},
 	}
 	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {

@@ -1,6 +1,11 @@
 package node
 
-import "sync"
+import (
+	"sync"
+
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
 
 // metadataWatchers are the functions that the services inside a node have given to WatchMetadata.
 type metadataWatchers struct {
@@ -8,8 +13,8 @@ type metadataWatchers struct {
 	all []func()
 }
 
-// WatchMetadata calls changed now, and again whenever the topics in Image have changed. The calls may be concurrent.
-// The function must not block, because the next image waits for it.
+// WatchMetadata calls changed now, and again whenever the topics or the standbys in Image have changed. The calls may
+// be concurrent. The function must not block, because the next image waits for it.
 func (n *Node) WatchMetadata(changed func()) {
 	n.watchers.mu.Lock()
 	n.watchers.all = append(n.watchers.all, changed)
@@ -24,4 +29,13 @@ func (w *metadataWatchers) notify() {
 	for _, changed := range all {
 		changed()
 	}
+}
+
+func changesStandbys(d *image.Delta) bool {
+	for res := range d.Configs {
+		if mirror.IsResource(res) {
+			return true
+		}
+	}
+	return false
 }

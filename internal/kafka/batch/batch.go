@@ -225,6 +225,14 @@ func (b Batch) patch(attributes int16, maxTimestamp int64) {
 	b.seal()
 }
 
+// SetProducerID replaces the producer ID, and recomputes the CRC if it has changed.
+func (b Batch) SetProducerID(id int64) {
+	if b.Producer().ID != id {
+		binary.BigEndian.PutUint64(b[atProducerID:], uint64(id))
+		b.seal()
+	}
+}
+
 // seal stores the length and the CRC of a batch whose other bytes are final.
 func (b Batch) seal() {
 	binary.BigEndian.PutUint32(b[atLength:], uint32(len(b)-LengthEnd))

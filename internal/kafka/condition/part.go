@@ -16,18 +16,21 @@ const (
 	View           PartKind = "view"
 	Table          PartKind = "table"
 	BackupSchedule PartKind = "backup_schedule"
+	Standby        PartKind = "standby"
 )
 
 // PartKinds returns all kinds of parts, each before those that depend on it.
 func PartKinds() []PartKind {
-	return []PartKind{Listener, Certificate, Coordinator, Service, Connector, Task, View, Table, BackupSchedule}
+	return []PartKind{
+		Listener, Certificate, Coordinator, Service, Connector, Task, View, Table, BackupSchedule, Standby,
+	}
 }
 
 // OfCluster reports whether parts of this kind exist once in a cluster, whichever nodes report them. Their problems
 // are not those of a node.
 func (k PartKind) OfCluster() bool {
 	switch k {
-	case Coordinator, Connector, Task, View, Table, BackupSchedule:
+	case Coordinator, Connector, Task, View, Table, BackupSchedule, Standby:
 		return true
 	}
 	return false

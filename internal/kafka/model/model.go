@@ -86,6 +86,9 @@ const TierTopic = "__ottla_tier"
 // IcebergTopic holds the namespaces and tables of the Iceberg catalog.
 const IcebergTopic = "__ottla_iceberg"
 
+// StandbyTopic holds the checkpoints of the cluster's standbys.
+const StandbyTopic = "__ottla_standby"
+
 // RegistryIDsPrefix, followed by the name of a schema registry's topic, names the topic in which that
 // registry records the highest schema IDs that it has assigned. MirrorMaker does not copy a topic that
 // starts with two underscores; a copy would make the other cluster's registry report a loss.

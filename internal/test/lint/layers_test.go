@@ -12,10 +12,11 @@ import (
 var innerLayers = map[string]string{
 	"internal/kafka":    "model < config feature condition < batch record < quota < wire",
 	"internal/storage":  "scan < format < producer < . < check dump",
-	"internal/metadata": "image operation migrate status < trash history gap backupop balance integrity < lag controller < quorum < link",
+	"internal/metadata": "image operation migrate status < trash history gap backupop balance integrity mirror < lag standbyop controller < quorum < link",
 	"internal/coord":    ". group/assign < group txn share chain < sharegroup streamsgroup",
-	"internal/broker":   "delivery telemetry replication audit < . < queue undelete < api",
+	"internal/broker":   "delivery telemetry replication audit < . < queue undelete cut < api",
 	"internal/tier":     "segment < point < restore remote < . backup",
+	"internal/standby":  "copier instant settings < checkpoint < .",
 	"internal/data":     "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
 	"internal/engine":   "topology < . task < driver runtime",
 	"internal/cli":      "output kafkatool < . < services sqlcmd streamscmd",

@@ -1,0 +1,229 @@
+package mirror
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// All of it is stored as the configs of topics whose names are invalid, so no client can read or alter it.
+const (
+	standbysResource = "cluster:standbys" // its keys are the names of the standbys
+	standbyPrefix    = "standby:"         // followed by a name
+	topicPrefix      = "mirror:"          // followed by a topic ID
+
+	definitionKey = "ottla.standby"
+	topicKey      = "ottla.mirror"
+	partitionKey  = "ottla.partition." // followed by an index
+
+	// pieceMark separates a key from the number of a further piece of its value.
+	pieceMark = "+"
+)
+
+func resource(name string) image.ConfigResource {
+	return image.ConfigResource{Type: image.TopicConfig, Name: name}
+}
+
+// IsResource reports whether a config resource belongs to this package.
+func IsResource(res image.ConfigResource) bool {
+	_, isTopic := TopicOfResource(res)
+	isStandby := res.Name == standbysResource || strings.HasPrefix(res.Name, standbyPrefix)
+	return isTopic || res.Type == image.TopicConfig && isStandby
+}
+
+// TopicOfResource returns the topic whose state a config resource holds.
+func TopicOfResource(res image.ConfigResource) (model.UUID, bool) {
+	text, found := strings.CutPrefix(res.Name, topicPrefix)
+	if !found || res.Type != image.TopicConfig {
+		return model.ZeroUUID, false
+	}
+	id, err := model.ParseUUID(text)
+	return id, err == nil
+}
+
+// Names returns the sorted names of the cluster's standbys.
+func Names(img *image.Image) []string {
+	return slices.Sorted(maps.Keys(img.Config(resource(standbysResource))))
+}
+
+// Find returns a standby.
+func Find(img *image.Image, name string) (s Standby, found bool) {
+	found = decode(img.Config(resource(standbyPrefix+name)), definitionKey, &s)
+	return s, found
+}
+
+// OfTopic returns the zero value for a topic that has no relation to another cluster.
+func OfTopic(img *image.Image, id model.UUID) (t Topic) {
+	decode(img.Config(resource(topicPrefix+id.String())), topicKey, &t)
+	return t
+}
+
+// OfPartition returns the zero value for a partition about which nothing is stored.
+func OfPartition(img *image.Image, id model.TopicIDPartition) (p Partition) {
+	decode(img.Config(resource(topicPrefix+id.ID.String())), keyOfPartition(id.Partition), &p)
+	return p
+}
+
+// TopicsOf returns the topics of a standby that are in a state, in the order of their names.
+func TopicsOf(img *image.Image, standby string, state State) (topics []*image.Topic) {
+	for t := range img.Topics() {
+		if m := OfTopic(img, t.ID); m.Standby == standby && m.State == state {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+func keyOfPartition(index int32) string { return partitionKey + strconv.Itoa(int(index)) }
+
+func keyOfPiece(key string, n int) string {
+	if n == 0 {
+		return key
+	}
+	return key + pieceMark + strconv.Itoa(n)
+}
+
+// decode joins the pieces of a value, and reports whether there is one.
+func decode(configs map[string]string, key string, into any) bool {
+	var text []byte
+	for n := 0; ; n++ {
+		piece, found := configs[keyOfPiece(key, n)]
+		if !found {
+			return n > 0 && json.Unmarshal(text, into) == nil
+		}
+		text = append(text, piece...)
+	}
+}
+
+// Edit collects changes of the stored state. Its methods see the earlier ones.
+type Edit struct {
+	img     *image.Image
+	changed map[string]map[string]string // all configs of each resource that was touched
+}
+
+// NewEdit returns an edit without changes.
+func NewEdit(img *image.Image) *Edit {
+	return &Edit{img: img, changed: map[string]map[string]string{}}
+}
+
+func (e *Edit) configs(name string) map[string]string {
+	if e.changed[name] == nil {
+		e.changed[name] = map[string]string{}
+		maps.Copy(e.changed[name], e.img.Config(resource(name)))
+	}
+	return e.changed[name]
+}
+
+// set replaces a value, or removes it if value is nil.
+func (e *Edit) set(name, key string, value any) {
+	configs := e.configs(name)
+	for n := 0; configs[keyOfPiece(key, n)] != ""; n++ {
+		delete(configs, keyOfPiece(key, n))
+	}
+	if value == nil {
+		return
+	}
+	text, _ := json.Marshal(value) // the types of this package cannot fail to encode
+	for n, piece := range slices.Collect(slices.Chunk(asASCII(text), record.MaxString)) {
+		configs[keyOfPiece(key, n)] = string(piece)
+	}
+}
+
+// asASCII escapes the other characters of JSON, because a piece that ends within one would be no valid string.
+func asASCII(text []byte) (escaped []byte) {
+	for _, r := range string(text) {
+		if r < utf8.RuneSelf {
+			escaped = append(escaped, byte(r))
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			escaped = fmt.Appendf(escaped, `\u%04x`, unit)
+		}
+	}
+	return escaped
+}
+
+// Standby is like Find.
+func (e *Edit) Standby(name string) (s Standby, found bool) {
+	found = decode(e.configs(standbyPrefix+name), definitionKey, &s)
+	return s, found
+}
+
+// SetStandby adds or replaces a standby.
+func (e *Edit) SetStandby(s Standby) {
+	s.Version = Version
+	e.configs(standbysResource)[s.Name] = strconv.Itoa(Version)
+	e.set(standbyPrefix+s.Name, definitionKey, s)
+}
+
+// RemoveStandby removes a standby, but not the states of its topics.
+func (e *Edit) RemoveStandby(name string) {
+	delete(e.configs(standbysResource), name)
+	clear(e.configs(standbyPrefix + name))
+}
+
+// Topic is like OfTopic.
+func (e *Edit) Topic(id model.UUID) (t Topic) {
+	decode(e.configs(topicPrefix+id.String()), topicKey, &t)
+	return t
+}
+
+// SetTopic replaces the state of a topic, but not those of its partitions. An empty State removes it.
+func (e *Edit) SetTopic(id model.UUID, t Topic) {
+	if t.State == "" {
+		e.set(topicPrefix+id.String(), topicKey, nil)
+		return
+	}
+	t.Version = Version
+	e.set(topicPrefix+id.String(), topicKey, t)
+}
+
+// RemoveTopic removes all that is stored about a topic and its partitions.
+func (e *Edit) RemoveTopic(id model.UUID) { clear(e.configs(topicPrefix + id.String())) }
+
+// Partition is like OfPartition.
+func (e *Edit) Partition(id model.TopicIDPartition) (p Partition) {
+	decode(e.configs(topicPrefix+id.ID.String()), keyOfPartition(id.Partition), &p)
+	return p
+}
+
+// SetPartition replaces what is stored about a partition.
+func (e *Edit) SetPartition(id model.TopicIDPartition, p Partition) {
+	if p == (Partition{}) {
+		e.set(topicPrefix+id.ID.String(), keyOfPartition(id.Partition), nil)
+		return
+	}
+	e.set(topicPrefix+id.ID.String(), keyOfPartition(id.Partition), p)
+}
+
+// Records returns the metadata records that make the changes.
+func (e *Edit) Records() (records []record.Metadata) {
+	for _, name := range slices.Sorted(maps.Keys(e.changed)) {
+		old := e.img.Config(resource(name))
+		next := e.changed[name]
+		add := func(key string, value *string) {
+			records = append(records,
+				&record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: name, Name: key, Value: value})
+		}
+		for _, key := range slices.Sorted(maps.Keys(old)) {
+			if _, stays := next[key]; !stays {
+				add(key, nil)
+			}
+		}
+		for _, key := range slices.Sorted(maps.Keys(next)) {
+			if next[key] != old[key] {
+				add(key, new(next[key]))
+			}
+		}
+	}
+	return records
+}

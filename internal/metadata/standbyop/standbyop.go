@@ -1,0 +1,189 @@
+// Package standbyop has the operations (package operation) with which tools manage standbys (package mirror). Any
+// broker accepts them, and passes them on to the one that coordinates standbys.
+//
+// An operation that changes something returns its plan, and carries it out only with Execute. It can be repeated.
+package standbyop
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// Names of the operations that require the right Alter on the cluster.
+const (
+	Create  = "standby.create"  // CreateRequest, CreatePlan
+	Promote = "standby.promote" // PromoteRequest, PromotePlan
+	Resync  = "standby.resync"  // ResyncRequest, ResyncPlan
+	Delete  = "standby.delete"  // DeleteRequest, DeletePlan
+	// SetReadOnly is for the source of a switch-over. It returns when all leaders obey the new state.
+	SetReadOnly = "standby.readonly" // ReadOnlyRequest, empty
+)
+
+// Names of the other operations.
+const (
+	// Describe requires Describe on the cluster. It does not wait for the source.
+	Describe = "standby.status" // StatusRequest, StatusResponse
+	// Verify requires Describe on the cluster and Read on the topic. Only the partition's leader accepts it.
+	Verify = "standby.verify" // VerifyRequest, Verification
+	// States leaves out the topics that the client may not describe.
+	States = "standby.topics" // StatesRequest, StatesResponse
+)
+
+// CreateRequest creates a standby, or replaces the definition of one that has the same source or has ended.
+type CreateRequest struct {
+	Standby mirror.Standby `json:"standby"`
+	// Adopt has, for read-only topics that become mirrors, the offset below which each partition equals the source.
+	Adopt   map[string][]model.Offset `json:"adopt,omitempty"`
+	Execute bool                      `json:"execute,omitempty"`
+}
+
+// CreatePlan is not executed if it has problems.
+type CreatePlan struct {
+	SourceID model.ClusterID `json:"source_id"`
+	Exists   bool            `json:"exists,omitempty"`
+	// Instant means that a failover will give the state of one instant.
+	Instant  bool           `json:"instant"`
+	Topics   []PlannedTopic `json:"topics"`
+	Groups   []string       `json:"groups"`
+	ACLs     int            `json:"acls"`
+	Quotas   int            `json:"quotas"`
+	Warnings []string       `json:"warnings,omitempty"`
+	Problems []string       `json:"problems,omitempty"`
+}
+
+// PlannedTopic is a topic that a standby selects.
+type PlannedTopic struct {
+	Name       string `json:"name"`
+	Partitions int32  `json:"partitions"`
+	// Action is "create", "keep" for one that is a mirror already, "adopt", or "skip" for a promoted one.
+	Action string `json:"action"`
+	// Offsets is how many are to be copied.
+	Offsets int64 `json:"offsets"`
+	// Recopied has the partitions of an adopted topic that are copied from their start.
+	Recopied []int32 `json:"recopied,omitempty"`
+}
+
+// PromoteRequest makes mirror topics ordinary ones. Unless it is a failover, it is executed only if nothing remains to
+// wait for, so the caller repeats it until it is done.
+type PromoteRequest struct {
+	Name   string   `json:"name"`
+	Topics []string `json:"topics,omitempty"` // regular expressions; none means all, which ends the standby
+	// Failover does not contact the source.
+	Failover bool `json:"failover,omitempty"`
+	// KeepAll makes a failover keep all copied records, instead of returning to the last instant.
+	KeepAll bool `json:"keep_all,omitempty"`
+	// ReuseOffsets makes a failover leave no gap.
+	ReuseOffsets bool `json:"reuse_offsets,omitempty"`
+	Execute      bool `json:"execute,omitempty"`
+}
+
+// PromotePlan describes a promotion.
+type PromotePlan struct {
+	// Topics includes those that have been promoted before.
+	Topics []PromotedTopic `json:"topics"`
+	Groups []string        `json:"groups"`
+	// Checkpoint is the time of the one whose group offsets apply, or zero.
+	Checkpoint time.Time `json:"checkpoint,omitzero"`
+	// Instant means that the topics return to the state of the source at that time.
+	Instant bool `json:"instant"`
+	// Waiting has what must end first, such as writes to the source.
+	Waiting  []string `json:"waiting,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+	// Done means that all partitions accept writes.
+	Done bool `json:"done"`
+}
+
+// PromotedTopic is a topic in a PromotePlan.
+type PromotedTopic struct {
+	Name       string `json:"name"`
+	Partitions int32  `json:"partitions"`
+	Promoted   bool   `json:"promoted,omitempty"`
+	// BeyondCheckpoint is the number of copied offsets after the checkpoint. A return to an instant discards them.
+	BeyondCheckpoint int64 `json:"beyond_checkpoint"`
+	// Torn means that the topic may have a part of a transaction without the rest, or lack one.
+	Torn bool `json:"torn,omitempty"`
+	// NextOffset is where a failover continues, or 0 without a gap.
+	NextOffset model.Offset `json:"next_offset,omitempty"`
+}
+
+// ResyncRequest makes stopped partitions follow the source again, which discards what only the standby has.
+type ResyncRequest struct {
+	Name   string   `json:"name"`
+	Topics []string `json:"topics,omitempty"` // regular expressions; none means all that are stopped
+	// All copies all partitions of the topics from their start, also those that are not stopped.
+	All     bool `json:"all,omitempty"`
+	Execute bool `json:"execute,omitempty"`
+}
+
+// ResyncPlan lists what a resync discards.
+type ResyncPlan struct {
+	Partitions []Discard `json:"partitions"`
+	// Dropped has the topics that are deleted, because the source has deleted them or created them again.
+	Dropped []string `json:"dropped,omitempty"`
+}
+
+// Discard is a range of offsets that a partition loses.
+type Discard struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	mirror.Range
+}
+
+// DeleteRequest deletes a standby. While it has mirror topics, that needs DeleteTopics.
+type DeleteRequest struct {
+	Name         string `json:"name"`
+	DeleteTopics bool   `json:"delete_topics,omitempty"`
+	Execute      bool   `json:"execute,omitempty"`
+}
+
+// DeletePlan lists the mirror topics that are deleted with a standby.
+type DeletePlan struct {
+	Topics []string `json:"topics"`
+}
+
+// ReadOnlyRequest makes topics reject writes, or accept them again. It leaves mirror topics as they are.
+type ReadOnlyRequest struct {
+	Topics   []string `json:"topics"`
+	ReadOnly bool     `json:"read_only"`
+}
+
+// StatesRequest asks for the states of topics.
+type StatesRequest struct {
+	Topics []string `json:"topics,omitempty"` // none means all
+}
+
+// StatesResponse has the topics whose state is not empty, by name.
+type StatesResponse struct {
+	Topics map[string]mirror.Topic `json:"topics,omitempty"`
+}
+
+// VerifyRequest compares a part of a partition with the source. It covers as much as it can in a few seconds.
+type VerifyRequest struct {
+	Name      string       `json:"name"`
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      model.Offset `json:"from"`
+	// To is model.NoOffset in the first request, and then the To of its response.
+	To model.Offset `json:"to"`
+}
+
+// Verification is the result of a VerifyRequest. The partition is done if Next is not below To.
+type Verification struct {
+	Next    model.Offset `json:"next"`
+	To      model.Offset `json:"to"`
+	Records int64        `json:"records"` // that are equal
+	Bytes   int64        `json:"bytes"`
+	// Compacted is the number of records that compaction has removed from only one side.
+	Compacted int64 `json:"compacted,omitempty"`
+	// Different is the number of all differences, of which Differences has the first.
+	Different   int64        `json:"different"`
+	Differences []Difference `json:"differences,omitempty"`
+}
+
+// Difference is an offset at which the two sides differ.
+type Difference struct {
+	Offset model.Offset `json:"offset"`
+	What   string       `json:"what"`
+}
