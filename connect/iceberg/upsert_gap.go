@@ -1,32 +1,19 @@
 package iceberg
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/cleanup"
+	"ottla.dev/ottla/internal/client/errclass"
 )
 
-const (
-	// compactionLifetime is how long the configuration of a topic is used.
-	compactionLifetime = time.Minute
-	describeTimeout    = 30 * time.Second
-)
-
-// compaction is the part of a topic's configuration that decides when tombstones are removed.
-type compaction struct {
-	enabled   bool
-	only      bool          // retention deletes nothing
-	retention time.Duration // delete.retention.ms
-	readAt    time.Time
-}
+const describeTimeout = 30 * time.Second
 
 func (k *upsertTask) CaughtUp(at time.Time) { k.caughtUp = at }
 
@@ -77,7 +64,7 @@ func (k *upsertTask) loss(
 		return "", fmt.Errorf("cannot check whether compaction has removed tombstones from %s: %w", gap.Topic, err)
 	}
 	// A tombstone stays for delete.retention.ms after the compaction that removes the key's earlier records.
-	if !topic.enabled || time.Since(caughtUp) <= topic.retention {
+	if !topic.Compacts || time.Since(caughtUp) <= topic.DeleteRetention {
 		return "", nil
 	}
 	return fmt.Sprintf("compaction may have removed tombstones from %s, because the sink last had all records at "+
@@ -85,41 +72,27 @@ func (k *upsertTask) loss(
 		offsets, caughtUp.UTC().Format(time.RFC3339)), nil
 }
 
-func (k *upsertTask) compactionOf(ctx context.Context, topic string) (compaction, error) {
-	if known := k.compaction[topic]; time.Since(known.readAt) < compactionLifetime {
+func (k *upsertTask) compactionOf(ctx context.Context, topic string) (cleanup.Config, error) {
+	if known := k.compaction[topic]; known.IsCurrent() {
 		return known, nil
 	}
 	options, err := k.sink.env.Host.KafkaOptions(nil)
 	if err != nil {
-		return compaction{}, err
+		return cleanup.Config{}, err
 	}
 	client, err := kgo.NewClient(options...)
 	if err != nil {
-		return compaction{}, err
+		return cleanup.Config{}, err
 	}
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
-	described, err := kadm.NewClient(client).DescribeTopicConfigs(ctx, topic)
-	if err != nil {
-		return compaction{}, err
+	read, err := cleanup.Describe(ctx, kadm.NewClient(client), topic)
+	if errclass.Denied(err) {
+		err = fmt.Errorf("the connector needs DescribeConfigs on the topic: %w", err)
 	}
-	resource, err := described.On(topic, nil)
-	if err := cmp.Or(err, resource.Err); err != nil {
-		return compaction{}, fmt.Errorf("the connector needs DescribeConfigs on the topic: %w", err)
+	if err == nil {
+		k.compaction[topic] = read
 	}
-	read := compaction{readAt: time.Now()}
-	for _, config := range resource.Configs {
-		switch config.Key {
-		case "cleanup.policy":
-			read.enabled = strings.Contains(config.MaybeValue(), "compact")
-			read.only = read.enabled && !strings.Contains(config.MaybeValue(), "delete")
-		case "delete.retention.ms":
-			const maxMillis = int64(1<<63-1) / int64(time.Millisecond)
-			millis, _ := strconv.ParseInt(config.MaybeValue(), 10, 64)
-			read.retention = time.Duration(min(millis, maxMillis)) * time.Millisecond
-		}
-	}
-	k.compaction[topic] = read
-	return read, nil
+	return read, err
 }

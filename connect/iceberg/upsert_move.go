@@ -138,7 +138,7 @@ func (u *upserter) leftAllTables(ctx context.Context, r *connect.SinkRecord, c *
 		return u.state.sourceWith(c.sourceTable()) != severalSources
 	}
 	topic, _ := k.compactionOf(ctx, r.Origin.Topic) // as in reread, an unknown topic is not compacted
-	return topic.enabled
+	return topic.Compacts
 }
 
 // isOfOtherSource reports whether all rows come from another captured table than the current record.
@@ -163,7 +163,7 @@ func (u *upserter) checkSameRow(ctx context.Context, r *connect.SinkRecord) erro
 		if c.envelope && u.state.Source != severalSources {
 			return nil
 		}
-		if topic, err := u.task.compactionOf(ctx, r.Origin.Topic); topic.enabled || err != nil {
+		if topic, err := u.task.compactionOf(ctx, r.Origin.Topic); topic.Compacts || err != nil {
 			return err
 		}
 	}

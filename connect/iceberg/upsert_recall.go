@@ -154,13 +154,13 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 	// Without its configuration, as after its deletion, a topic counts as one that is not compacted.
 	topic, _ := u.task.compactionOf(ctx, tp.Topic)
 	lost := u.versions.lost
-	if logStart > from.Offset && !topic.only {
+	if logStart > from.Offset && !topic.OnlyCompacts {
 		lost[key] = max(lost[key], firstTime)
 	}
 	// Compaction keeps the last change of each key, except for old tombstones. A key without one has a row
 	// according to the topic, but not in the database that wrote the change events.
-	if topic.enabled && u.state.Events {
-		lost[key] = max(lost[key], min(to.Time, time.Now().Add(-topic.retention).UnixNano()))
+	if topic.Compacts && u.state.Events {
+		lost[key] = max(lost[key], min(to.Time, time.Now().Add(-topic.DeleteRetention).UnixNano()))
 	}
 	return nil
 }

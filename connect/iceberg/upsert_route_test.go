@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/cleanup"
 )
 
 // openRouted routes by the field "to", from a topic that is compacted or not.
@@ -13,7 +14,7 @@ func (r *rig) openRouted(compacted bool, changes ...string) *testSink {
 	routing := []string{tablesProperty + "=", dynamicProperty + "=true", routeFieldProperty + "=to"}
 	s := r.openUpserts(append(routing, changes...)...)
 	s.catalog = listingCatalog{s.catalog}
-	s.upserts.compaction["in"] = compaction{enabled: compacted, readAt: time.Now().Add(time.Hour)}
+	s.upserts.compaction["in"] = cleanup.Config{Compacts: compacted, ReadAt: time.Now().Add(time.Hour)}
 	return s
 }
 

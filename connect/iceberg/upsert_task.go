@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/client/cleanup"
 	rowchange "ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
@@ -41,7 +42,7 @@ type upsertTask struct {
 	startedAt  time.Time
 	caughtUp   time.Time
 	starts     map[connect.TopicPartition]int64 // the ends of the deleted ranges that have been accepted
-	compaction map[string]compaction            // by topic
+	compaction map[string]cleanup.Config        // by topic
 	// oldValues has the last cdc.OldValuesHeader of each topic. Only one record has it, but every table to which
 	// the topic is routed needs it.
 	oldValues map[string]announcement
@@ -83,7 +84,7 @@ func newUpsertTask(s *sink) (*upsertTask, error) {
 		oldValues:     map[string]announcement{},
 		startedAt:     time.Now(),
 		starts:        map[connect.TopicPartition]int64{},
-		compaction:    map[string]compaction{},
+		compaction:    map[string]cleanup.Config{},
 	}
 	if path := s.env.Config.String(cdcFieldProperty); path != "" {
 		task.cdcField = strings.Split(path, ".")

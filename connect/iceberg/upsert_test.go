@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/client/cleanup"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -439,7 +440,9 @@ func TestLostRecordsAreNoticed(t *testing.T) {
 	}
 	open := func(retention time.Duration, properties ...string) *testSink {
 		s := r.openUpserts(properties...)
-		s.upserts.compaction["in"] = compaction{enabled: true, retention: retention, readAt: time.Now().Add(time.Hour)}
+		s.upserts.compaction["in"] = cleanup.Config{
+			Compacts: true, DeleteRetention: retention, ReadAt: time.Now().Add(time.Hour),
+		}
 		return s
 	}
 	s := open(0)

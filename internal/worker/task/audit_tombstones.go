@@ -111,7 +111,7 @@ func (w *tombstoneWatch) check(ctx context.Context, tp connect.TopicPartition, f
 			continue
 		}
 		topic := w.compactionOf(ctx, tp.Topic)
-		if !topic.enabled || now.Sub(c.at) <= topic.retention || w.audit.losses.has(tp, lossCompacted) {
+		if !topic.Compacts || now.Sub(c.at) <= topic.DeleteRetention || w.audit.losses.has(tp, lossCompacted) {
 			return nil
 		}
 		if topic.assumed && isAbortMarker(r) { // nothing suggests that the topic is compacted
@@ -141,7 +141,7 @@ func (w *tombstoneWatch) warn(_ context.Context, gap connect.Gap) error {
 // stop the task.
 func (w *tombstoneWatch) compactionOf(ctx context.Context, topic string) compaction {
 	last, known := w.topics[topic]
-	if last.isCurrent() {
+	if !last.needsRequest() {
 		return last
 	}
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
@@ -152,7 +152,7 @@ func (w *tombstoneWatch) compactionOf(ctx context.Context, topic string) compact
 		read = assumedCompaction()
 		if known {
 			read = last
-			read.readAt = time.Now() // or each poll would wait for the request
+			read.ReadAt = time.Now() // or each poll would wait for the request
 		}
 	}
 	w.topics[topic] = read
@@ -186,7 +186,7 @@ func listLogEnds(ctx context.Context, admin *kadm.Client, topics map[string]comp
 	listed := logEnds{topics: map[string]compaction{}}
 	listed.offsets, _ = admin.ListCommittedOffsets(ctx, slices.Collect(maps.Keys(topics))...)
 	for name, known := range topics {
-		if known.isCurrent() {
+		if !known.needsRequest() {
 			continue
 		}
 		if read, err := describeCompaction(ctx, admin, name); err == nil {
@@ -203,8 +203,8 @@ func (w *tombstoneWatch) interval() time.Duration {
 		switch topic, known := w.topics[tp.Topic]; {
 		case !known:
 			interval = min(interval, idleAfter)
-		case topic.enabled:
-			interval = min(interval, topic.retention/listingsPerRetention)
+		case topic.Compacts:
+			interval = min(interval, topic.DeleteRetention/listingsPerRetention)
 		}
 	}
 	return interval
@@ -225,7 +225,7 @@ func (w *tombstoneWatch) addEnds(listed logEnds) {
 		}
 		// This end supersedes an equal one, and one that the sink would reach too late.
 		p.complete.ahead = slices.DeleteFunc(p.complete.ahead, func(earlier listedEnd) bool {
-			return earlier.offset >= end.Offset || at.Sub(earlier.at) > w.topics[tp.Topic].retention
+			return earlier.offset >= end.Offset || at.Sub(earlier.at) > w.topics[tp.Topic].DeleteRetention
 		})
 		p.complete.ahead = append(p.complete.ahead, listedEnd{offset: end.Offset, at: at})
 	}
