@@ -139,8 +139,8 @@ func TestAHotPartitionIsNamed(t *testing.T) {
 	})
 }
 
-// The rates from before a consumer froze say nothing about it.
-func TestAFrozenConsumerIsNotReportedAsSlow(t *testing.T) {
+// A slow consumer whose commit is late may have frozen, or may be working through a larger batch.
+func TestALateGroupKeepsItsPaceAndMayBeStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newInspected(t, 1, nil)
 		c.create(c.dial("b1:9092"), "t", 1)
@@ -149,7 +149,7 @@ func TestAFrozenConsumerIsNotReportedAsSlow(t *testing.T) {
 		// The long pause raises the time after which the group counts as stalled to 40 seconds.
 		for _, pause := range []time.Duration{0, 5, 20, 5, 5, 5, 5} {
 			time.Sleep(pause * time.Second)
-			for range 3 {
+			for range 10 {
 				producer.Produce(t.Context(), &kgo.Record{}, nil)
 			}
 			record := consumer.PollRecords(t.Context(), 1).Records()[0]
@@ -158,10 +158,17 @@ func TestAFrozenConsumerIsNotReportedAsSlow(t *testing.T) {
 			}
 		}
 		time.Sleep(28 * time.Second)
-		explanation, _ := c.diagnoseGroup(admin.New(c.Client(), admin.Options{}))
+		explanation, problems := c.diagnoseGroup(admin.New(c.Client(), admin.Options{}))
 		if !strings.Contains(explanation, "It may be stalled: it has committed no new offset for 30s") ||
-			!strings.Contains(explanation, "check again in 10s") || strings.Contains(explanation, "records/s") {
+			!strings.Contains(explanation, "check again in 10s") {
 			t.Errorf("group explain: %s", explanation)
+		}
+		pace := regexp.MustCompile(`p to its last commit, 3\ds ago, it was too slow: over \w+ it read [\d.]+ records/s`)
+		for _, text := range []string{explanation, problems} {
+			if !pace.MatchString(text) || strings.Count(text, "may be stalled") != 1 ||
+				strings.Contains(text, "is too slow") {
+				t.Errorf("want the earlier pace and one warning of a stall: %s", text)
+			}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -75,7 +76,7 @@ func TestGroupFindings(t *testing.T) {
 				Members:    []Member{anna},
 				Partitions: []GroupPartition{orders(0, at(3), 0, 9, 9, "a")},
 			},
-			[]string{"orders-0 is progressing: 2 records committed in 2s, with a remaining lag of 6."},
+			[]string{"orders-0 is progressing: its committed offset has advanced to 3, with a remaining lag of 6."},
 		},
 		"stalled": {
 			Group{
@@ -203,6 +204,30 @@ func TestGroupFindings(t *testing.T) {
 				t.Errorf("%s: finding %d is\n%s\nwant\n%s", name, i, f.What, c.want[i])
 			}
 		}
+	}
+}
+
+func TestAMemberGetsOneVerdictOnItsLatePartitions(t *testing.T) {
+	late := verdict{progress: notDue, waited: 20 * time.Second, patience: 30 * time.Second, usual: 5 * time.Second}
+	overdue := late
+	overdue.progress = stalled
+	g := Group{State: "Stable", Type: classicGroup, Members: []Member{
+		{ID: "a", Assigned: PartitionSet{"t": {0, 1}}}, {ID: "b", Assigned: PartitionSet{"t": {2, 3}}},
+	}}
+	stalls := stallReport{verdicts: make(map[model.TopicPartition]verdict)}
+	for i, v := range []verdict{overdue, late, late, late} {
+		p := GroupPartition{Topic: "t", Partition: int32(i), Committed: at(1), End: at(9), Member: g.Members[i/2].ID}
+		g.Partitions = append(g.Partitions, p)
+		stalls.verdicts[p.id()] = v
+	}
+	stalls.alignByMember(&g)
+	found := g.compare(&g, 2*time.Second, stalls, nil)
+	want := []string{"It is stalled", "It is stalled", "is behind on t:2,3. It may be stalled"}
+	if !slices.EqualFunc(found, want, func(f Finding, part string) bool { return strings.Contains(f.What, part) }) {
+		t.Fatalf("got %v, want findings with %q", found, want)
+	}
+	if !strings.Contains(found[0].Fix, "frozen or hung") {
+		t.Errorf("the advice lacks a cause: %s", found[0].Fix)
 	}
 }
 

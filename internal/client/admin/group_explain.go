@@ -72,9 +72,7 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 		return l
 	}))
 	found, remarks := splitByFix(compared)
-	if pace.pace.over > 0 || !stalls.anyStalledOrLate() { // a stall already explains why the pace is unknown
-		found = append(found, pace.findings(second)...)
-	}
+	found = append(found, pace.findings(second, stalls.anyStalledOrLate())...)
 	found = append(found, remarks...)
 	found = append(found, second.uncommittedFindings()...)
 	if unread != nil {
@@ -122,9 +120,9 @@ func (g *Group) compare(
 		if j >= 0 {
 			was = &g.Partitions[j]
 		}
-		found = append(found, now.partitionFindings(was, p, interval, stalls)...)
+		found = append(found, now.partitionFindings(was, p, stalls)...)
 	}
-	return found
+	return append(found, stalls.lateFindings(now)...)
 }
 
 // stateFindings explains the state of the group as a whole. still is true if the previous sample
@@ -311,7 +309,7 @@ func minus(a, b PartitionSet) PartitionSet {
 
 // partitionFindings explains the offsets of partition p. was is the same partition in the previous
 // sample, or nil.
-func (g *Group) partitionFindings(was, p *GroupPartition, interval time.Duration, stalls stallReport) []Finding {
+func (g *Group) partitionFindings(was, p *GroupPartition, stalls stallReport) []Finding {
 	switch {
 	case p.End == nil:
 		return []Finding{{
@@ -350,11 +348,11 @@ func (g *Group) partitionFindings(was, p *GroupPartition, interval time.Duration
 	case !g.isConsuming():
 		return nil // stateFindings already explains why the group is not consuming
 	}
-	return g.lagFindings(was, p, interval, stalls)
+	return g.lagFindings(was, p, stalls)
 }
 
 // lagFindings explains the lag of a partition that has records after the group's committed offset.
-func (g *Group) lagFindings(was, p *GroupPartition, interval time.Duration, stalls stallReport) []Finding {
+func (g *Group) lagFindings(was, p *GroupPartition, stalls stallReport) []Finding {
 	begin := p.Start
 	if p.Committed != nil {
 		begin = p.Committed
@@ -383,21 +381,20 @@ func (g *Group) lagFindings(was, p *GroupPartition, interval time.Duration, stal
 				"",
 			},
 		}
-	case moved:
-		return []Finding{
-			{
-				fmt.Sprintf("%s is progressing: %s committed in %v, with a remaining lag of %d.",
-					p.name(), human.Count(p.gaps.Count(*was.Committed, *begin), "record", "records"),
-					interval, p.recordsFrom(*begin)),
-				"",
-			},
-		}
+	case moved: // one commit covers a whole commit interval, so its size would suggest a wrong rate
+		return []Finding{{
+			fmt.Sprintf("%s is progressing: its committed offset has advanced to %d, with a remaining lag of %d.",
+				p.name(), *begin, p.recordsFrom(*begin)),
+			"",
+		}}
 	case i < 0:
 		return []Finding{{
 			fmt.Sprintf("%s has a lag of %s and is not assigned to any member.",
 				p.name(), human.Count(p.recordsFrom(*begin), "record", "records")),
 			"if a rebalance is in progress, it will assign the partition; otherwise no member subscribes to the topic any more",
 		}}
+	case stalls.verdicts[p.id()].mayBeStalled():
+		return nil // lateFindings has one warning for all partitions of the member
 	}
 	return []Finding{stalls.finding(p, &g.Members[i], *begin)}
 }

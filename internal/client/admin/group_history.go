@@ -100,7 +100,7 @@ func (h *commitHistory) patience(c *partitionCommits) (patience, usual time.Dura
 }
 
 // isLate reports whether a wait has outlasted two of a group's usual commit intervals. That may be long before
-// its patience ends, but the group's earlier pace no longer describes it.
+// its patience ends, but the group's earlier pace may no longer describe it.
 func isLate(waited, usual time.Duration) bool { return usual > 0 && waited > max(minDelay, 2*usual) }
 
 // membersSince returns when the current members got their chance to consume: the last rebalance or,
@@ -149,6 +149,9 @@ type verdict struct {
 	// The record may be part of a backlog, or may have just arrived with the time of an old event.
 	doubtful bool
 }
+
+// mayBeStalled reports whether a commit is late, but not yet overdue.
+func (v verdict) mayBeStalled() bool { return v.progress == notDue && isLate(v.waited, v.usual) }
 
 func (s standstill) judge() verdict {
 	v := verdict{progress: notDue, waited: s.observed, patience: defaultPatience}

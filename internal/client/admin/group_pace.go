@@ -58,6 +58,9 @@ type paceReport struct {
 	age       time.Duration // of that partition's oldest unread record
 	pace      pace          // zero if it could not be measured
 	slow      bool          // the lag has grown throughout
+	// silence is the time since the group last advanced an offset, if its next commit is late. The pace then
+	// describes only the time before: the group may be working through a larger batch, or may have frozen.
+	silence time.Duration
 }
 
 // checkpoint holds the committed offsets and end offsets of a group's partitions at one time.
@@ -119,22 +122,30 @@ func (c *Client) paceFromHistory(
 	if !ok {
 		return report, false
 	}
-	silent := isLate(now.Sub(history.recent[len(history.recent)-1].at), usual)
-	if silent || now.Sub(times[2]) > patience { // a group that has stopped committing has no pace
+	silence := now.Sub(times[2])
+	if silence > max(patience, maxPause) { // so old a pace explains nothing
 		return report, false
 	}
+	late := isLate(silence, usual) || silence > patience
 	var points [3]checkpoint
 	for i, t := range times {
 		if points[i], err = c.checkpointAt(ctx, g, history, t); err != nil {
 			return report, false
 		}
 	}
-	report.pace = g.paceBetween(points[0], points[2])
+	measured := g.paceBetween(points[0], points[2])
 	// When one member commits, the others may have an interval's worth of records to commit.
-	tolerated := float64(report.pace.written) * max(minDelay, usual*3/2).Seconds() / report.pace.over.Seconds()
-	if float64(g.lagAt(points[2])) <= tolerated {
+	tolerated := float64(measured.written) * max(minDelay, usual*3/2).Seconds() / measured.over.Seconds()
+	keptUp := float64(g.lagAt(points[2])) <= tolerated
+	switch {
+	case keptUp && late: // its lag is from the time since then
+		return report, false
+	case keptUp:
 		return paceReport{}, true
+	case late:
+		report.silence = silence.Round(time.Second)
 	}
+	report.pace = measured
 	// A single burst raises the lag in only one half.
 	report.slow = g.paceBetween(points[0], points[1]).losing() && g.paceBetween(points[1], points[2]).losing()
 	return report, true
@@ -233,8 +244,8 @@ func (g *Group) lagAt(point checkpoint) (lag int64) {
 	return lag
 }
 
-// findings explains the pace of the group g.
-func (r paceReport) findings(g *Group) []Finding {
+// findings explains the pace of the group g. stallReported is set if another finding warns of a stall.
+func (r paceReport) findings(g *Group, stallReported bool) []Finding {
 	var age string
 	if r.age > 0 {
 		age = fmt.Sprintf(" The oldest unread record of %s is %v old.", r.partition, r.age.Round(time.Second))
@@ -242,6 +253,16 @@ func (r paceReport) findings(g *Group) []Finding {
 	state := "The group is " + g.behind()
 	skew, fix := r.pace.bottleneck(g)
 	switch {
+	case r.silence > 0:
+		what := fmt.Sprintf("%s. Up to its last commit, %v ago, it %s: %v%s.%s",
+			state, r.silence, r.pastTrend(), r.pace, skew, age)
+		if !stallReported {
+			what += " Its next commit is late, so it may be stalled."
+		}
+		if r.pace.gaining() {
+			fix = ""
+		}
+		return []Finding{{what, fix}}
 	case r.slow:
 		return []Finding{{
 			fmt.Sprintf("The group is too slow, so its lag of %d is growing: %v%s.%s", g.Lag, r.pace, skew, age),
@@ -251,7 +272,7 @@ func (r paceReport) findings(g *Group) []Finding {
 		return []Finding{{fmt.Sprintf("%s and is catching up: %v.%s", state, r.pace, age), ""}}
 	case r.pace.over > 0:
 		return []Finding{{fmt.Sprintf("%s and is not catching up: %v%s.%s", state, r.pace, skew, age), fix}}
-	case r.age > 0:
+	case r.age > 0 && !stallReported: // a stall already explains why the pace is unknown
 		return []Finding{{
 			fmt.Sprintf("%s.%s Too few recent commits are known to show whether the lag is growing; "+
 				"`ottla group explain %s --for 90s` measures it.", state, age, human.ShellWord(g.Group)),
@@ -261,6 +282,17 @@ func (r paceReport) findings(g *Group) []Finding {
 	return nil
 }
 
+// pastTrend describes a group whose next commit is late.
+func (r paceReport) pastTrend() string {
+	switch {
+	case r.slow:
+		return "was too slow"
+	case r.pace.gaining():
+		return "was catching up"
+	}
+	return "was not catching up"
+}
+
 // problems returns doctor's summary of the pace of the group g.
 func (r paceReport) problems(g *Group) []Problem {
 	if !r.slow {
@@ -268,5 +300,10 @@ func (r paceReport) problems(g *Group) []Problem {
 	}
 	skew, fix := r.pace.bottleneck(g)
 	what := fmt.Sprintf("group %s is too slow, so its lag of %d is growing: %v%s", g.Group, g.Lag, r.pace, skew)
+	if r.silence > 0 {
+		what = fmt.Sprintf("group %s has a lag of %d and may be stalled; up to its last commit, %v ago, "+
+			"it was too slow: %v%s", g.Group, g.Lag, r.silence, r.pace, skew)
+		fix += "; " + fixExplain(g.Group)
+	}
 	return []Problem{{Warn, what, fix}}
 }

@@ -22,7 +22,7 @@ type stallReport struct {
 
 func (r stallReport) anyStalledOrLate() bool {
 	for _, v := range r.verdicts {
-		if v.progress == stalled || isLate(v.waited, v.usual) {
+		if v.progress == stalled || v.mayBeStalled() {
 			return true
 		}
 	}
@@ -117,7 +117,26 @@ func (c *Client) judgeStalls(
 		report.verdicts[s.partition] = s.judge()
 	}
 	c.recheckDoubtful(ctx, now.Group, standstills, report.verdicts, sampled.Add(-interval))
+	report.alignByMember(now)
 	return report
+}
+
+// alignByMember counts the late partitions of a stalled member as stalled too. Each partition has its own
+// patience, so those of a frozen member would otherwise get different verdicts for a while.
+func (r stallReport) alignByMember(g *Group) {
+	stalledMembers := make(map[string]bool)
+	for _, p := range g.Partitions {
+		// A partition without a committed offset may only have been started at its end.
+		if p.Member != "" && p.Committed != nil && r.verdicts[p.id()].progress == stalled {
+			stalledMembers[p.Member] = true
+		}
+	}
+	for _, p := range g.Partitions {
+		if v := r.verdicts[p.id()]; v.mayBeStalled() && stalledMembers[p.Member] {
+			v.progress = stalled
+			r.verdicts[p.id()] = v
+		}
+	}
 }
 
 // maxWatch limits how long a group is watched to settle a doubt.
@@ -269,8 +288,35 @@ func roundInterval(d time.Duration) time.Duration {
 	return d.Round(time.Second)
 }
 
-// finding explains the standstill of a partition that a member owns. begin is its first unconsumed
-// offset.
+// lateFindings returns one warning for each member that may be stalled, with the figures of the partition that
+// has waited longest.
+func (r stallReport) lateFindings(g *Group) (found []Finding) {
+	for _, m := range g.Members {
+		late := make(PartitionSet)
+		var longest verdict
+		for _, p := range g.Partitions {
+			v := r.verdicts[p.id()]
+			if p.Member != m.ID || !v.mayBeStalled() {
+				continue
+			}
+			late[p.Topic] = append(late[p.Topic], p.Partition)
+			if v.waited > longest.waited {
+				longest = v
+			}
+		}
+		if len(late) > 0 {
+			found = append(found, Finding{
+				fmt.Sprintf("Member %s is behind on %s. It may be stalled: it %s.", m.name(), late, longest.overdue()),
+				fmt.Sprintf("check again in %v; until then it may only be a pause",
+					max(time.Second, (longest.patience-longest.waited).Round(time.Second))),
+			})
+		}
+	}
+	return found
+}
+
+// finding explains the standstill of a partition that a member owns, unless lateFindings does. begin is its
+// first unconsumed offset.
 func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Finding {
 	v := r.verdicts[p.id()]
 	records := human.Count(p.recordsFrom(begin), "record", "records")
@@ -284,12 +330,6 @@ func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Find
 	case v.progress == undecided:
 		return Finding{
 			fmt.Sprintf("%s. Whether a commit is overdue is unknown, because %v.", state, r.missing), fixUndecided,
-		}
-	case v.progress == notDue && isLate(v.waited, v.usual):
-		return Finding{
-			fmt.Sprintf("%s. It may be stalled: it %s.", state, v.overdue()),
-			fmt.Sprintf("check again in %v; until then it may only be a pause",
-				max(time.Second, (v.patience-v.waited).Round(time.Second))),
 		}
 	case v.progress == notDue && v.usual > 0:
 		return Finding{
@@ -308,9 +348,8 @@ func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Find
 	}
 	return Finding{
 		fmt.Sprintf("%s. It is stalled: it %s.", state, v.overdue()),
-		fmt.Sprintf("check this client: it is still processing the record at offset %d, cannot deserialize it, "+
-			"or does not commit; `ottla consume %s -p %d --from %[1]d -n 1` shows the record", begin,
-			p.Topic,
-			p.Partition),
+		fmt.Sprintf("check this client: its process is frozen or hung, or it is still processing the record at "+
+			"offset %d, cannot deserialize it, or does not commit; "+
+			"`ottla consume %s -p %d --from %[1]d -n 1` shows the record", begin, p.Topic, p.Partition),
 	}
 }
