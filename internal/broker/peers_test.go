@@ -65,7 +65,7 @@ func TestAPendingMarkerDoesNotBlockOtherRequests(t *testing.T) {
 	tp := []model.TopicPartition{{Topic: "t"}}
 	w.b.peers.do(2, markersRequest(coord.Marker{}, tp), func(kmsg.Response, error) {})
 	<-marked
-	if _, err := w.b.peers.call(2, endsRequest(tp)); err != nil {
+	if _, err := w.b.peers.call(2, offsetsRequest(tp, latestOffset)); err != nil {
 		t.Error(err)
 	}
 }
@@ -92,7 +92,7 @@ func TestRequestsToAFencedBrokerAreAborted(t *testing.T) {
 	})
 	tp := []model.TopicPartition{{Topic: "t"}}
 	notified := make(chan error)
-	for _, req := range []kmsg.Request{markersRequest(coord.Marker{}, tp), endsRequest(tp)} {
+	for _, req := range []kmsg.Request{markersRequest(coord.Marker{}, tp), offsetsRequest(tp, latestOffset)} {
 		w.b.peers.do(2, req, func(_ kmsg.Response, err error) { notified <- err })
 		<-requested
 	}
