@@ -179,12 +179,25 @@ func stable(r *kgo.Record) string {
 	return regexp.MustCompile(varying).ReplaceAllString(text, "…")
 }
 
+// corrected removes the faults of Debezium that Ottla does not share.
+func corrected(topic, text string) string {
+	switch topic[strings.LastIndexByte(topic, '.')+1:] {
+	case "numbers2": // It gives the type float32 to a REAL that a streamed statement declares.
+		asFloat := regexp.MustCompile(`"type":"float"(,"optional":true,("parameters":{[^}]*},)?"field":"r")`)
+		return asFloat.ReplaceAllString(text, `"type":"double"$1`)
+	case "defaults", "defaults2": // It has 1970 as the default of a nullable DATETIME DEFAULT CURRENT_TIMESTAMP.
+		standIn := regexp.MustCompile(`"default":(0|"1970-01-01T[^"]*"),"field":"dc"`)
+		return standIn.ReplaceAllString(text, `"parameters":{"`+cdc.ComputedDefaultParameter+`":"true"},"field":"dc"`)
+	}
+	return text
+}
+
 func compareTopic(t *testing.T, topic string, want, got []*kgo.Record) {
 	if len(want) != len(got) {
 		t.Errorf("%s: Debezium wrote %d records, and Ottla %d", topic, len(want), len(got))
 	}
 	for i, differences := 0, 0; i < min(len(want), len(got)) && differences < 3; i++ {
-		a := stable(want[i])
+		a := corrected(topic, stable(want[i]))
 		b := stable(got[i])
 		if a == b {
 			continue

@@ -141,6 +141,16 @@ func corrected(topic, text string) string {
 	if topic == "doubles.public.toasted" {
 		text = strings.Replace(text, `"by":null`, `"by":"__debezium_unavailable_value"`, 1)
 	}
+	// It gives the nullable columns u and s, whose defaults are functions, a zero value as the default, which the
+	// converter then writes in place of null.
+	if strings.HasSuffix(topic, ".public.defaults") {
+		const zero = `(?:0|"00000000-0000-0000-0000-000000000000")`
+		const standIn = `"default":` + zero + `(,"field":"[us]")`
+		const mark = `"parameters":{"` + cdc.ComputedDefaultParameter + `":"true"`
+		text = regexp.MustCompile(`"parameters":{([^}]*)},`+standIn).ReplaceAllString(text, mark+",$1}$2")
+		text = regexp.MustCompile(standIn).ReplaceAllString(text, mark+"}$1")
+		text = regexp.MustCompile(`("[us]"):`+zero+`,`).ReplaceAllString(text, "$1:null,")
+	}
 	return text
 }
 
