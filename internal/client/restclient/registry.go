@@ -81,6 +81,17 @@ func (r Registry) SubjectsOfAllContexts(ctx context.Context) ([]string, error) {
 	return get[[]string](ctx, r.Call, "/subjects?subjectPrefix=:*:")
 }
 
+// EverySubject returns the sorted subjects of all contexts, including the soft-deleted ones.
+func (r Registry) EverySubject(ctx context.Context) ([]string, error) {
+	// A registry without contexts takes the wildcard for a prefix, and finds nothing.
+	plain, err := r.Subjects(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	qualified, err := get[[]string](ctx, r.Call, "/subjects?deleted=true&subjectPrefix=:*:")
+	return slices.Compact(slices.Sorted(slices.Values(append(plain, qualified...)))), err
+}
+
 // Versions returns the numbers of a subject's versions in ascending order.
 func (r Registry) Versions(ctx context.Context, subject string, deleted bool) ([]int, error) {
 	numbers, err := get[[]int](ctx, r.Call, versionsPath(subject)+including(deleted))
@@ -128,6 +139,11 @@ func (r Registry) LookUp(ctx context.Context, s Submission) (Version, error) {
 // Register registers a schema, unless the subject has it. Older registries return only the ID, and LookUp has the rest.
 func (r Registry) Register(ctx context.Context, s Submission) (Version, error) {
 	return fetch[Version](ctx, r.Call, http.MethodPost, versionsPath(s.Subject)+s.query(false), s.Content)
+}
+
+// Import registers a version with its number and ID. The subject must be in IMPORT mode.
+func (r Registry) Import(ctx context.Context, v Version) error {
+	return r.Call.send(ctx, http.MethodPost, versionsPath(v.Subject), v, nil)
 }
 
 // Verdict is the result of Check.
@@ -179,6 +195,11 @@ func (r Registry) Settings(ctx context.Context, g Group, subject string, inherit
 // PutSettings sets some settings.
 func (r Registry) PutSettings(ctx context.Context, g Group, subject string, settings map[string]any) error {
 	return r.Call.send(ctx, http.MethodPut, g.path(subject), settings, nil)
+}
+
+// ForceMode sets the mode of a subject, a context or the registry, even to IMPORT where there are schemas.
+func (r Registry) ForceMode(ctx context.Context, subject, mode string) error {
+	return r.Call.send(ctx, http.MethodPut, Mode.path(subject)+"?force=true", map[string]string{"mode": mode}, nil)
 }
 
 // DeleteSettings deletes all of a subject's own settings in the group. No request deletes only one.

@@ -30,6 +30,8 @@ var proxyRules = map[string]string{
 	"internal/security/sasl": "FromEnvironment", // OAuth signing keys
 	"internal/client":        "FromEnvironment", // OAuth tokens
 	"internal/iceberg/rest":  "FromEnvironment",
+	// A hosted schema registry.
+	"internal/standby/settings": "FromEnvironment",
 	// S3 and STS obey it. The metadata service is local to the machine, and a proxy would see its credentials.
 	"internal/sys/objstore/s3": "Direct FromEnvironment",
 	// The commands act like curl. The console shares their transport, and also calls an OIDC provider.

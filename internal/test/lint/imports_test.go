@@ -40,7 +40,7 @@ const kafkaClients = "internal/client/admin internal/client internal/client/http
 	"internal/client/errclass internal/client/cleanup internal/data/changetopic " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka streams/... examples/... " +
-	"internal/test/... connect/... compat bench/..."
+	"internal/standby/... internal/test/... connect/... compat bench/..."
 
 var fences = []fence{
 	{

@@ -1,0 +1,128 @@
+package settings
+
+import (
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+// A scope decides which ACLs belong to a standby. Its lists of topics are sorted.
+type scope struct {
+	topics, groups         selector
+	mirrors, own, promoted []string
+}
+
+// choose returns the source's ACLs that are copied, and those that would make a principal an administrator here.
+func (s scope) choose(source []acl.Binding) (copied, administrative []acl.Binding) {
+	var otherDenials []acl.Binding
+	for _, b := range source {
+		switch {
+		case stopsWrites(b):
+		case isAdministrative(b):
+			administrative = append(administrative, b)
+		case s.includes(b):
+			copied = append(copied, b)
+		case b.Permission == acl.Deny && !s.namesOwnTopic(b):
+			otherDenials = append(otherDenials, b)
+		}
+	}
+	// A pattern must not allow more here than at the source, so it takes its exceptions along.
+	chosen := slices.Clip(copied)
+	for _, denial := range otherDenials {
+		if slices.ContainsFunc(chosen, func(b acl.Binding) bool { return limits(denial, b) }) {
+			copied = append(copied, denial)
+		}
+	}
+	return copied, administrative
+}
+
+// stopsWrites reports whether an ACL is the one with which users stop the producers at the source for a switch-over.
+func stopsWrites(b acl.Binding) bool {
+	return b.Permission == acl.Deny && b.Operation == acl.Write && b.Principal == acl.Everyone
+}
+
+func isAdministrative(b acl.Binding) bool {
+	ofClients := b.Type == acl.Topic || b.Type == acl.Group || b.Type == acl.TransactionalID ||
+		b.Type == acl.Cluster && b.Operation == acl.IdempotentWrite
+	return !ofClients
+}
+
+// includes reports whether an ACL can apply to something that is selected, now or once it exists.
+func (s scope) includes(b acl.Binding) bool {
+	switch b.Type {
+	case acl.Topic:
+		return appliesToAny(b, s.mirrors) || !s.namesOwnTopic(b) && IsCopyable(b.Name) && canSelect(s.topics, b)
+	case acl.Group:
+		return canSelect(s.groups, b)
+	default:
+		return true
+	}
+}
+
+func (s scope) namesOwnTopic(b acl.Binding) bool {
+	return b.Type == acl.Topic && b.Pattern == acl.Literal && has(s.own, b.Name)
+}
+
+func canSelect(s selector, b acl.Binding) bool {
+	if prefix, isPattern := prefixOf(b); isPattern {
+		return s.selectsSome(prefix)
+	}
+	return s.selects(b.Name)
+}
+
+// prefixOf returns the start of the names that an ACL matches, and whether they can be longer.
+func prefixOf(b acl.Binding) (prefix string, isPattern bool) {
+	if b.Pattern == acl.Literal && b.Name == acl.Wildcard {
+		return "", true
+	}
+	return b.Name, b.Pattern == acl.Prefixed
+}
+
+func appliesToAny(b acl.Binding, sortedTopics []string) bool {
+	prefix, isPattern := prefixOf(b)
+	i, found := slices.BinarySearch(sortedTopics, prefix)
+	matches := found || isPattern && i < len(sortedTopics) && strings.HasPrefix(sortedTopics[i], prefix)
+	return b.Type == acl.Topic && matches
+}
+
+// limits reports whether a denial can make an exception to what b allows.
+func limits(denial, b acl.Binding) bool {
+	if b.Permission != acl.Allow || denial.Type != b.Type || !sharePrincipal(denial, b) {
+		return false
+	}
+	denied, deniesMany := prefixOf(denial)
+	allowed, allowsMany := prefixOf(b)
+	return denied == allowed || deniesMany && strings.HasPrefix(allowed, denied) ||
+		allowsMany && strings.HasPrefix(denied, allowed)
+}
+
+func sharePrincipal(a, b acl.Binding) bool {
+	return a.Principal == b.Principal || a.Principal == acl.Everyone || b.Principal == acl.Everyone
+}
+
+// neededByPromoted returns the function that reports whether the clients of promoted topics may rely on an ACL: it
+// applies to such a topic, or it is for a group or the like and for a principal that has access to one.
+func (s scope) neededByPromoted(local []acl.Binding) func(acl.Binding) bool {
+	grants := filter(local, func(b acl.Binding) bool {
+		return b.Permission == acl.Allow && appliesToAny(b, s.promoted)
+	})
+	return func(b acl.Binding) bool {
+		if b.Type == acl.Topic {
+			return appliesToAny(b, s.promoted)
+		}
+		return slices.ContainsFunc(grants, func(grant acl.Binding) bool { return sharePrincipal(grant, b) })
+	}
+}
+
+func filter[T any](all []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(item T) bool { return !keep(item) })
+}
+
+func setOf[T comparable](all []T) map[T]bool {
+	set := make(map[T]bool, len(all))
+	for _, item := range all {
+		set[item] = true
+	}
+	return set
+}

@@ -1,0 +1,292 @@
+package settings
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+const (
+	cleanupPolicy   = "cleanup.policy"
+	retentionMs     = "retention.ms"
+	retentionBytes  = "retention.bytes"
+	deleteRetention = "delete.retention.ms"
+	minLag          = "min.compaction.lag.ms"
+	maxBefore       = "message.timestamp.before.max.ms"
+	maxAfter        = "message.timestamp.after.max.ms"
+	// maxDifference is what Kafka 3.6 has split into maxBefore and maxAfter, and 4.0 has removed.
+	maxDifference = "message.timestamp.difference.max.ms"
+
+	deniedConfigs = "the source denies DescribeConfigs on these topics, so their mirrors do not follow its configs, " +
+		"and new ones have unlimited retention"
+)
+
+// copiedKeys returns the configs that applications rely on. The others depend on a cluster's brokers and disks.
+func copiedKeys() []string {
+	return []string{
+		cleanupPolicy, retentionMs, retentionBytes,
+		deleteRetention, minLag, "max.compaction.lag.ms", "min.cleanable.dirty.ratio",
+		"max.message.bytes", "max.decompressed.message.bytes", "segment.bytes", "segment.ms", "compression.type",
+		"message.timestamp.type", maxBefore, maxAfter,
+	}
+}
+
+// isPinned reports whether a config decides which records are deleted. A mirror has those as overrides even if they
+// equal the default, which can differ between brokers, and can be lowered without a thought of the mirrors.
+func isPinned(key string, configs map[string]string) bool {
+	if key == deleteRetention || key == minLag {
+		return strings.Contains(configs[cleanupPolicy], "compact")
+	}
+	return key == cleanupPolicy || key == retentionMs || key == retentionBytes
+}
+
+// TopicConfigs returns the overrides for a new mirror of each topic: the source's effective retention and cleanup,
+// and its other configs where they differ from Ottla's defaults. Sync adds those that differ from this cluster's.
+func TopicConfigs(
+	ctx context.Context, source *kgo.Client, s mirror.Standby, topics []string,
+) (configs map[string]map[string]string, warnings []string, err error) {
+	for _, key := range slices.Sorted(maps.Keys(s.TopicConfigs)) {
+		if err := config.ValidateTopic(key, s.TopicConfigs[key]); err != nil {
+			return nil, nil, fmt.Errorf("the standby's topic configs: %w", err)
+		}
+	}
+	described, err := describe(ctx, source, topics)
+	if err != nil {
+		return nil, nil, fmt.Errorf("cannot read the source's topic configs: %w", err)
+	}
+	found := findings{}
+	configs = make(map[string]map[string]string, len(topics))
+	for _, topic := range topics {
+		if described[topic].denied {
+			found.add(topic, deniedConfigs)
+		}
+		want := keepEverything(topic)
+		maps.Copy(want, translate(topic, described[topic].values, s.TopicConfigs, found))
+		maps.Copy(want, s.TopicConfigs)
+		maps.DeleteFunc(want, func(key, value string) bool {
+			_, chosen := s.TopicConfigs[key]
+			property, _ := config.LookupTopic(key)
+			return !chosen && !isPinned(key, want) && value == property.Default
+		})
+		configs[topic] = want
+	}
+	return configs, found.messages(), nil
+}
+
+// keepEverything returns the configs that apply where the source's are unknown.
+func keepEverything(topic string) map[string]string {
+	configs := map[string]string{cleanupPolicy: "delete", retentionMs: "-1", retentionBytes: "-1"}
+	switch admin.RoleByName(topic, func(string) bool { return false }) {
+	case admin.SchemasTopic, admin.SchemaIDsTopic, admin.ConnectConfigsTopic, admin.ConnectOffsetsTopic,
+		admin.ConnectStatusTopic, admin.SQLCatalogTopic, admin.IcebergTopic:
+		configs[cleanupPolicy] = "compact" // their services accept nothing else
+	default:
+	}
+	return configs
+}
+
+// translate returns those effective configs of a source topic that are copied, and that the user has not chosen.
+func translate(topic string, source, chosen map[string]string, found findings) map[string]string {
+	unlimited := strconv.FormatInt(math.MaxInt64, 10)
+	configs := map[string]string{}
+	for _, key := range copiedKeys() {
+		value, known := source[key]
+		// Where Kafka has both, the old config applies unless the new one has been changed.
+		isSplit := (key == maxBefore || key == maxAfter) && (!known || value == unlimited)
+		if old, hasOld := source[maxDifference]; hasOld && isSplit {
+			value = old
+			known = true
+		}
+		if _, isChosen := chosen[key]; isChosen || !known {
+			continue
+		}
+		if err := config.ValidateTopic(key, value); err != nil {
+			found.add(topic, "%s=%s is not copied to these topics, because Ottla rejects it (%v)", key, value, err)
+			continue
+		}
+		configs[key] = value
+	}
+	return configs
+}
+
+// copyConfigs sets the configs of the mirrors that differ from the source's.
+func (r *run) copyConfigs(ctx context.Context) error {
+	found := findings{}
+	defer func() { r.summary.Warnings = append(r.summary.Warnings, found.messages()...) }()
+	for topics := range slices.Chunk(r.followedTopics(found), perRequest) {
+		source, err := describe(ctx, r.Source, topics)
+		if err != nil {
+			return fmt.Errorf("the source: %w", err)
+		}
+		local, err := describe(ctx, r.Local, topics)
+		if err != nil {
+			return err
+		}
+		changes := map[string]map[string]string{}
+		for _, topic := range topics {
+			if source[topic].denied {
+				found.add(topic, deniedConfigs)
+			}
+			if local[topic].denied {
+				return fmt.Errorf("this cluster denies DescribeConfigs on topic %s", topic)
+			}
+			want := translate(topic, source[topic].values, r.Standby.TopicConfigs, found)
+			if differing := local[topic].lacking(want); len(differing) > 0 && !r.dry {
+				changes[topic] = differing
+			}
+		}
+		if err := r.setConfigs(ctx, changes, found); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// followedTopics returns the mirrors whose topics the source still has. The configs of a topic that has taken the name
+// could have the only copy of the earlier one compacted.
+func (r *run) followedTopics(found findings) (topics []string) {
+	for _, topic := range r.Topics {
+		sourceID, inSource := r.sourceIDs[topic]
+		localID, exists := r.localIDs[topic]
+		switch {
+		case !inSource || !exists:
+		case sourceID != model.ZeroUUID && sourceID != localID:
+			found.add(topic, "these topics have another ID in the source, so their configs are not copied")
+		default:
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
+// setConfigs sets each topic's configs together, as some limit each other, and one by one if that is rejected.
+func (r *run) setConfigs(ctx context.Context, changes map[string]map[string]string, found findings) error {
+	rejected, err := alter(ctx, r.Local, changes)
+	if err != nil {
+		return err
+	}
+	for topic, configs := range changes {
+		if rejected[topic] == nil {
+			r.Log.Info("copied topic configs", "topic", topic, "configs", configs)
+			continue
+		}
+		for _, key := range slices.Sorted(maps.Keys(configs)) {
+			again, err := alter(ctx, r.Local, map[string]map[string]string{topic: {key: configs[key]}})
+			if err != nil {
+				return err
+			}
+			if again[topic] != nil {
+				found.add(topic, "%s=%s is not copied to these topics, because this cluster rejects it (%v)",
+					key, configs[key], again[topic])
+			}
+		}
+	}
+	return nil
+}
+
+// A description has the configs of a topic. It is empty if the topic does not exist, or the request was denied.
+type description struct {
+	values     map[string]string // the effective ones
+	overridden map[string]bool
+	denied     bool
+}
+
+// lacking returns the wanted configs that must be set.
+func (d description) lacking(want map[string]string) map[string]string {
+	configs := map[string]string{}
+	for key, value := range want {
+		if have, exists := d.values[key]; exists && (have != value || isPinned(key, want) && !d.overridden[key]) {
+			configs[key] = value
+		}
+	}
+	return configs
+}
+
+func describe(ctx context.Context, client *kgo.Client, topics []string) (map[string]description, error) {
+	all := make(map[string]description, len(topics))
+	for batch := range slices.Chunk(topics, perRequest) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, topic := range batch {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+				ConfigNames: append(copiedKeys(), maxDifference),
+			})
+		}
+		step, cancel := context.WithTimeout(ctx, requestTimeout)
+		resp, err := req.RequestWith(step, client)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+		if len(resp.Resources) != len(batch) {
+			return nil, fmt.Errorf("the response has %d of %d topics", len(resp.Resources), len(batch))
+		}
+		for _, result := range resp.Resources {
+			if all[result.ResourceName], err = descriptionOf(result); err != nil {
+				return nil, admin.TopicError(result.ResourceName, err)
+			}
+		}
+	}
+	return all, nil
+}
+
+func descriptionOf(result kmsg.DescribeConfigsResponseResource) (description, error) {
+	err := admin.ResponseError(result.ErrorCode, result.ErrorMessage)
+	if errclass.Denied(err) || errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return description{denied: errclass.Denied(err)}, nil
+	}
+	d := description{values: map[string]string{}, overridden: map[string]bool{}}
+	for _, entry := range result.Configs {
+		if entry.Value != nil {
+			d.values[entry.Name] = *entry.Value
+			d.overridden[entry.Name] = entry.Source == kmsg.ConfigSourceDynamicTopicConfig
+		}
+	}
+	return d, err
+}
+
+// alter sets configs, and returns the errors by topic.
+func alter(ctx context.Context, client *kgo.Client, changes map[string]map[string]string) (map[string]error, error) {
+	rejected := map[string]error{}
+	if len(changes) == 0 {
+		return rejected, nil
+	}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	for topic, configs := range changes {
+		resource := kmsg.IncrementalAlterConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+		}
+		for key, value := range configs {
+			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: &value,
+			})
+		}
+		req.Resources = append(req.Resources, resource)
+		rejected[topic] = admin.ErrNoResult
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := req.RequestWith(ctx, admin.Retrying(client))
+	if err != nil {
+		return nil, err
+	}
+	for _, result := range resp.Resources {
+		rejected[result.ResourceName] = admin.ResponseError(result.ErrorCode, result.ErrorMessage)
+	}
+	return rejected, nil
+}

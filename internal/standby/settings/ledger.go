@@ -1,0 +1,127 @@
+package settings
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Store remembers what a standby has created.
+type Store interface {
+	// Load returns nothing if nothing has been saved.
+	Load(ctx context.Context) ([]byte, error)
+	Save(ctx context.Context, value []byte) error
+}
+
+const (
+	ledgerVersion = 1
+	// digestBytes keeps tens of thousands of items within the size of one record.
+	digestBytes = 12
+)
+
+// A kind is a section of the ledger.
+type kind string
+
+const (
+	topicKind        kind = "topics"
+	aclKind          kind = "acls"
+	quotaKind        kind = "quotas"
+	schemaKind       kind = "schemas"
+	schemaConfigKind kind = "schema_configs"
+)
+
+// storedLedger is the value in the Store.
+type storedLedger struct {
+	Version   int               `json:"version"`
+	Created   map[kind][]string `json:"created,omitempty"`
+	Importing []string          `json:"importing,omitempty"`
+}
+
+// A ledger has the digests of what the standby has created, or is about to.
+type ledger struct {
+	store   Store
+	saved   []byte
+	created map[kind]map[string]bool
+	// importing has the contexts of this cluster's registry that the standby has put into IMPORT mode.
+	importing []string
+}
+
+func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
+	l := &ledger{store: store, created: map[kind]map[string]bool{}}
+	if store == nil {
+		return l, nil
+	}
+	stored := storedLedger{Version: ledgerVersion}
+	l.saved, err = store.Load(ctx)
+	if err == nil && len(l.saved) > 0 {
+		err = json.Unmarshal(l.saved, &stored)
+	}
+	if err == nil && stored.Version != ledgerVersion {
+		err = fmt.Errorf("it has the unknown version %d", stored.Version)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the list of the settings that the standby has created: %w", err)
+	}
+	for k, digests := range stored.Created {
+		for _, d := range digests {
+			l.section(k)[d] = true
+		}
+	}
+	l.importing = stored.Importing
+	return l, nil
+}
+
+// save writes the ledger if it has changed.
+func (l *ledger) save(ctx context.Context) error {
+	stored := storedLedger{Version: ledgerVersion, Created: map[kind][]string{}, Importing: l.importing}
+	for k, digests := range l.created {
+		if len(digests) > 0 {
+			stored.Created[k] = slices.Sorted(maps.Keys(digests))
+		}
+	}
+	value, _ := json.Marshal(stored) // strings cannot fail to encode
+	if bytes.Equal(value, l.saved) {
+		return nil
+	}
+	if err := l.store.Save(ctx, value); err != nil {
+		return fmt.Errorf("cannot save the list of the settings that the standby has created: %w", err)
+	}
+	l.saved = value
+	return nil
+}
+
+func (l *ledger) section(k kind) map[string]bool {
+	if l.created[k] == nil {
+		l.created[k] = map[string]bool{}
+	}
+	return l.created[k]
+}
+
+func (l *ledger) has(k kind, item any) bool { return l.created[k][digest(item)] }
+
+func (l *ledger) add(k kind, item any) { l.section(k)[digest(item)] = true }
+
+func (l *ledger) remove(k kind, item any) { delete(l.created[k], digest(item)) }
+
+// replace sets all items of a kind.
+func replace[T any](l *ledger, k kind, items []T) {
+	delete(l.created, k)
+	for _, item := range items {
+		l.add(k, item)
+	}
+}
+
+// digest identifies an item, which is a string or a value with a method ledgerKey.
+func digest(item any) string {
+	if keyed, ok := item.(interface{ ledgerKey() []any }); ok {
+		item = keyed.ledgerKey()
+	}
+	text, _ := json.Marshal(item) // the keys have only strings and integers
+	sum := sha256.Sum256(text)
+	return base64.StdEncoding.EncodeToString(sum[:digestBytes])
+}

@@ -1,0 +1,119 @@
+package settings
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
+)
+
+// A limit names one quota of an entity.
+type limit struct {
+	entity admin.QuotaEntity
+	key    string
+}
+
+func (l limit) String() string { return l.key + " of " + l.entity.String() }
+
+// A quotaItem includes the value, so a quota that an administrator changes here is no longer the standby's.
+type quotaItem struct {
+	limit
+	value float64
+}
+
+func (q quotaItem) ledgerKey() []any {
+	return []any{q.entity.User, q.entity.Client, q.entity.IP, q.key, strconv.FormatFloat(q.value, 'g', -1, 64)}
+}
+
+// listQuotas returns a cluster's quotas, and the keys of those whose entity has an empty name or an unknown type.
+func listQuotas(ctx context.Context, a *admin.Client) (all map[limit]float64, unnamed []string, _ error) {
+	quotas, err := a.ListQuotas(ctx, admin.QuotaEntity{})
+	isEmpty := func(name *string) bool { return name != nil && *name == "" }
+	all = map[limit]float64{}
+	for _, q := range quotas {
+		if q.Entity() == (admin.QuotaEntity{}) || isEmpty(q.User) || isEmpty(q.Client) {
+			unnamed = append(unnamed, q.Key)
+			continue
+		}
+		all[limit{q.Entity(), q.Key}] = q.Value
+	}
+	return all, unnamed, err
+}
+
+func (r *run) copyQuotas(ctx context.Context) error {
+	want, unnamed, err := listQuotas(ctx, adminOf(r.Source))
+	switch {
+	case errclass.Denied(err):
+		r.warn("quotas are not copied, because the source denies DescribeConfigs on the cluster")
+		return nil
+	case errclass.Unsupported(err):
+		r.warn("quotas are not copied, because the source does not support DescribeClientQuotas")
+		return nil
+	case err != nil:
+		return fmt.Errorf("the source: %w", err)
+	}
+	local, _, err := listQuotas(ctx, adminOf(r.Local))
+	if err != nil {
+		return fmt.Errorf("this cluster: %w", err)
+	}
+	r.summary.Quotas = len(want)
+	r.warnOf("quotas are not copied for entities with an empty name or a vendor's type", unnamed)
+
+	created, set, stale := r.compareQuotas(want, local)
+	if r.dry {
+		return nil
+	}
+	replace(r.ledger, quotaKind, slices.Concat(created, set))
+	if err := r.ledger.save(ctx); err != nil {
+		return err
+	}
+	rejected := findings{}
+	for i, q := range slices.Concat(set, stale) {
+		change := admin.QuotaChange{Key: q.key, Value: q.value, Remove: i >= len(set)}
+		err := adminOf(r.Local).AlterQuotas(ctx, q.entity, []admin.QuotaChange{change})
+		switch {
+		case err == nil:
+			r.Log.Info("copied a change of a quota", "quota", q.String(), "value", q.value, "removed", change.Remove)
+		case errclass.HasCode(err) && !errclass.Retriable(err):
+			rejected.add(q.key, "this cluster rejects a change (%v)", err)
+		default:
+			return err
+		}
+	}
+	r.summary.Warnings = append(r.summary.Warnings, rejected.messages()...)
+	return nil
+}
+
+// compareQuotas returns the quotas that the standby has created, those to set, and those to remove.
+func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale []quotaItem) {
+	var kept, differing []string
+	for l, value := range local {
+		q := quotaItem{l, value}
+		if !r.ledger.has(quotaKind, q) {
+			continue
+		}
+		created = append(created, q)
+		switch _, isWanted := want[l]; {
+		case isWanted:
+		case len(r.promoted) > 0: // nothing shows which quotas their clients have
+			kept = append(kept, l.String())
+		default:
+			stale = append(stale, q)
+		}
+	}
+	for l, value := range want {
+		switch have, exists := local[l]; {
+		case exists && have == value:
+		case exists && !r.ledger.has(quotaKind, quotaItem{l, have}):
+			differing = append(differing, l.String())
+		default:
+			set = append(set, quotaItem{l, value})
+		}
+	}
+	r.warnOf("the source no longer has these quotas, but they stay for the clients of promoted topics", kept)
+	r.warnOf("these quotas are not copied, because this cluster has its own values", differing)
+	return created, set, stale
+}

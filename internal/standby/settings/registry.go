@@ -1,0 +1,197 @@
+package settings
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/sys/httptransport"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+const (
+	// targetPrefix starts the properties of this cluster's registry.
+	targetPrefix = "target."
+	// parallelReads is low because hosted registries limit the rate of requests.
+	parallelReads = 4
+	// throttledAttempts is how often a request is sent while a registry responds that there are too many.
+	throttledAttempts = 8
+)
+
+// A registry is a connection to the source's registry or to this cluster's.
+type registry struct {
+	restclient.Registry
+	close func()
+}
+
+// openRegistry uses the properties that start with prefix, which is "" or targetPrefix. Its errors have no values.
+func (cfg Config) openRegistry(prefix string) (registry, error) {
+	props := map[string]string{}
+	for _, key := range slices.Sorted(maps.Keys(cfg.Standby.Registry)) {
+		name, isTarget := strings.CutPrefix(key, targetPrefix)
+		name = strings.TrimPrefix(name, "schema.registry.")
+		known := slices.Contains([]string{"url", "basic.auth.user.info", "basic.auth.credentials.source"}, name)
+		if !known && !strings.HasPrefix(name, "ssl.") {
+			return registry{}, fmt.Errorf("unsupported registry property %s: expected url, basic.auth.user.info "+
+				"or ssl.*, with the prefix %s for this cluster's registry", key, targetPrefix)
+		}
+		if isTarget == (prefix == targetPrefix) {
+			props[name] = cfg.Standby.Registry[key]
+		}
+	}
+	endpoint, err := endpointOf(props, prefix)
+	if err != nil {
+		return registry{}, err
+	}
+	reg := registry{close: func() {}}
+	if endpoint.Transport = cfg.Transport; endpoint.Transport == nil {
+		if cfg.FS == nil {
+			cfg.FS = vfs.OS()
+		}
+		trust, err := cert.FollowHTTPS(cfg.FS, props)
+		if err != nil {
+			return registry{}, fmt.Errorf("the registry properties %sssl.*: %w", prefix, err)
+		}
+		transport := httptransport.New(httptransport.Options{
+			Proxy: httptransport.FromEnvironment, TLS: trust, IdlePerHost: parallelReads,
+		})
+		endpoint.Transport = transport
+		reg.close = transport.CloseIdleConnections
+	}
+	reg.Call = whenThrottled(endpoint.Call)
+	return reg, nil
+}
+
+func endpointOf(props map[string]string, prefix string) (e restclient.Endpoint, _ error) {
+	address, err := url.Parse(props["url"])
+	if err != nil || address.Host == "" || address.Scheme != "http" && address.Scheme != "https" ||
+		strings.Contains(address.Host+address.Path, ",") {
+		return e, fmt.Errorf("the registry property %surl must be one http:// or https:// URL", prefix)
+	}
+	e.Login = address.User
+	if info := props["basic.auth.user.info"]; info != "" {
+		user, password, found := strings.Cut(info, ":")
+		if !found {
+			return e, fmt.Errorf("the registry property %sbasic.auth.user.info must be user:password", prefix)
+		}
+		e.Login = url.UserPassword(user, password)
+	}
+	address.User = nil
+	e.URL = strings.TrimRight(address.String(), "/")
+	e.Timeout = requestTimeout
+	return e, nil
+}
+
+// whenThrottled repeats the requests that a registry rejects for their rate.
+func whenThrottled(call restclient.Call) restclient.Call {
+	return func(ctx context.Context, method, path string, body, result any) (http.Header, error) {
+		backoff := retry.Backoff{First: time.Second / 4, Max: requestTimeout}
+		for attempt := 1; ; attempt++ {
+			header, err := call(ctx, method, path, body, result)
+			isThrottled := restclient.Status(err) == http.StatusTooManyRequests
+			if !isThrottled || attempt == throttledAttempts || backoff.Wait(ctx) != nil {
+				return header, err
+			}
+		}
+	}
+}
+
+// A versionKey names a version of a subject.
+type versionKey struct {
+	subject string
+	number  int
+}
+
+func (k versionKey) String() string { return fmt.Sprintf("%s version %d", k.subject, k.number) }
+
+type version struct {
+	restclient.Version
+	deleted bool // softly
+}
+
+func (v version) key() versionKey { return versionKey{v.Subject, v.Version.Version} }
+
+func (v version) ledgerKey() []any { return []any{v.Subject, v.Version.Version, v.ID} }
+
+// readVersions returns all versions of all contexts, including the soft-deleted ones.
+func (reg registry) readVersions(ctx context.Context) (map[versionKey]version, error) {
+	subjects, err := reg.EverySubject(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := map[versionKey]version{}
+	var mu sync.Mutex // guards all
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelReads)
+	for _, subject := range subjects {
+		group.Go(func() error {
+			versions, err := reg.readSubject(ctx, subject)
+			if err != nil {
+				return fmt.Errorf("subject %s: %w", subject, err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, v := range versions {
+				all[v.key()] = v
+			}
+			return nil
+		})
+	}
+	return all, group.Wait()
+}
+
+func (reg registry) readSubject(ctx context.Context, subject string) (versions []version, _ error) {
+	// In this order, a version that is registered between the two requests does not count as deleted.
+	numbers, err := reg.Versions(ctx, subject, true)
+	if err != nil {
+		return nil, err
+	}
+	live, err := reg.Versions(ctx, subject, false)
+	if err != nil && !restclient.IsNotFound(err) {
+		return nil, err
+	}
+	for _, number := range numbers {
+		v, err := reg.Version(ctx, subject, number, true)
+		if err != nil {
+			return nil, err
+		}
+		if v.ID <= 0 {
+			return nil, errors.New("the registry has returned a version without an ID")
+		}
+		v.Subject = subject
+		v.Version = number
+		versions = append(versions, version{v, !slices.Contains(live, number)})
+	}
+	return versions, nil
+}
+
+// readConfig returns nil for a subject or context without its own config.
+func (reg registry) readConfig(ctx context.Context, subject string) (map[string]any, error) {
+	config, err := reg.Settings(ctx, restclient.Config, subject, false)
+	if restclient.IsNotFound(err) {
+		return nil, nil
+	}
+	return config, err
+}
+
+// contextOf returns the qualifier of a subject, such as ":.orders:", or "" in the default context.
+func contextOf(subject string) string {
+	rest, isQualified := strings.CutPrefix(subject, ":.")
+	name, _, isClosed := strings.Cut(rest, ":")
+	if !isQualified || !isClosed || name == "" {
+		return ""
+	}
+	return ":." + name + ":"
+}

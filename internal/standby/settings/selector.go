@@ -1,0 +1,121 @@
+package settings
+
+import (
+	"fmt"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/text/java"
+)
+
+// Selector returns the function that reports whether a filter selects a name.
+func Selector(f mirror.Filter) (func(name string) bool, error) {
+	s, err := newSelector(f)
+	if err != nil {
+		return nil, err
+	}
+	return s.selects, nil
+}
+
+// IsCopyable reports whether a topic can have a mirror. Those that describe their own cluster cannot: Kafka's, Ottla's,
+// MirrorMaker's and the vendors'. Those of the registry, Connect, SQL and the Iceberg catalog can.
+func IsCopyable(topic string) bool {
+	starts := func(prefixes ...string) bool {
+		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(topic, p) })
+	}
+	if topic == model.IcebergTopic || starts(model.RegistryIDsPrefix, "__debezium", "__mongodb_heartbeats") {
+		return true
+	}
+	ofMirrorMaker := starts("mm2") && strings.HasSuffix(topic, ".internal") ||
+		strings.HasSuffix(topic, ".checkpoints.internal")
+	return !ofMirrorMaker && !starts("__", "_confluent", "_redpanda")
+}
+
+type selector struct {
+	include, exclude []*regexp.Regexp
+	programs         []*syntax.Prog // of include
+}
+
+func newSelector(f mirror.Filter) (s selector, err error) {
+	if s.include, err = compile(f.Include); err != nil {
+		return s, err
+	}
+	for _, re := range s.include {
+		parsed, err := syntax.Parse(re.String(), syntax.Perl)
+		if err != nil {
+			return s, err
+		}
+		program, err := syntax.Compile(parsed.Simplify())
+		if err != nil {
+			return s, err
+		}
+		s.programs = append(s.programs, program)
+	}
+	s.exclude, err = compile(f.Exclude)
+	return s, err
+}
+
+func compile(patterns []string) (all []*regexp.Regexp, _ error) {
+	for _, pattern := range patterns {
+		re, err := java.Pattern(pattern)
+		if err != nil {
+			return nil, fmt.Errorf("invalid pattern %q: %w", pattern, err)
+		}
+		all = append(all, re)
+	}
+	return all, nil
+}
+
+func matchesAny(all []*regexp.Regexp, name string) bool {
+	return slices.ContainsFunc(all, func(re *regexp.Regexp) bool { return re.MatchString(name) })
+}
+
+func (s selector) selects(name string) bool {
+	return (len(s.include) == 0 || matchesAny(s.include, name)) && !matchesAny(s.exclude, name)
+}
+
+// selectsSome reports whether a name with a prefix can be selected. It may err towards true.
+func (s selector) selectsSome(prefix string) bool {
+	// Only a pattern that ends in a wildcard matches a rest that no name has.
+	const anyRest = "\x00\x01\x02"
+	if matchesAny(s.exclude, prefix) && matchesAny(s.exclude, prefix+anyRest) {
+		return false
+	}
+	return len(s.include) == 0 ||
+		slices.ContainsFunc(s.programs, func(p *syntax.Prog) bool { return canStartWith(p, prefix) })
+}
+
+// canStartWith reports whether a pattern can consume a prefix. It takes every assertion, such as \b, to hold.
+func canStartWith(program *syntax.Prog, prefix string) bool {
+	type state struct {
+		pc       uint32
+		consumed int
+	}
+	runes := []rune(prefix)
+	seen := map[state]bool{}
+	var visit func(state) bool
+	visit = func(at state) bool {
+		if at.consumed == len(runes) {
+			return true
+		}
+		if seen[at] {
+			return false
+		}
+		seen[at] = true
+		switch inst := &program.Inst[at.pc]; inst.Op {
+		case syntax.InstMatch, syntax.InstFail:
+			return false
+		case syntax.InstAlt, syntax.InstAltMatch:
+			return visit(state{inst.Out, at.consumed}) || visit(state{inst.Arg, at.consumed})
+		case syntax.InstCapture, syntax.InstEmptyWidth, syntax.InstNop:
+			return visit(state{inst.Out, at.consumed})
+		default:
+			return inst.MatchRune(runes[at.consumed]) && visit(state{inst.Out, at.consumed + 1})
+		}
+	}
+	return visit(state{pc: uint32(program.Start)})
+}

@@ -1,0 +1,225 @@
+// Package settings copies to a standby what its source has besides records and offsets: topic configs, ACLs, quotas,
+// and the schemas of a registry whose topic cannot be mirrored.
+//
+// Each part reads both clusters and changes what differs, so a run that fails is finished by the next one. Three rules
+// protect what the standby's own administrators have set up, and what may be the only copy:
+//
+//   - Only what the standby has created is deleted. A ledger in the [Store] lists that, and is saved before each change.
+//   - An error is never taken for absence: a part that cannot be read changes nothing.
+//   - What a promoted topic may need is kept.
+//
+// Calls for one standby must not be concurrent, except those of [Plan].
+package settings
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+const (
+	requestTimeout = 15 * time.Second
+	// perRequest is the number of topics or ACLs in a request. It keeps a response at a few megabytes.
+	perRequest = 500
+	// maxListed is the number of items that a message names.
+	maxListed = 10
+)
+
+// Config describes a standby and its two clusters.
+type Config struct {
+	Source, Local *kgo.Client
+	Standby       mirror.Standby
+	// Topics are the mirror topics. For Plan, they need not exist yet.
+	Topics []string
+	Store  Store        // may be nil for Plan
+	Log    *slog.Logger // nil discards the log
+	// FS has the files that the ssl.* properties of the registries name. nil means the system's.
+	FS vfs.FS
+	// Transport, unless it is nil, replaces the connections to the registries.
+	Transport http.RoundTripper
+}
+
+// Summary is the result of a run.
+type Summary struct {
+	// ACLs, Quotas and Schemas count the ACLs, limits and versions of the source that the standby is to have.
+	ACLs, Quotas, Schemas int
+	// Warnings name what is left out on purpose or for lack of a right, and Problems what has failed.
+	Warnings, Problems []string
+}
+
+// Plan returns what Sync would, without changing anything. So it cannot report that a change would be rejected.
+func Plan(ctx context.Context, cfg Config) (Summary, error) { return newRun(cfg, true).all(ctx) }
+
+// Sync makes the standby's settings follow the source's. An error means that nothing was copied; a part that fails
+// does not stop the others, and is among the problems. For a standby that has ended, it only calls FinishSchemas.
+func Sync(ctx context.Context, cfg Config) (Summary, error) {
+	if cfg.Standby.Ended {
+		return Summary{}, FinishSchemas(ctx, cfg)
+	}
+	return newRun(cfg, false).all(ctx)
+}
+
+type topicIDs map[string]model.UUID
+
+// A run is one call of Plan or Sync.
+type run struct {
+	Config
+	dry     bool
+	ledger  *ledger
+	summary Summary
+
+	sourceIDs, localIDs topicIDs // of all topics
+	// own has the sorted topics of this cluster that are no mirrors, and promoted those of them that have been.
+	own, promoted []string
+}
+
+func newRun(cfg Config, dry bool) *run {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("standby", cfg.Standby.Name)
+	cfg.Topics = slices.Sorted(slices.Values(cfg.Topics))
+	return &run{Config: cfg, dry: dry}
+}
+
+func (r *run) all(ctx context.Context) (_ Summary, err error) {
+	if r.ledger, err = loadLedger(ctx, r.Store); err != nil {
+		return Summary{}, err
+	}
+	if err := r.readTopics(ctx); err != nil {
+		return Summary{}, err
+	}
+	for _, part := range []struct {
+		name    string
+		enabled bool
+		copy    func(context.Context) error
+	}{
+		{"topic configs", true, r.copyConfigs},
+		{"ACLs", !r.Standby.NoACLs, r.copyACLs},
+		{"quotas", !r.Standby.NoQuotas, r.copyQuotas},
+		{"schemas", len(r.Standby.Registry) > 0, r.copySchemas},
+	} {
+		if !part.enabled {
+			continue
+		}
+		if err := part.copy(ctx); err != nil {
+			r.problem("cannot copy the %s: %v", part.name, err)
+		}
+	}
+	if !r.dry {
+		if err := r.ledger.save(ctx); err != nil {
+			r.problem("%v", err)
+		}
+	}
+	return r.summary, ctx.Err()
+}
+
+// readTopics lists the topics of both clusters, and finds those that have been promoted.
+func (r *run) readTopics(ctx context.Context) (err error) {
+	var cluster string
+	if cluster, r.sourceIDs, err = listTopics(ctx, r.Source); err != nil {
+		return fmt.Errorf("cannot list the topics of the source: %w", err)
+	}
+	if want := string(r.Standby.SourceID); want != "" && cluster != want {
+		return fmt.Errorf("the source's address belongs to cluster %s instead of %s", cluster, want)
+	}
+	if _, r.localIDs, err = listTopics(ctx, r.Local); err != nil {
+		return fmt.Errorf("cannot list the topics of this cluster: %w", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.localIDs)) {
+		if has(r.Topics, name) || !IsCopyable(name) {
+			continue
+		}
+		r.own = append(r.own, name)
+		if r.ledger.has(topicKind, name) {
+			r.promoted = append(r.promoted, name)
+		}
+	}
+	replace(r.ledger, topicKind, slices.Concat(r.Topics, r.promoted))
+	return nil
+}
+
+func listTopics(ctx context.Context, client *kgo.Client) (cluster string, ids topicIDs, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	ids = make(topicIDs, len(resp.Topics))
+	for _, t := range resp.Topics {
+		if t.Topic != nil {
+			ids[*t.Topic] = t.TopicID
+		}
+	}
+	if resp.ClusterID != nil {
+		cluster = *resp.ClusterID
+	}
+	return cluster, ids, nil
+}
+
+func adminOf(client *kgo.Client) *admin.Client {
+	return admin.New(client, admin.Options{Timeout: requestTimeout})
+}
+
+func (r *run) warn(format string, args ...any) {
+	r.summary.Warnings = append(r.summary.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (r *run) problem(format string, args ...any) {
+	r.summary.Problems = append(r.summary.Problems, fmt.Sprintf(format, args...))
+}
+
+// warnOf adds a warning that lists items, if there are any.
+func (r *run) warnOf(text string, items []string) {
+	if len(items) > 0 {
+		r.warn("%s: %s", text, list(items))
+	}
+}
+
+// list joins the first of some items, in order and without duplicates.
+func list(items []string) string {
+	items = slices.Compact(slices.Sorted(slices.Values(items)))
+	if len(items) > maxListed {
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:maxListed], ", "), len(items)-maxListed)
+	}
+	return strings.Join(items, ", ")
+}
+
+// findings has the items to which each message applies, so that a thousand topics cause one warning.
+type findings map[string][]string
+
+func (f findings) add(item, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	f[text] = append(f[text], item)
+}
+
+func (f findings) messages() (all []string) {
+	for _, text := range slices.Sorted(maps.Keys(f)) {
+		all = append(all, text+": "+list(f[text]))
+	}
+	if len(all) > maxListed {
+		return append(all[:maxListed], fmt.Sprintf("%d more messages are left out", len(all)-maxListed))
+	}
+	return all
+}
+
+func has(sorted []string, name string) bool {
+	_, found := slices.BinarySearch(sorted, name)
+	return found
+}
