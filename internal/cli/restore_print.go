@@ -96,7 +96,7 @@ type restorePlan struct {
 	Remaining   []model.NodeID      `json:"remaining_nodes,omitempty"`
 	Store       *config.Store       `json:"store,omitempty"`
 	Rehearsal   bool                `json:"rehearsal,omitempty"`
-	Leap        *restore.Leap       `json:"leap,omitempty"`
+	Leap        *gap.Leap           `json:"leap,omitempty"`
 	Loss        []string            `json:"loss"`
 	Partitions  []restoredPartition `json:"partitions"`
 	Outlook     outlook             `json:"outlook,omitzero"`
@@ -175,7 +175,7 @@ func describePoint(p *point.Point) string {
 		pointTime(p), time.Since(p.Time).Round(time.Second), p.ID, p.Cluster)
 }
 
-func describeLeap(leap *restore.Leap) string {
+func describeLeap(leap *gap.Leap) string {
 	if leap == nil {
 		return "reuse the offsets and schema IDs that followed the point; sinks and other systems may skip them"
 	}

@@ -1,12 +1,14 @@
-// Package gap describes the offsets and schema IDs that restores have skipped. It is pure.
+// Package gap describes the offsets and schema IDs that restores and failovers have skipped. It is pure.
 //
 // A lost cluster has used offsets after its last restore point, and other systems remember them. So a restored
 // partition continues far beyond its end at the point. The offsets in between are a gap: they have no records, and
 // never will. Code that counts records by subtracting offsets uses [List.Count], and code that steps over a number
 // of records uses [List.Move].
 //
-// A topic has its gaps from its first moment in a cluster, and they never change. They are stored in the metadata,
-// because compaction and retention remove their traces from the log. Clients get them with [Operation].
+// A restored topic has its gaps from its first moment in a cluster. Only those of a mirror topic (package mirror)
+// change: it gets the gaps of its source, loses those that a rewind passes, and gets one more in a failover. Gaps are
+// stored in the metadata, because compaction and retention remove their traces from the log. Clients get them with
+// [Operation].
 package gap
 
 import (
@@ -25,6 +27,29 @@ type Range struct {
 
 // List has the gaps of a partition in ascending order. They may touch, but do not overlap.
 type List []Range
+
+// Valid reports whether the gaps are in order and have at least MinSize offsets.
+func (l List) Valid() bool {
+	var previousEnd int64
+	for _, r := range l {
+		if r.First < previousEnd || r.End < r.First || r.End-r.First < MinSize {
+			return false
+		}
+		previousEnd = r.End
+	}
+	return true
+}
+
+// Below returns the gaps that remain if the log is truncated to an offset. Less than MinSize of one is no gap.
+func (l List) Below(offset int64) (below List) {
+	for _, r := range l {
+		r.End = min(r.End, offset)
+		if r.End-r.First >= MinSize {
+			below = append(below, r)
+		}
+	}
+	return below
+}
 
 // Count returns how many offsets in [from, to) are outside the gaps. It is 0 if to is below from.
 func (l List) Count(from, to int64) int64 {
@@ -96,6 +121,6 @@ type Request struct {
 // Response leaves out the topics that have no gaps, and those that the client may not describe.
 type Response struct {
 	Topics Topics `json:"topics,omitempty"`
-	// FirstSchemaID is the lowest ID that a schema registry may assign. It is 0 unless the cluster was restored.
+	// FirstSchemaID is the lowest ID that a schema registry may assign. It is 0 before a restore or a failover.
 	FirstSchemaID int `json:"first_schema_id,omitempty"`
 }

@@ -36,6 +36,16 @@ func configRecord(name, key, value string) record.Metadata {
 	return &record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: key, Value: &value}
 }
 
+// TopicOfResource returns the topic whose gaps a config resource holds.
+func TopicOfResource(res image.ConfigResource) (model.UUID, bool) {
+	text, found := strings.CutPrefix(res.Name, resourcePrefix)
+	if !found || res.Type != image.TopicConfig {
+		return model.ZeroUUID, false
+	}
+	id, err := model.ParseUUID(text)
+	return id, err == nil
+}
+
 // OfTopic returns the gaps of a topic, or nil.
 func OfTopic(img *image.Image, id model.UUID) Topic {
 	configs := img.Config(resource(id.String()))
@@ -72,6 +82,9 @@ func IsKey(name string) bool { return strings.HasPrefix(name, KeyPrefix) }
 func (t Topic) Configs() map[string]string {
 	configs := map[string]string{}
 	for partition, list := range t {
+		if len(list) == 0 {
+			continue
+		}
 		var ranges []string
 		for _, r := range list[max(0, len(list)-maxStored):] {
 			ranges = append(ranges, fmt.Sprintf("%d-%d", r.First, r.End))
@@ -93,16 +106,17 @@ func (t Topic) Set(key, value string) error {
 }
 
 func parse(value string) (list List, valid bool) {
-	var previousEnd int64
 	for text := range strings.SplitSeq(value, ",") {
 		firstText, endText, _ := strings.Cut(text, "-")
 		first, badFirst := strconv.ParseInt(firstText, 10, 64)
 		end, badEnd := strconv.ParseInt(endText, 10, 64)
-		if badFirst != nil || badEnd != nil || first < previousEnd || end < first || end-first < MinSize {
+		if badFirst != nil || badEnd != nil {
 			return nil, false
 		}
 		list = append(list, Range{First: first, End: end})
-		previousEnd = end
+	}
+	if !list.Valid() {
+		return nil, false
 	}
 	return list, true
 }
@@ -112,6 +126,24 @@ func (t Topic) Records(id model.UUID) (records []record.Metadata) {
 	configs := t.Configs()
 	for _, key := range slices.Sorted(maps.Keys(configs)) {
 		records = append(records, configRecord(id.String(), key, configs[key]))
+	}
+	return records
+}
+
+// Replace returns the metadata records that make these the only gaps of a topic.
+func (t Topic) Replace(img *image.Image, id model.UUID) (records []record.Metadata) {
+	res := resource(id.String())
+	old := img.Config(res)
+	next := t.Configs()
+	for _, key := range slices.Sorted(maps.Keys(old)) {
+		if _, stays := next[key]; !stays {
+			records = append(records, &record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: key})
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(next)) {
+		if next[key] != old[key] {
+			records = append(records, configRecord(id.String(), key, next[key]))
+		}
 	}
 	return records
 }

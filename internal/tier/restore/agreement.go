@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/history"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
@@ -68,7 +69,7 @@ type Agreement struct {
 	// Store is the cluster-wide store of the new cluster, or nil.
 	Store *config.Store `json:"store,omitempty"`
 	// Leap is nil if offsets are reused.
-	Leap *Leap `json:"leap,omitempty"`
+	Leap *gap.Leap `json:"leap,omitempty"`
 
 	// These properties apply only if the number of brokers changes.
 	ReplicationFactor         int32 `json:"replication_factor"`

@@ -14,7 +14,7 @@
 //   - Open transactions get their markers: commit if the coordinator had decided so, else abort.
 //   - Transactional IDs get new producer IDs, and groups lose their members. This fences the old clients.
 //   - Leader epochs, offsets, producer IDs and schema IDs leap past those that the old cluster can have used
-//     after the point; see Leap.
+//     after the point; see gap.Leap.
 //
 // Settling only appends to a log, so records keep their offsets. A directory holds MarkerName until
 // the node is complete. A node does not start on such a directory, and only such a directory is

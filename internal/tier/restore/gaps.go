@@ -23,7 +23,7 @@ func (p *Plan) planGaps(ctx context.Context) (err error) {
 		return p.contradicted("it does not reuse offsets")
 	}
 	if !p.Joins && !p.req.ReuseOffsets {
-		p.Leap = new(leapBeyond(append(p.found.readings(), p.readingAtPoint(ctx)), p.Created))
+		p.Leap = new(gap.LeapBeyond(append(p.found.readings(), p.readingAtPoint(ctx)), p.Created))
 	}
 	records := append(slices.Collect(p.New.Records()), p.gapRecords()...)
 	if p.Leap != nil {
@@ -45,17 +45,17 @@ func (p *Plan) raiseEpochs(records []record.Metadata) {
 }
 
 // readings returns where the restores that the store records have started.
-func (s *Survey) readings() (all []reading) {
+func (s *Survey) readings() (all []gap.Reading) {
 	for _, t := range s.attempts {
 		if t.Leap != nil {
-			all = append(all, reading{Leap: *t.Leap, at: t.Created})
+			all = append(all, gap.Reading{Leap: *t.Leap, At: t.Created})
 		}
 	}
 	return all
 }
 
-func (p *Plan) readingAtPoint(ctx context.Context) reading {
-	r := reading{at: p.Manifest.Time}
+func (p *Plan) readingAtPoint(ctx context.Context) gap.Reading {
+	r := gap.Reading{At: p.Manifest.Time}
 	r.ProducerID = p.Old.NextProducerID()
 	r.SchemaID = int64(gap.FirstSchemaID(p.Old))
 	for _, part := range p.Partitions {
@@ -142,11 +142,11 @@ func (t *Topic) LeaveGap(ctx context.Context, store objstore.Store) error {
 	if err != nil {
 		return err
 	}
-	atPoint := reading{at: t.source.Point.Time}
+	atPoint := gap.Reading{At: t.source.Point.Time}
 	for _, part := range t.Partitions {
 		atPoint.Offset = max(atPoint.Offset, int64(part.End))
 	}
-	next := leapBeyond(append(found.readings(), atPoint), time.Now()).Offset
+	next := gap.LeapBeyond(append(found.readings(), atPoint), time.Now()).Offset
 	gaps := gap.Topic{}
 	for _, part := range t.Partitions {
 		gaps[part.Index] = append(t.Gaps[part.Index], gap.Range{First: int64(part.End), End: next})

@@ -1,14 +1,12 @@
-package restore
+package gap
 
 import (
 	"math"
 	"time"
-
-	"ottla.dev/ottla/internal/metadata/gap"
 )
 
-// Leap has the first values of a restored cluster's counters. They are beyond all that an earlier cluster can have
-// used: the lost one, and any that was restored before from whichever point.
+// Leap has the first values of a cluster's counters after a restore or a failover. They are beyond all that an earlier
+// cluster can have used: the lost one, and any that has replaced it before.
 type Leap struct {
 	Offset      int64 `json:"offset"` // of every partition, except those of the internal topics
 	LeaderEpoch int64 `json:"leader_epoch"`
@@ -16,10 +14,10 @@ type Leap struct {
 	SchemaID    int64 `json:"schema_id"`
 }
 
-// A reading has the values that the counters of some cluster had at a time.
-type reading struct {
+// A Reading has the values that the counters of some cluster had at a time.
+type Reading struct {
 	Leap
-	at time.Time
+	At time.Time
 }
 
 // A counter is assumed to grow by at most one in each tick on average. The margin allows for bursts and wrong clocks.
@@ -35,19 +33,19 @@ func (c counter) bound(value int64, elapsed time.Duration) int64 {
 // maxLeap32 leaves some values to a counter of 32 bits, whatever IDs were imported and whatever the clock shows.
 const maxLeap32 = math.MaxInt32 - 10_000_000
 
-// leapBeyond returns values that no cluster with one of the readings can have reached by now.
+// LeapBeyond returns values that no cluster with one of the readings can have reached by now.
 //
-// Not every earlier restore is known: its store may have been read-only, or a copy. So all restores also count from a
+// Not every earlier leap is known: a restore's store may have been read-only, or a copy. So all also count from a
 // common origin, which puts a later one ahead of an earlier one. At these rates, offsets stay exact in a float64 for
 // 285 years, and schema IDs and leader epochs last for 67.
-func leapBeyond(readings []reading, now time.Time) (leap Leap) {
-	offsets := counter{tick: time.Microsecond, margin: gap.MinSize}
-	producerIDs := counter{tick: time.Microsecond, margin: 3 * producerIDLeap} // beyond those without a Leap
-	epochs := counter{tick: time.Second, margin: epochLeap}
+func LeapBeyond(readings []Reading, now time.Time) (leap Leap) {
+	offsets := counter{tick: time.Microsecond, margin: MinSize}
+	producerIDs := counter{tick: time.Microsecond, margin: 3 << 32} // a restore without a Leap adds 2 << 32
+	epochs := counter{tick: time.Second, margin: 10_000}
 	schemaIDs := counter{tick: time.Second, margin: 10_000}
-	origin := reading{at: time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)}
-	for _, r := range append([]reading{origin}, readings...) {
-		elapsed := now.Sub(r.at)
+	origin := Reading{At: time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)}
+	for _, r := range append([]Reading{origin}, readings...) {
+		elapsed := now.Sub(r.At)
 		leap.Offset = max(leap.Offset, offsets.bound(r.Offset, elapsed))
 		leap.LeaderEpoch = max(leap.LeaderEpoch, epochs.bound(r.LeaderEpoch, elapsed))
 		leap.ProducerID = max(leap.ProducerID, producerIDs.bound(r.ProducerID, elapsed))
