@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
@@ -17,7 +18,7 @@ import (
 func EncodeMetadata(img *image.Image) (public, secret []byte, found Secrets) {
 	level := img.Feature(feature.MetadataVersion)
 	for r := range img.Records() {
-		if ofDeletedTopic(r) {
+		if leftOut(r) {
 			continue
 		}
 		list := &public
@@ -31,13 +32,16 @@ func EncodeMetadata(img *image.Image) (public, secret []byte, found Secrets) {
 	return public, secret, found
 }
 
-// ofDeletedTopic reports whether a record keeps a deleted topic for undelete. A point lacks its records.
-func ofDeletedTopic(r record.Metadata) bool {
+// leftOut reports whether no restore has a use for a record: it keeps a deleted topic, whose records a point lacks, or
+// it defines a standby. The passwords of that are safest if they are not stored at all.
+func leftOut(r record.Metadata) bool {
 	c, ok := r.(*record.ConfigRecord)
-	if ok {
-		_, ok = trash.IDOf(image.ConfigResource{Type: c.ResourceType, Name: c.ResourceName})
+	if !ok {
+		return false
 	}
-	return ok
+	res := image.ConfigResource{Type: c.ResourceType, Name: c.ResourceName}
+	_, deleted := trash.IDOf(res)
+	return deleted || mirror.IsSecret(res)
 }
 
 // note reports whether a record is secret, and if so adds it to s.
