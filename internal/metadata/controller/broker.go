@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"encoding/json"
 	"fmt"
 	"math"
 	"reflect"
@@ -13,6 +14,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // registerBroker handles BrokerRegistration v0-4. A new incarnation of a broker is fenced until it
@@ -110,6 +113,9 @@ func (c *Controller) checkRegistration(env Env, req *kmsg.BrokerRegistrationRequ
 		}
 	}
 	if e := checkTieringSupport(env.Image, req.Features); e != nil {
+		return e
+	}
+	if e := checkMirrorSupport(env.Image, req.Features); e != nil {
 		return e
 	}
 	return checkFeatures(env.Image, req.Features)
@@ -469,8 +475,11 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	if endsRehearsal(req) {
 		return endRehearsal(env)
 	}
-	if change := trashChange(req); change != nil {
+	if change := tagged(req, trash.ChangeTag); change != nil {
 		return c.changeTrash(env, change)
+	}
+	if change := tagged(req, mirror.ChangeTag); change != nil {
+		return c.changeMirror(env, change)
 	}
 	var recs []record.Metadata
 	done := map[model.TopicIDPartition]bool{}
@@ -501,6 +510,24 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 		resp.Directories = append(resp.Directories, rd)
 	}
 	return Result{Records: recs, Response: resp}
+}
+
+// tagged returns the value of a request's tagged field, or nil.
+func tagged(req *kmsg.AssignReplicasToDirsRequest, tag uint32) (value []byte) {
+	req.UnknownTags.Each(func(found uint32, v []byte) {
+		if found == tag {
+			value = v
+		}
+	})
+	return value
+}
+
+// taggedResponse returns a response that has a result as JSON in a tagged field.
+func taggedResponse(tag uint32, result any) kmsg.Response {
+	encoded, _ := json.Marshal(result) // numbers and strings cannot fail to encode
+	resp := kmsg.NewPtrAssignReplicasToDirsResponse()
+	resp.UnknownTags.Set(tag, encoded)
+	return resp
 }
 
 // assignDir assigns one replica to a log directory. If the directory is offline, the same record

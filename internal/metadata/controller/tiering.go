@@ -103,17 +103,17 @@ func keepsDeletedTieredTopic(img *image.Image) bool {
 	return false
 }
 
-// unlessCatalogInUse returns a topic that is to be deleted, or an error if it lists the remote segments of
+// checkCatalogUnused returns an error if a topic that is to be deleted lists the remote segments of
 // topics that exist or can be undeleted.
-func unlessCatalogInUse(img *image.Image, t *image.Topic) (*image.Topic, *apiError) {
+func checkCatalogUnused(img *image.Image, t *image.Topic) *apiError {
 	if t.Name != model.TierTopic {
-		return t, nil
+		return nil
 	}
 	if len(TieredTopics(img)) > 0 || keepsDeletedTieredTopic(img) {
-		return nil, reject(kerr.InvalidTopicException,
+		return reject(kerr.InvalidTopicException,
 			"%s cannot be deleted while there are tiered topics: they would lose their remote records.", t.Name)
 	}
-	return t, nil
+	return nil
 }
 
 // checkTieringSupport keeps Apache Kafka and earlier releases out of a cluster that has tiered topics.

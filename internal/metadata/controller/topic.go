@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
 // creation is the state of one CreateTopics request. Each topic succeeds or fails individually, and
@@ -46,7 +47,7 @@ func (c *Controller) createTopics(env Env, req *kmsg.CreateTopicsRequest, reques
 		case tooMany:
 			e = reject(kerr.PolicyViolation, "Excessively large number of partitions per request.")
 		default:
-			rt, e = t.topic(want)
+			rt, e = t.topic(want, model.ZeroUUID)
 		}
 		if e != nil {
 			rt = kmsg.NewCreateTopicsResponseTopic()
@@ -80,8 +81,10 @@ func (c *Controller) tooManyPartitions(req *kmsg.CreateTopicsRequest) bool {
 	return total > MaxPartitions
 }
 
-// topic validates one topic and appends its topic, config and partition records.
-func (t *creation) topic(want *kmsg.CreateTopicsRequestTopic) (kmsg.CreateTopicsResponseTopic, *apiError) {
+// topic validates one topic and appends its topic, config and partition records. A zero id means a random one.
+func (t *creation) topic(
+	want *kmsg.CreateTopicsRequestTopic, id model.UUID,
+) (kmsg.CreateTopicsResponseTopic, *apiError) {
 	resp := kmsg.NewCreateTopicsResponseTopic()
 	if e := t.checkName(want.Topic); e != nil {
 		return resp, e
@@ -104,12 +107,8 @@ func (t *creation) topic(want *kmsg.CreateTopicsRequestTopic) (kmsg.CreateTopics
 	if e := t.limit.charge(len(assigned)); e != nil {
 		return resp, e
 	}
-	id := model.RandomUUID(t.env.Rand.Uint64)
-	for {
-		if _, clash := t.env.Image.TopicByID(id); !clash {
-			break
-		}
-		id = model.RandomUUID(t.env.Rand.Uint64)
+	if id == model.ZeroUUID {
+		id = unusedTopicID(t.env)
 	}
 	topic := record.NewTopicRecord()
 	topic.Name = want.Topic
@@ -128,6 +127,15 @@ func (t *creation) topic(want *kmsg.CreateTopicsRequestTopic) (kmsg.CreateTopics
 		resp.Configs = f(t.env.Image, configs)
 	}
 	return resp, nil
+}
+
+func unusedTopicID(env Env) model.UUID {
+	for {
+		id := model.RandomUUID(env.Rand.Uint64)
+		if _, clash := env.Image.TopicByID(id); !clash {
+			return id
+		}
+	}
 }
 
 func (t *creation) checkName(name string) *apiError {
@@ -360,6 +368,7 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 	}
 	var recs []record.Metadata
 	c.forgetDeletions(env)
+	mirrors := mirror.NewEdit(env.Image)
 	count := countDeletions(env.Image, list)
 	for _, want := range list {
 		rt := kmsg.NewDeleteTopicsResponseTopic()
@@ -391,13 +400,14 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 			recs = append(recs, c.keepDeleted(env, t)...) // first, so that no node sees the deletion without it
 			c.noteDeletion(t, env.Next+model.Offset(len(recs)))
 			recs = append(recs, r)
+			forgetMirror(env.Image, mirrors, t)
 			rt.Topic = &t.Name
 			rt.TopicID = t.ID
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
 	resp.ThrottleMillis = limit.millis()
-	return Result{Records: recs, Response: resp}
+	return Result{Records: append(recs, mirrors.Records()...), Response: resp}
 }
 
 // deletion identifies the target of a DeleteTopics entry: the ID of an existing topic, or else the
@@ -454,12 +464,12 @@ func (c *Controller) deletable(
 		return nil, reject(kerr.InvalidRequest, "Neither topic name nor id were specified.")
 	case want.Topic != nil:
 		if t, ok := img.Topic(*want.Topic); ok {
-			return unlessCatalogInUse(img, t)
+			return t, cmp.Or(checkCatalogUnused(img, t), checkMirrorDeletion(img, t))
 		}
 		return nil, reject(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 	}
 	if t, ok := img.TopicByID(id); ok {
-		return unlessCatalogInUse(img, t)
+		return t, cmp.Or(checkCatalogUnused(img, t), checkMirrorDeletion(img, t))
 	}
 	return nil, reject(kerr.UnknownTopicID, "This server does not host this topic ID.")
 }
@@ -511,6 +521,14 @@ func (c *Controller) morePartitions(env Env, want *kmsg.CreatePartitionsRequestT
 	if !ok {
 		return nil, reject(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 	}
+	if e := checkMirrorGrowth(env.Image, t); e != nil {
+		return nil, e
+	}
+	return addPartitions(env, t, want)
+}
+
+// addPartitions returns the records of the partitions that a topic lacks.
+func addPartitions(env Env, t *image.Topic, want *kmsg.CreatePartitionsRequestTopic) ([]record.Metadata, *apiError) {
 	have := int32(t.NumPartitions())
 	switch {
 	case t.Name == model.TierTopic:

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
@@ -88,16 +87,6 @@ func (c *Controller) sweepTrash(env Env) []Result {
 	return []Result{{Records: recs, Txn: len(recs) > maxRecords}}
 }
 
-// trashChange returns the value of a request's trash.ChangeTag, or nil.
-func trashChange(req *kmsg.AssignReplicasToDirsRequest) (value []byte) {
-	req.UnknownTags.Each(func(tag uint32, v []byte) {
-		if tag == trash.ChangeTag {
-			value = v
-		}
-	})
-	return value
-}
-
 // changeTrash handles a trash.Change.
 func (c *Controller) changeTrash(env Env, value []byte) Result {
 	var result trash.ChangeResult
@@ -105,10 +94,7 @@ func (c *Controller) changeTrash(env Env, value []byte) Result {
 	if e != nil {
 		result = trash.ChangeResult{Code: e.code, Message: e.text}
 	}
-	encoded, _ := json.Marshal(result) // numbers and strings cannot fail to encode
-	resp := kmsg.NewPtrAssignReplicasToDirsResponse()
-	resp.UnknownTags.Set(trash.ChangeTag, encoded)
-	return Result{Records: recs, Response: resp}
+	return Result{Records: recs, Response: taggedResponse(trash.ChangeTag, result)}
 }
 
 func (c *Controller) trashRecords(env Env, value []byte, result *trash.ChangeResult) ([]record.Metadata, *apiError) {

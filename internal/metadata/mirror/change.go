@@ -28,7 +28,7 @@ type Change struct {
 	// Rewinds also end the stops of their partitions, and remove the gaps from their offsets on.
 	Rewinds []PartitionRewind `json:"rewinds,omitempty"`
 	Stops   []PartitionStop   `json:"stops,omitempty"`
-	// Obeyed removes the orders that all replicas have carried out.
+	// Obeyed removes the orders that all replicas have carried out. Any epoch from that of the last order on is valid.
 	Obeyed  []PartitionEpoch `json:"obeyed,omitempty"`
 	Promote *Promotion       `json:"promote,omitempty"`
 	// Remove deletes the standby, which must have no mirror topic left.

@@ -77,7 +77,7 @@ func (s State) RejectsWrites() bool { return s == Mirroring || s == ReadOnly }
 type Topic struct {
 	Version int    `json:"version"`
 	State   State  `json:"state"`
-	Standby string `json:"standby,omitempty"`
+	Standby string `json:"standby,omitempty"` // empty for a promoted topic whose standby has been removed
 	// OwnID means that the topic's ID is not that of the source, which had no topic IDs.
 	OwnID bool `json:"own_id,omitempty"`
 	// Since is when the topic got its state.
@@ -109,6 +109,26 @@ type Rewind struct {
 	Offset model.Offset `json:"offset"`
 	// Restart also removes the records below Offset, which may then be beyond the end of the log.
 	Restart bool `json:"restart,omitempty"`
+	// Earlier is an order that some replicas may still have to obey first. The two cannot be merged, because the others
+	// have copied records since, which must stay.
+	Earlier *Rewind `json:"earlier,omitempty"`
+}
+
+// All returns the order and the earlier ones, oldest first. r may be nil.
+func (r *Rewind) All() []Rewind {
+	if r == nil {
+		return nil
+	}
+	return append(r.Earlier.All(), *r)
+}
+
+// After returns the order with those of the pending ones that remove more than it does. pending may be nil.
+func (r Rewind) After(pending *Rewind) *Rewind {
+	for pending != nil && (r.Restart || !pending.Restart && r.Offset <= pending.Offset) {
+		pending = pending.Earlier
+	}
+	r.Earlier = pending
+	return &r
 }
 
 // Handover describes where the copy of a promoted partition has ended. Before a leader serves, it moves the end of its

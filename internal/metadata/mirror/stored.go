@@ -20,10 +20,12 @@ const (
 	standbysResource = "cluster:standbys" // its keys are the names of the standbys
 	standbyPrefix    = "standby:"         // followed by a name
 	topicPrefix      = "mirror:"          // followed by a topic ID
+	epochsResource   = "cluster:mirrors"
 
 	definitionKey = "ottla.standby"
 	topicKey      = "ottla.mirror"
 	partitionKey  = "ottla.partition." // followed by an index
+	firstEpochKey = "ottla.first.epoch"
 
 	// pieceMark separates a key from the number of a further piece of its value.
 	pieceMark = "+"
@@ -36,8 +38,12 @@ func resource(name string) image.ConfigResource {
 // IsResource reports whether a config resource belongs to this package.
 func IsResource(res image.ConfigResource) bool {
 	_, isTopic := TopicOfResource(res)
-	isStandby := res.Name == standbysResource || strings.HasPrefix(res.Name, standbyPrefix)
-	return isTopic || res.Type == image.TopicConfig && isStandby
+	return isTopic || IsSecret(res) || res == resource(standbysResource) || res == resource(epochsResource)
+}
+
+// IsSecret reports whether a config resource holds the definition of a standby, which has its passwords.
+func IsSecret(res image.ConfigResource) bool {
+	return res.Type == image.TopicConfig && strings.HasPrefix(res.Name, standbyPrefix)
 }
 
 // TopicOfResource returns the topic whose state a config resource holds.
@@ -81,6 +87,13 @@ func TopicsOf(img *image.Image, standby string, state State) (topics []*image.To
 		}
 	}
 	return topics
+}
+
+// FirstEpoch returns the epoch at which the partitions of a new mirror topic start. Only the ID of a mirror can be that
+// of a deleted topic, whose logs a replica may still have. FirstEpoch is above all epochs in those logs.
+func FirstEpoch(img *image.Image) (epoch model.Epoch) {
+	decode(img.Config(resource(epochsResource)), firstEpochKey, &epoch)
+	return epoch
 }
 
 func keyOfPartition(index int32) string { return partitionKey + strconv.Itoa(int(index)) }
@@ -189,6 +202,13 @@ func (e *Edit) SetTopic(id model.UUID, t Topic) {
 
 // RemoveTopic removes all that is stored about a topic and its partitions.
 func (e *Edit) RemoveTopic(id model.UUID) { clear(e.configs(topicPrefix + id.String())) }
+
+// RaiseFirstEpoch raises FirstEpoch, unless it is higher.
+func (e *Edit) RaiseFirstEpoch(to model.Epoch) {
+	var now model.Epoch
+	decode(e.configs(epochsResource), firstEpochKey, &now)
+	e.set(epochsResource, firstEpochKey, max(now, to))
+}
 
 // Partition is like OfPartition.
 func (e *Edit) Partition(id model.TopicIDPartition) (p Partition) {

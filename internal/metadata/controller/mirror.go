@@ -1,0 +1,223 @@
+package controller
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// mirrorChange is the state of one mirror.Change. It runs in steps, one for each field, and each step sees the image
+// that the earlier ones have left.
+type mirrorChange struct {
+	mirror.Change
+	c *Controller
+	// env has the image and the next offset after recs.
+	env  Env
+	recs []record.Metadata
+	// before is the image in which the sender has chosen its leader epochs.
+	before *image.Image
+	// dropped has the topics that recs delete.
+	dropped []*image.Topic
+
+	// What the current step has changed so far.
+	edit  *mirror.Edit
+	gaps  map[model.UUID]gap.Topic
+	added []record.Metadata
+}
+
+// changeMirror handles a mirror.Change.
+func (c *Controller) changeMirror(env Env, value []byte) Result {
+	m := &mirrorChange{c: c, env: env, before: env.Image}
+	if e := m.run(value); e != nil {
+		return Result{Response: taggedResponse(mirror.ChangeTag, mirror.ChangeResult{Code: e.code, Message: e.text})}
+	}
+	result := Result{Response: taggedResponse(mirror.ChangeTag, mirror.ChangeResult{})}
+	if m.ValidateOnly {
+		return result
+	}
+	for _, t := range m.dropped {
+		c.noteDeletion(t, m.env.Next-1)
+	}
+	result.Records = m.recs
+	return result
+}
+
+func (m *mirrorChange) run(value []byte) *apiError {
+	if err := json.Unmarshal(value, &m.Change); err != nil {
+		return reject(kerr.InvalidRequest, "malformed request for a standby: %v", err)
+	}
+	if m.Standby == "" && m.Define != nil {
+		m.Standby = m.Define.Name
+	}
+	steps := []func() *apiError{
+		m.define, m.drop, m.adopt, m.create, // a topic that is adopted may need more partitions
+		m.replaceGaps, m.rewind, m.stop, m.obeyed, m.promote, m.remove, m.readOnly, m.writable,
+	}
+	for _, step := range steps {
+		m.edit = mirror.NewEdit(m.env.Image)
+		m.gaps = map[model.UUID]gap.Topic{}
+		m.added = nil
+		if e := step(); e != nil {
+			return e
+		}
+		if e := m.finishStep(); e != nil {
+			return e
+		}
+	}
+	return nil
+}
+
+// finishStep applies the changes of a step. States and gaps come first, so that no broker sees a new topic or a new
+// leader epoch without them.
+func (m *mirrorChange) finishStep() *apiError {
+	recs := m.edit.Records()
+	inOrder := func(a, b model.UUID) int { return slices.Compare(a[:], b[:]) }
+	for _, id := range slices.SortedFunc(maps.Keys(m.gaps), inOrder) {
+		recs = append(recs, m.gaps[id].Replace(m.env.Image, id)...)
+	}
+	recs = append(recs, m.added...)
+	if len(recs) == 0 {
+		return nil
+	}
+	img, _, err := m.env.Image.Apply(m.env.Next, m.env.Image.Epoch(), recs)
+	if err != nil {
+		return reject(kerr.InvalidRequest, "contradictory request for a standby: %v", err)
+	}
+	m.recs = append(m.recs, recs...)
+	m.env.Image = img
+	m.env.Next += model.Offset(len(recs))
+	return nil
+}
+
+// gapsOf returns the gaps of a topic for the step to change.
+func (m *mirrorChange) gapsOf(id model.UUID) gap.Topic {
+	if m.gaps[id] == nil {
+		m.gaps[id] = gap.Topic{}
+		maps.Copy(m.gaps[id], gap.OfTopic(m.env.Image, id))
+	}
+	return m.gaps[id]
+}
+
+// checkSupport returns an error unless all brokers would obey a new state, now and later.
+func (m *mirrorChange) checkSupport() *apiError {
+	if m.c.migrating() {
+		return reject(kerr.InvalidRequest, "Standbys cannot be used yet. %s", finishMigrationFirst)
+	}
+	if ids := brokersWithout(m.env.Image, mirror.Feature); len(ids) > 0 {
+		return reject(kerr.InvalidRequest, "brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
+			"accept writes to mirror and read-only topics; upgrade or unregister them first", ids)
+	}
+	return nil
+}
+
+func (m *mirrorChange) standby() (mirror.Standby, *apiError) {
+	s, found := mirror.Find(m.env.Image, m.Standby)
+	if !found {
+		return s, reject(kerr.ResourceNotFound, "there is no standby %q", m.Standby)
+	}
+	return s, nil
+}
+
+// activeStandby returns the standby if it can get more topics.
+func (m *mirrorChange) activeStandby() (mirror.Standby, *apiError) {
+	s, e := m.standby()
+	if e != nil {
+		return s, e
+	}
+	if s.Ended {
+		return s, reject(kerr.InvalidRequest, "standby %q has ended, because its topics were promoted", s.Name)
+	}
+	return s, m.checkSupport()
+}
+
+func (m *mirrorChange) define() *apiError {
+	if m.Define == nil {
+		return nil
+	}
+	s := *m.Define
+	if e := m.checkDefinition(s); e != nil {
+		return e
+	}
+	old, exists := mirror.Find(m.env.Image, s.Name)
+	switch {
+	case exists && old.SourceID != s.SourceID:
+		if e := m.release("get another source"); e != nil {
+			return e
+		}
+	case exists && s.Created.IsZero():
+		s.Created = old.Created
+	}
+	if s.Created.IsZero() {
+		s.Created = m.env.Now.UTC()
+	}
+	m.edit.SetStandby(s)
+	return nil
+}
+
+func (m *mirrorChange) checkDefinition(s mirror.Standby) *apiError {
+	switch {
+	case model.CheckTopicName(s.Name) != nil:
+		return reject(kerr.InvalidRequest,
+			"invalid standby name %.300q: as for a topic, use letters, digits, '.', '_' and '-'", s.Name)
+	case s.Name != m.Standby:
+		return reject(kerr.InvalidRequest, "the request for standby %q defines %q", m.Standby, s.Name)
+	case s.ReplicationFactor < 0:
+		return reject(kerr.InvalidReplicationFactor, "the replication factor of a standby must not be negative")
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.TopicConfigs)) {
+		if err := m.c.checkKey(image.ConfigResource{Type: image.TopicConfig}, key, s.TopicConfigs[key]); err != nil {
+			return reject(kerr.InvalidConfig, "%s", reply(err))
+		}
+	}
+	if s.Ended {
+		if e := m.checkNoMirrors("end"); e != nil {
+			return e
+		}
+	}
+	return m.checkSupport()
+}
+
+func (m *mirrorChange) remove() *apiError {
+	if !m.Remove {
+		return nil
+	}
+	m.edit.RemoveStandby(m.Standby)
+	return m.release("be deleted")
+}
+
+// release separates the standby from its promoted topics, so that another one of its name does not take them for its
+// own. They keep their orders and handovers, because their logs may not be sealed yet.
+func (m *mirrorChange) release(action string) *apiError {
+	for t := range m.env.Image.Topics() {
+		if state := mirror.OfTopic(m.env.Image, t.ID); state.State != "" && state.Standby == m.Standby {
+			state.Standby = ""
+			m.edit.SetTopic(t.ID, state)
+		}
+	}
+	return m.checkNoMirrors(action)
+}
+
+// checkNoMirrors returns an error if the standby has mirror topics other than those that the step has promoted.
+func (m *mirrorChange) checkNoMirrors(action string) *apiError {
+	const shown = 5
+	var names []string
+	for _, t := range mirror.TopicsOf(m.env.Image, m.Standby, mirror.Mirroring) {
+		if len(names) < shown && m.edit.Topic(t.ID).State == mirror.Mirroring {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return reject(kerr.InvalidRequest, "standby %q cannot %s while it has mirror topics, such as %s; "+
+		"promote or delete them first", m.Standby, action, strings.Join(names, ", "))
+}

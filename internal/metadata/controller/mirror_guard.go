@@ -1,0 +1,79 @@
+package controller
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// This file has what Kafka's requests must observe in a cluster with standbys (package mirror).
+
+// checkMirrorDeletion returns an error if a standby needs a topic.
+func checkMirrorDeletion(img *image.Image, t *image.Topic) *apiError {
+	if state := mirror.OfTopic(img, t.ID); state.State == mirror.Mirroring {
+		return reject(kerr.PolicyViolation, "Topic '%s' is a mirror topic of standby '%s'. Promote it first with "+
+			"`ottla standby promote`, or delete the standby and its topics with `ottla standby delete`.",
+			t.Name, state.Standby)
+	}
+	if t.Name == model.StandbyTopic && len(mirror.Names(img)) > 0 {
+		return reject(kerr.PolicyViolation, "%s has the checkpoints that a failover needs. "+
+			"Delete the standbys first with `ottla standby delete`.", t.Name)
+	}
+	return nil
+}
+
+// checkMirrorGrowth returns an error if another cluster decides how many partitions a topic has.
+func checkMirrorGrowth(img *image.Image, t *image.Topic) *apiError {
+	state := mirror.OfTopic(img, t.ID)
+	if state.State == mirror.Mirroring {
+		return reject(kerr.PolicyViolation, "Topic '%s' is a mirror topic of standby '%s'. Add the partitions in the "+
+			"source cluster, or promote the topic first with `ottla standby promote`.", t.Name, state.Standby)
+	}
+	if state.State == mirror.ReadOnly {
+		return reject(kerr.PolicyViolation, "Topic '%s' is read-only, because another cluster is taking it over. "+
+			"Add the partitions there, once the topic is promoted.", t.Name)
+	}
+	return nil
+}
+
+// forgetMirror removes the state of a topic that is being deleted, so that it comes back as an ordinary one.
+func forgetMirror(img *image.Image, edit *mirror.Edit, t *image.Topic) {
+	if mirror.OfTopic(img, t.ID).State == "" && len(mirror.Names(img)) == 0 {
+		return
+	}
+	edit.RemoveTopic(t.ID)
+	var highest model.Epoch
+	for _, p := range t.Partitions() {
+		highest = max(highest, p.LeaderEpoch, model.Epoch(p.PartitionEpoch))
+	}
+	edit.RaiseFirstEpoch(highest + 1)
+}
+
+// checkMirrorSupport keeps Apache Kafka and earlier releases out while they would ignore a state or an order.
+func checkMirrorSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
+	isMirror := func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == mirror.Feature }
+	if slices.ContainsFunc(have, isMirror) {
+		return nil
+	}
+	for t := range img.Topics() {
+		state := mirror.OfTopic(img, t.ID).State
+		if state.RejectsWrites() || state != "" && hasOrder(img, t) {
+			return kerr.UnsupportedVersion
+		}
+	}
+	return nil
+}
+
+func hasOrder(img *image.Image, t *image.Topic) bool {
+	for index := range t.Partitions() {
+		if mirror.OfPartition(img, model.TopicIDPartition{ID: t.ID, Partition: index}).Rewind != nil {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,265 @@
+package controller
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// This file has the steps of a mirror.Change that concern the logs of partitions.
+
+// mirrorPartition is a partition of one of the standby's mirror topics.
+type mirrorPartition struct {
+	*image.Partition
+	id   model.TopicIDPartition
+	name model.TopicPartition
+}
+
+// promotedAlready reports whether the request promotes a topic, and repeats one that has done so.
+func (m *mirrorChange) promotedAlready(id model.UUID) bool {
+	return m.Promote != nil && m.is(id, mirror.Promoted) &&
+		slices.ContainsFunc(m.Promote.Topics, func(t mirror.PromotedTopic) bool { return t.ID == id })
+}
+
+// withPartition calls change with a partition of one of the standby's mirror topics, unless promotedAlready.
+func (m *mirrorChange) withPartition(id model.TopicIDPartition, change func(mirrorPartition) *apiError) *apiError {
+	t, e := m.topic(id.ID)
+	switch {
+	case e != nil:
+		return e
+	case m.promotedAlready(t.ID):
+		return nil
+	case !m.is(t.ID, mirror.Mirroring):
+		return m.notMirror(t)
+	}
+	p, ok := t.Partition(id.Partition)
+	if !ok {
+		return reject(kerr.UnknownTopicOrPartition, "topic %q has no partition %d", t.Name, id.Partition)
+	}
+	return change(mirrorPartition{p, id, model.TopicPartition{Topic: t.Name, Partition: id.Partition}})
+}
+
+// checkLeaderEpoch returns an error unless a partition had an epoch when the request arrived.
+func (m *mirrorChange) checkLeaderEpoch(p mirrorPartition, epoch model.Epoch) *apiError {
+	current := p.LeaderEpoch
+	if t, ok := m.before.TopicByID(p.id.ID); ok {
+		if before, ok := t.Partition(p.id.Partition); ok {
+			current = before.LeaderEpoch
+		}
+	}
+	switch {
+	case epoch == model.NoEpoch || epoch == current:
+		return nil
+	case epoch > current:
+		return reject(kerr.UnknownLeaderEpoch, "%s is in leader epoch %d, not %d", p.name, current, epoch)
+	}
+	return reject(kerr.FencedLeaderEpoch, "the leader epoch of %s has changed from %d to %d", p.name, epoch, current)
+}
+
+func (m *mirrorChange) replaceGaps() *apiError {
+	for _, want := range m.Gaps {
+		e := m.withPartition(want.TopicIDPartition, func(p mirrorPartition) *apiError {
+			var list gap.List
+			for _, r := range want.Gaps {
+				list = append(list, gap.Range{First: int64(r.First), End: int64(r.End)})
+			}
+			return m.setGaps(p, list)
+		})
+		if e != nil {
+			return e
+		}
+	}
+	return nil
+}
+
+func (m *mirrorChange) setGaps(p mirrorPartition, list gap.List) *apiError {
+	if !list.Valid() || len(list) > 0 && list[len(list)-1].End > maxGapEnd {
+		return reject(kerr.InvalidRequest, "the gaps of %s must be in order, have at least %d offsets and end by %d",
+			p.name, int64(gap.MinSize), maxGapEnd)
+	}
+	m.gapsOf(p.id.ID)[p.id.Partition] = list
+	return nil
+}
+
+func (m *mirrorChange) rewind() *apiError {
+	partition := func(r *mirror.PartitionRewind) model.TopicIDPartition { return r.TopicIDPartition }
+	for want, n := range distinct(m.Rewinds, partition) {
+		if n > 1 || want.Offset < 0 {
+			return reject(kerr.InvalidRequest, "the rewind of %s needs one offset of 0 or more", want.TopicIDPartition)
+		}
+		e := m.withPartition(want.TopicIDPartition, func(p mirrorPartition) *apiError { return m.rewindTo(p, want) })
+		if e != nil {
+			return e
+		}
+	}
+	return nil
+}
+
+func (m *mirrorChange) rewindTo(p mirrorPartition, want *mirror.PartitionRewind) *apiError {
+	state := m.edit.Partition(p.id)
+	if repeatsRewind(want, state) {
+		return nil
+	}
+	if e := m.checkLeaderEpoch(p, want.LeaderEpoch); e != nil {
+		return e
+	}
+	if want.Missed != nil || state.Missed != nil && want.Offset < state.Missed.End {
+		state.Missed = want.Missed
+	}
+	m.order(p, state, mirror.Rewind{Offset: want.Offset, Restart: want.Restart})
+	return nil
+}
+
+// repeatsRewind reports whether a partition's pending order is the result of a request.
+func repeatsRewind(want *mirror.PartitionRewind, state mirror.Partition) bool {
+	pending := state.Rewind
+	if pending == nil || pending.Offset != want.Offset || pending.Restart != want.Restart {
+		return false
+	}
+	if want.LeaderEpoch == model.NoEpoch {
+		return state.Stop == nil
+	}
+	return want.LeaderEpoch+1 == pending.Epoch
+}
+
+// order stores the state of a partition with a new order, and starts the order's leader epoch.
+func (m *mirrorChange) order(p mirrorPartition, state mirror.Partition, order mirror.Rewind) {
+	order.Epoch = p.LeaderEpoch + 1
+	state.Rewind = order.After(state.Rewind)
+	state.Stop = nil
+	m.edit.SetPartition(p.id, state)
+	gaps := m.gapsOf(p.id.ID)
+	gaps[p.id.Partition] = gaps[p.id.Partition].Below(int64(order.Offset))
+
+	r := record.NewPartitionChangeRecord()
+	r.TopicID = p.id.ID
+	r.PartitionID = p.id.Partition
+	r.Leader = int32(p.Leader) // a record with a leader raises the epoch, even if that is the same one or none
+	m.added = append(m.added, r)
+}
+
+func (m *mirrorChange) stop() *apiError {
+	for _, want := range m.Stops {
+		e := m.withPartition(want.TopicIDPartition, func(p mirrorPartition) *apiError { return m.stopWith(p, want) })
+		if e != nil {
+			return e
+		}
+	}
+	return nil
+}
+
+func (m *mirrorChange) stopWith(p mirrorPartition, want mirror.PartitionStop) *apiError {
+	state := m.edit.Partition(p.id)
+	stop := want.Stop
+	// The first cause stays, except that the end of the source's topic changes what a resync must do.
+	topicEnded := stop.Cause == mirror.Deleted || stop.Cause == mirror.Recreated
+	switch {
+	case stop.Cause == "":
+		return reject(kerr.InvalidRequest, "the stop of %s has no cause", p.name)
+	case state.Stop != nil && (state.Stop.Cause == stop.Cause || !topicEnded):
+		return nil
+	case stop.Time.IsZero():
+		stop.Time = m.env.Now.UTC()
+	}
+	state.Stop = &stop
+	m.edit.SetPartition(p.id, state)
+	return m.checkLeaderEpoch(p, want.LeaderEpoch)
+}
+
+func (m *mirrorChange) obeyed() *apiError {
+	for _, done := range m.Obeyed {
+		state := m.edit.Partition(done.TopicIDPartition)
+		if state.Rewind == nil {
+			continue
+		}
+		if done.LeaderEpoch != model.NoEpoch && done.LeaderEpoch < state.Rewind.Epoch {
+			return reject(kerr.FencedLeaderEpoch, "%s has been rewound again after leader epoch %d",
+				done.TopicIDPartition, done.LeaderEpoch)
+		}
+		state.Rewind = nil
+		m.edit.SetPartition(done.TopicIDPartition, state)
+	}
+	return nil
+}
+
+func (m *mirrorChange) promote() *apiError {
+	if m.Promote == nil {
+		return nil
+	}
+	s, e := m.standby()
+	if e != nil && m.Remove {
+		return nil // a repetition
+	}
+	if e != nil {
+		return e
+	}
+	for _, want := range m.Promote.Topics {
+		if e := m.promoteTopic(want); e != nil {
+			return e
+		}
+	}
+	if next := m.Promote.NextProducerID; next > m.env.Image.NextProducerID() {
+		if next == mirror.CopiedProducerID(next) {
+			return reject(kerr.InvalidRequest, "the producer ID %d is in the range of copied batches", next)
+		}
+		m.added = append(m.added, &record.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: next})
+	}
+	if first := m.Promote.FirstSchemaID; first > gap.FirstSchemaID(m.env.Image) {
+		m.added = append(m.added, gap.SchemaIDRecord(first))
+	}
+	if !m.Promote.End {
+		return nil
+	}
+	s.Ended = true
+	m.edit.SetStandby(s)
+	return m.checkNoMirrors("end")
+}
+
+func (m *mirrorChange) promoteTopic(want mirror.PromotedTopic) *apiError {
+	t, e := m.topic(want.ID)
+	if e != nil {
+		return e
+	}
+	state := m.edit.Topic(t.ID)
+	switch {
+	case state.State == "" || state.Standby != m.Standby:
+		return m.notMirror(t)
+	case state.State != mirror.Mirroring:
+		return nil
+	case len(want.Partitions) != t.NumPartitions():
+		return reject(kerr.InvalidPartitions, "topic %q has %d partitions, but its promotion lists %d",
+			t.Name, t.NumPartitions(), len(want.Partitions))
+	}
+	for index, handover := range want.Partitions {
+		id := model.TopicIDPartition{ID: t.ID, Partition: int32(index)}
+		if e := m.withPartition(id, func(p mirrorPartition) *apiError { return m.endCopy(p, handover) }); e != nil {
+			return e
+		}
+	}
+	state.State = mirror.Promoted
+	state.Since = m.env.Now.UTC()
+	state.Failover = m.Promote.Failover
+	m.edit.SetTopic(t.ID, state)
+	return nil
+}
+
+func (m *mirrorChange) endCopy(p mirrorPartition, h mirror.Handover) *apiError {
+	if h.End < 0 || h.Stable > h.End || h.Next < h.End {
+		return reject(kerr.InvalidRequest, "the offsets of the promotion of %s are out of order: "+
+			"stable %d, end %d, next %d", p.name, h.Stable, h.End, h.Next)
+	}
+	state := m.edit.Partition(p.id)
+	state.Handover = &h
+	m.order(p, state, mirror.Rewind{Offset: h.End})
+	if h.Next == h.End {
+		return nil
+	}
+	earlier := m.gapsOf(p.id.ID)[p.id.Partition]
+	return m.setGaps(p, append(earlier, gap.Range{First: int64(h.End), End: int64(h.Next)}))
+}

@@ -1,0 +1,265 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/trash"
+)
+
+// This file has the steps of a mirror.Change that create and delete topics, or change only their states.
+
+// is reports whether a topic belongs to the standby and was in a state before the step.
+func (m *mirrorChange) is(id model.UUID, want mirror.State) bool {
+	state := mirror.OfTopic(m.env.Image, id)
+	return state.State == want && state.Standby == m.Standby
+}
+
+func (m *mirrorChange) notMirror(t *image.Topic) *apiError {
+	return reject(kerr.InvalidRequest, "topic %q is not a mirror topic of standby %q", t.Name, m.Standby)
+}
+
+func (m *mirrorChange) topic(id model.UUID) (*image.Topic, *apiError) {
+	t, ok := m.env.Image.TopicByID(id)
+	if !ok {
+		return nil, reject(kerr.UnknownTopicID, "there is no topic with the ID %s", id)
+	}
+	return t, nil
+}
+
+func (m *mirrorChange) drop() *apiError {
+	for id := range distinct(m.Drop, func(id *model.UUID) model.UUID { return *id }) {
+		t, exists := m.env.Image.TopicByID(*id)
+		switch {
+		case slices.ContainsFunc(m.Create, func(n mirror.NewTopic) bool { return n.SourceID == *id }):
+			return reject(kerr.InvalidRequest, "one request cannot both delete and create the topic with the ID %s", id)
+		case !exists:
+			continue
+		case !m.is(t.ID, mirror.Mirroring):
+			return m.notMirror(t)
+		case m.c.cfg.TopicDeletionOff:
+			return reject(kerr.TopicDeletionDisabled, "Topic deletion is disabled.")
+		}
+		if m.Erase {
+			undeleted, _ := trash.Find(m.env.Image, t.ID)
+			m.added = append(m.added, undeleted.Remove()...)
+			m.gaps[t.ID] = nil
+		} else {
+			m.added = append(m.added, m.c.keepDeleted(m.env, t)...)
+		}
+		m.added = append(m.added, &record.RemoveTopicRecord{TopicID: t.ID})
+		forgetMirror(m.env.Image, m.edit, t)
+		m.dropped = append(m.dropped, t)
+	}
+	return nil
+}
+
+func (m *mirrorChange) create() *apiError {
+	if len(m.Create) == 0 {
+		return nil
+	}
+	s, e := m.activeStandby()
+	if e != nil {
+		return e
+	}
+	if total := m.newPartitions(); total > MaxPartitions {
+		return reject(kerr.PolicyViolation, "one request can create %d partitions, not %d", MaxPartitions, total)
+	}
+	topics := &creation{c: m.c, env: m.env, taken: map[string]string{}}
+	for want, n := range distinct(m.Create, func(t *mirror.NewTopic) string { return t.Name }) {
+		t, exists := m.env.Image.Topic(want.Name)
+		switch {
+		case n > 1:
+			e = reject(kerr.InvalidRequest, "the request lists it twice")
+		case want.Partitions < 1:
+			e = reject(kerr.InvalidPartitions, "it needs at least one partition")
+		case exists:
+			e = m.grow(t, want)
+		default:
+			e = m.createTopic(topics, s, want)
+		}
+		if e != nil {
+			e.text = "cannot mirror topic " + want.Name + ": " + e.text
+			return e
+		}
+	}
+	m.added = append(m.added, topics.recs...)
+	m.outdateOldLogs()
+	return nil
+}
+
+func (m *mirrorChange) newPartitions() (total int64) {
+	for _, want := range m.Create {
+		missing := int64(want.Partitions)
+		if t, ok := m.env.Image.Topic(want.Name); ok {
+			missing -= int64(t.NumPartitions())
+		}
+		total += max(missing, 0)
+	}
+	return total
+}
+
+// grow adds the partitions that an existing mirror topic lacks.
+func (m *mirrorChange) grow(t *image.Topic, want *mirror.NewTopic) *apiError {
+	hasID := want.SourceID != model.ZeroUUID && !mirror.OfTopic(m.env.Image, t.ID).OwnID
+	switch {
+	case m.promotedAlready(t.ID):
+		return nil
+	case !m.is(t.ID, mirror.Mirroring):
+		return reject(kerr.TopicAlreadyExists,
+			"this cluster has another topic of that name; delete it, or exclude the name from the standby")
+	case hasID && want.SourceID != t.ID:
+		return reject(kerr.TopicAlreadyExists,
+			"its mirror copies an earlier topic of that name; `ottla standby resync` replaces it")
+	case int(want.Partitions) <= t.NumPartitions():
+		return nil
+	}
+	recs, e := addPartitions(m.env, t, &kmsg.CreatePartitionsRequestTopic{Topic: t.Name, Count: want.Partitions})
+	m.added = append(m.added, recs...)
+	return e
+}
+
+func (m *mirrorChange) createTopic(topics *creation, s mirror.Standby, want *mirror.NewTopic) *apiError {
+	if e := m.checkIdentity(want); e != nil {
+		return e
+	}
+	req := kmsg.NewCreateTopicsRequestTopic()
+	req.Topic = want.Name
+	req.NumPartitions = want.Partitions
+	req.ReplicationFactor = -1
+	if s.ReplicationFactor > 0 {
+		req.ReplicationFactor = s.ReplicationFactor
+	}
+	configs := map[string]string{}
+	maps.Copy(configs, want.Configs)
+	maps.Copy(configs, s.TopicConfigs)
+	for _, key := range slices.Sorted(maps.Keys(configs)) {
+		req.Configs = append(req.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(configs[key])})
+	}
+	created, e := topics.topic(&req, want.SourceID)
+	if e != nil {
+		return e
+	}
+	m.gaps[created.TopicID] = gap.Topic{} // a deleted topic with this ID may have left some
+	m.edit.SetTopic(created.TopicID, mirror.Topic{
+		State:   mirror.Mirroring,
+		Standby: s.Name,
+		OwnID:   want.SourceID == model.ZeroUUID,
+		Since:   m.env.Now.UTC(),
+	})
+	return nil
+}
+
+// checkIdentity returns an error if a new mirror topic cannot have the name or the ID of the source's topic.
+func (m *mirrorChange) checkIdentity(want *mirror.NewTopic) *apiError {
+	if e := checkNotInternal(want.Name); e != nil {
+		return e
+	}
+	if want.SourceID == model.OneUUID {
+		return reject(kerr.InvalidRequest, "its ID is reserved")
+	}
+	if other, ok := m.env.Image.TopicByID(want.SourceID); ok {
+		return reject(kerr.TopicAlreadyExists, "topic %q of this cluster has the same ID", other.Name)
+	}
+	// The deleted topic may have the only copy of what was written after a promotion.
+	if deleted, ok := trash.Find(m.env.Image, want.SourceID); ok {
+		return reject(kerr.TopicAlreadyExists, "a deleted topic of this cluster has the same ID, and can still be "+
+			"undeleted; remove it with `ottla topic delete %s --erase`", deleted.Name)
+	}
+	return nil
+}
+
+func checkNotInternal(name string) *apiError {
+	if model.InternalTopic(name) || name == model.StandbyTopic {
+		return reject(kerr.InvalidTopicException, "%s is an internal topic", name)
+	}
+	return nil
+}
+
+// outdateOldLogs makes the replicas of the step's new partitions discard the logs of a deleted topic with the same ID.
+// A broker that has missed the deletion cannot tell the two topics apart.
+func (m *mirrorChange) outdateOldLogs() {
+	first := mirror.FirstEpoch(m.env.Image)
+	for _, r := range m.added {
+		if p, ok := r.(*record.PartitionRecord); ok && first > 0 {
+			p.LeaderEpoch = int32(first)
+			p.PartitionEpoch = int32(first)
+			id := model.TopicIDPartition{ID: p.TopicID, Partition: p.PartitionID}
+			m.edit.SetPartition(id, mirror.Partition{Rewind: &mirror.Rewind{Epoch: first, Restart: true}})
+		}
+	}
+}
+
+func (m *mirrorChange) adopt() *apiError {
+	if len(m.Adopt) == 0 {
+		return nil
+	}
+	if _, e := m.activeStandby(); e != nil {
+		return e
+	}
+	for _, id := range m.Adopt {
+		t, e := m.topic(id)
+		switch {
+		case e != nil:
+			return e
+		case m.is(id, mirror.Mirroring):
+			continue
+		case mirror.OfTopic(m.env.Image, id).State != mirror.ReadOnly:
+			return reject(kerr.InvalidRequest, "topic %q cannot become a mirror, because it is not read-only", t.Name)
+		}
+		m.edit.SetTopic(id, mirror.Topic{State: mirror.Mirroring, Standby: m.Standby, Since: m.env.Now.UTC()})
+		for index := range t.Partitions() { // a mirror must not be sealed
+			partition := model.TopicIDPartition{ID: id, Partition: index}
+			m.edit.SetPartition(partition, mirror.Partition{Rewind: m.edit.Partition(partition).Rewind})
+		}
+	}
+	return nil
+}
+
+func (m *mirrorChange) readOnly() *apiError {
+	if len(m.ReadOnly) == 0 {
+		return nil
+	}
+	for _, id := range m.ReadOnly {
+		t, e := m.topic(id)
+		if e != nil {
+			return e
+		}
+		if e := checkNotInternal(t.Name); e != nil {
+			return e
+		}
+		if state := m.edit.Topic(id); !state.State.RejectsWrites() {
+			state.State = mirror.ReadOnly
+			state.Since = m.env.Now.UTC()
+			m.edit.SetTopic(id, state)
+		}
+	}
+	return m.checkSupport()
+}
+
+func (m *mirrorChange) writable() *apiError {
+	for _, id := range m.Writable {
+		if _, e := m.topic(id); e != nil {
+			return e
+		}
+		state := m.edit.Topic(id)
+		if state.State != mirror.ReadOnly {
+			continue
+		}
+		state.State = ""
+		if m.edit.Partition(model.TopicIDPartition{ID: id}).Handover != nil {
+			state.State = mirror.Promoted
+		}
+		state.Since = m.env.Now.UTC()
+		m.edit.SetTopic(id, state)
+	}
+	return nil
+}
