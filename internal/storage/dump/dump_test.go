@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -26,6 +27,23 @@ func TestFilesReportsCorruptionAndSkipsEmptyLogs(t *testing.T) {
 	want := Result{Files: 2, Skipped: 1, Corrupt: []string{filepath.Join(root, "torn-0", segment)}}
 	if err != nil || !reflect.DeepEqual(got, want) || !strings.Contains(out.String(), "COMMIT coordinatorEpoch=2") {
 		t.Errorf("got %+v, %v, want %+v\n%s", got, err, want, &out)
+	}
+}
+
+func TestFilesHidesTheDefinitionOfAStandby(t *testing.T) {
+	definition := &record.ConfigRecord{ResourceName: "standby:dr", Name: "ottla.standby+1", Value: new("hunter2")}
+	builder := new(batch.Codecs).NewBuilder(batch.Plain(0, 1))
+	builder.Add(0, nil, record.AppendFramed(nil, definition, 0))
+	data, err := builder.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), model.MetadataTopic+"-0", "00000000000000000000.log")
+	put(t, vfs.OS(), path, data)
+	var out strings.Builder
+	_, err = Files(&out, []string{path}, Options{Encoding: "text", Records: true})
+	if err != nil || strings.Contains(out.String(), "hunter2") || !strings.Contains(out.String(), "7 bytes hidden") {
+		t.Errorf("%v\n%s", err, &out)
 	}
 }
 

@@ -155,7 +155,19 @@ func (p *logPrinter) metadata(r *batch.Record, show bool) error {
 	if !show {
 		return nil
 	}
+	hideStandby(m)
 	return p.emit(2, "metadata", metadataRow{int64(r.Offset), record.AppendJSON(nil, m, version), m.String()})
+}
+
+// hideStandby replaces the definition of a standby (docs/formats/standby.md), which has the passwords for its source.
+func hideStandby(m record.Metadata) {
+	c, ok := m.(*record.ConfigRecord)
+	if !ok || c.Value == nil {
+		return
+	}
+	if strings.HasPrefix(c.ResourceName, "standby:") && strings.HasPrefix(c.Name, "ottla.standby") {
+		c.Value = new(fmt.Sprintf("(%d bytes hidden)", len(*c.Value)))
+	}
 }
 
 // controlRow is a control record.
