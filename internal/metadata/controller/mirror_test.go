@@ -37,7 +37,7 @@ func newStandbyWorld(t *testing.T) standbyWorld {
 	for _, id := range []string{"1", "2", "3"} {
 		req := w.registration(args{words: []string{id}})
 		for _, name := range []string{mirror.Feature, trash.Feature} {
-			req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: name, MaxSupportedVersion: 1})
+			req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: name})
 		}
 		w.handle(req)
 		w.play(t, "beat "+id)
@@ -140,24 +140,28 @@ func inEpoch(epoch model.Epoch) mirror.PartitionEpoch {
 }
 
 func rewinding(epoch model.Epoch, to model.Offset, restart bool) mirror.Change {
-	return mirror.Change{Rewinds: []mirror.PartitionRewind{{PartitionEpoch: inEpoch(epoch), Offset: to, Restart: restart}}}
+	rewind := mirror.PartitionRewind{PartitionEpoch: inEpoch(epoch), Offset: to, Restart: restart}
+	return mirror.Change{Rewinds: []mirror.PartitionRewind{rewind}}
 }
 
 func stopping0(epoch model.Epoch, cause mirror.Cause) mirror.Change {
-	return mirror.Change{Stops: []mirror.PartitionStop{{PartitionEpoch: inEpoch(epoch), Stop: mirror.Stop{Cause: cause}}}}
+	stop := mirror.PartitionStop{PartitionEpoch: inEpoch(epoch), Stop: mirror.Stop{Cause: cause}}
+	return mirror.Change{Stops: []mirror.PartitionStop{stop}}
 }
 
 func promoting(end, next model.Offset) mirror.Change {
 	handovers := slices.Repeat([]mirror.Handover{{End: end, Next: next}}, 2)
-	return mirror.Change{Promote: &mirror.Promotion{Topics: []mirror.PromotedTopic{{ID: ordersID, Partitions: handovers}}}}
+	topics := []mirror.PromotedTopic{{ID: ordersID, Partitions: handovers}}
+	return mirror.Change{Promote: &mirror.Promotion{Topics: topics}}
 }
 
 func creating(topics ...mirror.NewTopic) mirror.Change { return mirror.Change{Create: topics} }
 
 func TestMirrorTopicHasTheSourcesIDAndItsStateFirst(t *testing.T) {
 	w := newStandbyWorld(t)
+	configs := map[string]string{"retention.ms": "1", "cleanup.policy": "compact"}
 	recs := w.accepts(creating(
-		mirror.NewTopic{Name: "old", Partitions: 1, Configs: map[string]string{"retention.ms": "1", "cleanup.policy": "compact"}},
+		mirror.NewTopic{Name: "old", Partitions: 1, Configs: configs},
 		mirror.NewTopic{Name: "orders", SourceID: ordersID, Partitions: 3},
 	))
 	if first, ok := recs[0].(*record.ConfigRecord); !ok || first.Name != "ottla.mirror" {
@@ -201,9 +205,12 @@ func TestRejectedMirrorChangeChangesNothing(t *testing.T) {
 	w.rejects(mirror.Change{Standby: "other", Drop: []model.UUID{ordersID}}, kerr.InvalidRequest, "not a mirror")
 	w.rejects(mirror.Change{Drop: ids}, kerr.InvalidRequest, "not a mirror")
 	w.rejects(mirror.Change{Adopt: ids}, kerr.InvalidRequest, "not read-only")
-	w.rejects(mirror.Change{Drop: []model.UUID{ordersID}, Create: []mirror.NewTopic{orders}}, kerr.InvalidRequest, "both")
-	w.rejects(mirror.Change{Define: &mirror.Standby{Name: "dr", SourceID: "west"}}, kerr.InvalidRequest, "another source")
-	w.rejects(mirror.Change{Standby: "a b", Define: &mirror.Standby{Name: "a b"}}, kerr.InvalidRequest, "invalid standby name")
+	w.rejects(mirror.Change{Drop: []model.UUID{ordersID}, Create: []mirror.NewTopic{orders}},
+		kerr.InvalidRequest, "both")
+	w.rejects(mirror.Change{Define: &mirror.Standby{Name: "dr", SourceID: "west"}},
+		kerr.InvalidRequest, "another source")
+	w.rejects(mirror.Change{Standby: "a b", Define: &mirror.Standby{Name: "a b"}},
+		kerr.InvalidRequest, "invalid standby name")
 	w.rejects(mirror.Change{Remove: true}, kerr.InvalidRequest, "such as orders")
 	w.rejects(mirror.Change{Promote: &mirror.Promotion{End: true}}, kerr.InvalidRequest, "such as orders")
 	w.rejects(promoting(10, 20), kerr.InvalidRequest, "gaps")
@@ -221,7 +228,8 @@ func TestRewindLosesNoEarlierOrder(t *testing.T) {
 	w.rejects(rewinding(3, 30, false), kerr.UnknownLeaderEpoch, "not 3")
 	w.accepts(rewinding(model.NoEpoch, 70, true))
 	w.accepts(promoting(90, 90))
-	w.equal(w.stored().Rewind, &mirror.Rewind{Epoch: 4, Offset: 90, Earlier: &mirror.Rewind{Epoch: 3, Offset: 70, Restart: true}})
+	w.equal(w.stored().Rewind,
+		&mirror.Rewind{Epoch: 4, Offset: 90, Earlier: &mirror.Rewind{Epoch: 3, Offset: 70, Restart: true}})
 	w.equal(w.partition(orders0).LeaderEpoch, model.Epoch(4))
 	w.rejects(rewinding(4, 0, true), kerr.InvalidRequest, "not a mirror")
 
@@ -261,7 +269,9 @@ func TestFailoverLeavesAGapAndRaisesTheCounters(t *testing.T) {
 	w := newStandbyWorld(t)
 	w.accepts(mirror.Change{Gaps: []mirror.PartitionGaps{{
 		TopicIDPartition: orders0,
-		Gaps:             []mirror.Range{{First: 5, End: 2 * size}, {First: 3 * size, End: 4 * size}, {First: 5 * size, End: 6 * size}},
+		Gaps: []mirror.Range{
+			{First: 5, End: 2 * size}, {First: 3 * size, End: 4 * size}, {First: 5 * size, End: 6 * size},
+		},
 	}}})
 	w.accepts(rewinding(0, 5*size, false))
 	w.equal(len(gap.OfTopic(w.img, ordersID)[0]), 2)
@@ -328,7 +338,7 @@ func TestBrokerWithoutTheFeatureStaysOut(t *testing.T) {
 	w.responds("register 4", "NONE")
 
 	define := mirror.Change{Define: &mirror.Standby{Name: "dr", SourceID: "east"}}
-	for _, change := range []mirror.Change{define, {ReadOnly: ids}, creating(mirror.NewTopic{Name: "a", Partitions: 1})} {
+	for _, change := range []mirror.Change{define, {ReadOnly: ids}, creating(orders)} {
 		w.rejects(change, kerr.InvalidRequest, "brokers [4]")
 	}
 	w.play(t, "unregister 4")
@@ -391,7 +401,8 @@ func TestMirrorChangeOfTenThousandPartitions(t *testing.T) {
 	id := model.UUID{0xbb}
 	w.accepts(creating(mirror.NewTopic{Name: "wide", SourceID: id, Partitions: MaxPartitions}))
 	handovers := slices.Repeat([]mirror.Handover{{End: 1, Next: 2 * gap.MinSize}}, MaxPartitions)
-	w.accepts(mirror.Change{Promote: &mirror.Promotion{Topics: []mirror.PromotedTopic{{ID: id, Partitions: handovers}}}})
+	topics := []mirror.PromotedTopic{{ID: id, Partitions: handovers}}
+	w.accepts(mirror.Change{Promote: &mirror.Promotion{Topics: topics}})
 	w.equal(w.partition(model.TopicIDPartition{ID: id, Partition: MaxPartitions - 1}).LeaderEpoch, model.Epoch(1))
 	w.equal(len(gap.OfTopic(w.img, id)), MaxPartitions)
 }
