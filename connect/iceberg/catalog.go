@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/rest"
+	"ottla.dev/ottla/internal/sys/awskeys"
 	"ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
@@ -63,7 +64,7 @@ func openCatalog(ctx context.Context, env connect.Env) (iceberg.Catalog, error) 
 }
 
 func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.Catalog, error) {
-	machine := s3.Machine{
+	machine := awskeys.Machine{
 		Getenv: func(name string) string {
 			value, _ := host.LookupEnv(name)
 			return value
@@ -71,7 +72,7 @@ func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.C
 		ReadFile: func(name string) ([]byte, error) { return connect.ReadFile(host, name) },
 		Region:   cmp.Or(properties["client.region"], properties["rest.signing-region"], defaultRegion),
 	}
-	credentials := func(prefix string) s3.Source {
+	credentials := func(prefix string) awskeys.Source {
 		return machine.ConnectorChain(prefix + "access-key-id and " + prefix + "secret-access-key")
 	}
 	store := s3.Options{Getenv: machine.Getenv, Credentials: credentials(catalogPrefix + "s3.")}
@@ -81,7 +82,7 @@ func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.C
 	}
 	client, err := rest.New(properties, rest.Options{
 		Storage:        iceberg.Storage{S3: store.OpenWithProperties, AllowLocal: allowLocal},
-		AWSCredentials: s3.Keys(credentials(catalogPrefix + "rest.")),
+		AWSCredentials: awskeys.Keys(credentials(catalogPrefix + "rest.")),
 	})
 	if err != nil {
 		return nil, err

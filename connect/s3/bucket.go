@@ -20,6 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/tags"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/sys/awskeys"
 	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/objstore"
 	s3client "ottla.dev/ottla/internal/sys/objstore/s3"
@@ -62,7 +63,7 @@ func newBucket(env connect.Env) (b *bucket, err error) {
 		storageClass: cfg.String("ottla.s3.storage.class"),
 		tagsOptional: cfg.String("s3.object.behavior.on.tagging.error") == "ignore",
 	}
-	b.keys = s3client.NewCredentials(newProvider(env).retrieve, func() time.Duration { return b.timeout })
+	b.keys = awskeys.NewCredentials(newProvider(env).retrieve, func() time.Duration { return b.timeout })
 	switch {
 	case s3utils.CheckValidBucketName(b.name) != nil:
 		return nil, problem(
@@ -86,7 +87,7 @@ func newBucket(env connect.Env) (b *bucket, err error) {
 
 // connect creates the client. defaultURL is the endpoint in the worker's environment, if it has one.
 func (b *bucket) connect(cfg connect.Config, defaultURL string) error {
-	address := cmp.Or(cfg.String("store.url"), defaultURL, s3client.Host("s3", cfg.String("s3.region")))
+	address := cmp.Or(cfg.String("store.url"), defaultURL, awskeys.Host("s3", cfg.String("s3.region")))
 	if !strings.Contains(address, "://") {
 		address = "https://" + address
 	}
@@ -247,7 +248,7 @@ func (b *bucket) check(ctx context.Context, prefix string, retries int) []connec
 	switch code := s3client.Response(err).Code; {
 	case err == nil, code == "NoSuchKey", code == "AccessDenied" && !b.conditional: // which needs only to write
 		return nil
-	case errors.As(err, new(s3client.CredentialsError)), code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch":
+	case errors.As(err, new(awskeys.CredentialsError)), code == "InvalidAccessKeyId", code == "SignatureDoesNotMatch":
 		p.Property = "aws.access.key.id"
 	case code == "PermanentRedirect", code == "AuthorizationHeaderMalformed":
 		p.Property = "s3.region"

@@ -8,7 +8,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"ottla.dev/ottla/connect"
-	s3client "ottla.dev/ottla/internal/sys/objstore/s3"
+	"ottla.dev/ottla/internal/sys/awskeys"
 )
 
 const assumeRoleClass = "AwsAssumeRoleCredentialsProvider"
@@ -16,11 +16,11 @@ const assumeRoleClass = "AwsAssumeRoleCredentialsProvider"
 // provider finds a connector's credentials, in the variables and files that the worker allows.
 type provider struct {
 	cfg     connect.Config
-	machine s3client.Machine
+	machine awskeys.Machine
 }
 
 func newProvider(env connect.Env) *provider {
-	return &provider{cfg: env.Config, machine: s3client.Machine{
+	return &provider{cfg: env.Config, machine: awskeys.Machine{
 		Getenv: func(name string) string {
 			value, _ := env.Host.LookupEnv(name)
 			return value
@@ -42,19 +42,19 @@ func (p *provider) find(cc *credentials.CredContext) (credentials.Value, error) 
 	if id := p.cfg.String("aws.access.key.id"); id != "" {
 		return credentials.Value{AccessKeyID: id, SecretAccessKey: p.cfg.String("aws.secret.access.key")}, nil
 	}
-	sources := []s3client.Source{p.machine.Variables, p.machine.WebIdentity, p.machine.Profile, p.instanceRole}
+	sources := []awskeys.Source{p.machine.Variables, p.machine.WebIdentity, p.machine.Profile, p.instanceRole}
 	switch simpleName(p.cfg.String("s3.credentials.provider.class")) {
 	case "EnvironmentVariableCredentialsProvider":
-		sources = []s3client.Source{p.machine.Variables}
+		sources = []awskeys.Source{p.machine.Variables}
 	case "WebIdentityTokenCredentialsProvider", "WebIdentityTokenFileCredentialsProvider":
-		sources = []s3client.Source{p.machine.WebIdentity}
+		sources = []awskeys.Source{p.machine.WebIdentity}
 	case "ProfileCredentialsProvider":
-		sources = []s3client.Source{p.machine.Profile}
+		sources = []awskeys.Source{p.machine.Profile}
 	case "InstanceProfileCredentialsProvider", "ContainerCredentialsProvider", "EC2ContainerCredentialsProviderWrapper":
-		sources = []s3client.Source{p.instanceRole}
+		sources = []awskeys.Source{p.instanceRole}
 	}
-	v, err := s3client.First(cc, sources...)
-	if errors.Is(err, s3client.ErrNoSecretKey) {
+	v, err := awskeys.First(cc, sources...)
+	if errors.Is(err, awskeys.ErrNoSecretKey) {
 		return v, fmt.Errorf("%w, or not listed in the worker's ottla.connect.allowed.env", err)
 	}
 	if err != nil || v.AccessKeyID != "" {
@@ -63,12 +63,12 @@ func (p *provider) find(cc *credentials.CredContext) (credentials.Value, error) 
 	return v, errors.New(
 		"no AWS credentials: set aws.access.key.id and aws.secret.access.key, or list the worker's AWS_* variables in its " +
 			"ottla.connect.allowed.env; an instance or container role is used only if the worker has the variable " +
-			s3client.InstanceRoleVariable + "=true and lists it there too",
+			awskeys.InstanceRoleVariable + "=true and lists it there too",
 	)
 }
 
 func (p *provider) instanceRole(cc *credentials.CredContext) (credentials.Value, error) {
-	if p.machine.Getenv(s3client.InstanceRoleVariable) != "true" {
+	if p.machine.Getenv(awskeys.InstanceRoleVariable) != "true" {
 		return credentials.Value{}, nil
 	}
 	return p.machine.InstanceRole(cc)
@@ -76,18 +76,9 @@ func (p *provider) instanceRole(cc *credentials.CredContext) (credentials.Value,
 
 func (p *provider) assumeRole(cc *credentials.CredContext, base credentials.Value) (credentials.Value, error) {
 	const prefix = "s3.credentials.provider.sts.role."
-	sts := credentials.STSAssumeRole{STSEndpoint: p.machine.STSEndpoint(), Options: credentials.STSAssumeRoleOptions{
-		AccessKey:       base.AccessKeyID,
-		SecretKey:       base.SecretAccessKey,
-		SessionToken:    base.SessionToken,
-		Location:        p.machine.Region,
-		RoleARN:         p.cfg.String(prefix + "arn"),
-		RoleSessionName: p.cfg.String(prefix + "session.name"),
-		ExternalID:      p.cfg.String(prefix + "external.id"),
-	}}
-	v, err := sts.RetrieveWithCredContext(cc)
-	if err != nil {
-		return v, fmt.Errorf("cannot assume the role %s: %w", sts.Options.RoleARN, err)
-	}
-	return v, nil
+	return p.machine.AssumeRole(cc, base, awskeys.Role{
+		ARN:         p.cfg.String(prefix + "arn"),
+		SessionName: p.cfg.String(prefix + "session.name"),
+		ExternalID:  p.cfg.String(prefix + "external.id"),
+	})
 }

@@ -26,6 +26,10 @@ import (
 // dialTimeout is the default of franz-go.
 const dialTimeout = 10 * time.Second
 
+// mechanisms lists the values of sasl.mechanism.
+const mechanisms = config.Plain + ", " + config.ScramSHA256 + ", " + config.ScramSHA512 + ", " + config.OAuthBearer +
+	", " + config.GSSAPI + " or " + mskIAM
+
 // Options returns the options for the security properties in props. It reads keystores,
 // truststores and token files from fs. It does not set the seed brokers; see Servers. If
 // bootstrap.servers has several addresses, the options dial through a Failover.
@@ -124,17 +128,18 @@ func saslMechanism(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	switch mechanism {
 	case config.Plain, config.ScramSHA256, config.ScramSHA512:
 	case config.OAuthBearer:
+		if strings.HasSuffix(strings.TrimSpace(props[loginHandlerProperty]), iamTokenHandler) {
+			return mskTokens(props, fs)
+		}
 		return oauthBearer(props, fs)
+	case mskIAM:
+		return mskSignatures(props, fs)
 	case config.GSSAPI:
 		return newGSSAPI(props, fs)
 	case "":
-		return nil, fmt.Errorf("sasl.mechanism is not set: expected %s, %s, %s, %s or %s",
-			config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI)
+		return nil, fmt.Errorf("sasl.mechanism is not set: expected %s", mechanisms)
 	default:
-		return nil, fmt.Errorf(
-			"unsupported sasl.mechanism %q: expected %s, %s, %s, %s or %s", props["sasl.mechanism"], config.Plain,
-			config.ScramSHA256, config.ScramSHA512, config.OAuthBearer, config.GSSAPI,
-		)
+		return nil, fmt.Errorf("unsupported sasl.mechanism %q: expected %s", props["sasl.mechanism"], mechanisms)
 	}
 	m, err := loginModule(props, mechanism, fs)
 	if err != nil {

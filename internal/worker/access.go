@@ -154,7 +154,15 @@ type guardedFS struct {
 	vfs.FS
 	access  Access
 	trusted []string // values of the worker's properties
+	// ownLogin is set if the worker's properties alone determine the servers and the SASL login.
+	ownLogin bool
 }
+
+// IsConfined implements client.Guard.
+func (g guardedFS) IsConfined() bool { return !g.ownLogin && !g.access.Unrestricted }
+
+// LookupEnv implements client.Guard.
+func (g guardedFS) LookupEnv(name string) (string, bool) { return g.access.LookupEnv(name) }
 
 // host returns the access rules for one file. A file that the worker's properties name was chosen
 // by the operator, so it is readable even if Access denies it to connectors.

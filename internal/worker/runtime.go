@@ -113,7 +113,10 @@ func (rt *runtime) connection(
 
 	// The trusted paths are collected before the overrides are merged, so that a keystore named by a
 	// connector is subject to Access.
-	files := guardedFS{vfs.OS(), rt.cfg.Access, slices.Collect(maps.Values(props))}
+	files := guardedFS{
+		FS: vfs.OS(), access: rt.cfg.Access, trusted: slices.Collect(maps.Values(props)),
+		ownLogin: !otherCluster && !ownSASL,
+	}
 	maps.Copy(props, overrides)
 	opts, err := client.Options(props, files)
 	if err != nil {
@@ -252,7 +255,7 @@ func (h host) TLSStore(ssl map[string]string) (*cert.Store, error) {
 		_, overridden := ssl[name]
 		return overridden || !inherits
 	})
-	files := guardedFS{vfs.OS(), h.Access, slices.Collect(maps.Values(props))}
+	files := guardedFS{FS: vfs.OS(), access: h.Access, trusted: slices.Collect(maps.Values(props))}
 
 	maps.Copy(props, ssl)
 	return client.TLSStore(props, files)

@@ -33,7 +33,8 @@ var proxyRules = map[string]string{
 	// A hosted schema registry.
 	"internal/standby/settings": "FromEnvironment",
 	// S3 and STS obey it. The metadata service is local to the machine, and a proxy would see its credentials.
-	"internal/sys/objstore/s3": "Direct FromEnvironment",
+	"internal/sys/objstore/s3": "FromEnvironment",
+	"internal/sys/awskeys":     "Direct FromEnvironment",
 	// The commands act like curl. The console shares their transport, and also calls an OIDC provider.
 	"internal/cli":          "FromEnvironment",
 	"internal/cli/services": "FromEnvironment",

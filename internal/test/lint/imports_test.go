@@ -89,8 +89,12 @@ var fences = []fence{
 	},
 	{
 		"github.com/minio/...",
-		"internal/sys/objstore/s3 connect/s3",
+		"internal/sys/objstore/s3 connect/s3 internal/sys/awskeys",
 		"only the S3 back end and the S3 sink use the S3 client",
+	},
+	{
+		"github.com/minio/minio-go/v7", "internal/sys/objstore/s3 connect/s3",
+		"every Kafka client links awskeys, which may therefore use only the package credentials",
 	},
 	{
 		module + "/internal/sys/objstore/s3", "cmd/... connect/s3 connect/iceberg connect/connectmain ottlas3",

@@ -15,19 +15,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"ottla.dev/ottla/internal/sys/awskeys"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
-
-// Host returns the host name of one of Amazon's services in a region.
-func Host(service, region string) string {
-	if strings.HasPrefix(region, "cn-") {
-		return service + "." + region + ".amazonaws.com.cn"
-	}
-	if strings.HasPrefix(region, "eusc-") { // the European Sovereign Cloud
-		return service + "." + region + ".amazonaws.eu"
-	}
-	return service + "." + region + ".amazonaws.com"
-}
 
 // A RegionError says that a region is unknown or contradicts the endpoint.
 type RegionError struct{ error }
@@ -93,7 +83,7 @@ func checkRegion(endpoint *url.URL, region, setting string) (newHost string, _ e
 	case named == region:
 		return endpoint.Host, nil
 	}
-	return Host("s3", region), nil
+	return awskeys.Host("s3", region), nil
 }
 
 // Response returns the store's error response, or the zero value for another error.

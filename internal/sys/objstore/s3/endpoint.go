@@ -5,25 +5,16 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"strings"
 
 	"github.com/minio/minio-go/v7"
 
+	"ottla.dev/ottla/internal/sys/awskeys"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
-// Endpoint returns the URL that the environment sets for a service, or "". own is the value of the service's own
-// variable.
-func (m Machine) Endpoint(own string) string {
-	if strings.EqualFold(m.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
-		return ""
-	}
-	return cmp.Or(own, m.Getenv("AWS_ENDPOINT_URL"))
-}
-
 // chooseEndpoint returns the server, and how requests name the bucket there. configured is valid or empty.
-func (m Machine) chooseEndpoint(
-	configured string, wanted minio.BucketLookupType,
+func chooseEndpoint(
+	m awskeys.Machine, configured string, wanted minio.BucketLookupType,
 ) (*url.URL, minio.BucketLookupType, error) {
 	custom := cmp.Or(configured, m.Endpoint(m.Getenv("AWS_ENDPOINT_URL_S3")))
 	if custom == "" {
@@ -31,7 +22,7 @@ func (m Machine) chooseEndpoint(
 		if wanted == minio.BucketLookupDNS {
 			wanted = minio.BucketLookupAuto
 		}
-		endpoint, err := objstore.ParseEndpoint("https://" + Host("s3", m.Region))
+		endpoint, err := objstore.ParseEndpoint("https://" + awskeys.Host("s3", m.Region))
 		return endpoint, wanted, err
 	}
 	endpoint, err := objstore.ParseEndpoint(custom)

@@ -11,12 +11,11 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"ottla.dev/ottla/internal/sys/awskeys"
 	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -37,7 +36,7 @@ type Options struct {
 	Policy    objstore.Policy          // without a timeout, objstore.DefaultPolicy
 	PartBytes int64                    // of a multipart upload; 0 means 16 MiB
 	// Credentials replaces the search for credentials.
-	Credentials Source
+	Credentials awskeys.Source
 
 	lookup    minio.BucketLookupType
 	transport http.RoundTripper // nil means newTransport
@@ -72,18 +71,18 @@ func (o Options) open(loc objstore.Location, names settingNames) (objstore.Store
 	if o.Policy.Timeout == 0 {
 		o.Policy = objstore.DefaultPolicy()
 	}
-	machine := Machine{
+	machine := awskeys.Machine{
 		Getenv:   o.Getenv,
 		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxCredentialsBytes) },
 		Region:   cmp.Or(loc.Region, o.Getenv("AWS_REGION"), o.Getenv("AWS_DEFAULT_REGION"), defaultRegion),
 	}
 	if o.Credentials == nil {
-		o.Credentials = machine.usualChain
+		o.Credentials = machine.UsualChain
 	}
 	if o.transport == nil {
 		o.transport = newTransport(o.Policy.Timeout)
 	}
-	endpoint, lookup, err := machine.chooseEndpoint(loc.Endpoint, o.lookup)
+	endpoint, lookup, err := chooseEndpoint(machine, loc.Endpoint, o.lookup)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +92,7 @@ func (o Options) open(loc objstore.Location, names settingNames) (objstore.Store
 	}
 	b := &bucket{
 		name:      address.Bucket,
-		keys:      NewCredentials(o.Credentials, func() time.Duration { return o.Policy.Timeout }),
+		keys:      awskeys.NewCredentials(o.Credentials, func() time.Duration { return o.Policy.Timeout }),
 		policy:    o.Policy,
 		settings:  names,
 		sse:       sse,
@@ -125,32 +124,9 @@ func newTransport(timeout time.Duration) *http.Transport {
 	})
 }
 
-// usualChain looks for credentials in the order of Amazon's own libraries.
-func (m Machine) usualChain(cc *credentials.CredContext) (credentials.Value, error) {
-	const none = "no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
-	v, err := First(cc, m.Variables, m.WebIdentity, m.Profile)
-	if errors.Is(err, ErrNoSecretKey) {
-		return v, objstore.Permanent(err)
-	}
-	if err != nil || v.AccessKeyID != "" {
-		return v, err
-	}
-	container := cmp.Or(
-		m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
-	)
-	if container == "" && strings.EqualFold(m.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
-		return v, objstore.Permanent(errors.New(none))
-	}
-	v, err = m.InstanceRole(cc)
-	if err != nil {
-		return v, fmt.Errorf("%s (%w)", none, err)
-	}
-	return v, nil
-}
-
 // explain adds the code of an error response and the likely remedy, and marks the error if it is permanent.
 func (b *bucket) explain(err error) error {
-	if err == nil || errors.As(err, new(CredentialsError)) {
+	if err == nil || errors.As(err, new(awskeys.CredentialsError)) {
 		return err
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {

@@ -1,4 +1,6 @@
-package s3
+// Package awskeys finds and renews AWS credentials, for the S3 client and for Amazon MSK. Of minio-go it links only
+// the requests to the Security Token Service.
+package awskeys
 
 import (
 	"cmp"
@@ -163,6 +165,26 @@ func (m Machine) Profile(*credentials.CredContext) (v credentials.Value, _ error
 	return v, nil
 }
 
+// Host returns the host name of one of Amazon's services in a region.
+func Host(service, region string) string {
+	if strings.HasPrefix(region, "cn-") {
+		return service + "." + region + ".amazonaws.com.cn"
+	}
+	if strings.HasPrefix(region, "eusc-") { // the European Sovereign Cloud
+		return service + "." + region + ".amazonaws.eu"
+	}
+	return service + "." + region + ".amazonaws.com"
+}
+
+// Endpoint returns the URL that the environment sets for a service, or "". own is the value of the service's own
+// variable.
+func (m Machine) Endpoint(own string) string {
+	if strings.EqualFold(m.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
+		return ""
+	}
+	return cmp.Or(own, m.Getenv("AWS_ENDPOINT_URL"))
+}
+
 // STSEndpoint returns the URL of the Security Token Service. It is never taken from a connector's properties,
 // which could otherwise send the worker's token anywhere.
 func (m Machine) STSEndpoint() string {
@@ -188,6 +210,27 @@ func (m Machine) WebIdentity(cc *credentials.CredContext) (v credentials.Value, 
 	if v, err = sts.RetrieveWithCredContext(cc); err != nil {
 		return v, fmt.Errorf("cannot assume the role %q of AWS_ROLE_ARN with the web identity token: %w",
 			sts.RoleARN, err)
+	}
+	return v, nil
+}
+
+// A Role is an IAM role to assume.
+type Role struct{ ARN, SessionName, ExternalID string }
+
+// AssumeRole exchanges a key for temporary credentials of a role.
+func (m Machine) AssumeRole(cc *credentials.CredContext, key credentials.Value, role Role) (credentials.Value, error) {
+	sts := credentials.STSAssumeRole{STSEndpoint: m.STSEndpoint(), Options: credentials.STSAssumeRoleOptions{
+		AccessKey:       key.AccessKeyID,
+		SecretKey:       key.SecretAccessKey,
+		SessionToken:    key.SessionToken,
+		Location:        m.Region,
+		RoleARN:         role.ARN,
+		RoleSessionName: role.SessionName,
+		ExternalID:      role.ExternalID,
+	}}
+	v, err := sts.RetrieveWithCredContext(cc)
+	if err != nil {
+		return v, fmt.Errorf("cannot assume the role %s: %w", role.ARN, err)
 	}
 	return v, nil
 }
