@@ -158,6 +158,13 @@ func (c *Client) txnsOf(ctx context.Context, open []OpenTransaction) (map[int64]
 // that no coordinator will complete (KIP-664). It omits those with a record in the last minAge.
 // If some partitions fail, it returns the result for the others together with the error.
 func (c *Client) FindHanging(ctx context.Context, topics []string, minAge time.Duration) ([]OpenTransaction, error) {
+	open, err := c.OpenTransactions(ctx, topics)
+	cutoff := human.Timestamp(time.Now().Add(-minAge).UnixMilli())
+	return slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.Hanging == "" || o.Last > cutoff }), err
+}
+
+// OpenTransactions is like FindHanging, but returns all transactions that are open.
+func (c *Client) OpenTransactions(ctx context.Context, topics []string) ([]OpenTransaction, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	details, err := c.adm.ListTopicsWithInternal(ctx, topics...)
@@ -169,7 +176,5 @@ func (c *Client) FindHanging(ctx context.Context, topics []string, minAge time.D
 			return nil, TopicError(t.Topic, t.Err)
 		}
 	}
-	open, err := c.openTxns(ctx, details.TopicsSet())
-	cutoff := human.Timestamp(time.Now().Add(-minAge).UnixMilli())
-	return slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.Hanging == "" || o.Last > cutoff }), err
+	return c.openTxns(ctx, details.TopicsSet())
 }

@@ -1,0 +1,201 @@
+// Package standbyctl manages standbys (package mirror) from outside, for `ottla standby` and for simulations.
+//
+// A [Cluster] makes the calls of package standbyop. A [Pair] runs what spans two clusters: a switch-over, and a
+// failback. It keeps no state of its own. Each run derives its steps from what both clusters have stored, so a run that
+// was interrupted at any point is completed by another. Nothing here prints or uses the disk.
+package standbyctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// WorkTime is how long a broker may work on an operation that contacts the source or changes something. It is added to
+// the timeout, and the Kafka client's kgo.RequestTimeoutOverhead must allow for both.
+const WorkTime = 25 * time.Second
+
+const defaultTimeout = 15 * time.Second
+
+// ErrUnsupported means that a cluster is Apache Kafka, another product, or a release of Ottla without standbys.
+var ErrUnsupported = operation.ErrUnsupported
+
+// Cluster is a standby cluster, or a source.
+type Cluster struct {
+	client   *kgo.Client
+	kadm     *kadm.Client
+	admin    *admin.Client
+	timeout  time.Duration
+	annotate func(error) error
+}
+
+// New returns the cluster that a client is connected to. The caller closes the client. opts.Annotate is applied to the
+// errors of requests, since the caller of a Pair cannot tell which cluster an error is from.
+func New(client *kgo.Client, opts admin.Options) *Cluster {
+	if opts.Annotate == nil {
+		opts.Annotate = func(err error) error { return err }
+	}
+	return &Cluster{
+		client:   client,
+		kadm:     kadm.NewClient(client),
+		admin:    admin.New(client, opts),
+		timeout:  cmp.Or(opts.Timeout, defaultTimeout),
+		annotate: opts.Annotate,
+	}
+}
+
+// request repeats an attempt while its error is transient, for the timeout and some extra time.
+func request[T any](
+	ctx context.Context, c *Cluster, extra time.Duration, attempt func(context.Context) (T, error),
+) (T, error) {
+	limited, cancel := context.WithTimeout(ctx, c.timeout+extra)
+	defer cancel()
+	result, err := admin.Retry(limited, func() (T, error) { return attempt(limited) })
+	switch {
+	case err == nil:
+		return result, nil
+	case ctx.Err() != nil:
+		return result, ctx.Err()
+	}
+	return result, c.annotate(err)
+}
+
+// call runs an operation on any broker.
+func call[T any](ctx context.Context, c *Cluster, extra time.Duration, name string, req any) (T, error) {
+	return request(ctx, c, extra, func(ctx context.Context) (T, error) {
+		return callOn[T](ctx, admin.AnyBroker(c.client), name, req)
+	})
+}
+
+func callOn[T any](ctx context.Context, broker kmsg.Requestor, name string, req any) (T, error) {
+	result, err := operation.Call[T](ctx, broker, name, req)
+	if errclass.Unsupported(err) && !errors.Is(err, ErrUnsupported) { // not even the carrier is known
+		err = fmt.Errorf("%w: %w", ErrUnsupported, err)
+	}
+	return result, err
+}
+
+// ProblemsError means that a standby was not created or changed, because its plan has problems.
+type ProblemsError []string
+
+func (e ProblemsError) Error() string {
+	if len(e) == 1 {
+		return e[0]
+	}
+	return fmt.Sprintf("%s (and %d more)", e[0], len(e)-1)
+}
+
+// Create plans or creates a standby. If the plan has problems, it is returned with a ProblemsError.
+func (c *Cluster) Create(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
+	plan, err := call[standbyop.CreatePlan](ctx, c, WorkTime, standbyop.Create, req)
+	if err == nil && len(plan.Problems) > 0 {
+		err = ProblemsError(plan.Problems)
+	}
+	return plan, err
+}
+
+// Promote sends one request. Pair.Promote repeats it until it is done.
+func (c *Cluster) Promote(ctx context.Context, req standbyop.PromoteRequest) (standbyop.PromotePlan, error) {
+	return call[standbyop.PromotePlan](ctx, c, WorkTime, standbyop.Promote, req)
+}
+
+// Resync plans or makes stopped partitions follow the source again.
+func (c *Cluster) Resync(ctx context.Context, req standbyop.ResyncRequest) (standbyop.ResyncPlan, error) {
+	return call[standbyop.ResyncPlan](ctx, c, WorkTime, standbyop.Resync, req)
+}
+
+// Delete plans or deletes a standby.
+func (c *Cluster) Delete(ctx context.Context, req standbyop.DeleteRequest) (standbyop.DeletePlan, error) {
+	return call[standbyop.DeletePlan](ctx, c, WorkTime, standbyop.Delete, req)
+}
+
+// Describe returns the status of one standby, or of all.
+func (c *Cluster) Describe(ctx context.Context, req standbyop.StatusRequest) ([]standbyop.Status, error) {
+	resp, err := call[standbyop.StatusResponse](ctx, c, 0, standbyop.Describe, req)
+	return resp.Standbys, err
+}
+
+// Status returns the status of a standby, with only those partitions that have a problem.
+func (c *Cluster) Status(ctx context.Context, name string) (standbyop.Status, error) {
+	return c.status(ctx, standbyop.StatusRequest{Name: name})
+}
+
+func (c *Cluster) status(ctx context.Context, req standbyop.StatusRequest) (standbyop.Status, error) {
+	all, err := c.Describe(ctx, req)
+	if err != nil {
+		return standbyop.Status{}, err
+	}
+	if len(all) != 1 || all[0].Name != req.Name {
+		return standbyop.Status{}, operation.Errorf(kerr.ResourceNotFound, "standby %q does not exist", req.Name)
+	}
+	return all[0], nil
+}
+
+// IsUnknown reports whether an error means that a standby does not exist.
+func IsUnknown(err error) bool { return errors.Is(err, kerr.ResourceNotFound) }
+
+// States returns the topics that have a relation to another cluster, by name.
+func (c *Cluster) States(ctx context.Context) (map[string]mirror.Topic, error) {
+	resp, err := call[standbyop.StatesResponse](ctx, c, 0, standbyop.States, standbyop.StatesRequest{})
+	return resp.Topics, err
+}
+
+// ReadOnlyTopics returns the sorted names of the topics that a switch-over has made read-only, and that match one of
+// some patterns if there are any.
+func (c *Cluster) ReadOnlyTopics(ctx context.Context, patterns []string) (names []string, _ error) {
+	selects, err := selector(mirror.Filter{Include: patterns})
+	if err != nil {
+		return nil, err
+	}
+	states, err := c.States(ctx)
+	for name, t := range states {
+		if t.State == mirror.ReadOnly && selects(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names, err
+}
+
+// SetReadOnly makes topics reject writes, or accept them again.
+func (c *Cluster) SetReadOnly(ctx context.Context, topics []string, readOnly bool) error {
+	if len(topics) == 0 {
+		return nil
+	}
+	req := standbyop.ReadOnlyRequest{Topics: topics, ReadOnly: readOnly}
+	_, err := call[struct{}](ctx, c, WorkTime, standbyop.SetReadOnly, req)
+	return err
+}
+
+// Brokers returns the cluster's ID and its brokers.
+func (c *Cluster) Brokers(ctx context.Context) (kadm.Metadata, error) {
+	return request(ctx, c, 0, c.kadm.BrokerMetadata)
+}
+
+// metadata returns the named topics, or all. It does not use the client's cache, nor wait for leaders.
+func (c *Cluster) metadata(ctx context.Context, topics ...string) (*kmsg.MetadataResponse, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	var resp *kmsg.MetadataResponse
+	_, err := request(ctx, c, 0, func(ctx context.Context) (_ struct{}, err error) {
+		resp, err = req.RequestWith(ctx, admin.AnyBroker(c.client))
+		return struct{}{}, err
+	})
+	return resp, err
+}

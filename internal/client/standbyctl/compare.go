@@ -1,0 +1,159 @@
+package standbyctl
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+const (
+	// The comparison begins with this many offsets before the handover, and reaches further back while it finds no
+	// record that both sides have.
+	firstWindow  = 256
+	windowGrowth = 16
+
+	comparers = 16
+)
+
+// compare sets the agreed offsets. One is below the handover if the former source has lost records that had been
+// copied, as in an unclean election. Leader epochs cannot show that, because those of a mirror are its own.
+func (p *Pair) compare(ctx context.Context, logs []sourceLog) error {
+	if len(logs) == 0 {
+		return nil
+	}
+	var topics []string
+	for _, l := range logs {
+		topics = append(topics, l.Topic)
+	}
+	topics = slices.Compact(topics)
+	starts, err := request(ctx, p.Standby, 0, func(ctx context.Context) (kadm.ListedOffsets, error) {
+		return p.Standby.kadm.ListStartOffsets(ctx, topics...)
+	})
+	if err != nil {
+		return err
+	}
+	gaps, err := request(ctx, p.Source, 0, func(ctx context.Context) (gap.Topics, error) {
+		return fetch.Gaps(ctx, p.Source.client, topics...)
+	})
+	if err != nil {
+		return err
+	}
+
+	var mu sync.Mutex
+	progress := Progress{Step: Compare, Total: int64(len(logs))}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(comparers)
+	for i := range logs {
+		g.Go(func() (err error) {
+			l := &logs[i]
+			if l.agreed, err = p.agreed(ctx, l, starts, gaps.Of(l.Topic, l.Partition)); err != nil {
+				return fmt.Errorf("comparing %s-%d: %w", l.Topic, l.Partition, err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			progress.Done++
+			p.Observe.report(progress)
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+func (p *Pair) agreed(ctx context.Context, l *sourceLog, starts kadm.ListedOffsets, gaps gap.List) (int64, error) {
+	end := min(int64(l.handover.End), l.end)
+	if end <= l.start {
+		return end, nil
+	}
+	start, err := admin.OffsetOf(starts, l.Topic, l.Partition)
+	if err != nil {
+		return 0, err
+	}
+	start = max(start, l.start)
+	for window := int64(firstWindow); ; window *= windowGrowth {
+		from := max(start, gaps.Move(end, -window))
+		there := p.Source.read(l.TopicPartition, fetch.ReadUncommitted, from, end)
+		here := p.Standby.read(l.TopicPartition, fetch.ReadUncommitted, from, end)
+		c, err := compareRange(ctx, there, here)
+		switch {
+		case err != nil:
+			return 0, err
+		case c.anchored && c.differs:
+			return c.offset, nil
+		case c.anchored, from == start && !c.differs:
+			return end, nil
+		case from == start:
+			return l.start, nil
+		}
+	}
+}
+
+// A comparison is the result of compareRange.
+type comparison struct {
+	// anchored means that both sides have an equal record before any that differs, so they agree up to there.
+	anchored bool
+	// differs means that they may differ from offset on.
+	differs bool
+	offset  int64
+}
+
+// compareRange finds where the former source stops being the log that was copied. A record that only one side has can be
+// the work of compaction, so it counts only if no equal record follows.
+func compareRange(ctx context.Context, there, here records) (c comparison, _ error) {
+	var epoch int32 // the source's, of the last equal record
+	suspect := func(offset int64) {
+		if !c.differs {
+			c.differs = true
+			c.offset = offset
+		}
+	}
+	for {
+		theirs, err := there.peek(ctx)
+		if err != nil {
+			return c, err
+		}
+		ours, err := here.peek(ctx)
+		switch {
+		case err != nil || theirs == nil && ours == nil:
+			return c, err
+		case theirs == nil || ours != nil && ours.Offset < theirs.Offset:
+			suspect(ours.Offset)
+			here.skip()
+		case ours == nil || theirs.Offset < ours.Offset:
+			// A log is truncated only by a new leader, so the rest of an equal record's epoch had been copied.
+			if !c.anchored || theirs.LeaderEpoch != epoch {
+				suspect(theirs.Offset)
+			}
+			there.skip()
+		case !isCopy(theirs, ours):
+			suspect(theirs.Offset)
+			return c, nil
+		default:
+			c = comparison{anchored: true}
+			epoch = theirs.LeaderEpoch
+			there.skip()
+			here.skip()
+		}
+	}
+}
+
+// isCopy reports whether one of two records is a copy of the other.
+func isCopy(a, b *kgo.Record) bool {
+	sameHeader := func(a, b kgo.RecordHeader) bool { return a.Key == b.Key && sameBytes(a.Value, b.Value) }
+	return a.Timestamp.Equal(b.Timestamp) && a.Attrs.IsControl() == b.Attrs.IsControl() &&
+		mirror.CopiedProducerID(a.ProducerID) == mirror.CopiedProducerID(b.ProducerID) &&
+		sameBytes(a.Key, b.Key) && sameBytes(a.Value, b.Value) && slices.EqualFunc(a.Headers, b.Headers, sameHeader)
+}
+
+// sameBytes distinguishes null from empty.
+func sameBytes(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }

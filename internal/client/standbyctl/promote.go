@@ -1,0 +1,280 @@
+package standbyctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// Pair is a standby and its source.
+type Pair struct {
+	Name string
+	// Standby is the cluster that has the standby, also if its topics have been promoted.
+	Standby *Cluster
+	// Source is an Ottla cluster, with an administrator's login. If it is nil, a promotion does not touch the source.
+	Source *Cluster
+
+	// NoReverse leaves the source read-only after a promotion, instead of making it the standby.
+	NoReverse bool
+	// Reverse has the client properties with which the source's brokers reach the other cluster. If it is nil, they keep
+	// those that they have used before, and otherwise get DefaultReverse.
+	Reverse, DefaultReverse map[string]string
+
+	// Wait limits each wait for clients, transactions and leaders. It does not limit copying and saving.
+	Wait    time.Duration
+	Observe Observer
+}
+
+// Promotion is the plan or the result of Pair.Promote.
+type Promotion struct {
+	standbyop.PromotePlan
+	// StopsWrites means that the source's topics are made read-only first.
+	StopsWrites bool `json:"stops_writes"`
+	// Reverses means that the source becomes the standby of the promoted topics, or is that already.
+	Reverses bool `json:"reverses"`
+}
+
+// StillReadOnlyError means that a switch-over has failed, and has left topics of the source read-only.
+type StillReadOnlyError struct {
+	Topics []string
+	// MayBePromoted means that they must stay so until the outcome of the promotion is known.
+	MayBePromoted bool
+	Err           error
+}
+
+func (e *StillReadOnlyError) Error() string { return e.Err.Error() }
+
+func (e *StillReadOnlyError) Unwrap() error { return e.Err }
+
+// ReverseError means that the source cannot become the standby.
+type ReverseError struct {
+	Err error
+	// Unreachable means that its brokers have not reached the other cluster, or not logged in.
+	Unreachable bool
+}
+
+func (e *ReverseError) Error() string {
+	return "the source cannot become the standby: " + e.Err.Error()
+}
+
+func (e *ReverseError) Unwrap() error { return e.Err }
+
+// Promote plans a promotion or a failover, and with req.Execute repeats it until it is done. With a source, it is a
+// switch-over: the topics are read-only there from the start, and writable again if it fails before their promotion.
+func (p *Pair) Promote(ctx context.Context, req standbyop.PromoteRequest) (result Promotion, err error) {
+	req.Name = p.Name
+	execute := req.Execute
+	req.Execute = false
+	if result.PromotePlan, err = p.Standby.Promote(ctx, req); err != nil {
+		return result, err
+	}
+	run := &promotion{Pair: p, req: req, plan: result.PromotePlan}
+	if p.Source != nil && !req.Failover {
+		if err := run.prepare(ctx, &result); err != nil {
+			return result, err
+		}
+	}
+	if !execute {
+		return result, nil
+	}
+
+	err = run.await(ctx)
+	result.PromotePlan = run.plan
+	result.Warnings = append(result.Warnings, run.warnings...)
+	if err != nil {
+		return result, run.undo(context.WithoutCancel(ctx), err)
+	}
+	if result.Reverses {
+		return result, p.reverseAfterPromotion(ctx)
+	}
+	return result, nil
+}
+
+// A promotion is one run of Pair.Promote.
+type promotion struct {
+	*Pair
+	req      standbyop.PromoteRequest // without Execute
+	plan     standbyop.PromotePlan    // the latest
+	warnings []string
+
+	stopsWrites bool
+	executed    bool
+	readOnly    []string // the topics that this run has asked the source to make so
+	// uncertain means that a request to execute has had no response, so it may still take effect.
+	uncertain bool
+}
+
+// unpromoted returns the topics of the plan that are still mirrors.
+func (r *promotion) unpromoted() (names []string) {
+	for _, t := range r.plan.Topics {
+		if !t.Promoted {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}
+
+// prepare finds what would fail after the promotion, before any writes are stopped.
+func (r *promotion) prepare(ctx context.Context, result *Promotion) error {
+	s, err := r.survey(ctx)
+	if err != nil {
+		return err
+	}
+	r.stopsWrites = true
+	result.StopsWrites = true
+	if r.NoReverse {
+		return nil
+	}
+	earlier, err := s.reversal(nil)
+	if err != nil {
+		return err
+	}
+	if name, found := s.firstWritable(earlier.named(Rewind)); found {
+		r.warnings = append(r.warnings, fmt.Sprintf(
+			"the source does not become the standby, because the promoted topic "+
+				"%s accepts writes there; `ottla standby failback %s --no-switch` saves them first",
+			name,
+			r.Name,
+		))
+		result.Warnings = append(result.Warnings, r.warnings...)
+		return nil
+	}
+	result.Reverses = true
+	next, err := s.afterPromotion(r.unpromoted(), len(r.req.Topics) == 0).reversal(nil)
+	if err != nil || !next.pending {
+		return err
+	}
+	if len(next.conflicts) > 0 {
+		return &ReverseError{Err: ProblemsError(next.conflicts)}
+	}
+	// The plan has problems as long as the topics are mirrors here.
+	return r.checkReverse(ctx, &s, &next, onlyLogin)
+}
+
+// await returns when the topics accept writes. It executes only a plan that waits for nothing, so that it knows, for
+// almost all the time, that the topics have not been promoted.
+func (r *promotion) await(ctx context.Context) error {
+	deadline := time.Now().Add(r.Wait)
+	for !r.plan.Done {
+		if err := r.stopWrites(ctx); err != nil {
+			return err
+		}
+		if err := r.attempt(ctx); err != nil || r.plan.Done {
+			return err
+		}
+		r.Observe.report(Progress{Step: Promote, Waiting: r.plan.Waiting})
+		if time.Now().After(deadline) {
+			waiting := r.plan.Waiting
+			if len(waiting) == 0 {
+				waiting = []string{"some partitions do not accept writes yet"}
+			}
+			return &GaveUpError{After: r.Wait, Waiting: waiting}
+		}
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+	if len(r.req.Topics) == 0 && !r.executed {
+		return r.execute(ctx) // the topics were promoted one by one, which has not ended the standby
+	}
+	return nil
+}
+
+// stopWrites also covers the topics that have become mirrors since the last call.
+func (r *promotion) stopWrites(ctx context.Context) error {
+	names := slices.DeleteFunc(r.unpromoted(), func(name string) bool { return slices.Contains(r.readOnly, name) })
+	if !r.stopsWrites || len(names) == 0 {
+		return nil
+	}
+	r.Observe.report(Progress{Step: StopWrites})
+	r.readOnly = append(r.readOnly, names...)
+	// A request that was abandoned could take effect after the one that undoes it.
+	err := r.Source.SetReadOnly(context.WithoutCancel(ctx), names, true)
+	if errclass.Denied(err) {
+		r.readOnly = r.readOnly[:len(r.readOnly)-len(names)]
+	}
+	if err != nil {
+		return fmt.Errorf("cannot make the source's topics read-only: %w", err)
+	}
+	return nil
+}
+
+func (r *promotion) attempt(ctx context.Context) error {
+	if r.req.Failover {
+		return r.execute(ctx)
+	}
+	known := len(r.plan.Topics)
+	plan, err := r.Standby.Promote(ctx, r.req)
+	if err != nil {
+		return err
+	}
+	r.plan = plan
+	if plan.Done || len(plan.Waiting) > 0 || len(plan.Topics) > known {
+		return nil
+	}
+	return r.execute(ctx)
+}
+
+func (r *promotion) execute(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	r.Observe.report(Progress{Step: Promote})
+	req := r.req
+	req.Execute = true
+	r.executed = true
+	plan, err := r.Standby.Promote(context.WithoutCancel(ctx), req) // the outcome decides what an interrupt undoes
+	if err != nil {
+		r.uncertain = !errclass.Denied(err) && !errclass.Is(err, kerr.InvalidRequest, kerr.ResourceNotFound)
+		return err
+	}
+	r.plan = plan
+	return nil
+}
+
+// undo makes the topics that have not been promoted writable in the source again, and returns the cause.
+func (r *promotion) undo(ctx context.Context, cause error) error {
+	mirrors := r.unpromoted()
+	names := slices.DeleteFunc(r.readOnly, func(name string) bool { return !slices.Contains(mirrors, name) })
+	if len(names) == 0 {
+		return cause
+	}
+	if r.uncertain {
+		return &StillReadOnlyError{Topics: names, MayBePromoted: true, Err: cause}
+	}
+	// Another run may have promoted them. If the standby does not respond, the source is the only cluster left.
+	if states, err := r.Standby.States(ctx); err == nil {
+		names = slices.DeleteFunc(names, func(name string) bool { return states[name].State == mirror.Promoted })
+	}
+	r.Observe.report(Progress{Step: AllowWrites})
+	if err := r.Source.SetReadOnly(ctx, names, false); err != nil {
+		return &StillReadOnlyError{Topics: names, Err: errors.Join(cause, err)}
+	}
+	return cause
+}
+
+// reverseAfterPromotion discards no record: the source has been read-only since before the copy ended.
+func (p *Pair) reverseAfterPromotion(ctx context.Context) error {
+	s, err := p.survey(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := s.reversal(nil)
+	if err != nil || !r.pending {
+		return err
+	}
+	if name, found := s.firstWritable(r.named(Rewind)); found {
+		return fmt.Errorf("topic %s accepts writes in the source; run `ottla standby failback %s --no-switch`",
+			name, p.Name)
+	}
+	return p.reverse(ctx, &s, &r, refusal{p.Name})
+}

@@ -1,0 +1,90 @@
+package standbyctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	fetchBytes   = 1 << 20
+	decodeBudget = 8 << 20
+)
+
+// A records is a range of a partition's records, including its transaction markers.
+type records interface {
+	// peek returns the next record, or nil at the end.
+	peek(ctx context.Context) (*kgo.Record, error)
+	// skip moves past the record that peek has returned.
+	skip()
+}
+
+// A reader fetches records. It passes over offsets that have been deleted.
+type reader struct {
+	cluster   *Cluster
+	topic     *fetch.Topic
+	partition int32
+	isolation fetch.Isolation
+	at        fetch.Position
+	end       int64
+	fetched   []*kgo.Record
+}
+
+func (c *Cluster) read(tp model.TopicPartition, isolation fetch.Isolation, from, end int64) *reader {
+	return &reader{
+		cluster:   c,
+		topic:     fetch.NewTopic(fetch.Via(c.client), tp.Topic),
+		partition: tp.Partition,
+		isolation: isolation,
+		at:        fetch.At(from),
+		end:       end,
+	}
+}
+
+func (r *reader) skip() { r.fetched = r.fetched[1:] }
+
+func (r *reader) peek(ctx context.Context) (*kgo.Record, error) {
+	advanced := time.Now()
+	for len(r.fetched) == 0 && r.at.Offset < r.end {
+		from := r.at.Offset
+		err := r.fetch(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case err != nil && !fetch.Retriable(err):
+			return nil, r.cluster.annotate(err)
+		case r.at.Offset > from:
+			advanced = time.Now()
+		case time.Since(advanced) > r.cluster.timeout:
+			return nil, r.cluster.annotate(cmp.Or(err, errors.New("the leader does not serve all its records")))
+		default:
+			_ = retry.Sleep(ctx, pollInterval) // the next fetch notices an interrupt
+		}
+	}
+	if len(r.fetched) == 0 || r.fetched[0].Offset >= r.end {
+		return nil, nil //nolint:nilnil // the end of the range
+	}
+	return r.fetched[0], nil
+}
+
+func (r *reader) fetch(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, r.cluster.timeout)
+	defer cancel()
+	opts := fetch.Options{Isolation: r.isolation, KeepControl: true, MaxBytes: fetchBytes}
+	result := r.topic.Fetch(ctx, r.partition, r.at, opts)
+	fetch.Via(r.cluster.client).NewDecoder(decodeBudget).Decode(&result, func(_ fetch.Kind, batch []*kgo.Record) {
+		r.fetched = append(r.fetched, batch...)
+	})
+	r.at = result.Cursor.Position()
+	if errors.As(result.Err, new(*fetch.DeletedError)) {
+		return nil
+	}
+	return result.Err
+}
