@@ -107,7 +107,6 @@ type promotion struct {
 	warnings []string
 
 	stopsWrites bool
-	executed    bool
 	readOnly    []string // the topics that this run has asked the source to make so
 	// uncertain means that a request to execute has had no response, so it may still take effect.
 	uncertain bool
@@ -183,9 +182,6 @@ func (r *promotion) await(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(r.req.Topics) == 0 && !r.executed {
-		return r.execute(ctx) // the topics were promoted one by one, which has not ended the standby
-	}
 	return nil
 }
 
@@ -217,7 +213,7 @@ func (r *promotion) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.plan = plan
+	r.update(plan)
 	if plan.Done || len(plan.Waiting) > 0 || len(plan.Topics) > known {
 		return nil
 	}
@@ -231,14 +227,22 @@ func (r *promotion) execute(ctx context.Context) error {
 	r.Observe.report(Progress{Step: Promote})
 	req := r.req
 	req.Execute = true
-	r.executed = true
 	plan, err := r.Standby.Promote(context.WithoutCancel(ctx), req) // the outcome decides what an interrupt undoes
 	if err != nil {
 		r.uncertain = !errclass.Denied(err) && !errclass.Is(err, kerr.InvalidRequest, kerr.ResourceNotFound)
 		return err
 	}
-	r.plan = plan
+	r.update(plan)
 	return nil
+}
+
+// update keeps the plan that was executed, since later ones only tell whether the partitions accept writes.
+func (r *promotion) update(plan standbyop.PromotePlan) {
+	if len(r.unpromoted()) > 0 || len(plan.Topics) != len(r.plan.Topics) {
+		r.plan = plan
+	}
+	r.plan.Waiting = plan.Waiting
+	r.plan.Done = plan.Done
 }
 
 // undo makes the topics that have not been promoted writable in the source again, and returns the cause.
