@@ -14,7 +14,7 @@ import (
 )
 
 // TruncateTo removes the batch that contains off and all later batches. The log end offset becomes
-// off, or the base offset of the batch that contained it. A follower uses it to remove records that
+// off, or the start of the batch or leap that contained it. A follower uses it to remove records that
 // diverge from the leader, and Raft to remove conflicting entries.
 //
 // If off is at or beyond the log end offset, no batch is removed, but any leader epoch without
@@ -184,6 +184,9 @@ func (l *Log) boundary(r *readCheck, h *handle, v view, off model.Offset) (end m
 		case b.LastOffset() >= off:
 			return min(off, b.BaseOffset()), pos, nil
 		}
+	}
+	if IsLeap(r.End(), v.next) { // no file could record an end inside the leap, so recovery would see a loss
+		return min(off, r.End()), r.Pos(), nil
 	}
 	return off, r.Pos(), nil
 }
