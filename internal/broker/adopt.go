@@ -32,7 +32,8 @@ func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
 	}
 	// Nothing shows whether an only replica has lost the end of its log while it was down.
 	returnsAlone := len(r.Replicas) == 1 && !p.Role().Leading
-	if !r.Recovering && !returnsAlone && p.Log().EndOffset() > 0 {
+	mayHaveRestarted := p.rewinds.order.Load() != nil && p.Log().StartOffset() == p.Log().EndOffset()
+	if !r.Recovering && !returnsAlone && !mayHaveRestarted && p.Log().EndOffset() > 0 {
 		return false
 	}
 	if p.remote.comparing != r.Epoch && b.ctx.Err() == nil {
@@ -76,9 +77,16 @@ func (b *Broker) adoptChain(p *Partition, epoch model.Epoch) {
 
 // continueChain restarts the log at the end of its chain, if it ends before that.
 func (b *Broker) continueChain(p *Partition, epoch model.Epoch) error {
-	c, err := b.loadChain(p)
-	if err != nil || c.End <= p.Log().EndOffset() {
+	stored, err := b.loadChain(p)
+	if err != nil {
 		return err
+	}
+	c := p.Rewound(stored, 0)
+	if c.End < stored.End && p.Topic.isMirror() { // the source may end the transactions that are open there differently
+		c.End = c.Start
+	}
+	if c.End <= p.Log().EndOffset() {
+		return nil
 	}
 	b.cfg.Log.Warn("the log ends before the records in the object store; continuing after those",
 		"partition", p.Name().String(), "end", p.Log().EndOffset(), "remote_end", c.End)

@@ -115,6 +115,9 @@ type Broker struct {
 	// dirHealth has an entry for each log directory. The map is immutable after New.
 	dirHealth map[*storage.LogDir]*dirHealth
 
+	// highCheckpoints is like dirHealth.
+	highCheckpoints map[*storage.LogDir]*highCheckpoint
+
 	ids   producerIDs
 	coord coordinators
 
@@ -127,6 +130,7 @@ type Broker struct {
 
 	unhurried      unhurried
 	outcomeQueries outcomeQueries
+	orders         pendingOrders
 
 	// settings is cfg.Settings with this broker's dynamic configs applied. The metadata goroutine
 	// replaces it.
@@ -231,8 +235,10 @@ func New(cfg Config) *Broker {
 	b.repairs = make(chan struct{}, repairsAtOnce)
 	b.stuck = make(map[*storage.LogDir]int)
 	b.dirHealth = make(map[*storage.LogDir]*dirHealth)
+	b.highCheckpoints = make(map[*storage.LogDir]*highCheckpoint)
 	for _, f := range cfg.LogDirs {
 		b.dirHealth[f] = new(dirHealth)
+		b.highCheckpoints[f] = new(highCheckpoint)
 	}
 	b.coord.machines = cfg.Machines
 	b.coord.shards = make(map[model.TopicPartition]*shard)

@@ -153,7 +153,7 @@ func (b *Broker) causeOf(p *Partition, h writeHistory) (condition.Kind, string) 
 	role := p.Role()
 	awaited := p.awaitedFollowers()
 	rejection := p.outcomes.lastRejection.Load()
-	obstacle := p.txns.obstacle.Load()
+	obstacle := p.obstacle.Load()
 	switch {
 	case role.Dead != nil:
 		return condition.WritesFailing, role.Dead.Error()

@@ -65,7 +65,11 @@ func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) 
 	if err != nil {
 		return 0, err
 	}
-	if s := p.Topic.Settings(); s.Compact && !s.Delete {
+	s := p.Topic.Settings()
+	if s.readOnly != nil {
+		return 0, s.readOnly
+	}
+	if s.Compact && !s.Delete {
 		return 0, ErrPolicy
 	}
 	high := p.High()
@@ -75,8 +79,15 @@ func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) 
 	if to < 0 || to > high {
 		return 0, &storage.RangeError{Offset: to, Start: p.StartOffset(), End: high}
 	}
+	return b.advanceStart(ctx, p, role.Epoch, to)
+}
+
+// advanceStart raises the log start offset of a leader to an offset that is not above the high watermark.
+func (b *Broker) advanceStart(
+	ctx context.Context, p *Partition, epoch model.Epoch, to model.Offset,
+) (low model.Offset, err error) {
 	if tier := b.tier.Load(); p.Tiered() && tier != nil {
-		err := tier.DeleteRecords(ctx, p, role.Epoch, to)
+		err := tier.DeleteRecords(ctx, p, epoch, to)
 		return p.StartOffset(), err
 	}
 	if to > p.Log().StartOffset() {

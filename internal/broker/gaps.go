@@ -9,10 +9,10 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// Gaps returns the offsets of the partition that restores have skipped.
-func (p *Partition) Gaps() gap.List { return p.Topic.gaps[p.Index] }
+// Gaps returns the offsets of the partition that restores and failovers have skipped.
+func (p *Partition) Gaps() gap.List { return p.Topic.Settings().gaps[p.Index] }
 
-// recordsIn returns the number of offsets in [from, to) that no restore has skipped.
+// recordsIn returns the number of offsets in [from, to) that are in no gap.
 func (p *Partition) recordsIn(from, to model.Offset) model.Offset {
 	return model.Offset(p.Gaps().Count(int64(from), int64(to)))
 }
@@ -45,8 +45,7 @@ func (p *Partition) hideGaps(r *Read, limit model.Offset) model.Offset {
 //
 // It does not wait: the log keeps the order of appends, and what fails these also fails the next one. Writes that
 // call it at the same time only add more placeholders.
-func (p *Partition) passGaps(epoch model.Epoch) {
-	gaps := p.Gaps()
+func (p *Partition) passGaps(gaps gap.List, epoch model.Epoch) {
 	if len(gaps) == 0 {
 		return
 	}

@@ -104,7 +104,7 @@ func (b *Broker) retain(f *storage.LogDir) error {
 // log start offset. A follower that deleted more, because of its clock or its segment boundaries,
 // would make all replicas delete the same once it leads.
 func (p *Partition) expirable() model.Offset {
-	if p.Role().Leading && !p.Pinned() {
+	if p.Role().Leading && !p.Pinned() && p.Topic.Settings().Expires() {
 		return p.High()
 	}
 	return min(p.High(), p.Log().StartOffset())
@@ -191,7 +191,7 @@ func (b *Broker) cleanRound(ctx context.Context, f *storage.LogDir, c *storage.C
 			if !s.Compact || p.Tiered() {
 				continue
 			}
-			x := storage.Candidate{Log: p.Log(), Cleanup: s.cleanup, Stable: p.Stable(), Replicas: otherReplicas{b, p}}
+			x := storage.Candidate{Log: p.Log(), Cleanup: s.cleanup, Stable: p.Final(), Replicas: otherReplicas{b, p}}
 			// The pin is read after the stable offset, so that offset is never above the cut of a backup.
 			if !p.Pinned() && !yield(x) {
 				return

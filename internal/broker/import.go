@@ -20,6 +20,9 @@ func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry boo
 	if err == nil {
 		err = p.writable()
 	}
+	if err == nil {
+		err = p.Topic.Settings().readOnly
+	}
 	if err == nil && !p.enoughISR() {
 		err = ErrNotEnoughReplicas
 	}
@@ -50,6 +53,10 @@ func (p *Partition) appendImported(ctx context.Context, batches []batch.Batch, e
 	last.p = p
 	last.Acks = AcksAll
 	p.outcomes.start(last)
+	if err := p.Topic.Settings().readOnly; err != nil { // again, now that the write is counted; see awaitQuiet
+		last.finish(err)
+		return err
+	}
 	appends := make([]*storage.Append, len(batches))
 	intended := make([]model.Offset, len(batches))
 	end := p.Log().EndOffset()

@@ -78,6 +78,10 @@ func (p *Partition) awaitUnlessStalled(result <-chan error) error {
 
 func (p *Partition) writeMarker(m coord.Marker, done func(error)) {
 	role, err := p.Lead(model.NoEpoch)
+	if err == nil && p.Topic.isMirror() { // it has no record of the transaction, and an error would block the producer
+		done(nil)
+		return
+	}
 	if err == nil {
 		err = p.writable()
 	}
@@ -109,7 +113,7 @@ const lateTxn = 5 * time.Minute
 func (b *Broker) LateTransactions(now time.Time, longest time.Duration) (n int) {
 	before := now.Add(-longest - lateTxn).UnixMilli()
 	for p := range b.partitions {
-		if !p.role.Load().Leading {
+		if !p.role.Load().Leading || p.Topic.isMirror() { // a mirror's transactions are as old as its lag
 			continue
 		}
 		if last, ok := p.Log().OldestTxn(); ok && last < before {

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
 )
@@ -115,6 +116,10 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 		}
 	}
 	b.keepLogs(kept) // of all topics together, so that small topics share disk syncs too
+	related := t.withMirrorChanges(d)
+	for _, topic := range related {
+		b.restrict(topic, img)
+	}
 	for id, change := range d.Topics {
 		topic, ok := img.TopicByID(id)
 		if change.Deleted || !ok {
@@ -124,6 +129,9 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 			part, _ := topic.Partition(index)
 			b.change(t, img, topic, index, part)
 		}
+	}
+	for _, topic := range related {
+		b.reconfigure(topic, img)
 	}
 	for res := range d.Configs {
 		switch res.Type {
@@ -157,11 +165,20 @@ func (b *Broker) applied(img *image.Image, d *image.Delta) {
 }
 
 func (b *Broker) newTopic(img *image.Image, name string, id model.UUID) *Topic {
-	topic := &Topic{Name: name, ID: id, codecs: b.cfg.Codecs, gaps: gap.OfTopic(img, id)}
+	topic := &Topic{Name: name, ID: id, codecs: b.cfg.Codecs}
 	topic.parts.Store(new([]*Partition))
-	topic.settings.Store(newSettings(b.effective(img, name), b.cfg.NodeID))
+	topic.settings.Store(b.settingsOf(topic, img))
 	b.totals.open(topic, b.cfg.Metrics.Bound())
 	return topic
+}
+
+// settingsOf returns the settings that a topic has in an image.
+func (b *Broker) settingsOf(topic *Topic, img *image.Image) *Settings {
+	s := newSettings(b.effective(img, topic.Name), b.cfg.NodeID)
+	s.gaps = gap.OfTopic(img, topic.ID)
+	s.mirror = mirror.OfTopic(img, topic.ID)
+	s.readOnly = readOnlyError(topic.Name, s.mirror)
+	return s
 }
 
 // effective returns a topic's configuration: its overrides on top of this broker's defaults.
@@ -174,7 +191,7 @@ func (b *Broker) logConfig(t config.Topic) storage.LogConfig {
 }
 
 func (b *Broker) reconfigure(topic *Topic, img *image.Image) {
-	s := newSettings(b.effective(img, topic.Name), b.cfg.NodeID)
+	s := b.settingsOf(topic, img)
 	topic.settings.Store(s)
 	it, ok := img.TopicByID(topic.ID)
 	for _, p := range *topic.parts.Load() {
@@ -244,10 +261,10 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)
 	}
+	handover := b.noteOrders(p)
 	ready := false
 	err := error(nil)
-	// An incomplete replica must not start to lead, or followers would truncate to its log.
-	if r.Leader != b.cfg.NodeID || p.leadsIn(r) || !p.ineligible(part) && !b.awaitsChain(p, r) {
+	if b.mayFence(p, r, part) {
 		ready, err = b.fence(p, r)
 	}
 	if err != nil {
@@ -256,13 +273,15 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 		p.retire(fmt.Errorf("%w: %w", ErrLogDir, err))
 	} else {
 		if ready && r.Leader == b.cfg.NodeID && !p.leadsIn(r) {
-			b.endDeletedTxns(p, r.Epoch)
-			ready = !b.awaitsOutcomes(p, r)
+			ready = b.mayLead(p, r, handover)
 		}
 		p.setRole(r, int(p.Topic.Settings().MinInsync), ready)
 	}
 	if r.Leading && r.Recovering {
 		b.isrs.enqueue(p)
+	}
+	if r.Leading && p.rewinds.order.Load() != nil {
+		b.watchOrder(p)
 	}
 	if p.needsRepair() {
 		b.repair(p)
@@ -273,6 +292,30 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 		b.fetchers.unfollow(p)
 	}
 	b.coord.due = append(b.coord.due, p)
+}
+
+// mayFence reports whether the replica's log has the end with which it can take a role. If not, the work that it
+// needs applies the role again.
+func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition) bool {
+	switch {
+	case p.leadsIn(r):
+		return true
+	case b.awaitsRewind(p, r):
+		return false
+	case r.Leader != b.cfg.NodeID:
+		return true
+	}
+	// An incomplete replica must not start to lead, or followers would truncate to its log.
+	return !p.ineligible(part) && !b.awaitsChain(p, r)
+}
+
+// mayLead is like mayFence, for what a new leader must append to its fenced log before it serves.
+func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool {
+	if b.awaitsSeal(p, r, handover) {
+		return false
+	}
+	b.endDeletedTxns(p, r.Epoch)
+	return !b.awaitsOutcomes(p, r)
 }
 
 // drop removes a deleted topic, and deletes its logs or returns the partitions whose logs are to be kept.

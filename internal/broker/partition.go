@@ -90,6 +90,13 @@ type Partition struct {
 	// txns tracks the recovery of transactions after an unclean election (txnrecovery.go).
 	txns txnRecovery
 
+	// rewinds and sealing track what a standby needs of the replica (rewind.go, seal.go).
+	rewinds rewinds
+	sealing preparation
+
+	// obstacle is the last error of the work that keeps the replica from taking its role, for health.
+	obstacle atomic.Pointer[error]
+
 	// polls holds the parked fetches of consumers, in no order. tails holds those of followers,
 	// which wait for the log end offset instead of the high watermark. notifiedEnd is the log end
 	// offset for which tails were last woken.

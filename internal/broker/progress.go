@@ -53,6 +53,12 @@ func (o *outcomes) finish(err error) {
 	}
 }
 
+// idle reports whether there was a moment during the call at which no write was in progress.
+func (o *outcomes) idle() bool {
+	finished := o.succeeded.Load() + o.rejected.Load() + o.invalid.Load()
+	return o.started.Load() == finished
+}
+
 // isUnavailability reports whether a valid write from a well-behaved client can fail with err.
 func isUnavailability(err error) bool {
 	for _, cause := range [...]error{

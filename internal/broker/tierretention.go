@@ -20,6 +20,10 @@ type Tier struct {
 // SetTier connects the broker to tiered storage, or disconnects it for nil. It may be called at any time.
 func (b *Broker) SetTier(t *Tier) { b.tier.Store(t) }
 
+// Expires reports whether retention raises the topic's log start offsets. Those of a mirror follow the source, and a
+// read-only topic keeps what another cluster may still need.
+func (s *Settings) Expires() bool { return s.Delete && s.readOnly == nil }
+
 // LocalCleanup returns the retention of a tiered topic's local segments.
 func (s *Settings) LocalCleanup() storage.Cleanup {
 	const sameAsTotal = -2
@@ -70,5 +74,5 @@ func (p *Partition) uploaded() model.Offset {
 	if !p.TieringEnabled() || c == nil || c.Closed || c.LeaderEpoch != p.Role().Epoch || p.Pinned() {
 		return model.NoOffset
 	}
-	return min(p.High(), c.End)
+	return min(p.High(), c.End, p.rewindLimit())
 }

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/storage"
 )
 
@@ -44,7 +45,6 @@ type Topic struct {
 	ID   model.UUID
 
 	codecs *batch.Codecs // shared by the whole node
-	gaps   gap.Topic
 
 	// settings are the effective topic configs. Replaced by the metadata
 	// goroutine when a config changes.
@@ -92,6 +92,12 @@ type Settings struct {
 	// leaderThrottled and followerThrottled are the partitions to which the replication quotas
 	// apply on this node.
 	leaderThrottled, followerThrottled throttled
+
+	gaps gap.Topic
+
+	// mirror is the topic's relation to another cluster. readOnly is the error of a write, or nil if that allows it.
+	mirror   mirror.Topic
+	readOnly error
 }
 
 func newSettings(t config.Topic, self model.NodeID) *Settings {

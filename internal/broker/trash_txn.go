@@ -80,7 +80,7 @@ func (b *Broker) recordOutcome(ids []model.UUID, m coord.Marker) error {
 // topic was deleted. The log must have been fenced for this node's leadership in epoch.
 func (b *Broker) endDeletedTxns(p *Partition, epoch model.Epoch) {
 	before := b.deleted.restoredPartitions(p.Topic.ID)
-	if int(p.Index) >= len(before) {
+	if int(p.Index) >= len(before) || p.Topic.isMirror() {
 		return
 	}
 	log := p.Log()
@@ -90,6 +90,11 @@ func (b *Broker) endDeletedTxns(p *Partition, epoch model.Epoch) {
 	entry, _ := trash.Find(b.deleted.latest.Load(), p.Topic.ID)
 	for _, state := range log.Producers() {
 		outcome, ended := entry.Outcome(state.Producer.ID)
+		if isCopied(state.Producer.ID) { // the topic was deleted as a mirror, and no coordinator knows the transaction
+			outcome = trash.Outcome{ProducerEpoch: state.Producer.Epoch}
+			outcome.CoordinatorEpoch = max(state.CoordinatorEpoch, 0)
+			ended = true
+		}
 		if !ended || state.TxnStart == model.NoOffset {
 			continue
 		}

@@ -80,7 +80,7 @@ func (b *Broker) restoreMarkersIn(p *Partition, part *image.Partition, holes []s
 // endsBeforeLeading reports whether a transaction can be left to awaitsOutcomes, which appends its marker.
 func (p *Partition) endsBeforeLeading(t *brokenTxn) bool {
 	role := p.Role()
-	if t.ended() || role.Leading || !p.unwrittenSince(role.Epoch) {
+	if t.ended() || role.Leading || p.Topic.isMirror() || !p.unwrittenSince(role.Epoch) {
 		return false
 	}
 	return slices.ContainsFunc(p.Log().Producers(), func(s producer.Info) bool { return s.TxnStart == t.TxnStart })

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"ottla.dev/ottla/internal/coord/txn"
@@ -28,8 +27,6 @@ type txnRecovery struct {
 	// The leader epochs for which it was last started and finished, guarded by Broker.applying. No unclean election
 	// has the epoch 0.
 	started, finished model.Epoch
-	// obstacle is the error of the last attempt while the work is in progress, for health.
-	obstacle atomic.Pointer[error]
 }
 
 // openTxn is a transaction that has records in a log, and may have lost its marker.
@@ -57,7 +54,7 @@ func (b *Broker) awaitsOutcomes(p *Partition, r *Role) bool {
 		b.cfg.Log.Warn("unclean leader election: any records from this replica's end offset on are lost",
 			"partition", p.Name().String(), "end_offset", p.Log().EndOffset())
 	}
-	if _, open := p.Log().UnstableOffset(); !open {
+	if _, open := p.Log().UnstableOffset(); !open || p.Topic.isMirror() { // a mirror gets its markers from the source
 		return false
 	}
 	p.txns.started = r.Epoch
@@ -79,7 +76,7 @@ func (p *Partition) unwrittenSince(epoch model.Epoch) bool {
 
 // recoverTxns retries endOpenTxns until it succeeds or the epoch is over.
 func (b *Broker) recoverTxns(p *Partition, epoch model.Epoch) {
-	defer p.txns.obstacle.Store(nil)
+	defer p.obstacle.Store(nil)
 	began := time.Now()
 	var logged time.Time
 	backoff := retry.Backoff{First: time.Millisecond, Max: maxBackoff / 4}
@@ -95,7 +92,7 @@ func (b *Broker) recoverTxns(p *Partition, epoch model.Epoch) {
 		if err == nil {
 			break
 		}
-		p.txns.obstacle.Store(&err)
+		p.obstacle.Store(&err)
 		if overdue && time.Since(logged) >= time.Minute {
 			logged = time.Now()
 			b.cfg.Log.Error("the partition is offline until its open transactions are resolved",
@@ -131,13 +128,8 @@ func (b *Broker) endOpenTxns(p *Partition, epoch model.Epoch, force bool) error 
 		if outcome == txn.Ongoing || outcome == txn.CommittedOrOngoing {
 			continue
 		}
-		written := make(chan error, 1)
-		log.Append(&storage.Append{
-			Batch: t.marker(outcome == txn.Committed, b.cfg.Clock.Read().Steady.UnixMilli()),
-			Epoch: epoch,
-			Done:  func(a *storage.Append) { written <- a.Err },
-		})
-		if err := <-written; err != nil {
+		marker := t.marker(outcome == txn.Committed, b.cfg.Clock.Read().Steady.UnixMilli())
+		if err := appendAndWait(log, &storage.Append{Batch: marker, Epoch: epoch}); err != nil {
 			return fmt.Errorf("writing a lost transaction marker: %w", err)
 		}
 	}

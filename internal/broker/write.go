@@ -81,16 +81,20 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 		w.finish(err)
 		return
 	}
+	s := p.Topic.Settings() // after the write is counted; see awaitQuiet
+	if s.readOnly != nil {
+		w.finish(s.readOnly)
+		return
+	}
 	if w.Acks == AcksAll && !p.enoughISR() {
 		w.finish(ErrNotEnoughReplicas)
 		return
 	}
-	s := p.Topic.Settings()
 	if err := w.admit(p, s, records, now); err != nil {
 		w.finish(err)
 		return
 	}
-	p.passGaps(role.Epoch)
+	p.passGaps(s.gaps[p.Index], role.Epoch)
 	w.Append.Epoch = role.Epoch
 	if w.Verify && w.Batch.Transactional() && p.hold(w) {
 		return

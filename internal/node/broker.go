@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/readonly"
 	"ottla.dev/ottla/internal/broker/undelete"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/chain"
@@ -33,6 +34,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)
 	n.link = n.newLink(lease)
 	undelete.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
+	readonly.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
 	run, cancel := context.WithCancel(context.Background())
 	stopQuorum := n.stop
 	n.stop = func() {

@@ -91,6 +91,9 @@ func importError(err error) error {
 			return operation.Errorf(kerr.NotLeaderForPartition, "%v", err)
 		}
 	}
+	if errors.Is(err, broker.ErrReadOnly) {
+		return operation.Errorf(kerr.PolicyViolation, "%v", err)
+	}
 	return err
 }
 

@@ -119,7 +119,8 @@ func (s *Service) claim(t *term, create bool) error {
 	}
 	next := chain.Chain{Start: log.start, End: log.start, FirstEpoch: t.epoch}
 	if old.Version > 0 {
-		next = old.Cut(commonEnd(old, log), s.nowMs())
+		next = t.p.Rewound(old, s.nowMs())
+		next = next.Cut(commonEnd(next, log), s.nowMs())
 	}
 	next.LeaderEpoch = t.epoch
 	if next, err = s.cfg.Catalog.Put(t.ctx, t.p.ID(), next); err != nil {

@@ -59,7 +59,7 @@ func (s *Service) reachLocalStart(t *term) error {
 // disk would fill with expired records while the store is down.
 func (s *Service) expire(t *term) error {
 	settings := t.p.Topic.Settings()
-	if !settings.Delete || t.p.Pinned() {
+	if !settings.Expires() || t.p.Pinned() {
 		return nil
 	}
 	log := t.p.Log()

@@ -18,11 +18,11 @@ import (
 )
 
 // nextUpload returns the oldest segment that is not uploaded, and whether its upload is due. It must be
-// closed and below the last stable offset, so that all its transactions are decided.
+// closed and below the last stable offset, so that all its transactions are decided, and no rewind may need it.
 func (s *Service) nextUpload(t *term) (next storage.SegmentInfo, due bool, err error) {
 	settings := t.p.Topic.Settings()
 	log := t.p.Log()
-	stable := t.p.Stable()
+	final := t.p.Final()
 	segments := log.Segments()
 	end := t.p.Chain().End
 	if !settings.RemoteStorage || settings.RemoteCopyDisable || end < log.StartOffset() {
@@ -33,7 +33,7 @@ func (s *Service) nextUpload(t *term) (next storage.SegmentInfo, due bool, err e
 		return next, false, nil
 	}
 	next = pending[0]
-	if next.Base == segments[len(segments)-1].Base || next.End > stable {
+	if next.Base == segments[len(segments)-1].Base || next.End > final {
 		return next, false, nil
 	}
 	var newer int64

@@ -32,6 +32,7 @@ var codes = []struct {
 	{broker.ErrLogDir, kerr.KafkaStorageError},
 	{broker.ErrTooLarge, kerr.MessageTooLarge},
 	{broker.ErrPolicy, kerr.PolicyViolation},
+	{broker.ErrReadOnly, kerr.PolicyViolation},
 	{broker.ErrLogDirNotFound, kerr.LogDirNotFound},
 	{broker.ErrNotReplica, kerr.ReplicaNotAvailable},
 	{broker.ErrNoPartition, kerr.UnknownTopicOrPartition},

@@ -131,14 +131,14 @@ func encodeRecordErrors(w *codec.Writer, err error, errCode int16) {
 	encodeReasons(w, err, errCode)
 }
 
-// encodeErrorMessage writes an error message for the transaction errors whose code alone is
-// ambiguous, and null otherwise.
+// encodeErrorMessage writes an error message for the errors whose code alone is ambiguous, and null
+// otherwise.
 func encodeErrorMessage(w *codec.Writer, err error, errCode int16) {
 	var v *broker.VerifyError
 	var words *string
 	switch verified := errors.As(err, &v); {
 	case verified && (errCode == kerr.InvalidTxnState.Code || errCode == kerr.NotEnoughReplicas.Code),
-		errCode == kerr.InvalidProducerIDMapping.Code:
+		errCode == kerr.InvalidProducerIDMapping.Code, errors.Is(err, broker.ErrReadOnly):
 		words = errorMessage(err)
 	}
 	w.NullString(words)

@@ -1,0 +1,90 @@
+package broker
+
+import (
+	"context"
+	"sync"
+
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// maxObeyed is the number of partitions in one request to the controller.
+const maxObeyed = 1000
+
+// pendingOrders holds the partitions that this node leads while they have a mirror.Rewind. A goroutine runs only
+// while there are any.
+type pendingOrders struct {
+	mu      sync.Mutex
+	parts   map[*Partition]struct{}
+	running bool
+	added   bool // since the last round
+}
+
+// watchOrder has the controller remove a leader's order once all replicas have obeyed it.
+func (b *Broker) watchOrder(p *Partition) {
+	o := &b.orders
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.parts == nil {
+		o.parts = make(map[*Partition]struct{})
+	}
+	o.parts[p] = struct{}{}
+	o.added = true
+	if !o.running && b.ctx.Err() == nil {
+		o.running = true
+		b.tasks.Go(b.reportObeyed)
+	}
+}
+
+// reportObeyed polls, so that a follower's fetch need not look for orders. A report is repeated until the metadata
+// shows its effect.
+func (b *Broker) reportObeyed() {
+	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	for backoff.Wait(b.ctx) == nil {
+		obeyed, added, more := b.orders.nextRound()
+		if !more {
+			return
+		}
+		if added {
+			backoff.Reset()
+		}
+		if len(obeyed) == 0 {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(b.ctx, alterTimeout)
+		if err := b.ChangeMirror(ctx, mirror.Change{Obeyed: obeyed}); err != nil {
+			b.cfg.Log.Debug("cannot report that rewinds are done; retrying", "partitions", len(obeyed), "error", err)
+		}
+		cancel()
+	}
+}
+
+// nextRound returns the partitions to report. Unless more is true, the caller must end.
+func (o *pendingOrders) nextRound() (obeyed []mirror.PartitionEpoch, added, more bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for p := range o.parts {
+		order := p.rewinds.order.Load()
+		role := p.Role()
+		switch {
+		case order == nil || !role.Leading:
+			delete(o.parts, p)
+		case len(obeyed) < maxObeyed && order.Epoch <= role.Epoch && p.allObeyed(role):
+			obeyed = append(obeyed, mirror.PartitionEpoch{TopicIDPartition: p.id(), LeaderEpoch: role.Epoch})
+		}
+	}
+	added = o.added
+	o.added = false
+	o.running = len(o.parts) > 0
+	return obeyed, added, o.running
+}
+
+// allObeyed reports whether the followers, and the chain if there is one, have followed a leader into its epoch.
+func (p *Partition) allObeyed(role *Role) bool {
+	if !p.StartKnown() {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lead != nil && p.Role().Epoch == role.Epoch && p.lead.AllFetched()
+}

@@ -1,0 +1,56 @@
+package broker
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// preparation is work on a log that must precede a role, and that the metadata goroutine must not wait for. It has
+// the leader epochs for which the work was last started and finished, and is guarded by Broker.applying. No such work
+// is due in epoch 0.
+type preparation struct{ started, finished model.Epoch }
+
+// prepare starts the work for an epoch, unless it has been started. The work is retried until it succeeds or the epoch
+// is over, and then the role is applied again. The caller holds b.applying.
+func (b *Broker) prepare(p *Partition, step *preparation, epoch model.Epoch, what string, work func() error) {
+	if step.started == epoch || b.ctx.Err() != nil {
+		return
+	}
+	step.started = epoch
+	b.tasks.Go(func() {
+		if !b.retryInEpoch(p, epoch, what, work) {
+			return
+		}
+		b.applying.Lock()
+		step.finished = max(step.finished, epoch)
+		b.applying.Unlock()
+		b.reassess(p)
+	})
+}
+
+// retryInEpoch reports whether the work has succeeded before the end of the epoch.
+func (b *Broker) retryInEpoch(p *Partition, epoch model.Epoch, what string, work func() error) bool {
+	defer p.obstacle.Store(nil)
+	logged := time.Now()
+	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	for {
+		b.applying.Lock() // waits until the image with the role has been applied
+		role := p.Role()
+		b.applying.Unlock()
+		if role.Dead != nil || role.Epoch != epoch || b.ctx.Err() != nil {
+			return false
+		}
+		err := work()
+		if err == nil {
+			return true
+		}
+		p.obstacle.Store(&err)
+		if time.Since(logged) >= adoptLogInterval {
+			logged = time.Now()
+			b.cfg.Log.Warn("the replica is offline until it can "+what, "partition", p.Name().String(), "error", err)
+		}
+		_ = backoff.Wait(b.ctx)
+	}
+}

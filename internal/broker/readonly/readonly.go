@@ -1,0 +1,182 @@
+// Package readonly serves the operations that the source of a standby needs for a switch-over: it makes topics
+// read-only, and reports their states. Every broker has them, whether or not it can run a standby itself.
+package readonly
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	// obeyOperation returns when a broker obeys the committed states of some topics.
+	obeyOperation = "standby.obey"
+
+	// obeyTimeout is how long a broker waits for its writes. It then names the partition, and is asked again.
+	obeyTimeout = 2 * time.Second
+	// setTimeout limits standbyop.SetReadOnly. It outlasts the failure of a leader, but not a client's request.
+	setTimeout = 20 * time.Second
+	// retryPause separates the rounds of obeyOperation.
+	retryPause = 100 * time.Millisecond
+)
+
+type obeyRequest struct {
+	Topics []model.UUID `json:"topics"`
+}
+
+// Service handles the operations on one broker.
+type Service struct {
+	Broker *broker.Broker
+	// CatchUp waits until the broker has applied all metadata that is committed now.
+	CatchUp func(context.Context) error
+}
+
+// Register adds the handlers to a table.
+func (s Service) Register(table *operation.Table) {
+	operation.Handle(table, standbyop.States, operation.CheckedByHandler, s.states)
+	operation.Handle(table, standbyop.SetReadOnly, acl.Alter, s.set)
+	operation.Handle(table, obeyOperation, acl.ClusterAction, s.obey)
+}
+
+// states handles standbyop.States.
+func (s Service) states(
+	_ context.Context, caller operation.Caller, req standbyop.StatesRequest,
+) (standbyop.StatesResponse, error) {
+	img := s.Broker.Image()
+	resp := standbyop.StatesResponse{Topics: map[string]mirror.Topic{}}
+	add := func(t *image.Topic) {
+		if m := mirror.OfTopic(img, t.ID); m.State != "" && caller.MaySee(acl.Describe, acl.Topic, t.Name) {
+			resp.Topics[t.Name] = m
+		}
+	}
+	for _, name := range req.Topics {
+		if t, exists := img.Topic(name); exists {
+			add(t)
+		}
+	}
+	if len(req.Topics) == 0 {
+		for t := range img.Topics() {
+			add(t)
+		}
+	}
+	return resp, nil
+}
+
+// set handles standbyop.SetReadOnly.
+func (s Service) set(ctx context.Context, _ operation.Caller, req standbyop.ReadOnlyRequest) (done struct{}, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, setTimeout)
+	defer cancel()
+	if err := s.CatchUp(ctx); err != nil {
+		return done, err
+	}
+	ids, err := selectTopics(s.Broker.Image(), req.Topics)
+	if err != nil || len(ids) == 0 {
+		return done, err
+	}
+	change := mirror.Change{Writable: ids}
+	if req.ReadOnly {
+		change = mirror.Change{ReadOnly: ids}
+	}
+	if err := s.Broker.ChangeMirror(ctx, change); err != nil {
+		return done, err
+	}
+
+	var obstacle error
+	for {
+		err := s.askLeaders(ctx, ids)
+		if err == nil {
+			return done, nil
+		}
+		if ctx.Err() == nil || obstacle == nil { // the last round is cut short, and says less
+			obstacle = err
+		}
+		if retry.Sleep(ctx, retryPause) != nil {
+			return done, operation.Errorf(kerr.RequestTimedOut,
+				"the topics have their new state, but not all leaders have confirmed it: %v", obstacle)
+		}
+	}
+}
+
+// selectTopics returns the IDs of the named topics, except those of mirrors.
+func selectTopics(img *image.Image, names []string) (ids []model.UUID, _ error) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		t, exists := img.Topic(name)
+		switch {
+		case model.InternalTopic(name):
+			return nil, operation.Errorf(kerr.InvalidTopicException, "%s is an internal topic", name)
+		case !exists:
+			return nil, operation.Errorf(kerr.UnknownTopicOrPartition, "topic %s does not exist", name)
+		case mirror.OfTopic(img, t.ID).State != mirror.Mirroring:
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids, nil
+}
+
+// askLeaders sends obeyOperation to the current leaders of topics. One that is elected later has their states before
+// it leads.
+func (s Service) askLeaders(ctx context.Context, ids []model.UUID) error {
+	if err := s.CatchUp(ctx); err != nil {
+		return err
+	}
+	leaders := leadersOf(s.Broker.Image(), ids)
+	ctx, cancel := context.WithTimeout(ctx, 2*obeyTimeout) // a leader that does not respond is about to be replaced
+	defer cancel()
+	errs := make([]error, len(leaders))
+	var asking sync.WaitGroup
+	for i, leader := range leaders {
+		asking.Go(func() {
+			_, errs[i] = operation.Call[struct{}](ctx, s.Broker.Peer(leader), obeyOperation, obeyRequest{ids})
+		})
+	}
+	asking.Wait()
+	return cmp.Or(errs...)
+}
+
+func leadersOf(img *image.Image, ids []model.UUID) []model.NodeID {
+	leaders := map[model.NodeID]bool{}
+	for _, id := range ids {
+		t, exists := img.TopicByID(id)
+		if !exists {
+			continue
+		}
+		for _, part := range t.Partitions() {
+			leaders[part.Leader] = true
+		}
+	}
+	delete(leaders, model.NoNode)
+	return slices.Sorted(maps.Keys(leaders))
+}
+
+// obey handles obeyOperation.
+func (s Service) obey(ctx context.Context, _ operation.Caller, req obeyRequest) (done struct{}, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
+	defer cancel()
+	if err := s.CatchUp(ctx); err != nil {
+		return done, err
+	}
+	for _, id := range req.Topics {
+		topic := s.Broker.TopicByID(id)
+		if topic == nil {
+			continue
+		}
+		if err := s.Broker.AwaitQuiet(ctx, topic); err != nil {
+			return done, err
+		}
+	}
+	return done, nil
+}

@@ -1,0 +1,87 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/storage/producer"
+)
+
+// The log of a promoted partition is sealed if it reaches Handover.Next, and no transaction that began below
+// Handover.End is open. Every leader makes that true before it serves. No client can undo it, because each later
+// record has an offset of at least Next. So only a log that has lost the seal is sealed again.
+
+// awaitsSeal reports whether a replica must not start to lead in a role yet. It then starts to seal the log, which
+// applies the role again. The caller holds b.applying, and has fenced the log.
+func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
+	if h == nil || p.sealing.finished == r.Epoch {
+		return false
+	}
+	unstable, open := p.Log().UnstableOffset()
+	if p.Log().EndOffset() >= h.Next && (!open || unstable >= h.End) {
+		return false
+	}
+	b.prepare(p, &p.sealing, r.Epoch, "finish its promotion", func() error { return b.seal(p.Log(), *h, r.Epoch) })
+	return true
+}
+
+// seal appends what a leader's log lacks of its seal. It needs no sync: the batches are replicated and committed
+// like any others, ahead of the first new record.
+func (b *Broker) seal(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
+	// After an unclean election the log may end below End. The gap still gets a placeholder at its first offset.
+	for _, to := range []model.Offset{h.End, h.Next} {
+		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)
+		for placeholder := range slices.Chunk(placeholders, batch.HeaderSize) {
+			// One at a time, because a later one must not be written after a failure.
+			if err := appendAndWait(log, &storage.Append{Batch: placeholder, Epoch: epoch, Leap: true}); err != nil {
+				return fmt.Errorf("writing the gap of a failover: %w", err)
+			}
+		}
+	}
+
+	var markers []*storage.Append
+	for _, m := range sealingMarkers(h, log.Producers(), b.cfg.Clock.Read().Steady.UnixMilli()) {
+		markers = append(markers, &storage.Append{Batch: m, Epoch: epoch})
+	}
+	if err := appendAndWait(log, markers...); err != nil {
+		return fmt.Errorf("ending the copied transactions: %w", err)
+	}
+	return nil
+}
+
+// sealingMarkers returns the markers of the transactions that a handover ends.
+func sealingMarkers(h mirror.Handover, producers []producer.Info, now int64) (markers []batch.Batch) {
+	for _, state := range producers {
+		if state.TxnStart == model.NoOffset || state.TxnStart >= h.End {
+			continue
+		}
+		t := openTxn{state.Producer, state.TxnStart, state.CoordinatorEpoch}
+		// An adopted log has IDs that were never mapped.
+		isProducer := func(id int64) bool { return mirror.CopiedProducerID(id) == mirror.CopiedProducerID(t.by.ID) }
+		commit := t.first < h.CommitBelow && slices.ContainsFunc(h.Commit, isProducer)
+		markers = append(markers, t.marker(commit, now))
+	}
+	return markers
+}
+
+// appendAndWait returns when the batches have been written, with the first error.
+func appendAndWait(log *storage.Log, appends ...*storage.Append) error {
+	var written sync.WaitGroup
+	written.Add(len(appends))
+	for _, a := range appends {
+		a.Done = func(*storage.Append) { written.Done() }
+	}
+	log.AppendAll(appends...)
+	written.Wait()
+	for _, a := range appends {
+		if a.Err != nil {
+			return a.Err
+		}
+	}
+	return nil
+}

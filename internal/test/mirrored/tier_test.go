@@ -1,0 +1,110 @@
+package mirrored
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/test/tiertest"
+	"ottla.dev/ottla/internal/test/wait"
+)
+
+// segmentRecords is a little more than a segment holds.
+const segmentRecords = 17
+
+// tierBelow sets the rewind limit, and waits until the replicas have only the segments that it keeps locally.
+func (c cluster) tierBelow(limit model.Offset) {
+	c.T.Helper()
+	for _, n := range c.brokers {
+		replica(n).SetRewindLimit(limit)
+	}
+	for _, n := range c.brokers {
+		wait.Until(c.T, "local retention", func() bool { return replica(n).RewindFloor() > limit-segmentRecords })
+	}
+}
+
+func (c cluster) expectChain(start, end model.Offset) {
+	c.T.Helper()
+	if got := replica(c.leader()).Chain(); got.Start != start || got.End != end {
+		c.T.Fatalf("the chain has the offsets from %d to %d, want %d to %d", got.Start, got.End, start, end)
+	}
+}
+
+func TestMirrorWithGapsIsTiered(t *testing.T) {
+	withMirror(t, 2, tiertest.Tiered(), func(t *testing.T, c cluster) {
+		c.copy(numbered(0, 20)...)
+		c.change(mirror.Change{Gaps: []mirror.PartitionGaps{
+			{TopicIDPartition: first, Gaps: []mirror.Range{{First: 20, End: afterGap}}},
+		}})
+		c.copyLeap(20)
+		c.copy(numbered(20, 80)...)
+		c.tierBelow(afterGap + 60)
+		if gaps := replica(c.leader()).Gaps(); len(gaps) != 1 {
+			t.Errorf("the replica has the gaps %v", gaps)
+		}
+		c.Expect(topic, 0, 0, 80)
+	})
+}
+
+func TestTieredMirrorFailsOverAtItsRewindLimit(t *testing.T) {
+	withMirror(t, 2, tiertest.Tiered(), func(t *testing.T, c cluster) {
+		c.copy(numbered(0, 100)...)
+		c.tierBelow(50)
+		elapse(10 * time.Second)
+		if p := replica(c.leader()); p.Chain().End > 50 || p.RewindFloor() > 50 {
+			t.Fatalf("the chain ends at %d, and the local log starts at %d", p.Chain().End, p.RewindFloor())
+		}
+		c.promote(mirror.Handover{End: 50, Stable: 50, Next: afterGap})
+		c.Produce(topic, 0, 50, 100)
+		wait.Until(t, "uploads", func() bool { return c.Offset(topic, 0, tiertest.EarliestLocal) > afterGap })
+		c.Expect(topic, 0, 0, 100)
+	})
+}
+
+func TestChainFollowsARewind(t *testing.T) {
+	kept := tiertest.Tiered()
+	delete(kept, "local.retention.bytes")
+	for name, want := range map[string]struct {
+		configs    tiertest.Props
+		order      mirror.Rewind
+		start, end model.Offset
+	}{
+		"within the local log":  {kept, mirror.Rewind{Offset: 20}, 0, 20},
+		"below the local start": {tiertest.Tiered(), mirror.Rewind{Offset: 20}, 0, 0},
+		"restart within it":     {tiertest.Tiered(), mirror.Rewind{Offset: 20, Restart: true}, 20, 20},
+		"restart beyond it":     {tiertest.Tiered(), mirror.Rewind{Offset: 500, Restart: true}, 500, 500},
+	} {
+		// An only replica compares its log with the chain whenever it starts to lead.
+		for brokers, replicas := range map[int]string{1: "alone", 2: "replicated"} {
+			t.Run(name+"/"+replicas, func(t *testing.T) {
+				withMirror(t, brokers, want.configs, func(t *testing.T, c cluster) {
+					c.copy(numbered(0, 100)...)
+					c.awaitUploads(80)
+					c.rewind(want.order.Offset, want.order.Restart)
+					c.awaitObeyed()
+					c.expectEnd(int64(want.end))
+					c.expectChain(want.start, want.end)
+
+					c.copy(numbered(int(want.end), int(want.end)+60)...)
+					c.awaitUploads(want.end + 40)
+					c.Expect(topic, 0, int(want.start), int(want.end)+60)
+				})
+			})
+		}
+	}
+}
+
+// awaitUploads lifts the rewind limit, and waits for uploads beyond an offset and for local retention.
+func (c cluster) awaitUploads(beyond model.Offset) {
+	c.T.Helper()
+	for _, n := range c.brokers {
+		replica(n).SetRewindLimit(math.MaxInt64)
+	}
+	wait.Until(c.T, "uploads", func() bool {
+		uploaded := replica(c.leader()).Chain()
+		return uploaded != nil && uploaded.End > beyond
+	})
+	elapse(5 * time.Second)
+}
