@@ -4,39 +4,57 @@ import (
 	"context"
 	"sync/atomic"
 
+	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A restore point needs two things of a partition. It is frozen for one round trip, during which no
-// client learns of new records, so that the log ends of all partitions form one consistent cut. And it is
-// pinned until its records below the cut are copied.
+// A partition is frozen for one round trip, during which no client learns of new records, so that the offsets of
+// many partitions form one consistent cut (package cut). For a restore point, it is also pinned until its records
+// below the cut are copied.
 
-// Cut is the end of a leader's log at the moment of Freeze. Every record that has been acknowledged or
-// consumed is below End.
+// Cut has the offsets of a leader at the moment of Freeze.
 type Cut struct {
+	// End is the end of the log. Every record that has been acknowledged or consumed is below it.
 	End         model.Offset
+	High        model.Offset
+	Settled     bool // see Partition.Settled
 	LeaderEpoch model.Epoch
+}
+
+// Frozen is one freeze of a partition. Several can be in effect at once.
+type Frozen struct {
+	Cut
+	Partition *Partition
+	lead      *replication.Leader // nil after Thaw; guarded by Partition.mu
 }
 
 // Freeze stops the high watermark and the acknowledgements until Thaw or the end of the leader epoch.
 // Appends and replication go on. ok is false if this node is not the leader.
-func (p *Partition) Freeze() (_ Cut, ok bool) {
+func (p *Partition) Freeze() (_ *Frozen, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.lead == nil {
-		return Cut{}, false
+		return nil, false
 	}
 	p.lead.Pause()
-	return Cut{End: p.Log().EndOffset(), LeaderEpoch: p.Role().Epoch}, true
+	at := Cut{
+		End:         p.Log().EndOffset(),
+		High:        p.High(),
+		Settled:     p.lead.Settled(),
+		LeaderEpoch: p.Role().Epoch,
+	}
+	return &Frozen{Cut: at, Partition: p, lead: p.lead}, true
 }
 
-// Thaw undoes Freeze. It reports whether the partition has been frozen ever since.
-func (p *Partition) Thaw() bool {
+// Thaw ends the freeze. It reports whether that has been in effect until now.
+func (f *Frozen) Thaw() bool {
+	p := f.Partition
 	p.mu.Lock()
-	if p.lead == nil || !p.lead.Paused() {
+	if p.lead == nil || p.lead != f.lead {
 		p.mu.Unlock()
 		return false
 	}
+	f.lead = nil
 	p.settle(p.lead.Resume())
 	return true
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/cut"
 	"ottla.dev/ottla/internal/broker/readonly"
 	"ottla.dev/ottla/internal/broker/undelete"
 	"ottla.dev/ottla/internal/coord"
@@ -30,6 +31,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.newTier()
 	n.serveImports()
 	n.broker.ServeSkips(&n.operations)
+	cut.Serve(n.broker, &n.operations)
 	n.serveRehearsal()
 	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)
 	n.link = n.newLink(lease)

@@ -60,8 +60,8 @@ type Leader struct {
 	proposed []model.NodeID
 
 	high model.Offset
-	// paused is set while the high watermark must stay where it is.
-	paused bool
+	// pauses counts the calls of Pause without a Resume. While there are any, the high watermark stays where it is.
+	pauses int
 }
 
 // follower is the leader's state for another replica.
@@ -122,15 +122,15 @@ func (p *Leader) High() model.Offset { return p.high }
 // be lower than one that the previous leader gave to consumers.
 func (p *Leader) Settled() bool { return p.high >= p.epochStart }
 
-// Pause stops the high watermark until Resume.
-func (p *Leader) Pause() { p.paused = true }
+// Pause stops the high watermark until each call has had its Resume.
+func (p *Leader) Pause() { p.pauses++ }
 
 // Paused reports whether Pause is in effect.
-func (p *Leader) Paused() bool { return p.paused }
+func (p *Leader) Paused() bool { return p.pauses > 0 }
 
 // Resume ends a pause. It reports whether the high watermark moved.
 func (p *Leader) Resume() bool {
-	p.paused = false
+	p.pauses--
 	return p.advance()
 }
 
@@ -411,7 +411,7 @@ func (p *Leader) mayJoin(f *follower) bool {
 // advance moves the high watermark to the lowest durable offset of the leader and all member and
 // joining followers. It does not move while the ISR is smaller than min.insync.replicas (KIP-966).
 func (p *Leader) advance() bool {
-	if p.paused || !p.EnoughISR() || !slices.Contains(p.state.ISR, p.self) {
+	if p.Paused() || !p.EnoughISR() || !slices.Contains(p.state.ISR, p.self) {
 		return false
 	}
 	high := p.local.Flushed

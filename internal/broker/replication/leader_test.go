@@ -293,8 +293,12 @@ func TestHighWatermarkStopsWaitingForAStuckJoiningFollower(t *testing.T) {
 func TestPauseStopsTheHighWatermarkUntilResume(t *testing.T) {
 	l := NewLeader(1, state(0, 1, ids(1, 2), ids(1, 2)), Local{10, 10}, 5, lag, begin)
 	l.Pause()
+	l.Pause()
 	if moved, _ := l.Fetched(fetch(2, 10), begin); moved || l.High() != 5 {
 		t.Fatalf("high watermark %d during a pause, want 5", l.High())
+	}
+	if l.Resume() || l.High() != 5 {
+		t.Fatalf("high watermark %d during the second pause, want 5", l.High())
 	}
 	if !l.Resume() || l.High() != 10 {
 		t.Fatalf("high watermark %d after the pause, want 10", l.High())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/cut"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -51,7 +52,7 @@ func (a *attempt) run(ctx context.Context) error {
 	if err := a.await(ctx, prepareStep, prepareTimeout, func(s state) bool { return s.Ready }); err != nil {
 		return err
 	}
-	if err := a.broadcast(ctx, freezeStep, freezeLease); err != nil {
+	if err := a.broadcast(ctx, freezeStep, cut.Lease); err != nil {
 		return err
 	}
 	a.time = a.cfg.Broker.Clock().Latest()
@@ -180,44 +181,26 @@ func (a *attempt) checkLeaders(img *image.Image) error {
 	return retryf("partition %s and %d more have no leader; %s", first, count-1, remedy)
 }
 
-// checkCut takes the metadata of the point, and returns an error unless the brokers have frozen exactly
-// its partitions, each as its leader. The metadata is at least as new as any broker's at its thaw, so it
-// shows every leader that could have accepted writes during the freeze.
-func (a *attempt) checkCut(ctx context.Context) error {
+// checkCut takes the metadata of the point, and returns an error unless the brokers have frozen exactly its partitions.
+func (a *attempt) checkCut(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	for _, s := range a.states {
-		for a.cfg.Broker.Image().Offset() < s.MetadataOffset {
-			if retry.Sleep(ctx, firstPoll) != nil {
-				return retryf("the metadata of broker %d is behind", a.cfg.Broker.NodeID())
-			}
-		}
-	}
-	a.image = a.cfg.Broker.Image()
-	cut := make(map[model.TopicIDPartition]bool)
+	var reports []cut.Report
 	for i, s := range a.states {
+		epochs := make(map[model.TopicIDPartition]model.Epoch, len(s.Cuts))
 		for _, c := range s.Cuts {
-			t, ok := a.image.TopicByID(c.ID.ID)
-			if !ok {
-				return retryf("a topic was deleted during the cut")
-			}
-			p, ok := t.Partition(c.ID.Partition)
-			if !ok || p.Leader != a.nodes[i] || p.LeaderEpoch != c.LeaderEpoch {
-				return retryf("the leader of %s-%d changed during the cut", t.Name, c.ID.Partition)
-			}
-			if c.Excluded != a.excluded(a.image, t.Name) {
-				return retryf("ottla.backup.enable of %s changed during the cut", t.Name)
-			}
-			cut[c.ID] = true
+			epochs[c.ID] = c.LeaderEpoch
 		}
+		reports = append(reports, cut.Report{Broker: a.nodes[i], MetadataOffset: s.MetadataOffset, Led: epochs})
 	}
-	for t := range a.image.Topics() {
-		if !point.Covers(t.Name) || a.excluded(a.image, t.Name) {
-			continue
-		}
-		for index := range t.Partitions() {
-			if !cut[model.TopicIDPartition{ID: t.ID, Partition: index}] {
-				return retryf("partition %s-%d had no working leader during the cut", t.Name, index)
+	needed := func(img *image.Image, topic string) bool { return point.Covers(topic) && !a.excluded(img, topic) }
+	if a.image, err = cut.Check(ctx, a.cfg.Broker, reports, needed); err != nil {
+		return retriable{err}
+	}
+	for _, s := range a.states {
+		for _, c := range s.Cuts {
+			if t, _ := a.image.TopicByID(c.ID.ID); c.Excluded != a.excluded(a.image, t.Name) {
+				return retryf("ottla.backup.enable of %s changed during the cut", t.Name)
 			}
 		}
 	}

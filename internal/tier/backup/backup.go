@@ -5,9 +5,8 @@
 //
 //  1. It stores a marker. While a marker exists, no broker deletes objects.
 //  2. Prepare: each broker pins the partitions that it leads, and reads the chains of the tiered ones.
-//  3. Freeze and thaw: each broker stops acknowledgements and high watermarks, and notes the log ends. Once
-//     all have stopped, all go on. Whatever a client knew at that instant is below those ends, and nothing
-//     below them depends on anything above, so they are a state that a power failure could have left.
+//  3. Freeze and thaw (package cut): the brokers note the log ends of one instant. They are a state that a
+//     power failure could have left.
 //  4. Copy: each broker stores the records that the previous point lacks, and a part that lists them.
 //  5. The coordinator stores the metadata and the manifest, and removes the marker.
 //
@@ -27,6 +26,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/cut"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -122,15 +122,8 @@ func (s *Service) registerMetrics() {
 	})
 }
 
-// brokers returns the unfenced brokers in ascending order. The first is the coordinator.
-func (s *Service) brokers() (ids []model.NodeID) {
-	for b := range s.cfg.Broker.Image().Brokers() {
-		if !b.Fenced {
-			ids = append(ids, b.ID)
-		}
-	}
-	return ids
-}
+// brokers returns those that take part in a point. The first is the coordinator.
+func (s *Service) brokers() []model.NodeID { return cut.Brokers(s.cfg.Broker.Image()) }
 
 // coordinatorID returns the broker that coordinates backups, or model.NoNode.
 func (s *Service) coordinatorID() model.NodeID {

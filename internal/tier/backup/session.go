@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/cut"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -27,7 +28,7 @@ type session struct {
 	phase   phase
 	state   state
 	members []*member
-	frozen  *time.Timer // the lease of the freeze
+	frozen  *cut.Freeze
 	// stored has the partitions that this attempt and earlier ones of the same point have copied. Their
 	// objects may not all have been stored.
 	stored map[model.TopicIDPartition]point.Partition
@@ -188,14 +189,12 @@ func (m *member) setChain(c chain.Chain) error {
 // freeze is the handler of freezeStep.
 func (s *session) freeze() state {
 	return s.advance(ready, frozen, func() error {
-		s.frozen = time.AfterFunc(freezeLease, func() {
-			s.advance(frozen, stopped, func() error {
-				return retryf("the other brokers did not stop within %v", freezeLease)
-			})
+		s.frozen = cut.Start(func() {
+			s.advance(frozen, stopped, func() error { return retriable{cut.ErrExpired} })
 		})
 		s.addLateMembers()
 		for _, m := range s.members {
-			if err := m.freeze(); err != nil {
+			if err := m.freeze(s.frozen); err != nil {
 				return err
 			}
 		}
@@ -224,15 +223,19 @@ func (s *session) replicas() map[*broker.Partition]bool {
 	return replicas
 }
 
-func (m *member) freeze() error {
-	if m.Excluded { // its producers need not wait
+func (m *member) freeze(f *cut.Freeze) error {
+	if m.Excluded {
+		f.Exempt(m.replica)
 		m.End = m.replica.Log().EndOffset()
 		m.Start = m.End
 		m.LastEpoch = model.NoEpoch
 		return nil
 	}
-	at, ok := m.replica.Freeze()
-	if !ok || at.LeaderEpoch != m.LeaderEpoch {
+	at, err := f.Add(m.replica)
+	if err != nil {
+		return retriable{err}
+	}
+	if at.LeaderEpoch != m.LeaderEpoch {
 		return retryf("the leader of %s changed before the cut", m.Name())
 	}
 	log := m.replica.Log()
@@ -249,24 +252,15 @@ func (m *member) freeze() error {
 
 // thaw is the handler of thawStep.
 func (s *session) thaw() state {
-	var cuts []cut
+	var cuts []led
 	result := s.advance(frozen, thawed, func() error {
-		s.frozen.Stop()
-		var err error
+		if err := s.frozen.Thaw(s.led); err != nil {
+			return retriable{err}
+		}
 		for _, m := range s.members {
-			if !m.Excluded && !m.replica.Thaw() {
-				err = retryf("the leader of %s changed during the cut", m.Name())
-			}
-			cuts = append(cuts, cut{ID: m.ID(), LeaderEpoch: m.LeaderEpoch, Excluded: m.Excluded})
+			cuts = append(cuts, led{ID: m.ID(), LeaderEpoch: m.LeaderEpoch, Excluded: m.Excluded})
 		}
-		// The metadata may not show such a partition yet, because roles change before it is published.
-		known := s.replicas()
-		for p := range s.led {
-			if !known[p] {
-				return retryf("it became the leader of %s during the cut", p.Name())
-			}
-		}
-		return err
+		return nil
 	})
 	result.Cuts = cuts
 	result.MetadataOffset = s.worker.cfg.Broker.Image().Offset()
@@ -308,10 +302,9 @@ func (s *session) stop(why error) {
 func (s *session) stopLocked(why error) {
 	s.cancel()
 	if s.frozen != nil {
-		s.frozen.Stop()
+		s.frozen.Cancel()
 	}
 	for _, m := range s.members {
-		m.replica.Thaw()
 		m.release()
 	}
 	s.members = nil

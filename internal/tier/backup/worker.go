@@ -23,12 +23,8 @@ const (
 	endStep     = "backup.end"
 )
 
-const (
-	// freezeLease is the longest time for which a backup delays acknowledgements.
-	freezeLease = time.Second
-	// sessionLease is how long a broker keeps its pins without a request from the coordinator.
-	sessionLease = 15 * time.Second
-)
+// sessionLease is how long a broker keeps its pins without a request from the coordinator.
+const sessionLease = 15 * time.Second
 
 // step identifies an attempt.
 type step struct {
@@ -46,7 +42,7 @@ type state struct {
 	Ready bool `json:"ready"` // for the freeze
 
 	// Cuts and MetadataOffset are set in the response to thawStep.
-	Cuts           []cut        `json:"cuts,omitempty"`
+	Cuts           []led        `json:"cuts,omitempty"`
 	MetadataOffset model.Offset `json:"metadata_offset"`
 
 	Partitions int   `json:"partitions"`
@@ -59,8 +55,8 @@ type state struct {
 	Secrets []string      `json:"secrets,omitempty"`
 }
 
-// cut says that a broker led a partition throughout its freeze.
-type cut struct {
+// led says that a broker led a partition throughout its freeze.
+type led struct {
 	ID          model.TopicIDPartition `json:"id"`
 	LeaderEpoch model.Epoch            `json:"leader_epoch"`
 	Excluded    bool                   `json:"excluded,omitempty"`
