@@ -220,6 +220,7 @@ func lossOf(p *restore.Plan) []string {
 	for old := range p.Old.Topics() {
 		_, restored := p.New.Topic(old.Name)
 		switch {
+		case old.Name == model.StandbyTopic:
 		case !restored:
 			omitted = append(omitted, old.Name)
 		case slices.Contains(p.Manifest.Excluded, old.Name):
@@ -236,6 +237,12 @@ func lossOf(p *restore.Plan) []string {
 	}
 	if p.Manifest.Secrets.Count() > 0 && !p.Secrets {
 		loss = append(loss, secretsLeftOut(p.Manifest))
+	}
+	if dropped := p.DroppedStandbys(); len(dropped) > 0 {
+		loss = append(loss, "the definitions and checkpoints of the standbys "+someNames(dropped))
+	}
+	if topics := p.MadeWritable(); len(topics) > 0 {
+		loss = append(loss, "mirror and read-only topics become ordinary ones, which accept writes: "+someNames(topics))
 	}
 	if dropped := p.DroppedBrokerConfigs(); len(dropped) > 0 {
 		loss = append(loss, "the dynamic configs of the single brokers "+someNames(dropped))

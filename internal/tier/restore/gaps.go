@@ -91,7 +91,7 @@ func (p *Plan) highestSchemaID(ctx context.Context, part point.Partition) (highe
 // gapRecords returns the metadata of this restore's gaps, and of those that the old cluster had.
 func (p *Plan) gapRecords() (records []record.Metadata) {
 	for _, part := range p.Partitions {
-		gaps := gap.OfPartition(p.Old, part.Name())
+		gaps := gap.OfPartition(p.Old, part.Name()).Below(int64(part.End)) // a mirror may not have reached all
 		if next := p.NextOffset(part); next > part.End {
 			gaps = append(gaps, gap.Range{First: int64(part.End), End: int64(next)})
 		}

@@ -38,6 +38,9 @@ const (
 
 // restores reports whether the new cluster has a topic of the old one.
 func (a *Agreement) restores(topic string) bool {
+	if topic == model.StandbyTopic { // see standby.go
+		return false
+	}
 	return len(a.Topics) == 0 || model.InternalTopic(topic) || slices.Contains(a.Topics, topic)
 }
 

@@ -49,6 +49,9 @@ func OpenTopic(ctx context.Context, store objstore.Store, p *point.Point, key, n
 	if model.InternalTopic(name) {
 		return nil, fmt.Errorf("%s is internal, and can be restored only with the whole cluster", name)
 	}
+	if name == model.StandbyTopic {
+		return nil, fmt.Errorf("%s cannot be restored: its checkpoints apply only to the original logs", name)
+	}
 	s, err := openSource(Retrying(store, DefaultStoreTimeout, nil), p, key)
 	if err != nil {
 		return nil, err
@@ -69,7 +72,13 @@ func OpenTopic(ctx context.Context, store objstore.Store, p *point.Point, key, n
 	t.ReplicationFactor = len(first.Replicas) - len(first.Removing)
 	maps.Copy(t.Configs, img.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
 	maps.DeleteFunc(t.Configs, func(name, _ string) bool { return strings.HasSuffix(name, throttledSuffix) })
-	t.setGaps(gap.OfTopic(img, old.ID))
+	gaps := gap.OfTopic(img, old.ID)
+	for _, part := range t.Partitions {
+		if list, found := gaps[part.Index]; found {
+			gaps[part.Index] = list.Below(int64(part.End)) // a mirror may not have reached all
+		}
+	}
+	t.setGaps(gaps)
 	return t, nil
 }
 
