@@ -18,7 +18,7 @@ internal/metadata/controller internal/broker/replication internal/coord/chain in
 internal/metadata/balance internal/metadata/integrity internal/metadata/gap internal/metadata/lag
 internal/metadata/mirror
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry
-internal/security/acl internal/security/token internal/text/plot internal/text/human internal/text/timetext internal/text/rawjson
+internal/kafka/txnlog internal/security/acl internal/security/token internal/text/plot internal/text/human internal/text/timetext internal/text/rawjson
 internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
 internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
 internal/engine/topology internal/engine/task internal/engine/driver

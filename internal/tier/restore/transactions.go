@@ -2,7 +2,6 @@ package restore
 
 import (
 	"encoding/binary"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -10,16 +9,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/kafka/txnlog"
 	"ottla.dev/ottla/internal/storage/producer"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// States of a transactional ID, as __transaction_state stores them.
-const (
-	txnEmpty         = 0
-	txnPrepareCommit = 2
-	txnDead          = 6
-)
+// txnEmpty is the state of a transactional ID without a transaction, as __transaction_state stores it.
+const txnEmpty = 0
 
 const (
 	versionSize = 2  // keys and values of internal topics start with an int16 type or version
@@ -31,16 +27,10 @@ type change struct{ key, value []byte }
 
 // transactions is the content of __transaction_state at the restore point.
 type transactions struct {
-	byID map[string]transaction
+	byID txnlog.State
 	// owners has the transactional ID of each producer ID.
 	owners map[int64]string
 	damage []point.Damage
-}
-
-type transaction struct {
-	*record.TransactionLogValue
-	shard  int32        // partition of __transaction_state
-	offset model.Offset // of the record
 }
 
 // losePartitions takes note of the partitions of __transaction_state that are lost as a whole.
@@ -65,33 +55,17 @@ func (ts *transactions) apply(s *source, shard int32, chunk point.Chunk) error {
 	return nil
 }
 
-// replay applies a record of __transaction_state. Unlike the coordinator, it rejects a value that it
-// cannot decode, because that may be the decision to commit.
+// replay applies a record of __transaction_state.
 func (ts *transactions) replay(shard int32, r batch.Record) error {
-	var key record.TransactionLogKey
-	if len(r.Key) < versionSize || versionOf(r.Key) != 0 || key.Read(r.Key[versionSize:], 0) != nil {
-		return nil
-	}
-	if r.Value == nil {
-		delete(ts.byID, key.TransactionalID)
-		return nil
-	}
-	value := record.NewTransactionLogValue()
-	if len(r.Value) < versionSize || versionOf(r.Value) > value.HighestVersion() ||
-		value.Read(r.Value[versionSize:], versionOf(r.Value)) != nil {
-		return fmt.Errorf("cannot decode the state of transactional ID %q at offset %d", key.TransactionalID, r.Offset)
-	}
-	if value.TransactionStatus == txnDead {
-		delete(ts.byID, key.TransactionalID)
-		return nil
-	}
 	if ts.byID == nil {
-		ts.byID = map[string]transaction{}
+		ts.byID = txnlog.State{}
 		ts.owners = map[int64]string{}
 	}
-	ts.byID[key.TransactionalID] = transaction{TransactionLogValue: value, shard: shard, offset: r.Offset}
-	ts.owners[value.ProducerID] = key.TransactionalID
-	return nil
+	id, err := ts.byID.Replay(shard, r)
+	if t, exists := ts.byID[id]; exists {
+		ts.owners[t.ProducerID] = id
+	}
+	return err
 }
 
 func versionOf(b []byte) int16 { return int16(binary.BigEndian.Uint16(b)) }
@@ -102,19 +76,11 @@ func (ts *transactions) outcome(producerID int64, tp model.TopicPartition) (comm
 	t, known := ts.byID[ts.owners[producerID]]
 	for _, d := range ts.damage {
 		// A decision before lost records may be that of an earlier transaction.
-		if !known || (d.Partition == t.shard && d.Start > t.offset) {
+		if !known || (d.Partition == t.Shard && d.Start > t.Offset) {
 			return false, &d
 		}
 	}
-	if !known || t.ProducerID != producerID || t.TransactionStatus != txnPrepareCommit {
-		return false, nil
-	}
-	for _, topic := range t.TransactionPartitions {
-		if topic.Topic == tp.Topic && slices.Contains(topic.PartitionIDs, tp.Partition) {
-			return true, nil
-		}
-	}
-	return false, nil
+	return known && t.Commits(producerID, tp), nil
 }
 
 // name adds the transactional IDs to the lost transactions.
@@ -140,7 +106,7 @@ func (ts *transactions) fences(firstID, now int64) map[int32][]change {
 		value.TransactionLastUpdateTimestampMs = now
 		value.TransactionStartTimestampMs = none
 		key := record.TransactionLogKey{TransactionalID: id}
-		byShard[old.shard] = append(byShard[old.shard], change{
+		byShard[old.Shard] = append(byShard[old.Shard], change{
 			key:   key.Append(make([]byte, versionSize), 0),
 			value: value.Append(make([]byte, versionSize), 0),
 		})
