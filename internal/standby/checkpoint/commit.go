@@ -1,0 +1,165 @@
+package checkpoint
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+const (
+	// requestBytes limits the records of one request, which the coordinator writes as one batch.
+	requestBytes = 256 << 10
+	// recordOverhead is more than a record of an offset takes without its strings.
+	recordOverhead = 100
+)
+
+// A groupRequest changes the offsets of a group in some topics.
+type groupRequest struct {
+	client *kgo.Client
+	group  string
+	names  map[model.UUID]string
+	topics []storedTopic[storedOffset]
+}
+
+// execute sends the requests of a change.
+func (g *groupChange) execute(ctx context.Context, cl *kgo.Client, names map[model.UUID]string) error {
+	send := func(offsets map[model.TopicIDPartition]Offset, do func(groupRequest, context.Context) error) error {
+		for _, portion := range portions(g.name, offsets, names) {
+			req := groupRequest{client: cl, group: g.name, names: names, topics: byTopic(portion, storeOffset)}
+			if err := repeat(ctx, func(ctx context.Context) error { return do(req, ctx) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	commit := groupRequest.commit
+	remove := groupRequest.remove
+	if g.share {
+		commit = groupRequest.commitShare
+		remove = groupRequest.removeShare
+	}
+	if err := send(g.commit, commit); err != nil {
+		return fmt.Errorf("cannot commit its offsets: %w", err)
+	}
+	if err := unlessDeleted(send(g.remove, remove)); err != nil {
+		return fmt.Errorf("cannot delete its offsets: %w", err)
+	}
+	return nil
+}
+
+// portions splits offsets into those of one request each.
+func portions(
+	group string, offsets map[model.TopicIDPartition]Offset, names map[model.UUID]string,
+) (all []map[model.TopicIDPartition]Offset) {
+	free := 0
+	for _, id := range slices.SortedFunc(maps.Keys(offsets), comparePartitions) {
+		size := recordOverhead + len(group) + len(names[id.ID]) + len(offsets[id].Metadata)
+		if size > free {
+			all = append(all, map[model.TopicIDPartition]Offset{})
+			free = requestBytes
+		}
+		all[len(all)-1][id] = offsets[id]
+		free -= size
+	}
+	return all
+}
+
+func (r groupRequest) commit(ctx context.Context) error {
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = r.group
+	for _, t := range r.topics {
+		topic := kmsg.OffsetCommitRequestTopic{Topic: r.names[t.ID.UUID], TopicID: t.ID.UUID}
+		for _, offset := range t.Partitions {
+			p := kmsg.NewOffsetCommitRequestTopicPartition()
+			p.Partition = offset.Index
+			p.Offset = int64(offset.Offset)
+			p.Metadata = new(string(offset.Metadata))
+			// With an epoch of the source, a consumer would find a truncation or wait for a leader that never comes.
+			p.LeaderEpoch = int32(model.NoEpoch)
+			topic.Partitions = append(topic.Partitions, p)
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	resp, err := req.RequestWith(ctx, r.client)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+		}
+	}
+	return err
+}
+
+func (r groupRequest) remove(ctx context.Context) error {
+	req := kmsg.NewPtrOffsetDeleteRequest()
+	req.Group = r.group
+	for _, t := range r.topics {
+		topic := kmsg.OffsetDeleteRequestTopic{Topic: r.names[t.ID.UUID]}
+		for _, offset := range t.Partitions {
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: offset.Index})
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	resp, err := req.RequestWith(ctx, r.client)
+	if err != nil {
+		return err
+	}
+	err = kerr.ErrorForCode(resp.ErrorCode)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+		}
+	}
+	return err
+}
+
+func (r groupRequest) commitShare(ctx context.Context) error {
+	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: r.group}
+	for _, t := range r.topics {
+		topic := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: r.names[t.ID.UUID]}
+		for _, offset := range t.Partitions {
+			topic.Partitions = append(topic.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{
+				Partition: offset.Index, StartOffset: int64(offset.Offset),
+			})
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	resp, err := req.RequestWith(ctx, r.client)
+	if err != nil {
+		return err
+	}
+	err = admin.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, admin.ResponseError(p.ErrorCode, p.ErrorMessage))
+		}
+	}
+	return err
+}
+
+func (r groupRequest) removeShare(ctx context.Context) error {
+	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: r.group}
+	for _, t := range r.topics {
+		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: r.names[t.ID.UUID]})
+	}
+	resp, err := req.RequestWith(ctx, r.client)
+	if err != nil {
+		return err
+	}
+	err = admin.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	for _, t := range resp.Topics {
+		err = cmp.Or(err, admin.ResponseError(t.ErrorCode, t.ErrorMessage))
+	}
+	return err
+}

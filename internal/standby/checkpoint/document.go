@@ -1,0 +1,192 @@
+package checkpoint
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const (
+	formatVersion = 1
+	// partSize is well below the default limit of a record batch.
+	partSize = 256 << 10
+)
+
+// The kinds of documents that a standby has.
+const (
+	checkpointKind = "checkpoint"
+	settingsKind   = "settings"
+	ledgerKind     = "ledger"
+)
+
+type documentID struct{ kind, standby string }
+
+func (id documentID) headKey() []byte { return []byte(id.kind + ":" + id.standby) }
+
+func (id documentID) partKey(part int) []byte {
+	return fmt.Appendf(nil, "%s.%d:%s", id.kind, part, id.standby)
+}
+
+// noPart is the part of a key that is that of a head.
+const noPart = -1
+
+func parseKey(key []byte) (_ documentID, part int, valid bool) {
+	prefix, standby, valid := strings.Cut(string(key), ":")
+	kind, number, isPart := strings.Cut(prefix, ".")
+	if !isPart {
+		return documentID{kind, standby}, noPart, valid
+	}
+	part, err := strconv.Atoi(number)
+	return documentID{kind, standby}, part, valid && err == nil && part >= 0
+}
+
+// A head is the record that makes the parts before it the content of a document.
+type head struct {
+	Version int    `json:"version"`
+	Parts   int    `json:"parts"`
+	SHA256  string `json:"sha256"`
+
+	// The rest is that of a checkpoint, which thus needs no other record while the source is idle.
+	Time       time.Time `json:"time,omitzero"`
+	Instant    bool      `json:"instant,omitempty"`
+	NotInstant string    `json:"not_instant,omitempty"`
+}
+
+// A document is a value of any size in the topic, as far as that has been read.
+type document struct {
+	parts map[int][]byte // the last record of each
+	head  head
+	// content is that of the last head whose parts were complete, or nil.
+	content *content
+	// unreadable is the error of the last head, if this release cannot decode it.
+	unreadable error
+	// notBefore is the local time from which a read gives a later checkpoint than the stored one: when that has arrived,
+	// or its own time if it was read here. own is the time of the last one that was written here.
+	notBefore, own time.Time
+}
+
+// content is immutable.
+type content struct {
+	compressed []byte
+	digest     string
+	// checkpoint decodes the content when it is first needed, which that of most old records never is.
+	checkpoint func() (*Checkpoint, error)
+}
+
+func newContent(compressed []byte) *content {
+	sum := sha256.Sum256(compressed)
+	c := &content{compressed: compressed, digest: hex.EncodeToString(sum[:])}
+	c.checkpoint = sync.OnceValues(func() (*Checkpoint, error) {
+		data, err := c.data()
+		if err != nil {
+			return nil, err
+		}
+		return decodeBody(data)
+	})
+	return c
+}
+
+func compress(data []byte) (*content, error) {
+	var compressed bytes.Buffer
+	w, err := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
+	if err != nil {
+		return nil, err
+	}
+	_, err = w.Write(data)
+	if err = errors.Join(err, w.Close()); err != nil {
+		return nil, err
+	}
+	return newContent(compressed.Bytes()), nil
+}
+
+func (c *content) data() ([]byte, error) {
+	r, err := gzip.NewReader(bytes.NewReader(c.compressed))
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(r)
+}
+
+func (d *document) applyPart(part int, value []byte) {
+	if value == nil {
+		delete(d.parts, part)
+		return
+	}
+	d.parts[part] = bytes.Clone(value)
+}
+
+func (d *document) applyHead(value []byte, now time.Time) {
+	d.notBefore = now
+	d.unreadable = nil
+	if value == nil {
+		d.content = nil
+		return
+	}
+	var h head
+	if json.Unmarshal(value, &h) != nil {
+		return // no release writes that, and the next head replaces it
+	}
+	if !d.own.IsZero() && h.Time.Equal(d.own) {
+		d.notBefore = d.own
+	}
+	if h.Version != formatVersion {
+		d.content = nil
+		d.unreadable = fmt.Errorf("it has format version %d, which needs a later release", h.Version)
+		return
+	}
+	if d.content != nil && d.content.digest == h.SHA256 {
+		d.head = h
+		return
+	}
+	var joined []byte
+	for part := range min(h.Parts, len(d.parts)) {
+		joined = append(joined, d.parts[part]...)
+	}
+	// Otherwise compaction has removed a part in favor of a later one, whose head is still to come.
+	if c := newContent(joined); c.digest == h.SHA256 {
+		d.head = h
+		d.content = c
+	}
+}
+
+// replacement returns the records that give the document a content: the parts that differ, and the head.
+func (d *document) replacement(id documentID, h head, c *content) (records []*kgo.Record, _ error) {
+	h.Version = formatVersion
+	h.SHA256 = c.digest
+	for part := range slices.Chunk(c.compressed, partSize) {
+		if !bytes.Equal(part, d.parts[h.Parts]) {
+			records = append(records, &kgo.Record{Key: id.partKey(h.Parts), Value: part})
+		}
+		h.Parts++
+	}
+	value, err := json.Marshal(h)
+	records = append(records, &kgo.Record{Key: id.headKey(), Value: value})
+	return append(records, d.tombstones(id, h.Parts)...), err
+}
+
+// removal returns the records that delete the document.
+func (d *document) removal(id documentID) []*kgo.Record {
+	return append([]*kgo.Record{{Key: id.headKey()}}, d.tombstones(id, 0)...)
+}
+
+func (d *document) tombstones(id documentID, from int) (records []*kgo.Record) {
+	for _, part := range slices.Sorted(maps.Keys(d.parts)) {
+		if part >= from {
+			records = append(records, &kgo.Record{Key: id.partKey(part)})
+		}
+	}
+	return records
+}

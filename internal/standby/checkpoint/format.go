@@ -1,0 +1,136 @@
+package checkpoint
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// The JSON of a checkpoint's body and of a ledger. See docs/formats/standby.md.
+type (
+	storedBody struct {
+		Topics []storedTopic[storedPartition] `json:"topics,omitempty"`
+		Groups []storedGroup                  `json:"groups,omitempty"`
+	}
+	storedTopic[P any] struct {
+		ID         storedID `json:"id"`
+		Partitions []P      `json:"partitions"`
+	}
+	storedPartition struct {
+		Index         int32         `json:"partition"`
+		Start         model.Offset  `json:"start"`
+		Stable        model.Offset  `json:"stable"`
+		End           model.Offset  `json:"end"`
+		Commit        []int64       `json:"commit,omitempty"`
+		Keep          *model.Offset `json:"keep,omitempty"`
+		Position      int64         `json:"position"`
+		PositionEpoch int32         `json:"position_epoch"`
+	}
+	storedGroup struct {
+		Name   string                      `json:"name"`
+		Share  bool                        `json:"share,omitempty"`
+		Topics []storedTopic[storedOffset] `json:"topics"`
+	}
+	storedOffset struct {
+		Index    int32        `json:"partition"`
+		Offset   model.Offset `json:"offset"`
+		Metadata []byte       `json:"metadata,omitempty"` // it need not be UTF-8
+	}
+	storedLedger map[string][]storedTopic[int32]
+)
+
+// storedID is a topic ID in Kafka's notation.
+type storedID struct{ model.UUID }
+
+// MarshalText implements encoding.TextMarshaler.
+func (id storedID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (id *storedID) UnmarshalText(text []byte) (err error) {
+	id.UUID, err = model.ParseUUID(string(text))
+	return err
+}
+
+func comparePartitions(a, b model.TopicIDPartition) int {
+	return cmp.Or(slices.Compare(a.ID[:], b.ID[:]), cmp.Compare(a.Partition, b.Partition))
+}
+
+// byTopic converts a map to its stored form, in a fixed order.
+func byTopic[V, P any](values map[model.TopicIDPartition]V, convert func(int32, V) P) (topics []storedTopic[P]) {
+	for _, id := range slices.SortedFunc(maps.Keys(values), comparePartitions) {
+		if len(topics) == 0 || topics[len(topics)-1].ID.UUID != id.ID {
+			topics = append(topics, storedTopic[P]{ID: storedID{id.ID}})
+		}
+		t := &topics[len(topics)-1]
+		t.Partitions = append(t.Partitions, convert(id.Partition, values[id]))
+	}
+	return topics
+}
+
+// byPartition is the inverse of byTopic.
+func byPartition[V, P any](topics []storedTopic[P], convert func(P) (int32, V)) map[model.TopicIDPartition]V {
+	values := map[model.TopicIDPartition]V{}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			index, value := convert(p)
+			values[model.TopicIDPartition{ID: t.ID.UUID, Partition: index}] = value
+		}
+	}
+	return values
+}
+
+func encodeBody(c *Checkpoint) ([]byte, error) {
+	body := storedBody{Topics: byTopic(c.Partitions, storePartition)}
+	for _, name := range slices.Sorted(maps.Keys(c.Groups)) {
+		g := c.Groups[name]
+		stored := storedGroup{Name: name, Share: g.Share, Topics: byTopic(g.Offsets, storeOffset)}
+		body.Groups = append(body.Groups, stored)
+	}
+	return json.Marshal(body)
+}
+
+// decodeBody returns a checkpoint without its time and kind.
+func decodeBody(data []byte) (*Checkpoint, error) {
+	var body storedBody
+	if err := json.Unmarshal(data, &body); err != nil {
+		return nil, err
+	}
+	c := &Checkpoint{Partitions: byPartition(body.Topics, loadPartition), Groups: map[string]Group{}}
+	for _, g := range body.Groups {
+		c.Groups[g.Name] = Group{Share: g.Share, Offsets: byPartition(g.Topics, loadOffset)}
+	}
+	return c, nil
+}
+
+func storePartition(index int32, p Partition) storedPartition {
+	stored := storedPartition{
+		Index: index, Start: p.Start, Stable: p.Stable, End: p.End, Commit: p.Commit,
+		Position: p.Position.Offset, PositionEpoch: p.Position.Epoch,
+	}
+	if p.Keep != model.NoOffset {
+		stored.Keep = new(p.Keep)
+	}
+	return stored
+}
+
+func loadPartition(stored storedPartition) (int32, Partition) {
+	p := newPartition(stored.Start, stored.Stable, stored.End)
+	p.Commit = stored.Commit
+	p.Position = fetch.Position{Offset: stored.Position, Epoch: stored.PositionEpoch}
+	if stored.Keep != nil {
+		p.Keep = *stored.Keep
+	}
+	return stored.Index, p
+}
+
+func storeOffset(index int32, o Offset) storedOffset {
+	return storedOffset{Index: index, Offset: o.Offset, Metadata: []byte(o.Metadata)}
+}
+
+func loadOffset(stored storedOffset) (int32, Offset) {
+	return stored.Index, Offset{Offset: stored.Offset, Metadata: string(stored.Metadata)}
+}

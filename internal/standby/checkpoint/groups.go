@@ -1,0 +1,187 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// shareType is that of a share group in a listing.
+const shareType = "share"
+
+// ActiveGroups returns those of the groups that have members, sorted.
+func ActiveGroups(ctx context.Context, source *kgo.Client, groups []string) (active []string, _ error) {
+	if len(groups) == 0 {
+		return nil, nil
+	}
+	listed, err := admin.New(source, admin.Options{Timeout: stepTimeout}).ListGroups(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the source's groups: %w", err)
+	}
+	for _, g := range listed {
+		if hasMembers(g) && slices.Contains(groups, g.Group) {
+			active = append(active, g.Group)
+		}
+	}
+	return active, nil
+}
+
+func hasMembers(g admin.ListedGroup) bool {
+	return !strings.EqualFold(g.State, "Empty") && !strings.EqualFold(g.State, "Dead")
+}
+
+func splitByType(groups []admin.ListedGroup) (consumers, shares []string) {
+	for _, g := range groups {
+		if g.Type == shareType {
+			shares = append(shares, g.Group)
+		} else {
+			consumers = append(consumers, g.Group)
+		}
+	}
+	return consumers, shares
+}
+
+type groupPartition struct {
+	group string
+	model.TopicPartition
+}
+
+type offsetQuery struct {
+	groups []string
+	topics topicSet
+	// stable leaves out the partitions for which an open transaction has an offset.
+	stable bool
+}
+
+// readOffsets adds committed offsets, with one request to each coordinator that supports that. It returns the
+// partitions that it has left out.
+func readOffsets(ctx context.Context, cl *kgo.Client, q offsetQuery, into groupOffsets) ([]groupPartition, error) {
+	if len(q.groups) == 0 {
+		return nil, nil
+	}
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.RequireStable = q.stable
+	for _, name := range q.groups {
+		g := kmsg.NewOffsetFetchRequestGroup()
+		g.Group = name
+		req.Groups = append(req.Groups, g)
+	}
+	return attempt(ctx, func(ctx context.Context) (unstable []groupPartition, _ error) {
+		resp, err := req.RequestWith(ctx, cl)
+		if err != nil {
+			return nil, fmt.Errorf("cannot read the offsets of groups: %w", err)
+		}
+		responded := map[string]bool{}
+		for _, g := range resp.Groups {
+			responded[g.Group] = true
+			pending, err := addOffsets(g, q.topics, into)
+			if err != nil {
+				return nil, groupError(g.Group, err)
+			}
+			unstable = append(unstable, pending...)
+		}
+		return unstable, checkResponded(q.groups, responded)
+	})
+}
+
+func addOffsets(g kmsg.OffsetFetchResponseGroup, topics topicSet, into groupOffsets) ([]groupPartition, error) {
+	if g.ErrorCode != 0 {
+		return nil, unlessDeleted(kerr.ErrorForCode(g.ErrorCode))
+	}
+	var unstable []groupPartition
+	for _, t := range g.Topics {
+		if t.Topic == "" { // the response has only an ID, which the client could not resolve
+			return nil, kerr.UnknownTopicID
+		}
+		for _, p := range t.Partitions {
+			id, found := topics.find(t.Topic, p.Partition)
+			tp := model.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+			switch {
+			case !found:
+			case p.ErrorCode == kerr.UnstableOffsetCommit.Code:
+				unstable = append(unstable, groupPartition{g.Group, tp})
+			case p.ErrorCode != 0:
+				return nil, fmt.Errorf("%s: %w", tp, kerr.ErrorForCode(p.ErrorCode))
+			case p.Metadata == nil:
+				into.set(g.Group, false, id, Offset{Offset: model.Offset(p.Offset)})
+			default:
+				into.set(g.Group, false, id, Offset{Offset: model.Offset(p.Offset), Metadata: *p.Metadata})
+			}
+		}
+	}
+	return unstable, nil
+}
+
+// readShareOffsets adds the start offsets of share groups.
+func readShareOffsets(ctx context.Context, cl *kgo.Client, groups []string, topics topicSet, into groupOffsets) error {
+	if len(groups) == 0 {
+		return nil
+	}
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	for _, name := range groups {
+		req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name})
+	}
+	return repeat(ctx, func(ctx context.Context) error {
+		resp, err := req.RequestWith(ctx, cl)
+		if err != nil {
+			return fmt.Errorf("cannot read the offsets of share groups: %w", err)
+		}
+		responded := map[string]bool{}
+		for _, g := range resp.Groups {
+			responded[g.GroupID] = true
+			if err := addShareOffsets(g, topics, into); err != nil {
+				return groupError(g.GroupID, err)
+			}
+		}
+		return checkResponded(groups, responded)
+	})
+}
+
+func addShareOffsets(g kmsg.DescribeShareGroupOffsetsResponseGroup, topics topicSet, into groupOffsets) error {
+	if g.ErrorCode != 0 {
+		return unlessDeleted(admin.ResponseError(g.ErrorCode, g.ErrorMessage))
+	}
+	for _, t := range g.Topics {
+		for _, p := range t.Partitions {
+			id, found := topics.find(t.Topic, p.Partition)
+			if !found {
+				continue
+			}
+			if err := admin.ResponseError(p.ErrorCode, p.ErrorMessage); err != nil {
+				return fmt.Errorf("%s-%d: %w", t.Topic, p.Partition, err)
+			}
+			into.set(g.GroupID, true, id, Offset{Offset: model.Offset(p.StartOffset)})
+		}
+	}
+	return nil
+}
+
+// unlessDeleted returns nil if an error means that a group has been deleted since it was listed.
+func unlessDeleted(err error) error {
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return nil
+	}
+	return err
+}
+
+func checkResponded(groups []string, responded map[string]bool) error {
+	for _, name := range groups {
+		if !responded[name] {
+			return groupError(name, admin.ErrNoResult)
+		}
+	}
+	return nil
+}
+
+func groupError(name string, err error) error {
+	return fmt.Errorf("cannot read the offsets of group %s: %w", name, err)
+}

@@ -1,0 +1,72 @@
+package checkpoint
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// A ledger has the offsets that a standby has written, by group. Only their partitions are stored, which rarely change.
+// The value of an offset that an earlier coordinator wrote is therefore model.NoOffset.
+type ledger struct {
+	stored  *Document
+	written map[string]map[model.TopicIDPartition]model.Offset // nil until it is loaded
+	unsaved bool
+}
+
+func (l *ledger) load(ctx context.Context) error {
+	if l.written != nil {
+		return nil
+	}
+	data, err := l.stored.Load(ctx)
+	var stored storedLedger
+	if err == nil && data != nil {
+		err = json.Unmarshal(data, &stored)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read which group offsets the standby has written: %w", err)
+	}
+	l.written = map[string]map[model.TopicIDPartition]model.Offset{}
+	for group, topics := range stored {
+		l.written[group] = byPartition(topics, func(index int32) (int32, model.Offset) { return index, model.NoOffset })
+	}
+	return nil
+}
+
+func (l *ledger) save(ctx context.Context) error {
+	if !l.unsaved {
+		return nil
+	}
+	stored := storedLedger{}
+	for group, offsets := range l.written {
+		stored[group] = byTopic(offsets, func(index int32, _ model.Offset) int32 { return index })
+	}
+	data, err := json.Marshal(stored)
+	if err == nil {
+		err = l.stored.Save(ctx, data)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot store which group offsets the standby has written: %w", err)
+	}
+	l.unsaved = false
+	return nil
+}
+
+func (l *ledger) set(group string, id model.TopicIDPartition, offset model.Offset) {
+	if l.written[group] == nil {
+		l.written[group] = map[model.TopicIDPartition]model.Offset{}
+	}
+	_, known := l.written[group][id]
+	l.unsaved = l.unsaved || !known
+	l.written[group][id] = offset
+}
+
+func (l *ledger) forget(group string, id model.TopicIDPartition) {
+	l.unsaved = true
+	delete(l.written[group], id)
+	if len(l.written[group]) == 0 {
+		delete(l.written, group)
+	}
+}

@@ -1,0 +1,157 @@
+package checkpoint
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// readCommitted is the isolation level in the protocol.
+const readCommitted = 1
+
+type logOffsets map[model.TopicPartition]model.Offset
+
+// sourceLogs lists offsets with one request to each leader. It keeps the leaders from one checkpoint to the next, and
+// names their epochs, so that a former leader does not respond with an old offset.
+type sourceLogs struct {
+	cluster  fetch.Cluster
+	topics   topicSet
+	metadata *fetch.Metadata
+	current  bool // the metadata has matched the topics, and no request has failed since
+}
+
+// follow sets the topics.
+func (l *sourceLogs) follow(topics topicSet) {
+	if l.metadata == nil || !maps.Equal(l.topics, topics) {
+		l.topics = topics
+		l.metadata = fetch.NewMetadata(l.cluster, topics.names()...)
+		l.current = false
+	}
+}
+
+// refresh loads the leaders, and compares the topics with their mirrors.
+func (l *sourceLogs) refresh(ctx context.Context) error {
+	l.current = false
+	if err := l.metadata.Refresh(ctx); err != nil {
+		return fmt.Errorf("cannot describe the source's topics: %w", err)
+	}
+	for _, name := range l.topics.names() {
+		source := l.metadata.Topic(name)
+		if err := l.topics[name].check(source.ID, len(source.Leaders)); err != nil {
+			return err
+		}
+	}
+	l.current = true
+	return nil
+}
+
+// ends returns the high watermarks.
+func (l *sourceLogs) ends(ctx context.Context, partitions []model.TopicPartition) (logOffsets, error) {
+	return l.list(ctx, partitions, fetch.Latest, fetch.ReadUncommitted)
+}
+
+// list returns an offset for each partition, or an error.
+func (l *sourceLogs) list(
+	ctx context.Context, partitions []model.TopicPartition, timestamp int64, isolation fetch.Isolation,
+) (logOffsets, error) {
+	offsets := make(logOffsets, len(partitions))
+	err := repeat(ctx, func(ctx context.Context) error {
+		if !l.current {
+			if err := l.refresh(ctx); err != nil {
+				return err
+			}
+		}
+		err := l.listOnce(ctx, l.requests(partitions, timestamp, isolation), offsets)
+		partitions = slices.DeleteFunc(slices.Clone(partitions), func(tp model.TopicPartition) bool {
+			_, listed := offsets[tp]
+			return listed
+		})
+		if len(partitions) > 0 {
+			l.current = false
+			return cmp.Or(err, listingError(partitions[0], admin.ErrNoResult))
+		}
+		return nil
+	})
+	return offsets, err
+}
+
+// requests returns one for each leader.
+func (l *sourceLogs) requests(
+	partitions []model.TopicPartition, timestamp int64, isolation fetch.Isolation,
+) map[int32]*kmsg.ListOffsetsRequest {
+	requests := map[int32]*kmsg.ListOffsetsRequest{}
+	for _, tp := range partitions {
+		leader := l.metadata.Topic(tp.Topic).Leader(tp.Partition)
+		req := requests[leader.ID]
+		if req == nil {
+			req = kmsg.NewPtrListOffsetsRequest()
+			req.ReplicaID = int32(model.NoNode)
+			if isolation == fetch.ReadCommitted {
+				req.IsolationLevel = readCommitted
+			}
+			requests[leader.ID] = req
+		}
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != tp.Topic {
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
+		}
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition = tp.Partition
+		p.CurrentLeaderEpoch = leader.Epoch
+		p.Timestamp = timestamp
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, p)
+	}
+	return requests
+}
+
+// listOnce stores the offsets that it gets, and returns the first error.
+func (l *sourceLogs) listOnce(ctx context.Context, requests map[int32]*kmsg.ListOffsetsRequest, into logOffsets) error {
+	var mu sync.Mutex
+	var g errgroup.Group
+	for leader, req := range requests {
+		g.Go(func() error {
+			first := model.TopicPartition{Topic: req.Topics[0].Topic, Partition: req.Topics[0].Partitions[0].Partition}
+			if leader < 0 {
+				return listingError(first, kerr.LeaderNotAvailable)
+			}
+			resp, err := req.RequestWith(ctx, l.cluster.Broker(leader))
+			if err != nil {
+				return listingError(first, &fetch.RequestError{Key: kmsg.ListOffsets, Err: err})
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			return into.add(resp)
+		})
+	}
+	return g.Wait()
+}
+
+func (o logOffsets) add(resp *kmsg.ListOffsetsResponse) (failure error) {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			tp := model.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+			switch {
+			case p.ErrorCode == 0 && p.Offset >= 0:
+				o[tp] = model.Offset(p.Offset)
+			case failure == nil:
+				failure = listingError(tp, cmp.Or(kerr.ErrorForCode(p.ErrorCode), error(kerr.OffsetNotAvailable)))
+			}
+		}
+	}
+	return failure
+}
+
+func listingError(tp model.TopicPartition, err error) error {
+	return fmt.Errorf("cannot list the offsets of %s in the source: %w", tp, err)
+}

@@ -1,0 +1,205 @@
+package checkpoint
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+const (
+	// A transaction that holds a checkpoint back for nameAfter is looked up, within nameTimeout.
+	nameAfter   = time.Second
+	nameTimeout = 2 * time.Second
+)
+
+// readInOrder takes the steps of the package comment.
+func (r *reading) readInOrder(ctx context.Context, c *Checkpoint) error {
+	r.logs.follow(r.topics)
+	all := r.topics.partitions()
+	starts, err := r.logs.list(ctx, all, fetch.Earliest, fetch.ReadUncommitted)
+	if err != nil {
+		return err
+	}
+	if err := r.readGroups(ctx, c.Groups); err != nil {
+		return err
+	}
+	keep, marks, err := r.readMarks(ctx, all)
+	if err != nil {
+		return err
+	}
+	stable, err := r.awaitStable(ctx, all, marks)
+	if err != nil {
+		return err
+	}
+	ends, err := r.logs.ends(ctx, all)
+	if err != nil {
+		return err
+	}
+	// ListOffsets knows topics only by name. One that has its ID now has had it all along.
+	if err := repeat(ctx, r.logs.refresh); err != nil {
+		return err
+	}
+	for _, tp := range all {
+		if ends[tp] < stable[tp] {
+			return fmt.Errorf("the source has truncated %s from offset %d to %d", tp, stable[tp], ends[tp])
+		}
+		p := newPartition(starts[tp], stable[tp], ends[tp])
+		if end, isConnect := keep[tp]; isConnect {
+			p.Keep = end
+		}
+		id, _ := r.topics.find(tp.Topic, tp.Partition)
+		c.Partitions[id] = p
+	}
+	return nil
+}
+
+func (r *reading) readGroups(ctx context.Context, into groupOffsets) error {
+	consumers, shares, err := r.listGroups(ctx)
+	if err != nil {
+		return err
+	}
+	if err := readShareOffsets(ctx, r.client, shares, r.topics, into); err != nil {
+		return err
+	}
+	// A busy group may never be stable in all partitions at once, and need not be.
+	var awaited map[groupPartition]bool
+	backoff := retry.Backoff{First: firstPause, Max: longestPause}
+	for {
+		query := offsetQuery{groups: consumers, topics: r.topics, stable: true}
+		unstable, err := readOffsets(ctx, r.client, query, into)
+		if err != nil {
+			return err
+		}
+		if awaited != nil {
+			unstable = slices.DeleteFunc(unstable, func(u groupPartition) bool { return !awaited[u] })
+		}
+		if len(unstable) == 0 {
+			return nil
+		}
+		awaited = map[groupPartition]bool{}
+		groups := map[string]bool{}
+		for _, u := range unstable {
+			awaited[u] = true
+			groups[u.group] = true
+		}
+		consumers = slices.Sorted(maps.Keys(groups))
+		first := unstable[0]
+		reason := fmt.Sprintf("an open transaction has an offset of group %s for %s", first.group, first.TopicPartition)
+		if err := r.pause(ctx, &backoff, reason); err != nil {
+			return err
+		}
+	}
+}
+
+// readMarks returns the ends of Connect's offsets topics, and the later high watermarks of all partitions.
+func (r *reading) readMarks(ctx context.Context, all []model.TopicPartition) (keep, marks logOffsets, err error) {
+	for foundMore := true; foundMore; {
+		keep, err = r.logs.ends(ctx, r.connect.among(r.topics).partitions())
+		if err != nil {
+			return nil, nil, err
+		}
+		marks, err = r.logs.ends(ctx, all)
+		if err != nil {
+			return nil, nil, err
+		}
+		foundMore, err = r.connect.search(ctx, r.admin, r.topics, marks)
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	return keep, marks, nil
+}
+
+// awaitStable returns the last stable offsets, once they have reached the marks.
+func (r *reading) awaitStable(ctx context.Context, open []model.TopicPartition, marks logOffsets) (logOffsets, error) {
+	stable := make(logOffsets, len(open))
+	began := time.Now()
+	names := map[transactionStart]string{}
+	backoff := retry.Backoff{First: firstPause, Max: longestPause}
+	for {
+		listed, err := r.logs.list(ctx, open, fetch.Latest, fetch.ReadCommitted)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(stable, listed)
+		reached := func(tp model.TopicPartition) bool { return stable[tp] >= marks[tp] }
+		open = slices.DeleteFunc(slices.Clone(open), reached)
+		if len(open) == 0 {
+			return stable, nil
+		}
+		first := transactionStart{open[0], stable[open[0]]}
+		if _, asked := names[first]; !asked && time.Since(began) >= nameAfter {
+			if err := r.checkNotTruncated(ctx, first.TopicPartition, marks); err != nil {
+				return nil, err
+			}
+			names[first] = r.nameTransaction(ctx, first)
+		}
+		if err := r.pause(ctx, &backoff, first.describe(names[first], len(open)-1)); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// checkNotTruncated returns an error if a mark is not reached for another reason than a transaction.
+func (r *reading) checkNotTruncated(ctx context.Context, tp model.TopicPartition, marks logOffsets) error {
+	ends, err := r.logs.ends(ctx, []model.TopicPartition{tp})
+	if err == nil && ends[tp] < marks[tp] {
+		return fmt.Errorf("the source has truncated %s from offset %d to %d", tp, marks[tp], ends[tp])
+	}
+	return err
+}
+
+// pause reports what the read waits for, and returns an error with that if ctx ends.
+func (r *reading) pause(ctx context.Context, backoff *retry.Backoff, reason string) error {
+	if r.waiting != nil {
+		r.waiting(reason)
+	}
+	if err := backoff.Wait(ctx); err != nil {
+		return fmt.Errorf("%s: %w", reason, err)
+	}
+	return nil
+}
+
+// A transactionStart is the first record of an open transaction in a partition.
+type transactionStart struct {
+	model.TopicPartition
+	offset model.Offset
+}
+
+func (t transactionStart) describe(owner string, others int) string {
+	text := fmt.Sprintf("a transaction%s is open in %s from offset %d", owner, t.TopicPartition, t.offset)
+	if others > 0 {
+		text += fmt.Sprintf(", and transactions are open in %s",
+			human.Count(others, "more partition", "more partitions"))
+	}
+	return text
+}
+
+// nameTransaction returns " of" and as much about its owner as the source reveals, or "".
+func (r *reading) nameTransaction(ctx context.Context, t transactionStart) string {
+	ctx, cancel := context.WithTimeout(ctx, nameTimeout)
+	defer cancel()
+	scope := kadm.TopicsSet{}
+	scope.Add(t.Topic, t.Partition)
+	described, _ := kadm.NewClient(r.client).DescribeProducers(ctx, scope) // the name is only a help
+	for _, p := range described[t.Topic].Partitions[t.Partition].ActiveProducers {
+		if p.CurrentTxnStartOffset != int64(t.offset) {
+			continue
+		}
+		listed, _ := r.admin.ListTransactions(ctx, []int64{p.ProducerID}, nil) // likewise
+		if len(listed) > 0 {
+			return " of transactional ID " + listed[0].ID
+		}
+		return fmt.Sprintf(" of producer %d", p.ProducerID)
+	}
+	return ""
+}

@@ -1,0 +1,222 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/standby/instant"
+)
+
+// instantGrace is how long cuts may fail before checkpoints do without them. A source that is about to be lost often
+// fails in part first, and its last checkpoint should then still be an instant.
+const instantGrace = 30 * time.Second
+
+// ErrTopicChanged means that the source lacks a topic, or has it with another ID or number of partitions than its mirror.
+var ErrTopicChanged = errors.New("the source's topic differs from its mirror")
+
+// A Reader reads checkpoints from a source. It is safe for concurrent use; calls of Read take turns.
+type Reader struct {
+	client *kgo.Client
+	admin  *admin.Client
+
+	turn         chan struct{} // a lock on the fields below, whose wait can end with a context
+	instants     *instant.Follower
+	failingSince time.Time // zero unless the last cut has failed
+	logs         *sourceLogs
+	connect      connectTopics
+}
+
+// NewReader returns a reader, which must be closed. It sends no request yet.
+func NewReader(source *kgo.Client, codecs *batch.Codecs) *Reader {
+	return &Reader{
+		client:   source,
+		admin:    admin.New(source, admin.Options{Timeout: stepTimeout}),
+		turn:     make(chan struct{}, 1),
+		instants: instant.NewFollower(source, codecs),
+		logs:     &sourceLogs{cluster: fetch.Via(source)},
+		connect:  connectTopics{},
+	}
+}
+
+// Close must follow the last Read. It does not close the client.
+func (r *Reader) Close() { r.instants.Close() }
+
+// CanCut returns the reason why the checkpoints of the source will not be instants, or "".
+func (r *Reader) CanCut(ctx context.Context) (reasonIfNot string, _ error) {
+	return attempt(ctx, func(ctx context.Context) (string, error) { return r.instants.Check(ctx) })
+}
+
+// Read returns a checkpoint of the topics, and of the groups that the function selects. It waits for open transactions
+// until ctx ends, and passes what it waits for to waiting, which may be nil.
+func (r *Reader) Read(
+	ctx context.Context, topics []Topic, groups func(string) bool, waiting func(reason string),
+) (*Checkpoint, error) {
+	return r.take(ctx, &reading{Reader: r, topics: newTopicSet(topics), selected: groups, waiting: waiting, cuts: true})
+}
+
+// ReadWithoutCut is like Read, but never returns an instant. It costs a new reader much less, and no transaction is open
+// below the high watermarks that the source had at the call.
+func (r *Reader) ReadWithoutCut(
+	ctx context.Context, topics []Topic, groups func(string) bool, waiting func(reason string),
+) (*Checkpoint, error) {
+	return r.take(ctx, &reading{Reader: r, topics: newTopicSet(topics), selected: groups, waiting: waiting})
+}
+
+func (r *Reader) take(ctx context.Context, rd *reading) (*Checkpoint, error) {
+	select {
+	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	c, err := rd.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c.limitOffsets()
+	return c, nil
+}
+
+// A reading is one call of Read.
+type reading struct {
+	*Reader
+	topics   topicSet
+	selected func(group string) bool
+	waiting  func(reason string) // may be nil
+	cuts     bool
+}
+
+func (r *reading) read(ctx context.Context) (*Checkpoint, error) {
+	c := &Checkpoint{Time: time.Now(), Partitions: map[model.TopicIDPartition]Partition{}, Groups: groupOffsets{}}
+	var err error
+	c.NotInstant, err = r.readInstant(ctx, c)
+	c.Instant = c.NotInstant == ""
+	if err != nil || c.Instant {
+		return c, err
+	}
+	return c, r.readInOrder(ctx, c)
+}
+
+// listGroups returns the selected groups.
+func (r *reading) listGroups(ctx context.Context) (consumers, shares []string, _ error) {
+	listed, err := r.admin.ListGroups(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("cannot list the source's groups: %w", err)
+	}
+	consumers, shares = splitByType(slices.DeleteFunc(listed, func(g admin.ListedGroup) bool {
+		return !r.selected(g.Group)
+	}))
+	return consumers, shares, nil
+}
+
+// readInstant fills in a checkpoint, or returns the reason why the source gives no instant.
+func (r *reading) readInstant(ctx context.Context, c *Checkpoint) (reason string, _ error) {
+	if !r.cuts {
+		return "it was read without a cut", nil
+	}
+	if reason := r.instants.Unavailable(); reason != "" {
+		return reason, nil
+	}
+	// A cut does not cover share groups. They promise no more than that input is not skipped, so they may be older.
+	_, shares, err := r.listGroups(ctx)
+	if err != nil {
+		return "", err
+	}
+	offsets := groupOffsets{}
+	if err := readShareOffsets(ctx, r.client, shares, r.topics, offsets); err != nil {
+		return "", err
+	}
+	state, err := r.instants.Take(ctx, r.topics.names())
+	if err != nil {
+		return r.explainFailedCut(ctx, err)
+	}
+	r.failingSince = time.Time{}
+	for _, name := range r.topics.names() {
+		cut := state.Topics[name]
+		if err := r.topics[name].check(cut.ID, len(cut.Partitions)); err != nil {
+			return "", err
+		}
+		if cut.Mirror {
+			return fmt.Sprintf("topic %s is itself a mirror in the source", name), nil
+		}
+	}
+	if err := r.addPartitions(ctx, state, c); err != nil {
+		return "", err
+	}
+	state.EachOffset(func(key instant.Key, commit instant.Commit) {
+		id, found := r.topics.find(key.Topic, key.Partition)
+		if found && r.selected(key.Group) && !offsets[key.Group].Share {
+			offsets.set(key.Group, false, id, Offset{Offset: commit.Offset, Metadata: commit.Metadata})
+		}
+	})
+	c.Groups = offsets
+	return "", nil
+}
+
+func (r *reading) addPartitions(ctx context.Context, state *instant.State, c *Checkpoint) error {
+	ends := logOffsets{}
+	for _, tp := range r.topics.partitions() {
+		ends[tp] = state.Topics[tp.Topic].Partitions[tp.Partition].End
+	}
+	if _, err := r.connect.search(ctx, r.admin, r.topics, ends); err != nil {
+		return err
+	}
+	for name, topic := range r.topics {
+		for index, cut := range state.Topics[name].Partitions {
+			p := newPartition(cut.Start, cut.Stable, cut.End)
+			if r.connect[topic.ID].holdsOffsets {
+				p.Keep = p.End
+			}
+			if p.Stable < p.End {
+				p.Commit = state.Committing[model.TopicPartition{Topic: name, Partition: int32(index)}]
+			}
+			c.Partitions[model.TopicIDPartition{ID: topic.ID, Partition: int32(index)}] = p
+		}
+	}
+	return nil
+}
+
+// explainFailedCut returns the reason to do without an instant, or else the error.
+func (r *reading) explainFailedCut(ctx context.Context, err error) (reason string, _ error) {
+	if unavailable, ok := errors.AsType[*instant.UnavailableError](err); ok {
+		return unavailable.Reason, nil
+	}
+	if ctx.Err() != nil {
+		return "", err
+	}
+	if r.failingSince.IsZero() {
+		r.failingSince = time.Now()
+	}
+	if time.Since(r.failingSince) < instantGrace {
+		return "", err
+	}
+	return err.Error(), nil
+}
+
+func newPartition(start, stable, end model.Offset) Partition {
+	return Partition{Start: start, Stable: stable, End: end, Keep: model.NoOffset, Position: fetch.At(int64(end))}
+}
+
+// check returns an error unless a topic of the source is the one that is mirrored. A checkpoint without a new partition
+// would have group offsets whose output is in that partition.
+func (t Topic) check(id model.UUID, partitions int) error {
+	switch {
+	case partitions == 0:
+		return fmt.Errorf("%w: topic %s does not exist there", ErrTopicChanged, t.Name)
+	case !t.OwnID && id != t.ID:
+		return fmt.Errorf("%w: topic %s has the ID %s there, and %s here", ErrTopicChanged, t.Name, id, t.ID)
+	case partitions != int(t.Partitions):
+		return fmt.Errorf("%w: the number of partitions of topic %s is %d there, and %d here",
+			ErrTopicChanged, t.Name, partitions, t.Partitions)
+	}
+	return nil
+}

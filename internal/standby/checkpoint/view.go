@@ -1,0 +1,133 @@
+package checkpoint
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/statetopic"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+const (
+	transactionalID    = model.StandbyTopic
+	transactionTimeout = 30 * time.Second
+	closeTimeout       = 5 * time.Second
+	// pollWait keeps an idle follower cheap. A new record ends the wait.
+	pollWait = 5 * time.Second
+)
+
+// A view is the content of the topic, until that loses records.
+type view struct {
+	follower *statetopic.Follower
+	writer   *statetopic.Writer
+	notify   func()
+
+	mu        sync.Mutex
+	documents map[documentID]*document
+}
+
+func openView(ctx context.Context, options []kgo.Opt, log *slog.Logger, notify func()) (*view, error) {
+	if err := prepareTopic(ctx, options, log); err != nil {
+		return nil, err
+	}
+	v := &view{notify: notify, documents: map[documentID]*document{}}
+	var err error
+	v.follower, err = statetopic.Follow(statetopic.Config{
+		Topic: model.StandbyTopic, Options: options, Apply: v.apply, Writes: true, MaxWait: pollWait, Log: log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	v.writer = v.follower.NewWriter(
+		statetopic.WriterConfig{TransactionalID: transactionalID, Timeout: transactionTimeout})
+	if err := statetopic.Retry(ctx, func() error { return v.follower.Sync(ctx, fetch.ReadCommitted) }); err != nil {
+		v.close(ctx)
+		return nil, err
+	}
+	return v, nil
+}
+
+func prepareTopic(ctx context.Context, options []kgo.Opt, log *slog.Logger) error {
+	cl, err := kgo.NewClient(options...)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	spec := statetopic.Spec{Name: model.StandbyTopic, Ordered: true, Transactional: true, Log: log}
+	return statetopic.Retry(ctx, func() error {
+		_, err := statetopic.Prepare(ctx, cl, spec)
+		return err
+	})
+}
+
+func (v *view) close(ctx context.Context) {
+	v.follower.Close()
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	_ = v.writer.Close(ctx) // it then closes in the background
+}
+
+func (v *view) apply(records []*kgo.Record) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, r := range records {
+		id, part, valid := parseKey(r.Key)
+		switch {
+		case !valid:
+		case part != noPart:
+			v.document(id).applyPart(part, r.Value)
+		default:
+			v.document(id).applyHead(r.Value, time.Now())
+			if id.kind == checkpointKind {
+				v.notify()
+			}
+		}
+	}
+}
+
+// document requires the lock.
+func (v *view) document(id documentID) *document {
+	if v.documents[id] == nil {
+		v.documents[id] = &document{parts: map[int][]byte{}}
+	}
+	return v.documents[id]
+}
+
+// load returns a nil content for a document that does not exist.
+func (v *view) load(id documentID) (head, *content, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	d := v.documents[id]
+	if d == nil {
+		return head{}, nil, nil
+	}
+	return d.head, d.content, d.unreadable
+}
+
+// encode returns the content for a checkpoint. Comparing it with the stored one costs much less than encoding it.
+func (v *view) encode(id documentID, c *Checkpoint) (*content, error) {
+	if _, stored, _ := v.load(id); stored != nil {
+		if last, err := stored.checkpoint(); err == nil && last.hasBodyOf(c) {
+			return stored, nil
+		}
+	}
+	data, err := encodeBody(c)
+	if err != nil {
+		return nil, err
+	}
+	return compress(data)
+}
+
+// update commits a decision, which it evaluates with the lock held.
+func (v *view) update(ctx context.Context, decide statetopic.Decision) error {
+	return v.writer.Update(ctx, func() ([]*kgo.Record, error) {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		return decide()
+	})
+}

@@ -1,0 +1,235 @@
+// Package instant learns the state of an Ottla cluster at one instant: the ends of its topics, the offsets of its
+// groups, and the open transactions that count as committed.
+//
+// The cluster's part is a cut (standbyop.Cut), which has the high watermarks of one instant, also those of
+// __consumer_offsets and __transaction_state. A [Follower] reads these two topics up to each cut, never beyond, and
+// keeps only their live keys in memory.
+//
+// A cut is void, and another one is taken, if
+//   - a leader of the two topics has changed since before the cut, so that its log may be another one by now;
+//   - offsets below the cut lack their records, and the log went on beyond the cut when they were read. Compaction may
+//     have removed them in favor of records that came after the instant.
+//
+// A partition is read again from its start after a truncation, and if compaction has overtaken the follower, because a
+// tombstone or a marker may be among what it has removed.
+package instant
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	maxCuts      = 6 // in one call of Take
+	firstPause   = 20 * time.Millisecond
+	longestPause = 500 * time.Millisecond
+
+	// Take waits this long for a read from the start of a partition, and for one from the previous cut. The read then
+	// continues in the background.
+	firstReadWait = time.Second
+	laterReadWait = 10 * time.Second
+	// recheckInterval is how long a lack of rights or support is remembered. The source logs each denial.
+	recheckInterval = time.Minute
+)
+
+// errVoid means that a cut cannot be used, but the next one may be.
+var errVoid = errors.New("the cut is void")
+
+// An UnavailableError means that the source gives no instants, for now or for good.
+type UnavailableError struct{ Reason string }
+
+func (e *UnavailableError) Error() string { return e.Reason }
+
+// Reasons of an UnavailableError.
+const (
+	reasonUnsupported = "the source is not Ottla, or is an earlier release"
+	reasonDenied      = "the standby's user needs Alter on the source's cluster, and Read on its topics " +
+		model.OffsetsTopic + " and " + model.TxnTopic
+	reasonCatchingUp = "the standby is still reading the source's " + model.OffsetsTopic + " and " + model.TxnTopic
+)
+
+// A Follower takes instants of one cluster. Only Check may be called concurrently with other methods.
+type Follower struct {
+	cluster fetch.Cluster
+	cut     cutFunc
+	logs    *logs // belongs to the pass while there is one
+	pass    *pass
+
+	unavailable string
+	recheckAt   time.Time
+
+	// ctx is that of the passes, which can outlast a call of Take.
+	ctx        context.Context
+	cancel     context.CancelFunc
+	background sync.WaitGroup
+}
+
+// A pass reads the logs up to a cut.
+type pass struct {
+	done chan struct{}
+	err  error
+}
+
+// NewFollower returns a follower, which must be closed. It sends no request yet.
+func NewFollower(client *kgo.Client, codecs *batch.Codecs) *Follower {
+	cut := func(ctx context.Context, topics []string) (standbyop.CutResponse, error) {
+		return operation.Call[standbyop.CutResponse](ctx, client, standbyop.Cut, standbyop.CutRequest{Topics: topics})
+	}
+	return newFollower(fetch.Via(client), codecs, cut)
+}
+
+type cutFunc func(ctx context.Context, topics []string) (standbyop.CutResponse, error)
+
+func newFollower(cluster fetch.Cluster, codecs *batch.Codecs, cut cutFunc) *Follower {
+	f := &Follower{cluster: cluster, cut: cut, logs: newLogs(cluster, codecs)}
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+	return f
+}
+
+// Close ends a read in the background. It does not close the client.
+func (f *Follower) Close() {
+	f.cancel()
+	f.background.Wait()
+}
+
+// Unavailable returns the reason why Take would fail without asking the source, or "".
+func (f *Follower) Unavailable() string {
+	if time.Now().Before(f.recheckAt) {
+		return f.unavailable
+	}
+	return ""
+}
+
+// Take returns the state of the topics at an instant during the call. It is valid until the next call.
+func (f *Follower) Take(ctx context.Context, topics []string) (*State, error) {
+	if reason := f.Unavailable(); reason != "" {
+		return nil, &UnavailableError{Reason: reason}
+	}
+	backoff := retry.Backoff{First: firstPause, Max: longestPause}
+	for cuts := 1; ; cuts++ {
+		state, err := f.attempt(ctx, topics)
+		if reason := lastingReason(err); reason != "" {
+			f.unavailable = reason
+			f.recheckAt = time.Now().Add(recheckInterval)
+			return nil, &UnavailableError{Reason: reason}
+		}
+		again := errors.Is(err, errVoid) || errclass.Retriable(err)
+		if !again || cuts == maxCuts || backoff.Wait(ctx) != nil {
+			return state, err
+		}
+	}
+}
+
+func (f *Follower) attempt(ctx context.Context, topics []string) (*State, error) {
+	if f.pass != nil {
+		select {
+		case <-f.pass.done:
+			f.pass = nil // if its error lasts, the next pass has it too
+		default:
+			return nil, &UnavailableError{Reason: reasonCatchingUp}
+		}
+	}
+	if err := f.logs.findLeaders(ctx); err != nil {
+		return nil, err
+	}
+	at := time.Now()
+	cut, err := f.takeCut(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.logs.aimAt(cut); err != nil {
+		return nil, err
+	}
+	if err := f.read(ctx); err != nil {
+		return nil, err
+	}
+	return newState(at, cut, f.logs), nil
+}
+
+// read starts a pass, and waits a limited time for it.
+func (f *Follower) read(ctx context.Context) error {
+	wait := firstReadWait
+	if f.logs.caughtUp() {
+		wait = laterReadWait
+	}
+	p := &pass{done: make(chan struct{})}
+	f.pass = p
+	f.background.Go(func() {
+		defer close(p.done)
+		p.err = f.logs.read(f.ctx)
+	})
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-p.done:
+		f.pass = nil
+		return p.err
+	case <-timer.C:
+		return &UnavailableError{Reason: reasonCatchingUp}
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (f *Follower) takeCut(ctx context.Context, topics []string) (standbyop.CutResponse, error) {
+	cut, err := f.cut(ctx, topics)
+	if err != nil {
+		return cut, fmt.Errorf("cannot take a cut of the source: %w", err)
+	}
+	return cut, nil
+}
+
+// lastingReason returns "" unless an error lasts until someone changes the source.
+func lastingReason(err error) string {
+	switch {
+	case errors.Is(err, operation.ErrUnsupported), errclass.Unsupported(err):
+		return reasonUnsupported
+	case errclass.Denied(err):
+		return reasonDenied
+	case errors.Is(err, errUnreadable):
+		return err.Error()
+	}
+	return ""
+}
+
+// Check returns the reason why the source will give no instants, or "". It reads no records.
+func (f *Follower) Check(ctx context.Context) (reason string, _ error) {
+	_, err := f.takeCut(ctx, nil)
+	if lasting := lastingReason(err); lasting != "" {
+		return lasting, nil
+	}
+	if err != nil {
+		return "", err
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	req.IncludeTopicAuthorizedOperations = true
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(model.OffsetsTopic)}, {Topic: new(model.TxnTopic)}}
+	resp, err := req.RequestWith(ctx, f.cluster.Any)
+	if err != nil {
+		return "", err
+	}
+	for _, t := range resp.Topics {
+		reported := t.ErrorCode == 0 && t.AuthorizedOperations >= 0
+		unreadable := reported && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0
+		if unreadable || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return reasonDenied, nil
+		}
+	}
+	return "", nil
+}

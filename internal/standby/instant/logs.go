@@ -1,0 +1,138 @@
+package instant
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// fetchBytes limits the response of each broker.
+const fetchBytes = 2 << 20
+
+// logs are the partitions of the coordinators' topics.
+type logs struct {
+	cluster  fetch.Cluster
+	codecs   *batch.Codecs
+	metadata *fetch.Metadata
+	// outdated means that the metadata must be refreshed. That happens only before a cut, so that a fetch fails if its
+	// leader has changed since.
+	outdated bool
+	shards   map[model.TopicPartition]*shard
+}
+
+func newLogs(cluster fetch.Cluster, codecs *batch.Codecs) *logs {
+	return &logs{
+		cluster:  cluster,
+		codecs:   codecs,
+		metadata: fetch.NewMetadata(cluster, model.OffsetsTopic, model.TxnTopic),
+	}
+}
+
+// findLeaders must precede a cut.
+func (l *logs) findLeaders(ctx context.Context) error {
+	if !l.outdated {
+		return nil
+	}
+	err := l.metadata.Refresh(ctx)
+	l.outdated = err != nil
+	return err
+}
+
+// aimAt sets the offsets up to which read reads.
+func (l *logs) aimAt(cut standbyop.CutResponse) error {
+	shards := map[model.TopicPartition]*shard{}
+	for _, name := range []string{model.OffsetsTopic, model.TxnTopic} {
+		topic := cut.Topics[name]
+		known := l.metadata.Topic(name)
+		if known.ID != topic.ID || len(known.Leaders) != len(topic.Partitions) {
+			l.outdated = true
+			return fmt.Errorf("%w: the leaders of %s are not known yet", errVoid, name)
+		}
+		for index, p := range topic.Partitions {
+			tp := model.TopicPartition{Topic: name, Partition: int32(index)}
+			s := l.shards[tp]
+			if s == nil || !s.leadsTo(topic.ID, p) {
+				s = newShard(tp, topic.ID, p.Start)
+			}
+			s.end = int64(p.End)
+			shards[tp] = s
+		}
+	}
+	l.shards = shards
+	return nil
+}
+
+// caughtUp reports whether no partition is being read from its start.
+func (l *logs) caughtUp() bool {
+	for _, s := range l.shards {
+		if !s.caughtUp {
+			return false
+		}
+	}
+	return true
+}
+
+// read reads all partitions up to the cut. After an error, what they have read is still a part of their logs.
+func (l *logs) read(ctx context.Context) error {
+	byLeader := map[int32][]*shard{}
+	for tp, s := range l.shards {
+		leader := l.metadata.Topic(tp.Topic).Leader(tp.Partition).ID
+		byLeader[leader] = append(byLeader[leader], s)
+	}
+	var g errgroup.Group
+	for leader, shards := range byLeader {
+		g.Go(func() error { return l.readFrom(ctx, leader, shards) })
+	}
+	if err := g.Wait(); err != nil {
+		l.outdated = true
+		return err
+	}
+	for tp, s := range l.shards {
+		if s.end < s.validFrom {
+			return fmt.Errorf("%w: compaction may have removed records of %s that it needs", errVoid, tp)
+		}
+	}
+	return nil
+}
+
+// readFrom also fetches a partition that is at the cut already, once, because only that shows a truncation.
+func (l *logs) readFrom(ctx context.Context, leader int32, shards []*shard) error {
+	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: fetchBytes}
+	for len(shards) > 0 {
+		requests := make([]fetch.Request, len(shards))
+		for i, s := range shards {
+			epoch := l.metadata.Topic(s.name.Topic).Leader(s.name.Partition).Epoch
+			requests[i] = fetch.Request{Cursor: s.cursor, LeaderEpoch: epoch}
+		}
+		var behind []*shard
+		var failure error
+		progress := false
+		for i, result := range l.cluster.Fetch(ctx, leader, requests, opts) {
+			s := shards[i]
+			throttled := errors.Is(result.Err, fetch.ErrThrottled) // the client delays the next request
+			progress = progress || throttled || result.Advanced()
+			if !throttled {
+				failure = cmp.Or(failure, s.receive(&result, l.codecs))
+			}
+			if throttled || s.position() < s.end {
+				behind = append(behind, s)
+			}
+		}
+		if failure != nil {
+			return failure
+		}
+		if len(behind) > 0 && !progress {
+			return fmt.Errorf("%w: the leader of %s returns no records below it", errVoid, behind[0].name)
+		}
+		shards = behind
+	}
+	return nil
+}

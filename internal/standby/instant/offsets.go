@@ -1,0 +1,125 @@
+package instant
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+const (
+	// A key of __consumer_offsets starts with its type. Those up to lastOffsetType are committed offsets.
+	typeSize       = 2
+	lastOffsetType = 1
+)
+
+// Key identifies a committed offset.
+type Key struct {
+	Group string
+	model.TopicPartition
+}
+
+// Commit is a committed offset.
+type Commit struct {
+	Offset   model.Offset
+	Metadata string
+
+	topicID model.UUID   // zero if the record has none
+	record  model.Offset // in __consumer_offsets
+}
+
+// offsetLog has the offsets in a partition of __consumer_offsets, by the rules of the group coordinator. The deletion
+// of a group or a topic is a tombstone for each offset.
+type offsetLog struct {
+	committed map[Key]Commit
+	pending   map[int64]map[Key]Commit // those of open transactions, by producer ID
+}
+
+func newOffsetLog() offsetLog {
+	return offsetLog{committed: map[Key]Commit{}, pending: map[int64]map[Key]Commit{}}
+}
+
+// replay applies a record of a batch.
+func (o *offsetLog) replay(b fetch.Batch, r batch.Record) error {
+	producer := b.Data.Producer().ID
+	if b.Kind == fetch.Control {
+		return o.replayMarker(producer, r)
+	}
+	if len(r.Key) < typeSize || binary.BigEndian.Uint16(r.Key) > lastOffsetType {
+		return nil
+	}
+	var stored kmsg.OffsetCommitKey
+	if err := stored.ReadFrom(r.Key); err != nil {
+		return fmt.Errorf("the key at offset %d: %w", r.Offset, err)
+	}
+	key := Key{stored.Group, model.TopicPartition{Topic: stored.Topic, Partition: stored.Partition}}
+	if r.Value == nil {
+		o.remove(key)
+		return nil
+	}
+	value := kmsg.NewOffsetCommitValue()
+	if err := value.ReadFrom(r.Value); err != nil {
+		return fmt.Errorf("the value at offset %d: %w", r.Offset, err)
+	}
+	into := o.committed
+	if b.Data.Transactional() {
+		if o.pending[producer] == nil {
+			o.pending[producer] = map[Key]Commit{}
+		}
+		into = o.pending[producer]
+	}
+	into[key] = Commit{
+		Offset: model.Offset(value.Offset), Metadata: value.Metadata, topicID: value.TopicID, record: r.Offset,
+	}
+	return nil
+}
+
+func (o *offsetLog) remove(key Key) {
+	delete(o.committed, key)
+	for _, pending := range o.pending {
+		delete(pending, key)
+	}
+}
+
+func (o *offsetLog) replayMarker(producer int64, r batch.Record) error {
+	kind, err := batch.ParseControlKey(r.Key)
+	if err != nil {
+		return fmt.Errorf("the marker at offset %d: %w", r.Offset, err)
+	}
+	if kind == batch.Commit {
+		o.commit(producer, o.committed)
+	}
+	if kind == batch.Commit || kind == batch.Abort {
+		delete(o.pending, producer)
+	}
+	return nil
+}
+
+// commit stores those pending offsets of a producer that no later record has replaced.
+func (o *offsetLog) commit(producer int64, into map[Key]Commit) {
+	for key, c := range o.pending[producer] {
+		if c.record >= o.committed[key].record && c.record >= into[key].record {
+			into[key] = c
+		}
+	}
+}
+
+// each passes on the offsets as they will be once the producers have committed their open transactions.
+func (o *offsetLog) each(committing []int64, visit func(Key, Commit)) {
+	decided := map[Key]Commit{}
+	for _, producer := range committing {
+		o.commit(producer, decided)
+	}
+	for key, c := range decided {
+		visit(key, c)
+	}
+	for key, c := range o.committed {
+		if _, replaced := decided[key]; !replaced {
+			visit(key, c)
+		}
+	}
+}
