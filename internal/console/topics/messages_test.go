@@ -188,8 +188,8 @@ func TestChanges(t *testing.T) {
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, 1, -1)
 	must(t, b.Kadm.CommitAllOffsets(t.Context(), consoletest.Markup, offsets))
-	b.Await("/topics/orders/consumers", consoletest.Markup+" classic Empty at least 2") // the others have no commit
-	b.Await("/", "Largest lags Show all "+consoletest.Markup+" 2", "only the console of an Ottla node")
+	b.Await("/topics/orders/consumers", consoletest.Markup+" classic Empty 8 8") // with the partitions without a commit
+	b.Await("/", "Largest lags Show all "+consoletest.Markup+" 8", "only the console of an Ottla node")
 
 	b.Post("/topics/orders/configs/retention.bytes", "value", "x").Lacks("Nothing changes")
 	b.Post("/topics/orders/configs/retention.bytes", "value", "5000000").

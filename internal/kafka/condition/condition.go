@@ -80,8 +80,8 @@ func Definitions() []Definition {
 		{
 			Kind:  DiskMissing,
 			Level: Bad,
-			Fix: "mount the disk and restart the node; if the disk is lost, start the partitions empty with " +
-				"`ottla topic accept-loss --broker ID`",
+			Fix: "mount the disk and restart the node; if the disk is lost, run the " +
+				"`ottla topic accept-loss` command that `ottla cluster health` prints",
 		},
 		{
 			Kind:  ControllerUnreachable,
