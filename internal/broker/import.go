@@ -3,28 +3,20 @@ package broker
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/storage"
 )
 
-// ErrMisplaced means that imported batches did not get the offsets that they carry.
-var ErrMisplaced = errors.New("the partition does not end where the restored records continue")
+// ErrMisplaced means that imported or copied batches cannot get the offsets that they carry.
+var ErrMisplaced = errors.New("the partition does not end where the copied records continue")
 
 // Import appends valid batches of a restored topic, which have no producer and continue the log without
 // a gap, and waits until they are committed. With retry, it skips the batches that the log already has.
 func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry bool) error {
-	role, err := p.Lead(model.NoEpoch)
-	if err == nil {
-		err = p.writable()
-	}
+	role, err := p.leadForCopy(model.NoEpoch)
 	if err == nil {
 		err = p.Topic.Settings().readOnly
-	}
-	if err == nil && !p.enoughISR() {
-		err = ErrNotEnoughReplicas
 	}
 	if err != nil || len(batches) == 0 {
 		return err
@@ -39,55 +31,18 @@ func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry boo
 	for retry && len(batches) > 1 && batches[0].NextOffset() <= end {
 		batches = batches[1:]
 	}
-	if !storage.Continues(end, batches[0]) {
-		return fmt.Errorf("%w: it ends at offset %d instead of %d", ErrMisplaced, end, batches[0].BaseOffset())
-	}
-	return p.appendImported(ctx, batches, role.Epoch)
-}
-
-// appendImported appends the batches like produced ones, so the log assigns their offsets. They are the
-// intended ones unless a batch is rejected or a producer writes at the same time.
-func (p *Partition) appendImported(ctx context.Context, batches []batch.Batch, epoch model.Epoch) error {
-	finished := make(chan error, 1)
-	last := NewWrite(func(w *Write) { finished <- w.Err })
-	last.p = p
-	last.Acks = AcksAll
-	p.outcomes.start(last)
-	if err := p.Topic.Settings().readOnly; err != nil { // again, now that the write is counted; see awaitQuiet
-		last.finish(err)
+	copied, err := p.appendCopied(role.Epoch, batches, func() error { return p.Topic.Settings().readOnly })
+	p.isrs.b.FlushJournals()
+	if err != nil {
 		return err
 	}
-	appends := make([]*storage.Append, len(batches))
-	intended := make([]model.Offset, len(batches))
-	end := p.Log().EndOffset()
-	for i, b := range batches {
-		appends[i] = &last.Append
-		if i < len(batches)-1 {
-			appends[i] = &storage.Append{}
-		}
-		appends[i].Batch = b
-		appends[i].Epoch = epoch
-		appends[i].Leap = storage.IsLeap(end, b.BaseOffset())
-		intended[i] = b.BaseOffset()
-		end = b.NextOffset()
-	}
-	p.Log().AppendAll(appends...)
-	var err error
 	select {
-	case err = <-finished:
+	case err = <-copied.Committed:
+		return err
 	case <-ctx.Done():
-		last.Abandon(ErrTimeout)
-		err = <-finished
+		copied.last.Abandon(ErrTimeout)
+		return <-copied.Committed
 	}
-	for i, a := range appends {
-		if a.Base != model.NoOffset && a.Base != intended[i] && a.Err == nil {
-			return fmt.Errorf("%w: the batch of offset %d was written at %d", ErrMisplaced, intended[i], a.Base)
-		}
-		if a.Err != nil {
-			return a.Err
-		}
-	}
-	return err
 }
 
 // ImportEnd returns the offset at which an interrupted import continues, and the header of the batch before it, or nil

@@ -52,6 +52,10 @@ type Append struct {
 	// Leap means that a leader keeps the batch's base offset, if that is beyond the log end offset (leap.go).
 	Leap bool
 
+	// Copied means that a leader appends a batch which another log has accepted, so neither its size nor its
+	// producer is checked. It must continue the log at its own base offset (see Continues), and needs Leap.
+	Copied bool
+
 	// FetchOffset is the offset at which a follower fetched the batch. If the log has since been
 	// truncated below that offset, the append fails with ErrFenced, because the batch would leave a
 	// gap.
@@ -124,8 +128,8 @@ type writer struct {
 // goroutine may also write batches that other callers have queued.
 func (l *Log) Append(a *Append) { l.push(a, a) }
 
-// AppendAll appends several batches so that they can share one write. Replicated batches are
-// consecutive: if one is rejected, so are the rest, because the log would otherwise have an
+// AppendAll appends several batches so that they can share one write. Replicated and copied batches
+// are consecutive: if one is rejected, so are the rest, because the log would otherwise have an
 // undetected gap. The caller owns all of them again when the last one is done.
 func (l *Log) AppendAll(as ...*Append) {
 	if len(as) == 0 {
@@ -287,6 +291,8 @@ func (l *Log) check(a *Append) error {
 			return fmt.Errorf("%w: batch base offset is %d, log end offset is %d", ErrOffset, base, l.writer.next)
 		}
 		return nil // a follower accepts any batch size from its leader, regardless of segment.bytes
+	case a.Copied:
+		return l.checkCopied(a)
 	case size > int64(l.cfg.SegmentBytes):
 		return fmt.Errorf("%w: %d bytes, segment.bytes is %d", ErrTooLarge, size, l.cfg.SegmentBytes)
 	case a.Epoch != l.leader:
@@ -297,11 +303,25 @@ func (l *Log) check(a *Append) error {
 	return nil
 }
 
+// checkCopied is the part of check for a copied batch.
+func (l *Log) checkCopied(a *Append) error {
+	switch {
+	case a.prev != nil && a.prev.Err != nil:
+		return a.prev.Err
+	case a.Epoch != l.leader:
+		return fmt.Errorf("%w: copied in epoch %d, current leader epoch is %d", ErrFenced, a.Epoch, l.leader)
+	case !Continues(l.writer.next, a.Batch):
+		return fmt.Errorf("%w: batch base offset is %d, log end offset is %d",
+			ErrOffset, a.Batch.BaseOffset(), l.writer.next)
+	}
+	return nil
+}
+
 // checkProducer validates an append against the producer state. The check does not need offsets,
 // which a leader assigns later.
 func (l *Log) checkProducer(a *Append) error {
 	b := a.Batch
-	if l.noProducers || b.Producer().ID < 0 || a.Replica {
+	if l.noProducers || b.Producer().ID < 0 || a.Replica || a.Copied {
 		return nil
 	}
 	if !b.Control() {
@@ -449,8 +469,11 @@ func (l *Log) write() error {
 // vital reports whether the pending write may use the disk reserve because consumers depend on it:
 // it holds coordinator state (group membership and offset commits), transaction markers, or batches
 // that the leader has already accepted. Writes to a future replica, which has no Notify, are not
-// vital.
+// vital, and neither are copied batches, which their source keeps.
 func (l *Log) vital() bool {
+	if l.writer.staged[0].Copied {
+		return false
+	}
 	return model.InternalTopic(l.tp.Topic) || l.notify != nil && l.writer.staged[0].Replica ||
 		!slices.ContainsFunc(l.writer.vecs, func(b []byte) bool { return !batch.Batch(b).Control() })
 }
