@@ -14,6 +14,7 @@
 //   - [Topic.Fetch] fetches once at any offset, with retries.
 //   - [Cluster.Fetch] is one attempt with one leader, for a caller that schedules its own requests.
 //     It takes the leaders from a [Metadata], and keeps a [Cursor] for each partition.
+//   - A [Session] is the same for many partitions that are mostly idle.
 //
 // For example, to keep a compacted topic in memory:
 //
@@ -53,7 +54,7 @@
 // # Concurrency
 //
 // Cluster, Metadata and Topic are safe for concurrent use. A Cursor is a value that may be copied.
-// A Reader and a Decoder belong to one goroutine. A broker responds to the Fetch requests of one
+// A Reader, a Session and a Decoder belong to one goroutine. A broker responds to the Fetch requests of one
 // franz-go client in order, so readers that wait for new records should each have their own client.
 // That client may be used for other kinds of requests. Idle readers can share one through a [Watcher].
 package fetch

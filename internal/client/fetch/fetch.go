@@ -141,6 +141,17 @@ func newResult(req Request) Result {
 	}
 }
 
+// newResults returns a result for each request, and pointers to them.
+func newResults(requests []Request) (results []Result, all []*Result) {
+	results = make([]Result, len(requests))
+	all = make([]*Result, len(requests))
+	for i, req := range requests {
+		results[i] = newResult(req)
+		all[i] = &results[i]
+	}
+	return results, all
+}
+
 // Next returns the offset at which to continue.
 func (r *Result) Next() int64 { return r.Cursor.offset }
 
@@ -159,18 +170,13 @@ func (r *Result) End(isolation Isolation) int64 {
 // request, in order. The leader fills its response in that order too, so a caller must vary it to be
 // fair. After a retriable error, the caller refreshes its metadata and waits before the next attempt.
 func (c Cluster) Fetch(ctx context.Context, leader int32, requests []Request, opts Options) []Result {
-	results := make([]Result, len(requests))
-	all := make([]*Result, len(requests))
-	for i, req := range requests {
-		results[i] = newResult(req)
-		all[i] = &results[i]
-	}
+	results, all := newResults(requests)
 	if leader < 0 {
 		fail(all, kerr.LeaderNotAvailable)
 		return results
 	}
 	broker := c.Broker(leader)
-	validate(ctx, broker, filter(all, func(r *Result) bool { return r.Cursor.needsValidation(r.leaderEpoch) }))
+	validate(ctx, broker, filter(all, (*Result).needsValidation))
 	fetchValidated(ctx, broker, filter(all, func(r *Result) bool { return r.Err == nil }), &opts)
 	for _, r := range all {
 		if errors.Is(r.Err, kerr.OffsetOutOfRange) {
@@ -194,11 +200,12 @@ func fetchValidated(ctx context.Context, broker kmsg.Requestor, results []*Resul
 		return
 	}
 	pending := byPartition(results)
+	names := topicNames(results)
 	var unusable []*Result // those with bytes, but without a batch that they can use
 	for _, t := range resp.Topics {
 		name := t.Topic
 		if name == "" { // from version 13 on, a response has only the ID
-			name = topicName(results, t.TopicID)
+			name = names[t.TopicID]
 		}
 		for i := range t.Partitions {
 			r := pending.take(name, t.Partitions[i].Partition)
@@ -288,13 +295,12 @@ func fail(results []*Result, err error) {
 	}
 }
 
-func topicName(results []*Result, id [16]byte) string {
+func topicNames(results []*Result) map[[16]byte]string {
+	names := map[[16]byte]string{}
 	for _, r := range results {
-		if r.Cursor.TopicID == id {
-			return r.Cursor.Topic
-		}
+		names[r.Cursor.TopicID] = r.Cursor.Topic
 	}
-	return ""
+	return names
 }
 
 // pendingResults are the results that a response has not covered yet.

@@ -29,6 +29,51 @@ func (c Cluster) ListOffset(ctx context.Context, leader Leader, query OffsetQuer
 	return listOffset(ctx, c.Broker(leader.ID), leader.Epoch, query)
 }
 
+// ListStarts makes one attempt to list the log start offsets of partitions of one leader, with one request. A result
+// has only LogStart or an error.
+func (c Cluster) ListStarts(ctx context.Context, leader int32, requests []Request) []Result {
+	results, all := newResults(requests)
+	if len(all) == 0 {
+		return nil
+	}
+	resp, err := send[*kmsg.ListOffsetsResponse](ctx, c.Broker(leader), newStartsRequest(all))
+	if err != nil {
+		fail(all, err)
+		return results
+	}
+	pending := byPartition(all)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if r := pending.take(t.Topic, p.Partition); r != nil {
+				r.LogStart = p.Offset
+				r.Err = kerr.ErrorForCode(p.ErrorCode)
+			}
+		}
+	}
+	pending.fail(&RequestError{Key: kmsg.ListOffsets, Err: errNotInResponse})
+	return results
+}
+
+func newStartsRequest(results []*Result) *kmsg.ListOffsetsRequest {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.ReplicaID = consumerReplicaID
+	indexes := map[string]int{}
+	for _, r := range results {
+		i, listed := indexes[r.Cursor.Topic]
+		if !listed {
+			i = len(req.Topics)
+			indexes[r.Cursor.Topic] = i
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Cursor.Topic})
+		}
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition = r.Cursor.Partition
+		p.CurrentLeaderEpoch = r.leaderEpoch
+		p.Timestamp = Earliest
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
+	}
+	return req
+}
+
 func listOffset(ctx context.Context, broker kmsg.Requestor, leaderEpoch int32, query OffsetQuery) (int64, error) {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition = query.Partition

@@ -26,6 +26,15 @@ func (c Cluster) Validate(ctx context.Context, leader Leader, cursor Cursor) (Cu
 	return r.Cursor, r.Err
 }
 
+// ValidateAll is Validate for partitions of one leader, with one request. A result has only a cursor and an error.
+func (c Cluster) ValidateAll(ctx context.Context, leader int32, requests []Request) []Result {
+	results, all := newResults(requests)
+	validate(ctx, c.Broker(leader), filter(all, (*Result).needsValidation))
+	return results
+}
+
+func (r *Result) needsValidation() bool { return r.Cursor.needsValidation(r.leaderEpoch) }
+
 // validate checks that the leader has the records before each cursor (KIP-320), and sets the error
 // of each result for which it does not confirm that.
 func validate(ctx context.Context, broker kmsg.Requestor, results []*Result) {
