@@ -215,7 +215,12 @@ func (m *mirrorChange) adopt() *apiError {
 		case mirror.OfTopic(m.env.Image, id).State != mirror.ReadOnly:
 			return reject(kerr.InvalidRequest, "topic %q cannot become a mirror, because it is not read-only", t.Name)
 		}
-		m.edit.SetTopic(id, mirror.Topic{State: mirror.Mirroring, Standby: m.Standby, Since: m.env.Now.UTC()})
+		m.edit.SetTopic(id, mirror.Topic{
+			State:   mirror.Mirroring,
+			Standby: m.Standby,
+			Adopted: true,
+			Since:   m.env.Now.UTC(),
+		})
 		for index := range t.Partitions() { // a mirror must not be sealed
 			partition := model.TopicIDPartition{ID: id, Partition: index}
 			m.edit.SetPartition(partition, mirror.Partition{Rewind: m.edit.Partition(partition).Rewind})

@@ -80,6 +80,8 @@ type Topic struct {
 	Standby string `json:"standby,omitempty"` // empty for a promoted topic whose standby has been removed
 	// OwnID means that the topic's ID is not that of the source, which had no topic IDs.
 	OwnID bool `json:"own_id,omitempty"`
+	// Adopted means that the topic had records before it became a mirror.
+	Adopted bool `json:"adopted,omitempty"`
 	// Since is when the topic got its state.
 	Since time.Time `json:"since"`
 	// Failover means that a promoted topic has not waited for the source.
