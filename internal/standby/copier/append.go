@@ -1,0 +1,257 @@
+package copier
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/storage/producer"
+)
+
+// copy appends the part of a result that is beyond the end of the log. The source had its state at the given time or
+// later.
+func (n *lane) copy(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch, asked time.Time) error {
+	if p.progress.isAtEnd {
+		seen := p.read()
+		p.progress.fresh = freshness{since: seen.lastSeen()}
+	}
+	next, err := n.plan(ctx, p, r, batches)
+	if err != nil {
+		return err
+	}
+	if next.hasHoles {
+		retention := time.Duration(min(
+			p.local.Topic.Settings().DeleteRetentionMs, math.MaxInt64/int64(time.Millisecond),
+		))
+		if mayCompact(p.local) && p.progress.fresh.mayMiss(retention*time.Millisecond, asked) {
+			return newStop(mirror.Compacted, "the copy was behind for longer than delete.retention.ms, and the source "+
+				"has compacted its log after offset %d, so it may have removed tombstones or markers", p.end)
+		}
+		p.invalidateBelow(r.HighWatermark)
+	}
+	p.publish(func(s *status) { s.cursor = r.Cursor }) // before the high watermark can pass the old one
+	if err := n.write(p, next); err != nil {
+		return err
+	}
+	p.cursor = r.Cursor
+	p.publish(func(s *status) { s.validated = true })
+	p.noteProgress(r, asked)
+	if err := n.raiseStart(ctx, p); err != nil {
+		return err
+	}
+	return p.checkOpenTxn(r)
+}
+
+func (p *partition) invalidateBelow(end int64) {
+	p.publish(func(s *status) { s.validFrom = max(s.validFrom, model.Offset(end)) })
+}
+
+// plan returns the batches that take the log to the end of a result.
+func (n *lane) plan(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch) (*plan, error) {
+	next := &plan{end: p.end, gaps: p.progress.gaps, ownTxns: p.ownTxns()}
+	if r.Next() <= int64(p.end) {
+		return next, nil
+	}
+	if r.HighWatermark >= gap.MinSize && (r.Compacted || r.From > int64(p.end)) {
+		if err := n.copyGaps(ctx, p, r); err != nil {
+			return nil, err
+		}
+		next.gaps = p.progress.gaps
+		holeEnd := model.Offset(r.Next())
+		if len(batches) > 0 {
+			holeEnd = batches[0].BaseOffset()
+		}
+		if err := n.addHiddenMarkers(ctx, p, next, holeEnd); err != nil {
+			return nil, err
+		}
+	}
+	for _, b := range batches {
+		if err := next.add(n.link.cfg.Codecs, b); err != nil {
+			return nil, err
+		}
+	}
+	next.fill(model.Offset(r.Next()))
+	return next, nil
+}
+
+func (n *lane) write(p *partition, next *plan) error {
+	if len(next.batches) == 0 {
+		return nil
+	}
+	copied, err := p.local.Copy(p.epoch, next.batches)
+	if err != nil {
+		if p.local.Log().EndOffset() != p.end {
+			p.uncheck()
+		}
+		return paused(err)
+	}
+	p.end = next.end
+	p.progress.committed = copied.Committed
+	size := 0
+	for _, b := range next.batches {
+		size += len(b)
+	}
+	n.link.copiedBytes.Add(float64(size))
+	return nil
+}
+
+// paused returns the problem of a partition that accepts no batches now.
+func paused(err error) error { return fmt.Errorf("the copy is paused: %w", err) }
+
+func (p *partition) noteProgress(r *fetch.Result, asked time.Time) {
+	g := &p.progress
+	if g.isNew {
+		// The first batch may begin before the source's log start, so this one can only follow when it has that batch.
+		g.start = model.Offset(r.From)
+		g.isNew = false
+	}
+	if g.fresh.since.IsZero() {
+		g.fresh = freshness{since: asked, isFirstCopy: true}
+	}
+	g.isAtEnd = r.Next() >= r.HighWatermark
+	g.behind++
+	if g.isAtEnd {
+		g.fresh = freshness{since: asked}
+		g.behind = 0
+	}
+}
+
+// raiseStart hides what a new log has below the source's start, once that is committed. Later, checkpoints move it.
+func (n *lane) raiseStart(ctx context.Context, p *partition) error {
+	start := p.progress.start
+	if start > p.local.StartOffset() {
+		if p.local.High() < start {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		if err := n.link.cfg.Broker.RaiseMirrorStart(ctx, p.local, start); err != nil {
+			return fmt.Errorf("cannot raise the log start offset to %d: %w", start, err)
+		}
+	}
+	p.progress.start = 0
+	return nil
+}
+
+// checkOpenTxn stops a copy that lacks the marker of a transaction. That takes two responses, because a broker does not
+// read the offsets of one at the same instant.
+func (p *partition) checkOpenTxn(r *fetch.Result) error {
+	start, isOpen := p.local.Log().UnstableOffset()
+	switch {
+	case !isOpen || !hasEnded(start, r):
+		p.progress.endedTxn = model.NoOffset
+	case p.progress.endedTxn == start:
+		return missingMarker(start)
+	default:
+		p.progress.endedTxn = start
+	}
+	return nil
+}
+
+func missingMarker(txnStart model.Offset) *verdict {
+	return newStop(mirror.Compacted,
+		"the source has ended the transaction that began at offset %d, but no longer shows how", txnStart)
+}
+
+// isSettled reports whether the partition needs no further response until the source has more records.
+func (p *partition) isSettled() bool {
+	return p.phase == copying && p.progress.start == 0 && p.progress.endedTxn == model.NoOffset
+}
+
+func (p *partition) openTxns() []producer.Info {
+	return slices.DeleteFunc(p.local.Log().Producers(), func(i producer.Info) bool {
+		return i.TxnStart == model.NoOffset
+	})
+}
+
+// ownTxns returns the ownTxns of a plan.
+func (p *partition) ownTxns() map[int64]int64 {
+	if !p.progress.hasOwnTxns {
+		return nil
+	}
+	own := map[int64]int64{}
+	for _, txn := range p.openTxns() {
+		if id := txn.Producer.ID; id != mirror.CopiedProducerID(id) {
+			own[mirror.CopiedProducerID(id)] = id
+		}
+	}
+	p.progress.hasOwnTxns = len(own) > 0
+	return own
+}
+
+// copyGaps stores the source's gaps that a result enters. One that the log has not reached must not be stored, because
+// a promotion would continue after it.
+func (n *lane) copyGaps(ctx context.Context, p *partition, r *fetch.Result) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	g := &p.progress
+	if g.sourceGapsEnd < r.Next() {
+		all, err := fetch.Gaps(ctx, n.source.Broker(n.broker), p.local.Topic.Name)
+		if err != nil {
+			return err
+		}
+		g.sourceGaps = all.Of(p.local.Topic.Name, p.local.Index)
+		g.sourceGapsEnd = r.HighWatermark
+	}
+	entered := slices.DeleteFunc(slices.Clone(g.sourceGaps), func(s gap.Range) bool { return s.First >= r.Next() })
+	if len(entered) == 0 || slices.Equal(entered, g.gaps) {
+		return nil
+	}
+	stored := mirror.PartitionGaps{TopicIDPartition: p.local.ID()}
+	for _, s := range entered {
+		stored.Gaps = append(stored.Gaps, mirror.Range{First: model.Offset(s.First), End: model.Offset(s.End)})
+	}
+	change := mirror.Change{Standby: n.link.standby.Name, Gaps: []mirror.PartitionGaps{stored}}
+	if err := n.link.cfg.Broker.ChangeMirror(ctx, change); err != nil {
+		return fmt.Errorf("cannot store the gaps of the source: %w", err)
+	}
+	g.gaps = entered
+	return nil
+}
+
+// addHiddenMarkers ends the open transactions if the source has skipped the rest of a gap, from the end of the log to
+// holeEnd. A restore writes their markers at the start of its gap, where no consumer gets them.
+func (n *lane) addHiddenMarkers(ctx context.Context, p *partition, next *plan, holeEnd model.Offset) error {
+	gapEnd := model.Offset(next.gaps.Skip(int64(p.end)))
+	open := p.openTxns()
+	if holeEnd < gapEnd || gapEnd-p.end < model.Offset(len(open)) {
+		return nil
+	}
+	for _, txn := range open {
+		commit, err := outcomeOf(ctx, n.link.remoteLog(p), txn, p.end)
+		if err != nil {
+			return err
+		}
+		next.addMarker(batch.EndTxnMarker(txn.Producer, commit, max(txn.CoordinatorEpoch, 0), txn.LastTimestamp))
+	}
+	return nil
+}
+
+// outcomeOf reports whether the source has committed a transaction that is open at an offset.
+func outcomeOf(ctx context.Context, remote *remoteLog, txn producer.Info, openAt model.Offset) (bool, error) {
+	for from := txn.TxnStart; from < openAt; {
+		got, err := remote.read(ctx, from, fetch.Options{Isolation: fetch.ReadCommitted, KeepAborted: true})
+		if err != nil {
+			return false, err
+		}
+		for _, b := range got.kinds {
+			isDecided := b.Kind == fetch.Committed || b.Kind == fetch.Aborted
+			if isDecided && b.Next <= int64(openAt) &&
+				copiedProducer(b.Data) == mirror.CopiedProducerID(txn.Producer.ID) {
+				return b.Kind == fetch.Committed, nil
+			}
+		}
+		if got.next <= from {
+			return false, errLagging
+		}
+		from = got.next
+	}
+	return false, missingMarker(txn.TxnStart)
+}

@@ -1,0 +1,241 @@
+package copier
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// This file compares batches of a mirror with those of its source. It is pure.
+
+const maxDifferences = 20
+
+// A digest stands for a key, or for all of a record that a consumer can see.
+type digest = [sha256.Size]byte
+
+// A comparison collects the results of comparing consecutive ranges of offsets.
+type comparison struct {
+	codecs *batch.Codecs
+	// gaps are left out, because a consumer sees nothing in them.
+	gaps gap.List
+	// mayCompact means that a side may lack a record that compaction can remove.
+	mayCompact bool
+
+	standbyop.Verification
+	// hasCorrupt means that a difference is a corrupt batch of the mirror.
+	hasCorrupt bool
+	// agreed is the offset after the last equal record before the first difference, or 0.
+	agreed model.Offset
+	// unreplaced, if not nil, gets the records that one side lacks and that compaction removes only for a later one
+	// with their key, until such a one is seen.
+	unreplaced map[digest]standbyop.Difference
+}
+
+// An entry is a record in a comparison.
+type entry struct {
+	offset       model.Offset
+	key, content digest
+	isMarker     bool
+	hasKey       bool // a marker has none
+	// mayExpire means that compaction can remove the record without a later one: it is a tombstone, a marker, or
+	// possibly aborted.
+	mayExpire bool
+}
+
+// A side is what remains to be compared of one log: the entries of a batch, and the batches after it.
+type side struct {
+	entries []entry
+	batches []batch.Batch
+}
+
+// next returns a lower bound of the side's next offset, or else end.
+func (s *side) next(end model.Offset) model.Offset {
+	switch {
+	case len(s.entries) > 0:
+		return s.entries[0].offset
+	case len(s.batches) > 0:
+		return min(s.batches[0].BaseOffset(), end)
+	}
+	return end
+}
+
+// compare compares the offsets in [from, to). Each side must have all its batches of that range. Equal batches are not
+// decompressed.
+func (c *comparison) compare(ours, theirs []batch.Batch, from, to model.Offset) error {
+	local := &side{batches: ours}
+	remote := &side{batches: theirs}
+	for {
+		at := min(local.next(to), remote.next(to))
+		var err error
+		switch {
+		case at >= to:
+			return nil
+		case c.skipEqual(local, remote, from, to):
+		case len(local.entries) == 0 && local.next(to) == at:
+			err = c.expand(local, from, to)
+		case len(remote.entries) == 0 && remote.next(to) == at:
+			err = c.expand(remote, from, to)
+		default:
+			c.compareEntries(local, remote, at, to)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// skipEqual passes the next batch of both sides if they are equal, and within the range.
+func (c *comparison) skipEqual(local, remote *side, from, to model.Offset) bool {
+	if len(local.entries)+len(remote.entries) > 0 || len(local.batches) == 0 || len(remote.batches) == 0 {
+		return false
+	}
+	b := local.batches[0]
+	if b.BaseOffset() < from || b.NextOffset() > to || !sameBatch(b, remote.batches[0]) {
+		return false
+	}
+	if !b.Control() {
+		c.Records += int64(b.Count())
+	}
+	c.agree(b.NextOffset())
+	local.batches = local.batches[1:]
+	remote.batches = remote.batches[1:]
+	return true
+}
+
+// sameBatch reports whether two batches differ at most in what a copy changes.
+func sameBatch(a, b batch.Batch) bool {
+	return a.BaseOffset() == b.BaseOffset() && a.LastOffsetDelta() == b.LastOffsetDelta() && a.Count() == b.Count() &&
+		a.Attributes() == b.Attributes() && copiedProducer(a) == copiedProducer(b) &&
+		a.BaseTimestamp() == b.BaseTimestamp() && a.MaxTimestamp() == b.MaxTimestamp() &&
+		bytes.Equal(a.Body(), b.Body())
+}
+
+func copiedProducer(b batch.Batch) int64 { return mirror.CopiedProducerID(b.Producer().ID) }
+
+// expand replaces the next batch of a side with its entries.
+func (c *comparison) expand(s *side, from, to model.Offset) error {
+	b := s.batches[0]
+	s.batches = s.batches[1:]
+	if b.NextOffset() <= from || b.Count() == 0 {
+		return nil
+	}
+	var text []byte
+	for r, err := range c.codecs.Records(b, 0) {
+		if err != nil {
+			return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+		}
+		if r.Offset < from || r.Offset >= to || c.gaps.Count(int64(r.Offset), int64(r.Offset)+1) == 0 {
+			continue
+		}
+		text = appendContent(text[:0], b, r)
+		s.entries = append(s.entries, entry{
+			offset:    r.Offset,
+			key:       sha256.Sum256(r.Key),
+			content:   sha256.Sum256(text),
+			hasKey:    r.Key != nil && !b.Control(),
+			mayExpire: b.Transactional() || r.Key != nil && r.Value == nil,
+			isMarker:  b.Control(),
+		})
+	}
+	return nil
+}
+
+// appendContent appends an encoding that differs between any two records that a consumer can tell apart.
+func appendContent(dst []byte, b batch.Batch, r batch.Record) []byte {
+	field := func(value []byte) {
+		dst = fmt.Appendf(dst, "%t %d:", value == nil, len(value))
+		dst = append(dst, value...)
+	}
+	dst = fmt.Appendf(dst, "%d %t %t %d ", copiedProducer(b), b.Transactional(), b.Control(), r.Timestamp)
+	field(r.Key)
+	field(r.Value)
+	for _, h := range r.Headers {
+		field([]byte(h.Key))
+		field(h.Value)
+	}
+	return dst
+}
+
+// compareEntries compares an offset at which at least one side has its next entry.
+func (c *comparison) compareEntries(local, remote *side, at, to model.Offset) {
+	switch {
+	case local.next(to) != at:
+		c.lacks(remote.pop(), "the standby lacks the record")
+	case remote.next(to) != at:
+		c.lacks(local.pop(), "the source lacks the record")
+	default:
+		ours := local.pop()
+		if ours.content != remote.pop().content {
+			c.differ(standbyop.Difference{Offset: at, What: "the records differ"})
+			return
+		}
+		if !ours.isMarker {
+			c.Records++
+		}
+		c.agree(at + 1)
+	}
+}
+
+func (s *side) pop() entry {
+	e := s.entries[0]
+	s.entries = s.entries[1:]
+	return e
+}
+
+// lacks notes a record that only one side has.
+func (c *comparison) lacks(e entry, what string) {
+	difference := standbyop.Difference{Offset: e.offset, What: what}
+	if !c.mayCompact || !e.hasKey && !e.mayExpire {
+		c.differ(difference)
+		return
+	}
+	c.Compacted++
+	if c.unreplaced == nil {
+		return
+	}
+	if e.hasKey {
+		delete(c.unreplaced, e.key)
+	}
+	if !e.mayExpire {
+		difference.What += ", and no later one has its key"
+		c.unreplaced[e.key] = difference
+	}
+}
+
+// replace takes the records that later batches replace from unreplaced.
+func (c *comparison) replace(batches []batch.Batch) error {
+	for _, b := range batches {
+		if b.Control() || b.Count() == 0 {
+			continue
+		}
+		for r, err := range c.codecs.Records(b, 0) {
+			if err != nil {
+				return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+			}
+			key := sha256.Sum256(r.Key)
+			if earlier, found := c.unreplaced[key]; found && earlier.Offset < r.Offset {
+				delete(c.unreplaced, key)
+			}
+		}
+	}
+	return nil
+}
+
+func (c *comparison) agree(next model.Offset) {
+	if c.Different == 0 {
+		c.agreed = next
+	}
+}
+
+func (c *comparison) differ(d standbyop.Difference) {
+	c.Different++
+	if len(c.Differences) < maxDifferences {
+		c.Differences = append(c.Differences, d)
+	}
+}

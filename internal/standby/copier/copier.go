@@ -1,0 +1,199 @@
+// Package copier copies partitions of a standby's source into the mirror partitions that this broker leads.
+//
+// It is a consumer of the source and an ordinary leader at home. Each standby has a link to its source. A link has two
+// lanes to each source broker, and each lane has a goroutine and a connection. A partition belongs to one goroutine at
+// a time:
+//
+//	         its leader is known               it has caught up
+//	 parked ─────────────────────▶ backlog lane ────────────────▶ tail lane (a fetch session)
+//	(link)  ◀─────────────────────              ◀────────────────
+//	         an error, in any lane               it falls behind
+//
+// In each local leader epoch, and whenever the source seems to lack records, the backlog lane first compares the end of
+// the log with the source. The copier keeps no state of its own: what it cannot repair becomes a mirror.Stop in the
+// metadata. It discards a log only after the source has deleted all its offsets, and later ones.
+package copier
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/sys/metric"
+)
+
+// A replica starts to lead some time after the metadata has changed, and nothing announces that.
+const (
+	awaitLeadInterval = 100 * time.Millisecond
+	reconcileInterval = 5 * time.Second
+)
+
+// Config has what a Copier needs.
+type Config struct {
+	Broker  *broker.Broker
+	Codecs  *batch.Codecs
+	Metrics *metric.Registry
+	Log     *slog.Logger
+	// Connect returns a new client of a standby's source, with further options.
+	Connect func(mirror.Standby, ...kgo.Opt) (*kgo.Client, error)
+	// Saved returns the source's position in the last checkpoint.
+	Saved func(standby string, id model.TopicIDPartition) (fetch.Position, bool)
+}
+
+// Copier copies the mirror partitions that a broker leads. Its methods are safe for concurrent use.
+type Copier struct {
+	cfg     Config
+	changed signal
+	copied  *prometheus.CounterVec
+	// busyLanes counts the lanes of each kind that have partitions, and so share its byte budget.
+	busyLanes [laneKinds]atomic.Int32
+
+	mu    sync.Mutex
+	links map[string]*link // by the name of the standby; only Run changes it
+}
+
+// New returns a copier that does nothing until Run is called.
+func New(cfg Config) *Copier {
+	return &Copier{
+		cfg:     cfg,
+		changed: newSignal(),
+		copied: cfg.Metrics.Counter("ottla_standby_copied_bytes_total",
+			"Bytes of record batches that this broker has copied from the source of a standby.", "standby"),
+		links: map[string]*link{},
+	}
+}
+
+// MetadataChanged makes Run look at the broker's image. It does not block.
+func (c *Copier) MetadataChanged() { c.changed.raise() }
+
+// Run copies until ctx ends, and returns when all its goroutines have.
+func (c *Copier) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	pause := awaitLeadInterval
+	for ctx.Err() == nil {
+		led, isComplete := c.ledPartitions()
+		c.reconcile(ctx, led, &running)
+		if isComplete {
+			c.changed.await(ctx, reconcileInterval)
+			pause = awaitLeadInterval
+		} else {
+			c.changed.await(ctx, pause)
+			pause = min(pause+pause/4, time.Second) // a replica may stay offline
+		}
+	}
+}
+
+// A lead is a mirror partition that this broker leads, as the metadata has it.
+type lead struct {
+	local  *broker.Partition
+	epoch  model.Epoch
+	topic  mirror.Topic
+	stored mirror.Partition
+}
+
+// ledPartitions returns the leads by standby. isComplete is false if the metadata has more, which are not ready yet.
+func (c *Copier) ledPartitions() (led map[string][]lead, isComplete bool) {
+	b := c.cfg.Broker
+	img := b.Image()
+	led = map[string][]lead{}
+	isComplete = true
+	topics := map[model.UUID]mirror.Topic{}
+	for id, described := range img.PartitionsOn(b.NodeID()) {
+		topic, known := topics[id.ID]
+		if !known {
+			topic = mirror.OfTopic(img, id.ID)
+			topics[id.ID] = topic
+		}
+		if topic.State != mirror.Mirroring || described.Leader != b.NodeID() {
+			continue
+		}
+		local := c.leading(id, described)
+		if local == nil {
+			isComplete = false
+			continue
+		}
+		l := lead{local: local, epoch: described.LeaderEpoch, topic: topic, stored: mirror.OfPartition(img, id)}
+		led[topic.Standby] = append(led[topic.Standby], l)
+	}
+	return led, isComplete
+}
+
+// leading returns the replica of a partition if it leads in the described epoch, or else nil.
+func (c *Copier) leading(id model.TopicIDPartition, described *image.Partition) *broker.Partition {
+	topic := c.cfg.Broker.TopicByID(id.ID)
+	if topic == nil {
+		return nil
+	}
+	local := topic.Partition(id.Partition)
+	if local == nil {
+		return nil
+	}
+	if _, err := local.Lead(described.LeaderEpoch); err != nil {
+		return nil
+	}
+	return local
+}
+
+// reconcile gives each standby with leads a link that has them.
+func (c *Copier) reconcile(ctx context.Context, led map[string][]lead, running *sync.WaitGroup) {
+	img := c.cfg.Broker.Image()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, l := range c.links {
+		now, _ := mirror.Find(img, name)
+		isSameSource := now.SourceID == l.standby.SourceID && maps.Equal(now.Client, l.standby.Client)
+		if len(led[name]) == 0 || !isSameSource {
+			l.cancel()
+			delete(c.links, name)
+		}
+	}
+	for name, leads := range led {
+		standby, found := mirror.Find(img, name)
+		if !found {
+			continue
+		}
+		if c.links[name] == nil {
+			linkCtx, cancel := context.WithCancel(ctx)
+			l := newLink(c, standby, cancel)
+			c.links[name] = l
+			running.Go(func() { l.run(linkCtx) })
+		}
+		c.links[name].setLeads(leads)
+	}
+}
+
+// A signal wakes one goroutine.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) raise() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// await waits until the signal has been raised, for at most limit.
+func (s signal) await(ctx context.Context, limit time.Duration) {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-s:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,334 @@
+package copier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	// refreshInterval is how often all leaders are looked up. A former one may go on responding without an error.
+	refreshInterval = 10 * time.Second
+	// At most maxSearches partitions look for the Agreed of their stops at a time, each for at most searchTime.
+	maxSearches = 8
+	searchTime  = 20 * time.Second
+	// maxVerdicts limits the size of a change.
+	maxVerdicts = 200
+)
+
+// A link copies the partitions of one standby. Its goroutine finds the leaders of the parked ones, and stores verdicts.
+type link struct {
+	*Copier
+
+	standby     mirror.Standby
+	cancel      context.CancelFunc
+	wake        signal
+	copiedBytes prometheus.Counter
+	searches    chan struct{} // has an element for each
+	running     sync.WaitGroup
+	// sources has a client for each kind of lane, and then one for all else. They are set before any lane starts.
+	sources [laneKinds + 1]*source
+
+	mu     sync.Mutex
+	parts  map[model.TopicIDPartition]*partition
+	parked []*partition
+	lanes  map[laneID]*lane
+}
+
+type laneID struct {
+	broker int32
+	kind   laneKind
+}
+
+func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link {
+	return &link{
+		Copier:      c,
+		standby:     standby,
+		cancel:      cancel,
+		wake:        newSignal(),
+		copiedBytes: c.copied.WithLabelValues(standby.Name),
+		searches:    make(chan struct{}, maxSearches),
+		lanes:       map[laneID]*lane{},
+	}
+}
+
+// setLeads starts and ends copies, so that there is one for each lead that is not stopped.
+func (l *link) setLeads(leads []lead) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	old := l.parts
+	l.parts = make(map[model.TopicIDPartition]*partition, len(leads))
+	for _, now := range leads {
+		id := now.local.ID()
+		p := old[id]
+		if p != nil && p.local == now.local && p.epoch == now.epoch &&
+			(p.stored.Stop == nil) == (now.stored.Stop == nil) {
+			l.parts[id] = p
+			delete(old, id)
+			continue
+		}
+		p = newPartition(now)
+		l.parts[id] = p
+		if now.stored.Stop != nil {
+			p.status.problem = (&verdict{stop: now.stored.Stop}).Error()
+			continue
+		}
+		l.parked = append(l.parked, p)
+		l.wake.raise()
+	}
+	for _, p := range old {
+		p.isRetired.Store(true)
+	}
+	if len(old) > 0 {
+		l.sweepLocked()
+	}
+}
+
+func (l *link) sweepLocked() {
+	for _, n := range l.lanes {
+		n.mustSweep.Store(true)
+	}
+}
+
+func (l *link) all() []*partition {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Collect(maps.Values(l.parts))
+}
+
+// park hands partitions over to the link's goroutine.
+func (l *link) park(parts ...*partition) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.parked = append(l.parked, parts...)
+	l.wake.raise()
+}
+
+// lane returns a lane, which it starts if necessary.
+func (l *link) lane(ctx context.Context, broker int32, kind laneKind) *lane {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	id := laneID{broker: broker, kind: kind}
+	if l.lanes[id] != nil {
+		return l.lanes[id]
+	}
+	n := &lane{
+		link:       l,
+		source:     l.sources[kind],
+		broker:     broker,
+		kind:       kind,
+		wake:       newSignal(),
+		parts:      map[model.TopicPartition]*partition{},
+		fetchBytes: readBytes,
+	}
+	if kind == tail {
+		n.session = n.source.NewSession(broker)
+	}
+	l.lanes[id] = n
+	l.running.Go(func() { n.run(ctx) })
+	return n
+}
+
+// remoteLog returns a reader of the source's side of a partition that the caller owns.
+func (l *link) remoteLog(p *partition) *remoteLog {
+	return &remoteLog{source: l.sources[laneKinds], codecs: l.cfg.Codecs, name: p.local.Name(), route: p.via}
+}
+
+func (l *link) run(ctx context.Context) {
+	defer l.close()
+	refreshAt := time.Now().Add(refreshInterval)
+	for ctx.Err() == nil {
+		now := time.Now()
+		due, next := l.takeDue(now)
+		due = l.pauseUnwritable(l.storeVerdicts(ctx, due))
+		if !now.Before(refreshAt) {
+			l.assign(ctx, due, l.all())
+			refreshAt = now.Add(refreshInterval)
+		} else if len(due) > 0 {
+			l.assign(ctx, due, due)
+		}
+		_ = retry.Sleep(ctx, minPause) // so that partitions that fail together are retried together
+		l.wake.await(ctx, min(time.Until(next), time.Until(refreshAt)))
+	}
+}
+
+// connectAll creates the clients that do not exist yet.
+func (l *link) connectAll() (err error) {
+	for i := 0; i < len(l.sources) && err == nil; i++ {
+		if l.sources[i] == nil {
+			l.sources[i], err = l.connect(l.standby)
+		}
+	}
+	return err
+}
+
+func (l *link) close() {
+	l.running.Wait()
+	for _, s := range l.sources {
+		if s != nil {
+			s.client.Close()
+		}
+	}
+}
+
+// takeDue returns the parked partitions whose pause has ended, and when that of the next one does.
+func (l *link) takeDue(now time.Time) (due []*partition, next time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	next = now.Add(refreshInterval)
+	l.parked = slices.DeleteFunc(l.parked, func(p *partition) bool {
+		switch {
+		case p.isRetired.Load():
+		case p.retryAt.After(now):
+			if p.retryAt.Before(next) {
+				next = p.retryAt
+			}
+			return false
+		default:
+			due = append(due, p)
+		}
+		return true
+	})
+	return due, next
+}
+
+func (l *link) fail(p *partition, err error) {
+	p.fail(err, time.Now())
+	l.park(p)
+}
+
+// pauseUnwritable parks the partitions that could not store what is fetched for them, and returns the others.
+func (l *link) pauseUnwritable(due []*partition) []*partition {
+	return slices.DeleteFunc(due, func(p *partition) bool {
+		err := p.local.CanCopy(p.epoch)
+		if err == nil && p.failures > 0 && p.progress.committed != nil && p.local.High() < p.end {
+			err = errUncommitted
+		}
+		if err != nil {
+			l.fail(p, paused(err))
+		}
+		return err != nil
+	})
+}
+
+// assign updates the routes of some partitions, which include the due ones. It gives those to their lanes, and recalls
+// the others if their routes have changed.
+func (l *link) assign(ctx context.Context, due, parts []*partition) {
+	found, lookUpErr := l.lookUp(ctx, parts)
+	now := time.Now()
+	failed := map[*partition]error{}
+	hasRecalled := false
+	for _, p := range parts {
+		before := p.route
+		s := sighting{err: lookUpErr}
+		if lookUpErr == nil {
+			s = found.of(p.local.Name())
+		}
+		cause, err := p.route.update(s, now)
+		if cause != "" {
+			err = newStop(cause, "%v", err)
+		}
+		failed[p] = err
+		// A lane's broker may still respond while the one that was asked does not.
+		isUnreachable := lookUpErr != nil && !errors.Is(lookUpErr, errOtherCluster)
+		if err != nil && !isUnreachable || p.route.leader != before.leader {
+			p.isRecalled.Store(true)
+			hasRecalled = true
+		}
+	}
+	for _, p := range due {
+		if err, isListed := failed[p]; err != nil {
+			l.fail(p, err)
+		} else if isListed { // otherwise it has been retired
+			p.via = p.route
+			p.isRecalled.Store(false)
+			l.lane(ctx, p.via.leader.ID, backlog).add(p)
+		}
+	}
+	if hasRecalled {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.sweepLocked()
+	}
+}
+
+func (l *link) lookUp(ctx context.Context, parts []*partition) (sightings, error) {
+	if err := l.connectAll(); err != nil {
+		return sightings{}, err
+	}
+	topics := map[string]bool{}
+	for _, p := range parts {
+		topics[p.local.Topic.Name] = true
+	}
+	s := l.sources[laneKinds]
+	resp, err := s.describe(ctx, s.Any, slices.Sorted(maps.Keys(topics))...)
+	if err != nil {
+		return sightings{}, err
+	}
+	return newSightings(resp), nil
+}
+
+// storeVerdicts has the controller store the verdicts of partitions, and returns those that have none.
+func (l *link) storeVerdicts(ctx context.Context, due []*partition) (others []*partition) {
+	var judged []*partition
+	for _, p := range due {
+		switch {
+		case p.verdict == nil:
+			others = append(others, p)
+		case p.verdict.searchBelow > 0:
+			l.running.Go(func() { l.search(ctx, p) })
+		default:
+			judged = append(judged, p)
+		}
+	}
+	for parts := range slices.Chunk(judged, maxVerdicts) {
+		l.store(ctx, parts)
+	}
+	return others
+}
+
+// search completes the stop of a partition.
+func (l *link) search(ctx context.Context, p *partition) {
+	l.searches <- struct{}{}
+	defer func() { <-l.searches }()
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	p.verdict.stop.Agreed = l.findAgreed(ctx, p.local, l.remoteLog(p), p.verdict.searchBelow)
+	p.verdict.searchBelow = 0
+	l.park(p)
+}
+
+// store stores verdicts. Their partitions then belong to no goroutine, and are replaced when the metadata arrives.
+func (l *link) store(ctx context.Context, parts []*partition) {
+	change := mirror.Change{Standby: l.standby.Name}
+	for _, p := range parts {
+		at := mirror.PartitionEpoch{TopicIDPartition: p.local.ID(), LeaderEpoch: p.epoch}
+		if v := p.verdict; v.stop != nil {
+			change.Stops = append(change.Stops, mirror.PartitionStop{PartitionEpoch: at, Stop: *v.stop})
+		} else {
+			restart := mirror.PartitionRewind{PartitionEpoch: at, Offset: v.missed.End, Restart: true, Missed: v.missed}
+			change.Rewinds = append(change.Rewinds, restart)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	err := l.cfg.Broker.ChangeMirror(ctx, change)
+	for _, p := range parts {
+		if err != nil {
+			l.fail(p, fmt.Errorf("%s, but the controller has not stored that: %w", p.verdict.Error(), err))
+			continue
+		}
+		l.cfg.Log.Warn("the source of a standby has lost records",
+			"standby", l.standby.Name, "partition", p.local.Name().String(), "problem", p.verdict.Error())
+	}
+}

@@ -1,0 +1,159 @@
+package copier
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/storage"
+)
+
+// This file turns fetched batches into those of a mirror. It is pure.
+
+// A plan has the batches that continue a log.
+type plan struct {
+	batches []batch.Batch
+	end     model.Offset // of the log after them
+	gaps    gap.List
+	// hasHoles means that some offsets outside the gaps have no record.
+	hasHoles bool
+	// ownTxns has the transactions that an adopted log has open under the IDs of this cluster's producers, by their
+	// copied IDs. Their batches come back with the copied ID, but must end what is open.
+	ownTxns map[int64]int64
+}
+
+// add adds a batch of the source, without the part that the log has. It modifies the batch.
+func (p *plan) add(codecs *batch.Codecs, b batch.Batch) (err error) {
+	if b.NextOffset() <= p.end {
+		return nil
+	}
+	if b.BaseOffset() < p.end {
+		if b, err = trim(codecs, b, p.end); err != nil {
+			return err
+		}
+	}
+	if b.Count() == 0 {
+		return nil
+	}
+	p.fill(b.BaseOffset())
+	b.SetProducerID(p.producerID(b))
+	p.hasHoles = p.hasHoles || b.Count() <= b.LastOffsetDelta()
+	p.batches = append(p.batches, b)
+	p.end = b.NextOffset()
+	return nil
+}
+
+func (p *plan) producerID(b batch.Batch) int64 {
+	id := b.Producer().ID
+	own, isOpen := p.ownTxns[id]
+	if !isOpen {
+		return mirror.CopiedProducerID(id)
+	}
+	if b.Control() {
+		delete(p.ownTxns, id)
+	}
+	return own
+}
+
+// addMarker adds a marker that the source does not show.
+func (p *plan) addMarker(marker batch.Batch) {
+	marker.SetBaseOffset(p.end)
+	delete(p.ownTxns, mirror.CopiedProducerID(marker.Producer().ID))
+	p.batches = append(p.batches, marker)
+	p.end++
+}
+
+// fill adds placeholders up to an offset.
+func (p *plan) fill(to model.Offset) {
+	if to <= p.end {
+		return
+	}
+	p.hasHoles = p.hasHoles || p.gaps.Count(int64(p.end), int64(to)) > 0
+	for b := range slices.Chunk(storage.AppendPlaceholders(nil, p.end, to, model.NoEpoch), batch.HeaderSize) {
+		p.batches = append(p.batches, b)
+	}
+	p.end = to
+}
+
+// trim returns a batch with the offsets of b from one on.
+func trim(codecs *batch.Codecs, b batch.Batch, from model.Offset) (batch.Batch, error) {
+	opts := batch.Like(b)
+	opts.Base = from
+	if opts.Sequence >= 0 {
+		opts.Sequence = int32((int64(opts.Sequence) + int64(from-b.BaseOffset())) & math.MaxInt32)
+	}
+	builder := codecs.NewBuilder(opts)
+	for r, err := range codecs.Records(b, 0) {
+		if err != nil {
+			return nil, fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+		}
+		if r.Offset >= from {
+			builder.AddAt(r.Offset, r.Timestamp, r.Key, r.Value, r.Headers...)
+		}
+	}
+	builder.SetLastOffset(b.LastOffset())
+	return builder.Build()
+}
+
+// batchesOf returns the batches of a result in the current format.
+func batchesOf(codecs *batch.Codecs, cluster fetch.Cluster, r *fetch.Result) ([]batch.Batch, error) {
+	batches := make([]batch.Batch, 0, len(r.Batches))
+	for _, b := range r.Batches {
+		if !b.Legacy() {
+			batches = append(batches, b.Data)
+			continue
+		}
+		one := fetch.Result{Cursor: r.Cursor, From: r.From, Batches: []fetch.Batch{b}}
+		var records []*kgo.Record
+		cluster.NewDecoder(math.MaxInt).Decode(&one, func(_ fetch.Kind, decoded []*kgo.Record) { records = decoded })
+		if one.Err != nil {
+			return nil, one.Err
+		}
+		if len(records) == 0 {
+			continue
+		}
+		rebuilt, err := rebuild(codecs, b.Data, records)
+		if err != nil {
+			return nil, err
+		}
+		batches = append(batches, rebuilt)
+	}
+	return batches, nil
+}
+
+// The header of a message in format v0 or v1. Only v1 has the timestamp.
+const (
+	legacyMagicAt       = 16
+	legacyAttributesAt  = 17
+	legacyTimestampAt   = 18
+	legacyCodecMask     = 0x07
+	legacyLogAppendTime = 0x08
+)
+
+// rebuild returns a batch with the records of a message in format v0 or v1.
+func rebuild(codecs *batch.Codecs, message []byte, records []*kgo.Record) (batch.Batch, error) {
+	hasTimestamps := message[legacyMagicAt] > 0
+	opts := batch.Plain(model.Offset(records[0].Offset), model.NoEpoch)
+	opts.Codec = batch.Codec(message[legacyAttributesAt] & legacyCodecMask)
+	opts.LogAppendTime = hasTimestamps && message[legacyAttributesAt]&legacyLogAppendTime != 0
+	builder := codecs.NewBuilder(opts)
+	for _, r := range records {
+		timestamp := batch.NoTimestamp
+		switch {
+		case opts.LogAppendTime: // that of a compressed message applies to all inside it
+			timestamp = int64(binary.BigEndian.Uint64(message[legacyTimestampAt:]))
+		case hasTimestamps:
+			timestamp = r.Timestamp.UnixMilli()
+		}
+		builder.AddAt(model.Offset(r.Offset), timestamp, r.Key, r.Value)
+	}
+	return builder.Build()
+}

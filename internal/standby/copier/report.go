@@ -1,0 +1,101 @@
+package copier
+
+import (
+	"fmt"
+	"time"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// recently is how long the end of a source's log counts as known.
+const recently = 10 * time.Second
+
+// Report is the state of the copy of a partition.
+type Report struct {
+	ID          model.TopicIDPartition `json:"id"`
+	LeaderEpoch model.Epoch            `json:"leader_epoch"`
+	Start       model.Offset           `json:"start"`
+	Stable      model.Offset           `json:"stable"`
+	High        model.Offset           `json:"high"`
+	End         model.Offset           `json:"end"`
+	// Position is the source's position at High. Its epoch is fetch.NoEpoch if that is unknown.
+	Position fetch.Position `json:"position"`
+	// SourceEnd is model.NoOffset unless the source has responded recently.
+	SourceEnd model.Offset `json:"source_end"`
+	// ValidFrom is the lowest end of a checkpoint that this log can complete. Up to an earlier one, it lacks records
+	// that the source had then, but has compacted or deleted since.
+	ValidFrom model.Offset `json:"valid_from"`
+	// Validated means that the log has been compared with the source in this leader epoch. Nothing counts as copied
+	// without it.
+	Validated bool   `json:"validated"`
+	Problem   string `json:"problem,omitempty"`
+}
+
+// status is the part of a partition that other goroutines than its owner read.
+type status struct {
+	cursor    fetch.Cursor // at or beyond the log end, if validated
+	validated bool
+	validFrom model.Offset
+	problem   string
+
+	sourceEnd model.Offset
+	seen      time.Time // when the source had that end
+	// tail is the lane in whose session the partition is, or nil. Each of its responses confirms sourceEnd.
+	tail *lane
+}
+
+// lastSeen returns the last time at which the source is known to have had sourceEnd.
+func (s *status) lastSeen() time.Time {
+	if s.tail == nil {
+		return s.seen
+	}
+	return later(s.seen, s.tail.lastResponse())
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// Reports returns the partitions of a standby that this broker leads, in no order. It does no I/O.
+func (c *Copier) Reports(standby string) (reports []Report) {
+	c.mu.Lock()
+	l := c.links[standby]
+	c.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+	now := time.Now()
+	for _, p := range l.all() {
+		r := p.report(now)
+		if _, err := p.local.Lead(p.epoch); err == nil { // so the offsets are those of the epoch
+			reports = append(reports, r)
+		}
+	}
+	return reports
+}
+
+func (p *partition) report(now time.Time) Report {
+	r := Report{ID: p.local.ID(), LeaderEpoch: p.epoch, SourceEnd: model.NoOffset}
+	r.Start = p.local.StartOffset()
+	r.High = p.local.High()
+	r.Stable = p.local.Log().LastStable(r.High)
+	r.End = p.local.Log().EndOffset()
+	s := p.read()
+	r.Position = fetch.At(int64(r.High))
+	if s.validated {
+		r.Position = s.cursor.PositionAt(int64(r.High))
+	}
+	r.Problem = s.problem
+	if seen := s.lastSeen(); now.Sub(seen) < recently {
+		r.SourceEnd = s.sourceEnd
+	} else if s.validated && s.problem == "" {
+		r.Problem = fmt.Sprintf("the source has not responded for %v", now.Sub(seen).Round(time.Second))
+	}
+	r.ValidFrom = s.validFrom
+	r.Validated = s.validated
+	return r
+}

@@ -1,0 +1,156 @@
+package copier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+const (
+	// requestTimeout limits a request to the controller, and one to the source that franz-go would retry.
+	requestTimeout = 10 * time.Second
+	// maxResponse is the most that franz-go allows. A response has its first batch whatever the size.
+	maxResponse = 1 << 30
+)
+
+// errOtherCluster means that another cluster responds at an address of the source.
+var errOtherCluster = errors.New("another cluster is at the source's address")
+
+// A source is a client of a standby's source that accepts no response from another cluster. A broker responds to the
+// fetches of a client in order, so those that must not wait for each other each have their own.
+type source struct {
+	fetch.Cluster
+
+	client *kgo.Client
+	id     model.ClusterID
+
+	mu sync.Mutex
+	// connects counts the connections to each broker, and checked has that count as of the last check of its cluster.
+	connects, checked map[int32]int
+}
+
+func (c *Copier) connect(standby mirror.Standby) (*source, error) {
+	s := &source{id: standby.SourceID, connects: map[int32]int{}, checked: map[int32]int{}}
+	client, err := c.cfg.Connect(standby, kgo.WithHooks(s), kgo.BrokerMaxReadBytes(maxResponse))
+	if err != nil {
+		return nil, fmt.Errorf("cannot create a client of the source: %w", err)
+	}
+	s.client = client
+	s.Cluster = fetch.Via(client)
+	unchecked := s.Broker
+	s.Broker = func(id int32) kmsg.Requestor { return checkedBroker{source: s, id: id, to: unchecked(id)} }
+	return s, nil
+}
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (s *source) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.connects[broker.NodeID]++
+}
+
+// describe requests the metadata of topics, and checks the cluster ID. It also updates the addresses of the brokers.
+func (s *source) describe(ctx context.Context, via kmsg.Requestor, topics ...string) (*kmsg.MetadataResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	req.Topics = []kmsg.MetadataRequestTopic{} // nil means all
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(ctx, via)
+	if err != nil {
+		return nil, &fetch.RequestError{Key: kmsg.Metadata, Err: err}
+	}
+	var id model.ClusterID
+	if resp.ClusterID != nil {
+		id = model.ClusterID(*resp.ClusterID)
+	}
+	if id != s.id {
+		return nil, fmt.Errorf("%w: its ID is %q instead of %q", errOtherCluster, id, s.id)
+	}
+	return resp, nil
+}
+
+// A checkedBroker holds back each response that may have come over a new connection, until it has seen the broker's
+// cluster ID. A topic ID is no proof, since a restored cluster and another standby have the same ones.
+type checkedBroker struct {
+	source *source
+	id     int32
+	to     kmsg.Requestor
+}
+
+func (b checkedBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := b.to.Request(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	s := b.source
+	s.mu.Lock()
+	connects := s.connects[b.id]
+	isChecked := s.checked[b.id] == connects
+	s.mu.Unlock()
+	if isChecked {
+		return resp, nil
+	}
+	if _, err := s.describe(ctx, b.to); err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.checked[b.id] = connects
+	return resp, nil
+}
+
+// A sighting is what one Metadata response has about a partition.
+type sighting struct {
+	topicID model.UUID // zero if the source has no topic IDs
+	leader  fetch.Leader
+	err     error // kerr.UnknownTopicOrPartition if the partition is missing
+}
+
+// sightings indexes a Metadata response.
+type sightings struct {
+	partitions  map[model.TopicPartition]sighting
+	topicErrors map[string]error
+}
+
+func newSightings(resp *kmsg.MetadataResponse) sightings {
+	all := sightings{partitions: map[model.TopicPartition]sighting{}, topicErrors: map[string]error{}}
+	for _, t := range resp.Topics {
+		if t.Topic == nil {
+			continue
+		}
+		all.topicErrors[*t.Topic] = kerr.ErrorForCode(t.ErrorCode)
+		for _, p := range t.Partitions {
+			name := model.TopicPartition{Topic: *t.Topic, Partition: p.Partition}
+			all.partitions[name] = sighting{
+				topicID: t.TopicID,
+				leader:  fetch.Leader{ID: p.Leader, Epoch: p.LeaderEpoch},
+			}
+		}
+	}
+	return all
+}
+
+func (all sightings) of(name model.TopicPartition) sighting {
+	if err := all.topicErrors[name.Topic]; err != nil {
+		return sighting{err: err}
+	}
+	if s, found := all.partitions[name]; found {
+		return s
+	}
+	return sighting{err: kerr.UnknownTopicOrPartition}
+}
