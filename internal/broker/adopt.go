@@ -2,11 +2,9 @@ package broker
 
 import (
 	"context"
-	"time"
 
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A leader that was elected uncleanly, or whose disk has lost data, may have less than the object store.
@@ -21,13 +19,10 @@ type Chains interface {
 // SetChains gives the broker the catalog of remote segments. It must be called before Load.
 func (b *Broker) SetChains(c Chains) { b.chains = c }
 
-// adoptLogInterval is the time between two warnings about a leader that waits for its chain.
-const adoptLogInterval = 30 * time.Second
-
 // awaitsChain reports whether a replica must not start to lead in a role yet. It then starts the
 // comparison, which applies the role again. The caller holds b.applying.
 func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
-	if b.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || p.remote.compared == r.Epoch {
+	if b.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || p.remote.comparison.finished == r.Epoch {
 		return false
 	}
 	// Nothing shows whether an only replica has lost the end of its log while it was down.
@@ -36,43 +31,11 @@ func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
 	if !r.Recovering && !returnsAlone && !mayHaveRestarted && p.Log().EndOffset() > 0 {
 		return false
 	}
-	if p.remote.comparing != r.Epoch && b.ctx.Err() == nil {
-		p.remote.comparing = r.Epoch
-		b.tasks.Go(func() { b.adoptChain(p, r.Epoch) })
-	}
+	b.prepare(p, &p.remote.comparison, r.Epoch, preparatoryWork{
+		what: "compare its log with its remote segments",
+		try:  func() error { return b.continueChain(p, r.Epoch) },
+	})
 	return true
-}
-
-// adoptChain retries continueChain until it succeeds or the epoch is over.
-func (b *Broker) adoptChain(p *Partition, epoch model.Epoch) {
-	logged := time.Now()
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
-	for {
-		// The image is published after the roles in it are applied.
-		if backoff.Wait(b.ctx) != nil || p.Role().Dead != nil {
-			return
-		}
-		part, ok := b.current(p)
-		if !ok || part.LeaderEpoch < epoch {
-			continue
-		}
-		if part.LeaderEpoch > epoch {
-			return
-		}
-		err := b.continueChain(p, epoch)
-		if err == nil {
-			break
-		}
-		if time.Since(logged) >= adoptLogInterval {
-			logged = time.Now()
-			b.cfg.Log.Warn("the partition is offline until its log can be compared with its remote segments",
-				"partition", p.Name().String(), "error", err)
-		}
-	}
-	b.applying.Lock()
-	p.remote.compared = max(p.remote.compared, epoch)
-	b.applying.Unlock()
-	b.reassess(p)
 }
 
 // continueChain restarts the log at the end of its chain, if it ends before that.

@@ -88,7 +88,7 @@ type Partition struct {
 	verifier  *verifier // shared by the broker's partitions
 
 	// txns tracks the recovery of transactions after an unclean election (txnrecovery.go).
-	txns txnRecovery
+	txns preparation
 
 	// rewinds and sealing track what a standby needs of the replica (rewind.go, seal.go).
 	rewinds rewinds

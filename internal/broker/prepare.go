@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -12,15 +13,28 @@ import (
 // is due in epoch 0.
 type preparation struct{ started, finished model.Epoch }
 
+// preparatoryWork is what a preparation does.
+type preparatoryWork struct {
+	what     string        // completes "until it can" in a log message
+	maxPause time.Duration // between attempts; 0 means maxBackoff
+	try      func() error
+}
+
+// Work that keeps failing is logged after firstObstacleLog, and then once in each obstacleLogInterval.
+const (
+	firstObstacleLog    = 5 * time.Second
+	obstacleLogInterval = time.Minute
+)
+
 // prepare starts the work for an epoch, unless it has been started. The work is retried until it succeeds or the epoch
 // is over, and then the role is applied again. The caller holds b.applying.
-func (b *Broker) prepare(p *Partition, step *preparation, epoch model.Epoch, what string, work func() error) {
+func (b *Broker) prepare(p *Partition, step *preparation, epoch model.Epoch, work preparatoryWork) {
 	if step.started == epoch || b.ctx.Err() != nil {
 		return
 	}
 	step.started = epoch
 	b.tasks.Go(func() {
-		if !b.retryInEpoch(p, epoch, what, work) {
+		if !b.retryInEpoch(p, epoch, work) {
 			return
 		}
 		b.applying.Lock()
@@ -31,10 +45,10 @@ func (b *Broker) prepare(p *Partition, step *preparation, epoch model.Epoch, wha
 }
 
 // retryInEpoch reports whether the work has succeeded before the end of the epoch.
-func (b *Broker) retryInEpoch(p *Partition, epoch model.Epoch, what string, work func() error) bool {
+func (b *Broker) retryInEpoch(p *Partition, epoch model.Epoch, work preparatoryWork) bool {
 	defer p.obstacle.Store(nil)
-	logged := time.Now()
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	logAt := time.Now().Add(firstObstacleLog)
+	backoff := retry.Backoff{First: minBackoff, Max: cmp.Or(work.maxPause, maxBackoff)}
 	for {
 		b.applying.Lock() // waits until the image with the role has been applied
 		role := p.Role()
@@ -42,14 +56,15 @@ func (b *Broker) retryInEpoch(p *Partition, epoch model.Epoch, what string, work
 		if role.Dead != nil || role.Epoch != epoch || b.ctx.Err() != nil {
 			return false
 		}
-		err := work()
+		err := work.try()
 		if err == nil {
 			return true
 		}
 		p.obstacle.Store(&err)
-		if time.Since(logged) >= adoptLogInterval {
-			logged = time.Now()
-			b.cfg.Log.Warn("the replica is offline until it can "+what, "partition", p.Name().String(), "error", err)
+		if time.Now().After(logAt) {
+			logAt = time.Now().Add(obstacleLogInterval)
+			b.cfg.Log.Error("the replica is offline until it can "+work.what,
+				"partition", p.Name().String(), "error", err)
 		}
 		_ = backoff.Wait(b.ctx)
 	}

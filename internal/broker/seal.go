@@ -26,7 +26,10 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 	if p.Log().EndOffset() >= h.Next && (!open || unstable >= h.End) {
 		return false
 	}
-	b.prepare(p, &p.sealing, r.Epoch, "finish its promotion", func() error { return b.seal(p.Log(), *h, r.Epoch) })
+	b.prepare(p, &p.sealing, r.Epoch, preparatoryWork{
+		what: "finish its promotion",
+		try:  func() error { return b.seal(p.Log(), *h, r.Epoch) },
+	})
 	return true
 }
 

@@ -19,9 +19,8 @@ type remote struct {
 	expiryDue atomic.Bool
 	// leaderStart is, on a follower, the highest log start offset that a leader has reported.
 	leaderStart atomic.Int64
-	// comparing and compared are the latest leader epochs for which the comparison of the log with the
-	// chain has begun and ended (adopt.go). They are guarded by Broker.applying.
-	comparing, compared model.Epoch
+	// comparison is that of the log with the chain (adopt.go).
+	comparison preparation
 }
 
 // Partitions yields all partitions that have a replica on this node.

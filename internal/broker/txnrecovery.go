@@ -10,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // An uncleanly elected leader may have a transaction's records without their marker. They would hold back the last
@@ -21,13 +20,6 @@ import (
 
 // coordinatorGrace is how long a partition with unclean.leader.election.enable waits for transaction coordinators.
 const coordinatorGrace = 5 * time.Second
-
-// txnRecovery is the progress of that work for one replica.
-type txnRecovery struct {
-	// The leader epochs for which it was last started and finished, guarded by Broker.applying. No unclean election
-	// has the epoch 0.
-	started, finished model.Epoch
-}
 
 // openTxn is a transaction that has records in a log, and may have lost its marker.
 type openTxn struct {
@@ -57,8 +49,15 @@ func (b *Broker) awaitsOutcomes(p *Partition, r *Role) bool {
 	if _, open := p.Log().UnstableOffset(); !open || p.Topic.isMirror() { // a mirror gets its markers from the source
 		return false
 	}
-	p.txns.started = r.Epoch
-	b.tasks.Go(func() { b.recoverTxns(p, r.Epoch) })
+	began := time.Now()
+	b.prepare(p, &p.txns, r.Epoch, preparatoryWork{
+		what:     "resolve its open transactions",
+		maxPause: maxBackoff / 4, // coordinators are often still loading
+		try: func() error {
+			overdue := time.Since(began) >= coordinatorGrace
+			return b.endOpenTxns(p, r.Epoch, overdue && p.Topic.Settings().UncleanElection)
+		},
+	})
 	return true
 }
 
@@ -72,37 +71,6 @@ func (p *Partition) unwrittenSince(epoch model.Epoch) bool {
 	log := p.Log()
 	last, ok := log.EpochOf(log.EndOffset() - 1)
 	return ok && last < epoch
-}
-
-// recoverTxns retries endOpenTxns until it succeeds or the epoch is over.
-func (b *Broker) recoverTxns(p *Partition, epoch model.Epoch) {
-	defer p.obstacle.Store(nil)
-	began := time.Now()
-	var logged time.Time
-	backoff := retry.Backoff{First: time.Millisecond, Max: maxBackoff / 4}
-	for {
-		if backoff.Wait(b.ctx) != nil || p.Role().Dead != nil || p.Role().Epoch > epoch {
-			return
-		}
-		if part, ok := b.current(p); !ok || part.LeaderEpoch < epoch || p.Role().Epoch < epoch {
-			continue // the image with the role is still being applied
-		}
-		overdue := time.Since(began) >= coordinatorGrace
-		err := b.endOpenTxns(p, epoch, overdue && p.Topic.Settings().UncleanElection)
-		if err == nil {
-			break
-		}
-		p.obstacle.Store(&err)
-		if overdue && time.Since(logged) >= time.Minute {
-			logged = time.Now()
-			b.cfg.Log.Error("the partition is offline until its open transactions are resolved",
-				"partition", p.Name().String(), "error", err)
-		}
-	}
-	b.applying.Lock()
-	p.txns.finished = max(p.txns.finished, epoch)
-	b.applying.Unlock()
-	b.reassess(p)
 }
 
 // endOpenTxns durably ends the log's open transactions, except those that are open at their coordinators too. With
