@@ -14,7 +14,7 @@ var innerLayers = map[string]string{
 	"internal/storage":  "scan < format < producer < . < check dump",
 	"internal/metadata": "image operation migrate status < trash history gap backupop balance integrity mirror < lag standbyop controller < quorum < link",
 	"internal/coord":    ". group/assign < group txn share chain < sharegroup streamsgroup",
-	"internal/broker":   "delivery telemetry replication audit < . < queue undelete readonly cut < api",
+	"internal/broker":   "delivery telemetry replication audit < . < queue undelete readonly cut forward < api",
 	"internal/tier":     "segment < point < restore remote < . backup",
 	"internal/standby":  "copier instant settings < checkpoint < .",
 	"internal/data":     "sqlstate columnar change loss twos exact < value < decode < schema changetopic",

@@ -27,6 +27,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/cut"
+	"ottla.dev/ottla/internal/broker/forward"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -126,12 +127,7 @@ func (s *Service) registerMetrics() {
 func (s *Service) brokers() []model.NodeID { return cut.Brokers(s.cfg.Broker.Image()) }
 
 // coordinatorID returns the broker that coordinates backups, or model.NoNode.
-func (s *Service) coordinatorID() model.NodeID {
-	if ids := s.brokers(); len(ids) > 0 {
-		return ids[0]
-	}
-	return model.NoNode
-}
+func (s *Service) coordinatorID() model.NodeID { return forward.Coordinator(s.cfg.Broker.Image()) }
 
 func (s *Service) coordinates() bool { return s.coordinatorID() == s.cfg.Broker.NodeID() }
 

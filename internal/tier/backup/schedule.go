@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/broker/forward"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/backupop"
@@ -200,7 +201,7 @@ func (c *coordinator) checkSchedule(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		peer := c.cfg.Broker.Peer(c.coordinatorID())
-		other, err := operation.Call[backupop.Status](ctx, peer, backupop.Describe+forwardedSuffix, struct{}{})
+		other, err := operation.Call[backupop.Status](ctx, peer, backupop.Describe+forward.Suffix, struct{}{})
 		unscheduled = errors.Is(err, operation.ErrUnsupported) || err == nil && other.IntervalMs == 0
 	}
 	c.update(func() { c.unscheduled = unscheduled })

@@ -6,9 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
-	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/forward"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -24,14 +22,12 @@ const (
 	// its own request times out.
 	listTimeout   = 8 * time.Second
 	pointsPerPage = 50
-	// forwardedSuffix turns the name of a client's operation into that of its variant between brokers.
-	forwardedSuffix = ".forwarded"
 )
 
 // NeedsStore reports whether an operation starts or lists backups, so that a broker without a store fails a user's
 // command. The other operations are only polled, or follow one of these.
 func NeedsStore(name string) bool {
-	return slices.Contains([]string{backupop.Start, backupop.Start + forwardedSuffix, backupop.List, prepareStep}, name)
+	return slices.Contains([]string{backupop.Start, backupop.Start + forward.Suffix, backupop.List, prepareStep}, name)
 }
 
 // handleClients adds the operations of package backupop.
@@ -39,34 +35,14 @@ func (s *Service) handleClients() {
 	c := &s.coordinator
 	current := func(struct{}) model.NodeID { return s.coordinatorID() }
 	issuer := func(t backupop.Ticket) model.NodeID { return model.NodeID(t.Coordinator) }
-	forward(s, backupop.Start, acl.Alter, current, func(struct{}) (backupop.Ticket, error) { return c.request() })
-	forward(s, backupop.Poll, acl.Describe, issuer, c.poll)
-	forward(s, backupop.Describe, acl.Describe, current, func(struct{}) (backupop.Status, error) {
-		return c.status(), nil
-	})
+	route := forward.Route{Table: s.cfg.Operations, Peer: s.cfg.Broker.Peer, Timeout: callTimeout, Work: "the backup"}
+	forward.Handle(route, backupop.Start, acl.Alter, current,
+		func(context.Context, struct{}) (backupop.Ticket, error) { return c.request() })
+	forward.Handle(route, backupop.Poll, acl.Describe, issuer,
+		func(_ context.Context, t backupop.Ticket) (backupop.Progress, error) { return c.poll(t) })
+	forward.Handle(route, backupop.Describe, acl.Describe, current,
+		func(context.Context, struct{}) (backupop.Status, error) { return c.status(), nil })
 	operation.Handle(s.cfg.Operations, backupop.List, acl.Describe, s.list)
-}
-
-// forward adds an operation that any broker accepts, and passes on to the broker that target names.
-func forward[Request, Response any](
-	s *Service, name string, right acl.Operation,
-	target func(Request) model.NodeID, serve func(Request) (Response, error),
-) {
-	forwarded := name + forwardedSuffix
-	operation.Handle(s.cfg.Operations, forwarded, acl.ClusterAction,
-		func(_ context.Context, _ operation.Caller, req Request) (Response, error) { return serve(req) })
-	operation.Handle(s.cfg.Operations, name, right,
-		func(ctx context.Context, _ operation.Caller, req Request) (Response, error) {
-			ctx, cancel := context.WithTimeout(ctx, callTimeout)
-			defer cancel()
-			node := target(req)
-			resp, err := operation.Call[Response](ctx, s.cfg.Broker.Peer(node), forwarded, req)
-			if errors.Is(err, broker.ErrPeer) {
-				err = operation.Errorf(kerr.CoordinatorNotAvailable,
-					"broker %d, which coordinates the backup, is unavailable: %v", node, err)
-			}
-			return resp, err
-		})
 }
 
 // list is the handler of backupop.List.

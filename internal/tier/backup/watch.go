@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/forward"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -61,7 +62,7 @@ func (s *Service) coordinatorStatus(ctx context.Context) (backupop.Status, error
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	peer := s.cfg.Broker.Peer(s.coordinatorID())
-	return operation.Call[backupop.Status](ctx, peer, backupop.Describe+forwardedSuffix, struct{}{})
+	return operation.Call[backupop.Status](ctx, peer, backupop.Describe+forward.Suffix, struct{}{})
 }
 
 func (s *Service) readManifest(ctx context.Context, p *backupop.Point) error {
