@@ -36,7 +36,7 @@ func (c *Cluster) Client(opts ...kgo.Opt) *kgo.Client {
 	}
 	base := []kgo.Opt{
 		kgo.SeedBrokers(seeds...),
-		kgo.Dialer(c.dialPaced),
+		kgo.Dialer(Paced(c.Net.Dialer(ClientHost))),
 		kgo.MetadataMinAge(metadataMinAge),
 		kgo.DisableClientMetrics(),
 	}

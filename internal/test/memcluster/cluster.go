@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memnet"
 )
@@ -58,6 +59,9 @@ type Cluster struct {
 	Log slog.Handler
 	// IsExpected, if not nil, accepts errors of stopping a node, such as those of an injected fault.
 	IsExpected func(error) bool
+	// Companion, if not nil, starts what runs in the process of a node, such as a service, once the node serves. cfg
+	// has the node's disk, dialer and log. The returned function is called before the node stops, also in a crash.
+	Companion func(n *Node, cfg node.Config) (stop func())
 
 	mu     sync.Mutex
 	starts map[int32]uint64 // by node ID

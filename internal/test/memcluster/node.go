@@ -55,6 +55,8 @@ type Node struct {
 	faults    *vfs.Injected
 	faultDisk *vfs.Mem     // the disk that faults wraps
 	dead      *atomic.Bool // the latest incarnation was disconnected, so its dials fail
+	// stopCompanion is nil unless a Cluster.Companion is running.
+	stopCompanion func()
 }
 
 // Add adds a node with an empty disk, and does not start it.
@@ -180,6 +182,9 @@ func (n *Node) OpenWithin(limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	n.Node, err = node.Open(ctx, cfg)
+	if err == nil && n.Cluster.Companion != nil {
+		n.stopCompanion = n.Cluster.Companion(n, cfg)
+	}
 	return err
 }
 
@@ -188,6 +193,10 @@ func (n *Node) Close(ctx context.Context) error {
 	running := n.Node
 	if running == nil {
 		return nil
+	}
+	if n.stopCompanion != nil {
+		n.stopCompanion()
+		n.stopCompanion = nil
 	}
 	n.Node = nil
 	return running.Close(ctx)

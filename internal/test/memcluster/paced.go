@@ -23,12 +23,17 @@ type pacedConn struct {
 	writes int       // at that time
 }
 
-func (c *Cluster) dialPaced(ctx context.Context, _, addr string) (net.Conn, error) {
-	conn, err := c.Net.Dial(ctx, ClientHost, addr)
-	if err != nil {
-		return nil, err
+// Paced returns a dialer for a franz-go client in fake time. Its connections let time pass when the client spins.
+func Paced(
+	dial func(ctx context.Context, network, addr string) (net.Conn, error),
+) func(ctx context.Context, network, addr string) (net.Conn, error) {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return &pacedConn{Conn: conn}, nil
 	}
-	return &pacedConn{Conn: conn}, nil
 }
 
 func (c *pacedConn) Write(p []byte) (int, error) {
